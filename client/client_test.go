@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/memnet"
 )
 
@@ -30,9 +31,7 @@ func serve(t *testing.T, h http.HandlerFunc) *Client {
 func newClient(t *testing.T, endpoints ...string) *Client {
 	t.Helper()
 	c, err := New(Options{Endpoints: endpoints, Token: "secret"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return c
 }
 
@@ -40,9 +39,7 @@ func newClient(t *testing.T, endpoints ...string) *Client {
 func closedEndpoint(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer l.Close()
 	return "http://" + l.Addr().String()
 }
@@ -77,9 +74,7 @@ func newPausedClient(t *testing.T) (c *Client, paused, healthy *atomic.Int32) {
 			<-t.Context().Done()
 		}),
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return c, paused, healthy
 }
 
@@ -148,9 +143,7 @@ func TestTokenAndEndpointAreTrimmed(t *testing.T) {
 	}))
 	defer s.Close()
 	c, err := New(Options{Endpoints: []string{" " + s.URL + "/prefix/ "}, Token: "secret\r\n"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if v, err := c.Get(t.Context(), "ks", "k", CallOptions{}); string(v.Bytes) != "/prefix/v1/kv/ks/k Bearer secret" {
 		t.Errorf("got %q, %v", v.Bytes, err)
 	}

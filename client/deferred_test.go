@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func TestDeferredCount(t *testing.T) {
@@ -37,8 +39,6 @@ func TestDeferredCount(t *testing.T) {
 	}
 	check("scan", listed.Value, err)
 	results, err := c.Batch(t.Context(), "ks", []BatchItem{{Op: BatchGet, Key: "k"}}, BatchOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	check("batch", results[0].Value, nil)
 }

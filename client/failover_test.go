@@ -11,6 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"dynamo/internal/assert"
 	"dynamo/node/problem"
 	"dynamo/tests/memnet"
 )
@@ -63,9 +64,7 @@ func memoryClient(t *testing.T, endpoints int, h http.HandlerFunc) *Client {
 		o.Endpoints = append(o.Endpoints, network.Serve(t, h))
 	}
 	c, err := New(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return c
 }
 

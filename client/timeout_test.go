@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 )
 
@@ -72,9 +73,7 @@ func TestWatchReplacesSilentConnection(t *testing.T) {
 			<-r.Context().Done()
 		})
 		for e, err := range c.Watch(t.Context(), "ks", WatchOptions{}) {
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			if e.Cursor == "xx" {
 				break
 			}

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func TestWriteFailsOverAfterFailedHandshake(t *testing.T) {
@@ -15,9 +17,7 @@ func TestWriteFailsOverAfterFailedHandshake(t *testing.T) {
 		Endpoints: []string{"https://" + plain.Listener.Addr().String(), secure.URL},
 		TLS:       secure.Client().Transport.(*http.Transport).TLSClientConfig,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for range 2 { // each endpoint is tried first once
 		if _, err := c.Do(t.Context(), Request{Method: http.MethodPut, Path: "/v1/kv/ks/k"}); err != nil {
 			t.Error(err)

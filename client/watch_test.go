@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"dynamo/internal/assert"
 )
 
 // scriptedStreams answers each request with the next script: "down", a status, or a stream. A stream
@@ -67,9 +69,7 @@ func TestWatchReconnects(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := &scriptedStreams{scripts: tc.scripts}
 			c, err := New(Options{Endpoints: []string{"http://a", "http://b"}, HTTP: &http.Client{Transport: s}})
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			for e, err := range c.Watch(t.Context(), "ks", WatchOptions{Snapshot: tc.snapshot}) {
 				if err != nil {
 					s.log = append(s.log, err.Error())

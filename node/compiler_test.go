@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node"
 	"dynamo/node/config"
 	"dynamo/plugins"
@@ -22,16 +23,12 @@ func TestReadinessNamesCompilerFailure(t *testing.T) {
 		YAML:  "keyspaces: [{name: carts, conflict: resolver, resolver: 'builtin:cart'}]\n",
 	})
 	cfg, err := config.Load(c.File, os.LookupEnv)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	n, err := node.Open(t.Context(), node.Options{
 		Cluster: cfg, ID: "n1", Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { t.Error(err) },
 		Builtins: plugins.Module, CompileCommand: []string{"/nonexistent"},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer func() {
 		if err := n.Close(context.Background()); err != nil {
 			t.Error(err)
@@ -53,18 +50,14 @@ func TestReadinessWaitsForSlowCompiler(t *testing.T) {
 		YAML:  "keyspaces: [{name: carts, conflict: resolver, resolver: 'builtin:cart'}]\n",
 	})
 	cfg, err := config.Load(c.File, os.LookupEnv)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	// run opens the node without cached machine code, calls starting, and closes the node once it is ready.
 	run := func(compiler []string, starting func(*node.Node)) {
 		n, err := node.Open(t.Context(), node.Options{
 			Cluster: cfg, ID: "n1", Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { t.Error(err) },
 			Builtins: plugins.Module, CompileCommand: compiler, Seams: node.Seams{ModuleCache: t.TempDir()},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		defer func() {
 			if err := n.Close(context.Background()); err != nil {
 				t.Error(err)
@@ -88,8 +81,6 @@ func TestReadinessWaitsForSlowCompiler(t *testing.T) {
 		if err := n.Readiness(); err == nil || !strings.Contains(err.Error(), "compiling the active resolvers") {
 			t.Errorf("readiness: got %v, want the compilation", err)
 		}
-		if err := os.WriteFile(finish, nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.WriteFile(finish, nil, 0o600))
 	})
 }

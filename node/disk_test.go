@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node"
 	"dynamo/node/causal"
 	"dynamo/node/config"
@@ -45,9 +46,7 @@ func openListening(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error),
 		Cluster: cfg, ID: "n1", Logger: log, Fatal: fatal,
 		Seams: node.Seams{FS: fs, Listen: listen},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	select {
 	case <-n.Ready():
 	case <-time.After(time.Minute):

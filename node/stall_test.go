@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
@@ -34,9 +35,7 @@ func TestStalledDisk(t *testing.T) {
 		return nil
 	}))
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	n := openListening(t, fs, slog.New(slog.DiscardHandler), func(err error) { t.Error(err) }, func(string) (net.Listener, error) { return listener, nil })
 	release := sync.OnceFunc(func() { close(free) })
 	defer func() {
@@ -54,9 +53,7 @@ func TestStalledDisk(t *testing.T) {
 	get := func(path string) string {
 		client := http.Client{Timeout: time.Minute}
 		resp, err := client.Get("http://" + listener.Addr().String() + path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		defer func() { _ = resp.Body.Close() }()
 		b, err := io.ReadAll(resp.Body)
 		if err != nil || resp.StatusCode != http.StatusOK {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"dynamo/internal/assert"
 )
 
 // The plugin and examples/cart-merge must give identical bytes. The race detector is excluded
@@ -19,13 +21,9 @@ func TestCartMatchesExample(t *testing.T) {
 	}
 	r := newRuntime(t)
 	b, err := os.ReadFile("../examples/cart-merge/cart.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	example, err := r.Load(t.Context(), b, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	builtin := load(t, r, "cart")
 	v := readVectors(t, "cart")
 	for _, bad := range v.Refused {

@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver"
 )
 
@@ -64,9 +65,7 @@ func TestHostileValues(t *testing.T) {
 	limits.Timeout = time.Hour
 	limits.Fuel = 1 << 30
 	r, err := resolver.New(resolver.Options{Limits: limits})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer r.Close(t.Context()) //nolint:errcheck // the test is over
 	large, small := hostileValues(mib), hostileValues(mib/32)
 	for _, name := range textPlugins() {
@@ -127,9 +126,7 @@ func TestOutOfMemory(t *testing.T) {
 	limits.Fuel, limits.Timeout = 1<<40, time.Hour
 	limits.MemoryBytes = 4 * mib
 	r, err := resolver.New(resolver.Options{Limits: limits})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer r.Close(t.Context()) //nolint:errcheck // the test is over
 	for _, name := range []string{"set-union", "json-merge"} {
 		value := map[string]string{"set-union": "[" + strings.Repeat("1,", mib/2) + "1]", "json-merge": `{"a":[` + strings.Repeat("1,", mib/2) + "1]}"}[name]
@@ -211,9 +208,7 @@ func checkAgainstReference(t *testing.T, name string, a, b []byte, got string) {
 		}
 	case "set-union":
 		var out []json.RawMessage
-		if err := json.Unmarshal([]byte(got), &out); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, json.Unmarshal([]byte(got), &out))
 		if !slices.IsSortedFunc(out, func(x, y json.RawMessage) int { return bytes.Compare(x, y) }) {
 			t.Fatalf("%s is not sorted", got)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
 )
@@ -147,9 +148,7 @@ func TestListRefusesTwoSpellingsOfID(t *testing.T) {
 func TestListRulesPassUploadCheck(t *testing.T) {
 	m := loadAny(t, newRuntime(t), `{"items":"list by id","items.*.qty":"sum","items.*.name":"latest"}`)
 	samples, err := laws.SamplesOf(nil, m)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if got := laws.CheckModule(t.Context(), m, "ks", nil, mib, samples, laws.Options{Budget: time.Hour}); got.Outcome != laws.Lawful {
 		t.Errorf("%s: %s", got.Outcome, got.Summary())
 	}
@@ -170,9 +169,7 @@ func lineItemsRequest(t testing.TB, n int) resolver.Request {
 			cart.Lines = append(cart.Lines, l)
 		}
 		value, err := json.Marshal(cart)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		req.Siblings = append(req.Siblings, resolver.Sibling{Value: value, Ancestor: side == 0, TimeMs: uint64(side)})
 	}
 	return req
@@ -192,14 +189,10 @@ func BenchmarkLineItems(b *testing.B) {
 	native := func(b *testing.B) []byte {
 		var carts [3]lineCart
 		for i, s := range req.Siblings {
-			if err := json.Unmarshal(s.Value, &carts[i]); err != nil {
-				b.Fatal(err)
-			}
+			assert.OK(b, json.Unmarshal(s.Value, &carts[i]))
 		}
 		out, err := json.Marshal(lineCart{mergeLines(carts[0].Lines, carts[1].Lines, carts[2].Lines)})
-		if err != nil {
-			b.Fatal(err)
-		}
+		assert.OK(b, err)
 		return out
 	}
 	want := string(native(b))

@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dynamo/examples/cart-merge/cart"
+	"dynamo/internal/assert"
 )
 
 // checkAgainstModel compares a plugin with a Go model on random states.
@@ -29,9 +30,7 @@ func checkAgainstModel(t *testing.T, name string, model func(t *rapid.T, states 
 
 func marshal(t *rapid.T, v any) string {
 	b, err := json.Marshal(v) // sorts keys, and escapes the generated strings as the plugins do
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return string(b)
 }
 

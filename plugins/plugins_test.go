@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/plugins"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
@@ -26,9 +27,7 @@ func load(t testing.TB, r *resolver.Runtime, name string) *resolver.Module {
 		t.Fatalf("plugin %s not found", name)
 	}
 	m, err := r.Load(context.Background(), b, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return m
 }
 
@@ -42,9 +41,7 @@ func newRuntime(t testing.TB) *resolver.Runtime {
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour // only fuel stops a merge
 	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := r.Close(context.Background()); err != nil {
 			t.Error(err)
@@ -153,9 +150,7 @@ type vectors struct {
 func readVectors(t testing.TB, name string) vectors {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("testdata", name+".json"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	var v vectors
@@ -282,9 +277,7 @@ func TestCartFromAncestor(t *testing.T) {
 func TestReadme(t *testing.T) {
 	r := newRuntime(t)
 	text, err := os.ReadFile("README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	seen := 0
 	for _, name := range plugins.Names() {
 		for line := range strings.Lines(string(text)) {

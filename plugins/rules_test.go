@@ -17,6 +17,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dynamo/internal/assert"
 	"dynamo/plugins"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
@@ -35,9 +36,7 @@ func cachedRuntime(t testing.TB) *resolver.Runtime {
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour // only fuel stops a merge
 	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := r.Close(t.Context()); err != nil {
 			t.Error(err)
@@ -138,9 +137,7 @@ func TestRules(t *testing.T) {
 	}
 	deep := func(leaf string) string { return strings.Repeat(`{"a":`, 63) + leaf + strings.Repeat("}", 63) }
 	m, err := loadRules(t, r, `{"*":"set","`+strings.Repeat("a.", 62)+`a":"set"}`)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if got, err := mergeFrom(m, deep(`["a"]`), deep(`["b","a"]`), deep(`["c"]`)); err != nil || got != deep(`["b","c"]`) {
 		t.Errorf("a deep value: %s, %v", got, err)
 	}
@@ -202,9 +199,7 @@ func TestRulesAreLawful(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		rules := marshal(rt, randomRules(rt, "latest", "latest by a", "latest by b.a, lowest a", "whole", "text"))
 		m, err := loadRules(t, r, rules)
-		if err != nil {
-			rt.Fatal(err)
-		}
+		assert.OK(rt, err)
 		defer m.Close(t.Context()) //nolint:errcheck // the runtime reports it too
 		samples, err := laws.SamplesOf(nil, m)
 		if err != nil || len(samples) < 5 {
@@ -230,9 +225,7 @@ func TestRulesModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		rules := ruleModel(randomRules(rt))
 		m, err := loadRules(t, r, marshal(rt, rules))
-		if err != nil {
-			rt.Fatal(err)
-		}
+		assert.OK(rt, err)
 		defer m.Close(t.Context()) //nolint:errcheck // the runtime reports it too
 		for range 20 {
 			var texts []string

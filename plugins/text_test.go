@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver"
 )
 
@@ -35,9 +36,7 @@ func mergeText(t *testing.T, m *resolver.Module, o, a, b string) (merged string,
 func gitMergeFile(t *testing.T, dir, o, a, b string) (merged string, ok bool) {
 	t.Helper()
 	for name, text := range map[string]string{"o": o, "a": a, "b": b} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	cmd := exec.CommandContext(t.Context(), "git", "merge-file", "-p", "a", "o", "b")
 	cmd.Dir, cmd.Env = dir, []string{"GIT_CONFIG_NOSYSTEM=1"}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/plugins"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
@@ -25,9 +26,7 @@ func loadAny(t testing.TB, r *resolver.Runtime, nameOrRules string) *resolver.Mo
 		return load(t, r, nameOrRules)
 	}
 	m, err := loadRules(t, r, nameOrRules)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return m
 }
 
@@ -197,9 +196,7 @@ func TestSampleOperationsAreLawful(t *testing.T) {
 		`"sum"`, `"set"`, `"min"`, `"changed"`, `{"a\\.\"b.\\*":"sum","*":"changed"}`) {
 		m := loadAny(t, r, name)
 		operations, err := laws.OperationsOf(m)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		for _, op := range operations {
 			if !m.HasUpdate() {
 				break
@@ -211,9 +208,7 @@ func TestSampleOperationsAreLawful(t *testing.T) {
 		}
 		module, _ := plugins.Module(name)
 		samples, err := laws.SamplesOf(module, m)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		report := laws.CheckModule(t.Context(), m, "ks", nil, mib, samples, laws.Options{Budget: time.Hour})
 		if report.Outcome != laws.Lawful || (m.HasUpdate() && report.Laws[laws.InTurn] == 0) || (!m.IgnoresAncestor() && !report.ThreeWay()) {
 			t.Errorf("%s: %s, %s, laws tested: %v", name, report.Outcome, report.Summary(), report.Laws)

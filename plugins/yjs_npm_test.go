@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 var yjsHistories = flag.Int("yjs", 0, "the number of random histories on which to compare yjs with the npm package")
@@ -27,13 +29,9 @@ type yjsComparison struct {
 func runYjs(t *testing.T, request map[string]any) (histories [][][]byte) {
 	t.Helper()
 	script, err := os.ReadFile("testdata/yjs.mjs")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	input, err := json.Marshal(request)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), "node", "--input-type=module", "-e", string(script))
 	cmd.Dir, cmd.Stdin, cmd.Stderr = "../client/js", bytes.NewReader(input), &stderr // for its node_modules
@@ -41,9 +39,7 @@ func runYjs(t *testing.T, request map[string]any) (histories [][][]byte) {
 	if err != nil {
 		t.Fatalf("node: %v\n%.8000s", err, &stderr)
 	}
-	if err := json.Unmarshal(out, &histories); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, json.Unmarshal(out, &histories))
 	return histories
 }
 

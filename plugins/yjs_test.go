@@ -14,6 +14,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dynamo/internal/assert"
 	"dynamo/plugins"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
@@ -285,9 +286,7 @@ func TestYjsReplacementCharactersAreLawful(t *testing.T) {
 func FuzzYjs(f *testing.F) {
 	module, _ := plugins.Module("yjs")
 	samples, err := laws.Samples(module)
-	if err != nil {
-		f.Fatal(err)
-	}
+	assert.OK(f, err)
 	samples = append(samples, yOne(yJSON, 2, `{"a":[1.5,"\n"]}`, "undefined"), yOne(yDoc, "id", byte(yObject), 0), y(0, yDeletes(5, 1)))
 	for i, s := range samples {
 		f.Add(s, s, samples[(i+1)%len(samples)])

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
 )
 
@@ -33,9 +34,7 @@ func loadAndMerge(t *testing.T, dir string, module []byte) (string, error) {
 	t.Helper()
 	r := newCachedRuntime(t, testLimits(), dir)
 	m, err := r.Load(t.Context(), module, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	resp, _, err := m.Merge(t.Context(), twoSiblings(), 100)
 	if err := r.Close(context.Background()); err != nil {
 		t.Error(err)
@@ -54,26 +53,20 @@ func checkMergeResult(t *testing.T, dir string, module []byte, want string) {
 func cacheEntryPath(t *testing.T, dir string, module []byte) string {
 	t.Helper()
 	p, err := inspect(module, DefaultLimits())
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return filepath.Join(dir, entryName(p.code, DefaultLimits().pages()))
 }
 
 func mustRead(t *testing.T, path string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 
 func mustWrite(t *testing.T, path string, b []byte) {
 	t.Helper()
-	if err := os.WriteFile(path, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(path, b, 0o600))
 }
 
 // TestCachedCodeIsRun replaces a cache entry with code that traps. The trap proves that the module
@@ -85,13 +78,9 @@ func TestCachedCodeIsRun(t *testing.T) {
 		t.Fatalf("got %v, want %v", err, CodeTrap)
 	}
 	name, _, err := decodeEntry(mustRead(t, cacheEntryPath(t, dir, constantModule("one"))))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	_, code, err := decodeEntry(mustRead(t, cacheEntryPath(t, dir, trappingModule())))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	mustWrite(t, cacheEntryPath(t, dir, constantModule("one")), appendEntry(nil, name, code))
 	if got, err := loadAndMerge(t, dir, constantModule("one")); CodeOf(err) != CodeTrap {
 		t.Errorf("got %q, %v", got, err)
@@ -111,9 +100,7 @@ func TestCorruptCache(t *testing.T) {
 	path := cacheEntryPath(t, dir, module)
 	intact := mustRead(t, path)
 	name, code, err := decodeEntry(intact)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	damaged := map[string][]byte{
 		"empty": {}, "long": append(slices.Clone(intact), 0),
 		"invalid code":                 appendEntry(nil, name, []byte("WAZEVO")),
@@ -151,9 +138,7 @@ func TestUnusableCacheDir(t *testing.T) {
 	checkMergeResult(t, filepath.Join(file, "below"), constantModule("one"), "one")
 	checkMergeResult(t, "/proc/self/none", constantModule("one"), "one")
 	dir := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(cacheEntryPath(t, dir, constantModule("one")), "in the way"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.MkdirAll(filepath.Join(cacheEntryPath(t, dir, constantModule("one")), "in the way"), 0o700))
 	checkMergeResult(t, dir, constantModule("one"), "one")
 	if files, err := os.ReadDir(dir); err != nil || len(files) != 1 {
 		t.Errorf("cache directory has %v, %v; want 1 entry", files, err)
@@ -164,9 +149,7 @@ func TestUnusableCacheDir(t *testing.T) {
 func TestCacheWithoutTempDir(t *testing.T) {
 	dir := t.TempDir()
 	abandoned, inUse := filepath.Join(dir, stagingPrefix+"1"), filepath.Join(dir, stagingPrefix+"2")
-	if err := errors.Join(os.Mkdir(abandoned, 0o700), os.Mkdir(inUse, 0o700), os.Chtimes(abandoned, time.Time{}, time.Unix(1e9, 0))); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, errors.Join(os.Mkdir(abandoned, 0o700), os.Mkdir(inUse, 0o700), os.Chtimes(abandoned, time.Time{}, time.Unix(1e9, 0))))
 	t.Setenv("TMPDIR", filepath.Join(dir, "missing"))
 	checkMergeResult(t, dir, constantModule("one"), "one")
 	want := []string{cacheEntryPath(t, dir, constantModule("one")), inUse}
@@ -214,13 +197,9 @@ func TestCacheIsBounded(t *testing.T) {
 		path := filepath.Join(dir, file)
 		mustWrite(t, path, make([]byte, 10))
 		at := time.UnixMilli(int64(1000 * (i + 1)))
-		if err := os.Chtimes(path, at, at); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.Chtimes(path, at, at))
 	}
-	if err := (codeCache{dir: dir, limit: 25}).prune(name(0)); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, (codeCache{dir: dir, limit: 25}).prune(name(0)))
 	for file, want := range map[string]bool{name(0): true, name(1) + ".1.tmp": false, name(2): false, name(3): true, "mine.code": true} {
 		if _, err := os.Lstat(filepath.Join(dir, file)); (err == nil) != want {
 			t.Errorf("%s: kept %v, want %v", file, err == nil, want)

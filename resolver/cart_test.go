@@ -9,15 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
 )
 
 func cartModule(t testing.TB) []byte {
 	t.Helper()
 	b, err := os.ReadFile("../examples/cart-merge/cart.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 
@@ -44,9 +43,7 @@ func TestGoGuest(t *testing.T) {
 		t.Errorf("info %+v", m.Info())
 	}
 	got, outcome, err := m.Merge(t.Context(), cartRequest(`{"items":{"pear":1,"apple":2}}`, `{"items":{"apple":3,"fig":1}}`), 1<<20)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if want := `{"items":{"apple":3,"fig":1,"pear":1}}`; string(got.Payload) != want {
 		t.Errorf("got %s, want %s", got.Payload, want)
 	}
@@ -101,9 +98,7 @@ func BenchmarkReset(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			m := mustCompile(b, r, module)
 			in, _, err := m.getInstance(b.Context())
-			if err != nil {
-				b.Fatal(err)
-			}
+			assert.OK(b, err)
 			defer in.close(b.Context())
 			memory, s := in.module.Memory(), m.state.Load()
 			for b.Loop() {
@@ -129,9 +124,7 @@ func BenchmarkNative(b *testing.B) {
 		merged := cart{map[string]uint64{}}
 		for _, v := range values {
 			var c cart
-			if err := json.Unmarshal(v, &c); err != nil {
-				b.Fatal(err)
-			}
+			assert.OK(b, json.Unmarshal(v, &c))
 			for sku, n := range c.Items {
 				merged.Items[sku] = max(merged.Items[sku], n)
 			}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/wasi"
 )
@@ -83,9 +84,7 @@ func TestCommandReadsRequest(t *testing.T) {
 		now = now.Add(time.Hour)
 		return now
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	// Read the request to address 1024 in 7-byte chunks, using an iovec at 32, then print it.
 	code := slices.Concat(
 		i32(32), i32(1024), ops(0x36, 2, 0), i32(36), i32(7), ops(0x36, 2, 0),
@@ -118,9 +117,7 @@ func goCommand(t testing.TB) []byte {
 		t.Fatalf("%v: %s", err, text)
 	}
 	b, err := os.ReadFile(out)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 
@@ -146,9 +143,7 @@ func TestGoCommand(t *testing.T) {
 			on = fresh
 		}
 		got, _, err := on.Merge(t.Context(), req, 1<<20)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		text := string(got.Payload)
 		if !strings.HasPrefix(text, "apple\nfig\npear\nruns 1, clock 1700000000001, random ") || !strings.Contains(text, "environment [], arguments [resolver], file refused") {
 			t.Fatalf("got %s", text)

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
 )
 
@@ -93,9 +94,7 @@ func processorDigests(t *testing.T) []string {
 			text = hex.EncodeToString(sum[:8])
 		}
 		digests[seed] = fmt.Sprintf("%s, fuel %d", text, out.Fuel)
-		if err := m.Close(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, m.Close(t.Context()))
 	}
 	return digests
 }

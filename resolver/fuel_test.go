@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
 )
 
@@ -21,9 +22,7 @@ func TestFuelIsDeterministic(t *testing.T) {
 	used := func(m *Module, req Request) uint64 {
 		t.Helper()
 		_, out, err := m.Merge(t.Context(), req, 100)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		return out.Fuel
 	}
 	first, more := used(m, short), used(m, long)
@@ -85,9 +84,7 @@ func TestHostCallsUseFuel(t *testing.T) {
 		a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
 		a.f[1].code = slices.Concat(i32(4096), i32(bytes), callOp(0), ops(0x1a), i64(16<<32|int64(len(deleted))))
 		_, out, err := mustCompile(t, newRuntime(t, testLimits()), a.build()).Merge(t.Context(), twoSiblings(), 100)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		return out.Fuel
 	}
 	if few, many := fuelOf(0), fuelOf(50_000); many-few != 50_000/bytesPerUnit {
@@ -108,9 +105,7 @@ func TestCacheKeyCoversInstrumentation(t *testing.T) {
 		l := DefaultLimits()
 		change(&l)
 		p, err := inspect(module, l)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		names[entryName(p.code, l.pages())] = true
 		failed[newRuntime(t, l).failedKey(p.info.SHA256)] = true
 	}

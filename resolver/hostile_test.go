@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/hostile"
 	"dynamo/tests/cputime"
@@ -155,9 +156,7 @@ func TestHostileModulesTimeOut(t *testing.T) {
 				}
 				return
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			best := time.Duration(math.MaxInt64)
 			for range bestOf {
 				used := cputime.Start(t)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/hostile"
 	"dynamo/tests/cputime"
@@ -105,9 +106,7 @@ func TestCheckAccepts(t *testing.T) {
 	a.exports = append(a.exports, exportDef{"_initialize", 0, 2}, exportDef{"dynamo_wants_deleted", 0, 2}, exportDef{"dynamo_configure_v1", 0, 3})
 	module := append(a.build(), wasmSection(0, str("anything"))...)
 	info, err := Check(module, DefaultLimits())
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if info.ABI != ABIFunction || !info.WantsDeleted || info.Size != len(module) || len(info.Exports) != 6 {
 		t.Errorf("info %+v", info)
 	}

@@ -8,15 +8,15 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 // executableMappings counts the anonymous executable mappings of the process.
 func executableMappings(t *testing.T) int {
 	t.Helper()
 	b, err := os.ReadFile("/proc/self/maps")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	n := 0
 	for line := range strings.Lines(string(b)) {
 		if f := strings.Fields(line); len(f) == 5 && strings.Contains(f[1], "x") {
@@ -44,14 +44,10 @@ func watchMemory(t *testing.T) func() int {
 func statusKB(t *testing.T, what string) int {
 	t.Helper()
 	b, err := os.ReadFile("/proc/self/status")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	_, after, _ := strings.Cut(string(b), what+":")
 	n, err := strconv.Atoi(strings.Fields(after)[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return n
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/wasi"
 )
@@ -33,9 +34,7 @@ func newRuntime(t testing.TB, l Limits) *Runtime {
 func newCachedRuntime(t testing.TB, l Limits, dir string) *Runtime {
 	t.Helper()
 	r, err := New(Options{Limits: l, Now: time.Now, Logger: slog.New(slog.DiscardHandler), CacheDir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := r.Close(context.Background()); err != nil {
 			t.Error(err)
@@ -47,9 +46,7 @@ func newCachedRuntime(t testing.TB, l Limits, dir string) *Runtime {
 func mustCompile(t testing.TB, r *Runtime, module []byte) *Module {
 	t.Helper()
 	m, err := r.Load(t.Context(), module, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return m
 }
 
@@ -244,9 +241,7 @@ func TestClosed(t *testing.T) {
 	module := resolverModule(frame.AppendResponse(nil, Response{}), nil).build()
 	one, two := mustCompile(t, r, module), mustCompile(t, r, module)
 	for range 2 {
-		if err := one.Close(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, one.Close(t.Context()))
 	}
 	if _, _, err := one.Merge(t.Context(), twoSiblings(), 100); CodeOf(err) != CodeClosed {
 		t.Errorf("closed module: got %v, want %v", err, CodeClosed)
@@ -254,9 +249,7 @@ func TestClosed(t *testing.T) {
 	if _, _, err := two.Merge(t.Context(), twoSiblings(), 100); err != nil {
 		t.Errorf("closing a module broke another with the same code: %v", err)
 	}
-	if err := r.Close(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, r.Close(t.Context()))
 	if _, _, err := two.Merge(t.Context(), twoSiblings(), 100); CodeOf(err) != CodeClosed {
 		t.Errorf("closed runtime: got %v, want %v", err, CodeClosed)
 	}
@@ -268,9 +261,7 @@ func TestClosed(t *testing.T) {
 func TestLogIsTruncated(t *testing.T) {
 	var out bytes.Buffer
 	r, err := New(Options{Limits: testLimits(), Logger: slog.New(slog.NewTextHandler(&out, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	a := resolverModule(nil, nil)
 	a.imports = []importDef{{"dynamo", "log", "ii", ""}}
 	a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}

@@ -13,6 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/memory"
 )
@@ -259,9 +260,7 @@ func TestIdleInstancesAreBounded(t *testing.T) {
 	}
 	maxBytes := 3*size + size/2
 	r, err := New(Options{Limits: testLimits(), IdleBytes: maxBytes, IdleTime: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for i := range 6 {
 		m := mustCompile(t, r, statefulModule(false).build())
 		mergeKey(m, 0)
@@ -279,9 +278,7 @@ func TestIdleInstancesAreBounded(t *testing.T) {
 
 func TestIdleInstancesExpire(t *testing.T) {
 	r, err := New(Options{Limits: testLimits(), IdleTime: 5 * time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer func() {
 		if err := r.Close(t.Context()); err != nil {
 			t.Error(err)
@@ -317,9 +314,7 @@ func TestReplacingModulesDoesNotLeak(t *testing.T) {
 			mergeKey(m, growMemory)
 			mergeKey(m, endWithTrap)
 			mergeKey(m, 0)
-			if err := m.Close(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, m.Close(t.Context()))
 		}
 	}
 	swap(10)
@@ -375,9 +370,7 @@ func TestConfiguration(t *testing.T) {
 	module := configurableModule().build()
 	for _, config := range []string{"abcd", "wxyz", ""} {
 		m, err := r.Load(t.Context(), module, []byte(config))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if m.SHA256() != Identity(module, []byte(config)) {
 			t.Error("SHA256() differs from Identity(module, config)")
 		}

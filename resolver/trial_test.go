@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"dynamo/internal/assert"
 )
 
 // memVerdicts implements Verdicts in memory.
@@ -59,9 +61,7 @@ func (f *memVerdicts) numFailed() int {
 func childCommand(t *testing.T) []string {
 	t.Helper()
 	exe, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return []string{exe, "trial"}
 }
 
@@ -82,9 +82,7 @@ func (emptyReader) Read([]byte) (int, error) { return 0, nil }
 func trialRuntime(t *testing.T, trial Trial, verdicts Verdicts, dir string) *Runtime {
 	t.Helper()
 	r, err := New(Options{Limits: testLimits(), Trial: &trial, Verdicts: verdicts, CacheDir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := r.Close(context.Background()); err != nil {
 			t.Error(err)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/wasi"
 )
 
@@ -28,9 +29,7 @@ func (a asm) mergePayload(t *testing.T, req Request) []byte {
 	t.Helper()
 	m := mustCompile(t, newRuntime(t, testLimits()), a.build())
 	got, _, err := m.Merge(t.Context(), req, 100)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return got.Payload
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/awstest"
+	"dynamo/internal/assert"
 	"dynamo/tests/ports"
 	"dynamo/tests/testcluster"
 )
@@ -22,9 +23,7 @@ func startS3(t *testing.T, dir string) {
 	}
 	address := ports.Free(t, 1)[0]
 	server := exec.CommandContext(t.Context(), "rclone", "serve", "s3", dir, "--addr", address, "--auth-key", "test-key,test-secret", "--config", os.DevNull)
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, server.Start())
 	t.Cleanup(func() { _ = server.Wait() }) // killed by the end of the context
 	testcluster.Eventually(t, "start rclone", func() error {
 		conn, err := net.Dial("tcp", address)
@@ -51,9 +50,7 @@ func TestBackupToDirectory(t *testing.T) {
 
 func TestBackupToS3(t *testing.T) {
 	root := t.TempDir()
-	if err := os.Mkdir(filepath.Join(root, "bucket"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.Mkdir(filepath.Join(root, "bucket"), 0o700))
 	startS3(t, root)
 	testBackupCommands(t, "s3://bucket/shop", filepath.Join(root, "bucket", "shop"))
 	expectCLI(t, 1, "does not exist", "backup", "s3://missing")
@@ -110,13 +107,9 @@ func testBackupCommands(t *testing.T, location, dir string) {
 
 	packs, _ := filepath.Glob(filepath.Join(dir, "points", "*", "*.pack"))
 	data, err := os.ReadFile(packs[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	clear(data[:len(data)-100])
-	if err := os.WriteFile(packs[0], data, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(packs[0], data, 0o600))
 	expectCLI(t, 1, "000000.pack: checksum mismatch", "backup", "verify", location)
 	expectCLI(t, 1, "000000.pack: checksum mismatch", "restore", location, "--replace")
 	expectCLI(t, 1, "0 refused, 2 lost", "restore", location, "--keyspace", "default", "--as", "rest")

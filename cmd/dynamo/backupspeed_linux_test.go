@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 )
 
 var backupKeys = flag.Int("backup.keys", 0, "number of keys for TestBackupSpeed")
@@ -89,7 +90,5 @@ func loadKeys(t *testing.T, c *client.Client, keys, nth int) {
 			return err
 		})
 	}
-	if err := group.Wait(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, group.Wait())
 }

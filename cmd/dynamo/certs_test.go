@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/certs"
 )
 
@@ -67,9 +68,7 @@ func TestCertsRenewalKeepsNames(t *testing.T) {
 	if code, _, errs := cli(t, append(args, "--remove-host", "typo.example.com")...); code != 1 || !strings.Contains(errs, "no certificate has") {
 		t.Errorf("removal of an unknown name: exit %d: %s", code, errs)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "n2.pem"), []byte("damaged"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(filepath.Join(dir, "n2.pem"), []byte("damaged"), 0o644))
 	if out := issueCerts(t, dir); !strings.Contains(out, "warning: node n2: cannot read the names to keep") {
 		t.Errorf("renewal of a damaged certificate has no warning:\n%s", out)
 	}

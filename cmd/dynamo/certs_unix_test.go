@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func TestCertsRenewalKeepsOwnerAndPermissions(t *testing.T) {
@@ -25,9 +27,7 @@ func TestCertsRenewalKeepsOwnerAndPermissions(t *testing.T) {
 	issueCerts(t, dir)
 	for _, name := range files {
 		info, err := os.Stat(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if s := info.Sys().(*syscall.Stat_t); int(s.Uid) != uid || int(s.Gid) != gid || info.Mode() != 0o640 {
 			t.Errorf("%s has owner %d:%d and mode %s, want %d:%d and 0640", name, s.Uid, s.Gid, info.Mode(), uid, gid)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/ports"
 )
 
@@ -28,9 +29,7 @@ func cli(t *testing.T, args ...string) (code int, out, errs string) {
 func writeFile(t *testing.T, name, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
@@ -142,9 +141,7 @@ nodes: [{id: n1, http: "0.0.0.0:1", peer: "127.0.0.1:2", gossip: "127.0.0.1:3", 
 // A running cluster must not be mistaken for the one being started.
 func TestUpRefusesTakenAddresses(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer l.Close() //nolint:errcheck // held for the test
 	free := ports.Free(t, 2)
 	file := writeFile(t, "taken.yaml", fmt.Sprintf("cluster: x\nnodes: [{id: n1, http: %q, peer: %q, gossip: %q, data: d}]\n", free[0], l.Addr(), free[1]))
@@ -190,9 +187,7 @@ func TestSignals(t *testing.T) {
 func TestBuiltinFile(t *testing.T) {
 	dir := t.TempDir()
 	file, err := writeBuiltin(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if code, out, errs := cli(t, "config", "check", file); code != 0 || !strings.Contains(out, filepath.Join(dir, "n1")) {
 		t.Fatalf("exit %d\n%s%s", code, out, errs)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -37,9 +38,7 @@ func TestDamagedTables(t *testing.T) {
 				file[at] ^= 1
 				err = os.WriteFile(path, file, 0o600)
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 		}
 	}
 	p.Start()

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -33,18 +34,14 @@ type panelQuery struct {
 // is down with pending hints, and a resolver has failed.
 func TestDashboard(t *testing.T) {
 	b, err := os.ReadFile("../../configs/grafana.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	var dashboard struct {
 		Panels []struct {
 			Title   string       `json:"title"`
 			Targets []panelQuery `json:"targets"`
 		} `json:"panels"`
 	}
-	if err := json.Unmarshal(b, &dashboard); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, json.Unmarshal(b, &dashboard))
 	p := newProcesses(t, 4)
 	// Unmerged keys are counted after a tenth of settle_after.
 	p.setLimits(map[string]string{"settle_after": "1m", "context_lifetime": "30s"})

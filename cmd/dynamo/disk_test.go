@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -22,24 +23,18 @@ import (
 func (p *processes) editClusterFile(from, to string) {
 	p.t.Helper()
 	b, err := os.ReadFile(p.File)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, err)
 	if !bytes.Contains(b, []byte(from)) {
 		p.t.Fatalf("no %q in the cluster file", from)
 	}
-	if err := os.WriteFile(p.File, bytes.Replace(b, []byte(from), []byte(to), 1), 0o600); err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, os.WriteFile(p.File, bytes.Replace(b, []byte(from), []byte(to), 1), 0o600))
 }
 
 // mountSmallDisk mounts a small file system for a node's data. ok is false if mounting is not allowed.
 func (p *processes) mountSmallDisk(id, size string) (dir string, ok bool) {
 	p.t.Helper()
 	dir = p.Node(id).DataDir
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, os.MkdirAll(dir, 0o755))
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
 		p.t.Logf("cannot mount a tmpfs for the node: %v", err)
 		return dir, false
@@ -56,18 +51,14 @@ func (p *processes) mountSmallDisk(id, size string) (dir string, ok bool) {
 func freeBytes(t *testing.T, dir string) int64 {
 	t.Helper()
 	var st syscall.Statfs_t
-	if err := syscall.Statfs(dir, &st); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, syscall.Statfs(dir, &st))
 	return int64(st.Bavail) * st.Bsize
 }
 
 func totalBytes(t *testing.T, dir string) int64 {
 	t.Helper()
 	var st syscall.Statfs_t
-	if err := syscall.Statfs(dir, &st); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, syscall.Statfs(dir, &st))
 	return int64(st.Blocks) * st.Bsize
 }
 
@@ -76,9 +67,7 @@ func fillDisk(t *testing.T, dir string, leave int64) (remove func()) {
 	t.Helper()
 	path := filepath.Join(dir, "filler")
 	f, err := os.Create(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	remove = func() { _ = os.Remove(path) } // removed already, in some tests
 	t.Cleanup(remove)
 	for n := freeBytes(t, dir) - leave; n > 0; n = freeBytes(t, dir) - leave {
@@ -90,18 +79,14 @@ func fillDisk(t *testing.T, dir string, leave int64) (remove func()) {
 			t.Fatal(err)
 		}
 	}
-	if err := f.Close(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.Close())
 	return remove
 }
 
 func (p *processes) metric(id, name string) string {
 	p.t.Helper()
 	r, err := p.Client(id).Do(p.t.Context(), client.Request{Method: http.MethodGet, Path: "/metrics"})
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, err)
 	for line := range strings.SplitSeq(string(r.Body), "\n") {
 		if v, ok := strings.CutPrefix(line, "dynamo_"+name+" "); ok {
 			return v
@@ -201,9 +186,7 @@ func (p *processes) checkWhileDiskFull(t *testing.T) {
 		t.Error("disk_full_refused_total is 0 on n1")
 	}
 	r, err := http.Get(p.Node("n1").URL() + "/readyz")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	_ = r.Body.Close()
 	if r.StatusCode != http.StatusOK {
 		t.Errorf("readyz of the full node: %d", r.StatusCode)
@@ -296,9 +279,7 @@ func TestUnusableData(t *testing.T) {
 		t.Fatalf("found no tables: %v", err)
 	}
 	for _, table := range tables { // both copies of the metadata
-		if err := os.Truncate(table, 10); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.Truncate(table, 10))
 	}
 	out, err := exec.Command(p.Binary, "serve", "-f", p.File, "--node", "n1", "--log-level", "error").CombinedOutput()
 	var exit *exec.ExitError
@@ -315,9 +296,7 @@ func TestUnusableData(t *testing.T) {
 	if hints != 1 {
 		t.Errorf("want one line that suggests --reset-unusable-data, got:\n%s", out)
 	}
-	if err := p.Node("n1").Start("--reset-unusable-data"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, p.Node("n1").Start("--reset-unusable-data"))
 	p.WaitReady("n1")
 	aside, err := filepath.Glob(filepath.Join(data, "db.unusable-*", filepath.Base(tables[0])))
 	if err != nil || len(aside) != 1 {
@@ -341,9 +320,7 @@ func TestRestoredSnapshot(t *testing.T) {
 	restart := func(change func() error) {
 		t.Helper()
 		p.Stop("n3")
-		if err := change(); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, change())
 		p.Start("n3")
 		p.WaitReady("n3")
 	}

@@ -9,14 +9,14 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"dynamo/internal/assert"
 )
 
 // TestCommandsInDocs compares the tables in docs/cli.md with the actual commands and flags.
 func TestCommandsInDocs(t *testing.T) {
 	page, err := os.ReadFile("../../docs/cli.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	commands, flags, _ := strings.Cut(string(page), "\n## Common flags\n")
 	flag := regexp.MustCompile("`--([a-z0-9-]+)`")
 	names := func(text string) []string {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/plugins/js"
 	"dynamo/tests/testcluster"
 )
@@ -22,9 +23,7 @@ func TestScriptRunsOnNodesWithoutEngine(t *testing.T) {
 	}
 	p := newProcesses(t, 3)
 	engine, err := filepath.Abs("../../plugins/js/module/engine.wasm.gz")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	overlay := writeFile(t, "overlay.json", fmt.Sprintf(`{"Replace": {%q: ""}}`, engine))
 	withoutEngine := testcluster.Builder{Flags: []string{"-overlay", overlay}}
 	t.Cleanup(withoutEngine.Remove)

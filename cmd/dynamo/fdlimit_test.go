@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -36,9 +37,7 @@ func TestIdleConnectionsDoNotExhaustDescriptors(t *testing.T) {
 		}
 		return nil
 	}
-	if err := put(0); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, put(0))
 	var idle []net.Conn
 	defer func() {
 		for _, c := range idle {
@@ -47,9 +46,7 @@ func TestIdleConnectionsDoNotExhaustDescriptors(t *testing.T) {
 	}()
 	for range files {
 		nc, err := net.DialTimeout("tcp", p.Node("n1").HTTP, testcluster.Timeout)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		idle = append(idle, nc)
 	}
 	for i := range mib {

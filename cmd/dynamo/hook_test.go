@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 const threeMembers = `{"members":[{"id":"d-0","status":"up"},{"id":"d-1","status":"up"},{"id":"d-2","status":"up"},{"id":"d-3","status":"removed"}]}`
@@ -62,9 +64,7 @@ func TestHookSwitchesToHTTPS(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	ca := filepath.Join(t.TempDir(), "ca.crt")
-	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
 	args := []string{"internal-hook", "shrink", "--keep", "d-0,d-1,d-2", "--endpoint", "http://" + server.Listener.Addr().String()}
 	if code, _, _ := cli(t, args...); code != 1 {
 		t.Errorf("without a CA: exit %d, want 1", code)

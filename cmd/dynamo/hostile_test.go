@@ -16,6 +16,7 @@ import (
 	"sync"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/hostile"
 	"dynamo/tests/testcluster"
 )
@@ -54,9 +55,7 @@ func keyspaceOf(attacker int) string { return fmt.Sprint("ks", attacker) }
 func (v victim) do(t *testing.T, method, path string, header http.Header, body []byte) (int, http.Header, []byte) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, v.url+path, bytes.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	maps.Copy(r.Header, header)
 	a, err := http.DefaultClient.Do(r)
 	if err != nil {
@@ -90,16 +89,12 @@ func (v victim) upload(t *testing.T, keyspace string, a hostile.Attack) (int, st
 		for name, content := range map[string][]byte{"module": a.Module, "config": a.Config} {
 			h := textproto.MIMEHeader{"Content-Disposition": {`form-data; name="` + name + `"`}, "Content-Type": {"application/octet-stream"}}
 			part, err := w.CreatePart(h)
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			if _, err := part.Write(content); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := w.Close(); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, w.Close())
 		body, format = b.Bytes(), w.FormDataContentType()
 	}
 	status, _, b := v.do(t, http.MethodPut, "/v1/keyspaces/"+keyspace+"/resolver?check=off", http.Header{"Content-Type": {format}}, body)
@@ -281,13 +276,9 @@ func peakKB(t *testing.T, pid int) int {
 	if os.IsNotExist(err) {
 		return 0 // not Linux
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	_, rest, _ := strings.Cut(string(b), "VmHWM:")
 	n, err := strconv.Atoi(strings.Fields(rest)[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return n
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -39,9 +40,7 @@ func (p *processes) httpGet(id, path string) (status int, body string) {
 	}
 	defer r.Body.Close() //nolint:errcheck // read-only
 	b, err := io.ReadAll(r.Body)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, err)
 	return r.StatusCode, string(b)
 }
 
@@ -53,9 +52,7 @@ func (p *processes) checkKeys(id string, keys []string) {
 		fmt.Fprintf(&b, "{\"op\":\"get\",\"key\":%q}\n", key)
 	}
 	resp, err := p.Client(id).Do(p.t.Context(), client.Request{Method: http.MethodPost, Path: client.Path("kv", "notes"), Body: b.Bytes()})
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, err)
 	d := json.NewDecoder(bytes.NewReader(resp.Body))
 	for _, key := range keys {
 		var line struct {
@@ -168,13 +165,9 @@ func TestChangeNAndWeight(t *testing.T) {
 		t.Errorf("unexpected command output:\n%s", out)
 	}
 	file, err := os.ReadFile(p.File)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	heavy := filepath.Join(p.Dir, "heavy.yaml")
-	if err := os.WriteFile(heavy, bytes.Replace(file, []byte("{id: n2, "), []byte("{id: n2, weight: 2, "), 1), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(heavy, bytes.Replace(file, []byte("{id: n2, "), []byte("{id: n2, weight: 2, "), 1), 0o600))
 	if out := p.run("n1", "cluster", "join", "n2", "-f", heavy, "--yes", "--wait"); !strings.Contains(out, "update n2: ") {
 		t.Errorf("unexpected command output:\n%s", out)
 	}

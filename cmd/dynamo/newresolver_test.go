@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"dynamo/cmd/dynamo/internal/scaffold"
+	"dynamo/internal/assert"
 	"dynamo/plugins/js"
 )
 
@@ -67,9 +68,7 @@ func TestNewResolverProjects(t *testing.T) {
 
 func TestNewResolverArguments(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if err := os.Mkdir(".git", 0o700); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.Mkdir(".git", 0o700))
 	for _, c := range []struct {
 		language, dir string
 		code          int

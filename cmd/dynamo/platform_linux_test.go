@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -20,15 +21,11 @@ func listenNotify(t *testing.T) (socket string, expectReady func()) {
 	t.Helper()
 	socket = filepath.Join(t.TempDir(), "notify")
 	conn, err := net.ListenPacket("unixgram", socket)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	return socket, func() {
 		t.Helper()
-		if err := conn.SetDeadline(time.Now().Add(testcluster.Timeout)); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, conn.SetDeadline(time.Now().Add(testcluster.Timeout)))
 		buf := make([]byte, 100)
 		if n, _, err := conn.ReadFrom(buf); err != nil || string(buf[:n]) != "READY=1\n" {
 			t.Fatalf("got notification %q, %v", buf[:n], err)
@@ -53,9 +50,7 @@ func TestNotifyWhenReady(t *testing.T) {
 
 func TestNotifyIfNeverReady(t *testing.T) {
 	socket, expectReady := listenNotify(t)
-	if err := notifyStarted(t.Context(), socket, nil, time.Millisecond); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, notifyStarted(t.Context(), socket, nil, time.Millisecond))
 	expectReady()
 }
 
@@ -67,31 +62,25 @@ func TestEarlySIGHUP(t *testing.T) {
 }
 
 func testEarlySIGHUP(t *testing.T, shellSetup string) {
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	p := newProcesses(t, 1)
 	p.Node("n1").Command = withShellSetup(shellSetup)
 	contents, err := os.ReadFile(p.File)
-	must(err)
+	assert.OK(t, err)
 	// A FIFO in place of the cluster file holds the node in its startup.
-	must(os.Remove(p.File))
-	must(syscall.Mkfifo(p.File, 0o600))
+	assert.OK(t, os.Remove(p.File))
+	assert.OK(t, syscall.Mkfifo(p.File, 0o600))
 	p.Start()
 	var fifo *os.File
 	testcluster.Eventually(t, "the node opens the cluster file", func() (err error) {
 		fifo, err = os.OpenFile(p.File, os.O_WRONLY|syscall.O_NONBLOCK, 0)
 		return err
 	})
-	must(os.Remove(p.File)) // makes the reload fail, which is logged
+	assert.OK(t, os.Remove(p.File)) // makes the reload fail, which is logged
 	n := p.Node("n1")
-	must(n.Signal(syscall.SIGHUP))
+	assert.OK(t, n.Signal(syscall.SIGHUP))
 	_, err = fifo.Write(contents)
-	must(err)
-	must(fifo.Close())
+	assert.OK(t, err)
+	assert.OK(t, fifo.Close())
 
 	p.WaitReady()
 	testcluster.Eventually(t, "the node reloads", func() error {

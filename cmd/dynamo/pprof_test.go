@@ -3,6 +3,8 @@ package main
 import (
 	"errors"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func TestProfilesAreForLoopbackOnly(t *testing.T) {
@@ -16,9 +18,7 @@ func TestProfilesAreForLoopbackOnly(t *testing.T) {
 	}
 	for _, addr := range []string{"", "127.0.0.1:0"} {
 		stop, err := servePprof(addr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		stop()
 	}
 }

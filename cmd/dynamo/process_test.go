@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -111,9 +112,7 @@ const (
 // the compile timeout.
 func TestRealCluster(t *testing.T) {
 	module, err := filepath.Abs("../../examples/cart-merge/cart.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	p := newProcessesOf(t, builder.Build(t), 3) // also under -short
 	p.editClusterFile("builtin:cart", module)
 	p.Start()
@@ -250,14 +249,10 @@ func (p *processes) testShutdown(t *testing.T) {
 // testReload changes the tokens while a node runs, as "systemctl reload" does.
 func (p *processes) testReload(t *testing.T) {
 	file, err := os.ReadFile(p.File)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	status := func(want int) {
 		t.Helper()
-		if err := p.Node("n1").Signal(syscall.SIGHUP); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, p.Node("n1").Signal(syscall.SIGHUP))
 		testcluster.Eventually(t, fmt.Sprint("status ", want), func() error {
 			r, err := http.Get(p.Node("n1").URL() + "/v1/cluster")
 			if err != nil {
@@ -274,9 +269,7 @@ func (p *processes) testReload(t *testing.T) {
 		file string
 		want int
 	}{{"tokens: [{name: ops, token: secret, role: admin}]\n" + string(file), http.StatusUnauthorized}, {"nonsense", http.StatusUnauthorized}, {string(file), http.StatusOK}} {
-		if err := os.WriteFile(p.File, []byte(step.file), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.WriteFile(p.File, []byte(step.file), 0o600))
 		status(step.want)
 	}
 }
@@ -326,15 +319,11 @@ func TestPausedNode(t *testing.T) {
 	for i := range 100 {
 		p.putAndGet(i)
 	}
-	if err := paused.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, paused.Signal(syscall.SIGSTOP))
 	for i := range 300 {
 		p.putAndGet(i)
 	}
-	if err := paused.Signal(syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, paused.Signal(syscall.SIGCONT))
 	testcluster.Eventually(t, "n5 is back", func() error {
 		_, err := p.Client("n1").Get(t.Context(), "default", "paused-1", client.CallOptions{R: "all"})
 		if err != nil {
@@ -363,9 +352,7 @@ func BenchmarkPausedNode(b *testing.B) {
 	for i := range 100 {
 		p.putAndGet(i)
 	}
-	if err := p.Node("n5").Signal(syscall.SIGSTOP); err != nil {
-		b.Fatal(err)
-	}
+	assert.OK(b, p.Node("n5").Signal(syscall.SIGSTOP))
 	var worst time.Duration
 	for i := 0; b.Loop(); i++ {
 		start := time.Now()

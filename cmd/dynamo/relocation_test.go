@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -54,9 +55,7 @@ func TestClusterCopyStaysIsolated(t *testing.T) {
 	original.put("n1", "default", "price", "12", client.CallOptions{W: "all"})
 	for _, id := range original.IDs() {
 		original.Stop(id)
-		if err := os.CopyFS(staging.Node(id).DataDir, os.DirFS(original.Node(id).DataDir)); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.CopyFS(staging.Node(id).DataDir, os.DirFS(original.Node(id).DataDir)))
 		original.Start(id)
 		original.WaitReady(id)
 	}
@@ -87,9 +86,7 @@ func TestJoinWithAnotherNodesDisk(t *testing.T) {
 	keys := p.startWriter("n2", "k")()
 	p.WriteFile()
 	p.Stop("n3")
-	if err := os.Rename(p.Node("n3").DataDir, p.Node("n4").DataDir); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.Rename(p.Node("n3").DataDir, p.Node("n4").DataDir))
 	startUnjoined := func(id string) {
 		p.Start(id)
 		testcluster.Eventually(t, id+" reports that it must be joined", func() error {
@@ -104,9 +101,7 @@ func TestJoinWithAnotherNodesDisk(t *testing.T) {
 	p.WaitReady("n4")
 
 	p.Stop("n1")
-	if err := os.CopyFS(p.Node("n5").DataDir, os.DirFS(p.Node("n1").DataDir)); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.CopyFS(p.Node("n5").DataDir, os.DirFS(p.Node("n1").DataDir)))
 	p.Start("n1")
 	p.WaitReady("n1")
 	startUnjoined("n5")
@@ -129,9 +124,7 @@ func TestForeignDiskIsSetAside(t *testing.T) {
 	p.put("n1", "default", "k", "v", client.CallOptions{W: "all"})
 	p.Stop("n3")
 	dir := p.Node("n3").DataDir
-	if err := os.Remove(filepath.Join(dir, "identity")); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.Remove(filepath.Join(dir, "identity")))
 	p.Start("n3")
 	testcluster.Eventually(t, "n3 and n1 report the disk", func() error {
 		_, body := p.httpGet("n3", "/readyz")
@@ -159,9 +152,7 @@ func TestNodeExitsWithoutItsDirectory(t *testing.T) {
 	p.Start()
 	p.WaitReady()
 	n := p.Node("n1")
-	if err := os.Rename(n.DataDir, n.DataDir+".moved"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.Rename(n.DataDir, n.DataDir+".moved"))
 	if err := n.Wait(); err == nil || !strings.Contains(n.Output(), "was removed or replaced") {
 		t.Errorf("exit: %v\n%s", err, n.Output())
 	}

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func TestResolverCommands(t *testing.T) {
@@ -21,9 +23,7 @@ func TestResolverCommands(t *testing.T) {
 	})
 	dir := t.TempDir()
 	for name, content := range map[string]string{"m.wasm": "\x00asm", "c.js": "the config"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
 	module, config := filepath.Join(dir, "m.wasm"), filepath.Join(dir, "c.js")
 	for _, c := range []struct {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"dynamo/internal/assert"
 	"dynamo/node/api/httptext"
 )
 
@@ -18,21 +19,13 @@ func TestUploadSendsSampleOperations(t *testing.T) {
 		"operations/b.Patch.JSON": {Data: []byte("2")},
 		"operations/c.txt":        {Data: []byte("3")},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	module := filepath.Join(t.TempDir(), "module.wasm")
-	if err := os.WriteFile(module, []byte("\x00asm"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(module, []byte("\x00asm"), 0o600))
 	u, err := readUpload(module, "", dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	req, err := u.Request("ks")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	body, header := req.Body, req.Header
 	want := []httptext.Part{
 		{Body: []byte("1"), ContentType: "application/json"},

@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/laws"
 )
 
@@ -29,13 +30,9 @@ func TestSimCommand(t *testing.T) {
 func TestSimSamples(t *testing.T) {
 	dir := filepath.Dir(writeFile(t, "a", "mine"))
 	module, err := readModuleWithSamples("builtin:lww", dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	before, err := readModuleWithSamples("builtin:lww", "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	was, err1 := laws.Samples(before)
 	now, err2 := laws.Samples(module)
 	if err1 != nil || err2 != nil || len(now) != len(was)+1 || string(now[len(was)]) != "mine" {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -51,9 +52,7 @@ func TestAgedReplay(t *testing.T) {
 		fmt.Fprintf(&csv, "2024-05-02T08:00,customer%d,1001,sku%d,%d\n", i%customers, i%7, i%5-1)
 	}
 	file := filepath.Join(t.TempDir(), "events.csv")
-	if err := os.WriteFile(file, []byte(csv.String()), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(file, []byte(csv.String()), 0o600))
 	var builder testcluster.Builder
 	t.Cleanup(builder.Remove)
 	binary := builder.Binary(t)

@@ -10,15 +10,14 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 )
 
 func parseConfig(t *testing.T, text, file string) *config.Cluster {
 	t.Helper()
 	c, err := config.Parse([]byte(text), config.Options{File: file, Lookup: os.LookupEnv})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return c
 }
 
@@ -59,9 +58,7 @@ func TestRewriteShippedConfigs(t *testing.T) {
 func readFile(t *testing.T, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 
@@ -95,9 +92,7 @@ func TestRewriteDataPathSyntax(t *testing.T) {
 
 func TestCheckPorts(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer taken.Close()
 	c := &config.Cluster{Nodes: []config.Node{{ID: "n1", HTTP: "127.0.0.1:0", Peer: taken.Addr().String(), Gossip: "127.0.0.1:0"}}}
 	if err := checkPorts(c); err == nil || !strings.Contains(err.Error(), "peer of node n1 is not free") {
@@ -151,9 +146,7 @@ func TestExplanation(t *testing.T) {
 		{"node":"n4","role":"fallback","reachable":true,"hint_for":"n2","versions":[]}],
 		"result":{"status":200,"siblings":2,"merge":{"resolver":"0123456789abcdef","outcome":"merged","fuel":7,"micros":1.5}}}`
 	var e explanation
-	if err := json.Unmarshal([]byte(text), &e); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, json.Unmarshal([]byte(text), &e))
 	if err := e.check(2); err != nil {
 		t.Error(err)
 	}

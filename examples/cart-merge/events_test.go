@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 const threeEvents = csvHeader + `
@@ -22,9 +24,7 @@ func TestParseEvents(t *testing.T) {
 	if _, err := z.Write([]byte(threeEvents)); err != nil {
 		t.Fatal(err)
 	}
-	if err := z.Close(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, z.Close())
 	const spreadsheet = "\ufeffOrders;;\r\nSKU;Quantity;Customer\r\napple;2;ann\r\n;;\r\npear, green;1;ann\r\napple;-3;bob"
 	for name, text := range map[string]string{"plain": threeEvents, "spreadsheet": spreadsheet, "gzip": zipped.String()} {
 		for limit, n := range map[int]int{0: 3, 1: 1, 2: 2, 3: 3, 9: 3} {
@@ -71,9 +71,7 @@ func FuzzParseEvents(f *testing.F) {
 		}
 		for _, e := range events {
 			c, err := cart{}.plus(e.sku, e.quantity).encode()
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			back, err := parseCart(c)
 			if _, ok := back[e.sku]; err != nil || !ok || e.customer == "" {
 				t.Fatalf("%v became %s, %v", e, c, err)
@@ -85,9 +83,7 @@ func FuzzParseEvents(f *testing.F) {
 // sample.csv must match its description in the tutorial.
 func TestSample(t *testing.T) {
 	events, err := readEvents("sample.csv", 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	returns := 0
 	for _, e := range events {
 		if e.quantity < 0 {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/memnet"
 	"dynamo/tests/testcluster"
 )
@@ -102,9 +103,7 @@ func TestExactReplay(t *testing.T) {
 			c, err := client.New(client.Options{
 				Endpoints: []string{network.Serve(t, store.ServeHTTP)}, HTTP: network.HTTPClient(), RetryTimeout: -1,
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			o := replayOptions{keyspace: "carts", exact: true, operations: tc.operations, clients: 1, retryTimeout: time.Second}
 			var out strings.Builder
 			err = newReplayer(o, []node{{"n1", c}}).run(t.Context(), []event{{"ann", "tea", 2}, {"ann", "tea", -7}}, &out, io.Discard)

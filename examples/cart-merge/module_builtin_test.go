@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/plugins"
 	"dynamo/resolver"
 )
@@ -16,9 +17,7 @@ func loadBuiltin(t testing.TB, r *resolver.Runtime) *resolver.Module {
 	t.Helper()
 	code, _ := plugins.Module("cart")
 	m, err := r.Load(t.Context(), code, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return m
 }
 
@@ -84,18 +83,14 @@ func BenchmarkModules(b *testing.B) {
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour
 	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
-	if err != nil {
-		b.Fatal(err)
-	}
+	assert.OK(b, err)
 	defer func() {
 		if err := r.Close(b.Context()); err != nil {
 			b.Error(err)
 		}
 	}()
 	example, err := r.Load(b.Context(), read(b, "cart.wasm"), nil)
-	if err != nil {
-		b.Fatal(err)
-	}
+	assert.OK(b, err)
 	var items []string
 	for i := range 70 {
 		items = append(items, fmt.Sprintf(`"%d":%d`, 21000+37*i, 1+i%24))

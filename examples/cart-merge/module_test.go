@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
 )
@@ -29,18 +30,14 @@ func buildModule(t *testing.T) []byte {
 		samples = append(samples, read(t, fmt.Sprintf("samples/%d.json", i+1)))
 	}
 	module, err := laws.WithSamples(read(t, out), samples)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return module
 }
 
 func read(t testing.TB, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 
@@ -55,9 +52,7 @@ func TestModules(t *testing.T) {
 	r, err := resolver.New(resolver.Options{
 		Limits: limits, Logger: slog.New(slog.DiscardHandler), CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules"),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer func() {
 		if err := r.Close(t.Context()); err != nil {
 			t.Error(err)

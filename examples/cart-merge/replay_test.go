@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/memnet"
 )
 
@@ -137,9 +138,7 @@ func reportValue(t *testing.T, report, name string) int {
 	for l := range strings.Lines(report) {
 		if rest, ok := strings.CutPrefix(l, name); ok {
 			n, err := strconv.Atoi(strings.Fields(rest)[0])
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			return n
 		}
 	}
@@ -149,9 +148,7 @@ func reportValue(t *testing.T, report, name string) int {
 
 func TestReplay(t *testing.T) {
 	events, err := readEvents("sample.csv", 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	_, endpoints := newFakeStore(t, func(put int) string {
 		return map[int]string{0: "refuse", 3: "stored-unacked", 6: "lost-unacked"}[put%9]
 	})
@@ -181,13 +178,9 @@ func TestRetryDoesNotAddTwice(t *testing.T) {
 		return ""
 	})
 	nodes, err := connect(endpoints, endpoints, "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	r := newReplayer(replayOptions{keyspace: "carts", clients: 1, retryTimeout: time.Minute}, nodes)
-	if err := r.work(t.Context(), assignNodes([]event{{"ann", "apple", 2}, {"ann", "apple", 3}}, len(nodes), 1), io.Discard); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, r.work(t.Context(), assignNodes([]event{{"ann", "apple", 2}, {"ann", "apple", 3}}, len(nodes), 1), io.Discard))
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if got := f.mu.carts["ann"]["apple"]; got != 5 || f.mu.puts != 4 {
@@ -206,15 +199,11 @@ func TestUnknownIsNotAcknowledged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var network memnet.Network
 		c, err := client.New(client.Options{Endpoints: []string{network.Serve(t, f.ServeHTTP)}, HTTP: network.HTTPClient()})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		nodes := []node{{"n1", c}, {"n2", c}, {"n3", c}}
 		r := newReplayer(replayOptions{keyspace: "carts", clients: 1, retryTimeout: 200 * time.Millisecond}, nodes)
 		events := []event{{"ann", "apple", 1}, {"ann", "pear", 1}, {"bob", "plum", 1}}
-		if err := r.work(t.Context(), assignNodes(events, len(nodes), 1), io.Discard); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, r.work(t.Context(), assignNodes(events, len(nodes), 1), io.Discard))
 		if r.mu.acknowledged != 1 || r.mu.unknown+r.mu.refused != 2 || r.mu.unknown == 0 || r.mu.failure == nil {
 			t.Errorf("acknowledged %d, unknown %d, refused %d, %v", r.mu.acknowledged, r.mu.unknown, r.mu.refused, r.mu.failure)
 		}
@@ -234,17 +223,13 @@ func TestReplayFindsLosses(t *testing.T) {
 		return ""
 	})
 	nodes, err := connect(endpoints, endpoints, "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	r := newReplayer(replayOptions{keyspace: "carts", clients: 4, retryTimeout: time.Minute}, nodes)
 	var events []event
 	for i := range 60 {
 		events = append(events, event{fmt.Sprint("customer", i/6), fmt.Sprint("sku", i), 1})
 	}
-	if err := r.work(t.Context(), assignNodes(events, len(nodes), 1), io.Discard); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, r.work(t.Context(), assignNodes(events, len(nodes), 1), io.Discard))
 	var v verdict
 	for customer, added := range r.mu.added {
 		v.join(r.verifyCart(t.Context(), customer, added, time.Now()))

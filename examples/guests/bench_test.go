@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"dynamo/examples/guests/parse"
+	"dynamo/internal/assert"
 	"dynamo/plugins"
 	"dynamo/plugins/js"
 	"dynamo/resolver"
@@ -60,9 +61,7 @@ func nativeJSON(values [][]byte) ([]byte, error) {
 func implementations(t testing.TB) []implementation {
 	t.Helper()
 	r, err := resolver.New(resolver.Options{Logger: slog.New(slog.DiscardHandler), CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := r.Close(context.WithoutCancel(t.Context())); err != nil {
 			t.Error(err)
@@ -72,9 +71,7 @@ func implementations(t testing.TB) []implementation {
 	req := request(carts)
 	configured := func(code, config []byte) func(context.Context) ([]byte, error) {
 		m, err := r.Load(t.Context(), code, config)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		return func(ctx context.Context) ([]byte, error) {
 			resp, _, err := m.Merge(ctx, req, 1<<20)
 			if resp.Status == resolver.StatusSelect {

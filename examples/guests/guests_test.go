@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"dynamo/examples/cart-merge/cart"
+	"dynamo/internal/assert"
 	"dynamo/resolver"
 )
 
@@ -43,9 +44,7 @@ func (v vector) request(t *testing.T) resolver.Request {
 	}
 	for _, s := range v.Base64 {
 		b, err := base64.StdEncoding.DecodeString(s)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		values = append(values, b)
 	}
 	req := request(values)
@@ -72,9 +71,7 @@ func request(values [][]byte) resolver.Request {
 func vectors(t *testing.T) []vector {
 	t.Helper()
 	var out []vector
-	if err := json.Unmarshal(read(t, "testdata/vectors.json"), &out); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, json.Unmarshal(read(t, "testdata/vectors.json"), &out))
 	if len(out) < 50 {
 		t.Fatalf("only %d vectors", len(out))
 	}
@@ -84,9 +81,7 @@ func vectors(t *testing.T) []vector {
 func read(t testing.TB, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 
@@ -127,9 +122,7 @@ func loadModules(t testing.TB) map[string]*resolver.Module {
 			Limits: limits,
 			Logger: slog.New(slog.DiscardHandler), CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules"),
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		t.Cleanup(func() {
 			if err := r.Close(context.WithoutCancel(t.Context())); err != nil {
 				t.Error(err)

@@ -10,6 +10,8 @@ import (
 	"os"
 	"slices"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 // vector is a case of testdata/vectors.json, which every decoder of the format must pass.
@@ -28,13 +30,9 @@ func (h *hexBytes) UnmarshalText(text []byte) (err error) {
 func readVectors(t testing.TB) []vector {
 	t.Helper()
 	text, err := os.ReadFile("testdata/vectors.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	var vectors []vector
-	if err := json.Unmarshal(text, &vectors); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, json.Unmarshal(text, &vectors))
 	return vectors
 }
 

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"dynamo/internal/assert"
 )
 
 // At ten times its capacity, the gate keeps queue time and concurrency bounded at full throughput.
@@ -58,9 +60,7 @@ func TestOverload(t *testing.T) {
 func TestDeadlineInTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(Options{Work: 1, Queue: 2, Patience: time.Second})
-		if err := g.Enter(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, g.Enter(t.Context()))
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		start := time.Now()

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dynamo/internal/assert"
 )
 
 // rawConn is a raw connection to the server, without an HTTP client.
@@ -23,18 +25,14 @@ type rawConn struct {
 func dial(t testing.TB, addr string) *rawConn {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return newRawConn(t, c)
 }
 
 func newRawConn(t testing.TB, c net.Conn) *rawConn {
 	t.Helper()
 	t.Cleanup(func() { c.Close() })
-	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, c.SetDeadline(time.Now().Add(time.Minute)))
 	return &rawConn{t, c, bufio.NewReader(c)}
 }
 

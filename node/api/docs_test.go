@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 // docs/api.md and docs/admin-api.md together must list exactly the routes that exist.
@@ -12,9 +14,7 @@ func TestRoutesInDocs(t *testing.T) {
 	var pages []byte
 	for _, name := range []string{"api.md", "admin-api.md"} {
 		page, err := os.ReadFile("../../docs/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		pages = append(pages, page...)
 	}
 	text := strings.NewReplacer("{ks}", "{keyspace}", "…/resolver", "/v1/keyspaces/{keyspace}/resolver").Replace(string(pages))

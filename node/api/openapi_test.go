@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 // The document must describe every route, and avoid what generators and validators misread.
@@ -17,9 +19,7 @@ func TestOpenAPISuitsGenerators(t *testing.T) {
 		t.Fatalf("node/api/internal/openapi: %v", err)
 	}
 	var document any
-	if err := json.Unmarshal(encoded, &document); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, json.Unmarshal(encoded, &document))
 	walkObjects("", document, func(path string, o map[string]any) {
 		has := func(names ...string) bool {
 			return slices.ContainsFunc(names, func(name string) bool { return o[name] != nil })

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/admission"
 	"dynamo/node/problem"
 )
@@ -216,9 +217,7 @@ func TestTruncatedBody(t *testing.T) {
 	for _, raw := range []string{"Content-Length: 10\r\n\r\nabc", "Content-Length: 15000\r\n\r\n" + strings.Repeat("x", 14_999), "Transfer-Encoding: chunked\r\n\r\n5\r\nab", "Transfer-Encoding: chunked\r\n\r\n2\r\nab\r\n"} {
 		w := dial(t, h.addr)
 		w.send("PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\n%s", raw)
-		if err := w.Conn.(*net.TCPConn).CloseWrite(); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, w.Conn.(*net.TCPConn).CloseWrite())
 		w.read("PUT").problem(t, 400, "bad_request")
 		w.wantClosed()
 	}
@@ -437,9 +436,7 @@ func TestCloseDrains(t *testing.T) {
 	if a := w.read("PUT").want(t, 204); !a.Close {
 		t.Error("the last response lacks Connection: close")
 	}
-	if err := <-closed; err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, <-closed)
 	if _, err := net.Dial("tcp", h.addr); err == nil {
 		t.Error("the listener is still open")
 	}
@@ -472,9 +469,7 @@ func TestCloseAbortsRequests(t *testing.T) {
 func TestCloseRightAfterStart(t *testing.T) {
 	for range 20 {
 		h := start(t)
-		if err := h.Close(context.Background()); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, h.Close(context.Background()))
 	}
 }
 

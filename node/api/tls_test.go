@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/certs"
 	"dynamo/node/config"
 	"dynamo/tests/memnet"
@@ -22,9 +23,7 @@ const healthRequest = "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
 func dialTLS(t *testing.T, addr string, ca *testcerts.CA) (*rawConn, *tls.Conn) {
 	t.Helper()
 	c, err := tls.Dial("tcp", addr, ca.ClientConfig())
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return newRawConn(t, c), c
 }
 
@@ -38,9 +37,7 @@ func TestTLSBodies(t *testing.T) {
 	for chunks, status := range map[string]int{"1\r\na\r\n0\r\n\r\n": 204, "1\r\na\r\n": 400} {
 		w, c := dialTLS(t, h.addr, ca)
 		w.send("PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n%s", chunks)
-		if err := c.CloseWrite(); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.CloseWrite())
 		w.read("PUT").want(t, status)
 	}
 	// The response must arrive although the body is not read.
@@ -53,9 +50,7 @@ func TestTLSShutdownFinishesActiveRequest(t *testing.T) {
 	h := start(t, func(o *Options) { o.TLS = ca.Source("n1") })
 	w, _ := dialTLS(t, h.addr, ca)
 	w.send("PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n").read("PUT").want(t, 100)
-	if err := h.door.Shutdown(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, h.door.Shutdown())
 	w.send("v").read("PUT").want(t, 204)
 }
 
@@ -64,14 +59,10 @@ func TestTLSRenewalKeepsConnections(t *testing.T) {
 	files, renewed := oldCA.Issue("n1"), newCA.Issue("n1")
 	files.CA = ""
 	source, err := certs.Load(files)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	h := start(t, func(o *Options) { o.TLS = source })
 	before, _ := dialTLS(t, h.addr, oldCA)
-	if err := errors.Join(os.Rename(renewed.Cert, files.Cert), os.Rename(renewed.Key, files.Key)); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, errors.Join(os.Rename(renewed.Cert, files.Cert), os.Rename(renewed.Key, files.Key)))
 	if _, err := source.Reload(); err != nil {
 		t.Fatal(err)
 	}
@@ -85,9 +76,7 @@ func TestTLSHandshakeTimeout(t *testing.T) {
 		var network memnet.Network
 		h := startOn(t, network.Listen(), func(o *Options) { o.TLS = testcerts.New(t, time.Now).Source("n1") })
 		c, err := network.DialContext(t.Context(), "tcp", h.addr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		began := time.Now()
 		_, err = io.ReadAll(newRawConn(t, c).send("\x16\x03").r)
 		if took := time.Since(began); err != nil || took != h.opts.Limits.ClientTimeout {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
@@ -43,9 +44,7 @@ func startRecording(t *testing.T, a coordinator.Response) (*testServer, chan coo
 func marshal(t *testing.T, v any) string {
 	t.Helper()
 	b, err := json.Marshal(v)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return string(b)
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/memnet"
 )
 
@@ -17,9 +18,7 @@ func onVirtualTime(t *testing.T, change func(*Options), test func(t *testing.T, 
 		h := startOn(t, network.Listen(), change)
 		test(t, h, func() *rawConn {
 			c, err := network.DialContext(t.Context(), "tcp", h.addr)
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			return newRawConn(t, c)
 		})
 	})

@@ -1,6 +1,10 @@
 package causal
 
-import "testing"
+import (
+	"testing"
+
+	"dynamo/internal/assert"
+)
 
 // siblings returns an object with one blind 100-byte write from each of n actors.
 func siblings(first, n int) Object {
@@ -81,9 +85,7 @@ func benchmarkReplicatedWrite(b *testing.B, ancestors bool) {
 	}
 	decode := func(encoded []byte) Object {
 		o, err := DecodeObject(encoded)
-		if err != nil {
-			b.Fatal(err)
-		}
+		assert.OK(b, err)
 		return o
 	}
 	var o Object

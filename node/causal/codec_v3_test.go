@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"dynamo/internal/assert"
 )
 
 // writer returns the actor with the given number.
@@ -21,9 +23,7 @@ const writer1Hex = "01000000000000000000000000000000 01 01"
 func fromHex(t testing.TB, parts ...string) []byte {
 	t.Helper()
 	b, err := hex.DecodeString(strings.ReplaceAll(strings.Join(parts, ""), " ", ""))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func TestLastKeepsTheLargest(t *testing.T) {
@@ -51,9 +53,7 @@ func TestJoinOfCollapsed(t *testing.T) {
 	raw := siblings(1, 2)
 	collapse := func(bytes string, epoch uint64, sha byte) Object {
 		o, err := raw.Collapse(Value{Bytes: []byte(bytes)}, Provenance{epoch, [32]byte{sha}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		return o
 	}
 	third := siblings(3, 1)
@@ -93,9 +93,7 @@ func TestJoinOfCollapsed(t *testing.T) {
 func mustCollapse(t *testing.T, o Object, bytes string, epoch uint64) Object {
 	t.Helper()
 	c, err := o.Collapse(Value{Bytes: []byte(bytes)}, Provenance{Epoch: epoch})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return c
 }
 

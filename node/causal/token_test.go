@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"dynamo/internal/assert"
 )
 
 func TestToken(t *testing.T) {
@@ -60,9 +62,7 @@ func TestTokenDamaged(t *testing.T) {
 		}
 	}
 	raw, err := base64.RawURLEncoding.DecodeString(tok)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for i := range raw {
 		for bit := range 8 {
 			d := bytes.Clone(raw)

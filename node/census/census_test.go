@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
 	"dynamo/node/schema"
@@ -27,9 +28,7 @@ func (s *countingStore) Entries(id store.TreeID, from, to merkle.Position, after
 
 func TestCount(t *testing.T) {
 	disk, err := store.Open(store.Options{Dir: t.TempDir(), Rand: rand.Reader, Now: time.Now})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := disk.Close(); err != nil {
 			t.Error(err)
@@ -53,9 +52,7 @@ func TestCount(t *testing.T) {
 			r.Object = o
 			return r, nil
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 	}
 	want := func(counts schema.KeyspaceCounts, complete bool, scans int) {
 		t.Helper()

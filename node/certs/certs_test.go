@@ -13,19 +13,14 @@ import (
 	"strings"
 	"testing"
 	"time"
-)
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+	"dynamo/internal/assert"
+)
 
 func read(t testing.TB, path string) []byte {
 	t.Helper()
 	data, err := os.ReadFile(path)
-	check(t, err)
+	assert.OK(t, err)
 	return data
 }
 
@@ -38,17 +33,17 @@ func issue(t testing.TB, dir, node string, lifetime time.Duration) (Options, *Au
 	t.Helper()
 	o := optionsIn(dir)
 	ca, err := OpenAuthority(o.CA, o.CA+"-key", "test", time.Now())
-	check(t, err)
+	assert.OK(t, err)
 	_, err = ca.Issue(Request{Node: node, Lifetime: lifetime, Cert: o.Cert, Key: o.Key}, time.Now())
-	check(t, err)
+	assert.OK(t, err)
 	return o, ca
 }
 
 func TestReloadKeepsValidFiles(t *testing.T) {
 	other, _ := issue(t, t.TempDir(), "n1", time.Hour)
-	write := func(path string, parts ...[]byte) { check(t, os.WriteFile(path, slices.Concat(parts...), 0o600)) }
+	write := func(path string, parts ...[]byte) { assert.OK(t, os.WriteFile(path, slices.Concat(parts...), 0o600)) }
 	for want, damage := range map[string]func(Options){
-		"no such file":          func(o Options) { check(t, os.Remove(o.Key)) },
+		"no such file":          func(o Options) { assert.OK(t, os.Remove(o.Key)) },
 		"no certificate":        func(o Options) { write(o.Cert) },
 		"cert: incomplete":      func(o Options) { write(o.Cert, read(t, o.Cert)[:100]) },
 		"ca: incomplete":        func(o Options) { write(o.CA, read(t, o.CA), read(t, other.CA)[:100]) },
@@ -61,7 +56,7 @@ func TestReloadKeepsValidFiles(t *testing.T) {
 	} {
 		o, _ := issue(t, t.TempDir(), "n1", time.Hour)
 		s, err := Load(o)
-		check(t, err)
+		assert.OK(t, err)
 		before := s.current.Load()
 		damage(o)
 		if _, err := s.Reload(); err == nil || !strings.Contains(err.Error(), want) {
@@ -79,15 +74,15 @@ func TestReloadFollowsSymlinkSwap(t *testing.T) {
 	publish := func(lifetime time.Duration) {
 		dir := t.TempDir()
 		issue(t, dir, "n1", lifetime)
-		check(t, os.Symlink(dir, filepath.Join(mount, "..tmp")))
-		check(t, os.Rename(filepath.Join(mount, "..tmp"), filepath.Join(mount, "..data")))
+		assert.OK(t, os.Symlink(dir, filepath.Join(mount, "..tmp")))
+		assert.OK(t, os.Rename(filepath.Join(mount, "..tmp"), filepath.Join(mount, "..data")))
 	}
 	for _, name := range []string{"ca", "cert", "key"} {
-		check(t, os.Symlink(filepath.Join("..data", name), filepath.Join(mount, name)))
+		assert.OK(t, os.Symlink(filepath.Join("..data", name), filepath.Join(mount, name)))
 	}
 	publish(time.Hour)
 	s, err := Load(optionsIn(mount))
-	check(t, err)
+	assert.OK(t, err)
 	publish(48 * time.Hour)
 	for _, want := range []bool{true, false} {
 		if changed, err := s.Reload(); changed != want || err != nil || time.Until(s.Expiry()) < 24*time.Hour {
@@ -99,16 +94,16 @@ func TestReloadFollowsSymlinkSwap(t *testing.T) {
 func TestPKCS1InCombinedWindowsFile(t *testing.T) {
 	o, ca := issue(t, t.TempDir(), "n1", time.Hour)
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	check(t, err)
+	assert.OK(t, err)
 	template := &x509.Certificate{DNSNames: []string{"n1"}, NotBefore: ca.Cert.NotBefore, NotAfter: ca.Cert.NotAfter.Add(time.Hour)}
 	_, err = ca.signAndWrite(template, key, o.Cert, o.Key)
-	check(t, err)
+	assert.OK(t, err)
 	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
 	combined := slices.Concat([]byte("\ufeff"), keyPEM, []byte("subject=n1\n"), read(t, o.Cert))
-	check(t, os.WriteFile(o.Cert, bytes.ReplaceAll(combined, []byte("\n"), []byte("\r\n")), 0o600))
+	assert.OK(t, os.WriteFile(o.Cert, bytes.ReplaceAll(combined, []byte("\n"), []byte("\r\n")), 0o600))
 	o.Key = o.Cert
 	s, err := Load(o)
-	check(t, err)
+	assert.OK(t, err)
 	if !s.Expiry().Equal(ca.Cert.NotAfter) {
 		t.Errorf("Expiry = %v, want the CA's earlier %v", s.Expiry(), ca.Cert.NotAfter)
 	}
@@ -117,11 +112,11 @@ func TestPKCS1InCombinedWindowsFile(t *testing.T) {
 func TestOpenAuthority(t *testing.T) {
 	o, first := issue(t, t.TempDir(), "n1", time.Hour)
 	other, _ := issue(t, t.TempDir(), "n1", time.Hour)
-	check(t, os.WriteFile(o.CA, append(read(t, other.CA), read(t, o.CA)...), 0o600))
+	assert.OK(t, os.WriteFile(o.CA, append(read(t, other.CA), read(t, o.CA)...), 0o600))
 	if _, again := issue(t, filepath.Dir(o.CA), "n1", time.Hour); again.Created || !again.Cert.Equal(first.Cert) {
 		t.Error("the CA was not found in the bundle")
 	}
-	check(t, os.Remove(o.CA+"-key"))
+	assert.OK(t, os.Remove(o.CA+"-key"))
 	if _, err := OpenAuthority(o.CA, o.CA+"-key", "test", time.Now()); err == nil {
 		t.Error("a CA without its key was replaced")
 	}
@@ -132,7 +127,7 @@ func TestCheckName(t *testing.T) {
 		DNSNames:    []string{"n1", "db1.example.com", "localhost"},
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv4(192, 0, 2, 1)},
 	}
-	check(t, CheckName(cert, "n1", ""))
+	assert.OK(t, CheckName(cert, "n1", ""))
 	for address, want := range map[string]bool{
 		"DB1.example.com:1": true, "192.0.2.1:1": true,
 		"db2.example.com:1": false, "127.0.0.1:1": false, "localhost:1": false, "": false,

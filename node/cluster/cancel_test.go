@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/ring"
 )
 
@@ -75,9 +76,7 @@ func TestCancelDuringFinish(t *testing.T) {
 		mustDecide(t, s, Cancel(id, false))
 		return true
 	}
-	if err := errors.Join(s.Retire(t.Context(), s.View().Rings()), s.Finish(t.Context(), drained)); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, errors.Join(s.Retire(t.Context(), s.View().Rings()), s.Finish(t.Context(), drained)))
 	run(t, s)
 	if v := s.View(); v.members["n2"].Status != Up || !v.Placed("n2") {
 		t.Error(describe(v))

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 // Candidates uploaded concurrently to two nodes are both kept until activation or a keyspace drop.
@@ -16,9 +18,7 @@ func TestCandidates(t *testing.T) {
 	nominate := func(to *State, candidates ...byte) {
 		t.Helper()
 		for _, c := range candidates {
-			if err := to.Nominate(ctx, "carts", Candidate{SHA256: hash{c}, Size: 9, Check: json.RawMessage(`{"outcome":"lawful"}`)}); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, to.Nominate(ctx, "carts", Candidate{SHA256: hash{c}, Size: 9, Check: json.RawMessage(`{"outcome":"lawful"}`)}))
 		}
 	}
 	want := func(candidates ...byte) {
@@ -55,9 +55,7 @@ func TestCandidates(t *testing.T) {
 	want(1, 2, 3)
 	const unlawful = `{"outcome":"unlawful"}`
 	for _, c := range []byte{3, 4} { // uploaded through the peer; unknown
-		if err := s.Recheck(ctx, "carts", hash{c}, json.RawMessage(unlawful)); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, s.Recheck(ctx, "carts", hash{c}, json.RawMessage(unlawful)))
 	}
 	want(1, 2, 3)
 	for _, c := range peer.View().Candidates("carts") {
@@ -69,9 +67,7 @@ func TestCandidates(t *testing.T) {
 		t.Fatal(err)
 	}
 	want(1, 3)
-	if err := s.Unbind(ctx, "carts"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Unbind(ctx, "carts"))
 	want(1, 3) // candidate 2 is now in the binding history
 	for i := range byte(2 * maxCandidates) {
 		nominate(s, 100+i)
@@ -79,9 +75,7 @@ func TestCandidates(t *testing.T) {
 	if want := 1 + maxCandidates; len(s.View().Candidates("carts")) != want {
 		t.Errorf("%d candidates are kept, want %d", len(s.View().Candidates("carts")), want)
 	}
-	if err := s.DropKeyspace(ctx, "carts"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.DropKeyspace(ctx, "carts"))
 	want()
 	if _, err := s.PutKeyspace(ctx, keyspace("carts")); err != nil {
 		t.Fatal(err)

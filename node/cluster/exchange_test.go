@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"dynamo/internal/assert"
 )
 
 // A change is visible on all reachable nodes when the call returns.
@@ -46,23 +48,17 @@ func TestPartitionedNodeCatchesUp(t *testing.T) {
 			states[i] = h.open(t, fmt.Sprintf("n%d", i+1), f, &disks[i], &logs{})
 		}
 		ctx := t.Context()
-		must := func(err error) {
-			t.Helper()
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
 		put := func(i int, name string) {
 			t.Helper()
 			_, err := states[i].PutKeyspace(ctx, keyspace(name))
-			must(err)
+			assert.OK(t, err)
 		}
 		put(0, "old")
 		h.setUnreachable("n3", true)
 		put(0, "carts")
-		must(states[1].DropKeyspace(ctx, "old"))
+		assert.OK(t, states[1].DropKeyspace(ctx, "old"))
 		_, err := states[1].Bind(ctx, Binding{Keyspace: "carts", SHA256: [32]byte{1}})
-		must(err)
+		assert.OK(t, err)
 		put(2, "island")
 		if _, ok := states[2].View().Keyspace("carts"); ok {
 			t.Fatal("n3 was not partitioned")
@@ -85,8 +81,8 @@ func TestPartitionedNodeCatchesUp(t *testing.T) {
 			}
 		}
 		// A node that was down during the changes catches up after a restart.
-		must(states[2].Close())
-		must(states[0].DropKeyspace(ctx, "carts"))
+		assert.OK(t, states[2].Close())
+		assert.OK(t, states[0].DropKeyspace(ctx, "carts"))
 		put(0, "carts")
 		states[2] = h.open(t, "n3", f, &disks[2], &logs{})
 		advanceTime(5 * syncInterval)
@@ -96,7 +92,7 @@ func TestPartitionedNodeCatchesUp(t *testing.T) {
 			t.Error("n3 did not catch up")
 		}
 		for _, s := range states {
-			must(s.Close())
+			assert.OK(t, s.Close())
 		}
 	})
 }
@@ -135,9 +131,7 @@ func TestReachable(t *testing.T) {
 		h := newHub()
 		o := h.options("n1", clusterFile(3), &disk{}, &logs{})
 		s, err := Open(o)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		defer s.Close()
 		e := o.Gossip.(*fakeGossip).events
 		is := func(want bool, when string) {
@@ -213,9 +207,7 @@ func TestProbes(t *testing.T) {
 			return errPartitioned
 		}
 		s, err := Open(o)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		defer s.Close()
 		set := func(up, hang bool) (before int) {
 			mu.Lock()
@@ -262,9 +254,7 @@ func TestUnresponsiveMember(t *testing.T) {
 		o := h.options("n1", clusterFile(3), &disk{}, &logs{})
 		o.Exchange = unresponsiveExchange
 		s, err := Open(o)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		start := time.Now()
 		if _, err := s.PutKeyspace(t.Context(), keyspace("carts")); err != nil {
 			t.Fatal(err)

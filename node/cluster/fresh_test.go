@@ -3,6 +3,8 @@ package cluster
 import (
 	"errors"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 // A fresh node does not share its metadata. It adopts the cluster's, or persists its own after
@@ -17,9 +19,7 @@ func TestFreshNode(t *testing.T) {
 		o := hub.options("n2", clusterFile(4), d, l) // n4 is not known to the others
 		o.Outside = func() bool { return outside }
 		s, err := Open(o)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		t.Cleanup(func() { _ = s.Close() })
 		return s
 	}
@@ -53,9 +53,7 @@ func TestFreshNode(t *testing.T) {
 		t.Fatalf("fresh node did not adopt the metadata: %d bytes, %v", len(state), err)
 	}
 	members(s, 3)
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Close())
 	s = open()
 	members(s, 3)
 	outside = true
@@ -102,9 +100,7 @@ func TestFoundersAgreeOnClusterID(t *testing.T) {
 	claim(t, a, 1)
 	claim(t, b, 2)
 	earlier := a.View().ClusterID()
-	if err := errors.Join(a.joinEncoded(b.View().encoded), b.joinEncoded(a.View().encoded)); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, errors.Join(a.joinEncoded(b.View().encoded), b.joinEncoded(a.View().encoded)))
 	if got := b.View().Lineage(); got.ID != a.View().ClusterID() || !got.Has(earlier) || l.count("level=ERROR") > 0 {
 		t.Errorf("%+v\n%s", got, l)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 )
 
@@ -185,9 +186,7 @@ func (h *hub) exchange(from string) func(context.Context, string, [32]byte, []by
 func (h *hub) open(t *testing.T, id string, f *config.Cluster, d *disk, l *logs) *State {
 	t.Helper()
 	s, err := Open(h.options(id, f, d, l))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	h.mu.Lock()
 	h.mu.states[id] = s
 	h.mu.Unlock()
@@ -218,9 +217,7 @@ func open(t *testing.T, f *config.Cluster, id string, d *disk) *State {
 	t.Helper()
 	l := &logs{}
 	s, err := Open(Options{Self: id, File: f, Load: d.load, Save: d.save, Now: time.Now, Logger: l.logger()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	return s
 }

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dynamo/internal/assert"
 	"dynamo/node/ring"
 )
 
@@ -299,9 +300,7 @@ func TestWeightChanges(t *testing.T) {
 func TestRemovedDiskIsRejected(t *testing.T) {
 	s := openIsolated(t, clusterFile(4), &disk{})
 	old, fresh := Identity{Node: "n4", Disk: [16]byte{4}, Boot: 7}, Identity{Node: "n4", Disk: [16]byte{5}, Boot: 1}
-	if err := s.Admit(old); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Admit(old))
 	if _, err := s.Decide(t.Context(), Remove("n4")); err != nil {
 		t.Fatal(err)
 	}
@@ -316,7 +315,5 @@ func TestRemovedDiskIsRejected(t *testing.T) {
 	if err := s.Admit(old); !errors.Is(err, ErrNotMember) || !strings.Contains(err.Error(), "empty data directory") {
 		t.Fatalf("Admit with the old disk: got %v, want ErrNotMember with advice", err)
 	}
-	if err := s.Admit(fresh); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Admit(fresh))
 }

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 )
 
@@ -126,19 +127,13 @@ func TestOptionUpdateKeepsResolver(t *testing.T) {
 func TestUpdateByOlderRelease(t *testing.T) {
 	s := openIsolatedAs(t, clusterFile(3), "n1")
 	ttl := config.KeyspaceOptions()[6]
-	if err := setOption(s, ttl, "1h"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, setOption(s, ttl, "1h"))
 	key, k := keyspaceKey(config.DefaultKeyspace), defaultKeyspace(s)
 	k.TTL, k.stamps = 0, nil
 	body, err := json.Marshal(k.body())
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	theirs := record{version: s.View().doc.records[key].version + 1, writer: "n2", body: body}
-	if err := s.join(records{key: theirs}); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.join(records{key: theirs}))
 	if got := s.View().doc.records[key]; !reflect.DeepEqual(got, theirs) {
 		t.Errorf("the record is %s, want %s", got.body, body)
 	}

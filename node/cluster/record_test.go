@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"dynamo/internal/assert"
 )
 
 func drawRecords(t *rapid.T, label string) records {
@@ -87,9 +89,7 @@ func TestJoinConverges(t *testing.T) {
 			}
 		}
 		want, digest, err := document{"demo", 16, nodes[0]}.encode()
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		for _, n := range nodes[1:] {
 			got, d, err := document{"demo", 16, n}.encode()
 			if err != nil || d != digest || !bytes.Equal(got, want) {
@@ -104,9 +104,7 @@ func TestDocumentRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := document{rapid.StringN(0, 20, 60).Draw(t, "cluster"), rapid.IntRange(0, 65536).Draw(t, "q"), drawRecords(t, "n")}
 		b, _, err := d.encode()
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		got, err := decode(b)
 		if err != nil || got.cluster != d.cluster || got.partitions != d.partitions || !equal(got.records, d.records) {
 			t.Fatalf("unexpected result: %v %+v", err, got)
@@ -126,9 +124,7 @@ func TestDocumentGolden(t *testing.T) {
 		"future/x":  {version: 300, writer: "n2", body: []byte{0xff}},
 	}}
 	b, digest, err := d.encode()
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	body, sum := b[:len(b)-sha256.Size], b[len(b)-sha256.Size:]
 	const want = "44595354" + "01" + "0464656d6f" + "8002" + "02" +
 		"086675747572652f78" + "ac02" + "026e32" + "01ff" +
@@ -172,14 +168,10 @@ func seal(b []byte) []byte {
 
 func FuzzDecode(f *testing.F) {
 	initial, err := bootstrapRecords(clusterFile(3))
-	if err != nil {
-		f.Fatal(err)
-	}
+	assert.OK(f, err)
 	for _, rs := range []records{nil, initial, {"future/x": {version: 9, writer: "n", body: []byte("z")}}} {
 		b, _, err := document{"demo", 16, rs}.encode()
-		if err != nil {
-			f.Fatal(err)
-		}
+		assert.OK(f, err)
 		f.Add(b[:len(b)-sha256.Size])
 	}
 	f.Add([]byte("DYST\x01\x00\x10\xff\xff\xff\x7f"))
@@ -214,9 +206,7 @@ func FuzzBodies(f *testing.F) {
 	f.Add("identity/00", []byte(`{"disk":"00","boot":1}`))
 	f.Fuzz(func(t *testing.T, key string, body []byte) {
 		rs, err := bootstrapRecords(clusterFile(1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		rs[key] = record{version: 2, writer: "n9", body: body}
 		v, err := newView(document{"demo", 16, rs}, nil)
 		if err != nil {

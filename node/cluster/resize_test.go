@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/ring"
 )
@@ -29,9 +30,7 @@ func TestResize(t *testing.T) {
 	}
 	before := s.View()
 	v, err := s.ResizeKeyspace(t.Context(), resized(3))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	k, _ := v.Keyspace("notes")
 	if k.N != 3 || k.W != 2 || !k.Resizing() || !v.Moving() || v.Rings() == before.Rings() {
 		t.Fatalf("%+v, moving %t, rings %q", k, v.Moving(), v.Rings())
@@ -55,9 +54,7 @@ func TestResize(t *testing.T) {
 	if err := s.Retire(t.Context(), before.Rings()); err != nil || !s.View().Moving() {
 		t.Fatalf("Retire with outdated rings: %v", err)
 	}
-	if err := s.Retire(t.Context(), changing); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Retire(t.Context(), changing))
 	v = s.View()
 	if k, _ := v.Keyspace("notes"); k.Resizing() || k.copies() != (Copies{3, 1, 3}) || v.Moving() || v.Quorums(0, k) != nil {
 		t.Fatalf("in the end %+v", k)
@@ -78,9 +75,7 @@ func TestOldReleasesUseOriginalN(t *testing.T) {
 		func() (*View, error) { return s.ResizeKeyspace(t.Context(), resized(3)) },
 	} {
 		v, err := put()
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		var old struct{ N, R, W int }
 		if err := json.Unmarshal(v.doc.records[keyspaceKey("notes")].body, &old); err != nil || old.N != 1 || old.W != 1 {
 			t.Fatalf("unexpected result: %+v, %v", old, err)
@@ -90,9 +85,7 @@ func TestOldReleasesUseOriginalN(t *testing.T) {
 	if k, _ := v.Keyspace("notes"); fmt.Sprint(k.Numbers) != "[{1 1 1} {5 3 3} {3 2 2}]" || k.N != 3 {
 		t.Fatalf("unexpected result: %+v", k)
 	}
-	if err := s.Retire(t.Context(), v.Rings()); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Retire(t.Context(), v.Rings()))
 	if b := string(s.View().doc.records[keyspaceKey("notes")].body); !strings.Contains(b, `"n":3,"r":2,"w":2`) || strings.Contains(b, "numbers") {
 		t.Fatal(b)
 	}
@@ -149,9 +142,7 @@ func TestResizesConverge(t *testing.T) {
 					return
 				}
 			}
-			if err := s.Retire(backgroundContext(), s.View().Rings()); err != nil {
-				r.Fatal(err)
-			}
+			assert.OK(r, s.Retire(backgroundContext(), s.View().Rings()))
 		}
 		for range rapid.IntRange(1, 40).Draw(r, "steps") {
 			s := states[rapid.IntRange(0, n-1).Draw(r, "at")]
@@ -180,9 +171,7 @@ func TestResizesConverge(t *testing.T) {
 			case 4:
 				syncTo(s, states[rapid.IntRange(0, n-1).Draw(r, "with")])
 			}
-			if err != nil {
-				r.Fatal(err)
-			}
+			assert.OK(r, err)
 			for _, a := range states {
 				for _, b := range states {
 					if !slices.ContainsFunc(known(a).activeCopies(), func(x Copies) bool {

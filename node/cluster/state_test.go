@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 )
 
@@ -67,16 +68,10 @@ func TestMetadataSurvivesRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	bound, err := s.Bind(t.Context(), Binding{Keyspace: "carts", SHA256: [32]byte{7}, Builtin: "union", Size: 9, ABI: "wasi", Lawful: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Admit(Identity{Node: "n2", Disk: [16]byte{2}, Boot: 3}); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
+	assert.OK(t, s.Admit(Identity{Node: "n2", Disk: [16]byte{2}, Boot: 3}))
 	want := s.View()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Close())
 	if _, err := s.PutKeyspace(t.Context(), keyspace("late")); !errors.Is(err, ErrClosed) {
 		t.Errorf("after Close: got %v, want ErrClosed", err)
 	}
@@ -126,9 +121,7 @@ func TestFileChangedAfterBootstrap(t *testing.T) {
 	h, d, l := newHub(), &disk{}, &logs{}
 	s := h.open(t, "n1", clusterFile(3), d, l)
 	ring := s.View().Ring
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Close())
 	f := clusterFile(4)
 	f.Nodes[0].HTTP, f.Nodes[0].Weight, f.Nodes[1].Zone = "127.0.0.1:9999", 5, "z"
 	f.Keyspaces = []config.Keyspace{f.NewKeyspace("new")}
@@ -155,9 +148,7 @@ func TestFileChangedAfterBootstrap(t *testing.T) {
 	m.HTTP, m.Zone = "127.0.0.1:1", "q"
 	body, _ := json.Marshal(m)
 	state, digest, err := document{"demo", 16, records{"member/n1": {version: 9, writer: "n3", body: body}}}.encode()
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if _, _, err := s.Sync(digest, state); err != nil {
 		t.Fatal(err)
 	}
@@ -170,9 +161,7 @@ func TestKeyspaceLifecycle(t *testing.T) {
 	t.Parallel()
 	ctx, s := t.Context(), openIsolated(t, clusterFile(3), &disk{})
 	v, err := s.PutKeyspace(ctx, keyspace("carts"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	ring := v.Ring
 	k, ok := v.Keyspace("carts")
 	if !ok || k.Generation != 1 || len(v.Keyspaces()) != 2 || v.DroppedIDs() != nil {
@@ -200,9 +189,7 @@ func TestKeyspaceLifecycle(t *testing.T) {
 	if _, err := s.Bind(ctx, Binding{Keyspace: "carts", SHA256: [32]byte{1}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.DropKeyspace(ctx, "carts"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.DropKeyspace(ctx, "carts"))
 	if _, ok := s.View().Keyspace("carts"); ok || !slices.Equal(s.View().DroppedIDs(), []uint64{KeyspaceID("carts", 1)}) {
 		t.Error("the keyspace was not dropped")
 	}
@@ -243,9 +230,7 @@ func TestResolverHistory(t *testing.T) {
 	bind := func(sha byte, lawful bool) Binding {
 		t.Helper()
 		b, err := s.Bind(ctx, Binding{Keyspace: "carts", SHA256: [32]byte{sha}, Lawful: lawful})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		return b
 	}
 	active := func(sha byte, version int, epoch uint64) {
@@ -263,9 +248,7 @@ func TestResolverHistory(t *testing.T) {
 	active(5, 2, 2)
 	bind(5, false) // the same module with another verdict
 	active(5, 3, 3)
-	if err := s.Activate(ctx, "carts", 1); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Activate(ctx, "carts", 1))
 	active(9, 4, 4)
 	if err := s.Activate(ctx, "carts", 4); err != nil || len(s.View().Bindings("carts")) != 4 {
 		t.Errorf("activating the active version: %v", err)
@@ -275,15 +258,11 @@ func TestResolverHistory(t *testing.T) {
 			t.Errorf("version %d: got %v, want ErrUnknown", version, err)
 		}
 	}
-	if err := s.Unbind(ctx, "carts"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Unbind(ctx, "carts"))
 	if _, ok := s.View().Active("carts"); ok || len(s.View().Bindings("carts")) != 4 {
 		t.Error("Unbind must deactivate the resolver and keep the history")
 	}
-	if err := s.Activate(ctx, "carts", 4); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Activate(ctx, "carts", 4))
 	active(9, 5, 5)
 	if err := s.Unbind(ctx, "nope"); !errors.Is(err, ErrUnknown) {
 		t.Error(err)
@@ -296,9 +275,7 @@ func TestShadow(t *testing.T) {
 	s, peer := openIsolated(t, clusterFile(3), &disk{}), openIsolated(t, clusterFile(3), &disk{})
 	shadow := func(candidate byte) {
 		t.Helper()
-		if err := s.Shadow(t.Context(), "carts", [32]byte{candidate}); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, s.Shadow(t.Context(), "carts", [32]byte{candidate}))
 		if _, _, err := peer.Sync(s.View().Digest, s.View().encoded); err != nil {
 			t.Fatal(err)
 		}
@@ -322,9 +299,7 @@ func TestShadow(t *testing.T) {
 	for _, candidate := range []byte{1, 2, 2, 0, 3} {
 		shadow(candidate)
 	}
-	if err := s.DropKeyspace(t.Context(), "carts"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.DropKeyspace(t.Context(), "carts"))
 	if _, err := s.PutKeyspace(t.Context(), keyspace("carts")); err != nil {
 		t.Fatal(err)
 	}
@@ -355,9 +330,7 @@ func TestRelease(t *testing.T) {
 			if got, there := s.View().Releases("default"), peer.View().Releases("default"); got != n || there != n {
 				t.Fatalf("%d and %d releases, want %d", got, there, n)
 			}
-			if err := s.Release(t.Context(), "default"); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, s.Release(t.Context(), "default"))
 		}
 	}
 	const golden = `{"keyspace":"default","generation":1,"epoch":2,"sha256":"0100000000000000000000000000000000000000000000000000000000000000","count":3}`
@@ -372,9 +345,7 @@ func TestLaterLawCheckChangesNoVersion(t *testing.T) {
 	t.Parallel()
 	ctx, s := t.Context(), openIsolated(t, clusterFile(3), &disk{})
 	b, err := s.Bind(ctx, Binding{Keyspace: "default", SHA256: [32]byte{1}, Outcome: "untested"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	certify := func(b Binding, lawful bool, outcome string) error {
 		b.Lawful, b.Outcome = lawful, outcome
 		return s.Certify(ctx, b)
@@ -384,9 +355,7 @@ func TestLaterLawCheckChangesNoVersion(t *testing.T) {
 		outcome string
 		want    string
 	}{{false, "inconclusive", "inconclusive"}, {true, "lawful", "lawful"}, {false, "inconclusive", "lawful"}} {
-		if err := certify(b, step.lawful, step.outcome); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, certify(b, step.lawful, step.outcome))
 		now, _ := s.View().Active("default")
 		if len(s.View().Bindings("default")) != 1 || now.Version != b.Version || now.Epoch != b.Epoch || now.Verdict() != step.want || now.Lawful != (step.want == "lawful") {
 			t.Errorf("%s: %+v", step.outcome, now)
@@ -416,9 +385,7 @@ func TestConcurrentBindings(t *testing.T) {
 		}
 	}
 	digest, state, err := b.Sync(a.View().Digest, a.View().encoded)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if d, rest, err := a.Sync(digest, state); err != nil || d != digest || rest != nil {
 		t.Fatal(err, rest)
 	}
@@ -444,9 +411,7 @@ func TestUnknownRecordsArePreserved(t *testing.T) {
 	rs["future/thing"] = record{version: 4, writer: "n2", body: []byte("?")}
 	rs["keyspace/odd"] = record{version: 4, writer: "n2", body: []byte("?")}
 	state, digest, err := document{"demo", 16, rs}.encode()
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if got, rest, err := s.Sync(digest, state); err != nil || got != digest || rest != nil {
 		t.Fatal(err)
 	}
@@ -481,9 +446,7 @@ func TestSyncRejectsInvalidMetadata(t *testing.T) {
 		"invalid ring":    {document{"demo", 16, invalid}, nil},
 	} {
 		state, digest, err := c.d.encode()
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if _, _, err := s.Sync(digest, state); err == nil || (c.want != nil && !errors.Is(err, c.want)) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -513,9 +476,7 @@ func TestChangeIsDurableBeforePublished(t *testing.T) {
 		}
 	}
 	s, err := Open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	before, announced := s.View(), len(g.set)
 	d.failWith(errPartitioned)
@@ -559,9 +520,7 @@ func TestAdmit(t *testing.T) {
 	}
 	// A boot that another node has seen counts here too.
 	peer := openIsolated(t, clusterFile(3), new(disk))
-	if err := peer.Admit(Identity{Node: "n3", Disk: [16]byte{3}, Boot: 8}); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, peer.Admit(Identity{Node: "n3", Disk: [16]byte{3}, Boot: 8}))
 	if _, _, err := s.Sync(peer.View().Digest, peer.View().encoded); err != nil {
 		t.Fatal(err)
 	}

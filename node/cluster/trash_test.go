@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"dynamo/internal/assert"
 )
 
 // trashPair is two members that exchange metadata only when a change or the test does so.
@@ -29,8 +31,8 @@ func newTrashPair(t *testing.T) *trashPair {
 		}
 		return p.b.Sync(digest, state)
 	}
-	p.must(p.create(p.a))
-	p.must(p.a.TrashKeyspace(t.Context(), "x"))
+	assert.OK(p, p.create(p.a))
+	assert.OK(p, p.a.TrashKeyspace(t.Context(), "x"))
 	return p
 }
 
@@ -39,11 +41,6 @@ func (p *trashPair) want(err, want error) {
 	if !errors.Is(err, want) {
 		p.Fatalf("got %v, want %v", err, want)
 	}
-}
-
-func (p *trashPair) must(err error) {
-	p.Helper()
-	p.want(err, nil)
 }
 
 func (p *trashPair) create(s *State) error {
@@ -94,23 +91,23 @@ func TestTrashGenerations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTrashPair(t)
 		options := p.a.View().Trash()[0].Keyspace
-		p.must(p.create(p.a))
+		assert.OK(p, p.create(p.a))
 		p.want(p.undelete(1), ErrConflict)
-		p.must(p.a.TrashKeyspace(t.Context(), "x"))
-		p.must(p.undelete(1))
+		assert.OK(p, p.a.TrashKeyspace(t.Context(), "x"))
+		assert.OK(p, p.undelete(1))
 		p.wantGenerations(1, 2)
 		if got, _ := p.b.View().Keyspace("x"); !reflect.DeepEqual(got, options) {
 			t.Errorf("got %+v, want %+v", got, options)
 		}
 
 		// The most recent drop counts, not the highest generation.
-		p.must(p.a.TrashKeyspace(t.Context(), "x"))
-		p.must(p.a.PurgeKeyspace(t.Context(), "x", 0))
+		assert.OK(p, p.a.TrashKeyspace(t.Context(), "x"))
+		assert.OK(p, p.a.PurgeKeyspace(t.Context(), "x", 0))
 		p.want(p.a.PurgeKeyspace(t.Context(), "x", 0), ErrUnknown)
 		if err := p.undelete(0); !errors.Is(err, ErrUnknown) || !strings.Contains(err.Error(), "--generation 2") {
 			t.Errorf("undelete after a purge: %v", err)
 		}
-		p.must(p.create(p.a))
+		assert.OK(p, p.create(p.a))
 		p.wantGenerations(3, 2)
 	})
 }
@@ -143,7 +140,7 @@ func TestInterruptedUndeleteBlocksPurges(t *testing.T) {
 		if purged, err := p.a.Evict(t.Context(), p.a.View().Trash()[0], "in a test"); purged || err != nil {
 			t.Fatalf("Evict = %t, %v; want false, nil", purged, err)
 		}
-		p.must(p.a.FinishUndeletes(t.Context()))
+		assert.OK(p, p.a.FinishUndeletes(t.Context()))
 		p.wantGenerations(1)
 	})
 }
@@ -152,10 +149,10 @@ func TestOldSnapshotCannotPurgeUndeletedKeyspace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTrashPair(t)
 		snapshot := openIsolatedAs(t, clusterFile(2), "n2")
-		p.must(snapshot.joinEncoded(p.b.View().encoded))
-		p.must(p.undelete(0))
-		p.must(snapshot.PurgeKeyspace(t.Context(), "x", 0))
-		p.must(p.a.joinEncoded(snapshot.View().encoded))
+		assert.OK(p, snapshot.joinEncoded(p.b.View().encoded))
+		assert.OK(p, p.undelete(0))
+		assert.OK(p, snapshot.PurgeKeyspace(t.Context(), "x", 0))
+		assert.OK(p, p.a.joinEncoded(snapshot.View().encoded))
 		p.wantGenerations(1)
 	})
 }
@@ -163,12 +160,12 @@ func TestOldSnapshotCannotPurgeUndeletedKeyspace(t *testing.T) {
 func TestConcurrentUpdateDoesNotRevivePurgedKeyspace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTrashPair(t)
-		p.must(p.undelete(0))
+		assert.OK(p, p.undelete(0))
 		k, _ := p.b.View().Keyspace("x")
 		k.MaxValueBytes++
 		_, err := p.b.PutKeyspace(t.Context(), k)
-		p.must(err)
-		p.must(p.a.DropKeyspace(t.Context(), "x"))
+		assert.OK(p, err)
+		assert.OK(p, p.a.DropKeyspace(t.Context(), "x"))
 		p.wantGenerations(0)
 	})
 }
@@ -178,9 +175,7 @@ func TestTrashRecordFormat(t *testing.T) {
 	const body = `{"name":"x","generation":2,"sequence":1,"dropped_ms":1000,"options":` +
 		`{"name":"x","generation":2,"n":2,"r":1,"w":2,"conflict":"lww","durability":"sync","max_value_bytes":9}}`
 	r := record{version: 13, writer: "n2", body: []byte(body)}
-	if err := s.join(records{"trash/x/2": r, "trash/x/3": r}); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.join(records{"trash/x/2": r, "trash/x/3": r}))
 	got := s.View().Trash()
 	if len(got) != 1 || got[0].Drop != 3 || !got[0].Restoring || got[0].MaxValueBytes != 9 || got[0].DroppedAt.Unix() != 1 {
 		t.Errorf("got %+v", got)
@@ -194,7 +189,7 @@ func TestUndeleteReachesMemberThatJustReturned(t *testing.T) {
 		if p.a.Reachable("n2") {
 			t.Fatal("n2 still counts as reachable")
 		}
-		p.must(p.undelete(0))
+		assert.OK(p, p.undelete(0))
 		p.wantGenerations(1)
 	})
 }
@@ -203,13 +198,13 @@ func TestPurgeMissesConcurrentCreation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTrashPair(t)
 		p.intercept = func() error { return errors.New("network partition") }
-		p.must(errors.Join(p.create(p.a), p.create(p.b), p.a.DropKeyspace(t.Context(), "x")))
+		assert.OK(p, errors.Join(p.create(p.a), p.create(p.b), p.a.DropKeyspace(t.Context(), "x")))
 		p.exchange()
 		p.wantGenerations(0, 1, 2)
 		if purged, err := p.a.Evict(t.Context(), p.a.View().Held()[0], "in a test"); purged || err != nil {
 			t.Fatalf("Evict = %t, %v; want false, nil", purged, err)
 		}
-		p.must(p.a.PurgeKeyspace(t.Context(), "x", 2))
+		assert.OK(p, p.a.PurgeKeyspace(t.Context(), "x", 2))
 		p.exchange()
 		p.wantGenerations(0, 1)
 	})
@@ -218,18 +213,18 @@ func TestPurgeMissesConcurrentCreation(t *testing.T) {
 func TestUpdatesOfDroppedGenerationDoNotDestroyTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTrashPair(t)
-		p.must(p.undelete(0))
+		assert.OK(p, p.undelete(0))
 		p.intercept = func() error { return errors.New("network partition") }
-		p.must(errors.Join(p.a.DropKeyspace(t.Context(), "x"), p.create(p.a)))
+		assert.OK(p, errors.Join(p.a.DropKeyspace(t.Context(), "x"), p.create(p.a)))
 		k, _ := p.b.View().Keyspace("x")
 		for range 5 {
 			k.MaxValueBytes++
 			_, err := p.b.PutKeyspace(t.Context(), k)
-			p.must(err)
+			assert.OK(p, err)
 		}
 		p.exchange()
 		p.wantGenerations(0, 2)
-		p.must(p.create(p.a))
+		assert.OK(p, p.create(p.a))
 		p.exchange()
 		p.wantGenerations(3, 2)
 	})
@@ -237,6 +232,6 @@ func TestUpdatesOfDroppedGenerationDoNotDestroyTheNext(t *testing.T) {
 
 func (p *trashPair) exchange() {
 	p.Helper()
-	p.must(p.a.joinEncoded(p.b.View().encoded))
-	p.must(p.b.joinEncoded(p.a.View().encoded))
+	assert.OK(p, p.a.joinEncoded(p.b.View().encoded))
+	assert.OK(p, p.b.joinEncoded(p.a.View().encoded))
 }

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/ring"
 )
 
@@ -14,16 +15,12 @@ func TestUnfilledReports(t *testing.T) {
 		{[]ring.Partition{3, 1, 3}, []uint64{id}},
 		{[]ring.Partition{2}, []uint64{id, id + 1}}, // the second keyspace does not exist
 	} {
-		if err := s.ReportUnfilled(t.Context(), u); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, s.ReportUnfilled(t.Context(), u))
 	}
 	if got, want := s.View().Unfilled(), (Unfilled{[]ring.Partition{1, 2, 3}, []uint64{id}}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
-	if err := s.AcceptLoss(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.AcceptLoss(t.Context()))
 	if got := s.View().Unfilled(); len(got.Partitions) > 0 {
 		t.Errorf("after AcceptLoss: got %v", got)
 	}

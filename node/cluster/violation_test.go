@@ -2,21 +2,17 @@ package cluster
 
 import (
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func TestViolation(t *testing.T) {
 	ctx, s := t.Context(), openIsolated(t, clusterFile(3), &disk{})
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	bind := func(b Binding) Binding {
 		t.Helper()
 		b.Keyspace = "default"
 		b, err := s.Bind(ctx, b)
-		must(err)
+		assert.OK(t, err)
 		return b
 	}
 	expect := func(step, verdict string, quarantined bool) {
@@ -28,14 +24,14 @@ func TestViolation(t *testing.T) {
 	}
 
 	b := bind(Binding{SHA256: [32]byte{1}, Outcome: "untested"})
-	must(s.RecordViolation(ctx, b, 0, "reason"))
+	assert.OK(t, s.RecordViolation(ctx, b, 0, "reason"))
 	expect("violation", "unlawful", true)
 	b.Lawful, b.Outcome = true, "lawful"
-	must(s.Certify(ctx, b))
+	assert.OK(t, s.Certify(ctx, b))
 	expect("a later test that passes", "unlawful", true)
-	must(s.Release(ctx, "default"))
+	assert.OK(t, s.Release(ctx, "default"))
 	expect("release", "untested", false)
-	must(s.RecordViolation(ctx, b, 0, "reason"))
+	assert.OK(t, s.RecordViolation(ctx, b, 0, "reason"))
 	expect("a violation from before the release", "untested", false)
 
 	// Release 0.4 wrote the plain outcome, both at an upload with check=warn and after a retest.
@@ -43,11 +39,11 @@ func TestViolation(t *testing.T) {
 	expect("upload of 0.4", "unlawful", false)
 	b = bind(Binding{SHA256: [32]byte{3}, Outcome: "untested"})
 	b.Outcome = "unlawful"
-	must(s.Certify(ctx, b))
+	assert.OK(t, s.Certify(ctx, b))
 	expect("retest of 0.4", "unlawful", true)
 
 	b = bind(Binding{SHA256: [32]byte{4}, Outcome: "untested", Waived: true})
 	b.Outcome = "unlawful"
-	must(s.Certify(ctx, b))
+	assert.OK(t, s.Certify(ctx, b))
 	expect("retest after a waived check", "unlawful", false)
 }

@@ -14,15 +14,15 @@ import (
 	"unicode/utf16"
 
 	"pgregory.net/rapid"
+
+	"dynamo/internal/assert"
 )
 
 func TestShippedFiles(t *testing.T) {
 	for _, name := range []string{"local", "five"} {
 		path := filepath.Join("..", "..", "configs", name+".yaml")
 		c, err := Load(path, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		for _, n := range c.Nodes {
 			if err := c.CheckExposure(n); err != nil {
 				t.Error(err)
@@ -38,13 +38,9 @@ func TestShippedFiles(t *testing.T) {
 
 func TestLocalFile(t *testing.T) {
 	path, err := filepath.Abs(filepath.Join("..", "..", "configs", "local.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	c, err := Load(path, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	root := filepath.Dir(filepath.Dir(path))
 	want := Builtin(filepath.Join(root, "data"))
 	want.Name = "demo"
@@ -61,14 +57,10 @@ func TestLocalFile(t *testing.T) {
 // The commented-out settings of the shipped file must be valid when enabled.
 func TestLocalFileWithAuthentication(t *testing.T) {
 	data, err := os.ReadFile(filepath.Join("..", "..", "configs", "local.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	text := strings.NewReplacer("# secret:", "secret:", "# tokens:", "tokens:", "#   - {", "  - {", "127.0.0.1", "10.0.0.1").Replace(string(data))
 	c, err := Parse([]byte(text), Options{File: "/etc/dynamo/c.yaml", Lookup: func(name string) (string, bool) { return "value-of-" + name, true }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	want := []Token{
 		{Name: "ops", Token: "value-of-OPS_TOKEN", Role: RoleAdmin},
 		{Name: "shop", Token: "value-of-SHOP_TOKEN", Role: RoleWrite, Keyspaces: []string{"carts"}},
@@ -100,9 +92,7 @@ keyspaces:                    # created at bootstrap if absent; later changes go
     resolver: ../examples/cart-merge/cart.wasm      # a file, or builtin:NAME
 limits: {}
 `), Options{File: "/x/configs/c.yaml", Lookup: func(name string) (string, bool) { return "{" + name + "}", true }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	want := Builtin("/x/data")
 	want.Name, want.Secret = "demo", "{DYNAMO_SECRET}"
 	want.Tokens = []Token{
@@ -147,9 +137,7 @@ nodes:
   - {id: n2, http: 0.0.0.0:7101, peer: db2:7201, gossip: "[::]:7301", data: /var/lib/dynamo}
   - {id: n3, http: db3:80, peer: db3:7201, gossip: db3:7301, data: /var/lib/dynamo, listen: {http: 127.0.0.1:7101}}
 `), Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for i, want := range []struct{ dial, listen Addresses }{
 		{Addresses{"db1:7101", "db1:7201", "db1:7301"}, Addresses{"0.0.0.0:7101", "db1:7201", "[::]:7301"}},
 		{Addresses{"db2:7101", "db2:7201", "db2:7301"}, Addresses{"0.0.0.0:7101", "db2:7201", "[::]:7301"}},
@@ -184,9 +172,7 @@ func TestFilesInUTF16(t *testing.T) {
 func TestDefaultsFollowTheNumberOfNodes(t *testing.T) {
 	for nodes, want := range map[int]Replication{1: {1, 1, 1}, 2: {2, 2, 2}, 3: {3, 2, 2}, 5: {3, 2, 2}} {
 		c, err := Parse(fileOf(nodes, "keyspaces: [{name: a}, {name: b, n: 1}]"), Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if c.Replication != want {
 			t.Errorf("%d nodes: got %+v, want %+v", nodes, c.Replication, want)
 		}
@@ -211,9 +197,7 @@ func TestReplicationDefaults(t *testing.T) {
 		"{n: 3, r: 3, w: 1}": {3, 3, 1},
 	} {
 		c, err := Parse(fileOf(5, "replication: "+text+"\nkeyspaces: [{name: a}]"), Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		k := c.Keyspaces[0]
 		if c.Replication != want || k.N != want.N || k.R != want.R || k.W != want.W {
 			t.Errorf("%s: got %+v and %+v, want %+v", text, c.Replication, k, want)
@@ -223,9 +207,7 @@ func TestReplicationDefaults(t *testing.T) {
 
 func TestListedDefaultKeyspace(t *testing.T) {
 	c, err := Parse(fileOf(3, "keyspaces: [{name: b}, {name: default, durability: buffered}]"), Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	got := c.BootstrapKeyspaces()
 	if len(got) != 2 || got[1].Conflict != PolicyLWW || got[1].Durability != DurabilityBuffered {
 		t.Errorf("got %+v", got)
@@ -247,9 +229,7 @@ keyspaces:
   - {name: ${NAME}, conflict: "${R_2}", resolver: builtin:cart, max_value_bytes: ${SIZE}}
   - {name: other, conflict: resolver, resolver: ../$$m.wasm}
 `), Options{File: "/etc/c.yaml", Lookup: lookup})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	got := fmt.Sprint(c.Name, " ", c.Secret, " ", c.Insecure, c.Replication, c.Nodes, c.Keyspaces)
 	const want = "my-shop.shop x$y${NAME}a$NAME${NAME} true {2 2 2} " +
 		"[{n1 default 1 h1:81 h1:181 [::1]:2 {  } /n1} {n2 default 1 h2:81 h2:181 [::1]:3 {  } /etc/d/n2}] " +
@@ -264,9 +244,7 @@ func TestLimits(t *testing.T) {
 		t.Error(err)
 	}
 	c, err := Parse(fileOf(1, "limits: {max_value_bytes: 4MiB, resolver_fuel: 1_000, hint_max_bytes: 65536, context_lifetime: 1h30m, min_free_bytes: 0}\nkeyspaces: [{name: a}]"), Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	want := DefaultLimits()
 	want.MaxValueBytes, want.ResolverFuel, want.HintMaxBytes, want.ContextLifetime, want.MinFreeBytes = 4<<20, 1000, 65536, 90*time.Minute, 0
 	if c.Limits != want || c.Keyspaces[0].MaxValueBytes != 4<<20 {
@@ -349,9 +327,7 @@ func TestCheckExposure(t *testing.T) {
 
 func TestValidateKeyspace(t *testing.T) {
 	good := Keyspace{Name: "a", N: 3, R: 2, W: 2, Conflict: PolicyLWW, Durability: DurabilitySync, MaxValueBytes: 1}
-	if err := ValidateKeyspace(good, 3, DefaultLimits()); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, ValidateKeyspace(good, 3, DefaultLimits()))
 	for want, change := range map[string]func(*Keyspace){
 		`name: "A" is not a keyspace name: 1 to 63 of a-z, 0-9, _ and -, starting with a letter`: func(k *Keyspace) { k.Name = "A" },
 		"n: 4 replicas need as many nodes, but the cluster has 3":                                func(k *Keyspace) { k.N = 4 },
@@ -377,9 +353,7 @@ func TestValidateKeyspace(t *testing.T) {
 
 func TestValidateNode(t *testing.T) {
 	good := Node{ID: "n4", Zone: "a", Weight: 1, HTTP: "127.0.0.1:1", Peer: "db4.example:2", Gossip: "[::1]:3"}
-	if err := ValidateNode(good); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, ValidateNode(good))
 	for want, change := range map[string]func(*Node){
 		`id: "" is not allowed here: expected 1 to 63 of A-Z, a-z, 0-9, '.', '_' and '-'`:      func(n *Node) { n.ID = "" },
 		`zone: "a b" is not allowed here: expected 1 to 63 of A-Z, a-z, 0-9, '.', '_' and '-'`: func(n *Node) { n.Zone = "a b" },
@@ -409,9 +383,7 @@ func TestLoadErrors(t *testing.T) {
 		t.Error("Load accepted a directory")
 	}
 	path := filepath.Join(dir, "big.yaml")
-	if err := os.WriteFile(path, []byte(strings.Repeat("#\n", 1<<20)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(path, []byte(strings.Repeat("#\n", 1<<20)), 0o600))
 	if _, err := Load(path, nil); err == nil || err.Error() != path+":1:1: the file is larger than 1MiB" {
 		t.Errorf("got %v", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/cputime"
 )
 
@@ -26,9 +27,7 @@ func TestBadFiles(t *testing.T) {
 		name := strings.TrimSuffix(filepath.Base(path), ".yaml")
 		t.Run(name, func(t *testing.T) {
 			data, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			c, err := Parse(data, Options{File: "f.yaml", Lookup: func(name string) (string, bool) { v, ok := variables[name]; return v, ok }})
 			if err == nil || c != nil {
 				t.Fatalf("accepted: %+v", c)
@@ -38,14 +37,10 @@ func TestBadFiles(t *testing.T) {
 			}
 			golden := strings.TrimSuffix(path, ".yaml") + ".errors"
 			if *rewrite {
-				if err := os.WriteFile(golden, []byte(err.Error()+"\n"), 0o644); err != nil {
-					t.Fatal(err)
-				}
+				assert.OK(t, os.WriteFile(golden, []byte(err.Error()+"\n"), 0o644))
 			}
 			want, readErr := os.ReadFile(golden)
-			if readErr != nil {
-				t.Fatal(readErr)
-			}
+			assert.OK(t, readErr)
 			if got := err.Error() + "\n"; got != string(want) {
 				t.Errorf("got\n%swant\n%s", got, want)
 			}
@@ -205,14 +200,10 @@ func TestHostileFiles(t *testing.T) {
 
 func FuzzParse(f *testing.F) {
 	paths, err := filepath.Glob(filepath.Join("testdata", "bad", "*.yaml"))
-	if err != nil {
-		f.Fatal(err)
-	}
+	assert.OK(f, err)
 	for _, path := range append(paths, filepath.Join("..", "..", "configs", "local.yaml")) {
 		data, err := os.ReadFile(path)
-		if err != nil {
-			f.Fatal(err)
-		}
+		assert.OK(f, err)
 		f.Add(data)
 	}
 	f.Add(render(Builtin("/d")))
@@ -232,9 +223,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		// An accepted file is valid and survives a round trip.
-		if err := c.Limits.Check(); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Limits.Check())
 		for _, k := range c.BootstrapKeyspaces() {
 			if err := ValidateKeyspace(k, len(c.Nodes), c.Limits); err != nil {
 				t.Fatalf("%s: %v", k.Name, err)

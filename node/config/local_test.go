@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func TestLocalQuorumDefault(t *testing.T) {
@@ -16,13 +18,9 @@ keyspaces:
   - {name: default, w: local}
 `
 	file := filepath.Join(t.TempDir(), "cluster.yaml")
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(file, []byte(text), 0o600))
 	c, err := Load(file, os.LookupEnv)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if k := c.Keyspaces[0]; k.LocalR || k.R != 1 || !k.LocalW || k.W != 2 {
 		t.Errorf("got %+v, want r=1 and a local w that falls back to 2", k)
 	}

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func TestSecuritySettings(t *testing.T) {
@@ -13,9 +15,7 @@ func TestSecuritySettings(t *testing.T) {
 tokens: [{name: ops, token: [c, d], role: admin}]
 tls: {dir: certs, key: "/keys/{id}", peers: accept, http: false}
 cors_origins: ["HTTPS://App.example.com:443/", "http://[::1]:3000"]`), Options{File: "/etc/f"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	want := TLS{Peers: TLSAccept, HTTP: TLSOff, CA: "/etc/certs/ca.pem", Cert: "/etc/certs/n1.pem", Key: "/keys/n1"}
 	if got := c.TLS.ForNode("n1"); got != want {
 		t.Errorf("TLS = %+v, want %+v", got, want)
@@ -57,9 +57,7 @@ func TestReadSecrets(t *testing.T) {
 		{strings.Repeat("A", 64) + "\nAA==", "wrapped value"},
 		{"new\ntaken", "tokens ops and shop have the same value"},
 	} {
-		if err := os.WriteFile(path, []byte(tc.text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.WriteFile(path, []byte(tc.text), 0o600))
 		read, err := c.ReadSecrets()
 		got := fmt.Sprint(err)
 		if err == nil {

@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 const templateFile = `cluster: c
@@ -17,9 +19,7 @@ nodes: [db-0, {id: other, http: "a:1", peer: "a:2", gossip: "a:3", data: /d}]
 
 func TestNodeTemplate(t *testing.T) {
 	c, err := Parse([]byte(templateFile+"auto_join: true\nseed: _peer._tcp.db.example.com\n"), Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for _, id := range []string{"db-0", "db-7"} {
 		host := id + ".DB.example.com"
 		want := Node{

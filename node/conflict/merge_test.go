@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/resolver"
@@ -41,9 +42,7 @@ func (f *fixture) add(module []byte) [32]byte {
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
 	module, err := os.ReadFile("../../plugins/wasm/cart.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return newFixtureOf(t, module, resolver.DefaultLimits())
 }
 
@@ -56,9 +55,7 @@ func newFixtureOf(t testing.TB, module []byte, limits resolver.Limits) *fixture 
 		limits.Timeout = time.Hour // tests of the timeout set their own
 	}
 	rt, err := resolver.New(resolver.Options{Limits: limits, Logger: log, Now: now, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	f.Merger = New(Options{
 		Runtime: rt, ViewBytes: 1 << 20, Logger: log, Now: now,
 		Fetch: func(ctx context.Context, sha [32]byte) ([]byte, error) {
@@ -261,9 +258,7 @@ func TestCollapse(t *testing.T) {
 // a later merge could give a different result.
 func TestCollapsePreservesReadResults(t *testing.T) {
 	lww, err := os.ReadFile("../../plugins/wasm/lww.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for _, c := range []struct {
 		name   string
 		module []byte

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver"
 )
 
@@ -39,17 +40,13 @@ func (v *verdicts) Put(_ [32]byte, verdict string) error {
 // process does not count against the module.
 func TestRetry(t *testing.T) {
 	module, err := os.ReadFile("../../plugins/wasm/cart.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	sha, now := sha256.Sum256(module), time.UnixMilli(1)
 	known := &verdicts{}
 	known.mu.verdict = "too slow"
 	log := slog.New(slog.DiscardHandler)
 	rt, err := resolver.New(resolver.Options{Logger: log, Verdicts: known, Trial: &resolver.Trial{Command: []string{"/nonexistent"}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	s := New(Options{
 		Runtime: rt, Logger: log, Now: func() time.Time { return now },
 		Fetch: func(context.Context, [32]byte) ([]byte, error) { return module, nil },
@@ -68,9 +65,7 @@ func TestRetry(t *testing.T) {
 	want("failed before", resolver.CodeCompile)
 	now = now.Add(time.Hour)
 	want("an hour later", resolver.CodeCompile)
-	if err := s.Retry(sha); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Retry(sha))
 	want("after retry", resolver.CodeUnavailable)
 	if verdict, ok, _ := known.Get(sha); ok {
 		t.Errorf("got stored verdict %q, want none", verdict)

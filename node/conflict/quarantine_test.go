@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/resolver"
@@ -175,9 +176,7 @@ func TestQuarantineIsPerVersion(t *testing.T) {
 func TestStoredQuarantine(t *testing.T) {
 	q := Quarantine{SHA256: [32]byte{0xcc}, Epoch: 3, Since: time.UnixMilli(1_700_000_000_123).UTC(), Reason: "why", Code: "trap"}
 	b, err := appendQuarantine(nil, q)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	const want = "\x01" + `{"sha256":"cc00000000000000000000000000000000000000000000000000000000000000","epoch":3,"since_ms":1700000000123,"reason":"why","code":"trap"}`
 	if string(b) != want {
 		t.Fatalf("unexpected result: %s", b)
@@ -205,9 +204,7 @@ func FuzzStoredQuarantine(f *testing.F) {
 			return
 		}
 		again, err := appendQuarantine(nil, q)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if back, err := decodeQuarantine(again); err != nil || back != q {
 			t.Fatalf("%+v became %+v, %v", q, back, err)
 		}
@@ -290,9 +287,7 @@ func TestDiagnosticMergesDoNotQuarantine(t *testing.T) {
 // its known-good conflicts or its samples.
 func TestFailingKeysDoNotQuarantineWorkingResolver(t *testing.T) {
 	cart, err := os.ReadFile("../../plugins/wasm/cart.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	large := func(n byte) causal.Object {
 		items := make([]string, 500)
 		for i := range items {
@@ -394,9 +389,7 @@ func TestUnlawfulVersionIsQuarantined(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
 	for range 2 { // the second time changes nothing
-		if err := f.ForceQuarantine(p, "resolver_unlawful", "it broke a law"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, f.ForceQuarantine(p, "resolver_unlawful", "it broke a law"))
 	}
 	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), blindWrites(apples, pears)); res.Code != CodeQuarantined || !strings.Contains(res.Detail, "broke a law") {
 		t.Fatalf("unexpected result: %+v", res)

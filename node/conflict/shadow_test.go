@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/schema"
 	"dynamo/resolver"
@@ -35,9 +36,7 @@ func TestShadow(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
 	bad := f.add(trappingModule())
-	if err := f.StartShadow("carts", bad); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.StartShadow("carts", bad))
 	for i := range 15 {
 		for range 3 { // the same conflict counts once
 			if res := f.Merge(t.Context(), PathRead, p, fmt.Append(nil, i), blindWrites(apples, pears)); string(res.Value.Bytes) != both {
@@ -56,9 +55,7 @@ func TestShadow(t *testing.T) {
 	if f.Module(bad).Calls != 0 || f.Quarantined(p) != nil {
 		t.Error("the shadow affected the module statistics or caused a quarantine")
 	}
-	if err := f.StartShadow("carts", f.sha); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.StartShadow("carts", f.sha))
 	for i := range 5 {
 		f.Merge(t.Context(), PathRead, p, fmt.Append(nil, i), blindWrites(apples, pears))
 	}
@@ -81,9 +78,7 @@ func TestShadowOfAQuarantinedVersion(t *testing.T) {
 	p := f.policy(config.PolicyResolver)
 	p.Module = f.add(trappingModule())
 	trip(f.breakers, p)
-	if err := f.StartShadow("carts", f.sha); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.StartShadow("carts", f.sha))
 	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), blindWrites(apples, pears)); res.Code != CodeQuarantined {
 		t.Fatalf("unexpected result: %+v", res)
 	}
@@ -101,9 +96,7 @@ func TestShadowQueueOverflow(t *testing.T) {
 		p := f.policy(config.PolicyResolver)
 		p.Module = f.sha
 		h := f.add(loopingModule())
-		if err := f.StartShadow("carts", h); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, f.StartShadow("carts", h))
 		for i := range 3 * shadowQueue {
 			f.enqueueShadow(p, fmt.Append(nil, i), siblings{versions: blindWrites(apples, pears).Versions}, Result{Kind: Single})
 		}
@@ -114,9 +107,7 @@ func TestShadowQueueOverflow(t *testing.T) {
 		}
 		big := blindWrites(string(make([]byte, shadowBytes)), pears)
 		f.StopShadow("carts")
-		if err := f.StartShadow("carts", h); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, f.StartShadow("carts", h))
 		f.enqueueShadow(p, []byte("big"), siblings{versions: big.Versions}, Result{Kind: Single})
 		if r, _ := f.Shadow("carts"); r.Dropped != 1 {
 			t.Fatalf("unexpected result: %+v", r)
@@ -129,9 +120,7 @@ func TestShadowQueueOverflow(t *testing.T) {
 func TestShadowsAreBounded(t *testing.T) {
 	f := newFixture(t)
 	for i := range maxShadows {
-		if err := f.StartShadow(fmt.Sprint("ks", i), f.sha); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, f.StartShadow(fmt.Sprint("ks", i), f.sha))
 	}
 	if err := f.StartShadow("one more", f.sha); err == nil {
 		t.Error("StartShadow succeeded beyond maxShadows")

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/hex"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 // identityOf03 is the file that release 0.3 left after it had activated format 3 and stopped.
@@ -12,9 +14,7 @@ const identityOf03 = "02" + "97519854cb15430682997fdbab082db2" + "00000001" + "0
 
 func TestIdentityOfRelease03(t *testing.T) {
 	old, err := hex.DecodeString(identityOf03)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	f, err := decodeIdentity(old)
 	if err != nil || f.format != 3 || f.stop != Clean || f.Incarnation != 1 || f.Boot != 1 || f.Node[0] != 0x97 {
 		t.Fatalf("got %+v, %v; want format 3 and a clean first boot", f, err)

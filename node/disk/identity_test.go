@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 )
 
@@ -47,24 +48,16 @@ func TestFullDisk(t *testing.T) {
 		}
 		return nil
 	}))
-	if err := fs.MkdirAll("/d/db", 0o755); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, fs.MkdirAll("/d/db", 0o755))
 	db, err := pebble.Open("/d/db", &pebble.Options{FS: fs, Logger: pebble.DefaultLogger})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := db.Close(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
+	assert.OK(t, db.Close())
 	log, random := slog.New(slog.DiscardHandler), rand.NewChaCha8([32]byte{1})
 	boot := func() (*IdentityStore, Stop, error) { return Boot(fs, "/d", "/d/db", random, log) }
 	for range 2 { // the reserve file must be recreated
 		full = false
 		id, _, err := boot()
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		full = true
 		if err := id.Mark(fs, "/d/db", Clean); err != nil {
 			t.Fatalf("no clean mark on the full disk: %v", err)

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dynamo/internal/assert"
 )
 
 // limitedFS limits the number of open files.
@@ -56,9 +58,7 @@ func (s *limitedFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs
 func TestReservedFDs(t *testing.T) {
 	const files = 100
 	under := &limitedFS{vfs.NewMem(), files}
-	if err := under.MkdirAll("/d", 0o755); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, under.MkdirAll("/d", 0o755))
 	s := NewReservedFDFS(under, "/d")
 	if under.left != files-reservedFDs {
 		t.Fatalf("%d files are left", under.left)

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/cluster"
 )
 
@@ -14,16 +15,12 @@ func TestKeyring(t *testing.T) {
 	b := n.start(t, "n2", func(o *cluster.GossipOptions) { o.Secret, o.OtherSecrets = "new", []string{"old"} })
 	eventually(t, "nodes with different first secrets connect", func() bool { return a.isUp("n2") && b.isUp("n1") })
 
-	if err := a.SetSecrets("new", "next", "new"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, a.SetSecrets("new", "next", "new"))
 	want := [][]byte{gossipKey("demo", "new"), gossipKey("demo", "next")}
 	if got := a.keyring.GetKeys(); !reflect.DeepEqual(got, want) {
 		t.Errorf("keys = %x, want %x", got, want)
 	}
-	if err := b.SetSecrets("new"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, b.SetSecrets("new"))
 	a.SetDigest([32]byte{42})
 	eventually(t, "gossip continues", func() bool { return b.digestOf("n1")[0] == 42 })
 }

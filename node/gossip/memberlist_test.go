@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/cluster"
 	"dynamo/tests/ports"
 )
@@ -86,9 +87,7 @@ func (n network) start(t *testing.T, id string, change func(*cluster.GossipOptio
 			g.mu.digests[id] = d
 		},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() { _ = g.Close() })
 	return g
 }
@@ -136,9 +135,7 @@ func TestMemberlistAnnouncesLeave(t *testing.T) {
 	noProbes := func(m *Memberlist) { m.probeInterval, m.leaveTimeout = 0, time.Minute }
 	a, b := n.start(t, "n1", nil, noProbes), n.start(t, "n2", nil, noProbes)
 	eventually(t, "both are up", func() bool { return a.isUp("n2") && b.isUp("n1") })
-	if err := b.Close(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, b.Close())
 	eventually(t, "n2 is down", func() bool { return !a.isUp("n2") })
 }
 
@@ -186,9 +183,7 @@ func TestMemberlistRejectsForeignNodes(t *testing.T) {
 			a := n.start(t, "n1", nil)
 			if c.change == nil {
 				conn, err := net.Dial("tcp", n["n1"])
-				if err != nil {
-					t.Fatal(err)
-				}
+				assert.OK(t, err)
 				if _, err := conn.Write([]byte("GET / HTTP/1.1\r\n\r\n")); err != nil {
 					t.Fatal(err)
 				}
@@ -225,9 +220,7 @@ func TestMemberlistRefusesPackets(t *testing.T) {
 			n := newNetwork(t, 1)
 			a := n.start(t, "n1", nil)
 			u, err := net.Dial("udp", n["n1"])
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			defer u.Close()
 			send := func(label string) {
 				t.Helper()

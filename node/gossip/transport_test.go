@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/cluster"
 )
 
@@ -18,9 +19,7 @@ func TestInboundStreamLimit(t *testing.T) {
 	host, service, _ := net.SplitHostPort(address)
 	port, _ := strconv.Atoi(service)
 	tr := newGossipTransport(t.Context(), "n1", time.Now, slog.New(slog.DiscardHandler), cluster.NewLimiter(time.Now, time.Minute))
-	if err := tr.listen(host, port, log.New(io.Discard, "", 0)); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, tr.listen(host, port, log.New(io.Discard, "", 0)))
 	defer tr.Shutdown()
 	// connect returns the accepted end of a new stream, or nil if the transport closed it.
 	connect := func() net.Conn {

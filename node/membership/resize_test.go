@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/problem"
@@ -80,8 +81,6 @@ func threeMembers(t *testing.T) *cluster.State {
 		Self: "n1", File: file, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Load: func() ([]byte, bool, error) { return nil, false, nil }, Save: func([]byte) error { return nil },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return s
 }

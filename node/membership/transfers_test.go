@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/internal/cluster/peercheck"
@@ -25,9 +26,7 @@ func TestReplacementIsNotReportedAsBlocked(t *testing.T) {
 		k.N, k.R, k.W = 3, 2, 2
 		_, err := running.Resize(t.Context(), k)
 		running.Close()
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 
 		// Without the background loop, n4 gets no partitions.
 		m := &Mover{opts: running.opts, ctx: t.Context()}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"dynamo/internal/assert"
 	"dynamo/node/wire"
 )
 
@@ -21,9 +22,7 @@ const benchCallers = 64
 // inParallel runs call b.N times from 64 goroutines.
 func inParallel(b *testing.B, call func() error) {
 	b.Helper()
-	if err := call(); err != nil {
-		b.Fatal(err)
-	}
+	assert.OK(b, call())
 	b.ReportAllocs()
 	b.ResetTimer()
 	before := cpuTime(b)
@@ -54,9 +53,7 @@ func inParallel(b *testing.B, call func() error) {
 // to other processes than wall time.
 func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
-	}
+	assert.OK(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
@@ -90,9 +87,7 @@ func benchOwn(b *testing.B, object []byte, m wire.Message) {
 	f := &tcpFabric{}
 	listen := func(id string) *TCP {
 		n, err := Listen(f.options(nodeSpec{id: id, handler: benchHandler(object)}))
-		if err != nil {
-			b.Fatal(err)
-		}
+		assert.OK(b, err)
 		b.Cleanup(func() { n.Close() })
 		return n
 	}
@@ -108,9 +103,7 @@ func benchOwn(b *testing.B, object []byte, m wire.Message) {
 
 func benchFastHTTP(b *testing.B, object []byte, m wire.Message) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		b.Fatal(err)
-	}
+	assert.OK(b, err)
 	handler := benchHandler(object)
 	server := &fasthttp.Server{
 		NoDefaultServerHeader: true, NoDefaultDate: true, NoDefaultContentType: true,

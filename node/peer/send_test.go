@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
 )
@@ -125,9 +126,7 @@ func TestStalledWriteDoesNotBlockConnection(t *testing.T) {
 	var waiting sync.WaitGroup
 	waiting.Go(func() { stuck <- write("stuck") })
 	for range 20 {
-		if err := write("k"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, write("k"))
 	}
 	select {
 	case err := <-stuck:
@@ -160,16 +159,12 @@ func TestSendToSelf(t *testing.T) {
 		n1.Send("n1", read(key), time.Hour, replies)
 		return replies
 	}
-	if err := <-send("k"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, <-send("k"))
 	stuck := send("stuck")
 	if e, ok := errors.AsType[*problem.Error](<-send("k")); !ok || e.Code != problem.Overloaded {
 		t.Errorf("got %v, want %s", e, problem.Overloaded)
 	}
-	if err := n1.Close(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, n1.Close())
 	for _, err := range []error{<-stuck, <-send("k")} {
 		if !errors.Is(err, ErrUnreachable) {
 			t.Errorf("got %v after Close, want %v", err, ErrUnreachable)

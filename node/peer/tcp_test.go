@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
@@ -298,9 +299,7 @@ func TestStaleRefusalRequiresSecret(t *testing.T) {
 	o.Secret = "guess"
 	impostor := f.listen(t, o)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer l.Close()
 	go func() {
 		nc, err := l.Accept()
@@ -334,16 +333,10 @@ func TestProofsCannotBeReflected(t *testing.T) {
 	nc := dialRaw(t, n1)
 	h := n1.newHandshake(nc)
 	opening := append(make([]byte, nonceBytes), wire.AppendBytes(wire.AppendBytes(nil, "n1"), hello)...)
-	if err := h.write(recordHello, opening); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, h.write(recordHello, opening))
 	welcome, err := h.read(recordWelcome, "acceptor")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := h.write(recordProof, welcome[len(welcome)-macBytes:]); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
+	assert.OK(t, h.write(recordProof, welcome[len(welcome)-macBytes:]))
 	_, err = h.read(recordAccepted, "acceptor")
 	if r, ok := errors.AsType[*Refused](err); !ok || !strings.Contains(r.Reason, "secrets") {
 		t.Errorf("a reflected proof: %v", err)
@@ -411,9 +404,7 @@ func TestGarbageLeavesTheNodeHealthy(t *testing.T) {
 func dialAuthenticated(t *testing.T, as, to *TCP) *handshake {
 	t.Helper()
 	h := as.newHandshake(dialRaw(t, to))
-	if err := h.dial(to.self, &as.rand); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, h.dial(to.self, &as.rand))
 	return h
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/testcerts"
 )
 
@@ -40,9 +41,7 @@ func TestTLSModes(t *testing.T) {
 				t.Fatal(err)
 			}
 			c, err := n1.link(linkKey{node: "n2"}).connect(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			if _, encrypted := c.nc.stream.(*tls.Conn); encrypted != tc.encrypted {
 				t.Errorf("encrypted = %t, want %t", encrypted, tc.encrypted)
 			}
@@ -75,9 +74,7 @@ func TestTLSFailuresAreLoggedOnBothSides(t *testing.T) {
 					other := testcerts.New(t, clock)
 					a, errA := os.ReadFile(ca.File)
 					b, errB := os.ReadFile(other.File)
-					if err := errors.Join(errA, errB, os.WriteFile(other.File, append(a, b...), 0o600)); err != nil {
-						t.Fatal(err)
-					}
+					assert.OK(t, errors.Join(errA, errB, os.WriteFile(other.File, append(a, b...), 0o600)))
 					o2.TLS = other.Source("n2")
 				case "wrong name":
 					o2.TLS = ca.Source("n3")
@@ -108,9 +105,7 @@ func TestTLSRequiresClientCertificate(t *testing.T) {
 	o := f.options(nodeSpec{id: "n1", handler: echo})
 	o.TLS = ca.Source("n1")
 	c, err := tls.Dial("tcp", f.listen(t, o).Addr().String(), ca.ClientConfig())
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer c.Close()
 	if _, err := c.Read(make([]byte, 1)); err == nil || err.Error() != "remote error: tls: certificate required" {
 		t.Errorf("Read: %v", err)
@@ -125,9 +120,7 @@ func TestProofDependsOnTLSSession(t *testing.T) {
 	var proofs [2][]byte
 	for i := range proofs {
 		h := n1.newHandshake(dialRaw(t, n1))
-		if err := n1.dialTLS(h); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, n1.dialTLS(h))
 		proofs[i] = h.proof(h.keys[0], "dialler")
 	}
 	if bytes.Equal(proofs[0], proofs[1]) {

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
@@ -103,9 +104,7 @@ func (f *memoryFabric) start(t *testing.T, s nodeSpec) testNode {
 
 func (f *memoryFabric) stop(t *testing.T, n testNode) {
 	t.Helper()
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, n.Close())
 }
 
 func (f *memoryFabric) cut(a, b string) { f.n.Cut(a, b) }
@@ -126,9 +125,7 @@ func (f *tcpFabric) newListener(t *testing.T) net.Listener {
 		return f.pipes.Listen()
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return l
 }
 
@@ -163,9 +160,7 @@ func (f *tcpFabric) listen(t *testing.T, o Options) *TCP {
 		o.Listener, o.Dial = f.pipes.Listen(), f.pipes.DialContext
 	}
 	tr, err := Listen(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() { tr.Close() })
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -180,9 +175,7 @@ func (f *tcpFabric) listen(t *testing.T, o Options) *TCP {
 // stop redirects callers to a closed port, because another test may reuse the old one.
 func (f *tcpFabric) stop(t *testing.T, n testNode) {
 	t.Helper()
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, n.Close())
 	f.route(n.(*TCP).self, "127.0.0.1:1")
 }
 
@@ -698,9 +691,7 @@ func (l *logLines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l
 func dialRaw(t *testing.T, tr *TCP) net.Conn {
 	t.Helper()
 	nc, err := tr.opts.Dial(t.Context(), "tcp", tr.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() { nc.Close() })
 	return nc
 }

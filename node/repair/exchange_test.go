@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dynamo/internal/assert"
 	"dynamo/node/merkle"
 	"dynamo/node/store"
 )
@@ -26,9 +27,7 @@ func TestExchangeFillsAnEmptySide(t *testing.T) {
 				for i := range other {
 					p.disks[1-side].put(fmt.Sprint("other", i), object(2, "w"))
 				}
-				if err := p.synchronize(); err != nil {
-					t.Fatal(err)
-				}
+				assert.OK(t, p.synchronize())
 				if n := len(p.disks[1-side].objects); n != keys+other || p.disks[0].tree != p.disks[1].tree {
 					t.Fatalf("%d keys of %d", n, keys+other)
 				}

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"dynamo/internal/assert"
 )
 
 // loadModel simulates a node whose request latency grows with its background throughput.
@@ -93,9 +95,7 @@ func TestThrottleWaits(t *testing.T) {
 		th := NewThrottle(ThrottleOptions{Most: 1000, Least: 100, Every: time.Second, Now: time.Now})
 		began := time.Now()
 		for range 10 {
-			if err := th.Wait(t.Context(), 600); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, th.Wait(t.Context(), 600))
 			th.AdjustBytes(-100) // the estimate was too high
 		}
 		if took := time.Since(began); took < 4500*time.Millisecond || took > 5500*time.Millisecond {
@@ -111,9 +111,7 @@ func TestThrottleWaits(t *testing.T) {
 		}
 		rate, _ := th.Rate()
 		began = time.Now()
-		if err := th.Wait(t.Context(), 3000); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, th.Wait(t.Context(), 3000))
 		if took := time.Since(began); rate > 400 || took > 6*time.Second {
 			t.Errorf("3000 bytes took %v after the load had ended; the rate was %v", took, rate)
 		}

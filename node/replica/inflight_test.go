@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
@@ -64,9 +65,7 @@ func TestFenceRefusesOldObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	reply, err := f.Handlers().Handle(t.Context(), "n3", &wire.SettleFence{Generations: []wire.NodeGeneration{{Node: "n2", Generation: 100}, {Node: "n1", Generation: 7}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if r := reply.(*wire.SettleFenceReply); len(r.Hinted) != 1 {
 		t.Fatalf("hinted partitions: %v", r.Hinted)
 	}
@@ -78,9 +77,7 @@ func TestFenceRefusesOldObjects(t *testing.T) {
 		t.Fatal("a hint from a fenced generation was accepted")
 	}
 	for _, ok := range []error{apply("n2", 100), apply("n3", 1)} {
-		if ok != nil {
-			t.Fatal(ok)
-		}
+		assert.OK(t, ok)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/store"
 	"dynamo/node/wire"
@@ -15,17 +16,13 @@ func TestLineage(t *testing.T) {
 	write := func(seen causal.Basis, v string) Written {
 		t.Helper()
 		w, err := f.put(t, "notes", siblings(), seen, v)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		return w
 	}
 	first := write(causal.Basis{}, "1")
 	write(first.Seen, "2")
 	other, _ := first.Object.Put(first.Object.Context, causal.Actor{Seq: 1}, causal.Value{Bytes: []byte("3")})
-	if err := f.Apply(t.Context(), f.target("notes", "k"), other, "", store.Sync); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.Apply(t.Context(), f.target("notes", "k"), other, "", store.Sync))
 	write(causal.Basis{}, "4")
 	root := FormatDots(first.Object.Live())
 	got := map[string][]string{}
@@ -72,9 +69,7 @@ func TestCollapsedVersionHasNoLineage(t *testing.T) {
 	one, d := causal.Object{}.Put(nil, causal.Actor{Seq: 1}, causal.Value{})
 	two, _ := one.Put(nil, causal.Actor{Seq: 2}, causal.Value{})
 	collapsed, err := two.Collapse(causal.Value{}, causal.Provenance{Epoch: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for _, o := range []causal.Object{{}, two, collapsed} {
 		p.addObject(o)
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/clock"
 	"dynamo/node/cluster"
@@ -47,9 +48,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	s, err := store.Open(store.Options{Dir: t.TempDir(), Logger: log, Rand: rand.Reader, Now: time.Now, OnFatal: func(err error) { t.Error(err) }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
@@ -90,9 +89,7 @@ func siblings() conflict.Policy {
 func TestBlindWritesStayAndContextsReplace(t *testing.T) {
 	f := newFixture(t)
 	first, err := f.put(t, "notes", siblings(), causal.Basis{}, "a")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	second, err := f.put(t, "notes", siblings(), causal.Basis{}, "b")
 	if err != nil || len(second.Object.Versions) != 2 {
 		t.Fatalf("unexpected result: %+v, %v", second, err)
@@ -118,9 +115,7 @@ func TestBlindWritesStayAndContextsReplace(t *testing.T) {
 func TestActors(t *testing.T) {
 	f := newFixture(t)
 	one, err := f.put(t, "notes", siblings(), causal.Basis{}, "a")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	two, err := f.put(t, "notes", siblings(), causal.Basis{}, "b")
 	if err != nil || len(two.Object.Context) != 1 {
 		t.Fatalf("a second write took another actor: %v", two.Object.Context)
@@ -155,9 +150,7 @@ func TestLWWKeepsOneVersion(t *testing.T) {
 		}
 	}
 	foreign, _ := causal.Object{}.Put(nil, causal.Actor{Node: causal.NodeID{9}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte("later"), TimeMs: 99})
-	if err := f.Apply(t.Context(), f.target("last", "k"), foreign, "", store.Sync); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.Apply(t.Context(), f.target("last", "k"), foreign, "", store.Sync))
 	o, err := f.Read(f.target("last", "k"), false)
 	if err != nil || len(o.Versions) != 1 || string(o.Versions[0].Bytes) != "later" || len(o.Context) != 2 {
 		t.Fatalf("unexpected result: %+v, %v", o, err)
@@ -174,13 +167,9 @@ func TestLWWTimestampFollowsSupersededVersion(t *testing.T) {
 		return o
 	}
 	early, late := at(8, 1000), at(9, 2000)
-	if err := f.Apply(t.Context(), f.target("last", "k"), late, "", store.Sync); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.Apply(t.Context(), f.target("last", "k"), late, "", store.Sync))
 	w, err := f.put(t, "last", conflict.Policy{Conflict: config.PolicyLWW, MaxValueBytes: 100}, causal.Basis{}, "slow")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	here, there := late.Join(early).Last().Join(w.Object).Last(), early.Join(w.Object).Last()
 	if o := here.Join(there).Last(); len(o.Versions) != 1 || string(o.Versions[0].Bytes) != "slow" {
 		t.Errorf("got %+v from joining %+v and %+v, want the last write", o, here, there)
@@ -198,9 +187,7 @@ func TestSiblingLimits(t *testing.T) {
 		}
 	}
 	o, err := f.Read(f.target("notes", "k"), false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	held := map[rune]bool{}
 	for _, v := range o.Versions {
 		for _, r := range string(v.Bytes) {
@@ -222,9 +209,7 @@ func TestSiblingLimits(t *testing.T) {
 		t.Fatal("no write was refused at the sibling limit")
 	}
 	o, err = f.Read(f.target("notes", "k"), false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if _, err := f.put(t, "notes", siblings(), causal.Basis{Context: o.Context}, "covering"); err != nil {
 		t.Fatalf("a write that covers everything was refused: %v", err)
 	}
@@ -251,9 +236,7 @@ func TestConcurrentBlindWrites(t *testing.T) {
 func TestDroppedKeyspace(t *testing.T) {
 	f := newFixture(t)
 	target := f.target("notes", "k")
-	if err := f.state.DropKeyspace(t.Context(), "notes"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.state.DropKeyspace(t.Context(), "notes"))
 	if err := f.Apply(t.Context(), target, causal.Object{}, "", store.Sync); !errors.Is(err, ErrDropped) {
 		t.Fatal(err)
 	}
@@ -287,9 +270,7 @@ func TestListIsInByteOrderAndPages(t *testing.T) {
 	l := wire.List{Keyspace: "notes", KeyspaceID: f.target("notes", "").KeyspaceID, Limit: 7}
 	for {
 		page, err := f.List(&l)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		for _, e := range page.Entries {
 			got = append(got, string(e.Key))
 			l.After = e.Key
@@ -307,9 +288,7 @@ func TestListIsInByteOrderAndPages(t *testing.T) {
 	got = nil
 	for k := (wire.Keys{Keyspace: l.Keyspace, KeyspaceID: l.KeyspaceID, Limit: 7}); ; {
 		page, err := f.Keys(t.Context(), &k)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		for _, e := range page.Keys {
 			k.After = e.Key
 			got = append(got, string(e.Key))
@@ -334,9 +313,7 @@ func TestBareReads(t *testing.T) {
 	var whole causal.Object
 	for _, v := range []string{"a", "b", "c"} {
 		w, err := f.put(t, "notes", policy, seen, v)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		whole, seen = w.Object.DecodePast(), w.Seen
 	}
 	if len(whole.Past) != 2 {
@@ -345,18 +322,14 @@ func TestBareReads(t *testing.T) {
 	for _, bare := range []bool{false, true} {
 		m := &wire.Read{Target: f.target("notes", "k"), WantObject: true, Bare: bare}
 		slow, err := f.serveRead(t.Context(), m)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		fast, ok := f.ReadCached(m.AppendTo(nil), nil)
 		if !ok || !slices.Equal(fast, slow.AppendTo(nil)) {
 			t.Errorf("bare %t: ReadCached gave %x, serveRead gave %x", bare, fast, slow.AppendTo(nil))
 		}
 		reply := slow
 		o, err := causal.DecodeObject(reply.Object)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if reply.Hash != whole.Hash() || string(o.Versions[0].Bytes) != "c" || len(o.Past) != map[bool]int{false: 2, true: 0}[bare] {
 			t.Errorf("bare %t: hash %x, %+v", bare, reply.Hash, o)
 		}
@@ -382,9 +355,7 @@ func TestDeleteErasesAncestorsOnFullDisk(t *testing.T) {
 		f.opts.ShortOfSpace = func() bool { return full }
 		p := conflict.Policy{Conflict: config.PolicySiblings, Remembers: true, MaxValueBytes: 1 << 20}
 		put, err := f.put(t, "notes", p, causal.Basis{}, "secret")
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		r := f.Write(t.Context(), []Write{{Target: f.target("notes", "k"), Policy: p, Seen: put.Seen, Value: causal.Value{Deleted: true}}}, func(error) {})[0]
 		if r.Err != nil {
 			t.Fatal(r.Err)

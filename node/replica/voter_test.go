@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/store"
 	"dynamo/node/wire"
 )
@@ -12,25 +13,19 @@ import (
 // A voter answers most requests from its index. Whatever has happened, its answer is the record on disk.
 func TestVoterAgreesWithDisk(t *testing.T) {
 	f := newFixture(t)
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	open := func() *Voter {
 		v, err := OpenVoter(VoterOptions{Replica: f.Replica, Store: f.store, MayVote: func(store.TreeID) bool { return true }, Now: time.Now})
-		must(err)
+		assert.OK(t, err)
 		return v
 	}
 	v, view, random := open(), f.state.View(), rand.New(rand.NewPCG(1, 2))
-	must(v.raiseCeiling(t.Context(), 1))
+	assert.OK(t, v.raiseCeiling(t.Context(), 1))
 	target := f.target("last", "k")
 	ref := Ref(view, target, "")
 	var last uint64
 	for step := range 2000 {
 		want, err := f.store.Vote(ref)
-		must(err)
+		assert.OK(t, err)
 		switch random.IntN(5) {
 		case 0:
 			last = v.mu.promises.Highest() + 1
@@ -44,10 +39,10 @@ func TestVoterAgreesWithDisk(t *testing.T) {
 		case 4:
 			v = open()
 		}
-		must(err)
+		assert.OK(t, err)
 		m := &wire.Prepare{Target: target, Rings: view.Rings(), Ballot: v.mu.promises.Highest() + 1, Released: last * random.Uint64N(2)}
 		got, err := v.promise(m)
-		must(err)
+		assert.OK(t, err)
 		if r := want.Released(m.Released, false); got.Accepted != r.Ballot || len(got.Proposal) != len(r.Proposal) {
 			t.Fatalf("step %d: got %+v, want %+v", step, got, r)
 		}

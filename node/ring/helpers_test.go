@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"dynamo/internal/assert"
 )
 
 func mustNew(t rapid.TB, q int, record []Member) *Ring {
@@ -111,8 +113,6 @@ func meanToMax(record []Member, of func(id string) int) float64 {
 func benchmarkRing(b *testing.B) *Ring {
 	b.Helper()
 	r, err := New(4096, testMembers(30, 3, 30))
-	if err != nil {
-		b.Fatal(err)
-	}
+	assert.OK(b, err)
 	return r
 }

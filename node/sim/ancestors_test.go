@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 )
@@ -31,9 +32,7 @@ func TestRemovedItemStaysRemoved(t *testing.T) {
 				}
 			}
 			e, err := c.Node("n1").Requests().Explain(ctx, ks, []byte("alice"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			if past := len(e.Replicas[0].Past); (past != 1 && ks == "carts") || (past != 0 && ks == "old") {
 				t.Errorf("explain shows %d past versions of %s", past, ks)
 			}

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 )
@@ -48,29 +49,22 @@ func withStatefulSet(t *testing.T, seed uint64, f func(s *statefulSet)) {
 				return id, &file
 			},
 		})
-		defer func() { s.check(s.Close(ctx)) }()
+		defer func() { assert.OK(s.t, s.Close(ctx)) }()
 		f(s)
 	})
-}
-
-func (s *statefulSet) check(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
 }
 
 func (s *statefulSet) boot(ids ...string) {
 	s.t.Helper()
 	for _, id := range ids {
-		s.check(s.Boot(s.ctx, id))
+		assert.OK(s.t, s.Boot(s.ctx, id))
 	}
 }
 
 func (s *statefulSet) halt(ids ...string) {
 	s.t.Helper()
 	for _, id := range ids {
-		s.check(s.Stop(s.ctx, id))
+		assert.OK(s.t, s.Stop(s.ctx, id))
 	}
 }
 
@@ -152,7 +146,7 @@ func TestDecommissionedNodeJoinsOnlyAfterRestart(t *testing.T) {
 		s.expect("up", "up", "up", "up")
 		writeKeys(s.t, s.ctx, s.Cluster, "n1", 0, 30)
 		_, err := s.Node("n1").Membership().Leave(s.ctx, "n4", false)
-		s.check(err)
+		assert.OK(s.t, err)
 		s.expect("up", "up", "up", "removed")
 		s.staysOut("was removed", "n4")
 		s.halt("n4")
@@ -171,7 +165,7 @@ func TestAutoJoinResurrectsNothing(t *testing.T) {
 		writeKeys(s.t, s.ctx, s.Cluster, "n1", 0, 40)
 		s.halt("n4")
 		_, err := s.Node("n1").Membership().Remove(s.ctx, "n4", false)
-		s.check(err)
+		assert.OK(s.t, err)
 		s.expect("up", "up", "up", "removed")
 		for i := 20; i < 40; i++ {
 			key := fmt.Sprint("k", i)

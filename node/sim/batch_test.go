@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
@@ -28,9 +29,7 @@ func withCluster(t *testing.T, o Options, f func(t *testing.T, c *Cluster)) {
 				t.Error(err)
 			}
 		}()
-		if err := c.StartAll(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.StartAll(t.Context()))
 		time.Sleep(10 * time.Second) // a new disk counts toward R only after its first anti-entropy pass
 		f(t, c)
 	})
@@ -159,14 +158,10 @@ func TestBatchStepsShareSyncs(t *testing.T) {
 			synced := []*Disk{c.Snapshot("n1"), c.Snapshot("n2"), c.Snapshot("n3")}
 			for i, id := range ids {
 				c.SlowDisk(id, 0)
-				if err := c.Crash(t.Context(), id, 0); err != nil {
-					t.Fatal(err)
-				}
+				assert.OK(t, c.Crash(t.Context(), id, 0))
 				c.Restore(id, synced[i])
 			}
-			if err := c.StartAll(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.StartAll(t.Context()))
 			time.Sleep(10 * time.Second)
 			for i, get := range gets {
 				if a, err := c.Node("n2").Requests().Get(t.Context(), get); err != nil || !bytes.Equal(a.Value.Bytes, puts[i].Value.Bytes) {

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
@@ -52,9 +53,7 @@ func TestBootstrapResolverMissingOnMember(t *testing.T) {
 	withUnstartedCluster(t, 4, 51, func(t *testing.T, ctx context.Context, c *Cluster) {
 		start := func(id string, edit func(*config.Cluster)) {
 			t.Helper()
-			if err := c.startWith(ctx, id, edit); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.startWith(ctx, id, edit))
 		}
 		start("n4", func(file *config.Cluster) { file.Keyspaces[0].Resolver = "/nonexistent/cart.wasm" })
 		start("n3", func(file *config.Cluster) { file.Limits.ResolverModuleBytes = 1000 })
@@ -89,12 +88,8 @@ func TestBootstrapResolverMissingOnMember(t *testing.T) {
 			active = st.Active.SHA256
 		}
 		waitConverged(t, c)
-		if err := c.Stop(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
-		if err := c.Start(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n3"))
+		assert.OK(t, c.Start(ctx, "n3"))
 		waitForMerge("n3")
 		waitConverged(t, c)
 	}, keyspace("carts", config.PolicyResolver))
@@ -115,23 +110,17 @@ func TestRestartedMemberDoesNotUseOldResolver(t *testing.T) {
 		if first.Value == nil || first.Merged == "" {
 			t.Fatalf("got %+v, want a merged value", first)
 		}
-		if err := c.Stop(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n3"))
 		time.Sleep(5 * time.Second)
 		up, err := c.Node("n1").Resolvers().Upload(ctx, "carts", schema.Upload{Module: selectModule(1), Check: off})
 		if err != nil || up.Version != 2 {
 			t.Fatalf("Upload = %+v, %v; want version 2", up, err)
 		}
-		if err := c.Start(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n3"))
 		knowsVersion2 := false
 		within(t, time.Minute, "n3 does not merge with the new version", func() bool {
 			st, err := c.Node("n3").Resolvers().Status("carts")
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			knowsVersion2 = knowsVersion2 || st.Active.SHA256 == up.SHA256
 			a := get(t, ctx, c, "n3", "carts", "k", coordinator.Options{})
 			switch {
@@ -151,9 +140,7 @@ func TestDivergedVersionsConverge(t *testing.T) {
 	fewSiblings := func(l *config.Limits) { l.MaxSiblings = 3 }
 	inLawBubble(t, 3, 53, fewSiblings, func(t *testing.T, ctx context.Context, c *Cluster) {
 		v2, err := os.ReadFile("../../plugins/wasm/lww.wasm")
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		cart := func(sku string, n int) string { return fmt.Sprintf(`{"items":{%q:%d}}`, sku, n) }
 		one := coordinator.Options{R: 1, W: 1}
 		keys := []string{"a", "b", "c"}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
@@ -40,9 +41,7 @@ func TestCensus(t *testing.T) {
 		if got := c.Node("n1").Cluster().Census(ctx)["last"]; got.Keys != 30 || got.Conflicts != 0 {
 			t.Errorf("lww keyspace: got %+v, want 30 keys and no conflicts", got)
 		}
-		if err := c.Stop(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n3"))
 		time.Sleep(5 * time.Second)
 		want("notes", schema.KeyspaceCounts{Keys: 29, Bytes: 150, Conflicts: 1}, "n1", "n4")
 	}, keyspace("notes", config.PolicySiblings), keyspace("last", config.PolicyLWW))

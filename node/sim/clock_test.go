@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
@@ -60,12 +61,8 @@ func TestWrongClockIsOutvoted(t *testing.T) {
 				t.Errorf("%s reports %+v, want its clock off by %v s", n.ID, n.HealthReport, want)
 			}
 		}
-		if err := c.Stop(ctx, "n2"); err != nil {
-			t.Fatal(err)
-		}
-		if err := c.Start(ctx, "n2"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n2"))
+		assert.OK(t, c.Start(ctx, "n2"))
 		checkAllPairs("after a restart with the wrong clock")
 		time.Sleep(11 * time.Minute)
 		for _, id := range ids {

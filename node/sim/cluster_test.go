@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
@@ -150,9 +151,7 @@ func TestAcknowledgedWritesSurviveClusterCrash(t *testing.T) {
 						t.Log("close after power loss:", err)
 					}
 				}
-				if err := c.StartAll(ctx); err != nil {
-					t.Fatal(err)
-				}
+				assert.OK(t, c.StartAll(ctx))
 				for i := range 30 {
 					a := get(t, ctx, c, ids[(i+1)%3], "notes", fmt.Sprint("k", i), coordinator.Options{})
 					if a.Value == nil || string(a.Value.Bytes) != fmt.Sprint("v", i) {
@@ -204,14 +203,10 @@ func TestDeleteLeavesConcurrentWrite(t *testing.T) {
 func TestFallbacksAcceptWrites(t *testing.T) {
 	inBubble(t, 6, 9, func(t *testing.T, ctx context.Context, c *Cluster) {
 		loc, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		primaries, fallbacks := loc.PreferenceList[:3], loc.PreferenceList[3:]
 		for _, id := range primaries {
-			if err := c.Stop(ctx, id); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Stop(ctx, id))
 		}
 		put(t, ctx, c, fallbacks[0], "notes", "k", "v", "", coordinator.Options{})
 		if a := get(t, ctx, c, fallbacks[1], "notes", "k", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != "v" {
@@ -220,14 +215,10 @@ func TestFallbacksAcceptWrites(t *testing.T) {
 		if _, err := write(ctx, c, fallbacks[0], "notes", "k", "w", "", coordinator.Options{PrimariesOnly: true}); !isCode(err, problem.QuorumUnmet) {
 			t.Fatalf("sloppy=false with no primary: got %v, want quorum_unmet", err)
 		}
-		if err := c.StartAll(ctx); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.StartAll(ctx))
 		time.Sleep(20 * time.Second)
 		for _, id := range fallbacks {
-			if err := c.Stop(ctx, id); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Stop(ctx, id))
 		}
 		if a := get(t, ctx, c, primaries[2], "notes", "k", coordinator.Options{R: 2}); !a.Found() {
 			t.Fatalf("after hinted handoff: got %+v, want a value", a)

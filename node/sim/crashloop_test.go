@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
@@ -31,9 +32,7 @@ func longestContext(c *Cluster, id string) (longest causal.Context) {
 func TestCrashLoop(t *testing.T) {
 	inBubble(t, 5, 21, func(t *testing.T, ctx context.Context, c *Cluster) {
 		l, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		crashing, other := l.PreferenceList[0], l.PreferenceList[4]
 		value := ""
 		for i := range 30 {
@@ -44,12 +43,8 @@ func TestCrashLoop(t *testing.T) {
 			put(t, ctx, c, crashing, "notes", "k", "blind", "", coordinator.Options{})
 			last := get(t, ctx, c, via, "notes", "k", coordinator.Options{})
 			put(t, ctx, c, crashing, "notes", "k", value, last.Token, coordinator.Options{})
-			if err := c.Crash(ctx, crashing, 50); err != nil {
-				t.Fatal(err)
-			}
-			if err := c.Start(ctx, crashing); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Crash(ctx, crashing, 50))
+			assert.OK(t, c.Start(ctx, crashing))
 		}
 		if n := len(longestContext(c, crashing)); n > 5 {
 			t.Errorf("after 30 crashes: got %d actors in the context, want at most 5", n)
@@ -85,13 +80,9 @@ func TestBusyKeyPrunesOldIncarnations(t *testing.T) {
 				token = put(t, ctx, c, id, "notes", "k", fmt.Sprint(id, i), token, coordinator.Options{W: coordinator.QuorumAll})
 			}
 			for _, id := range []string{"n1", "n2", "n3"} {
-				if err := c.Crash(ctx, id, 100); err != nil {
-					t.Fatal(err)
-				}
+				assert.OK(t, c.Crash(ctx, id, 100))
 			}
-			if err := c.StartAll(ctx); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.StartAll(ctx))
 		}
 		before := len(longestContext(c, "n1"))
 		if before < 12 {
@@ -115,13 +106,9 @@ func TestContextWithManyIncarnations(t *testing.T) {
 		for i := range 170 {
 			token = put(t, ctx, c, ids[i%3], "notes", "k", fmt.Sprint(i), token, coordinator.Options{W: coordinator.QuorumAll})
 			for _, id := range ids {
-				if err := c.Crash(ctx, id, 100); err != nil {
-					t.Fatal(err)
-				}
+				assert.OK(t, c.Crash(ctx, id, 100))
 			}
-			if err := c.StartAll(ctx); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.StartAll(ctx))
 		}
 		if n := len(longestContext(c, "n1")); n < 150 {
 			t.Fatalf("setup: got %d actors in the context, want at least 150", n)

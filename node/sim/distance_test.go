@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
@@ -29,9 +30,7 @@ func withDistantZones(t *testing.T, f func(t *testing.T, ctx context.Context, c 
 				t.Error(err)
 			}
 		}()
-		if err := c.StartAll(ctx); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.StartAll(ctx))
 		f(t, ctx, c, func() {
 			for _, a := range o.Config.Nodes {
 				for _, b := range o.Config.Nodes {
@@ -71,14 +70,10 @@ func TestRefillWithHighLatency(t *testing.T) {
 		writeKeysConcurrently(t, ctx, c, keys)
 		time.Sleep(time.Minute)
 		before := c.Node("n2").Keys()
-		if err := c.Stop(ctx, "n2"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n2"))
 		c.Wipe("n2")
 		addLatency()
-		if err := c.Boot(ctx, "n2"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Boot(ctx, "n2"))
 		began := time.Now()
 		for c.Node("n2").Keys() < before {
 			if time.Since(began) > 5*time.Minute {
@@ -102,9 +97,7 @@ func TestJoinWithHighLatency(t *testing.T) {
 	withDistantZones(t, func(t *testing.T, ctx context.Context, c *Cluster, addLatency func()) {
 		writeKeysConcurrently(t, ctx, c, keys)
 		addLatency()
-		if err := c.Boot(ctx, "n7"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Boot(ctx, "n7"))
 		time.Sleep(12 * time.Second)
 		if _, err := c.Node("n1").Membership().Join(ctx, c.Member("n7"), "", false); err != nil {
 			t.Fatal(err)

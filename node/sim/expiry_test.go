@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
@@ -30,26 +31,19 @@ func withHTTPUsers(t *testing.T, ks config.Keyspace, test func(u httpUser)) {
 		for _, position := range []int{0, 3} {
 			u := httpUser{t: t, key: fmt.Sprint("k", position)}
 			at, err := c.Node("n1").Requests().Locate("ks", []byte(u.key))
-			u.check(err)
+			assert.OK(u.t, err)
 			u.Client, err = client.New(client.Options{Endpoints: []string{"http://" + at.PreferenceList[position]}, HTTP: &http.Client{Transport: c}})
-			u.check(err)
+			assert.OK(u.t, err)
 			test(u)
 		}
 	}, ks)
-}
-
-func (u httpUser) check(err error) {
-	u.t.Helper()
-	if err != nil {
-		u.t.Fatal(err)
-	}
 }
 
 func (u httpUser) put(value string, o client.CallOptions) client.Result {
 	u.t.Helper()
 	o.W = "all"
 	r, err := u.PutWithResult(u.t.Context(), "ks", u.key, []byte(value), o)
-	u.check(err)
+	assert.OK(u.t, err)
 	return r
 }
 
@@ -57,12 +51,12 @@ func (u httpUser) put(value string, o client.CallOptions) client.Result {
 func (u httpUser) want(value string, ttl time.Duration, meta client.Metadata) client.Value {
 	u.t.Helper()
 	v, err := u.Get(u.t.Context(), "ks", u.key, client.CallOptions{})
-	u.check(err)
+	assert.OK(u.t, err)
 	if v.Found != (value != "") || string(v.Bytes) != value || !expiresIn(v.Expires, ttl) || !maps.Equal(v.Meta, meta) {
 		u.t.Fatalf("got %q in %+v at %v; want %q for %v with %v", v.Bytes, v, time.Now(), value, ttl, meta)
 	}
 	page, err := u.List(u.t.Context(), "ks", u.key, "", 0)
-	u.check(err)
+	assert.OK(u.t, err)
 	if (len(page.Keys) == 1) != v.Found {
 		u.t.Fatalf("the listing has %q, but found is %t", page.Keys, v.Found)
 	}
@@ -80,7 +74,7 @@ func expiresIn(deadline time.Time, ttl time.Duration) bool {
 func (u httpUser) wantBody(method, target, body string, texts ...string) {
 	u.t.Helper()
 	parsed, err := url.Parse(target)
-	u.check(err)
+	assert.OK(u.t, err)
 	resp, err := u.Do(u.t.Context(), client.Request{Method: method, Path: parsed.Path, Query: parsed.Query(), Body: []byte(body)})
 	if resp == nil {
 		u.t.Fatal(err)
@@ -154,7 +148,7 @@ func TestOperationsKeepDeadlineAndMetadata(t *testing.T) {
 		add := func(o client.CallOptions, teas int, ttl time.Duration, meta client.Metadata) {
 			u.t.Helper()
 			r, err := u.Apply(u.t.Context(), "ks", u.key, []byte(`{"add":{"tea":1}}`), o)
-			u.check(err)
+			assert.OK(u.t, err)
 			if !u.want(cartOf(teas), ttl, meta).Expires.Equal(r.Expires) {
 				u.t.Errorf("the response has the deadline %v", r.Expires)
 			}
@@ -167,7 +161,7 @@ func TestOperationsKeepDeadlineAndMetadata(t *testing.T) {
 		add(client.CallOptions{}, 4, 0, meta)
 		same := []byte(cartOf(4))
 		_, err := u.ApplyChange(u.t.Context(), "ks", u.key, same, same, client.CallOptions{TTL: time.Second, Meta: &client.Metadata{"a": "b"}})
-		u.check(err)
+		assert.OK(u.t, err)
 		u.want(cartOf(4), time.Second, client.Metadata{"a": "b"})
 		time.Sleep(2 * time.Second)
 		add(client.CallOptions{}, 1, 10*time.Second, nil)
@@ -244,10 +238,10 @@ func TestMixedClusterRefusesTTL(t *testing.T) {
 		if err := send(t.Context(), c.Cluster, "n1", req); !isCode(err, problem.Conflict) || !strings.Contains(err.Error(), "n3") {
 			t.Errorf("got %v, want a conflict that names n3", err)
 		}
-		c.must(send(t.Context(), c.Cluster, "n1", coordinator.WriteRequest{TTL: new(time.Duration(0))}))
+		assert.OK(c.t, send(t.Context(), c.Cluster, "n1", coordinator.WriteRequest{TTL: new(time.Duration(0))}))
 		c.run(3, "n3")
 		c.wantFormat(2, 3, "n1")
-		c.must(send(t.Context(), c.Cluster, "n1", req))
+		assert.OK(c.t, send(t.Context(), c.Cluster, "n1", req))
 		c.wantFormat(3, 3, "n1")
 	}, keyspace("ks", config.PolicySiblings))
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/schema"
@@ -17,9 +18,7 @@ func explainCart(t *testing.T, ctx context.Context, c *Cluster) schema.Explanati
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	e, err := c.Node("n1").Requests().Explain(ctx, "carts", []byte("ann"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return e
 }
 

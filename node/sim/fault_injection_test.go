@@ -15,6 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node"
 	"dynamo/node/causal"
 	"dynamo/node/config"
@@ -56,9 +57,7 @@ func TestPausedNodeDeliversLate(t *testing.T) {
 		if err := c.Crash(ctx, "n3", 50); err != nil {
 			t.Fatal("crash of a paused node:", err)
 		}
-		if err := c.Start(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n3"))
 	}, keyspace("notes", config.PolicySiblings))
 }
 
@@ -164,13 +163,9 @@ func TestClockSetBackIsNotFencedOff(t *testing.T) {
 		put(t, ctx, c, "n1", "notes", "k", "v", "", all)
 		put(t, ctx, c, "n1", "notes", "k", "", "", all)
 		within(t, 10*time.Minute, "the tombstone is still there", func() bool { return countCopies(c, "notes") == 0 })
-		if err := c.Stop(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n1"))
 		c.SetClock("n1", -time.Hour, 0)
-		if err := c.Start(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n1"))
 		within(t, 10*time.Second, "peers still reject the writes of n1", func() bool {
 			_, err := write(ctx, c, "n1", "notes", "k", "w", "", all)
 			return err == nil
@@ -189,9 +184,7 @@ func TestWALFailure(t *testing.T) {
 				return store.Open(store.Options{Dir: "/n1", FS: d, Rand: &lockedReader{r: rand.NewChaCha8([32]byte{1})}, Now: time.Now, OnFatal: func(err error) { fatal <- err }})
 			}
 			s, err := open()
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			d.setFault(f)
 			if err := s.PutMeta("name", []byte("value")); !errors.Is(err, store.ErrFailed) || d.faults() == 0 {
 				t.Errorf("got %v after %d injected faults, want ErrFailed after at least one", err, d.faults())
@@ -225,12 +218,8 @@ func TestStopWithHealthyDatabase(t *testing.T) {
 		c.disks["n1"].die() // as after a full disk while the identity was renewed
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 		defer cancel()
-		if err := c.Stop(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
-		if err := c.Start(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n1"))
+		assert.OK(t, c.Start(ctx, "n1"))
 	}, keyspace("notes", config.PolicySiblings))
 }
 
@@ -240,15 +229,11 @@ func TestRecoveringStateSurvivesRestart(t *testing.T) {
 		put(t, ctx, c, "n2", "notes", "k", "v", "", coordinator.Options{})
 		stop := func() {
 			t.Helper()
-			if err := c.Stop(ctx, "n1"); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Stop(ctx, "n1"))
 		}
 		start := func(boot func(context.Context, string) error, clean bool) {
 			t.Helper()
-			if err := boot(ctx, "n1"); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, boot(ctx, "n1"))
 			if got := c.Node("n1").Disk().CleanBoot(); got != clean {
 				t.Errorf("CleanBoot() = %t, want %t", got, clean)
 			}
@@ -273,9 +258,7 @@ func TestCrashInBoot(t *testing.T) {
 		put(t, ctx, c, "n1", "notes", "k", "v", "", coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true})
 		bootCrashes := 0
 		for operations := range 24 {
-			if err := c.Crash(ctx, "n2", 50); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Crash(ctx, "n2", 50))
 			early, err := c.CrashInBoot(ctx, "n2", operations, 100*(operations%2))
 			if early {
 				bootCrashes++
@@ -336,15 +319,11 @@ func TestFlippedBits(t *testing.T) {
 				resets++
 				err = c.BootReset(ctx, "n2")
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 		}
 		for i := range 24 {
 			put(t, ctx, c, "n1", "notes", fmt.Sprint(i), "v", "", coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true})
-			if err := c.Crash(ctx, "n2", 0); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Crash(ctx, "n2", 0))
 			if n, err := c.FlipBits("n2", ".sst"); err != nil || (n == 0 && hasTables) {
 				t.Fatalf("FlipBits = %d, %v; want at least one flipped bit", n, err)
 			}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
@@ -105,9 +106,7 @@ func (f *faultRun) fault() {
 		if err := f.c.Crash(f.ctx, id, f.rng.IntN(101)); err != nil {
 			f.logf("close after power loss: %v", err)
 		}
-		if err := f.c.Start(f.ctx, id); err != nil {
-			f.t.Fatal(err)
-		}
+		assert.OK(f.t, f.c.Start(f.ctx, id))
 	case 3:
 		faults := peer.Faults{MinDelay: 50 * time.Microsecond, MaxDelay: time.Duration(1+f.rng.IntN(100)) * time.Millisecond, Loss: 0.05 * float64(f.rng.IntN(3)), Duplicate: 0.05 * float64(f.rng.IntN(3))}
 		f.logf("network %+v", faults)
@@ -134,9 +133,7 @@ func (f *faultRun) check() {
 			}
 		}
 		e, err := f.c.Node(f.ids[0]).Requests().Explain(f.ctx, "notes", []byte(key))
-		if err != nil {
-			f.t.Fatal(err)
-		}
+		assert.OK(f.t, err)
 		f.compare(key, e)
 	}
 }
@@ -195,22 +192,14 @@ func TestRandomFaults(t *testing.T) {
 // snapshot was taken.
 func TestRestoredSnapshotGetsNewIdentity(t *testing.T) {
 	inBubble(t, 3, 42, func(t *testing.T, ctx context.Context, c *Cluster) {
-		if err := c.Stop(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n1"))
 		backup := c.Backup("n1")
-		if err := c.Start(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n1"))
 		time.Sleep(time.Second)
 		put(t, ctx, c, "n1", "notes", "k", "after the backup", "", coordinator.Options{})
-		if err := c.Stop(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n1"))
 		c.Restore("n1", backup)
-		if err := c.Start(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n1"))
 		time.Sleep(time.Second)
 		put(t, ctx, c, "n1", "notes", "k", "after the restore", "", coordinator.Options{})
 		time.Sleep(time.Second)
@@ -240,9 +229,7 @@ func TestForwardedWriteIsAppliedOnce(t *testing.T) {
 			for i := 0; len(keys) < 6; i++ {
 				key := fmt.Sprint("k", i)
 				at, err := c.Node("n1").Requests().Locate("notes", []byte(key))
-				if err != nil {
-					t.Fatal(err)
-				}
+				assert.OK(t, err)
 				if at.PreferenceList[0] != first || slices.Contains(at.PreferenceList[:3], proxy) {
 					continue
 				}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
@@ -15,14 +16,14 @@ import (
 func (c formatCluster) storeFormat4(id string) {
 	c.t.Helper()
 	catalog, err := c.Node(id).Backups().Catalog(c.t.Context())
-	c.must(err)
+	assert.OK(c.t, err)
 	deferring := causal.Actor{Node: causal.NodeID{9}, Incarnation: 1, Seq: 1<<62 | 1}
 	o, _ := causal.Object{}.Put(nil, deferring, causal.Value{Bytes: []byte("v")})
 	_, err = c.Node(id).Handle(c.t.Context(), id, &wire.ObjectsPut{
 		KeyspaceID: catalog.Keyspaces[0].ID, Generation: 1 << 55,
 		Entries: []wire.ListEntry{{Key: []byte("deferred"), Object: causal.AppendObject(nil, o)}},
 	})
-	c.must(err)
+	assert.OK(c.t, err)
 }
 
 func TestFormat4Availability(t *testing.T) {
@@ -45,14 +46,14 @@ func TestFormat4Availability(t *testing.T) {
 
 		// Format 3 does not activate format 4.
 		c.run(4, "n3")
-		c.must(c.activate("n1"))
+		assert.OK(c.t, c.activate("n1"))
 		time.Sleep(5 * time.Second)
 		c.wantFormat(3, 4, "n1", "n2", "n3")
 		c.run(3, "n3")
 		c.wantFormat(3, 3, "n1", "n2", "n3")
 
 		// A replaced disk no longer counts, although a format is already active.
-		c.must(c.Stop(t.Context(), "n3"))
+		assert.OK(c.t, c.Stop(t.Context(), "n3"))
 		c.Wipe("n3")
 		c.run(4, "n3")
 		c.wantFormat(3, 4, "n1", "n2", "n3")
@@ -64,20 +65,20 @@ func TestFormat4ActivationDuringPartition(t *testing.T) {
 		c.run(3, "n1", "n2", "n3")
 		c.run(4, "n1", "n2", "n3")
 		c.Cut([]string{"n1"}, []string{"n2", "n3"})
-		c.must(c.Crash(t.Context(), "n1", 0))
+		assert.OK(c.t, c.Crash(t.Context(), "n1", 0))
 		c.run(4, "n1")
 		c.wantFormat(2, 4, "n1")
 		c.storeFormat4("n1")
 		c.wantFormat(4, 4, "n1")
 		c.wantFormat(2, 4, "n2", "n3")
 
-		c.must(c.Crash(t.Context(), "n1", 0))
+		assert.OK(c.t, c.Crash(t.Context(), "n1", 0))
 		c.opts.MaxFormat["n1"] = 3
 		if err := c.Boot(t.Context(), "n1"); err == nil || !strings.Contains(err.Error(), "format 4, but node n1 runs with --max-format 3") {
 			t.Fatalf("start with format 3 after activation: got %v, want an error about the flag", err)
 		}
 		c.run(4, "n1")
-		c.must(c.activate("n2"))
+		assert.OK(c.t, c.activate("n2"))
 		c.Heal()
 		time.Sleep(5 * time.Second)
 		c.wantFormat(4, 4, "n1", "n2", "n3")
@@ -87,7 +88,7 @@ func TestFormat4ActivationDuringPartition(t *testing.T) {
 func TestNodeDowngradedDuringActivationOfFormat4(t *testing.T) {
 	withFormatCluster(t, func(t *testing.T, c formatCluster) {
 		c.run(4, "n1", "n2", "n3")
-		c.must(c.activate("n1"))
+		assert.OK(c.t, c.activate("n1"))
 		c.Cut([]string{"n1"}, []string{"n2", "n3"})
 		c.run(3, "n3")
 		c.storeFormat4("n1")

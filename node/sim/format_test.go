@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
@@ -34,16 +35,9 @@ func withFormatCluster(t *testing.T, f func(t *testing.T, c formatCluster), ks .
 			ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), LawRounds: 16, MaxFormat: map[string]int{},
 		})
 		fc := formatCluster{c, t}
-		defer func() { fc.must(c.Close(t.Context())) }()
+		defer func() { assert.OK(fc.t, c.Close(t.Context())) }()
 		f(t, fc)
 	})
-}
-
-func (c formatCluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
 }
 
 // run starts or restarts nodes with the given highest format.
@@ -53,10 +47,10 @@ func (c formatCluster) run(maxFormat int, ids ...string) {
 	defer cancel()
 	for _, id := range ids {
 		if c.Node(id) != nil {
-			c.must(c.Stop(ctx, id))
+			assert.OK(c.t, c.Stop(ctx, id))
 		}
 		c.opts.MaxFormat[id] = maxFormat
-		c.must(c.Start(ctx, id))
+		assert.OK(c.t, c.Start(ctx, id))
 	}
 }
 
@@ -92,7 +86,7 @@ func TestNewClusterNeedsNoOtherMemberForAncestors(t *testing.T) {
 				put(t, t.Context(), c.Cluster, id, ks, id, `{"items":{"apple":2,"milk":1,"tea":1}}`, base, one)
 			}
 			_, _, err := c.Node(id).Keyspaces().PutKeyspace(t.Context(), id, schema.KeyspaceChange{Ancestors: new(true)})
-			c.must(err)
+			assert.OK(c.t, err)
 		}
 		c.Heal()
 		time.Sleep(10 * time.Second)
@@ -113,7 +107,7 @@ func TestEmptyNodeDoesNotUndoKeyspaceChange(t *testing.T) {
 		c.Cut([]string{"n1", "n2"}, []string{"n3"})
 		c.run(3, "n1", "n2")
 		_, _, err := c.Node("n1").Keyspaces().PutKeyspace(t.Context(), "carts", schema.KeyspaceChange{Ancestors: new(false)})
-		c.must(err)
+		assert.OK(c.t, err)
 		c.run(3, "n3")
 		c.Heal()
 		time.Sleep(10 * time.Second)
@@ -131,7 +125,7 @@ func TestFormatActivation(t *testing.T) {
 		// A member's latest boot counts, even while the member is down.
 		c.run(2, "n3")
 		c.wantFormat(2, 2, "n1", "n2", "n3")
-		c.must(c.Stop(t.Context(), "n3"))
+		assert.OK(c.t, c.Stop(t.Context(), "n3"))
 		if err := c.activate("n1"); !isCode(err, problem.Conflict) || !strings.Contains(err.Error(), "n3 runs with --max-format 2") {
 			t.Fatalf("activation: got %v, want a conflict that names n3", err)
 		}
@@ -141,17 +135,17 @@ func TestFormatActivation(t *testing.T) {
 		c.Wipe("n3")
 		c.run(3, "n3")
 		c.wantFormat(2, 3, "n1", "n2", "n3")
-		c.must(c.Stop(t.Context(), "n3"))
+		assert.OK(c.t, c.Stop(t.Context(), "n3"))
 		c.Restore("n3", backup)
 		c.run(2, "n3")
 		c.wantFormat(2, 2, "n1", "n2")
 		c.run(3, "n3")
 
 		// Activation survives a power failure and reaches the members that missed it.
-		c.must(c.Stop(t.Context(), "n3"))
+		assert.OK(c.t, c.Stop(t.Context(), "n3"))
 		c.Cut([]string{"n1"}, []string{"n2", "n3"})
-		c.must(c.activate("n1"))
-		c.must(c.Crash(t.Context(), "n1", 0))
+		assert.OK(c.t, c.activate("n1"))
+		assert.OK(c.t, c.Crash(t.Context(), "n1", 0))
 		c.opts.MaxFormat["n1"] = 2
 		if err := c.Boot(t.Context(), "n1"); err == nil || !strings.Contains(err.Error(), "start it without that flag") {
 			t.Fatalf("start with format 2 after activation: got %v, want an error about the flag", err)
@@ -168,7 +162,7 @@ func TestNodeDowngradedDuringActivationStopsServing(t *testing.T) {
 		c.run(3, "n1", "n2", "n3")
 		c.Cut([]string{"n1"}, []string{"n2", "n3"})
 		c.run(2, "n3")
-		c.must(c.activate("n1"))
+		assert.OK(c.t, c.activate("n1"))
 		c.Heal()
 		time.Sleep(20 * time.Second)
 		c.wantFormat(3, 3, "n1", "n2")
@@ -213,16 +207,16 @@ func TestFirstResolverSwitchesAncestorsOn(t *testing.T) {
 			time.Sleep(5 * time.Second) // until gossip has found all nodes
 			name, resolvers := fmt.Sprint("ks", i), c.Node("n1").Resolvers()
 			_, _, err := c.Node("n2").Keyspaces().PutKeyspace(t.Context(), name, schema.KeyspaceChange{Ancestors: test.option})
-			c.must(err)
+			assert.OK(c.t, err)
 			if test.earlier != "" {
 				_, err = resolvers.Upload(t.Context(), name, schema.Upload{Builtin: test.earlier, Check: schema.CheckOff})
-				c.must(err)
+				assert.OK(c.t, err)
 			}
 			up, err := resolvers.Upload(t.Context(), name, schema.Upload{Builtin: test.builtin, Check: cmp.Or(test.check, schema.CheckStrict), Inactive: test.promote})
-			c.must(err)
+			assert.OK(c.t, err)
 			if test.promote { // without a check of its own, so the candidate's check decides
 				up, err = resolvers.Promote(t.Context(), name, up.SHA256, schema.CheckOff)
-				c.must(err)
+				assert.OK(c.t, err)
 			}
 			if up.Ancestors != test.want || !strings.Contains(up.AncestorsReason, test.reason) {
 				t.Errorf("%+v: got ancestors=%t with reason %q", test, up.Ancestors, up.AncestorsReason)
@@ -241,7 +235,7 @@ func TestTrashNeedsFormat3(t *testing.T) {
 		c.run(2, "n3")
 		c.run(3, "n1", "n2")
 		ctx, keyspaces := t.Context(), c.Node("n1").Keyspaces()
-		c.must(keyspaces.DropKeyspace(ctx, "a"))
+		assert.OK(c.t, keyspaces.DropKeyspace(ctx, "a"))
 		if trash := keyspaces.Trash(); trash.Disabled == "" || len(trash.Keyspaces) != 0 {
 			t.Errorf("with a member on format 2: got %+v, want a disabled, empty trash", trash)
 		}
@@ -250,9 +244,9 @@ func TestTrashNeedsFormat3(t *testing.T) {
 		if _, err := keyspaces.UndeleteKeyspace(ctx, "a", 0, false); !isCode(err, problem.KeyspaceUnknown) {
 			t.Errorf("undelete after a permanent drop: got %v, want keyspace_unknown", err)
 		}
-		c.must(keyspaces.PurgeKeyspace(ctx, "b", 0))
+		assert.OK(c.t, keyspaces.PurgeKeyspace(ctx, "b", 0))
 		c.wantFormat(2, 3, "n1")
-		c.must(keyspaces.DropKeyspace(ctx, "default"))
+		assert.OK(c.t, keyspaces.DropKeyspace(ctx, "default"))
 		c.wantFormat(3, 3, "n1")
 	}, keyspace("a", config.PolicySiblings), keyspace("b", config.PolicySiblings))
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/schema"
 	"dynamo/node/sim/oracle"
@@ -71,9 +72,7 @@ func TestKeyspaceChangesAcrossPartition(t *testing.T) {
 // A node that has not joined knows only its cluster file, and must not answer from that.
 func TestNonMemberAnswersNothing(t *testing.T) {
 	withSpares(t, 3, 1, 3, func(t *testing.T, ctx context.Context, c *Cluster) {
-		if err := c.Boot(ctx, "n4"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Boot(ctx, "n4"))
 		time.Sleep(5 * time.Second)
 		for _, path := range []string{
 			"/v1/keyspaces", "/v1/keyspaces/notes", "/v1/keyspaces/notes/resolver", "/v1/trash", "/v1/explain/notes/k",

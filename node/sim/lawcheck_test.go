@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
@@ -24,9 +25,7 @@ func cartModule(t *testing.T) []byte {
 	if err == nil {
 		b, err = laws.WithSamples(b, nil)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 
@@ -152,9 +151,7 @@ func maxFirstByteModule(t *testing.T) []byte {
 		"08200041086a6a41046a220028020020006a41046a22002802002202450d00200041046a210041002103410021040340200028020c2000410c6a6a22" +
 		"0541046a21000240200541086a2d00002205200441ff01714d0d004100200336028c88808000200521040b200028020020006a41046a210020022003" +
 		"41016a2203470d000b0b418088808000ad4220864210840b0b1701004180080b1004000000000000000400000000000000")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
@@ -27,9 +28,7 @@ func TestListMetaWithLargeValues(t *testing.T) {
 		pages, seen := 0, 0
 		for after := []byte(nil); ; pages++ {
 			page, err := c.Node("n2").Requests().List(ctx, coordinator.ListRequest{Keyspace: "notes", After: after, Limit: 1000, Meta: true})
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			for _, e := range page.Entries {
 				want, siblings := large+seen, 0
 				if seen == 0 {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/peer"
 )
@@ -37,14 +38,10 @@ func expectQuorum(t *testing.T, c *Cluster, request, want string) string {
 	t.Helper()
 	parts := append(strings.SplitN(request, " ", 4), "")
 	req, err := http.NewRequestWithContext(t.Context(), parts[1], "http://"+parts[0]+"/v1/"+parts[2], strings.NewReader(parts[3]))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	start := time.Now()
 	resp, err := c.RoundTrip(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	scope := resp.Header.Get(client.HeaderQuorum)
@@ -85,9 +82,7 @@ func TestLocalReadsSeeLocalWrites(t *testing.T) {
 		expectQuorum(t, c, "n5 GET kv/six?r=local", "200")
 
 		for _, id := range []string{"n6", "n7"} {
-			if err := c.Stop(t.Context(), id); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Stop(t.Context(), id))
 		}
 		expectQuorum(t, c, "n5 PUT kv/six/x v", "204 global")
 		expectQuorum(t, c, "n5 GET kv/six/x", "200 global")
@@ -105,9 +100,7 @@ func TestLocalReadsSeeLocalWrites(t *testing.T) {
 func TestLocalQuorumInZoneWithoutReplica(t *testing.T) {
 	withCluster(t, inZones("abcd"), func(t *testing.T, c *Cluster) {
 		location, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		outside := location.PreferenceList[3]
 		expectQuorum(t, c, outside+" PUT kv/notes/k?w=local&sloppy=false v", "503")
 		expectQuorum(t, c, outside+" GET kv/notes/k?r=local", "404 global")

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
@@ -33,9 +34,7 @@ func withSpares(t *testing.T, n, spares int, seed uint64, f func(t *testing.T, c
 				t.Error(err)
 			}
 		}()
-		if err := c.StartAll(ctx); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.StartAll(ctx))
 		f(t, ctx, c)
 	})
 }
@@ -94,9 +93,7 @@ func verifyKeys(t *testing.T, ctx context.Context, c *Cluster, via string, n int
 func TestJoinAndLeave(t *testing.T) {
 	withSpares(t, 3, 1, 31, func(t *testing.T, ctx context.Context, c *Cluster) {
 		writeKeys(t, ctx, c, "n1", 0, 200)
-		if err := c.Boot(ctx, "n4"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Boot(ctx, "n4"))
 		time.Sleep(5 * time.Second)
 		if _, err := write(ctx, c, "n4", "notes", "k", "v", "", coordinator.Options{R: 1, W: 1}); !isCode(err, problem.NotReady) {
 			t.Fatalf("write via a non-member: got %v, want not_ready", err)
@@ -144,9 +141,7 @@ func TestReplaceLostNode(t *testing.T) {
 		if err := c.Crash(ctx, "n3", 0); err != nil {
 			t.Log(err)
 		}
-		if err := c.Boot(ctx, "n4"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Boot(ctx, "n4"))
 		// Plan the replacement before the failure detector notices the crash.
 		if p, err := c.Node("n1").Membership().Join(ctx, c.Member("n4"), "n3", true); err != nil || p.ReplacesStatus != "removed" {
 			t.Fatalf("Join = %+v, %v; want a plan that removes n3", p, err)
@@ -164,21 +159,15 @@ func TestReplaceLostNode(t *testing.T) {
 		if n := c.Node("n4").Keys(); n != 150 {
 			t.Fatalf("got %d keys on the new node, want 150", n)
 		}
-		if err := c.Boot(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Boot(ctx, "n3"))
 		time.Sleep(10 * time.Second)
 		if _, err := write(ctx, c, "n3", "notes", "k", "v", "", coordinator.Options{R: 1, W: 1}); !isCode(err, problem.NotReady) {
 			t.Fatalf("write via the removed node: got %v, want not_ready", err)
 		}
 		// With an empty disk it may join again.
-		if err := c.Stop(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n3"))
 		c.Wipe("n3")
-		if err := c.Boot(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Boot(ctx, "n3"))
 		if _, err := c.Node("n4").Membership().Join(ctx, c.Member("n3"), "", false); err != nil {
 			t.Fatal(err)
 		}
@@ -193,9 +182,7 @@ func bootWithSparesListed(t *testing.T, ctx context.Context, c *Cluster, ids ...
 	spares := c.opts.Spare
 	c.opts.Spare = nil
 	for _, id := range ids {
-		if err := c.Boot(ctx, id); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Boot(ctx, id))
 	}
 	c.opts.Spare = spares
 }
@@ -225,9 +212,7 @@ func TestClusterFileWithExtraNodes(t *testing.T) {
 		boot("n4", "n5")
 		wantNotServing("n4", "n5")
 		for _, id := range []string{"n1", "n4"} { // restart a member and a new node together
-			if err := c.Stop(ctx, id); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Stop(ctx, id))
 		}
 		boot("n4", "n1", "n6")
 		wantNotServing("n4", "n5", "n6")
@@ -236,9 +221,7 @@ func TestClusterFileWithExtraNodes(t *testing.T) {
 		}
 		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
 		// A wiped member restarts from the extended file.
-		if err := c.Stop(ctx, "n2"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n2"))
 		c.Wipe("n2")
 		boot("n2")
 		time.Sleep(10 * time.Second)
@@ -254,16 +237,12 @@ func TestNewNodeStartsWhileMembersAreDown(t *testing.T) {
 	withSpares(t, 3, 2, 34, func(t *testing.T, ctx context.Context, c *Cluster) {
 		writeKeys(t, ctx, c, "n1", 0, 50)
 		for _, id := range []string{"n1", "n2", "n3"} {
-			if err := c.Stop(ctx, id); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Stop(ctx, id))
 		}
 		bootWithSparesListed(t, ctx, c, "n4")
 		<-c.Node("n4").Ready()
 		for _, id := range []string{"n1", "n2", "n3"} {
-			if err := c.Boot(ctx, id); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Boot(ctx, id))
 		}
 		time.Sleep(10 * time.Second)
 		if _, err := write(ctx, c, "n4", "notes", "k", "v", "", coordinator.Options{R: 1, W: 1}); !isCode(err, problem.NotReady) {
@@ -284,13 +263,9 @@ func TestWipedNodeWithOutdatedClusterFile(t *testing.T) {
 	withSpares(t, 3, 2, 36, func(t *testing.T, ctx context.Context, c *Cluster) {
 		writeKeys(t, ctx, c, "n1", 0, 50)
 		want := replaceOthers(t, ctx, c)
-		if err := c.Stop(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n1"))
 		c.Wipe("n1")
-		if err := c.Start(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n1"))
 		waitForStatuses(t, c, want)
 		for _, id := range []string{"n4", "n5", "n1"} {
 			verifyKeys(t, ctx, c, id, 50)
@@ -305,13 +280,9 @@ func TestSnapshotWithOutdatedMembership(t *testing.T) {
 		writeKeys(t, ctx, c, "n1", 0, 50)
 		backup := c.Snapshot("n1")
 		replaceOthers(t, ctx, c)
-		if err := c.Crash(ctx, "n1", 0); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Crash(ctx, "n1", 0))
 		c.Restore("n1", backup)
-		if err := c.Start(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n1"))
 		time.Sleep(time.Minute)
 		for _, id := range []string{"n4", "n5"} {
 			verifyKeys(t, ctx, c, id, 50)
@@ -325,17 +296,13 @@ func replaceOthers(t *testing.T, ctx context.Context, c *Cluster) map[string]str
 	t.Helper()
 	want := map[string]string{"n1": "up", "n2": "up", "n3": "up"}
 	for id, old := range map[string]string{"n4": "n2", "n5": "n3"} {
-		if err := c.Boot(ctx, id); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Boot(ctx, id))
 		if _, err := c.Node("n1").Membership().Join(ctx, c.Member(id), old, false); err != nil {
 			t.Fatal(err)
 		}
 		want[id], want[old] = "up", "removed"
 		waitForStatuses(t, c, want)
-		if err := c.Stop(ctx, old); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, old))
 	}
 	return want
 }
@@ -391,9 +358,7 @@ func TestBlockedChanges(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		wantWaiting("n4", true, "n3 cannot be reached: start, remove or replace it; n4 cannot be reached: start it")
 		c.Heal()
-		if err := c.Boot(ctx, "n4"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Boot(ctx, "n4"))
 		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up"})
 		if _, err := c.Node("n1").Membership().Leave(ctx, "n4", false); err != nil {
 			t.Fatal(err)

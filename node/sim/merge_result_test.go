@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
@@ -60,9 +61,7 @@ func TestKeyThatMergesToDeletedIsAbsent(t *testing.T) {
 			first := put(t, ctx, c, "n1", "ks", "k", `{"items":{"milk":1,"tea":1}}`, "", writeAll())
 			put(t, ctx, c, "n1", "ks", "k", `{"items":{"tea":1}}`, first, writeAll())
 			time.Sleep(time.Second)
-			if err := send(ctx, c, "n2", coordinator.WriteRequest{Token: first, Value: causal.Value{Deleted: true}, Options: writeAll()}); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, send(ctx, c, "n2", coordinator.WriteRequest{Token: first, Value: causal.Value{Deleted: true}, Options: writeAll()}))
 			if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.Found() || !a.Deleted {
 				t.Errorf("%s: read: got %+v, want deleted", name, a)
 			}
@@ -85,9 +84,7 @@ func TestETagOfPutStandsForSentValue(t *testing.T) {
 		for i := range 20 { // a plain write, then siblings, then checkpoints
 			sent := fmt.Sprintf(`{"items":{"sku%d":1}}`, i)
 			written, err := write(ctx, c, "n1", "ks", "k", sent, first, writeAll())
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			if a := get(t, ctx, c, "n2", "ks", "k", coordinator.Options{}); (a.ETag == written.ETag) != (string(a.Value.Bytes) == sent) {
 				t.Fatalf("sent %s with ETag %s, read %s with ETag %s", sent, written.ETag, a.Value.Bytes, a.ETag)
 			}
@@ -99,9 +96,7 @@ func TestETagOfPutStandsForSentValue(t *testing.T) {
 func TestCounterOperationsAcrossPartition(t *testing.T) {
 	current, _ := plugins.Module("pn-counter")
 	released, err := os.ReadFile("testdata/pn-counter-0.3.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for name, tc := range map[string]struct {
 		left, right, failure string
 		module               []byte
@@ -128,9 +123,7 @@ func TestCounterOperationsAcrossPartition(t *testing.T) {
 				req := coordinator.WriteRequest{
 					Operation: true, IdempotencyKey: key, Value: causal.Value{Bytes: []byte(`{"add":1}`)}, Options: coordinator.Options{R: 1, W: 1},
 				}
-				if err := send(ctx, c, node, req); err != nil {
-					t.Fatal(err)
-				}
+				assert.OK(t, send(ctx, c, node, req))
 			}
 			c.Heal()
 			time.Sleep(10 * time.Second)

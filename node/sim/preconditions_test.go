@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 )
 
@@ -18,7 +19,7 @@ func eachWayOfChecking(t *testing.T, test func(u httpUser, ks config.Keyspace)) 
 			eachPolicy(t, func(t *testing.T, ks config.Keyspace) {
 				withFormatCluster(t, func(t *testing.T, c formatCluster) {
 					c.opts.MaxFormat["n3"] = format
-					c.must(c.StartAll(t.Context()))
+					assert.OK(c.t, c.StartAll(t.Context()))
 					time.Sleep(5 * time.Second)
 					for _, id := range []string{"n1", "n2"} { // at least one of them forwards
 						u := userAt(t, c.Cluster, id)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
@@ -68,12 +69,8 @@ func TestQuarantineReleaseReachesAllNodes(t *testing.T) {
 			if err != nil || st.Quarantine == nil || st.Quarantine.Code != "fuel" || st.Errors["fuel"] != 5 {
 				t.Fatalf("%s: got %+v, %v; want a quarantine after 5 fuel errors", id, st, err)
 			}
-			if err := c.Stop(ctx, id); err != nil {
-				t.Fatal(err)
-			}
-			if err := c.Start(ctx, id); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Stop(ctx, id))
+			assert.OK(t, c.Start(ctx, id))
 		}
 		time.Sleep(10 * time.Second)
 		for _, id := range []string{"n1", "n2"} {
@@ -81,9 +78,7 @@ func TestQuarantineReleaseReachesAllNodes(t *testing.T) {
 				t.Fatalf("%s after a restart: got %q, want quarantined", id, got)
 			}
 		}
-		if err := c.Stop(ctx, "n2"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n2"))
 		time.Sleep(5 * time.Second)
 		res, err := c.Node("n4").Resolvers().Release(ctx, "notes")
 		if err != nil || fmt.Sprint(res.Released) != "[n1]" || fmt.Sprint(res.Unheard) != "[n2]" {
@@ -92,9 +87,7 @@ func TestQuarantineReleaseReachesAllNodes(t *testing.T) {
 		if got := resolverError("n1", 7); got != "fuel" {
 			t.Fatalf("n1 after the release: got %q, want fuel", got)
 		}
-		if err := c.Start(ctx, "n2"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n2"))
 		within(t, time.Minute, "n2 has not applied the release", func() bool {
 			st, err := c.Node("n2").Resolvers().Status("notes")
 			return err == nil && st.Quarantine == nil

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
@@ -78,9 +79,7 @@ func TestRecheckSwitchesAncestorsOn(t *testing.T) {
 		if err == nil {
 			b, err = laws.WithOperations(b, nil)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		return b
 	}
 	auto, off, ignored := keyspace("auto", config.PolicySiblings), keyspace("off", config.PolicySiblings), keyspace("ignored", config.PolicySiblings)

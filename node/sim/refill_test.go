@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
@@ -16,9 +17,7 @@ import (
 
 func requireNoErrors(t *testing.T, errs ...error) {
 	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, errors.Join(errs...))
 }
 
 // A write is acknowledged by n1 and n2. Then n2 loses its disk while n1 is down.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/schema"
@@ -73,13 +74,9 @@ func TestWipedNodeIsRefilled(t *testing.T) {
 			put(t, ctx, c, "n1", "notes", fmt.Sprint(i), "v", "", coordinator.Options{})
 		}
 		before := waitConverged(t, c)
-		if err := c.Stop(ctx, "n2"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n2"))
 		c.Wipe("n2")
-		if err := c.Start(ctx, "n2"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n2"))
 		if after := waitConverged(t, c); after != before || before < 150 {
 			t.Fatalf("got %d keys before the wipe and %d after, want equal counts of at least 150", before, after)
 		}
@@ -123,23 +120,17 @@ func TestDeletesStayDeleted(t *testing.T) {
 	inTunedBubble(t, 5, 13, fastGC, func(t *testing.T, ctx context.Context, c *Cluster) {
 		primaries := c.Node("n1").Requests()
 		at, err := primaries.Locate("notes", []byte("k"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		down, via := at.PreferenceList[2], at.PreferenceList[0]
 		put(t, ctx, c, via, "notes", "k", "v", "", coordinator.Options{W: 3})
 		put(t, ctx, c, via, "notes", "stays", "v", "", coordinator.Options{W: 3})
-		if err := c.Stop(ctx, down); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, down))
 		put(t, ctx, c, via, "notes", "k", "", "", coordinator.Options{})
 		time.Sleep(10 * time.Minute)
 		if n := countCopies(c, "notes"); n < 4 {
 			t.Fatalf("got %d copies while %s is down, want at least 4: the tombstone was collected too early", n, down)
 		}
-		if err := c.Start(ctx, down); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, down))
 		waitConverged(t, c)
 		if a := get(t, ctx, c, down, "notes", "k", coordinator.Options{R: 1}); a.Found() {
 			t.Fatalf("the deleted value is back: %+v", a)
@@ -175,12 +166,8 @@ func TestPurgeReachesNodeThatWasDown(t *testing.T) {
 		for i := range 50 {
 			put(t, ctx, c, "n1", "notes", fmt.Sprint(i), "v", "", coordinator.Options{W: 3})
 		}
-		if err := c.Stop(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
-		if err := c.Node("n1").Keyspaces().PurgeKeyspace(ctx, "notes", 0); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n3"))
+		assert.OK(t, c.Node("n1").Keyspaces().PurgeKeyspace(ctx, "notes", 0))
 		totalKeys := func() (n uint64) {
 			for _, cfg := range c.opts.Config.Nodes {
 				if c.Node(cfg.ID) != nil {
@@ -190,9 +177,7 @@ func TestPurgeReachesNodeThatWasDown(t *testing.T) {
 			return n
 		}
 		within(t, time.Minute, "the data is still there", func() bool { return totalKeys() == 0 })
-		if err := c.Start(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n3"))
 		within(t, time.Minute, "the data is still on n3", func() bool {
 			return totalKeys() == 0 && !slices.ContainsFunc(c.Node("n3").Partitions(), func(p schema.PartitionCopy) bool { return p.Keyspace == "notes" })
 		})
@@ -203,9 +188,7 @@ func TestPurgeReachesNodeThatWasDown(t *testing.T) {
 func TestOneHintForEachWrite(t *testing.T) {
 	inBubble(t, 7, 61, func(t *testing.T, ctx context.Context, c *Cluster) {
 		loc, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		silent, via := loc.PreferenceList[2], loc.PreferenceList[0]
 		for i := range 20 {
 			c.Pause(silent)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
@@ -81,9 +82,7 @@ func TestConflictList(t *testing.T) {
 		if page = listConflicts(t, ctx, c, "n3", coordinator.ConflictRequest{Keyspace: "carts", Limit: 10, Unmerged: true}); len(page.Entries) != 1 {
 			t.Fatalf("unmerged only: got %+v, want 1 entry", page)
 		}
-		if err := c.Stop(ctx, "n5"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n5"))
 		page = listConflicts(t, ctx, c, "n1", coordinator.ConflictRequest{Keyspace: "carts", Limit: 10})
 		if len(page.Entries) != 2 || fmt.Sprint(page.Unheard) != "[n5]" {
 			t.Fatalf("got %+v, want 2 entries and n5 unreachable", page)
@@ -124,9 +123,7 @@ func moduleWithConfigure(code ...byte) []byte {
 func TestQuarantineSurvivesARestart(t *testing.T) {
 	inBubble(t, 3, 32, func(t *testing.T, ctx context.Context, c *Cluster) {
 		cart, err := os.ReadFile("../../plugins/wasm/cart.wasm")
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if _, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: trapModule(), Check: schema.CheckOff}); err != nil {
 			t.Fatal(err)
 		}
@@ -153,13 +150,9 @@ func TestQuarantineSurvivesARestart(t *testing.T) {
 		if code := resolverError("n2", "k20"); code != "trap" {
 			t.Fatalf("first conflict on n2: got %q, want trap", code)
 		}
-		if err := c.Stop(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n1"))
 		time.Sleep(10 * time.Minute)
-		if err := c.Start(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n1"))
 		time.Sleep(5 * time.Second)
 		if code := resolverError("n1", "k20"); code != conflict.CodeQuarantined {
 			t.Fatalf("after ten minutes and a restart: got %q, want quarantined", code)
@@ -195,9 +188,7 @@ func TestQuarantineSurvivesARestart(t *testing.T) {
 // module. The missing member fetches the module and its configuration after it restarts.
 func TestUploadWhileMemberIsDown(t *testing.T) {
 	inBubble(t, 3, 33, func(t *testing.T, ctx context.Context, c *Cluster) {
-		if err := c.Stop(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n3"))
 		time.Sleep(5 * time.Second)
 		up, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: configurableModule(), Config: []byte("A1"), Check: schema.CheckWarn})
 		if err != nil || up.Version != 1 || up.ConfigSize != 2 {
@@ -210,9 +201,7 @@ func TestUploadWhileMemberIsDown(t *testing.T) {
 		if !loaded("n1") || !loaded("n2") {
 			t.Fatal("the version was activated before all running nodes had compiled it")
 		}
-		if err := c.Start(ctx, "n3"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Start(ctx, "n3"))
 		for range 60 {
 			if loaded("n3") {
 				break
@@ -258,17 +247,13 @@ func TestUploadWhileMemberIsDown(t *testing.T) {
 func TestShadowAndPromote(t *testing.T) {
 	inBubble(t, 3, 34, func(t *testing.T, ctx context.Context, c *Cluster) {
 		cart, err := os.ReadFile("../../plugins/wasm/cart.wasm")
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		off := schema.CheckOff
 		if _, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: configurableModule(), Check: off}); err != nil {
 			t.Fatal(err)
 		}
 		candidate, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: cart, Check: off, Inactive: true})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		start, err := c.Node("n2").Resolvers().Shadow(ctx, "notes", candidate.SHA256)
 		if err != nil || len(start.Nodes) != 3 {
 			t.Fatalf("Shadow = %+v, %v; want 3 nodes", start, err)
@@ -314,19 +299,13 @@ func TestShadowSurvivesARestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		candidate, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: selectModule(0), Check: off, Inactive: true})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		whileDown := func(id string, during func()) {
 			t.Helper()
-			if err := c.Stop(ctx, id); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Stop(ctx, id))
 			time.Sleep(5 * time.Second)
 			during()
-			if err := c.Start(ctx, id); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Start(ctx, id))
 			time.Sleep(time.Minute)
 		}
 		conflict := func(id, key string) {
@@ -361,9 +340,7 @@ func TestShadowSurvivesARestart(t *testing.T) {
 			t.Fatalf("n1: got %+v, want the original start time", r)
 		}
 		whileDown("n3", func() {
-			if err := c.Node("n1").Resolvers().StopShadow(ctx, "notes"); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.Node("n1").Resolvers().StopShadow(ctx, "notes"))
 		})
 		if st, err := c.Node("n3").Resolvers().ShadowStatus(ctx, "notes"); !isCode(err, problem.NotFound) {
 			t.Fatalf("after StopShadow: got %+v, %v; want not_found", st, err)

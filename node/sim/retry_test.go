@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
@@ -30,14 +31,14 @@ func eachPolicy(t *testing.T, test func(t *testing.T, ks config.Keyspace)) {
 func (u httpUser) apply(operation string, o client.CallOptions) client.Result {
 	u.t.Helper()
 	r, err := u.Apply(u.t.Context(), "ks", u.key, []byte(operation), o)
-	u.check(err)
+	assert.OK(u.t, err)
 	return r
 }
 
 func (u httpUser) context() string {
 	u.t.Helper()
 	v, err := u.Get(u.t.Context(), "ks", u.key, client.CallOptions{})
-	u.check(err)
+	assert.OK(u.t, err)
 	return v.Context
 }
 
@@ -46,7 +47,7 @@ func userAt(t *testing.T, c *Cluster, id string) httpUser {
 	u := httpUser{t: t, key: "k"}
 	var err error
 	u.Client, err = client.New(client.Options{Endpoints: []string{"http://" + id}, HTTP: &http.Client{Transport: c}})
-	u.check(err)
+	assert.OK(u.t, err)
 	return u
 }
 
@@ -84,7 +85,7 @@ func TestReplayedDeleteLeavesLaterWrites(t *testing.T) {
 			for i := range 2 { // the key is absent at first
 				for _, replayed := range []bool{false, true} {
 					r, err := u.DeleteWithResult(u.t.Context(), "ks", u.key, client.CallOptions{IdempotencyKey: fmt.Sprint(i)})
-					u.check(err)
+					assert.OK(u.t, err)
 					if r.Replayed != replayed {
 						t.Errorf("delete %d: replayed is %t", i, r.Replayed)
 					}
@@ -135,7 +136,7 @@ func TestReplayedConditionalWrites(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			for range 2 {
 				_, err := u.Do(u.t.Context(), request)
-				u.check(err)
+				assert.OK(u.t, err)
 			}
 			request.Header.Set("Idempotency-Key", "other")
 			if resp, err := u.Do(u.t.Context(), request); !client.IsPreconditionFailed(err) || !strings.Contains(string(resp.Body), `"maybe_stored":false`) {
@@ -247,7 +248,7 @@ func TestReplayMarkOnBatchLines(t *testing.T) {
 		}
 		for _, replayed := range []bool{false, true} {
 			results, err := u.Batch(u.t.Context(), "ks", items, client.BatchOptions{W: "all"})
-			u.check(err)
+			assert.OK(u.t, err)
 			for i, r := range results {
 				if r.Replayed != replayed {
 					t.Errorf("line %d: replayed is %t", i, r.Replayed)
@@ -264,9 +265,7 @@ func TestReplayMarkOnBatchLines(t *testing.T) {
 func TestReceiptsFollowHints(t *testing.T) {
 	inBubble(t, 5, 1, func(t *testing.T, _ context.Context, c *Cluster) {
 		at, err := c.Node("n1").Requests().Locate("ks", []byte("k"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		primaries, fallbacks := at.PreferenceList[:3], at.PreferenceList[3:]
 		c.Cut(primaries, fallbacks)
 		time.Sleep(10 * time.Second)
@@ -309,9 +308,7 @@ func TestReplayWaitsForW(t *testing.T) {
 		if a, err := attempt(coordinator.Options{}); err != nil || !a.Replayed {
 			t.Fatalf("got %+v, %v", a, err)
 		}
-		if err := c.Crash(ctx, "n1", 0); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Crash(ctx, "n1", 0))
 		u := userAt(t, c, "n2")
 		if r, err := u.PutWithResult(ctx, "ks", "k", []byte("v"), client.CallOptions{IdempotencyKey: "k"}); !client.IsIdempotencyKeyReused(err) {
 			t.Errorf("another content type, without the first node: %+v, %v", r, err)
@@ -341,7 +338,7 @@ func TestUpdateKeepsOwnDeadline(t *testing.T) {
 					time.Sleep(takes)
 					return []byte(cartOf(2)), nil
 				})
-				u.check(err)
+				assert.OK(u.t, err)
 			}
 			meta := client.Metadata{"by": "ann"}
 			for _, tc := range []struct{ keyspace, own, want time.Duration }{
@@ -376,11 +373,11 @@ func TestUpdateKeepsDeadlineAcrossPartition(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		r, err := userAt(t, c, "n1").PutWithResult(ctx, "ks", "k", []byte("a"), client.CallOptions{W: "1", TTL: time.Hour})
 		u := userAt(t, c, "n2")
-		u.check(err)
+		assert.OK(u.t, err)
 		_, err = u.Do(ctx, client.Request{Method: "PUT", Path: "/v1/kv/ks/k", Body: []byte("b"), Header: http.Header{
 			client.HeaderContext: {r.Context}, client.HeaderKeep: {fmt.Sprint("meta, ttl=", r.Expires.Unix())}, "X-Dynamo-Meta-By": {"ann"},
 		}})
-		u.check(err)
+		assert.OK(u.t, err)
 		u.want("b", time.Hour, client.Metadata{"by": "ann"})
 	}, keyspace("ks", config.PolicySiblings))
 }
@@ -416,7 +413,7 @@ func TestHeadersOfBatch(t *testing.T) {
 			}
 		}
 		for _, key := range []string{"first", "first", "second"} {
-			u.check(send("Idempotency-Key", key))
+			assert.OK(u.t, send("Idempotency-Key", key))
 		}
 		if v, err := u.Get(u.t.Context(), "ks", u.key, client.CallOptions{}); err != nil || string(v.Bytes) != `{"items":{"tea":4}}` {
 			t.Errorf("got %s, %v; want 4", v.Bytes, err)

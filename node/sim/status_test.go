@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/schema"
 	"dynamo/plugins"
@@ -46,16 +47,10 @@ func (w *fileWarnings) expect(t *testing.T, texts ...string) {
 
 func TestIgnoredSettingsAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		check := func(err error) {
-			t.Helper()
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
 		module := filepath.Join(t.TempDir(), "merge.wasm")
 		install := func(name string) {
 			b, _ := plugins.Module(name)
-			check(os.WriteFile(module, b, 0o600))
+			assert.OK(t, os.WriteFile(module, b, 0o600))
 		}
 		install("max")
 		cfg := Config(1, 16)
@@ -64,20 +59,20 @@ func TestIgnoredSettingsAreReported(t *testing.T) {
 		cfg.Keyspaces[1].Conflict, cfg.Keyspaces[1].Resolver = config.PolicyResolver, module
 		ctx, log := t.Context(), &fileWarnings{}
 		c := New(Options{Config: cfg, Logger: slog.New(slog.NewTextHandler(log, nil)), Now: time.Now, LawRounds: 1, Builtins: plugins.Module})
-		defer func() { check(c.Close(ctx)) }()
-		check(c.StartAll(ctx))
-		check(c.Stop(ctx, "n1"))
-		check(c.Start(ctx, "n1"))
-		check(c.Node("n1").Reload(cfg))
+		defer func() { assert.OK(t, c.Close(ctx)) }()
+		assert.OK(t, c.StartAll(ctx))
+		assert.OK(t, c.Stop(ctx, "n1"))
+		assert.OK(t, c.Start(ctx, "n1"))
+		assert.OK(t, c.Node("n1").Reload(cfg))
 		log.expect(t)
 
-		check(c.Stop(ctx, "n1"))
+		assert.OK(t, c.Stop(ctx, "n1"))
 		install("min")
 		cfg.Keyspaces[0] = config.Keyspace{
 			Name: "carts", N: 3, R: 2, W: 2, Conflict: config.PolicyResolver, Resolver: "builtin:cart",
 			Durability: config.DurabilityBuffered, MaxValueBytes: 99, Ancestors: true, KeepStaleWrites: true,
 		}
-		check(c.Start(ctx, "n1"))
+		assert.OK(t, c.Start(ctx, "n1"))
 		ignored := []string{
 			"update carts --n=3", "--r=2", "--w=2", "--conflict=resolver", "--durability=buffered", "--max-value-bytes=99",
 			"--ancestors=true", "--stale-writes=keep", "upload carts builtin:cart", "upload scores",
@@ -87,14 +82,14 @@ func TestIgnoredSettingsAreReported(t *testing.T) {
 		cfg.Limits.MaxSiblings++
 		cfg.Partitions *= 2
 		cfg.TLS = config.TLSInDir("certs")
-		check(c.Node("n1").Reload(cfg))
+		assert.OK(t, c.Node("n1").Reload(cfg))
 		log.expect(t, append(ignored, "setting=limits", "setting=partitions", "setting=tls")...)
 
 		status := func() *fileWarnings { return &fileWarnings{lines: c.Node("n1").Cluster().Info().Warnings} }
 		status().expect(t, append(ignored, "limits needs a restart", "partitions is fixed", "tls needs a restart")...)
 		_, err := c.Node("n1").Resolvers().Upload(ctx, "scores", schema.Upload{Builtin: "min", Check: schema.CheckOff})
-		check(err)
-		check(c.Node("n1").DropKeyspace(ctx, "carts"))
+		assert.OK(t, err)
+		assert.OK(t, c.Node("n1").DropKeyspace(ctx, "carts"))
 		status().expect(t, "limits", "partitions", "tls")
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
@@ -22,9 +23,7 @@ func inStrictBubble(t *testing.T, f func(t *testing.T, ctx context.Context, c *C
 		if err == nil {
 			_, err = c.Node("n1").Resolvers().Upload(ctx, "ks", rulesUpload("count: sum", schema.CheckStrict))
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		f(t, ctx, c)
 	})
 }
@@ -137,10 +136,10 @@ func TestStrictNeedsFormat5(t *testing.T) {
 		if err := setStrict(true); !isCode(err, problem.Conflict) || !strings.Contains(err.Error(), "n3 runs release 0.4 or with --max-format 4") {
 			t.Errorf("got %v, want a conflict that names n3", err)
 		}
-		c.must(setStrict(false))
+		assert.OK(c.t, setStrict(false))
 		c.wantFormat(2, 4, "n1", "n2", "n3")
 		c.run(5, "n3")
-		c.must(setStrict(true))
+		assert.OK(c.t, setStrict(true))
 		time.Sleep(5 * time.Second)
 		c.wantFormat(5, 5, "n1", "n2", "n3")
 	})

@@ -20,6 +20,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
@@ -74,9 +75,7 @@ func (s scenario) run(t *testing.T) {
 		}
 	}()
 	p.setFixedDelays()
-	if err := p.c.StartAll(ctx); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, p.c.StartAll(ctx))
 	time.Sleep(startDelay)
 	p.flush()
 	p.text.Reset()
@@ -181,9 +180,7 @@ func (p *recorder) recordResponse(format string, args ...any) {
 // writeHeader starts the transcript with the key's primaries and fallbacks.
 func (p *recorder) writeHeader(key string) {
 	at, err := p.c.Node("n1").Requests().Locate("notes", []byte(key))
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, err)
 	fmt.Fprintf(&p.text, "N=3, R=2, W=2. Primaries of %s: %s", key, strings.Join(at.PreferenceList[:3], ", "))
 	if fallbacks := at.PreferenceList[3:]; len(fallbacks) > 0 {
 		fmt.Fprintf(&p.text, "; fallbacks: %s", strings.Join(fallbacks, ", "))
@@ -265,14 +262,10 @@ func hideExchange(all []message) {
 func (p *recorder) compare(file string) {
 	got := p.text.String()
 	if *rewrite {
-		if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-			p.t.Fatal(err)
-		}
+		assert.OK(p.t, os.WriteFile(file, []byte(got), 0o644))
 	}
 	want, err := os.ReadFile(file)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, err)
 	if got != string(want) {
 		p.t.Errorf("transcript differs from %s; run with -rewrite if that is intended. Got:\n%s", file, got)
 	}
@@ -584,18 +577,14 @@ func putAndGet(p *recorder) {
 
 func hintedHandoff(p *recorder) {
 	p.step("n3 stops")
-	if err := p.c.Stop(p.ctx, "n3"); err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, p.c.Stop(p.ctx, "n3"))
 	time.Sleep(2 * time.Second)
 	p.step(`put grace "apples" via n1`)
 	p.put("n1", "grace", "apples", "", coordinator.Options{})
 	p.step("get grace via n5")
 	p.get("n5", "grace", coordinator.Options{})
 	p.step("n3 is back")
-	if err := p.c.Start(p.ctx, "n3"); err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, p.c.Start(p.ctx, "n3"))
 }
 
 func readRepair(p *recorder) {
@@ -650,9 +639,7 @@ func antiEntropy(p *recorder) {
 func (p *recorder) keysInPartition(key string, n int) (keys []string) {
 	locate := func(key string) uint32 {
 		at, err := p.c.Node("n1").Requests().Locate("notes", []byte(key))
-		if err != nil {
-			p.t.Fatal(err)
-		}
+		assert.OK(p.t, err)
 		return at.Partition
 	}
 	for i := 0; len(keys) < n; i++ {
@@ -680,9 +667,7 @@ func join(p *recorder) {
 	p.put("n1", "grace", "plums", "", coordinator.Options{})
 	p.omit("n2 and n3 keep them, too")
 	p.step("n4 starts and is not yet a member")
-	if err := p.c.Boot(p.ctx, "n4"); err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, p.c.Boot(p.ctx, "n4"))
 	p.step("an administrator has n4 join via n2")
 	if _, err := p.c.Node("n2").Membership().Join(p.ctx, p.c.Member("n4"), "", false); err != nil {
 		p.t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/schema"
@@ -64,9 +65,7 @@ func TestTryStored(t *testing.T) {
 
 		rules := schema.Upload{Module: []byte("items.*: min"), Media: "application/yaml", Check: schema.CheckOff, Inactive: true}
 		candidate, err := resolvers.Upload(ctx, "carts", rules)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		expect("fork", candidate.SHA256, 4)
 		expectRead("fork", 7)
 		if _, err := resolvers.Promote(ctx, "carts", candidate.SHA256, schema.CheckOff); err != nil {
@@ -74,9 +73,7 @@ func TestTryStored(t *testing.T) {
 		}
 		calls := func() uint64 {
 			status, err := resolvers.Status("carts")
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			return status.Calls
 		}
 		before := calls()

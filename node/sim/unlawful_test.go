@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
@@ -28,9 +29,7 @@ func TestUnlawfulResolverStopsOnAllNodes(t *testing.T) {
 		all := coordinator.Options{W: coordinator.QuorumAll}
 		must := func(_ any, err error) {
 			t.Helper()
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 		}
 		upload := func(keyspace, check string) {
 			t.Helper()

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 )
@@ -60,14 +61,10 @@ func TestUnresponsiveNodeIsAvoided(t *testing.T) {
 func TestFirstWriteAfterNodeStopsResponding(t *testing.T) {
 	inBubble(t, 5, 9, func(t *testing.T, ctx context.Context, c *Cluster) {
 		l, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		// With one primary down and one paused, reaching W requires a fallback.
 		at := l.PreferenceList
-		if err := c.Stop(ctx, at[1]); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, at[1]))
 		for range 2 {
 			put(t, ctx, c, at[0], "notes", "k", "v", "", coordinator.Options{W: coordinator.QuorumAll})
 		}

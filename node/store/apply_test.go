@@ -15,6 +15,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"dynamo/internal/assert"
 )
 
 // Each callback runs exactly once, even if the sync fails. A write that was reported as durable
@@ -32,7 +34,7 @@ func TestCallbacksWhenTheJournalFails(t *testing.T) {
 			})), &noDelay), 1)
 			o.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))
 			s, err := Open(o)
-			must(t, err)
+			assert.OK(t, err)
 			type callbackResult struct {
 				calls atomic.Int32
 				err   error
@@ -93,10 +95,10 @@ func TestCloseRunsAllCallbacks(t *testing.T) {
 	var callbacks atomic.Int32
 	for i := range 500 {
 		err := applyOne(context.Background(), s, own(0, 1, numberedKey(i)), Sync, write("v"), func(err error) {
-			must(t, err)
+			assert.OK(t, err)
 			callbacks.Add(1)
 		})
-		must(t, err)
+		assert.OK(t, err)
 	}
 	mustClose(t, s)
 	if n := callbacks.Load(); n != 500 {

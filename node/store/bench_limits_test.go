@@ -19,6 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/merkle"
 	"dynamo/node/record"
 	"dynamo/node/ring"
@@ -118,9 +119,7 @@ func BenchmarkLimits(b *testing.B) {
 	key := func() []byte { return fmt.Appendf(nil, "key-%08d", rand.IntN(keys)) }
 	b.Run("fdatasync", func(b *testing.B) {
 		f, err := os.Create(filepath.Join(b.TempDir(), "log"))
-		if err != nil {
-			b.Fatal(err)
-		}
+		assert.OK(b, err)
 		defer f.Close()
 		fs := &countingFS{}
 		runWriters(b, fs, 1, func(int, int) error {
@@ -138,9 +137,7 @@ func BenchmarkLimits(b *testing.B) {
 			b.Run(fmt.Sprintf("pebble/writers=%d/records=%d", writers, records), func(b *testing.B) {
 				fs := &countingFS{FS: vfs.Default}
 				db, err := pebble.Open(b.TempDir(), &pebble.Options{FS: fs, MemTableSize: 32 << 20})
-				if err != nil {
-					b.Fatal(err)
-				}
+				assert.OK(b, err)
 				defer db.Close()
 				runWriters(b, fs, writers, func(_, i int) error {
 					k := key()

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dynamo/internal/assert"
 )
 
 // withSettableClock returns options whose clock is at a fixed time plus the offset.
@@ -28,12 +30,12 @@ func TestWrongClockAtOpenAgesNothing(t *testing.T) {
 			}
 			logRange(t, s, 1, uint64(n+1), uint64(n+1))
 			storeReceipt(t, s, ref, byte(n+1))
-			must(t, s.trimHistory(t.Context()))
+			assert.OK(t, s.trimHistory(t.Context()))
 			wantHistory(t, s, 1, dotRange(1, uint64(n+1)))
 			if !hasReceipt(t, s, ref, 1) {
 				t.Errorf("step %s, run %d: the first receipt is gone", step, n)
 			}
-			must(t, s.SaveClock(uint64(n+1)))
+			assert.OK(t, s.SaveClock(uint64(n+1)))
 			mustClose(t, s)
 		}
 	}
@@ -53,10 +55,10 @@ func TestWallClockTimesOfEarlierReleasesAge(t *testing.T) {
 		offset.Store(0)
 		s = mustOpen(t, o)
 		offset.Store(int64(tc.keptFor))
-		must(t, s.trimHistory(t.Context()))
+		assert.OK(t, s.trimHistory(t.Context()))
 		wantHistory(t, s, 1, dotRange(1, 1))
 		offset.Add(int64(time.Second))
-		must(t, s.trimHistory(t.Context()))
+		assert.OK(t, s.trimHistory(t.Context()))
 		wantHistory(t, s, 1, nil)
 	}
 }
@@ -68,7 +70,7 @@ func TestHintWaitIncludesDowntime(t *testing.T) {
 	mustUpdate(t, s, hintFor("n2", 0, 1, "k"), Sync, write("v"))
 	for range 2 {
 		offset.Add(int64(time.Minute))
-		must(t, s.SaveClock(0))
+		assert.OK(t, s.SaveClock(0))
 		mustClose(t, s)
 		offset.Add(int64(time.Hour))
 		s = mustOpen(t, o)

@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"dynamo/internal/assert"
 )
 
 func TestCountKeysDuringWrites(t *testing.T) {
@@ -35,7 +37,7 @@ func TestCountKeysDuringWrites(t *testing.T) {
 		mustUpdate(t, s, b, Buffered, sibling("s"))
 		synctest.Wait()
 		onRead.Store(new(func() { mustUpdate(t, s, b, Buffered, remove) }))
-		must(t, s.CountKeys(id))
+		assert.OK(t, s.CountKeys(id))
 		if got, known := s.KeyCounts(id); !known || got != (KeyCounts{Live: 999, Conflicts: 1}) {
 			t.Errorf("got %+v, known %t; want 999 live keys and 1 conflict", got, known)
 		}

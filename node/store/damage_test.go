@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/disk"
 	"dynamo/node/record"
 	"dynamo/node/ring"
@@ -24,7 +25,7 @@ var damageFlips = flag.Int("damage.flips", 6, "random bit flips per table in Tes
 func tableFiles(t *testing.T, fs FS) (paths []string) {
 	t.Helper()
 	names, err := fs.List(dbDir(fs, testDir))
-	must(t, err)
+	assert.OK(t, err)
 	for _, name := range names {
 		if strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".blob") {
 			paths = append(paths, fs.PathJoin(dbDir(fs, testDir), name))
@@ -37,7 +38,7 @@ func tableFiles(t *testing.T, fs FS) (paths []string) {
 func tableSize(t *testing.T, fs FS, path string) int {
 	t.Helper()
 	info, err := fs.Stat(path)
-	must(t, err)
+	assert.OK(t, err)
 	return int(info.Size())
 }
 
@@ -68,11 +69,11 @@ func layeredDisk(t *testing.T) (FS, []string) {
 			}
 		}
 		mustUpdate(t, s, hintFor("n2", 0, 1, numberedKey(layer)), Buffered, write("hint"))
-		must(t, s.PutMeta("cluster", fmt.Append(nil, layer)))
+		assert.OK(t, s.PutMeta("cluster", fmt.Append(nil, layer)))
 		if layer == 0 {
 			mustClose(t, s)
 			s = mustOpen(t, testOptions(fs, 1))
-			must(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false))
+			assert.OK(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false))
 		}
 	}
 	mustClose(t, s)
@@ -82,7 +83,7 @@ func layeredDisk(t *testing.T) (FS, []string) {
 // repairAndVerify checks that every key has its current value or fails, and returns how many fail.
 func repairAndVerify(t *testing.T, fs FS, values []string) (damaged int) {
 	t.Helper()
-	must(t, disk.ReplaceFile(fs, dbDir(fs, testDir), damageMarker, nil))
+	assert.OK(t, disk.ReplaceFile(fs, dbDir(fs, testDir), damageMarker, nil))
 	s := mustOpen(t, testOptions(fs, 2))
 	if meta, _, err := s.Meta("cluster"); string(meta) != "1" {
 		t.Errorf("metadata: %q, %v", meta, err)
@@ -92,7 +93,7 @@ func repairAndVerify(t *testing.T, fs FS, values []string) (damaged int) {
 		if _, err := s.Get(layeredRef(i)); errors.Is(err, record.ErrDamaged) && want != "" {
 			damaged++
 			_, err = s.ReplaceCorrupt(t.Context(), layeredRef(i), withValue(Record{}, want).Object)
-			must(t, err)
+			assert.OK(t, err)
 		}
 		if got := valueOf(t, s, layeredRef(i)); got != want {
 			t.Fatalf("key %d has a wrong value of %d bytes, want %d bytes", i, len(got), len(want))
@@ -102,7 +103,7 @@ func repairAndVerify(t *testing.T, fs FS, values []string) (damaged int) {
 		time.Sleep(time.Second)
 	}
 	mustVerify(t, s)
-	must(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false))
+	assert.OK(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false))
 	return damaged
 }
 
@@ -129,11 +130,11 @@ func TestRepairTables(t *testing.T) {
 	const perLayer = 200 // no layer has more current values
 	for _, path := range tableFiles(t, intact) {
 		name, size := intact.PathBase(path), tableSize(t, intact, path)
-		run(name+" missing", perLayer, func(t *testing.T, fs FS) { must(t, fs.Remove(path)) })
+		run(name+" missing", perLayer, func(t *testing.T, fs FS) { assert.OK(t, fs.Remove(path)) })
 		run(name+" truncated", perLayer, func(t *testing.T, fs FS) {
 			b, err := disk.ReadFile(fs, path, 1<<20)
-			must(t, err)
-			must(t, disk.ReplaceFile(fs, fs.PathDir(path), name, b[:size/2]))
+			assert.OK(t, err)
+			assert.OK(t, disk.ReplaceFile(fs, fs.PathDir(path), name, b[:size/2]))
 		})
 		for i := range *damageFlips {
 			at := rng.IntN(size)
@@ -151,7 +152,7 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 	o := testOptions(fs, 2)
 	o.OnFatal = func(err error) { fatal = err }
 	s, err := Open(o)
-	must(t, err)
+	assert.OK(t, err)
 	before, tree := s.Identity(), own(0, 1, "").Tree()
 	for range maxReadFailures {
 		if _, err := s.CheckTree(t.Context(), tree, func(int) {}); err == nil {
@@ -175,7 +176,7 @@ func TestDamageIsFoundAndRepaired(t *testing.T) {
 			t.Errorf("write of a damaged key: got %v, want record.ErrDamaged", err)
 		}
 		_, err := s.MarkLost(ref)
-		must(t, err)
+		assert.OK(t, err)
 		if _, err := s.Get(ref); !errors.Is(err, record.ErrLost) {
 			t.Errorf("read of a lost key: got %v, want record.ErrLost", err)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 )
 
@@ -18,9 +19,7 @@ func expiringAt(deadlineMs uint64) updateFunc {
 
 func openFormat3(t *testing.T, fs FS) *Store {
 	s := mustOpen(t, testOptions(fs, 1))
-	if err := s.MarkFormat3(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.MarkFormat3())
 	return s
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 )
 
@@ -27,7 +28,7 @@ func TestFormat4IsAdoptedBeforeItIsWritten(t *testing.T) {
 		expiring := withValue(Record{}, "old")
 		expiring.Object.Versions[0].ExpiresMs = 1 << 60
 		inFormat3 := func(Record) (Record, error) { return expiring, nil }
-		must(t, update(s, inFormat3))
+		assert.OK(t, update(s, inFormat3))
 
 		deferred := withValue(Record{Own: deferring}, "new").Object
 		inRecord := func(Record) (Record, error) { return Record{Object: deferred}, nil }
@@ -44,7 +45,7 @@ func TestFormat4IsAdoptedBeforeItIsWritten(t *testing.T) {
 		wantValue(t, s, ref, "old")
 
 		refusal = nil
-		must(t, errors.Join(update(s, inRecord), update(s, inLog), update(s, inFormat3)))
+		assert.OK(t, errors.Join(update(s, inRecord), update(s, inLog), update(s, inFormat3)))
 		if !slices.Equal(adopted, []int{3, 4}) {
 			t.Errorf("adopted the formats %v, want 3 and 4", adopted)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/disk"
 )
 
@@ -39,9 +40,7 @@ func TestUnsupportedDatabaseFormats(t *testing.T) {
 			if err == nil {
 				err = errors.Join(m.Move(to), m.Close())
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			return was
 		}
 		was := move(version)
@@ -68,19 +67,13 @@ func TestNewerIdentity(t *testing.T) {
 	mustClose(t, mustOpen(t, o))
 	path := testDir + "/" + disk.IdentityName
 	b, err := disk.ReadFile(o.FS, path, 999)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	newer := withNewChecksum(append([]byte{99}, b[1:]...))
-	if err := disk.ReplaceFile(o.FS, testDir, disk.IdentityName, newer); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, disk.ReplaceFile(o.FS, testDir, disk.IdentityName, newer))
 	if _, err := Open(o); err == nil || !strings.Contains(err.Error(), "newer release") {
 		t.Errorf("got %v, want an error that mentions a newer release", err)
 	}
-	if err := disk.ReplaceFile(o.FS, testDir, disk.IdentityName, b); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, disk.ReplaceFile(o.FS, testDir, disk.IdentityName, b))
 	if s := mustOpen(t, o); !s.CleanBoot() {
 		t.Error("the failed Open modified the directory")
 	}
@@ -106,9 +99,9 @@ func TestFormatMarkIsPermanent(t *testing.T) {
 		format  int
 		version byte
 	}{{3, 2}, {4, 3}, {3, 3}} {
-		must(t, s.MarkFormat(step.format))
+		assert.OK(t, s.MarkFormat(step.format))
 		wantVersion(step.version)
-		must(t, s.RenewIdentity())
+		assert.OK(t, s.RenewIdentity())
 		wantVersion(step.version)
 		mustClose(t, s)
 		s = mustOpen(t, o)

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/ring"
 )
@@ -87,7 +88,7 @@ func (f *fullDisk) fill() int64 {
 func (f *fullDisk) deleteEvery(n int) {
 	f.t.Helper()
 	for i := 0; i < len(f.live); i += n {
-		must(f.t, f.s.CheckSpace(0))
+		assert.OK(f.t, f.s.CheckSpace(0))
 		mustUpdate(f.t, f.s, f.ref(i), Sync, func(r Record) (Record, error) {
 			r.Object, _ = r.Object.Put(r.Object.Context, r.Own, causal.Value{Deleted: true})
 			return r, nil
@@ -128,12 +129,12 @@ func TestFullDiskRecovers(t *testing.T) {
 		"hints": {32 << 10, func(i int) Ref { return hintFor("n2", ring.Partition(i%63), 1, numberedKey(i)) }, func(f *fullDisk) {
 			for i := 0; i < len(f.live); i += 4 {
 				_, err := deleteOneHint(f.s, f.ref(i), mustUpdate(f.t, f.s, f.ref(i), Sync, noChange).Object.Hash())
-				must(f.t, err)
+				assert.OK(f.t, err)
 				f.live[i] = false
 			}
 		}},
 		"purge": {32 << 10, func(i int) Ref { return own(ring.Partition(i%63), uint64(1+i%4), numberedKey(i)) }, func(f *fullDisk) {
-			must(f.t, f.s.DropKeyspaces([]uint64{1}))
+			assert.OK(f.t, f.s.DropKeyspaces([]uint64{1}))
 			for i := 0; i < len(f.live); i += 4 {
 				f.live[i] = false
 			}
@@ -213,7 +214,7 @@ func TestLargeTombstonesOnAFullDisk(t *testing.T) {
 		}
 		// One after the other, they wait for compactions.
 		for _, ref := range refs[:100] {
-			must(t, f.s.CheckSpace(0))
+			assert.OK(t, f.s.CheckSpace(0))
 			mustUpdate(t, f.s, ref, Sync, tombstone)
 		}
 		// All at once, they do not fit.
@@ -222,7 +223,7 @@ func TestLargeTombstonesOnAFullDisk(t *testing.T) {
 			t.Errorf("got %v, want ErrDiskFull", err)
 		}
 		advance(10 * time.Second)
-		must(t, f.s.CheckSpace(0))
+		assert.OK(t, f.s.CheckSpace(0))
 		if n := f.disk.timesExhausted(); n > 0 {
 			t.Errorf("the store filled the disk to the last byte %d times", n)
 		}
@@ -236,7 +237,7 @@ func (f *fullDisk) wantRefused() {
 	if err := f.add(); !errors.Is(err, ErrDiskFull) || time.Since(start) > 0 {
 		f.t.Fatalf("write: got %v after %s, want ErrDiskFull at once", err, time.Since(start))
 	}
-	must(f.t, f.s.failure())
+	assert.OK(f.t, f.s.failure())
 }
 
 func TestAnotherProgramFillsTheDisk(t *testing.T) {
@@ -245,7 +246,7 @@ func TestAnotherProgramFillsTheDisk(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFullDisk(t, 64*mib, 16<<10, inPartitions(7))
 				for range 500 {
-					must(t, f.add())
+					assert.OK(t, f.add())
 				}
 				synctest.Wait()
 				f.disk.fill(greedy)
@@ -263,7 +264,7 @@ func TestAnotherProgramFillsTheDisk(t *testing.T) {
 				f.verify()
 				f.s.Stats()
 				if !greedy {
-					must(t, f.s.PutMeta("small", []byte("value")))
+					assert.OK(t, f.s.PutMeta("small", []byte("value")))
 				}
 				// This makes the journal wait for space.
 				if err := f.s.PutMeta("large", make([]byte, 4*mib)); !errors.Is(err, ErrDiskFull) {
@@ -275,7 +276,7 @@ func TestAnotherProgramFillsTheDisk(t *testing.T) {
 
 				f.disk.unfill()
 				advance(3 * time.Second)
-				must(t, f.add())
+				assert.OK(t, f.add())
 				mustClose(t, f.s)
 				f.open()
 				f.verify()
@@ -288,17 +289,17 @@ func TestRestartsOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFullDisk(t, 64*mib, 16<<10, inPartitions(7))
 		for range 500 {
-			must(t, f.add())
+			assert.OK(t, f.add())
 		}
 		f.disk.fill(false)
 		advance(time.Second)
 		for range 3 {
 			f.disk.fill(false) // also takes the space of the ballast
-			must(t, f.s.PutMeta("name", []byte("before the stop")))
+			assert.OK(t, f.s.PutMeta("name", []byte("before the stop")))
 			mustClose(t, f.s)
 			f.disk.fill(false)
 			f.open()
-			must(t, f.s.PutMeta("name", []byte("after the start")))
+			assert.OK(t, f.s.PutMeta("name", []byte("after the start")))
 			if !f.s.CleanBoot() {
 				t.Error("the stop was not clean")
 			}
@@ -307,7 +308,7 @@ func TestRestartsOnAFullDisk(t *testing.T) {
 		}
 		f.disk.unfill()
 		advance(3 * time.Second)
-		must(t, f.add())
+		assert.OK(t, f.add())
 	})
 }
 
@@ -315,7 +316,7 @@ func TestRestartsOnAFullDisk(t *testing.T) {
 func TestStopWhileTheJournalWaitsForSpace(t *testing.T) {
 	disk := newLimitedDisk(64 * mib)
 	s, err := Open(optionsWithSpaceLimits(disk, 1))
-	must(t, err)
+	assert.OK(t, err)
 	disk.fill(true)
 	mustUpdate(t, s, own(0, 1, "k"), Buffered, write(strings.Repeat("x", 64<<10)))
 	if err := s.Flush(t.Context()); !errors.Is(err, ErrDiskFull) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/record"
 )
@@ -21,23 +22,14 @@ type gapDisk struct {
 func openGapDisk(t *testing.T, fs *vfs.MemFS) gapDisk {
 	t.Helper()
 	s, err := Open(Options{Dir: "data", FS: fs, Rand: rand.Reader, Now: time.Now, OnFatal: func(err error) { t.Error(err) }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	d := gapDisk{s, t, fs}
-	t.Cleanup(func() { d.must(s.Close()) })
+	t.Cleanup(func() { assert.OK(d.t, s.Close()) })
 	return d
 }
 
-func (d gapDisk) must(err error) {
-	d.t.Helper()
-	if err != nil {
-		d.t.Fatal(err)
-	}
-}
-
 func (d gapDisk) afterPowerCut() gapDisk {
-	d.must(d.Flush(d.t.Context()))
+	assert.OK(d.t, d.Flush(d.t.Context()))
 	return openGapDisk(d.t, d.fs.CrashClone(vfs.CrashCloneCfg{}))
 }
 
@@ -54,7 +46,7 @@ func (d gapDisk) miss(key string, dots causal.Dots) {
 		r.Missed = dots
 		return r, nil
 	})
-	d.must(err)
+	assert.OK(d.t, err)
 }
 
 func (d gapDisk) narrow(key string, dots causal.Dots, wantClosed bool) {
@@ -70,7 +62,7 @@ func (d gapDisk) expect(want ...causal.Dots) {
 	var after []byte
 	for i := 0; i <= len(want); i++ {
 		page, err := d.Gaps(gapRef("").Tree(), after, 1)
-		d.must(err)
+		assert.OK(d.t, err)
 		if i == len(want) && len(page) == 0 {
 			break
 		}
@@ -106,18 +98,18 @@ func TestGapsSurvivePowerCuts(t *testing.T) {
 
 func TestLostLogIsRemembered(t *testing.T) {
 	d := openGapDisk(t, vfs.NewCrashableMem())
-	d.must(d.reclaimHistory(t.Context(), historySpan(), trimCorrupt))
+	assert.OK(d.t, d.reclaimHistory(t.Context(), historySpan(), trimCorrupt))
 	d = d.afterPowerCut()
 	seen := d.GapState()
 	if !seen.LogLost || seen.Count() != 1 {
 		t.Fatalf("after a discard: got %+v", seen)
 	}
-	d.must(d.MarkLogLost())
-	d.must(d.ClearLogLost(seen.Opened))
+	assert.OK(d.t, d.MarkLogLost())
+	assert.OK(d.t, d.ClearLogLost(seen.Opened))
 	if seen = d.GapState(); !seen.LogLost {
 		t.Fatal("clearing the first loss has cleared the second")
 	}
-	d.must(d.ClearLogLost(seen.Opened))
+	assert.OK(d.t, d.ClearLogLost(seen.Opened))
 	if d.GapState().LogLost || d.afterPowerCut().GapState().LogLost {
 		t.Fatal("the mark has stayed")
 	}
@@ -125,7 +117,7 @@ func TestLostLogIsRemembered(t *testing.T) {
 
 func TestLostLogWaitsForRoom(t *testing.T) {
 	d := openGapDisk(t, vfs.NewCrashableMem())
-	d.must(d.markLogLost(1000))
+	assert.OK(d.t, d.markLogLost(1000))
 	for _, limit := range []int64{999, 1000} {
 		d.history.spaceLimit.Store(limit)
 		if got := d.GapState().LogLost; got != (limit == 1000) {
@@ -137,7 +129,7 @@ func TestLostLogWaitsForRoom(t *testing.T) {
 func TestUnreadableGapMarksLogLost(t *testing.T) {
 	d := openGapDisk(t, vfs.NewCrashableMem())
 	d.miss("a", gapDots(1, 5))
-	d.must(d.commitEntry(record.GapKey(gapRef("a")), []byte("garbage")))
+	assert.OK(d.t, d.commitEntry(record.GapKey(gapRef("a")), []byte("garbage")))
 	d.miss("a", gapDots(6, 9))
 	d.expect(nil)
 	d.narrow("a", nil, true)
@@ -149,8 +141,8 @@ func TestUnreadableGapMarksLogLost(t *testing.T) {
 func TestReplacedRecordOpensGap(t *testing.T) {
 	d := openGapDisk(t, vfs.NewCrashableMem())
 	key, err := gapRef("a").Encode()
-	d.must(err)
-	d.must(d.commitEntry(key, []byte(record.Damaged)))
+	assert.OK(d.t, err)
+	assert.OK(d.t, d.commitEntry(key, []byte(record.Damaged)))
 	var o causal.Object
 	for range 3 {
 		o, _ = o.PutWithHistory(o.Basis(), gapDots(1, 1)[0].Actor, causal.Value{Bytes: []byte("v")})

@@ -8,12 +8,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/record"
 )
 
 func queueOf(t *testing.T, s *Store, node string) (keys string) {
 	t.Helper()
-	must(t, s.ScanQueue(node, 0, func(h Hint) bool { keys += string(h.Ref.Key); return true }))
+	assert.OK(t, s.ScanQueue(node, 0, func(h Hint) bool { keys += string(h.Ref.Key); return true }))
 	return keys
 }
 

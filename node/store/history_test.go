@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/record"
 )
@@ -44,7 +45,7 @@ func logRange(t testing.TB, s *Store, keyspace, from, to uint64) {
 func readHistory(t *testing.T, s *Store, keyspace uint64, dots causal.Dots) causal.Dots {
 	t.Helper()
 	var found []causal.Dot
-	must(t, s.History(keyspace, dots, func(d causal.Dot, entry []byte) bool {
+	assert.OK(t, s.History(keyspace, dots, func(d causal.Dot, entry []byte) bool {
 		if !bytes.Equal(entry, causal.AppendLogEntry(nil, loggedVersion(d))) {
 			t.Errorf("wrong entry for %s", d)
 		}
@@ -68,7 +69,7 @@ func wantHistory(t *testing.T, s *Store, keyspace uint64, want causal.Dots) {
 func checkHistoryBytes(t *testing.T, s *Store) {
 	t.Helper()
 	var size int64
-	must(t, s.each(historySpan().Start, historySpan().End, func(it *pebble.Iterator) (bool, error) {
+	assert.OK(t, s.each(historySpan().Start, historySpan().End, func(it *pebble.Iterator) (bool, error) {
 		value, err := it.ValueAndErr()
 		size += int64(len(it.Key()) + len(value))
 		return true, err
@@ -105,7 +106,7 @@ func TestHistoryIsAsDurableAsTheUpdate(t *testing.T) {
 			want string
 		}{{noChange, ""}, {write("v"), "v"}, {noChange, "v"}, {remove, ""}} {
 			n := uint64(i + 1)
-			must(t, update(s, func(r Record) (Record, error) {
+			assert.OK(t, update(s, func(r Record) (Record, error) {
 				if r.Evicted != nil {
 					t.Error("evicted versions were cached")
 				}
@@ -126,7 +127,7 @@ func TestFormat3IsAdoptedBeforeItIsWritten(t *testing.T) {
 		o := testOptions(vfs.NewMem(), 1)
 		o.AdoptFormat3 = func() error { calls++; return refusal }
 		s := mustOpen(t, o)
-		must(t, update(s, func(r Record) (Record, error) { return withEvicted(withValue(r, "old"), 1, 1), nil }))
+		assert.OK(t, update(s, func(r Record) (Record, error) { return withEvicted(withValue(r, "old"), 1, 1), nil }))
 		expiring := withValue(Record{}, "new")
 		expiring.Object.Versions[0].ExpiresMs = 1
 		inRecord := func(Record) (Record, error) { return expiring, nil }
@@ -144,7 +145,7 @@ func TestFormat3IsAdoptedBeforeItIsWritten(t *testing.T) {
 		wantValue(t, s, ref, "old")
 		wantHistory(t, s, 1, dotRange(1, 1))
 		refusal, calls = nil, 0
-		must(t, errors.Join(update(s, inRecord), update(s, inLog)))
+		assert.OK(t, errors.Join(update(s, inRecord), update(s, inLog)))
 		if calls != 1 {
 			t.Errorf("adopted %d times, want 1", calls)
 		}
@@ -154,7 +155,7 @@ func TestFormat3IsAdoptedBeforeItIsWritten(t *testing.T) {
 func TestHistoryReadsRanges(t *testing.T) {
 	s := mustOpen(t, testOptions(vfs.NewMem(), 1))
 	refs := []Ref{own(0, 1, "a"), own(0, 2, "b"), own(1, 1, "c")}
-	must(t, errors.Join(applyMany(t.Context(), s, refs, func(i int, r Record) (Record, error) {
+	assert.OK(t, errors.Join(applyMany(t.Context(), s, refs, func(i int, r Record) (Record, error) {
 		return withEvicted(r, uint64(100*i+1), uint64(100*i+100)), nil
 	})...))
 	checkHistoryBytes(t, s)
@@ -167,7 +168,7 @@ func TestHistoryReadsRanges(t *testing.T) {
 		t.Errorf("found %v", []causal.Range(got))
 	}
 	calls := 0
-	must(t, s.History(1, asked, func(causal.Dot, []byte) bool { calls++; return false }))
+	assert.OK(t, s.History(1, asked, func(causal.Dot, []byte) bool { calls++; return false }))
 	if calls != 1 {
 		t.Errorf("%d calls of a callback that returns false, want 1", calls)
 	}
@@ -193,8 +194,6 @@ func BenchmarkHistory(b *testing.B) {
 	logRange(b, s, 1, 1, 1000)
 	b.ReportAllocs()
 	for b.Loop() {
-		if err := s.History(1, dotRange(501, 600), func(causal.Dot, []byte) bool { return true }); err != nil {
-			b.Fatal(err)
-		}
+		assert.OK(b, s.History(1, dotRange(501, 600), func(causal.Dot, []byte) bool { return true }))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/record"
 )
 
@@ -69,7 +70,7 @@ func TestHistoryTrimsTheLargestKeyspaceFirst(t *testing.T) {
 	fill := func(keyspace uint64) {
 		for n := uint64(10); n <= 2000; n += 10 {
 			logRange(t, s, keyspace, n-9, n)
-			must(t, s.trimHistory(t.Context()))
+			assert.OK(t, s.trimHistory(t.Context()))
 		}
 	}
 	fill(2)
@@ -120,12 +121,12 @@ func TestHistorySizeSurvivesCrashes(t *testing.T) {
 			keyspace := rng.Uint64N(3)
 			switch rng.IntN(30) {
 			case 0:
-				must(t, s.DropKeyspaces([]uint64{keyspace}))
+				assert.OK(t, s.DropKeyspaces([]uint64{keyspace}))
 				wantHistory(t, s, keyspace, nil)
 			case 1:
-				must(t, s.history.discard(keyspaceSpan(keyspace), trimDiskSpace))
+				assert.OK(t, s.history.discard(keyspaceSpan(keyspace), trimDiskSpace))
 			case 2, 3:
-				must(t, s.trimHistory(t.Context()))
+				assert.OK(t, s.trimHistory(t.Context()))
 			case 4, 5, 6:
 				mustUpdate(t, s, own(0, 9, "sync"), Sync, write("v"))
 			default:
@@ -168,7 +169,7 @@ func openWithLargeHistory(t *testing.T) (*Store, *tableDisk) {
 	for n := uint64(100); n <= 4000; n += 100 {
 		logRange(t, s, 1, n-99, n)
 	}
-	must(t, s.checkpoint(s.waitFor))
+	assert.OK(t, s.checkpoint(s.waitFor))
 	logRange(t, s, 2, 1, 1)
 	advance(spaceCheckInterval)
 	if stats := s.HistoryStats(); stats.LimitBytes != diskTotal/10 || disk.tableBytes() < 3*mib {
@@ -194,7 +195,7 @@ func TestHistoryYieldsToWritesOnAFullDisk(t *testing.T) {
 		disk.capacity.Store(diskWatermark + mib)
 		for range 50 {
 			advance(spaceCheckInterval / 5)
-			must(t, s.CheckSpace(1000))
+			assert.OK(t, s.CheckSpace(1000))
 		}
 		if size := disk.tableBytes(); size > minCompactBytes {
 			t.Errorf("%d bytes are left in tables", size)
@@ -213,7 +214,7 @@ func TestFullDiskDiscardsTheLargestKeyspaceFirst(t *testing.T) {
 		s, disk := openWithLargeHistory(t)
 		logRange(t, s, 0, 1, 100)
 		logRange(t, s, 2, 2, 200)
-		must(t, s.checkpoint(s.waitFor))
+		assert.OK(t, s.checkpoint(s.waitFor))
 		disk.capacity.Store(diskWatermark + 2*mib)
 		advance(time.Minute)
 		wantHistory(t, s, 0, dotRange(1, 100))
@@ -232,7 +233,7 @@ func TestFullDiskDiscardsTheLargestKeyspaceFirst(t *testing.T) {
 func TestHistoryOfADroppedKeyspaceIsReclaimed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, disk := openWithLargeHistory(t)
-		must(t, s.DropKeyspaces([]uint64{1}))
+		assert.OK(t, s.DropKeyspaces([]uint64{1}))
 		advance(time.Minute)
 		wantHistory(t, s, 1, nil)
 		wantHistory(t, s, 2, dotRange(1, 1))
@@ -248,11 +249,11 @@ func TestHistoryOfADroppedKeyspaceIsReclaimed(t *testing.T) {
 func withCorruptHistory(t *testing.T, offset int) FS {
 	fs := vfs.NewMem()
 	s := mustOpen(t, testOptions(fs, 1))
-	must(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false)) // so that no compaction follows
+	assert.OK(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false)) // so that no compaction follows
 	logRange(t, s, 1, 1, 100)
-	must(t, s.checkpoint(s.waitFor))
+	assert.OK(t, s.checkpoint(s.waitFor))
 	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(historySpan().Start, historySpan().End))
-	must(t, err)
+	assert.OK(t, err)
 	mustClose(t, s)
 	for _, tables := range levels {
 		for _, table := range tables {
@@ -277,7 +278,7 @@ func TestHistoryWithACorruptBlockIsDiscarded(t *testing.T) {
 		}},
 		"compaction": {50_000, func(t *testing.T, s *Store) {
 			logRange(t, s, 1, 1, 100)
-			must(t, database(t, s).Flush())
+			assert.OK(t, database(t, s).Flush())
 			advance(time.Second)
 			if n := s.Stats().BackgroundErrors; n <= maxReadFailures {
 				t.Errorf("only %d compactions failed", n)
@@ -294,7 +295,7 @@ func TestHistoryWithACorruptBlockIsDiscarded(t *testing.T) {
 				advance(10 * maxRetryDelay)
 				logRange(t, s, 1, 101, 102)
 				advance(2 * backgroundTimeout)
-				must(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false))
+				assert.OK(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false))
 				wantValue(t, s, own(0, 1, "k"), "v")
 				wantHistory(t, s, 1, dotRange(101, 102))
 				checkHistoryBytes(t, s)
@@ -310,7 +311,7 @@ func TestHistoryWithADamagedAgeRecordIsDiscarded(t *testing.T) {
 	logRange(t, s, 1, 1, 10)
 	putRaw(t, s, record.AgeKey(1, 0), []byte("damaged"))
 	logRange(t, s, 1, 11, 20)
-	must(t, s.trimHistory(t.Context()))
+	assert.OK(t, s.trimHistory(t.Context()))
 	wantHistory(t, s, 1, nil)
 	wantTrimmed(t, s, "corrupt", 20)
 }

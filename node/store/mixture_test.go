@@ -17,6 +17,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/disk"
 )
 
@@ -33,12 +34,12 @@ func readFiles(t *testing.T, fsys FS) files {
 	all := make(files)
 	for _, dir := range []string{"", "db"} {
 		names, err := fsys.List(path.Join(testDir, dir))
-		must(t, err)
+		assert.OK(t, err)
 		for _, name := range names {
 			if name != "db" && name != damagedDir && name != "LOCK" {
 				name = path.Join(dir, name)
 				all[name], err = disk.ReadFile(fsys, path.Join(testDir, name), 1<<30)
-				must(t, err)
+				assert.OK(t, err)
 			}
 		}
 	}
@@ -57,11 +58,11 @@ func (f files) over(old files) files {
 func (f files) disk(t *testing.T) *vfs.MemFS {
 	t.Helper()
 	mem := vfs.NewCrashableMem()
-	must(t, disk.MakeDir(mem, testDir+"/db"))
+	assert.OK(t, disk.MakeDir(mem, testDir+"/db"))
 	for name, b := range f {
 		rewrite(t, mem, path.Join(testDir, name), bytes.Clone(b))
 	}
-	must(t, errors.Join(disk.SyncDir(mem, testDir), disk.SyncDir(mem, testDir+"/db")))
+	assert.OK(t, errors.Join(disk.SyncDir(mem, testDir), disk.SyncDir(mem, testDir+"/db")))
 	return mem
 }
 
@@ -145,12 +146,12 @@ func (w *workload) run() {
 	for range 1 + w.rng.IntN(6) {
 		switch w.rng.IntN(7) {
 		case 0, 1:
-			must(w.t, w.s.checkpoint(w.s.waitFor))
+			assert.OK(w.t, w.s.checkpoint(w.s.waitFor))
 		case 2:
-			must(w.t, w.s.db.Compact(w.t.Context(), []byte{0}, []byte{255}, false))
+			assert.OK(w.t, w.s.db.Compact(w.t.Context(), []byte{0}, []byte{255}, false))
 		case 3:
 			_, err := w.s.journal.Seal() // a checkpoint that has only begun
-			must(w.t, err)
+			assert.OK(w.t, err)
 		case 4:
 			w.moment([]string{"crashed", "stopped"}[w.rng.IntN(2)])
 		}
@@ -169,7 +170,7 @@ func (w *workload) moment(kind string) files {
 		w.fs = w.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: w.rng})
 		defer w.open()
 	case "stopped":
-		must(w.t, markVerified(w.s))
+		assert.OK(w.t, markVerified(w.s))
 		mustClose(w.t, w.s)
 		defer w.open()
 	}
@@ -264,7 +265,7 @@ func (m *mixture) start(t *testing.T) (out outcome) {
 			}
 		}
 		if err := s.Close(); !errors.Is(err, ErrNeedsRepair) {
-			must(t, err)
+			assert.OK(t, err)
 			return out
 		}
 		mem = mem.CrashClone(vfs.CrashCloneCfg{})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/record"
 )
@@ -85,8 +86,6 @@ func TestUnexpectedResultIsNotStored(t *testing.T) {
 	}
 	wantValue(t, s, ref, "a")
 	m.Expect = withValue(first, "b").Object.Hash()
-	if err := s.Mutate(t.Context(), m, Sync); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Mutate(t.Context(), m, Sync))
 	wantValue(t, s, ref, "b")
 }

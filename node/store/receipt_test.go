@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 )
 
@@ -26,9 +27,9 @@ func storeReceipt(t *testing.T, s *Store, ref Ref, n byte) {
 func hasReceipt(t *testing.T, s *Store, ref Ref, n byte) bool {
 	t.Helper()
 	found, err := s.Receipts(ref, []causal.WriteID{{n}})
-	must(t, err)
+	assert.OK(t, err)
 	scanned := false
-	must(t, s.ScanReceipts(ref, func(r causal.Receipt) bool {
+	assert.OK(t, s.ScanReceipts(ref, func(r causal.Receipt) bool {
 		scanned = scanned || r == testReceipt(n)
 		return true
 	}))
@@ -70,12 +71,12 @@ func TestReceiptLifetime(t *testing.T) {
 			for now := byte(1); now <= 5*stepsPerPeriod; now++ {
 				storeReceipt(t, s, ref, now)
 				if now%7 == 0 {
-					must(t, s.SaveClock(0))
-					must(t, s.Close())
+					assert.OK(t, s.SaveClock(0))
+					assert.OK(t, s.Close())
 					s = mustOpen(t, o)
 				}
 				step.Add(1)
-				must(t, s.trimHistory(t.Context()))
+				assert.OK(t, s.trimHistory(t.Context()))
 				for n := byte(1); n <= now; n++ {
 					if age, kept := now+1-n, hasReceipt(t, s, ref, n); (kept && age > 2*stepsPerPeriod) || (!kept && age <= stepsPerPeriod) {
 						t.Fatalf("step %d: the receipt of step %d is kept: %t", now, n, kept)
@@ -84,7 +85,7 @@ func TestReceiptLifetime(t *testing.T) {
 			}
 			for range 2 {
 				step.Add(int64(max(tc.age, tc.period)/tc.period) * stepsPerPeriod)
-				must(t, s.trimHistory(t.Context()))
+				assert.OK(t, s.trimHistory(t.Context()))
 			}
 			if size := s.HistoryStats().ReceiptBytes; size != 0 {
 				t.Errorf("an idle store keeps %d bytes of receipts", size)

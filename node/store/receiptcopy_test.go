@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dynamo/internal/assert"
 )
 
 func TestCopyReceiptsInPages(t *testing.T) {
@@ -17,8 +19,8 @@ func TestCopyReceiptsInPages(t *testing.T) {
 		copied := 0
 		for after, more := []byte(nil), true; more; more = after != nil {
 			page, next, err := from.PartitionReceipts(1, after, 3)
-			must(t, err)
-			must(t, to.AddReceipts(1, page))
+			assert.OK(t, err)
+			assert.OK(t, to.AddReceipts(1, page))
 			after, copied = next, copied+len(page)
 		}
 		if copied != receipts {

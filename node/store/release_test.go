@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/store/internal/salvage"
 )
 
@@ -19,13 +20,13 @@ import (
 func releaseFiles(t *testing.T, moment string) files {
 	t.Helper()
 	z, err := zip.OpenReader("testdata/release-0.3.zip")
-	must(t, err)
-	defer func() { must(t, z.Close()) }()
+	assert.OK(t, err)
+	defer func() { assert.OK(t, z.Close()) }()
 	all := make(files)
 	for _, f := range z.File {
 		if name, ok := strings.CutPrefix(f.Name, moment+"/"); ok {
 			all[name], err = fs.ReadFile(z, f.Name)
-			must(t, err)
+			assert.OK(t, err)
 		}
 	}
 	return all

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dynamo/internal/assert"
 )
 
 const (
@@ -38,7 +40,7 @@ func ballastBytes(t *testing.T, f FS) int64 {
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
 	}
-	must(t, err)
+	assert.OK(t, err)
 	return info.Size()
 }
 
@@ -48,7 +50,7 @@ func TestFullDiskRefusesWritesUntilThereIsSpace(t *testing.T) {
 		setFree(disk, 500*mib)
 		s := mustOpen(t, optionsWithSpaceLimits(disk, 1))
 		synctest.Wait()
-		must(t, s.CheckSpace(1000))
+		assert.OK(t, s.CheckSpace(1000))
 		if got := ballastBytes(t, disk); got != diskTotal/ballastShare || s.Space().Ballast != got {
 			t.Fatalf("ballast of %d bytes, %+v", got, s.Space())
 		}
@@ -173,11 +175,11 @@ func TestBallastIsAllocated(t *testing.T) {
 		}
 	}
 	info, err := os.Stat(dir + "/" + ballastName)
-	must(t, err)
+	assert.OK(t, err)
 	if st, ok := info.Sys().(*syscall.Stat_t); !ok || st.Blocks*512 < 2*mib {
 		t.Errorf("the ballast has %+v blocks, want 2 MiB", info.Sys())
 	}
-	must(t, s.CheckSpace(1000))
+	assert.OK(t, s.CheckSpace(1000))
 	if fmt.Sprint(s.Space().Refused) != "0" {
 		t.Errorf("unexpected result: %+v", s.Space())
 	}
@@ -205,7 +207,7 @@ func TestJournalDoesNotFillASmallDisk(t *testing.T) {
 		s := mustOpen(t, optionsWithSpaceLimits(smallDisk{vfs.NewMem(), diskWatermark + 4*mib}, 1))
 		value := strings.Repeat("x", 64<<10)
 		for range 200 {
-			must(t, s.CheckSpace(len(value)))
+			assert.OK(t, s.CheckSpace(len(value)))
 			mustUpdate(t, s, own(0, 1, "k"), Sync, write(value))
 			synctest.Wait()
 		}

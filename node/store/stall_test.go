@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dynamo/internal/assert"
 )
 
 // slowTables blocks the creation of tables until free is closed. Other files are unaffected.
@@ -95,9 +97,7 @@ func TestLargeMetadataDuringStall(t *testing.T) {
 		o.MemTableBytes = 32 << 10
 		s := mustOpen(t, o)
 		for i := range 4 {
-			if err := s.PutMeta(numberedKey(i), make([]byte, 256<<10)); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, s.PutMeta(numberedKey(i), make([]byte, 256<<10)))
 		}
 	})
 }

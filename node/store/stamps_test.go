@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/internal/storage/changelog"
 	"dynamo/node/record"
 	"dynamo/node/ring"
@@ -21,9 +22,7 @@ func changedKeys(t *testing.T, l *changelog.Log, since record.Stamp) map[string]
 			keys[string(c.Key)] = true
 			return len(keys)%7 != 0
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if at.Key == nil {
 			return keys
 		}
@@ -32,9 +31,7 @@ func changedKeys(t *testing.T, l *changelog.Log, since record.Stamp) map[string]
 
 func mustChangeLog(t *testing.T, s *Store) *changelog.Log {
 	l, err := s.ChangeLog()
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return l
 }
 

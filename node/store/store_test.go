@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/record"
 )
@@ -221,9 +222,7 @@ func TestHints(t *testing.T) {
 			bytes += int64(h.Bytes)
 			return true
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		want := HintStat{}
 		for n, st := range s.HintStats() {
 			if node == "" || n == node {
@@ -283,9 +282,7 @@ func TestDropKeyspace(t *testing.T) {
 			mustUpdate(t, s, hintFor("n"+strconv.Itoa(p), 1, ks, "h"), Buffered, write("v"))
 		}
 	}
-	if err := s.DropKeyspaces([]uint64{1<<64 - 1}); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.DropKeyspaces([]uint64{1<<64 - 1}))
 	check := func(s *Store) {
 		t.Helper()
 		for p := range 4 {
@@ -318,9 +315,7 @@ func TestMetaAndModules(t *testing.T) {
 		t.Errorf("missing meta: got %t, %v; want false, nil", ok, err)
 	}
 	for _, v := range []string{"", "one", "two"} {
-		if err := s.PutMeta("members", []byte(v)); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, s.PutMeta("members", []byte(v)))
 		if got, ok, err := s.Meta("members"); !ok || err != nil || string(got) != v {
 			t.Errorf("meta %q, %t, %v", got, ok, err)
 		}
@@ -329,9 +324,7 @@ func TestMetaAndModules(t *testing.T) {
 	for i := range 3 {
 		b := bytes.Repeat([]byte{byte(i)}, 1000*i)
 		sha := sha256.Sum256(b)
-		if err := s.PutModule(sha, b); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, s.PutModule(sha, b))
 		want = append(want, sha)
 	}
 	slices.SortFunc(want, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
@@ -351,9 +344,7 @@ func TestMetaAndModules(t *testing.T) {
 		t.Errorf("missing module: got %t, %v; want false, nil", ok, err)
 	}
 	for range 2 { // deleting a missing module succeeds
-		if err := s.DeleteModule(want[1]); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, s.DeleteModule(want[1]))
 	}
 	s = mustOpen(t, testOptions(fs.CrashClone(vfs.CrashCloneCfg{}), 1))
 	if got, ok, err := s.Meta("members"); !ok || err != nil || string(got) != "two" {
@@ -367,9 +358,7 @@ func TestCorruptRecords(t *testing.T) {
 	mustUpdate(t, s, bad, Sync, write("v"))
 	mustUpdate(t, s, good, Sync, write("v"))
 	raw, err := s.lookup(good, mustKey(t, good))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	putRaw(t, s, mustKey(t, bad), raw) // a valid record under the wrong key
 
 	isCorrupt := func(what string, err error) {
@@ -423,9 +412,7 @@ func TestCorruptRecords(t *testing.T) {
 
 func TestClosed(t *testing.T) {
 	s, err := Open(testOptions(vfs.NewMem(), 1))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {

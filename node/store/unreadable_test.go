@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/record"
 )
 
@@ -29,7 +30,7 @@ func TestUnreadableBlockIsRepaired(t *testing.T) {
 			mem, path := readFiles(t, intact).disk(t), largestTable(t, intact)
 			sectors := map[string]int64{path: int64(tableSize(t, intact, path) / 2)}
 			s, err := Open(testOptions(&badSectorFS{mem, sectors}, 2))
-			must(t, err)
+			assert.OK(t, err)
 			for i := range 2 { // a compaction must rewrite the table, and not only move it
 				mustUpdate(t, s, hintFor("n2", 0, 1, numberedKey(i)), Sync, write("new"))
 			}
@@ -50,7 +51,7 @@ func TestUnreadableBlockIsRepaired(t *testing.T) {
 			if !s.Repaired() || damaged == 0 || damaged > len(values)/10 {
 				t.Errorf("repaired: %t, %d of %d keys are damaged", s.Repaired(), damaged, len(values))
 			}
-			must(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false))
+			assert.OK(t, s.db.Compact(t.Context(), []byte{0}, []byte{255}, false))
 		})
 	}
 }
@@ -122,12 +123,12 @@ func TestFailedDiskStopsTheStoreWithAdvice(t *testing.T) {
 			}
 			return nil
 		})), 1))
-		must(t, err)
+		assert.OK(t, err)
 		// Pebble repeats a failed first scan of table statistics without a pause, which would stop virtual time.
 		synctest.Wait()
 		broken.Store(true)
 		for range 5 {
-			must(t, errors.Join(s.PutMeta("note", nil), s.checkpoint(s.waitFor)))
+			assert.OK(t, errors.Join(s.PutMeta("note", nil), s.checkpoint(s.waitFor)))
 		}
 		time.Sleep(2 * backgroundTimeout)
 		if err := s.Close(); errors.Is(err, ErrNeedsRepair) || !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "replace the disk") {

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/disk"
 )
 
@@ -32,7 +33,7 @@ func TestInaccessibleDatabaseIsNotSetAside(t *testing.T) {
 			mem := vfs.NewMem()
 			s := mustOpen(t, testOptions(mem, 1))
 			mustUpdate(t, s, own(0, 1, "flushed"), Sync, write("v"))
-			must(t, database(t, s).Flush())
+			assert.OK(t, database(t, s).Flush())
 			mustUpdate(t, s, own(0, 1, "logged"), Sync, write("v"))
 			mustClose(t, s)
 
@@ -61,13 +62,13 @@ func TestInaccessibleDatabaseIsNotSetAside(t *testing.T) {
 func TestOnlyCopyIsNotReplacedByAnEmptyDatabase(t *testing.T) {
 	o := testOptions(vfs.Default, 1)
 	o.Dir, o.OnlyCopy, o.Space = t.TempDir(), true, SpaceLimits{MinFreeBytes: 1 << 20, MinFreePercent: 1}
-	must(t, mustOpen(t, o).Close())
-	must(t, o.FS.RemoveAll(dbDir(o.FS, o.Dir)))
+	assert.OK(t, mustOpen(t, o).Close())
+	assert.OK(t, o.FS.RemoveAll(dbDir(o.FS, o.Dir)))
 	for range 2 {
 		if _, err := Open(o); err == nil || !strings.Contains(err.Error(), "is missing") {
 			t.Fatalf("got %v, want a refusal", err)
 		}
 	}
-	must(t, o.FS.Remove(o.FS.PathJoin(o.Dir, disk.IdentityName)))
-	must(t, mustOpen(t, o).Close())
+	assert.OK(t, o.FS.Remove(o.FS.PathJoin(o.Dir, disk.IdentityName)))
+	assert.OK(t, mustOpen(t, o).Close())
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/cluster"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
@@ -25,18 +26,14 @@ func TestCandidatesAreListed(t *testing.T) {
 	status := func() schema.ResolverStatus {
 		t.Helper()
 		st, err := f.Status("notes")
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		return st
 	}
 	if st := status(); st.Candidates == nil || len(st.Candidates) > 0 || st.Shadow != "" {
 		t.Fatalf("at first: %+v", st)
 	}
 	up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selectingModule(1), Check: schema.CheckWarn, Inactive: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	found.Inputs[0], found.Detail = make([]byte, maxCheckValueBytes), strings.Repeat("ü", maxCheckDetailBytes)
 	if _, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selectingModule(2), Check: schema.CheckWarn, Inactive: true}); err != nil {
 		t.Fatal(err)
@@ -59,9 +56,7 @@ func TestCandidatesAreListed(t *testing.T) {
 		}
 	}
 	sha, _ := hex.DecodeString(up.SHA256)
-	if err := f.state.Shadow(t.Context(), "notes", [32]byte(sha)); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.state.Shadow(t.Context(), "notes", [32]byte(sha)))
 	if st := status(); st.Shadow != up.SHA256 || len(st.Candidates) != 2 {
 		t.Errorf("with a shadow: %+v", st)
 	}
@@ -70,9 +65,7 @@ func TestCandidatesAreListed(t *testing.T) {
 	if st := status(); len(st.Candidates) != 1 || st.Candidates[0].SHA256 != up.SHA256 {
 		t.Errorf("after a week: %+v", st.Candidates)
 	}
-	if err := f.upload(t, selectingModule(1)); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.upload(t, selectingModule(1)))
 	if st := status(); len(st.Candidates) > 0 || st.Active == nil {
 		t.Errorf("once it is active: %+v", st)
 	}
@@ -86,9 +79,7 @@ func TestRefusedCandidateRecordsViolation(t *testing.T) {
 		return found
 	}
 	up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selectingModule(1), Check: schema.CheckStrict, Inactive: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	found = schema.ResolverCheck{Outcome: "unlawful", Law: "commutative", Inputs: [][]byte{[]byte("a"), []byte("b")}}
 	if _, err := f.Promote(t.Context(), "notes", up.SHA256, schema.CheckStrict); coordinator.AsError(err).(*problem.Error).Code != problem.ResolverUnlawful {
 		t.Fatalf("an unlawful candidate was activated: %v", err)

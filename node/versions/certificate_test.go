@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/store"
 	"dynamo/resolver/laws"
 )
@@ -15,9 +16,7 @@ import (
 // The evidence of a check is stored, truncated to its size limit.
 func TestCertificateKeepsEvidence(t *testing.T) {
 	s, err := store.Open(store.Options{Dir: t.TempDir(), Rand: rand.Reader, Now: time.Now})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
@@ -28,9 +27,7 @@ func TestCertificateKeepsEvidence(t *testing.T) {
 	if c := l.Certificate(id); c != nil {
 		t.Fatalf("got certificate %s before any check, want none", c)
 	}
-	if err := l.Forget(id); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, l.Forget(id))
 	big := []byte(strings.Repeat("x", 50<<10))
 	var evidence []laws.Equation
 	for range 16 {
@@ -38,9 +35,7 @@ func TestCertificateKeepsEvidence(t *testing.T) {
 	}
 	l.storeCertificate(id, laws.Report{Outcome: laws.Lawful, Tested: 16, Evidence: evidence}, true)
 	var got LawCertificate
-	if err := json.Unmarshal(l.Certificate(id), &got); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, json.Unmarshal(l.Certificate(id), &got))
 	if got.Outcome != laws.Lawful || got.Tested != 16 || !got.Live || len(got.Evidence) == 0 || len(got.Evidence) == 16 {
 		t.Fatalf("outcome %s, tested %d, live %t, %d equations", got.Outcome, got.Tested, got.Live, len(got.Evidence))
 	}

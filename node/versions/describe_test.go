@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/plugins"
 	"dynamo/plugins/js"
@@ -60,9 +61,7 @@ func TestSource(t *testing.T) {
 		}
 	}
 	status, err := f.Status("notes")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for i, test := range tests {
 		got, err := f.Source(t.Context(), "notes", i+1)
 		want := test.want

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
@@ -41,12 +42,8 @@ func TestStartupRetriesFetch(t *testing.T) {
 		f := newFixture(t)
 		module := selectingModule(0)
 		sha := sha256.Sum256(module)
-		if err := f.upload(t, module); err != nil {
-			t.Fatal(err)
-		}
-		if err := errors.Join(f.settings.Merger.Forget(t.Context(), sha), f.blobs.DeleteModule(sha)); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, f.upload(t, module))
+		assert.OK(t, errors.Join(f.settings.Merger.Forget(t.Context(), sha), f.blobs.DeleteModule(sha)))
 		asked := 0
 		f.others.answers["n2"] = func(context.Context, wire.Message) (wire.Message, error) {
 			asked++

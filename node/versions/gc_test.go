@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 	"dynamo/node/wire"
@@ -20,9 +21,7 @@ const hour = time.Hour
 func (f *fixture) sweep(t *testing.T, after time.Duration) int {
 	t.Helper()
 	f.clockOffset += after
-	if err := f.Sweep(t.Context(), func([32]byte) error { return nil }); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.Sweep(t.Context(), func([32]byte) error { return nil }))
 	return len(f.blobs.byID)
 }
 
@@ -34,9 +33,7 @@ func (f *fixture) has(module []byte) bool {
 func (f *fixture) candidate(t *testing.T, module []byte) string {
 	t.Helper()
 	up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: module, Check: schema.CheckOff, Inactive: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return up.SHA256
 }
 
@@ -45,15 +42,11 @@ func (f *fixture) candidate(t *testing.T, module []byte) string {
 func TestSweepKeepsModulesInUse(t *testing.T) {
 	f := newFixture(t)
 	for i := range byte(2) {
-		if err := f.upload(t, selectingModule(i)); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, f.upload(t, selectingModule(i)))
 	}
 	f.candidate(t, selectingModule(2))
 	shadow := f.candidate(t, selectingModule(3))
-	if err := f.state.Shadow(t.Context(), "notes", sha256.Sum256(selectingModule(3))); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.state.Shadow(t.Context(), "notes", sha256.Sum256(selectingModule(3))))
 	if n := f.sweep(t, 0); n != 4 {
 		t.Fatalf("got %d modules, want 4", n)
 	}
@@ -67,9 +60,7 @@ func TestSweepKeepsModulesInUse(t *testing.T) {
 		t.Error("the removed module is still loaded")
 	}
 	// A shadow that ends is a candidate again.
-	if err := f.state.Shadow(t.Context(), "notes", [32]byte{}); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.state.Shadow(t.Context(), "notes", [32]byte{}))
 	f.sweep(t, 100*UnusedModuleTTL)
 	for name, want := range map[string]func() error{
 		"tried": func() error {
@@ -83,9 +74,7 @@ func TestSweepKeepsModulesInUse(t *testing.T) {
 		},
 	} {
 		f.sweep(t, UnusedModuleTTL-hour)
-		if err := want(); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, want())
 		f.sweep(t, UnusedModuleTTL-hour)
 		if !f.has(selectingModule(3)) {
 			t.Fatalf("removed though it was %s", name)
@@ -100,17 +89,13 @@ func TestSweepKeepsModulesInUse(t *testing.T) {
 	if _, err := f.Rollback(t.Context(), "notes", 1); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.state.TrashKeyspace(t.Context(), "notes"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.state.TrashKeyspace(t.Context(), "notes"))
 	f.sweep(t, 0)
 	f.sweep(t, UnusedModuleTTL)
 	if !f.has(selectingModule(0)) || !f.has(selectingModule(1)) {
 		t.Fatal("a module of a keyspace in the trash was removed")
 	}
-	if err := f.state.PurgeKeyspace(t.Context(), "notes", 0); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.state.PurgeKeyspace(t.Context(), "notes", 0))
 	f.sweep(t, 0)
 	if n := f.sweep(t, UnusedModuleTTL); n != 0 {
 		t.Fatalf("after the purge: got %d modules, want 0", n)
@@ -124,30 +109,22 @@ func TestSweepKeepsPartsTogether(t *testing.T) {
 	module, config := selectingModule(1), []byte("A1")
 	manifest := resolver.Manifest(module, config)
 	for _, b := range [][]byte{module, config, manifest} {
-		if err := f.blobs.PutModule(sha256.Sum256(b), b); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, f.blobs.PutModule(sha256.Sum256(b), b))
 	}
-	if err := f.state.Shadow(t.Context(), "notes", sha256.Sum256(manifest)); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.state.Shadow(t.Context(), "notes", sha256.Sum256(manifest)))
 	for range 3 {
 		if n := f.sweep(t, 10*UnusedModuleTTL); n != 3 {
 			t.Fatalf("while in use: got %d parts, want 3", n)
 		}
 	}
-	if err := f.state.Shadow(t.Context(), "notes", [32]byte{}); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.state.Shadow(t.Context(), "notes", [32]byte{}))
 	if n := f.sweep(t, hour); n != 3 {
 		t.Fatalf("an hour after the shadow ended: got %d parts, want 3", n)
 	}
 	if n := f.sweep(t, UnusedModuleTTL-hour); n != 3 {
 		t.Fatalf("before UnusedModuleTTL: got %d parts, want 3", n)
 	}
-	if err := f.upload(t, module); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.upload(t, module))
 	if n := f.sweep(t, 2*hour); n != 1 || !f.has(module) {
 		t.Fatalf("got %d parts, want only the shared module", n)
 	}
@@ -157,9 +134,7 @@ func TestSweepKeepsPartsTogether(t *testing.T) {
 func TestHistoryRetention(t *testing.T) {
 	f := newFixture(t)
 	for i := range byte(KeptVersions + 2) {
-		if err := f.upload(t, selectingModule(i)); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, f.upload(t, selectingModule(i)))
 	}
 	f.sweep(t, 0)
 	if n := f.sweep(t, UnusedModuleTTL); n != KeptVersions || f.has(selectingModule(1)) || !f.has(selectingModule(2)) {
@@ -201,9 +176,7 @@ func FuzzUnused(f *testing.F) {
 			return
 		}
 		again, err := u.append(nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if back, err := decodeUnused(again); err != nil || len(back) != len(u) {
 			t.Fatalf("%v became %v, %v", u, back, err)
 		}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/resolver/laws"
 )
@@ -29,9 +30,7 @@ func TestCertificateEncodingOfRelease02(t *testing.T) {
 	const old = `{"time":"2026-12-24T00:00:00Z","live":false,"outcome":"lawful","tested":1,"failed":0,"laws":{"commutative":1},` +
 		`"evidence":[{"law":"commutative","equation":"f(b,a) = f(a,b)","inputs_base64":["MQ==",null],"times_ms":[1,2],"outputs_base64":["MQ==","MQ=="]}]}`
 	var c LawCertificate
-	if err := json.Unmarshal([]byte(old), &c); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, json.Unmarshal([]byte(old), &c))
 	if got, err := json.Marshal(c); err != nil || string(got) != old {
 		t.Errorf("got %s, %v", got, err)
 	}

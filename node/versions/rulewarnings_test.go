@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 )
 
@@ -27,9 +28,7 @@ func TestRuleWarnings(t *testing.T) {
 		"name.first: max":  "name is not an object",
 	} {
 		rules, err := config.Rules("", []byte(text))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if got := strings.Join(RuleWarnings(rules, values), "\n"); (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func TestGoldenConditionsAndCorrections(t *testing.T) {
@@ -20,9 +22,7 @@ func TestGoldenConditionsAndCorrections(t *testing.T) {
 			t.Errorf("got %s, want it to start with %s", got, prefix)
 		}
 		back, err := Decode(KindChange, b)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if got := back.(*Change); !reflect.DeepEqual(got.Conditions, m.Conditions) || !reflect.DeepEqual(got.Correction, m.Correction) {
 			t.Errorf("got %+v, want %+v", got, m)
 		}

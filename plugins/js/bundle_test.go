@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/laws"
 )
 
@@ -48,19 +49,13 @@ func TestBundles(t *testing.T) {
 		}
 		return string(out)
 	}
-	if err := os.CopyFS(dir, os.DirFS("../../examples/scripts/npm")); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.CopyFS(dir, os.DirFS("../../examples/scripts/npm")))
 	declarations, err := filepath.Abs("dynamo.d.ts")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	run("npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund")
 	run("npx", "tsc", "--noEmit", "--strict", "--lib", "es2023", "--module", "preserve", declarations, "balance.ts")
 	var docs [3][]byte
-	if err := json.Unmarshal([]byte(run("node", "--input-type=module", "-e", yjsEdits)), &docs); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, json.Unmarshal([]byte(run("node", "--input-type=module", "-e", yjsEdits)), &docs))
 	for file, c := range map[string]struct{ ancestor, a, b, want string }{
 		"balance.ts": {`{"balance":"1"}`, `{"balance":"1.1","x":1}`, `{"balance":"1.2"}`, `{"balance":"1.3","x":1}`},
 		"members.js": {`{"members":["a"]}`, `{"members":["c"],"x":1}`, `{"members":["a","b"]}`, `{"members":["b","c"],"x":1}`},
@@ -75,9 +70,7 @@ func TestBundles(t *testing.T) {
 			t.Errorf("%s: got %.80q, %v; want %.80q", file, got, err, c.want)
 		}
 		samples, err := laws.SamplesOf(nil, m)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		o := laws.Options{Budget: time.Hour, Verbatim: file == "ydoc.js"}
 		if got := laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, samples, o); got.Outcome != laws.Lawful {
 			t.Errorf("%s: %s: %s %v", file, got.Outcome, got.Summary(), got.Violation)

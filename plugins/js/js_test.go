@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/plugins/js"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
@@ -29,9 +30,7 @@ func runtimeWith(t testing.TB, limits resolver.Limits) *resolver.Runtime {
 		t.Skip("SKIPPED: ", err)
 	}
 	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := r.Close(t.Context()); err != nil {
 			t.Error(err)
@@ -43,9 +42,7 @@ func runtimeWith(t testing.TB, limits resolver.Limits) *resolver.Runtime {
 func load(t testing.TB, r *resolver.Runtime, script string) (*resolver.Module, error) {
 	t.Helper()
 	engine, err := js.Engine()
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return r.Load(t.Context(), engine, []byte(script))
 }
 
@@ -74,9 +71,7 @@ func TestExamplesAreLawful(t *testing.T) {
 	}
 	for _, file := range files {
 		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		m, err := load(t, r, string(text))
 		if err != nil {
 			t.Fatalf("%s: %v", file, err)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
 )
@@ -58,9 +59,7 @@ func TestBinaryOperations(t *testing.T) {
 func check(t *testing.T, m *resolver.Module, more ...[]byte) laws.Report {
 	t.Helper()
 	samples, err := laws.SamplesOf(nil, m)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, append(samples, more...), laws.Options{Budget: time.Hour, Rounds: 8, Verbatim: true})
 }
 
@@ -139,9 +138,7 @@ func TestUnknownFields(t *testing.T) {
 	}
 	for _, file := range []string{"cart.js", "exact-cart.js", "likes.js"} {
 		script, err := os.ReadFile("../../examples/scripts/" + file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		const doc = `{%s"items":{},"likes":0}`
 		got, err := merge(t, mustLoad(t, r, string(script)), "application/json", fmt.Sprintf(doc, ""), fmt.Sprintf(doc, `"a":1,`), fmt.Sprintf(doc, `"b":2,`))
 		if err != nil || got != fmt.Sprintf(doc, `"a":1,"b":2,`) {

@@ -5,19 +5,16 @@ import (
 	"path/filepath"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/laws"
 )
 
 // If this test fails, run "make plugins".
 func TestChecksumsAreCurrent(t *testing.T) {
 	want, err := os.ReadFile("../" + sumsFile)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	got, err := sums("..")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if string(got) != string(want) {
 		t.Errorf("plugins/%s does not match the files: run make plugins\nthe files:\n%s\nthe list:\n%s", sumsFile, got, want)
 	}
@@ -28,12 +25,8 @@ func TestRun(t *testing.T) {
 	write := func(name, text string) {
 		t.Helper()
 		path := filepath.Join(dir, name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.MkdirAll(filepath.Dir(path), 0o755))
+		assert.OK(t, os.WriteFile(path, []byte(text), 0o644))
 	}
 	modules := filepath.Join(dir, "wasm")
 	if run(dir, modules, true) == nil {
@@ -47,21 +40,15 @@ func TestRun(t *testing.T) {
 	write("COMPILER", "c")
 	write("build.sh", "b")
 	for range 2 { // the second time replaces the samples
-		if err := run(dir, modules, true); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, run(dir, modules, true))
 	}
 	b, err := os.ReadFile(filepath.Join(modules, "x.wasm"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if s, err := laws.Samples(b); err != nil || len(s) != 2 || string(s[1]) != "2" {
 		t.Errorf("samples %q, %v", s, err)
 	}
 	before, err := os.ReadFile(filepath.Join(dir, sumsFile))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for _, name := range []string{"wasm/x.wasm", "samples/x.txt", "src/y.c", "lib/y.h", "COMPILER", "build.sh", "js/engine.c", "js/prelude.js", "js/host.wasm"} {
 		write(name, "changed")
 		after, err := sums(dir)

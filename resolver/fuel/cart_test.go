@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/fuel"
 )
@@ -44,13 +45,9 @@ func TestCart(t *testing.T) {
 		frame := cartRequest(cart(0, n), cart(31, n))
 		a, b := m.mustInstantiate(before, 0, 0), m.mustInstantiate(after, ampleFuel, 0)
 		wantOut, err := a.merge(frame)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		got, err := b.merge(frame)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if !bytes.Equal(got, wantOut) {
 			t.Errorf("got %q, want %q", got, wantOut)
 		}
@@ -88,9 +85,7 @@ func BenchmarkCart(b *testing.B) {
 				b.Run("fresh/"+c.name, func(b *testing.B) {
 					for b.Loop() {
 						inst, err := m.instantiate(compiled, ampleFuel, 0)
-						if err != nil {
-							b.Fatal(err)
-						}
+						assert.OK(b, err)
 						if _, err := inst.merge(frame); err != nil {
 							b.Fatal(err)
 						}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tetratelabs/wazero/api"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/fuel"
 )
 
@@ -32,9 +33,7 @@ func assemblyScriptModule(t testing.TB) []byte {
 func readTestdata(t testing.TB, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("testdata", name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 
@@ -117,9 +116,7 @@ func TestStopsAtTheSameInstruction(t *testing.T) {
 	for _, j := range []workload{{"words", 60}, {"nbody", 20}, {"fib", 8}} {
 		full := m.mustInstantiate(compiled, ampleFuel, 0)
 		want, err := full.call(j.name, j.arg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		started := m.mustInstantiate(compiled, ampleFuel, 0).used()
 		total := full.used() - started
 		seen := map[[32]byte]bool{}
@@ -205,9 +202,7 @@ func TestGoProgram(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	module, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	m := newTestHost(t, false, sharedCacheDir())
 	before, after := compileBoth(t, m, module)
 	a, b, c := before(0, 0), after(ampleFuel, 0), after(ampleFuel, 12345)

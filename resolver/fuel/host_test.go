@@ -15,6 +15,7 @@ import (
 	"github.com/tetratelabs/wazero/api"
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/fuel"
 )
 
@@ -41,9 +42,7 @@ func newTestHost(t testing.TB, interruptible bool, dir string) testHost {
 		WithMemoryLimitPages(1024).WithCloseOnContextDone(interruptible).WithDebugInfoEnabled(false)
 	if dir != "" {
 		cache, err := wazero.NewCompilationCacheWithDir(dir)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		t.Cleanup(func() { _ = cache.Close(ctx) })
 		config = config.WithCompilationCache(cache)
 	}
@@ -58,15 +57,11 @@ func newTestHost(t testing.TB, interruptible bool, dir string) testHost {
 	}
 	_, err := r.NewHostModuleBuilder(fuel.ImportModule).NewFunctionBuilder().
 		WithGoModuleFunction(api.GoModuleFunc(yield), nil, nil).Export(fuel.ImportYield).Instantiate(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	_, err = r.NewHostModuleBuilder("dynamo").NewFunctionBuilder().
 		WithGoModuleFunction(api.GoModuleFunc(func(context.Context, api.Module, []uint64) {}), []api.ValueType{api.ValueTypeI32, api.ValueTypeI32}, nil).
 		Export("log").Instantiate(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return testHost{t, r}
 }
 
@@ -86,9 +81,7 @@ func yield(ctx context.Context, m api.Module, _ []uint64) {
 func (m testHost) compile(module []byte) wazero.CompiledModule {
 	m.t.Helper()
 	c, err := m.tryCompile(module)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	assert.OK(m.t, err)
 	return c
 }
 
@@ -125,9 +118,7 @@ func (m testHost) instantiate(c wazero.CompiledModule, units, slice uint64) (ins
 func (m testHost) mustInstantiate(c wazero.CompiledModule, units, slice uint64) instance {
 	m.t.Helper()
 	r, err := m.instantiate(c, units, slice)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	assert.OK(m.t, err)
 	m.t.Cleanup(func() { _ = r.Close(context.Background()) })
 	return r
 }
@@ -195,9 +186,7 @@ func (r instance) mergeInitialized(frame []byte) ([]byte, error) {
 func cartModule(t testing.TB) []byte {
 	t.Helper()
 	b, err := os.ReadFile("../../examples/cart-merge/cart.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 
@@ -207,9 +196,7 @@ func sharedCacheDir() string { return filepath.Join(os.TempDir(), "dynamo-test-f
 func mustRewrite(t testing.TB, module []byte, o fuel.Options) fuel.Result {
 	t.Helper()
 	res, err := fuel.Rewrite(module, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return res
 }
 

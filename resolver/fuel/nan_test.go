@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 const (
@@ -81,13 +83,9 @@ func compareFloats(t *testing.T, name string, a, b instance, double, binaryOp, b
 				args = append(args, y)
 			}
 			want, err := a.call("f", args...)
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			got, err := b.call("f", args...)
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			w, g := want[0], got[0]
 			if !bitsOnly && double && isNaN64(w) {
 				w = canonical64
@@ -114,9 +112,7 @@ func TestNaNConversions(t *testing.T) {
 	d, p := demote(ampleFuel, 0), promote(ampleFuel, 0)
 	for _, x := range edgeCases64() {
 		got, err := d.call("f", x)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		want := math.Float32bits(float32(math.Float64frombits(x)))
 		if isNaN64(x) {
 			want = canonical32
@@ -127,9 +123,7 @@ func TestNaNConversions(t *testing.T) {
 	}
 	for _, x := range edgeCases32() {
 		got, err := p.call("f", uint64(x))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		want := math.Float64bits(float64(math.Float32frombits(x)))
 		if isNaN32(x) {
 			want = canonical64

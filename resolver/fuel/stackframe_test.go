@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver/fuel"
 )
 
@@ -129,9 +130,7 @@ func frameBytes(t *testing.T, module []byte) (largest int64) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return largest
 }
 

@@ -4,6 +4,7 @@ import (
 	"os"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
 )
@@ -11,22 +12,14 @@ import (
 // BenchmarkCheck measures the law check of the built-in cart resolver.
 func BenchmarkCheck(b *testing.B) {
 	module, err := os.ReadFile("../../plugins/wasm/cart.wasm")
-	if err != nil {
-		b.Fatal(err)
-	}
+	assert.OK(b, err)
 	rt, err := resolver.New(resolver.Options{})
-	if err != nil {
-		b.Fatal(err)
-	}
+	assert.OK(b, err)
 	defer func() { _ = rt.Close(b.Context()) }()
 	m, err := rt.Load(b.Context(), module, nil)
-	if err != nil {
-		b.Fatal(err)
-	}
+	assert.OK(b, err)
 	samples, err := laws.SamplesOf(module, m)
-	if err != nil {
-		b.Fatal(err)
-	}
+	assert.OK(b, err)
 	for b.Loop() {
 		if r := laws.CheckModule(b.Context(), m, "k", nil, 1<<20, samples, laws.Options{}); r.Outcome != laws.Lawful {
 			b.Fatal(r.Summary())

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver"
 )
 
@@ -261,9 +262,7 @@ func FuzzOperations(f *testing.F) {
 			return
 		}
 		module, err := WithOperations([]byte(emptyModule), ops)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if again, err := Operations(module); err != nil || !reflect.DeepEqual(again, ops) {
 			t.Fatalf("%q became %q, %v", ops, again, err)
 		}

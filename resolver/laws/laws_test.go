@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver"
 )
 
@@ -278,9 +279,7 @@ func evalExpr(t *testing.T, merge Merge, v *Violation, text string) (resolver.Si
 		in, newest = append(in, s), max(newest, s.TimeMs)
 	}
 	resp, err := merge(t.Context(), in)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	out := resolver.Sibling{Value: append([]byte{}, resp.Payload...), TimeMs: newest}
 	switch resp.Status {
 	case resolver.StatusDeleted:
@@ -523,9 +522,7 @@ func TestCheckRespectsBudget(t *testing.T) {
 func mustEmbed(t testing.TB, module []byte, samples ...[]byte) []byte {
 	t.Helper()
 	b, err := WithSamples(module, samples)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return b
 }
 
@@ -607,9 +604,7 @@ func TestCartModule(t *testing.T) {
 		t.Skip("skipped in short mode: compiles a Go program as WebAssembly")
 	}
 	b, err := os.ReadFile("../../examples/cart-merge/cart.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	samples, err := Samples(b)
 	if err != nil || len(samples) < 2 {
 		t.Fatalf("%d samples, %v", len(samples), err)
@@ -617,13 +612,9 @@ func TestCartModule(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour // only fuel stops a merge
 	rt, err := resolver.New(resolver.Options{Limits: limits, Now: time.Now, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	m, err := rt.Load(t.Context(), b, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	merge := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: "ks", Key: []byte("k"), Siblings: in}, 1<<20)
 		return resp, err
@@ -631,7 +622,5 @@ func TestCartModule(t *testing.T) {
 	if r := Check(t.Context(), merge, samples, Options{Budget: time.Minute, Rounds: 6}); r.Outcome != Lawful {
 		t.Fatalf("got %+v %v", r, r.Violation)
 	}
-	if err := rt.Close(context.Background()); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, rt.Close(context.Background()))
 }

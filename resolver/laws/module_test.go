@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/plugins"
 	"dynamo/resolver"
 )
@@ -15,9 +16,7 @@ func TestCheckModuleOperations(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour
 	rt, err := resolver.New(resolver.Options{Limits: limits})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer func() {
 		if err := rt.Close(t.Context()); err != nil {
 			t.Error(err)
@@ -25,13 +24,9 @@ func TestCheckModuleOperations(t *testing.T) {
 	}()
 	code, _ := plugins.Module("cart")
 	bare, err := WithOperations(code, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	samples, err := Samples(code)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for name, c := range map[string]struct {
 		code   []byte
 		ops    []Operation
@@ -42,9 +37,7 @@ func TestCheckModuleOperations(t *testing.T) {
 		"given": {code: bare, ops: []Operation{{Body: []byte(`{"add":{"tea":1}}`)}}},
 	} {
 		m, err := rt.Load(t.Context(), c.code, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		r := CheckModule(t.Context(), m, "carts", nil, 0, samples, Options{Budget: time.Hour, Rounds: 8, Operations: c.ops})
 		if !r.ThreeWay() || !slices.Equal(r.Missed, c.missed) || (r.Laws[InTurn] > 0) != (c.missed == nil) {
 			t.Errorf("%s: %s; %v", name, r.Summary(), r.Violation)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"dynamo/internal/assert"
 )
 
 // drawMemory returns mostly zero memory whose size need not be a multiple of the page size.
@@ -119,9 +121,7 @@ func freeAll(t fataler, s *Snapshot, memories ...*Linear) {
 	for _, l := range memories {
 		l.Free()
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.Close())
 }
 
 // A snapshot can be restored into a memory with a different size and contents.

@@ -12,6 +12,8 @@ import (
 
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
+
+	"dynamo/internal/assert"
 )
 
 var screenshotsFlag = flag.String("screenshots", "", "output directory for the screenshots of the docs; none are written if empty")
@@ -30,23 +32,15 @@ func (p *tab) screenshot(name, selector string, margin float64) {
 		return {x, y, width: right - x, height: bottom - y, scale: 1};
 	}`
 	clip, err := evalJS[page.Viewport](p, around, selector, margin)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, err)
 	shot, err := chromedp.Call(p.ctx, page.CaptureScreenshot, page.CaptureScreenshotParams{Clip: &clip})
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, err)
 	if *screenshotsFlag == "" {
 		return
 	}
 	small, err := quantise(shot.Data)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(*screenshotsFlag, name+".png"), small, 0o644); err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, err)
+	assert.OK(p.t, os.WriteFile(filepath.Join(*screenshotsFlag, name+".png"), small, 0o644))
 }
 
 // quantise reduces a PNG to its 256 most frequent colours, which makes a screenshot of text several times smaller.

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -26,12 +27,8 @@ func startCluster(t testing.TB, binary string, nodes []*testcluster.Node, yaml s
 // restart starts a node that was killed and waits until it is ready.
 func restart(t testing.TB, n *testcluster.Node) {
 	t.Helper()
-	if err := n.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := n.WaitReady(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, n.Start())
+	assert.OK(t, n.WaitReady(t.Context()))
 }
 
 // addresses returns the HTTP addresses of the nodes.

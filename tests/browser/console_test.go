@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -28,9 +29,7 @@ func binaryToTest(t *testing.T) string {
 		t.Skip("no browser: use run.sh")
 	}
 	binary, err := filepath.Abs(*dynamoFlag)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if _, err := os.Stat(binary); err != nil {
 		t.Fatalf("%v: run `make build`", err)
 	}

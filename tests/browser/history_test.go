@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
@@ -25,9 +26,7 @@ func (c *cluster) writeInOrder(t *testing.T, keyspace, key string, values ...str
 			t.Fatal(err)
 		}
 		var h schema.KeyHistory
-		if err := c.client.JSON(t.Context(), client.Request{Method: http.MethodGet, Path: client.Path("history", keyspace, key)}, &h); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.client.JSON(t.Context(), client.Request{Method: http.MethodGet, Path: client.Path("history", keyspace, key)}, &h))
 		dots = append(dots, h.Versions[0].Dot)
 		// The history tells versions apart by their time in milliseconds.
 		testcluster.Eventually(t, "a later time", func() error {
@@ -77,9 +76,7 @@ func (s *suite) testHistory(t *testing.T) {
 	p.click(button("Revert to " + dots[1]))
 	p.waitForText("already reverted to this time")
 
-	if err := s.client.JSON(t.Context(), client.Request{Method: http.MethodDelete, Path: client.Path("history", "products", "tea")}, nil); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.client.JSON(t.Context(), client.Request{Method: http.MethodDelete, Path: client.Path("history", "products", "tea")}, nil))
 	p.click(button("Close"))
 	p.refreshUntil("expired or was purged")
 	p.waitForNoText("420 → 450")

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 )
 
 const (
@@ -39,9 +40,7 @@ func (s *suite) load(t *testing.T, keyspace string) {
 	all.Wait()
 	close(errs)
 	for err := range errs {
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -121,9 +122,7 @@ func (s *suite) members(t *testing.T) []string {
 			ID string `json:"id"`
 		} `json:"members"`
 	}
-	if err := s.client.JSON(t.Context(), client.Request{Method: http.MethodGet, Path: client.Path("cluster")}, &cluster); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, s.client.JSON(t.Context(), client.Request{Method: http.MethodGet, Path: client.Path("cluster")}, &cluster))
 	var ids []string
 	for _, m := range cluster.Members {
 		ids = append(ids, m.ID)

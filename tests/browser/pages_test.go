@@ -9,6 +9,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 )
 
 // testPages checks the layout of every page.
@@ -45,9 +46,7 @@ func (s *suite) testPages(t *testing.T) {
 	p := open(t, s.browser, s.page())
 	p.waitForText("Cluster healthy")
 	linked, err := evalJS[[]string](p, `() => [...document.querySelectorAll('nav a')].map((a) => a.hash.slice(2))`)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for _, page := range linked {
 		if pages[page] == nil {
 			t.Errorf("page %q is not in the list of this test", page)
@@ -87,9 +86,7 @@ func (p *tab) checkLayout(name string) {
 			p.setViewport(width, 3000, 1)
 			for _, check := range []string{overflowJS, overlapJS, contrastJS} {
 				found, err := evalJS[[]string](p, check)
-				if err != nil {
-					p.t.Fatal(err)
-				}
+				assert.OK(p.t, err)
 				for _, f := range found {
 					p.t.Errorf("page %q, %s, %d pixels wide: %s", name, scheme, width, f)
 				}
@@ -114,16 +111,12 @@ func (s *suite) testKeyboard(t *testing.T) {
 		p.visit(s.page(page))
 		p.waitForText(text)
 		controls, err := evalJS[int](p, `() => { document.activeElement.blur(); return [...document.querySelectorAll('a, button, input, select, textarea, summary')].filter((e) => e.checkVisibility() && !e.disabled).length; }`)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		seen := make(map[string]bool)
 		for range 3 * controls {
 			p.press(kb.Tab)
 			at, err := evalJS[string](p, focusJS)
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			if strings.HasPrefix(at, "invisible") {
 				t.Errorf("page %q: %s", page, at)
 			}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 )
 
@@ -24,9 +25,7 @@ func (c *cluster) createOrders(t *testing.T, keyspace string) {
 		Method: http.MethodPut, Path: client.Path("keyspaces", keyspace, "resolver"), Body: []byte(orderRules),
 		Header: http.Header{"Content-Type": {"application/yaml"}, "Content-Disposition": {`attachment; filename="orders.yaml"`}},
 	}
-	if err := c.client.JSON(t.Context(), upload, nil); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, c.client.JSON(t.Context(), upload, nil))
 	c.writeConcurrent(t, keyspace, "o1", order("3", "open"))
 	c.writeConcurrent(t, keyspace, "o1", order("4", "paid"), order("6", "open"))
 }

@@ -6,15 +6,14 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 )
 
 // testResolver uploads an unlawful module before the keyspace has values that expose the violation.
 // It then activates a lawful one.
 func (s *suite) testResolver(t *testing.T) {
 	module, err := filepath.Abs("testdata/sum.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	s.createKeyspace(t, "baskets", `{"conflict":"siblings"}`)
 	s.activateResolver(t, "baskets", "json-merge")
 	p := open(t, s.browser, s.page("resolvers", "baskets"))
@@ -62,9 +61,7 @@ func (s *suite) testMisspelledRule(t *testing.T) {
 	p := open(t, s.browser, s.page("resolvers", "sales"))
 	upload := func(name, rules string) {
 		path := filepath.Join(t.TempDir(), name)
-		if err := os.WriteFile(path, []byte(rules), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.WriteFile(path, []byte(rules), 0o600))
 		p.upload(newModule(), path)
 	}
 	upload("rules.yaml", "sold: sum")

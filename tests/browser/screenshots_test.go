@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -125,9 +126,7 @@ func (s *suite) screenshotOrders(t *testing.T) {
 // screenshotResolver uploads a module that breaks a merge law.
 func (s *suite) screenshotResolver(t *testing.T) {
 	module, err := filepath.Abs("testdata/sum.wasm")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	p := open(t, s.browser, s.page("resolvers", "carts"))
 	p.setViewport(1280, 2400, 2)
 	p.upload(newModule(), module)

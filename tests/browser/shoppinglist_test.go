@@ -10,6 +10,7 @@ import (
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/ports"
 )
 
@@ -94,13 +95,9 @@ func startShoppingList(t *testing.T, binary string) (url string, nodes []string)
 	}
 	for _, name := range []string{"cluster.yaml", "rules.yaml"} {
 		text, err := os.ReadFile(filepath.Join(root, "examples/shopping-list", name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		text = []byte(strings.NewReplacer(replacements...).Replace(string(text)))
-		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.WriteFile(filepath.Join(dir, name), text, 0o600))
 	}
 	startExample(t, "shopping-list", binary, filepath.Join(dir, "cluster.yaml"), "http://"+addresses[1])
 	return "http://" + addresses[0], addresses[1:4]

@@ -17,6 +17,7 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -38,9 +39,7 @@ func open(t testing.TB, browser context.Context, url string) *tab {
 	ctx, cancel := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
 	t.Cleanup(cancel)
 	p := &tab{t: t, ctx: ctx}
-	if err := chromedp.Listen(ctx, p.browserErrors.listen); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, chromedp.Listen(ctx, p.browserErrors.listen))
 	if _, err := chromedp.Call(ctx, network.Enable, network.EnableParams{}); err != nil {
 		t.Fatal(err)
 	}
@@ -67,9 +66,7 @@ func (p *tab) do(steps ...chromedp.Action[chromedp.Void]) {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.ctx, testcluster.Timeout)
 	defer cancel()
-	if err := chromedp.Do(ctx, steps...); err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, chromedp.Do(ctx, steps...))
 }
 
 // setViewport sets the viewport size and the device pixel ratio.
@@ -99,9 +96,7 @@ func (p *tab) setHidden(hidden bool) {
 	if err == nil {
 		_, err = chromedp.Call(p.ctx, browser.SetWindowBounds, browser.SetWindowBoundsParams{WindowID: window.WindowID, Bounds: &browser.Bounds{WindowState: state}})
 	}
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	assert.OK(p.t, err)
 	p.waitForValue(`() => String(document.hidden)`, fmt.Sprint(hidden))
 }
 

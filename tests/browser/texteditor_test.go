@@ -10,6 +10,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/ports"
 	"dynamo/tests/testcluster"
 )
@@ -94,9 +95,7 @@ func startTextEditor(t *testing.T) (*cluster, string) {
 	binary := binaryToTest(t)
 	buildExample(t, "text-editor")
 	example, err := os.ReadFile(root + "/examples/text-editor/cluster.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	address := ports.Free(t, 1)[0]
 	_, keyspaces, _ := strings.Cut(strings.ReplaceAll(string(example), "127.0.0.1:7410", address), "keyspaces:")
 	c := startCluster(t, binary, testcluster.Nodes(t, 3), "keyspaces:"+keyspaces)

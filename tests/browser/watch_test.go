@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -66,9 +67,7 @@ func (s *suite) testWatch(t *testing.T) {
 // testEventSourceExample runs the code in docs/watch.md through an interrupted snapshot and a reset.
 func (s *suite) testEventSourceExample(t *testing.T) {
 	manual, err := os.ReadFile(root + "/docs/watch.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	example := regexp.MustCompile("(?s)```js\n(.*?)```").FindSubmatch(manual)[1]
 	s.createKeyspace(t, "mirror", `{"conflict":"lww"}`)
 	put := func(key string) { s.put(t, "mirror", key, "v", client.CallOptions{}) }

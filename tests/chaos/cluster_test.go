@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -96,9 +97,7 @@ func newCluster(t testing.TB, binary, dir string, n int) *cluster {
 func (c *cluster) populate(t testing.TB, binary, dir string) {
 	t.Helper()
 	module := filepath.Join(dir, "union.wasm")
-	if err := os.WriteFile(module, unionModule(), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(module, unionModule(), 0o600))
 	const yaml = `insecure: true
 keyspaces:
   - {name: %s, conflict: resolver, resolver: '%s'}

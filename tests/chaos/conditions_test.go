@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/sim/linear"
 )
 
@@ -22,9 +23,7 @@ func newConditions(r *run) conditions {
 		Stable:    func() bool { return false }, // Any request may time out on a busy machine.
 		Violation: func(promise, key, detail string) { r.violation("%s: %s: %s", promise, key, detail) },
 	})
-	if err := w.Setup(r.t.Context()); err != nil {
-		r.t.Fatal(err)
-	}
+	assert.OK(r.t, w.Setup(r.t.Context()))
 	return conditions{w, r}
 }
 

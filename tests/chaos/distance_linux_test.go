@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -75,7 +76,7 @@ func TestDistances(t *testing.T) {
 			c.Start(members...)
 			c.WaitReady(members...)
 			m := &wanBenchmark{scenario{t: t, c: c, keys: 50_000}, network, d, short}
-			m.must(testcluster.Poll(t.Context(), testcluster.Timeout, m.checkRecovered))
+			assert.OK(m.t, testcluster.Poll(t.Context(), testcluster.Timeout, m.checkRecovered))
 			m.measureLatency("quorum")
 			m.measureLatency("local")
 			m.checkLocalReads()
@@ -191,9 +192,9 @@ func (m *wanBenchmark) runClient(zone, op, quorum string, length time.Duration) 
 func (m *wanBenchmark) totalHints() (sum float64) {
 	for _, s := range m.c.servers {
 		kept, err := s.sumMetric(m.t.Context(), "dynamo_hints", "")
-		m.must(err)
+		assert.OK(m.t, err)
 		delivered, err := s.sumMetric(m.t.Context(), "dynamo_hints_delivered_total", `outcome="done"`)
-		m.must(err)
+		assert.OK(m.t, err)
 		sum += kept + delivered
 	}
 	return sum
@@ -210,7 +211,7 @@ func (m *wanBenchmark) checkCrossZoneReads(when string) {
 	}
 	var mu sync.Mutex
 	missed, refused := 0, 0
-	m.must(parallel(slices.Repeat([]int{0}, 8), func(int) error {
+	assert.OK(m.t, parallel(slices.Repeat([]int{0}, 8), func(int) error {
 		for i := range writes / 8 {
 			key := fmt.Sprintf("fresh-%s-%d-%d", when, i, rand.Uint64())
 			from, to := zones[i%len(zones)], zones[(i+1)%len(zones)]
@@ -245,9 +246,9 @@ func (m *wanBenchmark) checkLocalReads() {
 	for i := range writes {
 		key, writer := fmt.Sprint("local-", i), i%6
 		w, err := m.c.servers[writer].client.PutWithResult(m.t.Context(), plain, key, []byte("v"), client.CallOptions{W: "local"})
-		m.must(err)
+		assert.OK(m.t, err)
 		v, err := m.c.servers[writer^1].client.Get(m.t.Context(), plain, key, client.CallOptions{R: "local"})
-		m.must(err)
+		assert.OK(m.t, err)
 		if w.Quorum == "local" && v.Quorum == "local" {
 			local++
 			if string(v.Bytes) != "v" {
@@ -265,11 +266,11 @@ func (m *wanBenchmark) checkLocalReads() {
 func (m *wanBenchmark) partitionZones() {
 	for _, a := range m.c.servers[:2] {
 		for _, b := range m.c.servers[2:4] {
-			m.must(errors.Join(m.network.cut(m.t.Context(), a, b), m.network.cut(m.t.Context(), b, a)))
+			assert.OK(m.t, errors.Join(m.network.cut(m.t.Context(), a, b), m.network.cut(m.t.Context(), b, a)))
 		}
 	}
 	m.checkCrossZoneReads("zones a and b are cut from each other")
-	m.must(m.network.heal(m.t.Context()))
+	assert.OK(m.t, m.network.heal(m.t.Context()))
 }
 
 // measureTransfers wipes a node and compares its repair rate with the bandwidth of one connection.
@@ -286,9 +287,9 @@ func (m *wanBenchmark) measureTransfers(spare *server) {
 	}
 	lost := m.c.servers[1]
 	lost.Kill()
-	m.must(os.RemoveAll(lost.DataDir))
+	assert.OK(m.t, os.RemoveAll(lost.DataDir))
 	sent, began := m.network.sent.Load(), time.Now()
-	m.must(m.c.start(ctx, lost))
+	assert.OK(m.t, m.c.start(ctx, lost))
 	m.waitConverged(ctx, began, refillLimit, "after the loss of a disk")
 	took := time.Since(began).Seconds()
 	m.t.Logf("restored %d keys at %.0f keys/s, with %.1f MB/s between zones", m.keys/2, float64(m.keys)/2/took, float64(m.network.sent.Load()-sent)/took/1e6)
@@ -296,14 +297,14 @@ func (m *wanBenchmark) measureTransfers(spare *server) {
 	m.c.servers = append(m.c.servers, spare)
 	m.c.WriteFile()
 	began = time.Now()
-	m.must(spare.Start())
-	m.must(spare.WaitLive(ctx))
+	assert.OK(m.t, spare.Start())
+	assert.OK(m.t, spare.WaitLive(ctx))
 	join := m.c.network.command(m.c.servers[0], m.c.Binary, "cluster", "join", spare.ID, "-f", m.c.File, "--yes", "--wait", "--ca", m.c.caFile, "--endpoint", m.c.servers[0].URL())
 	if out, err := join.CombinedOutput(); err != nil {
 		m.t.Fatalf("join: %v\n%s", err, out)
 	}
 	m.t.Logf("joining a cluster with %d keys took %.1f s", m.keys, time.Since(began).Seconds())
-	m.must(spare.WaitReady(ctx))
+	assert.OK(m.t, spare.WaitReady(ctx))
 }
 
 // helperEnv is the environment variable that sets the role of TestBandwidthHelperProcess: "listen
@@ -315,7 +316,7 @@ func (m *wanBenchmark) measureBandwidth() float64 {
 	address := m.network.host(2) + ":9000"
 	listen, send := m.network.command(m.c.servers[2], os.Args[0], "-test.run=^TestBandwidthHelperProcess$"), m.network.command(m.c.servers[0], os.Args[0], "-test.run=^TestBandwidthHelperProcess$", "-test.v")
 	listen.Env, send.Env = append(os.Environ(), helperEnv+"=listen "+address), append(os.Environ(), helperEnv+"=send "+address)
-	m.must(listen.Start())
+	assert.OK(m.t, listen.Start())
 	out, err := send.CombinedOutput()
 	_ = listen.Process.Kill()
 	_ = listen.Wait()
@@ -325,7 +326,7 @@ func (m *wanBenchmark) measureBandwidth() float64 {
 	for line := range strings.Lines(string(out)) {
 		if rate, ok := strings.CutPrefix(strings.TrimSpace(line), "bandwidth "); ok {
 			v, err := strconv.ParseFloat(rate, 64)
-			m.must(err)
+			assert.OK(m.t, err)
 			return v
 		}
 	}
@@ -342,13 +343,9 @@ func TestBandwidthHelperProcess(t *testing.T) {
 	}
 	if role == "listen" {
 		l, err := net.Listen("tcp", address)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		c, err := l.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		_, _ = io.Copy(io.Discard, c)
 		return
 	}
@@ -363,9 +360,7 @@ func TestBandwidthHelperProcess(t *testing.T) {
 	began, sent := time.Now(), 0
 	for b := make([]byte, 1<<16); time.Since(began) < length; {
 		n, err := c.Write(b)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		sent += n
 	}
 	fmt.Printf("bandwidth %.1f\n", float64(sent)/time.Since(began).Seconds()/1e6)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/jobs"
 	"dynamo/node/sim/oracle"
 	"dynamo/tests/testcluster"
@@ -33,9 +34,7 @@ func (r *run) ageKeys(w *oracle.Workload) {
 	ctx := r.t.Context()
 	var err error
 	r.oldKeys, err = w.NewOldKeys(ctx, oracle.OldKeyOptions{Now: time.Now, HistoryLifetime: contextLifetime / 2, ReceiptLifetime: contextLifetime})
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	assert.OK(r.t, err)
 	for end := time.Now().Add(settleAfter + trimDelay); time.Now().Before(end) && jobs.Pause(ctx, 3*time.Second); {
 		r.oldKeys.WriteBusyKey(ctx)
 	}

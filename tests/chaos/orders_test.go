@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/sim/oracle"
 	"dynamo/tests/testcluster"
 )
@@ -35,9 +36,7 @@ func newTransport(t testing.TB, c *testcluster.Cluster, clients int) *http.Trans
 func newOrders(t testing.TB, c *testcluster.Cluster, hosts func() []string, keyspace string, o oracle.Options) orders {
 	t.Helper()
 	transport := newTransport(t, c, o.Clients)
-	if err := oracle.Setup(t.Context(), transport, hosts(), keyspace); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, oracle.Setup(t.Context(), transport, hosts(), keyspace))
 	o.Mix, o.LateBy, o.RetryFor, o.ContextLifetime = oracle.FullMix(), 30*o.Think, contextLifetime/2, contextLifetime-time.Second
 	o.Transport, o.Hosts = transport, func(int) []string { return hosts() }
 	return orders{oracle.New(o), t, hosts}

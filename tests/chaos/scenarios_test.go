@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -42,9 +43,7 @@ func TestScenarios(t *testing.T) {
 				t.Parallel() // the small runs do not saturate the machine
 			}
 			dir, err := os.MkdirTemp("", "dynamo-scenario-")
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			c := newCluster(t, binary, dir, 5)
 			defer func() {
 				c.close()
@@ -56,9 +55,7 @@ func TestScenarios(t *testing.T) {
 					t.Error(err)
 				}
 			}()
-			if err := c.startAll(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, c.startAll(t.Context()))
 			play(&scenario{t: t, c: c, keys: keys})
 		})
 	}
@@ -68,13 +65,6 @@ type scenario struct {
 	t    *testing.T
 	c    *cluster
 	keys int
-}
-
-func (s *scenario) must(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
 }
 
 func (s *scenario) key(i int) string { return fmt.Sprintf("key-%07d", i) }
@@ -167,7 +157,7 @@ func (s *scenario) verify(ctx context.Context) {
 	for i := 0; i < s.keys; i += max(1, s.keys/2000) {
 		sample = append(sample, i)
 	}
-	s.must(parallel(sample, func(i int) error {
+	assert.OK(s.t, parallel(sample, func(i int) error {
 		e, err := s.c.explain(ctx, plain, s.key(i))
 		if err != nil {
 			return err
@@ -196,7 +186,7 @@ func (s *scenario) twoNodesDown() {
 	}
 	s.write(ctx)
 	began := time.Now()
-	s.must(s.c.startAll(ctx))
+	assert.OK(s.t, s.c.startAll(ctx))
 	s.t.Logf("both nodes are ready after %.1f s", time.Since(began).Seconds())
 	s.waitConverged(ctx, began, catchUpLimit, "after the return of two nodes")
 	s.verify(ctx)
@@ -208,9 +198,9 @@ func (s *scenario) oneNodeWiped() {
 	s.waitConverged(ctx, time.Now(), catchUpLimit, "after the load")
 	lost := s.c.servers[2]
 	lost.Kill()
-	s.must(os.RemoveAll(lost.DataDir))
+	assert.OK(s.t, os.RemoveAll(lost.DataDir))
 	began := time.Now()
-	s.must(s.c.start(ctx, lost))
+	assert.OK(s.t, s.c.start(ctx, lost))
 	s.t.Logf("the node is ready after %.1f s", time.Since(began).Seconds())
 	s.waitConverged(ctx, began, refillLimit, "after the loss of a disk")
 	s.verify(ctx)

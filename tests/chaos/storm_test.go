@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/sim/oracle"
 	"dynamo/tests/testcluster"
 )
@@ -71,9 +72,7 @@ func TestStorm(t *testing.T) {
 
 func storm(t *testing.T, binary string, seed uint64, length time.Duration) {
 	dir, err := os.MkdirTemp("", "dynamo-chaos-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer func() {
 		if t.Failed() {
 			t.Logf("data and logs of the nodes are in %s; reproduce with -chaos.seed %d -chaos.seconds %d", dir, seed, int(length.Seconds()))
@@ -91,9 +90,7 @@ func storm(t *testing.T, binary string, seed uint64, length time.Duration) {
 	c.WriteFile(c.IDs()[:5]...)
 	r := &run{t: t, c: c, seed: seed, began: time.Now(), operationLog: newOperationLog()}
 	r.n = &nemesis{run: r, c: c, counts: map[string]int{}}
-	if err := c.startAll(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, c.startAll(t.Context()))
 	r.features = newFeatures(r)
 	defer r.report(filepath.Join(dir, "violations.txt")) // also if a check ends the test
 	r.runFaults(t.Context(), length)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/resolver"
 )
 
@@ -152,14 +153,10 @@ func TestUnionModule(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour // only fuel stops a merge
 	r, err := resolver.New(resolver.Options{Limits: limits})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer r.Close(t.Context()) //nolint:errcheck // the test is over
 	m, err := r.Load(t.Context(), unionModule(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	a, b, c := setOf("aaaa0001", "bbbb0001"), setOf("bbbb0001", "aaaa0002", "zzzz9999"), setOf("qqqq0001")
 	for _, siblings := range [][][]byte{{a, b}, {b, a}, {a, b, c}, {c, b, a}, {a, {}}, {{}, a}} {
 		req := resolver.Request{Keyspace: "sets", Key: []byte("k")}
@@ -167,9 +164,7 @@ func TestUnionModule(t *testing.T) {
 			req.Siblings = append(req.Siblings, resolver.Sibling{Value: s, ContentType: "text/plain"})
 		}
 		got, _, err := m.Merge(t.Context(), req, 1<<20)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		if want := setOf(elementsOf(slices.Concat(siblings...))...); !bytes.Equal(got.Payload, want) {
 			t.Errorf("union of %q is %q, want %q", siblings, got.Payload, want)
 		}

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
@@ -77,9 +78,7 @@ func createKeyspaces(t *testing.T, c *testcluster.Cluster, prefix string) {
 	// A small limit shortens the measurement of value sizes at an upload.
 	_, errExact := n1.CreateKeyspace(ctx, prefix+"exact", schema.KeyspaceChange{Ancestors: new(true), MaxValueBytes: new(8192)})
 	_, errUpload := n1.UploadResolver(ctx, prefix+"exact", client.Upload{Rules: []byte("n: sum")})
-	if err := errors.Join(errPlain, errExact, errUpload); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, errors.Join(errPlain, errExact, errUpload))
 }
 
 // field returns the value at a path such as "check.outcome".
@@ -99,9 +98,7 @@ func runScenario(t *testing.T, p *proxy, run driver, keyspacePrefix string) {
 		}
 		got := run(strings.Replace(s.command, `"ks":"`, `"ks":"`+keyspacePrefix, 1))
 		want := result{"error": nil}
-		if err := json.Unmarshal([]byte(s.want), &want); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, json.Unmarshal([]byte(s.want), &want))
 		for path := range want {
 			if !reflect.DeepEqual(field(got, path), want[path]) || len(p.faults) > 0 {
 				t.Fatalf("%.500s with faults %q (%d unused):\n got %v\nwant %v", s.command, s.faults, len(p.faults), got, want)
@@ -126,16 +123,10 @@ func startDriver(t *testing.T, language string, endpoints []string) driver {
 	}
 	cmd.Args, cmd.Stderr = append(cmd.Args, endpoints...), t.Output()
 	stdin, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
+	assert.OK(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // the context kills it
 	results := json.NewDecoder(stdout)
 	return func(command string) (r result) {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
@@ -69,15 +70,11 @@ type goDriver struct {
 
 func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
 	c, err := client.New(client.Options{Endpoints: endpoints, Token: token, RetryTimeout: testcluster.Timeout})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	d := &goDriver{t: t, client: c, endpoints: endpoints, mirror: map[string]string{}}
 	return func(text string) result {
 		var cmd command
-		if err := json.Unmarshal([]byte(text), &cmd); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, json.Unmarshal([]byte(text), &cmd))
 		var others errgroup.Group
 		for range cmd.Times - 1 {
 			others.Go(func() error { return d.run(ctx, cmd, result{}) })
@@ -92,9 +89,7 @@ func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
 		}
 		r["calls"] = d.calls.Swap(0)
 		encoded, err := json.Marshal(r) // for the same types as in the results of other drivers
-		if err := cmp.Or(err, json.Unmarshal(encoded, &r)); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, cmp.Or(err, json.Unmarshal(encoded, &r)))
 		return r
 	}
 }

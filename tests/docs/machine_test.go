@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"dynamo/internal/assert"
 )
 
 // machine imitates a fresh machine with a clone of the repository and an empty home directory. Its
@@ -39,9 +41,7 @@ func newMachine(t *testing.T) *machine {
 	umask := syscall.Umask(0o077)
 	t.Cleanup(func() { syscall.Umask(umask) })
 	dir, err := os.MkdirTemp("", "dynamo-fresh-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() { forceRemoveAll(t, dir) })
 	// Clean up processes and files even if the test is interrupted or times out.
 	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
@@ -64,13 +64,9 @@ func newMachine(t *testing.T) *machine {
 		m.env = append(m.env, "npm_config_registry="+strings.TrimSpace(string(registry)))
 	}
 	m.env = append(m.env, "HOME="+m.home, "PATH="+filepath.Join(m.dir, "bin")+":"+os.Getenv("PATH")) // as the README sets it
-	if err := os.Mkdir(m.home, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.Mkdir(m.home, 0o700))
 	// Make curl fail on HTTP errors.
-	if err := os.WriteFile(filepath.Join(m.home, ".curlrc"), []byte("silent\nshow-error\nfail\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(filepath.Join(m.home, ".curlrc"), []byte("silent\nshow-error\nfail\n"), 0o600))
 	m.copySource()
 	return m
 }
@@ -102,9 +98,7 @@ func forceRemoveAll(t *testing.T, dir string) {
 func (m *machine) copySource() {
 	m.t.Helper()
 	here, err := filepath.Abs("../..")
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	assert.OK(m.t, err)
 	git := func(args ...string) string {
 		m.t.Helper()
 		out, err := exec.CommandContext(m.ctx, "git", args...).CombinedOutput()
@@ -153,9 +147,7 @@ func (m *machine) enterNetwork() {
 			m.t.Fatalf("the README's cluster needs the ports 7101-7303, and port %d cannot be used: %v. Free the port, or run this test as root, "+
 				"so that it gets its own network namespace (%v)", port, err, netnsErr)
 		}
-		if err := l.Close(); err != nil {
-			m.t.Fatal(err)
-		}
+		assert.OK(m.t, l.Close())
 	}
 	m.t.Logf("using the host network: %v", netnsErr)
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/plugins/js"
 	"dynamo/tests/testcluster"
 )
@@ -15,9 +16,7 @@ import (
 // and runs them against a node.
 func TestOtherModules(t *testing.T) {
 	root, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	var builder testcluster.Builder
 	t.Cleanup(builder.Remove)
 	c := testcluster.New(t, testcluster.Config{Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 1)})
@@ -42,9 +41,7 @@ func TestOtherModules(t *testing.T) {
 		s := &shell{t: t, ctx: t.Context(), page: "docs/writing-resolvers.md", dir: t.TempDir()}
 		s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+node.URL(), "PATH="+dir+":"+os.Getenv("PATH"))
 		text, err := os.ReadFile(filepath.Join(root, s.page))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		guide, _, _ := strings.Cut(string(text), "\n```go\n") // that program ran above
 		if _, err := js.Engine(); err != nil {
 			t.Logf("SKIPPED the part about JavaScript: %v", err)

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dynamo/internal/assert"
 )
 
 var freshFlag = flag.Bool("fresh", false, "clone the repository and run the commands of the README there; takes minutes")
@@ -23,9 +25,7 @@ func TestReadme(t *testing.T) {
 	}
 	m := newMachine(t)
 	readme, err := os.ReadFile(filepath.Join(m.dir, "README.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for _, needed := range []string{"make run", "make demo", "make test", "make build"} {
 		if !strings.Contains(string(readme), needed) {
 			t.Errorf("README.md does not mention %q", needed)

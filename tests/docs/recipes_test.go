@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/ports"
 	"dynamo/tests/testcluster"
 )
@@ -27,9 +28,7 @@ func TestRecipes(t *testing.T) {
 	c.Start()
 	c.WaitReady()
 	repository, err := filepath.Abs(root)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	for _, page := range recipePages(t) {
 		t.Run(path.Base(page), func(t *testing.T) {
 			if testing.Short() && page != "README.md" {

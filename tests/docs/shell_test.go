@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -42,9 +43,7 @@ func (s *shell) command(ctx context.Context, line string) *exec.Cmd {
 // save writes a file into the working directory.
 func (s *shell) save(name, content string) {
 	s.t.Helper()
-	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600); err != nil {
-		s.t.Fatal(err)
-	}
+	assert.OK(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600))
 }
 
 // run fails the test unless the command prints the documented output. It must succeed, or exit with 1

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
@@ -70,9 +71,7 @@ func (c *cluster) write(count, valueBytes int, ttl *schema.TTL) {
 			rand.Read(value)
 			c.written++
 			line := schema.BatchLine{Op: "put", Key: new(fmt.Sprintf("s%08d", c.written)), Value: &value, TTL: ttl}
-			if err := json.NewEncoder(&body).Encode(line); err != nil {
-				c.t.Fatal(err)
-			}
+			assert.OK(c.t, json.NewEncoder(&body).Encode(line))
 		}
 		testcluster.Eventually(c.t, "a batch is stored", func() error {
 			resp, err := c.Client("n1").Do(c.t.Context(), client.Request{Method: http.MethodPost, Path: client.Path("kv", keyspace), Body: body.Bytes()})
@@ -88,13 +87,9 @@ func (c *cluster) write(count, valueBytes int, ttl *schema.TTL) {
 func (c *cluster) records() (sum int) {
 	for _, id := range c.IDs() {
 		resp, err := c.Client(id).Do(c.t.Context(), client.Request{Method: http.MethodGet, Path: "/metrics"})
-		if err != nil {
-			c.t.Fatal(err)
-		}
+		assert.OK(c.t, err)
 		n, err := strconv.ParseFloat(string(regexp.MustCompile(`\ndynamo_store_keys (\S+)`).FindSubmatch(resp.Body)[1]), 64)
-		if err != nil {
-			c.t.Fatal(err)
-		}
+		assert.OK(c.t, err)
 		sum += int(n)
 	}
 	return sum
@@ -151,9 +146,7 @@ func TestSessionsExpire(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Logf("%v later: %s", time.Since(began).Round(time.Second), status())
 	testcluster.Eventually(t, "the mirror is exact", func() error { return c.compareMirror(m) })
 	for _, id := range c.IDs() {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -95,9 +96,7 @@ func sumSeries(t *testing.T, c *testcluster.Cluster, series string) (sum int64) 
 	t.Helper()
 	for _, n := range c.Nodes {
 		resp, err := http.Get(n.URL() + "/metrics")
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		page, _ := io.ReadAll(resp.Body) // a short page fails below
 		_ = resp.Body.Close()
 		_, rest, _ := strings.Cut(string(page), "\n"+series+" ")

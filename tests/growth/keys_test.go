@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -48,9 +49,7 @@ func TestKeys(t *testing.T) {
 	c.WaitReady()
 	// With lww, a PUT without a context overwrites the value instead of adding a sibling.
 	lww := client.Request{Method: http.MethodPut, Path: "/v1/keyspaces/default", Body: []byte(`{"conflict":"lww"}`)}
-	if err := c.Client().JSON(t.Context(), lww, nil); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, c.Client().JSON(t.Context(), lww, nil))
 
 	var table strings.Builder
 	table.WriteString("| keys | load: keys/s, CPU per key | GET: p99, CPU | PUT: p99, CPU | `/metrics` | peak memory | first read after `kill -9` |\n" +
@@ -123,9 +122,7 @@ func scrapeTime(t *testing.T, c *testcluster.Cluster) string {
 func peakMemoryMiB(t *testing.T, c *testcluster.Cluster) (peak int) {
 	for _, n := range c.Nodes {
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Pid()))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		var kib int
 		_, field, _ := strings.Cut(string(status), "VmHWM:")
 		if _, err := fmt.Sscan(field, &kib); err != nil {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -78,9 +79,7 @@ func measureCluster(t *testing.T, binary string, nodes int) string {
 		}
 		measure(batches*batchLines, func() {
 			for i := range batches {
-				if err := sendBatch(t.Context(), via(i), op, i*batchLines, batchLines, want); err != nil {
-					t.Fatal(err)
-				}
+				assert.OK(t, sendBatch(t.Context(), via(i), op, i*batchLines, batchLines, want))
 			}
 		})
 	}
@@ -119,9 +118,7 @@ func sendSingles(t *testing.T, via func(int) *client.Client, method, prefix stri
 // routingClient returns a client that routes by key, once it has found every node through the first.
 func routingClient(t *testing.T, c *testcluster.Cluster) *client.Client {
 	cl, err := client.New(client.Options{Endpoints: []string{c.Nodes[0].URL()}, RouteByKey: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(cl.Close)
 	testcluster.Eventually(t, "route to all nodes", func() error {
 		used := map[string]bool{}
@@ -195,15 +192,11 @@ func clusterCPU(t *testing.T, c *testcluster.Cluster) (sum time.Duration) {
 	const tick = 10 * time.Millisecond
 	for _, n := range c.Nodes {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.Pid()))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		// utime and stime are the 12th and 13th fields after the process name.
 		for _, field := range strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))[11:13] {
 			ticks, err := strconv.Atoi(field)
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			sum += time.Duration(ticks) * tick
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/ring"
 )
 
@@ -55,9 +56,7 @@ func TestRing(t *testing.T) {
 func primaries(t *testing.T, partitions int, members []ring.Member) [][]string {
 	t.Helper()
 	r, err := ring.New(partitions, members)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	out := make([][]string, partitions)
 	for p := range out {
 		out[p] = slices.Clone(r.PreferenceList(ring.Partition(p))[:replicas])

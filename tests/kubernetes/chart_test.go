@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 )
 
@@ -60,11 +61,11 @@ func TestChart(t *testing.T) {
 func TestAlertRulesAreCopied(t *testing.T) {
 	const copied = chart + "/files/alerts.yaml"
 	info, err := os.Lstat(copied)
-	check(t, err)
+	assert.OK(t, err)
 	got, err := os.ReadFile(copied)
-	check(t, err)
+	assert.OK(t, err)
 	want, err := os.ReadFile("../../configs/alerts.yaml")
-	check(t, err)
+	assert.OK(t, err)
 	if !info.Mode().IsRegular() || string(got) != string(want) {
 		t.Error("the chart's alert rules are outdated; run: cp configs/alerts.yaml configs/helm/dynamo/files/")
 	}
@@ -92,8 +93,8 @@ func (p *controlPlane) checkRendering() {
 	}
 
 	incomplete := filepath.Join(p.dir, "chart")
-	check(p.t, os.CopyFS(incomplete, os.DirFS(chart)))
-	check(p.t, os.Remove(incomplete+"/files/alerts.yaml"))
+	assert.OK(p.t, os.CopyFS(incomplete, os.DirFS(chart)))
+	assert.OK(p.t, os.Remove(incomplete+"/files/alerts.yaml"))
 	out, err := p.tryHelm("template", "dynamo", incomplete, "--set", "metrics.prometheusRule.enabled=true")
 	if err == nil || !strings.Contains(out, "has no rules") {
 		p.t.Errorf("without alert rules: got %v, want an error\n%s", err, tail(out, 5))
@@ -101,7 +102,7 @@ func (p *controlPlane) checkRendering() {
 }
 
 func (p *controlPlane) checkRefusedValues() {
-	check(p.t, p.call("POST", core+"/secrets", `{"metadata": {"name": "own"}, "stringData": {"admin-token": "t"}}`, nil))
+	assert.OK(p.t, p.call("POST", core+"/secrets", `{"metadata": {"name": "own"}, "stringData": {"admin-token": "t"}}`, nil))
 	for values, want := range map[string]string{
 		"replicas=5":                                         "replicas",
 		"cluster.partitions=100":                             "partitions",
@@ -121,23 +122,23 @@ func (p *controlPlane) checkRefusedValues() {
 
 func (p *controlPlane) clusterFile() *config.Cluster {
 	var m struct{ Data map[string]string }
-	check(p.t, p.call("GET", core+"/configmaps/dynamo", "", &m))
+	assert.OK(p.t, p.call("GET", core+"/configmaps/dynamo", "", &m))
 	c, err := config.Parse([]byte(m.Data["cluster.yaml"]), config.Options{File: "cluster.yaml"})
-	check(p.t, err)
+	assert.OK(p.t, err)
 	return c
 }
 
 // checkPodIsRestricted submits the pod template at the given fields of an object to pod admission.
 func (p *controlPlane) checkPodIsRestricted(path string, fields ...string) {
 	var pod map[string]any
-	check(p.t, p.call("GET", path, "", &pod))
+	assert.OK(p.t, p.call("GET", path, "", &pod))
 	for _, f := range fields {
 		pod = pod[f].(map[string]any)
 	}
 	pod["metadata"] = map[string]string{"name": "trial"}
 	spec := pod["spec"].(map[string]any)
 	spec["volumes"] = append(spec["volumes"].([]any), json.RawMessage(`{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}`))
-	check(p.t, p.call("POST", core+"/pods?dryRun=All", pod, nil))
+	assert.OK(p.t, p.call("POST", core+"/pods?dryRun=All", pod, nil))
 }
 
 // defineCustomResources defines the kinds of cert-manager and the Prometheus Operator, without their schemas.
@@ -147,7 +148,7 @@ func (p *controlPlane) defineCustomResources() {
 		"ServiceMonitor": "monitoring.coreos.com", "PrometheusRule": "monitoring.coreos.com",
 	} {
 		plural := strings.ToLower(kind) + "s"
-		check(p.t, p.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", fmt.Sprintf(`{
+		assert.OK(p.t, p.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", fmt.Sprintf(`{
 			"metadata": {"name": "%[1]s.%[2]s"},
 			"spec": {"group": %[2]q, "scope": "Namespaced", "names": {"plural": %[1]q, "kind": %[3]q},
 				"versions": [{"name": "v1", "served": true, "storage": true,
@@ -168,7 +169,7 @@ func (p *controlPlane) checkAlertsAreScoped() {
 			Groups []struct{ Rules []struct{ Expr string } }
 		}
 	}
-	check(p.t, p.call("GET", "/apis/monitoring.coreos.com/v1/namespaces/"+namespace+"/prometheusrules/dynamo", "", &rule))
+	assert.OK(p.t, p.call("GET", "/apis/monitoring.coreos.com/v1/namespaces/"+namespace+"/prometheusrules/dynamo", "", &rule))
 	if len(rule.Spec.Groups) == 0 || len(rule.Spec.Groups[0].Rules) < 10 {
 		p.t.Fatalf("alert rules are missing: %+v", rule)
 	}

@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/certs"
 	"dynamo/tests/ports"
 	"dynamo/tests/testcerts"
@@ -52,13 +53,6 @@ func need(t *testing.T, programs ...string) {
 		if _, err := exec.LookPath(p); err != nil {
 			t.Skipf("SKIPPED: %s needs %s; see CONTRIBUTING.md", t.Name(), p)
 		}
-	}
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 
@@ -123,9 +117,9 @@ func startControlPlane(t *testing.T) *controlPlane {
 		"--token-auth-file", p.write("tokens.csv", apiToken+",admin,1,system:masters\n"),
 		"--service-account-issuer", p.url, "--service-account-key-file", cert.Cert, "--service-account-signing-key-file", cert.Key)
 	eventually(t, "kube-apiserver is ready", func() error { return p.call("GET", "/readyz", "", nil) })
-	check(t, p.call("POST", "/api/v1/namespaces",
+	assert.OK(t, p.call("POST", "/api/v1/namespaces",
 		`{"metadata": {"name": "`+namespace+`", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`, nil))
-	check(t, p.call("POST", core+"/serviceaccounts", `{"metadata": {"name": "default"}}`, nil))
+	assert.OK(t, p.call("POST", core+"/serviceaccounts", `{"metadata": {"name": "default"}}`, nil))
 	return p
 }
 
@@ -137,7 +131,7 @@ func (p *controlPlane) startControllers() {
 
 func (p *controlPlane) write(name, content string) string {
 	path := filepath.Join(p.dir, name)
-	check(p.t, os.WriteFile(path, []byte(content), 0o600))
+	assert.OK(p.t, os.WriteFile(path, []byte(content), 0o600))
 	return path
 }
 
@@ -146,7 +140,7 @@ func (p *controlPlane) start(name string, args ...string) {
 	var log bytes.Buffer
 	cmd := exec.Command(name, args...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"GOGC=400"}, &log, &log
-	check(p.t, cmd.Start())
+	assert.OK(p.t, cmd.Start())
 	p.t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
@@ -201,7 +195,7 @@ func (p *controlPlane) call(method, path string, body, result any) error {
 // secret returns the data of a Secret.
 func (p *controlPlane) secret(name string) map[string][]byte {
 	var s struct{ Data map[string][]byte }
-	check(p.t, p.call("GET", core+"/secrets/"+name, "", &s))
+	assert.OK(p.t, p.call("GET", core+"/secrets/"+name, "", &s))
 	return s.Data
 }
 
@@ -210,21 +204,21 @@ func (p *controlPlane) secret(name string) map[string][]byte {
 func (p *controlPlane) createTLSSecret(name string) *tls.Config {
 	path := func(file string) string { return filepath.Join(p.dir, file) }
 	authority, err := certs.OpenAuthority(path("ca.crt"), path("ca.key"), "test", time.Now())
-	check(p.t, err)
+	assert.OK(p.t, err)
 	service := "dynamo." + namespace + ".svc.cluster.local"
 	_, err = authority.Issue(certs.Request{
 		Node: "dynamo", Hosts: []string{"*.dynamo-nodes." + namespace + ".svc.cluster.local", service},
 		Lifetime: 24 * time.Hour, Cert: path("tls.crt"), Key: path("tls.key"),
 	}, time.Now())
-	check(p.t, err)
+	assert.OK(p.t, err)
 	data := map[string][]byte{}
 	for _, file := range []string{"ca.crt", "tls.crt", "tls.key"} {
 		data[file], err = os.ReadFile(path(file))
-		check(p.t, err)
+		assert.OK(p.t, err)
 	}
-	check(p.t, p.call("POST", core+"/secrets", map[string]any{"metadata": map[string]string{"name": name}, "data": data}, nil))
+	assert.OK(p.t, p.call("POST", core+"/secrets", map[string]any{"metadata": map[string]string{"name": name}, "data": data}, nil))
 	config, err := certs.ClientConfig(path("ca.crt"))
-	check(p.t, err)
+	assert.OK(p.t, err)
 	config.ServerName = service
 	return config
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"dynamo/internal/assert"
 )
 
 const (
@@ -45,19 +47,19 @@ func (p *controlPlane) checkScaleGuard() {
 			return nil
 		})
 		p.expectDenied("scaling up", try(8), useHelm+"8")
-		check(p.t, try(0))
+		assert.OK(p.t, try(0))
 	}
 }
 
 // checkStoppedCluster expects 7 replicas, which a scale to 0 must not make the chart forget.
 func (p *controlPlane) checkStoppedCluster() {
-	check(p.t, p.scale(0))
+	assert.OK(p.t, p.scale(0))
 	p.expectDenied("kubectl scale from 0", p.scale(3), useHelm+"3")
 	p.expectDenied("helm rollback from 0", p.apply("helm", 3), stillHasData)
 	if out, err := p.tryHelm("upgrade", "dynamo", chart, "--set", "replicaCount=3"); err == nil || !strings.Contains(out, "has 7 nodes and is stopped") {
 		p.t.Fatalf("helm upgrade from 0: got %v, want a refusal\n%s", err, out)
 	}
-	check(p.t, p.scale(7))
+	assert.OK(p.t, p.scale(7))
 }
 
 // checkShrinkWithoutHelm expects 7 replicas, and leaves them to Helm again.
@@ -69,13 +71,13 @@ func (p *controlPlane) checkShrinkWithoutHelm() {
 	if record == nil {
 		p.t.Fatalf("the refusal does not name the annotation: %v", err)
 	}
-	check(p.t, p.call("PATCH", statefulSet, fmt.Sprintf(`{"metadata": {"annotations": {"dynamo/decommissioned": %q}}}`, record[1]), nil))
-	check(p.t, p.apply(kubectl, 3))
-	check(p.t, p.apply(kubectl, 6))
+	assert.OK(p.t, p.call("PATCH", statefulSet, fmt.Sprintf(`{"metadata": {"annotations": {"dynamo/decommissioned": %q}}}`, record[1]), nil))
+	assert.OK(p.t, p.apply(kubectl, 3))
+	assert.OK(p.t, p.apply(kubectl, 6))
 	p.expectDenied("a second scale-down with the same record", p.apply(kubectl, 3), stillHasData)
 
 	// Objects from "helm template" lack Helm's annotation.
-	check(p.t, p.call("PATCH", statefulSet, `{"metadata": {"annotations": {"meta.helm.sh/release-name": null}}}`, nil))
+	assert.OK(p.t, p.call("PATCH", statefulSet, `{"metadata": {"annotations": {"meta.helm.sh/release-name": null}}}`, nil))
 	p.expectDenied("a controller that runs no hooks", p.apply("kustomize-controller", 3), stillHasData)
 	p.helm("upgrade", "dynamo", chart, "--set", "replicaCount=7", "--no-hooks", "--force-conflicts", "--take-ownership")
 }

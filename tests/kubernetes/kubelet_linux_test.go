@@ -17,6 +17,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"dynamo/internal/assert"
 )
 
 // kubelet stands in for the scheduler and the kubelets. It runs each pod of the namespace in a network
@@ -49,7 +51,7 @@ func (k *kubelet) start(ctx context.Context, wg *sync.WaitGroup) {
 	k.mu.pods, k.mu.wipe = map[string]*sandbox{}, map[string]bool{}
 	for i := range zones {
 		node := fmt.Sprintf(`{"metadata": {"name": "machine-%d", "labels": {"topology.kubernetes.io/zone": "zone-%[1]d"}}}`, i)
-		check(k.api.t, k.api.call("POST", "/api/v1/nodes", node, nil))
+		assert.OK(k.api.t, k.api.call("POST", "/api/v1/nodes", node, nil))
 	}
 	wg.Go(func() {
 		started := map[string]*sandbox{}

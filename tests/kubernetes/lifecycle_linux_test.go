@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
@@ -82,7 +83,7 @@ func restartIsolated(t *testing.T) {
 	cmd := exec.Command("unshare", append(isolate, os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v", "-test.timeout", "35m",
 		"-kubernetes", "-kubernetes.binary", builder.Binary(t))...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	check(t, cmd.Run())
+	assert.OK(t, cmd.Run())
 }
 
 // release is the installed chart.
@@ -98,7 +99,7 @@ func install(t *testing.T) *release {
 	if os.Getpid() != 1 {
 		t.Fatal("-kubernetes.binary is only for the test's own restart")
 	}
-	check(t, shell("mount -t tmpfs none /run; ip link set lo up"))
+	assert.OK(t, shell("mount -t tmpfs none /run; ip link set lo up"))
 	r := &release{controlPlane: startControlPlane(t), replicas: 3}
 	r.startControllers()
 	r.kubelet = &kubelet{api: r.controlPlane, binary: *isolatedBinary, dir: t.TempDir()}
@@ -144,7 +145,7 @@ func (r *release) awaitMembers() {
 			return err
 		}
 		var info schema.ClusterInfo
-		check(r.t, json.Unmarshal([]byte(out), &info))
+		assert.OK(r.t, json.Unmarshal([]byte(out), &info))
 		var got []string
 		for _, m := range info.Members {
 			if m.Status != "removed" {
@@ -172,7 +173,7 @@ func (r *release) checkKeys(keys []string) {
 				Key   string
 				Value []byte `json:"value_base64"`
 			}
-			check(r.t, json.Unmarshal([]byte(line), &record))
+			assert.OK(r.t, json.Unmarshal([]byte(line), &record))
 			values[record.Key] = string(record.Value)
 		}
 		if lost := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return values[key] == key }); len(lost) > 0 {
@@ -186,7 +187,7 @@ func (r *release) checkKeys(keys []string) {
 func (r *release) expectMerge(keyspace, want string, values ...string) {
 	for _, v := range values {
 		_, err := r.kubelet.exec(podName(0), "kv", "put", keyspace, "alice", v)
-		check(r.t, err)
+		assert.OK(r.t, err)
 	}
 	eventually(r.t, "merge in "+keyspace, func() error {
 		if out, err := r.kubelet.exec(podName(1), "kv", "get", keyspace, "alice"); err != nil || !strings.Contains(out, want) {
@@ -218,7 +219,7 @@ func (r *release) restart(names ...string) {
 	var old []*sandbox
 	for _, name := range names {
 		old = append(old, r.kubelet.sandboxOf(name))
-		check(r.t, r.call("DELETE", core+"/pods/"+name, "", nil))
+		assert.OK(r.t, r.call("DELETE", core+"/pods/"+name, "", nil))
 	}
 	for i, name := range names {
 		eventually(r.t, name+" is ready again", func() error {
@@ -238,7 +239,7 @@ func (r *release) expectRefusal(reason string, args ...string) {
 		r.t.Fatalf("helm upgrade %s: got %v, want a refusal with %q\n%s\n%s", args, err, reason, out, log)
 	}
 	var now pod
-	check(r.t, r.call("GET", before.path(), "", &now))
+	assert.OK(r.t, r.call("GET", before.path(), "", &now))
 	if now.Metadata.UID != before.Metadata.UID || now.Metadata.DeletionTimestamp != "" {
 		r.t.Fatal("a refused upgrade has restarted a pod")
 	}
@@ -253,7 +254,7 @@ func (r *release) refuseUpgradeWithoutPod() {
 	netns := r.kubelet.sandboxOf(podName(0)).netns
 	route := func(verb string) {
 		for i := 1; i < r.replicas; i++ {
-			check(r.t, shell("ip -n %s route %s blackhole %s", netns, verb, r.kubelet.sandboxOf(podName(i)).ip))
+			assert.OK(r.t, shell("ip -n %s route %s blackhole %s", netns, verb, r.kubelet.sandboxOf(podName(i)).ip))
 		}
 	}
 	route("add")
@@ -265,7 +266,7 @@ func (r *release) refuseUpgradeWithoutPod() {
 func (r *release) replaceVolumes() {
 	for i := range r.replicas {
 		_, err := r.kubelet.exec(podName(i), "cluster", "can-stop", podName(i), "--wipe", "--retry-for", timeout.String())
-		check(r.t, err)
+		assert.OK(r.t, err)
 		r.kubelet.loseVolume(podName(i))
 		r.restart(podName(i))
 	}
@@ -327,7 +328,7 @@ func (r *release) changeSecret(secret, token string) {
 		offsets = append(offsets, len(r.kubelet.log(podName(i))))
 	}
 	change := map[string]any{"stringData": map[string]string{"cluster-secret": secret, "shop-token": token}}
-	check(r.t, r.call("PATCH", core+"/secrets/dynamo-auth", change, nil))
+	assert.OK(r.t, r.call("PATCH", core+"/secrets/dynamo-auth", change, nil))
 	for i, offset := range offsets {
 		eventually(r.t, podName(i)+" applies the Secret", func() error {
 			if log := r.kubelet.log(podName(i))[offset:]; !strings.Contains(log, "secret_changed=true") {
@@ -343,9 +344,9 @@ func (r *release) backUp() {
 	var cronJob struct {
 		Spec struct{ JobTemplate map[string]any }
 	}
-	check(r.t, r.call("GET", jobs+"/cronjobs/dynamo-backup", "", &cronJob))
+	assert.OK(r.t, r.call("GET", jobs+"/cronjobs/dynamo-backup", "", &cronJob))
 	cronJob.Spec.JobTemplate["metadata"] = map[string]string{"name": "backup"}
-	check(r.t, r.call("POST", jobs+"/jobs", cronJob.Spec.JobTemplate, nil))
+	assert.OK(r.t, r.call("POST", jobs+"/jobs", cronJob.Spec.JobTemplate, nil))
 	eventually(r.t, "the backup job succeeds", func() error {
 		var job struct {
 			Status struct{ Succeeded, Failed int }

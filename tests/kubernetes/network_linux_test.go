@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"dynamo/internal/assert"
 )
 
 // gateway is the address of the test on the pods' network, and of their DNS server.
@@ -56,9 +58,9 @@ const (
 )
 
 func startNetwork(ctx context.Context, api *controlPlane, wg *sync.WaitGroup) *network {
-	check(api.t, shell(`ip link add br0 address 02:00:00:00:00:01 type bridge; ip addr add %s/24 dev br0; ip link set br0 up`, gateway))
+	assert.OK(api.t, shell(`ip link add br0 address 02:00:00:00:00:01 type bridge; ip addr add %s/24 dev br0; ip link set br0 up`, gateway))
 	conn, err := net.ListenPacket("udp", gateway+":53")
-	check(api.t, err)
+	assert.OK(api.t, err)
 	n := &network{api: api}
 	n.mu.cache = map[question]cached{}
 	context.AfterFunc(ctx, func() { conn.Close() })

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -73,7 +74,7 @@ func callResolvers(v *validator) {
 	v.call(204, `PATCH /v1/kv/exact/a {"name":"x","note":null}`, "Content-Type: application/merge-patch+json")
 
 	var candidate struct{ SHA256 string }
-	v.must(json.Unmarshal(v.call(200, "PUT"+path+`?activate=false&check=warn {"count":"max"}`), &candidate))
+	assert.OK(v.t, json.Unmarshal(v.call(200, "PUT"+path+`?activate=false&check=warn {"count":"max"}`), &candidate))
 	selection := fmt.Sprintf(` {"sha256":%q}`, candidate.SHA256)
 	v.call(200, "POST"+path+"/shadow"+selection)
 	v.call(204, `PUT /v1/kv/exact/a {"count":5}`)

@@ -16,6 +16,7 @@ import (
 	"github.com/getkin/kin-openapi/routers/legacy"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -31,15 +32,15 @@ type validator struct {
 func newValidator(t *testing.T, c *testcluster.Cluster) *validator {
 	v := &validator{t: t, url: c.Node("n1").URL(), succeeded: map[string]bool{}}
 	resp, err := c.Client("n1").Do(t.Context(), client.Request{Method: "GET", Path: "/v1/openapi.json"})
-	v.must(err)
+	assert.OK(v.t, err)
 	// The served document allows additional fields, for later releases. This one must send none.
 	strict := bytes.ReplaceAll(resp.Body, []byte(`"properties":`), []byte(`"additionalProperties":false,"properties":`))
 	v.document, err = openapi3.NewLoader().LoadFromData(strict)
-	v.must(err)
-	v.must(v.document.Validate(t.Context()))
+	assert.OK(v.t, err)
+	assert.OK(v.t, v.document.Validate(t.Context()))
 	v.document.Servers = nil
 	v.router, err = legacy.NewRouter(v.document)
-	v.must(err)
+	assert.OK(v.t, err)
 	for _, mediaType := range []string{"application/wasm", "multipart/mixed", "application/x-ndjson", "text/event-stream"} {
 		openapi3filter.RegisterBodyDecoder(mediaType, openapi3filter.FileBodyDecoder)
 	}
@@ -49,24 +50,17 @@ func newValidator(t *testing.T, c *testcluster.Cluster) *validator {
 	return v
 }
 
-func (v *validator) must(err error) {
-	v.t.Helper()
-	if err != nil {
-		v.t.Fatal(err)
-	}
-}
-
 // call sends "METHOD TARGET [BODY]" with headers of the form "Name: value", and returns the body.
 func (v *validator) call(wantStatus int, request string, headers ...string) []byte {
 	v.t.Helper()
 	parts := append(strings.SplitN(request, " ", 3), "")
 	req, err := http.NewRequestWithContext(v.t.Context(), parts[0], v.url+parts[1], strings.NewReader(parts[2]))
-	v.must(err)
+	assert.OK(v.t, err)
 	if parts[2] != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
 	route, pathParams, err := v.router.FindRoute(req)
-	v.must(err)
+	assert.OK(v.t, err)
 	op := route.Operation
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, ": ")
@@ -82,7 +76,7 @@ func (v *validator) call(wantStatus int, request string, headers ...string) []by
 	}
 
 	resp, err := (&http.Client{Timeout: testcluster.Timeout}).Do(req)
-	v.must(err)
+	assert.OK(v.t, err)
 	defer resp.Body.Close()
 	body := v.readBody(resp)
 	if resp.StatusCode != wantStatus {
@@ -111,7 +105,7 @@ func (v *validator) readBody(resp *http.Response) (body []byte) {
 		if err == io.EOF || string(line) == "event: ready\n" {
 			return body
 		}
-		v.must(err)
+		assert.OK(v.t, err)
 	}
 }
 
@@ -124,7 +118,7 @@ func (v *validator) checkLines(schema, prefix string, body []byte) {
 	}
 	for _, line := range lines {
 		var item any
-		v.must(json.Unmarshal(line[len(prefix):], &item))
+		assert.OK(v.t, json.Unmarshal(line[len(prefix):], &item))
 		if err := v.document.Components.Schemas[schema].Value.VisitJSON(item); err != nil {
 			v.t.Errorf("%s: %.500v", line, err)
 		}

@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -27,9 +28,7 @@ func TestPackages(t *testing.T) {
 		t.Skip("requires -packages; run make packages-test")
 	}
 	checkout, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	dist := t.TempDir()
 	build := exec.Command("go", "-C", filepath.Join(checkout, "tools", "package"), "run", ".", "-out", dist, "-platforms", runtime.GOOS+"/"+runtime.GOARCH, "-version", "test")
 	if out, err := build.CombinedOutput(); err != nil {
@@ -77,9 +76,7 @@ func testDebian(t *testing.T, deb, checkout string) {
 	work := t.TempDir()
 	c := newCluster(t, "/var/lib/dynamo")
 	script, err := filepath.Abs("testdata/debian.sh")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	lifecycle := exec.Command("unshare", "--mount", "sh", script, work, deb, checkout, c.File)
 	lifecycle.Dir = "/"
 	c.smokeTest(lifecycle, func(pid int) string { return fmt.Sprintf("/proc/%d/cwd%s/root/usr/bin/dynamo", pid, work) })
@@ -131,9 +128,7 @@ func (c *cluster) smokeTest(cmd *exec.Cmd, binary func(pid int) string) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	health := exec.Command(binary(up.Pid()), "health", "--timeout", "1m")
 	for _, n := range c.Nodes {
 		health.Args = append(health.Args, "--endpoint", n.URL())

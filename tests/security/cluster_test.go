@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -32,24 +33,17 @@ func newCluster(t testing.TB, nodes int, yaml string) *cluster {
 	return &cluster{testcluster.New(t, config), t}
 }
 
-func (c *cluster) check(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 func (c *cluster) read(name string) string {
 	c.t.Helper()
 	data, err := os.ReadFile(filepath.Join(c.Dir, name))
-	c.check(err)
+	assert.OK(c.t, err)
 	return string(data)
 }
 
 // write replaces a file in place, as cp does.
 func (c *cluster) write(name, text string) {
 	c.t.Helper()
-	c.check(os.WriteFile(filepath.Join(c.Dir, name), []byte(text), 0o600))
+	assert.OK(c.t, os.WriteFile(filepath.Join(c.Dir, name), []byte(text), 0o600))
 }
 
 // run runs a command line without quoting, and checks its success and that its output contains want.
@@ -95,7 +89,7 @@ func waitForOutput(t testing.TB, p *testcluster.Process, offset int, text string
 func (c *cluster) metric(id, prefix string) (sum float64) {
 	c.t.Helper()
 	resp, err := c.Client(id).Do(c.t.Context(), client.Request{Path: "/metrics"})
-	c.check(err)
+	assert.OK(c.t, err)
 	if !strings.Contains(string(resp.Body), "\n"+prefix) {
 		c.t.Fatalf("%s has no metric %s", id, prefix)
 	}
@@ -103,7 +97,7 @@ func (c *cluster) metric(id, prefix string) (sum float64) {
 		fields := strings.Fields(line)
 		if strings.HasPrefix(line, prefix) {
 			v, err := strconv.ParseFloat(fields[len(fields)-1], 64)
-			c.check(err)
+			assert.OK(c.t, err)
 			sum += v
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"os/exec"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 // BenchmarkTLSCost runs "dynamo bench" against two clusters of three nodes, one of them with TLS.
@@ -45,7 +47,7 @@ func (m *measurement) measure(duration string) {
 		m.cpuSeconds -= m.metric(n.ID, "process_cpu_seconds_total")
 	}
 	out, err := cmd.Output()
-	m.check(err)
+	assert.OK(m.t, err)
 	for _, n := range m.Nodes {
 		m.cpuSeconds += m.metric(n.ID, "process_cpu_seconds_total")
 	}
@@ -54,7 +56,7 @@ func (m *measurement) measure(duration string) {
 		Failed  int
 		Ops     []struct{ Count float64 }
 	}
-	m.check(json.Unmarshal(out, &result))
+	assert.OK(m.t, json.Unmarshal(out, &result))
 	if result.Failed > 0 {
 		m.t.Fatalf("requests failed: %s", out)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/certs"
 	"dynamo/tests/testcluster"
 )
@@ -42,7 +43,7 @@ keyspaces: [{name: counters, conflict: siblings}]
 	load.restart(c.IDs()...)
 	var err error
 	c.TLS, err = certs.ClientConfig(filepath.Join(c.Dir, "both.pem"))
-	c.check(err)
+	assert.OK(c.t, err)
 	load.use(c.IDs()...)
 	c.YAML = base + "tls: {dir: certs}\n"
 	c.WriteFile()
@@ -50,14 +51,14 @@ keyspaces: [{name: counters, conflict: siblings}]
 
 	t.Log("change the secret")
 	oldContext, err := c.Client("n1").Put(t.Context(), "default", "k", nil, client.CallOptions{})
-	c.check(err)
+	assert.OK(c.t, err)
 	for _, secrets := range []string{"old-secret\nnew-secret", "new-secret\nold-secret", "new-secret"} {
 		c.logsAfter("secret_changed=true", func() { c.write("secret", secrets) }, c.Nodes...)
 		load.progress()
 		load.restart("n5") // so that there are handshakes with the reloaded secrets
 		_, err := c.Client("n2").Put(t.Context(), "default", "k", nil, client.CallOptions{Context: oldContext})
 		if secrets != "new-secret" {
-			c.check(err)
+			assert.OK(c.t, err)
 		} else if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != "bad_context" {
 			t.Errorf("context of the removed secret: %v, want bad_context", err)
 		}

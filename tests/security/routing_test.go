@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -30,7 +31,7 @@ keyspaces: [{name: counters, conflict: lww}]
 	cl, err := client.New(client.Options{
 		Endpoints: []string{c.Node("n1").URL()}, Token: c.Token, TLS: c.TLS, RouteByKey: true, RetryTimeout: testcluster.Timeout,
 	})
-	c.check(err)
+	assert.OK(c.t, err)
 	defer cl.Close()
 
 	const writers, keys = 4, 64
@@ -69,7 +70,7 @@ keyspaces: [{name: counters, conflict: lww}]
 			used := map[string]bool{}
 			for i := range keys {
 				v, err := cl.Get(t.Context(), "counters", strconv.Itoa(i), client.CallOptions{})
-				c.check(err)
+				assert.OK(c.t, err)
 				used[v.Node] = true
 			}
 			if len(used) != nodes || total.Load() < goal {
@@ -83,9 +84,9 @@ keyspaces: [{name: counters, conflict: lww}]
 	waitForRoutes(4)
 	c.Start("n1")
 	waitForRoutes(5)
-	c.check(c.Node("n2").Signal(syscall.SIGSTOP))
+	assert.OK(c.t, c.Node("n2").Signal(syscall.SIGSTOP))
 	waitForRoutes(4)
-	c.check(c.Node("n2").Signal(syscall.SIGCONT))
+	assert.OK(c.t, c.Node("n2").Signal(syscall.SIGCONT))
 
 	stop.Store(true)
 	wg.Wait()

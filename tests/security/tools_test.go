@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/certs"
 	"dynamo/tests/testcluster"
 )
@@ -78,7 +79,7 @@ func TestCertificatesFromOpenSSL(t *testing.T) {
 
 	var err error
 	c.TLS, err = certs.ClientConfig(filepath.Join(c.Dir, "public.crt"))
-	c.check(err)
+	assert.OK(c.t, err)
 	c.Start()
 	c.WaitReady()
 	c.run(true, "", "dynamo kv put default k v --w all --ca public.crt --endpoint "+c.Node("n1").URL())
@@ -133,7 +134,7 @@ tokens:
 		c.logsAfter(step.log, func() {
 			c.write("ops.token", step.file)
 			if step.signal {
-				c.check(n.Signal(syscall.SIGHUP))
+				assert.OK(c.t, n.Signal(syscall.SIGHUP))
 			}
 		}, n)
 		c.run(step.first, "", "dynamo keyspace list --token first --endpoint "+n.URL())

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/certs"
 )
 
@@ -53,9 +54,7 @@ func (ca *CA) Issue(node string) certs.Options {
 func (ca *CA) Source(node string) *certs.Source {
 	ca.t.Helper()
 	s, err := certs.Load(ca.Issue(node))
-	if err != nil {
-		ca.t.Fatal(err)
-	}
+	assert.OK(ca.t, err)
 	return s
 }
 
@@ -63,8 +62,6 @@ func (ca *CA) Source(node string) *certs.Source {
 func (ca *CA) ClientConfig() *tls.Config {
 	ca.t.Helper()
 	config, err := certs.ClientConfig(ca.File)
-	if err != nil {
-		ca.t.Fatal(err)
-	}
+	assert.OK(ca.t, err)
 	return config
 }

@@ -25,6 +25,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/certs"
 )
 
@@ -121,9 +122,7 @@ func (c *Cluster) WriteFile(ids ...string) {
 		fmt.Fprintf(&b, "  %s: %s\n", key, limits[key])
 	}
 	b.WriteString(c.YAML)
-	if err := os.WriteFile(c.File, []byte(b.String()), 0o600); err != nil {
-		c.t.Fatal(err)
-	}
+	assert.OK(c.t, os.WriteFile(c.File, []byte(b.String()), 0o600))
 }
 
 // EnableTLS runs "dynamo certs" and configures nodes and clients for TLS. Call it before Start. It
@@ -179,9 +178,7 @@ func (c *Cluster) selectNodes(ids []string) []*Node {
 func (c *Cluster) Start(ids ...string) {
 	c.t.Helper()
 	for _, n := range c.selectNodes(ids) {
-		if err := n.Start(); err != nil {
-			c.t.Fatal(err)
-		}
+		assert.OK(c.t, n.Start())
 	}
 }
 
@@ -189,9 +186,7 @@ func (c *Cluster) Start(ids ...string) {
 func (c *Cluster) WaitReady(ids ...string) {
 	c.t.Helper()
 	for _, n := range c.selectNodes(ids) {
-		if err := n.WaitReady(c.t.Context()); err != nil {
-			c.t.Fatal(err)
-		}
+		assert.OK(c.t, n.WaitReady(c.t.Context()))
 	}
 }
 
@@ -213,9 +208,7 @@ func (c *Cluster) Client(ids ...string) *client.Client {
 		endpoints = append(endpoints, n.URL())
 	}
 	cl, err := c.client(endpoints...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	assert.OK(c.t, err)
 	return cl
 }
 

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"dynamo/internal/assert"
 )
 
 // Process is a child process whose output goes to a file.
@@ -30,9 +32,7 @@ type Process struct {
 func StartProcess(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p, err := startProcess(cmd, filepath.Join(t.TempDir(), "output.log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		err := p.Stop(syscall.SIGTERM)
 		if t.Failed() {

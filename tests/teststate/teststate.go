@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 )
@@ -21,9 +22,7 @@ func Open(t testing.TB, file *config.Cluster, now func() time.Time) *cluster.Sta
 		Self: file.Nodes[0].ID, File: file, Now: now, Logger: slog.New(slog.DiscardHandler),
 		Load: func() ([]byte, bool, error) { return nil, false, nil }, Save: func([]byte) error { return nil },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
@@ -27,21 +28,21 @@ func testAdministration(t *testing.T, current, previous string) {
 	const keys = 20
 	for i := range keys {
 		_, err := write(t.Context(), c.Client("n2"), "default", fmt.Sprint(i), i+1, "")
-		c.must(err)
+		assert.OK(c.t, err)
 	}
 
 	// A drop is final, whichever release makes it, and the name starts empty afterwards.
 	for _, via := range []string{"n1", "n2", "n1"} {
-		c.must(c.putKeyspace(`{}`))
+		assert.OK(c.t, c.putKeyspace(`{}`))
 		c.waitForMetadata()
 		_, err := read(t.Context(), c.Client("n3"), "stock", "k", 0)
-		c.must(err)
+		assert.OK(c.t, err)
 		_, err = write(t.Context(), c.Client("n3"), "stock", "k", 1, "")
-		c.must(err)
-		c.must(call(via, "DELETE", "keyspaces/stock", "", nil))
+		assert.OK(c.t, err)
+		assert.OK(c.t, call(via, "DELETE", "keyspaces/stock", "", nil))
 		c.waitForMetadata()
 		var trash schema.Trash
-		c.must(call("n1", "GET", "trash", "", &trash))
+		assert.OK(c.t, call("n1", "GET", "trash", "", &trash))
 		if len(trash.Keyspaces) > 0 || !strings.Contains(trash.Disabled, "older release") {
 			t.Errorf("after a drop via %s: got %+v, want a disabled, empty trash", via, trash)
 		}
@@ -52,7 +53,7 @@ func testAdministration(t *testing.T, current, previous string) {
 
 	// The leave cannot finish while n4 is down.
 	c.Stop("n4")
-	c.must(call("n1", "POST", "cluster/leave", `{"id":"n3"}`, nil))
+	assert.OK(c.t, call("n1", "POST", "cluster/leave", `{"id":"n3"}`, nil))
 	testcluster.Eventually(t, "the leave begins", func() error {
 		var info schema.ClusterInfo
 		if err := call("n2", "GET", "cluster", "", &info); err != nil || !info.Moving {
@@ -60,7 +61,7 @@ func testAdministration(t *testing.T, current, previous string) {
 		}
 		return nil
 	})
-	c.must(call("n1", "POST", "cluster/cancel", `{"id":"n3"}`, nil))
+	assert.OK(c.t, call("n1", "POST", "cluster/cancel", `{"id":"n3"}`, nil))
 	c.Start("n4")
 	c.waitForMembers("the leave is undone", func(info schema.ClusterInfo) bool {
 		return !info.Moving && !slices.ContainsFunc(info.Members, func(m schema.MemberInfo) bool { return m.Status != "up" || m.Partitions == 0 })
@@ -68,13 +69,13 @@ func testAdministration(t *testing.T, current, previous string) {
 
 	c.Stop("n4")
 	var plan schema.MembershipPlan
-	c.must(call("n1", "POST", "cluster/remove", `{"id":"n4"}`, &plan))
+	assert.OK(c.t, call("n1", "POST", "cluster/remove", `{"id":"n4"}`, &plan))
 	if len(plan.Copies) != 1 || plan.Copies[0].Left != 2 {
 		t.Errorf("got %+v, want one keyspace with 2 copies left", plan.Copies)
 	}
 	for i := range keys {
 		_, err := read(t.Context(), c.Client("n3"), "default", fmt.Sprint(i), i+1)
-		c.must(err)
+		assert.OK(c.t, err)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -39,9 +40,9 @@ func TestBatchesInMixedCluster(t *testing.T) {
 		testcluster.Eventually(t, "all replicas answer reads", func() error { return batch(id, `"op":"get"`, 404) })
 	}
 	for _, via := range [][2]string{{"n1", "n3"}, {"n4", "n2"}} {
-		c.must(batch(via[0], `"op":"put","value_base64":"QQ=="`, 204))
-		c.must(batch(via[1], `"op":"get"`, 200))
-		c.must(batch(via[1], `"op":"delete"`, 204))
-		c.must(batch(via[0], `"op":"get"`, 404))
+		assert.OK(c.t, batch(via[0], `"op":"put","value_base64":"QQ=="`, 204))
+		assert.OK(c.t, batch(via[1], `"op":"get"`, 200))
+		assert.OK(c.t, batch(via[1], `"op":"delete"`, 204))
+		assert.OK(c.t, batch(via[0], `"op":"get"`, 404))
 	}
 }

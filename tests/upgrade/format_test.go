@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/schema"
 	"dynamo/node/wire"
@@ -32,9 +33,9 @@ func (c *cluster) beginRestore() (useFormat4 func() error) {
 	body, err := json.Marshal(schema.RestoreRequest{
 		Step: schema.RestoreBegin, ID: "r", Keyspace: &schema.BackupKeyspace{Options: []byte(`{"n":3,"r":2,"w":2}`)},
 	})
-	c.must(err)
+	assert.OK(c.t, err)
 	var status schema.RestoreStatus
-	c.must(c.Client("n1").JSON(c.t.Context(), client.Request{Method: "POST", Path: "/v1/restore/restored", Body: body}, &status))
+	assert.OK(c.t, c.Client("n1").JSON(c.t.Context(), client.Request{Method: "POST", Path: "/v1/restore/restored", Body: body}, &status))
 	deferring := causal.Actor{Node: causal.NodeID{9}, Incarnation: 1, Seq: 1<<62 | 1}
 	o, _ := causal.Object{}.Put(nil, deferring, causal.Value{Bytes: []byte("v")})
 	m := wire.ObjectsPut{KeyspaceID: status.KeyspaceID, Entries: []wire.ListEntry{{Key: []byte("k"), Object: causal.AppendObject(nil, o)}}}
@@ -54,7 +55,7 @@ func (c *cluster) wantLockedOut(id, binary string, active int) {
 	c.Stop(id)
 	before := c.hashFiles(n.DataDir)
 	n.Binary = binary
-	c.must(n.Start("--reset-unusable-data"))
+	assert.OK(c.t, n.Start("--reset-unusable-data"))
 	if err := n.Wait(); err == nil || !strings.Contains(n.Output(), "was written by a newer release") {
 		c.t.Fatalf("old binary on activated data: got %v, want an error about a newer release", err)
 	}
@@ -62,9 +63,9 @@ func (c *cluster) wantLockedOut(id, binary string, active int) {
 		c.t.Errorf("the old binary changed the data directory from\n%v\nto\n%v", before, after)
 	}
 	saved := n.DataDir + ".saved"
-	c.must(os.Rename(n.DataDir, saved))
-	c.must(n.Start())
-	c.must(n.Poll(c.t.Context(), func(ctx context.Context) error {
+	assert.OK(c.t, os.Rename(n.DataDir, saved))
+	assert.OK(c.t, n.Start())
+	assert.OK(c.t, n.Poll(c.t.Context(), func(ctx context.Context) error {
 		_, err := c.Client(id).Do(ctx, client.Request{Method: "GET", Path: "/readyz"})
 		if err == nil || !strings.Contains(err.Error(), fmt.Sprint("the cluster has activated storage format ", active)) {
 			return fmt.Errorf("readiness of the old binary: %v", err)
@@ -72,13 +73,13 @@ func (c *cluster) wantLockedOut(id, binary string, active int) {
 		return nil
 	}))
 	c.Stop(id)
-	c.must(errors.Join(os.RemoveAll(n.DataDir), os.Rename(saved, n.DataDir)))
+	assert.OK(c.t, errors.Join(os.RemoveAll(n.DataDir), os.Rename(saved, n.DataDir)))
 }
 
 // hashFiles returns a hash of each file below dir.
 func (c *cluster) hashFiles(dir string) map[string]string {
 	hashes := map[string]string{}
-	c.must(filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	assert.OK(c.t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}

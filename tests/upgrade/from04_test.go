@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -14,7 +15,7 @@ func TestRollingUpgrade(t *testing.T) {
 	c.WaitReady()
 	c.createKeyspace()
 	useFormat4 := c.beginRestore()
-	c.must(useFormat4())
+	assert.OK(c.t, useFormat4())
 	checks := map[string]func(){}
 	for _, phase := range []string{"mixed", "postponed", "downgraded", "upgraded", "activated"} {
 		checks[phase] = c.prepare(phase)

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
@@ -43,7 +44,7 @@ func (c *cluster) wantMergedDocument(keyspace, key, want string) {
 	c.t.Helper()
 	put := func(id, value, token string) string {
 		token, err := c.Client(id).Put(c.t.Context(), keyspace, key, []byte(value), client.CallOptions{Context: token, ContentType: "application/json", W: "all"})
-		c.must(err)
+		assert.OK(c.t, err)
 		return token
 	}
 	base := put("n1", `{"count":0,"lines":["a","b","c"],"stock":{"tea":1}}`, "")

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
@@ -60,7 +61,7 @@ func TestRollingUpgradeFrom03(t *testing.T) {
 		c.restart(id, current)
 	}
 	c.waitForFormat(3, 5)
-	c.must(useFormat4())
+	assert.OK(c.t, useFormat4())
 	c.waitForFormat(4, 5)
 	checks["activated"]()
 	c.wantMergedDocument("old-rules", "upgraded", mergedBy03)
@@ -125,20 +126,13 @@ func (c *cluster) drain(id string) {
 	c.balancer.ids = slices.DeleteFunc(c.IDs(), func(other string) bool { return other == id })
 }
 
-func (c *cluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 func (c *cluster) putKeyspace(body string) error {
 	return c.Client("n1").JSON(c.t.Context(), client.Request{Method: "PUT", Path: "/v1/keyspaces/stock", Body: []byte(body)}, nil)
 }
 
 func (c *cluster) createKeyspace() {
 	testcluster.Eventually(c.t, "create the keyspace", func() error { return c.putKeyspace(`{"ancestors":true}`) })
-	c.must(c.Client("n1").JSON(c.t.Context(), client.Request{
+	assert.OK(c.t, c.Client("n1").JSON(c.t.Context(), client.Request{
 		Method: "PUT", Path: "/v1/keyspaces/stock/resolver", Body: []byte("count: sum\n"),
 		Header: http.Header{"Content-Type": {"application/yaml"}},
 	}, nil))
@@ -182,7 +176,7 @@ func (c *cluster) restart(id, binary string, flags ...string) {
 		c.Stop(id)
 	}
 	n.Binary = binary
-	c.must(n.Start(flags...))
+	assert.OK(c.t, n.Start(flags...))
 	c.WaitReady(id)
 	c.drain("")
 	c.waitUntilComplete()
@@ -336,7 +330,7 @@ func TestDowngradeAfterAKill(t *testing.T) {
 	n, count := c.Node("n1"), 0
 	startAndIncrement := func(binary string, flags ...string) {
 		n.Binary = binary
-		c.must(n.Start(flags...))
+		assert.OK(c.t, n.Start(flags...))
 		c.WaitReady()
 		var token string
 		testcluster.Eventually(t, "read the count", func() (err error) {
@@ -345,16 +339,16 @@ func TestDowngradeAfterAKill(t *testing.T) {
 		})
 		count++
 		_, err := write(t.Context(), c.Client(), "default", "k", count, token)
-		c.must(err)
+		assert.OK(c.t, err)
 	}
 	startAndIncrement(previous)
 	n.Kill()
 	startAndIncrement(current, "--max-format", "2")
 	n.Kill()
 
-	c.must(os.Remove(filepath.Join(n.DataDir, "identity"))) // as in the restore of a snapshot
+	assert.OK(c.t, os.Remove(filepath.Join(n.DataDir, "identity"))) // as in the restore of a snapshot
 	n.Binary = previous
-	c.must(n.Start("--reset-unusable-data"))
+	assert.OK(c.t, n.Start("--reset-unusable-data"))
 	if err := n.Wait(); err == nil || !strings.Contains(n.Output(), "was written by a newer release (format 1001") {
 		t.Fatalf("old binary on a journal: got %v, want an error about a newer release", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
@@ -64,14 +65,14 @@ func TestVotesAfterKillAndSnapshot(t *testing.T) {
 	n1, snapshot := c.Node("n1"), filepath.Join(t.TempDir(), "snapshot")
 	c.Node("n3").Kill()
 	n1.Kill()
-	c.must(os.CopyFS(snapshot, os.DirFS(n1.DataDir)))
+	assert.OK(c.t, os.CopyFS(snapshot, os.DirFS(n1.DataDir)))
 	c.Start("n1")
 	awaitCreate(204, "n1", "ann", "second")
 
 	c.Node("n2").Kill()
 	n1.Kill()
-	c.must(os.RemoveAll(n1.DataDir))
-	c.must(os.CopyFS(n1.DataDir, os.DirFS(snapshot)))
+	assert.OK(c.t, os.RemoveAll(n1.DataDir))
+	assert.OK(c.t, os.CopyFS(n1.DataDir, os.DirFS(snapshot)))
 	c.Start("n1", "n3")
 	c.await(200, "n3", "GET", "/v1/kv/default/bob", "") // both have recovered
 	if resp := c.send("n3", "PUT", "/v1/kv/default/ann?timeout=3s", "third", "If-None-Match", "*"); resp.Status != 503 {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 )
 
 // follow calls onChange for each change through n1. It returns when the watch is ready.
@@ -24,7 +25,7 @@ func (c cluster) follow(ctx context.Context, b *testing.B, wg *sync.WaitGroup, p
 			}
 		}
 	})
-	check(b, <-ready)
+	assert.OK(b, <-ready)
 }
 
 // BenchmarkEventLatency measures from the start of a PUT through n2 to its response, and to its
@@ -46,7 +47,7 @@ func BenchmarkEventLatency(b *testing.B) {
 		for range 500 {
 			began := time.Now()
 			_, err := c.Client("n2").Put(b.Context(), "latest", fmt.Sprint(len(puts)), make([]byte, 100), client.CallOptions{})
-			check(b, err)
+			assert.OK(b, err)
 			puts = append(puts, time.Since(began))
 			events = append(events, (<-arrivals).Sub(began))
 		}

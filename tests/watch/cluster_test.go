@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -42,13 +43,6 @@ func (c cluster) start() cluster {
 	return c
 }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func wantRefusal(t testing.TB, err error, status int, detail string) {
 	t.Helper()
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != status || !strings.Contains(e.Detail, detail) {
@@ -59,15 +53,15 @@ func wantRefusal(t testing.TB, err error, status int, detail string) {
 func (c cluster) put(t testing.TB, keyspace, key, value string) {
 	t.Helper()
 	_, err := c.Client().Put(t.Context(), keyspace, key, []byte(value), client.CallOptions{})
-	check(t, err)
+	assert.OK(t, err)
 }
 
 func (c cluster) metric(t testing.TB, id, name string) float64 {
 	t.Helper()
 	resp, err := c.Client(id).Do(t.Context(), client.Request{Path: "/metrics"})
-	check(t, err)
+	assert.OK(t, err)
 	v, err := strconv.ParseFloat(string(regexp.MustCompile(`\n` + name + ` (\S+)`).FindSubmatch(resp.Body)[1]), 64)
-	check(t, err)
+	assert.OK(t, err)
 	return v
 }
 
@@ -101,7 +95,7 @@ func (s stream) await(match func(client.Event) bool) client.Event {
 	s.t.Helper()
 	for {
 		e, err, _ := s.next()
-		check(s.t, err)
+		assert.OK(s.t, err)
 		if match(e) {
 			return e
 		}

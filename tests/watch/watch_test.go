@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/tests/ports"
 	"dynamo/tests/testcluster"
 )
@@ -54,7 +55,7 @@ func TestTLS(t *testing.T) {
 func TestNeedsFormat3(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.Start("n1", "n2")
-	check(t, c.Node("n3").Start("--max-format", "2"))
+	assert.OK(t, c.Node("n3").Start("--max-format", "2"))
 	c.WaitReady()
 	wantRefusal(t, open(t, c.Client("n3"), "latest", client.WatchOptions{}).end(), http.StatusConflict, "node n3")
 	longPoll(t.Context(), t, c.Client("n3"), "k", "1s", "")(http.StatusConflict)
@@ -89,7 +90,7 @@ func (c cluster) testEvents(t *testing.T) {
 			t.Errorf("got %s", e.Data)
 		}
 		_, err = c.Client().Delete(t.Context(), "notes", key, client.CallOptions{Context: e.Value.Context})
-		check(t, err)
+		assert.OK(t, err)
 		cursor = s.change(key, 0).Cursor
 	}
 	s.close()
@@ -110,12 +111,12 @@ func (c cluster) testEvents(t *testing.T) {
 func (c cluster) testExpiry(t *testing.T) {
 	s := open(t, c.Client("n1"), "latest", client.WatchOptions{Values: true}).ready()
 	_, err := c.Client().Put(t.Context(), "latest", "session", nil, client.CallOptions{TTL: time.Hour, Meta: &client.Metadata{"user": "ann"}})
-	check(t, err)
+	assert.OK(t, err)
 	if e := s.change("session", 1); e.Value.Expires.IsZero() || e.Value.Meta["user"] != "ann" {
 		t.Errorf("got %s", e.Data)
 	}
 	_, err = c.Client().Put(t.Context(), "latest", "session", nil, client.CallOptions{TTL: 200 * time.Millisecond})
-	check(t, err)
+	assert.OK(t, err)
 	s.change("session", 0)
 }
 
@@ -136,7 +137,7 @@ func (c cluster) testMerged(t *testing.T) {
 	streams[0].await(func(e client.Event) bool { return string(e.Value.Bytes) == `["b","c"]` })
 
 	idle := open(t, c.Client("n2"), "sets", client.WatchOptions{Prefix: "none"}).ready()
-	check(t, c.Client().JSON(t.Context(), client.Request{Method: http.MethodDelete, Path: client.Path("keyspaces", "sets")}, nil))
+	assert.OK(t, c.Client().JSON(t.Context(), client.Request{Method: http.MethodDelete, Path: client.Path("keyspaces", "sets")}, nil))
 	if err := idle.end(); !errors.Is(err, client.ErrWatchReset) {
 		t.Errorf("after the keyspace was dropped: %v", err)
 	}
@@ -146,10 +147,10 @@ func (c cluster) testMerged(t *testing.T) {
 func (c cluster) testReset(t *testing.T) {
 	connect := func(query, lastID string) (events []string, id string) {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.Node("n2").URL()+"/v1/watch/latest?"+query, nil)
-		check(t, err)
+		assert.OK(t, err)
 		r.Header.Set("Last-Event-ID", lastID)
 		resp, err := (&http.Client{Timeout: testcluster.Timeout}).Do(r)
-		check(t, err)
+		assert.OK(t, err)
 		defer resp.Body.Close()
 		for lines := bufio.NewScanner(resp.Body); id == "" && lines.Scan(); {
 			switch name, value, _ := strings.Cut(lines.Text(), ": "); name {
@@ -197,7 +198,7 @@ func (c cluster) testBadRequests(t *testing.T) {
 	wantRefusal(t, err, http.StatusBadRequest, "cursor is damaged")
 	wantRefusal(t, open(t, c.Client(), "missing", client.WatchOptions{}).end(), http.StatusNotFound, "missing")
 	_, err = c.Client("n1").Do(t.Context(), client.Request{Method: http.MethodHead, Path: "/v1/watch/notes"})
-	check(t, err)
+	assert.OK(t, err)
 }
 
 func (c cluster) testLongPoll(t *testing.T) {
@@ -224,7 +225,7 @@ func (c cluster) testLongPoll(t *testing.T) {
 	poll("20ms", "W/"+etag)(http.StatusNotModified)
 	result := poll("5m", etag)
 	_, err := c.Client().Delete(t.Context(), "latest", "polled", client.CallOptions{})
-	check(t, err)
+	assert.OK(t, err)
 	result(http.StatusNotFound)
 }
 
@@ -232,11 +233,11 @@ func (c cluster) testLongPoll(t *testing.T) {
 func (c cluster) dial(t *testing.T, target string) net.Conn {
 	c.awaitMetric(t, "n1", "dynamo_watchers", 0)
 	conn, err := net.Dial("tcp", c.Node("n1").HTTP)
-	check(t, err)
+	assert.OK(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	check(t, conn.SetDeadline(time.Now().Add(3*testcluster.Timeout)))
+	assert.OK(t, conn.SetDeadline(time.Now().Add(3*testcluster.Timeout)))
 	_, err = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: localhost\r\n\r\n", target)
-	check(t, err)
+	assert.OK(t, err)
 	c.awaitMetric(t, "n1", "dynamo_watchers", 1)
 	return conn
 }
@@ -245,7 +246,7 @@ func (c cluster) dial(t *testing.T, target string) net.Conn {
 func (c cluster) testPipelined(t *testing.T) {
 	conn := c.dial(t, "/v1/kv/latest/pipelined?wait=5m")
 	_, err := io.WriteString(conn, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
-	check(t, err)
+	assert.OK(t, err)
 	c.put(t, "latest", "pipelined", "v")
 	if out, err := io.ReadAll(conn); strings.Count(string(out), "HTTP/1.1 200") != 2 {
 		t.Errorf("got %s, %v", out, err)
@@ -271,7 +272,7 @@ func (c cluster) testLimit(t *testing.T) {
 
 func (c cluster) testSlowReader(t *testing.T) {
 	_, err := http.ReadResponse(bufio.NewReader(c.dial(t, "/v1/watch/latest?values=true&prefix=large")), nil)
-	check(t, err)
+	assert.OK(t, err)
 	o := client.WatchOptions{Prefix: "large", OnRetry: func(err error) { t.Errorf("a fast reader was disconnected: %v", err) }}
 	fast := open(t, c.Client("n1"), "latest", o).ready()
 	for i := 0; i < 60 && c.metric(t, "n1", "dynamo_watch_slow_total") == 0; i++ {
@@ -302,7 +303,7 @@ func (c cluster) testCommand(t *testing.T) {
 	awaitOutput(t, p, "put\tcli1\t{\"a\":1}\ndynamo: watching")
 	c.put(t, "latest", "cli\n2", "v")
 	awaitOutput(t, p, "put\t\"cli\\n2\"\tv\n")
-	check(t, p.Stop(os.Interrupt))
+	assert.OK(t, p.Stop(os.Interrupt))
 	_, cursor, _ := strings.Cut(p.Output(), "--since ")
 	c.put(t, "latest", "cli3", "v")
 	awaitOutput(t, watch("--since", strings.TrimSpace(cursor), "-o", "json"), `"event":"change","key":"cli3"`)
@@ -326,11 +327,11 @@ func (c cluster) testNginx(t *testing.T) {
 		t.Skip("nginx is not installed")
 	}
 	dir, address := t.TempDir(), ports.Free(t, 1)[0]
-	check(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, address, c.Node("n3").URL()), 0o600))
+	assert.OK(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, address, c.Node("n3").URL()), 0o600))
 	testcluster.StartProcess(t, exec.Command(nginx, "-p", dir, "-c", "nginx.conf"))
 	for _, location := range []string{"default", "chunked"} {
 		proxy, err := client.New(client.Options{Endpoints: []string{(&url.URL{Scheme: "http", Host: address, Path: location}).String()}})
-		check(t, err)
+		assert.OK(t, err)
 		testcluster.Eventually(t, "nginx starts", func() error { return proxy.JSON(t.Context(), client.Request{Path: "/healthz"}, nil) })
 		s := open(t, proxy, "latest", client.WatchOptions{OnRetry: func(err error) { t.Error(err) }}).ready()
 		result := longPoll(t.Context(), t, proxy, location, "50s", "")
@@ -365,7 +366,7 @@ func (c cluster) testRevokedToken(t *testing.T) {
 	s := open(t, c.Client("n2"), "notes", client.WatchOptions{Prefix: "secret"}).ready()
 	c.YAML = strings.Replace(c.YAML, "first-token", "second-token", 1)
 	c.WriteFile()
-	check(t, c.Node("n2").Signal(syscall.SIGHUP))
+	assert.OK(t, c.Node("n2").Signal(syscall.SIGHUP))
 	testcluster.Eventually(t, "the reload", func() error {
 		if c.Client("n2").JSON(t.Context(), client.Request{Path: "/v1/whoami"}, nil) == nil {
 			return errors.New("the token still works")
@@ -373,6 +374,6 @@ func (c cluster) testRevokedToken(t *testing.T) {
 		return nil
 	})
 	_, err := c.Client("n3").Put(t.Context(), "notes", "secret", []byte("v"), client.CallOptions{})
-	check(t, err)
+	assert.OK(t, err)
 	wantRefusal(t, s.end(), http.StatusUnauthorized, "token")
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func valuesOf(values ...string) [][]byte {
@@ -115,14 +117,10 @@ func TestMergeKeepsAllItems(t *testing.T) {
 	for range 300 {
 		values := []string{randomCart(r), randomCart(r), randomCart(r)}
 		merged, err := parseCart([]byte(merge(t, values...)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		for _, v := range values {
 			c, err := parseCart([]byte(v))
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			for _, it := range c {
 				if !slices.ContainsFunc(merged, func(m item) bool { return m.sku == it.sku && m.quantity >= it.quantity }) {
 					t.Fatalf("%q: %v is missing from %v", values, it, merged)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"dynamo/internal/assert"
 )
 
 // prune keeps the newest files and unrelated files.
@@ -14,23 +16,15 @@ func TestPrune(t *testing.T) {
 	old := time.Now().Add(-time.Hour)
 	for i, path := range []string{"notes.txt", "wazero-v1/a", "simulator-1.wasm", "wazero-v2/b", "wazero-v2/c", "simulator-2.wasm", "wazero-v2/d"} {
 		path = filepath.Join(dir, path)
-		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Chtimes(path, time.Time{}, old.Add(time.Duration(i)*time.Minute)); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		assert.OK(t, os.WriteFile(path, nil, 0o600))
+		assert.OK(t, os.Chtimes(path, time.Time{}, old.Add(time.Duration(i)*time.Minute)))
 	}
 	prune(dir)
 	var left []string
 	for _, pattern := range []string{"*.*", "wazero-*/*"} {
 		paths, err := filepath.Glob(filepath.Join(dir, pattern))
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		for _, path := range paths {
 			left = append(left, filepath.Base(path))
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/sim/plan"
 	"dynamo/node/sim/storm"
 )
@@ -22,13 +23,9 @@ func newTestMachine(t *testing.T) *Machine {
 	}
 	cache := CacheDir()
 	module, err := Module(t.Context(), cache, os.Stderr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	m, err := New(t.Context(), module, cache)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := m.Close(t.Context()); err != nil {
 			t.Error(err)

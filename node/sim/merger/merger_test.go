@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/plugins"
 	"dynamo/resolver"
 )
@@ -30,9 +31,7 @@ func TestRemoteMergeMatchesLocal(t *testing.T) {
 		o.Limits = resolver.DefaultLimits()
 		o.Limits.Timeout = time.Hour // only fuel stops a merge
 		r, err := resolver.New(o)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		defer func() {
 			if err := r.Close(t.Context()); err != nil {
 				t.Error(err)
@@ -58,9 +57,7 @@ func TestRemoteMergeMatchesLocal(t *testing.T) {
 		got := map[string]answer{}
 		for where, r := range runtimes {
 			m, err := r.Load(t.Context(), sum, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			resp, cost, err := m.Merge(t.Context(), req, 1<<10)
 			a := answer{m.Info(), resp, cost.Fuel, resolver.CodeOf(err), ""}
 			if err != nil {
@@ -93,9 +90,7 @@ func TestRemoteUpdateMatchesLocal(t *testing.T) {
 	var results [2][]any
 	for i, e := range []resolver.Engine{nil, engine} {
 		r, err := resolver.New(resolver.Options{Limits: limits, Engine: e})
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		m, err := r.Load(t.Context(), code, nil)
 		if err != nil || !m.HasUpdate() {
 			t.Fatalf("no update function: %v", err)

@@ -20,6 +20,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/sim/drill"
 	"dynamo/node/sim/mistakes"
 	"dynamo/node/sim/mutants"
@@ -186,9 +187,7 @@ func runChild(t *testing.T, name string) {
 		}
 		f.Runs, f.Seed = i+1, seed
 		b, err := json.Marshal(f)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		fmt.Printf("finding %s\n", b)
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/sim/drill"
 	"dynamo/node/sim/mistakes"
 	"dynamo/node/sim/mutants"
@@ -28,9 +29,7 @@ func TestOverlay(t *testing.T) {
 	}
 	var overlay struct{ Replace map[string]string }
 	file, err := mutants.Overlay(root, t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	if b, err := os.ReadFile(file); err != nil || json.Unmarshal(b, &overlay) != nil {
 		t.Fatalf("%s: %v", b, err)
 	}
@@ -39,9 +38,7 @@ func TestOverlay(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-export", "-json=ImportPath,Dir,GoFiles,Export,Module", "./node/sim/mutants/mutant", "./node/...")
 	cmd.Dir, cmd.Stderr = root, t.Output()
 	out, err := cmd.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	fset, exports, changed := token.NewFileSet(), map[string]string{}, 0
 	check := types.Config{Importer: &overlayImporter{
 		checked:  map[string]*types.Package{},
@@ -53,9 +50,7 @@ func TestOverlay(t *testing.T) {
 			GoFiles                 []string
 			Module                  struct{ Main bool }
 		}
-		if err := list.Decode(&p); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, list.Decode(&p))
 		exports[p.ImportPath] = p.Export
 		if !p.Module.Main {
 			continue
@@ -68,9 +63,7 @@ func TestOverlay(t *testing.T) {
 				changed++
 			}
 			f, err := parser.ParseFile(fset, name, nil, parser.SkipObjectResolution)
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			files = append(files, f)
 		}
 		checked, err := check.Check(p.ImportPath, fset, files, nil)

@@ -3,6 +3,8 @@ package oracle
 import (
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 func TestLedgerCheck(t *testing.T) {
@@ -11,9 +13,7 @@ func TestLedgerCheck(t *testing.T) {
 		c.weight = 1000 - int64(len(l.changes)*len(l.changes))
 		l.add(&c, value{changes: base})
 		for _, o := range outcomes {
-			if err := l.finish(&c, o, nil); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, l.finish(&c, o, nil))
 		}
 		return &c
 	}

@@ -7,14 +7,14 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 // Every declared Kind must be listed in Kinds, or it would never be injected.
 func TestEveryKindIsDrawn(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "plan.go", nil, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	declared := 0
 	ast.Inspect(file, func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
@@ -25,9 +25,7 @@ func TestEveryKindIsDrawn(t *testing.T) {
 			return true
 		}
 		name, err := strconv.Unquote(spec.Values[0].(*ast.BasicLit).Value)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		declared++
 		if !slices.Contains(Kinds(), Kind(name)) {
 			t.Errorf("%s is never drawn", name)

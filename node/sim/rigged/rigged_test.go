@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/plugins"
 	"dynamo/resolver"
 )
@@ -16,16 +17,12 @@ func TestRigged(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour // only fuel stops a merge
 	rt, err := resolver.New(resolver.Options{Limits: limits, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer func() { _ = rt.Close(context.Background()) }()
 	merge := func(module []byte, a, b string) string {
 		t.Helper()
 		m, err := rt.Load(t.Context(), module, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		res, _, err := m.Merge(t.Context(), resolver.Request{Keyspace: "k", Siblings: []resolver.Sibling{{Value: []byte(a)}, {Value: []byte(b)}}}, 1<<10)
 		if err != nil {
 			return string(resolver.CodeOf(err))

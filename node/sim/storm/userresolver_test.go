@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/sim/plan"
 	"dynamo/plugins"
 	"dynamo/resolver/laws"
@@ -29,9 +30,7 @@ func echo(t *testing.T) []byte {
 		section(7, slices.Concat([]byte{3}, export("memory", 2, 0), export("dynamo_alloc", 0, 0), export("dynamo_resolve_v1", 0, 1))),
 		section(10, slices.Concat([]byte{2, 4, 0, 0x41, 16, 0x0b, byte(len(merge) + 2), 0}, merge, []byte{0x0b})),
 	), [][]byte{[]byte("a"), []byte("b"), []byte("c")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return m
 }
 

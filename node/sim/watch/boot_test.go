@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
@@ -28,9 +29,7 @@ func TestKeyCollectedBeforeRestart(t *testing.T) {
 				t.Error(err)
 			}
 		}()
-		if err := c.StartAll(ctx); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.StartAll(ctx))
 		began := time.Now()
 		w := watch.New(watch.Options{
 			Nodes: func() []string { return []string{"n1"} }, Node: c.Node, Since: func() time.Duration { return time.Since(began) },
@@ -49,12 +48,8 @@ func TestKeyCollectedBeforeRestart(t *testing.T) {
 			t.Fatalf("after a delete %q is not settled", key)
 		}
 		time.Sleep(10 * time.Second)
-		if err := c.Stop(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
-		if err := c.Start(ctx, "n1"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.Stop(ctx, "n1"))
+		assert.OK(t, c.Start(ctx, "n1"))
 		w.Scan()
 		if key, why := w.FindGarbage(); key != "" {
 			t.Errorf("%s is not settled: %s", key, why)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/record"
@@ -84,9 +85,7 @@ func TestMixed(t *testing.T) {
 	a1, _ := causal.Object{}.Put(nil, actor(1), value("a1"))
 	two, _ := a1.Put(nil, actor(2), value("b1"))
 	collapsed, err := two.Collapse(value("a1 b1"), causal.Provenance{Epoch: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	b := newFixture(false)
 	b.sees("n1", collapsed)
 	if b.PartlySuperseded("ks", "k") {

@@ -18,6 +18,7 @@ import (
 
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/cmd/dynamo/internal/storage"
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/schema"
 )
@@ -85,16 +86,9 @@ func (m *memory) List(context.Context, string) (files []storage.File, _ error) {
 	return files, nil
 }
 
-func (m *memory) must(err error) {
-	m.t.Helper()
-	if err != nil {
-		m.t.Fatal(err)
-	}
-}
-
 func (m *memory) open() *Archive {
 	a, err := Open(m.t.Context(), m)
-	m.must(err)
+	assert.OK(m.t, err)
 	return a
 }
 
@@ -106,7 +100,7 @@ func object(value string) []byte {
 // begin starts a point an hour after the last one, and adds a key to it.
 func (m *memory) begin(keyspace string, full bool) *Writer {
 	w, err := m.tryBegin(keyspace, full)
-	m.must(err)
+	assert.OK(m.t, err)
 	return w
 }
 
@@ -117,7 +111,7 @@ func (m *memory) tryBegin(keyspace string, full bool) (*Writer, error) {
 		mode = Full
 	}
 	a, err := OpenForBackup(ctx, m)
-	m.must(err)
+	assert.OK(m.t, err)
 	w, err := a.Begin(ctx, schema.BackupCatalog{ClusterID: m.cluster, Partitions: 2, Time: now}, []schema.BackupKeyspace{{Name: keyspace}}, mode, func(string, ...any) {})
 	if err != nil {
 		return nil, err
@@ -128,14 +122,14 @@ func (m *memory) tryBegin(keyspace string, full bool) (*Writer, error) {
 
 func (m *memory) add(keyspace string, full bool) *Manifest {
 	manifest, err := m.begin(keyspace, full).Finish(m.t.Context(), Outcome{})
-	m.must(err)
+	assert.OK(m.t, err)
 	return manifest
 }
 
 // verify returns the ids of the usable points, and the number of damaged ones.
 func (m *memory) verify() (usable []string, damaged int) {
 	a := m.open()
-	m.must(a.Verify(m.t.Context(), progress.New(io.Discard, "")))
+	assert.OK(m.t, a.Verify(m.t.Context(), progress.New(io.Discard, "")))
 	for _, p := range a.Points() {
 		if p.Complete() {
 			usable = append(usable, p.ID)
@@ -217,7 +211,7 @@ func TestBackupAndPruneAfterFailedVerify(t *testing.T) {
 	sound, broken := m.add("ks", true), m.add("ks", true)
 	m.files[broken.Packs[0].name()][0] ^= 1
 	m.verify()
-	m.must(m.prune(Retention{Last: 1}))
+	assert.OK(m.t, m.prune(Retention{Last: 1}))
 	if m.open().byID[sound.ID] == nil {
 		t.Error("prune deleted the last sound point")
 	}
@@ -225,7 +219,7 @@ func TestBackupAndPruneAfterFailedVerify(t *testing.T) {
 	if next.Parent != "" {
 		t.Error("the backup extended the damaged chain")
 	}
-	m.must(m.prune(Retention{Last: 1}))
+	assert.OK(m.t, m.prune(Retention{Last: 1}))
 	m.expect(next.ID)
 	if len(m.open().points) != 1 {
 		t.Error("prune left files of the damaged point")
@@ -249,7 +243,7 @@ func TestDamageMarker(t *testing.T) {
 	pack[0] ^= 1
 	m.changesLeft = 0
 	var log strings.Builder
-	m.must(m.open().Verify(t.Context(), progress.New(&log, "")))
+	assert.OK(m.t, m.open().Verify(t.Context(), progress.New(&log, "")))
 	if !strings.Contains(log.String(), "--full") {
 		t.Errorf("no advice for a read-only location: %q", log.String())
 	}
@@ -282,7 +276,7 @@ func TestFullDisk(t *testing.T) {
 		m.expect(first.ID)
 		m.changesLeft = unlimited
 		resumed := m.add("ks", false)
-		m.must(m.prune(Retention{Last: 1}))
+		assert.OK(m.t, m.prune(Retention{Last: 1}))
 		m.expect(first.ID, resumed.ID)
 		if len(resumed.Packs) != 1+min(files, 1) {
 			t.Errorf("the resumed point has %d packs, want %d", len(resumed.Packs), 1+min(files, 1))
@@ -297,21 +291,21 @@ func TestLargeLayersAreReadInPasses(t *testing.T) {
 		w := m.begin("ks", false)
 		l := w.NewLayer(id)
 		for i := range maxKeysInMemory + 1 {
-			m.must(l.Set(t.Context(), fmt.Append(nil, i), value, previous))
+			assert.OK(m.t, l.Set(t.Context(), fmt.Append(nil, i), value, previous))
 		}
-		m.must(l.Commit(t.Context()))
+		assert.OK(m.t, l.Commit(t.Context()))
 		_, err := w.Finish(t.Context(), Outcome{})
-		m.must(err)
+		assert.OK(m.t, err)
 		previous = causal.HashOf(value)
 	}
 	a, count := m.open(), 0
 	s, err := a.Salvage(t.Context(), a.Points()[1])
-	m.must(err)
+	assert.OK(m.t, err)
 	loss, err := s.Objects(t.Context(), id, nil, func(entries []Entry) error {
 		count += len(slices.DeleteFunc(entries, func(e Entry) bool { return causal.HashOf(e.Object) != previous }))
 		return nil
 	})
-	m.must(errors.Join(err, loss.Cause))
+	assert.OK(m.t, errors.Join(err, loss.Cause))
 	if count != maxKeysInMemory+1 {
 		t.Errorf("read %d new values", count)
 	}
@@ -323,11 +317,11 @@ func TestPruneKeepsWholeChains(t *testing.T) {
 	m.add("ks", true)
 	full, increment, last := m.add("ks", true).ID, m.add("ks", false).ID, m.add("ks", true).ID
 	for _, r := range []Retention{{Last: 2}, {Within: time.Hour}} {
-		m.must(m.prune(r))
+		assert.OK(m.t, m.prune(r))
 		m.expect(only, full, increment, last)
 	}
 	m.now = m.now.AddDate(1, 0, 0)
-	m.must(m.prune(Retention{Within: time.Hour}))
+	assert.OK(m.t, m.prune(Retention{Within: time.Hour}))
 	m.expect(only, last)
 }
 
@@ -342,11 +336,11 @@ func TestPruneCountsForEachClusterAndKeyspace(t *testing.T) {
 		t.Error("the rebuilt cluster extended the chain of the lost one")
 	}
 	rebuilt1, rebuilt2 := m.add("ks", true).ID, m.add("ks", true).ID
-	m.must(m.prune(Retention{Last: 2}))
+	assert.OK(m.t, m.prune(Retention{Last: 2}))
 	m.expect(weekly1, weekly2, lost1, lost2, rebuilt1, rebuilt2)
-	m.must(m.prune(Retention{Within: time.Hour}))
+	assert.OK(m.t, m.prune(Retention{Within: time.Hour}))
 	m.expect(weekly2, lost2, rebuilt1, rebuilt2)
-	m.must(m.prune(Retention{DropCluster: "a"}))
+	assert.OK(m.t, m.prune(Retention{DropCluster: "a"}))
 	m.expect(rebuilt1, rebuilt2)
 }
 
@@ -357,7 +351,7 @@ func TestPruneDuringBackup(t *testing.T) {
 		if late {
 			m.now = m.now.Add(resumeWindow)
 		}
-		m.must(m.prune(Retention{Last: 1}))
+		assert.OK(m.t, m.prune(Retention{Last: 1}))
 		switch finished, err := running.Finish(t.Context(), Outcome{}); {
 		case late && errors.Is(err, ErrDeleted):
 			m.expect(last.ID)
@@ -381,7 +375,7 @@ func TestPruneResumes(t *testing.T) {
 			t.Fatalf("after %d deletes: error %v, %d damaged points", deletes, err, damaged)
 		}
 		m.changesLeft = unlimited
-		m.must(m.prune(Retention{Last: 1}))
+		assert.OK(m.t, m.prune(Retention{Last: 1}))
 		want := append([]string{foreign}, m.open().byID[last.ID].files...)
 		if got := slices.Sorted(maps.Keys(m.files)); !slices.Equal(got, want) {
 			t.Errorf("after %d deletes: files %q, want %q", deletes, got, want)
@@ -394,9 +388,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte(`{"id":"` + id + `","partitions":1,"packs":[{"contents":{"file":"points/` + id + `/0.pack","size":4}}]}`))
 	f.Add(appendEntry(nil, []byte("k"), object("v")))
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest))
-	if err != nil {
-		f.Fatal(err)
-	}
+	assert.OK(f, err)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if entries, err := decodeEntries(b); err == nil {
 			var again []byte
@@ -416,7 +408,7 @@ func FuzzDecode(f *testing.F) {
 		if a, err := Open(t.Context(), m); err == nil {
 			_, _ = a.Salvage(t.Context(), a.points[0]) // any result but a panic is right
 			m.verify()
-			m.must(m.prune(Retention{Last: 1}))
+			assert.OK(m.t, m.prune(Retention{Last: 1}))
 		}
 	})
 }

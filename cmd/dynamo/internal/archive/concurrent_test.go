@@ -4,6 +4,8 @@ import (
 	"errors"
 	"maps"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 // interleave runs command once for each of its storage calls, and runs other just before that call.
@@ -28,7 +30,7 @@ func interleave(t *testing.T, setup, other, command func(*memory)) {
 
 func replaceChain(m *memory) {
 	m.add("ks", true)
-	m.must(m.prune(Retention{Last: 1}))
+	assert.OK(m.t, m.prune(Retention{Last: 1}))
 }
 
 func TestVerifyBesidePrune(t *testing.T) {
@@ -46,13 +48,13 @@ func TestBackupBesidePrune(t *testing.T) {
 			_, err = w.Finish(t.Context(), Outcome{})
 		}
 		if !errors.Is(err, ErrDeleted) { // the command starts again after this error
-			m.must(err)
+			assert.OK(m.t, err)
 		}
 	})
 }
 
 func TestPruneBesidePrune(t *testing.T) {
-	prune := func(m *memory) { m.must(m.prune(Retention{Last: 1})) }
+	prune := func(m *memory) { assert.OK(m.t, m.prune(Retention{Last: 1})) }
 	interleave(t, func(m *memory) { m.add("ks", true); m.add("ks", false); m.add("ks", true) }, prune, prune)
 }
 
@@ -73,10 +75,10 @@ func TestPruneBesideLateBackup(t *testing.T) {
 		}
 	}, func(m *memory) {
 		if _, err := backup(); !errors.Is(err, ErrDeleted) {
-			m.must(err)
+			assert.OK(m.t, err)
 		}
 	}, func(m *memory) {
-		m.must(m.prune(Retention{Last: 1}))
+		assert.OK(m.t, m.prune(Retention{Last: 1}))
 	})
 }
 
@@ -85,12 +87,12 @@ func TestPruneSparesFirstFileOfBackup(t *testing.T) {
 	m.add("ks", true)
 	name := pointFile(m.open().nextID(m.now), "123.tmp")
 	m.files[name] = []byte("{")
-	m.must(m.prune(Retention{Last: 1}))
+	assert.OK(m.t, m.prune(Retention{Last: 1}))
 	if m.files[name] == nil {
 		t.Error("prune deleted a file that is being written")
 	}
 	m.now = m.now.Add(2 * resumeWindow)
-	m.must(m.prune(Retention{Last: 1}))
+	assert.OK(m.t, m.prune(Retention{Last: 1}))
 	if m.files[name] != nil {
 		t.Error("prune left an old temporary file")
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 )
 
@@ -39,12 +40,12 @@ func (m *memory) history() map[string]string {
 				if changes[key] != "" {
 					state[key] = string(object(changes[key]))
 				}
-				m.must(l.Set(ctx, []byte(key), []byte(state[key]), previous))
+				assert.OK(m.t, l.Set(ctx, []byte(key), []byte(state[key]), previous))
 			}
-			m.must(l.Commit(ctx))
+			assert.OK(m.t, l.Commit(ctx))
 		}
 		_, err := w.Finish(ctx, Outcome{})
-		m.must(err)
+		assert.OK(m.t, err)
 	}
 	if points := m.open().Points(); len(m.open().lineage(points[2].Manifest)) != 3 {
 		m.t.Fatal("the points are not one chain")
@@ -57,7 +58,7 @@ func (m *memory) dropSummaries() {
 	for _, p := range m.open().points {
 		p.Manifest.Summaries = nil
 		b, err := encodeManifest(p.Manifest)
-		m.must(err)
+		assert.OK(m.t, err)
 		m.files[pointFile(p.ID, manifestFile)] = b
 		delete(m.files, pointFile(p.ID, summaryFile))
 	}
@@ -83,7 +84,7 @@ func (m *memory) salvage(want map[string]string, damage string) (intact int, nam
 			}
 			return nil
 		})
-		m.must(err)
+		assert.OK(m.t, err)
 		for _, key := range loss.Keys {
 			delete(missing, key)
 		}

@@ -14,6 +14,7 @@ import (
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/cmd/dynamo/internal/storage"
+	"dynamo/internal/assert"
 	"dynamo/node/sim"
 )
 
@@ -75,9 +76,7 @@ func TestClusterIDOfOldNode(t *testing.T) {
 func withFormat1(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		if err := os.CopyFS(dir, os.DirFS("testdata/format1")); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.CopyFS(dir, os.DirFS("testdata/format1")))
 		f := &fixture{t: t, storage: storage.Dir(dir)}
 		old := f.points()[0].Manifest
 		file := sim.Config(1, old.Partitions)
@@ -92,9 +91,7 @@ func (f *fixture) points() []*archive.Point {
 	if err == nil {
 		err = a.Verify(f.t.Context(), progress.New(io.Discard, ""))
 	}
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	assert.OK(f.t, err)
 	return a.Points()
 }
 

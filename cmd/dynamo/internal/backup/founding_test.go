@@ -10,6 +10,7 @@ import (
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/storage"
+	"dynamo/internal/assert"
 	"dynamo/node/sim"
 )
 
@@ -99,9 +100,7 @@ func TestChainWithChosenIDGoesOn(t *testing.T) {
 func TestRebuiltClusterDoesNotAdoptRelease04(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		if err := os.CopyFS(dir, os.DirFS("testdata/chosen-id")); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.CopyFS(dir, os.DirFS("testdata/chosen-id")))
 		f := foundChosen(t, 1, storage.Dir(dir))
 		old := f.points()[1]
 		if m := f.backup().Manifest; m.Parent != "" || old.Manifest.ClusterID != m.ClusterID {

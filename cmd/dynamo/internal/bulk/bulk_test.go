@@ -19,6 +19,7 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/internal/assert"
 	"dynamo/node/sim"
 )
 
@@ -36,18 +37,12 @@ func importText(t *testing.T, c *client.Client, keyspace, file string, keys ...s
 	t.Helper()
 	meter := progress.New(t.Output(), "import")
 	src, err := NewSource(strings.NewReader(file), SourceOptions{Keys: keys}, meter)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer src.Close()
 	w, err := NewWriter(t.Context(), c, keyspace, meter)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	summary, err := Import(t.Context(), src, w)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return summary
 }
 
@@ -279,9 +274,7 @@ func TestExportAndImportKeepEveryKey(t *testing.T) {
 		for _, format := range []string{FormatCSV, FormatNDJSON, FormatJSON} {
 			var file strings.Builder
 			e := Exporter{Client: cl, Meter: progress.New(io.Discard, ""), Format: format}
-			if err := e.Export(t.Context(), &file); err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, e.Export(t.Context(), &file))
 			var got []string
 			src, err := NewSource(strings.NewReader(file.String()), SourceOptions{}, e.Meter)
 			if err == nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/internal/assert"
 )
 
 func TestNullInCSV(t *testing.T) {
@@ -71,9 +72,7 @@ func TestSummaryCountsSkippedRecords(t *testing.T) {
 		for _, file := range []string{"id\na\nb\na\n", `[{"id":"a"},{"id":"b"},{"id":"a"}]`} {
 			meter := progress.New(io.Discard, "")
 			src, err := NewSource(strings.NewReader(file), SourceOptions{Keys: []string{"id"}, Prefix: prefix}, meter)
-			if err != nil {
-				t.Fatal(err)
-			}
+			assert.OK(t, err)
 			s, err := Preview(t.Context(), src, io.Discard, meter)
 			src.Close()
 			if got := s.DescribeInput(); err != nil || got != want {

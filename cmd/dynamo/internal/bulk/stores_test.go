@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/text/encoding/unicode"
+
+	"dynamo/internal/assert"
 )
 
 // sourceCase is a file with the key id, unless o names another.
@@ -35,9 +37,7 @@ func keys(names ...string) SourceOptions    { return SourceOptions{Keys: names} 
 func readTestdata(t *testing.T, name string) string {
 	t.Helper()
 	b, err := os.ReadFile("testdata/" + name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return string(b)
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"dynamo/cmd/dynamo/internal/awstest"
+	"dynamo/internal/assert"
 )
 
 func TestProfiles(t *testing.T) {
@@ -23,9 +24,7 @@ func TestProfiles(t *testing.T) {
 	t.Setenv("HOME", home)
 	script := func(name, body string) string {
 		path := filepath.Join(home, name)
-		if err := os.WriteFile(path, []byte("#!/bin/sh\n"+body+"\n"), 0o700); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.WriteFile(path, []byte("#!/bin/sh\n"+body+"\n"), 0o700))
 		return path
 	}
 	const printKey = `echo '{"Version":1,"AccessKeyId":"'"${1:-process}"'","SecretAccessKey":"s"}'`

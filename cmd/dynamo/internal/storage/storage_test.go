@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"dynamo/cmd/dynamo/internal/awstest"
+	"dynamo/internal/assert"
 )
 
 // These tests use mock servers. TestBackupToS3 in cmd/dynamo uses a real one.
@@ -38,9 +39,7 @@ func serve(t *testing.T, handler http.HandlerFunc) string {
 func open(t *testing.T, endpoint string, retryFor time.Duration) Storage {
 	t.Helper()
 	s, err := Open(t.Context(), "s3://bucket/a/b/", S3Options{endpoint, retryFor})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return s
 }
 
@@ -58,9 +57,7 @@ func serveFile(w http.ResponseWriter, r *http.Request) {
 
 func writeFile(t *testing.T, text string) string {
 	name := filepath.Join(t.TempDir(), "file")
-	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, os.WriteFile(name, []byte(text), 0o600))
 	return name
 }
 
@@ -80,9 +77,7 @@ func TestUploadWithoutChecksumTrailers(t *testing.T) {
 			t.Errorf("%s %s with %d bytes: %v", r.Method, r.RequestURI, len(body), r.Header)
 		}
 	})
-	if err := open(t, endpoint, 0).Put(t.Context(), "file", data); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, open(t, endpoint, 0).Put(t.Context(), "file", data))
 }
 
 func TestOpenRejects(t *testing.T) {

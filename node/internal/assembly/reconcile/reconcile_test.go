@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/cluster"
 	"dynamo/node/jobs"
 	"dynamo/tests/teststate"
@@ -76,9 +77,7 @@ func TestRun(t *testing.T) {
 		if attempts != 3 {
 			t.Errorf("ancestors were tried %d times, want until the first success", attempts)
 		}
-		if err := state.DropKeyspace(ctx, "default"); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, state.DropKeyspace(ctx, "default"))
 		changed <- struct{}{}
 		want := []uint64{cluster.KeyspaceID("default", 1)}
 		after(0)

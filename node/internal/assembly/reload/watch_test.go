@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 )
 
@@ -20,9 +21,7 @@ func TestPollAppliesOnlyStableContents(t *testing.T) {
 	for i, step := range []struct{ contents, want string }{
 		{"old", "old"}, {"", "old"}, {"", "old"}, {"ne", "old"}, {"new", "old"}, {"new\n", "new"}, {"# no", "new"}, {"# no", "new"},
 	} {
-		if err := os.WriteFile(file.SecretFile, []byte(step.contents), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, os.WriteFile(file.SecretFile, []byte(step.contents), 0o600))
 		r.poll(&w)
 		if applied != step.want {
 			t.Fatalf("poll %d, of %q: the secret is %q, want %q", i, step.contents, applied, step.want)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 )
 
@@ -46,9 +47,7 @@ func TestWait(t *testing.T) {
 					return nil, unknown
 				}
 				reason, err := checker.Wait(t.Context())
-				if err != nil {
-					t.Fatal(err)
-				}
+				assert.OK(t, err)
 				if !strings.Contains(reason, c.want) || (reason == "") != (c.want == "") {
 					t.Errorf("%q, want %q", reason, c.want)
 				}

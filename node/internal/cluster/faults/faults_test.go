@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/problem"
@@ -25,14 +26,10 @@ func TestCutRejectsUnknownMember(t *testing.T) {
 		Load: func() ([]byte, bool, error) { return nil, false, nil },
 		Save: func([]byte) error { return nil },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	defer state.Close()
 	f := Injector{View: state.View, Networks: []any{&network}, Logger: log}
-	if err := f.Cut([]string{"n2"}); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.Cut([]string{"n2"}))
 	err = f.Cut([]string{"n3", "n9"})
 	if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.BadRequest || !strings.Contains(e.Detail, `"n9"`) {
 		t.Errorf("Cut: %v, want bad_request that names n9", err)

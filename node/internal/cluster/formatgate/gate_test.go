@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/cluster"
 	"dynamo/node/disk"
 	"dynamo/node/peer"
@@ -27,9 +28,7 @@ func (emptyMetadata) View() *cluster.View { return &cluster.View{} }
 
 func openGate(t *testing.T) *Gate {
 	g, err := Open(Options{Self: "n1", Max: Latest, Disk: &fakeDisk{}, Metadata: emptyMetadata{}, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	return g
 }
 
@@ -61,19 +60,13 @@ func TestTransportSendsNoDataToRejectedPeer(t *testing.T) {
 			}
 		}
 	}
-	if err := errors.Join(g.Adopt(), g.AdmitHandshake("n2", 3)); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, errors.Join(g.Adopt(), g.AdmitHandshake("n2", 3)))
 	expect(&wire.ObjectsPut{}, nil)
 
-	if err := g.For(4).Adopt(); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, g.For(4).Adopt())
 	expect(&wire.ObjectsPut{}, peer.ErrUnreachable)
 	expect(&wire.MetaSync{}, nil)
 
-	if err := g.AdmitHandshake("n2", 4); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, g.AdmitHandshake("n2", 4))
 	expect(&wire.ObjectsPut{}, nil)
 }

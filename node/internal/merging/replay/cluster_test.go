@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 )
 
@@ -128,9 +129,7 @@ func (c *testCluster) tryRead(node int) (held, error) {
 func (c *testCluster) read(node int) held {
 	c.t.Helper()
 	h, err := c.tryRead(node)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	assert.OK(c.t, err)
 	return h
 }
 
@@ -173,9 +172,7 @@ func (c *testCluster) tryPut(node int, h held, value ...byte) (held, error) {
 func (c *testCluster) put(node int, h held, value ...byte) held {
 	c.t.Helper()
 	next, err := c.tryPut(node, h, value...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	assert.OK(c.t, err)
 	return next
 }
 
@@ -276,9 +273,7 @@ func TestPastIsDecodedOnDemand(t *testing.T) {
 		{"operation", func(b *Batch) error { _, err := b.Update(incrementOperation("a/1", 0)); return err }, 0},
 	} {
 		b := NewBatch(c.replayer(0), c.options)
-		if err := step.run(b); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, step.run(b))
 		if got := len(b.r.source.Past); got != step.decoded {
 			t.Errorf("%s: decoded %d past versions, want %d", step.name, got, step.decoded)
 		}

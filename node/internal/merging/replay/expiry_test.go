@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 )
 
@@ -28,9 +29,7 @@ func TestRestartedCountersAddUp(t *testing.T) {
 		c.want(0)
 		c.sell(0, writes)
 		c.sell(1, writes)
-		if err := c.update(2, incrementOperation("a/1", 0)); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.update(2, incrementOperation("a/1", 0)))
 		c.heal()
 		c.want(0, byte(2*writes+1))
 	}
@@ -87,17 +86,13 @@ func TestLateWritesAfterExpiry(t *testing.T) {
 func TestRetryDoesNotReviveExpiredValue(t *testing.T) {
 	c := expiringCluster(t)
 	op := incrementOperation("a/1", 0)
-	if err := c.update(0, op); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, c.update(0, op))
 	h := c.read(0)
 	c.put(0, h, 7)
 	c.nowMs = 100
 	for _, want := range [][]byte{nil, {1}} {
 		c.put(0, h, 7)
-		if err := c.update(0, op); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, c.update(0, op))
 		c.want(0, want...)
 		c.sell(0, 1)
 	}

@@ -1,6 +1,10 @@
 package modulemeta
 
-import "testing"
+import (
+	"testing"
+
+	"dynamo/internal/assert"
+)
 
 // memStore is a Store in memory.
 type memStore map[string][]byte
@@ -22,9 +26,7 @@ func TestVerdicts(t *testing.T) {
 	if err := f.Put(other, ""); err != nil || len(disk) != 0 {
 		t.Errorf("%v, %v", disk, err)
 	}
-	if err := f.Put(sha, "too slow"); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.Put(sha, "too slow"))
 	const name = "module-verdict/ab01000000000000000000000000000000000000000000000000000000000000"
 	if string(disk[name]) != "\x01too slow" {
 		t.Errorf("on disk %q", disk)
@@ -32,9 +34,7 @@ func TestVerdicts(t *testing.T) {
 	if reason, ok, err := f.Get(sha); reason != "too slow" || !ok || err != nil {
 		t.Errorf("%q, %v, %v", reason, ok, err)
 	}
-	if err := f.Put(sha, ""); err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, f.Put(sha, ""))
 	if _, ok, err := f.Get(sha); ok || err != nil {
 		t.Errorf("%v, %v", ok, err)
 	}

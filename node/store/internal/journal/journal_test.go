@@ -21,15 +21,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"dynamo/internal/assert"
 	"dynamo/node/disk"
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func testOptions(fs vfs.FS, dir string, start Position) Options {
 	return Options{
@@ -50,7 +44,7 @@ func open(fs vfs.FS, dir string, start Position) (j *Journal, entries []string, 
 func mustOpenAt(t *testing.T, fs vfs.FS, dir string, start Position) (*Journal, []string) {
 	t.Helper()
 	j, entries, err := open(fs, dir, start)
-	must(t, err)
+	assert.OK(t, err)
 	t.Cleanup(func() { j.Abort(ErrClosed) })
 	return j, entries
 }
@@ -63,7 +57,7 @@ func mustOpen(t *testing.T, fs vfs.FS, dir string) (*Journal, []string) {
 func mustSeal(t *testing.T, j *Journal) Position {
 	t.Helper()
 	p, err := j.Seal()
-	must(t, err)
+	assert.OK(t, err)
 	return p
 }
 
@@ -83,7 +77,7 @@ func wantEntriesAt(t *testing.T, fs vfs.FS, dir string, start Position, want ...
 func appendSynced(t *testing.T, j *Journal, entries ...string) {
 	t.Helper()
 	for _, e := range entries {
-		must(t, j.Sync(j.Append([]byte(e))))
+		assert.OK(t, j.Sync(j.Append([]byte(e))))
 	}
 }
 
@@ -98,7 +92,7 @@ func kill(fs *vfs.MemFS) *vfs.MemFS {
 func list(t *testing.T, fs vfs.FS) []string {
 	t.Helper()
 	names, err := fs.List("/")
-	must(t, err)
+	assert.OK(t, err)
 	slices.Sort(names)
 	return slices.DeleteFunc(names, func(name string) bool { return name == endName })
 }
@@ -129,8 +123,8 @@ func (d diskLikeFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs
 
 func scratchFd(t *testing.T) uintptr {
 	f, err := os.Create(filepath.Join(t.TempDir(), "scratch"))
-	must(t, err)
-	t.Cleanup(func() { must(t, f.Close()) })
+	assert.OK(t, err)
+	t.Cleanup(func() { assert.OK(t, f.Close()) })
 	return f.Fd()
 }
 
@@ -174,10 +168,10 @@ func TestPowerFailureAtEveryOperation(t *testing.T) {
 			mu.Lock()
 			released, start = sealed, sealedAt
 			mu.Unlock()
-			must(t, j.Release())
+			assert.OK(t, j.Release())
 		}
 	}
-	must(t, j.Close())
+	assert.OK(t, j.Close())
 
 	for i, im := range images {
 		j, got := mustOpenAt(t, im.fs, "/", im.start)
@@ -199,18 +193,18 @@ func TestDamageIsReported(t *testing.T) {
 	mustSeal(t, j)
 	appendSynced(t, j, "c", "d")
 	powerFailed := crash(mem)
-	must(t, j.Close())
+	assert.OK(t, j.Close())
 	killed := kill(mem)
-	must(t, errors.Join(killed.Remove(list(t, killed)[2]), disk.SyncDir(killed, "/"))) // the segment of Close
+	assert.OK(t, errors.Join(killed.Remove(list(t, killed)[2]), disk.SyncDir(killed, "/"))) // the segment of Close
 
 	for _, source := range []*vfs.MemFS{powerFailed, killed, mem} {
 		for n, name := range list(t, source)[:2] {
 			content, err := disk.ReadFile(source, name, blockBytes)
-			must(t, err)
+			assert.OK(t, err)
 			for i := range content {
 				fs, damaged := crash(source), bytes.Clone(content)
 				damaged[i] ^= 1 << (i % 8)
-				must(t, disk.ReplaceFile(fs, "/", name, damaged))
+				assert.OK(t, disk.ReplaceFile(fs, "/", name, damaged))
 				if source == powerFailed && n == 1 && i >= len(content)-headerBytes-2 {
 					wantEntriesAt(t, fs, "/", start, "a", "b", "c") // the last group looks torn
 				} else if _, _, err := open(fs, "/", start); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), name) {
@@ -222,7 +216,7 @@ func TestDamageIsReported(t *testing.T) {
 				"empty":   func(fs vfs.FS) error { return disk.ReplaceFile(fs, "/", name, nil) },
 			} {
 				fs := crash(source)
-				must(t, lose(fs))
+				assert.OK(t, lose(fs))
 				if _, _, err := open(fs, "/", start); !errors.Is(err, ErrCorrupt) {
 					t.Errorf("%s is %s: got %v, want ErrCorrupt", name, how, err)
 				}
@@ -235,7 +229,7 @@ func TestDamageIsReported(t *testing.T) {
 func writeOldSegment(t *testing.T, fs vfs.FS, first uint64, entries ...string) string {
 	t.Helper()
 	name := segment{first: first, tag: testTag}.name()
-	must(t, disk.ReplaceFile(fs, "/", name, encodeGroup(0, entries...)))
+	assert.OK(t, disk.ReplaceFile(fs, "/", name, encodeGroup(0, entries...)))
 	return name
 }
 
@@ -247,9 +241,9 @@ func TestSegmentsMustContinueThePosition(t *testing.T) {
 	start := mustSeal(t, j)
 	appendSynced(t, j, "b")
 	unreleased, next := crash(mem), start.First+2
-	must(t, j.Release())
+	assert.OK(t, j.Release())
 	killed := crash(mem)
-	must(t, j.Close())
+	assert.OK(t, j.Close())
 	refused := func(t *testing.T, fs vfs.FS, start Position, name string) {
 		t.Helper()
 		before := list(t, fs)
@@ -310,11 +304,11 @@ func TestReleaseKeepsThePosition(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	j, _ := mustOpen(t, fs, "/")
 	start := mustSeal(t, j)
-	must(t, j.Close())
+	assert.OK(t, j.Close())
 	j, _ = mustOpenAt(t, fs, "/", start)
 	start = mustSeal(t, j)
 	appendSynced(t, j, "a")
-	must(t, j.Release())
+	assert.OK(t, j.Release())
 	wantEntriesAt(t, crash(fs), "/", start, "a")
 }
 
@@ -324,10 +318,10 @@ func TestFileReuse(t *testing.T) {
 	appendSynced(t, j, "a", "b", strings.Repeat("c", blockBytes))
 	size := j.Stats().DiskBytes
 	mustSeal(t, j)
-	must(t, j.Release())
+	assert.OK(t, j.Release())
 	appendSynced(t, j, "d")
 	start := mustSeal(t, j)
-	must(t, j.Release())
+	assert.OK(t, j.Release())
 	j.DropSpare()
 	appendSynced(t, j, "e")
 	if st := j.Stats(); st.DiskBytes != size || st.EntryBytes != 2 || len(list(t, fs)) != 1 {
@@ -335,7 +329,7 @@ func TestFileReuse(t *testing.T) {
 	}
 	wantEntriesAt(t, crash(fs), "/", start, "e")
 	start = mustSeal(t, j)
-	must(t, j.Release())
+	assert.OK(t, j.Release())
 	j.DropSpare()
 	if st := j.Stats(); len(list(t, fs)) != 1 || st.DiskBytes > blockBytes || st.EntryBytes > 0 {
 		t.Errorf("%+v in %q, want only a preamble", st, list(t, fs))
@@ -370,7 +364,7 @@ func TestOptionalWritesMayFail(t *testing.T) {
 		if !failed.Load() || j.file.direct != disk.NoSpace(tt.err) {
 			t.Errorf("%v: injected %t, direct I/O %t", tt, failed.Load(), j.file.direct)
 		}
-		must(t, j.Close())
+		assert.OK(t, j.Close())
 		wantEntries(t, vfs.Default, dir, "a", "b")
 	}
 }
@@ -411,7 +405,7 @@ func TestConcurrentWriters(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	must(t, j.Close())
+	assert.OK(t, j.Close())
 	wantEntries(t, vfs.Default, dir, want...)
 }
 
@@ -441,7 +435,7 @@ func TestVersion1(t *testing.T) {
 		t.Fatalf("the encoding has changed: %s", got)
 	}
 	fs := vfs.NewMem()
-	must(t, disk.ReplaceFile(fs, "/", "journal-000000000019-0123456789abcdef.log", b))
+	assert.OK(t, disk.ReplaceFile(fs, "/", "journal-000000000019-0123456789abcdef.log", b))
 	if j, got := mustOpen(t, fs, "/"); !slices.Equal(got, []string{"a", "", "bc"}) || mustSeal(t, j).First != 22 {
 		t.Errorf("replayed %q, continued in %q", got, list(t, fs))
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/record"
+
+	"dynamo/internal/assert"
 )
 
 // writeManifest returns a log with records of the given sizes, and the offset at which each ends.
@@ -19,9 +21,7 @@ func writeManifest(t testing.TB, sizes ...int) (log []byte, ends []int) {
 		if _, err := w.WriteRecord(b); err != nil {
 			t.Fatal(err)
 		}
-		if err := w.Flush(); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, w.Flush())
 		ends = append(ends, buf.Len())
 	}
 	return buf.Bytes(), ends

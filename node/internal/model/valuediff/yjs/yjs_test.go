@@ -9,6 +9,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 var histories = flag.Int("yjs", 0, "the number of random histories on which to compare Content with the npm package")
@@ -61,16 +63,12 @@ func TestContentAgainstNPM(t *testing.T) {
 		t.Skip("needs the npm package yjs: run make bundles-check")
 	}
 	script, err := os.ReadFile("../../../../../plugins/testdata/yjs.mjs")
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	cmd := exec.CommandContext(t.Context(), "node", "--input-type=module", "-e", string(script))
 	cmd.Dir = "../../../../../client/js" // for its node_modules
 	cmd.Stdin, cmd.Stderr = strings.NewReader(fmt.Sprintf(`{"documents":%d}`, *histories)), os.Stderr
 	out, err := cmd.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	assert.OK(t, err)
 	var documents []struct {
 		Update  []byte
 		Content any
@@ -81,13 +79,9 @@ func TestContentAgainstNPM(t *testing.T) {
 	for i, d := range documents {
 		roots, _ := Content(d.Update)
 		text, err := json.Marshal(roots)
-		if err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, err)
 		var got any
-		if err := json.Unmarshal(text, &got); err != nil {
-			t.Fatal(err)
-		}
+		assert.OK(t, json.Unmarshal(text, &got))
 		if !reflect.DeepEqual(got, d.Content) {
 			t.Errorf("seed %d:\ngot  %q\nwant %q", i+1, got, d.Content)
 		}
