@@ -21,6 +21,11 @@ import (
 // version without an id is old too. Either garbage collection has removed the id, because the key was
 // quiet for longer than retries are remembered, or the keyspace had no exact merges yet.
 //
+// A merge checkpoint bounds its writes in the same way, and may be the only version that does. A merge has
+// the time of its newest input, unless the resolver has selected another input as it is. A write that
+// is later than the checkpoint's time thus has had no effect on its value, and a retry of it cannot
+// count twice.
+//
 // Old versions are still searched as far as the log has them. Only their absence is no error.
 
 // scanRecent is like scanWrites, but tolerates missing versions that are old at the time sinceMs. It
@@ -99,11 +104,17 @@ func (h *history) oldAmong(dots causal.Dots, sinceMs uint64) (old causal.Dots) {
 	h.decodePast(dots)
 	h.fetchLatestOld(dots, isOld)
 	for v := range h.known() {
-		// A checkpoint proves nothing, because a resolver may have selected an earlier value with its time.
-		if v.kind().IsWrite() && isOld(v) {
+		if !isOld(v) {
+			continue
+		}
+		switch {
+		case v.kind().IsWrite():
 			last := v.Dot()
 			earlierOfActor := causal.Dots{{Actor: last.Actor, From: 1, To: last.Counter}}
 			old = old.Union(v.seen).Union(earlierOfActor)
+		case v.kind() == causal.KindCheckpoint:
+			// Its time is not that of its creation, and so says nothing about its actor's other dots.
+			old = old.Union(v.seen)
 		}
 	}
 	return old.Intersect(dots)

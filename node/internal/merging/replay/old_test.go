@@ -28,6 +28,27 @@ func (c *testCluster) operate(node int, key string) {
 	wantError(c.t, c.update(node, op), nil)
 }
 
+// idleSinceMerge makes a counter of 100 whose last version is a checkpoint. No write has seen both sides of
+// that merge, and the log has dropped the smaller side.
+func idleSinceMerge(c *testCluster) {
+	c.sell(0, 99)
+	c.operate(1, "earlier/1")
+	c.heal()
+	c.checkpoint(0)
+	c.passDay()
+}
+
+func TestValueAtTimeAfterOldMerge(t *testing.T) {
+	c := newCluster(t)
+	idleSinceMerge(c)
+	at := c.clock
+	c.sell(0, 50)
+	v, err := c.valueAt(at)
+	if err != nil || v.Bytes[0] != 100 {
+		t.Fatalf("got %v and error %v, want 100", v.Bytes, err)
+	}
+}
+
 // oldKeys are the ways in which a counter of 100 can have become older than the version log.
 func oldKeys() map[string]func(*testCluster) {
 	return map[string]func(*testCluster){
@@ -80,6 +101,7 @@ func oldKeys() map[string]func(*testCluster) {
 				c.put(0, second, increment(second.value, 0)...)
 			}
 		},
+		"idle since a merge": idleSinceMerge,
 		"recreated": func(c *testCluster) {
 			c.sell(0, 7)
 			c.put(0, c.read(0))

@@ -23,7 +23,8 @@ type Timeline struct {
 	r  *Replayer
 	ms uint64
 	// cut has the writes that are stamped at or before ms, and all that their clients had seen.
-	// Checkpoints and bundles do not define it, because they carry the time of one of their writes.
+	// Checkpoints and bundles do not define it, because they carry the time of one of their writes;
+	// but see coverGaps.
 	cut causal.Dots
 	// later are the other versions, in causal order.
 	later []version
@@ -72,6 +73,9 @@ func (t *Timeline) rewind(o rewindOptions) (truncated bool, err error) {
 		// An actor is not read beyond its first gap, unless the cut turns out to cover the gap.
 		gaps := t.absent.Intersect(rest)
 		next := slices.DeleteFunc(latest(rest, depth), func(r causal.Range) bool { return hasActor(gaps, r.Actor) })
+		if next.Empty() && t.coverGaps(gaps) {
+			continue
+		}
 		truncated = !next.Empty() && read >= o.limit
 		if truncated || next.Empty() {
 			if !gaps.Empty() {
@@ -114,6 +118,30 @@ func (t *Timeline) extendCut(page []version, distrustTimes bool) causal.Dots {
 		}
 	}
 	return causal.DotsOf(dots...)
+}
+
+// coverGaps adds to the cut the checkpoints that show missing versions to be old, and reports whether
+// there were any. If a key was idle after a merge, no write of that time has seen both sides of the merge,
+// and the log may have dropped one of them. See old.go for what the time of a checkpoint proves.
+func (t *Timeline) coverGaps(gaps causal.Dots) (covered bool) {
+	if gaps.Empty() {
+		return false
+	}
+	var newer []causal.Dot
+	for d, v := range t.loaded {
+		if v.TimeMs > t.ms {
+			newer = append(newer, d)
+		}
+	}
+	afterTime := causal.DotsOf(newer...)
+	for _, v := range t.loaded {
+		isOldCheckpoint := v.kind() == causal.KindCheckpoint && v.seen.Intersect(afterTime).Empty()
+		if isOldCheckpoint && !v.seen.Intersect(gaps).Empty() {
+			t.cut = t.cut.Union(v.seen)
+			covered = true
+		}
+	}
+	return covered
 }
 
 // parents returns the latest version of each actor that the writer of v had seen, as far as they are
