@@ -106,7 +106,10 @@ func (r *run) runAgedStep(ctx context.Context, i int) error {
 
 // recoverFully ends all faults, and waits with paused clients until no disk has the only copy of anything.
 func (r *run) recoverFully(ctx context.Context) error {
-	resume := r.pauseAllClients()
+	resume, err := r.endFaultsAndPauseClients(ctx)
+	if err != nil {
+		return err
+	}
 	defer resume()
 	return r.convergeAndSync(ctx)
 }

@@ -41,7 +41,8 @@ func destroysHistory(k plan.Kind) bool {
 	}, k)
 }
 
-// outlastsLog reports whether a plan can keep replicas apart for longer than the log keeps its entries.
+// outlastsLog reports whether a plan can keep replicas apart for longer than exact merges are promised.
+// That is three quarters of settle_after, because the log must also cover the retries before a partition.
 func outlastsLog(p plan.Plan) bool {
 	harmless := []plan.Kind{
 		plan.Slow, plan.Reorder, plan.Upgrade, plan.Failing, plan.Unlawful, plan.Join, plan.Resize, plan.Reweigh,
@@ -59,7 +60,8 @@ func outlastsLog(p plan.Plan) bool {
 		if f.Kind != plan.LongOutage { // The others end with the run.
 			end = min(end, p.Length)
 		}
-		if recovered = max(recovered, end+recoveryDelay); recovered-began > minSettleAfter+extraRetention(p) {
+		recovered = max(recovered, end+recoveryDelay)
+		if recovered-began > (minSettleAfter+extraRetention(p))*3/4 {
 			return true
 		}
 	}

@@ -258,9 +258,7 @@ const convergeTimeout = 3 * time.Minute
 
 // converge ends all faults and waits until the replicas are equal and no hints remain.
 func (r *run) converge(ctx context.Context) error {
-	clear(r.nemesis.active)
-	r.applyFaults()
-	if err := r.boot(ctx); err != nil {
+	if err := r.endFaults(ctx); err != nil {
 		return err
 	}
 	began, reason := r.elapsed(), ""
@@ -277,6 +275,13 @@ func (r *run) converge(ctx context.Context) error {
 	}
 	r.violation("replicas become equal", "", "not converged after %v without faults: %s", convergeTimeout, reason)
 	return nil
+}
+
+// endFaults ends all active faults, and starts the nodes that are down.
+func (r *run) endFaults(ctx context.Context) error {
+	clear(r.nemesis.active)
+	r.applyFaults()
+	return r.boot(ctx)
 }
 
 // divergence returns a reason why the cluster has not converged, or "".

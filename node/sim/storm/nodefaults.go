@@ -235,7 +235,10 @@ func (r *run) knowsMember(id string, others []string) bool {
 // loseReplica injects a fault that destroys a node's data. It first pauses the clients and lets the
 // cluster converge, because an acknowledged write may otherwise be left on only one disk.
 func (r *run) loseReplica(ctx context.Context, f plan.Fault, i int) error {
-	resume := r.pauseAllClients()
+	resume, err := r.endFaultsAndPauseClients(ctx)
+	if err != nil {
+		return err
+	}
 	defer resume()
 	if err := r.convergeAndSync(ctx); err != nil {
 		return err

@@ -381,8 +381,14 @@ func (r *run) resumeClients() {
 	}
 }
 
-// pauseAllClients is like pauseClients, but includes the clients of the packages oracle and linear.
-func (r *run) pauseAllClients() (resume func()) {
+// endFaultsAndPauseClients ends all faults and pauses all clients, also those of the packages oracle and linear.
+//
+// A client pauses only when its request is finished. If the faults ended later, a partition would last
+// until the client stops retrying, which can be much longer than the plan says.
+func (r *run) endFaultsAndPauseClients(ctx context.Context) (resume func(), err error) {
+	if err := r.endFaults(ctx); err != nil {
+		return nil, err
+	}
 	r.pauseClients()
 	resumes := []func(){r.resumeClients}
 	if r.orders != nil {
@@ -395,7 +401,7 @@ func (r *run) pauseAllClients() (resume func()) {
 		for _, resume := range resumes {
 			resume()
 		}
-	}
+	}, nil
 }
 
 func (r *run) onFatal(id string, err error) {
