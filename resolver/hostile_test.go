@@ -83,10 +83,12 @@ func TestHostileModules(t *testing.T) {
 			checkStillMerges(t, good)
 		})
 	}
-	debug.FreeOSMemory()
-	if n := executableMappings(t); n > mappings {
-		t.Errorf("executable mappings grew from %d to %d", mappings, n)
-	}
+	// The engine unmaps machine code in finalizers, some time after a garbage collection. The kernel
+	// lists adjacent mappings as one, so the code that stays may now take more lines than before.
+	waitFor(t, "executable mappings to be released", func() bool {
+		debug.FreeOSMemory()
+		return executableMappings(t) <= mappings+2
+	})
 	if n := reservedBytes(t); n > reserved+1<<30 { // about 100 modules each had three memories of up to 64 MiB
 		t.Errorf("address space grew from %d MB to %d MB", reserved>>20, n>>20)
 	}
