@@ -102,3 +102,6 @@ type Disk interface {
 	ScanHints(forNode string, fn func(store.Hint) bool) error
 	HintStats() map[string]store.HintStat
 }
+
+// TriggerAntiEntropy starts the next anti-entropy pass at once.
+func (n *Node) TriggerAntiEntropy() { n.repairer.TriggerAntiEntropy() }

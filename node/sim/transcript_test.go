@@ -76,7 +76,15 @@ func (s scenario) run(t *testing.T) {
 	}()
 	p.setFixedDelays()
 	assert.OK(t, p.c.StartAll(ctx))
-	time.Sleep(startDelay)
+	// New nodes repeat anti-entropy until each has reached the others, which takes a varying number of
+	// passes. One pass on all nodes at once gives the later ones a fixed order.
+	time.Sleep(firstPassDelay)
+	for _, member := range o.Config.Nodes {
+		if n := p.c.Node(member.ID); n != nil {
+			n.TriggerAntiEntropy()
+		}
+	}
+	time.Sleep(startDelay - firstPassDelay)
 	p.flush()
 	p.text.Reset()
 	p.writeHeader(s.key)
@@ -87,8 +95,9 @@ func (s scenario) run(t *testing.T) {
 
 const (
 	// fixedJitter replaces the random number from which nodes derive their background delays. With
-	// this value, anti-entropy runs 7.4 s after startup and then every 7.3 s.
-	fixedJitter = 4800 * time.Millisecond
+	// this value, anti-entropy runs every 7.3 s after firstPassDelay.
+	fixedJitter    = 4800 * time.Millisecond
+	firstPassDelay = 450 * time.Millisecond
 	// startDelay makes a scenario start right after an anti-entropy pass, so that repairs do not
 	// wait for the next one.
 	startDelay = 7 * time.Second
