@@ -4,36 +4,16 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"log/slog"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
-
-// withCluster runs f with a started cluster on virtual time.
-func withCluster(t *testing.T, o Options, f func(t *testing.T, c *Cluster)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		o.Logger, o.Now = slog.New(slog.DiscardHandler), time.Now
-		c := New(o)
-		defer func() {
-			if err := c.Close(t.Context()); err != nil {
-				t.Error(err)
-			}
-		}()
-		assert.OK(t, c.StartAll(t.Context()))
-		time.Sleep(10 * time.Second) // a new disk counts toward R only after its first anti-entropy pass
-		f(t, c)
-	})
-}
 
 func batchOf(keys int, deleted bool) (writes []coordinator.WriteRequest, reads []coordinator.ReadRequest) {
 	for i := range keys {
@@ -50,14 +30,15 @@ func batchOf(keys int, deleted bool) (writes []coordinator.WriteRequest, reads [
 func TestBatchSendsFewMessagesPerNode(t *testing.T) {
 	const nodes, keys = 9, 300
 	var messages atomic.Int64
-	o := Options{Config: Config(nodes, 64, keyspace("notes", config.PolicySiblings))}
+	o := newOptions(nodes, 0, keyspace("notes", config.PolicySiblings))
+	o.Config.Partitions = 64
 	o.OnMessage = func(_, _ string, m, _ wire.Message) {
 		switch m.(type) {
 		case *wire.Read, *wire.ReadMany, *wire.Write, *wire.Apply, *wire.Mint, *wire.Claim, *wire.ObjectsPut:
 			messages.Add(1)
 		}
 	}
-	withCluster(t, o, func(t *testing.T, c *Cluster) {
+	simulateFilled(t, o, func(t *testing.T, h *Harness) {
 		messages.Store(0)
 		check := func(name string, perNode int64, results []coordinator.Result, found bool) {
 			t.Helper()
@@ -73,24 +54,26 @@ func TestBatchSendsFewMessagesPerNode(t *testing.T) {
 		}
 		puts, gets := batchOf(keys, false)
 		deletes, _ := batchOf(keys, true)
-		check("put", 3, c.Node("n1").Requests().WriteMany(t.Context(), puts), false)
-		check("get", 1, c.Node("n2").Requests().GetMany(t.Context(), gets), true)
-		check("delete", 4, c.Node("n3").Requests().WriteMany(t.Context(), deletes), false)
-		check("get after delete", 1, c.Node("n4").Requests().GetMany(t.Context(), gets), false)
+		check("put", 3, h.Node("n1").Requests().WriteMany(h.Ctx, puts), false)
+		check("get", 1, h.Node("n2").Requests().GetMany(h.Ctx, gets), true)
+		check("delete", 4, h.Node("n3").Requests().WriteMany(h.Ctx, deletes), false)
+		check("get after delete", 1, h.Node("n4").Requests().GetMany(h.Ctx, gets), false)
 	})
 }
 
 // Neither duplicated messages nor a paused primary may fail a write or apply it twice.
 func TestBatchWritesEachKeyOnce(t *testing.T) {
-	withCluster(t, Options{Config: Config(6, 64, keyspace("notes", config.PolicySiblings))}, func(t *testing.T, c *Cluster) {
-		c.Network.SetFaults(peer.Faults{MinDelay: time.Millisecond, MaxDelay: 5 * time.Millisecond, Duplicate: 1})
-		c.Network.Hold("n4")
+	o := newOptions(6, 0, keyspace("notes", config.PolicySiblings))
+	o.Config.Partitions = 64
+	simulateFilled(t, o, func(t *testing.T, h *Harness) {
+		h.Network.SetFaults(peer.Faults{MinDelay: time.Millisecond, MaxDelay: 5 * time.Millisecond, Duplicate: 1})
+		h.Network.Hold("n4")
 		puts, _ := batchOf(60, false)
 		alone := 0
-		for i, r := range c.Node("n1").Requests().WriteMany(t.Context(), puts) {
+		for i, r := range h.Node("n1").Requests().WriteMany(h.Ctx, puts) {
 			if r.Alone {
 				alone++
-				_, r.Err = c.Node("n1").Requests().Write(t.Context(), puts[i])
+				_, r.Err = h.Node("n1").Requests().Write(h.Ctx, puts[i])
 			}
 			if r.Err != nil {
 				t.Errorf("k%d: %v", i, r.Err)
@@ -99,10 +82,10 @@ func TestBatchWritesEachKeyOnce(t *testing.T) {
 		if alone == 0 {
 			t.Error("no write was routed to the paused node")
 		}
-		c.Network.Release("n4")
+		h.Network.Release("n4")
 		time.Sleep(5 * time.Second)
 		for _, w := range puts {
-			e, err := c.Node("n1").Requests().Explain(t.Context(), "notes", w.Key)
+			e, err := h.Node("n1").Requests().Explain(h.Ctx, "notes", w.Key)
 			if err != nil || len(e.Actors) != 1 || len(e.Replicas[0].Versions) != 1 {
 				t.Errorf("%s: got %+v, %v; want one version", w.Key, e, err)
 			}
@@ -125,7 +108,7 @@ func TestBatchStepsShareSyncs(t *testing.T) {
 	const keys, steps = 600, 5
 	for _, sync := range []time.Duration{20 * time.Millisecond, 1200 * time.Millisecond} {
 		var messages, hints atomic.Int64
-		o := Options{Config: Config(3, 16, keyspace("notes", config.PolicySiblings))}
+		o := newOptions(3, 0, keyspace("notes", config.PolicySiblings))
 		o.OnMessage = func(_, _ string, m, _ wire.Message) {
 			switch m.(type) {
 			case *wire.ObjectsPut:
@@ -134,16 +117,16 @@ func TestBatchStepsShareSyncs(t *testing.T) {
 				hints.Add(1)
 			}
 		}
-		withCluster(t, o, func(t *testing.T, c *Cluster) {
+		simulateFilled(t, o, func(t *testing.T, h *Harness) {
 			ids := []string{"n1", "n2", "n3"}
 			for _, id := range ids {
-				c.SlowDisk(id, sync)
+				h.SlowDisk(id, sync)
 			}
 			puts, gets := largeBatch(keys)
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			ctx, cancel := context.WithTimeout(h.Ctx, 5*time.Second)
 			defer cancel()
 			start := time.Now()
-			for i, r := range c.Node("n1").Requests().WriteMany(ctx, puts) {
+			for i, r := range h.Node("n1").Requests().WriteMany(ctx, puts) {
 				if r.Alone || r.Err != nil {
 					t.Fatalf("syncs of %v: k%d: unexpected result %+v", sync, i, r)
 				}
@@ -155,16 +138,16 @@ func TestBatchStepsShareSyncs(t *testing.T) {
 			if messages.Load() != 2*steps || hints.Load() != 0 {
 				t.Errorf("syncs of %v: got %d combined and %d single messages, want %d and 0", sync, messages.Load(), hints.Load(), 2*steps)
 			}
-			synced := []*Disk{c.Snapshot("n1"), c.Snapshot("n2"), c.Snapshot("n3")}
+			synced := []*Disk{h.Snapshot("n1"), h.Snapshot("n2"), h.Snapshot("n3")}
 			for i, id := range ids {
-				c.SlowDisk(id, 0)
-				assert.OK(t, c.Crash(t.Context(), id, 0))
-				c.Restore(id, synced[i])
+				h.SlowDisk(id, 0)
+				h.Crash(id, 0)
+				h.Restore(id, synced[i])
 			}
-			assert.OK(t, c.StartAll(t.Context()))
+			h.StartAll()
 			time.Sleep(10 * time.Second)
 			for i, get := range gets {
-				if a, err := c.Node("n2").Requests().Get(t.Context(), get); err != nil || !bytes.Equal(a.Value.Bytes, puts[i].Value.Bytes) {
+				if a, err := h.Node("n2").Requests().Get(h.Ctx, get); err != nil || !bytes.Equal(a.Value.Bytes, puts[i].Value.Bytes) {
 					t.Fatalf("syncs of %v: k%d after a power cut: got %d bytes, %v", sync, i, len(a.Value.Bytes), err)
 				}
 			}
@@ -175,13 +158,13 @@ func TestBatchStepsShareSyncs(t *testing.T) {
 // Each result belongs to its request, whether that is applied in an early step, by another primary,
 // or not at all because it has an idempotency key.
 func TestBatchStepsKeepResultsInOrder(t *testing.T) {
-	withCluster(t, Options{Config: Config(5, 16, keyspace("notes", config.PolicySiblings))}, func(t *testing.T, c *Cluster) {
+	simulateFilled(t, newOptions(5, 0, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		puts, gets := largeBatch(600)
 		for i := 0; i < len(puts); i += 50 {
 			puts[i].IdempotencyKey = fmt.Sprint("line", i)
 		}
-		written := c.Node("n1").Requests().WriteMany(t.Context(), puts)
-		for i, r := range c.Node("n2").Requests().GetMany(t.Context(), gets) {
+		written := h.Node("n1").Requests().WriteMany(h.Ctx, puts)
+		for i, r := range h.Node("n2").Requests().GetMany(h.Ctx, gets) {
 			switch w, keyed := written[i], puts[i].IdempotencyKey != ""; {
 			case w.Err != nil || r.Err != nil || r.Alone || w.Alone != keyed || r.Answer.Found() == keyed:
 				t.Fatalf("k%d: unexpected results %+v and %+v", i, w, r)

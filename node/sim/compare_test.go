@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -20,9 +19,9 @@ func rulesUpload(rules, check string) schema.Upload {
 // The keyspace has one value and no conflict, so all test merges are made from that value.
 func TestUploadComparesResults(t *testing.T) {
 	const active, typo = "sold: sum\ntags: set", "slod: sum\ntags: set"
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-		resolvers := c.Node("n1").Resolvers()
-		userAt(t, c, "n1").put(`{"sold":0,"tags":["a"]}`, client.CallOptions{ContentType: "application/json"})
+	simulate(t, newOptions(3, 1, builtinKeyspace("json-merge", true)), func(t *testing.T, h *Harness) {
+		resolvers := h.Node("n1").Resolvers()
+		userAt(t, h, "n1").put(`{"sold":0,"tags":["a"]}`, client.CallOptions{ContentType: "application/json"})
 		for _, tc := range []struct {
 			rules, check, want string
 			refused            bool
@@ -39,10 +38,10 @@ func TestUploadComparesResults(t *testing.T) {
 			{active + "\nsolds: max", schema.CheckSame, "", false},
 			{active, schema.CheckSame, "", false},
 		} {
-			if _, err := resolvers.Upload(ctx, "ks", rulesUpload(active, schema.CheckOff)); err != nil {
+			if _, err := resolvers.Upload(h.Ctx, "ks", rulesUpload(active, schema.CheckOff)); err != nil {
 				t.Fatal(err)
 			}
-			up, err := resolvers.Upload(ctx, "ks", rulesUpload(tc.rules, tc.check))
+			up, err := resolvers.Upload(h.Ctx, "ks", rulesUpload(tc.rules, tc.check))
 			report := fmt.Sprint(err, up.Warnings)
 			if isCode(err, problem.ResolverInvalid) != tc.refused || (err != nil) != tc.refused ||
 				!strings.Contains(report, tc.want) || strings.Contains(report, "test merges") != (tc.want != "") {
@@ -52,28 +51,28 @@ func TestUploadComparesResults(t *testing.T) {
 
 		u := rulesUpload(typo, schema.CheckStrict)
 		u.Inactive = true
-		candidate, err := resolvers.Upload(ctx, "ks", u)
+		candidate, err := resolvers.Upload(h.Ctx, "ks", u)
 		if err != nil || !strings.Contains(fmt.Sprint(candidate.Warnings), "did you mean") {
 			t.Fatalf("candidate: got %q, %v; want a warning", candidate.Warnings, err)
 		}
-		if _, err := resolvers.Promote(ctx, "ks", candidate.SHA256, schema.CheckStrict); !isCode(err, problem.ResolverInvalid) {
+		if _, err := resolvers.Promote(h.Ctx, "ks", candidate.SHA256, schema.CheckStrict); !isCode(err, problem.ResolverInvalid) {
 			t.Errorf("promoting a misspelled rule: got %v, want resolver_invalid", err)
 		}
-	}, builtinKeyspace("json-merge", true))
+	})
 }
 
 // A client reads a merged value, and adds 1 to it after the resolver has been replaced.
 func TestPutKeepsBaseAcrossResolverChange(t *testing.T) {
 	for name, replacements := range map[string][]string{"one change": {"sold: sum"}, "two changes": {"sold: min", "sold: sum"}} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+			simulate(t, newOptions(3, 1, builtinKeyspace("json-merge", true)), func(t *testing.T, h *Harness) {
 				activate := func(rules string) {
-					if _, err := c.Node("n1").Resolvers().Upload(ctx, "ks", rulesUpload(rules, schema.CheckWarn)); err != nil {
+					if _, err := h.Node("n1").Resolvers().Upload(h.Ctx, "ks", rulesUpload(rules, schema.CheckWarn)); err != nil {
 						t.Fatal(err)
 					}
 					time.Sleep(5 * time.Second) // for gossip
 				}
-				u := userAt(t, c, "n2")
+				u := userAt(t, h, "n2")
 				sell := func(sold int, context string) {
 					u.put(fmt.Sprintf(`{"sold":%d}`, sold), client.CallOptions{ContentType: "application/json", Context: context})
 				}
@@ -90,7 +89,7 @@ func TestPutKeepsBaseAcrossResolverChange(t *testing.T) {
 				sell(115, other.Context)
 				sell(14, read.Context)
 				u.want(`{"sold":116}`, 0, nil)
-			}, builtinKeyspace("json-merge", true))
+			})
 		})
 	}
 }

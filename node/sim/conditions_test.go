@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
@@ -23,29 +24,29 @@ import (
 
 // putIf writes a key of the keyspace "locks" if it has this ETag, or if it is absent and etag is empty.
 // An empty value deletes it.
-func putIf(ctx context.Context, c *Cluster, via, key, value, etag string, o coordinator.Options) (coordinator.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+func putIf(h *Harness, via, key, value, etag string, o coordinator.Options) (coordinator.Response, error) {
+	ctx, cancel := context.WithTimeout(h.Ctx, 2*time.Second)
 	defer cancel()
-	return c.Node(via).Requests().Write(ctx, coordinator.WriteRequest{
+	return h.Node(via).Requests().Write(ctx, coordinator.WriteRequest{
 		Keyspace: "locks", Key: []byte(key), Options: o, IfMatch: etag, IfNoneMatch: etag == "",
 		Value: causal.Value{Bytes: []byte(value), Deleted: value == ""},
 	})
 }
 
 // mustVote is like putIf, but requires that a vote has acknowledged the write. It returns the new ETag.
-func mustVote(t *testing.T, ctx context.Context, c *Cluster, via, key, value, etag string) string {
-	t.Helper()
-	a, err := putIf(ctx, c, via, key, value, etag, coordinator.Options{})
+func mustVote(h *Harness, via, key, value, etag string) string {
+	h.Helper()
+	a, err := putIf(h, via, key, value, etag, coordinator.Options{})
 	if err != nil || a.Inexact != "" {
-		t.Fatalf("conditional write of %s via %s: got %v, inexact %q", key, via, err, a.Inexact)
+		h.Fatalf("conditional write of %s via %s: got %v, inexact %q", key, via, err, a.Inexact)
 	}
 	return a.ETag
 }
 
-func storedVotes(t *testing.T, c *Cluster, ids ...string) (n int) {
-	t.Helper()
+func storedVotes(h *Harness, ids ...string) (n int) {
+	h.Helper()
 	for _, id := range ids {
-		requireNoErrors(t, c.Node(id).Disk().(*store.Store).ScanVotes(store.Ref{}, func(store.Ref, record.Vote, error) bool { n++; return true }))
+		h.Must(h.Node(id).Disk().(*store.Store).ScanVotes(store.Ref{}, func(store.Ref, record.Vote, error) bool { n++; return true }))
 	}
 	return n
 }
@@ -69,81 +70,84 @@ func TestWhichConditionsAreVotedOn(t *testing.T) {
 	} {
 		ks := locks()
 		ks.N, ks.R, ks.W = c.n, c.n/2+1, c.w
-		inBubble(t, c.nodes, 1, func(t *testing.T, ctx context.Context, cluster *Cluster) {
-			a, err := putIf(ctx, cluster, "n1", "k", "v", "", c.options)
+		simulate(t, newOptions(c.nodes, 1, ks), func(t *testing.T, h *Harness) {
+			a, err := putIf(h, "n1", "k", "v", "", c.options)
 			if err != nil || (a.Inexact == "") != c.voted {
 				t.Errorf("%+v: got %v, inexact %q", c, err, a.Inexact)
 			}
-			if _, err := putIf(ctx, cluster, "n1", "k", "v", "", c.options); !isCode(err, problem.PreconditionFailed) {
+			if _, err := putIf(h, "n1", "k", "v", "", c.options); !isCode(err, problem.PreconditionFailed) {
 				t.Errorf("%+v: second create: got %v", c, err)
 			}
-		}, ks)
+		})
 	}
 }
 
 func TestConditionsBeforeFormat4(t *testing.T) {
-	withFormatCluster(t, func(t *testing.T, c formatCluster) {
-		c.run(3, "n1", "n2", "n3")
-		c.run(4, "n1", "n2")
+	simulateUnstarted(t, formatOptions(locks()), func(t *testing.T, h *Harness) {
+		runWithFormat(h, 3, "n1", "n2", "n3")
+		runWithFormat(h, 4, "n1", "n2")
 		for _, id := range []string{"n1", "n3"} {
-			if a, err := putIf(t.Context(), c.Cluster, id, id, "v", "", coordinator.Options{}); err != nil || a.Inexact != "condition" {
+			if a, err := putIf(h, id, id, "v", "", coordinator.Options{}); err != nil || a.Inexact != "condition" {
 				t.Errorf("via %s: got %v, inexact %q", id, err, a.Inexact)
 			}
 		}
-		c.wantFormat(2, 3, "n1", "n2", "n3")
-		c.run(4, "n3")
-		mustVote(t, t.Context(), c.Cluster, "n1", "n1", "w", get(t, t.Context(), c.Cluster, "n1", "locks", "n1", coordinator.Options{}).ETag)
+		wantFormat(h, 2, 3, "n1", "n2", "n3")
+		runWithFormat(h, 4, "n3")
+		mustVote(h, "n1", "n1", "w", h.Get(Call{Via: "n1", Keyspace: "locks", Key: "n1"}).ETag)
 		time.Sleep(5 * time.Second)
-		c.wantFormat(4, 4, "n1", "n2", "n3")
-	}, locks())
+		wantFormat(h, 4, 4, "n1", "n2", "n3")
+	})
 }
 
 func TestConditionsWithPrimariesDown(t *testing.T) {
-	inBubble(t, 5, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-		requireNoErrors(t, c.Crash(ctx, "n5", 0))
+	simulate(t, newOptions(5, 1, locks()), func(t *testing.T, h *Harness) {
+		h.Crash("n5", 0)
 		for i := range 40 {
 			key := strconv.Itoa(i)
-			mustVote(t, ctx, c, "n1", key, "second", mustVote(t, ctx, c, "n2", key, "first", ""))
+			mustVote(h, "n1", key, "second", mustVote(h, "n2", key, "first", ""))
 		}
-		requireNoErrors(t, c.Crash(ctx, "n4", 0), c.Crash(ctx, "n3", 0))
+		h.Crash("n4", 0)
+		h.Crash("n3", 0)
 		time.Sleep(10 * time.Second)
 		unvoted := 0
 		for i := range 40 {
 			key := fmt.Sprint("new", i)
-			if _, err := putIf(ctx, c, "n1", key, "v", "", coordinator.Options{}); err == nil {
+			if _, err := putIf(h, "n1", key, "v", "", coordinator.Options{}); err == nil {
 				continue
 			} else if !isCode(err, problem.QuorumUnmet) {
 				t.Errorf("%s: got %v, want quorum_unmet", key, err)
 			}
-			if _, err := c.Node("n1").Requests().Get(ctx, coordinator.ReadRequest{Keyspace: "locks", Key: []byte(key)}); err != nil {
+			if _, err := h.Node("n1").Requests().Get(h.Ctx, coordinator.ReadRequest{Keyspace: "locks", Key: []byte(key)}); err != nil {
 				continue // without any primary, the key cannot be known to be absent
 			}
 			unvoted++
-			if a, err := putIf(ctx, c, "n1", key, "v", "", coordinator.Options{W: 1}); err != nil || a.Inexact != "condition" {
+			if a, err := putIf(h, "n1", key, "v", "", coordinator.Options{W: 1}); err != nil || a.Inexact != "condition" {
 				t.Errorf("%s with w=1: got %v, inexact %q", key, err, a.Inexact)
 			}
 		}
-		if unvoted == 0 || storedVotes(t, c, "n1", "n2") == 0 {
+		if unvoted == 0 || storedVotes(h, "n1", "n2") == 0 {
 			t.Fatal("no write was refused, or no record has stayed for the nodes that are down")
 		}
-		requireNoErrors(t, c.Start(ctx, "n3"), c.Start(ctx, "n4"), c.Start(ctx, "n5"))
+		h.Start("n3")
+		h.Start("n4")
+		h.Start("n5")
 		time.Sleep(30 * time.Second)
-		if n := storedVotes(t, c, "n1", "n2", "n3", "n4", "n5"); n != 0 {
+		if n := storedVotes(h, "n1", "n2", "n3", "n4", "n5"); n != 0 {
 			t.Errorf("%d records are left after all nodes have returned", n)
 		}
-	}, locks())
+	})
 }
 
 // Restarts, a join and a leave make nodes disagree about the proposer and the rings. Writes without an
 // idempotency key must succeed all the same.
 func TestConditionsSurviveRestartsAndMoves(t *testing.T) {
-	withSpares(t, 4, 1, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, optionsWithSpares(4, 1, 1, locks()), func(t *testing.T, h *Harness) {
 		var stop atomic.Bool
 		var clients sync.WaitGroup
 		for i := range 4 {
 			clients.Go(func() {
 				for etag := ""; !stop.Load(); time.Sleep(150 * time.Millisecond) {
-					a, err := putIf(ctx, c, "n1", strconv.Itoa(i), "v", etag, coordinator.Options{})
+					a, err := putIf(h, "n1", strconv.Itoa(i), "v", etag, coordinator.Options{})
 					etag = a.ETag
 					if err != nil || a.Inexact != "" {
 						t.Errorf("key %d: got %v, inexact %q", i, err, a.Inexact)
@@ -155,115 +159,120 @@ func TestConditionsSurviveRestartsAndMoves(t *testing.T) {
 		defer clients.Wait()
 		defer stop.Store(true)
 		for _, id := range []string{"n2", "n3", "n4"} {
-			requireNoErrors(t, c.Stop(ctx, id), c.Start(ctx, id))
+			h.Stop(id)
+			h.Start(id)
 			time.Sleep(time.Second)
 		}
-		_, err := c.Node("n1").Membership().Join(ctx, c.Member("n5"), "", false)
-		requireNoErrors(t, err, c.Start(ctx, "n5"))
-		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up", "n5": "up"})
-		_, err = c.Node("n1").Membership().Leave(ctx, "n2", false)
-		requireNoErrors(t, err)
-		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "removed", "n3": "up", "n4": "up", "n5": "up"})
-	}, locks())
+		_, err := h.Node("n1").Membership().Join(h.Ctx, h.Member("n5"), "", false)
+		assert.OK(t, err)
+		h.Start("n5")
+		waitForStatuses(h, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up", "n5": "up"})
+		_, err = h.Node("n1").Membership().Leave(h.Ctx, "n2", false)
+		assert.OK(t, err)
+		waitForStatuses(h, map[string]string{"n1": "up", "n2": "removed", "n3": "up", "n4": "up", "n5": "up"})
+	})
 }
 
 // n2 restarts while n1 is down. If it may have forgotten a vote, only n1 might know the winner.
 func TestNodeThatForgotVotesWaitsForAllOwners(t *testing.T) {
 	for _, disk := range []string{"intact", "after a power loss", "empty", "snapshot of the running node"} {
-		inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-			etag := mustVote(t, ctx, c, "n1", "k", "first", "")
+		simulate(t, newOptions(3, 1, locks()), func(t *testing.T, h *Harness) {
+			etag := mustVote(h, "n1", "k", "first", "")
 			time.Sleep(2 * time.Second)
-			snapshot := c.Snapshot("n2")
-			etag = mustVote(t, ctx, c, "n1", "k", "second", etag)
+			snapshot := h.Snapshot("n2")
+			etag = mustVote(h, "n1", "k", "second", etag)
 			time.Sleep(2 * time.Second)
-			requireNoErrors(t, c.Crash(ctx, "n1", 0), c.Crash(ctx, "n2", 100))
+			h.Crash("n1", 0)
+			h.Crash("n2", 100)
 			switch disk {
 			case "after a power loss": // the machine's memory had the only proof that the disk is no snapshot
-				c.Reboot("n2")
+				h.Reboot("n2")
 			case "empty":
-				c.Wipe("n2")
+				h.Wipe("n2")
 			case "snapshot of the running node":
-				c.Restore("n2", snapshot)
+				h.Restore("n2", snapshot)
 			}
 			for range 2 {
-				requireNoErrors(t, c.Start(ctx, "n2"))
+				h.Start("n2")
 				time.Sleep(20 * time.Second)
-				if _, err := putIf(ctx, c, "n3", "k", "v", "", coordinator.Options{}); isCode(err, problem.PreconditionFailed) != (disk == "intact") {
+				if _, err := putIf(h, "n3", "k", "v", "", coordinator.Options{}); isCode(err, problem.PreconditionFailed) != (disk == "intact") {
 					t.Errorf("%s: got %v", disk, err)
 				}
-				requireNoErrors(t, c.Stop(ctx, "n2"))
+				h.Stop("n2")
 			}
-			requireNoErrors(t, c.Start(ctx, "n1"), c.Start(ctx, "n2"))
+			h.Start("n1")
+			h.Start("n2")
 			time.Sleep(10 * time.Second)
-			requireNoErrors(t, c.Stop(ctx, "n1"))
-			mustVote(t, ctx, c, "n3", "k", "third", etag)
-		}, locks())
+			h.Stop("n1")
+			mustVote(h, "n3", "k", "third", etag)
+		})
 	}
 }
 
 func TestRestoredClusterRepeatsNoETag(t *testing.T) {
-	inBubble(t, 1, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-		first := mustVote(t, ctx, c, "n1", "k", "first", "")
-		snapshot := c.Snapshot("n1")
-		lost := mustVote(t, ctx, c, "n1", "k", "lost", first)
-		requireNoErrors(t, c.Stop(ctx, "n1"))
-		c.Restore("n1", snapshot)
-		requireNoErrors(t, c.BootReset(ctx, "n1"))
+	o := newOptions(1, 1, config.Keyspace{Name: "locks", N: 1, R: 1, W: 1, Conflict: config.PolicySiblings, Durability: config.DurabilitySync, MaxValueBytes: 1 << 20})
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		first := mustVote(h, "n1", "k", "first", "")
+		snapshot := h.Snapshot("n1")
+		lost := mustVote(h, "n1", "k", "lost", first)
+		h.Stop("n1")
+		h.Restore("n1", snapshot)
+		assert.OK(t, h.BootReset(h.Ctx, "n1"))
 		time.Sleep(10 * time.Second)
-		mustVote(t, ctx, c, "n1", "k", "second", first)
-		if _, err := putIf(ctx, c, "n1", "k", "v", lost, coordinator.Options{}); !isCode(err, problem.PreconditionFailed) {
+		mustVote(h, "n1", "k", "second", first)
+		if _, err := putIf(h, "n1", "k", "v", lost, coordinator.Options{}); !isCode(err, problem.PreconditionFailed) {
 			t.Errorf("the ETag of a write that the restore has undone: got %v", err)
 		}
-	}, config.Keyspace{Name: "locks", N: 1, R: 1, W: 1, Conflict: config.PolicySiblings, Durability: config.DurabilitySync, MaxValueBytes: 1 << 20})
+	})
 }
 
 // A majority has accepted a proposal when its keyspace is deleted.
 func TestProposalSurvivesTheTrash(t *testing.T) {
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-		n1 := c.Node("n1")
-		catalog, err := n1.Backups().Catalog(ctx)
-		requireNoErrors(t, err)
+	simulate(t, newOptions(3, 1, locks()), func(t *testing.T, h *Harness) {
+		n1 := h.Node("n1")
+		catalog, err := n1.Backups().Catalog(h.Ctx)
+		assert.OK(t, err)
 		i := slices.IndexFunc(catalog.Keyspaces, func(k schema.BackupKeyspace) bool { return k.Name == "locks" })
 		target := wire.Target{Keyspace: "locks", KeyspaceID: catalog.Keyspaces[i].ID, Key: []byte("k")}
 		o, _ := causal.Object{}.Put(nil, causal.Actor{Node: causal.NodeID{9}, Incarnation: 1, Seq: 1}, causal.Value{Bytes: []byte("chosen")})
 		proposal := (&wire.Apply{Target: target, Object: causal.AppendObject(nil, o)}).AppendTo(nil)
 		for _, id := range []string{"n1", "n2"} {
-			_, err := c.Node(id).Handle(ctx, "n1", &wire.Accept{Target: target, Ballot: 1, Generation: 1 << 55, Proposal: proposal})
-			requireNoErrors(t, err)
+			_, err := h.Node(id).Handle(h.Ctx, "n1", &wire.Accept{Target: target, Ballot: 1, Generation: 1 << 55, Proposal: proposal})
+			assert.OK(t, err)
 		}
-		if _, err := n1.Handle(ctx, "n1", &wire.RestoreCheck{KeyspaceID: target.KeyspaceID}); !isCode(err, problem.NotReady) {
+		if _, err := n1.Handle(h.Ctx, "n1", &wire.RestoreCheck{KeyspaceID: target.KeyspaceID}); !isCode(err, problem.NotReady) {
 			t.Errorf("a restore may start beside the proposal: %v", err)
 		}
-		requireNoErrors(t, n1.DropKeyspace(ctx, "locks"))
+		assert.OK(t, n1.DropKeyspace(h.Ctx, "locks"))
 		time.Sleep(20 * time.Second)
-		_, err = n1.Keyspaces().UndeleteKeyspace(ctx, "locks", 0, false)
-		requireNoErrors(t, err)
+		_, err = n1.Keyspaces().UndeleteKeyspace(h.Ctx, "locks", 0, false)
+		assert.OK(t, err)
 		time.Sleep(10 * time.Second)
-		if a := get(t, ctx, c, "n3", "locks", "k", coordinator.Options{}); a.Value == nil || storedVotes(t, c, "n1", "n2", "n3") > 0 {
+		if a := h.Get(Call{Via: "n3", Keyspace: "locks", Key: "k"}); a.Value == nil || storedVotes(h, "n1", "n2", "n3") > 0 {
 			t.Errorf("the proposal was not completed and removed: got %+v", a)
 		}
-	}, locks())
+	})
 }
 
 // A put that two full disks cannot store must leave no proposal behind, or the key could not be deleted.
 func TestConditionalDeleteOnFullDisks(t *testing.T) {
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 1, locks()), func(t *testing.T, h *Harness) {
 		etags := make(map[string]string)
 		for _, key := range []string{"a", "b", "c", "d", "e", "f"} {
-			etags[key] = mustVote(t, ctx, c, "n1", key, "v", "")
+			etags[key] = mustVote(h, "n1", key, "v", "")
 		}
 		for _, id := range []string{"n2", "n3"} {
-			requireNoErrors(t, c.Stop(ctx, id))
-			c.SetFree(id, 18<<20) // below the watermark, but enough for deletes
-			requireNoErrors(t, c.Start(ctx, id))
+			h.Stop(id)
+			h.SetFree(id, 18<<20) // below the watermark, but enough for deletes
+			h.Start(id)
 		}
 		time.Sleep(10 * time.Second)
 		for key, etag := range etags {
-			_, err := putIf(ctx, c, "n1", key, "w", etag, coordinator.Options{})
+			_, err := putIf(h, "n1", key, "w", etag, coordinator.Options{})
 			if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.DiskFull || e.MaybeStored {
 				t.Fatalf("put of %s: got %v, want disk_full without maybe_stored", key, err)
 			}
-			mustVote(t, ctx, c, "n1", key, "", etag)
+			mustVote(h, "n1", key, "", etag)
 		}
-	}, locks())
+	})
 }

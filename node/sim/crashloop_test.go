@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -15,9 +14,9 @@ import (
 )
 
 // longestContext returns the longest causal context in the first keyspace of a node's store.
-func longestContext(c *Cluster, id string) (longest causal.Context) {
+func longestContext(h *Harness, id string) (longest causal.Context) {
 	for p := range 16 {
-		_ = c.Node(id).Disk().Scan(ring.Partition(p), c.Node(id).Disk().Trees()[0].Keyspace, nil, nil, func(_ []byte, r store.Record) bool {
+		_ = h.Node(id).Disk().Scan(ring.Partition(p), h.Node(id).Disk().Trees()[0].Keyspace, nil, nil, func(_ []byte, r store.Record) bool {
 			if len(r.Object.Context) > len(longest) {
 				longest = r.Object.Context
 			}
@@ -30,39 +29,39 @@ func longestContext(c *Cluster, id string) (longest causal.Context) {
 // A primary crashes repeatedly while a key is written through it and through a non-primary. The
 // key's context must not gain an actor with every crash.
 func TestCrashLoop(t *testing.T) {
-	inBubble(t, 5, 21, func(t *testing.T, ctx context.Context, c *Cluster) {
-		l, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
+	simulate(t, newOptions(5, 21, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+		l, err := h.Node("n1").Requests().Locate("notes", []byte("k"))
 		assert.OK(t, err)
 		crashing, other := l.PreferenceList[0], l.PreferenceList[4]
 		value := ""
 		for i := range 30 {
 			via := []string{crashing, other}[i%2]
 			value = fmt.Sprint("v", i)
-			read := get(t, ctx, c, via, "notes", "k", coordinator.Options{})
-			put(t, ctx, c, via, "notes", "k", value, read.Token, coordinator.Options{})
-			put(t, ctx, c, crashing, "notes", "k", "blind", "", coordinator.Options{})
-			last := get(t, ctx, c, via, "notes", "k", coordinator.Options{})
-			put(t, ctx, c, crashing, "notes", "k", value, last.Token, coordinator.Options{})
-			assert.OK(t, c.Crash(ctx, crashing, 50))
-			assert.OK(t, c.Start(ctx, crashing))
+			read := h.Get(Call{Via: via, Keyspace: "notes", Key: "k"})
+			h.Put(Call{Via: via, Keyspace: "notes", Key: "k", Value: value, Token: read.Token})
+			h.Put(Call{Via: crashing, Keyspace: "notes", Key: "k", Value: "blind"})
+			last := h.Get(Call{Via: via, Keyspace: "notes", Key: "k"})
+			h.Put(Call{Via: crashing, Keyspace: "notes", Key: "k", Value: value, Token: last.Token})
+			h.Crash(crashing, 50)
+			h.Start(crashing)
 		}
-		if n := len(longestContext(c, crashing)); n > 5 {
+		if n := len(longestContext(h, crashing)); n > 5 {
 			t.Errorf("after 30 crashes: got %d actors in the context, want at most 5", n)
 		}
 		// The node still accepts writes when it is isolated.
-		c.Cut([]string{crashing}, otherNodes(c, crashing))
+		h.Cut([]string{crashing}, otherNodes(h, crashing))
 		time.Sleep(5 * time.Second)
-		put(t, ctx, c, crashing, "notes", "k", "alone", get(t, ctx, c, crashing, "notes", "k", coordinator.Options{R: 1}).Token, coordinator.Options{W: 1})
-		c.Heal()
+		h.Put(Call{Via: crashing, Keyspace: "notes", Key: "k", Value: "alone", Token: h.Get(Call{Via: crashing, Keyspace: "notes", Key: "k", Options: coordinator.Options{R: 1}}).Token, Options: coordinator.Options{W: 1}})
+		h.Heal()
 		time.Sleep(10 * time.Second)
-		if a := get(t, ctx, c, other, "notes", "k", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != "alone" {
+		if a := h.Get(Call{Via: other, Keyspace: "notes", Key: "k"}); a.Value == nil || string(a.Value.Bytes) != "alone" {
 			t.Errorf("got %+v, want the isolated node's write", a)
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }
 
-func otherNodes(c *Cluster, id string) (out []string) {
-	for _, n := range c.opts.Config.Nodes {
+func otherNodes(h *Harness, id string) (out []string) {
+	for _, n := range h.opts.Config.Nodes {
 		if n.ID != id {
 			out = append(out, n.ID)
 		}
@@ -73,26 +72,28 @@ func otherNodes(c *Cluster, id string) (out []string) {
 // Repeated crashes of all nodes do grow a key's context. Once the nodes stay up, the actors of old
 // incarnations are pruned, even though the key is written every second.
 func TestBusyKeyPrunesOldIncarnations(t *testing.T) {
-	inTunedBubble(t, 3, 22, fastGC, func(t *testing.T, ctx context.Context, c *Cluster) {
+	o := newOptions(3, 22, keyspace("notes", config.PolicySiblings))
+	fastGC(&o.Config.Limits)
+	simulate(t, o, func(t *testing.T, h *Harness) {
 		token := ""
 		for i := range 12 {
 			for _, id := range []string{"n1", "n2", "n3"} {
-				token = put(t, ctx, c, id, "notes", "k", fmt.Sprint(id, i), token, coordinator.Options{W: coordinator.QuorumAll})
+				token = h.Put(Call{Via: id, Keyspace: "notes", Key: "k", Value: fmt.Sprint(id, i), Token: token, Options: writeAll()})
 			}
 			for _, id := range []string{"n1", "n2", "n3"} {
-				assert.OK(t, c.Crash(ctx, id, 100))
+				h.Crash(id, 100)
 			}
-			assert.OK(t, c.StartAll(ctx))
+			h.StartAll()
 		}
-		before := len(longestContext(c, "n1"))
+		before := len(longestContext(h, "n1"))
 		if before < 12 {
 			t.Fatalf("setup: got %d actors in the context, want at least 12", before)
 		}
 		within(t, 10*time.Minute, "the context has not been pruned", func() bool {
-			token = put(t, ctx, c, "n2", "notes", "k", time.Now().String(), get(t, ctx, c, "n3", "notes", "k", coordinator.Options{}).Token, coordinator.Options{})
-			return len(longestContext(c, "n1")) <= 8 && len(longestContext(c, "n2")) <= 8 && len(longestContext(c, "n3")) <= 8
+			token = h.Put(Call{Via: "n2", Keyspace: "notes", Key: "k", Value: time.Now().String(), Token: h.Get(Call{Via: "n3", Keyspace: "notes", Key: "k"}).Token})
+			return len(longestContext(h, "n1")) <= 8 && len(longestContext(h, "n2")) <= 8 && len(longestContext(h, "n3")) <= 8
 		})
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }
 
 // A key whose context has more actors than fit in a header can still be read and updated.
@@ -100,25 +101,25 @@ func TestContextWithManyIncarnations(t *testing.T) {
 	if raceEnabled || testing.Short() {
 		t.Skip("too slow for short mode and the race detector")
 	}
-	inBubble(t, 3, 23, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 23, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		ids := []string{"n1", "n2", "n3"}
 		token := ""
 		for i := range 170 {
-			token = put(t, ctx, c, ids[i%3], "notes", "k", fmt.Sprint(i), token, coordinator.Options{W: coordinator.QuorumAll})
+			token = h.Put(Call{Via: ids[i%3], Keyspace: "notes", Key: "k", Value: fmt.Sprint(i), Token: token, Options: writeAll()})
 			for _, id := range ids {
-				assert.OK(t, c.Crash(ctx, id, 100))
+				h.Crash(id, 100)
 			}
-			assert.OK(t, c.StartAll(ctx))
+			h.StartAll()
 		}
-		if n := len(longestContext(c, "n1")); n < 150 {
+		if n := len(longestContext(h, "n1")); n < 150 {
 			t.Fatalf("setup: got %d actors in the context, want at least 150", n)
 		}
 		for i := range 9 {
-			a := get(t, ctx, c, ids[i%3], "notes", "k", coordinator.Options{})
+			a := h.Get(Call{Via: ids[i%3], Keyspace: "notes", Key: "k"})
 			if a.Value == nil || len(a.Token) > 4200 {
 				t.Fatalf("got %d siblings and a %d-byte context, want one value and at most 4200 bytes", len(a.Siblings), len(a.Token))
 			}
-			put(t, ctx, c, ids[(i+1)%3], "notes", "k", fmt.Sprint(i), a.Token, coordinator.Options{})
+			h.Put(Call{Via: ids[(i+1)%3], Keyspace: "notes", Key: "k", Value: fmt.Sprint(i), Token: a.Token})
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }

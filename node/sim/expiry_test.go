@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -27,16 +26,16 @@ type httpUser struct {
 
 // withHTTPUsers runs a test through a primary of its key, and through a node that has to forward.
 func withHTTPUsers(t *testing.T, ks config.Keyspace, test func(u httpUser)) {
-	inBubble(t, 4, 1, func(t *testing.T, _ context.Context, c *Cluster) {
+	simulate(t, newOptions(4, 1, ks), func(t *testing.T, h *Harness) {
 		for _, position := range []int{0, 3} {
 			u := httpUser{t: t, key: fmt.Sprint("k", position)}
-			at, err := c.Node("n1").Requests().Locate("ks", []byte(u.key))
+			at, err := h.Node("n1").Requests().Locate("ks", []byte(u.key))
 			assert.OK(u.t, err)
-			u.Client, err = client.New(client.Options{Endpoints: []string{"http://" + at.PreferenceList[position]}, HTTP: &http.Client{Transport: c}})
+			u.Client, err = client.New(client.Options{Endpoints: []string{"http://" + at.PreferenceList[position]}, HTTP: &http.Client{Transport: h.Cluster}})
 			assert.OK(u.t, err)
 			test(u)
 		}
-	}, ks)
+	})
 }
 
 func (u httpUser) put(value string, o client.CallOptions) client.Result {
@@ -231,17 +230,17 @@ func TestInvalidAttributeHeaders(t *testing.T) {
 }
 
 func TestMixedClusterRefusesTTL(t *testing.T) {
-	withFormatCluster(t, func(t *testing.T, c formatCluster) {
-		c.run(2, "n3")
-		c.run(3, "n1", "n2")
+	simulateUnstarted(t, formatOptions(keyspace("ks", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+		runWithFormat(h, 2, "n3")
+		runWithFormat(h, 3, "n1", "n2")
 		req := coordinator.WriteRequest{TTL: new(time.Hour)}
-		if err := send(t.Context(), c.Cluster, "n1", req); !isCode(err, problem.Conflict) || !strings.Contains(err.Error(), "n3") {
+		if err := send(h, "n1", req); !isCode(err, problem.Conflict) || !strings.Contains(err.Error(), "n3") {
 			t.Errorf("got %v, want a conflict that names n3", err)
 		}
-		assert.OK(c.t, send(t.Context(), c.Cluster, "n1", coordinator.WriteRequest{TTL: new(time.Duration(0))}))
-		c.run(3, "n3")
-		c.wantFormat(2, 3, "n1")
-		assert.OK(c.t, send(t.Context(), c.Cluster, "n1", req))
-		c.wantFormat(3, 3, "n1")
-	}, keyspace("ks", config.PolicySiblings))
+		assert.OK(t, send(h, "n1", coordinator.WriteRequest{TTL: new(time.Duration(0))}))
+		runWithFormat(h, 3, "n3")
+		wantFormat(h, 2, 3, "n1")
+		assert.OK(t, send(h, "n1", req))
+		wantFormat(h, 3, 3, "n1")
+	})
 }

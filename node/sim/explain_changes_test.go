@@ -7,30 +7,29 @@ import (
 	"testing"
 	"time"
 
-	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/schema"
 )
 
-func explainCart(t *testing.T, ctx context.Context, c *Cluster) schema.Explanation {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+func explainCart(h *Harness) schema.Explanation {
+	h.Helper()
+	ctx, cancel := context.WithTimeout(h.Ctx, 2*time.Second)
 	defer cancel()
-	e, err := c.Node("n1").Requests().Explain(ctx, "carts", []byte("ann"))
-	assert.OK(t, err)
+	e, err := h.Node("n1").Requests().Explain(ctx, "carts", []byte("ann"))
+	h.Must(err)
 	return e
 }
 
 func TestExplainWithPausedMember(t *testing.T) {
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 1, keyspace("carts", config.PolicyResolver)), func(t *testing.T, h *Harness) {
 		time.Sleep(5 * time.Second)
 		for _, cart := range []string{`{"items":{"tea":1}}`, `{"items":{"mug":1}}`} {
-			put(t, ctx, c, "n2", "carts", "ann", cart, "", coordinator.Options{W: coordinator.QuorumAll})
+			h.Put(Call{Via: "n2", Keyspace: "carts", Key: "ann", Value: cart, Options: writeAll()})
 		}
-		c.Pause("n3")
-		defer c.Resume("n3")
-		e := explainCart(t, ctx, c)
+		h.Pause("n3")
+		defer h.Resume("n3")
+		e := explainCart(h)
 		if e.Result.Status != 200 || e.Result.Merge.Outcome != "merged" {
 			t.Errorf("got status %d and merge %+v, want 200 and merged", e.Result.Status, e.Result.Merge)
 		}
@@ -39,27 +38,27 @@ func TestExplainWithPausedMember(t *testing.T) {
 				t.Errorf("%s: got reachable=%v, want only n3 unreachable", r.Node, r.Reachable)
 			}
 		}
-	}, keyspace("carts", config.PolicyResolver))
+	})
 }
 
 func TestExplainShowsChanges(t *testing.T) {
 	carts := keyspace("carts", config.PolicyResolver)
 	carts.Ancestors = true
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 1, carts), func(t *testing.T, h *Harness) {
 		time.Sleep(5 * time.Second)
 		all := coordinator.Options{W: coordinator.QuorumAll}
 		// All clients read before the first one writes.
 		overlap := func(items ...string) schema.Explanation {
 			var contexts []string
 			for range items {
-				contexts = append(contexts, get(t, ctx, c, "n1", "carts", "ann", all).Token)
+				contexts = append(contexts, h.Get(Call{Via: "n1", Keyspace: "carts", Key: "ann", Options: all}).Token)
 			}
 			for i, s := range items {
-				put(t, ctx, c, "n1", "carts", "ann", `{"items":{`+s+`}}`, contexts[i], all)
+				h.Put(Call{Via: "n1", Keyspace: "carts", Key: "ann", Value: `{"items":{` + s + `}}`, Token: contexts[i], Options: all})
 				time.Sleep(time.Second)
 			}
-			get(t, ctx, c, "n1", "carts", "ann", all) // fills the merge cache, which has no steps
-			return explainCart(t, ctx, c)
+			h.Get(Call{Via: "n1", Keyspace: "carts", Key: "ann", Options: all}) // fills the merge cache, which has no steps
+			return explainCart(h)
 		}
 		overlap(`"mug":1,"tea":5`)
 		steps := overlap(`"tea":5`, `"mug":1,"tea":6`).Changes.Steps
@@ -86,25 +85,25 @@ func TestExplainShowsChanges(t *testing.T) {
 		if !slices.Equal(writes, want) {
 			t.Errorf("got writes %q, want %q", writes, want)
 		}
-	}, carts)
+	})
 }
 
 func TestExplainGivesReasons(t *testing.T) {
 	carts := keyspace("carts", config.PolicyResolver)
 	carts.Ancestors = true
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 1, carts), func(t *testing.T, h *Harness) {
 		time.Sleep(5 * time.Second)
 		for _, cart := range []string{`{"items":{"tea":1}}`, `{"items":{"mug":1}}`} {
-			put(t, ctx, c, "n1", "carts", "ann", cart, "", coordinator.Options{})
+			h.Put(Call{Via: "n1", Keyspace: "carts", Key: "ann", Value: cart})
 		}
-		e := explainCart(t, ctx, c)
+		e := explainCart(h)
 		if m := e.Result.Merge; m.Inexact != "no-context" || m.Detail == "" || e.Changes.Steps[0].Base != nil {
 			t.Errorf("blind writes: got %+v, %+v; want no-context and no base", m, e.Changes)
 		}
-		put(t, ctx, c, "n1", "carts", "ann", "not a cart", "", coordinator.Options{})
-		e = explainCart(t, ctx, c)
+		h.Put(Call{Via: "n1", Keyspace: "carts", Key: "ann", Value: "not a cart"})
+		e = explainCart(h)
 		if m, s := e.Result.Merge, e.Changes.Steps; m.Outcome != "guest_error" || m.Detail == "" || len(s) == 0 || s[len(s)-1].Result != nil {
 			t.Errorf("invalid cart: got %+v, %+v; want guest_error and no result", m, s)
 		}
-	}, carts)
+	})
 }

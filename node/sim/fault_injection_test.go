@@ -28,56 +28,56 @@ import (
 // A write with W=all waits for a paused node and succeeds once that node resumes. The paused node
 // acknowledges no writes of its own.
 func TestPausedNodeDeliversLate(t *testing.T) {
-	inBubble(t, 3, 41, func(t *testing.T, ctx context.Context, c *Cluster) {
-		put(t, ctx, c, "n1", "notes", "k", "before", "", coordinator.Options{W: coordinator.QuorumAll})
-		c.Pause("n2")
+	simulate(t, newOptions(3, 41, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "before", Options: writeAll()})
+		h.Pause("n2")
 		began := time.Now()
 		var wg sync.WaitGroup
 		var err error
 		wg.Go(func() {
-			_, err = c.Node("n1").Requests().Write(ctx, coordinator.WriteRequest{
+			_, err = h.Node("n1").Requests().Write(h.Ctx, coordinator.WriteRequest{
 				Keyspace: "notes", Key: []byte("k"), Value: causal.Value{Bytes: []byte("after")},
 				Options: coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true},
 			})
 		})
 		time.Sleep(400 * time.Millisecond)
-		if _, err := write(ctx, c, "n2", "notes", "other", "v", "", coordinator.Options{}); err == nil {
+		if _, err := h.TryPut(Call{Via: "n2", Keyspace: "notes", Key: "other", Value: "v"}); err == nil {
 			t.Error("a paused node acknowledged a write")
 		}
-		c.Resume("n2")
+		h.Resume("n2")
 		wg.Wait()
 		if took := time.Since(began); err != nil || took < 400*time.Millisecond {
 			t.Errorf("got %v after %v, want success after at least 400ms", err, took)
 		}
 		eventually(t, 10*time.Second, "n2 accepts writes again", func() error {
-			_, err := write(ctx, c, "n2", "notes", "other", "v", "", coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true})
+			_, err := h.TryPut(Call{Via: "n2", Keyspace: "notes", Key: "other", Value: "v", Options: coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true}})
 			return err
 		})
-		c.Pause("n3")
-		if err := c.Crash(ctx, "n3", 50); err != nil {
+		h.Pause("n3")
+		if err := h.Cluster.Crash(h.Ctx, "n3", 50); err != nil {
 			t.Fatal("crash of a paused node:", err)
 		}
-		assert.OK(t, c.Start(ctx, "n3"))
-	}, keyspace("notes", config.PolicySiblings))
+		h.Start("n3")
+	})
 }
 
 // A slow link delays only the requests that depend on it.
 func TestSlowLink(t *testing.T) {
-	inBubble(t, 3, 42, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 42, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
 		took := func(id string) time.Duration {
 			began := time.Now()
-			put(t, ctx, c, id, "notes", "k", "v", "", coordinator.Options{W: 2, PrimariesOnly: true})
+			h.Put(Call{Via: id, Keyspace: "notes", Key: "k", Value: "v", Options: coordinator.Options{W: 2, PrimariesOnly: true}})
 			return time.Since(began)
 		}
-		c.Slow(peer.Faults{MinDelay: 150 * time.Millisecond, MaxDelay: 160 * time.Millisecond}, "n3")
+		h.Slow(peer.Faults{MinDelay: 150 * time.Millisecond, MaxDelay: 160 * time.Millisecond}, "n3")
 		if fast, slow := took("n1"), took("n3"); fast > 20*time.Millisecond || slow < 300*time.Millisecond {
 			t.Errorf("writes took %v via n1 and %v via the slow n3, want at most 20ms and at least 300ms", fast, slow)
 		}
-		c.ClearSlow()
+		h.ClearSlow()
 		if d := took("n3"); d > 20*time.Millisecond {
 			t.Errorf("write took %v after the link recovered, want at most 20ms", d)
 		}
-	}, keyspace("notes", config.PolicyLWW))
+	})
 }
 
 // handlerFunc adapts a function to peer.Handler.
@@ -124,23 +124,23 @@ func TestReorder(t *testing.T) {
 
 // If the skew is too small to be corrected, the earlier write can win.
 func TestLWWWithSmallClockSkew(t *testing.T) {
-	inBubble(t, 3, 44, func(t *testing.T, ctx context.Context, c *Cluster) {
-		c.SetClock("n1", 1800*time.Millisecond, 0)
-		c.Cut([]string{"n1"}, []string{"n2", "n3"})
-		put(t, ctx, c, "n1", "notes", "k", "early", "", coordinator.Options{W: 1})
+	simulate(t, newOptions(3, 44, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
+		h.SetClock("n1", 1800*time.Millisecond, 0)
+		h.Cut([]string{"n1"}, []string{"n2", "n3"})
+		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "early", Options: coordinator.Options{W: 1}})
 		time.Sleep(time.Second)
-		put(t, ctx, c, "n2", "notes", "k", "late", "", coordinator.Options{W: 1})
-		c.Heal()
+		h.Put(Call{Via: "n2", Keyspace: "notes", Key: "k", Value: "late", Options: coordinator.Options{W: 1}})
+		h.Heal()
 		time.Sleep(5 * time.Second)
-		if a := get(t, ctx, c, "n3", "notes", "k", coordinator.Options{R: coordinator.QuorumAll}); a.Value == nil || string(a.Value.Bytes) != "early" {
+		if a := h.Get(Call{Via: "n3", Keyspace: "notes", Key: "k", Options: coordinator.Options{R: coordinator.QuorumAll}}); a.Value == nil || string(a.Value.Bytes) != "early" {
 			t.Errorf("got %+v, want the earlier write", a)
 		}
-		c.SetClock("n1", 0, 0.1)
+		h.SetClock("n1", 0, 0.1)
 		time.Sleep(10 * time.Second)
-		if off := time.Until(c.clocks["n1"].now().Round(0)); off < 900*time.Millisecond || off > 1100*time.Millisecond {
+		if off := time.Until(h.clocks["n1"].now().Round(0)); off < 900*time.Millisecond || off > 1100*time.Millisecond {
 			t.Errorf("clock drifted by %v in 10s, want about 1s", off)
 		}
-	}, keyspace("notes", config.PolicyLWW))
+	})
 }
 
 // Setting the wall clock does not affect the monotonic clock.
@@ -158,19 +158,21 @@ func TestReading(t *testing.T) {
 // After a restart with an earlier clock, a node's writes appear to predate the garbage collection
 // fence. The node must recover once its peers report that.
 func TestClockSetBackIsNotFencedOff(t *testing.T) {
-	inTunedBubble(t, 3, 46, fastGC, func(t *testing.T, ctx context.Context, c *Cluster) {
+	o := newOptions(3, 46, keyspace("notes", config.PolicySiblings))
+	fastGC(&o.Config.Limits)
+	simulate(t, o, func(t *testing.T, h *Harness) {
 		all := coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true}
-		put(t, ctx, c, "n1", "notes", "k", "v", "", all)
-		put(t, ctx, c, "n1", "notes", "k", "", "", all)
-		within(t, 10*time.Minute, "the tombstone is still there", func() bool { return countCopies(c, "notes") == 0 })
-		assert.OK(t, c.Stop(ctx, "n1"))
-		c.SetClock("n1", -time.Hour, 0)
-		assert.OK(t, c.Start(ctx, "n1"))
+		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "v", Options: all})
+		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "", Options: all})
+		within(t, 10*time.Minute, "the tombstone is still there", func() bool { return countCopies(h, "notes") == 0 })
+		h.Stop("n1")
+		h.SetClock("n1", -time.Hour, 0)
+		h.Start("n1")
 		within(t, 10*time.Second, "peers still reject the writes of n1", func() bool {
-			_, err := write(ctx, c, "n1", "notes", "k", "w", "", all)
+			_, err := h.TryPut(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "w", Options: all})
 			return err == nil
 		})
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }
 
 // If the write-ahead log fails, the store reports a fatal error and does not acknowledge the write.
@@ -212,70 +214,70 @@ func TestWALFailure(t *testing.T) {
 // After a fatal error, the simulated drive is cut off from the node's database. Closing the database
 // must still succeed.
 func TestStopWithHealthyDatabase(t *testing.T) {
-	inBubble(t, 3, 43, func(t *testing.T, ctx context.Context, c *Cluster) {
-		put(t, ctx, c, "n1", "notes", "k", "v", "", coordinator.Options{})
+	simulate(t, newOptions(3, 43, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "v"})
 		time.Sleep(time.Second)
-		c.disks["n1"].die() // as after a full disk while the identity was renewed
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+		h.disks["n1"].die() // as after a full disk while the identity was renewed
+		ctx, cancel := context.WithTimeout(h.Ctx, 5*time.Minute)
 		defer cancel()
-		assert.OK(t, c.Stop(ctx, "n1"))
-		assert.OK(t, c.Start(ctx, "n1"))
-	}, keyspace("notes", config.PolicySiblings))
+		assert.OK(t, h.Cluster.Stop(ctx, "n1"))
+		assert.OK(t, h.Cluster.Start(ctx, "n1"))
+	})
 }
 
 // A wiped node that has not finished anti-entropy is still recovering after a graceful restart.
 func TestRecoveringStateSurvivesRestart(t *testing.T) {
-	inBubble(t, 3, 47, func(t *testing.T, ctx context.Context, c *Cluster) {
-		put(t, ctx, c, "n2", "notes", "k", "v", "", coordinator.Options{})
+	simulate(t, newOptions(3, 47, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+		h.Put(Call{Via: "n2", Keyspace: "notes", Key: "k", Value: "v"})
 		stop := func() {
 			t.Helper()
-			assert.OK(t, c.Stop(ctx, "n1"))
+			h.Stop("n1")
 		}
 		start := func(boot func(context.Context, string) error, clean bool) {
 			t.Helper()
-			assert.OK(t, boot(ctx, "n1"))
-			if got := c.Node("n1").Disk().CleanBoot(); got != clean {
+			assert.OK(t, boot(h.Ctx, "n1"))
+			if got := h.Node("n1").Disk().CleanBoot(); got != clean {
 				t.Errorf("CleanBoot() = %t, want %t", got, clean)
 			}
 		}
 		stop()
-		c.Wipe("n1")
-		c.Cut([]string{"n1"}, []string{"n2", "n3"})
-		start(c.Boot, false)
+		h.Wipe("n1")
+		h.Cut([]string{"n1"}, []string{"n2", "n3"})
+		start(h.Cluster.Boot, false)
 		time.Sleep(time.Second)
 		stop()
-		c.Heal()
-		start(c.Start, false)
-		within(t, time.Minute, "n1 is still recovering", func() bool { return !c.Node("n1").Recovering() })
+		h.Heal()
+		start(h.Cluster.Start, false)
+		within(t, time.Minute, "n1 is still recovering", func() bool { return !h.Node("n1").Recovering() })
 		stop()
-		start(c.Start, true)
-	}, keyspace("notes", config.PolicySiblings))
+		start(h.Cluster.Start, true)
+	})
 }
 
 // Acknowledged writes survive a power loss at any point during startup.
 func TestCrashInBoot(t *testing.T) {
-	inBubble(t, 3, 45, func(t *testing.T, ctx context.Context, c *Cluster) {
-		put(t, ctx, c, "n1", "notes", "k", "v", "", coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true})
+	simulate(t, newOptions(3, 45, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "v", Options: coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true}})
 		bootCrashes := 0
 		for operations := range 24 {
-			assert.OK(t, c.Crash(ctx, "n2", 50))
-			early, err := c.CrashInBoot(ctx, "n2", operations, 100*(operations%2))
+			h.Crash("n2", 50)
+			early, err := h.CrashInBoot(h.Ctx, "n2", operations, 100*(operations%2))
 			if early {
 				bootCrashes++
 			} else if err != nil {
 				t.Fatal(err)
 			}
-			if err := c.Start(ctx, "n2"); err != nil {
+			if err := h.Cluster.Start(h.Ctx, "n2"); err != nil {
 				t.Fatalf("after %d operations: %v", operations, err)
 			}
-			if keys := c.Node("n2").Keys(); keys != 1 {
+			if keys := h.Node("n2").Keys(); keys != 1 {
 				t.Fatalf("crash after %d operations: got %d keys, want 1", operations, keys)
 			}
 		}
 		if bootCrashes < 10 {
 			t.Errorf("got %d crashes during startup, want at least 10", bootCrashes)
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }
 
 // partitionSums formats the key count and checksum of each partition of a node.
@@ -298,33 +300,33 @@ func TestFlippedBits(t *testing.T) {
 			panic(r)
 		}
 	}()
-	inBubble(t, 3, 46, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 46, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		resets := 0
 		hasTables := false // a new database gets its first table when it is reopened
 		stopped := make(chan error, 10)
-		c.opts.Fatal = func(_ string, err error) {
+		h.opts.Fatal = func(_ string, err error) {
 			failed.Store(true)
 			stopped <- err
 		}
 		boot := func() {
 			time.Sleep(time.Second) // the name of a discarded database has a timestamp in seconds
-			err := c.Boot(ctx, "n2")
+			err := h.Cluster.Boot(h.Ctx, "n2")
 			if errors.Is(err, store.ErrNeedsRepair) { // the store failed while the node was starting
 				t.Log("failed start of n2:", err)
-				c.abandon("n2")
-				err = c.Boot(ctx, "n2")
+				h.abandon("n2")
+				err = h.Cluster.Boot(h.Ctx, "n2")
 			}
 			hasTables = err == nil
 			if errors.Is(err, store.ErrUnusable) {
 				resets++
-				err = c.BootReset(ctx, "n2")
+				err = h.BootReset(h.Ctx, "n2")
 			}
 			assert.OK(t, err)
 		}
 		for i := range 24 {
-			put(t, ctx, c, "n1", "notes", fmt.Sprint(i), "v", "", coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true})
-			assert.OK(t, c.Crash(ctx, "n2", 0))
-			if n, err := c.FlipBits("n2", ".sst"); err != nil || (n == 0 && hasTables) {
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: fmt.Sprint(i), Value: "v", Options: coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true}})
+			h.Crash("n2", 0)
+			if n, err := h.FlipBits("n2", ".sst"); err != nil || (n == 0 && hasTables) {
 				t.Fatalf("FlipBits = %d, %v; want at least one flipped bit", n, err)
 			}
 			boot()
@@ -332,21 +334,21 @@ func TestFlippedBits(t *testing.T) {
 				select {
 				case err := <-stopped:
 					t.Log("fatal error on n2:", err)
-					if err := c.Crash(ctx, "n2", 0); err != nil {
+					if err := h.Cluster.Crash(h.Ctx, "n2", 0); err != nil {
 						t.Log("close after the fatal error:", err)
 					}
 					boot()
 				default:
 				}
-				mine, theirs := partitionSums(c.Node("n2")), partitionSums(c.Node("n1"))
+				mine, theirs := partitionSums(h.Node("n2")), partitionSums(h.Node("n1"))
 				if mine != theirs {
 					return fmt.Errorf("n2 has %s, n1 has %s", mine, theirs)
 				}
-				return c.Node("n2").Readiness()
+				return h.Node("n2").Readiness()
 			})
 		}
 		if resets == 0 {
 			t.Error("no flipped bit made the database unusable")
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }

@@ -29,9 +29,7 @@ type history struct {
 
 // faultRun drives one cluster through random writes and faults.
 type faultRun struct {
-	t   *testing.T
-	ctx context.Context
-	c   *Cluster
+	h   *Harness
 	rng *rand.Rand
 	ids []string
 	history
@@ -45,7 +43,7 @@ func (f *faultRun) logf(format string, args ...any) {
 // randomNode returns a random running node.
 func (f *faultRun) randomNode() string {
 	for {
-		if id := f.ids[f.rng.IntN(len(f.ids))]; f.c.Node(id) != nil {
+		if id := f.ids[f.rng.IntN(len(f.ids))]; f.h.Node(id) != nil {
 			return id
 		}
 	}
@@ -59,15 +57,15 @@ func (f *faultRun) write() {
 	token := ""
 	var seen []string
 	if f.rng.IntN(2) == 0 {
-		ctx, cancel := context.WithTimeout(f.ctx, 2*time.Second)
-		a, err := f.c.Node(id).Requests().Get(ctx, coordinator.ReadRequest{Keyspace: "notes", Key: []byte(key)})
+		ctx, cancel := context.WithTimeout(f.h.Ctx, 2*time.Second)
+		a, err := f.h.Node(id).Requests().Get(ctx, coordinator.ReadRequest{Keyspace: "notes", Key: []byte(key)})
 		cancel()
 		if err == nil {
 			token = a.Token
 			seen = responseValues(a)
 		}
 	}
-	_, err := write(f.ctx, f.c, id, "notes", key, value, token, coordinator.Options{})
+	_, err := f.h.TryPut(Call{Via: id, Keyspace: "notes", Key: key, Value: value, Token: token})
 	f.logf("write %s=%s via %s over %v: %v", key, value, id, seen, err)
 	for _, v := range seen {
 		f.replaced[v] = true
@@ -96,44 +94,44 @@ func (f *faultRun) fault() {
 		order := slices.Clone(f.ids)
 		f.rng.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 		f.logf("cut %v | %v", order[:k], order[k:])
-		f.c.Cut(order[:k], order[k:])
+		f.h.Cut(order[:k], order[k:])
 	case 1:
 		f.logf("heal")
-		f.c.Heal()
+		f.h.Heal()
 	case 2:
 		id := f.randomNode()
 		f.logf("crash %s", id)
-		if err := f.c.Crash(f.ctx, id, f.rng.IntN(101)); err != nil {
+		if err := f.h.Cluster.Crash(f.h.Ctx, id, f.rng.IntN(101)); err != nil {
 			f.logf("close after power loss: %v", err)
 		}
-		assert.OK(f.t, f.c.Start(f.ctx, id))
+		f.h.Start(id)
 	case 3:
 		faults := peer.Faults{MinDelay: 50 * time.Microsecond, MaxDelay: time.Duration(1+f.rng.IntN(100)) * time.Millisecond, Loss: 0.05 * float64(f.rng.IntN(3)), Duplicate: 0.05 * float64(f.rng.IntN(3))}
 		f.logf("network %+v", faults)
-		f.c.Network.SetFaults(faults)
+		f.h.Network.SetFaults(faults)
 	}
 }
 
 // check heals the cluster, waits for it to converge and compares every replica with the history.
 func (f *faultRun) check() {
-	f.c.Heal()
-	f.c.Network.SetFaults(peer.Faults{MinDelay: 50 * time.Microsecond, MaxDelay: time.Millisecond})
+	f.h.Heal()
+	f.h.Network.SetFaults(peer.Faults{MinDelay: 50 * time.Microsecond, MaxDelay: time.Millisecond})
 	time.Sleep(30 * time.Second)
 	for i := range 4 {
 		key := fmt.Sprint("k", i)
 		for range 2 { // the second read sees what the first one repaired
-			get(f.t, f.ctx, f.c, f.ids[0], "notes", key, coordinator.Options{R: coordinator.QuorumAll})
+			f.h.Get(Call{Via: f.ids[0], Keyspace: "notes", Key: key, Options: coordinator.Options{R: coordinator.QuorumAll}})
 			time.Sleep(5 * time.Second)
 		}
-		a := get(f.t, f.ctx, f.c, f.ids[1], "notes", key, coordinator.Options{})
+		a := f.h.Get(Call{Via: f.ids[1], Keyspace: "notes", Key: key})
 		got := responseValues(a)
 		for _, v := range f.acked[key] {
 			if !slices.Contains(got, v) && !f.replaced[v] {
-				f.t.Errorf("%s: acknowledged write %s was lost; got %v", key, v, got)
+				f.h.Errorf("%s: acknowledged write %s was lost; got %v", key, v, got)
 			}
 		}
-		e, err := f.c.Node(f.ids[0]).Requests().Explain(f.ctx, "notes", []byte(key))
-		assert.OK(f.t, err)
+		e, err := f.h.Node(f.ids[0]).Requests().Explain(f.h.Ctx, "notes", []byte(key))
+		f.h.Must(err)
 		f.compare(key, e)
 	}
 }
@@ -142,11 +140,11 @@ func (f *faultRun) check() {
 func (f *faultRun) compare(key string, e schema.Explanation) {
 	for _, r := range e.Replicas {
 		if r.HintFor != "" {
-			f.t.Errorf("%s: %s still keeps a hint for %s", key, r.Node, r.HintFor)
+			f.h.Errorf("%s: %s still keeps a hint for %s", key, r.Node, r.HintFor)
 			continue
 		}
 		if fmt.Sprint(r.Context, r.Versions) != fmt.Sprint(e.Replicas[0].Context, e.Replicas[0].Versions) {
-			f.t.Errorf("%s: %s and %s differ:\n%v\n%v", key, r.Node, e.Replicas[0].Node, r.Versions, e.Replicas[0].Versions)
+			f.h.Errorf("%s: %s and %s differ:\n%v\n%v", key, r.Node, e.Replicas[0].Node, r.Versions, e.Replicas[0].Versions)
 		}
 	}
 }
@@ -158,8 +156,8 @@ func TestRandomFaults(t *testing.T) {
 	for seed := range *seeds {
 		nodes := 3 + int(seed%3)
 		t.Run(fmt.Sprintf("seed %d, %d nodes", seed, nodes), func(t *testing.T) {
-			inBubble(t, nodes, seed, func(t *testing.T, ctx context.Context, c *Cluster) {
-				f := &faultRun{t: t, ctx: ctx, c: c, rng: rand.New(rand.NewPCG(seed, 2)), history: history{acked: map[string][]string{}, replaced: map[string]bool{}}}
+			simulate(t, newOptions(nodes, seed, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+				f := &faultRun{h: h, rng: rand.New(rand.NewPCG(seed, 2)), history: history{acked: map[string][]string{}, replaced: map[string]bool{}}}
 				for i := range nodes {
 					f.ids = append(f.ids, fmt.Sprint("n", i+1))
 				}
@@ -183,7 +181,7 @@ func TestRandomFaults(t *testing.T) {
 						t.Log(l)
 					}
 				}
-			}, keyspace("notes", config.PolicySiblings))
+			})
 		})
 	}
 }
@@ -191,60 +189,60 @@ func TestRandomFaults(t *testing.T) {
 // A node restored from a disk snapshot must not issue dots under the identity that it used after the
 // snapshot was taken.
 func TestRestoredSnapshotGetsNewIdentity(t *testing.T) {
-	inBubble(t, 3, 42, func(t *testing.T, ctx context.Context, c *Cluster) {
-		assert.OK(t, c.Stop(ctx, "n1"))
-		backup := c.Backup("n1")
-		assert.OK(t, c.Start(ctx, "n1"))
+	simulate(t, newOptions(3, 42, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+		h.Stop("n1")
+		backup := h.Backup("n1")
+		h.Start("n1")
 		time.Sleep(time.Second)
-		put(t, ctx, c, "n1", "notes", "k", "after the backup", "", coordinator.Options{})
-		assert.OK(t, c.Stop(ctx, "n1"))
-		c.Restore("n1", backup)
-		assert.OK(t, c.Start(ctx, "n1"))
+		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "after the backup"})
+		h.Stop("n1")
+		h.Restore("n1", backup)
+		h.Start("n1")
 		time.Sleep(time.Second)
-		put(t, ctx, c, "n1", "notes", "k", "after the restore", "", coordinator.Options{})
+		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "after the restore"})
 		time.Sleep(time.Second)
-		got := responseValues(get(t, ctx, c, "n2", "notes", "k", coordinator.Options{R: coordinator.QuorumAll}))
+		got := responseValues(h.Get(Call{Via: "n2", Keyspace: "notes", Key: "k", Options: coordinator.Options{R: coordinator.QuorumAll}}))
 		slices.Sort(got)
 		if fmt.Sprint(got) != "[after the backup after the restore]" {
 			t.Fatalf("got siblings %q, want both writes", got)
 		}
 		time.Sleep(time.Second)
-		e, err := c.Node("n2").Requests().Explain(ctx, "notes", []byte("k"))
+		e, err := h.Node("n2").Requests().Explain(h.Ctx, "notes", []byte("k"))
 		if err != nil || len(e.Replicas[0].Context) != 2 {
 			t.Fatalf("got context %+v, %v; want a second actor for the restored disk", e.Replicas[0].Context, err)
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }
 
 // A write that is forwarded to a slow primary and then to the next one is applied only once.
 // Otherwise a delete with the write's context would miss the duplicate.
 func TestForwardedWriteIsAppliedOnce(t *testing.T) {
 	for seed := range uint64(6) {
-		inBubble(t, 5, 100+seed, func(t *testing.T, ctx context.Context, c *Cluster) {
+		simulate(t, newOptions(5, 100+seed, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 			const first, proxy = "n2", "n5"
 			slow := peer.Faults{MinDelay: 150 * time.Millisecond, MaxDelay: 700 * time.Millisecond, Duplicate: 0.5}
-			c.Network.SetLink(proxy, first, slow)
-			c.Network.SetLink(first, proxy, slow)
+			h.Network.SetLink(proxy, first, slow)
+			h.Network.SetLink(first, proxy, slow)
 			var keys []string
 			for i := 0; len(keys) < 6; i++ {
 				key := fmt.Sprint("k", i)
-				at, err := c.Node("n1").Requests().Locate("notes", []byte(key))
+				at, err := h.Node("n1").Requests().Locate("notes", []byte(key))
 				assert.OK(t, err)
 				if at.PreferenceList[0] != first || slices.Contains(at.PreferenceList[:3], proxy) {
 					continue
 				}
 				keys = append(keys, key)
-				token := put(t, ctx, c, proxy, "notes", key, "v", "", coordinator.Options{})
-				put(t, ctx, c, at.PreferenceList[1], "notes", key, "", token, coordinator.Options{})
+				token := h.Put(Call{Via: proxy, Keyspace: "notes", Key: key, Value: "v"})
+				h.Put(Call{Via: at.PreferenceList[1], Keyspace: "notes", Key: key, Value: "", Token: token})
 				time.Sleep(3 * time.Second) // until the slow primary is tried again
 			}
-			c.Heal()
-			waitConverged(t, c)
+			h.Heal()
+			waitConverged(h)
 			for _, key := range keys {
-				if a := get(t, ctx, c, "n1", "notes", key, coordinator.Options{R: 3}); a.Found() {
+				if a := h.Get(Call{Via: "n1", Keyspace: "notes", Key: key, Options: coordinator.Options{R: 3}}); a.Found() {
 					t.Errorf("seed %d: %s reappeared after its delete: %+v", seed, key, a)
 				}
 			}
-		}, keyspace("notes", config.PolicySiblings))
+		})
 	}
 }

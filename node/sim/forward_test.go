@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"testing"
 
 	"dynamo/node/cluster"
@@ -15,13 +14,13 @@ import (
 func TestForwardedWriteToNodeWithStaleMetadata(t *testing.T) {
 	unbound := keyspace("ks", config.PolicySiblings)
 	unbound.Ancestors = true
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 1, unbound), func(t *testing.T, h *Harness) {
 		for _, name := range []string{"unknown", "ks"} {
 			target := wire.Target{Keyspace: name, KeyspaceID: cluster.KeyspaceID(name, 1), Key: []byte("k")}
-			_, err := c.Node("n1").Requests().HandleChange(ctx, "n2", &wire.Change{Write: wire.Write{Target: target}, Operation: true})
+			_, err := h.Node("n1").Requests().HandleChange(h.Ctx, "n2", &wire.Change{Write: wire.Write{Target: target}, Operation: true})
 			if !isCode(err, problem.NotReady) {
 				t.Errorf("keyspace %s: got %v, want not_ready", name, err)
 			}
 		}
-	}, unbound)
+	})
 }

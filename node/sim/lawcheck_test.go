@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"encoding/hex"
 	"fmt"
 	"os"
@@ -58,25 +57,27 @@ func moduleWithMerge(response []byte, code ...byte) []byte {
 // An upload is checked against the siblings stored in the keyspace, even among many values that the
 // module rejects. Without usable values, the outcome is "untested".
 func TestUploadIsCheckedOnLiveConflicts(t *testing.T) {
-	inLawBubble(t, 3, 41, func(*config.Limits) {}, func(t *testing.T, ctx context.Context, c *Cluster) {
+	o := newOptions(3, 41, keyspace("notes", config.PolicySiblings))
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
 		all := coordinator.Options{W: coordinator.QuorumAll}
 		check := func(module []byte, mode string) (schema.ResolverCheck, error) {
 			t.Helper()
-			up, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: module, Check: mode, Inactive: true})
+			up, err := h.Node("n1").Resolvers().Upload(h.Ctx, "notes", schema.Upload{Module: module, Check: mode, Inactive: true})
 			return up.Check, err
 		}
 		if got, err := check(cartModule(t), schema.CheckStrict); err != nil || got.Outcome != "untested" || !strings.Contains(got.Detail, "needs two different values") {
 			t.Fatalf("empty keyspace: got %+v, %v; want untested", got, err)
 		}
 		for i := range 70 {
-			put(t, ctx, c, "n1", "notes", fmt.Sprint("junk", i), fmt.Sprint("no cart ", i), "", all)
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: fmt.Sprint("junk", i), Value: fmt.Sprint("no cart ", i), Options: all})
 		}
 		got, err := check(cartModule(t), schema.CheckStrict)
 		if err != nil || got.Outcome != "untested" || got.Failed == 0 || !strings.Contains(got.Detail, "refused or failed all") {
 			t.Fatalf("only rejected values: got %+v, %v; want untested", got, err)
 		}
 		for _, v := range []string{apples, pears, `{"items":{"apple":5,"fig":1}}`} {
-			put(t, ctx, c, "n2", "notes", "cart", v, "", all)
+			h.Put(Call{Via: "n2", Keyspace: "notes", Key: "cart", Value: v, Options: all})
 		}
 		if got, err = check(cartModule(t), schema.CheckStrict); err != nil || got.Outcome != "lawful" || got.Evidence == 0 {
 			t.Fatalf("conflicting carts: got %+v, %v; want lawful", got, err)
@@ -87,42 +88,44 @@ func TestUploadIsCheckedOnLiveConflicts(t *testing.T) {
 		if e := err.(*problem.Error); e.Check == nil || e.Check.Law != laws.Commutative || len(e.Check.Inputs) < 2 {
 			t.Errorf("got %+v, want a structured counterexample", e.Check)
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }
 
 // An upload to an empty keyspace stays untested until samples are provided. Any node can run that
 // check.
 func TestCheckWithSamples(t *testing.T) {
-	inLawBubble(t, 3, 42, func(*config.Limits) {}, func(t *testing.T, ctx context.Context, c *Cluster) {
+	o := newOptions(3, 42, keyspace("notes", config.PolicySiblings))
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
 		upload := func(module []byte, inactive bool) string {
 			t.Helper()
-			up, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: module, Check: schema.CheckWarn, Inactive: inactive})
+			up, err := h.Node("n1").Resolvers().Upload(h.Ctx, "notes", schema.Upload{Module: module, Check: schema.CheckWarn, Inactive: inactive})
 			if err != nil || up.Check.Outcome != "untested" {
 				t.Fatalf("Upload = %+v, %v; want untested", up, err)
 			}
 			return up.SHA256
 		}
-		n2 := c.Node("n2").Resolvers()
+		n2 := h.Node("n2").Resolvers()
 		samples := [][]byte{[]byte(apples), []byte(pears), []byte(`{"items":{"apple":5,"fig":1}}`)}
-		up, err := n2.Upload(ctx, "notes", schema.Upload{Module: cartModule(t), Check: schema.CheckStrict, Samples: samples, Inactive: true})
+		up, err := n2.Upload(h.Ctx, "notes", schema.Upload{Module: cartModule(t), Check: schema.CheckStrict, Samples: samples, Inactive: true})
 		if err != nil || up.Check.Outcome != "lawful" {
 			t.Errorf("upload with samples: got %+v, %v; want lawful", up, err)
 		}
-		if _, err := n2.Check(ctx, "notes", "", samples); !isCode(err, problem.NotFound) {
+		if _, err := n2.Check(h.Ctx, "notes", "", samples); !isCode(err, problem.NotFound) {
 			t.Errorf("without a resolver: got %v, want not_found", err)
 		}
 		cart, last := upload(cartModule(t), true), upload(selectModule(1), true)
-		if got, err := n2.Check(ctx, "notes", cart, samples); err != nil || got.Outcome != "lawful" || got.Tested == 0 {
+		if got, err := n2.Check(h.Ctx, "notes", cart, samples); err != nil || got.Outcome != "lawful" || got.Tested == 0 {
 			t.Errorf("with samples: got %+v, %v; want lawful", got, err)
 		}
-		if got, err := n2.Check(ctx, "notes", cart, nil); err != nil || got.Outcome != "untested" {
+		if got, err := n2.Check(h.Ctx, "notes", cart, nil); err != nil || got.Outcome != "untested" {
 			t.Errorf("without samples: got %+v, %v; want untested", got, err)
 		}
-		if got, err := n2.Check(ctx, "notes", last, samples); err != nil || got.Outcome != "unlawful" || len(got.Inputs) < 2 {
+		if got, err := n2.Check(h.Ctx, "notes", last, samples); err != nil || got.Outcome != "unlawful" || len(got.Inputs) < 2 {
 			t.Errorf("order-dependent module: got %+v, %v; want unlawful", got, err)
 		}
 		upload(cartModule(t), false)
-		if got, err := n2.Check(ctx, "notes", "", samples); err != nil || got.Outcome != "lawful" {
+		if got, err := n2.Check(h.Ctx, "notes", "", samples); err != nil || got.Outcome != "lawful" {
 			t.Errorf("active version: got %+v, %v; want lawful", got, err)
 		}
 		for _, bad := range []struct {
@@ -135,11 +138,11 @@ func TestCheckWithSamples(t *testing.T) {
 			{"notes", strings.Repeat("0", 63) + "1", samples, problem.NotFound},
 			{"notes", cart, [][]byte{make([]byte, 2<<20)}, problem.TooLarge},
 		} {
-			if _, err := n2.Check(ctx, bad.keyspace, bad.candidate, bad.samples); !isCode(err, bad.code) {
+			if _, err := n2.Check(h.Ctx, bad.keyspace, bad.candidate, bad.samples); !isCode(err, bad.code) {
 				t.Errorf("%s %s: got %v, want %s", bad.keyspace, bad.candidate, err, bad.code)
 			}
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }
 
 // maxFirstByteModule returns a module that selects the sibling with the greatest first byte. The
@@ -158,15 +161,17 @@ func maxFirstByteModule(t *testing.T) []byte {
 // A version that breaks a law only on generated values is activated. It collapses siblings as long
 // as the laws hold for those siblings.
 func TestViolationOnGeneratedValuesIsInconclusive(t *testing.T) {
-	fewSiblings := func(l *config.Limits) { l.MaxSiblings = 3 }
-	inLawBubble(t, 3, 43, fewSiblings, func(t *testing.T, ctx context.Context, c *Cluster) {
+	o := newOptions(3, 43, keyspace("notes", config.PolicySiblings))
+	o.Config.Limits.MaxSiblings = 3
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
 		all := coordinator.Options{W: coordinator.QuorumAll}
 		upload := func(check string, samples ...string) (schema.ResolverUpload, error) {
 			u := schema.Upload{Module: maxFirstByteModule(t), Check: check}
 			for _, s := range samples {
 				u.Samples = append(u.Samples, []byte(s))
 			}
-			return c.Node("n1").Resolvers().Upload(ctx, "notes", u)
+			return h.Node("n1").Resolvers().Upload(h.Ctx, "notes", u)
 		}
 		if up, err := upload(schema.CheckSamples, "ann", "bob", "bea"); !isCode(err, problem.ResolverUnlawful) {
 			t.Fatalf("violation on the samples: got %+v, %v; want resolver_unlawful", up, err)
@@ -180,16 +185,16 @@ func TestViolationOnGeneratedValuesIsInconclusive(t *testing.T) {
 			t.Fatalf("strict check: got %+v, %v; want inconclusive", up, err)
 		}
 		for _, v := range []string{"a", "b", "c", "d", "e", "f", "g", "h"} {
-			put(t, ctx, c, "n1", "notes", "letters", v, "", all)
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: "letters", Value: v, Options: all})
 		}
-		if a := get(t, ctx, c, "n2", "notes", "letters", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != "h" || a.Count > 3 {
+		if a := h.Get(Call{Via: "n2", Keyspace: "notes", Key: "letters"}); a.Value == nil || string(a.Value.Bytes) != "h" || a.Count > 3 {
 			t.Errorf("got %+v, want h from at most 3 siblings", a)
 		}
 		for i := range 8 {
-			put(t, ctx, c, "n1", "notes", "same", fmt.Sprint("x", i), "", all)
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: "same", Value: fmt.Sprint("x", i), Options: all})
 		}
-		if a := get(t, ctx, c, "n1", "notes", "same", coordinator.Options{}); len(a.Siblings) != 8 || a.ResolverError != conflict.CodeQuarantined {
+		if a := h.Get(Call{Via: "n1", Keyspace: "notes", Key: "same"}); len(a.Siblings) != 8 || a.ResolverError != conflict.CodeQuarantined {
 			t.Errorf("merge that breaks a law: got %+v, want 8 siblings and a quarantine", a)
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }

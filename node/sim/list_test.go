@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -18,16 +17,16 @@ func TestListMetaWithLargeValues(t *testing.T) {
 	if raceEnabled || testing.Short() {
 		t.Skip("too slow for short mode and the race detector")
 	}
-	inBubble(t, 3, 43, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 43, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		all := coordinator.Options{W: coordinator.QuorumAll}
 		const keys, large = 40, 900 << 10
 		for i := range keys {
-			put(t, ctx, c, "n1", "notes", fmt.Sprintf("k%02d", i), strings.Repeat("x", large+i), "", all)
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: fmt.Sprintf("k%02d", i), Value: strings.Repeat("x", large+i), Options: all})
 		}
-		put(t, ctx, c, "n1", "notes", "k00", "newer", "", all)
+		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k00", Value: "newer", Options: all})
 		pages, seen := 0, 0
 		for after := []byte(nil); ; pages++ {
-			page, err := c.Node("n2").Requests().List(ctx, coordinator.ListRequest{Keyspace: "notes", After: after, Limit: 1000, Meta: true})
+			page, err := h.Node("n2").Requests().List(h.Ctx, coordinator.ListRequest{Keyspace: "notes", After: after, Limit: 1000, Meta: true})
 			assert.OK(t, err)
 			for _, e := range page.Entries {
 				want, siblings := large+seen, 0
@@ -47,62 +46,62 @@ func TestListMetaWithLargeValues(t *testing.T) {
 		if seen != keys || pages < 1 {
 			t.Errorf("got %d keys on %d pages, want %d on at least 2", seen, pages+1, keys)
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }
 
 // The last page has no cursor, even if it is full.
 func TestListLastPage(t *testing.T) {
-	inBubble(t, 3, 44, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 44, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		for _, key := range []string{"a", "b", "c", "d"} {
-			put(t, ctx, c, "n1", "notes", key, "x", "", coordinator.Options{W: coordinator.QuorumAll})
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: key, Value: "x", Options: writeAll()})
 		}
 		var after []byte
 		for _, want := range []string{"b", ""} {
-			page, err := c.Node("n2").Requests().List(ctx, coordinator.ListRequest{Keyspace: "notes", After: after, Limit: 2})
+			page, err := h.Node("n2").Requests().List(h.Ctx, coordinator.ListRequest{Keyspace: "notes", After: after, Limit: 2})
 			if err != nil || len(page.Entries) != 2 || string(page.Next) != want {
 				t.Fatalf("page after %q: got %d keys and cursor %q, want 2 and %q; error %v", after, len(page.Entries), page.Next, want, err)
 			}
 			after = page.Next
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }
 
 // Deleted keys before a page add no round trips to the listing.
 func TestListSkipsDeletedKeys(t *testing.T) {
-	inBubble(t, 3, 45, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 45, keyspace("jobs", config.PolicyLWW)), func(t *testing.T, h *Harness) {
 		const deleted = 400
 		for i := range deleted {
 			key := fmt.Sprintf("job%03d", i)
-			token := put(t, ctx, c, "n1", "jobs", key, "job", "", coordinator.Options{W: coordinator.QuorumAll})
-			put(t, ctx, c, "n1", "jobs", key, "", token, coordinator.Options{W: coordinator.QuorumAll})
+			token := h.Put(Call{Via: "n1", Keyspace: "jobs", Key: key, Value: "job", Options: writeAll()})
+			h.Put(Call{Via: "n1", Keyspace: "jobs", Key: key, Value: "", Token: token, Options: writeAll()})
 		}
-		put(t, ctx, c, "n1", "jobs", "next", "job", "", coordinator.Options{W: coordinator.QuorumAll})
+		h.Put(Call{Via: "n1", Keyspace: "jobs", Key: "next", Value: "job", Options: writeAll()})
 		for _, id := range []string{"n2", "n3"} {
-			c.Slow(peer.Faults{MinDelay: 5 * time.Millisecond, MaxDelay: 5 * time.Millisecond}, id)
+			h.Slow(peer.Faults{MinDelay: 5 * time.Millisecond, MaxDelay: 5 * time.Millisecond}, id)
 		}
 		for _, limit := range []int{1, 100} {
 			began := time.Now()
-			page, err := c.Node("n1").Requests().List(ctx, coordinator.ListRequest{Keyspace: "jobs", Limit: limit})
+			page, err := h.Node("n1").Requests().List(h.Ctx, coordinator.ListRequest{Keyspace: "jobs", Limit: limit})
 			if took := time.Since(began); err != nil || len(page.Entries) != 1 || string(page.Entries[0].Key) != "next" || page.Next != nil || took > 30*time.Millisecond {
 				t.Errorf("limit %d: got %d keys and cursor %q after %v, error %v; want only the live key within 30ms", limit, len(page.Entries), page.Next, took, err)
 			}
 		}
-	}, keyspace("jobs", config.PolicyLWW))
+	})
 }
 
 // One unresponsive or stale member neither delays a listing nor changes its result.
 func TestListWithOneNodeDown(t *testing.T) {
-	inBubble(t, 3, 46, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 46, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		tokens := make(map[string]string)
 		for _, key := range []string{"a", "b", "c", "d"} {
-			tokens[key] = put(t, ctx, c, "n1", "notes", key, "x", "", coordinator.Options{W: coordinator.QuorumAll})
+			tokens[key] = h.Put(Call{Via: "n1", Keyspace: "notes", Key: key, Value: "x", Options: writeAll()})
 		}
 		want := func(when, keys string, options coordinator.Options) {
 			t.Helper()
 			for _, id := range []string{"n1", "n2"} {
 				for _, values := range []bool{false, true} {
 					began, got := time.Now(), ""
-					page, err := c.Node(id).Requests().List(ctx, coordinator.ListRequest{Keyspace: "notes", Limit: 9, Values: values, Options: options})
+					page, err := h.Node(id).Requests().List(h.Ctx, coordinator.ListRequest{Keyspace: "notes", Limit: 9, Values: values, Options: options})
 					for _, e := range page.Entries {
 						got += string(e.Key)
 						if values && string(e.Answer.Value.Bytes) != "x" {
@@ -115,12 +114,12 @@ func TestListWithOneNodeDown(t *testing.T) {
 				}
 			}
 		}
-		c.Pause("n3")
-		put(t, ctx, c, "n1", "notes", "b", "", tokens["b"], coordinator.Options{})
-		put(t, ctx, c, "n2", "notes", "e", "x", "", coordinator.Options{})
+		h.Pause("n3")
+		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "b", Value: "", Token: tokens["b"]})
+		h.Put(Call{Via: "n2", Keyspace: "notes", Key: "e", Value: "x"})
 		want("n3 paused", "acde", coordinator.Options{})
-		c.Resume("n3")
+		h.Resume("n3")
 		want("n3 resumed", "acde", coordinator.Options{})
 		want("n3 resumed, r=all", "acde", coordinator.Options{R: coordinator.QuorumAll})
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }

@@ -1,13 +1,13 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/schema"
@@ -15,29 +15,29 @@ import (
 
 // rebuild stops all nodes, and starts the given ones with empty disks. They found a new cluster and
 // write the key carts/k, whose keyspace the old cluster does not have.
-func rebuild(t *testing.T, ctx context.Context, c *Cluster, ids ...string) {
-	t.Helper()
-	put(t, ctx, c, "n1", "notes", "old", "v", "", coordinator.Options{W: coordinator.QuorumAll})
+func rebuild(h *Harness, ids ...string) {
+	h.Helper()
+	h.Put(Call{Via: "n1", Keyspace: "notes", Key: "old", Value: "v", Options: writeAll()})
 	time.Sleep(3 * time.Second)
-	for _, n := range c.opts.Config.Nodes {
-		requireNoErrors(t, c.Stop(ctx, n.ID))
+	for _, n := range h.opts.Config.Nodes {
+		h.Stop(n.ID)
 	}
 	for _, id := range ids {
-		c.Wipe(id)
-		requireNoErrors(t, c.Boot(ctx, id))
+		h.Wipe(id)
+		h.Boot(id)
 	}
 	time.Sleep(10 * time.Second)
-	_, _, err := c.Node(ids[0]).Keyspaces().PutKeyspace(ctx, "carts", schema.KeyspaceChange{})
-	requireNoErrors(t, err)
-	put(t, ctx, c, ids[0], "carts", "k", "v", "", coordinator.Options{W: 1})
+	_, _, err := h.Node(ids[0]).Keyspaces().PutKeyspace(h.Ctx, "carts", schema.KeyspaceChange{})
+	h.Must(err)
+	h.Put(Call{Via: ids[0], Keyspace: "carts", Key: "k", Value: "v", Options: coordinator.Options{W: 1}})
 	time.Sleep(3 * time.Second)
 }
 
-func expectRefusal(t *testing.T, c *Cluster, id string, texts ...string) {
-	t.Helper()
-	err := c.Node(id).Readiness()
+func expectRefusal(h *Harness, id string, texts ...string) {
+	h.Helper()
+	err := h.Node(id).Readiness()
 	if err == nil || slices.ContainsFunc(texts, func(s string) bool { return !strings.Contains(err.Error(), s) }) {
-		t.Errorf("%s reports %v, want %q", id, err, texts)
+		h.Errorf("%s reports %v, want %q", id, err, texts)
 	}
 }
 
@@ -49,34 +49,34 @@ func TestMajorityKeepsServing(t *testing.T) {
 	}
 	for _, size := range []struct{ nodes, old int }{{3, 1}, {5, 1}, {5, 2}} {
 		t.Run(fmt.Sprintf("%d of %d old", size.old, size.nodes), func(t *testing.T) {
-			inBubble(t, size.nodes, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+			simulate(t, newOptions(size.nodes, 1, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
 				var all []string
-				for _, n := range c.opts.Config.Nodes {
+				for _, n := range h.opts.Config.Nodes {
 					all = append(all, n.ID)
 				}
 				old, fresh := all[:size.old], all[size.old:]
-				rebuild(t, ctx, c, fresh...)
+				rebuild(h, fresh...)
 				play := func(order []string, gap time.Duration) {
 					for _, id := range order {
-						if c.Node(id) == nil {
-							requireNoErrors(t, c.Boot(ctx, id))
+						if h.Node(id) == nil {
+							h.Boot(id)
 						}
 						time.Sleep(gap)
 					}
 					time.Sleep(4 * time.Second)
 					for _, id := range old {
-						expectRefusal(t, c, id, "another cluster", "--discard-data", "nowhere else")
+						expectRefusal(h, id, "another cluster", "--discard-data", "nowhere else")
 					}
 					for _, id := range fresh {
-						if err := c.Node(id).Readiness(); err != nil {
+						if err := h.Node(id).Readiness(); err != nil {
 							t.Fatalf("order %v, gap %v: %s: %v", order, gap, id, err)
 						}
-						if a := get(t, ctx, c, id, "carts", "k", coordinator.Options{R: 1}); a.Value == nil {
+						if a := h.Get(Call{Via: id, Keyspace: "carts", Key: "k", Options: coordinator.Options{R: 1}}); a.Value == nil {
 							t.Errorf("order %v, gap %v: %s does not find the key", order, gap, id)
 						}
 					}
 					for _, id := range all {
-						requireNoErrors(t, c.Stop(ctx, id))
+						h.Stop(id)
 					}
 				}
 				play(all, 0) // the new nodes are still running
@@ -84,7 +84,7 @@ func TestMajorityKeepsServing(t *testing.T) {
 				for _, order := range interleavings(old, fresh) {
 					play(order, 1500*time.Millisecond)
 				}
-			}, keyspace("notes", config.PolicyLWW))
+			})
 		})
 	}
 }
@@ -105,25 +105,26 @@ func interleavings(a, b []string) (out [][]string) {
 
 // Two of five nodes that have founded a cluster on empty disks do not outvote one intact member.
 func TestWipedMinorityIsQuarantined(t *testing.T) {
-	inBubble(t, 5, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-		rebuild(t, ctx, c, "n1", "n2")
-		requireNoErrors(t, c.Start(ctx, "n3"))
+	simulate(t, newOptions(5, 1, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
+		rebuild(h, "n1", "n2")
+		h.Start("n3")
 		time.Sleep(4 * time.Second)
-		requireNoErrors(t, c.Node("n3").Readiness())
-		expectRefusal(t, c, "n1", "another cluster", "nowhere else")
-		expectRefusal(t, c, "n2", "another cluster", "nowhere else")
-	}, keyspace("notes", config.PolicyLWW))
+		assert.OK(t, h.Node("n3").Readiness())
+		expectRefusal(h, "n1", "another cluster", "nowhere else")
+		expectRefusal(h, "n2", "another cluster", "nowhere else")
+	})
 }
 
 // An empty node must not decide a tie between a new majority and an old disk.
 func TestEmptyNodeWaitsBetweenMajorityAndOldDisk(t *testing.T) {
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-		rebuild(t, ctx, c, "n1", "n2")
-		requireNoErrors(t, c.Stop(ctx, "n2"), c.Start(ctx, "n3"))
-		c.Wipe("n2")
-		requireNoErrors(t, c.Boot(ctx, "n2"))
+	simulate(t, newOptions(3, 1, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
+		rebuild(h, "n1", "n2")
+		h.Stop("n2")
+		h.Start("n3")
+		h.Wipe("n2")
+		h.Boot("n2")
 		time.Sleep(4 * time.Second)
-		requireNoErrors(t, c.Node("n1").Readiness())
-		expectRefusal(t, c, "n2", "two clusters")
-	}, keyspace("notes", config.PolicyLWW))
+		assert.OK(t, h.Node("n1").Readiness())
+		expectRefusal(h, "n2", "two clusters")
+	})
 }

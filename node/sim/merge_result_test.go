@@ -19,77 +19,69 @@ import (
 	"dynamo/plugins"
 )
 
-func writeAll() coordinator.Options { return coordinator.Options{W: coordinator.QuorumAll} }
-
-func send(ctx context.Context, c *Cluster, id string, req coordinator.WriteRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+func send(h *Harness, id string, req coordinator.WriteRequest) error {
+	ctx, cancel := context.WithTimeout(h.Ctx, 5*time.Second)
 	defer cancel()
 	req.Keyspace, req.Key = "ks", []byte("k")
-	_, err := c.Node(id).Requests().Write(ctx, req)
+	_, err := h.Node(id).Requests().Write(ctx, req)
 	return err
-}
-
-func builtinKeyspace(name string, ancestors bool) config.Keyspace {
-	ks := keyspace("ks", config.PolicyResolver)
-	ks.Resolver, ks.Ancestors = "builtin:"+name, ancestors
-	return ks
 }
 
 func TestIfMatchAcceptsETagOfSiblings(t *testing.T) {
 	for second, raw := range map[string]bool{`not a cart`: false, `{"items":{"milk":1}}`: true} {
-		inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-			put(t, ctx, c, "n1", "ks", "k", `{"items":{"tea":1}}`, "", writeAll())
-			put(t, ctx, c, "n2", "ks", "k", second, "", writeAll())
-			a, err := c.Node("n1").Requests().Get(ctx, coordinator.ReadRequest{Keyspace: "ks", Key: []byte("k"), Raw: raw})
+		simulate(t, newOptions(3, 1, builtinKeyspace("cart", false)), func(t *testing.T, h *Harness) {
+			h.Put(Call{Via: "n1", Keyspace: "ks", Key: "k", Value: `{"items":{"tea":1}}`, Options: writeAll()})
+			h.Put(Call{Via: "n2", Keyspace: "ks", Key: "k", Value: second, Options: writeAll()})
+			a, err := h.Node("n1").Requests().Get(h.Ctx, coordinator.ReadRequest{Keyspace: "ks", Key: []byte("k"), Raw: raw})
 			if err != nil || len(a.Siblings) != 2 {
 				t.Fatalf("got %+v, %v; want 2 siblings", a, err)
 			}
 			req := coordinator.WriteRequest{Token: a.Token, IfMatch: a.ETag, Value: causal.Value{Bytes: []byte(`{"items":{}}`)}}
-			if err := send(ctx, c, "n3", req); err != nil {
+			if err := send(h, "n3", req); err != nil {
 				t.Errorf("current ETag: %v", err)
 			}
-			if err := send(ctx, c, "n3", req); !isCode(err, problem.PreconditionFailed) {
+			if err := send(h, "n3", req); !isCode(err, problem.PreconditionFailed) {
 				t.Errorf("outdated ETag: got %v, want precondition_failed", err)
 			}
-		}, builtinKeyspace("cart", false))
+		})
 	}
 }
 
 func TestKeyThatMergesToDeletedIsAbsent(t *testing.T) {
 	for name, ancestors := range map[string]bool{"lww": false, "cart": true} {
-		inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-			first := put(t, ctx, c, "n1", "ks", "k", `{"items":{"milk":1,"tea":1}}`, "", writeAll())
-			put(t, ctx, c, "n1", "ks", "k", `{"items":{"tea":1}}`, first, writeAll())
+		simulate(t, newOptions(3, 1, builtinKeyspace(name, ancestors)), func(t *testing.T, h *Harness) {
+			first := h.Put(Call{Via: "n1", Keyspace: "ks", Key: "k", Value: `{"items":{"milk":1,"tea":1}}`, Options: writeAll()})
+			h.Put(Call{Via: "n1", Keyspace: "ks", Key: "k", Value: `{"items":{"tea":1}}`, Token: first, Options: writeAll()})
 			time.Sleep(time.Second)
-			assert.OK(t, send(ctx, c, "n2", coordinator.WriteRequest{Token: first, Value: causal.Value{Deleted: true}, Options: writeAll()}))
-			if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.Found() || !a.Deleted {
+			assert.OK(t, send(h, "n2", coordinator.WriteRequest{Token: first, Value: causal.Value{Deleted: true}, Options: writeAll()}))
+			if a := h.Get(Call{Via: "n3", Keyspace: "ks", Key: "k"}); a.Found() || !a.Deleted {
 				t.Errorf("%s: read: got %+v, want deleted", name, a)
 			}
-			if page, err := c.Node("n3").Requests().List(ctx, coordinator.ListRequest{Keyspace: "ks", Limit: 10}); err != nil || len(page.Entries) != 0 {
+			if page, err := h.Node("n3").Requests().List(h.Ctx, coordinator.ListRequest{Keyspace: "ks", Limit: 10}); err != nil || len(page.Entries) != 0 {
 				t.Errorf("%s: listing: got %+v, %v; want no keys", name, page, err)
 			}
-			if err := send(ctx, c, "n3", coordinator.WriteRequest{IfMatch: "*"}); !isCode(err, problem.PreconditionFailed) || !strings.Contains(err.Error(), "the key has no value") {
+			if err := send(h, "n3", coordinator.WriteRequest{IfMatch: "*"}); !isCode(err, problem.PreconditionFailed) || !strings.Contains(err.Error(), "the key has no value") {
 				t.Errorf("%s: If-Match: got %v, want precondition_failed because the key has no value", name, err)
 			}
-			if err := send(ctx, c, "n3", coordinator.WriteRequest{IfNoneMatch: true}); err != nil {
+			if err := send(h, "n3", coordinator.WriteRequest{IfNoneMatch: true}); err != nil {
 				t.Errorf("%s: If-None-Match: %v", name, err)
 			}
-		}, builtinKeyspace(name, ancestors))
+		})
 	}
 }
 
 func TestETagOfPutStandsForSentValue(t *testing.T) {
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-		first := put(t, ctx, c, "n1", "ks", "k", `{"items":{}}`, "", writeAll())
+	simulate(t, newOptions(3, 1, builtinKeyspace("cart", true)), func(t *testing.T, h *Harness) {
+		first := h.Put(Call{Via: "n1", Keyspace: "ks", Key: "k", Value: `{"items":{}}`, Options: writeAll()})
 		for i := range 20 { // a plain write, then siblings, then checkpoints
 			sent := fmt.Sprintf(`{"items":{"sku%d":1}}`, i)
-			written, err := write(ctx, c, "n1", "ks", "k", sent, first, writeAll())
+			written, err := h.TryPut(Call{Via: "n1", Keyspace: "ks", Key: "k", Value: sent, Token: first, Options: writeAll()})
 			assert.OK(t, err)
-			if a := get(t, ctx, c, "n2", "ks", "k", coordinator.Options{}); (a.ETag == written.ETag) != (string(a.Value.Bytes) == sent) {
+			if a := h.Get(Call{Via: "n2", Keyspace: "ks", Key: "k"}); (a.ETag == written.ETag) != (string(a.Value.Bytes) == sent) {
 				t.Fatalf("sent %s with ETag %s, read %s with ETag %s", sent, written.ETag, a.Value.Bytes, a.ETag)
 			}
 		}
-	}, builtinKeyspace("cart", true))
+	})
 }
 
 // The module decides how siblings are merged, whether it is uploaded by name, as a file or as a candidate.
@@ -111,64 +103,66 @@ func TestCounterOperationsAcrossPartition(t *testing.T) {
 		if tc.module != nil {
 			ks.Conflict, ks.Resolver = config.PolicySiblings, ""
 		}
-		inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+		simulate(t, newOptions(3, 1, ks), func(t *testing.T, h *Harness) {
 			if tc.module != nil {
-				if _, err := c.Node("n1").Resolvers().Upload(ctx, "ks", schema.Upload{Module: tc.module, Check: schema.CheckOff}); err != nil {
+				if _, err := h.Node("n1").Resolvers().Upload(h.Ctx, "ks", schema.Upload{Module: tc.module, Check: schema.CheckOff}); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(5 * time.Second) // until ancestors are in effect
 			}
-			c.Cut([]string{"n1"}, []string{"n2", "n3"})
+			h.Cut([]string{"n1"}, []string{"n2", "n3"})
 			for node, key := range map[string]string{"n1": tc.left, "n2": tc.right} {
 				req := coordinator.WriteRequest{
 					Operation: true, IdempotencyKey: key, Value: causal.Value{Bytes: []byte(`{"add":1}`)}, Options: coordinator.Options{R: 1, W: 1},
 				}
-				assert.OK(t, send(ctx, c, node, req))
+				assert.OK(t, send(h, node, req))
 			}
-			c.Heal()
+			h.Heal()
 			time.Sleep(10 * time.Second)
-			if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.ResolverError != tc.failure || (a.Value == nil) != (tc.failure != "") {
+			if a := h.Get(Call{Via: "n3", Keyspace: "ks", Key: "k"}); a.ResolverError != tc.failure || (a.Value == nil) != (tc.failure != "") {
 				t.Errorf("%s: got %+v, want resolver error %q", name, a, tc.failure)
 			}
-		}, ks)
+		})
 	}
 }
 
 func TestUnreadForkGetsCheckpoint(t *testing.T) {
-	tune := func(l *config.Limits) { l.ContextLifetime, l.SettleAfter = time.Minute, 100*time.Second }
-	inTunedBubble(t, 3, 1, tune, func(t *testing.T, ctx context.Context, c *Cluster) {
-		put(t, ctx, c, "n1", "ks", "k", `{"items":{"tea":1}}`, "", writeAll())
-		c.Cut([]string{"n1"}, []string{"n2", "n3"})
+	o := newOptions(3, 1, builtinKeyspace("cart", true))
+	o.Config.Limits.ContextLifetime = time.Minute
+	o.Config.Limits.SettleAfter = 100 * time.Second
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		h.Put(Call{Via: "n1", Keyspace: "ks", Key: "k", Value: `{"items":{"tea":1}}`, Options: writeAll()})
+		h.Cut([]string{"n1"}, []string{"n2", "n3"})
 		one := coordinator.Options{R: 1, W: 1}
 		for _, node := range []string{"n1", "n2"} {
-			token := get(t, ctx, c, node, "ks", "k", one).Token
+			token := h.Get(Call{Via: node, Keyspace: "ks", Key: "k", Options: one}).Token
 			for i := range 50 {
-				token = put(t, ctx, c, node, "ks", "k", fmt.Sprintf(`{"items":{"tea":%d}}`, i+2), token, one)
+				token = h.Put(Call{Via: node, Keyspace: "ks", Key: "k", Value: fmt.Sprintf(`{"items":{"tea":%d}}`, i+2), Token: token, Options: one})
 			}
 		}
-		c.Heal()
+		h.Heal()
 		time.Sleep(3 * time.Minute) // the logs are empty by now
-		if a := get(t, ctx, c, "n3", "ks", "k", coordinator.Options{}); a.Value == nil || string(a.Value.Bytes) != `{"items":{"tea":101}}` {
+		if a := h.Get(Call{Via: "n3", Keyspace: "ks", Key: "k"}); a.Value == nil || string(a.Value.Bytes) != `{"items":{"tea":101}}` {
 			t.Errorf("got %+v, want 101 teas", a)
 		}
-	}, builtinKeyspace("cart", true))
+	})
 }
 
 func TestRetryOfWriteThatReadsFirst(t *testing.T) {
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 1, builtinKeyspace("cart", true)), func(t *testing.T, h *Harness) {
 		// twice sends a request through two nodes, with an operation in between.
 		twice := func(req coordinator.WriteRequest, want string) {
 			t.Helper()
 			add := coordinator.WriteRequest{Operation: true, Value: causal.Value{Bytes: []byte(`{"add":{"tea":1}}`)}}
-			err := errors.Join(send(ctx, c, "n1", req), send(ctx, c, "n2", add), send(ctx, c, "n3", req))
-			if a := get(t, ctx, c, "n1", "ks", "k", coordinator.Options{}); err != nil || a.Value == nil || string(a.Value.Bytes) != want {
+			err := errors.Join(send(h, "n1", req), send(h, "n2", add), send(h, "n3", req))
+			if a := h.Get(Call{Via: "n1", Keyspace: "ks", Key: "k"}); err != nil || a.Value == nil || string(a.Value.Bytes) != want {
 				t.Fatalf("got %+v, %v; want %s", a.Value, err, want)
 			}
 		}
 		tea := func(n int) causal.Value { return causal.Value{Bytes: fmt.Appendf(nil, `{"items":{"tea":%d}}`, n)} }
 		twice(coordinator.WriteRequest{IfNoneMatch: true, IdempotencyKey: "create", Value: tea(4)}, `{"items":{"tea":5}}`)
-		a := get(t, ctx, c, "n1", "ks", "k", coordinator.Options{})
+		a := h.Get(Call{Via: "n1", Keyspace: "ks", Key: "k"})
 		twice(coordinator.WriteRequest{IfMatch: a.ETag, Token: a.Token, Value: tea(6)}, `{"items":{"tea":7}}`)
 		twice(coordinator.WriteRequest{IdempotencyKey: "delete", Value: causal.Value{Deleted: true}}, `{"items":{"tea":1}}`)
-	}, builtinKeyspace("cart", true))
+	})
 }

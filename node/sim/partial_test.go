@@ -3,9 +3,6 @@ package sim
 import (
 	"context"
 	"fmt"
-	"log/slog"
-	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"sync"
@@ -18,30 +15,25 @@ import (
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
-	"dynamo/plugins"
 )
 
-// startCarts starts a cluster whose keyspace carts has exact merges.
-func startCarts(t *testing.T, nodes int) *Harness {
+// simulateCarts runs a test on a cluster whose keyspace carts has exact merges.
+func simulateCarts(t *testing.T, nodes int, test func(t *testing.T, h *Harness)) {
+	t.Helper()
 	carts := keyspace("carts", config.PolicyResolver)
 	carts.Ancestors = true
-	cfg := Config(nodes, 16, carts)
-	cfg.Limits.ResolverTimeout = time.Minute
-	h := harness(t, t.Context(), New(Options{
-		Config: cfg, Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Builtins: plugins.Module, Interceptable: true,
-		ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), LawRounds: 1, MaxFormat: map[string]int{},
-	}))
-	h.StartAll()
-	h.Wait(5 * time.Second) // until all members have announced their formats
-	return h
+	o := newOptions(nodes, 1, carts)
+	o.Interceptable = true
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		h.Wait(5 * time.Second) // until all members have announced their formats
+		test(t, h)
+	})
 }
 
 // A replica is sent no past version that it has. One that lacks some, or runs release 0.3, gets the whole
 // object before it counts toward W.
 func TestPartialObjects(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := startCarts(t, 3)
-		defer h.Close()
+	simulateCarts(t, 3, func(t *testing.T, h *Harness) {
 		q, writes := Call{Via: "n1", Keyspace: "carts", Key: "k"}, 0
 		// write returns the messages to n3. fault may answer them in its place.
 		write := func(w coordinator.Quorum, fault func(*wire.Apply) error) (sent []string) {
@@ -119,9 +111,7 @@ func TestPartialObjectsOfOtherWrites(t *testing.T) {
 		conditional bool
 	}{"batch": {0, false}, "batch via a fallback": {3, false}, "conditional": {0, true}} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				h := startCarts(t, 4)
-				defer h.Close()
+			simulateCarts(t, 4, func(t *testing.T, h *Harness) {
 				at, err := h.Node("n1").Requests().Locate("carts", []byte("k"))
 				h.Must(err)
 				via, watched := at.PreferenceList[tt.via], at.PreferenceList[2]

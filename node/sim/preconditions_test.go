@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"dynamo/client"
-	"dynamo/internal/assert"
 	"dynamo/node/config"
 )
 
@@ -17,16 +16,16 @@ func eachWayOfChecking(t *testing.T, test func(u httpUser, ks config.Keyspace)) 
 	for _, format := range []int{4, 5} {
 		t.Run(fmt.Sprint("format-", format), func(t *testing.T) {
 			eachPolicy(t, func(t *testing.T, ks config.Keyspace) {
-				withFormatCluster(t, func(t *testing.T, c formatCluster) {
-					c.opts.MaxFormat["n3"] = format
-					assert.OK(c.t, c.StartAll(t.Context()))
+				simulateUnstarted(t, formatOptions(ks), func(t *testing.T, h *Harness) {
+					h.opts.MaxFormat["n3"] = format
+					h.StartAll()
 					time.Sleep(5 * time.Second)
 					for _, id := range []string{"n1", "n2"} { // at least one of them forwards
-						u := userAt(t, c.Cluster, id)
+						u := userAt(t, h, id)
 						u.key = "via-" + id
 						test(u, ks)
 					}
-				}, ks)
+				})
 			})
 		})
 	}

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -20,12 +19,15 @@ import (
 // mark the same version lawful or unlawful. With a lawful version, blind writes no longer hit the
 // sibling limit.
 func TestResolverIsRecheckedOnceDataExists(t *testing.T) {
-	fewSiblings := func(l *config.Limits) { l.MaxSiblings, l.SiblingRefusal = 4, 12 }
-	inLawBubble(t, 3, 44, fewSiblings, func(t *testing.T, ctx context.Context, c *Cluster) {
+	o := newOptions(3, 44, keyspace("notes", config.PolicySiblings), keyspace("last", config.PolicySiblings), keyspace("off", config.PolicySiblings))
+	o.Config.Limits.MaxSiblings = 4
+	o.Config.Limits.SiblingRefusal = 12
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
 		all := coordinator.Options{W: coordinator.QuorumAll}
 		outcome := func(id, keyspace string) string {
 			t.Helper()
-			st, err := c.Node(id).Resolvers().Status(keyspace)
+			st, err := h.Node(id).Resolvers().Status(keyspace)
 			if err != nil || st.Active == nil || st.Active.Version != 1 || st.Active.Check == nil {
 				t.Fatalf("Status = %+v, %v; want version 1 with a check result", st, err)
 			}
@@ -33,7 +35,7 @@ func TestResolverIsRecheckedOnceDataExists(t *testing.T) {
 		}
 		fill := func(keyspace string) error {
 			for i := range 40 {
-				if _, err := write(ctx, c, "n1", keyspace, "hot", fmt.Sprintf(`{"items":{"sku%d":1}}`, i), "", all); err != nil {
+				if _, err := h.TryPut(Call{Via: "n1", Keyspace: keyspace, Key: "hot", Value: fmt.Sprintf(`{"items":{"sku%d":1}}`, i), Options: all}); err != nil {
 					return err
 				}
 			}
@@ -44,7 +46,7 @@ func TestResolverIsRecheckedOnceDataExists(t *testing.T) {
 			if keyspace == "off" {
 				mode = schema.CheckOff
 			}
-			if _, err := c.Node("n1").Resolvers().Upload(ctx, keyspace, schema.Upload{Module: module, Check: mode}); err != nil {
+			if _, err := h.Node("n1").Resolvers().Upload(h.Ctx, keyspace, schema.Upload{Module: module, Check: mode}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -57,7 +59,7 @@ func TestResolverIsRecheckedOnceDataExists(t *testing.T) {
 		}
 		for _, keyspace := range []string{"last", "off"} {
 			for _, v := range []string{apples, pears, both} {
-				put(t, ctx, c, "n2", keyspace, "cart", v, "", all)
+				h.Put(Call{Via: "n2", Keyspace: keyspace, Key: "cart", Value: v, Options: all})
 			}
 		}
 		for keyspace, want := range map[string]string{"notes": "lawful", "last": "unlawful", "off": "off"} {
@@ -68,7 +70,7 @@ func TestResolverIsRecheckedOnceDataExists(t *testing.T) {
 		if err := fill("notes"); err != nil {
 			t.Fatalf("after the recheck: %v", err)
 		}
-	}, keyspace("notes", config.PolicySiblings), keyspace("last", config.PolicySiblings), keyspace("off", config.PolicySiblings))
+	})
 }
 
 // A later check switches ancestors on under the same conditions as the check of an upload.
@@ -84,39 +86,41 @@ func TestRecheckSwitchesAncestorsOn(t *testing.T) {
 	}
 	auto, off, ignored := keyspace("auto", config.PolicySiblings), keyspace("off", config.PolicySiblings), keyspace("ignored", config.PolicySiblings)
 	auto.AutoAncestors, ignored.AutoAncestors = true, true
-	inLawBubble(t, 3, 45, func(*config.Limits) {}, func(t *testing.T, ctx context.Context, c *Cluster) {
+	o := newOptions(3, 45, auto, off, ignored)
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
 		all := coordinator.Options{W: coordinator.QuorumAll, R: coordinator.QuorumAll}
 		tea := func(n int) string { return fmt.Sprintf(`{"items":{"tea":%d}}`, n) }
 		for keyspace, module := range map[string]string{"auto": "cart", "off": "cart", "ignored": "max"} {
-			up, err := c.Node("n1").Resolvers().Upload(ctx, keyspace, schema.Upload{Module: withoutSamples(module), Check: schema.CheckStrict})
+			up, err := h.Node("n1").Resolvers().Upload(h.Ctx, keyspace, schema.Upload{Module: withoutSamples(module), Check: schema.CheckStrict})
 			if err != nil || up.Ancestors || strings.Contains(up.AncestorsReason, "switched on once") != (keyspace == "auto") {
 				t.Fatalf("upload to %s: %+v, %v", keyspace, up, err)
 			}
 		}
 		var early string
 		for _, n := range []int{1, 3, 5} {
-			early = put(t, ctx, c, "n1", "auto", fmt.Sprint(n), tea(n), "", all)
-			put(t, ctx, c, "n1", "off", fmt.Sprint(n), tea(n), "", all)
-			put(t, ctx, c, "n1", "ignored", fmt.Sprint(n), fmt.Sprint(n), "", all)
+			early = h.Put(Call{Via: "n1", Keyspace: "auto", Key: fmt.Sprint(n), Value: tea(n), Options: all})
+			h.Put(Call{Via: "n1", Keyspace: "off", Key: fmt.Sprint(n), Value: tea(n), Options: all})
+			h.Put(Call{Via: "n1", Keyspace: "ignored", Key: fmt.Sprint(n), Value: fmt.Sprint(n), Options: all})
 		}
 		for keyspace, want := range map[string]bool{"auto": true, "off": false, "ignored": false} {
 			within(t, time.Minute, keyspace+" is not retested", func() bool {
-				st, err := c.Node("n2").Resolvers().Status(keyspace)
+				st, err := h.Node("n2").Resolvers().Status(keyspace)
 				return err == nil && st.Active.Check.Outcome != schema.OutcomeUntested
 			})
-			if ks, err := c.Node("n2").Keyspaces().Keyspace(keyspace); err != nil || ks.Ancestors != want {
+			if ks, err := h.Node("n2").Keyspaces().Keyspace(keyspace); err != nil || ks.Ancestors != want {
 				t.Errorf("got %+v, %v; want ancestors = %v", ks, err, want)
 			}
 		}
 		time.Sleep(10 * time.Second)
 		// The context of key 5 is from before the switch.
-		for key, base := range map[string]string{"5": early, "new": put(t, ctx, c, "n1", "auto", "new", tea(5), "", all)} {
-			put(t, ctx, c, "n2", "auto", key, tea(6), base, all)
-			put(t, ctx, c, "n3", "auto", key, tea(7), base, all)
-			got := get(t, ctx, c, "n1", "auto", key, all)
+		for key, base := range map[string]string{"5": early, "new": h.Put(Call{Via: "n1", Keyspace: "auto", Key: "new", Value: tea(5), Options: all})} {
+			h.Put(Call{Via: "n2", Keyspace: "auto", Key: key, Value: tea(6), Token: base, Options: all})
+			h.Put(Call{Via: "n3", Keyspace: "auto", Key: key, Value: tea(7), Token: base, Options: all})
+			got := h.Get(Call{Via: "n1", Keyspace: "auto", Key: key, Options: all})
 			if exact := got.Value != nil && string(got.Value.Bytes) == tea(8); !exact && (key == "new" || (got.Value != nil && got.Inexact == "")) {
 				t.Errorf("key %s: got %+v, want 8 teas", key, got)
 			}
 		}
-	}, auto, off, ignored)
+	})
 }

@@ -43,10 +43,10 @@ func (u httpUser) context() string {
 }
 
 // userAt returns a client of the key "k" through one node.
-func userAt(t *testing.T, c *Cluster, id string) httpUser {
+func userAt(t *testing.T, h *Harness, id string) httpUser {
 	u := httpUser{t: t, key: "k"}
 	var err error
-	u.Client, err = client.New(client.Options{Endpoints: []string{"http://" + id}, HTTP: &http.Client{Transport: c}})
+	u.Client, err = client.New(client.Options{Endpoints: []string{"http://" + id}, HTTP: &http.Client{Transport: h.Cluster}})
 	assert.OK(u.t, err)
 	return u
 }
@@ -192,8 +192,10 @@ func TestReplayOfExpiredOperationHasNoValue(t *testing.T) {
 }
 
 func TestRetryAfterVersionLogHasLostFirstAttempt(t *testing.T) {
-	inTunedBubble(t, 3, 1, func(l *config.Limits) { l.HistoryBytes = 1 }, func(t *testing.T, _ context.Context, c *Cluster) {
-		u := userAt(t, c, "n1")
+	o := newOptions(3, 1, builtinKeyspace("cart", true))
+	o.Config.Limits.HistoryBytes = 1
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		u := userAt(t, h, "n1")
 		o := client.CallOptions{Context: u.context(), IdempotencyKey: "put"}
 		u.put(cartOf(1), o)
 		for range 300 {
@@ -204,15 +206,14 @@ func TestRetryAfterVersionLogHasLostFirstAttempt(t *testing.T) {
 			t.Errorf("got %+v", r)
 		}
 		u.want(cartOf(301), 0, nil)
-	}, builtinKeyspace("cart", true))
+	})
 }
 
 func TestIdempotencyKeysByStorageFormat(t *testing.T) {
 	for _, format := range []int{3, 4} {
-		inBubble(t, 3, 1, func(t *testing.T, _ context.Context, c *Cluster) {
-			c.opts.MaxFormat = map[string]int{}
-			formatCluster{Cluster: c, t: t}.run(format, "n3")
-			u, teas := userAt(t, c, "n1"), 1
+		simulate(t, newOptions(3, 1, builtinKeyspace("cart", true)), func(t *testing.T, h *Harness) {
+			runWithFormat(h, format, "n3")
+			u, teas := userAt(t, h, "n1"), 1
 			u.apply(addTea, client.CallOptions{IdempotencyKey: "inv/7"})
 			u.apply(addTea, client.CallOptions{IdempotencyKey: "inv/007"})
 			for n := range causal.MaxNumberRuns + 1 {
@@ -228,13 +229,13 @@ func TestIdempotencyKeysByStorageFormat(t *testing.T) {
 				teas += 2
 			}
 			u.apply(addTea, client.CallOptions{IdempotencyKey: "inv/008"})
-			formatCluster{Cluster: c, t: t}.run(4, "n3")
+			runWithFormat(h, 4, "n3")
 			teas++
 			if !u.apply(addTea, client.CallOptions{IdempotencyKey: "inv/008"}).Replayed {
 				t.Errorf("format %d: the retry after an upgrade is not a replay", format)
 			}
 			u.want(cartOf(teas), 0, nil)
-		}, builtinKeyspace("cart", true))
+		})
 	}
 }
 
@@ -263,58 +264,58 @@ func TestReplayMarkOnBatchLines(t *testing.T) {
 }
 
 func TestReceiptsFollowHints(t *testing.T) {
-	inBubble(t, 5, 1, func(t *testing.T, _ context.Context, c *Cluster) {
-		at, err := c.Node("n1").Requests().Locate("ks", []byte("k"))
+	simulate(t, newOptions(5, 1, keyspace("ks", config.PolicyLWW)), func(t *testing.T, h *Harness) {
+		at, err := h.Node("n1").Requests().Locate("ks", []byte("k"))
 		assert.OK(t, err)
 		primaries, fallbacks := at.PreferenceList[:3], at.PreferenceList[3:]
-		c.Cut(primaries, fallbacks)
+		h.Cut(primaries, fallbacks)
 		time.Sleep(10 * time.Second)
 		retry := func(id string, replayed bool) {
 			t.Helper()
-			r, err := userAt(t, c, id).PutWithResult(t.Context(), "ks", "k", []byte("old"), client.CallOptions{IdempotencyKey: "k"})
+			r, err := userAt(t, h, id).PutWithResult(t.Context(), "ks", "k", []byte("old"), client.CallOptions{IdempotencyKey: "k"})
 			if err != nil || r.Replayed != replayed {
 				t.Fatalf("through %s: %+v, %v", id, r, err)
 			}
 		}
 		retry(fallbacks[0], false)
 		retry(fallbacks[1], true)
-		c.Heal()
+		h.Heal()
 		time.Sleep(20 * time.Second)
-		u := userAt(t, c, primaries[0])
+		u := userAt(t, h, primaries[0])
 		u.put("new", client.CallOptions{})
 		retry(primaries[2], true)
 		u.want("new", 0, nil)
-	}, keyspace("ks", config.PolicyLWW))
+	})
 }
 
 // A replay must not acknowledge a first attempt that has reached fewer than W replicas.
 func TestReplayWaitsForW(t *testing.T) {
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 1, keyspace("ks", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		attempt := func(o coordinator.Options) (coordinator.Response, error) {
-			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+			ctx, cancel := context.WithTimeout(h.Ctx, 2*time.Second)
 			defer cancel()
-			return c.Node("n1").Requests().Write(ctx, coordinator.WriteRequest{
+			return h.Node("n1").Requests().Write(ctx, coordinator.WriteRequest{
 				Keyspace: "ks", Key: []byte("k"), IdempotencyKey: "k", Value: causal.Value{Bytes: []byte("v")}, Options: o,
 			})
 		}
-		c.Cut([]string{"n1"}, []string{"n2", "n3"})
+		h.Cut([]string{"n1"}, []string{"n2", "n3"})
 		for _, o := range []coordinator.Options{{}, {}, {W: 1, PrimariesOnly: true}} {
 			if _, err := attempt(o); !isCode(err, problem.QuorumUnmet) {
 				t.Fatalf("%+v without a quorum: %v", o, err)
 			}
 		}
-		c.Heal()
+		h.Heal()
 		time.Sleep(10 * time.Second)
 		if a, err := attempt(coordinator.Options{}); err != nil || !a.Replayed {
 			t.Fatalf("got %+v, %v", a, err)
 		}
-		assert.OK(t, c.Crash(ctx, "n1", 0))
-		u := userAt(t, c, "n2")
-		if r, err := u.PutWithResult(ctx, "ks", "k", []byte("v"), client.CallOptions{IdempotencyKey: "k"}); !client.IsIdempotencyKeyReused(err) {
+		h.Crash("n1", 0)
+		u := userAt(t, h, "n2")
+		if r, err := u.PutWithResult(h.Ctx, "ks", "k", []byte("v"), client.CallOptions{IdempotencyKey: "k"}); !client.IsIdempotencyKeyReused(err) {
 			t.Errorf("another content type, without the first node: %+v, %v", r, err)
 		}
 		u.want("v", 0, nil)
-	}, keyspace("ks", config.PolicySiblings))
+	})
 }
 
 func TestRecreatedKeyspaceHasNoReceipts(t *testing.T) {
@@ -368,18 +369,18 @@ func TestUpdateKeepsOwnDeadline(t *testing.T) {
 }
 
 func TestUpdateKeepsDeadlineAcrossPartition(t *testing.T) {
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-		c.Cut([]string{"n1"}, []string{"n2", "n3"})
+	simulate(t, newOptions(3, 1, keyspace("ks", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+		h.Cut([]string{"n1"}, []string{"n2", "n3"})
 		time.Sleep(10 * time.Second)
-		r, err := userAt(t, c, "n1").PutWithResult(ctx, "ks", "k", []byte("a"), client.CallOptions{W: "1", TTL: time.Hour})
-		u := userAt(t, c, "n2")
+		r, err := userAt(t, h, "n1").PutWithResult(h.Ctx, "ks", "k", []byte("a"), client.CallOptions{W: "1", TTL: time.Hour})
+		u := userAt(t, h, "n2")
 		assert.OK(u.t, err)
-		_, err = u.Do(ctx, client.Request{Method: "PUT", Path: "/v1/kv/ks/k", Body: []byte("b"), Header: http.Header{
+		_, err = u.Do(h.Ctx, client.Request{Method: "PUT", Path: "/v1/kv/ks/k", Body: []byte("b"), Header: http.Header{
 			client.HeaderContext: {r.Context}, client.HeaderKeep: {fmt.Sprint("meta, ttl=", r.Expires.Unix())}, "X-Dynamo-Meta-By": {"ann"},
 		}})
 		assert.OK(u.t, err)
 		u.want("b", time.Hour, client.Metadata{"by": "ann"})
-	}, keyspace("ks", config.PolicySiblings))
+	})
 }
 
 // The holder of a lease repeats its request after another client has acquired the lease.

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/schema"
 )
@@ -28,11 +28,11 @@ func (c byHostname) RoundTrip(r *http.Request) (*http.Response, error) {
 // A routing client that knows only n1 loses no write while nodes join, are cut off, crash and leave. After
 // each change, its reads go to primaries again.
 func TestRoutingClient(t *testing.T) {
-	withSpares(t, 4, 1, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, optionsWithSpares(4, 1, 1, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		cl, err := client.New(client.Options{
-			Endpoints: []string{"http://n1:1"}, HTTP: &http.Client{Transport: byHostname{c}}, RouteByKey: true, RetryTimeout: time.Minute,
+			Endpoints: []string{"http://n1:1"}, HTTP: &http.Client{Transport: byHostname{h.Cluster}}, RouteByKey: true, RetryTimeout: time.Minute,
 		})
-		requireNoErrors(t, err)
+		assert.OK(t, err)
 		defer cl.Close()
 
 		var writer sync.WaitGroup
@@ -43,7 +43,7 @@ func TestRoutingClient(t *testing.T) {
 		writer.Go(func() {
 			for ; !stop.Load(); time.Sleep(500 * time.Millisecond) {
 				key := strconv.Itoa(written)
-				if _, err := cl.Update(ctx, "notes", key, func(client.Value) ([]byte, error) { return []byte(key), nil }); err != nil {
+				if _, err := cl.Update(h.Ctx, "notes", key, func(client.Value) ([]byte, error) { return []byte(key), nil }); err != nil {
 					t.Errorf("key %s: %v", key, err)
 					return
 				}
@@ -56,11 +56,11 @@ func TestRoutingClient(t *testing.T) {
 			var used []string
 			for i := range 100 {
 				key := fmt.Sprintf("a/%d %%", i)
-				v, err := cl.Get(ctx, "notes", key, client.CallOptions{})
-				requireNoErrors(t, err)
+				v, err := cl.Get(h.Ctx, "notes", key, client.CallOptions{})
+				assert.OK(t, err)
 				var at schema.Location
 				locate := client.Request{Path: "/v1/cluster/ring", Query: map[string][]string{"keyspace": {"notes"}, "key": {key}}}
-				requireNoErrors(t, userAt(t, c, "n2").JSON(ctx, locate, &at))
+				assert.OK(t, userAt(t, h, "n2").JSON(h.Ctx, locate, &at))
 				if !slices.Contains(at.PreferenceList[:at.N], v.Node) {
 					t.Errorf("%q went to %s, but its location is %+v", key, v.Node, at)
 				}
@@ -73,23 +73,24 @@ func TestRoutingClient(t *testing.T) {
 		}
 		expectRoutes("n1", "n2", "n3", "n4")
 
-		_, err = c.Node("n1").Membership().Join(ctx, c.Member("n5"), "", false)
-		requireNoErrors(t, err, c.Start(ctx, "n5"))
-		waitForStatuses(t, c, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up", "n5": "up"})
+		_, err = h.Node("n1").Membership().Join(h.Ctx, h.Member("n5"), "", false)
+		assert.OK(t, err)
+		h.Start("n5")
+		waitForStatuses(h, map[string]string{"n1": "up", "n2": "up", "n3": "up", "n4": "up", "n5": "up"})
 		expectRoutes("n1", "n2", "n3", "n4", "n5")
 
-		c.Cut([]string{"n3"}, []string{"n1", "n2", "n4", "n5"})
+		h.Cut([]string{"n3"}, []string{"n1", "n2", "n4", "n5"})
 		time.Sleep(20 * time.Second)
-		c.Heal()
-		requireNoErrors(t, c.Crash(ctx, "n4", 0))
+		h.Heal()
+		h.Crash("n4", 0)
 		expectRoutes("n1", "n2", "n3", "n5")
-		requireNoErrors(t, c.Start(ctx, "n4"))
+		h.Start("n4")
 
-		_, err = c.Node("n2").Membership().Leave(ctx, "n1", false)
-		requireNoErrors(t, err)
-		waitForStatuses(t, c, map[string]string{"n1": "removed", "n2": "up", "n3": "up", "n4": "up", "n5": "up"})
+		_, err = h.Node("n2").Membership().Leave(h.Ctx, "n1", false)
+		assert.OK(t, err)
+		waitForStatuses(h, map[string]string{"n1": "removed", "n2": "up", "n3": "up", "n4": "up", "n5": "up"})
 		expectRoutes("n2", "n3", "n4", "n5")
-		requireNoErrors(t, c.Stop(ctx, "n1"))
+		h.Stop("n1")
 		time.Sleep(time.Minute)
 		expectRoutes("n2", "n3", "n4", "n5")
 
@@ -97,9 +98,9 @@ func TestRoutingClient(t *testing.T) {
 		writer.Wait()
 		for i := range written {
 			key := strconv.Itoa(i)
-			if v, err := cl.Get(ctx, "notes", key, client.CallOptions{R: "all"}); err != nil || string(v.Bytes) != key {
+			if v, err := cl.Get(h.Ctx, "notes", key, client.CallOptions{R: "all"}); err != nil || string(v.Bytes) != key {
 				t.Errorf("key %s: %+v, %v", key, v, err)
 			}
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -9,8 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"dynamo/internal/assert"
 	"dynamo/node/config"
@@ -46,33 +43,31 @@ func (w *fileWarnings) expect(t *testing.T, texts ...string) {
 }
 
 func TestIgnoredSettingsAreReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		module := filepath.Join(t.TempDir(), "merge.wasm")
-		install := func(name string) {
-			b, _ := plugins.Module(name)
-			assert.OK(t, os.WriteFile(module, b, 0o600))
-		}
-		install("max")
-		cfg := Config(1, 16)
-		cfg.Insecure = true
-		cfg.Keyspaces = []config.Keyspace{cfg.NewKeyspace("carts"), cfg.NewKeyspace("scores")}
-		cfg.Keyspaces[1].Conflict, cfg.Keyspaces[1].Resolver = config.PolicyResolver, module
-		ctx, log := t.Context(), &fileWarnings{}
-		c := New(Options{Config: cfg, Logger: slog.New(slog.NewTextHandler(log, nil)), Now: time.Now, LawRounds: 1, Builtins: plugins.Module})
-		defer func() { assert.OK(t, c.Close(ctx)) }()
-		assert.OK(t, c.StartAll(ctx))
-		assert.OK(t, c.Stop(ctx, "n1"))
-		assert.OK(t, c.Start(ctx, "n1"))
-		assert.OK(t, c.Node("n1").Reload(cfg))
+	module := filepath.Join(t.TempDir(), "merge.wasm")
+	install := func(name string) {
+		b, _ := plugins.Module(name)
+		assert.OK(t, os.WriteFile(module, b, 0o600))
+	}
+	install("max")
+	o := newOptions(1, 0)
+	cfg := o.Config
+	cfg.Keyspaces = []config.Keyspace{cfg.NewKeyspace("carts"), cfg.NewKeyspace("scores")}
+	cfg.Keyspaces[1].Conflict, cfg.Keyspaces[1].Resolver = config.PolicyResolver, module
+	log := &fileWarnings{}
+	o.Logger = slog.New(slog.NewTextHandler(log, nil))
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		h.Stop("n1")
+		h.Start("n1")
+		assert.OK(t, h.Node("n1").Reload(cfg))
 		log.expect(t)
 
-		assert.OK(t, c.Stop(ctx, "n1"))
+		h.Stop("n1")
 		install("min")
 		cfg.Keyspaces[0] = config.Keyspace{
 			Name: "carts", N: 3, R: 2, W: 2, Conflict: config.PolicyResolver, Resolver: "builtin:cart",
 			Durability: config.DurabilityBuffered, MaxValueBytes: 99, Ancestors: true, KeepStaleWrites: true,
 		}
-		assert.OK(t, c.Start(ctx, "n1"))
+		h.Start("n1")
 		ignored := []string{
 			"update carts --n=3", "--r=2", "--w=2", "--conflict=resolver", "--durability=buffered", "--max-value-bytes=99",
 			"--ancestors=true", "--stale-writes=keep", "upload carts builtin:cart", "upload scores",
@@ -82,14 +77,14 @@ func TestIgnoredSettingsAreReported(t *testing.T) {
 		cfg.Limits.MaxSiblings++
 		cfg.Partitions *= 2
 		cfg.TLS = config.TLSInDir("certs")
-		assert.OK(t, c.Node("n1").Reload(cfg))
+		assert.OK(t, h.Node("n1").Reload(cfg))
 		log.expect(t, append(ignored, "setting=limits", "setting=partitions", "setting=tls")...)
 
-		status := func() *fileWarnings { return &fileWarnings{lines: c.Node("n1").Cluster().Info().Warnings} }
+		status := func() *fileWarnings { return &fileWarnings{lines: h.Node("n1").Cluster().Info().Warnings} }
 		status().expect(t, append(ignored, "limits needs a restart", "partitions is fixed", "tls needs a restart")...)
-		_, err := c.Node("n1").Resolvers().Upload(ctx, "scores", schema.Upload{Builtin: "min", Check: schema.CheckOff})
+		_, err := h.Node("n1").Resolvers().Upload(h.Ctx, "scores", schema.Upload{Builtin: "min", Check: schema.CheckOff})
 		assert.OK(t, err)
-		assert.OK(t, c.Node("n1").DropKeyspace(ctx, "carts"))
+		assert.OK(t, h.Node("n1").DropKeyspace(h.Ctx, "carts"))
 		status().expect(t, "limits", "partitions", "tls")
 	})
 }
@@ -98,11 +93,11 @@ func TestWarningIfQuorumNeedsEveryNode(t *testing.T) {
 	all := keyspace("all", config.PolicySiblings)
 	all.W = 3
 	for nodes, want := range map[int]int{3: 1, 4: 0} { // a fourth node serves as a fallback
-		inTunedBubble(t, nodes, 1, func(*config.Limits) {}, func(t *testing.T, _ context.Context, c *Cluster) {
-			got := c.Node("n1").Cluster().Info().Warnings
+		simulate(t, newOptions(nodes, 1, all, keyspace("majority", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+			got := h.Node("n1").Cluster().Info().Warnings
 			if len(got) != want || (want > 0 && !strings.Contains(got[0], "keyspace update all --r 2 --w 2")) {
 				t.Errorf("%d nodes: got warnings %q, want %d", nodes, got, want)
 			}
-		}, all, keyspace("majority", config.PolicySiblings))
+		})
 	}
 }

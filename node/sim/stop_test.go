@@ -10,17 +10,17 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
-	"dynamo/plugins"
 )
 
 // stopCluster is a cluster of five nodes in which a test can wait for a granted claim.
 type stopCluster struct {
-	*Cluster
+	*Harness
 	// primaries are those of the key "k", and outsider is not one of them.
 	primaries []string
 	outsider  string
@@ -31,24 +31,23 @@ type stopCluster struct {
 func withStopCluster(t *testing.T, f func(t *testing.T, c stopCluster)) {
 	t.Helper()
 	var claimed chan string
-	o := Options{Config: Config(5, 16, builtinKeyspace("cart", true)), Builtins: plugins.Module, LawRounds: 1}
-	o.Config.Limits.ResolverTimeout = time.Minute
+	o := newOptions(5, 0, builtinKeyspace("cart", true))
 	o.OnMessage = func(_, to string, m, request wire.Message) {
 		if request != nil && request.Kind() == wire.KindClaim && m.Kind() == wire.KindAck {
 			claimed <- to
 		}
 	}
-	withCluster(t, o, func(t *testing.T, c *Cluster) {
+	simulateFilled(t, o, func(t *testing.T, h *Harness) {
 		claimed = make(chan string, 1000) // on virtual time
-		s := stopCluster{Cluster: c, claimed: claimed}
-		requireNoErrors(t, s.increment(t, "n1")) // activates format 3
-		e, err := c.Node("n1").Requests().Explain(t.Context(), "ks", []byte("k"))
-		requireNoErrors(t, err)
+		s := stopCluster{Harness: h, claimed: claimed}
+		assert.OK(t, s.increment("n1")) // activates format 3
+		e, err := h.Node("n1").Requests().Explain(h.Ctx, "ks", []byte("k"))
+		assert.OK(t, err)
 		for _, r := range e.Replicas[:3] {
 			s.primaries = append(s.primaries, r.Node)
 		}
-		s.outsider = slices.DeleteFunc(otherNodes(c, ""), func(id string) bool { return slices.Contains(s.primaries, id) })[0]
-		c.Network.SetFaults(peer.Faults{MinDelay: 10 * time.Millisecond, MaxDelay: 11 * time.Millisecond})
+		s.outsider = slices.DeleteFunc(otherNodes(h, ""), func(id string) bool { return slices.Contains(s.primaries, id) })[0]
+		h.Network.SetFaults(peer.Faults{MinDelay: 10 * time.Millisecond, MaxDelay: 11 * time.Millisecond})
 		for len(claimed) > 0 {
 			<-claimed
 		}
@@ -56,50 +55,50 @@ func withStopCluster(t *testing.T, f func(t *testing.T, c stopCluster)) {
 	})
 }
 
-func (c stopCluster) send(t *testing.T, via string, req coordinator.WriteRequest) error {
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+func (c stopCluster) send(via string, req coordinator.WriteRequest) error {
+	ctx, cancel := context.WithTimeout(c.Ctx, 30*time.Second)
 	defer cancel()
 	req.Keyspace, req.Key = "ks", []byte("k")
 	_, err := c.Node(via).Requests().Write(ctx, req)
 	return err
 }
 
-func (c stopCluster) increment(t *testing.T, via string) error {
-	return c.send(t, via, coordinator.WriteRequest{Operation: true, Value: causal.Value{Bytes: []byte(`{"add":{"tea":1}}`)}})
+func (c stopCluster) increment(via string) error {
+	return c.send(via, coordinator.WriteRequest{Operation: true, Value: causal.Value{Bytes: []byte(`{"add":{"tea":1}}`)}})
 }
 
 // nextClaim waits until a node is granted a claim, and returns that node.
-func (c stopCluster) nextClaim(t *testing.T) string {
-	t.Helper()
+func (c stopCluster) nextClaim() string {
+	c.Helper()
 	select {
 	case id := <-c.claimed:
 		return id
 	case <-time.After(time.Second):
-		t.Fatal("no write was claimed")
+		c.Fatal("no write was claimed")
 		return ""
 	}
 }
 
-func (c stopCluster) stop(t *testing.T, id string) {
-	t.Helper()
+func (c stopCluster) stop(id string) {
+	c.Helper()
 	began := time.Now()
-	if err := c.Stop(t.Context(), id); err != nil || time.Since(began) > 6*time.Second {
-		t.Errorf("stopping %s took %v with error %v, want at most 6s", id, time.Since(began), err)
+	if err := c.Cluster.Stop(c.Ctx, id); err != nil || time.Since(began) > 6*time.Second {
+		c.Errorf("stopping %s took %v with error %v, want at most 6s", id, time.Since(began), err)
 	}
 }
 
 // A node that stops gracefully answers the writes that it has claimed, and others take the rest.
 func TestStopAnswersClaimedWrites(t *testing.T) {
-	for name, write := range map[string]func(t *testing.T, c stopCluster) error{
-		"put": func(t *testing.T, c stopCluster) error {
-			return c.send(t, c.outsider, coordinator.WriteRequest{Value: causal.Value{Bytes: []byte(cartOf(1))}})
+	for name, write := range map[string]func(c stopCluster) error{
+		"put": func(c stopCluster) error {
+			return c.send(c.outsider, coordinator.WriteRequest{Value: causal.Value{Bytes: []byte(cartOf(1))}})
 		},
-		"operation": func(t *testing.T, c stopCluster) error { return c.increment(t, c.outsider) },
-		"batch": func(t *testing.T, c stopCluster) error {
+		"operation": func(c stopCluster) error { return c.increment(c.outsider) },
+		"batch": func(c stopCluster) error {
 			req := coordinator.WriteRequest{Keyspace: "ks", Key: []byte("k"), Value: causal.Value{Bytes: []byte(cartOf(1))}}
-			r := c.Node(c.outsider).Requests().WriteMany(t.Context(), []coordinator.WriteRequest{req})[0]
+			r := c.Node(c.outsider).Requests().WriteMany(c.Ctx, []coordinator.WriteRequest{req})[0]
 			if r.Alone {
-				return c.send(t, c.outsider, req)
+				return c.send(c.outsider, req)
 			}
 			return r.Err
 		},
@@ -111,15 +110,15 @@ func TestStopAnswersClaimedWrites(t *testing.T) {
 					for i := range writers {
 						wg.Go(func() {
 							time.Sleep(time.Duration(i) * 3 * time.Millisecond)
-							if err := write(t, c); err != nil {
+							if err := write(c); err != nil {
 								t.Errorf("write %d: %v", i, err)
 							}
 						})
 					}
-					c.stop(t, c.nextClaim(t))
+					c.stop(c.nextClaim())
 					wg.Wait()
 					if name == "operation" {
-						c.wantCount(t, 1+writers, 1+writers)
+						c.wantCount(1+writers, 1+writers)
 					}
 				})
 			})
@@ -127,12 +126,12 @@ func TestStopAnswersClaimedWrites(t *testing.T) {
 	}
 }
 
-func (c stopCluster) wantCount(t *testing.T, least, most int) {
-	t.Helper()
-	got := get(t, t.Context(), c.Cluster, c.outsider, "ks", "k", coordinator.Options{})
+func (c stopCluster) wantCount(least, most int) {
+	c.Helper()
+	got := c.Get(Call{Via: c.outsider, Keyspace: "ks", Key: "k"})
 	var cart struct{ Items map[string]int }
 	if err := json.Unmarshal(got.Value.Bytes, &cart); err != nil || cart.Items["tea"] < least || cart.Items["tea"] > most {
-		t.Errorf("got %s, want %d to %d teas", got.Value.Bytes, least, most)
+		c.Errorf("got %s, want %d to %d teas", got.Value.Bytes, least, most)
 	}
 }
 
@@ -143,14 +142,14 @@ func TestStopAbandonsSlowForward(t *testing.T) {
 		defer wg.Wait()
 		via := c.primaries[1]
 		wg.Go(func() {
-			if err := c.increment(t, via); !isCode(err, problem.QuorumUnmet) {
+			if err := c.increment(via); !isCode(err, problem.QuorumUnmet) {
 				t.Errorf("got %v, want quorum_unmet", err)
 			}
 		})
-		holder := c.nextClaim(t)
+		holder := c.nextClaim()
 		c.Network.Hold(holder)
 		defer c.Network.Release(holder)
-		c.stop(t, via)
+		c.stop(via)
 	})
 }
 
@@ -168,7 +167,7 @@ func TestStopHandsOverQueuedOperations(t *testing.T) {
 		var unknown atomic.Int64
 		for range writers {
 			wg.Go(func() {
-				if err := c.increment(t, c.outsider); isCode(err, problem.QuorumUnmet) {
+				if err := c.increment(c.outsider); isCode(err, problem.QuorumUnmet) {
 					unknown.Add(1)
 				} else if err != nil {
 					t.Error(err)
@@ -176,13 +175,13 @@ func TestStopHandsOverQueuedOperations(t *testing.T) {
 			})
 		}
 		for range writers {
-			c.nextClaim(t)
+			c.nextClaim()
 		}
-		c.stop(t, host)
+		c.stop(host)
 		wg.Wait()
 		if n := unknown.Load(); n > 2*64 {
 			t.Errorf("%d operations have an unknown outcome, want at most two batches", n)
 		}
-		c.wantCount(t, 1+writers-int(unknown.Load()), 1+writers)
+		c.wantCount(1+writers-int(unknown.Load()), 1+writers)
 	})
 }

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -10,21 +9,22 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/causal"
-	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
-// inStrictBubble runs f on three nodes with the strict keyspace "ks", whose rule is "count: sum".
-func inStrictBubble(t *testing.T, f func(t *testing.T, ctx context.Context, c *Cluster)) {
-	runInBubble(t, 3, 51, 16, func(*config.Limits) {}, func(t *testing.T, ctx context.Context, c *Cluster) {
-		_, _, err := c.Node("n1").Keyspaces().PutKeyspace(ctx, "ks", schema.KeyspaceChange{Ancestors: new(true), Strict: new(true)})
-		if err == nil {
-			_, err = c.Node("n1").Resolvers().Upload(ctx, "ks", rulesUpload("count: sum", schema.CheckStrict))
-		}
+// simulateStrict runs a test on three nodes with the strict keyspace "ks", whose rule is "count: sum".
+func simulateStrict(t *testing.T, test func(t *testing.T, h *Harness)) {
+	t.Helper()
+	o := newOptions(3, 51)
+	o.LawRounds = 16
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		_, _, err := h.Node("n1").Keyspaces().PutKeyspace(h.Ctx, "ks", schema.KeyspaceChange{Ancestors: new(true), Strict: new(true)})
 		assert.OK(t, err)
-		f(t, ctx, c)
+		_, err = h.Node("n1").Resolvers().Upload(h.Ctx, "ks", rulesUpload("count: sum", schema.CheckStrict))
+		assert.OK(t, err)
+		test(t, h)
 	})
 }
 
@@ -33,14 +33,14 @@ func strictPut(key, value string) coordinator.WriteRequest {
 }
 
 func TestStrictKeyspace(t *testing.T) {
-	inStrictBubble(t, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulateStrict(t, func(t *testing.T, h *Harness) {
 		with := func(r coordinator.WriteRequest, edit func(*coordinator.WriteRequest)) coordinator.WriteRequest {
 			edit(&r)
 			return r
 		}
 		expect := func(step, via string, r coordinator.WriteRequest, code problem.Code, stored string) {
 			t.Helper()
-			a, err := c.Node(via).Requests().Write(ctx, r)
+			a, err := h.Node(via).Requests().Write(h.Ctx, r)
 			if code == "" && (err != nil || a.Inexact != "") {
 				t.Errorf("%s: got %+v, %v; want an exact write", step, a, err)
 			}
@@ -48,7 +48,7 @@ func TestStrictKeyspace(t *testing.T) {
 				t.Errorf("%s: got %v, want %s", step, err, code)
 			}
 			got := ""
-			if a := get(t, ctx, c, "n2", "ks", "k", coordinator.Options{R: coordinator.QuorumAll}); a.Value != nil {
+			if a := h.Get(Call{Via: "n2", Keyspace: "ks", Key: "k", Options: coordinator.Options{R: coordinator.QuorumAll}}); a.Value != nil {
 				got = string(a.Value.Bytes)
 			}
 			if got != stored {
@@ -56,7 +56,7 @@ func TestStrictKeyspace(t *testing.T) {
 			}
 		}
 		readContext := func(r *coordinator.WriteRequest) {
-			r.Token = get(t, ctx, c, "n1", "ks", "k", coordinator.Options{}).Token
+			r.Token = h.Get(Call{Via: "n1", Keyspace: "ks", Key: "k"}).Token
 		}
 		keyed := func(r *coordinator.WriteRequest) { r.IdempotencyKey = "first" }
 		const three, one = `{"count":3}`, `{"count":1}`
@@ -77,7 +77,7 @@ func TestStrictKeyspace(t *testing.T) {
 		expect("creation after the expiry", "n3", strictPut("k", three), "", three)
 
 		// A batch leaves both kinds of writes to the single path, or refuses them itself.
-		results := c.Node("n1").Requests().WriteMany(ctx, []coordinator.WriteRequest{strictPut("k", one), strictPut("other", `{`)})
+		results := h.Node("n1").Requests().WriteMany(h.Ctx, []coordinator.WriteRequest{strictPut("k", one), strictPut("other", `{`)})
 		if !results[0].Alone || !isCode(results[1].Err, problem.ValueRefused) {
 			t.Errorf("batch: got %+v, want one write alone and one refused", results)
 		}
@@ -86,13 +86,15 @@ func TestStrictKeyspace(t *testing.T) {
 
 // The coordinator's own copy must not decide: it may lack an acknowledged value, or a concurrent one.
 func TestStrictKeyspaceHasOneCreator(t *testing.T) {
-	inStrictBubble(t, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulateStrict(t, func(t *testing.T, h *Harness) {
 		for round := range 8 {
 			key := fmt.Sprint("race-", round)
 			errs := make([]error, 3)
 			var wg sync.WaitGroup
 			for i, via := range []string{"n1", "n2", "n3"} {
-				wg.Go(func() { _, errs[i] = c.Node(via).Requests().Write(ctx, strictPut(key, fmt.Sprintf(`{"count":%d}`, i))) })
+				wg.Go(func() {
+					_, errs[i] = h.Node(via).Requests().Write(h.Ctx, strictPut(key, fmt.Sprintf(`{"count":%d}`, i)))
+				})
 			}
 			wg.Wait()
 			refused := 0
@@ -108,16 +110,16 @@ func TestStrictKeyspaceHasOneCreator(t *testing.T) {
 			}
 		}
 
-		c.Cut([]string{"n1", "n2"}, []string{"n3"})
+		h.Cut([]string{"n1", "n2"}, []string{"n3"})
 		time.Sleep(20 * time.Second)
 		for i := range 8 {
-			if _, err := c.Node("n1").Requests().Write(ctx, strictPut(fmt.Sprint("missed-", i), `{"count":3}`)); err != nil {
+			if _, err := h.Node("n1").Requests().Write(h.Ctx, strictPut(fmt.Sprint("missed-", i), `{"count":3}`)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		c.Heal()
+		h.Heal()
 		for i := range 8 {
-			_, err := c.Node("n3").Requests().Write(ctx, strictPut(fmt.Sprint("missed-", i), `{"count":1}`))
+			_, err := h.Node("n3").Requests().Write(h.Ctx, strictPut(fmt.Sprint("missed-", i), `{"count":1}`))
 			if !isCode(err, problem.ContextRequired) {
 				t.Errorf("write %d via the node that missed the value: got %v, want context_required", i, err)
 			}
@@ -126,21 +128,21 @@ func TestStrictKeyspaceHasOneCreator(t *testing.T) {
 }
 
 func TestStrictNeedsFormat5(t *testing.T) {
-	withFormatCluster(t, func(t *testing.T, c formatCluster) {
+	simulateUnstarted(t, formatOptions(), func(t *testing.T, h *Harness) {
 		setStrict := func(strict bool) error {
-			_, _, err := c.Node("n1").Keyspaces().PutKeyspace(t.Context(), "default", schema.KeyspaceChange{Strict: &strict})
+			_, _, err := h.Node("n1").Keyspaces().PutKeyspace(h.Ctx, "default", schema.KeyspaceChange{Strict: &strict})
 			return err
 		}
-		c.run(5, "n1", "n2")
-		c.run(4, "n3")
+		runWithFormat(h, 5, "n1", "n2")
+		runWithFormat(h, 4, "n3")
 		if err := setStrict(true); !isCode(err, problem.Conflict) || !strings.Contains(err.Error(), "n3 runs release 0.4 or with --max-format 4") {
 			t.Errorf("got %v, want a conflict that names n3", err)
 		}
-		assert.OK(c.t, setStrict(false))
-		c.wantFormat(2, 4, "n1", "n2", "n3")
-		c.run(5, "n3")
-		assert.OK(c.t, setStrict(true))
+		assert.OK(t, setStrict(false))
+		wantFormat(h, 2, 4, "n1", "n2", "n3")
+		runWithFormat(h, 5, "n3")
+		assert.OK(t, setStrict(true))
 		time.Sleep(5 * time.Second)
-		c.wantFormat(5, 5, "n1", "n2", "n3")
+		wantFormat(h, 5, 5, "n1", "n2", "n3")
 	})
 }

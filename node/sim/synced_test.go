@@ -1,14 +1,12 @@
 package sim
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/internal/requests/status"
@@ -17,32 +15,32 @@ import (
 )
 
 // awaitSynced polls the probe of a node until it succeeds, and returns its errors.
-func awaitSynced(t *testing.T, ctx context.Context, c *Cluster, id string, limit time.Duration) (waits string) {
-	t.Helper()
+func awaitSynced(h *Harness, id string, limit time.Duration) (waits string) {
+	h.Helper()
 	for end := time.Now().Add(limit); ; time.Sleep(50 * time.Millisecond) {
-		err := c.Node(id).Readiness()
+		err := h.Node(id).Readiness()
 		if err == nil {
-			err = c.Node(id).Cluster().CheckSynced(ctx)
+			err = h.Node(id).Cluster().CheckSynced(h.Ctx)
 		}
 		if err == nil {
 			return waits
 		}
 		waits += err.Error() + "\n"
 		if time.Now().After(end) {
-			t.Fatalf("after %v: %v", limit, err)
+			h.Fatalf("after %v: %v", limit, err)
 		}
 	}
 }
 
-func putKeys(t *testing.T, ctx context.Context, c *Cluster, via string, count int, o coordinator.Options) {
-	t.Helper()
+func putKeys(h *Harness, via string, count int, o coordinator.Options) {
+	h.Helper()
 	for i := range count {
-		put(t, ctx, c, via, "notes", fmt.Sprint("k", i), "v", "", o)
+		h.Put(Call{Via: via, Keyspace: "notes", Key: fmt.Sprint("k", i), Value: "v", Options: o})
 	}
 }
 
-func unfilledWarning(c *Cluster, id string) string {
-	for _, w := range c.Node(id).Cluster().Info().Warnings {
+func unfilledWarning(h *Harness, id string) string {
+	for _, w := range h.Node(id).Cluster().Info().Warnings {
 		if strings.Contains(w, "unfilled copies") {
 			return w
 		}
@@ -52,94 +50,91 @@ func unfilledWarning(c *Cluster, id string) string {
 
 // Each node in turn gets an empty disk, as soon as the previous one is synced.
 func TestSyncedGuardsRollingDiskReplacement(t *testing.T) {
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 1, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
 		const keys = 50
-		putKeys(t, ctx, c, "n1", keys, coordinator.Options{W: coordinator.QuorumAll})
-		c.Slow(peer.Faults{MinDelay: 300 * time.Millisecond}, "n1", "n2", "n3") // a refill outlasts the start
+		putKeys(h, "n1", keys, coordinator.Options{W: coordinator.QuorumAll})
+		h.Slow(peer.Faults{MinDelay: 300 * time.Millisecond}, "n1", "n2", "n3") // a refill outlasts the start
 		for _, id := range []string{"n3", "n2", "n1"} {
-			requireNoErrors(t, c.Stop(ctx, id))
-			c.Wipe(id)
-			requireNoErrors(t, c.Boot(ctx, id))
-			waits := awaitSynced(t, ctx, c, id, time.Minute)
-			if got := c.Node(id).Keys(); got != keys || c.Node(id).Recovering() {
+			h.Stop(id)
+			h.Wipe(id)
+			h.Boot(id)
+			waits := awaitSynced(h, id, time.Minute)
+			if got := h.Node(id).Keys(); got != keys || h.Node(id).Recovering() {
 				t.Fatalf("%s is synced with %d of %d keys, after:\n%s", id, got, keys, waits)
 			}
 		}
-		if w := unfilledWarning(c, "n1"); w != "" {
+		if w := unfilledWarning(h, "n1"); w != "" {
 			t.Errorf("unexpected warning: %s", w)
 		}
-	}, keyspace("notes", config.PolicyLWW))
+	})
 }
 
 func TestSyncedWaitsForRefill(t *testing.T) {
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-		putKeys(t, ctx, c, "n1", 10, coordinator.Options{W: coordinator.QuorumAll})
-		requireNoErrors(t, c.Stop(ctx, "n3"))
-		c.Wipe("n3")
-		c.SetFree("n3", 1<<20) // too little for replicas
-		requireNoErrors(t, c.Start(ctx, "n3"))
+	simulate(t, newOptions(3, 1, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
+		putKeys(h, "n1", 10, coordinator.Options{W: coordinator.QuorumAll})
+		h.Stop("n3")
+		h.Wipe("n3")
+		h.SetFree("n3", 1<<20) // too little for replicas
+		h.Start("n3")
 		time.Sleep(70 * time.Second) // recovery times out
-		if err := c.Node("n3").Cluster().CheckSynced(ctx); err == nil || !strings.Contains(err.Error(), "being filled from n1, n2") {
+		if err := h.Node("n3").Cluster().CheckSynced(h.Ctx); err == nil || !strings.Contains(err.Error(), "being filled from n1, n2") {
 			t.Errorf("got %v, want the refill", err)
 		}
-		for _, n := range c.Node("n1").Cluster().Health(ctx).Nodes {
+		for _, n := range h.Node("n1").Cluster().Health(h.Ctx).Nodes {
 			if waits := n.HealthReport != nil && len(n.WaitsFor) > 0; waits != (n.ID == "n3") {
 				t.Errorf("%s waits for %q", n.ID, n.WaitsFor)
 			}
 		}
-		requireNoErrors(t, c.Node("n1").Cluster().CheckSynced(ctx))
-		c.SetFree("n3", 1<<40)
-		awaitSynced(t, ctx, c, "n3", time.Minute)
-	}, keyspace("notes", config.PolicyLWW))
+		assert.OK(t, h.Node("n1").Cluster().CheckSynced(h.Ctx))
+		h.SetFree("n3", 1<<40)
+		awaitSynced(h, "n3", time.Minute)
+	})
 }
 
 func TestSyncedWaitsForHints(t *testing.T) {
-	inBubble(t, 4, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
-		awaitSynced(t, ctx, c, "n4", 10*time.Second)
-		requireNoErrors(t, c.Stop(ctx, "n4"))
-		putKeys(t, ctx, c, "n1", 100, coordinator.Options{})
-		requireNoErrors(t, c.Node("n1").Cluster().CheckSynced(ctx))
-		c.Slow(peer.Faults{MinDelay: 50 * time.Millisecond}, "n4")
-		requireNoErrors(t, c.Start(ctx, "n4"))
-		if waits := awaitSynced(t, ctx, c, "n4", time.Minute); !strings.Contains(waits, "has hints for it") {
+	simulate(t, newOptions(4, 1, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
+		awaitSynced(h, "n4", 10*time.Second)
+		h.Stop("n4")
+		putKeys(h, "n1", 100, coordinator.Options{})
+		assert.OK(t, h.Node("n1").Cluster().CheckSynced(h.Ctx))
+		h.Slow(peer.Faults{MinDelay: 50 * time.Millisecond}, "n4")
+		h.Start("n4")
+		if waits := awaitSynced(h, "n4", time.Minute); !strings.Contains(waits, "has hints for it") {
 			t.Errorf("the probe did not wait for hints, only for:\n%s", waits)
 		}
 		for _, id := range []string{"n1", "n2", "n3"} {
-			if n := c.Node(id).Hints(); n > 0 {
+			if n := h.Node(id).Hints(); n > 0 {
 				t.Errorf("%s still has %d hints", id, n)
 			}
 		}
-	}, keyspace("notes", config.PolicyLWW))
+	})
 }
 
 // Members that are stopped, paused or have never run do not block the probe, and those that have
 // never answered are not reported as reachable.
 func TestProbesWhileMembersAreDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx := t.Context()
-		c := New(Options{Config: Config(3, 16, keyspace("notes", config.PolicyLWW)), Logger: slog.New(slog.DiscardHandler), Now: time.Now})
-		defer func() { requireNoErrors(t, c.Close(ctx)) }()
+	simulateUnstarted(t, newOptions(3, 0, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
 		ids := []string{"n1", "n2", "n3"}
 		for range 2 { // the first start, and a restart after a crash of all nodes
 			for i, id := range ids {
-				requireNoErrors(t, c.Boot(ctx, id))
-				awaitSynced(t, ctx, c, id, 10*time.Second)
-				if err := c.Node(id).Cluster().(*status.Reporter).CheckQuorum(); (err == nil) != (i > 0) {
+				h.Boot(id)
+				awaitSynced(h, id, 10*time.Second)
+				if err := h.Node(id).Cluster().(*status.Reporter).CheckQuorum(); (err == nil) != (i > 0) {
 					t.Errorf("quorum of %s with %d nodes running: got %v", id, i+1, err)
 				}
-				for j, m := range c.Node(id).Cluster().Info().Members {
+				for j, m := range h.Node(id).Cluster().Info().Members {
 					if m.Reachable != (j <= i) {
 						t.Errorf("%s reports %s as reachable: %t", id, m.ID, m.Reachable)
 					}
 				}
 			}
-			_, _, err := c.Node("n1").Keyspaces().PutKeyspace(ctx, "carts", schema.KeyspaceChange{})
-			requireNoErrors(t, err)
-			c.Pause("n3")
-			awaitSynced(t, ctx, c, "n1", 10*time.Second)
-			c.Resume("n3")
+			_, _, err := h.Node("n1").Keyspaces().PutKeyspace(h.Ctx, "carts", schema.KeyspaceChange{})
+			assert.OK(t, err)
+			h.Pause("n3")
+			awaitSynced(h, "n1", 10*time.Second)
+			h.Resume("n3")
 			for _, id := range ids {
-				requireNoErrors(t, c.Crash(ctx, id, 0))
+				h.Crash(id, 0)
 			}
 		}
 	})
@@ -147,28 +142,28 @@ func TestProbesWhileMembersAreDown(t *testing.T) {
 
 // All disks are replaced before any of the new ones is filled.
 func TestRefillFromUnfilledCopiesIsReported(t *testing.T) {
-	inBubble(t, 3, 1, func(t *testing.T, ctx context.Context, c *Cluster) {
+	simulate(t, newOptions(3, 1, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
 		ids := []string{"n1", "n2", "n3"}
 		expect := func(stage, text string) {
 			t.Helper()
 			time.Sleep(15 * time.Second)
 			for _, id := range ids {
-				if w := unfilledWarning(c, id); !strings.Contains(w, text) || (text == "" && w != "") {
+				if w := unfilledWarning(h, id); !strings.Contains(w, text) || (text == "" && w != "") {
 					t.Errorf("%s: %s warns %q, want %q", stage, id, w, text)
 				}
 			}
 		}
 		replace := func(free int64, ids ...string) {
 			for _, id := range ids {
-				requireNoErrors(t, c.Stop(ctx, id))
-				c.Wipe(id)
-				c.SetFree(id, free)
+				h.Stop(id)
+				h.Wipe(id)
+				h.SetFree(id, free)
 			}
 			for _, id := range ids {
-				requireNoErrors(t, c.Start(ctx, id))
+				h.Start(id)
 			}
 		}
-		putKeys(t, ctx, c, "n1", 10, coordinator.Options{W: coordinator.QuorumAll})
+		putKeys(h, "n1", 10, coordinator.Options{W: coordinator.QuorumAll})
 		replace(1<<40, "n1", "n2")
 		expect("one intact copy", "")
 
@@ -178,15 +173,15 @@ func TestRefillFromUnfilledCopiesIsReported(t *testing.T) {
 		const lost = "16 of 16 partitions were refilled only from unfilled copies"
 		expect("no intact copy", lost)
 		for _, id := range ids {
-			requireNoErrors(t, c.Stop(ctx, id))
-			c.SetFree(id, 1<<40)
+			h.Stop(id)
+			h.SetFree(id, 1<<40)
 		}
-		requireNoErrors(t, c.StartAll(ctx))
+		h.StartAll()
 		expect("restart", lost)
 
-		requireNoErrors(t, c.Node("n2").Cluster().AcceptLoss(ctx))
+		assert.OK(t, h.Node("n2").Cluster().AcceptLoss(h.Ctx))
 		expect("accepted", "")
 		replace(1<<40, "n3")
 		expect("later refill", "")
-	}, keyspace("notes", config.PolicyLWW))
+	})
 }

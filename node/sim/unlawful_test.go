@@ -2,13 +2,11 @@ package sim
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
@@ -24,20 +22,18 @@ func TestUnlawfulResolverStopsOnAllNodes(t *testing.T) {
 	for _, name := range []string{"read", "retested", "warn", "off"} {
 		keyspaces = append(keyspaces, keyspace(name, config.PolicySiblings))
 	}
-	inLawBubble(t, 3, 46, func(*config.Limits) {}, func(t *testing.T, ctx context.Context, c *Cluster) {
+	o := newOptions(3, 46, keyspaces...)
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
 		nodes := []string{"n1", "n2", "n3"}
 		all := coordinator.Options{W: coordinator.QuorumAll}
-		must := func(_ any, err error) {
-			t.Helper()
-			assert.OK(t, err)
-		}
 		upload := func(keyspace, check string) {
 			t.Helper()
-			must(c.Node("n1").Resolvers().Upload(ctx, keyspace, schema.Upload{Module: selectModule(1), Check: check}))
+			h.MustDo(h.Node("n1").Resolvers().Upload(h.Ctx, keyspace, schema.Upload{Module: selectModule(1), Check: check}))
 		}
 		expectMerge := func(step, via, keyspace string, merges bool) {
 			t.Helper()
-			a := get(t, ctx, c, via, keyspace, "k", coordinator.Options{})
+			a := h.Get(Call{Via: via, Keyspace: keyspace, Key: "k"})
 			stopped := len(a.Siblings) == 2 && a.ResolverError == conflict.CodeQuarantined && strings.Contains(a.ResolverMessage, "unlawful")
 			if (merges && a.Value == nil) || (!merges && !stopped) {
 				t.Errorf("%s: %s via %s: got %+v, want merged=%t", step, keyspace, via, a, merges)
@@ -46,7 +42,7 @@ func TestUnlawfulResolverStopsOnAllNodes(t *testing.T) {
 		expectWarning := func(step, keyspace string, want bool) {
 			t.Helper()
 			for _, id := range nodes {
-				warnings := c.Node(id).Cluster().Info().Warnings
+				warnings := h.Node(id).Cluster().Info().Warnings
 				explains := func(w string) bool {
 					return strings.Contains(w, "keyspace "+keyspace+" is quarantined") && strings.Contains(w, "merge law")
 				}
@@ -68,8 +64,8 @@ func TestUnlawfulResolverStopsOnAllNodes(t *testing.T) {
 		checks := map[string]string{"warn": schema.CheckWarn, "off": schema.CheckOff}
 		for _, keyspace := range []string{"warn", "off", "retested", "read", "exact"} {
 			upload(keyspace, cmp.Or(checks[keyspace], schema.CheckStrict))
-			put(t, ctx, c, "n1", keyspace, "k", apples, "", all)
-			put(t, ctx, c, "n2", keyspace, "k", pears, "", all)
+			h.Put(Call{Via: "n1", Keyspace: keyspace, Key: "k", Value: apples, Options: all})
+			h.Put(Call{Via: "n2", Keyspace: keyspace, Key: "k", Value: pears, Options: all})
 			if keyspace == "read" || keyspace == "exact" {
 				expectMerge("before the retest", "n3", keyspace, false)
 			}
@@ -80,16 +76,16 @@ func TestUnlawfulResolverStopsOnAllNodes(t *testing.T) {
 		expectState("after the retest")
 
 		for _, id := range nodes {
-			must(nil, c.Stop(ctx, id))
+			h.Stop(id)
 			if id == "n3" {
-				c.Wipe(id)
+				h.Wipe(id)
 			}
-			must(nil, c.Start(ctx, id))
+			h.Start(id)
 		}
 		time.Sleep(time.Minute)
 		expectState("after restarts and a new disk")
 
-		must(c.Node("n2").Resolvers().Release(ctx, "read"))
+		h.MustDo(h.Node("n2").Resolvers().Release(h.Ctx, "read"))
 		expectMerge("after a release", "n1", "read", false)
 
 		upload("retested", schema.CheckWarn)
@@ -97,7 +93,7 @@ func TestUnlawfulResolverStopsOnAllNodes(t *testing.T) {
 		expectWarning("after an upload with check=warn", "retested", false)
 		expectMerge("after an upload with check=warn", "n2", "retested", true)
 
-		must(c.Node("n2").Resolvers().Rollback(ctx, "retested", 1))
+		h.MustDo(h.Node("n2").Resolvers().Rollback(h.Ctx, "retested", 1))
 		expectMerge("after a rollback to the quarantined version", "n3", "retested", false)
-	}, keyspaces...)
+	})
 }

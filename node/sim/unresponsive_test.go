@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -16,7 +15,7 @@ import (
 func TestUnresponsiveNodeIsAvoided(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			inBubble(t, 5, seed, func(t *testing.T, ctx context.Context, c *Cluster) {
+			simulate(t, newOptions(5, seed, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
 				silent := fmt.Sprint("n", 1+seed)
 				var others []string
 				for i := range 5 {
@@ -27,12 +26,12 @@ func TestUnresponsiveNodeIsAvoided(t *testing.T) {
 				round := func(i int) time.Duration {
 					id, key := others[i%4], fmt.Sprint("k", i%40)
 					start := time.Now()
-					put(t, ctx, c, id, "notes", key, "v", "", coordinator.Options{})
-					get(t, ctx, c, id, "notes", key, coordinator.Options{})
+					h.Put(Call{Via: id, Keyspace: "notes", Key: key, Value: "v"})
+					h.Get(Call{Via: id, Keyspace: "notes", Key: key})
 					return time.Since(start)
 				}
 				for _, id := range others {
-					c.Network.Cut(silent, id)
+					h.Network.Cut(silent, id)
 				}
 				cut := time.Now()
 				for i := 0; time.Since(cut) < 4*time.Second; i++ {
@@ -41,17 +40,17 @@ func TestUnresponsiveNodeIsAvoided(t *testing.T) {
 					}
 					time.Sleep(5 * time.Millisecond)
 				}
-				c.Network.Heal()
+				h.Network.Heal()
 				time.Sleep(time.Second)
 				for i := range 40 {
 					if took := round(i); took > 50*time.Millisecond {
 						t.Errorf("after healing, a put and a get took %v, want at most 50ms", took)
 					}
 				}
-				if a := get(t, ctx, c, others[0], "notes", "k1", coordinator.Options{R: coordinator.QuorumAll, PrimariesOnly: true}); !a.Found() {
+				if a := h.Get(Call{Via: others[0], Keyspace: "notes", Key: "k1", Options: coordinator.Options{R: coordinator.QuorumAll, PrimariesOnly: true}}); !a.Found() {
 					t.Error("a read from all primaries found no value after healing")
 				}
-			}, keyspace("notes", config.PolicyLWW))
+			})
 		})
 	}
 }
@@ -59,21 +58,21 @@ func TestUnresponsiveNodeIsAvoided(t *testing.T) {
 // A node stops responding right after a reply. The next write must not wait for it until the
 // deadline, even though no earlier request has detected the failure.
 func TestFirstWriteAfterNodeStopsResponding(t *testing.T) {
-	inBubble(t, 5, 9, func(t *testing.T, ctx context.Context, c *Cluster) {
-		l, err := c.Node("n1").Requests().Locate("notes", []byte("k"))
+	simulate(t, newOptions(5, 9, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
+		l, err := h.Node("n1").Requests().Locate("notes", []byte("k"))
 		assert.OK(t, err)
 		// With one primary down and one paused, reaching W requires a fallback.
 		at := l.PreferenceList
-		assert.OK(t, c.Stop(ctx, at[1]))
+		h.Stop(at[1])
 		for range 2 {
-			put(t, ctx, c, at[0], "notes", "k", "v", "", coordinator.Options{W: coordinator.QuorumAll})
+			h.Put(Call{Via: at[0], Keyspace: "notes", Key: "k", Value: "v", Options: writeAll()})
 		}
-		c.Pause(at[2])
+		h.Pause(at[2])
 		start := time.Now()
-		put(t, ctx, c, at[0], "notes", "k", "w", "", coordinator.Options{})
+		h.Put(Call{Via: at[0], Keyspace: "notes", Key: "k", Value: "w"})
 		if took := time.Since(start); took > time.Second {
 			t.Errorf("the write took %v, want at most 1s", took)
 		}
-		c.Resume(at[2])
-	}, keyspace("notes", config.PolicyLWW))
+		h.Resume(at[2])
+	})
 }

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"dynamo/node/config"
-	"dynamo/node/coordinator"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
@@ -14,14 +13,16 @@ import (
 // A module that always traps breaks no law, but it is rejected if the active version can merge the
 // stored conflicts. With CheckWarn, it is activated with a warning.
 func TestUploadRejectsRegression(t *testing.T) {
-	inLawBubble(t, 3, 43, func(*config.Limits) {}, func(t *testing.T, ctx context.Context, c *Cluster) {
+	o := newOptions(3, 43, keyspace("notes", config.PolicySiblings))
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
 		traps := moduleWithMerge(nil, 0x00)
 		upload := func(module []byte, mode string) (schema.ResolverUpload, error) {
-			return c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: module, Check: mode})
+			return h.Node("n1").Resolvers().Upload(h.Ctx, "notes", schema.Upload{Module: module, Check: mode})
 		}
 		read := func(want string) {
 			t.Helper()
-			a := get(t, ctx, c, "n2", "notes", "cart", coordinator.Options{})
+			a := h.Get(Call{Via: "n2", Keyspace: "notes", Key: "cart"})
 			if got := a.ResolverError; got != want || (a.Value != nil) != (want == "") {
 				t.Fatalf("got %+v, want resolver error %q", a, want)
 			}
@@ -29,8 +30,8 @@ func TestUploadRejectsRegression(t *testing.T) {
 		if _, err := upload(cartModule(t), schema.CheckStrict); err != nil {
 			t.Fatal(err)
 		}
-		put(t, ctx, c, "n1", "notes", "cart", apples, "", coordinator.Options{W: coordinator.QuorumAll})
-		put(t, ctx, c, "n2", "notes", "cart", pears, "", coordinator.Options{W: coordinator.QuorumAll})
+		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "cart", Value: apples, Options: writeAll()})
+		h.Put(Call{Via: "n2", Keyspace: "notes", Key: "cart", Value: pears, Options: writeAll()})
 		if _, err := upload(traps, schema.CheckStrict); !isCode(err, problem.ResolverInvalid) || !strings.Contains(err.Error(), `key "cart"`) {
 			t.Fatalf("got %v, want resolver_invalid naming the key", err)
 		}
@@ -44,38 +45,41 @@ func TestUploadRejectsRegression(t *testing.T) {
 			t.Fatalf("replacing the trapping module: got %+v, %v; want version 3", up, err)
 		}
 		read("")
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }
 
 // An upload reports the largest value size that the module can merge within its fuel limit, so that
 // the author knows before readers get siblings.
 func TestUploadReportsMaxValueSize(t *testing.T) {
-	lowFuel := func(l *config.Limits) { l.ResolverFuel = 5_000_000 }
-	inLawBubble(t, 3, 45, lowFuel, func(t *testing.T, ctx context.Context, c *Cluster) {
+	o := newOptions(3, 45, keyspace("notes", config.PolicySiblings))
+	o.Config.Limits.ResolverFuel = 5_000_000
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
 		for _, want := range []bool{false, true} {
-			up, err := c.Node("n1").Resolvers().Upload(ctx, "notes", schema.Upload{Module: cartModule(t), Inactive: true, Measure: true})
+			up, err := h.Node("n1").Resolvers().Upload(h.Ctx, "notes", schema.Upload{Module: cartModule(t), Inactive: true, Measure: true})
 			if err != nil || (up.Fits != nil) != want {
 				t.Fatalf("Upload = %+v, %v; want a size estimate: %t", up, err, want)
 			}
 			if want && (up.Fits.Bytes < 16<<10 || up.Fits.Bytes > 512<<10 || up.Fits.Limit != "fuel") {
 				t.Errorf("got %+v, want 16 to 512 KiB, limited by fuel", up.Fits)
 			}
-			put(t, ctx, c, "n1", "notes", "cart", apples, "", coordinator.Options{})
-			put(t, ctx, c, "n1", "notes", "cart", pears, "", coordinator.Options{})
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: "cart", Value: apples})
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: "cart", Value: pears})
 		}
-	}, keyspace("notes", config.PolicySiblings))
+	})
 }
 
 func TestUploadDeadlineDuringCompilation(t *testing.T) {
-	inBubble(t, 1, 47, func(t *testing.T, ctx context.Context, c *Cluster) {
+	o := newOptions(1, 47, config.Keyspace{Name: "notes", N: 1, R: 1, W: 1, Conflict: config.PolicySiblings, Durability: config.DurabilitySync, MaxValueBytes: 1 << 20})
+	simulate(t, o, func(t *testing.T, h *Harness) {
 		u := schema.Upload{Module: cartModule(t), Check: schema.CheckOff}
-		expired, cancel := context.WithTimeout(ctx, 0)
+		expired, cancel := context.WithTimeout(h.Ctx, 0)
 		defer cancel()
-		if _, err := c.Node("n1").Resolvers().Upload(expired, "notes", u); !isCode(err, problem.NotReady) || !strings.Contains(err.Error(), "still being compiled") {
+		if _, err := h.Node("n1").Resolvers().Upload(expired, "notes", u); !isCode(err, problem.NotReady) || !strings.Contains(err.Error(), "still being compiled") {
 			t.Fatalf("got %v, want not_ready because the module is still being compiled", err)
 		}
-		if _, err := c.Node("n1").Resolvers().Upload(ctx, "notes", u); err != nil {
+		if _, err := h.Node("n1").Resolvers().Upload(h.Ctx, "notes", u); err != nil {
 			t.Fatal(err)
 		}
-	}, config.Keyspace{Name: "notes", N: 1, R: 1, W: 1, Conflict: config.PolicySiblings, Durability: config.DurabilitySync, MaxValueBytes: 1 << 20})
+	})
 }
