@@ -75,9 +75,19 @@ func (q query) get(name string) (string, bool) {
 	return q[i].value, true
 }
 
-// parseQuery decodes a query string. It rejects unknown and repeated parameters, so that a typo
-// does not silently select the default quorum.
-func parseQuery(raw string, known []string) (query, error) {
+// all returns every value of a repeatable parameter.
+func (q query) all(name string) (values []string) {
+	for _, p := range q {
+		if p.name == name {
+			values = append(values, p.value)
+		}
+	}
+	return values
+}
+
+// parseQuery decodes a query string. It rejects unknown parameters, and repeated ones that are not
+// repeatable, so that a typo does not silently select the default quorum.
+func parseQuery(raw string, known []string, repeatable ...string) (query, error) {
 	var q query
 	for piece := range strings.SplitSeq(raw, "&") {
 		if piece == "" {
@@ -96,7 +106,7 @@ func parseQuery(raw string, known []string) (query, error) {
 		if !slices.Contains(known, p.name) {
 			return nil, badRequest("unknown query parameter %q; valid parameters: %s", p.name, orNone(known))
 		}
-		if _, twice := q.get(p.name); twice {
+		if _, twice := q.get(p.name); twice && !slices.Contains(repeatable, p.name) {
 			return nil, badRequest("query parameter %q is given twice", p.name)
 		}
 		q = append(q, p)

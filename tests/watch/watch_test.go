@@ -26,6 +26,8 @@ import (
 func TestWatch(t *testing.T) {
 	c := newCluster(t, 3, map[string]string{"max_watchers": "4", "client_timeout": "1h"}).start()
 	t.Run("Events", c.testEvents)
+	t.Run("Keys", c.testKeys)
+	t.Run("Deltas", c.testDeltas)
 	t.Run("Expiry", c.testExpiry)
 	t.Run("Merged", c.testMerged)
 	t.Run("Reset", c.testReset)

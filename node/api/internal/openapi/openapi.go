@@ -19,6 +19,8 @@ type Route struct {
 	Role string
 	// Query has the names of the query parameters, and Conditions those of the conditional headers.
 	Query, Conditions []string
+	// Repeatable has the query parameters that may be given several times.
+	Repeatable []string
 }
 
 // object is a JSON object in the document.
@@ -89,6 +91,9 @@ func (op operation) encode(r Route, parameters object) (object, error) {
 	}
 	refs := []object{}
 	for _, name := range names {
+		if slices.Contains(r.Repeatable, name) {
+			name = "repeatable-" + name
+		}
 		if parameters[name] == nil {
 			return nil, fmt.Errorf("parameter %s of %s %s is missing in describeParameters", name, r.Method, r.Path)
 		}

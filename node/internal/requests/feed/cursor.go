@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"time"
 
 	"dynamo/node/cluster"
@@ -24,9 +25,15 @@ const (
 //
 //	cursor := u8 version=1  8 bytes scope  8 bytes placement  uvarint time in ms  entry*  u32 CRC-32
 //	entry  := 4 bytes member  6 bytes disk  varint (time in s - epoch)  uvarint counter
+//
+// The watch of a list of keys has one more entry, for the empty member id, with keysHash as its counter.
+// Release 0.4 has no such watches, so clients watch the keys' common prefix there. That release ignores
+// the entry, which lets a watch move between the releases without a reset.
 type cursor struct {
 	// scope identifies the keyspace's configuration and the prefix.
 	scope [8]byte
+	// keysHash identifies the keys of the watch, or is 0 if the cursor covers all keys with the prefix.
+	keysHash uint64
 	// placement is a hash of the active rings and of R when the watch began; see placementOf.
 	placement [8]byte
 	// time is the latest time at which the watcher was behind on fewer than N members. A tombstone
@@ -58,7 +65,7 @@ func hashMember(id string) memberHash {
 	return memberHash(sum[:])
 }
 
-func scopeOf(c keyspaceConfig, prefix []byte) [8]byte {
+func scopeOf(c keyspaceConfig, prefix string) [8]byte {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %d %q %x %d %x", c.id, c.n, c.policy, c.resolver, c.resolverEpoch, prefix))
 	return [8]byte(sum[:])
 }
@@ -83,7 +90,12 @@ func (c cursor) encode() string {
 	b := append(make([]byte, 0, 256), cursorV1)
 	b = append(append(b, c.scope[:]...), c.placement[:]...)
 	b = binary.AppendUvarint(b, uint64(c.time.UnixMilli()))
-	for _, e := range c.entries {
+	entries := c.entries
+	if c.keysHash != 0 {
+		position := wire.Position{Epoch: uint64(c.time.Unix()), Counter: c.keysHash}
+		entries = append(slices.Clip(entries), cursorEntry{hashMember(""), position})
+	}
+	for _, e := range entries {
 		b = append(append(b, e.member[:]...), e.position.Disk[:]...)
 		b = binary.AppendVarint(b, c.time.Unix()-int64(e.position.Epoch))
 		b = binary.AppendUvarint(b, e.position.Counter)
@@ -114,7 +126,11 @@ func decodeCursor(text string) (c cursor, err error) {
 		zigzag := d.Uvarint()
 		e.position.Epoch = uint64(c.time.Unix()) - (zigzag>>1 ^ -(zigzag & 1))
 		e.position.Counter = d.Uvarint()
-		c.entries = append(c.entries, e)
+		if e.member == hashMember("") {
+			c.keysHash = e.position.Counter
+		} else {
+			c.entries = append(c.entries, e)
+		}
 	}
 	if d.End() != nil {
 		return cursor{}, errors.New("it is malformed")

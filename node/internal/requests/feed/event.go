@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"dynamo/internal/delta"
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/wire"
@@ -21,6 +22,8 @@ type Event struct {
 	Siblings int
 	// State is nil unless the watcher has asked for values.
 	State *coordinator.KeyState
+	// Delta, if not nil, turns the value of the stream's previous event for Key into that of State.
+	Delta []byte
 
 	// queues is the number of subscribers that have yet to send the event.
 	queues int
@@ -37,11 +40,26 @@ func newEvent(key []byte, state *coordinator.KeyState, withValue bool) *Event {
 	return e
 }
 
+// newDeltaEvent returns an event with the delta from source to state. It returns nil if there is no
+// source, or if a delta would save too little.
+func newDeltaEvent(key []byte, source, state *coordinator.KeyState) *Event {
+	if source == nil || !isSource(state) {
+		return nil
+	}
+	d, ok := delta.Append(nil, source.Value.Bytes, state.Value.Bytes)
+	if !ok {
+		return nil
+	}
+	e := newEvent(key, state, true)
+	e.Delta = d
+	return e
+}
+
 func (e *Event) size() int {
 	if e.State == nil {
 		return eventOverheadBytes + len(e.Key)
 	}
-	return 4*eventOverheadBytes + len(e.Key) + e.State.Bytes
+	return 4*eventOverheadBytes + len(e.Key) + e.State.Bytes + len(e.Delta)
 }
 
 // filterChanges removes the changes that need no event.
@@ -55,10 +73,13 @@ func (h *hub) filterChanges(changes []wire.ChangedKey, only *subscriber) []wire.
 }
 
 func (h *hub) recipientsLocked(key []byte, only *subscriber) []*subscriber {
-	if only != nil {
+	if only == nil {
+		return append(h.mu.subscribers.match(key), h.mu.keySubscribers[string(key)]...)
+	}
+	if only.selection.contains(key) {
 		return []*subscriber{only}
 	}
-	return h.mu.subscribers.match(key)
+	return nil
 }
 
 func (h *hub) allSentLocked(subscribers []*subscriber, c wire.ChangedKey) bool {
@@ -84,24 +105,42 @@ func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedK
 	state, err := h.feed.read(ctx, h.config.name, c.Key, reporter, c.Hash)
 
 	key := string(c.Key)
+	source := sourceKey{h, key}
+	var asDelta *Event
+	if err == nil {
+		// This takes too long for the hub's lock. Until the read has ended, the source may be removed,
+		// but it cannot be replaced.
+		asDelta = newDeltaEvent(c.Key, h.feed.sources.state(source), &state)
+	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	close(h.mu.reading[key])
 	delete(h.mu.reading, key)
 	if err != nil {
+		h.feed.sources.remove(source) // the change may be a purge
 		return nil, err
 	}
+	live := only == nil
 	plain, withValue := newEvent(c.Key, &state, false), newEvent(c.Key, &state, true)
+	var receivers []*subscriber
 	for _, s := range recipients {
 		switch {
 		case h.mu.sent.isLast(s.id, key, state.Hash):
+			continue
+		case asDelta != nil && h.feed.sources.holds(s, source):
+			s.pushLocked(asDelta, live)
 		case s.values:
-			s.pushLocked(withValue, only == nil)
+			s.pushLocked(withValue, live)
 		default:
-			s.pushLocked(plain, only == nil)
+			s.pushLocked(plain, live)
+		}
+		if s.deltas && !s.closed {
+			receivers = append(receivers, s)
 		}
 	}
 	h.mu.sent.record(audience, key, state.Hash, sequence)
+	h.feed.sources.update(source, &state, receivers, live)
 	return recipients, nil
 }
 

@@ -76,6 +76,7 @@ type Feed struct {
 	catchUpReads, listings semaphore
 	// queuedBytes is the size of all queued events. A shared event counts once.
 	queuedBytes atomic.Int64
+	sources     sourceCache
 	mu          struct {
 		sync.Mutex
 		hubs map[keyspaceConfig]*hub

@@ -32,6 +32,8 @@ type hub struct {
 		sync.Mutex
 		members     []*member
 		subscribers prefixIndex[*subscriber]
+		// keySubscribers has the subscribers of lists of keys, under each of their keys.
+		keySubscribers map[string][]*subscriber
 		// waiters has the long polls of each key.
 		waiters map[string][]signal
 		// reading has a channel for each key that is being read, closed at the end of the read.
@@ -64,6 +66,7 @@ type member struct {
 func startHub(f *Feed, c keyspaceConfig) *hub {
 	ctx, stop := context.WithCancel(f.ctx)
 	h := &hub{feed: f, config: c, ctx: ctx}
+	h.mu.keySubscribers = make(map[string][]*subscriber)
 	h.mu.waiters = make(map[string][]signal)
 	h.mu.reading = make(map[string]chan struct{})
 	h.updateMembers(true)

@@ -1,7 +1,9 @@
 package feed
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"dynamo/node/causal"
@@ -23,13 +25,17 @@ const (
 // snapshot lists the existing keys of a watch.
 type snapshot struct {
 	feed *Feed
-	// next is the request for the next page. After the last page has been read, next.After is nil.
-	next   coordinator.ListRequest
+	// next is the request for the next page of a prefix.
+	next coordinator.ListRequest
+	// keys has the unread keys of a watch with a list of keys.
+	keys   []string
 	events []*Event
+	// done means that the last page has been read.
+	done bool
 }
 
-func newSnapshot(f *Feed, r Request) *snapshot {
-	return &snapshot{feed: f, next: coordinator.ListRequest{
+func newSnapshot(f *Feed, r Request, watched selection) *snapshot {
+	return &snapshot{feed: f, keys: watched.keys, next: coordinator.ListRequest{
 		Keyspace: r.Keyspace, Prefix: r.Prefix, Limit: firstPageKeys, Values: r.Values, Meta: !r.Values,
 		Options: coordinator.Options{PrimariesOnly: true},
 	}}
@@ -43,6 +49,35 @@ func (s *snapshot) readPage(ctx context.Context) error {
 	defer s.feed.listings.release()
 	ctx, cancel := context.WithTimeout(ctx, 2*s.feed.opts.Limits.RequestTimeout)
 	defer cancel()
+	if len(s.keys) > 0 {
+		return s.readKeys(ctx)
+	}
+	return s.listPrefix(ctx)
+}
+
+// readKeys reads the next keys of a list one by one. A listing would also read all other keys with their
+// common prefix, and would need a quorum in every partition.
+func (s *snapshot) readKeys(ctx context.Context) error {
+	keys := s.keys[:min(len(s.keys), firstPageKeys)]
+	events, errs := make([]*Event, len(keys)), make([]error, len(keys))
+	inParallel(len(keys), func(i int) {
+		key := []byte(keys[i])
+		state, err := s.feed.read(ctx, s.next.Keyspace, key, "", causal.Hash{})
+		errs[i] = err
+		if err == nil && state.Found() {
+			events[i] = newEvent(key, &state, s.next.Values)
+		}
+	})
+	if err := cmp.Or(errs...); err != nil {
+		return err
+	}
+	s.events = slices.DeleteFunc(events, func(e *Event) bool { return e == nil })
+	s.keys = s.keys[len(keys):]
+	s.done = len(s.keys) == 0
+	return nil
+}
+
+func (s *snapshot) listPrefix(ctx context.Context) error {
 	page, err := s.feed.opts.Reader.List(ctx, s.next)
 	if err != nil {
 		return err
@@ -63,6 +98,7 @@ func (s *snapshot) readPage(ctx context.Context) error {
 		size += events[i].size()
 	}
 	s.events, s.next.After = events, page.Next
+	s.done = page.Next == nil
 	if len(events) > 0 {
 		s.next.Limit = min(1+len(events)*pageBytes/size, maxPageKeys)
 	}
@@ -77,11 +113,11 @@ func (s *snapshot) send(ctx context.Context, sink Sink, check func() error) erro
 		case err != nil:
 		case len(s.events) > 0:
 			err = sink.Changes(s.events, "")
-		case s.next.After != nil:
+		case !s.done:
 			err = sink.Progress("")
 		}
 		s.events = nil
-		if err != nil || s.next.After == nil {
+		if err != nil || s.done {
 			return err
 		}
 		if err := s.readPage(ctx); err == nil {

@@ -33,10 +33,14 @@ func (e *ResetError) Error() string { return e.Reason }
 // Request describes a watch.
 type Request struct {
 	Keyspace string
-	Prefix   []byte
+	// Keys, if not empty, are the only keys to watch. Prefix is then ignored.
+	Keys   [][]byte
+	Prefix []byte
 	// Cursor resumes an earlier watch. Snapshot is then ignored.
 	Cursor           string
 	Snapshot, Values bool
+	// Deltas allows events with a Delta. It needs Values.
+	Deltas bool
 }
 
 // Sink sends a stream to a client. An error ends the stream.
@@ -50,16 +54,17 @@ type Sink interface {
 
 // Stream is a watch that has been accepted. It holds no resources outside Run.
 type Stream struct {
-	feed     *Feed
-	request  Request
-	config   keyspaceConfig
-	cursor   cursor
-	snapshot *snapshot
+	feed      *Feed
+	request   Request
+	selection selection
+	config    keyspaceConfig
+	cursor    cursor
+	snapshot  *snapshot
 }
 
 // Open checks a request and determines the starting point of its stream.
 func (f *Feed) Open(ctx context.Context, r Request) (s *Stream, err error) {
-	s = &Stream{feed: f, request: r}
+	s = &Stream{feed: f, request: r, selection: selectionOf(r)}
 	if r.Cursor != "" {
 		if s.cursor, err = decodeCursor(r.Cursor); err != nil {
 			return nil, &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("the cursor is damaged: %v; pass the id of an event unchanged", err)}
@@ -72,17 +77,17 @@ func (f *Feed) Open(ctx context.Context, r Request) (s *Stream, err error) {
 		return s, err
 	}
 	// The cursor is taken before the listing, so that no write can fall between the two.
-	if s.cursor, err = f.currentCursor(ctx, s.config, r.Prefix); err != nil || !r.Snapshot {
+	if s.cursor, err = f.currentCursor(ctx, s.config, s.selection); err != nil || !r.Snapshot {
 		return s, err
 	}
-	s.snapshot = newSnapshot(f, r)
+	s.snapshot = newSnapshot(f, r, s.selection)
 	return s, s.snapshot.readPage(ctx)
 }
 
 // currentCursor returns a cursor that is positioned after the latest change of each member.
-func (f *Feed) currentCursor(ctx context.Context, config keyspaceConfig, prefix []byte) (cursor, error) {
+func (f *Feed) currentCursor(ctx context.Context, config keyspaceConfig, watched selection) (cursor, error) {
 	v := f.opts.Members.View()
-	c := cursor{scope: scopeOf(config, prefix), placement: placementOf(v, config.name), time: f.opts.Now()}
+	c := cursor{scope: scopeOf(config, watched.prefix), keysHash: watched.keysHash(), placement: placementOf(v, config.name), time: f.opts.Now()}
 	ctx, cancel := context.WithTimeout(ctx, f.opts.Limits.RequestTimeout)
 	defer cancel()
 	var reachable, missing []string
@@ -120,9 +125,15 @@ func (f *Feed) currentCursor(ctx context.Context, config keyspaceConfig, prefix 
 // Run sends the stream to sink, and returns the reason for its end. If that is a *ResetError, the
 // caller must tell the client. abort must cancel ctx and interrupt the sink, without blocking.
 func (s *Stream) Run(ctx context.Context, abort context.CancelCauseFunc, sink Sink) error {
-	if s.cursor.scope != scopeOf(s.config, s.request.Prefix) {
-		return &ResetError{"the cursor is for another prefix or keyspace, or the keyspace's N, policy or resolver has changed"}
+	if s.cursor.scope != scopeOf(s.config, s.selection.prefix) {
+		return &ResetError{"the cursor is for another prefix, other keys or another keyspace, or the keyspace's N, policy or resolver has changed"}
 	}
+	// The cursor of a prefix is valid for a list of keys with that prefix, but not the other way round.
+	keysHash := s.selection.keysHash()
+	if s.cursor.keysHash != 0 && s.cursor.keysHash != keysHash {
+		return &ResetError{"the cursor is for other keys"}
+	}
+	s.cursor.keysHash = keysHash
 	if err := s.checkCursor(); err != nil {
 		return err
 	}

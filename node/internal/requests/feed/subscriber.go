@@ -24,10 +24,12 @@ var ErrSlow = errors.New("the client reads too slowly")
 
 // subscriber is the state of one stream in a hub.
 type subscriber struct {
-	hub    *hub
-	id     uint64
-	prefix string
-	values bool
+	hub            *hub
+	id             uint64
+	selection      selection
+	values, deltas bool
+	// sources is guarded by sourceCache.mu.
+	sources map[*source]struct{}
 	// start is the cursor at the time of the subscription.
 	start cursor
 	abort context.CancelCauseFunc
@@ -58,14 +60,19 @@ func (h *hub) subscribe(r Request, start cursor, abort context.CancelCauseFunc) 
 	defer h.mu.Unlock()
 	h.mu.sequence++
 	s := &subscriber{
-		hub: h, id: h.mu.sequence, prefix: string(r.Prefix), values: r.Values, start: start,
+		hub: h, id: h.mu.sequence, selection: selectionOf(r), values: r.Values, deltas: r.Deltas, start: start,
 		abort: abort, wake: newSignal(), progress: make(map[*member]*progress),
 	}
 	for _, m := range h.mu.members {
 		position, listed := start.find(m.hash)
 		s.progress[m] = &progress{position: position, deferred: listed && position == wire.Position{}}
 	}
-	h.mu.subscribers.add(s.prefix, s)
+	for _, key := range s.selection.keys {
+		h.mu.keySubscribers[key] = append(h.mu.keySubscribers[key], s)
+	}
+	if len(s.selection.keys) == 0 {
+		h.mu.subscribers.add(s.selection.prefix, s)
+	}
 	return s
 }
 
@@ -76,11 +83,18 @@ func (s *subscriber) close() {
 }
 
 func (s *subscriber) closeLocked() {
-	if !s.closed {
-		s.closed = true
-		s.hub.mu.subscribers.remove(s.prefix, s)
-		s.releaseLocked(s.drainLocked())
+	if s.closed {
+		return
 	}
+	s.closed = true
+	for _, key := range s.selection.keys {
+		removeValue(s.hub.mu.keySubscribers, key, s)
+	}
+	if len(s.selection.keys) == 0 {
+		s.hub.mu.subscribers.remove(s.selection.prefix, s)
+	}
+	s.hub.feed.sources.removeSubscriber(s)
+	s.releaseLocked(s.drainLocked())
 }
 
 // catchUp delivers the changes of one member between the subscriber's position and the hub's.
@@ -90,7 +104,7 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 	defer context.AfterFunc(m.ctx, cancel)()
 	h, own := s.hub, s.progress[m]
 	p := newPoller(h, m.id, s)
-	p.request.Prefix, p.request.Since, p.request.HeadOnly = []byte(s.prefix), own.position, own.deferred
+	p.request.Prefix, p.request.Since, p.request.HeadOnly = []byte(s.selection.prefix), own.position, own.deferred
 	var target wire.Position
 	for !own.caughtUp {
 		fetched, err := h.awaitMember(ctx, m)
