@@ -252,7 +252,7 @@ func (r *router) probe(ctx context.Context, a advertisement, c *candidate) {
 // token, because the server is not known yet.
 func (r *router) readiness(ctx context.Context, e *endpoint) (node string, ready bool) {
 	anonymous := r.client
-	anonymous.opts.Token = ""
+	anonymous.opts.Token, anonymous.tokens = "", nil
 	resp, err := anonymous.do(ctx, e.url, Request{Path: "/readyz"})
 	if resp == nil {
 		return "", false

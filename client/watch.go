@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,11 +41,14 @@ var (
 type WatchOptions struct {
 	// Prefix restricts the watch to the keys that start with it.
 	Prefix string
-	// Since is the Cursor of an earlier event with the same keyspace and Prefix, to resume after it.
+	// Keys, if not nil, restricts the watch to these keys: 1 to 1,000. It cannot be combined with Prefix.
+	Keys []string
+	// Since is the Cursor of an earlier event with the same keyspace, Prefix and Keys, to resume after it.
 	Since string
 	// Snapshot reports all existing keys first, unless Since is set, and again after each EventReset.
 	Snapshot bool
-	// Values adds the value and its context to each change.
+	// Values adds the value and its context to each change. Nodes send small changes of large values as
+	// deltas, for which the watch keeps up to 64 MiB of values. Events always have the whole value.
 	Values bool
 	// OnRetry, if not nil, is called with each error after which the watch reconnects.
 	OnRetry func(error)
@@ -102,14 +107,29 @@ type watch struct {
 	// ready is set once EventReady has been yielded. inSnapshot is set while the caller has received
 	// only part of a snapshot.
 	ready, inSnapshot bool
+	// deltaFailed means that the last connection ended with errBadDelta. The next one then asks for whole
+	// values, so that the watch cannot fail at the same event again.
+	deltaFailed bool
+	// keys holds opts.Keys.
+	keys map[string]bool
 }
 
 func (w *watch) run(ctx context.Context) error {
+	if w.opts.Keys != nil && (len(w.opts.Keys) == 0 || w.opts.Prefix != "") {
+		return errors.New("client: Keys must not be empty, and cannot be combined with Prefix")
+	}
+	w.keys = make(map[string]bool)
+	for _, key := range w.opts.Keys {
+		w.keys[key] = true
+	}
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		var failures transportErrors
 		for _, e := range w.client.endpoints.order() {
 			started := time.Now()
-			err := w.follow(ctx, e.url)
+			err := w.follow(ctx, e.url, w.request())
+			if isUnknownParameter(err) {
+				err = w.follow(ctx, e.url, w.requestForRelease04())
+			}
 			if ctx.Err() != nil && !errors.Is(err, errStopped) {
 				return ctx.Err()
 			}
@@ -119,6 +139,9 @@ func (w *watch) run(ctx context.Context) error {
 			failures = append(failures, err)
 			if time.Since(started) > maxBackoff {
 				backoff = minBackoff
+			}
+			if errors.Is(err, ErrTokenUnavailable) {
+				break // another endpoint would not help
 			}
 		}
 		if !w.reached {
@@ -159,8 +182,14 @@ func (w *watch) request() Request {
 	if w.opts.Prefix != "" {
 		q.Set("prefix", w.opts.Prefix)
 	}
+	for _, key := range w.opts.Keys {
+		q.Add("key", key)
+	}
 	if w.opts.Values {
 		q.Set("values", "true")
+	}
+	if w.opts.Values && !w.deltaFailed {
+		q.Set("deltas", "true")
 	}
 	if w.cursor != "" {
 		q.Set("since", w.cursor)
@@ -170,15 +199,36 @@ func (w *watch) request() Request {
 	return Request{Method: http.MethodGet, Path: Path("watch", w.keyspace), Query: q, Header: http.Header{"Accept": {"text/event-stream"}}}
 }
 
+// requestForRelease04 returns a request without the parameters key and deltas, which that release lacks. It
+// watches the longest common prefix of the keys, whose cursors are valid for the keys too.
+func (w *watch) requestForRelease04() Request {
+	r := w.request()
+	r.Query.Del("deltas")
+	r.Query.Del("key")
+	if len(w.opts.Keys) > 0 {
+		prefix, last := slices.Min(w.opts.Keys), slices.Max(w.opts.Keys)
+		for !strings.HasPrefix(last, prefix) {
+			prefix = prefix[:len(prefix)-1]
+		}
+		r.Query.Set("prefix", prefix)
+	}
+	return r
+}
+
+func isUnknownParameter(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Code == string(problem.BadRequest) && strings.HasPrefix(e.Detail, "unknown query parameter")
+}
+
 // follow yields the events of one connection, and returns the reason for its end.
-func (w *watch) follow(ctx context.Context, endpoint string) error {
+func (w *watch) follow(ctx context.Context, endpoint string, r Request) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timeout := time.AfterFunc(watchConnectTimeout, func() { cancel(errSilent) })
 	defer timeout.Stop()
 	httpClient := *w.client.opts.HTTP
 	httpClient.Timeout = 0 // it would limit the duration of the stream
-	resp, err := w.client.open(ctx, httpClient, endpoint, w.request())
+	resp, err := w.client.open(ctx, httpClient, endpoint, r)
 	if err != nil {
 		return err
 	}
@@ -190,12 +240,18 @@ func (w *watch) follow(ctx context.Context, endpoint string) error {
 		}
 		return fmt.Errorf("%s: %w: HTTP %d with Content-Type %q", endpoint, errBadStream, resp.StatusCode, contentType)
 	}
+	var values *sources
+	if r.Query.Has("deltas") {
+		values = &sources{}
+	}
+	w.deltaFailed = false
 	for events := newEventReader(timedReader{resp.Body, timeout}); ; {
 		e, err := events.next()
 		if err != nil {
 			return fmt.Errorf("%s: the stream ended: %w", endpoint, err)
 		}
-		if err := w.handle(e); err != nil {
+		if err := w.handle(e, values); err != nil {
+			w.deltaFailed = errors.Is(err, errBadDelta)
 			return err
 		}
 	}
@@ -213,15 +269,20 @@ func (r timedReader) Read(p []byte) (int, error) {
 	return r.Reader.Read(p)
 }
 
-func (w *watch) handle(raw serverEvent) (err error) {
-	if raw.id != "" {
-		w.cursor = raw.id
+// handle yields one event. values is nil on a connection without deltas.
+func (w *watch) handle(raw serverEvent, values *sources) error {
+	e := Event{Type: EventType(raw.name), Cursor: cmp.Or(raw.id, w.cursor), Data: raw.data}
+	if e.Type == EventChange {
+		// The cursor must not pass a change that cannot be decoded.
+		if err := completeChange(&e, values); err != nil {
+			return err
+		}
 	}
-	e := Event{Type: EventType(raw.name), Cursor: w.cursor, Data: raw.data}
+	w.cursor = e.Cursor
 	switch e.Type {
 	case EventChange:
-		if e.Key, e.Value, err = decodeChange(raw.data); err != nil {
-			return fmt.Errorf("%w: %w", errBadStream, err)
+		if len(w.keys) > 0 && !w.keys[e.Key] {
+			return nil // see requestForRelease04
 		}
 		w.inSnapshot = w.cursor == ""
 	case EventReady:
@@ -247,11 +308,27 @@ func (w *watch) emit(e Event) error {
 	return nil
 }
 
-func decodeChange(data []byte) (key string, v Value, err error) {
+// completeChange sets the key and the value of e from its data.
+func completeChange(e *Event, values *sources) error {
+	key, value, d, err := decodeChange(e.Data)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errBadStream, err)
+	}
+	e.Key, e.Value = key, value
+	if values != nil {
+		return values.expand(e, d)
+	}
+	if d != nil {
+		return fmt.Errorf("%w: an event has a delta that was not requested", errBadStream)
+	}
+	return nil
+}
+
+func decodeChange(data []byte) (key string, v Value, delta []byte, err error) {
 	var e schema.ChangeEvent
 	e.Answer = &schema.Answer{}
 	if err := json.Unmarshal(data, &e); err != nil {
-		return "", v, err
+		return "", v, nil, err
 	}
 	key = string(e.KeyBase64)
 	if e.Key != nil {
@@ -260,5 +337,5 @@ func decodeChange(data []byte) (key string, v Value, err error) {
 	e.Answer.Siblings = e.SiblingValues
 	v = valueFromJSON(*e.Answer)
 	v.Found, v.ETag, v.Count = !e.Deleted, e.ETag, e.Siblings
-	return key, v, nil
+	return key, v, e.Delta, nil
 }

@@ -88,7 +88,7 @@ func FuzzEventReader(f *testing.F) {
 	f.Add("event: change\nid: 1\ndata: {\"key\":\"k\",\ndata: \"value_base64\":\"\"}\n\n")
 	f.Fuzz(func(t *testing.T, stream string) {
 		if e, err := newEventReader(strings.NewReader(stream)).next(); err == nil {
-			if _, v, _ := decodeChange(e.data); len(v.Bytes) > len(stream) || strings.Contains(e.id, "\n") {
+			if _, v, _, _ := decodeChange(e.data); len(v.Bytes) > len(stream) || strings.Contains(e.id, "\n") {
 				t.Errorf("got %+v", e)
 			}
 		}

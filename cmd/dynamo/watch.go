@@ -29,12 +29,14 @@ With --snapshot, the line "reset" means that a new snapshot replaces all earlier
 With -o json, each event is one line of JSON with its type and the cursor for --since.
 
   dynamo watch carts --prefix user: --values
+  dynamo watch carts --key user:ann --key user:bob
   dynamo watch carts --snapshot -o json`,
 		Args: usageArgs(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error { return runWatch(c, &r, args[0], o) },
 	}
 	r.register(c)
 	c.Flags().StringVar(&o.Prefix, "prefix", "", "watch only the keys with this prefix")
+	c.Flags().StringArrayVar(&o.Keys, "key", nil, "watch only this key; repeat the flag for several keys")
 	c.Flags().BoolVar(&o.Snapshot, "snapshot", false, "print all existing keys first, and again if the cursor becomes invalid")
 	c.Flags().StringVar(&o.Since, "since", "", "resume from this cursor")
 	c.Flags().BoolVar(&o.Values, "values", false, "print the values too")
@@ -42,6 +44,9 @@ With -o json, each event is one line of JSON with its type and the cursor for --
 }
 
 func runWatch(c *cobra.Command, r *remote, keyspace string, o client.WatchOptions) error {
+	if len(o.Keys) > 0 && o.Prefix != "" {
+		return usageError{errors.New("--key and --prefix cannot be combined")}
+	}
 	cl, err := r.client()
 	if err != nil {
 		return err

@@ -2,7 +2,7 @@
 export type Key = string | Uint8Array;
 /** Strings are sent as UTF-8. */
 export type Body = string | Uint8Array;
-export type Query = Record<string, Key | number | boolean | undefined>;
+export type Query = Record<string, Key | Key[] | number | boolean | undefined>;
 
 const JSON_TYPES = ['Object', 'Array', 'String', 'Number', 'Boolean', 'Null', 'Undefined'];
 /** More arguments in one call could overflow the stack. */
@@ -80,9 +80,12 @@ export function percentEncode(key: Key): string {
   return Array.from(toBytes(key), (byte) => `%${byte.toString(16).padStart(2, '0')}`).join('');
 }
 
+/** A list repeats its parameter. */
 export function withQuery(path: string, query: Query): string {
-  const pairs = Object.entries(query).flatMap(([name, value]) =>
-    value == null ? [] : `${name}=${percentEncode(value instanceof Uint8Array ? value : String(value))}`,
+  const pairs = Object.entries(query).flatMap(([name, values]) =>
+    [values ?? []]
+      .flat()
+      .map((value) => `${name}=${percentEncode(value instanceof Uint8Array ? value : String(value))}`),
   );
   return pairs.length > 0 ? `${path}?${pairs.join('&')}` : path;
 }

@@ -1,12 +1,16 @@
 import { type Body, toBytes, toText } from './encoding.js';
 import { DynamoError, UndecidedError } from './errors.js';
+import { type TokenFunction, TokenSource } from './token.js';
 import { decodeResult, type Reply } from './value.js';
 
 export interface ClientOptions {
   /** Base URLs of nodes, such as "http://127.0.0.1:7101". */
   endpoints: string[];
-  /** The bearer token. */
-  token?: string;
+  /**
+   * The bearer token, or a function that returns a new one. The client calls it for its first request,
+   * and again after a 401, and then repeats the request.
+   */
+  token?: string | TokenFunction;
   /** Limits one attempt; default 5,000. Keep it above the cluster's request_timeout. */
   timeoutMs?: number;
   /** Replaces `timeoutMs`, if that is shorter, for batches and administrative changes; default 60,000. */
@@ -60,7 +64,7 @@ function failedToConnect({ code = '', syscall, errors }: NetworkError = {}): boo
 class FinalRefusal extends DynamoError {}
 
 export function isTransient(error: DynamoError): boolean {
-  return error.code === 'unreachable' || [502, 503, 504].includes(error.status);
+  return ['unreachable', 'token_unavailable'].includes(error.code) || [502, 503, 504].includes(error.status);
 }
 
 /** Pauses after a failed pass over the endpoints, for at most a second. */
@@ -77,6 +81,7 @@ export class Attempt {
     readonly request: Request,
   ) {
     request.signal?.addEventListener('abort', () => this.close(), { signal: this.#controller.signal });
+    if (request.signal?.aborted) this.close();
   }
 
   close(): void {
@@ -86,8 +91,11 @@ export class Attempt {
   open(): Promise<Response> {
     const { method, target, headers, body } = this.request;
     const { signal } = this.#controller;
-    // A redirect can turn a write into a GET, and a cache could give one context to two readers.
-    return fetch(this.endpoint + target, { method, headers, body, signal, redirect: 'manual', cache: 'no-store' });
+    // A cache could give one context to two readers. It stores no responses to other methods, for which
+    // "no-store" would only make Chromium send a preflight with every request.
+    const cache = method === 'GET' ? 'no-store' : 'default';
+    // A redirect can turn a write into a GET.
+    return fetch(this.endpoint + target, { method, headers, body, signal, cache, redirect: 'manual' });
   }
 
   /** Waits for network I/O, and converts its failure to a DynamoError. */
@@ -132,7 +140,7 @@ export class Transport {
   readonly timeoutMs: number;
   readonly retryTimeoutMs: number;
   readonly #longTimeoutMs: number;
-  readonly #token?: string;
+  readonly #token?: string | TokenSource;
   readonly #endpoints: string[];
   #preferred: number;
 
@@ -145,19 +153,32 @@ export class Transport {
       return new URL(url).href.replace(/\/+$/, '');
     });
     this.#preferred = Math.floor(Math.random() * endpoints.length);
-    this.#token = token;
     this.timeoutMs = Math.min(timeoutMs, MAX_TIMEOUT_MS);
     this.#longTimeoutMs = Math.min(Math.max(timeoutMs, longTimeoutMs), MAX_TIMEOUT_MS);
     this.retryTimeoutMs = retryTimeoutMs;
+    this.#token = typeof token === 'function' ? new TokenSource(token, this.#longTimeoutMs) : token;
   }
 
   headers(fields: Record<string, string | undefined> = {}): Headers {
     const headers = new Headers({ accept: 'application/json' });
-    if (this.#token) headers.set('authorization', `Bearer ${this.#token}`);
+    if (this.#token && !(this.#token instanceof TokenSource)) headers.set('authorization', `Bearer ${this.#token}`);
     for (const [name, value] of Object.entries(fields)) {
       if (value != null) headers.set(name, value);
     }
     return headers;
+  }
+
+  /**
+   * Starts an attempt and returns the result of `run`, which owns the attempt. With a
+   * token function, a 401 leads to a second attempt with a new token.
+   */
+  attempt<T>(endpoint: string, request: Request, run: (attempt: Attempt) => Promise<T>): Promise<T> {
+    if (!(this.#token instanceof TokenSource)) return run(new Attempt(endpoint, request));
+    return this.#token.use((token) => {
+      const headers = new Headers(request.headers);
+      headers.set('authorization', `Bearer ${token}`);
+      return run(new Attempt(endpoint, { ...request, headers }));
+    }, request.signal);
   }
 
   /** Returns all endpoints, the preferred one first. */
@@ -189,26 +210,27 @@ export class Transport {
       maybeStored
         ? new UndecidedError(error, (signal) => this.send({ ...request, signal }, true).then(decodeResult))
         : error;
+    const exchange = (attempt: Attempt) => {
+      const reply = attempt.open().then((response) => attempt.read(response));
+      return attempt.wait(reply, timeoutMs).finally(() => attempt.close());
+    };
     let failure: DynamoError | undefined;
     for (let pass = 0; !failure || performance.now() < deadline; pass++) {
       if (pass > 0) await backoff(pass);
       for (const endpoint of this.order()) {
         if (request.signal?.aborted) throw fail(request.signal.reason);
-        const attempt = new Attempt(endpoint, request);
         try {
-          const reply = attempt.open().then((response) => attempt.read(response));
-          return await attempt.wait(reply, timeoutMs);
+          return await this.attempt(endpoint, request, exchange);
         } catch (thrown) {
           const error = thrown as DynamoError;
           if (error instanceof FinalRefusal) throw error;
           maybeStored ||= error.maybeStored;
           if (!isTransient(error)) throw fail(error);
+          if (error.code === 'token_unavailable') throw fail(request.signal?.aborted ? request.signal.reason : error);
           this.#preferred = (this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length;
           if (request.signal?.aborted) throw fail(request.signal.reason);
           if (error.maybeStored && !request.idempotent) throw fail(error);
           if (error.status || !failure?.status) failure = error; // a response says more than a network error
-        } finally {
-          attempt.close();
         }
       }
     }

@@ -1,18 +1,24 @@
-import { type Key, percentEncode, withQuery } from './encoding.js';
+import { Sources } from './delta.js';
+import { fromByteString, type Key, percentEncode, type Query, toByteString, withQuery } from './encoding.js';
 import { DynamoError } from './errors.js';
-import { Attempt, backoff, isTransient, type Transport } from './transport.js';
-import { decodeKey, Value } from './value.js';
+import { type Attempt, backoff, isTransient, type Transport } from './transport.js';
+import { decodeKey, Value, type WireValue } from './value.js';
 
 /** A stream counts as broken after three missed heartbeats. */
 const IDLE_TIMEOUT_MS = 45000;
 
 export interface WatchOptions {
   prefix?: Key;
-  /** The cursor of an earlier event with the same keyspace and prefix, to resume after it. */
+  /** The only keys to watch: 1 to 1,000. It cannot be combined with `prefix`. */
+  keys?: Key[];
+  /** The cursor of an earlier event with the same keyspace, prefix and keys, to resume after it. */
   since?: string;
   /** Reports all existing keys first, unless `since` is set, and again after each reset. */
   snapshot?: boolean;
-  /** Adds the value and its context to each change. */
+  /**
+   * Adds the value and its context to each change. Nodes send small changes of large values as deltas, for
+   * which the watch keeps up to 64 MiB of values. Events always have the whole value.
+   */
   values?: boolean;
   signal?: AbortSignal;
   /** Called with each error after which the watch reconnects. */
@@ -27,14 +33,47 @@ export type WatchEvent =
   | { type: 'ready' | 'progress' | 'reset'; cursor?: string }
   | { type: 'change'; cursor?: string; key: Key; deleted: boolean; etag: string; value?: Value };
 
+/** The fields of a change event that describe the value. */
+interface WireChange extends WireValue {
+  sibling_values?: WireValue['siblings'];
+  delta_base64?: string;
+}
+
+/** An open event stream. Its owner must close the attempt. */
+interface Stream {
+  attempt: Attempt;
+  body: ReadableStream<Uint8Array>;
+  /** Set if the stream may have deltas. */
+  sources?: Sources;
+}
+
+function openStream(
+  transport: Transport,
+  endpoint: string,
+  path: string,
+  query: Query,
+  signal?: AbortSignal,
+): Promise<Stream> {
+  const headers = transport.headers({ accept: 'text/event-stream' });
+  const request = { method: 'GET', target: withQuery(path, query), headers, idempotent: true, signal };
+  return transport.attempt(endpoint, request, async (attempt) => {
+    try {
+      const response = await attempt.wait(attempt.open(), transport.timeoutMs);
+      if (response.ok && response.body && response.headers.get('content-type')?.startsWith('text/event-stream')) {
+        return { attempt, body: response.body, sources: query.deltas ? new Sources() : undefined };
+      }
+      await attempt.wait(attempt.read(response), transport.timeoutMs);
+      throw new DynamoError('bad_response', `${endpoint} did not send an event stream`, response.status);
+    } catch (error) {
+      attempt.close();
+      throw error;
+    }
+  });
+}
+
 /** Yields the fields of the server-sent events of one connection, and throws when it ends. */
-async function* readEvents(attempt: Attempt, timeoutMs: number): AsyncGenerator<Map<string, string>> {
-  const response = await attempt.wait(attempt.open(), timeoutMs);
-  if (!response.ok || !response.body || !response.headers.get('content-type')?.startsWith('text/event-stream')) {
-    await attempt.wait(attempt.read(response), timeoutMs);
-    throw new DynamoError('bad_response', `${attempt.endpoint} did not send an event stream`, response.status);
-  }
-  const reader = response.body.getReader();
+async function* readEvents({ attempt, body }: Stream): AsyncGenerator<Map<string, string>> {
+  const reader = body.getReader();
   const decoder = new TextDecoder();
   let fields = new Map<string, string>();
   let partialLine = '';
@@ -55,35 +94,82 @@ async function* readEvents(attempt: Attempt, timeoutMs: number): AsyncGenerator<
   }
 }
 
+/** Returns the longest common prefix of keys that have one character for each byte. */
+function commonPrefix(keys: Set<string>): Uint8Array {
+  let [prefix = ''] = keys;
+  for (const key of keys) {
+    while (!key.startsWith(prefix)) prefix = prefix.slice(0, -1);
+  }
+  return fromByteString(prefix);
+}
+
+function isUnknownParameter(error: unknown): boolean {
+  return error instanceof DynamoError && error.status === 400 && error.detail.startsWith('unknown query parameter');
+}
+
+function decodeChangedValue(data: WireChange, key: string, sources?: Sources): Value {
+  if (!sources && data.delta_base64 !== undefined) {
+    throw new DynamoError('bad_response', 'an event has a delta that was not requested');
+  }
+  return new Value({ ...data, siblings: data.sibling_values }, sources?.expand(key, data));
+}
+
 export async function* watch(
   transport: Transport,
   keyspace: string,
   options: WatchOptions,
 ): AsyncGenerator<WatchEvent> {
   const { prefix, snapshot, values, signal } = options;
-  const headers = transport.headers({ accept: 'text/event-stream' });
+  if (options.keys != null && (!Array.isArray(options.keys) || options.keys.length === 0 || prefix?.length)) {
+    throw new TypeError('keys must be a list of at least one key, and cannot be combined with prefix');
+  }
+  const keys = options.keys?.slice();
+  const watched = keys && new Set(keys.map(toByteString));
+  const path = `/v1/watch/${percentEncode(keyspace)}`;
   const connectDeadline = performance.now() + transport.retryTimeoutMs;
   let cursor = options.since || undefined;
   let connected = false;
   let ready = false;
+  // After a delta has failed, the next connection has whole values, so that it cannot fail at the same event.
+  let deltaFailed = false;
+
+  const connect = (endpoint: string) => {
+    const query = { prefix, snapshot, values, since: cursor };
+    const deltas = values && !deltaFailed ? true : undefined;
+    return openStream(transport, endpoint, path, { ...query, key: keys, deltas }, signal).catch((error) => {
+      if (!isUnknownParameter(error)) throw error;
+      // Release 0.4 lacks key and deltas. The cursors of the keys' common prefix are valid for the keys too.
+      const oldQuery = { ...query, prefix: watched ? commonPrefix(watched) : prefix };
+      return openStream(transport, endpoint, path, oldQuery, signal);
+    });
+  };
+
   for (let pass = 0; ; pass++) {
     for (const endpoint of transport.order()) {
       signal?.throwIfAborted();
-      const target = withQuery(`/v1/watch/${percentEncode(keyspace)}`, { prefix, snapshot, values, since: cursor });
-      const attempt = new Attempt(endpoint, { method: 'GET', target, headers, idempotent: true, signal });
+      let stream: Stream | undefined;
       let sawChange = false;
       try {
-        for await (const fields of readEvents(attempt, transport.timeoutMs)) {
+        stream = await connect(endpoint);
+        deltaFailed = false;
+        for await (const fields of readEvents(stream)) {
           const type = fields.get('event');
           const data = JSON.parse(fields.get('data') ?? '{}');
+          const nextCursor = fields.get('id') || cursor;
           connected = true;
-          cursor = fields.get('id') || cursor;
-          if (type === 'reset') throw new DynamoError('watch_reset', data.reason);
           if (type === 'change') {
+            const key = decodeKey(data);
+            const keyBytes = toByteString(key);
+            const value = values ? decodeChangedValue(data, keyBytes, stream.sources) : undefined;
+            cursor = nextCursor; // only now, because it must not pass a change that cannot be decoded
+            if (watched && !watched.has(keyBytes)) continue;
             sawChange = true;
-            const value = values ? new Value({ ...data, siblings: data.sibling_values }) : undefined;
-            yield { type, cursor, key: decodeKey(data), deleted: data.deleted, etag: data.etag, value };
-          } else if (type === 'ready' || type === 'progress') {
+            yield { type, cursor, key, deleted: data.deleted, etag: data.etag, value };
+            continue;
+          }
+          cursor = nextCursor;
+          if (type === 'reset') throw new DynamoError('watch_reset', data.reason);
+          if (type === 'ready' || type === 'progress') {
             yield { type: ready ? 'progress' : type, cursor };
             ready ||= type === 'ready';
           }
@@ -92,9 +178,10 @@ export async function* watch(
         signal?.throwIfAborted();
         if (!(error instanceof DynamoError)) throw error;
         const reset = error.code === 'watch_reset';
-        const reconnect = reset ? snapshot : isTransient(error) || error.code === 'internal';
+        const reconnect = reset ? snapshot : isTransient(error) || ['internal', 'bad_delta'].includes(error.code);
         if (!reconnect) throw error;
         if (!connected && pass > 0 && performance.now() > connectDeadline) throw error;
+        deltaFailed ||= error.code === 'bad_delta';
         options.onRetry?.(error);
         // A new snapshot would not report the deletion of a key that an interrupted one has listed.
         if (reset || (sawChange && !cursor)) {
@@ -102,8 +189,9 @@ export async function* watch(
           ready = false;
           yield { type: 'reset' };
         }
+        if (error.code === 'token_unavailable') break; // another endpoint would not help
       } finally {
-        attempt.close();
+        stream?.attempt.close();
       }
     }
     await backoff(pass);

@@ -22,6 +22,7 @@ from ._documents import (
     TryResult,
 )
 from ._errors import ConflictError, DynamoError, UndecidedError
+from ._grant import Grant, sign_token
 from ._value import Entry, Sibling, Value, WriteResult
 from ._watch import Event
 
@@ -40,6 +41,7 @@ __all__ = [
     "DynamoError",
     "Entry",
     "Event",
+    "Grant",
     "KeyspaceInfo",
     "KeyspaceOptions",
     "Quorum",
@@ -61,4 +63,5 @@ __all__ = [
     "UndecidedError",
     "Value",
     "WriteResult",
+    "sign_token",
 ]

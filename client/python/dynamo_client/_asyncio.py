@@ -6,7 +6,7 @@ import asyncio
 import socket
 import ssl
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from contextlib import closing, suppress
 from typing import Any, cast
 
@@ -14,6 +14,7 @@ from ._calls import Calls, Quorum
 from ._encoding import Key
 from ._errors import DynamoError
 from ._scan import Scan
+from ._token import TokenFunction
 from ._transport import Transport
 from ._value import Entry
 from ._watch import Event, Watch
@@ -85,6 +86,27 @@ class _Socket(asyncio.Protocol):
             self._transport.abort()
 
 
+class _Semaphore:
+    """Each event loop gets its own slots, because a client may outlive one call of asyncio.run."""
+
+    def __init__(self, slots: int) -> None:
+        self._slots = slots
+        self._by_loop: dict[asyncio.AbstractEventLoop, asyncio.Semaphore] = {}
+
+    def _current(self) -> asyncio.Semaphore:
+        loop = asyncio.get_running_loop()
+        if loop not in self._by_loop:
+            self._by_loop = {other: slots for other, slots in self._by_loop.items() if not other.is_closed()}
+            self._by_loop[loop] = asyncio.Semaphore(self._slots)
+        return self._by_loop[loop]
+
+    async def __aenter__(self) -> None:
+        await self._current().acquire()
+
+    async def __aexit__(self, *_: object) -> None:
+        self._current().release()
+
+
 class _Network:
     async def connect(self, host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> _Socket:
         connecting = asyncio.get_running_loop().create_connection(_Socket, host, port, ssl=tls)
@@ -96,6 +118,9 @@ class _Network:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
+    def semaphore(self, slots: int) -> _Semaphore:
+        return _Semaphore(slots)
+
     def now(self) -> float:
         return time.monotonic()
 
@@ -106,20 +131,26 @@ class _Network:
 class AsyncClient(Calls):
     """Like Client, for asyncio. The tasks of one event loop can share it.
 
-    The callbacks of update may be coroutine functions. A write whose task is cancelled may have been stored.
+    token and the callbacks of update may be coroutine functions. A write whose task is cancelled may have
+    been stored.
     """
 
     def __init__(
         self,
         endpoints: str | Sequence[str],
         *,
-        token: str | None = None,
+        token: str | TokenFunction | None = None,
         timeout: float = 5,
         long_timeout: float = 60,
         retry_timeout: float = 10,
         tls: ssl.SSLContext | None = None,
+        max_connections: int = 64,
     ) -> None:
-        super().__init__(Transport(_Network(), endpoints, token, timeout, long_timeout, retry_timeout, tls))
+        super().__init__(
+            Transport(
+                _Network(), endpoints, token, timeout, long_timeout, retry_timeout, tls, max_connections
+            )
+        )
 
     async def __aenter__(self) -> AsyncClient:
         return self
@@ -152,12 +183,15 @@ class AsyncClient(Calls):
         keyspace: str,
         *,
         prefix: Key | None = None,
+        keys: Iterable[Key] | None = None,
         since: str | None = None,
         snapshot: bool = False,
         values: bool = False,
         on_retry: Callable[[DynamoError], object] | None = None,
     ) -> AsyncGenerator[Event, None]:
         """Follows the changes of a keyspace, as Client.watch does. on_retry may be a coroutine function."""
-        with closing(Watch(self._transport, keyspace, prefix, since, snapshot, values, on_retry)) as watch:
+        with closing(
+            Watch(self._transport, keyspace, prefix, keys, since, snapshot, values, on_retry)
+        ) as watch:
             while True:
                 yield await watch.next_event()

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import functools
+import os
 import socket
 import ssl
+import threading
 import time
-from collections.abc import Callable, Coroutine, Generator, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
@@ -14,6 +16,7 @@ from ._calls import Calls, Quorum
 from ._encoding import Key
 from ._errors import DynamoError
 from ._scan import Scan
+from ._token import TokenFunction
 from ._transport import Transport
 from ._value import Entry
 from ._watch import Event, Watch
@@ -58,6 +61,24 @@ class _Socket:
         self._sock.close()
 
 
+class _Semaphore:
+    """A forked process gets its own slots, because the threads that held some do not exist there."""
+
+    def __init__(self, slots: int) -> None:
+        self._slots = slots
+        self._by_process: dict[int, threading.Semaphore] = {}
+
+    def _current(self) -> threading.Semaphore:
+        pid = os.getpid()
+        return self._by_process.get(pid) or self._by_process.setdefault(pid, threading.Semaphore(self._slots))
+
+    async def __aenter__(self) -> None:
+        self._current().acquire()
+
+    async def __aexit__(self, *_: object) -> None:
+        self._current().release()
+
+
 class _Network:
     async def connect(self, host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> _Socket:
         sock = socket.create_connection((host, port), timeout)
@@ -70,6 +91,9 @@ class _Network:
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
+
+    def semaphore(self, slots: int) -> _Semaphore:
+        return _Semaphore(slots)
 
     def now(self) -> float:
         return time.monotonic()
@@ -97,26 +121,32 @@ class Client:
 
     Args:
         endpoints: Base URLs of nodes, such as "http://127.0.0.1:7101".
-        token: The bearer token.
+        token: The bearer token, or a function that returns a new one. The client calls it for its first
+            request, and again after a 401, and then repeats the request. Calls do not overlap.
         timeout: Seconds of silence after which an attempt fails. Keep it above the cluster's
             request_timeout.
         long_timeout: Seconds after which any attempt fails, unless timeout is longer. Batches and
             administrative changes may be silent for this long.
         retry_timeout: Seconds after which a request starts no further pass over the endpoints.
         tls: For https endpoints. By default, the system's CAs are trusted.
+        max_connections: The maximum number of requests in progress, and so of connections to each
+            endpoint. Further calls wait. Watches have their own connections, which do not count.
     """
 
     def __init__(
         self,
         endpoints: str | Sequence[str],
         *,
-        token: str | None = None,
+        token: str | TokenFunction | None = None,
         timeout: float = 5,
         long_timeout: float = 60,
         retry_timeout: float = 10,
         tls: ssl.SSLContext | None = None,
+        max_connections: int = 64,
     ) -> None:
-        self._transport = Transport(_Network(), endpoints, token, timeout, long_timeout, retry_timeout, tls)
+        self._transport = Transport(
+            _Network(), endpoints, token, timeout, long_timeout, retry_timeout, tls, max_connections
+        )
         self._calls = Calls(self._transport)
 
     def __enter__(self) -> Client:
@@ -148,6 +178,7 @@ class Client:
         keyspace: str,
         *,
         prefix: Key | None = None,
+        keys: Iterable[Key] | None = None,
         since: str | None = None,
         snapshot: bool = False,
         values: bool = False,
@@ -155,10 +186,15 @@ class Client:
     ) -> Generator[Event, None, None]:
         """Follows the changes of a keyspace. Once connected, it resumes through any endpoint until closed.
 
-        since is the cursor of an earlier event. snapshot reports all existing keys first, unless since
-        is set, and again after each reset. on_retry gets each error after which the watch reconnects.
+        keys, in place of prefix, are the only keys to watch: 1 to 1,000. since is the cursor of an earlier
+        event with the same prefix or keys. snapshot reports all existing keys first, unless since is set,
+        and again after each reset. values adds the whole value to each change; the watch then keeps up to
+        64 MiB of values, so that nodes can send deltas. on_retry gets each error after which the watch
+        reconnects.
         """
-        with closing(Watch(self._transport, keyspace, prefix, since, snapshot, values, on_retry)) as watch:
+        with closing(
+            Watch(self._transport, keyspace, prefix, keys, since, snapshot, values, on_retry)
+        ) as watch:
             while True:
                 yield _run(watch.next_event())
 

@@ -20,7 +20,8 @@ UNKNOWN_PATH = "there is nothing at this path"
 # Sockets reject an infinite timeout.
 MAX_WAIT_SECONDS = 10**6
 
-Query = Mapping[str, str | bytes | int | None]
+# A list repeats its parameter.
+Query = Mapping[str, str | bytes | int | list[bytes] | None]
 
 
 @dataclass(frozen=True)
@@ -46,7 +47,7 @@ class Request:
             for name, value in self.query.items()
             if value is not None
         }
-        return f"{path}?{urlencode(query, errors='surrogateescape')}" if query else path
+        return f"{path}?{urlencode(query, doseq=True, errors='surrogateescape')}" if query else path
 
 
 @dataclass(frozen=True)

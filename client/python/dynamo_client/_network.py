@@ -7,6 +7,7 @@ client they block instead, so each coroutine ends in its first step and needs no
 import inspect
 import ssl
 from collections.abc import Awaitable, Coroutine
+from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol, TypeVar, cast
 
 T = TypeVar("T")
@@ -30,6 +31,9 @@ class Network(Protocol):
     async def connect(self, host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> Socket: ...
 
     async def sleep(self, seconds: float) -> None: ...
+
+    def semaphore(self, slots: int) -> AbstractAsyncContextManager[None]:
+        """Returns a context that at most this many threads or tasks are in at a time. Others wait."""
 
     def now(self) -> float:
         """Returns the seconds of a monotonic clock."""

@@ -4,13 +4,17 @@ import json
 import math
 import random
 import ssl
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from typing import TypeVar
 
 from ._endpoint import Endpoint, FinalRefusalError, Request, Settings
 from ._errors import DynamoError, UndecidedError
 from ._network import Network
+from ._token import TokenFunction, TokenSource
 from ._value import Reply, WriteResult, decode_result
+
+T = TypeVar("T")
 
 
 def is_transient(error: DynamoError) -> bool:
@@ -24,15 +28,21 @@ class Transport:
         self,
         network: Network,
         endpoints: str | Sequence[str],
-        token: str | None,
+        token: str | TokenFunction | None,
         timeout: float | None,
         long_timeout: float,
         retry_timeout: float,
         tls: ssl.SSLContext | None,
+        max_connections: int,
     ) -> None:
         if not endpoints:
             raise ValueError("at least one endpoint is required")
-        settings = Settings(network, token, math.inf if timeout is None else timeout, long_timeout, tls)
+        if max_connections < 1:
+            raise ValueError(f"max_connections must be at least 1, not {max_connections}")
+        self._slots = network.semaphore(max_connections)
+        self._tokens = TokenSource(network, token) if callable(token) else None
+        fixed_token = None if callable(token) else token
+        settings = Settings(network, fixed_token, math.inf if timeout is None else timeout, long_timeout, tls)
         if not (settings.timeout > 0 and long_timeout > 0):
             raise ValueError("timeout and long_timeout must be positive")
         self.network = network
@@ -53,6 +63,22 @@ class Transport:
     async def backoff(self, passes: int) -> None:
         """Pauses after a failed pass over the endpoints, for at most a second."""
         await self.network.sleep(random.uniform(0.5, 1) / 2 ** max(6 - passes, 0))
+
+    async def authorized(self, send: Callable[[Request], Awaitable[T]], request: Request) -> T:
+        """Calls send. With a token function, a 401 leads to a second call with a new token.
+
+        That is safe for any request, because a node checks the token first.
+        """
+        if not self._tokens:
+            return await send(request)
+        token = await self._tokens.get()
+        try:
+            return await send(replace(request, headers={**request.headers, "authorization": token.header}))
+        except DynamoError as error:
+            if error.status != 401:
+                raise
+        token = await self._tokens.get(refused=token)
+        return await send(replace(request, headers={**request.headers, "authorization": token.header}))
 
     async def call(self, request: Request) -> bytes:
         """Sends a batch or an administrative request, and returns the body of the response.
@@ -88,18 +114,20 @@ class Transport:
             if passes:
                 await self.backoff(passes)
             passes += 1
-            for endpoint in self.order():
-                try:
-                    return await endpoint.send(request), maybe_stored
-                except FinalRefusalError as error:
-                    return error, False
-                except DynamoError as error:
-                    maybe_stored |= error.maybe_stored
-                    if not is_transient(error):
-                        return error, maybe_stored
-                    self._preferred = (self._endpoints.index(endpoint) + 1) % len(self._endpoints)
-                    if error.maybe_stored and not request.idempotent:
-                        return error, True
-                    if error.status or failure is None or not failure.status:
-                        failure = error  # a response says more than a network error
+            # The order is taken after the wait for a slot, in which an endpoint may have failed.
+            async with self._slots:
+                for endpoint in self.order():
+                    try:
+                        return await self.authorized(endpoint.send, request), maybe_stored
+                    except FinalRefusalError as error:
+                        return error, False
+                    except DynamoError as error:
+                        maybe_stored |= error.maybe_stored
+                        if not is_transient(error):
+                            return error, maybe_stored
+                        self._preferred = (self._endpoints.index(endpoint) + 1) % len(self._endpoints)
+                        if error.maybe_stored and not request.idempotent:
+                            return error, True
+                        if error.status or failure is None or not failure.status:
+                            failure = error  # a response says more than a network error
         return failure, maybe_stored

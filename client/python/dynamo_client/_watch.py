@@ -1,10 +1,14 @@
 """Watches over server-sent events."""
 
 import json
-from collections.abc import Callable
-from dataclasses import dataclass, field
-from typing import Literal
+import os
+from base64 import b64decode
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any, Literal
 
+from ._delta import Sources
 from ._encoding import Key
 from ._endpoint import Attempt, Endpoint, Request
 from ._errors import DynamoError
@@ -39,6 +43,7 @@ class _Stream:
     def __init__(self, endpoint: Endpoint, request: Request, attempt: Attempt) -> None:
         self._endpoint, self._request, self._attempt = endpoint, request, attempt
         self._lines = Reader(attempt.response.read_some)
+        self.sources = Sources() if request.query.get("deltas") else None
 
     @staticmethod
     async def open(endpoint: Endpoint, request: Request) -> "_Stream":
@@ -65,6 +70,10 @@ class _Stream:
         self._attempt.socket.close()
 
 
+def _key_bytes(key: Key) -> bytes:
+    return key.encode(errors="surrogateescape") if isinstance(key, str) else bytes(key)
+
+
 @dataclass
 class Watch:
     """The state of a watch across its connections."""
@@ -72,6 +81,7 @@ class Watch:
     transport: Transport
     keyspace: str
     prefix: Key | None
+    keys: Iterable[Key] | None
     cursor: str | None
     snapshot: bool
     values: bool
@@ -82,8 +92,15 @@ class Watch:
     connected: bool = False
     ready: bool = False
     in_snapshot: bool = False
+    # After a delta has failed, the next connection has whole values, so it cannot fail at the same event.
+    delta_failed: bool = False
 
     def __post_init__(self) -> None:
+        if isinstance(self.keys, str | bytes):
+            raise TypeError("keys must be a list of keys, not one key")
+        self._keys = frozenset(_key_bytes(key) for key in self.keys or ())
+        if self.keys is not None and (not self._keys or self.prefix):
+            raise ValueError("keys must not be empty, and cannot be combined with prefix")
         self.cursor = self.cursor or None
         self._connect_deadline = self.transport.network.now() + self.transport.retry_timeout
 
@@ -91,12 +108,15 @@ class Watch:
         while True:
             try:
                 self.stream = self.stream or await self._connect()
-                if event := self._decode(await self.stream.next_fields()):
+                if event := self._decode(await self.stream.next_fields(), self.stream.sources):
                     return event
             except DynamoError as error:
                 self.close()
                 if not self._can_reconnect(error):
                     raise
+                self.delta_failed |= error.code == "bad_delta"
+                if error.code == "token_unavailable":
+                    self.untried = []  # another endpoint would not help
                 if self.on_retry:
                     await resolved(self.on_retry(error))
                 # A new snapshot would not report the deletion of a key that an interrupted one listed.
@@ -114,36 +134,73 @@ class Watch:
             if self.passes:
                 await self.transport.backoff(self.passes)
             self.untried, self.passes = self.transport.order(), self.passes + 1
+        open_stream = partial(_Stream.open, self.untried.pop(0))
+        query = {
+            "prefix": self.prefix,
+            "since": self.cursor,
+            "snapshot": self.snapshot,
+            "values": self.values,
+        }
+        deltas = True if self.values and not self.delta_failed else None
         request = Request(
             "GET",
             ["watch", self.keyspace],
-            {"prefix": self.prefix, "since": self.cursor, "snapshot": self.snapshot, "values": self.values},
+            {**query, "key": sorted(self._keys) or None, "deltas": deltas},
             {"accept": "text/event-stream"},
         )
-        return await _Stream.open(self.untried.pop(0), request)
+        try:
+            stream = await self.transport.authorized(open_stream, request)
+        except DynamoError as error:
+            if error.status != 400 or not error.detail.startswith("unknown query parameter"):
+                raise
+            # Release 0.4 lacks key and deltas. Cursors of the keys' common prefix are valid for the keys too.
+            if self._keys:
+                query["prefix"] = os.path.commonprefix(list(self._keys))
+            stream = await self.transport.authorized(open_stream, replace(request, query=query))
+        self.delta_failed = False
+        return stream
 
     def _can_reconnect(self, error: DynamoError) -> bool:
         if not self.connected and self.passes > 1 and self.transport.network.now() > self._connect_deadline:
             return False
-        return (
-            self.snapshot if error.code == "watch_reset" else is_transient(error) or error.code == "internal"
-        )
+        if error.code == "watch_reset":
+            return self.snapshot
+        return is_transient(error) or error.code in ("internal", "bad_delta", "token_unavailable")
 
-    def _decode(self, fields: dict[str, str]) -> Event | None:
+    def _decode(self, fields: dict[str, str], sources: Sources | None) -> Event | None:
         self.connected = True
-        self.cursor = fields.get("id") or self.cursor
+        cursor = fields.get("id") or self.cursor
         data = json.loads(fields.get("data", "{}"))
+        # The cursor must not pass a change that cannot be decoded.
+        change = self._decode_change(data, cursor, sources) if fields.get("event") == "change" else None
+        self.cursor = cursor
         match fields.get("event"):
             case "reset":
                 raise DynamoError("watch_reset", data["reason"])
-            case "change":
+            case "change" if change:
                 self.in_snapshot = not self.cursor
-                data["siblings"] = data.get("sibling_values", [])
-                value = value_from_json(data) if self.values else None
-                return Event("change", self.cursor, key_from_json(data), data["deleted"], data["etag"], value)
+                return change
             case "ready" if not self.ready:
                 self.ready, self.in_snapshot = True, False
                 return Event("ready", self.cursor)
             case "ready" | "progress":
                 return Event("progress", self.cursor)
         return None
+
+    def _decode_change(
+        self, data: dict[str, Any], cursor: str | None, sources: Sources | None
+    ) -> Event | None:
+        """Returns None for a key that is not watched, which only a node of release 0.4 sends."""
+        key = key_from_json(data)
+        if self._keys and _key_bytes(key) not in self._keys:
+            return None
+        value = None
+        if self.values:
+            value = value_from_json({**data, "siblings": data.get("sibling_values", [])})
+            if "delta_base64" in data:
+                if not sources:
+                    raise DynamoError("bad_response", "an event has a delta that was not requested")
+                value = replace(value, _data=sources.apply(key, b64decode(data["delta_base64"])))
+            if sources:
+                sources.put(key, value.data if value.found and not value.siblings else b"")
+        return Event("change", cursor, key, data["deleted"], data["etag"], value)

@@ -1,5 +1,6 @@
 """The default timeouts, on virtual time."""
 
+import contextlib
 import itertools
 import unittest
 from unittest import mock
@@ -32,6 +33,9 @@ class VirtualNetwork:
 
     async def sleep(self, seconds):
         self.time += seconds
+
+    def semaphore(self, _):
+        return contextlib.nullcontext()
 
     def now(self):
         return self.time

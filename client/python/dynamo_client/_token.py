@@ -1,0 +1,44 @@
+"""Tokens that come from a function."""
+
+import re
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+from ._errors import DynamoError
+from ._network import Network, resolved
+
+TokenFunction = Callable[[], str | Awaitable[str]]
+
+
+@dataclass(frozen=True, eq=False)
+class Token:
+    """One result of a token function. It differs from a later result with the same text."""
+
+    header: str = field(repr=False)
+
+
+class TokenSource:
+    """Keeps the latest result of a token function."""
+
+    def __init__(self, network: Network, fetch: TokenFunction) -> None:
+        self._fetch = fetch
+        self._lock = network.semaphore(1)
+        self._current: Token | None = None
+
+    async def get(self, refused: Token | None = None) -> Token:
+        """Returns the current token, or a new one if that is refused. Concurrent calls share the new one."""
+        if self._current and self._current is not refused:
+            return self._current
+        async with self._lock:
+            if not self._current or self._current is refused:
+                self._current = await self._new_token()
+            return self._current
+
+    async def _new_token(self) -> Token:
+        try:
+            text: object = await resolved(self._fetch())
+            if not isinstance(text, str) or not re.fullmatch("[ -~]+", text.strip()):
+                raise TypeError("the token function must return a str of printable ASCII characters")
+        except Exception as error:
+            raise DynamoError("token_unavailable", f"failed to get a token: {error}") from error
+        return Token(f"Bearer {text.strip()}")

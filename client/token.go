@@ -1,0 +1,88 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync/atomic"
+)
+
+// ErrTokenUnavailable reports that Options.TokenFunc has failed. errors.Is also matches its error.
+var ErrTokenUnavailable = errors.New("failed to get a token")
+
+// tokenError has no Unwrap method. The function's error may contain an *Error or a network error, which
+// would be taken for the outcome of the request.
+type tokenError struct{ cause error }
+
+func (e tokenError) Error() string { return fmt.Sprintf("%v: %v", ErrTokenUnavailable, e.cause) }
+
+func (e tokenError) Is(target error) bool {
+	return target == ErrTokenUnavailable || target == errNotSent || errors.Is(e.cause, target)
+}
+
+// tokenSource keeps the latest result of Options.TokenFunc.
+type tokenSource struct {
+	fetch func(context.Context) (string, error)
+	// fetching is a lock that is held during fetch. A wait for it can be canceled.
+	fetching chan struct{}
+	current  atomic.Pointer[string]
+}
+
+func newTokenSource(fetch func(context.Context) (string, error)) *tokenSource {
+	return &tokenSource{fetch: fetch, fetching: make(chan struct{}, 1)}
+}
+
+// get returns the current token. It fetches one if there is none, or if the current one is refused, the
+// result of an earlier call. Concurrent requests with the same refused token cause one fetch.
+func (s *tokenSource) get(ctx context.Context, refused *string) (*string, error) {
+	if token := s.current.Load(); token != refused {
+		return token, nil
+	}
+	select {
+	case s.fetching <- struct{}{}:
+		defer func() { <-s.fetching }()
+	case <-ctx.Done():
+		return nil, tokenError{context.Cause(ctx)}
+	}
+	if token := s.current.Load(); token != refused {
+		return token, nil
+	}
+	token, err := s.fetch(ctx)
+	if err != nil {
+		return nil, tokenError{err}
+	}
+	token = strings.TrimSpace(token)
+	if token == "" {
+		return nil, tokenError{errors.New("TokenFunc returned an empty token")}
+	}
+	if err := checkHeader(http.Header{"Authorization": {token}}); err != nil {
+		return nil, tokenError{err}
+	}
+	s.current.Store(&token)
+	return &token, nil
+}
+
+// open sends a request and returns the response with its body unread. If the token comes from
+// Options.TokenFunc and gets a 401, it sends the request once more with a new one. That is safe for any
+// request, because a node checks the token first.
+func (c *Client) open(ctx context.Context, httpClient http.Client, endpoint string, r Request) (*http.Response, error) {
+	if c.tokens == nil {
+		return c.openWithToken(ctx, httpClient, endpoint, r, c.opts.Token)
+	}
+	token, err := c.tokens.get(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := c.openWithToken(ctx, httpClient, endpoint, r, *token)
+	if err != nil || resp.StatusCode != http.StatusUnauthorized {
+		return resp, err
+	}
+	_ = resp.Body.Close() // the status is all that matters
+	token, err = c.tokens.get(ctx, token)
+	if err != nil {
+		return nil, err
+	}
+	return c.openWithToken(ctx, httpClient, endpoint, r, *token)
+}
