@@ -62,12 +62,8 @@ func (n *Node) metadataChanged(v *cluster.View) {
 	if n.connected.Load() {
 		n.admission.MetadataChanged(v)
 	}
-	for _, wake := range []chan struct{}{n.changed, n.formatChanged} {
-		select {
-		case wake <- struct{}{}:
-		default:
-		}
-	}
+	n.changed.Notify()
+	n.formatChanged.Notify()
 }
 
 func (n *Node) openFormat() (err error) {

@@ -153,10 +153,7 @@ func (s *State) scheduleSync(ids ...string) {
 		s.pending.nodes[id] = struct{}{}
 	}
 	s.pending.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	s.wake.Notify()
 }
 
 // syncLoop exchanges metadata with queued nodes immediately, and with a random member periodically.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dynamo/node/internal/model/backoff"
+	"dynamo/node/internal/model/concurrent"
 )
 
 // ErrOverdue is passed to [State.Observe] when a response is overdue but the request is still pending.
@@ -41,7 +42,7 @@ type failureDetector struct {
 	now func() time.Time
 	// probes is set if probeLoop runs. wake signals it that a member needs a probe.
 	probes bool
-	wake   chan struct{}
+	wake   concurrent.Signal
 	// A member without an entry is reachable.
 	mu struct {
 		sync.Mutex
@@ -99,7 +100,7 @@ func minNonzero(a, b time.Duration) time.Duration {
 }
 
 func newFailureDetector(now func() time.Time, probes bool) *failureDetector {
-	h := &failureDetector{now: now, probes: probes, wake: make(chan struct{}, 1)}
+	h := &failureDetector{now: now, probes: probes, wake: concurrent.NewSignal()}
 	h.mu.members = make(map[string]memberHealth)
 	return h
 }
@@ -126,10 +127,7 @@ func (h *failureDetector) update(id string, f func(*memberHealth)) {
 	h.mu.members[id] = v
 	h.mu.Unlock()
 	if v.needsProbe() && (!before || !v.probing) {
-		select {
-		case h.wake <- struct{}{}:
-		default:
-		}
+		h.wake.Notify()
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dynamo/node/config"
+	"dynamo/node/internal/model/concurrent"
 )
 
 // Gossip is a failure detector that also propagates each node's metadata digest.
@@ -129,7 +130,7 @@ type State struct {
 		sync.Mutex
 		nodes map[string]struct{}
 	}
-	wake chan struct{}
+	wake concurrent.Signal
 }
 
 // diskLock is a mutex that is held while the disk syncs. It is a channel because virtual time stops
@@ -160,7 +161,7 @@ func Open(o Options) (*State, error) {
 	}
 	s := &State{
 		opts: o, log: o.Logger, logLimiter: NewLimiter(o.Now, WarnEvery), health: newFailureDetector(o.Now, o.Probe != nil),
-		changes: make(diskLock, 1), exchangeSlots: make(chan struct{}, maxExchanges), wake: make(chan struct{}, 1),
+		changes: make(diskLock, 1), exchangeSlots: make(chan struct{}, maxExchanges), wake: concurrent.NewSignal(),
 	}
 	s.pending.nodes = make(map[string]struct{})
 	if err := s.load(); err != nil {

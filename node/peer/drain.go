@@ -33,7 +33,7 @@ func stopping() *wire.Failure {
 // reports whether this is the first call; later calls do not wait.
 func (d *dispatcher) drainWrites(ctx context.Context) (first bool) {
 	answered := make(chan struct{})
-	if !d.writes.close() || !d.group.start(func() { d.writes.wg.Wait(); close(answered) }) {
+	if !d.writes.Close() || !d.group.Go(func() { d.writes.Wait(); close(answered) }) {
 		return false
 	}
 	select {
@@ -103,7 +103,7 @@ func (w *framedConn) endOutput(bw *bufio.Writer) error {
 }
 
 // beginWrite registers a forwarded write, unless the transport is closing. If it returns true, the
-// caller must call dispatcher.writes.wg.Done after it has queued the reply.
+// caller must call dispatcher.writes.Done after it has queued the reply.
 func (s *serverConn) beginWrite() bool {
 	s.forwarding.Do(func() {
 		s.t.mu.Lock()
@@ -112,5 +112,5 @@ func (s *serverConn) beginWrite() bool {
 			s.t.mu.forwarding[s.nc.Conn] = s
 		}
 	})
-	return s.t.dispatcher.writes.add()
+	return s.t.dispatcher.writes.Add()
 }

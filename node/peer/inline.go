@@ -40,7 +40,7 @@ func (x *memoryCall) serveInline(to *Endpoint) bool {
 		if err != nil {
 			m = failureOf(err)
 		}
-		if !to.group.start(func() {
+		if !to.group.Go(func() {
 			defer to.leave(x)
 			x.answer(to, m)
 		}) {

@@ -90,10 +90,7 @@ func (r *Repairer) checkTrees(upTo uint64) {
 		"entries_stray", sum.Stray, "branches_mended", sum.Branches, "corrupt", len(sum.Corrupt), "took", r.opts.Now().Sub(began), "err", err)
 	if err != nil {
 		// The error is unlikely to clear quickly.
-		select {
-		case <-r.ctx.Done():
-		case <-time.After(time.Minute):
-		}
+		jobs.Pause(r.ctx, time.Minute)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
 	"dynamo/node/record"
 	"dynamo/node/replica"
@@ -56,7 +57,7 @@ type CorruptionRepairer struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	wake   chan struct{}
+	wake   concurrent.Signal
 	// mu.pending is keyed by Ref.String.
 	mu struct {
 		sync.Mutex
@@ -82,7 +83,7 @@ type CorruptionStats struct {
 
 // StartCorruptionRepairer starts a CorruptionRepairer. The caller must close it.
 func StartCorruptionRepairer(o CorruptionOptions) *CorruptionRepairer {
-	m := &CorruptionRepairer{opts: o, wake: make(chan struct{}, 1)}
+	m := &CorruptionRepairer{opts: o, wake: concurrent.NewSignal()}
 	m.mu.pending = make(map[string]*corruptRecord)
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.wg.Go(m.run)
@@ -124,10 +125,7 @@ func (m *CorruptionRepairer) enqueue(ref store.Ref, limit int) {
 		return
 	}
 	m.mu.pending[name] = &corruptRecord{ref: ref}
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
+	m.wake.Notify()
 }
 
 func (m *CorruptionRepairer) run() {

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"dynamo/node/causal"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/merkle"
 	"dynamo/node/peer"
 	"dynamo/node/record"
@@ -40,36 +40,6 @@ var errTreeFailed = errors.New("repair: this tree cannot be exchanged")
 
 var errUnready = fmt.Errorf("%w: it is being rebuilt", errTreeFailed)
 
-// forEachParallel calls f for each item, with at most limit calls at a time, and waits for them.
-// After the first error it starts no more calls and returns that error.
-func forEachParallel[T any](limit int, items []T, f func(T) error) error {
-	var mu sync.Mutex
-	var first error
-	next := 0
-	take := func(err error) (item T, more bool) {
-		mu.Lock()
-		defer mu.Unlock()
-		if first == nil {
-			first = err
-		}
-		if first != nil || next == len(items) {
-			return item, false
-		}
-		next++
-		return items[next-1], true
-	}
-	var wg sync.WaitGroup
-	for range min(limit, len(items)) {
-		wg.Go(func() {
-			for item, more := take(nil); more; {
-				item, more = take(f(item))
-			}
-		})
-	}
-	wg.Wait()
-	return first
-}
-
 // call sends a request with exchangeTimeout.
 func call[T wire.Message](r *Repairer, node string, m wire.Message) (T, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
@@ -96,7 +66,7 @@ func (r *Repairer) compareTree(node string, t wire.Tree, repair repairFunc) erro
 	if len(reply.Digests) > merkle.Branches {
 		return errors.New("repair: more branches than a tree has")
 	}
-	return forEachParallel(concurrentRanges, differingRanges(r.opts.Trees.TreeBranches(id), reply.Digests, smallBranch), func(p digestRange) error {
+	return concurrent.TryEach(differingRanges(r.opts.Trees.TreeBranches(id), reply.Digests, smallBranch), concurrentRanges, func(p digestRange) error {
 		if p.oversized(smallBranch) {
 			return r.exchangeBranch(node, t, p.from, repair)
 		}
@@ -117,7 +87,7 @@ func (r *Repairer) exchangeBranch(node string, t wire.Tree, branch int, repair r
 		return err
 	}
 	first := merkle.Position(branch * merkle.Leaves)
-	return forEachParallel(concurrentRanges, differingRanges(ours, reply.Digests, pageKeys), func(p digestRange) error {
+	return concurrent.TryEach(differingRanges(ours, reply.Digests, pageKeys), concurrentRanges, func(p digestRange) error {
 		return r.exchangeLeaves(node, t, first+merkle.Position(p.from), first+merkle.Position(p.to), repair)
 	})
 }
@@ -243,7 +213,7 @@ func (r *Repairer) exchangePage(node string, m *wire.TreeKeys, page *wire.TreeKe
 
 // repairChunks calls repair for chunks of differ, with bounded concurrency.
 func (r *Repairer) repairChunks(node string, keyspace uint64, differ []difference, repair repairFunc) error {
-	return forEachParallel(maxObjectMessages, slices.Collect(slices.Chunk(differ, keysPerFetch)), func(chunk []difference) error {
+	return concurrent.TryEach(slices.Collect(slices.Chunk(differ, keysPerFetch)), maxObjectMessages, func(chunk []difference) error {
 		select {
 		case r.messageSlots <- struct{}{}:
 			defer func() { <-r.messageSlots }()

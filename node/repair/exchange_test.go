@@ -3,7 +3,6 @@ package repair
 import (
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -77,30 +76,4 @@ func TestDifferingRanges(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestForEachParallel(t *testing.T) {
-	items := make([]int, 100)
-	for i := range items {
-		items[i] = i
-	}
-	var running, peak, sum atomic.Int64
-	err := forEachParallel(7, items, func(i int) error {
-		for n := running.Add(1); ; {
-			if was := peak.Load(); n <= was || peak.CompareAndSwap(was, n) {
-				break
-			}
-		}
-		sum.Add(int64(i))
-		running.Add(-1)
-		return nil
-	})
-	if err != nil || sum.Load() != 99*50 || peak.Load() > 7 {
-		t.Fatalf("%v, sum %d, %d at a time", err, sum.Load(), peak.Load())
-	}
-	failed := errors.New("failed")
-	calls := 0
-	if err := forEachParallel(1, items, func(i int) error { calls++; return failed }); !errors.Is(err, failed) || calls != 1 {
-		t.Fatalf("%v after %d calls", err, calls)
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
 	"dynamo/node/replica"
 	"dynamo/node/ring"
@@ -321,7 +322,7 @@ func (r *Repairer) copyReceipts(c *replica.VoteCopy, sources []string, replies m
 		if !replies[id].Active {
 			continue
 		}
-		err := forEachParallel(concurrentTrees, c.Partitions(id), func(p ring.Partition) error {
+		err := concurrent.TryEach(c.Partitions(id), concurrentTrees, func(p ring.Partition) error {
 			for m := (&wire.ReceiptsGet{Partition: p}); ; {
 				page, err := call[*wire.ReceiptsPage](r, id, m)
 				if err != nil {

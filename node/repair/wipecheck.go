@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/record"
@@ -64,7 +65,7 @@ type WipeOptions struct {
 type WipeChecker struct {
 	r    *Repairer
 	opts WipeOptions
-	wake chan struct{}
+	wake concurrent.Signal
 	// Passes are numbered from 1. Invariant: finished <= begun <= requested.
 	mu struct {
 		sync.Mutex
@@ -76,7 +77,7 @@ type WipeChecker struct {
 
 // StartWipeChecker starts the job that runs wipe checks. It ends when r is closed.
 func (r *Repairer) StartWipeChecker(o WipeOptions) *WipeChecker {
-	w := &WipeChecker{r: r, opts: o, wake: make(chan struct{}, 1)}
+	w := &WipeChecker{r: r, opts: o, wake: concurrent.NewSignal()}
 	r.jobs.Start("wipe_check", w.run)
 	return w
 }
@@ -89,10 +90,7 @@ func (w *WipeChecker) Serve(m *wire.WipeCheck) (*wire.WipeCheckReply, error) {
 	if m.ID == "" {
 		// A pass that is running may have read past the latest writes.
 		w.mu.requested = w.mu.begun + 1
-		select {
-		case w.wake <- struct{}{}:
-		default:
-		}
+		w.wake.Notify()
 		return &wire.WipeCheckReply{ID: prefix + strconv.FormatUint(w.mu.requested, 10)}, nil
 	}
 	digits, ours := strings.CutPrefix(m.ID, prefix)
@@ -293,7 +291,7 @@ func (w *WipeChecker) sendObjects(v *cluster.View, member string) error {
 	if err := r.compareWith(comparison, trees); err != nil {
 		return err
 	}
-	err := forEachParallel(concurrentTrees, comparison.differ, func(t wire.Tree) error {
+	err := concurrent.TryEach(comparison.differ, concurrentTrees, func(t wire.Tree) error {
 		return r.compareTree(member, t, r.pushKeys)
 	})
 	if err != nil {
@@ -319,7 +317,7 @@ func (w *WipeChecker) sendVersions(v *cluster.View, member string) error {
 				partitions = append(partitions, p)
 			}
 		}
-		err := forEachParallel(concurrentTrees, partitions, func(p ring.Partition) error {
+		err := concurrent.TryEach(partitions, concurrentTrees, func(p ring.Partition) error {
 			return w.sendTreeVersions(member, ks, p)
 		})
 		if err != nil {
@@ -395,7 +393,7 @@ func (w *WipeChecker) sendReceipts(v *cluster.View) error {
 	for i := range partitions {
 		partitions[i] = ring.Partition(i)
 	}
-	return forEachParallel(concurrentTrees, partitions, func(p ring.Partition) error {
+	return concurrent.TryEach(partitions, concurrentTrees, func(p ring.Partition) error {
 		var after []byte
 		for {
 			page, next, err := w.opts.Disk.PartitionReceipts(p, after, receiptsPerMessage)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dynamo/node/jobs"
 	"dynamo/node/schema"
 )
 
@@ -29,9 +30,7 @@ func (c *Cluster) CanStop(ctx context.Context, via string, q schema.StopQuery, r
 		if q.Resume == "" && waited >= retryFor {
 			return errors.New(strings.Join(verdict.Reasons, "; "))
 		}
-		select {
-		case <-time.After(canStopPause):
-		case <-ctx.Done():
+		if !jobs.Pause(ctx, canStopPause) {
 			return ctx.Err()
 		}
 	}

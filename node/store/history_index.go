@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/record"
 )
 
@@ -48,7 +49,7 @@ type versionLog struct {
 	spaceNeeded atomic.Bool
 	// corrupt reports that a table of the log or a record of its index is unreadable.
 	corrupt atomic.Bool
-	wake    chan struct{}
+	wake    concurrent.Signal
 	// trimMu serializes removals. The lock order is trimMu, Store.commitMu, mu.
 	trimMu sync.Mutex
 	mu     struct {
@@ -81,7 +82,7 @@ func (l *versionLog) init(o Options, e engine, c *ageClock, corruptEntries *atom
 	l.maxAge, l.maxBytes = o.HistoryAge, o.HistoryBytes
 	l.minReceiptAge = cmp.Or(o.MinReceiptAge, minReceiptPeriod)
 	l.spaceLimit.Store(math.MaxInt64)
-	l.wake = make(chan struct{}, 1)
+	l.wake = concurrent.NewSignal()
 	l.mu.queues = make(map[uint64]ageQueue)
 }
 

@@ -61,10 +61,7 @@ func (l *versionLog) wakeNearLimit() {
 }
 
 func (l *versionLog) wakeTrimmer() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	l.wake.Notify()
 }
 
 // TrimHistory keeps the version log and the receipts within their limits until ctx ends. It runs each pass

@@ -8,6 +8,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/merkle"
 	"dynamo/node/ring"
 	"dynamo/node/schema"
@@ -45,11 +46,11 @@ type LawSettings struct {
 type Laws struct {
 	settings LawSettings
 	// quarantined wakes [Resolvers.Watch] after a violation.
-	quarantined chan struct{}
+	quarantined concurrent.Signal
 }
 
 // NewLaws returns a law checker for a node.
-func NewLaws(s LawSettings) *Laws { return &Laws{settings: s, quarantined: make(chan struct{}, 1)} }
+func NewLaws(s LawSettings) *Laws { return &Laws{settings: s, quarantined: concurrent.NewSignal()} }
 
 // startupBudget limits the check of a resolver from the cluster file. Every node runs that check
 // before it becomes ready.

@@ -59,10 +59,7 @@ func (l *Laws) quarantine(p conflict.Policy, m *resolver.Module, r laws.Report) 
 	if err := l.settings.Merger.ForceQuarantine(p, conflict.CodeUnlawful, violationReason(r.Violation.Law, m)); err != nil {
 		l.settings.Logger.Error("failed to persist resolver quarantine", "keyspace", p.Keyspace, "err", err)
 	}
-	select {
-	case l.quarantined <- struct{}{}:
-	default:
-	}
+	l.quarantined.Notify()
 }
 
 // violationReason explains a quarantine. It names no values, because tokens of other keyspaces see it too.

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"dynamo/node/config"
+	"dynamo/node/jobs"
 	"dynamo/node/sim"
 )
 
@@ -140,10 +141,7 @@ func (r *run) load(d time.Duration) {
 
 // sleep lets time pass, and then restarts the nodes that have asked for it.
 func (r *run) sleep(d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-r.ctx.Done():
-	}
+	jobs.Pause(r.ctx, d)
 	for _, m := range r.running() {
 		if m.fatal.Load() != nil {
 			r.stop(m)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/node/jobs"
 )
 
 const (
@@ -88,9 +89,7 @@ func (w *Writer) removeDuplicates(ctx context.Context, s *sender, all []*assignm
 		w.warnRewrite.Do(func() {
 			w.meter.Warnf("repeated unconfirmed writes, such as that of key %.100q; if keys show equal siblings later, run the command again", suspects[0].Key)
 		})
-		select {
-		case <-time.After(lateWriteWindow):
-		case <-ctx.Done():
+		if !jobs.Pause(ctx, lateWriteWindow) {
 			return ctx.Err()
 		}
 		if err := w.assign(ctx, s, suspects, (*assignment).hasDuplicates); err != nil {

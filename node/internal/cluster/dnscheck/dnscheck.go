@@ -12,6 +12,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/config"
+	"dynamo/node/jobs"
 )
 
 // retryInterval is the pause between attempts to resolve this node's host name.
@@ -46,10 +47,7 @@ func (c Checker) Wait(ctx context.Context) (unreachableReason string, err error)
 			if logLimit.Allow(host) {
 				c.Logger.Warn("waiting for DNS: the host name of this node does not resolve yet", "host", host, "err", err)
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(retryInterval):
-			}
+			jobs.Pause(ctx, retryInterval)
 		}
 	}
 	unreachableReason = c.diagnoseLoopback(ctx)

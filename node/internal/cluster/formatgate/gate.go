@@ -17,6 +17,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/disk"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
@@ -56,7 +57,7 @@ type Options struct {
 	Metadata Metadata
 	// Changed has a buffer of one and receives a value after each change of the metadata. The Gate
 	// sends on it too.
-	Changed chan struct{}
+	Changed concurrent.Signal
 	Logger  *slog.Logger
 }
 

@@ -54,10 +54,7 @@ func (v Version) Adopt() error {
 	}
 	if g.raiseActive(v.number) {
 		g.opts.Logger.Info("storage format activated: a downgrade to a release without it is no longer possible", "format", v.number)
-		select {
-		case g.opts.Changed <- struct{}{}:
-		default:
-		}
+		g.opts.Changed.Notify()
 	}
 	return nil
 }

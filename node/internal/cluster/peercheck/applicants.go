@@ -90,7 +90,7 @@ func (c *Controller) RefusedDatabase(node string) (Database, bool) {
 		defer c.mu.Unlock()
 		a.setAside, a.idle = true, 0
 		c.mu.applicants[node] = a
-		c.wakeUp()
+		c.wake.Notify()
 	}
 	return db, true
 }

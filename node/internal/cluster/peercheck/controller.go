@@ -13,6 +13,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/config"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
 	"dynamo/node/store"
 )
@@ -63,7 +64,7 @@ type Controller struct {
 	moved bool
 	// refusal is the error for clients while the node takes no part in the cluster, or nil.
 	refusal atomic.Pointer[error]
-	wake    chan struct{}
+	wake    concurrent.Signal
 	joined  chan struct{}
 	// saved is the stored form of mu.local.
 	saved string
@@ -106,7 +107,7 @@ func Open(o Options) (*Controller, error) {
 	hello := o.Hello()
 	c := &Controller{
 		opts: o, address: config.CanonicalAddress(self.Peer), process: processOf(hello),
-		wake: make(chan struct{}, 1), joined: make(chan struct{}),
+		wake: concurrent.NewSignal(), joined: make(chan struct{}),
 	}
 	var err error
 	if c.mu.local, err = loadLocal(o.Disk); err != nil {
@@ -207,11 +208,4 @@ func (c *Controller) allMembersAnswered() bool {
 	return !slices.ContainsFunc(c.opts.State.View().Holders(), func(m cluster.Member) bool {
 		return m.ID != c.opts.Self && c.mu.contacts[m.ID] == nil && c.mu.sessions[m.ID] == nil
 	})
-}
-
-func (c *Controller) wakeUp() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
 }

@@ -126,7 +126,7 @@ func (c *Controller) decide(ours *credentials, k *contact, generation uint64) (c
 	if k.verdict.Code == setAside {
 		// Record the command here, because noteContact may drop or replace the contact.
 		c.mu.local.SetAside = true
-		c.wakeUp()
+		c.wake.Notify()
 	}
 	c.evaluate()
 	c.noteApplicant(k.credentials, theirs)
@@ -167,7 +167,7 @@ func (c *Controller) noteContact(k *contact, theirs verdict) {
 	}
 	c.mu.contacts[k.Node] = k
 	if old == nil || old.verdict != k.verdict || old.Empty != k.Empty || old.Surveying != k.Surveying {
-		c.wakeUp()
+		c.wake.Notify()
 	}
 }
 
@@ -205,7 +205,7 @@ func (c *Controller) MetadataChanged(v *cluster.View) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.empty {
-		c.wakeUp()
+		c.wake.Notify()
 		return
 	}
 	for _, m := range v.Former {

@@ -38,7 +38,7 @@ func (c *Controller) setLastIP(node, ip string) {
 	}
 	if c.mu.local.LastIP[node] != ip && isIP(ip) && slices.ContainsFunc(c.candidates(node), hasName) {
 		c.mu.local.LastIP[node] = ip
-		c.wakeUp() // to save it
+		c.wake.Notify() // to save it
 	}
 }
 

@@ -87,7 +87,7 @@ func (c *Controller) Observe(node string, err error) {
 	l := &c.mu.legacy
 	if (bootSeen && !l.bootSeen) || (rejection != "" && l.votes[node] == "") {
 		l.bootSeen, l.recount = l.bootSeen || bootSeen, true
-		c.wakeUp()
+		c.wake.Notify()
 	}
 }
 

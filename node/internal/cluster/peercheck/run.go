@@ -335,7 +335,7 @@ func (c *Controller) startOver() error {
 	clear(c.mu.legacy.votes)
 	c.forgetVerdicts()
 	c.evaluate()
-	c.wakeUp()
+	c.wake.Notify()
 	return nil
 }
 

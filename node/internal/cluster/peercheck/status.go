@@ -59,7 +59,7 @@ func (c *Controller) evaluate() {
 			c.endSessions()
 			c.mu.surveying, c.mu.wasQuarantined = true, true
 		}
-		c.wakeUp()
+		c.wake.Notify()
 	}
 	c.mu.quarantine = q
 	var err error

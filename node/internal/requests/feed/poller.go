@@ -2,11 +2,10 @@ package feed
 
 import (
 	"context"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
@@ -87,7 +86,7 @@ func (p *poller) deliver(ctx context.Context, changes []wire.ChangedKey, commit 
 	}
 	todo := h.filterChanges(append(p.dueRetries(), changes...), p.only)
 	recipients, errs := make([][]*subscriber, len(todo)), make([]error, len(todo))
-	inParallel(len(todo), func(i int) {
+	concurrent.ForEach(len(todo), maxParallelReads, func(i int) {
 		recipients[i], errs[i] = h.readAndQueue(ctx, p.member, todo[i], p.only)
 	})
 	for i, err := range errs {
@@ -131,20 +130,4 @@ func (p *poller) dueRetries() (due []wire.ChangedKey) {
 		delete(p.failed, key)
 	}
 	return due
-}
-
-// inParallel calls f for 0 to n-1, at most maxParallelReads at a time.
-func inParallel(n int, f func(i int)) {
-	var next atomic.Int64
-	run := func() {
-		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
-			f(i)
-		}
-	}
-	var wg sync.WaitGroup
-	for range min(n, maxParallelReads) - 1 {
-		wg.Go(run)
-	}
-	run()
-	wg.Wait()
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/node/disk"
+	"dynamo/node/internal/model/concurrent"
 )
 
 const (
@@ -64,7 +65,7 @@ type Options struct {
 type Journal struct {
 	opts   Options
 	salt   uint64
-	wake   chan struct{}
+	wake   concurrent.Signal
 	writer sync.WaitGroup
 	// file is the active segment. It is nil until the first write or Seal, because a segment that Open
 	// found is never extended. Only the writer uses it.
@@ -251,10 +252,7 @@ func (j *Journal) Stats() Stats {
 
 // wakeWriter signals the writer goroutine without blocking. The caller must hold mu.
 func (j *Journal) wakeWriter() {
-	select {
-	case j.wake <- struct{}{}:
-	default:
-	}
+	j.wake.Notify()
 }
 
 // finishSeal answers the call of Seal that is waiting, if any. It requires mu.

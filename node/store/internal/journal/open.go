@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/node/disk"
+	"dynamo/node/internal/model/concurrent"
 )
 
 // ignoredSuffix is appended to the name of a leftover segment of release 0.3. Nothing ties it to a
@@ -33,7 +34,7 @@ func Open(o Options, replay func(entry []byte) error) (*Journal, error) {
 	if err := d.clean(); err != nil {
 		return nil, err
 	}
-	j := &Journal{opts: o, salt: o.Salt, wake: make(chan struct{}, 1)}
+	j := &Journal{opts: o, salt: o.Salt, wake: concurrent.NewSignal()}
 	if o.Start.First > 0 {
 		j.salt = o.Start.Salt
 	}
