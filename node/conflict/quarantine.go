@@ -56,12 +56,17 @@ type Quarantine struct {
 	Releases uint64
 }
 
-// message returns the explanation for a client whose siblings were not merged.
+// lastFailurePrefix separates the resolver's last message from the rest of Quarantine.Reason.
+const lastFailurePrefix = "; the last: "
+
+// message returns the explanation for a client whose siblings were not merged. It leaves out the last
+// failure, which may quote the value of a key that the client must not read.
 func (q *Quarantine) message() string {
 	if q.Code == CodeUnlawful {
 		return "the resolver is in quarantine: " + q.Reason
 	}
-	return "the resolver is in quarantine on this node: " + q.Reason
+	reason, _, _ := strings.Cut(q.Reason, lastFailurePrefix)
+	return "the resolver is in quarantine on this node: " + reason
 }
 
 // quarantineV1 is the first byte of a stored quarantine. JSON follows.
@@ -330,7 +335,7 @@ func (w *breakers) count(p Policy, key uint64, v mergeResult, verdict verdict) *
 	d.retesting = true
 	return &Quarantine{
 		SHA256: p.Module, Epoch: p.Epoch, Since: w.now().UTC(), Code: v.code, Releases: p.Releases,
-		Reason: reason + "; the last: " + strings.ToValidUTF8(v.detail[:min(len(v.detail), 500)], ""),
+		Reason: reason + lastFailurePrefix + strings.ToValidUTF8(v.detail[:min(len(v.detail), 500)], ""),
 	}
 }
 

@@ -92,6 +92,20 @@ func trip(w *breakers, p Policy) {
 	}
 }
 
+// The last failure is that of another key, which the client may have no right to read.
+func TestQuarantineMessageOmitsLastFailure(t *testing.T) {
+	p := Policy{Keyspace: "carts", Module: [32]byte{1}}
+	w := newTestBreakers(&memQuarantineStore{kept: map[string][]byte{}})
+	trip(w, p)
+	q := w.quarantine(p)
+	if message := q.message(); strings.Contains(message, "ä") || !strings.Contains(message, "20 merges in a row") {
+		t.Errorf("message for clients = %q, want the cause without the last failure", message)
+	}
+	if !strings.Contains(q.Reason, "ä") {
+		t.Errorf("reason for operators = %q, want it with the last failure", q.Reason)
+	}
+}
+
 func TestQuarantineLastsUntilReleased(t *testing.T) {
 	k := &memQuarantineStore{kept: map[string][]byte{}}
 	p := Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 3}
