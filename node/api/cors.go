@@ -11,8 +11,15 @@ const (
 	corsMethods = "GET, HEAD, PUT, POST, PATCH, DELETE"
 	// corsExposed lists the response headers that cross-origin scripts may read, in addition to the
 	// X-Dynamo-* headers.
-	corsExposed       = "ETag, Location, Retry-After, Allow, Accept-Patch, WWW-Authenticate, " + headerReplayed + ", " + headerRequestID
-	corsMaxAgeSeconds = "600"
+	corsExposed = "ETag, Location, Retry-After, Allow, Accept-Patch, WWW-Authenticate, " + headerReplayed + ", " + headerRequestID
+	// corsAllowed lists the request headers that every preflight allows, in addition to the requested ones.
+	// A browser caches one preflight for each URL, and would repeat it for each write with other headers.
+	// The wildcard covers metadata, except in old browsers. It never covers Authorization.
+	corsAllowed = "Authorization, Content-Type, Last-Event-ID, " + headerIfMatch + ", " + headerIfNoneMatch + ", " +
+		headerIdempotencyKey + ", " + headerContext + ", " + headerKeep + ", " + headerTTL + ", *"
+	// corsMaxAgeSeconds is the longest time for which Chromium caches a preflight. An origin that is no
+	// longer listed gains nothing from it, because each request is checked again.
+	corsMaxAgeSeconds = "7200"
 )
 
 // hasListedOrigin reports whether the request comes from a page in Options.CORSOrigins.
@@ -40,9 +47,11 @@ func (c *request) setCORSHeaders() {
 	if c.isPreflight() {
 		c.setHeader("Access-Control-Allow-Methods", corsMethods)
 		c.setHeader("Access-Control-Max-Age", corsMaxAgeSeconds)
+		allowed := corsAllowed
 		if names := c.list("Access-Control-Request-Headers"); names != "" && httptext.IsPrintable(names) {
-			c.setHeader("Access-Control-Allow-Headers", names)
+			allowed += ", " + names
 		}
+		c.setHeader("Access-Control-Allow-Headers", allowed)
 		return
 	}
 	exposed := []string{corsExposed}

@@ -17,6 +17,10 @@ func TestCORS(t *testing.T) {
 	const preflight = "Access-Control-Request-Method: PUT"
 	a := h.do(t, "OPTIONS", "/v1/kv/ks/k?w=2", "", "Origin: "+origin, preflight, "Access-Control-Request-Headers: authorization,x-dynamo-context")
 	expect(a.want(t, 204), "Access-Control-Allow-Headers", "authorization,x-dynamo-context")
+	// The browser reuses this preflight for writes with other headers.
+	expect(a, "Access-Control-Allow-Headers", headerIdempotencyKey)
+	expect(a, "Access-Control-Allow-Headers", "*")
+	expect(a, "Access-Control-Max-Age", "7200")
 	a = h.do(t, "PUT", "/v1/kv/ks/k", "v", "Origin: "+origin, "Sec-Fetch-Site: cross-site", token)
 	expect(a.want(t, 204), "Access-Control-Expose-Headers", "X-Dynamo-Context")
 	expect(h.do(t, "PUT", "/v1/kv/ks/k", "v", "Origin: "+origin, preflight).want(t, 401), "Vary", "Origin")
