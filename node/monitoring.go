@@ -46,6 +46,7 @@ func (n *Node) metricSources() metrics.Sources {
 		Merger:          n.merger,
 		Census:          n.counter,
 		Certificates:    n.tls.Certificates,
+		Issuers:         n.grants.Status,
 		PeerStats:       n.network.Stats,
 		RepairStats:     n.repairer.Stats,
 		CorruptionStats: n.corruptionRepairer.Stats,

@@ -15,6 +15,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"time"
 
 	"dynamo/node/cluster"
@@ -105,6 +106,8 @@ type Seams struct {
 	LookupSRV func(ctx context.Context, name string) ([]*net.SRV, error)
 	// Listen opens the HTTP listener. If it returns nil, the node does not serve HTTP.
 	Listen func(address string) (net.Listener, error)
+	// IssuerTransport fetches the public keys of issuers.
+	IssuerTransport http.RoundTripper
 	// Transport connects this node to its peers.
 	Transport func(peer.Options) (Transport, error)
 	// Gossip creates the component that reports which members are reachable.
@@ -163,6 +166,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.Transport == nil {
 		o.Transport = func(p peer.Options) (Transport, error) { return peer.Listen(p) }
+	}
+	if o.IssuerTransport == nil {
+		o.IssuerTransport = http.DefaultTransport
 	}
 	if o.Gossip == nil {
 		o.Gossip = realGossip

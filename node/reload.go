@@ -13,6 +13,7 @@ func (n *Node) openReloader() error {
 		Self:       n.self,
 		SetSecrets: n.setSecrets,
 		SetTokens:  n.setTokens,
+		SetIssuers: n.grants.SetIssuers,
 		Metadata:   n.state,
 		Resolvers:  n.resolvers,
 		Logger:     n.log,
@@ -20,7 +21,7 @@ func (n *Node) openReloader() error {
 	return nil
 }
 
-// Reload applies the secrets and tokens of c, and reads their files again. Other settings need a
+// Reload applies the secrets, tokens and issuers of c, and reads their files again. Other settings need a
 // restart. If c is rejected, nothing changes.
 func (n *Node) Reload(c *config.Cluster) error { return n.reloader.Apply(c) }
 

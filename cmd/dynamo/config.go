@@ -47,6 +47,9 @@ Prints a summary if the file is valid.
 			if cfg.TLS.Peers != config.TLSOff {
 				fmt.Fprintf(w, "TLS: peers %s, http %s; each node checks its certificate when it starts\n\n", cfg.TLS.Peers, cfg.TLS.HTTP)
 			}
+			if issuers := summaryOf(cfg).Issuers; len(issuers) > 0 {
+				fmt.Fprintf(w, "issuers: %s; each node loads jwks when it starts\n\n", strings.Join(issuers, ", "))
+			}
 			fmt.Fprintln(w, "NODE\tZONE\tWEIGHT\tHTTP\tPEER\tGOSSIP\tDATA")
 			for _, n := range cfg.Nodes {
 				fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\n", n.ID, n.Zone, n.Weight, n.HTTP, n.Peer, n.Gossip, n.Data)
@@ -74,6 +77,7 @@ type summary struct {
 	Secret      bool              `json:"secret"`
 	TLS         map[string]string `json:"tls,omitempty"`
 	Tokens      []string          `json:"tokens"`
+	Issuers     []string          `json:"issuers,omitempty"`
 	Nodes       []summaryNode     `json:"nodes"`
 	Keyspaces   []summaryKeyspace `json:"keyspaces"`
 }
@@ -110,6 +114,9 @@ func summaryOf(cfg *config.Cluster) summary {
 	}
 	for _, t := range cfg.Tokens {
 		s.Tokens = append(s.Tokens, t.Name)
+	}
+	for _, issuer := range cfg.Issuers {
+		s.Issuers = append(s.Issuers, issuer.Name)
 	}
 	for _, n := range cfg.Nodes {
 		s.Nodes = append(s.Nodes, summaryNode{n.ID, n.Zone, n.Weight, n.HTTP, n.Peer, n.Gossip, n.Data})

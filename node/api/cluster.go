@@ -50,7 +50,7 @@ func (s *Server) showHealth(c *request) error {
 	h := s.opts.Cluster.Health(c.context)
 	for _, n := range h.Nodes {
 		if n.HealthReport != nil {
-			n.Quarantined = slices.DeleteFunc(n.Quarantined, func(keyspace string) bool { return !c.grant.covers(keyspace) })
+			n.Quarantined = slices.DeleteFunc(n.Quarantined, func(keyspace string) bool { return !c.caller.covers(keyspace) })
 		}
 	}
 	return c.respondJSON(fasthttp.StatusOK, h)
@@ -72,8 +72,9 @@ func (s *Server) canStop(c *request) error {
 		return badRequest("resume needs wipe=true")
 	case len(q.Resume) > maxResumeBytes:
 		return badRequest("resume must be the field resume of an earlier answer")
-	case c.grant != nil && len(c.grant.keyspaces) > 0: // the reasons name keyspaces and keys
-		return forbidden("token %s is restricted to specific keyspaces", c.grant.name)
+	}
+	if err := c.caller.allowsAllKeyspaces(); err != nil { // the reasons name keyspaces and keys
+		return err
 	}
 	verdict, err := s.opts.Cluster.CanStop(c.context, q)
 	if err != nil {
@@ -104,7 +105,7 @@ func (s *Server) showRing(c *request) error {
 	if err := checkKey([]byte(key), s.opts.Limits.MaxKeyBytes); err != nil {
 		return err
 	}
-	if err := c.grant.allows(c.endpoint.role, keyspace); err != nil {
+	if err := c.caller.allows(c.endpoint.role, keyspace); err != nil {
 		return err
 	}
 	l, err := s.opts.Cluster.Locate(keyspace, []byte(key))

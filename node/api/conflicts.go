@@ -60,7 +60,7 @@ func (s *Server) explain(c *request) error {
 	}
 	// Only administrators may see Changes, which include overwritten and deleted values that GET does
 	// not return. They could already obtain those by uploading a resolver.
-	if e.Changes != nil && c.grant.allows(config.RoleAdmin, c.keyspace) != nil {
+	if e.Changes != nil && c.caller.allows(config.RoleAdmin, c.keyspace) != nil {
 		e.Changes, e.ChangesHidden = nil, true
 	}
 	return c.respondJSON(fasthttp.StatusOK, e)

@@ -45,7 +45,7 @@ func (s *Server) listKeyspaces(c *request) error {
 	if done, err := c.checkExistence("keyspace", true); done {
 		return err
 	}
-	all := slices.DeleteFunc(slices.Clone(s.opts.Keyspaces.Keyspaces()), func(k schema.KeyspaceInfo) bool { return !c.grant.covers(k.Name) })
+	all := slices.DeleteFunc(slices.Clone(s.opts.Keyspaces.Keyspaces()), func(k schema.KeyspaceInfo) bool { return !c.caller.covers(k.Name) })
 	shown, err := c.withStats(all)
 	if err != nil {
 		return err

@@ -32,7 +32,9 @@ func (c *request) readOrWait(r coordinator.ReadRequest) (coordinator.Response, e
 	c.isLongPoll = true
 	c.server.metrics.inflight.Dec()
 	defer c.server.metrics.inflight.Inc()
-	ctx, cancel := context.WithTimeout(c.server.draining, wait)
+	authorized, stop := c.untilExpiry(c.server.draining)
+	defer stop()
+	ctx, cancel := context.WithTimeout(authorized, wait)
 	defer cancel()
 	defer door.OnDisconnect(c.http.Conn(), cancel)()
 

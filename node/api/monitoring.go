@@ -55,6 +55,14 @@ func (s *Server) readiness(c *request) error {
 
 // showMetrics handles GET /metrics. A collector that fails is logged and left out.
 func (s *Server) showMetrics(c *request) error {
+	if s.opts.PrivateMetrics {
+		if err := c.authenticate(); err != nil {
+			return err
+		}
+		if err := c.caller.allowsAllKeyspaces(); err != nil { // metrics name every keyspace
+			return err
+		}
+	}
 	if s.opts.Metrics == nil {
 		return &problem.Error{Code: problem.NotFound, Detail: "metrics are disabled on this node"}
 	}

@@ -24,7 +24,7 @@ func describeRoutes(table []resource) ([]byte, error) {
 	var routes []openapi.Route
 	for _, r := range table {
 		for _, e := range r.endpoints {
-			routes = append(routes, openapi.Route{Method: e.method, Path: r.pattern, Role: string(e.role), Query: e.params, Repeatable: e.repeatable, Conditions: e.conditions})
+			routes = append(routes, openapi.Route{Method: e.method, Path: r.pattern, Role: string(e.role), Grants: e.grants != grantsClosed, Query: e.params, Repeatable: e.repeatable, Conditions: e.conditions})
 		}
 	}
 	return openapi.Build(routes)

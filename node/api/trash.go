@@ -33,7 +33,7 @@ func (s *Server) trashRoutes() []resource {
 // listTrash handles GET /v1/trash. It lists the keyspaces that the token may see.
 func (s *Server) listTrash(c *request) error {
 	trash := s.opts.Keyspaces.Trash()
-	trash.Keyspaces = slices.DeleteFunc(trash.Keyspaces, func(k schema.TrashedKeyspace) bool { return !c.grant.covers(k.Name) })
+	trash.Keyspaces = slices.DeleteFunc(trash.Keyspaces, func(k schema.TrashedKeyspace) bool { return !c.caller.covers(k.Name) })
 	return c.respondJSON(fasthttp.StatusOK, trash)
 }
 

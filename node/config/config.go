@@ -40,8 +40,27 @@ type Role string
 const (
 	RoleAdmin Role = "admin" // everything, membership and keyspaces included
 	RoleWrite Role = "write" // read and write values
-	RoleRead  Role = "read"  // read values
+	// RoleUpdate exists only in grants. It reads values and runs operations.
+	RoleUpdate Role = "update"
+	RoleRead   Role = "read" // read values
 )
+
+// Includes reports whether r has all permissions of other.
+func (r Role) Includes(other Role) bool { return r.rank() >= other.rank() }
+
+func (r Role) rank() int {
+	switch r {
+	case RoleRead:
+		return 1
+	case RoleUpdate:
+		return 2
+	case RoleWrite:
+		return 3
+	case RoleAdmin:
+		return 4
+	}
+	return 0
+}
 
 // Policy selects how a keyspace handles siblings (concurrent versions).
 type Policy string
@@ -99,6 +118,10 @@ type Cluster struct {
 	Insecure bool
 	// Tokens authenticate clients. Without tokens, every request is allowed.
 	Tokens []Token
+	// Issuers sign tokens that give access to some keys. They require Tokens.
+	Issuers []Issuer
+	// PrivateMetrics makes /metrics require a token. It is the setting "public_metrics: false".
+	PrivateMetrics bool
 	// Nodes in the order of the file, at least one.
 	Nodes []Node
 	// Keyspaces in the order of the file; see BootstrapKeyspaces for the list that a new cluster

@@ -69,7 +69,7 @@ func TestOneMistake(t *testing.T) {
 		{"cluster: !!str 5\n", "f:1:10: tags are not allowed (remove it, or quote the value if it begins with !)"},
 		{string(fileOf(1, "---\na: 1")), "f:4:1: a second YAML document begins here (one file describes one cluster; remove the ---)"},
 		{string(fileOf(1, "partitons: 256")), `f:4:1: unknown key "partitons" (did you mean "partitions"?)`},
-		{string(fileOf(1, "maxValueBytes: 1")), `f:4:1: unknown key "maxValueBytes" (expected cluster, cluster_id, partitions, replication, secret, secret_file, insecure, tokens, tls, cors_origins, allowed_hosts, nodes, keyspaces, limits, node_template, seed, bootstrap or auto_join)`},
+		{string(fileOf(1, "maxValueBytes: 1")), `f:4:1: unknown key "maxValueBytes" (expected cluster, cluster_id, partitions, replication, secret, secret_file, insecure, tokens, tls, cors_origins, allowed_hosts, nodes, keyspaces, limits, node_template, seed, bootstrap, auto_join, issuers or public_metrics)`},
 		{string(fileOf(1, "limits: {maxValueBytes: 1}")), `f:4:10: limits: unknown key "maxValueBytes" (did you mean "max_value_bytes"?)`},
 		{string(fileOf(1, "cluster: d")), `f:4:1: cluster: duplicate key "cluster", first given at line 1`},
 		{string(fileOf(1, "[a]: d")), `f:4:1: expected a key, got a list`},
@@ -88,7 +88,7 @@ func TestOneMistake(t *testing.T) {
 		{string(fileOf(1, "limits: {hint_max_bytes: 9223372036854775807TiB}")), `f:4:26: limits.hint_max_bytes: expected a size, got "9223372036854775807TiB" (write 65536, 64KiB, 1MiB or 4GiB)`},
 		{string(fileOf(1, "keyspaces:")), `f:4:11: keyspaces: expected a list, got nothing (remove the key, or write [] for none)`},
 		{"a: b\uE001", "f:1:5: private use character U+E001"},
-		{"a: {b: ${C}, ${D}: 1}\n", "f:1:1: unknown key \"a\" (expected cluster, cluster_id, partitions, replication, secret, secret_file, insecure, tokens, tls, cors_origins, allowed_hosts, nodes, keyspaces, limits, node_template, seed, bootstrap or auto_join)\n" +
+		{"a: {b: ${C}, ${D}: 1}\n", "f:1:1: unknown key \"a\" (expected cluster, cluster_id, partitions, replication, secret, secret_file, insecure, tokens, tls, cors_origins, allowed_hosts, nodes, keyspaces, limits, node_template, seed, bootstrap, auto_join, issuers or public_metrics)\n" +
 			"f:1:1: missing required key \"cluster\"\nf:1:1: missing required key \"nodes\""},
 		{string(fileOf(1, "limits: {${D}: 1, max_siblings: ${A:-5}}")), "f:4:10: limits: unknown key \"${D}\" (expected " + list(limitKeys()) + ")\n" +
 			`f:4:33: limits.max_siblings: "A:-5" is not the name of an environment variable (write $$ for a literal "$")`},

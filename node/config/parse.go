@@ -64,7 +64,7 @@ func (d *decoder) cluster(root *yaml.Node) *Cluster {
 		[]string{
 			"cluster", "cluster_id", "partitions", "replication", "secret", "secret_file", "insecure", "tokens", "tls",
 			"cors_origins", "allowed_hosts", "nodes", "keyspaces", "limits",
-			"node_template", "seed", "bootstrap", "auto_join",
+			"node_template", "seed", "bootstrap", "auto_join", "issuers", "public_metrics",
 		},
 		[]string{"cluster", "nodes"})
 	c := &Cluster{
@@ -82,6 +82,9 @@ func (d *decoder) cluster(root *yaml.Node) *Cluster {
 			"%d is not a power of two from %d to %d", p, MinPartitions, MaxPartitions)
 	}
 	d.tokens(f, c)
+	d.issuers(f, c)
+	c.PrivateMetrics = f.value["public_metrics"] != nil && !f.boolean("public_metrics")
+	f.requireTokens(c)
 	f.discovery(c)
 	c.Template = d.template(f)
 	d.nodes(f, c)
@@ -180,6 +183,11 @@ func (d *decoder) tokenKeyspaces(f *fields) []string {
 	if f.value["keyspaces"] != nil && len(items) == 0 && !f.broken["keyspaces"] {
 		f.fail("keyspaces", "remove the key to allow all keyspaces", "the list of keyspaces is empty")
 	}
+	return f.keyspaceNames(items)
+}
+
+// keyspaceNames reads the items of the list keyspaces.
+func (f *fields) keyspaceNames(items []*yaml.Node) []string {
 	var names []string
 	seen := map[string]string{}
 	for i, n := range items {

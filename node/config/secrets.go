@@ -23,7 +23,7 @@ func (t Token) Values() []string { return append([]string{t.Token}, t.OtherToken
 // HasSecret reports whether the cluster has a secret, directly or in a file.
 func (c *Cluster) HasSecret() bool { return c.Secret != "" || c.SecretFile != "" }
 
-// ReadSecrets returns a shallow copy of c with the current contents of its secret and token files.
+// ReadSecrets returns a shallow copy of c with the current contents of its secret, token and key files.
 // Load and Parse do not read these files, so tools can use a cluster file without access to them.
 func (c *Cluster) ReadSecrets() (*Cluster, error) {
 	out := *c
@@ -47,6 +47,13 @@ func (c *Cluster) ReadSecrets() (*Cluster, error) {
 				return nil, fmt.Errorf("tokens %s and %s have the same value", owner, t.Name)
 			}
 			owners[value] = t.Name
+		}
+	}
+	out.Issuers = slices.Clone(c.Issuers)
+	for i, issuer := range c.Issuers {
+		out.Issuers[i].Keys, err = issuer.ReadKeys()
+		if err != nil {
+			return nil, err
 		}
 	}
 	return &out, nil

@@ -16,15 +16,19 @@ import (
 // strictFormat is the storage format of the option strict. Release 0.4 would ignore the option.
 const strictFormat = 5
 
-// checkStrictValue refuses a value that the resolver of a strict keyspace cannot read.
+// checkStrictValue refuses a value that the resolver cannot read, if the keyspace or the request asks for that.
 func (c *Coordinator) checkStrictValue(ctx context.Context, p plan, req WriteRequest) error {
 	isValue := !req.Operation || req.Base != nil
-	if !p.keyspace.Strict || !isValue || req.Value.Deleted {
+	isChecked := p.keyspace.Strict || req.CheckValue
+	if !isChecked || !isValue || req.Value.Deleted {
 		return nil
 	}
 	// A keyspace from the cluster file has the option although no request has activated the format.
-	if err := c.settings.Format5.Activate(ctx); err != nil {
-		return err
+	// CheckValue needs no format, because only the node that receives a request acts on it.
+	if p.keyspace.Strict {
+		if err := c.settings.Format5.Activate(ctx); err != nil {
+			return err
+		}
 	}
 	err := c.settings.Merger.CheckValue(ctx, p.policy, req.Key, req.Value)
 	failure, failed := errors.AsType[*conflict.Failure](err)
@@ -34,10 +38,11 @@ func (c *Coordinator) checkStrictValue(ctx context.Context, p plan, req WriteReq
 	case failure.Transient():
 		return resolverNotReady(err)
 	}
-	return &problem.Error{
-		Code:   problem.ValueRefused,
-		Detail: fmt.Sprintf("keyspace %s is strict, and its resolver cannot read the value: %s", p.keyspace.Name, failure.Detail),
+	detail := fmt.Sprintf("the resolver of keyspace %s cannot read the value: %s", p.keyspace.Name, failure.Detail)
+	if p.keyspace.Strict {
+		detail = fmt.Sprintf("keyspace %s is strict, and its resolver cannot read the value: %s", p.keyspace.Name, failure.Detail)
 	}
+	return &problem.Error{Code: problem.ValueRefused, Detail: detail}
 }
 
 // needsAbsence reports whether a write is allowed only if the key has no value. Such a write runs in the

@@ -17,6 +17,8 @@ type Route struct {
 	Method, Path string
 	// Role is empty if the route needs no token.
 	Role string
+	// Grants is true if the route accepts signed tokens.
+	Grants bool
 	// Query has the names of the query parameters, and Conditions those of the conditional headers.
 	Query, Conditions []string
 	// Repeatable has the query parameters that may be given several times.
@@ -60,8 +62,11 @@ func Build(routes []Route) ([]byte, error) {
 		"paths":    paths,
 		"components": object{
 			"schemas": s, "parameters": parameters, "headers": describeResponseHeaders(),
-			"responses":       object{"Problem": body("An error (RFC 9457).", object{mediaProblem: s.output(schema.Problem{})})},
-			"securitySchemes": object{"token": object{"type": "http", "scheme": "bearer"}},
+			"responses": object{"Problem": body("An error (RFC 9457).", object{mediaProblem: s.output(schema.Problem{})})},
+			"securitySchemes": object{"token": object{
+				"type": "http", "scheme": "bearer",
+				"description": "A token from the cluster file, or a JWT with grants that one of its issuers has signed.",
+			}},
 		},
 	})
 }
@@ -111,7 +116,11 @@ func (op operation) encode(r Route, parameters object) (object, error) {
 	if r.Role == "" {
 		return with(encoded, "security", []object{}), nil
 	}
-	return with(encoded, "description", "Requires the role "+r.Role+"."), nil
+	description := "Requires the role " + r.Role + "."
+	if r.Grants {
+		description += " Also accepts a signed token whose grants cover the request."
+	}
+	return with(encoded, "description", description), nil
 }
 
 // body describes a request or response, given the schema of each media type.

@@ -184,7 +184,11 @@ func (ops operations) addCluster(s schemas) {
 	change("cancel", "cancelChange", "Cancel a membership change", member)
 
 	ring := object{"oneOf": []object{s.output(schema.RingInfo{}), s.output(schema.Location{})}}
-	identity := record(object{"name": text, "role": enum("read", "write", "admin"), "keyspaces": s.nullable(array(text))}, "name", "role", "keyspaces")
+	grant := record(object{"keyspace": text, "prefix": text, "key": text, "role": enum("read", "update", "write")}, "keyspace", "role")
+	identity := record(object{
+		"name": text, "role": enum("read", "update", "write", "admin"), "keyspaces": s.nullable(array(text)),
+		"issuer": text, "expires": with(text, "format", "date-time"), "grants": array(grant), "ignored_grants": array(text),
+	}, "name", "role", "keyspaces")
 	plainText := object{"200": body("Success.", object{"text/plain": text})}
 	ops.add("GET /v1/cluster", "getCluster", "Show the members", nil, returns(s.output(schema.ClusterInfo{})))
 	ops.add("GET /v1/cluster/health", "getClusterHealth", "Show the health of all members", nil, returns(s.output(schema.ClusterHealth{})))
@@ -196,5 +200,5 @@ func (ops operations) addCluster(s schemas) {
 	ops.add("GET /v1/openapi.json", "getOpenAPI", "Get this document", nil, returns(with(typed("object"), "additionalProperties", true)))
 	ops.add("GET /healthz", "getLiveness", "Check that the process is running", nil, plainText)
 	ops.add("GET /readyz", "getReadiness", "Check that the node can serve requests", nil, plainText)
-	ops.add("GET /metrics", "getMetrics", "Get Prometheus metrics", nil, plainText)
+	ops.add("GET /metrics", "getMetrics", "Get Prometheus metrics; with public_metrics: false, this requires the role read", nil, plainText)
 }

@@ -31,6 +31,13 @@ func (c collector) certificates(m sink) {
 	}
 }
 
+func (c collector) issuers(m sink) {
+	for _, i := range c.Issuers() {
+		m.gauge("issuer_keys", "Keys with which this node verifies the tokens of an issuer.", float64(i.Keys), "issuer", i.Name)
+		m.gauge("issuer_reload_failing", "Whether the last load of an issuer's jwks has failed, so that its previous keys stay in use.", boolValue(i.Failing), "issuer", i.Name)
+	}
+}
+
 func (c collector) backups(m sink) {
 	v := c.Members.View()
 	for _, ks := range v.Keyspaces() {

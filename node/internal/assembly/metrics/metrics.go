@@ -13,6 +13,7 @@ import (
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
 	"dynamo/node/internal/assembly/reload"
+	"dynamo/node/internal/requests/grants"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/repair"
@@ -28,6 +29,7 @@ type Sources struct {
 	Census       *census.Counter
 	Certificates []*reload.Certificate
 
+	Issuers         func() []grants.IssuerStatus
 	PeerStats       func() peer.Stats
 	RepairStats     func() repair.Stats
 	CorruptionStats func() repair.CorruptionStats
@@ -91,6 +93,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	c.disk(m)
 	c.peers(m)
 	c.certificates(m)
+	c.issuers(m)
 	c.jobs(m)
 	c.repair(m)
 	c.resolvers(m)

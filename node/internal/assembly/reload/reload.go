@@ -6,6 +6,7 @@ package reload
 import (
 	"fmt"
 	"log/slog"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,8 @@ type Options struct {
 	Self       config.Node
 	SetSecrets func(secret string, others []string) error
 	SetTokens  func([]config.Token)
+	// SetIssuers changes nothing if it fails.
+	SetIssuers func([]config.Issuer) error
 	// Metadata and Resolvers compare the file with the settings that are changed through the API.
 	Metadata interface {
 		WarnDifferences(*config.Cluster)
@@ -51,7 +54,7 @@ func New(o Options) *Reloader {
 	return r
 }
 
-// Apply applies the secrets and tokens of c, and reads their files again. Other settings need a
+// Apply applies the secrets, tokens and issuers of c, and reads their files again. Other settings need a
 // restart. If c is rejected, nothing changes.
 func (r *Reloader) Apply(c *config.Cluster) error {
 	r.mu.Lock()
@@ -67,15 +70,18 @@ func (r *Reloader) Apply(c *config.Cluster) error {
 	if err != nil {
 		return err
 	}
-	if err := r.applySecrets(c, "cluster file reloaded: settings other than secrets and tokens need a restart"); err != nil {
+	if err := r.applySecrets(c, "cluster file reloaded: settings other than secrets, tokens and issuers need a restart"); err != nil {
 		return err
 	}
 	r.warnIgnoredSettings(c)
 	return nil
 }
 
-// applySecrets puts the secrets and tokens of c into effect, and logs the event. r.mu must be held.
+// applySecrets puts the secrets, tokens and issuers of c into effect, and logs the event. r.mu must be held.
 func (r *Reloader) applySecrets(c *config.Cluster, event string) error {
+	if err := r.opts.SetIssuers(c.Issuers); err != nil {
+		return err
+	}
 	previous := r.mu.applied
 	secretChanged := c.HasSecret() && r.opts.File.HasSecret() &&
 		(c.Secret != previous.Secret || !slices.Equal(c.OtherSecrets, previous.OtherSecrets))
@@ -88,7 +94,8 @@ func (r *Reloader) applySecrets(c *config.Cluster, event string) error {
 	r.mu.applied = c
 	added, changed, removed := diffTokens(previous.Tokens, c.Tokens)
 	r.opts.Logger.Info(event, "tokens", len(c.Tokens),
-		"tokens_added", added, "tokens_changed", changed, "tokens_removed", removed, "secret_changed", secretChanged)
+		"tokens_added", added, "tokens_changed", changed, "tokens_removed", removed, "secret_changed", secretChanged,
+		"issuers", len(c.Issuers), "issuers_changed", !reflect.DeepEqual(c.Issuers, previous.Issuers))
 	return nil
 }
 

@@ -12,7 +12,7 @@ import (
 // pollInterval is how often the secret and token files are read.
 const pollInterval = time.Second
 
-// Watch applies changes of secret_file and token_file until ctx is done. It logs each problem once.
+// Watch applies changes of secret_file, token_file and key_file until ctx is done. It logs each problem once.
 func (r *Reloader) Watch(ctx context.Context) {
 	var w fileWatch
 	for jobs.Pause(ctx, pollInterval) {
@@ -47,5 +47,6 @@ func (r *Reloader) poll(w *fileWatch) {
 
 func sameSecrets(a, b *config.Cluster) bool {
 	return a.Secret == b.Secret && slices.Equal(a.OtherSecrets, b.OtherSecrets) &&
+		slices.EqualFunc(a.Issuers, b.Issuers, func(a, b config.Issuer) bool { return slices.Equal(a.Keys, b.Keys) }) &&
 		slices.EqualFunc(a.Tokens, b.Tokens, func(a, b config.Token) bool { return slices.Equal(a.Values(), b.Values()) })
 }

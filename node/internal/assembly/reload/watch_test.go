@@ -15,6 +15,7 @@ func TestPollAppliesOnlyStableContents(t *testing.T) {
 	applied := "old"
 	r := New(Options{
 		File: file, Logger: slog.New(slog.DiscardHandler), SetTokens: func([]config.Token) {},
+		SetIssuers: func([]config.Issuer) error { return nil },
 		SetSecrets: func(secret string, _ []string) error { applied = secret; return nil },
 	})
 	var w fileWatch
