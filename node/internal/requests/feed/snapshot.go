@@ -8,6 +8,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/jobs"
 )
 
@@ -60,7 +61,7 @@ func (s *snapshot) readPage(ctx context.Context) error {
 func (s *snapshot) readKeys(ctx context.Context) error {
 	keys := s.keys[:min(len(s.keys), firstPageKeys)]
 	events, errs := make([]*Event, len(keys)), make([]error, len(keys))
-	inParallel(len(keys), func(i int) {
+	concurrent.ForEach(len(keys), maxParallelReads, func(i int) {
 		key := []byte(keys[i])
 		state, err := s.feed.read(ctx, s.next.Keyspace, key, "", causal.Hash{})
 		errs[i] = err
