@@ -24,7 +24,7 @@ const maxMintBytes = 8 << 20
 // writes are not synced.
 func (c *Coordinator) mintLocally(ctx context.Context, writes []*batchWrite, onSync func(error)) {
 	accepted := make([]*batchWrite, 0, len(writes))
-	mutations, receipts := make([]replica.Write, 0, len(writes)), make([]replay.Receipt, 0, len(writes))
+	mutations, receipts := make([]replica.Write, 0, len(writes)), make([]replay.Planned, 0, len(writes))
 	for _, w := range writes {
 		if c.lacksContext(w.plan, w.change.context.Seen) || len(c.preferredWriters(w.plan)) > 0 {
 			continue

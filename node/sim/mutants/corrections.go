@@ -6,9 +6,9 @@ import "dynamo/node/sim/oracle"
 func corrections() []Mutant {
 	return []Mutant{
 		guarded("reverts-merge", "a correction is merged with a concurrent revert", oracle.ExactlyOnce,
-			after("node/internal/merging/replay.Batch.PutCorrection", "ParseRevertID", "isRevert = false")),
+			after("node/internal/merging/replay.Planner.PutCorrection", "ParseRevertID", "isRevert = false")),
 		guarded("redos-merge", "a correction is merged with a concurrent redo", oracle.ExactlyOnce,
-			before("node/internal/merging/replay.Batch.PutCorrection", "", "isRedo = func(causal.WriteID) bool { return false }")),
+			before("node/internal/merging/replay.Planner.PutCorrection", "", "isRedo = func(causal.WriteID) bool { return false }")),
 		guarded("revert-replaces", "a revert replaces the writes since its read, although it could be merged", oracle.ExactlyOnce,
 			before("node/coordinator.queueBatch.mergeCorrection", "", "if q.change.correction.Revert { return false, nil }")),
 		guarded("revert-merges-conditions", "a revert is merged with a conditional write since its read", oracle.ExactlyOnce,

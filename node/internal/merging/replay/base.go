@@ -7,6 +7,15 @@ import (
 	"dynamo/node/causal"
 )
 
+// A write takes effect as the change from its base, the value that its client held. The base is found in
+// one of three ways, the cheapest first:
+//
+//  1. It is stored with the write, as when the client had read a merge.
+//  2. It is the value of the one version that the client had read.
+//  3. It is rebuilt, by merging the versions that the client had read. Deferred writes need this, because
+//     their coordinator could not reach those versions.
+
+// rebuiltBase is the cached result of rebuildBase.
 type rebuiltBase struct {
 	value causal.Value
 	err   error
@@ -72,7 +81,8 @@ func (r *Replayer) valueOf(seen causal.Dots) (causal.Value, error) {
 			return causal.Value{}, err
 		}
 		head := slices.MinFunc(found, largestFirst)
-		heads, rest = heads.Union(head.Label.Intersect(rest)), rest.Minus(head.seen)
+		heads = heads.Union(head.Label.Intersect(rest))
+		rest = rest.Minus(head.seen)
 	}
 	return r.valueOfHeads(heads, seen)
 }

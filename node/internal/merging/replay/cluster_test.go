@@ -160,7 +160,7 @@ func (c *testCluster) tryPut(node int, h held, value ...byte) (held, error) {
 		options = c.options
 		w.Presearch(c.visible(node), &c.log)
 	}
-	b := NewBatch(c.replayer(node), options)
+	b := NewPlanner(c.replayer(node), options)
 	receipt, err := b.Put(w)
 	if err != nil {
 		return held{}, err
@@ -192,7 +192,7 @@ func incrementOperation(key string, counter int) Operation {
 }
 
 func (c *testCluster) update(node int, op Operation) error {
-	b := NewBatch(c.replayer(node), c.options)
+	b := NewPlanner(c.replayer(node), c.options)
 	_, err := b.Update(op)
 	c.commit(node, b)
 	return err
@@ -200,12 +200,12 @@ func (c *testCluster) update(node int, op Operation) error {
 
 // checkpoint reports whether a checkpoint was stored.
 func (c *testCluster) checkpoint(node int) bool {
-	b := NewBatch(c.replayer(node), c.options)
+	b := NewPlanner(c.replayer(node), c.options)
 	b.Begin()
 	return len(c.commit(node, b)) > 0
 }
 
-func (c *testCluster) commit(node int, b *Batch) []causal.Version {
+func (c *testCluster) commit(node int, b *Planner) []causal.Version {
 	before := c.objects[node].Traced()
 	plan := b.Finish()
 	plan.ExpireMs = c.nowMs
@@ -260,21 +260,21 @@ func TestPastIsDecodedOnDemand(t *testing.T) {
 	c.put(0, c.read(0), 0)
 	c.sell(0, 50)
 	first, second := c.read(0), c.read(0)
-	put := func(h held) func(*Batch) error {
-		return func(b *Batch) error { _, err := b.Put(c.write(h, increment(h.value, 0))); return err }
+	put := func(h held) func(*Planner) error {
+		return func(b *Planner) error { _, err := b.Put(c.write(h, increment(h.value, 0))); return err }
 	}
 	for _, step := range []struct {
 		name    string
-		run     func(*Batch) error
+		run     func(*Planner) error
 		decoded int
 	}{
 		{"write", put(first), 0},
 		{"concurrent write", put(second), 1},
-		{"operation", func(b *Batch) error { _, err := b.Update(incrementOperation("a/1", 0)); return err }, 0},
+		{"operation", func(b *Planner) error { _, err := b.Update(incrementOperation("a/1", 0)); return err }, 0},
 	} {
-		b := NewBatch(c.replayer(0), c.options)
+		b := NewPlanner(c.replayer(0), c.options)
 		assert.OK(t, step.run(b))
-		if got := len(b.r.source.Past); got != step.decoded {
+		if got := len(b.replayer.source.Past); got != step.decoded {
 			t.Errorf("%s: decoded %d past versions, want %d", step.name, got, step.decoded)
 		}
 		c.commit(0, b)

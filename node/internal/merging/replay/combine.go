@@ -7,13 +7,31 @@ import (
 	"dynamo/node/causal"
 )
 
+// Two siblings can each have writes that the other lacks, as after a network partition. combine merges
+// such a fork. Its sides may share writes in two strategies: by dot, from before the fork, and by id, if a
+// client has retried a write on the other side. Each shared write must count once.
+//
+// There are two strategies, which give the same counts:
+//
+//   - A three-way merge of the two sides. It takes one call of the resolver, but needs an ancestor with
+//     exactly the shared writes, which may have to be built first.
+//   - A replay: the writes that only one side has are applied to the other side one by one, each as the
+//     change from its base. It needs no ancestor, but all versions of the replayed side; see replay.go.
+//
+// The choice depends only on the histories, so that all nodes show the same value.
+
 // branch describes the writes that only one side of a fork has by dot.
 type branch struct {
 	// copies are the dots of the writes that the other side has as retries, or enough of them to show
-	// that there are too many for an ancestor. own counts the other writes, and resolutions those of
-	// them that are resolutions.
-	copies                                  []causal.Dot
-	count, own, resolutions, blind, deletes int
+	// that there are too many for an ancestor.
+	copies []causal.Dot
+	// count is the number of all writes, and own that of the writes which are not copies.
+	count, own int
+	// resolutions counts the own writes by which a client has replaced siblings that it was shown.
+	resolutions int
+	// blind counts the writes without a context.
+	blind   int
+	deletes int
 	// hasOld means that some of the writes are too old to be found, so that the side cannot be replayed.
 	hasOld bool
 }
@@ -31,6 +49,7 @@ func (b *branch) addOld(old causal.Dots) {
 	b.resolutions++
 }
 
+// add counts a write. isCopy says that the other side has a write with the same id.
 func (b *branch) add(s causal.Summary, isCopy bool) {
 	b.count++
 	if s.Deleted {
@@ -50,6 +69,7 @@ func (b *branch) add(s causal.Summary, isCopy bool) {
 	}
 }
 
+// appendForReplay appends d, unless the list is already too long for applyFew, which then refuses it.
 func appendForReplay(writes []causal.Dot, d causal.Dot) []causal.Dot {
 	if len(writes) > causal.MaxMerges {
 		return writes
@@ -64,6 +84,7 @@ func (r *Replayer) branches(a, b causal.Dots) (onlyA, onlyB branch, err error) {
 	if !mayBeOld(err) {
 		return onlyA, onlyB, err
 	}
+	// Versions are missing. Compare again, without insisting on those that are too old to have a retry.
 	oldA := r.oldAmong(dotsA, r.startOf(dotsB)())
 	oldB := r.oldAmong(dotsB, r.startOf(dotsA)())
 	if oldA.Empty() && oldB.Empty() {
@@ -78,12 +99,15 @@ func (r *Replayer) compare(a, oldA, b, oldB causal.Dots) (onlyA, onlyB branch, e
 		return onlyA, onlyB, err
 	}
 	var writesOfB []causal.Summary
-	inA := make(map[causal.WriteID]bool) // has the ids of b
-	err = r.scanWithOld(b, oldB, func(s causal.Summary) { writesOfB, inA[s.ID] = append(writesOfB, s), false })
+	inA := make(map[causal.WriteID]bool) // for each id of b, whether a has it too
+	err = r.scanWithOld(b, oldB, func(s causal.Summary) {
+		writesOfB = append(writesOfB, s)
+		inA[s.ID] = false
+	})
 	if err != nil || (len(writesOfB) == 0 && oldB.Empty()) {
 		return onlyA, onlyB, err
 	}
-	delete(inA, causal.WriteID{})
+	delete(inA, causal.WriteID{}) // versions without an id are not copies of each other
 	err = r.scanWithOld(a, oldA, func(s causal.Summary) {
 		_, inB := inA[s.ID]
 		onlyA.add(s, inB)
@@ -109,36 +133,43 @@ func (r *Replayer) combine(a State, b version) (causal.Value, error) {
 	onlyA, onlyB, err := r.branches(a.Seen, b.seen)
 	switch {
 	case err != nil || onlyB.own == 0:
+		// If all writes of one side are retries of the other's, the other side is the result.
 		return a.Value, err
 	case onlyA.own == 0:
 		return b.Value, nil
 	case onlyA.resolutions > 0 && onlyB.resolutions > 0:
+		// A resolution has no base, so it cannot be replayed. With one on each side, neither side can.
 		return causal.Value{}, errResolutions
 	case onlyA.blind == onlyA.count && onlyB.blind == onlyB.count:
+		// No writer has read anything, so there are no changes to add up.
 		return r.mergeTwoWay(a, b)
 	}
 
-	threeWay := func(copies []causal.Dot) way {
+	threeWay := func(copies []causal.Dot) strategy {
 		return func() (causal.Value, error) { return r.mergeFromCommon(a, b, copies) }
 	}
-	shortcuts := []way{threeWay(onlyA.copies), threeWay(onlyB.copies)}
+	// Two attempts of a write can have different histories, so either side's copies may fit the ancestor.
+	shortcuts := []strategy{threeWay(onlyA.copies), threeWay(onlyB.copies)}
 	if onlyA.deletes > 0 && onlyB.deletes > 0 {
-		shortcuts = []way{func() (causal.Value, error) { return r.mergeRecreated(a, b, onlyA.copies) }}
+		// Both sides would subtract the ancestor's value; see deletes.go.
+		shortcuts = []strategy{func() (causal.Value, error) { return r.mergeRecreated(a, b, onlyA.copies) }}
 	}
 	replayA := func() (causal.Value, error) { return r.replay(b.state(), a.Seen) }
 	replayB := func() (causal.Value, error) { return r.replay(a, b.seen) }
-	// Replaying the side with writes that have no context keeps them from being added up as if they were changes.
+
+	// A side with old versions cannot be replayed. A side with writes that have no context should be,
+	// because a three-way merge would add them up as if they were changes.
 	switch {
 	case onlyA.hasOld && onlyB.blind > 0:
 		return replayB()
 	case onlyA.hasOld:
-		return r.firstExact(append(shortcuts, replayB))
+		return r.tryStrategies(append(shortcuts, replayB))
 	case onlyB.hasOld && onlyA.blind > 0:
 		return replayA()
 	case onlyB.hasOld:
-		return r.firstExact(append(shortcuts, replayA))
+		return r.tryStrategies(append(shortcuts, replayA))
 	case onlyB.blind > 0:
-		return r.firstExact(slices.Concat([]way{replayB}, shortcuts, []way{replayA}))
+		return r.tryStrategies(slices.Concat([]strategy{replayB}, shortcuts, []strategy{replayA}))
 	}
 	_, commonWrites, err := r.common(a, b)
 	switch {
@@ -146,31 +177,31 @@ func (r *Replayer) combine(a State, b version) (causal.Value, error) {
 		return causal.Value{}, err
 	case len(commonWrites) >= onlyB.count:
 		// The replay is cheaper than building the ancestor.
-		return r.firstExact(slices.Concat([]way{replayB}, shortcuts, []way{replayA}))
+		return r.tryStrategies(slices.Concat([]strategy{replayB}, shortcuts, []strategy{replayA}))
 	case onlyA.own < onlyB.own:
 		// A retried write is on both sides, and a replay keeps the other side's copy. So replay the side
 		// with fewer writes of its own.
-		return r.firstExact(append(shortcuts, replayA, replayB))
+		return r.tryStrategies(append(shortcuts, replayA, replayB))
 	}
-	return r.firstExact(append(shortcuts, replayB, replayA))
+	return r.tryStrategies(append(shortcuts, replayB, replayA))
 }
 
-// way is one method of merging two sides.
-type way func() (causal.Value, error)
+// strategy is one method of merging two sides.
+type strategy func() (causal.Value, error)
 
-// maxWays is the number of ways that combine may try.
-const maxWays = 4
+// maxStrategies is the number of strategies that combine may try.
+const maxStrategies = 4
 
-// firstExact returns the result of the first way that does not fail with ErrHistory, starting at
-// r.firstWay. Of several such errors it prefers missing versions, which may still arrive.
+// tryStrategies returns the result of the first strategy that does not fail with ErrHistory, starting at
+// r.firstStrategy. Of several such errors it prefers missing versions, which may still arrive.
 //
-// All ways count each write once, but they can differ in a field that both sides have overwritten. So
-// it does not skip a way whose versions may be on an unreachable node: a node that reaches it would show
+// All strategies count each write once, but they can differ in a field that both sides have overwritten. So
+// it does not skip one whose versions may be on an unreachable node: a node that reaches it would show
 // another value for the same siblings.
-func (r *Replayer) firstExact(ways []way) (causal.Value, error) {
+func (r *Replayer) tryStrategies(strategies []strategy) (causal.Value, error) {
 	var failure error
-	for i := range ways {
-		value, err := ways[(r.firstWay+i)%len(ways)]()
+	for i := range strategies {
+		value, err := strategies[(r.firstStrategy+i)%len(strategies)]()
 		if !errors.Is(err, ErrHistory) || r.Unreachable(err) {
 			return value, err
 		}
@@ -189,7 +220,7 @@ func (r *Replayer) common(a State, b version) (start State, writes []causal.Dot,
 	return start, writes, err
 }
 
-// mergeFromCommon merges a and b three ways. It builds their ancestor from their common history and
+// mergeFromCommon merges a and b three strategies. It builds their ancestor from their common history and
 // the copies of writes that both have as retries.
 func (r *Replayer) mergeFromCommon(a State, b version, copies []causal.Dot) (causal.Value, error) {
 	start, shared, err := r.common(a, b)

@@ -6,6 +6,11 @@ import (
 	"dynamo/node/causal"
 )
 
+// Writes to a quiet key are stored as they are, by any replica, and readers merge the few siblings. On a
+// busy key that would never catch up: each reader's merge is the base of a write that is concurrent
+// with the next ones. Its writes therefore go through one queue, which stores the merged value as a
+// checkpoint. This file decides which case a write is, from the object alone.
+
 // contended reports whether a write is part of a series of overlapping writes, not a simple fork.
 func contended(o causal.Object, t causal.Token, maxSiblings int) bool {
 	if t.Kind == causal.TokenDetached || t.Expired || o.HasCheckpoint() || o.HasDeferred() {
@@ -40,7 +45,7 @@ func NeedsQueue(o causal.Object, w Write, maxSiblings int) bool {
 		// Another writer has kept the expired value alive. Readers would need its whole history.
 		return true
 	}
-	_, err := NewBatch(r, Options{Merge: true, MaxSiblings: maxSiblings}).Put(w)
+	_, err := NewPlanner(r, Options{Merge: true, MaxSiblings: maxSiblings}).Put(w)
 	return err != nil || r.usedLog
 }
 
@@ -68,7 +73,8 @@ func Divergence(o causal.Object) uint64 {
 // unionAndIntersection returns the dots that some of the versions have seen, and those that all have.
 func unionAndIntersection(versions []version) (some, all causal.Dots) {
 	for i, v := range versions {
-		some, all = some.Union(v.seen), all.Intersect(v.seen)
+		some = some.Union(v.seen)
+		all = all.Intersect(v.seen)
 		if i == 0 {
 			all = v.seen
 		}

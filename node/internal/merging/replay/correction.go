@@ -41,27 +41,27 @@ func ParseRevertID(id causal.WriteID) (toMs uint64, ok bool) {
 // PutCorrection is like Put, but never leaves w as a sibling, and fails if a revert or a redo is concurrent
 // with w. isRedo recognizes the ids of redos. Unless mayMerge is set, it only checks for those, and then
 // returns ErrUnmerged.
-func (b *Batch) PutCorrection(w Write, isRedo func(causal.WriteID) bool, mayMerge bool) (Receipt, error) {
-	seen, err := b.r.seenBy(w.Token)
+func (p *Planner) PutCorrection(w Write, isRedo func(causal.WriteID) bool, mayMerge bool) (Planned, error) {
+	seen, err := p.replayer.seenBy(w.Token)
 	if err != nil {
-		return Receipt{}, err
+		return Planned{}, err
 	}
 	corrected := false
-	err = b.r.scanWrites(b.seen.Minus(b.r.coveredBy(w.Token, seen)), func(s causal.Summary) {
+	err = p.replayer.scanWrites(p.seen.Minus(p.replayer.coveredBy(w.Token, seen)), func(s causal.Summary) {
 		_, isRevert := ParseRevertID(s.ID)
 		corrected = corrected || isRevert || isRedo(s.ID)
 	})
 	if corrected {
-		return Receipt{}, ErrCorrected
+		return Planned{}, ErrCorrected
 	}
 	if err != nil {
-		return Receipt{}, err
+		return Planned{}, err
 	}
 	if !mayMerge {
-		return Receipt{}, ErrUnmerged
+		return Planned{}, ErrUnmerged
 	}
-	checkRoom := b.opts.CheckRoom
-	defer func() { b.opts.CheckRoom = checkRoom }()
-	b.opts.CheckRoom = func([]causal.Version) error { return ErrUnmerged } // there is no room for any sibling
-	return b.Put(w)
+	checkRoom := p.opts.CheckRoom
+	defer func() { p.opts.CheckRoom = checkRoom }()
+	p.opts.CheckRoom = func([]causal.Version) error { return ErrUnmerged } // there is no room for any sibling
+	return p.Put(w)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 )
 
@@ -35,7 +36,8 @@ func (r *Replayer) MergeReachable() (State, error) {
 func (r *Replayer) mergeOrDefer() (State, error) {
 	s, err := r.Merge()
 	if r.Unreachable(err) && r.leaveOut(r.unmergeable()) {
-		r.Inexact, r.MissingAncestor = "", causal.MissingNone
+		r.Inexact = ""
+		r.MissingAncestor = causal.MissingNone
 		return r.Merge()
 	}
 	return s, err
@@ -80,6 +82,7 @@ func (r *Replayer) unmergeable() (labels causal.Dots) {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(count(b, true), count(a, true)),
 			cmp.Compare(count(a, false), count(b, false)), compareTimes(a, b))
 	})
+	// Keep each sibling that can be merged with those kept so far.
 	kept := heads[:1:1]
 	for _, v := range heads[1:] {
 		if _, err := r.merge(append(kept, v)); r.Unreachable(err) {
@@ -95,7 +98,7 @@ func (r *Replayer) unmergeable() (labels causal.Dots) {
 // result.
 func (r *Replayer) mergeBundles(heads []version) (State, error) {
 	all, _ := unionAndIntersection(heads)
-	others := slices.DeleteFunc(slices.Clone(heads), version.Deferred)
+	others := slicesx.Without(heads, version.Deferred)
 	seen, _ := unionAndIntersection(others)
 	if err := r.checkLong(all.Minus(seen)); err != nil {
 		return State{}, err
@@ -114,22 +117,22 @@ func (r *Replayer) mergeBundles(heads []version) (State, error) {
 
 // shouldDefer reports whether a write whose history is unreachable is stored as a deferred write. A
 // simple fork stays an ordinary sibling, which does not need storage format 4.
-func (b *Batch) shouldDefer(t causal.Token) bool {
-	if !b.opts.DeferWrites || t.Kind == causal.TokenNone || t.Kind == causal.TokenDetached || t.Expired {
+func (p *Planner) shouldDefer(t causal.Token) bool {
+	if !p.opts.DeferWrites || t.Kind == causal.TokenNone || t.Kind == causal.TokenDetached || t.Expired {
 		return false
 	}
-	return b.r.lacksOperations(t) || !b.r.Deferred.Empty() || len(b.waiting) > 0 ||
-		contended(b.r.whole, t, b.opts.MaxSiblings) || b.checkRoom(b.siblings) != nil
+	return p.replayer.lacksOperations(t) || !p.replayer.Deferred.Empty() || len(p.waiting) > 0 ||
+		contended(p.replayer.whole, t, p.opts.MaxSiblings) || p.checkRoom(p.siblings) != nil
 }
 
 // putDeferred stores a write without merging it and without searching for an earlier attempt. The
 // merge finds its base, and skips it if it is a copy.
-func (b *Batch) putDeferred(w Write, seen causal.Dots, receipt Receipt) (Receipt, error) {
-	if len(b.waiting) >= b.opts.MaxSiblings || b.checkRoom(b.waiting) != nil {
-		b.bundle()
+func (p *Planner) putDeferred(w Write, seen causal.Dots, planned Planned) (Planned, error) {
+	if len(p.waiting) >= p.opts.MaxSiblings || p.checkRoom(p.waiting) != nil {
+		p.bundle()
 	}
-	if b.checkRoom(b.waiting) != nil {
-		return Receipt{}, errNoRoom
+	if p.checkRoom(p.waiting) != nil {
+		return Planned{}, errNoRoom
 	}
 	change := causal.Change{ID: w.ID}
 	switch w.Token.Kind {
@@ -138,31 +141,31 @@ func (b *Batch) putDeferred(w Write, seen causal.Dots, receipt Receipt) (Receipt
 	case causal.TokenSiblings:
 		change.Kind = causal.KindResolution
 	}
-	receipt.dot = b.addDeferred(b.draft(w.Value, change, seen))
-	return receipt, nil
+	planned.dot = p.addDeferred(p.draft(w.Value, change, seen))
+	return planned, nil
 }
 
 // bundle replaces the waiting versions by one, unless the resolver cannot merge their values.
-func (b *Batch) bundle() {
-	if !b.opts.Checkpoints || b.bundleFailed || len(b.waiting) < 2 {
+func (p *Planner) bundle() {
+	if !p.opts.Checkpoints || p.bundleFailed || len(p.waiting) < 2 {
 		return
 	}
-	s := newVersion(&b.waiting[0]).state()
-	for i := range b.waiting[1:] {
-		v := newVersion(&b.waiting[i+1])
-		value, err := b.r.mergeTwoWay(s, v)
-		b.bundleFailed = err != nil
-		if b.bundleFailed {
+	s := newVersion(&p.waiting[0]).state()
+	for i := range p.waiting[1:] {
+		v := newVersion(&p.waiting[i+1])
+		value, err := p.replayer.mergeTwoWay(s, v)
+		p.bundleFailed = err != nil
+		if p.bundleFailed {
 			return
 		}
 		s = s.with(v, value)
 	}
-	b.addDeferred(b.draft(s.Value.WithAttributesOf(b.waiting...), causal.Change{Kind: causal.KindBundle}, s.Seen))
+	p.addDeferred(p.draft(s.Value.WithAttributesOf(p.waiting...), causal.Change{Kind: causal.KindBundle}, s.Seen))
 }
 
-func (b *Batch) addDeferred(v version) causal.Dot {
-	b.plan.Drafts = append(b.plan.Drafts, causal.Draft{Value: v.Value, Change: v.Change(), Seen: v.seen.Minus(v.Label), Deferred: true})
+func (p *Planner) addDeferred(v version) causal.Dot {
+	p.plan.Drafts = append(p.plan.Drafts, causal.Draft{Value: v.Value, Change: v.Change(), Seen: v.seen.Minus(v.Label), Deferred: true})
 	v.History.Seen.Dots = v.seen
-	b.waiting = append(slices.DeleteFunc(b.waiting, func(w causal.Version) bool { return w.Label.SubsetOf(v.seen) }), *v.Version)
+	p.waiting = append(slices.DeleteFunc(p.waiting, func(w causal.Version) bool { return w.Label.SubsetOf(v.seen) }), *v.Version)
 	return v.Dot()
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 )
 
@@ -156,9 +157,10 @@ func (h *history) deletesOutside(seen, other causal.Dots) ([]version, error) {
 		h.release(added)
 	}
 	if old.Empty() { // otherwise the result holds only for this other
-		h.deletes, h.searchedForDeletes = deletes, h.searchedForDeletes.Union(unsearched)
+		h.deletes = deletes
+		h.searchedForDeletes = h.searchedForDeletes.Union(unsearched)
 	}
-	return slices.DeleteFunc(slices.Clone(deletes), func(v version) bool { return !v.Label.SubsetOf(dots) }), nil
+	return slicesx.Filter(deletes, func(v version) bool { return v.Label.SubsetOf(dots) }), nil
 }
 
 // includes reports whether the history a has all writes of the history b, by dot or by id.

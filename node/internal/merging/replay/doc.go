@@ -6,8 +6,8 @@
 // contains each write id among its dots exactly once. An operation that cannot keep the invariant
 // fails with an error that wraps [ErrHistory].
 //
-// [Replayer.Merge] computes the value that readers see; start reading in merge.go. [Batch] plans new
-// versions on top of that value, and [NeedsQueue] decides which writes are merged when they are
+// [Replayer.Merge] computes the value that readers see; start reading in merge.go. [Planner] plans new
+// versions on top of that value (planner.go), and [NeedsQueue] decides which writes are merged when they are
 // stored. deferred.go has the rules for network partitions, step.go those for long merges, and old.go
 // those for keys that are older than the version log.
 package replay

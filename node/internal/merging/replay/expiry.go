@@ -35,7 +35,8 @@ func withLapsed(t causal.Token, o causal.Object) causal.Token {
 	if len(t.Lapsed) > maxLapsedRuns {
 		// Keep one range, so that Lapsed is not empty. Together with Partial, that tells seenBy to
 		// rebuild the history from the token's heads.
-		t.Lapsed, t.Partial = t.Lapsed.Intersect(t.Heads).Union(t.Lapsed[:1:1]), true
+		t.Lapsed = t.Lapsed.Intersect(t.Heads).Union(t.Lapsed[:1:1])
+		t.Partial = true
 	}
 	return t
 }
@@ -112,9 +113,9 @@ func isMarker(v version) bool { return v.Expired }
 
 // refreshes reports whether a write that looks like a retry must be stored for its deadline or
 // metadata. Saving a value again without a context is a common way to extend its life.
-func (b *Batch) refreshes(w Write) bool {
+func (p *Planner) refreshes(w Write) bool {
 	differs := func(v causal.Version) bool {
 		return !v.Deleted && (v.ExpiresMs != w.Value.ExpiresMs || !slices.Equal(v.Metadata, w.Value.Metadata))
 	}
-	return w.identifiedByValue() && slices.ContainsFunc(b.siblings, differs)
+	return w.identifiedByValue() && slices.ContainsFunc(p.siblings, differs)
 }

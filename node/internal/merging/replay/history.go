@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 )
 
@@ -25,7 +26,7 @@ var (
 	errTooCostly    = fmt.Errorf("%w: too many writes would have to be replayed", ErrHistory)
 )
 
-// ErrLong ends a merge that would have to read many versions, if Replayer.Brief is set. A Batch returns
+// ErrLong ends a merge that would have to read many versions, if Replayer.Brief is set. A Planner returns
 // it for a write that has to wait for the end of such a merge.
 var ErrLong = errors.New("the siblings are still being merged")
 
@@ -95,7 +96,7 @@ type history struct {
 	// lapsed are the dots that only expired siblings had seen; see expiry.go.
 	lapsed causal.Dots
 	// stored are the siblings and the decoded past of source, and added the versions from the log and the
-	// batch. A search among both must first call decodePast for the dots that it is about.
+	// drafts. A search among both must first call decodePast for the dots that it is about.
 	source        causal.Object
 	stored, added []version
 	// summaries caches the summaries fetched from the log, and those of stored and added[:summarized].
@@ -117,7 +118,7 @@ func newHistory(o causal.Object, log Log) history {
 	}
 	h.heads = h.stored[:len(o.Versions):len(o.Versions)]
 	if o.HasMarker() {
-		h.heads = slices.DeleteFunc(slices.Clone(h.heads), isMarker)
+		h.heads = slicesx.Without(h.heads, isMarker)
 	}
 	all := o.Basis().All()
 	for i := range h.heads {
@@ -209,7 +210,7 @@ func withoutPrunedFrom(object, seen, labels causal.Dots) causal.Dots {
 	if labels.Empty() || !labels.SubsetOf(object) || seen.SubsetOf(object) {
 		return seen
 	}
-	return slices.DeleteFunc(slices.Clone(seen), func(r causal.Range) bool { return !hasActor(object, r.Actor) })
+	return slicesx.Filter(seen, func(r causal.Range) bool { return hasActor(object, r.Actor) })
 }
 
 func hasActor(dots causal.Dots, a causal.Actor) bool {
@@ -392,7 +393,8 @@ func earliest(dots causal.Dots, n uint64) (out causal.Dots) {
 		}
 		if left > 0 {
 			r.To = min(r.To, r.From+left-1)
-			out, left = append(out, r), left-(r.To-r.From+1)
+			out = append(out, r)
+			left -= r.To - r.From + 1
 		}
 	}
 	return out
@@ -439,10 +441,11 @@ func (h *history) largestDecodedWithin(seen causal.Dots) (best version) {
 // release removes the versions that have been added since len(h.added) was n.
 func (h *history) release(n int) {
 	clear(h.added[n:])
-	h.added, h.summarized = h.added[:n], min(h.summarized, n)
+	h.added = h.added[:n]
+	h.summarized = min(h.summarized, n)
 }
 
-// forget removes added[i], a draft that is not part of the batch yet.
+// forget removes added[i], a draft that is not part of the plan yet.
 func (h *history) forget(i int) {
 	h.summarize()
 	delete(h.summaries, h.added[i].Dot())

@@ -55,7 +55,8 @@ func (r *Replayer) mergeLegacy(heads []version, cause error) (State, error) {
 
 // mergeUntraced merges two values whose ancestor is missing for the given reason, and marks the result.
 func (r *Replayer) mergeUntraced(s State, v version, reason error) (causal.Value, error) {
-	r.Inexact, r.MissingAncestor = InexactLegacy, r.missingReason(reason)
+	r.Inexact = InexactLegacy
+	r.MissingAncestor = r.missingReason(reason)
 	return r.mergeTwoWay(s, v)
 }
 

@@ -5,8 +5,17 @@ import (
 	"errors"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 )
+
+// Merge starts with the sibling that has the largest history, and adds the others one by one. Usually the
+// value so far has all that a sibling's writer had read, and lacks only that writer's change:
+//
+//	a:1 = 10 ─┬─ a:2 = 12     Start with 12. The base of b:1 is 10, so one three-way merge adds its 5.
+//	          └─ b:1 = 15     If a:2 had the same write id, b:1 would be a retry, and the result 12.
+//
+// That is apply. If the sibling brings further writes that the value lacks, combine takes over.
 
 // Reasons why a merge is not exact, as clients see them.
 const (
@@ -58,8 +67,8 @@ type Replayer struct {
 	Deferred causal.Dots
 	// rebuilt caches the bases that had to be merged.
 	rebuilt map[causal.Dot]rebuiltBase
-	// firstWay is the way of combining two sides that is tried first.
-	firstWay int
+	// firstStrategy is the strategy for combining two sides that is tried first.
+	firstStrategy int
 	// pause, if not nil, tells a long replay when to stop; see unfinished.
 	pause func() bool
 	// Inexact is the reason why a merge was not exact, or empty.
@@ -82,19 +91,20 @@ func (r *Replayer) Merge() (State, error) {
 	if errors.Is(err, ErrHistory) {
 		r.MissingAncestor = r.missingReason(err)
 	}
-	s.Value, s.Seen = s.Value.WithAttributesOf(r.object.Versions...), r.seen
+	s.Value = s.Value.WithAttributesOf(r.object.Versions...)
+	s.Seen = r.seen
 	return s, err
 }
 
 // merge starts with the sibling that has the largest history and adds the others to it.
 func (r *Replayer) merge(heads []version) (State, error) {
-	if !slices.ContainsFunc(heads, func(v version) bool { return !v.Deleted }) {
+	if slicesx.All(heads, func(v version) bool { return v.Deleted }) {
 		return State{Value: causal.Value{Deleted: true}}, nil
 	}
 	if slices.ContainsFunc(heads, version.IsBundle) && !r.resolver.IgnoresAncestor {
 		return r.mergeBundles(heads)
 	}
-	heads = slices.DeleteFunc(slices.Clone(heads), func(v version) bool {
+	heads = slicesx.Without(heads, func(v version) bool {
 		return v.Deleted && !v.HasChange() && !r.resolver.MergesDeletes // as before format 3
 	})
 	slices.SortFunc(heads, largestFirst)
@@ -157,7 +167,10 @@ func (r *Replayer) add(s State, v version) (causal.Value, error) {
 		return r.mergeTwoWay(s, v)
 	case v.History == nil:
 		return causal.Value{}, errUntraced
-	case v.kind() != causal.KindCheckpoint && v.kind() != causal.KindResolution && v.seen.Minus(v.Label).SubsetOf(s.Seen):
+	}
+	isChange := v.kind() != causal.KindCheckpoint && v.kind() != causal.KindResolution
+	if isChange && v.seen.Minus(v.Label).SubsetOf(s.Seen) {
+		// Only v itself is new. If its base is lost, the other side may still be replayed on it.
 		if value, err := r.apply(s, v); !errors.Is(err, errNoBase) || r.Unreachable(err) {
 			return value, err
 		}

@@ -8,6 +8,10 @@ import (
 	"dynamo/node/causal"
 )
 
+// A write without a context, a blind write, says nothing about what its client had seen. It is no change
+// from a base, so it is merged without an ancestor. Without an idempotency key, its id is a hash of its
+// value, and equal ids are therefore not always retries.
+
 // blindWindow limits the search for an earlier attempt of a write without a context. Only this many
 // of each actor's latest dots are searched.
 const blindWindow = 256
@@ -43,7 +47,7 @@ func (h *history) findBlindDuplicate(id causal.WriteID, seen causal.Dots) (dot c
 // newestWrite returns the known write in seen with the latest time.
 func (h *history) newestWrite(seen causal.Dots) (newest version, ok bool) {
 	for _, head := range h.heads {
-		// A checkpoint follows the writes of its batch, which may have gone straight to the log.
+		// A checkpoint follows the writes that were stored with it, which may have gone straight to the log.
 		if d := head.Dot(); head.kind() == causal.KindCheckpoint && d.Counter > 1 {
 			d.Counter--
 			h.fetch(causal.DotsOf(d))
@@ -73,7 +77,10 @@ func (r *Replayer) mergeInTimeOrder(heads []version) (value causal.Value, ok boo
 	}
 	var found branch
 	var dots []causal.Dot
-	err = r.scanWrites(diverged, func(s causal.Summary) { found.add(s, false); dots = append(dots, s.Dot) })
+	err = r.scanWrites(diverged, func(s causal.Summary) {
+		found.add(s, false)
+		dots = append(dots, s.Dot)
+	})
 	if err != nil || found.blind == 0 || found.blind == found.count || found.resolutions > 0 {
 		return value, false, nil
 	}

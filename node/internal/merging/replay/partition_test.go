@@ -110,7 +110,7 @@ func (r *partitionRun) healAll() {
 
 // queue runs add in a replica's queue, as the coordinator does. Long replays pause at random, and a
 // request is stored with the first step that can take it.
-func (r *partitionRun) queue(node int, wanted causal.Dots, add func(*Batch) (Receipt, error)) (causal.Token, error) {
+func (r *partitionRun) queue(node int, wanted causal.Dots, add func(*Planner) (Planned, error)) (causal.Token, error) {
 	for from := range r.objects {
 		if _, missing := r.objects[node].Awaited(); !missing.Empty() || !wanted.SeenBy(r.objects[node].Context) {
 			r.exchange(node, from)
@@ -119,7 +119,7 @@ func (r *partitionRun) queue(node int, wanted causal.Dots, add func(*Batch) (Rec
 	options := r.options
 	options.Pause = func() bool { return r.rand.IntN(6) == 0 }
 	for {
-		b := NewBatch(r.replayer(node), options)
+		b := NewPlanner(r.replayer(node), options)
 		b.Begin()
 		if token, err := r.finish(node, b, add); !errors.Is(err, ErrLong) {
 			return token, err
@@ -127,7 +127,7 @@ func (r *partitionRun) queue(node int, wanted causal.Dots, add func(*Batch) (Rec
 	}
 }
 
-func (r *partitionRun) finish(node int, b *Batch, add func(*Batch) (Receipt, error)) (causal.Token, error) {
+func (r *partitionRun) finish(node int, b *Planner, add func(*Planner) (Planned, error)) (causal.Token, error) {
 	receipt, err := add(b)
 	minted := r.commit(node, b)
 	r.record(node, minted...)
@@ -135,16 +135,16 @@ func (r *partitionRun) finish(node int, b *Batch, add func(*Batch) (Receipt, err
 }
 
 func (r *partitionRun) send(node int, w Write) (causal.Token, error) {
-	put := func(b *Batch) (Receipt, error) { return b.Put(w) }
+	put := func(b *Planner) (Planned, error) { return b.Put(w) }
 	if NeedsQueue(r.visible(node), w, r.options.MaxSiblings) {
 		w.Presearch(r.visible(node), sideLog{r, node})
 		return r.queue(node, w.Token.Heads, put)
 	}
-	return r.finish(node, NewBatch(r.replayer(node), Options{}), put)
+	return r.finish(node, NewPlanner(r.replayer(node), Options{}), put)
 }
 
 func (r *partitionRun) run(node int, op Operation) error {
-	_, err := r.queue(node, nil, func(b *Batch) (Receipt, error) { return b.Update(op) })
+	_, err := r.queue(node, nil, func(b *Planner) (Planned, error) { return b.Update(op) })
 	return err
 }
 
@@ -224,11 +224,11 @@ func (r *partitionRun) verify() {
 	r.t.Helper()
 	r.healAll()
 	direct := r.get(0).value
-	_, err := r.queue(0, nil, func(b *Batch) (Receipt, error) {
+	_, err := r.queue(0, nil, func(b *Planner) (Planned, error) {
 		if b.isStep {
-			return Receipt{}, ErrLong
+			return Planned{}, ErrLong
 		}
-		return Receipt{}, nil
+		return Planned{}, nil
 	})
 	wantError(r.t, err, nil)
 	for name, value := range map[string][]byte{"merge": direct, "checkpoint": r.get(0).value} {
@@ -371,7 +371,7 @@ func TestContextOmitsWritesDeferredInSameBatch(t *testing.T) {
 	near, far := r.get(2), r.get(0)
 	wantError(t, r.run(2, incrementOperation("b/2", 2)), nil)
 	value := increment(near.value, 3)
-	token, err := r.queue(2, nil, func(b *Batch) (Receipt, error) {
+	token, err := r.queue(2, nil, func(b *Planner) (Planned, error) {
 		receipt, err := b.Put(r.write(near, value))
 		_, farErr := b.Put(r.write(far, increment(far.value, 4)))
 		return receipt, errors.Join(err, farErr)
@@ -452,7 +452,7 @@ func TestBundleWithoutLog(t *testing.T) {
 		}
 	}
 	h := r.issue(nil, NewToken(causal.TokenSiblings, r.objects[0]))
-	b := NewBatch(r.replayer(0), r.options)
+	b := NewPlanner(r.replayer(0), r.options)
 	b.Begin()
 	if receipt, err := b.Put(r.write(h, []byte{1})); err != nil || receipt.Inexact != InexactResolved {
 		t.Fatalf("the resolution is marked %q: %v", receipt.Inexact, err)

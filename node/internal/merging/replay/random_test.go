@@ -201,8 +201,8 @@ func (r *randomRun) send(node int) {
 	if len(requests) == 1 && requests[0].operation == nil && !NeedsQueue(r.visible(node), requests[0].write, options.MaxSiblings) {
 		options = Options{}
 	}
-	b := NewBatch(r.replayer(node), options)
-	receipts, errs := make([]Receipt, len(requests)), make([]error, len(requests))
+	b := NewPlanner(r.replayer(node), options)
+	receipts, errs := make([]Planned, len(requests)), make([]error, len(requests))
 	for i, req := range requests {
 		if req.operation != nil {
 			receipts[i], errs[i] = b.Update(*req.operation)

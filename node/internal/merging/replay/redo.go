@@ -97,7 +97,8 @@ func (r *Replayer) Redo(o RedoOptions) (Redone, error) {
 		}
 	}
 	value, err := d.merge(d.fixed, nil, r.seen, order{})
-	d.out.Value, d.out.Versions = value, len(d.later)
+	d.out.Value = value
+	d.out.Versions = len(d.later)
 	return d.out, err
 }
 
@@ -223,7 +224,8 @@ func (d *redo) guessBase(w version, before causal.Dots) (causal.Value, error) {
 	}
 	fromMs := slices.MaxFunc(heads, compareTimes).TimeMs
 	var values []causal.Value // by the resolvers of that interval
-	atWrite, known := 0, w.kind() != causal.KindResolution
+	atWrite := 0
+	known := w.kind() != causal.KindResolution
 	for i, a := range d.Activations {
 		ended := i+1 < len(d.Activations) && d.Activations[i+1].TimeMs+activationSkewMs < fromMs
 		if ended || (i > 0 && a.TimeMs > w.TimeMs+activationSkewMs) {

@@ -115,8 +115,8 @@ func (c *incident) flush(node int) {
 	if len(requests) == 1 && requests[0].operation == nil && !NeedsQueue(c.visible(node), requests[0].write, options.MaxSiblings) {
 		options = Options{}
 	}
-	b := NewBatch(c.replayer(node), options)
-	receipts, errs := make([]Receipt, len(requests)), make([]error, len(requests))
+	b := NewPlanner(c.replayer(node), options)
+	receipts, errs := make([]Planned, len(requests)), make([]error, len(requests))
 	for i, req := range requests {
 		if req.operation != nil {
 			receipts[i], errs[i] = b.Update(*req.operation)

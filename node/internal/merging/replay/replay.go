@@ -6,6 +6,15 @@ import (
 	"dynamo/node/causal"
 )
 
+// A replay applies the writes of one side of a fork to the value of the other side, in causal order:
+//
+//	this side     10 → 13              state = 13
+//	other side    10 → 11 → 15         +1 gives 14, and +4 gives 18
+//
+// Invariant: after each write, the state has exactly the writes of its dots, and with each write all that
+// it had seen. A write whose id the state already has is a retry, and adds only its dot. So the replay can
+// stop after any write, and continue from a stored checkpoint; see step.go.
+
 // A replay reads versions in pages. The first page has one version of each actor. Pages then grow up
 // to maxPageVersions of each actor, as long as their values total less than smallPageBytes.
 const (
@@ -28,7 +37,8 @@ func (r *Replayer) replay(s State, seen causal.Dots) (causal.Value, error) {
 	if err := r.checkLong(p.todo); err != nil {
 		return causal.Value{}, err
 	}
-	added, size := len(r.added), uint64(1)
+	added := len(r.added) // versions that are fetched from here on may be released
+	size := uint64(1)
 	for !p.todo.Empty() {
 		page, err := r.versions(earliest(p.todo, size))
 		if err == nil {
@@ -76,7 +86,7 @@ func (p *replayProgress) applyPage(page []version) error {
 	before := p.todo
 	for _, w := range page {
 		if !w.seen.Minus(w.Label).Intersect(p.todo).Empty() {
-			continue
+			continue // its writer had seen a version that is still to do
 		}
 		value, err := p.apply(w)
 		if err != nil {
@@ -89,7 +99,7 @@ func (p *replayProgress) applyPage(page []version) error {
 			return &unfinished{p.state}
 		}
 	}
-	if p.todo.Equal(before) {
+	if p.todo.Equal(before) { // no progress, so a version that they depend on is missing
 		return errMissing
 	}
 	return nil
@@ -104,6 +114,7 @@ func (p *replayProgress) apply(w version) (causal.Value, error) {
 	case !w.kind().IsWrite():
 		return s.Value, nil
 	}
+	// An earlier attempt of w can only be among the dots that its writer had not seen.
 	unsearched := s.Seen.Minus(w.seen).Minus(p.indexed)
 	if _, err := r.scanRecent(unsearched, p.sinceMs, p.index); err != nil {
 		return causal.Value{}, err

@@ -76,7 +76,7 @@ func TestRetryFarBehind(t *testing.T) {
 	retried, late := c.read(0), c.read(0)
 	c.put(0, retried, 0, 1)
 	for range PageDots/64 + 1 {
-		b := NewBatch(c.replayer(0), c.options)
+		b := NewPlanner(c.replayer(0), c.options)
 		for range 64 {
 			c.clock++
 			_, err := b.Update(incrementOperation(fmt.Sprint("a/", c.clock), 0))

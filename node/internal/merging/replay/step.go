@@ -17,38 +17,38 @@ import (
 // A write whose client has seen more than the checkpoint cannot be merged yet. It is deferred too, or
 // waits for the end of the merge.
 
-// beginStep makes the state of a paused replay the batch's first version.
-func (b *Batch) beginStep(s State) {
-	r := b.r
+// beginStep makes the state of a paused replay the plan's first version.
+func (p *Planner) beginStep(s State) {
+	r := p.replayer
 	for _, head := range r.heads {
 		if !head.Label.SubsetOf(s.Seen) {
 			r.Deferred = r.Deferred.Union(head.Label)
 		}
 	}
-	b.siblings = slices.DeleteFunc(b.siblings, func(v causal.Version) bool { return v.Label.SubsetOf(r.Deferred) })
-	b.seen = s.Seen
-	b.isStep = true
+	p.siblings = slices.DeleteFunc(p.siblings, func(v causal.Version) bool { return v.Label.SubsetOf(r.Deferred) })
+	p.seen = s.Seen
+	p.isStep = true
 	value := s.Value.WithAttributesOf(r.object.Versions...)
-	b.replaceCurrent(b.draft(value, causal.Change{Kind: causal.KindCheckpoint}, s.Seen), nil)
+	p.replaceCurrent(p.draft(value, causal.Change{Kind: causal.KindCheckpoint}, s.Seen), nil)
 }
 
-// isBeyondStep reports whether a client with the history seen has read versions that the batch's step
+// isBeyondStep reports whether a client with the history seen has read versions that the step
 // has not merged.
-func (b *Batch) isBeyondStep(seen causal.Dots) bool {
-	return b.isStep && !seen.SubsetOf(b.seen)
+func (p *Planner) isBeyondStep(seen causal.Dots) bool {
+	return p.isStep && !seen.SubsetOf(p.seen)
 }
 
 // putBeyondStep defers a write for which isBeyondStep is true, or returns ErrLong.
-func (b *Batch) putBeyondStep(w Write, seen causal.Dots) (Receipt, error) {
+func (p *Planner) putBeyondStep(w Write, seen causal.Dots) (Planned, error) {
 	resolvesSiblings := w.Token.Kind == causal.TokenSiblings // only one resolution may win
-	if resolvesSiblings || !b.shouldDefer(w.Token) {
-		return Receipt{}, ErrLong
+	if resolvesSiblings || !p.shouldDefer(w.Token) {
+		return Planned{}, ErrLong
 	}
-	receipt, err := b.putDeferred(w, seen, Receipt{token: w.Token, deferred: b.r.Deferred})
+	planned, err := p.putDeferred(w, seen, Planned{token: w.Token, deferred: p.replayer.Deferred})
 	if err != nil { // there is no room, but there will be after the merge
-		return Receipt{}, ErrLong
+		return Planned{}, ErrLong
 	}
-	return receipt, nil
+	return planned, nil
 }
 
 // withoutPause keeps replays from pausing until the returned function is called.

@@ -20,7 +20,8 @@ func NewToken(kind causal.TokenKind, o causal.Object) causal.Token {
 func ValueToken(o causal.Object, shown *causal.Value) causal.Token {
 	t := NewToken(causal.TokenVersion, o)
 	if o = o.WithoutMarkers(); o.NeedsMerge() || o.Versions[0].Label.Exceeds(1) {
-		t.Kind, t.Digest = causal.TokenMerged, shown.Digest()
+		t.Kind = causal.TokenMerged
+		t.Digest = shown.Digest()
 	}
 	return t
 }
@@ -31,8 +32,8 @@ func hasOperations(o causal.Object) bool {
 	return o.HasDeferred() || slices.ContainsFunc(o.Versions, func(v causal.Version) bool { return len(v.Operations) > 0 })
 }
 
-// Receipt describes a write that a Batch has accepted.
-type Receipt struct {
+// Planned describes a write that a Planner has accepted.
+type Planned struct {
 	// Inexact is the reason why the write was not merged exactly, or empty.
 	Inexact string
 	// Retry is true if the object already had the write.
@@ -44,50 +45,59 @@ type Receipt struct {
 	// It is zero for an operation.
 	dot   causal.Dot
 	token causal.Token
-	// deferred are the siblings that the batch has left out.
+	// deferred are the siblings that the planner has left out.
 	deferred causal.Dots
+}
+
+// asRetryOf returns the result for a write that an earlier attempt has stored as dot.
+func (p Planned) asRetryOf(dot causal.Dot) Planned {
+	p.dot = dot
+	p.Retry = true
+	return p
 }
 
 // Token returns the client's next context, given the results of [causal.Object.PutBatch]. After a
 // put it stands for the value that was sent, not for the merged value, which the client has not seen.
-func (r Receipt) Token(stored causal.Object, minted []causal.Version) causal.Token {
-	dot := r.dot
-	if dot.Actor.IsZero() && dot.Counter > 0 {
+func (p Planned) Token(stored causal.Object, minted []causal.Version) causal.Token {
+	dot := p.dot
+	if dot.Actor.IsZero() && dot.Counter > 0 { // a draft, numbered from 1
 		dot = minted[dot.Counter-1].Dot()
 	}
 	if !dot.Actor.Defers() {
-		stored = stored.Without(r.leftOut(stored))
+		stored = stored.Without(p.leftOut(stored))
 	}
-	if dot.Counter == 0 {
+	if dot.Counter == 0 { // an operation, whose client sent no value
 		return NewToken(causal.TokenOperation, stored)
 	}
-	if dot.Actor.Defers() && len(r.token.Seen.Dots) >= maxSingleRuns {
+	if dot.Actor.Defers() && len(p.token.Seen.Dots) >= maxSingleRuns {
 		// A detached token would need both sides of the partition. This one needs the write's side, whose
 		// log has the rest of its history.
-		r.token.Seen.Dots, r.token.Partial = nil, true
+		p.token.Seen.Dots = nil
+		p.token.Partial = true
 	}
 	// A bundle supersedes a deferred write without merging it.
-	merged := !stored.Live().Contains(dot) && ((stored.HasCheckpoint() && !dot.Actor.Defers()) || r.token.Expired)
-	if merged || r.token.Kind == causal.TokenDetached || len(r.token.Seen.Dots) >= maxSingleRuns {
+	merged := !stored.Live().Contains(dot) && ((stored.HasCheckpoint() && !dot.Actor.Defers()) || p.token.Expired)
+	// No sibling has the client's value any more, so the token names the write as the base of the next one.
+	if merged || p.token.Kind == causal.TokenDetached || len(p.token.Seen.Dots) >= maxSingleRuns {
 		t := NewToken(causal.TokenDetached, stored)
 		t.Written = dot
 		return t
 	}
 	return causal.Token{
-		Kind: causal.TokenVersion, Seen: r.token.Seen.After(dot, stored), Heads: causal.DotsOf(dot),
-		Lapsed: r.token.Lapsed, Partial: r.token.Partial, Operations: hasOperations(stored),
+		Kind: causal.TokenVersion, Seen: p.token.Seen.After(dot, stored), Heads: causal.DotsOf(dot),
+		Lapsed: p.token.Lapsed, Partial: p.token.Partial, Operations: hasOperations(stored),
 	}
 }
 
 // RetryToken returns the next context of a client that wrote the version dot with the context t.
 func RetryToken(t causal.Token, dot causal.Dot, stored causal.Object) causal.Token {
-	return Receipt{dot: dot, token: t}.Token(stored, nil)
+	return Planned{dot: dot, token: t}.Token(stored, nil)
 }
 
 // leftOut returns the siblings that the client's next context must not cover, or it would need both
-// sides of a partition. Later writes of the same batch may have added some.
-func (r Receipt) leftOut(stored causal.Object) causal.Dots {
-	labels := r.deferred
+// sides of a partition. Later writes of the same plan may have added some.
+func (p Planned) leftOut(stored causal.Object) causal.Dots {
+	labels := p.deferred
 	for i := range stored.Versions {
 		if v := &stored.Versions[i]; v.Deferred() && len(stored.Versions) > 1 {
 			labels = labels.Union(v.Label)
@@ -98,7 +108,8 @@ func (r Receipt) leftOut(stored causal.Object) causal.Dots {
 
 // seenBy returns the history of a token's holder, in a form that can be compared with the object's.
 func (r *Replayer) seenBy(t causal.Token) (causal.Dots, error) {
-	seen, heads := t.Seen.All().Minus(t.Lapsed), liveHeads(t)
+	seen := t.Seen.All().Minus(t.Lapsed)
+	heads := liveHeads(t)
 	switch {
 	case t.Expired && (t.Seen.IsZero() || !t.Heads.SubsetOf(r.seen)):
 		return nil, errMissing
@@ -186,7 +197,7 @@ func (r *Replayer) mergedValueOf(t causal.Token, seen causal.Dots) (causal.Value
 		return value, err
 	}
 	if err == nil {
-		if other, ok := r.mergedOtherWay(t, seen); ok {
+		if other, ok := r.mergedByOtherStrategy(t, seen); ok {
 			return other, nil
 		}
 	}
@@ -199,12 +210,12 @@ func (r *Replayer) mergedValueOf(t causal.Token, seen causal.Dots) (causal.Value
 	return value, errNoBase
 }
 
-// mergedOtherWay looks for a way of combining two sides that gives the value which the holder of t was
-// shown. The reader's node may have lacked the versions for the first way, if it runs release 0.4 or if
+// mergedByOtherStrategy looks for a strategy for combining two sides that gives the value which the holder of t was
+// shown. The reader's node may have lacked the versions for the first strategy, if it runs release 0.4 or if
 // they had not been copied to a new disk yet.
-func (r *Replayer) mergedOtherWay(t causal.Token, seen causal.Dots) (causal.Value, bool) {
-	for firstWay := 1; firstWay < maxWays; firstWay++ {
-		if value, ok := r.mergeAgain(t, seen, r.resolver, firstWay); ok {
+func (r *Replayer) mergedByOtherStrategy(t causal.Token, seen causal.Dots) (causal.Value, bool) {
+	for firstStrategy := 1; firstStrategy < maxStrategies; firstStrategy++ {
+		if value, ok := r.mergeAgain(t, seen, r.resolver, firstStrategy); ok {
 			return value, true
 		}
 	}
@@ -217,19 +228,19 @@ func (r *Replayer) mergedEarlier(t causal.Token, seen causal.Dots) (causal.Value
 		return causal.Value{}, false
 	}
 	for _, replaced := range r.resolver.Replaced() {
-		if value, ok := r.mergeAgain(t, seen, replaced, r.firstWay); ok {
+		if value, ok := r.mergeAgain(t, seen, replaced, r.firstStrategy); ok {
 			return value, true
 		}
 	}
 	return causal.Value{}, false
 }
 
-// mergeAgain merges the heads of t with another resolver or first way, and reports whether the result is
+// mergeAgain merges the heads of t with another resolver or first strategy, and reports whether the result is
 // the value that the holder of t was shown. Rebuilt bases depend on both, so the cached ones are not used.
-func (r *Replayer) mergeAgain(t causal.Token, seen causal.Dots, resolver Resolver, firstWay int) (causal.Value, bool) {
-	active, usualWay, rebuilt, inexact := r.resolver, r.firstWay, r.rebuilt, r.Inexact
-	defer func() { r.resolver, r.firstWay, r.rebuilt, r.Inexact = active, usualWay, rebuilt, inexact }()
-	r.resolver, r.firstWay, r.rebuilt = resolver, firstWay, nil
+func (r *Replayer) mergeAgain(t causal.Token, seen causal.Dots, resolver Resolver, firstStrategy int) (causal.Value, bool) {
+	active, usualStrategy, rebuilt, inexact := r.resolver, r.firstStrategy, r.rebuilt, r.Inexact
+	defer func() { r.resolver, r.firstStrategy, r.rebuilt, r.Inexact = active, usualStrategy, rebuilt, inexact }()
+	r.resolver, r.firstStrategy, r.rebuilt = resolver, firstStrategy, nil
 	value, err := r.valueOfHeads(t.Heads, seen)
 	return value, err == nil && value.Digest() == t.Digest
 }

@@ -1,0 +1,94 @@
+package replay
+
+import (
+	"cmp"
+	"errors"
+
+	"dynamo/node/causal"
+)
+
+// Errors of operations.
+var (
+	// ErrOperationTooOld refuses an operation whose number is older than those that the key remembers.
+	ErrOperationTooOld = errors.New("the operation's number is too old to tell whether it was applied")
+	// ErrReplicaBehind refuses an operation whose context has versions that the object lacks.
+	ErrReplicaBehind = errors.New("the versions of the context have not arrived")
+)
+
+// Operation is a client's request to change the current value.
+type Operation struct {
+	Key causal.OperationKey
+	// Idempotent records Key, so that a retry has no effect.
+	Idempotent bool
+	// NoReceipt means that a search for the operation's receipt has found none. A number that is too
+	// old for the object then belongs to a first attempt.
+	NoReceipt bool
+	// Always stores a version even if the value does not change.
+	Always bool
+	// After is a context that the current value must include.
+	After  causal.Token
+	TimeMs uint64
+	// Apply computes the new value from the current one. A tombstone means that the key has no value.
+	Apply func(current causal.Value) (causal.Value, error)
+}
+
+// Update adds the result of an operation, unless it is a retry. The new version supersedes exactly
+// the versions from which its input was merged. After an error the plan is unchanged.
+func (p *Planner) Update(op Operation) (Planned, error) {
+	// An operation has no context, so its retries are recognized by the keys that the object remembers.
+	applied, forgotten := p.plan.Operations.Lookup(op.Key)
+	if applied {
+		return Planned{Retry: true, Result: op.Key.WriteID(), deferred: p.replayer.Deferred}, nil
+	}
+	if forgotten && !op.NoReceipt {
+		return Planned{}, ErrOperationTooOld
+	}
+	s, err := p.Current()
+	if err != nil {
+		return Planned{}, err
+	}
+	// The tombstones of a context that saw no value may have been garbage collected.
+	collected := op.After.Kind == causal.TokenNothing && !p.replayer.log.Incomplete()
+	after := p.replayer.withoutPruned(op.After.Seen.All(), op.After.Heads).Minus(p.replayer.lapsed)
+	switch {
+	case p.isBeyondStep(after):
+		return Planned{}, ErrLong
+	case !collected && !after.SubsetOf(s.Seen):
+		return Planned{}, ErrReplicaBehind
+	}
+	p.replayer.Inexact = ""
+	value, err := op.Apply(s.Value)
+	if err != nil {
+		return Planned{}, err
+	}
+	planned := Planned{Inexact: cmp.Or(p.replayer.Inexact, p.currentInexact), deferred: p.replayer.Deferred}
+	changesNothing := func() bool { return value.EqualIgnoringTimes(&s.Value) && value.ExpiresMs == s.Value.ExpiresMs }
+	if op.Idempotent {
+		// Record the key even if the operation changed nothing, because a later retry could change the
+		// value.
+		p.plan.Operations = p.plan.Operations.With(op.Key, op.TimeMs)
+	} else if !op.Always && changesNothing() {
+		if !p.Changed() {
+			return planned, nil
+		}
+		// If drafts have been merged, no version shows the result yet.
+		planned.Result = p.siblings[0].Change().ID
+		if len(p.siblings) == 1 {
+			return planned, nil
+		}
+	}
+	planned.Result = op.Key.WriteID()
+	value.TimeMs = max(op.TimeMs, s.Value.TimeMs)
+	p.replaceCurrent(p.draft(value, causal.ChangeFrom(op.Key.WriteID(), s.Value, value), s.Seen), nil)
+	return planned, nil
+}
+
+// Rebase applies the change from base to value to current, and returns the result.
+func (p *Planner) Rebase(current, base, value causal.Value) (causal.Value, error) {
+	s := State{Value: current}
+	v := version{Version: &causal.Version{Value: value}}
+	if p.replayer.resolver.IgnoresAncestor {
+		return p.replayer.mergeTwoWay(s, v)
+	}
+	return p.replayer.mergeThreeWay(base, s, v)
+}
