@@ -49,6 +49,25 @@ func TestValueAtTimeAfterOldMerge(t *testing.T) {
 	}
 }
 
+func operateWithClockAhead(c *testCluster, key string) {
+	c.clock += 100 * retryWindowMs
+	c.operate(0, key)
+	c.clock -= 100 * retryWindowMs
+}
+
+func TestValueAtTimeAfterClockStep(t *testing.T) {
+	c := newCluster(t)
+	c.sell(0, 5)
+	operateWithClockAhead(c, "till/1")
+	c.operate(0, "till/2")
+	at := c.clock
+	c.operate(0, "till/3")
+	v, err := c.valueAt(at)
+	if err != nil || v.Bytes[0] != 7 {
+		t.Fatalf("got %v and error %v, want 7", v.Bytes, err)
+	}
+}
+
 // oldKeys are the ways in which a counter of 100 can have become older than the version log.
 func oldKeys() map[string]func(*testCluster) {
 	return map[string]func(*testCluster){
@@ -99,6 +118,17 @@ func oldKeys() map[string]func(*testCluster) {
 				first, second := c.read(0), c.read(0)
 				c.put(0, first, increment(first.value, 0)...)
 				c.put(0, second, increment(second.value, 0)...)
+			}
+		},
+		"busy since a clock step": func(c *testCluster) {
+			c.sell(0, 9)
+			operateWithClockAhead(c, "till/1")
+			for i := range 90 {
+				if i == 40 {
+					c.passDay()
+				}
+				c.clock += retryWindowMs / 45
+				c.operate(0, fmt.Sprint("till/", i+2))
 			}
 		},
 		"idle since a merge": idleSinceMerge,

@@ -78,9 +78,22 @@ func (p *Planner) Update(op Operation) (Planned, error) {
 		}
 	}
 	planned.Result = op.Key.WriteID()
-	value.TimeMs = max(op.TimeMs, s.Value.TimeMs)
+	value.TimeMs = resultTimeMs(op.TimeMs, s.Value.TimeMs)
 	p.replaceCurrent(p.draft(value, causal.ChangeFrom(op.Key.WriteID(), s.Value, value), s.Seen), nil)
 	return planned, nil
+}
+
+// maxClockSkewMs is how far the time of a value may be ahead of an operation without counting as wrong.
+const maxClockSkewMs = 60_000
+
+// resultTimeMs returns the time of an operation's result. It is not earlier than that of its input, whose
+// coordinator may have a slightly faster clock. But a time from clocks that were far ahead is not passed
+// on: all later operations would carry it, and would be missing from the key's value at any earlier time.
+func resultTimeMs(operationMs, inputMs uint64) uint64 {
+	if inputMs > operationMs+maxClockSkewMs {
+		return operationMs
+	}
+	return max(operationMs, inputMs)
 }
 
 // Rebase applies the change from base to value to current, and returns the result.
