@@ -68,7 +68,7 @@ func TestBatchWriteQuorum(t *testing.T) {
 						p.keyspace.Durability = config.DurabilityBuffered
 					}
 					o, _ := causal.Object{}.Put(nil, causal.Actor{Seq: uint64(i) + 1}, causal.Value{Bytes: p.target.Key})
-					w := co.newWrite(ctx, &p, sender)
+					w := co.newQuorumWrite(ctx, &p, sender)
 					w.expectLocalSync("")
 					time.AfterFunc(5*ms, func() { w.onLocalSync(c.localErr) })
 					w.start(0, wire.Apply{Target: p.target, Object: causal.AppendObject(nil, o), Buffered: c.buffered})

@@ -31,7 +31,8 @@ var errReadAlone = errors.New("the key must be read outside the batch")
 // batchSender is the peer.Sender for the fanouts of a batch. It queues their messages by destination,
 // and sends the reads in a queue as ReadMany and the writes as ObjectsPut.
 type batchSender struct {
-	c        *Coordinator
+	peers    *peerCalls
+	work     *workGroup
 	deadline time.Time
 	// minDelay is the minimum time before a replica counts as slow. A combined message takes longer
 	// than a request for a single key.
@@ -51,14 +52,14 @@ type batchCall struct {
 }
 
 func (c *Coordinator) newBatchSender(ctx context.Context) *batchSender {
-	s := &batchSender{c: c, deadline: c.deadline(ctx)}
+	s := &batchSender{peers: c.peers, work: c.work, deadline: c.deadline(ctx)}
 	s.minDelay = min(time.Until(s.deadline)/2, 2*time.Second)
 	s.mu.queues = make(map[string][]batchCall)
 	return s
 }
 
 func (s *batchSender) hedgeDelay(node string) time.Duration {
-	return max(s.minDelay, s.c.hedgeDelay(node))
+	return max(s.minDelay, s.peers.hedgeDelay(node))
 }
 
 func (s *batchSender) full() bool { return s.readBytes.Load() >= maxBatchReadBytes }
@@ -70,7 +71,7 @@ func (s *batchSender) Send(node string, m wire.Message, _ time.Duration, h peer.
 	queue, draining := s.mu.queues[node]
 	s.mu.queues[node] = append(queue, batchCall{m, h})
 	if s.mu.started && !draining {
-		s.c.spawn(func() { s.drain(node) }) // after Close, the fanouts expire by themselves
+		s.work.spawn(func() { s.drain(node) }) // after Close, the fanouts expire by themselves
 	}
 	return peer.PendingCall{}
 }
@@ -82,7 +83,7 @@ func (s *batchSender) start() {
 	if !s.mu.started {
 		s.mu.started = true
 		for node := range s.mu.queues {
-			s.c.spawn(func() { s.drain(node) })
+			s.work.spawn(func() { s.drain(node) })
 		}
 	}
 }
@@ -100,7 +101,7 @@ func (s *batchSender) take(node string) []batchCall {
 }
 
 func (s *batchSender) drain(node string) {
-	ctx, cancel := context.WithDeadline(s.c.background, s.deadline)
+	ctx, cancel := context.WithDeadline(s.work.ctx, s.deadline)
 	defer cancel()
 	for calls := s.take(node); calls != nil; calls = s.take(node) {
 		groups := splitCalls(calls)
@@ -108,6 +109,7 @@ func (s *batchSender) drain(node string) {
 			if _, isRead := groups[i][0].message.(*wire.Read); isRead {
 				s.sendReads(ctx, node, groups[i])
 			} else {
+				// Finding one rejected key by bisection takes two messages for each halving.
 				retries := 2 * maxRejectedKeys * bits.Len(uint(len(groups[i])))
 				s.sendWrites(ctx, node, groups[i], &retries)
 			}
@@ -123,25 +125,31 @@ func splitCalls(calls []batchCall) (groups [][]batchCall) {
 			size += len(m.Key) + len(m.Object)
 		}
 		next := i + 1
-		if next == len(calls) || size >= batchMessageBytes || next-start == wire.MaxBatchItems || !combinable(call.message, calls[next].message) {
-			groups, start, size = append(groups, calls[start:next]), next, 0
+		full := size >= batchMessageBytes || next-start == wire.MaxBatchItems
+		if next == len(calls) || full || !combinable(call.message, calls[next].message) {
+			groups = append(groups, calls[start:next])
+			start, size = next, 0
 		}
 	}
 	return groups
 }
 
+// combinable reports whether two requests fit into one ReadMany or one ObjectsPut.
 func combinable(a, b wire.Message) bool {
 	x, isWrite := a.(*wire.Apply)
 	y, alsoWrite := b.(*wire.Apply)
 	if !isWrite || !alsoWrite {
 		return isWrite == alsoWrite
 	}
-	return x.HintFor == "" && y.HintFor == "" && x.KeyspaceID == y.KeyspaceID && x.Generation == y.Generation && x.Buffered == y.Buffered &&
-		x.Partial() == y.Partial()
+	if x.HintFor != "" || y.HintFor != "" {
+		return false // ObjectsPut cannot store hints
+	}
+	// ObjectsPut has these fields once for all of its objects.
+	return x.KeyspaceID == y.KeyspaceID && x.Generation == y.Generation && x.Buffered == y.Buffered && x.Partial() == y.Partial()
 }
 
 func (s *batchSender) call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
-	return s.c.callWithDelay(ctx, node, m, s.hedgeDelay(node))
+	return s.peers.callWithDelay(ctx, node, m, s.hedgeDelay(node))
 }
 
 // sendWrites sends writes as one message. The reply covers all keys, so it bisects a rejected message
@@ -180,7 +188,7 @@ func (s *batchSender) putObjects(ctx context.Context, node string, calls []batch
 	return reply, err
 }
 
-// sendReads repeats ReadMany until all reads are answered.
+// sendReads repeats ReadMany until all reads are answered. A reply may cover only the first reads.
 func (s *batchSender) sendReads(ctx context.Context, node string, calls []batchCall) {
 	for rejected := 0; len(calls) > 0 && !s.full(); {
 		m := &wire.ReadMany{Reads: make([]*wire.Read, len(calls))}
@@ -199,8 +207,10 @@ func (s *batchSender) sendReads(ctx context.Context, node string, calls []batchC
 			replyToAll(node, calls, nil, errReadAlone)
 			return
 		case mayConcernOneKey(err) && rejected < maxRejectedKeys:
+			// A node fails the message only if its first read fails, so go on without that one.
 			calls[0].handler.OnReply(node, nil, err)
-			calls, rejected = calls[1:], rejected+1
+			calls = calls[1:]
+			rejected = rejected + 1
 		default:
 			replyToAll(node, calls, nil, err)
 			return

@@ -38,6 +38,7 @@ func (c *claims) init(now time.Time) {
 	c.mu.open = make(map[uint64]*claim)
 }
 
+// begin opens the claim of a write that this node is about to forward. The caller must pass the id to end.
 func (c *claims) begin() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,11 +58,11 @@ func (c *claims) end(id uint64) {
 func (c *claims) take(id uint64, node string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	k := c.mu.open[id]
-	if k == nil || k.denied[node] || k.holder != "" {
+	state := c.mu.open[id]
+	if state == nil || state.denied[node] || state.holder != "" {
 		return false
 	}
-	k.holder = node
+	state.holder = node
 	return true
 }
 
@@ -76,30 +77,30 @@ func (c *claims) holder(id uint64) string {
 func (c *claims) release(id uint64, node string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if k := c.mu.open[id]; k.holder == node {
-		k.holder = ""
+	if state := c.mu.open[id]; state.holder == node {
+		state.holder = ""
 	}
 }
 
 // deny rejects a node's future claims, and reports whether it already holds the claim.
-func (c *claims) deny(id uint64, node string) (maybe bool) {
+func (c *claims) deny(id uint64, node string) (holds bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	k := c.mu.open[id]
-	k.denied[node] = true
-	return k.holder == node
+	state := c.mu.open[id]
+	state.denied[node] = true
+	return state.holder == node
 }
 
 // denyIfUnclaimed denies the nodes' future claims and returns true, unless the write has been claimed.
 func (c *claims) denyIfUnclaimed(id uint64, nodes []string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	k := c.mu.open[id]
-	if k.holder != "" {
+	state := c.mu.open[id]
+	if state.holder != "" {
 		return false
 	}
 	for _, n := range nodes {
-		k.denied[n] = true
+		state.denied[n] = true
 	}
 	return true
 }
@@ -113,15 +114,24 @@ func (c *Coordinator) HandleClaim(from string, m *wire.Claim) (wire.Message, err
 	return &wire.Ack{}, nil
 }
 
-// claim asks the forwarding node for permission to apply a write.
-func (c *Coordinator) claim(ctx context.Context, from string, id uint64) error {
+// claim gets permission to store the write, unless this node already has it or needs none.
+func (w *write) claim() error {
+	if w.unclaimed.claimID == 0 {
+		return nil
+	}
+	if err := w.c.requestClaim(w.ctx, w.unclaimed); err != nil {
+		return err
+	}
+	w.unclaimed = forwardID{}
+	return nil
+}
+
+// requestClaim asks the forwarding node for permission to apply a write.
+func (c *Coordinator) requestClaim(ctx context.Context, id forwardID) error {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
-	if _, err := c.settings.Transport.Call(ctx, from, &wire.Claim{ID: id}); err != nil {
+	if _, err := c.settings.Transport.Call(ctx, id.from, &wire.Claim{ID: id.claimID}); err != nil {
 		return &problem.Error{Code: problem.NotReady, Detail: "failed to claim the write from the node that forwarded it", Retryable: true, Err: err}
 	}
 	return nil
 }
-
-// alreadyClaimed is the claim function of a write that needs no further permission.
-func alreadyClaimed() error { return nil }

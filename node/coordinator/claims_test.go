@@ -72,7 +72,7 @@ func TestOnlyClaimHolderDecidesResult(t *testing.T) {
 	c := &Coordinator{}
 	c.claims.init(time.Unix(1, 0))
 	id := c.claims.begin()
-	f := &forwarder{c: c, claim: id}
+	f := &forwarder{c: c, claimID: id}
 	failed := &problem.Error{Code: problem.PreconditionFailed}
 	if !c.claims.take(id, "n1") {
 		t.Fatal("the claim is not free")

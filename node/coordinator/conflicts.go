@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
-	"dynamo/node/problem"
 )
 
 // conflictScanTimeout limits the wait for unresponsive members. A partial list is more useful than
@@ -57,23 +57,27 @@ func (c *Coordinator) Conflicts(ctx context.Context, req ConflictRequest) (Confl
 		return ConflictPage{}, err
 	}
 	c.end(p.generation) // the scan writes nothing, and must not delay barriers; each read registers itself
-	page, after := ConflictPage{}, req.After
+	page := ConflictPage{}
+	after := req.After
 	unanswered := make(map[string]bool)
 	for {
-		s, err := c.scanConflicts(ctx, p, req, after)
+		s, err := c.scanner.scanConflicts(ctx, p, req, after)
 		if err != nil {
 			return ConflictPage{}, err
 		}
 		for _, id := range s.unanswered {
 			unanswered[id] = true
 		}
-		page.Unheard = slices.DeleteFunc(slices.Clone(p.list), func(id string) bool { return !unanswered[id] })
+		page.Unheard = slicesx.Filter(p.list, func(id string) bool { return unanswered[id] })
 		slices.Sort(page.Unheard)
 		for _, e := range c.inspectConflicts(ctx, req, s.keys) {
-			if (e.Count < 2 && e.Why == "") || (req.Unmerged && e.Merged != "") {
+			// The member that listed the key may have been stale.
+			hasNoConflict := e.Count < 2 && e.Why == ""
+			if hasNoConflict || (req.Unmerged && e.Merged != "") {
 				continue
 			}
-			if page.Entries = append(page.Entries, e); len(page.Entries) == req.Limit {
+			page.Entries = append(page.Entries, e)
+			if len(page.Entries) == req.Limit {
 				page.Next = e.Key
 				return page, nil
 			}
@@ -88,10 +92,11 @@ func (c *Coordinator) Conflicts(ctx context.Context, req ConflictRequest) (Confl
 	}
 }
 
-func (c *Coordinator) scanConflicts(ctx context.Context, p plan, req ConflictRequest, after []byte) (scanResult, error) {
+// scanConflicts returns the next keys that have several versions on some member.
+func (sc *keyScanner) scanConflicts(ctx context.Context, p plan, req ConflictRequest, after []byte) (scanResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, conflictScanTimeout)
 	defer cancel()
-	return c.scanKeys(ctx, p, scanRequest{after: after, limit: req.Limit, siblings: true, all: true})
+	return sc.scan(ctx, p, scanRequest{after: after, limit: req.Limit, siblings: true, all: true})
 }
 
 // inspectConflicts reads the keys and tries to merge their siblings.
@@ -110,17 +115,19 @@ func (c *Coordinator) inspectConflict(ctx context.Context, keyspace string, key 
 		o, err = c.read(ctx, p)
 	}
 	if err != nil {
-		why := AsError(err).(*problem.Error)
+		why := asProblem(err)
 		e.Why, e.Detail = string(why.Code), why.Detail
 		return e
 	}
 	o = p.visible(o).WithoutMarkers()
 	p.policy.Brief = c.storesCheckpoints(p)
 	res := c.settings.Merger.Merge(ctx, conflict.PathConflicts, p.policy, key, o)
-	e.Count, e.Merged, e.Since = res.Count, res.Merged, conflictBegan(o)
+	e.Count = res.Count
+	e.Merged = res.Merged
+	e.Since = conflictBegan(o)
 	if res.Long {
 		e.Count = len(o.Versions)
-		c.requestCheckpoint(p, o)
+		c.checkpoints.startIfNeeded(p, o)
 	}
 	if res.Kind == conflict.Conflict {
 		e.Why, e.Detail = failureCode(res), res.Detail

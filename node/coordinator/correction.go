@@ -85,7 +85,8 @@ func (c *Coordinator) ReadForCorrection(ctx context.Context, req ReadRequest) (*
 	if req.R != QuorumAll && (!isNumber || int(req.R) < majority(ks.N)) {
 		req.R = QuorumMajority
 	}
-	req.W, req.PrimariesOnly = req.W.global(), true
+	req.W = req.W.global()
+	req.PrimariesOnly = true
 	return c.ReadSnapshot(ctx, req)
 }
 
@@ -103,7 +104,7 @@ func (s *Snapshot) Store(ctx context.Context, correction Correction, current Res
 	c, req := s.c, s.request
 	ctx, cancel := context.WithTimeout(ctx, c.settings.Limits.MaxTimeout)
 	defer cancel()
-	a, err := c.Write(ctx, WriteRequest{
+	resp, err := c.Write(ctx, WriteRequest{
 		Keyspace: req.Keyspace, Key: req.Key, Options: req.Options, Value: v, hasDeadline: true,
 		Token:          c.encodeToken(s.p, exactToken(s.p.visible(s.stored), current), s.stored),
 		IdempotencyKey: correction.name, correction: &correction.kind,
@@ -113,7 +114,7 @@ func (s *Snapshot) Store(ctx context.Context, correction Correction, current Res
 		code = e.Code
 	}
 	switch {
-	case a.Replayed, code == problem.IdempotencyKeyReused:
+	case resp.Replayed, code == problem.IdempotencyKeyReused:
 		return ErrAlreadyCorrected
 	case code == problem.PreconditionFailed:
 		return ErrSnapshotOutdated
@@ -132,8 +133,8 @@ func (s *Snapshot) Includes(ctx context.Context, correction Correction) (bool, e
 		return false, err
 	}
 	defer s.c.end(p.generation)
-	found := map[causal.WriteID]causal.Receipt{}
-	_, err = s.c.lookUpReceipts(&p, correction.IDs()).wait(ctx, s.stored, found)
+	found := receiptsByID{}
+	_, err = s.c.lookUpReceipts(p, correction.IDs()).wait(ctx, s.stored, found)
 	for _, r := range found {
 		if s.stored.Context.Contains(r.Dot) {
 			return true, err
@@ -142,35 +143,36 @@ func (s *Snapshot) Includes(ctx context.Context, correction Correction) (bool, e
 	return false, err
 }
 
-// mergeCorrection plans a correction as a change from its context. If it does neither that nor fails, the
-// correction must replace the key's state.
-func (b *queueBatch) mergeCorrection(q *queued) (merged bool, err error) {
-	ch := q.change
-	if !b.drafts.Deferred().Empty() {
-		return false, b.c.refuseUnreachable() // they may include a correction
+// mergeCorrection plans a correction as a change from the state that was read for it, and merges that with
+// the writes since. If it returns false and no error, the correction is a revert that must replace them.
+func (g *commitGroup) mergeCorrection(e *queueEntry) (merged bool, err error) {
+	ch := e.change
+	if !g.planner.Deferred().Empty() {
+		return false, g.refuseUnreachable() // the deferred siblings may include a correction
 	}
-	err = replay.ErrUnmerged
-	if ch.exact && b.c.settings.Merger.Exact(b.p.policy) {
-		mayMerge := !ch.correction.Revert || !b.hasVotedWriteSince(ch.context)
-		q.receipt, err = b.drafts.PutCorrection(q.write, redosOf(b.p), mayMerge)
+	err = replay.ErrUnmerged // the result without exact merges
+	if ch.exact && g.c.settings.Merger.Exact(g.p.policy) {
+		mayMerge := !ch.correction.Revert || !g.hasVotedWriteSince(ch.clientContext)
+		e.planned, err = g.planner.PutCorrection(e.plannerInput, redosOf(g.p), mayMerge)
 	}
 	switch {
 	case err == nil:
-		b.closed = true
+		g.closed = true
 		return true, nil
-	case isTransient(err) || b.drafts.Unreachable(err):
-		return false, b.refusal(ch, err)
+	case isTransient(err) || g.planner.Unreachable(err):
+		return false, g.refusal(ch, err)
 	case ch.correction.Revert && !errors.Is(err, replay.ErrCorrected):
 		return false, nil
 	}
+	// Snapshot.Store turns this into ErrSnapshotOutdated, and the correction is computed again.
 	return false, &problem.Error{Code: problem.PreconditionFailed, Detail: err.Error()}
 }
 
 // hasVotedWriteSince reports whether the snapshot has a conditional write that the holder of t has not seen.
 // Their dots come from actors that belong to no disk; see replica.Voter.ProposalActor.
-func (b *queueBatch) hasVotedWriteSince(t causal.Token) bool {
-	unseen := b.object.Basis().All().Minus(t.Seen.All())
-	return slices.ContainsFunc(unseen, func(r causal.Range) bool { return b.p.view.OwnerOf(r.Actor.Node) == "" })
+func (g *commitGroup) hasVotedWriteSince(t causal.Token) bool {
+	unseen := g.snapshot.Basis().All().Minus(t.Seen.All())
+	return slices.ContainsFunc(unseen, func(r causal.Range) bool { return g.p.view.OwnerOf(r.Actor.Node) == "" })
 }
 
 // redosOf returns a function that recognizes the ids of the redos in a keyspace.
@@ -187,11 +189,11 @@ func redosOf(p plan) func(causal.WriteID) bool {
 	return func(id causal.WriteID) bool { return ids()[id] }
 }
 
-// addRevertReceipts gives each revert of the batch a second receipt, under the id that release 0.4 looks
+// addRevertReceipts gives each revert of the group a second receipt, under the id that release 0.4 looks
 // for. Otherwise a node of that release would repeat the revert, and erase the writes since.
-func (b *queueBatch) addRevertReceipts(written *replica.Written) {
-	for _, q := range b.accepted {
-		ch := q.change
+func (g *commitGroup) addRevertReceipts(written *replica.Written) {
+	for _, e := range g.accepted {
+		ch := e.change
 		i := slices.IndexFunc(written.Receipts, func(r causal.Receipt) bool { return r.ID == ch.id })
 		if ch.correction != nil && ch.correction.Revert && i >= 0 {
 			receipt := written.Receipts[i]

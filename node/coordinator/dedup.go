@@ -24,8 +24,8 @@ type forwardDedup struct {
 
 // forwardID identifies a forwarded write.
 type forwardID struct {
-	from  string
-	claim uint64
+	from    string
+	claimID uint64
 }
 
 // forwardResult is the result of a write. reply and err are set before done is closed.
@@ -38,41 +38,41 @@ type forwardResult struct {
 // dedupWindow is the number of finished writes that are remembered. Duplicates arrive soon.
 const dedupWindow = 1024
 
-func (a *forwardDedup) init() { a.mu.known = make(map[forwardID]*forwardResult) }
+func (d *forwardDedup) init() { d.mu.known = make(map[forwardID]*forwardResult) }
 
 // once runs work, unless id is a duplicate. A duplicate waits for the result of the original.
-func (a *forwardDedup) once(ctx context.Context, id forwardID, work func() (wire.Message, error)) (wire.Message, error) {
-	a.mu.Lock()
-	w, duplicate := a.mu.known[id]
+func (d *forwardDedup) once(ctx context.Context, id forwardID, work func() (wire.Message, error)) (wire.Message, error) {
+	d.mu.Lock()
+	result, duplicate := d.mu.known[id]
 	if !duplicate {
-		w = &forwardResult{done: make(chan struct{})}
-		a.mu.known[id] = w
+		result = &forwardResult{done: make(chan struct{})}
+		d.mu.known[id] = result
 	}
-	a.mu.Unlock()
+	d.mu.Unlock()
 	late := &problem.Error{Code: problem.QuorumUnmet, Detail: "duplicate of a forwarded write that was already answered", Retryable: true, MaybeStored: true}
 	switch {
 	case !duplicate:
-		w.reply, w.err = work()
-		a.end(id)
-		close(w.done)
-	case w == nil:
+		result.reply, result.err = work()
+		d.end(id)
+		close(result.done)
+	case result == nil: // the original has finished
 		return nil, late
 	default:
 		select {
-		case <-w.done:
+		case <-result.done:
 		case <-ctx.Done():
 			return nil, late
 		}
 	}
-	return w.reply, w.err
+	return result.reply, result.err
 }
 
-func (a *forwardDedup) end(id forwardID) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.mu.known[id] = nil
-	if a.mu.past = append(a.mu.past, id); len(a.mu.past) > dedupWindow {
-		delete(a.mu.known, a.mu.past[0])
-		a.mu.past = a.mu.past[1:]
+func (d *forwardDedup) end(id forwardID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.known[id] = nil
+	if d.mu.past = append(d.mu.past, id); len(d.mu.past) > dedupWindow {
+		delete(d.mu.known, d.mu.past[0])
+		d.mu.past = d.mu.past[1:]
 	}
 }

@@ -1,10 +1,20 @@
 // Package coordinator executes client requests: it chooses the replicas, waits for a quorum, and
 // builds the response (Dynamo paper, sections 4.5 and 5).
 //
-// Start with write.go, which follows a PUT from validation to replication, and read.go. Both take a
-// plan (plan.go) and run a fanout (fanout.go), which sends the requests that a quorum.Tracker asks
-// for. batch.go runs one fanout per key and combines their messages.
+// # Reading order
 //
-// forward.go passes a write to another node. change.go prepares writes for exact merges, and queue.go
-// serializes operations and contended writes. show.go turns an object into a response.
+// Each of these files opens with an overview and an example.
+//
+//   - A PUT: write.go has the steps and the kinds of writes. forward.go passes a write to another node,
+//     direct.go and replicate.go store it, and outcome.go answers it. retry.go recognizes a repeated one.
+//   - A GET: read.go collects the replicas' objects, and show.go turns their join into a response.
+//   - Both start from a plan (plan.go) and run a fanout (fanout.go). peers.go explains when a node counts
+//     as slow or down.
+//   - An operation, or a write to a busy key: queue.go, then commitgroup.go.
+//   - A conditional write: condition.go, then round.go for the Paxos round that decides it.
+//   - A heal after a network partition: the example in queue.go, then checkpoint.go, history.go and
+//     steps.go.
+//   - Many keys at once: batch.go and batchwrite.go for batches, and scan.go and list.go for listings.
+//
+// docs/architecture.md defines the terms.
 package coordinator

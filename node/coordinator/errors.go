@@ -12,8 +12,16 @@ import (
 	"dynamo/node/store"
 )
 
-// AsError converts err to the *problem.Error that the client receives.
+// AsError converts err to the *problem.Error that the client receives. It returns nil for nil.
 func AsError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return asProblem(err)
+}
+
+// asProblem is like AsError, for an error that is not nil.
+func asProblem(err error) *problem.Error {
 	if e, ok := errors.AsType[*problem.Error](replica.AsProblem(err)); ok {
 		return e
 	}
@@ -81,4 +89,17 @@ func quorumUnmet(request string, have, need int, failures []quorum.Failure) *pro
 // coordinatorLost is the error for a forwarded write with an unknown outcome.
 func coordinatorLost() *problem.Error {
 	return &problem.Error{Code: problem.QuorumUnmet, Detail: "another node accepted this write and became unreachable; it may still be applied", Retryable: true, MaybeStored: true}
+}
+
+var errHistoryUnreachable = errors.New("versions that this request depends on may be on an unreachable node")
+
+func historyUnreachable() error {
+	return &problem.Error{
+		Code: problem.HistoryUnreachable, Retryable: true, Err: errHistoryUnreachable,
+		Detail: errHistoryUnreachable.Error() + "; repeat it, preferably through another node",
+	}
+}
+
+func resolverNotReady(err error) error {
+	return &problem.Error{Code: problem.NotReady, Detail: "the resolver is not ready on this node: " + err.Error(), Retryable: true}
 }

@@ -48,3 +48,9 @@ func TestFailedDisk(t *testing.T) {
 		t.Error("a failed sync counts as a refusal, so the write would be retried elsewhere")
 	}
 }
+
+func TestAsErrorKeepsNil(t *testing.T) {
+	if err := AsError(nil); err != nil {
+		t.Errorf("got %v, want nil", err)
+	}
+}

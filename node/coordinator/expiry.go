@@ -18,19 +18,25 @@ type ExpiryClock interface {
 // trusts its clock.
 func (p *plan) visible(o causal.Object) causal.Object { return p.policy.Visible(o, p.nowMs) }
 
-// setDeadline converts the TTL of a client's write into a deadline, which no other node changes.
-func (c *Coordinator) setDeadline(p plan, req *WriteRequest) {
-	if req.hasDeadline {
+// setDeadline converts the TTL of a client's write into an expiry deadline, which no other node changes.
+func (w *write) setDeadline() {
+	if w.hasDeadline {
 		return
 	}
-	overrides := req.TTL != nil || req.Value.ExpiresMs != 0
-	req.Value.OwnTTL = overrides && p.keyspace.TTL > 0 && c.settings.Format4.Available()
-	if req.Value.Deleted || req.Value.ExpiresMs != 0 {
+	// OwnTTL tells a later put with Keep.TTL that the deadline is the client's choice, and not the
+	// keyspace's default.
+	overridesDefault := w.TTL != nil || w.Value.ExpiresMs != 0
+	w.Value.OwnTTL = overridesDefault && w.p.keyspace.TTL > 0 && w.c.settings.Format4.Available()
+	if w.Value.Deleted || w.Value.ExpiresMs != 0 {
 		return
 	}
-	req.keepDeadline = req.Operation && req.TTL == nil
-	if ttl := *cmp.Or(req.TTL, &p.keyspace.TTL); ttl > 0 {
-		req.Value.ExpiresMs = c.settings.Expiry.DeadlineMs(ttl)
+	w.keepDeadline = w.Operation && w.TTL == nil
+	ttl := w.p.keyspace.TTL
+	if w.TTL != nil {
+		ttl = *w.TTL
+	}
+	if ttl > 0 {
+		w.Value.ExpiresMs = w.c.settings.Expiry.DeadlineMs(ttl)
 	}
 }
 

@@ -1,5 +1,25 @@
 package coordinator
 
+// A read or write of a key sends a request to several replicas, and is decided when enough have replied.
+// Three parts share that work:
+//
+//   - A quorum.Tracker does no I/O. It decides which nodes to ask, and when the replies are a quorum.
+//   - A protocol, quorumRead or quorumWrite, builds the messages and interprets the replies.
+//   - A fanout sends the messages, and passes replies, errors and the passing of time to the other two.
+//
+// Invariants:
+//
+//   - A fanout has no goroutine. Each event takes its lock, updates the tracker, and ends with
+//     advanceAndUnlock, on the goroutine of a connection, of the scheduler or of the caller.
+//   - The result is set once. The fanout goes on after that until no request is outstanding or the deadline
+//     has passed, so that slow replicas get a write too, and a read can repair them.
+//   - From start to finish it is counted in Settings.Flights, so barriers wait for its late messages.
+//
+// Example: a write with W=2 goes to n1, n2 and n3, and n3 is paused. The acknowledgements of n1 and n2 decide
+// it, and the client is answered. The checks after 100 and 200 ms report n3 to the failure detector. At 250 ms
+// the tracker asks the fallback n4, which stores a hint for n3. The fanout finishes at the deadline, when it
+// stops waiting for n3.
+
 import (
 	"context"
 	"errors"
@@ -31,9 +51,7 @@ type protocol interface {
 	finish()
 }
 
-// fanout sends one read or write to the replicas of a key. It has no goroutine or timer: replies and
-// the coordinator's scheduler drive it. After the result is decided it continues until all replicas
-// have replied or the deadline has passed.
+// fanout sends one read or write to the replicas of a key.
 type fanout struct {
 	c        *Coordinator
 	ctx      context.Context
@@ -45,10 +63,11 @@ type fanout struct {
 	// slot belongs to the scheduler.
 	slot schedulerSlot
 
-	// err and local are set before decided is closed. local means that a local quorum was met.
-	decided chan struct{}
-	err     error
-	local   bool
+	// err and localQuorum are set before decided is closed. localQuorum means that the quorum was met in
+	// the client's zone.
+	decided     chan struct{}
+	err         error
+	localQuorum bool
 
 	// mu guards the remaining fields and the state of the protocol.
 	mu                           sync.Mutex
@@ -71,7 +90,11 @@ type replicaCall struct {
 }
 
 func (f *fanout) init(ctx context.Context, c *Coordinator, p protocol, q quorum.Plan, batch *batchSender) {
-	f.c, f.ctx, f.protocol, f.batch = c, ctx, p, batch
+	f.c = c
+	f.ctx = ctx
+	f.protocol = p
+	f.batch = batch
+	f.slot.owner = f
 	f.deadline = c.deadline(ctx)
 	f.tracker = quorum.New(q)
 	f.calls = f.callsBuf[:0]
@@ -81,12 +104,13 @@ func (f *fanout) init(ctx context.Context, c *Coordinator, p protocol, q quorum.
 // startAndUnlock sends the first requests and releases f.mu. generation is the request's generation
 // in Settings.Flights.
 func (f *fanout) startAndUnlock(generation uint64, firstCheck time.Duration) {
-	if !f.c.addWork() {
+	if !f.c.work.addBackground() {
 		f.setResult(&problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true, MaybeStored: true})
 		f.mu.Unlock()
 		return
 	}
-	f.started, f.generation = true, f.c.settings.Flights.Extend(generation)
+	f.started = true
+	f.generation = f.c.settings.Flights.Extend(generation)
 	f.scheduleCheck(firstCheck)
 	f.advanceAndUnlock()
 }
@@ -100,15 +124,17 @@ func (f *fanout) wait() error {
 
 func (f *fanout) setResult(err error) {
 	if !f.hasResult {
-		f.hasResult, f.err, f.local = true, err, f.tracker.Local()
+		f.hasResult = true
+		f.err = err
+		f.localQuorum = f.tracker.Local()
 		close(f.decided)
 	}
 }
 
 // OnReply implements peer.ReplyHandler.
 func (f *fanout) OnReply(node string, m wire.Message, err error) {
-	if f.batch == nil {
-		f.c.observeReply(node, err)
+	if f.batch == nil { // a batchSender reports once for all of its keys
+		f.c.peers.observeReply(node, err)
 	}
 	f.mu.Lock()
 	switch call := f.openCall(node); {
@@ -118,6 +144,7 @@ func (f *fanout) OnReply(node string, m wire.Message, err error) {
 		f.setResult(err)
 		f.expire(err)
 	case errors.Is(err, context.DeadlineExceeded) && time.Until(f.deadline) <= 0:
+		// The time is up for all replicas, so it is too late to ask a fallback.
 		f.expire(err)
 	default:
 		f.protocol.onReply(node, m, err)
@@ -135,7 +162,8 @@ func (f *fanout) openCall(node string) *replicaCall {
 	return nil
 }
 
-// advanceAndUnlock acts on the state of the tracker after an event.
+// advanceAndUnlock acts on the state of the tracker after an event: it sets the result once that is known,
+// finishes if no request is outstanding, and otherwise sends the requests that the tracker asks for.
 func (f *fanout) advanceAndUnlock() {
 	defer f.mu.Unlock()
 	if !f.started || f.finished {
@@ -148,7 +176,7 @@ func (f *fanout) advanceAndUnlock() {
 	}
 	if f.tracker.Done() {
 		f.finished = true
-		f.c.scheduler.remove(f)
+		f.c.peers.scheduler.remove(&f.slot)
 		f.protocol.finish()
 		f.c.end(f.generation)
 		return
@@ -164,7 +192,9 @@ func (f *fanout) send(to quorum.Target) {
 	if f.batch != nil {
 		sender = f.batch
 	}
-	i, m, now := len(f.calls), f.protocol.request(to), timerNow()
+	m := f.protocol.request(to)
+	now := timerNow()
+	i := len(f.calls) // an index, because f.calls may grow while the lock is released
 	f.calls = append(f.calls, replicaCall{node: to.Node, open: true, sent: now})
 	f.mu.Unlock()
 	pending := sender.Send(to.Node, m, f.deadline.Sub(now), f)
@@ -178,16 +208,12 @@ func (f *fanout) send(to quorum.Target) {
 // scheduleCheck has the scheduler call check after a delay, or at the deadline if that is earlier.
 func (f *fanout) scheduleCheck(delay time.Duration) {
 	if f.batch != nil {
-		delay = max(delay, baseHedgeDelay)
+		delay = max(delay, baseHedgeDelay) // a combined message takes longer than one for a single key
 	}
-	due := timerNow().Add(delay)
-	if due.After(f.deadline) {
-		due = f.deadline
-	}
-	f.c.scheduler.add(f, due)
+	f.c.peers.scheduler.add(&f.slot, earlier(timerNow().Add(delay), f.deadline))
 }
 
-// check handles the passing of time: cancellation, the deadline, and replicas that do not reply.
+// check implements scheduled. It handles cancellation, the deadline, and replicas that do not reply.
 func (f *fanout) check() {
 	f.mu.Lock()
 	defer f.advanceAndUnlock()
@@ -196,7 +222,7 @@ func (f *fanout) check() {
 	}
 	switch now := timerNow(); {
 	case f.finished:
-	case f.c.background.Err() != nil:
+	case f.c.work.ctx.Err() != nil:
 		f.expire(context.Canceled)
 	case !now.Before(f.deadline):
 		f.expire(context.DeadlineExceeded)
@@ -214,19 +240,23 @@ func (f *fanout) check() {
 // checkCall handles a call that is still unanswered. After every strikeInterval it reports the node
 // to the failure detector, and after every hedge delay it has the tracker ask a fallback.
 func (f *fanout) checkCall(call *replicaCall, waited time.Duration) {
-	delay := f.c.hedgeDelay(call.node)
-	hedge := waited >= time.Duration(call.hedges+1)*delay
+	peers := f.c.peers
+	delay := peers.hedgeDelay(call.node)
+	hedgeDue := waited >= time.Duration(call.hedges+1)*delay
+	strikeDue := waited >= nextStrikeAfter(int(call.strikes), delay)
 	// A batchSender reports once for all of its keys.
-	if f.batch == nil && (hedge || waited >= time.Duration(call.strikes+1)*strikeInterval(delay)) {
+	if f.batch == nil && (hedgeDue || strikeDue) {
 		call.strikes++
-		f.c.observe(call.node, cluster.ErrOverdue)
+		peers.observe(call.node, cluster.ErrOverdue)
 	}
-	reachable := f.c.settings.Members.Reachable(call.node)
+	// A node that is merely slow keeps its place in the quorum. A fallback counts instead of it only if it
+	// also seems to be down.
+	reachable := peers.members.Reachable(call.node)
 	if !reachable && waited >= baseHedgeDelay {
 		f.tracker.Unreachable(call.node)
 	}
 	// A reachable replica that is slow with a batch is busy. Hints for all keys would only add load.
-	if hedge && (f.batch == nil || !reachable) {
+	if hedgeDue && (f.batch == nil || !reachable) {
 		call.hedges = uint16(waited / delay)
 		f.tracker.Slow(call.node)
 	}

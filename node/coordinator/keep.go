@@ -5,47 +5,57 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 )
 
-// keepAttributes gives a put the attributes that ch.Keep selects. It runs on the node that received
+// keepAttributes gives a put the attributes that w.Keep selects. It runs on the node that received
 // the request, so the write is an ordinary put for all others.
-func (c *Coordinator) keepAttributes(ctx context.Context, p plan, ch *change) error {
-	o, complete, err := c.readReplaced(ctx, p, ch.context.Seen)
+func (w *write) keepAttributes() error {
+	o, complete, err := w.readReplaced()
 	if err != nil {
 		return AsError(err)
 	}
-	old, found := replacedAttributes(p.visible(o), ch.context.Seen)
-	if ch.Keep.Metadata && found && complete && !old.Deleted {
-		ch.Value.Metadata = old.Metadata
+	old, found := replacedAttributes(w.p.visible(o), w.clientContext.Seen)
+	known := found && complete
+	if w.Keep.Metadata && known && !old.Deleted {
+		w.Value.Metadata = old.Metadata
 	}
-	switch hasDefault := p.keyspace.TTL > 0; {
-	case !ch.Keep.TTL:
-	case !hasDefault && !(found && complete):
-		ch.Value.ExpiresMs = ch.Keep.ExpiresMs
-	case !complete && slices.ContainsFunc(p.list, c.unreachable):
-		return historyUnreachable() // the client cannot tell whether the deadline is the value's own
-	case !hasDefault || old.OwnTTL:
-		ch.Value.ExpiresMs, ch.Value.OwnTTL = old.ExpiresMs, old.OwnTTL
+	if !w.Keep.TTL {
+		return nil
+	}
+	hasDefaultTTL := w.p.keyspace.TTL > 0
+	switch {
+	case !hasDefaultTTL && !known:
+		// Without a default, any deadline is the value's own, so the one that the client has read will do.
+		w.Value.ExpiresMs = w.Keep.ExpiresMs
+	case !complete && slices.ContainsFunc(w.p.list, w.c.peers.unreachable):
+		// With a default, only the stored version tells whether its deadline is to be kept.
+		return historyUnreachable()
+	case !hasDefaultTTL || old.OwnTTL:
+		w.Value.ExpiresMs, w.Value.OwnTTL = old.ExpiresMs, old.OwnTTL
 	}
 	return nil
 }
 
-// readReplaced returns the key as it is before a put with the given context. complete reports whether
-// it includes all that the client has seen.
-func (c *Coordinator) readReplaced(ctx context.Context, p plan, seen causal.Basis) (o causal.Object, complete bool, err error) {
+// readReplaced returns the key as it is before the put. complete reports whether it includes all that the
+// client has seen.
+func (w *write) readReplaced() (o causal.Object, complete bool, err error) {
+	c, seen := w.c, w.clientContext.Seen
 	if seen.IsZero() {
-		o, err = c.read(ctx, p)
+		o, err = c.read(w.ctx, w.p)
 		return o, true, err
 	}
-	if o, ok := c.localCopyCovers(p, seen, ""); ok {
+	if o, covers := w.localCopyCoversContext(); covers {
 		return o, true, nil
 	}
 	// A read that hangs must leave time for the write.
-	ctx, cancel := context.WithTimeout(ctx, time.Until(c.deadline(ctx))/2)
+	ctx, cancel := context.WithTimeout(w.ctx, time.Until(c.deadline(w.ctx))/2)
 	defer cancel()
-	o, err = c.readAny(ctx, p, func(o causal.Object) bool { return includes(o, seen) })
-	if complete = includes(o, seen); !complete && p.keyspace.TTL > 0 && (err != nil || ctx.Err() != nil) {
+	o, err = c.readAny(ctx, w.p, func(o causal.Object) bool { return includes(o, seen) })
+	complete = includes(o, seen)
+	readFailed := err != nil || ctx.Err() != nil
+	if !complete && readFailed && w.p.keyspace.TTL > 0 {
 		return o, false, historyUnreachable()
 	}
 	return o, complete, nil
@@ -55,10 +65,11 @@ func (c *Coordinator) readReplaced(ctx context.Context, p plan, seen causal.Basi
 // have replaced them, of those. If the value has expired since, it returns the marker, whose deadline
 // keeps the put from reviving the key.
 func replacedAttributes(o causal.Object, seen causal.Basis) (_ causal.Value, found bool) {
-	values := slices.DeleteFunc(slices.Clone(o.Versions), func(v causal.Version) bool { return v.Deleted })
+	values := slicesx.Without(o.Versions, func(v causal.Version) bool { return v.Deleted })
 	all := seen.All()
-	if own := slices.DeleteFunc(slices.Clone(values), func(v causal.Version) bool { return !v.Live.SubsetOf(all) }); len(own) > 0 {
-		values = own
+	seenValues := slicesx.Filter(values, func(v causal.Version) bool { return v.Live.SubsetOf(all) })
+	if len(seenValues) > 0 {
+		values = seenValues
 	}
 	if len(values) > 0 {
 		return causal.Value{}.WithAttributesOf(values...), true

@@ -72,8 +72,10 @@ func (k *Keyspaces) Keyspace(name string) (schema.KeyspaceInfo, error) {
 
 // PutKeyspace creates a keyspace, or changes the fields that c names.
 func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.KeyspaceChange) (info schema.KeyspaceInfo, created bool, err error) {
-	// Steps that need other nodes cannot run inside the update, so they are based on a trial.
-	given, v := c.Options(), k.catalog.View()
+	// Checks that ask other nodes cannot run inside the update of the metadata. So apply the change to a
+	// copy first, and run them on that.
+	given := c.Options()
+	v := k.catalog.View()
 	was, exists := v.Keyspace(name)
 	was.Name = name
 	trial := was
@@ -86,7 +88,8 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 		if err != nil && c.Ancestors != nil {
 			return schema.KeyspaceInfo{}, false, &problem.Error{Code: problem.Conflict, Detail: "enabling ancestors requires support on all members: " + err.Error(), Retryable: true, Err: err}
 		}
-		remembers = err == nil // or as soon as all can: see EnableAncestors
+		// Otherwise the option takes effect once all members support it; see EnableAncestors.
+		remembers = err == nil
 	}
 	// Activation is permanent, so it comes after all checks.
 	if c.Strict != nil && *c.Strict {
@@ -131,7 +134,8 @@ func droppedMeanwhile() error {
 
 // edit sets the given options of ks, and validates the result. A new keyspace starts from the defaults.
 func (k *Keyspaces) edit(v *cluster.View, ks *cluster.Keyspace, given map[string]string) error {
-	exists, was := ks.Generation != 0, ks.Options()
+	exists := ks.Generation != 0
+	was := ks.Options()
 	if !exists {
 		was = k.file.NewKeyspace(ks.Name)
 		was.N = min(was.N, len(v.Members))

@@ -1,5 +1,13 @@
 package coordinator
 
+// A round can leave two things in the records of the acceptors, and a background job removes both:
+//
+//   - An abandoned proposal, if its proposer has failed. The key's next round completes it. The job runs that
+//     round if no client does, because the proposal blocks garbage collection.
+//   - A released record, which has only a ballot, if a primary has missed the round. That primary may still
+//     hold an older proposal, and the record must stay to overrule it. Once the primary is back, an empty
+//     round that all primaries accept removes the records.
+
 import (
 	"context"
 	"slices"
@@ -12,10 +20,6 @@ import (
 	"dynamo/node/wire"
 )
 
-// A proposal whose proposer has failed is completed by the key's next round. A background job runs that
-// round if no client does, because the proposal blocks garbage collection. The job also removes the
-// records of rounds that a primary has missed, once it is back.
-
 const (
 	leftoverInterval = time.Second
 	// abandonedAge is the age at which the round of a proposal is taken to have ended.
@@ -25,14 +29,14 @@ const (
 	concurrentLeftovers = 16
 )
 
-// CompleteRounds replaces the records that rounds have left on this node. It runs until ctx ends.
+// CompleteRounds removes the Paxos state that rounds have left on this node. It runs until ctx ends.
 func (c *Coordinator) CompleteRounds(ctx context.Context, j *jobs.Job) {
 	for jobs.Pause(ctx, leftoverInterval) {
 		j.Work(func() {
 			refs, err := c.settings.Voter.Abandoned(abandonedAge)
 			if err == nil {
-				c.completeAll(ctx, refs)
-				err = c.removeReleased(ctx)
+				c.proposer.completeAll(ctx, refs)
+				err = c.proposer.removeReleased(ctx)
 			}
 			if err != nil && ctx.Err() == nil {
 				c.settings.Logger.Warn("failed to clean up votes", "err", err)
@@ -41,67 +45,79 @@ func (c *Coordinator) CompleteRounds(ctx context.Context, j *jobs.Job) {
 	}
 }
 
-// removeReleased runs rounds for records without a proposal. It stops after a while, so that abandoned
-// proposals do not wait for a backlog.
-func (c *Coordinator) removeReleased(ctx context.Context) error {
+// removeReleased deletes the records that finished writes have left. That takes an empty round in which all
+// primaries vote. It stops after a while, so that abandoned proposals do not wait for a backlog.
+func (pr *proposer) removeReleased(ctx context.Context) error {
+	voter := pr.c.settings.Voter
 	deadline := timerNow().Add(abandonedAge)
-	for _, id := range c.settings.Voter.ReleasedTrees() {
+	for _, id := range voter.ReleasedTrees() {
 		var after []byte
 		// The first page is a single record, which shows whether all primaries vote.
-		for limit := 1; ctx.Err() == nil && timerNow().Before(deadline) && !c.keepsReleased(id); limit = leftoverPage {
-			refs, next, err := c.settings.Voter.Released(id, after, limit)
+		limit := 1
+		for ctx.Err() == nil && timerNow().Before(deadline) && !pr.mustKeepReleased(id) {
+			refs, next, err := voter.Released(id, after, limit)
 			if err != nil {
 				return err
 			}
-			after = next
-			if !c.completeAll(ctx, refs) || next == nil {
+			if !pr.completeAll(ctx, refs) || next == nil {
 				break
 			}
+			after = next
+			limit = leftoverPage
 		}
 	}
 	return nil
 }
 
-// keepsReleased reports whether this node needs the records of a tree, and no round can remove them now.
-func (c *Coordinator) keepsReleased(id store.TreeID) bool {
+// mustKeepReleased reports whether this node needs the released records of a partition and keyspace, and no
+// round can remove them now.
+func (pr *proposer) mustKeepReleased(id store.TreeID) bool {
+	c := pr.c
 	v := c.settings.Members.View()
 	ks, stored := v.StoredByID(id.Keyspace)
 	if !stored {
+		// Unless the keyspace is purged, this node's metadata may just be behind.
 		return !slices.Contains(v.PurgedIDs(), id.Keyspace)
 	}
-	_, inUse := v.KeyspaceByID(id.Keyspace)
 	owners := v.Owners(id.Partition, ks)
-	return slices.Contains(owners, c.settings.Self) &&
-		(!inUse || v.Quorums(id.Partition, ks) != nil || slices.ContainsFunc(owners, c.unreachable))
+	if !slices.Contains(owners, c.settings.Self) {
+		return false
+	}
+	_, inUse := v.KeyspaceByID(id.Keyspace)
+	moving := v.Quorums(id.Partition, ks) != nil
+	return !inUse || moving || slices.ContainsFunc(owners, c.peers.unreachable)
 }
 
 // completeAll asks for a round for each key, and reports whether all have succeeded.
-func (c *Coordinator) completeAll(ctx context.Context, refs []store.Ref) bool {
+func (pr *proposer) completeAll(ctx context.Context, refs []store.Ref) bool {
 	var failed atomic.Bool
 	forEachLimit(len(refs), concurrentLeftovers, func(i int) {
-		if err := c.requestCompletion(ctx, refs[i]); err != nil {
+		if err := pr.requestCompletion(ctx, refs[i]); err != nil {
 			failed.Store(true)
-			c.settings.Logger.Debug("failed to complete a round", "partition", refs[i].Partition, "err", err)
+			pr.c.settings.Logger.Debug("failed to complete a round", "partition", refs[i].Partition, "err", err)
 		}
 	})
 	return !failed.Load()
 }
 
-// requestCompletion leaves the round to the node with the key's queue, where it cannot compete with
-// the rounds of clients.
-func (c *Coordinator) requestCompletion(ctx context.Context, ref store.Ref) error {
+// requestCompletion asks the node with the key's queue for a round without a write. There it cannot compete
+// with the rounds of clients. It does nothing while no majority is reachable.
+func (pr *proposer) requestCompletion(ctx context.Context, ref store.Ref) error {
+	c := pr.c
 	ks, inUse := c.settings.Members.View().KeyspaceByID(ref.Keyspace)
 	if !inUse {
 		return nil // the proposal stays in the trash with its keyspace
 	}
 	p, err := c.plan(0, ks.Name, ref.Key, Options{})
-	if err != nil || !p.voters().Majority(c.settings.Members.Reachable) {
+	if err != nil {
 		return err
+	}
+	if !p.voters().Majority(c.settings.Members.Reachable) {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.settings.Limits.RequestTimeout)
 	defer cancel()
-	host := append(c.queueHosts(p.primaries()), c.settings.Self)[0]
-	_, err = c.settings.Transport.Call(ctx, host, &wire.Complete{Target: p.target})
+	_, err = c.settings.Transport.Call(ctx, c.queueHost(p.primaries()), &wire.Complete{Target: p.target})
 	return err
 }
 
@@ -120,37 +136,41 @@ func (c *Coordinator) HandleComplete(ctx context.Context, m *wire.Complete) (wir
 		return nil, notPrimary()
 	}
 	p.voted = true
-	if _, err := c.enqueue(ctx, p, "", &queued{leftover: true}); err != nil {
+	if _, err := c.queues.run(&queueEntry{task: taskCompleteRound, write: write{c: c, ctx: ctx, p: p}}); err != nil {
 		return nil, AsError(err)
 	}
 	return &wire.Ack{}, nil
 }
 
 // completeRound completes a key's proposal if there is one, and otherwise removes its records.
-func (c *Coordinator) completeRound(ctx context.Context, p plan) error {
-	r := c.beginRound(ctx, p, c.settings.Limits.RequestTimeout)
+func (pr *proposer) completeRound(ctx context.Context, p plan) error {
+	r := pr.beginRound(ctx, p, pr.c.settings.Limits.RequestTimeout)
 	defer r.end()
-	releasing, _ := c.proposer.releasing.Load(p.queueID(""))
+	releasing := pr.releasingBallot(&p)
 	if err := r.promise(wire.Prepare{}); err != nil {
 		return err
 	}
-	r.promises.awaitRest(c.hedgeDelay(p.primaries()...))
+	r.promises.awaitRest(pr.c.peers.hedgeDelay(p.primaries()...))
 	proposal, found := r.state.Unfinished()
 	if !found && !r.state.MayRefuse() { // a round without all primaries would leave records again
 		return &problem.Error{Code: problem.NotReady, Detail: "a primary of the key does not vote", Retryable: true}
 	}
-	// The request may be for a record that a round in progress was about to remove. The record of another
-	// round would cause the next such request, without end if round trips are long.
+
+	// The sender may have seen a record that a Release on its way is about to remove. A round for that
+	// record would leave its own record for a moment, and so cause the next request. With long round trips,
+	// that would never end.
 	needed := found
 	for _, v := range r.promises.votes {
-		needed = needed || (v.Accepted != 0 && releasing != v.Accepted)
+		if v.Accepted != 0 && v.Accepted != releasing {
+			needed = true
+		}
 	}
 	if !needed {
 		return nil
 	}
 	_, err := r.decide(proposal)
 	if err == nil && found {
-		c.proposer.stats.completed.Add(1)
+		pr.stats.completed.Add(1)
 	}
 	return err
 }

@@ -1,5 +1,8 @@
 package coordinator
 
+// A page of a listing is built from one or more scans (scan.go). A scan tells for most keys whether they have
+// a value. The listing reads a key only if its replicas differ, or if the client wants the values.
+
 import (
 	"cmp"
 	"context"
@@ -36,30 +39,34 @@ func (c *Coordinator) List(ctx context.Context, req ListRequest) (ListPage, erro
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the calls to members that were not needed
 	l := listing{c: c, p: p, req: req}
+	// Another scan starts only in the first half of the time, so that a slow page ends early and does not fail.
 	half := time.Duration(0)
 	if deadline, ok := ctx.Deadline(); ok {
 		half = time.Until(deadline) / 2
 	}
 	for after := req.After; ; {
-		s, err := c.scanKeys(ctx, p, scanRequest{prefix: req.Prefix, after: after, limit: req.Limit - len(l.page.Entries)})
+		s, err := c.scanner.scan(ctx, p, scanRequest{prefix: req.Prefix, after: after, limit: req.Limit - len(l.page.Entries)})
 		if err == nil {
 			err = l.add(ctx, s)
 		}
 		if l.page.Next == nil && err == nil {
 			l.page.Next = s.end
 		}
-		deadline, timed := ctx.Deadline()
+		deadline, hasDeadline := ctx.Deadline()
+		outOfTime := hasDeadline && time.Until(deadline) < half
 		switch {
-		case err != nil && l.read == nil:
+		case err != nil && l.lastKey == nil:
 			return ListPage{}, AsError(err)
 		case err != nil:
-			l.page.Next = l.read
+			// Keep the progress. The client meets the error again on the next page, if it lasts.
+			l.page.Next = l.lastKey
 			return l.page, nil
-		case l.full || l.page.Next == nil || (timed && time.Until(deadline) < half):
+		case l.full || l.page.Next == nil || outOfTime:
 			return l.page, nil
 		}
-		after, l.page.Next = l.page.Next, nil
-		l.read = after
+		after = l.page.Next
+		l.page.Next = nil
+		l.lastKey = after
 	}
 }
 
@@ -71,22 +78,22 @@ type listing struct {
 	page ListPage
 	// full means that the page has reached its limit of keys or bytes.
 	full bool
-	// read is the last key that has been processed, or nil at the start.
-	read  []byte
-	bytes int
+	// lastKey is the last key that has been processed, or nil at the start.
+	lastKey []byte
+	bytes   int
 }
 
 // add appends the keys of one scan until the page is full.
 func (l *listing) add(ctx context.Context, s scanResult) error {
-	objects := l.req.Values || l.req.Meta
+	needsObjects := l.req.Values || l.req.Meta
 	atOnce := initialListBatch
-	if !objects {
+	if !needsObjects {
 		atOnce = l.req.Limit
 	}
 	keys := slices.DeleteFunc(s.keys, func(k scannedKey) bool { return k.status == keyAbsent })
 	for len(keys) > 0 {
 		n := min(len(keys), atOnce, l.req.Limit-len(l.page.Entries))
-		found, err := l.c.objects(ctx, l.p, keys[:n], objects)
+		found, err := l.readObjects(ctx, keys[:n], needsObjects)
 		if err != nil {
 			return err
 		}
@@ -99,7 +106,7 @@ func (l *listing) add(ctx context.Context, s scanResult) error {
 			if ok {
 				l.page.Entries = append(l.page.Entries, e)
 			}
-			l.read = k.key
+			l.lastKey = k.key
 			size += found[i].ValueBytes()
 		}
 		keys = keys[n:]
@@ -107,7 +114,7 @@ func (l *listing) add(ctx context.Context, s scanResult) error {
 		if len(l.page.Entries) == l.req.Limit || l.bytes > maxListBytes {
 			l.full = true
 			if len(keys) > 0 || s.end != nil {
-				l.page.Next = l.read
+				l.page.Next = l.lastKey
 			}
 			return nil
 		}
@@ -130,23 +137,23 @@ func (l *listing) entry(ctx context.Context, k scannedKey, o causal.Object) (Lis
 		return e, false, err
 	}
 	if !withAnswer {
-		// Siblings that cannot be merged now include a value.
-		a, _, err := l.c.show(ctx, conflict.PathExplain, p, o, false)
-		return e, a.Found() || err != nil, nil
+		// If the siblings cannot be merged now, list the key: at least one of them is a value.
+		resp, _, err := l.c.show(ctx, conflict.PathExplain, p, o, false)
+		return e, resp.Found() || err != nil, nil
 	}
 	path := conflict.PathRead
 	if l.req.Meta {
 		path = conflict.PathExplain // browsing does not count as client reads
 	}
-	a, err := l.c.respond(ctx, path, p, o, false)
-	if err != nil || !a.Found() {
+	resp, err := l.c.respond(ctx, path, p, o, false)
+	if err != nil || !resp.Found() {
 		return e, false, err
 	}
 	if l.req.Meta {
-		e.Size = len(a.Newest().Bytes)
-		a = a.withoutBytes()
+		e.Size = len(resp.Newest().Bytes)
+		resp = resp.withoutBytes()
 	}
-	e.Answer = &a
+	e.Answer = &resp
 	return e, true, nil
 }
 
@@ -162,15 +169,18 @@ func (l *listing) planFor(key []byte, o causal.Object) (plan, error) {
 	return p, err
 }
 
-// objects reads the objects of the keys. Unless all is set, it skips keys that certainly have a
+// readObjects reads the objects of the keys. Unless all is set, it skips keys that certainly have a
 // value. If R replicas have reported the same hash, one copy suffices, preferably the local one.
-func (c *Coordinator) objects(ctx context.Context, p plan, keys []scannedKey, all bool) ([]causal.Object, error) {
-	out, errs := make([]causal.Object, len(keys)), make([]error, len(keys))
+func (l *listing) readObjects(ctx context.Context, keys []scannedKey, all bool) ([]causal.Object, error) {
+	c, p := l.c, l.p
+	out := make([]causal.Object, len(keys))
+	errs := make([]error, len(keys))
 	remote := make(map[string][]int)
 	var needQuorum []int
 	for i, k := range keys {
 		switch {
 		case k.certain && !all:
+			// The scan has shown that the key has a value.
 		case k.hash == causal.Hash{}:
 			needQuorum = append(needQuorum, i)
 		default:
@@ -190,7 +200,7 @@ func (c *Coordinator) objects(ctx context.Context, p plan, keys []scannedKey, al
 	var mu sync.Mutex
 	for node, at := range remote {
 		wg.Go(func() {
-			left := c.fetchObjects(ctx, node, p, keys, at, out)
+			left := l.fetchObjects(ctx, node, keys, at, out)
 			mu.Lock()
 			defer mu.Unlock()
 			needQuorum = append(needQuorum, left...)
@@ -210,13 +220,13 @@ func (c *Coordinator) objects(ctx context.Context, p plan, keys []scannedKey, al
 
 // fetchObjects reads the keys at the given indexes from one member. It returns the indexes for
 // which it did not get the object with the expected hash.
-func (c *Coordinator) fetchObjects(ctx context.Context, node string, p plan, keys []scannedKey, at []int, out []causal.Object) (left []int) {
-	m := &wire.ObjectsGet{KeyspaceID: p.keyspace.ID()}
+func (l *listing) fetchObjects(ctx context.Context, node string, keys []scannedKey, at []int, out []causal.Object) (left []int) {
+	m := &wire.ObjectsGet{KeyspaceID: l.p.keyspace.ID()}
 	for _, i := range at {
 		m.Keys = append(m.Keys, keys[i].key)
 	}
 	for len(at) > 0 {
-		r, err := peer.As[*wire.ObjectsReply](c.call(ctx, node, m))
+		r, err := peer.As[*wire.ObjectsReply](l.c.peers.call(ctx, node, m))
 		if err != nil || len(r.Entries) == 0 || len(r.Entries) > len(at) {
 			return append(left, at...)
 		}

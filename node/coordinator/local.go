@@ -21,7 +21,8 @@ func (c *Coordinator) planRequest(ctx context.Context, generation uint64, keyspa
 	if err != nil {
 		return p, err
 	}
-	p.localR, p.localW = o.R == QuorumLocal, o.W == QuorumLocal
+	p.localR = o.R == QuorumLocal
+	p.localW = o.W == QuorumLocal
 	// The cluster file can make local quorums the default before format 3, which they need, is
 	// available. Until then, such a keyspace uses a majority of N.
 	if ks := &p.keyspace; (ks.LocalR || ks.LocalW) && c.settings.Format.Available() {

@@ -1,10 +1,16 @@
 package coordinator
 
+// The first attempt of a request may have run on any node, so its retry must ask others for the receipt
+// (retry.go). An acknowledged attempt has usually left it on a majority of the primaries, which any other
+// majority overlaps. Writes must stay available, so a sloppy request goes on with fewer replies after two
+// hedge delays. It may then miss the receipt, and store the write again.
+
 import (
 	"bytes"
 	"context"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/internal/model/quorum"
 	"dynamo/node/peer"
@@ -15,10 +21,10 @@ import (
 // receiptLookup is a search for the receipts of some writes of one key.
 type receiptLookup struct {
 	c       *Coordinator
-	p       *plan
+	p       plan
 	request *wire.Receipts
-	// peers are the other nodes that were asked.
-	peers   []string
+	// asked are the other nodes that were asked.
+	asked   []string
 	replies chan peer.Result[*wire.ReceiptsReply]
 	// sure are the nodes that have answered, and have not lost any receipts.
 	sure []string
@@ -26,16 +32,16 @@ type receiptLookup struct {
 
 // lookUpReceipts asks the nodes to which a write would go now. The caller may do other work before it
 // calls wait.
-func (c *Coordinator) lookUpReceipts(p *plan, ids []causal.WriteID) *receiptLookup {
+func (c *Coordinator) lookUpReceipts(p plan, ids []causal.WriteID) *receiptLookup {
 	nodes := p.primaries()
 	if p.sloppy {
-		nodes = c.reachable(p.list)
+		nodes = c.peers.reachable(p.list)
 		nodes = nodes[:min(len(nodes), p.owners)]
 	}
-	l := &receiptLookup{c: c, p: p, request: &wire.Receipts{Target: p.target, IDs: ids}, peers: without(nodes, c.settings.Self)}
+	l := &receiptLookup{c: c, p: p, request: &wire.Receipts{Target: p.target, IDs: ids}, asked: without(nodes, c.settings.Self)}
 	l.request.Key = bytes.Clone(p.target.Key) // slow calls outlive the request
-	l.replies = make(chan peer.Result[*wire.ReceiptsReply], len(l.peers))
-	c.callEach(l.peers, l.request, c.settings.Limits.RequestTimeout, func(r peer.Result[wire.Message]) {
+	l.replies = make(chan peer.Result[*wire.ReceiptsReply], len(l.asked))
+	c.peers.callEach(l.asked, l.request, c.settings.Limits.RequestTimeout, func(r peer.Result[wire.Message]) {
 		reply, err := peer.As[*wire.ReceiptsReply](r.Reply, r.Err)
 		l.replies <- peer.Result[*wire.ReceiptsReply]{Node: r.Node, Reply: reply, Err: err}
 	})
@@ -43,8 +49,8 @@ func (c *Coordinator) lookUpReceipts(p *plan, ids []causal.WriteID) *receiptLook
 }
 
 // wait adds the receipts that a majority has to found, and returns o joined with their versions.
-// Writes must stay available, so it makes do with fewer replies unless the request is strict.
-func (l *receiptLookup) wait(ctx context.Context, o causal.Object, found map[causal.WriteID]causal.Receipt) (causal.Object, error) {
+// Without a majority, it fails only if the request has sloppy=false.
+func (l *receiptLookup) wait(ctx context.Context, o causal.Object, found receiptsByID) (causal.Object, error) {
 	c := l.c
 	add := func(r peer.Result[*wire.ReceiptsReply]) {
 		if r.Err != nil {
@@ -62,38 +68,41 @@ func (l *receiptLookup) wait(ctx context.Context, o causal.Object, found map[cau
 	}
 	reply, err := c.settings.Local.Receipts(l.request)
 	add(peer.Result[*wire.ReceiptsReply]{Node: c.settings.Self, Reply: reply, Err: err})
-	patience := ctx
+	waitCtx := ctx
 	if l.p.sloppy {
 		var cancel context.CancelFunc
-		patience, cancel = context.WithTimeout(ctx, 2*c.hedgeDelay(l.peers...))
+		waitCtx, cancel = context.WithTimeout(ctx, 2*c.peers.hedgeDelay(l.asked...))
 		defer cancel()
 	}
-	for n := len(l.peers); n > 0 && !l.hasQuorum() && patience.Err() == nil; n-- {
+	for n := len(l.asked); n > 0 && !l.hasQuorum() && waitCtx.Err() == nil; n-- {
 		select {
 		case r := <-l.replies:
 			add(r)
-		case <-patience.Done():
+		case <-waitCtx.Done():
 		}
 	}
 	if !l.p.sloppy && !l.hasQuorum() {
 		return o, &problem.Error{Code: problem.QuorumUnmet, Detail: "too few primaries could look up the idempotency key, and sloppy=false", Retryable: true}
 	}
-	return c.fetchVersionsOf(ctx, *l.p, o, found), nil
+	return c.fetchVersionsOf(ctx, l.p, o, found), nil
 }
 
 // hasQuorum reports whether the replies overlap the quorum of every acknowledged earlier attempt. That
 // attempt had the same W, so a request with w=local does not wait for other zones.
 func (l *receiptLookup) hasQuorum() bool {
 	isSure := func(node string) bool { return slices.Contains(l.sure, node) }
-	unmet := func(s quorum.Set) bool {
-		return len(s.Nodes)-len(slices.DeleteFunc(slices.Clone(s.Nodes), isSure)) < s.Need
+	if l.p.voters().Majority(isSure) {
+		return true
 	}
-	return l.p.voters().Majority(isSure) || (l.p.localW && !slices.ContainsFunc(l.p.localSets(majority), unmet))
+	if !l.p.localW {
+		return false
+	}
+	return slicesx.All(l.p.localSets(majority), func(s quorum.Set) bool { return len(slicesx.Filter(s.Nodes, isSure)) >= s.Need })
 }
 
 // fetchVersionsOf returns o with the versions of the receipts, if other nodes have them. A fallback
 // keeps its receipts after it has delivered the hint.
-func (c *Coordinator) fetchVersionsOf(ctx context.Context, p plan, o causal.Object, receipts map[causal.WriteID]causal.Receipt) causal.Object {
+func (c *Coordinator) fetchVersionsOf(ctx context.Context, p plan, o causal.Object, receipts receiptsByID) causal.Object {
 	var missing causal.Dots
 	for _, r := range receipts {
 		missing = missing.Union(causal.DotsOf(r.Dot).Unseen(o.Context))
@@ -101,7 +110,7 @@ func (c *Coordinator) fetchVersionsOf(ctx context.Context, p plan, o causal.Obje
 	if missing.Empty() {
 		return o
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.hedgeDelay(p.primaries()...))
+	ctx, cancel := context.WithTimeout(ctx, c.peers.hedgeDelay(p.primaries()...))
 	defer cancel()
 	// The receipts hold even if this fails: the key may have been deleted and collected since.
 	other, _ := c.readAny(ctx, p, func(o causal.Object) bool { return missing.SeenBy(o.Context) })

@@ -1,5 +1,8 @@
 package coordinator
 
+// To mint a write is to apply it to one replica, which creates its dot. A single write is minted and
+// replicated by the same node. For a batch these are separate steps; see batchwrite.go.
+
 import (
 	"context"
 	"errors"
@@ -9,7 +12,6 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/internal/merging/replay"
 	"dynamo/node/peer"
-	"dynamo/node/problem"
 	"dynamo/node/replica"
 	"dynamo/node/store"
 	"dynamo/node/wire"
@@ -22,35 +24,43 @@ const maxMintBytes = 8 << 20
 // mintLocally applies the writes of a batch to this node's copies and sets their objects and results.
 // It skips writes that need more than the local copy. onSync is as for Local.Write; if it is nil, the
 // writes are not synced.
-func (c *Coordinator) mintLocally(ctx context.Context, writes []*batchWrite, onSync func(error)) {
+func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
+	// The three slices are parallel.
 	accepted := make([]*batchWrite, 0, len(writes))
-	mutations, receipts := make([]replica.Write, 0, len(writes)), make([]replay.Planned, 0, len(writes))
+	updates := make([]replica.Write, 0, len(writes))
+	planned := make([]replay.Planned, 0, len(writes))
 	for _, w := range writes {
-		if c.lacksContext(w.plan, w.change.context.Seen) || len(c.preferredWriters(w.plan)) > 0 {
+		if w.boundForQueue() || w.lacksContext() || len(w.preferredWriters()) > 0 {
 			continue
 		}
-		prepared, err := c.prepare(ctx, w.plan, w.change, "")
-		if err != nil || prepared.receipt.Retry {
-			continue // Write queues it, marks it as a replay, or reports the error
+		local, err := w.planLocal()
+		if err != nil || local.planned.Retry {
+			continue // Write queues it, marks it as replayed, or reports the error
 		}
 		if onSync == nil {
-			prepared.Durability = store.Buffered
+			local.Durability = store.Buffered
 		}
-		accepted, mutations, receipts = append(accepted, w), append(mutations, prepared.Write), append(receipts, prepared.receipt)
+		accepted = append(accepted, w)
+		updates = append(updates, local.Write)
+		planned = append(planned, local.planned)
 	}
-	if len(accepted) == 0 || ctx.Err() != nil {
+	if len(accepted) == 0 || b.ctx.Err() != nil {
 		return
 	}
 	if onSync == nil {
 		onSync = func(error) {}
 	}
-	results := c.settings.Local.Write(ctx, mutations, onSync)
-	for i := range results {
-		switch w, r := accepted[i], &results[i]; {
+
+	results := b.c.settings.Local.Write(b.ctx, updates, onSync)
+	for i, w := range accepted {
+		r := &results[i]
+		switch {
 		case r.Err == nil:
-			out := c.outcomeOf(w.plan, localWrite{mutations[i], receipts[i]}, r.Written)
-			w.written, w.result = &r.Written, Result{Answer: out.response(w.plan, w.change)}
-		case refusalCode(r.Err) == "" && !errors.Is(r.Err, replica.ErrContended) && !errors.Is(r.Err, replica.ErrFutureTimestamp):
+			w.written = &r.Written
+			w.succeed(w.response(w.outcomeOf(planned[i], r.Written)))
+		case refusalCode(r.Err) != "", errors.Is(r.Err, replica.ErrContended), errors.Is(r.Err, replica.ErrFutureTimestamp):
+			// Nothing was stored, and Write can handle these cases.
+		default:
 			w.fail(r.Err)
 		}
 	}
@@ -58,18 +68,23 @@ func (c *Coordinator) mintLocally(ctx context.Context, writes []*batchWrite, onS
 
 // mintRemotely is like mintLocally, but on another primary, without the sync. That node counts
 // toward W like any other replica, by acknowledging the object.
-func (c *Coordinator) mintRemotely(ctx context.Context, node string, writes []*batchWrite, hedgeDelay time.Duration) {
+func (b batchWriter) mintRemotely(node string, writes []*batchWrite, hedgeDelay time.Duration) {
+	c := b.c
 	m := &wire.Mint{Claim: c.claims.begin()}
 	defer c.claims.end(m.Claim)
 	for _, w := range writes {
-		m.Changes = append(m.Changes, w.change.encode(w.plan, 0))
+		m.Changes = append(m.Changes, w.encode(0)) // the claim of the Mint covers all of them
 	}
-	f := forwarder{c: c, claim: m.Claim, message: m, nodes: []string{node}, canGiveUp: true, minDelay: hedgeDelay}
-	reply, err := peer.As[*wire.MintReply](f.run(ctx))
-	if _, unclaimed := errors.AsType[*forwardError](err); unclaimed || (err != nil && c.claims.denyIfUnclaimed(m.Claim, f.nodes)) {
-		return // nothing was stored, perhaps because the node runs an older release
-	}
-	if err == nil && len(reply.Results) != len(writes) {
+	f := forwarder{c: c, claimID: m.Claim, message: m, nodes: []string{node}, canGiveUp: true, minDelay: hedgeDelay}
+	reply, err := peer.As[*wire.MintReply](f.run(b.ctx))
+	if err != nil {
+		// If the node has not claimed the message, it has stored nothing, and the writes are left to Write.
+		// That happens with a node of an older release, for example.
+		_, notAccepted := errors.AsType[*forwardError](err)
+		if notAccepted || c.claims.denyIfUnclaimed(m.Claim, f.nodes) {
+			return
+		}
+	} else if len(reply.Results) != len(writes) {
 		err = fmt.Errorf("node %s returned %d results for %d writes", node, len(reply.Results), len(writes))
 	}
 	for i, w := range writes {
@@ -81,45 +96,54 @@ func (c *Coordinator) mintRemotely(ctx context.Context, node string, writes []*b
 	}
 }
 
-func (w *batchWrite) setMinted(r *wire.Minted) {
-	if r.Failure != nil {
-		w.fail(&r.Failure.Why)
-	}
-	if r.Failure != nil || r.Object == nil {
+// setMinted sets the result of a write from the reply of the node that has applied it.
+func (w *batchWrite) setMinted(m *wire.Minted) {
+	if m.Failure != nil {
+		w.fail(&m.Failure.Why)
 		return
 	}
-	written, err := replica.ParseWritten(r.Object)
+	if m.Object == nil {
+		return // the node has skipped the write
+	}
+	written, err := replica.ParseWritten(m.Object)
 	if err != nil {
 		w.fail(err)
 		return
 	}
-	w.written, w.result = &written, Result{Answer: Response{Token: r.Token, ETag: r.ETag, Inexact: r.Inexact, ExpiresMs: r.ExpiresMs}}
+	w.written = &written
+	w.succeed(Response{Token: m.Token, ETag: m.ETag, Inexact: m.Inexact, ExpiresMs: m.ExpiresMs})
+}
+
+// minted is the inverse of setMinted.
+func (w *batchWrite) minted() *wire.Minted {
+	if !w.hasResult {
+		return &wire.Minted{}
+	}
+	if w.result.Err != nil {
+		return &wire.Minted{Failure: &wire.Failure{Why: *asProblem(w.result.Err)}}
+	}
+	resp := &w.result.Answer
+	return &wire.Minted{Object: w.written.Bytes(), Token: resp.Token, ETag: resp.ETag, Inexact: resp.Inexact, ExpiresMs: resp.ExpiresMs}
 }
 
 // HandleMint applies writes of a batch that another node coordinates.
 func (c *Coordinator) HandleMint(ctx context.Context, from string, m *wire.Mint) (wire.Message, error) {
-	return c.dedup.once(ctx, forwardID{from, m.Claim}, func() (wire.Message, error) {
+	id := forwardID{from: from, claimID: m.Claim}
+	return c.dedup.once(ctx, id, func() (wire.Message, error) {
 		generation, err := c.begin()
 		if err != nil {
 			return nil, err
 		}
 		defer c.end(generation)
-		if err := c.claim(ctx, from, m.Claim); err != nil {
+		if err := c.requestClaim(ctx, id); err != nil {
 			return nil, err
 		}
+		writer := batchWriter{c: c, ctx: ctx}
 		writes := make([]batchWrite, len(m.Changes))
-		c.mintLocally(ctx, c.acceptMint(ctx, generation, m, writes), nil)
+		writer.mintLocally(writer.acceptMint(generation, m, writes), nil)
 		reply := &wire.MintReply{}
 		for i := range writes {
-			r := &writes[i].result
-			minted := &wire.Minted{Token: r.Answer.Token, ETag: r.Answer.ETag, Inexact: r.Answer.Inexact, ExpiresMs: r.Answer.ExpiresMs}
-			if written := writes[i].written; written != nil {
-				minted.Object = written.Bytes()
-			}
-			if e, ok := errors.AsType[*problem.Error](r.Err); ok {
-				minted.Failure = &wire.Failure{Why: *e}
-			}
-			reply.Results = append(reply.Results, minted)
+			reply.Results = append(reply.Results, writes[i].minted())
 		}
 		return reply, nil
 	})
@@ -127,20 +151,21 @@ func (c *Coordinator) HandleMint(ctx context.Context, from string, m *wire.Mint)
 
 // acceptMint decodes the changes into writes, and returns those that this node can apply. The sender
 // retries the others one by one, and learns of any error then.
-func (c *Coordinator) acceptMint(ctx context.Context, generation uint64, m *wire.Mint, writes []batchWrite) (accepted []*batchWrite) {
+func (b batchWriter) acceptMint(generation uint64, m *wire.Mint, writes []batchWrite) (accepted []*batchWrite) {
+	c := b.c
 	size := 0
 	for i, encoded := range m.Changes {
-		p, ch, err := c.acceptForwarded(ctx, generation, encoded)
-		if err != nil || ch.keyed || !p.isPrimary(c.settings.Self) {
+		w, err := c.acceptForwarded(b.ctx, generation, encoded)
+		if err != nil || w.keyed || !w.p.isPrimary(c.settings.Self) {
 			continue
 		}
-		o, err := c.settings.Local.Read(p.target, false)
+		o, err := c.settings.Local.Read(w.p.target, false)
 		size += causal.SizeOf(o)
 		if size > maxMintBytes {
 			break
 		}
 		if err == nil {
-			writes[i].plan, writes[i].change = p, ch
+			writes[i].write = w
 			accepted = append(accepted, &writes[i])
 		}
 	}

@@ -1,8 +1,6 @@
 package coordinator
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -31,17 +29,18 @@ func (r WriteRequest) newConditions() *wire.Conditions {
 	return &wire.Conditions{ETags: r.IfMatchAny, ModifiedBeforeMs: r.IfModifiedBeforeMs}
 }
 
-// checkUnmodified checks IfModifiedBeforeMs. o has markers for its expired values, and a read of it shows a.
-func checkUnmodified(req WriteRequest, o causal.Object, a Response) error {
+// checkUnmodified checks IfModifiedBeforeMs. o has markers for its expired values, and a read of it
+// shows resp.
+func checkUnmodified(req WriteRequest, o causal.Object, resp Response) error {
 	if req.IfModifiedBeforeMs == 0 {
 		return nil
 	}
-	changedMs := lastChangeMs(o, a)
+	changedMs := lastChangeMs(o, resp)
 	if changedMs < req.IfModifiedBeforeMs {
 		return nil
 	}
 	event := "changed"
-	if !a.Found() {
+	if !resp.Found() {
 		event = "deleted, or has expired,"
 	}
 	at := time.UnixMilli(int64(changedMs)).UTC().Format(time.RFC3339)
@@ -49,9 +48,9 @@ func checkUnmodified(req WriteRequest, o causal.Object, a Response) error {
 }
 
 // lastChangeMs returns the time of the key's value, delete or expiry. It is 0 if the key has no versions.
-func lastChangeMs(o causal.Object, a Response) (ms uint64) {
-	if a.Found() {
-		return a.Newest().TimeMs // as in Last-Modified
+func lastChangeMs(o causal.Object, resp Response) (ms uint64) {
+	if resp.Found() {
+		return resp.Newest().TimeMs // as in Last-Modified
 	}
 	for _, v := range o.Versions {
 		ms = max(ms, v.TimeMs)
@@ -62,42 +61,37 @@ func lastChangeMs(o causal.Object, a Response) (ms uint64) {
 	return ms
 }
 
-// narrowConditions replaces the new conditions of a request by ones that release 0.4 knows. It reads the
-// key, checks them, and requires the state that it has read. If they fail, refusal says why.
-func (c *Coordinator) narrowConditions(ctx context.Context, p plan, req *WriteRequest) (refusal, err error) {
-	o, err := c.read(ctx, p)
+// narrowConditions replaces the conditions that release 0.4 does not know by ones that it does. It reads
+// the key and checks the conditions here. The write then requires the state that was read.
+func (w *write) narrowConditions() error {
+	c, p := w.c, w.p
+	o, err := c.read(w.ctx, p)
 	if err != nil {
-		return nil, AsError(err)
+		return AsError(err)
 	}
-	a, o, err := c.show(ctx, conflict.PathRead, p, o, false)
+	shown, o, err := c.show(w.ctx, conflict.PathRead, p, o, false)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	o = p.visible(o).Without(a.Deferred)
-	refusal = checkConditions(p, *req, o, a)
-	req.IfMatchAny, req.IfModifiedBeforeMs = nil, 0
+	conditionErr := checkConditions(p, w.WriteRequest, p.visible(o).Without(shown.Deferred), shown)
+	w.IfMatchAny = nil
+	w.IfModifiedBeforeMs = 0
 	switch {
-	case refusal == nil && a.Found():
-		req.IfMatch = a.ETag
-	case refusal == nil:
-		req.IfNoneMatch = true
-	case req.IdempotencyKey == "":
-		return refusal, refusal
+	case conditionErr == nil && shown.Found():
+		w.IfMatch = shown.ETag
+	case conditionErr == nil:
+		w.IfNoneMatch = true
+	case w.IdempotencyKey == "":
+		return conditionErr
 	default:
-		// The change may be an earlier attempt of this request, which the queue answers as a replay. Any
-		// other request fails there, because a key cannot both have a value and have none.
-		req.IfMatch, req.IfNoneMatch = "*", true
+		// The key may have been changed by an earlier attempt of this request. Only the queue can tell,
+		// and it looks for a receipt before it checks a condition. So send a condition that always fails:
+		// the key must both have a value and have none. No message of release 0.4 says this more directly.
+		w.IfMatch = "*"
+		w.IfNoneMatch = true
+		w.conditionErr = conditionErr
 	}
-	return refusal, nil
-}
-
-// explain returns the error for the client of a write that has failed with err.
-func (ch change) explain(err error) error {
-	e, ok := errors.AsType[*problem.Error](err)
-	if ok && e.Code == problem.PreconditionFailed && ch.refusal != nil {
-		return ch.refusal
-	}
-	return err
+	return nil
 }
 
 // refusedByOldRelease turns the error of a node that cannot decode a forwarded write into a refusal, so that

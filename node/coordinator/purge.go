@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/problem"
@@ -30,13 +31,14 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 	// The proposal of an undecided conditional write has the key's values, and could bring them back.
 	// A round completes or cancels it. Only with all primaries does that remove every copy.
 	if c.settings.Format4.Active() {
-		err := c.requestCompletion(ctx, replica.Ref(p.view, p.target, ""))
+		err := c.proposer.requestCompletion(ctx, replica.Ref(p.view, p.target, ""))
 		if err != nil && p.w >= min(p.keyspace.N, p.owners) {
 			detail := "a purge needs all primaries of the key, unless r and w are lower: " + err.Error()
 			return &problem.Error{Code: problem.QuorumUnmet, Detail: detail, Retryable: true}
 		}
 	}
-	// A concurrent write has the old value as its base, and keeps the log from being dropped.
+	// A concurrent write has the old value as its base, and keeps the log from being dropped. So erase the
+	// key until a read finds only markers.
 	for purges := 0; ; purges++ {
 		o, err := c.read(ctx, p)
 		switch {
@@ -51,7 +53,7 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 			o = o.Traced()
 		}
 		o = o.Erase(uint64(c.settings.Timestamp().UnixMilli()))
-		w := c.newWrite(ctx, &p, nil)
+		w := c.newQuorumWrite(ctx, &p, nil)
 		w.start(p.generation, replica.Written{Object: o}.Message(p.target, p.durability()))
 		if err := w.wait(); err != nil {
 			return AsError(err)
@@ -60,5 +62,5 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 }
 
 func isErased(o causal.Object) bool {
-	return !slices.ContainsFunc(slices.Concat(o.Versions, o.DecodePast().Past), func(v causal.Version) bool { return !v.Expired })
+	return slicesx.All(slices.Concat(o.Versions, o.DecodePast().Past), func(v causal.Version) bool { return v.Expired })
 }

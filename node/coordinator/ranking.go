@@ -37,10 +37,10 @@ func (s *replicaStats) record(sample time.Duration) {
 	}
 }
 
-func (c *Coordinator) statsOf(node string) *replicaStats {
-	s, ok := c.replicaStats.Load(node)
+func (ps *peerCalls) statsOf(node string) *replicaStats {
+	s, ok := ps.stats.Load(node)
 	if !ok {
-		s, _ = c.replicaStats.LoadOrStore(node, new(replicaStats))
+		s, _ = ps.stats.LoadOrStore(node, new(replicaStats))
 	}
 	return s.(*replicaStats)
 }
@@ -51,35 +51,39 @@ func (c *Coordinator) statsOf(node string) *replicaStats {
 // Nodes whose average reply would be overdue come last. The rest are ordered by proximity, then by
 // reads in flight, and ties rotate with turn. A slow node cannot raise the limit that it is measured
 // against, as long as a quorum exists without it.
-func (c *Coordinator) rankForRead(primaries []string, need int, turn uint64) (ranked []string, overdue time.Duration) {
+func (ps *peerCalls) rankForRead(primaries []string, need int, turn uint64) (ranked []string, overdue time.Duration) {
 	type candidate struct {
 		node     string
 		latency  time.Duration
 		farness  int
 		inflight int64
 	}
-	candidates, latencies := make([]candidate, 0, 8), make([]time.Duration, 0, 8)
+	candidates := make([]candidate, 0, 8)
+	latencies := make([]time.Duration, 0, 8)
 	for _, node := range primaries {
-		if node == c.settings.Self {
+		if node == ps.self {
 			latencies = append(latencies, 0)
 			continue
 		}
-		s := c.statsOf(node)
+		s := ps.statsOf(node)
 		latency := time.Duration(s.latency.Load())
 		if latency == 0 {
-			latency = c.settings.Members.Distance(node)
+			latency = ps.members.Distance(node)
 		}
-		candidates = append(candidates, candidate{node, latency, c.settings.Members.Farness(node), s.inflight.Load()})
+		candidates = append(candidates, candidate{node, latency, ps.members.Farness(node), s.inflight.Load()})
 		latencies = append(latencies, latency)
 	}
 	slices.Sort(latencies)
-	overdue = max(overdueFactor*latencies[min(max(need, 1), len(latencies))-1], minOverdue)
+	// The fastest possible quorum is as slow as its slowest node.
+	quorumSize := min(max(need, 1), len(latencies))
+	overdue = max(overdueFactor*latencies[quorumSize-1], minOverdue)
 	if n := uint64(len(candidates)); n > 1 {
+		// Rotate the candidates. The sort is stable, so equal ones take turns.
 		candidates = append(candidates, candidates[:turn%n]...)[turn%n:]
 	}
 	slices.SortStableFunc(candidates, func(a, b candidate) int {
 		return cmp.Or(
-			cmp.Compare(max(a.latency, overdue), max(b.latency, overdue)),
+			cmp.Compare(max(a.latency, overdue), max(b.latency, overdue)), // equal unless one would be overdue
 			cmp.Compare(a.farness, b.farness),
 			cmp.Compare(a.inflight, b.inflight),
 		)
@@ -89,10 +93,10 @@ func (c *Coordinator) rankForRead(primaries []string, need int, turn uint64) (ra
 		ranked = append(ranked, r.node)
 	}
 	if len(ranked) < len(primaries) {
-		ranked = append(ranked, c.settings.Self) // the read takes this copy directly, unless it is incomplete
+		ranked = append(ranked, ps.self) // the read takes this copy directly, unless it is incomplete
 	}
 	if overdue > baseHedgeDelay {
-		overdue = min(overdue, c.hedgeDelay(primaries...))
+		overdue = min(overdue, ps.hedgeDelay(primaries...))
 	}
 	return ranked, overdue
 }

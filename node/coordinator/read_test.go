@@ -127,7 +127,7 @@ func checkRead(t *testing.T, s *readCluster, p *plan, minimal bool) {
 		if node == "n1" || s.messages[node] > 0 {
 			asked[o.Hash()] = true
 		}
-		if n := c.statsOf(node).inflight.Load(); n != 0 {
+		if n := c.peers.statsOf(node).inflight.Load(); n != 0 {
 			t.Fatalf("%d reads of %s remain in flight", n, node)
 		}
 	}
@@ -193,10 +193,10 @@ func TestReadsAvoidSlowReplica(t *testing.T) {
 func TestRankingPrefersIdleReplicas(t *testing.T) {
 	c := (&fakeCluster{}).coordinator()
 	defer c.Close()
-	c.statsOf("n2").inflight.Add(2)
-	c.statsOf("n3").inflight.Add(1)
+	c.peers.statsOf("n2").inflight.Add(2)
+	c.peers.statsOf("n3").inflight.Add(1)
 	for turn := range uint64(4) {
-		if got, _ := c.rankForRead([]string{"n3", "n1", "n2", "n4"}, 2, turn); fmt.Sprint(got) != "[n4 n3 n2 n1]" {
+		if got, _ := c.peers.rankForRead([]string{"n3", "n1", "n2", "n4"}, 2, turn); fmt.Sprint(got) != "[n4 n3 n2 n1]" {
 			t.Errorf("turn %d: got %v", turn, got)
 		}
 	}

@@ -8,7 +8,8 @@ import "slices"
 // read with R + W <= N, which may miss writes anyway, once the disk has all reachable data.
 func (c *Coordinator) localRecovering(p *plan) bool {
 	local := c.settings.Local.KeyCompleteness(p.target)
-	if p.sloppy && !p.localR && p.r+p.keyspace.W <= p.keyspace.N && !slices.ContainsFunc(local.MissingSources, c.settings.Members.Reachable) {
+	mayMissWrites := p.sloppy && !p.localR && p.r+p.keyspace.W <= p.keyspace.N
+	if mayMissWrites && !slices.ContainsFunc(local.MissingSources, c.settings.Members.Reachable) {
 		local.MissingSources = nil
 	}
 	return !local.Complete()

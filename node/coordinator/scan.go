@@ -1,5 +1,17 @@
 package coordinator
 
+// Keys are spread over the ring by their hashes, so any member may have the next key in byte order. A scan
+// asks all members for their next keys, each with the hash of its object, and merges the replies.
+//
+// Invariants:
+//
+//   - A scan needs replies from R owners of every partition, so it sees each key as a read would.
+//   - It returns only the range of keys that all replies cover. Beyond the end of one reply, a key that is
+//     missing from it says nothing.
+//
+// Example: n1 replies a, c, d and has more. n2 replies a, b, c, e. The scan ends at d. With R=2 and these two
+// owners, a and c are live, and b and d must be read, because the replicas differ.
+
 import (
 	"bytes"
 	"cmp"
@@ -8,7 +20,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
@@ -83,9 +97,19 @@ type placements struct {
 	samples  []ring.Partition
 }
 
+// keyScanner asks all members for their keys, for listings of keys and of conflicts. It is safe for
+// concurrent use.
+type keyScanner struct {
+	peers  *peerCalls
+	work   *workGroup
+	expiry ExpiryClock
+	// placementCache is for the keyspace of the latest scan.
+	placementCache atomic.Pointer[placements]
+}
+
 // placements returns the distinct placements of the plan's keyspace.
-func (c *Coordinator) placements(p plan) []placement {
-	known := c.placementCache.Load()
+func (sc *keyScanner) placements(p plan) []placement {
+	known := sc.placementCache.Load()
 	if known == nil || known.view != p.view || known.keyspace != p.keyspace.ID() {
 		known = &placements{view: p.view, keyspace: p.keyspace.ID()}
 		seen := make(map[string]bool)
@@ -100,7 +124,7 @@ func (c *Coordinator) placements(p plan) []placement {
 				known.samples = append(known.samples, i)
 			}
 		}
-		c.placementCache.Store(known)
+		sc.placementCache.Store(known)
 	}
 	all := make([]placement, len(known.samples))
 	for i, at := range known.samples {
@@ -136,44 +160,46 @@ type memberKeys struct {
 	err        error
 }
 
-// scanKeys asks every member for its next keys, and returns the range that all replies cover. It
+// scan asks every member for its next keys, and returns the range that all replies cover. It
 // needs R replicas of every partition.
-func (c *Coordinator) scanKeys(ctx context.Context, p plan, s scanRequest) (scanResult, error) {
+func (sc *keyScanner) scan(ctx context.Context, p plan, s scanRequest) (scanResult, error) {
 	m := &wire.Keys{
 		Keyspace: p.keyspace.Name, KeyspaceID: p.keyspace.ID(), Prefix: s.prefix, After: s.after, Siblings: s.siblings,
 		Limit: keysPerMember(s.limit+1, p.keyspace.N, len(p.list)),
 	}
 	replies := make(chan *memberKeys, len(p.list))
 	for _, id := range p.list {
-		if !c.spawn(func() { replies <- c.keysOf(ctx, id, m) }) {
+		if !sc.work.spawn(func() { replies <- sc.keysOf(ctx, id, m) }) {
 			return scanResult{}, stopping()
 		}
 	}
-	all, answered := c.placements(p), make(scanReplies)
+	all := sc.placements(p)
+	answered := make(scanReplies)
 	var failures []quorum.Failure
 	covered := false
-	for open := len(p.list); open > 0 && (s.all || !covered); open-- {
+wait:
+	for outstanding := len(p.list); outstanding > 0 && (s.all || !covered); outstanding-- {
 		select {
-		case a := <-replies:
-			if a.err != nil {
-				failures = append(failures, quorum.Failure{Node: a.node, Err: a.err})
+		case member := <-replies:
+			if member.err != nil {
+				failures = append(failures, quorum.Failure{Node: member.node, Err: member.err})
 				continue
 			}
-			if a.recovering {
-				failures = append(failures, quorum.Failure{Node: a.node, Err: errRecovering})
+			if member.recovering {
+				failures = append(failures, quorum.Failure{Node: member.node, Err: errRecovering})
 			}
-			answered[a.node] = a
+			answered[member.node] = member
 			covered = answered.check(all, nil) == nil
 		case <-ctx.Done():
 			failures = append(failures, quorum.Failure{Node: "deadline", Err: ctx.Err()})
-			open = 1
+			break wait
 		}
 	}
 	if err := answered.check(all, failures); err != nil {
 		return scanResult{}, err
 	}
 	out := mergeScans(p, answered)
-	out.unanswered = slices.DeleteFunc(slices.Clone(p.list), func(id string) bool { return answered[id] != nil })
+	out.unanswered = slicesx.Filter(p.list, func(id string) bool { return answered[id] == nil })
 	return out, nil
 }
 
@@ -188,18 +214,21 @@ func keysPerMember(limit, n, members int) int {
 
 // keysOf asks one member for its next keys. It falls back to legacyKeysOf if the member cannot
 // answer wire.Keys.
-func (c *Coordinator) keysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
-	l, err := peer.As[*wire.KeysReply](c.call(ctx, node, m))
-	if e, ok := errors.AsType[*problem.Error](err); ok && peer.Answered(err) && (peer.Unsupported(err) || e.Code == problem.NotReady) {
-		return c.legacyKeysOf(ctx, node, m)
+func (sc *keyScanner) keysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
+	reply, err := peer.As[*wire.KeysReply](sc.peers.call(ctx, node, m))
+	e, ok := errors.AsType[*problem.Error](err)
+	lacksIndex := ok && peer.Answered(err) && (peer.Unsupported(err) || e.Code == problem.NotReady)
+	if lacksIndex {
+		return sc.legacyKeysOf(ctx, node, m)
 	}
 	out := &memberKeys{node: node, err: err}
 	if err != nil {
 		return out
 	}
-	out.keys, out.recovering = l.Keys, l.Unsure
-	if l.More {
-		out.end = l.Keys[len(l.Keys)-1].Key
+	out.keys = reply.Keys
+	out.recovering = reply.Unsure
+	if reply.More {
+		out.end = reply.Keys[len(reply.Keys)-1].Key
 	}
 	return out
 }
@@ -208,16 +237,16 @@ func (c *Coordinator) keysOf(ctx context.Context, node string, m *wire.Keys) *me
 const minLegacyListLimit = 250
 
 // legacyKeysOf asks a member that has no key index, or is still building it.
-func (c *Coordinator) legacyKeysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
+func (sc *keyScanner) legacyKeysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
 	out := &memberKeys{node: node}
-	l, err := peer.As[*wire.ListReply](c.call(ctx, node, &wire.List{
+	reply, err := peer.As[*wire.ListReply](sc.peers.call(ctx, node, &wire.List{
 		Keyspace: m.Keyspace, KeyspaceID: m.KeyspaceID, Prefix: m.Prefix, After: m.After, Limit: max(m.Limit, minLegacyListLimit), Conflicts: m.Siblings,
 	}))
 	out.err = err
 	if err != nil {
 		return out
 	}
-	for _, e := range l.Entries {
+	for _, e := range reply.Entries {
 		k := wire.ListedKey{Key: e.Key, Siblings: m.Siblings}
 		if !m.Siblings {
 			o, err := causal.DecodeObject(e.Object)
@@ -225,15 +254,15 @@ func (c *Coordinator) legacyKeysOf(ctx context.Context, node string, m *wire.Key
 				out.err = err
 				return out
 			}
-			if !o.Expire(c.settings.Expiry.ExpiryMs()).HasValue() {
+			if !o.Expire(sc.expiry.ExpiryMs()).HasValue() {
 				continue
 			}
 			k.Siblings = len(o.Versions) > 1
 		}
 		out.keys = append(out.keys, k)
 	}
-	if n := len(l.Entries); l.More && n > 0 {
-		out.end = l.Entries[n-1].Key
+	if n := len(reply.Entries); reply.More && n > 0 {
+		out.end = reply.Entries[n-1].Key
 	}
 	return out
 }
@@ -241,9 +270,9 @@ func (c *Coordinator) legacyKeysOf(ctx context.Context, node string, m *wire.Key
 // mergeScans combines the replies in the range that all of them cover.
 func mergeScans(p plan, answered scanReplies) scanResult {
 	var out scanResult
-	for _, a := range answered {
-		if a.end != nil && (out.end == nil || bytes.Compare(a.end, out.end) < 0) {
-			out.end = a.end
+	for _, member := range answered {
+		if member.end != nil && (out.end == nil || bytes.Compare(member.end, out.end) < 0) {
+			out.end = member.end
 		}
 	}
 	type held struct {
@@ -251,8 +280,8 @@ func mergeScans(p plan, answered scanReplies) scanResult {
 		by string
 	}
 	var all []held
-	for id, a := range answered {
-		for _, k := range a.keys {
+	for id, member := range answered {
+		for _, k := range member.keys {
 			if out.end != nil && bytes.Compare(k.Key, out.end) > 0 {
 				break
 			}
@@ -260,6 +289,7 @@ func mergeScans(p plan, answered scanReplies) scanResult {
 		}
 	}
 	slices.SortFunc(all, func(a, b held) int { return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.by, b.by)) })
+	// Each run all[from:to] has the members that have listed one key.
 	for from, to := 0, 1; from < len(all); to++ {
 		if to < len(all) && bytes.Equal(all[to].Key, all[from].Key) {
 			continue

@@ -89,8 +89,8 @@ func TestKeysOfEarlierReleases(t *testing.T) {
 	c := s.coordinator()
 	defer c.Close()
 	e := &legacyMember{fakeCluster: s}
-	c.settings.Transport = e
-	got := c.keysOf(t.Context(), "n2", &wire.Keys{Limit: 2})
+	c.peers.transport = e
+	got := c.scanner.keysOf(t.Context(), "n2", &wire.Keys{Limit: 2})
 	want := []wire.ListedKey{{Key: []byte("alive")}, {Key: []byte("both"), Siblings: true}}
 	if got.err != nil || fmt.Sprint(got.keys) != fmt.Sprint(want) || string(got.end) != "deleted" || !slices.Equal(e.asked, []int{minLegacyListLimit}) {
 		t.Errorf("got %+v with list limits %d, want %+v ending at the deleted key", got, e.asked, want)

@@ -11,41 +11,59 @@ import (
 // replaced.
 func timerNow() time.Time { return time.Now() }
 
-// scheduler calls fanout.check when it is due. All fanouts share one timer. Most of them finish
-// before their first check. A fanout's lock is taken before the scheduler's.
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// scheduled is a fanout or a peerCall.
+type scheduled interface {
+	// check handles the passing of time. It must not block, and may still be called once after
+	// scheduler.remove.
+	check()
+}
+
+// scheduler checks unanswered requests when they are due. Most requests end before their first check, so
+// they share one timer instead of starting and stopping their own. The lock of a request is taken before
+// the scheduler's.
 type scheduler struct {
 	mu struct {
 		sync.Mutex
-		queue fanoutHeap
+		queue slotHeap
 		timer *time.Timer
 		// firesAt is no later than the first check. It is zero while the timer is idle.
 		firesAt time.Time
 	}
 }
 
-// schedulerSlot is the position of a fanout in the scheduler.
+// schedulerSlot is the place of a request in the scheduler. It is a field of its owner, so that scheduling
+// does not allocate.
 type schedulerSlot struct {
+	owner  scheduled
 	due    time.Time
 	index  int
 	queued bool
 }
 
-// add schedules a fanout that is not in the queue.
-func (s *scheduler) add(f *fanout, due time.Time) {
+// add schedules one check for a slot that is not in the queue.
+func (s *scheduler) add(slot *schedulerSlot, due time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.slot.due = due
-	heap.Push(&s.mu.queue, f)
+	slot.due = due
+	heap.Push(&s.mu.queue, slot)
 	if s.mu.firesAt.IsZero() || due.Before(s.mu.firesAt) {
 		s.setTimerLocked(due)
 	}
 }
 
-func (s *scheduler) remove(f *fanout) {
+// remove cancels the check of a slot, if one is scheduled.
+func (s *scheduler) remove(slot *schedulerSlot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f.slot.queued {
-		heap.Remove(&s.mu.queue, f.slot.index)
+	if slot.queued {
+		heap.Remove(&s.mu.queue, slot.index)
 	}
 	// Stop a timer that is about to fire with nothing to do. A read's first check is due within
 	// milliseconds, so a lightly loaded node would otherwise wake up after every read.
@@ -55,7 +73,7 @@ func (s *scheduler) remove(f *fanout) {
 	}
 }
 
-// stop must be called after all fanouts have finished.
+// stop must be called after all requests have ended.
 func (s *scheduler) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,42 +92,45 @@ func (s *scheduler) setTimerLocked(at time.Time) {
 }
 
 func (s *scheduler) fire() {
-	var due []*fanout
+	var due []scheduled
 	s.mu.Lock()
-	for now := timerNow(); len(s.mu.queue) > 0 && !s.mu.queue[0].slot.due.After(now); {
-		due = append(due, heap.Pop(&s.mu.queue).(*fanout))
+	now := timerNow()
+	for len(s.mu.queue) > 0 && !s.mu.queue[0].due.After(now) {
+		due = append(due, heap.Pop(&s.mu.queue).(*schedulerSlot).owner)
 	}
-	s.mu.firesAt = (time.Time{})
+	s.mu.firesAt = time.Time{}
 	if len(s.mu.queue) > 0 {
-		s.setTimerLocked(s.mu.queue[0].slot.due)
+		s.setTimerLocked(s.mu.queue[0].due)
 	}
 	s.mu.Unlock()
-	for _, f := range due {
-		f.check()
+	// The checks run without the lock, because they schedule the next ones.
+	for _, request := range due {
+		request.check()
 	}
 }
 
-// fanoutHeap implements heap.Interface, ordered by the time of the next check.
-type fanoutHeap []*fanout
+// slotHeap implements heap.Interface, ordered by the time of the next check.
+type slotHeap []*schedulerSlot
 
-func (h fanoutHeap) Len() int           { return len(h) }
-func (h fanoutHeap) Less(i, j int) bool { return h[i].slot.due.Before(h[j].slot.due) }
+func (h slotHeap) Len() int           { return len(h) }
+func (h slotHeap) Less(i, j int) bool { return h[i].due.Before(h[j].due) }
 
-func (h fanoutHeap) Swap(i, j int) {
+func (h slotHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].slot.index, h[j].slot.index = i, j
+	h[i].index, h[j].index = i, j
 }
 
-func (h *fanoutHeap) Push(x any) {
-	f := x.(*fanout)
-	f.slot.index, f.slot.queued = len(*h), true
-	*h = append(*h, f)
+func (h *slotHeap) Push(x any) {
+	slot := x.(*schedulerSlot)
+	slot.index = len(*h)
+	slot.queued = true
+	*h = append(*h, slot)
 }
 
-func (h *fanoutHeap) Pop() any {
+func (h *slotHeap) Pop() any {
 	last := len(*h) - 1
-	f := (*h)[last]
-	f.slot.queued = false
+	slot := (*h)[last]
+	slot.queued = false
 	*h = slices.Delete(*h, last, last+1)
-	return f
+	return slot
 }

@@ -10,8 +10,8 @@ import (
 	"dynamo/node/problem"
 )
 
-// Snapshot is a key that was read in order to look at its history, or to correct it. It holds up no
-// membership change, however long it is used. It is not safe for concurrent use.
+// Snapshot is a key that was read in order to look at its history, or to correct it. It does not delay
+// membership changes, however long it is used. It is not safe for concurrent use.
 type Snapshot struct {
 	// Object has markers in place of the values that have expired by NowMs.
 	Object causal.Object
@@ -23,7 +23,8 @@ type Snapshot struct {
 	c       *Coordinator
 	p       plan
 	request ReadRequest
-	stored  causal.Object
+	// stored is the object as the replicas have it, without the markers of Object.
+	stored causal.Object
 }
 
 // ReadSnapshot reads a key of a keyspace with ancestors. The result is valid until ctx ends.
@@ -69,25 +70,27 @@ func (s *Snapshot) Bindings() []cluster.Binding { return s.p.view.Bindings(s.p.k
 // Current returns what a read shows, without a context. It removes the siblings that the read leaves
 // out from s.Object.
 func (s *Snapshot) Current(ctx context.Context) (Response, error) {
-	a, o, err := s.c.show(ctx, conflict.PathConflicts, s.p, s.stored, false)
+	resp, o, err := s.c.show(ctx, conflict.PathConflicts, s.p, s.stored, false)
 	if err == nil {
-		s.stored, s.Object = o, s.p.visible(o).Without(a.Deferred)
+		s.stored = o
+		s.Object = s.p.visible(o).Without(resp.Deferred)
 	}
-	return a, err
+	return resp, err
 }
 
 // Show applies the keyspace's policy to the siblings of an earlier state. With raw, it does not merge them.
 func (s *Snapshot) Show(ctx context.Context, o causal.Object, raw bool) (Response, error) {
 	p := s.p
-	p.nowMs = 0 // o has its markers
-	a := s.c.visibleState(ctx, conflict.PathConflicts, p, o, raw)
-	a.ETag, a.ExpiresInMs = "", 0
-	if a.MergeInterrupted() {
+	p.nowMs = 0 // nothing has expired at time 0, and o already has the expiry markers of its own time
+	resp := s.c.visibleState(ctx, conflict.PathConflicts, p, o, raw)
+	resp.ETag = ""
+	resp.ExpiresInMs = 0
+	if resp.MergeInterrupted() {
 		return Response{}, stillMerging()
 	}
-	return a, nil
+	return resp, nil
 }
 
 // Go runs work that outlives its request. Close cancels the context and waits for f. Go reports false
 // after Close.
-func (c *Coordinator) Go(f func(context.Context)) bool { return c.spawn(func() { f(c.background) }) }
+func (c *Coordinator) Go(f func(context.Context)) bool { return c.work.spawn(func() { f(c.work.ctx) }) }

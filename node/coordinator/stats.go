@@ -75,17 +75,18 @@ func (s *mergeCounters) countInexact(reason string) {
 	}
 }
 
-func (s *mergeCounters) countRead(a Response) {
-	s.countInexact(a.Inexact)
-	if a.ResolverError == conflict.CodeHistoryMissing {
+func (s *mergeCounters) countRead(resp Response) {
+	s.countInexact(resp.Inexact)
+	if resp.ResolverError == conflict.CodeHistoryMissing {
 		s.historyMissing.Add(1)
 	}
-	if !a.Deferred.Empty() {
+	if !resp.Deferred.Empty() {
 		s.deferredReads.Add(1)
 	}
 }
 
-func (s *mergeCounters) countBatch(minted []causal.Version) {
+// countMinted counts the versions that a commit group has stored.
+func (s *mergeCounters) countMinted(minted []causal.Version) {
 	for i := range minted {
 		switch v := &minted[i]; {
 		case v.IsBundle():

@@ -1,13 +1,15 @@
 package coordinator
 
+// After a long network partition, a merge may have to replay millions of writes. The key must stay
+// writable meanwhile, so its queue runs the merge in steps. Each step is a commit group: it replays for a
+// while, and stores its progress as a checkpoint together with the waiting writes. replay/step.go explains
+// why that is exact. Entries that need the whole merged value are parked until the last step; see
+// keyQueues.drain.
+
 import (
-	"context"
 	"slices"
 	"time"
 )
-
-// A key's queue runs a long merge in steps, and stores waiting writes with each step; replay/step.go
-// explains why that is exact. Requests that need the whole merged value are parked until the last step.
 
 const (
 	// minStepTime is the time that a step works although writes are waiting. maxStepTime is the time after
@@ -16,30 +18,44 @@ const (
 	maxStepTime = 5 * time.Second
 )
 
-// needsWholeValue reports whether the request must wait for the end of a long merge, whatever its context.
-func (q *queued) needsWholeValue() bool {
-	return q.checkpoint || q.leftover || q.change.conditional() || q.p.voted || q.p.strict()
+// needsWholeValue reports whether the entry must wait for the end of a long merge, whatever its context.
+func (e *queueEntry) needsWholeValue() bool {
+	if e.task != taskWrite {
+		return true
+	}
+	return e.conditional() || e.p.voted || e.p.strict()
 }
 
-// anyCanRunInStep reports whether one of the requests can be stored with a step.
-func anyCanRunInStep(requests []*queued) bool {
-	return slices.ContainsFunc(requests, func(q *queued) bool { return !q.needsWholeValue() })
+// anyCanRunInStep reports whether one of the entries can be stored with a step.
+func anyCanRunInStep(entries []*queueEntry) bool {
+	return slices.ContainsFunc(entries, func(e *queueEntry) bool { return !e.needsWholeValue() })
 }
 
-// nextStep returns a request that has no client, and only continues a long merge.
-func nextStep(ctx context.Context, p plan) *queued {
-	return &queued{ctx: ctx, p: p, checkpoint: true, continuesMerge: true, done: make(chan struct{})}
+// hasEntryForStep reports whether an entry that waits in a queue can be stored with a step.
+func (qs *keyQueues) hasEntryForStep(id queueID) bool {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	return anyCanRunInStep(qs.mu.waiting[id])
 }
 
-// withoutAbandoned removes the parked requests for which nobody waits.
-func withoutAbandoned(parked []*queued) []*queued {
-	return slices.DeleteFunc(parked, func(q *queued) bool { return q.continuesMerge || q.ctx.Err() != nil })
+// nextStep returns an entry that only continues a long merge, in the queue and with the plan of previous.
+func (qs *keyQueues) nextStep(previous *queueEntry) *queueEntry {
+	return &queueEntry{
+		task:  taskMergeStep,
+		write: write{c: qs.c, ctx: qs.c.work.ctx, p: previous.p, hintFor: previous.hintFor},
+		done:  make(chan struct{}),
+	}
 }
 
-// stepTimer returns the function that ends the batch's step, for replay.Options.Pause.
-func (b *queueBatch) stepTimer(writes []*queued) func() bool {
-	now := b.c.settings.Now
-	id := b.p.queueID(b.hintFor)
+// withoutAbandoned removes the parked entries for which nobody waits.
+func withoutAbandoned(parked []*queueEntry) []*queueEntry {
+	return slices.DeleteFunc(parked, func(e *queueEntry) bool { return e.task == taskMergeStep || e.ctx.Err() != nil })
+}
+
+// stepTimer returns the function that tells a replay when to end the group's step, for replay.Options.Pause.
+func (g *commitGroup) stepTimer(entries []*queueEntry) func() bool {
+	now := g.c.settings.Now
+	id := g.p.queueID(g.hintFor)
 	began := now()
 	var replayBegan time.Time
 	return func() bool {
@@ -56,6 +72,6 @@ func (b *queueBatch) stepTimer(writes []*queued) func() bool {
 		case replayed < max(minStepTime, scanned):
 			return false
 		}
-		return anyCanRunInStep(writes) || b.c.queues.any(id, anyCanRunInStep)
+		return anyCanRunInStep(entries) || g.c.queues.hasEntryForStep(id)
 	}
 }

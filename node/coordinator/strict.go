@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
@@ -17,20 +16,20 @@ import (
 const strictFormat = 5
 
 // checkStrictValue refuses a value that the resolver cannot read, if the keyspace or the request asks for that.
-func (c *Coordinator) checkStrictValue(ctx context.Context, p plan, req WriteRequest) error {
-	isValue := !req.Operation || req.Base != nil
-	isChecked := p.keyspace.Strict || req.CheckValue
-	if !isChecked || !isValue || req.Value.Deleted {
+func (w *write) checkStrictValue() error {
+	c, p := w.c, &w.p
+	isChecked := p.keyspace.Strict || w.CheckValue
+	if !isChecked || !w.holdsValue() || w.Value.Deleted {
 		return nil
 	}
 	// A keyspace from the cluster file has the option although no request has activated the format.
 	// CheckValue needs no format, because only the node that receives a request acts on it.
 	if p.keyspace.Strict {
-		if err := c.settings.Format5.Activate(ctx); err != nil {
+		if err := c.settings.Format5.Activate(w.ctx); err != nil {
 			return err
 		}
 	}
-	err := c.settings.Merger.CheckValue(ctx, p.policy, req.Key, req.Value)
+	err := c.settings.Merger.CheckValue(w.ctx, p.policy, w.Key, w.Value)
 	failure, failed := errors.AsType[*conflict.Failure](err)
 	switch {
 	case !failed:
@@ -48,23 +47,23 @@ func (c *Coordinator) checkStrictValue(ctx context.Context, p plan, req WriteReq
 // needsAbsence reports whether a write is allowed only if the key has no value. Such a write runs in the
 // key's queue, after a quorum read. This node's copy alone could lack a value that was just acknowledged,
 // or that another node is storing now.
-func (c *Coordinator) needsAbsence(p plan, ch change) bool {
-	isPut := !ch.Operation && !ch.Value.Deleted
-	isBlind := ch.context.Kind == causal.TokenNone && !ch.conditional()
-	return p.keyspace.Strict && isPut && isBlind && c.settings.Merger.Exact(p.policy)
+func (w *write) needsAbsence() bool {
+	isPut := !w.Operation && !w.Value.Deleted
+	isBlind := w.clientContext.Kind == causal.TokenNone && !w.conditional()
+	return w.p.keyspace.Strict && isPut && isBlind && w.c.settings.Merger.Exact(w.p.policy)
 }
 
-// checkAbsence refuses a write that needs the key's absence, unless the value is its own first attempt.
-func (b *queueBatch) checkAbsence(q *queued) error {
-	if !q.change.createsOnly || !b.drafts.HasValue() {
+// checkAbsence refuses a write of kindCreate if the key has a value, unless that is from its own first attempt.
+func (g *commitGroup) checkAbsence(e *queueEntry) error {
+	if e.kind != kindCreate || !g.planner.HasValue() {
 		return nil
 	}
-	if q.replayed || q.write.IsRetry(b.p.visible(b.object), &clusterLog{c: b.c, ctx: b.ctx, p: b.p}) {
+	if e.replayed || e.plannerInput.IsRetry(g.p.visible(g.snapshot), g.versionLog()) {
 		return nil
 	}
 	return &problem.Error{
 		Code: problem.ContextRequired,
 		Detail: fmt.Sprintf("the key has a value, and keyspace %s is strict: read the key and send its X-Dynamo-Context with the write, or use If-Match",
-			b.p.keyspace.Name),
+			g.p.keyspace.Name),
 	}
 }

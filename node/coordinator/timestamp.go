@@ -2,29 +2,37 @@ package coordinator
 
 import (
 	"context"
+	"slices"
 
 	"dynamo/node/replica"
 )
 
-// futureTimestampRetry returns the write with which to retry after replica.ErrFutureTimestamp.
-func (c *Coordinator) futureTimestampRetry(ctx context.Context, p plan, w replica.Write) replica.Write {
+// futureTimestampRetry returns the update with which to retry after replica.ErrFutureTimestamp. That error
+// means that an lww key has a timestamp far in the future, so a write with the right time would lose.
+func (w *write) futureTimestampRetry(update replica.Write) replica.Write {
+	c, p := w.c, w.p
 	if !c.settings.ClockConfirmed() {
-		w.Future = replica.FutureFollow
-		return w
+		// This node's clock may be the wrong one, so continue from the key's timestamp.
+		update.Future = replica.FutureFollow
+		return update
 	}
-	// A forwarded write has the time of another node, whose clock may be the wrong one.
-	w.Future, w.Value.TimeMs = replica.FutureShift, uint64(c.settings.Timestamp().UnixMilli())
+	// A forwarded write has the time of another node, whose clock may be wrong.
+	update.Value.TimeMs = uint64(c.settings.Timestamp().UnixMilli())
+
+	// The key can return to the right time only if the write supersedes the versions of all primaries.
+	// Otherwise it stays in the future.
+	update.Future = replica.FutureShift
 	primaries := p.primaries()
-	for _, id := range primaries {
-		if id != c.settings.Self && !c.settings.Members.Reachable(id) {
-			return w
-		}
+	if slices.ContainsFunc(without(primaries, c.settings.Self), c.peers.unreachable) {
+		return update
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.hedgeDelay(primaries...))
+	ctx, cancel := context.WithTimeout(w.ctx, c.peers.hedgeDelay(primaries...))
 	defer cancel()
-	p.r, p.sets, p.localR, p.sloppy = len(primaries), nil, false, false
+	p.setReadQuorum(len(primaries))
+	p.sloppy = false
 	if o, err := c.read(ctx, p); err == nil {
-		w.Future, w.Fetched = replica.FutureReset, w.Fetched.Join(o)
+		update.Future = replica.FutureReset
+		update.Fetched = update.Fetched.Join(o)
 	}
-	return w
+	return update
 }

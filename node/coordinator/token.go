@@ -38,6 +38,8 @@ func (c *Coordinator) encodeToken(p plan, t causal.Token, o causal.Object) strin
 	} else if t.Seen.IsZero() {
 		return ""
 	}
+	// A context that is too large loses actors, but keeps those of the current siblings. A write
+	// with it may then leave a sibling that it could have replaced, but never replaces too much.
 	if whole := t.Seen.Context; causal.SizeOf(causal.Object{Context: whole}) > contextBytes {
 		t.Seen = t.Seen.Within(contextBytes, o.Live().Union(t.Heads))
 		t.Partial = t.Partial || len(t.Seen.Context) < len(whole)

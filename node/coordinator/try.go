@@ -29,7 +29,8 @@ func (c *Coordinator) TryStored(ctx context.Context, keyspace string, key []byte
 			MaxValueBytes: policy.MaxValueBytes, Remembers: policy.Remembers,
 		}
 	}
-	policy.Defers, policy.Brief = c.defers(p), c.storesCheckpoints(p)
+	policy.Defers = c.defers(p)
+	policy.Brief = c.storesCheckpoints(p)
 	res, err := c.settings.Merger.TryObject(ctx, policy, key, o)
 	return res, o.WithoutMarkers().Versions, err
 }

@@ -11,7 +11,8 @@ const maxOldActors = 3
 
 // preferredWriters returns the primaries, if any, that should write a key instead of this node:
 // those whose current incarnation has already written it, or else those with few old actors.
-func (c *Coordinator) preferredWriters(p plan) []string {
+func (w *write) preferredWriters() []string {
+	c, p := w.c, &w.p
 	if !c.settings.Restarted() || p.sets != nil {
 		return nil
 	}
@@ -19,7 +20,9 @@ func (c *Coordinator) preferredWriters(p plan) []string {
 	if seen == nil {
 		return nil
 	}
-	actors, writing := make(map[string]int), make(map[string]bool)
+	// For each node: its actors in the key's context, and whether its current incarnation is one of them.
+	actors := make(map[string]int)
+	writing := make(map[string]bool)
 	for _, s := range seen {
 		node := p.view.OwnerOf(s.Actor.Node)
 		actors[node]++

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
@@ -33,9 +34,9 @@ func TestCallEachEndsUnansweredCalls(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &fakeCluster{}
 				c := s.coordinator()
-				c.settings.Sender = silentSender{}
+				c.peers.sender = silentSender{}
 				results, began := make(chan peer.Result[wire.Message], 3), time.Now()
-				c.callEach([]string{"n2", "n3"}, &wire.Ping{}, tc.timeout, func(r peer.Result[wire.Message]) { results <- r })
+				c.peers.callEach([]string{"n2", "n3"}, &wire.Ping{}, tc.timeout, func(r peer.Result[wire.Message]) { results <- r })
 				c.Close()
 				if took := time.Since(began); len(results) != 2 || took > tc.latest {
 					t.Fatalf("got %d results after %v, want 2 within %v", len(results), took, tc.latest)
@@ -50,6 +51,39 @@ func TestCallEachEndsUnansweredCalls(t *testing.T) {
 					t.Errorf("got the overdue reports %v, want two for n3", s.timeouts)
 				}
 			})
+		})
+	}
+}
+
+// The second strike makes a node suspect, so it must come before the hedge delay ends, and no earlier than
+// planned. A call that is answered in time gets none.
+func TestCallReportsOverdueReplies(t *testing.T) {
+	const ms = time.Millisecond
+	for _, tc := range []struct {
+		hedgeDelay, replyAfter time.Duration
+		strikes                int
+	}{
+		{baseHedgeDelay, 99 * ms, 0},
+		{baseHedgeDelay, 101 * ms, 1},
+		{baseHedgeDelay, 199 * ms, 1},
+		{baseHedgeDelay, 201 * ms, 2},
+		{baseHedgeDelay, time.Minute, 2},
+		{1010 * ms, 403 * ms, 0},
+		{1010 * ms, 405 * ms, 1},
+		{1010 * ms, 809 * ms, 2},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &fakeCluster{answers: map[string]fakeReply{"n2": {after: tc.replyAfter}}}
+			c := s.coordinator()
+			_, err := c.peers.callWithDelay(t.Context(), "n2", &wire.Ping{}, tc.hedgeDelay)
+			assert.OK(t, err)
+			time.Sleep(time.Minute) // no strike may follow the reply
+			c.Close()
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if got := s.timeouts["n2"]; got != tc.strikes {
+				t.Errorf("hedge delay %v, reply after %v: got %d strikes, want %d", tc.hedgeDelay, tc.replyAfter, got, tc.strikes)
+			}
 		})
 	}
 }

@@ -1,0 +1,227 @@
+package coordinator
+
+// A batch of puts and deletes is stored with a few messages and syncs per node; see batch.go.
+//
+// Only a replica of a key can create its dots. For keys that this node does not store, it first asks
+// a primary to apply the writes and return the objects (mint.go), and then replicates those itself.
+// If these primaries replicated them, every pair of nodes would exchange a message.
+//
+// The batch takes only the simple case. Any write that needs more gets Result.Alone, and has stored
+// nothing. The caller then passes it to Write.
+//
+// Example: n1 gets a batch with the keys a and b. It is a primary of a, but not of b. It applies a itself,
+// and sends b in a Mint message to n2, which applies it and returns the object. n1 then sends each node one
+// message with all objects for it. That includes n2, whose acknowledgement means that b is on its disk.
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"dynamo/node/replica"
+	"dynamo/node/store"
+	"dynamo/node/wire"
+)
+
+// batchWrite is the state of one put or delete of a batch.
+type batchWrite struct {
+	write
+	// hasResult is set once the write has been applied, has failed, or turns out to be a no-op.
+	hasResult bool
+	result    Result
+	// written is nil unless the write has been applied.
+	written     *replica.Written
+	replication *quorumWrite
+}
+
+func (w *batchWrite) succeed(resp Response) {
+	w.hasResult = true
+	w.result = Result{Answer: resp}
+}
+
+func (w *batchWrite) fail(err error) {
+	w.hasResult = true
+	w.result = Result{Err: AsError(err)}
+}
+
+// batchWriter stores the writes of one batch.
+type batchWriter struct {
+	c   *Coordinator
+	ctx context.Context
+}
+
+// WriteMany puts or deletes several distinct keys. It leaves to Write the requests that need a hint,
+// a precondition check or the key's queue.
+func (c *Coordinator) WriteMany(ctx context.Context, reqs []WriteRequest) []Result {
+	generation, err := c.begin()
+	if err != nil {
+		return slices.Repeat([]Result{{Err: err}}, len(reqs))
+	}
+	defer c.end(generation)
+	defer c.observeForeground(c.settings.Now())
+
+	writes := make([]batchWrite, len(reqs))
+	batched := make([]*batchWrite, 0, len(reqs))
+	for i := range writes {
+		w := &writes[i]
+		w.write, err = c.accept(ctx, generation, reqs[i])
+		if err != nil {
+			w.fail(err)
+		} else if w.fitsBatch() {
+			batched = append(batched, w)
+		}
+	}
+	writer := batchWriter{c: c, ctx: ctx}
+	for _, chunk := range writer.split(writer.readDeleteContexts(batched)) {
+		writer.store(chunk)
+	}
+	results := make([]Result, len(reqs))
+	for i := range writes {
+		results[i] = writes[i].wait()
+	}
+	return results
+}
+
+// wait returns the result of the write, once W replicas have it if it was applied.
+func (w *batchWrite) wait() Result {
+	if !w.hasResult {
+		return Result{Alone: true}
+	}
+	result := w.result
+	if w.written != nil {
+		if err := w.replication.wait(); err != nil {
+			return Result{Err: AsError(err)}
+		}
+		result.Answer.Quorum = quorumScope(w.p.localW, w.replication.localQuorum)
+	}
+	return result
+}
+
+// fitsBatch reports whether the write may be stored together with others.
+func (w *write) fitsBatch() bool {
+	// A batch does not look for earlier attempts, which these writes need.
+	needsRetryCheck := w.keyed || (w.deletesCurrent() && w.IdempotencyKey != "")
+	if w.kind != kindDirect || w.ReturnValue || needsRetryCheck {
+		return false
+	}
+	// Hints cannot be batched. A write that needs one runs as a separate request, so that the client
+	// cannot submit writes faster than their hints are sent.
+	return len(w.p.fallbacks()) == 0 || !slices.ContainsFunc(w.p.primaries(), w.c.peers.unreachable)
+}
+
+// readDeleteContexts runs a quorum read for each delete that has no context, and gives the delete
+// the context of that read. It returns the writes that are ready to be stored.
+func (b batchWriter) readDeleteContexts(writes []*batchWrite) []*batchWrite {
+	c := b.c
+	plans := make([]*plan, len(writes))
+	for i, w := range writes {
+		if w.deletesCurrent() {
+			plans[i] = &w.p
+		}
+	}
+	// A read that hangs must leave time for the other writes.
+	ctx, cancel := context.WithTimeout(b.ctx, time.Until(c.deadline(b.ctx))/2)
+	defer cancel()
+	c.readMany(ctx, plans, func(i int, r *quorumRead) {
+		w, o := writes[i], r.result
+		switch err := w.setDeleteContext(ctx, o); {
+		case err != nil:
+			w.fail(err)
+		case len(o.Versions) == 0: // there is nothing to delete
+			w.succeed(w.response(outcome{token: w.Token}))
+		case !w.exact:
+			// The write may be sent to a primary, so it needs the encoded context, as an exact one has.
+			w.Token = c.encodeToken(w.p, w.clientContext, o)
+		}
+	})
+	// A delete whose read has failed still has no context, and is left to Write.
+	return slices.DeleteFunc(writes, func(w *batchWrite) bool { return w.hasResult || w.deletesCurrent() })
+}
+
+// chunkBytes is the size of the values in one chunk of a batch.
+const chunkBytes = 128 << 10
+
+// split divides the writes of a batch, so that the other replicas can store one chunk while this node
+// applies the next. Writes that another primary must apply are all in the last chunk, because they make
+// it wait for a round trip.
+func (b batchWriter) split(writes []*batchWrite) (chunks [][]*batchWrite) {
+	var local, remote []*batchWrite
+	size := 0
+	for _, w := range writes {
+		if !w.p.isPrimary(b.c.settings.Self) {
+			remote = append(remote, w)
+			continue
+		}
+		if size >= chunkBytes {
+			chunks = append(chunks, local)
+			local, size = nil, 0
+		}
+		local = append(local, w)
+		size += len(w.Value.Bytes)
+	}
+	return append(chunks, append(local, remote...))
+}
+
+// store has each write applied by one of its primaries, and starts its replication.
+func (b batchWriter) store(writes []*batchWrite) {
+	sender := b.c.newBatchSender(b.ctx)
+	// Hold back replication until all primaries have applied their writes, so that the messages can be
+	// combined. If a primary is slow, start sending after baseHedgeDelay.
+	defer time.AfterFunc(baseHedgeDelay, sender.start).Stop()
+	defer sender.start()
+	for _, w := range writes {
+		w.replication = b.c.newQuorumWrite(b.ctx, &w.p, sender)
+	}
+
+	local, remote := b.groupByPrimary(writes)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for node, all := range remote {
+		for group := range slices.Chunk(all, wire.MaxBatchItems) {
+			wg.Go(func() {
+				b.mintRemotely(node, group, sender.hedgeDelay(node))
+				replicateApplied(group)
+			})
+		}
+	}
+	for _, w := range local {
+		w.replication.expectLocalSync("")
+	}
+	b.mintLocally(local, func(err error) {
+		for _, w := range local {
+			w.replication.onLocalSync(err)
+		}
+	})
+	replicateApplied(local)
+}
+
+// replicateApplied starts the replication of those writes that have been applied.
+func replicateApplied(writes []*batchWrite) {
+	for _, w := range writes {
+		if w.written != nil {
+			m := wire.Apply{Target: w.p.target, Object: w.written.Bytes(), Buffered: w.p.durability() == store.Buffered}
+			w.replication.offerPartial(*w.written, m)
+			w.replication.start(w.p.generation, m)
+		}
+	}
+}
+
+// groupByPrimary chooses the node that applies each write: this one if possible, otherwise the
+// nearest primary. Ties go to the largest group, to save messages.
+func (b batchWriter) groupByPrimary(writes []*batchWrite) (local []*batchWrite, remote map[string][]*batchWrite) {
+	members := b.c.settings.Members
+	remote = make(map[string][]*batchWrite)
+	for _, w := range writes {
+		if w.p.isPrimary(b.c.settings.Self) {
+			local = append(local, w)
+			continue
+		}
+		node := slices.MinFunc(w.p.primaries(), func(x, y string) int {
+			return cmp.Or(cmp.Compare(members.Farness(x), members.Farness(y)), cmp.Compare(len(remote[y]), len(remote[x])))
+		})
+		remote[node] = append(remote[node], w)
+	}
+	return local, remote
+}

@@ -1,0 +1,123 @@
+package coordinator
+
+// Most puts and deletes are stored directly: any replica applies them under the key's lock, and keeps
+// concurrent versions as siblings. With exact merges, that is allowed only while a reader can merge the
+// siblings from the object alone. Otherwise the key is busy, and the write goes through its queue, which
+// merges it with the current value and stores the result.
+
+import (
+	"errors"
+
+	"dynamo/node/causal"
+	"dynamo/node/internal/merging/replay"
+	"dynamo/node/record"
+	"dynamo/node/replica"
+)
+
+// localWrite is a write that is ready to be applied to this node's copy.
+type localWrite struct {
+	replica.Write
+	// planned is zero unless the write is exact.
+	planned replay.Planned
+}
+
+// storeDirectly applies the write to this node's copy and replicates it. It fails with
+// replica.ErrContended if the key is busy. Nothing is stored then.
+func (w *write) storeDirectly() (outcome, error) {
+	local, err := w.planLocal()
+	if err != nil {
+		return outcome{}, err
+	}
+	written, localQuorum, err := w.c.storeAndReplicate(w.ctx, &w.p, local.Write)
+	if errors.Is(err, replica.ErrFutureTimestamp) {
+		written, localQuorum, err = w.c.storeAndReplicate(w.ctx, &w.p, w.futureTimestampRetry(local.Write))
+	}
+	if err != nil {
+		return outcome{}, err
+	}
+	out := w.outcomeOf(local.planned, written)
+	out.localQuorum = localQuorum
+	return out, nil
+}
+
+// planLocal returns the update of this node's copy for a write that is not bound for the queue. It fails
+// with replica.ErrContended if the key is busy.
+func (w *write) planLocal() (localWrite, error) {
+	update := replica.Write{Target: w.p.target, Policy: w.p.policy, HintFor: w.hintFor, Durability: w.p.durability()}
+	if w.keyed {
+		update.Receipts = []causal.Receipt{w.newReceipt()}
+	}
+	if w.exact {
+		return w.planExact(update)
+	}
+	update.Seen = w.clientContext.Seen
+	update.Fetched = w.fetched
+	update.Value = w.Value
+	return localWrite{Write: update}, nil
+}
+
+// planExact adds the version of an exact write to update. It plans on a snapshot of this node's copy and
+// holds no lock, because it may have to run the resolver or ask other nodes for logged versions.
+func (w *write) planExact(update replica.Write) (localWrite, error) {
+	snapshot, err := w.readLocalCopy()
+	if err != nil {
+		return localWrite{}, err
+	}
+	if w.needsQueue(snapshot) {
+		return localWrite{}, replica.ErrContended
+	}
+	visible := w.p.visible(snapshot)
+	var resolver replay.Resolver
+	if kind := w.clientContext.Kind; kind == causal.TokenMerged || kind == causal.TokenPlain {
+		// The client may have read a merged value. That is not stored, so the resolver must compute it
+		// again as the base of this write.
+		resolver = w.c.resolverFor(w.ctx, &w.p, visible)
+	}
+	planner := replay.NewPlanner(replay.New(visible, w.versionLog(), resolver), replay.Options{})
+	planned, err := planner.Put(w.replayWrite())
+	if err != nil {
+		// This node's copy does not suffice for the write. Treat the key as busy: the queue fetches
+		// missing versions, and only it may refuse a write.
+		return localWrite{}, replica.ErrContended
+	}
+	update.Batch = new(planner.Finish())
+	update.Batch.Snapshot = snapshot // without the expiry markers of visible, which must not be stored
+
+	// The replica checks again under the key's lock if the object has changed since the snapshot.
+	kept := *w
+	update.Contended = kept.needsQueue
+	return localWrite{Write: update, planned: planned}, nil
+}
+
+// readLocalCopy returns this node's replica of the key, or its hints if it is a fallback. A record that was
+// lost to disk damage is not an error.
+func (w *write) readLocalCopy() (causal.Object, error) {
+	o, err := w.c.settings.Local.Read(w.p.target, w.hintFor != "")
+	if errors.Is(err, record.ErrLost) {
+		return o, nil
+	}
+	return o, err
+}
+
+// needsQueue reports whether the key is busy: whether o, this node's copy, is such that the exact write
+// cannot be stored directly.
+func (w *write) needsQueue(o causal.Object) bool {
+	o = w.p.visible(o)
+	if w.deletesCurrent() {
+		// The delete has no context yet. It will replace all siblings, so their number does not matter.
+		return o.HasCheckpoint() || o.HasDeferred()
+	}
+	hasRoom := w.c.settings.Local.CheckRoom(w.p.policy, o.WithoutMarkers().Versions) == nil
+	return !hasRoom || replay.NeedsQueue(o, w.replayWrite(), w.c.settings.Limits.MaxSiblings)
+}
+
+// versionLog returns the key's earlier versions, as far as any reachable node has logged them.
+func (w *write) versionLog() *clusterLog { return &clusterLog{c: w.c, ctx: w.ctx, p: w.p} }
+
+// outcomeOf returns the outcome of a write that was stored directly.
+func (w *write) outcomeOf(planned replay.Planned, written replica.Written) outcome {
+	if w.exact {
+		return w.c.exactOutcome(w.p, planned, written)
+	}
+	return w.c.plainOutcome(w.p, written)
+}

@@ -1,0 +1,152 @@
+package coordinator
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/peer"
+	"dynamo/node/wire"
+)
+
+// maxStrikes is how often a peerCall is reported as overdue. Two reports make a silent node suspect.
+const maxStrikes = 2
+
+// peerCall is a request to one node that is not part of a fanout. It reports the node to the failure
+// detector while the reply is overdue, and when the call ends; see peers.go.
+//
+// A blocking call ends when Transport.Call returns. An asynchronous call has no goroutine and no context, so
+// the scheduler also ends it at its deadline or after Close.
+type peerCall struct {
+	peers      *peerCalls
+	node       string
+	sent       time.Time
+	hedgeDelay time.Duration
+	// async is nil for a blocking call.
+	async *asyncRequest
+	// slot belongs to the scheduler.
+	slot schedulerSlot
+
+	mu struct {
+		sync.Mutex
+		ended   bool
+		strikes int
+		pending peer.PendingCall
+	}
+}
+
+// asyncRequest is the state that the calls of one callEach share.
+type asyncRequest struct {
+	deadline time.Time
+	onResult func(peer.Result[wire.Message])
+}
+
+// call sends a request and waits for its reply.
+func (ps *peerCalls) call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+	return ps.callWithDelay(ctx, node, m, ps.hedgeDelay(node))
+}
+
+// callWithDelay is like call, but the caller chooses the delay after which the node counts as slow.
+func (ps *peerCalls) callWithDelay(ctx context.Context, node string, m wire.Message, hedgeDelay time.Duration) (wire.Message, error) {
+	call := ps.startCall(node, hedgeDelay, nil)
+	reply, err := ps.transport.Call(ctx, node, m)
+	call.OnReply(node, reply, err)
+	return reply, err
+}
+
+// callEach sends m to the nodes and does not wait. It calls onResult exactly once for each, at the latest
+// soon after the timeout or Close. onResult must not block, and may run concurrently.
+func (ps *peerCalls) callEach(nodes []string, m wire.Message, timeout time.Duration, onResult func(peer.Result[wire.Message])) {
+	request := &asyncRequest{deadline: timerNow().Add(timeout), onResult: onResult}
+	for _, node := range nodes {
+		if !ps.work.addBackground() {
+			onResult(peer.Result[wire.Message]{Node: node, Err: stopping()})
+			continue
+		}
+		call := ps.startCall(node, ps.hedgeDelay(node), request)
+		pending := ps.sender.Send(node, m, timeout, call) // may call OnReply at once
+		call.mu.Lock()
+		call.mu.pending = pending
+		if call.mu.ended {
+			pending.Cancel()
+		}
+		call.mu.Unlock()
+	}
+}
+
+// startCall starts the clock of a request that the caller is about to send.
+func (ps *peerCalls) startCall(node string, hedgeDelay time.Duration, async *asyncRequest) *peerCall {
+	call := &peerCall{peers: ps, node: node, sent: timerNow(), hedgeDelay: hedgeDelay, async: async}
+	call.slot.owner = call
+	firstCheck := call.sent.Add(strikeInterval(hedgeDelay))
+	if async != nil {
+		// An asynchronous call is checked at the same times as a write's fanout.
+		firstCheck = earlier(call.sent.Add(strikeInterval(baseHedgeDelay)), async.deadline)
+	}
+	ps.scheduler.add(&call.slot, firstCheck)
+	return call
+}
+
+// OnReply implements peer.ReplyHandler.
+func (call *peerCall) OnReply(_ string, m wire.Message, err error) {
+	call.mu.Lock()
+	defer call.mu.Unlock()
+	if !call.mu.ended {
+		call.endLocked(m, err)
+	}
+}
+
+func (call *peerCall) endLocked(m wire.Message, err error) {
+	call.mu.ended = true
+	call.peers.scheduler.remove(&call.slot)
+	call.peers.observeReply(call.node, err)
+	if call.async != nil {
+		call.async.onResult(peer.Result[wire.Message]{Node: call.node, Reply: m, Err: err})
+		call.peers.work.done()
+	}
+}
+
+// check implements scheduled.
+func (call *peerCall) check() {
+	call.mu.Lock()
+	defer call.mu.Unlock()
+	if call.mu.ended {
+		return
+	}
+	ps, now := call.peers, timerNow()
+	if err := call.expired(now); err != nil {
+		call.mu.pending.Cancel()
+		call.endLocked(nil, err)
+		return
+	}
+	if call.mu.strikes < maxStrikes && !now.Before(call.nextStrikeLocked()) {
+		call.mu.strikes++
+		ps.observe(call.node, cluster.ErrOverdue)
+	}
+	switch {
+	case call.async != nil:
+		// Nothing else tells the call about Close, so it polls.
+		ps.scheduler.add(&call.slot, earlier(now.Add(checkInterval), call.async.deadline))
+	case call.mu.strikes < maxStrikes:
+		ps.scheduler.add(&call.slot, call.nextStrikeLocked())
+	}
+}
+
+func (call *peerCall) nextStrikeLocked() time.Time {
+	return call.sent.Add(nextStrikeAfter(call.mu.strikes, call.hedgeDelay))
+}
+
+// expired returns the reason why an asynchronous call must end without a reply, or nil.
+func (call *peerCall) expired(now time.Time) error {
+	if call.async == nil {
+		return nil
+	}
+	if err := call.peers.work.ctx.Err(); err != nil {
+		return err
+	}
+	if !now.Before(call.async.deadline) {
+		return context.DeadlineExceeded
+	}
+	return nil
+}

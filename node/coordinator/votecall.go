@@ -1,0 +1,148 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/internal/model/paxos"
+	"dynamo/node/internal/model/quorum"
+	"dynamo/node/peer"
+	"dynamo/node/wire"
+)
+
+// voters returns the primaries of the key in each active ring.
+func (p *plan) voters() paxos.Voters {
+	if p.sets == nil {
+		return paxos.Voters{p.primaries()}
+	}
+	voters := make(paxos.Voters, len(p.sets))
+	for i, s := range p.sets {
+		voters[i] = s.nodes
+	}
+	return voters
+}
+
+// voteCall is one message of a round to the primaries of a key, with their replies so far. Unlike a fanout,
+// it never asks a fallback, and takes replies only while its owner waits in awaitUntil or awaitRest. It is
+// not safe for concurrent use.
+type voteCall struct {
+	peers   *peerCalls
+	voters  paxos.Voters
+	started time.Time
+	replies chan peer.Result[wire.Message]
+	// A node that was asked is in outstanding until its reply has been taken. A vote then goes into
+	// votes, and an error or a refusal into failures.
+	outstanding []string
+	votes       map[string]*wire.Vote
+	failures    []quorum.Failure
+	// onVote, if not nil, is called for each vote.
+	onVote func(node string, v *wire.Vote)
+}
+
+var errOutbid = errors.New("another node is deciding a write of this key")
+
+// callVoters sends m to the primaries. It leaves out those that seem to be down, unless a majority needs them.
+func (pr *proposer) callVoters(p *plan, m wire.Message, timeout time.Duration) *voteCall {
+	peers := pr.c.peers
+	nodes := p.primaries()
+	if p.voters().Majority(peers.members.Reachable) {
+		nodes = peers.reachable(nodes)
+	}
+	call := &voteCall{
+		peers: peers, voters: p.voters(), started: timerNow(), outstanding: slices.Clone(nodes),
+		replies: make(chan peer.Result[wire.Message], len(nodes)), votes: make(map[string]*wire.Vote),
+	}
+	peers.callEach(nodes, m, timeout, func(r peer.Result[wire.Message]) {
+		if v, ok := r.Reply.(*wire.Vote); ok && r.Err == nil && v.Refused != 0 {
+			// The node has promised a higher ballot. Raise this node's, so that its next round can win.
+			pr.nextBallot(v.Refused)
+			r.Err = errOutbid
+		}
+		call.replies <- r
+	})
+	return call
+}
+
+func (call *voteCall) add(r peer.Result[wire.Message]) {
+	call.outstanding = without(call.outstanding, r.Node)
+	if r.Err != nil {
+		call.failures = append(call.failures, quorum.Failure{Node: r.Node, Err: r.Err})
+		return
+	}
+	if v, ok := r.Reply.(*wire.Vote); ok {
+		call.votes[r.Node] = v
+		if call.onVote != nil {
+			call.onVote(r.Node, v)
+		}
+	}
+}
+
+// seemsDown reports whether a reply of the node is not worth waiting for. Every node gets one hedge delay,
+// because the failure detector may be wrong.
+func (call *voteCall) seemsDown(node string) bool {
+	return call.peers.unreachable(node) && timerNow().Sub(call.started) > call.peers.hedgeDelay(node)
+}
+
+// mayVote reports whether a node has voted or may still do so.
+func (call *voteCall) mayVote(node string) bool {
+	if call.votes[node] != nil {
+		return true
+	}
+	return slices.Contains(call.outstanding, node) && !call.seemsDown(node)
+}
+
+// awaitUntil takes replies until done is true, and runs the functions that arrive on events. It gives up and
+// reports false when ctx ends, or when the nodes that may still help are not a majority.
+func (call *voteCall) awaitUntil(ctx context.Context, done func() bool, mayHelp func(node string) bool, events <-chan func()) bool {
+	tick := time.NewTicker(checkInterval) // mayHelp also changes without a reply, when a node goes down
+	defer tick.Stop()
+	for !done() {
+		if !call.voters.Majority(mayHelp) {
+			return false
+		}
+		select {
+		case r := <-call.replies:
+			call.add(r)
+		case event := <-events:
+			event()
+		case <-tick.C:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// awaitRest takes the remaining replies, for at most timeout.
+func (call *voteCall) awaitRest(timeout time.Duration) {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	for len(call.outstanding) > 0 {
+		select {
+		case r := <-call.replies:
+			call.add(r)
+		case <-timer.C:
+			return
+		}
+	}
+}
+
+// collect returns o joined with the objects of the votes, and adds their receipts to receipts.
+func (call *voteCall) collect(o causal.Object, receipts receiptsByID) (causal.Object, error) {
+	for _, v := range call.votes {
+		if len(v.Object) > 0 { // a node omits an object that the proposer already has
+			other, err := causal.DecodeObject(v.Object)
+			if err != nil {
+				return o, err
+			}
+			o = o.JoinTraced(other)
+		}
+		for _, r := range v.Receipts {
+			receipts[r.ID] = r
+		}
+	}
+	return o, nil
+}
