@@ -38,14 +38,13 @@ can be erased. That reads all its data, and needs all members to be up.
   dynamo cluster can-stop n2 --retry-for 5m
   dynamo cluster can-stop n2 --wipe`,
 		Args: usageArgs(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, args []string) error {
+		PreRunE: func(*cobra.Command, []string) error {
 			if retryFor < 0 {
 				return usageError{fmt.Errorf("--retry-for must be 0 or more, not %v", retryFor)}
 			}
-			cl, err := r.client()
-			if err != nil {
-				return err
-			}
+			return nil
+		},
+		RunE: r.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			node := args[0]
 			retrying, cancel := context.WithTimeout(c.Context(), retryFor)
 			defer cancel()
@@ -64,7 +63,7 @@ can be erased. That reads all its data, and needs all members to be up.
 				fmt.Fprintln(c.OutOrStdout(), "it is safe to", stopAction(node, wipe))
 			}
 			return verdictError(verdict, node, wipe)
-		},
+		}),
 	}
 	r.register(c)
 	c.Flags().BoolVar(&wipe, "wipe", false, "also require that the other members have all data of the node")

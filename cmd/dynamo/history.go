@@ -186,11 +186,7 @@ func newKVPurge() *cobra.Command {
 
   dynamo kv purge carts alice --yes`,
 		Args: usageArgs(cobra.ExactArgs(2)),
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := r.client()
-			if err != nil {
-				return err
-			}
+		RunE: r.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if !yes {
 				fmt.Fprintf(c.ErrOrStderr(), "This permanently erases %q in keyspace %s, with all its earlier values.\n", args[1], printable(args[0]))
 				if err := confirm(c); err != nil {
@@ -202,7 +198,7 @@ func newKVPurge() *cobra.Command {
 				return err
 			}
 			return passJSON(c, nil)
-		},
+		}),
 	}
 	r.register(c)
 	quorums.register(c, true)

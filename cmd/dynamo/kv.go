@@ -28,17 +28,38 @@ const (
 	networkGrace = 5 * time.Second
 )
 
-// deadline adds a client-side timeout, in case a node accepts the connection but never responds.
-func (f *callFlags) deadline(c *cobra.Command) (context.Context, context.CancelFunc, error) {
-	limit := maxRequestTime
-	if c.Flags().Changed("timeout") {
-		limit = f.Timeout
-		if limit <= 0 {
-			return nil, nil, usageError{fmt.Errorf("--timeout must be positive, not %v", limit)}
+// keyRequest holds the client and the arguments of a command with the usage KEYSPACE KEY [BODY].
+type keyRequest struct {
+	client        *client.Client
+	keyspace, key string
+	// body is the value or the operation, already read from its file or from standard input.
+	body []byte
+}
+
+// withKeyRequest returns the RunE of a command that reads or writes one key. The context of send has a
+// deadline, in case a node accepts the connection but never responds.
+func (f *callFlags) withKeyRequest(r *remote, send func(ctx context.Context, c *cobra.Command, req keyRequest) error) runFunc {
+	return r.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+		req := keyRequest{client: cl, keyspace: args[0], key: args[1]}
+		if len(args) > 2 {
+			// Standard input may be slow, so it is read before the deadline starts.
+			body, err := readValue(c.InOrStdin(), args[2])
+			if err != nil {
+				return err
+			}
+			req.body = body
 		}
-	}
-	ctx, cancel := context.WithTimeout(c.Context(), limit+networkGrace)
-	return ctx, cancel, nil
+		limit := maxRequestTime
+		if c.Flags().Changed("timeout") {
+			if f.Timeout <= 0 {
+				return usageError{fmt.Errorf("--timeout must be positive, not %v", f.Timeout)}
+			}
+			limit = f.Timeout
+		}
+		ctx, cancel := context.WithTimeout(c.Context(), limit+networkGrace)
+		defer cancel()
+		return send(ctx, c, req)
+	})
 }
 
 func (f *callFlags) register(c *cobra.Command, write bool) {
@@ -157,29 +178,21 @@ mistake them for one value. With -o json, siblings are a normal result with exit
   dynamo kv get carts alice -o json
   dynamo kv get carts alice --at -15m`,
 		Args: usageArgs(cobra.ExactArgs(2)),
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := r.client()
-			if err != nil {
-				return err
-			}
-			ctx, cancel, err := f.deadline(c)
-			if err != nil {
-				return err
-			}
-			defer cancel()
+		RunE: f.withKeyRequest(&r, func(ctx context.Context, c *cobra.Command, req keyRequest) error {
 			var v client.Value
+			var err error
 			if at.IsZero() {
-				v, err = cl.Get(ctx, args[0], args[1], f.CallOptions)
+				v, err = req.client.Get(ctx, req.keyspace, req.key, f.CallOptions)
 			} else if f.Raw {
 				err = usageError{errors.New("--at cannot be combined with --raw-siblings")}
 			} else {
-				v, err = cl.GetAt(ctx, args[0], args[1], at.Time, f.CallOptions)
+				v, err = req.client.GetAt(ctx, req.keyspace, req.key, at.Time, f.CallOptions)
 			}
 			if err != nil {
 				return err
 			}
 			return showValue(c, r.output, v)
-		},
+		}),
 	}
 	r.register(c)
 	f.register(c, false)
@@ -241,26 +254,17 @@ func newDelete() *cobra.Command {
 		Short: "Delete a key, or only the versions that --context covers",
 		Long:  "  dynamo kv delete default hello\n  dynamo kv delete carts alice --context TOKEN\n  dynamo kv delete default lock --if-match ETAG",
 		Args:  usageArgs(cobra.ExactArgs(2)),
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := r.client()
-			if err != nil {
-				return err
-			}
-			ctx, cancel, err := f.deadline(c)
-			if err != nil {
-				return err
-			}
-			defer cancel()
+		RunE: f.withKeyRequest(&r, func(ctx context.Context, c *cobra.Command, req keyRequest) error {
 			// This is no error, because a script may pass on the context of a 404, which can be empty.
 			if c.Flags().Changed("context") && f.Context == "" {
 				fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: --context is empty, so all versions of the key are deleted")
 			}
-			result, err := cl.DeleteWithResult(ctx, args[0], args[1], f.CallOptions)
+			result, err := req.client.DeleteWithResult(ctx, req.keyspace, req.key, f.CallOptions)
 			if err != nil {
 				return err
 			}
 			return printResult(c, r.output, result)
-		},
+		}),
 	}
 	r.register(c)
 	f.register(c, true)

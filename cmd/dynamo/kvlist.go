@@ -33,17 +33,16 @@ If --limit has left keys out, pass "next" as --after to get them.
   dynamo kv list carts
   dynamo kv list carts --prefix a --limit 20 --values`,
 		Args: usageArgs(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, args []string) error {
+		PreRunE: func(c *cobra.Command, _ []string) error {
 			if !c.Flags().Changed("limit") {
 				limit = math.MaxInt
 			}
 			if limit < 1 {
 				return usageError{fmt.Errorf("--limit must be positive, not %d", limit)}
 			}
-			cl, err := r.client()
-			if err != nil {
-				return err
-			}
+			return nil
+		},
+		RunE: r.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			out := listPrinter{w: bufio.NewWriter(c.OutOrStdout()), json: r.output == outputJSON, values: o.Values}
 			for {
 				o.PageSize = min(limit-out.printed, maxPageKeys)
@@ -59,7 +58,7 @@ If --limit has left keys out, pass "next" as --after to get them.
 				}
 				after = next
 			}
-		},
+		}),
 	}
 	r.register(c)
 	c.Flags().StringVar(&o.Prefix, "prefix", "", "only keys with this prefix")

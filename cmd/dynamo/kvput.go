@@ -33,41 +33,30 @@ with it or kept beside it as a sibling, unless the keyspace has the policy lww, 
   dynamo kv put carts alice @cart.json --context TOKEN
   dynamo kv put default lock me --if-none-match '*' --ttl 30s`,
 		Args: usageArgs(cobra.ExactArgs(3)),
-		RunE: func(c *cobra.Command, args []string) error {
-			namesVersions := f.Context != "" || f.IfMatch != "" || f.IfNoneMatch
-			if f.Replace && namesVersions {
+		PreRunE: func(*cobra.Command, []string) error {
+			if f.Replace && f.namesVersions() {
 				return usageError{errors.New("--replace cannot be combined with --context, --if-match or --if-none-match")}
 			}
-			cl, err := r.client()
-			if err != nil {
-				return err
-			}
-			value, err := readValue(c.InOrStdin(), args[2])
-			if err != nil {
-				return err
-			}
-			ctx, cancel, err := f.deadline(c)
-			if err != nil {
-				return err
-			}
-			defer cancel()
-			if f.ContentType == "" && isJSONDocument(value) {
+			return nil
+		},
+		RunE: f.withKeyRequest(&r, func(ctx context.Context, c *cobra.Command, req keyRequest) error {
+			if f.ContentType == "" && isJSONDocument(req.body) {
 				f.ContentType = mediaJSON
 			}
-			result, err := cl.PutWithResult(ctx, args[0], args[1], value, f.CallOptions)
+			result, err := req.client.PutWithResult(ctx, req.keyspace, req.key, req.body, f.CallOptions)
 			if hasCode(err, problem.ContextRequired) {
-				return fmt.Errorf("%s (428): keyspace %s is strict, and the key has a value; %s", problem.ContextRequired, args[0], replaceAdvice)
+				return fmt.Errorf("%s (428): keyspace %s is strict, and the key has a value; %s", problem.ContextRequired, req.keyspace, replaceAdvice)
 			}
 			if err != nil {
 				return err
 			}
-			warnInvalidJSON(c, value, f.ContentType)
-			isBlind := !f.Replace && !namesVersions
-			if isBlind && result.Inexact == "" && hasSiblings(ctx, cl, args[0], args[1]) {
+			warnInvalidJSON(c, req.body, f.ContentType)
+			isBlind := !f.Replace && !f.namesVersions()
+			if isBlind && result.Inexact == "" && hasSiblings(ctx, req.client, req.keyspace, req.key) {
 				fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: the write did not replace the key's value, and is kept beside it as a sibling; %s\n", replaceAdvice)
 			}
 			return printResult(c, r.output, result)
-		},
+		}),
 	}
 	r.register(c)
 	f.register(c, true)
@@ -75,6 +64,11 @@ with it or kept beside it as a sibling, unless the keyspace has the policy lww, 
 	c.Flags().StringVar(&f.ContentType, "content-type", "", "content type to store with the value")
 	c.Flags().BoolVar(&f.Replace, "replace", false, "read the key first, and replace its value or siblings")
 	return c
+}
+
+// namesVersions reports whether a write says which versions it replaces.
+func (f *callFlags) namesVersions() bool {
+	return f.Context != "" || f.IfMatch != "" || f.IfNoneMatch
 }
 
 // warnInvalidJSON warns about a value that seems to be meant as JSON, and is not. The usual cause is

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -24,28 +25,18 @@ takes effect once. If its outcome is still unknown then, the error names the
   dynamo kv update carts alice '{"add":{"items.tea":1}}' --return-value
   dynamo kv update profiles ann '{"name":"Ann","note":null}' --patch`,
 		Args: usageArgs(cobra.ExactArgs(3)),
-		RunE: func(c *cobra.Command, args []string) error {
+		PreRunE: func(*cobra.Command, []string) error {
 			if patch && f.ContentType != "" {
 				return usageError{errors.New("--patch and --content-type cannot be combined")}
 			}
-			cl, err := r.client()
-			if err != nil {
-				return err
-			}
-			operation, err := readValue(c.InOrStdin(), args[2])
-			if err != nil {
-				return err
-			}
-			ctx, cancel, err := f.deadline(c)
-			if err != nil {
-				return err
-			}
-			defer cancel()
-			send := cl.Apply
+			return nil
+		},
+		RunE: f.withKeyRequest(&r, func(ctx context.Context, c *cobra.Command, req keyRequest) error {
+			send := req.client.Apply
 			if patch {
-				send = cl.Patch
+				send = req.client.Patch
 			}
-			result, err := send(ctx, args[0], args[1], operation, f.CallOptions)
+			result, err := send(ctx, req.keyspace, req.key, req.body, f.CallOptions)
 			if err != nil {
 				return err
 			}
@@ -63,7 +54,7 @@ takes effect once. If its outcome is still unknown then, the error names the
 				return nil
 			}
 			return err
-		},
+		}),
 	}
 	r.register(c)
 	f.register(c, true)

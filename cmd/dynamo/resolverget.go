@@ -25,14 +25,13 @@ A WebAssembly module is written only to a file or a pipe.
 
   dynamo resolver get carts
   dynamo resolver get carts --version 1 > rules.yaml`,
-		RunE: func(c *cobra.Command, args []string) error {
+		PreRunE: func(c *cobra.Command, _ []string) error {
 			if c.Flags().Changed("version") && version < 1 {
 				return usageError{errors.New(`--version must be at least 1; "dynamo resolver history" lists the versions`)}
 			}
-			cl, err := r.client()
-			if err != nil {
-				return err
-			}
+			return nil
+		},
+		RunE: r.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			source, err := cl.ResolverSource(c.Context(), args[0], version)
 			if e, ok := errors.AsType[*client.Error](err); ok && e.Detail == problem.UnknownPathDetail {
 				return fmt.Errorf("%w; this command needs a node of release 0.5 or later", err)
@@ -53,7 +52,7 @@ A WebAssembly module is written only to a file or a pipe.
 				source.Text += "\n"
 			}
 			return writeText(c.OutOrStdout(), append([]byte(source.Text), source.Config...))
-		},
+		}),
 	}
 	r.register(c)
 	c.Flags().IntVar(&version, "version", 0, "version to print (default: the active one)")

@@ -143,6 +143,21 @@ func (r *remote) register(c *cobra.Command) {
 
 func (r *remote) client() (*client.Client, error) { return r.clientWith(client.Options{}) }
 
+// runFunc is the type of cobra.Command.RunE.
+type runFunc = func(c *cobra.Command, args []string) error
+
+// withClient returns the RunE of a command that needs a client. Such a command checks its flags in
+// PreRunE, so that it reports a usage error before a missing token file or CA.
+func (r *remote) withClient(run func(c *cobra.Command, cl *client.Client, args []string) error) runFunc {
+	return func(c *cobra.Command, args []string) error {
+		cl, err := r.client()
+		if err != nil {
+			return err
+		}
+		return run(c, cl, args)
+	}
+}
+
 // clientWith returns a client with the options o and the connection flags. If o.HTTP is set, it applies
 // --ca to its Transport, which must be an *http.Transport.
 func (r *remote) clientWith(o client.Options) (*client.Client, error) {

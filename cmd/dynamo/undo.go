@@ -46,20 +46,19 @@ The keyspace must have ancestors.
   dynamo kv revert carts alice --at -15m
   dynamo kv revert carts --prefix a --at 2027-01-31T18:00:00Z --dry-run`,
 		Args: usageArgs(cobra.RangeArgs(1, 2)),
-		RunE: func(c *cobra.Command, args []string) error {
+		PreRunE: func(c *cobra.Command, args []string) error {
 			switch {
 			case at.IsZero():
 				return usageError{errors.New(`revert needs --at TIME; "dynamo kv history" lists the times of a key's versions`)}
 			case (len(args) == 2) == c.Flags().Changed("prefix"):
 				return errKeyOrPrefix
 			}
-			cl, err := f.client()
-			if err != nil {
-				return err
-			}
+			return nil
+		},
+		RunE: f.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			fmt.Fprintf(c.ErrOrStderr(), "dynamo: the time of the values is --at %s\n", &at)
 			return f.correct(c, cl, args, at.Time, "revert_to", at.String())
-		},
+		}),
 	}
 	f.register(c)
 	c.Flags().Var(&at, "at", "time of the value to restore, such as 2027-01-31T18:00:00Z or -15m")
@@ -79,17 +78,16 @@ wrong value counts twice, so read the dry run first.
 
   dynamo resolver redo carts --since-version 2 --dry-run`,
 		Args: usageArgs(cobra.RangeArgs(1, 2)),
-		RunE: func(c *cobra.Command, args []string) error {
+		PreRunE: func(c *cobra.Command, args []string) error {
 			switch {
 			case version < 1:
 				return usageError{errors.New(`redo needs --since-version N, the first wrong version; "dynamo resolver history" lists the versions`)}
 			case len(args) == 2 && c.Flags().Changed("prefix"):
 				return errKeyOrPrefix
 			}
-			cl, err := f.client()
-			if err != nil {
-				return err
-			}
+			return nil
+		},
+		RunE: f.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			versions, err := resolverVersions(c.Context(), cl, args[0])
 			if err != nil {
 				return err
@@ -102,7 +100,7 @@ wrong value counts twice, so read the dry run first.
 				fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: no other resolver than that of version %d is active; if it is wrong, roll it back first\n", version)
 			}
 			return f.correct(c, cl, args, versions[i].Time.Add(-schema.RedoMargin), "redo_since", strconv.Itoa(version))
-		},
+		}),
 	}
 	f.register(c)
 	c.Flags().IntVar(&version, "since-version", 0, "first version whose merges were wrong")
