@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"dynamo/cmd/dynamo/internal/bench"
 )
 
 // The load follows the flags, and the result counts every request.
@@ -47,7 +49,7 @@ func TestBench(t *testing.T) {
 		withContext.Store(0)
 		code, out, errs = cli(t, append(args, "--duration", d.String())...)
 	}
-	var r benchResult
+	var r bench.Result
 	if err := json.Unmarshal([]byte(out), &r); err != nil || code != 0 || len(r.Ops) != 3 {
 		t.Fatalf("exit %d, %v\n%s%s", code, err, out, errs)
 	}
@@ -64,7 +66,7 @@ func TestBench(t *testing.T) {
 
 func TestBenchCounters(t *testing.T) {
 	const path = " /v1/kv/ks/bench-00000000"
-	for writes, want := range map[string]string{writesOperation: `{"add":{"count":1}}`, writesReadModifyWrite: `{"count":42}`} {
+	for writes, want := range map[string]string{bench.WritesOperation: `{"add":{"count":1}}`, bench.WritesReadModifyWrite: `{"count":42}`} {
 		n := newFakeNode(t, map[string]http.HandlerFunc{
 			"GET /v1/keyspaces/ks": respondWith(keyspaceJSON),
 			"POST" + path:          respondWith(""),

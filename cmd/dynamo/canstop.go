@@ -2,26 +2,15 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/canstop"
 	"dynamo/node/jobs"
-	"dynamo/node/schema"
 )
-
-// canStopRetryPause is the pause between the attempts of "cluster can-stop".
-const canStopRetryPause = time.Second
-
-// errNoCanStop means that the node that was asked does not have the route.
-var errNoCanStop = errors.New(`can-stop needs an endpoint of release 0.5 or later; with older nodes, run "dynamo health --synced" on all members`)
 
 func newCanStop() *cobra.Command {
 	var r remote
@@ -48,9 +37,9 @@ can be erased. That reads all its data, and needs all members to be up.
 			node := args[0]
 			retrying, cancel := context.WithTimeout(c.Context(), retryFor)
 			defer cancel()
-			verdict, err := askCanStop(c, cl, node, wipe)
-			for !verdict.Safe && mayChange(err) && jobs.Pause(retrying, canStopRetryPause) {
-				verdict, err = askCanStop(c, cl, node, wipe)
+			verdict, err := canstop.Ask(c.Context(), cl, node, wipe, c.ErrOrStderr())
+			for !verdict.Safe && canstop.MayChange(err) && jobs.Pause(retrying, canstop.RetryPause) {
+				verdict, err = canstop.Ask(c.Context(), cl, node, wipe, c.ErrOrStderr())
 			}
 			if err != nil {
 				return err
@@ -60,62 +49,13 @@ can be erased. That reads all its data, and needs all members to be up.
 					return err
 				}
 			} else if verdict.Safe {
-				fmt.Fprintln(c.OutOrStdout(), "it is safe to", stopAction(node, wipe))
+				fmt.Fprintln(c.OutOrStdout(), "it is safe to", canstop.Action(node, wipe))
 			}
-			return verdictError(verdict, node, wipe)
+			return canstop.VerdictError(verdict, node, wipe)
 		}),
 	}
 	r.register(c)
 	c.Flags().BoolVar(&wipe, "wipe", false, "also require that the other members have all data of the node")
 	c.Flags().DurationVar(&retryFor, "retry-for", 0, "repeat failed checks for this long")
 	return c
-}
-
-// askCanStop gets one verdict. It waits for a wipe check that outlasts a request.
-func askCanStop(c *cobra.Command, cl *client.Client, node string, wipe bool) (schema.StopVerdict, error) {
-	query := url.Values{"node": {node}, "wipe": {strconv.FormatBool(wipe)}}
-	for {
-		var verdict schema.StopVerdict
-		req := client.Request{Method: http.MethodGet, Path: client.Path("cluster", "can-stop"), Query: query, Sequential: true}
-		err := cl.JSON(c.Context(), req, &verdict)
-		if e, ok := errors.AsType[*client.Error](err); ok && isUnknownRoute(e) {
-			return verdict, errNoCanStop
-		}
-		if err != nil || verdict.Resume == "" {
-			return verdict, err
-		}
-		fmt.Fprintln(c.ErrOrStderr(), strings.Join(verdict.Reasons, "; "))
-		query.Set("resume", verdict.Resume)
-		if !jobs.Pause(c.Context(), canStopRetryPause) {
-			return verdict, c.Context().Err()
-		}
-	}
-}
-
-// isUnknownRoute tells the 404 of an older release from that for an unknown member.
-func isUnknownRoute(e *client.Error) bool {
-	return e.Status == http.StatusNotFound && !strings.Contains(e.Detail, "is not a member")
-}
-
-// mayChange reports whether another attempt could have another result. err is nil after a verdict.
-func mayChange(err error) bool {
-	if e, answered := errors.AsType[*client.Error](err); answered {
-		return e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests
-	}
-	return !errors.Is(err, errNoCanStop)
-}
-
-func stopAction(node string, wipe bool) string {
-	if wipe {
-		return "stop " + node + " and erase its disk"
-	}
-	return "stop " + node
-}
-
-// verdictError returns the reasons of a verdict as an error, or nil if it is safe.
-func verdictError(verdict schema.StopVerdict, node string, wipe bool) error {
-	if verdict.Safe {
-		return nil
-	}
-	return fmt.Errorf("it is not safe to %s:\n  %s", stopAction(node, wipe), strings.Join(verdict.Reasons, "\n  "))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dynamo/cmd/dynamo/internal/resolverfile"
 	"dynamo/node/schema"
 	"dynamo/node/versions"
 	"dynamo/resolver"
@@ -47,27 +48,27 @@ An update function is tested on the module's sample operations and on the files 
 			if check != schema.CheckStrict && check != schema.CheckSamples {
 				return usageError{fmt.Errorf("--check must be %s or %s, not %q", schema.CheckStrict, schema.CheckSamples, check)}
 			}
-			return o.with(c.Context(), c.ErrOrStderr(), args[0], func(m offlineModule) error {
-				samples, err := laws.SamplesOf(m.code, m.Module)
+			return o.with(c.Context(), c.ErrOrStderr(), args[0], func(m resolverfile.Loaded) error {
+				samples, err := laws.SamplesOf(m.Code, m.Module)
 				if err != nil {
 					return err
 				}
-				more, err := readSamples(dir)
+				more, err := resolverfile.ReadSamples(dir)
 				if err != nil {
 					return err
 				}
-				operations, err := readOperations(dir)
+				operations, err := resolverfile.ReadOperations(dir)
 				if err != nil {
 					return err
 				}
 				sum := m.SHA256()
 				samples = append(samples, more...)
 				report := checkReport{
-					File: args[0], SHA256: hex.EncodeToString(sum[:]), ABI: m.Info().ABI, Size: len(m.code), Samples: len(samples),
+					File: args[0], SHA256: hex.EncodeToString(sum[:]), ABI: m.Info().ABI, Size: len(m.Code), Samples: len(samples),
 					Warnings: m.Info().Warnings,
 				}
 				if media := versions.MediaOf(args[0]); media == versions.MediaYAML || media == versions.MediaJSON {
-					warnings := versions.RuleWarnings(m.config, more)
+					warnings := versions.RuleWarnings(m.Config, more)
 					warn(c.ErrOrStderr(), warnings)
 					report.Warnings = append(warnings, report.Warnings...)
 				}
@@ -113,11 +114,11 @@ type checkFailure struct {
 }
 
 // run tests the laws and prints the report. It returns an error unless the module is lawful.
-func (k checkReport) run(c *cobra.Command, format output, m offlineModule, samples [][]byte, o laws.Options) error {
+func (k checkReport) run(c *cobra.Command, format output, m resolverfile.Loaded, samples [][]byte, o laws.Options) error {
 	if isTerminal(c.ErrOrStderr()) {
 		o.Progress = func(p laws.Progress) { showProgress(c.ErrOrStderr(), p) }
 	}
-	r := laws.CheckModule(c.Context(), m.Module, "check", nil, m.limits.OutputBytes, samples, o)
+	r := laws.CheckModule(c.Context(), m.Module, "check", nil, m.Limits.OutputBytes, samples, o)
 	if o.Progress != nil {
 		fmt.Fprint(c.ErrOrStderr(), clearLine)
 	}
@@ -220,12 +221,12 @@ The duration of the merge goes to stderr.
 				}
 				req.Siblings = append(req.Siblings, resolver.Sibling{Value: b, ContentType: contentType, TimeMs: uint64(i + 1)})
 			}
-			return o.with(c.Context(), c.ErrOrStderr(), args[0], func(m offlineModule) error {
+			return o.with(c.Context(), c.ErrOrStderr(), args[0], func(m resolverfile.Loaded) error {
 				if m.IgnoresAncestor() && (ancestor != "" || isNew) {
 					warn(c.ErrOrStderr(), []string{"this resolver does not use ancestors"})
 					req.Siblings, req.New = req.Siblings[len(req.Siblings)-2:], false
 				}
-				resp, out, err := m.Merge(c.Context(), req, m.limits.OutputBytes)
+				resp, out, err := m.Merge(c.Context(), req, m.Limits.OutputBytes)
 				if err != nil {
 					return err
 				}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dynamo/cmd/dynamo/internal/launcher"
 	"dynamo/internal/assert"
 	"dynamo/tests/ports"
 )
@@ -186,7 +187,7 @@ func TestSignals(t *testing.T) {
 
 func TestBuiltinFile(t *testing.T) {
 	dir := t.TempDir()
-	file, err := writeBuiltin(dir)
+	file, err := launcher.WriteBuiltin(dir)
 	assert.OK(t, err)
 	if code, out, errs := cli(t, "config", "check", file); code != 0 || !strings.Contains(out, filepath.Join(dir, "n1")) {
 		t.Fatalf("exit %d\n%s%s", code, out, errs)

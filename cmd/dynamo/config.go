@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dynamo/cmd/dynamo/internal/resolverfile"
 	"dynamo/node/config"
 	"dynamo/node/versions"
 	"dynamo/resolver/laws"
@@ -144,7 +145,7 @@ func checkEnvironment(cfg *config.Cluster) error {
 			continue
 		}
 		if strings.HasPrefix(k.Resolver, config.BuiltinPrefix) {
-			if _, err := readModule(k.Resolver); err != nil {
+			if _, err := resolverfile.ReadModule(k.Resolver); err != nil {
 				errs = append(errs, fmt.Errorf("keyspace %s: resolver: %w", k.Name, err))
 			}
 			continue
@@ -167,8 +168,8 @@ func checkResolverSources(ctx context.Context, stderr io.Writer, cfg *config.Clu
 		if media == "" {
 			continue
 		}
-		err := withResolver(ctx, stderr, k.Resolver, nil, versions.ResolverLimits(cfg.Limits), func(m offlineModule) error {
-			samples, err := laws.SamplesOf(m.code, m.Module)
+		err := withResolver(ctx, stderr, k.Resolver, nil, versions.ResolverLimits(cfg.Limits), func(m resolverfile.Loaded) error {
+			samples, err := laws.SamplesOf(m.Code, m.Module)
 			if err != nil {
 				return err
 			}

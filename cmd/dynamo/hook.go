@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -14,10 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/canstop"
 	"dynamo/cmd/dynamo/moving"
-	"dynamo/node/health"
 	"dynamo/node/jobs"
-	"dynamo/node/schema"
 )
 
 // This file has the commands that the hooks of the Helm chart run. A hook has the image and settings of
@@ -87,7 +84,7 @@ func newCheckHook() *cobra.Command {
 			retrying, cancel := context.WithTimeout(c.Context(), retryFor)
 			defer cancel()
 			err := h.checkRestarts(c, quorums)
-			for err != nil && jobs.Pause(retrying, canStopRetryPause) {
+			for err != nil && jobs.Pause(retrying, canstop.RetryPause) {
 				err = h.checkRestarts(c, quorums)
 			}
 			if err != nil {
@@ -110,38 +107,9 @@ func (h *hookFlags) checkRestarts(c *cobra.Command, quorums bool) error {
 		return err
 	}
 	if !quorums {
-		return checkAllHealthy(c.Context(), cl)
+		return canstop.CheckAllHealthy(c.Context(), cl)
 	}
-	for _, id := range slices.Sorted(maps.Keys(statuses)) {
-		if statuses[id] == "removed" {
-			continue
-		}
-		verdict, err := askCanStop(c, cl, id, false)
-		switch {
-		case errors.Is(err, errNoCanStop):
-			return checkAllHealthy(c.Context(), cl)
-		case err != nil:
-			return err
-		case !verdict.Safe:
-			return verdictError(verdict, id, false)
-		}
-	}
-	return nil
-}
-
-// checkAllHealthy returns an error unless all members are up, synced and able to write. It works with
-// release 0.4.
-func checkAllHealthy(ctx context.Context, cl *client.Client) error {
-	var reports schema.ClusterHealth
-	if err := cl.JSON(ctx, client.Request{Method: http.MethodGet, Path: client.Path("cluster", "health")}, &reports); err != nil {
-		return err
-	}
-	troubles := health.FindTroubles(reports.Nodes, "")
-	if len(troubles) == 0 {
-		return nil
-	}
-	reasons := troubles.Describe(slices.Collect(maps.Keys(troubles)))
-	return fmt.Errorf("not all members are healthy:\n  %s", strings.Join(reasons, "\n  "))
+	return canstop.CheckEach(c.Context(), cl, statuses, c.ErrOrStderr())
 }
 
 // srvLookup is [net.Resolver.LookupSRV].

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/resolverfile"
 	"dynamo/node/config"
 	"dynamo/node/problem"
 )
@@ -103,5 +104,5 @@ func resolverUpload(k config.Keyspace) (client.Upload, error) {
 	if name, builtin := strings.CutPrefix(k.Resolver, config.BuiltinPrefix); builtin || k.Resolver == "" {
 		return client.Upload{Builtin: name}, nil
 	}
-	return readUpload(k.Resolver, "", "")
+	return resolverfile.ReadUpload(k.Resolver, "", "")
 }

@@ -2,6 +2,9 @@
 //
 // Start with newRoot in root.go, which lists all commands. serve.go runs one node, and up.go a local
 // cluster. Client commands share the flags and request helpers of the type remote.
+//
+// This package parses flags and prints results. The work of the larger commands, such as backup, import
+// and up, is in the packages below internal.
 package main
 
 import (

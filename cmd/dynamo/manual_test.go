@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"dynamo/cmd/dynamo/internal/manpage"
 )
 
 // TestManualPages compares the rendered pages with the help texts.
@@ -24,7 +26,7 @@ func TestManualPages(t *testing.T) {
 	root.InitDefaultHelpCmd()
 	commands := visibleCommands(root)
 	for _, c := range commands {
-		file := filepath.Join(dir, pageName(c)+".1")
+		file := filepath.Join(dir, manpage.Name(c)+".1")
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Error(err)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/platform"
 	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
@@ -42,7 +43,7 @@ func TestNotifyWhenReady(t *testing.T) {
 	p.Start()
 	expectReady()
 	_, err := p.Client().Do(t.Context(), client.Request{Method: "GET", Path: "/readyz"})
-	if err != nil && time.Since(start) < notifyTimeout {
+	if err != nil && time.Since(start) < platform.NotifyTimeout {
 		t.Errorf("systemd was notified before the node was ready: %v", err)
 	}
 	p.Stop()
@@ -50,7 +51,7 @@ func TestNotifyWhenReady(t *testing.T) {
 
 func TestNotifyIfNeverReady(t *testing.T) {
 	socket, expectReady := listenNotify(t)
-	assert.OK(t, notifyStarted(t.Context(), socket, nil, time.Millisecond))
+	assert.OK(t, platform.NotifyStarted(t.Context(), socket, nil, time.Millisecond))
 	expectReady()
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"dynamo/cmd/dynamo/internal/resolverfile"
 	"dynamo/internal/assert"
 	"dynamo/node/api/httptext"
 )
@@ -22,7 +23,7 @@ func TestUploadSendsSampleOperations(t *testing.T) {
 	assert.OK(t, err)
 	module := filepath.Join(t.TempDir(), "module.wasm")
 	assert.OK(t, os.WriteFile(module, []byte("\x00asm"), 0o600))
-	u, err := readUpload(module, "", dir)
+	u, err := resolverfile.ReadUpload(module, "", dir)
 	assert.OK(t, err)
 	req, err := u.Request("ks")
 	assert.OK(t, err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dynamo/cmd/dynamo/internal/resolverfile"
 	"dynamo/node/sim/campaign"
 	"dynamo/node/versions"
 	"dynamo/resolver/laws"
@@ -80,17 +81,17 @@ func simResolver(c *cobra.Command, file, samplesDir string) (module, configurati
 		module, err = readModuleWithSamples(file, samplesDir)
 		return module, nil, err
 	}
-	more, err := readSamples(samplesDir)
+	more, err := resolverfile.ReadSamples(samplesDir)
 	if err != nil {
 		return nil, nil, err
 	}
-	err = new(offline).with(c.Context(), c.ErrOrStderr(), file, func(m offlineModule) error {
-		samples, err := laws.SamplesOf(m.code, m.Module)
+	err = new(offline).with(c.Context(), c.ErrOrStderr(), file, func(m resolverfile.Loaded) error {
+		samples, err := laws.SamplesOf(m.Code, m.Module)
 		if err != nil {
 			return err
 		}
-		configuration = m.config
-		module, err = laws.WithSamples(m.code, append(samples, more...))
+		configuration = m.Config
+		module, err = laws.WithSamples(m.Code, append(samples, more...))
 		return err
 	})
 	return module, configuration, err
@@ -98,7 +99,7 @@ func simResolver(c *cobra.Command, file, samplesDir string) (module, configurati
 
 // readModuleWithSamples reads a module and adds the files in dir to its samples.
 func readModuleWithSamples(file, dir string) ([]byte, error) {
-	module, err := readModule(file)
+	module, err := resolverfile.ReadModule(file)
 	if err != nil || dir == "" {
 		return module, err
 	}
@@ -106,7 +107,7 @@ func readModuleWithSamples(file, dir string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	more, err := readSamples(dir)
+	more, err := resolverfile.ReadSamples(dir)
 	if err != nil {
 		return nil, err
 	}

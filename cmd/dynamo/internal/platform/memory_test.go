@@ -1,4 +1,4 @@
-package main
+package platform
 
 import (
 	"testing"
@@ -96,7 +96,7 @@ func TestFreeGroupMemory(t *testing.T) {
 		for file, content := range c.files {
 			root["sys/fs/cgroup/"+file] = &fstest.MapFile{Data: []byte(content)}
 		}
-		if got := freeGroupMemory(root); got != c.want {
+		if got := FreeGroupMemory(root); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}

@@ -1,4 +1,4 @@
-package main
+package resolverfile
 
 import (
 	"os"
@@ -8,11 +8,8 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// samplesUsage describes the flag --samples of the commands that check the laws.
-const samplesUsage = "directory of sample values, one per file, with sample operations in its subdirectory operations"
-
-// readSamples returns the contents of the files in dir, or nil if dir is "".
-func readSamples(dir string) (values [][]byte, err error) {
+// ReadSamples returns the contents of the files in dir, or nil if dir is "".
+func ReadSamples(dir string) (values [][]byte, err error) {
 	if dir == "" {
 		return nil, nil
 	}
@@ -20,9 +17,9 @@ func readSamples(dir string) (values [][]byte, err error) {
 	return values, err
 }
 
-// readOperations returns the sample operations in the subdirectory "operations" of dir, if there is
+// ReadOperations returns the sample operations in the subdirectory "operations" of dir, if there is
 // one. The name of a file selects its content type.
-func readOperations(dir string) (ops []laws.Operation, err error) {
+func ReadOperations(dir string) (ops []laws.Operation, err error) {
 	sub := filepath.Join(dir, "operations")
 	if info, err := os.Stat(sub); dir == "" || os.IsNotExist(err) || (err == nil && !info.IsDir()) {
 		return nil, nil

@@ -1,4 +1,4 @@
-package main
+package bench
 
 import (
 	"context"
@@ -8,23 +8,23 @@ import (
 
 // Values of bench --writes. The last two increment the counter in {"count":N}.
 const (
-	writesPut             = "put"
-	writesOperation       = "operation"
-	writesReadModifyWrite = "read-modify-write"
+	WritesPut             = "put"
+	WritesOperation       = "operation"
+	WritesReadModifyWrite = "read-modify-write"
 )
 
 func (w *worker) incrementByOperation(ctx context.Context, key string) error {
-	_, err := w.cl.Apply(ctx, w.keyspace, key, []byte(`{"add":{"count":1}}`), w.call)
+	_, err := w.cl.Apply(ctx, w.Keyspace, key, []byte(`{"add":{"count":1}}`), w.Call)
 	return err
 }
 
 func (w *worker) incrementByPut(ctx context.Context, key string) error {
-	v, err := w.cl.Get(ctx, w.keyspace, key, w.call)
+	v, err := w.cl.Get(ctx, w.Keyspace, key, w.Call)
 	if err != nil {
 		return err
 	}
 	if len(v.Siblings) > 0 {
-		return fmt.Errorf("%s has %d siblings: %s", key, len(v.Siblings), unmergedReason(v))
+		return fmt.Errorf("%s has %d siblings: %s", key, len(v.Siblings), w.SiblingReason(v))
 	}
 	var counter struct{ Count int64 }
 	if v.Found {
@@ -32,8 +32,8 @@ func (w *worker) incrementByPut(ctx context.Context, key string) error {
 			return fmt.Errorf("%s is not a counter; use an empty keyspace: %w", key, err)
 		}
 	}
-	o := w.call
+	o := w.Call
 	o.Context, o.ContentType = v.Context, "application/json"
-	_, err = w.cl.Put(ctx, w.keyspace, key, fmt.Appendf(nil, `{"count":%d}`, counter.Count+1), o)
+	_, err = w.cl.Put(ctx, w.Keyspace, key, fmt.Appendf(nil, `{"count":%d}`, counter.Count+1), o)
 	return err
 }

@@ -1,4 +1,6 @@
-package main
+// Package resolverfile reads resolvers and their samples from local files, and loads them without a
+// cluster.
+package resolverfile
 
 import (
 	"bytes"
@@ -11,10 +13,71 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"dynamo/client"
 	"dynamo/node/config"
+	"dynamo/node/schema"
 	"dynamo/node/versions"
 	"dynamo/plugins"
+	"dynamo/plugins/js"
 )
+
+// ReadModule reads a module file, or takes builtin:NAME from this binary.
+func ReadModule(file string) ([]byte, error) {
+	name, builtin := strings.CutPrefix(file, config.BuiltinPrefix)
+	if !builtin {
+		return readResolverFile(file)
+	}
+	b, ok := plugins.Module(name)
+	if !ok {
+		return nil, fmt.Errorf("there is no builtin resolver %q: choose one of %s", name, strings.Join(plugins.Names(), ", "))
+	}
+	return b, nil
+}
+
+// readResolver reads a resolver in any language, and returns its module and configuration.
+func readResolver(file string, configuration []byte) (module, _ []byte, err error) {
+	text, err := ReadModule(file)
+	if err != nil {
+		return nil, nil, err
+	}
+	media, err := languageOf(file, text)
+	if err != nil {
+		return nil, nil, err
+	}
+	return versions.Engines{Builtins: plugins.Module, JavaScript: js.Engine}.Translate(media, file, text, configuration)
+}
+
+// ReadUpload reads a resolver from a file, with its optional configuration and directory of samples.
+func ReadUpload(file, configFile, samplesDir string) (u client.Upload, err error) {
+	source, err := readResolverFile(file)
+	if err != nil {
+		return u, err
+	}
+	u.Name = filepath.Base(file)
+	switch media, err := languageOf(file, source); {
+	case err != nil:
+		return u, err
+	case media == "":
+		u.Module = source
+	case media == versions.MediaJavaScript:
+		u.Script = source
+	default:
+		u.Rules = source
+	}
+	if configFile != "" {
+		if u.Config, err = os.ReadFile(configFile); err != nil {
+			return u, err
+		}
+	}
+	if u.Samples, err = ReadSamples(samplesDir); err != nil {
+		return u, err
+	}
+	operations, err := ReadOperations(samplesDir)
+	for _, op := range operations {
+		u.Operations = append(u.Operations, schema.SampleOperation(op))
+	}
+	return u, err
+}
 
 // readResolverFile reads the file of a resolver. Its errors name the next step after a common mistake.
 func readResolverFile(file string) ([]byte, error) {
@@ -26,17 +89,6 @@ func readResolverFile(file string) ([]byte, error) {
 		return nil, fmt.Errorf("%w; for the built-in resolver, write %s%s", err, config.BuiltinPrefix, file)
 	}
 	return source, err
-}
-
-// checkUploadOrder reports the arguments "FILE KEYSPACE" of an upload, which are in the wrong order.
-func checkUploadOrder(keyspace, file string) error {
-	if config.IsKeyspaceName(keyspace) || !config.IsKeyspaceName(file) {
-		return nil
-	}
-	if _, err := os.Stat(keyspace); err != nil && !strings.HasPrefix(keyspace, config.BuiltinPrefix) {
-		return nil
-	}
-	return usageError{fmt.Errorf("the keyspace comes first: dynamo resolver upload %s %s", file, keyspace)}
 }
 
 // languageOf returns a resolver's media type from its file name. It rejects a text file with an

@@ -1,4 +1,4 @@
-package main
+package platform
 
 import (
 	"context"
@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// notifyTimeout is the maximum time that "systemctl start" waits for a running node to become
+// NotifyTimeout is the maximum time that "systemctl start" waits for a running node to become
 // ready. A new node is not ready until an administrator adds it to the cluster, and systemd would
 // kill it if it never reported.
-const notifyTimeout = 30 * time.Second
+const NotifyTimeout = 30 * time.Second
 
-// notifyStarted tells systemd that the service has started, once ready is closed or after timeout.
+// NotifyStarted tells systemd that the service has started, once ready is closed or after timeout.
 // socket is $NOTIFY_SOCKET, which is empty outside a unit with Type=notify; see sd_notify(3).
-func notifyStarted(ctx context.Context, socket string, ready <-chan struct{}, timeout time.Duration) error {
+func NotifyStarted(ctx context.Context, socket string, ready <-chan struct{}, timeout time.Duration) error {
 	if socket == "" {
 		return nil
 	}

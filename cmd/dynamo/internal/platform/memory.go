@@ -1,4 +1,6 @@
-package main
+// Package platform finds the limits that the operating system sets for a node, and reports the node's
+// start to systemd.
+package platform
 
 import (
 	"cmp"
@@ -48,9 +50,9 @@ func (l memoryLimits) heap() int64 {
 	return l.available() / 4 // other processes may share the machine
 }
 
-// limitMemory sets the soft memory limit of the Go runtime, and returns node.Options.MemoryBytes and
+// LimitMemory sets the soft memory limit of the Go runtime, and returns node.Options.MemoryBytes and
 // HeapBytes.
-func limitMemory() (memoryBytes, heapBytes int64) {
+func LimitMemory() (memoryBytes, heapBytes int64) {
 	l := memoryLimits{runtime: debug.SetMemoryLimit(-1)} // -1 only reads the limit
 	l.group, l.machine = systemMemory(os.DirFS("/"))
 	debug.SetMemoryLimit(l.softLimit())
@@ -71,9 +73,9 @@ func systemMemory(root fs.FS) (group, machine int64) {
 	return group, cmp.Or(parseMemory(read("proc/meminfo")), noLimit)
 }
 
-// freeGroupMemory returns the memory that is left below the hard limits of the cgroups, at least 1, or 0
+// FreeGroupMemory returns the memory that is left below the hard limits of the cgroups, at least 1, or 0
 // if there is no limit. The page cache counts as free, because the kernel reclaims it.
-func freeGroupMemory(root fs.FS) int64 {
+func FreeGroupMemory(root fs.FS) int64 {
 	read := func(name string) string {
 		b, _ := fs.ReadFile(root, name) // as in systemMemory
 		return string(b)
