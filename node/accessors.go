@@ -83,7 +83,7 @@ func (n *Node) GCEpochs() (current, oldest uint64) {
 }
 
 // Partitions returns the same data as GET /v1/debug/partitions.
-func (n *Node) Partitions() []schema.PartitionCopy { return n.faultInjector().Partitions() }
+func (n *Node) Partitions() []schema.PartitionCopy { return n.newFaultInjector().Partitions() }
 
 // HistoryStats returns the statistics of the node's version log.
 func (n *Node) HistoryStats() store.HistoryStats { return n.store.HistoryStats() }

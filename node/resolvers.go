@@ -9,7 +9,6 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
 	"dynamo/node/internal/merging/replay"
-	"dynamo/node/internal/storage/modulemeta"
 	"dynamo/node/versions"
 	"dynamo/resolver"
 )
@@ -23,7 +22,7 @@ func (n *Node) openMerger() error {
 		Logger:   n.log,
 		Now:      n.opts.Now,
 		CacheDir: n.moduleCache(),
-		Verdicts: modulemeta.Verdicts{Store: n.store},
+		Verdicts: storedVerdicts{n.store},
 		Engine:   n.opts.Engine,
 	}
 	if len(n.opts.CompileCommand) > 0 {
@@ -35,7 +34,7 @@ func (n *Node) openMerger() error {
 	}
 	n.onClose(rt.Close)
 	n.merger = conflict.New(conflict.Options{
-		Keeper:    modulemeta.Quarantines{Store: n.store},
+		Keeper:    storedQuarantines{n.store},
 		Patience:  moduleLoadTimeout,
 		Timeout:   n.opts.Cluster.Limits.ResolverTimeout,
 		Runtime:   rt,

@@ -1,4 +1,4 @@
-package faults
+package node
 
 import (
 	"errors"
@@ -28,7 +28,7 @@ func TestCutRejectsUnknownMember(t *testing.T) {
 	})
 	assert.OK(t, err)
 	defer state.Close()
-	f := Injector{View: state.View, Networks: []any{&network}, Logger: log}
+	f := faultInjector{View: state.View, Networks: []any{&network}, Logger: log}
 	assert.OK(t, f.Cut([]string{"n2"}))
 	err = f.Cut([]string{"n3", "n9"})
 	if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.BadRequest || !strings.Contains(e.Detail, `"n9"`) {

@@ -1,14 +1,15 @@
-// Package modulemeta persists a node's local state about resolver modules: the [Verdicts] of trial
-// compilations, and [Quarantines].
-package modulemeta
+package node
 
 import (
 	"encoding/hex"
 	"fmt"
 )
 
-// Store keeps small named values on disk.
-type Store interface {
+// This file persists a node's local state about resolver modules: quarantines, and the verdicts of
+// trial compilations.
+
+// metaStore keeps small named values on disk.
+type metaStore interface {
 	Meta(name string) ([]byte, bool, error)
 	PutMeta(name string, value []byte) error
 }
@@ -17,17 +18,17 @@ type Store interface {
 // value means no quarantine.
 const metaQuarantine = "quarantine/"
 
-// Quarantines implements conflict.QuarantineStore on this node's disk.
-type Quarantines struct{ Store Store }
+// storedQuarantines implements conflict.QuarantineStore on this node's disk.
+type storedQuarantines struct{ store metaStore }
 
 // LoadQuarantine implements conflict.QuarantineStore.
-func (q Quarantines) LoadQuarantine(keyspace string) ([]byte, bool, error) {
-	return q.Store.Meta(metaQuarantine + keyspace)
+func (q storedQuarantines) LoadQuarantine(keyspace string) ([]byte, bool, error) {
+	return q.store.Meta(metaQuarantine + keyspace)
 }
 
 // SaveQuarantine implements conflict.QuarantineStore.
-func (q Quarantines) SaveQuarantine(keyspace string, b []byte) error {
-	return q.Store.PutMeta(metaQuarantine+keyspace, b)
+func (q storedQuarantines) SaveQuarantine(keyspace string, b []byte) error {
+	return q.store.PutMeta(metaQuarantine+keyspace, b)
 }
 
 // The result of a module's trial compilation is stored under metaVerdict plus a hash in hex. The
@@ -37,12 +38,12 @@ const (
 	verdictVersion = 1
 )
 
-// Verdicts implements resolver.Verdicts on this node's disk.
-type Verdicts struct{ Store Store }
+// storedVerdicts implements resolver.Verdicts on this node's disk.
+type storedVerdicts struct{ store metaStore }
 
 // Get returns a verdict.
-func (v Verdicts) Get(key [32]byte) (verdict string, ok bool, err error) {
-	b, ok, err := v.Store.Meta(metaVerdict + hex.EncodeToString(key[:]))
+func (v storedVerdicts) Get(key [32]byte) (verdict string, ok bool, err error) {
+	b, ok, err := v.store.Meta(metaVerdict + hex.EncodeToString(key[:]))
 	switch {
 	case err != nil:
 		return "", false, fmt.Errorf("verdict on a module: %w", err)
@@ -55,13 +56,13 @@ func (v Verdicts) Get(key [32]byte) (verdict string, ok bool, err error) {
 }
 
 // Put stores a verdict. An empty verdict deletes the stored one.
-func (v Verdicts) Put(key [32]byte, verdict string) error {
+func (v storedVerdicts) Put(key [32]byte, verdict string) error {
 	name := metaVerdict + hex.EncodeToString(key[:])
 	if verdict == "" {
 		if _, ok, err := v.Get(key); err == nil && !ok {
 			return nil
 		}
-		return v.Store.PutMeta(name, []byte{})
+		return v.store.PutMeta(name, []byte{})
 	}
-	return v.Store.PutMeta(name, append([]byte{verdictVersion}, verdict...))
+	return v.store.PutMeta(name, append([]byte{verdictVersion}, verdict...))
 }

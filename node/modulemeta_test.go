@@ -1,4 +1,4 @@
-package modulemeta
+package node
 
 import (
 	"testing"
@@ -6,7 +6,7 @@ import (
 	"dynamo/internal/assert"
 )
 
-// memStore is a Store in memory.
+// memStore is a metaStore in memory.
 type memStore map[string][]byte
 
 func (m memStore) Meta(name string) ([]byte, bool, error) {
@@ -21,7 +21,7 @@ func (m memStore) PutMeta(name string, value []byte) error {
 
 func TestVerdicts(t *testing.T) {
 	disk := memStore{}
-	f := Verdicts{disk}
+	f := storedVerdicts{disk}
 	sha, other := [32]byte{0xab, 1}, [32]byte{2}
 	if err := f.Put(other, ""); err != nil || len(disk) != 0 {
 		t.Errorf("%v, %v", disk, err)

@@ -1,6 +1,4 @@
-// Package faults implements the /v1/debug routes, with which tests create network partitions and
-// compare replicas. See [Injector].
-package faults
+package node
 
 import (
 	"encoding/hex"
@@ -17,8 +15,9 @@ import (
 	"dynamo/node/store"
 )
 
-// Injector implements api.Faults. All fields are required.
-type Injector struct {
+// faultInjector implements api.Faults, the /v1/debug routes with which tests create network partitions
+// and compare replicas. All fields are required.
+type faultInjector struct {
 	Self     string
 	View     func() *cluster.View
 	TreeRoot func(store.TreeID) (root merkle.Digest, sound bool)
@@ -31,7 +30,7 @@ type Injector struct {
 type blocker interface{ Block(nodes []string) }
 
 // Cut blocks all traffic to and from the given nodes. It replaces the previous list.
-func (f Injector) Cut(nodes []string) error {
+func (f faultInjector) Cut(nodes []string) error {
 	for _, id := range nodes {
 		if _, ok := f.View().Member(id); !ok {
 			return &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("node %q is not a member of the cluster", id)}
@@ -52,7 +51,7 @@ func (f Injector) Cut(nodes []string) error {
 }
 
 // Partitions summarizes the partitions for which this node is a primary.
-func (f Injector) Partitions() []schema.PartitionCopy {
+func (f faultInjector) Partitions() []schema.PartitionCopy {
 	out := []schema.PartitionCopy{}
 	v := f.View()
 	for _, ks := range v.Keyspaces() {

@@ -1,4 +1,4 @@
-package observed
+package node
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 	"dynamo/node/wire"
 )
 
-func TestCall(t *testing.T) {
+func TestObservedCall(t *testing.T) {
 	for _, tc := range []struct {
 		name, node string
 		err        error
@@ -33,7 +33,7 @@ func TestCall(t *testing.T) {
 				now = now.Add(time.Millisecond)
 				return &wire.Ack{}, tc.err
 			})
-			transport := &Transport{
+			transport := &observedTransport{
 				Self: "n1", Caller: caller, Now: func() time.Time { return now },
 				OnRoundTrip: func(_ string, d time.Duration) { took = d },
 				OnError:     func(_ string, err error) { reported = err },

@@ -1,8 +1,4 @@
-// Package observed wraps the peer transport to inspect every reply. A reply can reveal that this
-// node is no longer a member, or that its disk is an old copy whose dots may already be in use. It
-// can also reveal that the node is fenced: after garbage collection, the peer accepts only requests
-// with a higher generation number. See [Transport].
-package observed
+package node
 
 import (
 	"context"
@@ -15,8 +11,13 @@ import (
 	"dynamo/node/wire"
 )
 
-// Transport implements peer.Transport and peer.Sender. All fields are required.
-type Transport struct {
+// observedTransport wraps the peer transport to inspect every reply. A reply can reveal that this node
+// is no longer a member, or that its disk is an old copy whose dots may already be in use. It can also
+// reveal that the node is fenced: after garbage collection, the peer accepts only requests with a higher
+// generation number.
+//
+// It implements peer.Transport and peer.Sender. All fields are required.
+type observedTransport struct {
 	Self string
 	// Caller and Sender are the underlying transport.
 	Caller peer.Transport
@@ -31,7 +32,7 @@ type Transport struct {
 }
 
 // Call implements peer.Transport.
-func (t *Transport) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+func (t *observedTransport) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
 	began := t.Now()
 	reply, err := t.Caller.Call(ctx, node, m)
 	if node != t.Self && peer.Answered(err) {
@@ -41,7 +42,7 @@ func (t *Transport) Call(ctx context.Context, node string, m wire.Message) (wire
 }
 
 // observe inspects the result of a call and returns the error for the caller.
-func (t *Transport) observe(node string, err error) error {
+func (t *observedTransport) observe(node string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -57,13 +58,13 @@ func (t *Transport) observe(node string, err error) error {
 }
 
 // Send implements peer.Sender.
-func (t *Transport) Send(node string, m wire.Message, timeout time.Duration, h peer.ReplyHandler) peer.PendingCall {
+func (t *observedTransport) Send(node string, m wire.Message, timeout time.Duration, h peer.ReplyHandler) peer.PendingCall {
 	return t.Sender.Send(node, m, timeout, &observedCall{t, h})
 }
 
 // observedCall inspects the result of a Send before it reaches the handler.
 type observedCall struct {
-	transport *Transport
+	transport *observedTransport
 	handler   peer.ReplyHandler
 }
 
