@@ -25,7 +25,7 @@ func TestDamagedTables(t *testing.T) {
 	for i := range values {
 		values[i] = make([]byte, 5<<10)
 		_, _ = noise.Read(values[i])
-		p.put("n1", "notes", fmt.Sprint(i), string(values[i]), client.CallOptions{W: "all"})
+		p.Put("n1", "notes", fmt.Sprint(i), string(values[i]), client.CallOptions{W: "all"})
 	}
 	for i, n := range p.Nodes {
 		p.Stop(n.ID)

@@ -50,12 +50,12 @@ func TestDashboard(t *testing.T) {
 	testcluster.Eventually(t, "replicas are compared", func() error {
 		return checkQuery(panelQuery{Expr: "dynamo_exchange_clean_timestamp_seconds{}"}, p.metricLabels("n1"))
 	})
-	p.put("n1", "carts", "broken", "no cart", client.CallOptions{})
-	p.put("n2", "carts", "broken", "none either", client.CallOptions{})
-	p.get("n3", "carts", "broken", client.CallOptions{})
+	p.Put("n1", "carts", "broken", "no cart", client.CallOptions{})
+	p.Put("n2", "carts", "broken", "none either", client.CallOptions{})
+	p.Get("n3", "carts", "broken", client.CallOptions{})
 	p.Node("n4").Kill()
 	for i := range 20 {
-		p.put("n1", "notes", fmt.Sprint("hinted-", i), "v", client.CallOptions{})
+		p.Put("n1", "notes", fmt.Sprint("hinted-", i), "v", client.CallOptions{})
 	}
 	queries := 0
 	testcluster.Eventually(t, "every query of the dashboard has its metrics", func() error {

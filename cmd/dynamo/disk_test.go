@@ -83,18 +83,6 @@ func fillDisk(t *testing.T, dir string, leave int64) (remove func()) {
 	return remove
 }
 
-func (p *processes) metric(id, name string) string {
-	p.t.Helper()
-	r, err := p.Client(id).Do(p.t.Context(), client.Request{Method: http.MethodGet, Path: "/metrics"})
-	assert.OK(p.t, err)
-	for line := range strings.SplitSeq(string(r.Body), "\n") {
-		if v, ok := strings.CutPrefix(line, "dynamo_"+name+" "); ok {
-			return v
-		}
-	}
-	return ""
-}
-
 func isDiskFull(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && e.Status == http.StatusInsufficientStorage && e.Code == "disk_full"
@@ -126,12 +114,12 @@ func TestFullDisk(t *testing.T) {
 	p.Start()
 	p.WaitReady()
 	for i := range 30 {
-		p.put(p.IDs()[i%3], "notes", fmt.Sprint("before", i), "v", client.CallOptions{})
+		p.Put(p.IDs()[i%3], "notes", fmt.Sprint("before", i), "v", client.CallOptions{})
 	}
 	remove := fillDisk(t, dir, leave)
 	testcluster.Eventually(t, "n1 shows that its disk is full", func() error {
-		if v := p.metric("n1", "disk_full"); v != "1" {
-			return fmt.Errorf("disk_full is %q", v)
+		if v := p.Metric("n1", "dynamo_disk_full"); v != 1 {
+			return fmt.Errorf("disk_full is %v", v)
 		}
 		return nil
 	})
@@ -151,8 +139,8 @@ func TestFullDisk(t *testing.T) {
 		attempts++ // use a new key: a failed W=all write may leave a sibling on other nodes
 		return p.putOnce("n1", fmt.Sprint("after", attempts), client.CallOptions{W: "all"})
 	})
-	if v := p.metric("n1", "disk_full"); v != "0" {
-		t.Errorf("n1 took a write with disk_full %q", v)
+	if v := p.Metric("n1", "dynamo_disk_full"); v != 0 {
+		t.Errorf("n1 took a write with disk_full %v", v)
 	}
 	for i := range 30 {
 		if !small {
@@ -172,17 +160,17 @@ func TestFullDisk(t *testing.T) {
 // checkWhileDiskFull checks the cluster's behaviour while the disk of n1 is full.
 func (p *processes) checkWhileDiskFull(t *testing.T) {
 	for i := range 30 {
-		p.put(p.IDs()[i%3], "notes", fmt.Sprint("during", i), "v", client.CallOptions{})
+		p.Put(p.IDs()[i%3], "notes", fmt.Sprint("during", i), "v", client.CallOptions{})
 	}
 	for i := range 30 {
-		if v := p.get("n1", "notes", fmt.Sprint("before", i), client.CallOptions{R: "all"}); string(v.Bytes) != "v" {
+		if v := p.Get("n1", "notes", fmt.Sprint("before", i), client.CallOptions{R: "all"}); string(v.Bytes) != "v" {
 			t.Errorf("before%d via n1: %+v", i, v)
 		}
-		if v := p.get("n1", "notes", fmt.Sprint("during", i), client.CallOptions{}); string(v.Bytes) != "v" {
+		if v := p.Get("n1", "notes", fmt.Sprint("during", i), client.CallOptions{}); string(v.Bytes) != "v" {
 			t.Errorf("during%d via n1: %+v", i, v)
 		}
 	}
-	if p.metric("n1", "disk_full_refused_total") == "0" {
+	if p.Metric("n1", "dynamo_disk_full_refused_total") == 0 {
 		t.Error("disk_full_refused_total is 0 on n1")
 	}
 	r, err := http.Get(p.Node("n1").URL() + "/readyz")
@@ -259,7 +247,7 @@ func (p *processes) checkExitOnLogFailure(t *testing.T) {
 	p.Start("n1")
 	p.WaitReady("n1")
 	for key := range acked {
-		if v := p.get("n1", "notes", key, client.CallOptions{}); !bytes.Equal(v.Bytes, value) {
+		if v := p.Get("n1", "notes", key, client.CallOptions{}); !bytes.Equal(v.Bytes, value) {
 			t.Errorf("%s was acknowledged, and is %d bytes after the restart", key, len(v.Bytes))
 		}
 	}
@@ -271,7 +259,7 @@ func TestUnusableData(t *testing.T) {
 	p := newProcesses(t, 3)
 	p.Start()
 	p.WaitReady()
-	p.put("n1", "notes", "k", "v", client.CallOptions{W: "all"})
+	p.Put("n1", "notes", "k", "v", client.CallOptions{W: "all"})
 	p.Stop("n1")
 	data := p.Node("n1").DataDir
 	tables, err := filepath.Glob(filepath.Join(data, "db", "*.sst"))
@@ -302,8 +290,8 @@ func TestUnusableData(t *testing.T) {
 	if err != nil || len(aside) != 1 {
 		t.Errorf("tables moved aside = %q, %v; want one", aside, err)
 	}
-	p.put("n1", "notes", "k2", "v2", client.CallOptions{})
-	if v := p.get("n1", "notes", "k", client.CallOptions{}); string(v.Bytes) != "v" {
+	p.Put("n1", "notes", "k2", "v2", client.CallOptions{})
+	if v := p.Get("n1", "notes", "k", client.CallOptions{}); string(v.Bytes) != "v" {
 		t.Errorf("read after the reset = %+v, want v", v)
 	}
 }
@@ -314,7 +302,7 @@ func TestRestoredSnapshot(t *testing.T) {
 	p := newProcesses(t, 3)
 	p.Start()
 	p.WaitReady()
-	p.put("n1", "default", "k", "old", client.CallOptions{})
+	p.Put("n1", "default", "k", "old", client.CallOptions{})
 	data := p.Node("n3").DataDir
 	snapshot := filepath.Join(t.TempDir(), "n3")
 	restart := func(change func() error) {
@@ -325,9 +313,9 @@ func TestRestoredSnapshot(t *testing.T) {
 		p.WaitReady("n3")
 	}
 	restart(func() error { return os.CopyFS(snapshot, os.DirFS(data)) })
-	p.put("n1", "default", "k", "new", client.CallOptions{})
+	p.Put("n1", "default", "k", "new", client.CallOptions{})
 	restart(func() error { return errors.Join(os.RemoveAll(data), os.CopyFS(data, os.DirFS(snapshot))) })
-	if v := p.get("n3", "default", "k", client.CallOptions{}); string(v.Bytes) != "new" {
+	if v := p.Get("n3", "default", "k", client.CallOptions{}); string(v.Bytes) != "new" {
 		t.Errorf("n3 returned %q, want new", v.Bytes)
 	}
 	if log := p.Node("n3").Output(); !strings.Contains(log, "new identity") {

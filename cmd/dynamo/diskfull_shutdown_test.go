@@ -37,7 +37,7 @@ func TestStopOnFullDisk(t *testing.T) {
 			value := make([]byte, 1<<20) // a flush needs as much space as the log
 			_, _ = random.Read(value)
 			for i := range values {
-				p.put("n1", "notes", fmt.Sprint("k", i), string(value), client.CallOptions{})
+				p.Put("n1", "notes", fmt.Sprint("k", i), string(value), client.CallOptions{})
 			}
 			p.waitForIdleJournal("n1")
 			remove := fillDisk(t, dir, 0)
@@ -50,7 +50,7 @@ func TestStopOnFullDisk(t *testing.T) {
 			p.Start("n1")
 			p.WaitReady("n1")
 			for i := range values {
-				if v := p.get("n1", "notes", fmt.Sprint("k", i), client.CallOptions{}); string(v.Bytes) != string(value) {
+				if v := p.Get("n1", "notes", fmt.Sprint("k", i), client.CallOptions{}); string(v.Bytes) != string(value) {
 					t.Errorf("k%d has %d bytes after the restart", i, len(v.Bytes))
 				}
 			}
@@ -65,9 +65,9 @@ func TestStopOnFullDisk(t *testing.T) {
 // its first writes.
 func (p *processes) waitForIdleJournal(id string) {
 	p.t.Helper()
-	size, changed := "", time.Now()
+	size, changed := -1.0, time.Now()
 	testcluster.Eventually(p.t, "the journal is idle", func() error {
-		if now := p.metric(id, "store_journal_bytes"); now != size {
+		if now := p.Metric(id, "dynamo_store_journal_bytes"); now != size {
 			size, changed = now, time.Now()
 		}
 		if time.Since(changed) < 3*time.Second {

@@ -53,7 +53,7 @@ func TestScriptRunsOnNodesWithoutEngine(t *testing.T) {
 	expectMerge := func(id string) {
 		t.Helper()
 		for _, value := range []string{"7", "5"} {
-			p.put(id, "notes", id, value, client.CallOptions{ContentType: "application/json"})
+			p.Put(id, "notes", id, value, client.CallOptions{ContentType: "application/json"})
 		}
 		testcluster.Eventually(t, id+" merges", func() error {
 			if v, err := p.Client(id).Get(t.Context(), "notes", id, client.CallOptions{}); err != nil || string(v.Bytes) != "7" {

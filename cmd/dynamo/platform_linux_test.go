@@ -107,9 +107,9 @@ func TestResolverUnderLowHardLimits(t *testing.T) {
 	}
 	p.Start()
 	p.WaitReady()
-	p.put("n1", "carts", "k", `{"items":{"a":1}}`, client.CallOptions{})
-	p.put("n1", "carts", "k", `{"items":{"b":2}}`, client.CallOptions{})
-	if v := p.get("n1", "carts", "k", client.CallOptions{}); string(v.Bytes) != `{"items":{"a":1,"b":2}}` {
+	p.Put("n1", "carts", "k", `{"items":{"a":1}}`, client.CallOptions{})
+	p.Put("n1", "carts", "k", `{"items":{"b":2}}`, client.CallOptions{})
+	if v := p.Get("n1", "carts", "k", client.CallOptions{}); string(v.Bytes) != `{"items":{"a":1,"b":2}}` {
 		t.Errorf("got %+v, want the merged cart", v)
 	}
 }

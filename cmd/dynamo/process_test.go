@@ -70,24 +70,6 @@ func withShellSetup(setup string) func(string, ...string) *exec.Cmd {
 	}
 }
 
-func (p *processes) put(id, keyspace, key, value string, o client.CallOptions) string {
-	p.t.Helper()
-	token, err := p.Client(id).Put(p.t.Context(), keyspace, key, []byte(value), o)
-	if err != nil {
-		p.t.Fatalf("put %s/%s via %s: %v", keyspace, key, id, err)
-	}
-	return token
-}
-
-func (p *processes) get(id, keyspace, key string, o client.CallOptions) client.Value {
-	p.t.Helper()
-	v, err := p.Client(id).Get(p.t.Context(), keyspace, key, o)
-	if err != nil {
-		p.t.Fatalf("get %s/%s via %s: %v", keyspace, key, id, err)
-	}
-	return v
-}
-
 // blockPeers blocks the traffic between id and the given nodes. With none, it restores all traffic.
 func (p *processes) blockPeers(id string, from ...string) {
 	p.t.Helper()
@@ -128,7 +110,7 @@ func TestRealCluster(t *testing.T) {
 func (p *processes) testMerge(t *testing.T) {
 	var wg sync.WaitGroup
 	for id, cart := range map[string]string{"n1": apples, "n2": pears} {
-		wg.Go(func() { p.put(id, "carts", "both", cart, client.CallOptions{ContentType: "application/json"}) })
+		wg.Go(func() { p.Put(id, "carts", "both", cart, client.CallOptions{ContentType: "application/json"}) })
 	}
 	wg.Wait()
 	for _, id := range p.IDs() {
@@ -139,8 +121,8 @@ func (p *processes) testMerge(t *testing.T) {
 }
 
 func (p *processes) testBuiltinMerge(t *testing.T) {
-	p.put("n1", "profiles", "ada", `{"name":"ada","at":{"home":1}}`, client.CallOptions{})
-	p.put("n2", "profiles", "ada", `{"name":"ada","at":{"work":2}}`, client.CallOptions{})
+	p.Put("n1", "profiles", "ada", `{"name":"ada","at":{"home":1}}`, client.CallOptions{})
+	p.Put("n2", "profiles", "ada", `{"name":"ada","at":{"work":2}}`, client.CallOptions{})
 	for _, id := range p.IDs() {
 		v := p.GetMerged(id, "profiles", "ada")
 		if string(v.Bytes) != `{"at":{"home":1,"work":2},"name":"ada"}` || v.Count != 2 || v.ContentType != "application/json" {
@@ -150,15 +132,15 @@ func (p *processes) testBuiltinMerge(t *testing.T) {
 }
 
 func (p *processes) testSiblings(t *testing.T) {
-	p.put("n1", "notes", "k", "one", client.CallOptions{})
-	p.put("n3", "notes", "k", "two", client.CallOptions{})
-	v := p.get("n2", "notes", "k", client.CallOptions{})
+	p.Put("n1", "notes", "k", "one", client.CallOptions{})
+	p.Put("n3", "notes", "k", "two", client.CallOptions{})
+	v := p.Get("n2", "notes", "k", client.CallOptions{})
 	if len(v.Siblings) != 2 || v.Context == "" {
 		t.Fatalf("got %+v, want two siblings and a context", v)
 	}
-	p.put("n2", "notes", "k", "three", client.CallOptions{Context: v.Context})
+	p.Put("n2", "notes", "k", "three", client.CallOptions{Context: v.Context})
 	for _, id := range p.IDs() {
-		if v := p.get(id, "notes", "k", client.CallOptions{}); string(v.Bytes) != "three" || v.Count != 1 {
+		if v := p.Get(id, "notes", "k", client.CallOptions{}); string(v.Bytes) != "three" || v.Count != 1 {
 			t.Errorf("unexpected value from %s: %+v", id, v)
 		}
 	}
@@ -169,9 +151,9 @@ func (p *processes) testPartition(t *testing.T) {
 	p.blockPeers("n1", "n2", "n3")
 	p.blockPeers("n2", "n1")
 	p.blockPeers("n3", "n1")
-	p.put("n1", "carts", "cut", apples, one)
-	p.put("n2", "carts", "cut", pears, client.CallOptions{})
-	if v := p.get("n1", "carts", "cut", one); string(v.Bytes) != apples {
+	p.Put("n1", "carts", "cut", apples, one)
+	p.Put("n2", "carts", "cut", pears, client.CallOptions{})
+	if v := p.Get("n1", "carts", "cut", one); string(v.Bytes) != apples {
 		t.Errorf("n1 sees %s across the partition", v.Bytes)
 	}
 	if _, err := p.Client("n1").Put(t.Context(), "carts", "cut", []byte(apples), client.CallOptions{Timeout: 2 * time.Second}); err == nil {
@@ -189,7 +171,7 @@ func (p *processes) testPartition(t *testing.T) {
 	})
 	for _, id := range p.IDs() {
 		testcluster.Eventually(t, id+" answers with the merged cart", func() error {
-			if v := p.get(id, "carts", "cut", client.CallOptions{}); string(v.Bytes) != both {
+			if v := p.Get(id, "carts", "cut", client.CallOptions{}); string(v.Bytes) != both {
 				return fmt.Errorf("%s", v.Bytes)
 			}
 			return nil
@@ -203,7 +185,7 @@ func (p *processes) testCrashRecovery(t *testing.T) {
 	for w := range writers {
 		wg.Go(func() {
 			for i := range each {
-				p.put(p.IDs()[(w+i)%3], "notes", fmt.Sprintf("w%d-%d", w, i), fmt.Sprint(w, i), client.CallOptions{})
+				p.Put(p.IDs()[(w+i)%3], "notes", fmt.Sprintf("w%d-%d", w, i), fmt.Sprint(w, i), client.CallOptions{})
 			}
 		})
 	}
@@ -216,14 +198,14 @@ func (p *processes) testCrashRecovery(t *testing.T) {
 	for w := range writers {
 		for i := range each {
 			id := p.IDs()[(w+i+1)%3]
-			if v := p.get(id, "notes", fmt.Sprintf("w%d-%d", w, i), client.CallOptions{}); string(v.Bytes) != fmt.Sprint(w, i) {
+			if v := p.Get(id, "notes", fmt.Sprintf("w%d-%d", w, i), client.CallOptions{}); string(v.Bytes) != fmt.Sprint(w, i) {
 				t.Errorf("w%d-%d via %s: %+v", w, i, id, v)
 			}
 		}
 	}
 	for _, id := range p.IDs() { // as soon as it has compiled the resolver again
 		testcluster.Eventually(t, id+" merges after the restart", func() error {
-			if v := p.get(id, "carts", "both", client.CallOptions{}); string(v.Bytes) != both {
+			if v := p.Get(id, "carts", "both", client.CallOptions{}); string(v.Bytes) != both {
 				return fmt.Errorf("%s", v.Bytes)
 			}
 			return nil
@@ -241,7 +223,7 @@ func (p *processes) testShutdown(t *testing.T) {
 	}
 	p.Start()
 	p.WaitReady()
-	if v := p.get("n3", "notes", "k", client.CallOptions{}); string(v.Bytes) != "three" {
+	if v := p.Get("n3", "notes", "k", client.CallOptions{}); string(v.Bytes) != "three" {
 		t.Errorf("after a clean restart: %+v", v)
 	}
 }
@@ -304,7 +286,7 @@ func TestForeignNodesAreRejected(t *testing.T) {
 			})
 		})
 	}
-	p.put("n1", "notes", "k", "still here", client.CallOptions{})
+	p.Put("n1", "notes", "k", "still here", client.CallOptions{})
 }
 
 // TestPausedNode suspends one of five nodes with SIGSTOP, which leaves its sockets open.
@@ -338,8 +320,8 @@ func TestPausedNode(t *testing.T) {
 func (p *processes) putAndGet(i int) {
 	p.t.Helper()
 	key := fmt.Sprint("paused-", i%100)
-	p.put(p.Nodes[i%4].ID, "default", key, "v", client.CallOptions{})
-	p.get(p.Nodes[(i+1)%4].ID, "default", key, client.CallOptions{})
+	p.Put(p.Nodes[i%4].ID, "default", key, "v", client.CallOptions{})
+	p.Get(p.Nodes[(i+1)%4].ID, "default", key, client.CallOptions{})
 }
 
 // BenchmarkPausedNode measures a write and a read from the moment one of five nodes is paused.
@@ -367,7 +349,7 @@ func BenchmarkRestart(b *testing.B) {
 	p := newProcesses(b, 3)
 	p.Start()
 	p.WaitReady()
-	p.put("n1", "notes", "k", "v", client.CallOptions{})
+	p.Put("n1", "notes", "k", "v", client.CallOptions{})
 	for b.Loop() {
 		for _, n := range p.Nodes {
 			n.Kill()

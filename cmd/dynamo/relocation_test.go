@@ -28,7 +28,7 @@ func TestAllAddressesChange(t *testing.T) {
 	p := newProcesses(t, 3)
 	p.Start()
 	p.WaitReady()
-	p.put("n1", "default", "k", "v", client.CallOptions{W: "all"})
+	p.Put("n1", "default", "k", "v", client.CallOptions{W: "all"})
 	for range 2 { // the second round starts with the stored addresses of the first
 		for _, id := range p.IDs() {
 			p.Stop(id)
@@ -52,7 +52,7 @@ func TestClusterCopyStaysIsolated(t *testing.T) {
 	original, staging := newProcesses(t, 3), newProcesses(t, 3)
 	original.Start()
 	original.WaitReady()
-	original.put("n1", "default", "price", "12", client.CallOptions{W: "all"})
+	original.Put("n1", "default", "price", "12", client.CallOptions{W: "all"})
 	for _, id := range original.IDs() {
 		original.Stop(id)
 		assert.OK(t, os.CopyFS(staging.Node(id).DataDir, os.DirFS(original.Node(id).DataDir)))
@@ -64,12 +64,12 @@ func TestClusterCopyStaysIsolated(t *testing.T) {
 	for _, id := range staging.IDs() { // a node that had to wait for the others recovers, and r=all needs it
 		staging.run(id, "health", "--synced", "--retry-for", "1m")
 	}
-	staging.put("n2", "default", "price", "0", client.CallOptions{W: "all"})
+	staging.Put("n2", "default", "price", "0", client.CallOptions{W: "all"})
 	for _, id := range original.IDs() {
-		if v := original.get(id, "default", "price", client.CallOptions{R: "all"}); string(v.Bytes) != "12" {
+		if v := original.Get(id, "default", "price", client.CallOptions{R: "all"}); string(v.Bytes) != "12" {
 			t.Errorf("%s of the original has %q", id, v.Bytes)
 		}
-		if v := staging.get(id, "default", "price", client.CallOptions{R: "all"}); string(v.Bytes) != "0" {
+		if v := staging.Get(id, "default", "price", client.CallOptions{R: "all"}); string(v.Bytes) != "0" {
 			t.Errorf("%s of the copy has %q", id, v.Bytes)
 		}
 	}
@@ -121,7 +121,7 @@ func TestForeignDiskIsSetAside(t *testing.T) {
 	p := newProcesses(t, 3)
 	p.Start()
 	p.WaitReady()
-	p.put("n1", "default", "k", "v", client.CallOptions{W: "all"})
+	p.Put("n1", "default", "k", "v", client.CallOptions{W: "all"})
 	p.Stop("n3")
 	dir := p.Node("n3").DataDir
 	assert.OK(t, os.Remove(filepath.Join(dir, "identity")))
@@ -138,7 +138,7 @@ func TestForeignDiskIsSetAside(t *testing.T) {
 	}
 	p.run("n1", "cluster", "join", "n3", "-f", p.File, "--yes", "--discard-data")
 	p.WaitReady("n3")
-	if v := p.get("n3", "default", "k", client.CallOptions{}); string(v.Bytes) != "v" {
+	if v := p.Get("n3", "default", "k", client.CallOptions{}); string(v.Bytes) != "v" {
 		t.Errorf("got %q", v.Bytes)
 	}
 	if aside, err := filepath.Glob(filepath.Join(dir, "db.refused-*")); len(aside) != 1 {

@@ -94,17 +94,6 @@ func harness(r Reporter, ctx context.Context, c *Cluster) *Harness {
 	return h
 }
 
-// put and get serve the transcripts, which have no harness of their own.
-func put(t *testing.T, ctx context.Context, c *Cluster, id, ks, key, value, token string, o coordinator.Options) string {
-	t.Helper()
-	return harness(t, ctx, c).Put(Call{Via: id, Keyspace: ks, Key: key, Value: value, Token: token, Options: o})
-}
-
-func get(t *testing.T, ctx context.Context, c *Cluster, id, ks, key string, o coordinator.Options) coordinator.Response {
-	t.Helper()
-	return harness(t, ctx, c).Get(Call{Via: id, Keyspace: ks, Key: key, Options: o})
-}
-
 func keyspace(name string, p config.Policy) config.Keyspace {
 	k := config.Keyspace{Name: name, N: 3, R: 2, W: 2, Conflict: p, Durability: config.DurabilitySync, MaxValueBytes: 1 << 20}
 	if p == config.PolicyResolver {

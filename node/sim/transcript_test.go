@@ -551,14 +551,14 @@ func formatValue(v causal.Value) string {
 
 func (p *recorder) put(via, key, value, token string, o coordinator.Options) string {
 	p.t.Helper()
-	token = put(p.t, p.ctx, p.c, via, "notes", key, value, token, o)
+	token = harness(p.t, p.ctx, p.c).Put(Call{Via: via, Keyspace: "notes", Key: key, Value: value, Token: token, Options: o})
 	p.recordResponse("done")
 	return token
 }
 
 func (p *recorder) get(via, key string, o coordinator.Options) string {
 	p.t.Helper()
-	a := get(p.t, p.ctx, p.c, via, "notes", key, o)
+	a := harness(p.t, p.ctx, p.c).Get(Call{Via: via, Keyspace: "notes", Key: key, Options: o})
 	var values []string
 	for _, v := range a.Siblings {
 		values = append(values, formatValue(v))

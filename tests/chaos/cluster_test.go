@@ -13,8 +13,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -200,26 +198,14 @@ func (c *cluster) close() {
 	c.network.close()
 }
 
-// sumMetric sums the samples of a metric. If label is not empty, only lines that contain it count.
+// sumMetric sums the samples of a metric. If label is not empty, only samples with that label count.
 func (s *server) sumMetric(ctx context.Context, name, label string) (float64, error) {
 	body, err := s.getText(ctx, "/metrics")
 	if err != nil {
 		return 0, err
 	}
-	sum := 0.0
-	for line := range strings.Lines(body) {
-		rest, ok := strings.CutPrefix(line, name)
-		if !ok || (rest[0] != '{' && rest[0] != ' ') || !strings.Contains(rest, label) {
-			continue
-		}
-		fields := strings.Fields(rest)
-		v, err := strconv.ParseFloat(fields[len(fields)-1], 64)
-		if err != nil {
-			return 0, fmt.Errorf("metric %s: %w", line, err)
-		}
-		sum += v
-	}
-	return sum, nil
+	sum, _, err := testcluster.SumSamples(body, name+"{"+label+"}")
+	return sum, err
 }
 
 // checkNoHints returns an error if any node still stores hints.

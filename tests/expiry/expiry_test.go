@@ -12,9 +12,7 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -84,16 +82,7 @@ func (c *cluster) write(count, valueBytes int, ttl *schema.TTL) {
 }
 
 // records returns the number of keys on all disks, including expiry markers.
-func (c *cluster) records() (sum int) {
-	for _, id := range c.IDs() {
-		resp, err := c.Client(id).Do(c.t.Context(), client.Request{Method: http.MethodGet, Path: "/metrics"})
-		assert.OK(c.t, err)
-		n, err := strconv.ParseFloat(string(regexp.MustCompile(`\ndynamo_store_keys (\S+)`).FindSubmatch(resp.Body)[1]), 64)
-		assert.OK(c.t, err)
-		sum += int(n)
-	}
-	return sum
-}
+func (c *cluster) records() int { return int(c.TotalMetric("dynamo_store_keys")) }
 
 // diskMiB returns the size of all data directories, without the fixed reserve for a full disk.
 func (c *cluster) diskMiB() (total int) {

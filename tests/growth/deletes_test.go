@@ -5,16 +5,12 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"io"
 	"net/http"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -50,11 +46,11 @@ func TestDeletes(t *testing.T) {
 			}
 		})
 	}
-	collected := func() int64 { return sumSeries(t, c, `dynamo_settle_keys_total{what="tombstone"}`) }
+	collected := func() int64 { return int64(c.TotalMetric(`dynamo_settle_keys_total{what="tombstone"}`)) }
 	for time.Since(start) < *deletesDuration {
 		<-time.After(10 * time.Second) // the reporting interval
 		t.Logf("%3.0f s: %d deleted, %d collected, backlog %d", time.Since(start).Seconds(), deleted.Load(), collected(),
-			sumSeries(t, c, `dynamo_settle_backlog_keys{what="tombstone"}`))
+			int64(c.TotalMetric(`dynamo_settle_backlog_keys{what="tombstone"}`)))
 	}
 	wg.Wait()
 	testcluster.Eventually(t, "all tombstones are collected", func() error {
@@ -89,23 +85,4 @@ func putAndDelete(url string, batch int64) (int64, error) {
 		_ = resp.Body.Close()
 	}
 	return int64(keys - len(failed)), nil
-}
-
-// sumSeries adds up a metric series over all nodes.
-func sumSeries(t *testing.T, c *testcluster.Cluster, series string) (sum int64) {
-	t.Helper()
-	for _, n := range c.Nodes {
-		resp, err := http.Get(n.URL() + "/metrics")
-		assert.OK(t, err)
-		page, _ := io.ReadAll(resp.Body) // a short page fails below
-		_ = resp.Body.Close()
-		_, rest, _ := strings.Cut(string(page), "\n"+series+" ")
-		text, _, _ := strings.Cut(rest, "\n")
-		value, err := strconv.ParseFloat(text, 64)
-		if err != nil {
-			t.Fatalf("%s on %s: %v", series, n.ID, err)
-		}
-		sum += int64(value)
-	}
-	return sum
 }

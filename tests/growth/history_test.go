@@ -49,10 +49,10 @@ func TestHistory(t *testing.T) {
 	perKey := max(changesPerRound / *historyKeys, 1)
 	for range rounds {
 		for i, keyspace := range keyspaces {
-			sentBefore, cpuBefore := sumSeries(t, c, sentSeries), clusterCPU(t, c)
+			sentBefore, cpuBefore := int64(c.TotalMetric(sentSeries)), clusterCPU(t, c)
 			changeCarts(t, c, keyspace, perKey)
 			cpu[i] += clusterCPU(t, c) - cpuBefore
-			sent[i] += sumSeries(t, c, sentSeries) - sentBefore
+			sent[i] += int64(c.TotalMetric(sentSeries)) - sentBefore
 		}
 	}
 	changes := float64(rounds * perKey * *historyKeys)

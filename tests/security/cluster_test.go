@@ -6,11 +6,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 
-	"dynamo/client"
 	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
@@ -83,23 +81,4 @@ func waitForOutput(t testing.TB, p *testcluster.Process, offset int, text string
 		}
 		return nil
 	})
-}
-
-// metric returns the sum of a node's samples that begin with prefix.
-func (c *cluster) metric(id, prefix string) (sum float64) {
-	c.t.Helper()
-	resp, err := c.Client(id).Do(c.t.Context(), client.Request{Path: "/metrics"})
-	assert.OK(c.t, err)
-	if !strings.Contains(string(resp.Body), "\n"+prefix) {
-		c.t.Fatalf("%s has no metric %s", id, prefix)
-	}
-	for line := range strings.Lines(string(resp.Body)) {
-		fields := strings.Fields(line)
-		if strings.HasPrefix(line, prefix) {
-			v, err := strconv.ParseFloat(fields[len(fields)-1], 64)
-			assert.OK(c.t, err)
-			sum += v
-		}
-	}
-	return sum
 }

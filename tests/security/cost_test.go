@@ -44,12 +44,12 @@ func (m *measurement) measure(duration string) {
 	cmd := exec.Command(m.Binary, "bench", "--clients", "64", "--duration", duration, "-o", "json")
 	for _, n := range m.Nodes {
 		cmd.Args = append(cmd.Args, "--endpoint", n.URL())
-		m.cpuSeconds -= m.metric(n.ID, "process_cpu_seconds_total")
+		m.cpuSeconds -= m.Metric(n.ID, "process_cpu_seconds_total")
 	}
 	out, err := cmd.Output()
 	assert.OK(m.t, err)
 	for _, n := range m.Nodes {
-		m.cpuSeconds += m.metric(n.ID, "process_cpu_seconds_total")
+		m.cpuSeconds += m.Metric(n.ID, "process_cpu_seconds_total")
 	}
 	var result struct {
 		Seconds float64

@@ -182,7 +182,7 @@ func (w *workload) restart(ids ...string) {
 		w.use(w.IDs()...)
 		testcluster.Eventually(w.t, "reconnect after restarting "+id, func() error {
 			for _, n := range w.Nodes {
-				if got := int(w.metric(n.ID, "dynamo_member_reachable")); got != len(w.Nodes) {
+				if got := int(w.Metric(n.ID, "dynamo_member_reachable")); got != len(w.Nodes) {
 					return fmt.Errorf("%s reaches %d nodes", n.ID, got)
 				}
 			}

@@ -93,11 +93,11 @@ func TestRenewal(t *testing.T) {
 	n := c.Node("n1")
 	expect := func(days int, failing float64) {
 		t.Helper()
-		expiry := time.Unix(int64(c.metric("n1", "dynamo_tls_certificate_expiry_timestamp_seconds")), 0)
+		expiry := time.Unix(int64(c.Metric("n1", "dynamo_tls_certificate_expiry_timestamp_seconds")), 0)
 		if got := int(time.Until(expiry).Hours()/24 + 0.5); got != days {
 			t.Errorf("the certificate expires in %d days, want %d", got, days)
 		}
-		if got := c.metric("n1", "dynamo_tls_reload_failing"); got != failing {
+		if got := c.Metric("n1", "dynamo_tls_reload_failing"); got != failing {
 			t.Errorf("dynamo_tls_reload_failing = %v, want %v", got, failing)
 		}
 		c.run(true, "is ready", "dynamo health --timeout 1m --ca certs/ca.pem --endpoint "+n.URL())

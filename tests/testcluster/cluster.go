@@ -4,7 +4,7 @@
 //	c.Start()
 //	c.WaitReady()
 //	c.Node("n3").Kill()
-//	_, err := c.Client("n1").Put(ctx, "default", "key", value, client.CallOptions{})
+//	c.Put("n1", "default", "key", "value", client.CallOptions{})
 //
 // All nodes are killed when the test ends. A node that exits unexpectedly fails the test, and a
 // failed test prints the nodes' logs.
@@ -220,22 +220,6 @@ func (c *Cluster) client(endpoints ...string) (_ *client.Client, err error) {
 		c.mu.clients[key], err = client.New(client.Options{Endpoints: endpoints, Token: c.Token, TLS: c.TLS})
 	}
 	return c.mu.clients[key], err
-}
-
-// GetMerged reads a key through a node, and retries while the response has siblings. A slow node
-// reports ready before it has compiled its resolvers, and returns siblings until then.
-func (c *Cluster) GetMerged(id, keyspace, key string) (v client.Value) {
-	c.t.Helper()
-	Eventually(c.t, fmt.Sprintf("merge %s/%s via %s", keyspace, key, id), func() (err error) {
-		if v, err = c.Client(id).Get(c.t.Context(), keyspace, key, client.CallOptions{}); err != nil {
-			c.t.Fatalf("get %s/%s via %s: %v", keyspace, key, id, err)
-		}
-		if len(v.Siblings) > 0 {
-			return fmt.Errorf("%d siblings: %s %s", len(v.Siblings), v.ResolverError, v.ResolverMessage)
-		}
-		return nil
-	})
-	return v
 }
 
 // Close kills all nodes and reports unexpected exits. It runs when the test ends, and may be

@@ -105,7 +105,7 @@ func (c cluster) cpuPerPut(b *testing.B, round, watchers int) (seconds float64) 
 		})
 	}
 	for _, id := range c.IDs() {
-		seconds -= c.metric(b, id, "process_cpu_seconds_total")
+		seconds -= c.Metric(id, "process_cpu_seconds_total")
 	}
 	for range clients {
 		cl := c.Client()
@@ -122,7 +122,7 @@ func (c cluster) cpuPerPut(b *testing.B, round, watchers int) (seconds float64) 
 		<-delivered
 	}
 	for _, id := range c.IDs() {
-		seconds += c.metric(b, id, "process_cpu_seconds_total")
+		seconds += c.Metric(id, "process_cpu_seconds_total")
 	}
 	return seconds / puts
 }

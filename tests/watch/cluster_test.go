@@ -8,8 +8,6 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
-	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -56,19 +54,10 @@ func (c cluster) put(t testing.TB, keyspace, key, value string) {
 	assert.OK(t, err)
 }
 
-func (c cluster) metric(t testing.TB, id, name string) float64 {
-	t.Helper()
-	resp, err := c.Client(id).Do(t.Context(), client.Request{Path: "/metrics"})
-	assert.OK(t, err)
-	v, err := strconv.ParseFloat(string(regexp.MustCompile(`\n` + name + ` (\S+)`).FindSubmatch(resp.Body)[1]), 64)
-	assert.OK(t, err)
-	return v
-}
-
 func (c cluster) awaitMetric(t testing.TB, id, name string, want float64) {
 	t.Helper()
 	testcluster.Eventually(t, name, func() error {
-		if got := c.metric(t, id, name); got != want {
+		if got := c.Metric(id, name); got != want {
 			return fmt.Errorf("got %v, want %v", got, want)
 		}
 		return nil

@@ -277,7 +277,7 @@ func (c cluster) testSlowReader(t *testing.T) {
 	assert.OK(t, err)
 	o := client.WatchOptions{Prefix: "large", OnRetry: func(err error) { t.Errorf("a fast reader was disconnected: %v", err) }}
 	fast := open(t, c.Client("n1"), "latest", o).ready()
-	for i := 0; i < 60 && c.metric(t, "n1", "dynamo_watch_slow_total") == 0; i++ {
+	for i := 0; i < 60 && c.Metric("n1", "dynamo_watch_slow_total") == 0; i++ {
 		c.put(t, "latest", fmt.Sprint("large", i), strings.Repeat("x", 1<<20))
 		fast.change(fmt.Sprint("large", i), 1)
 	}
