@@ -3,6 +3,8 @@ package feed
 import (
 	"context"
 	"time"
+
+	"dynamo/node/internal/model/concurrent"
 )
 
 // Check reads a key for a long poll. It reports whether the wait is over, and otherwise may ask to
@@ -32,7 +34,7 @@ func (f *Feed) Await(ctx context.Context, keyspace string, key []byte, check Che
 // await runs the loop of Feed.Await on this hub. It returns true if the hub stopped, in which case
 // the caller must continue on a new one.
 func (h *hub) await(ctx context.Context, key string, check Check) (stopped bool) {
-	changed := newSignal()
+	changed := concurrent.NewSignal()
 	h.mu.Lock()
 	h.mu.waiters[key] = append(h.mu.waiters[key], changed)
 	h.mu.Unlock()
@@ -63,6 +65,6 @@ func (h *hub) await(ctx context.Context, key string, check Check) (stopped bool)
 
 func (h *hub) wakeWaitersLocked(key string) {
 	for _, changed := range h.mu.waiters[key] {
-		changed.notify()
+		changed.Notify()
 	}
 }

@@ -189,18 +189,6 @@ func (s semaphore) acquire(ctx context.Context) error {
 
 func (s semaphore) release() { <-s }
 
-// signal is a notification that is kept until it is received. Notifications coalesce.
-type signal chan struct{}
-
-func newSignal() signal { return make(signal, 1) }
-
-func (s signal) notify() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
-
 func wait(ctx context.Context, c <-chan struct{}) error {
 	select {
 	case <-c:

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/jobs"
 	"dynamo/node/wire"
 )
@@ -35,7 +36,7 @@ type hub struct {
 		// keySubscribers has the subscribers of lists of keys, under each of their keys.
 		keySubscribers map[string][]*subscriber
 		// waiters has the long polls of each key.
-		waiters map[string][]signal
+		waiters map[string][]concurrent.Signal
 		// reading has a channel for each key that is being read, closed at the end of the read.
 		reading map[string]chan struct{}
 		sent    sentCache
@@ -67,7 +68,7 @@ func startHub(f *Feed, c keyspaceConfig) *hub {
 	ctx, stop := context.WithCancel(f.ctx)
 	h := &hub{feed: f, config: c, ctx: ctx}
 	h.mu.keySubscribers = make(map[string][]*subscriber)
-	h.mu.waiters = make(map[string][]signal)
+	h.mu.waiters = make(map[string][]concurrent.Signal)
 	h.mu.reading = make(map[string]chan struct{})
 	h.updateMembers(true)
 	f.wg.Go(func() {

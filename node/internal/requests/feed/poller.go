@@ -106,7 +106,7 @@ func (p *poller) deliver(ctx context.Context, changes []wire.ChangedKey, commit 
 	}
 	for _, subscribers := range recipients {
 		for _, s := range subscribers {
-			s.wake.notify()
+			s.wake.Notify()
 		}
 	}
 	if len(todo) == 0 && len(changes) > 0 && len(changes) < maxPollKeys {

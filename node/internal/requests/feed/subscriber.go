@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/jobs"
 	"dynamo/node/wire"
 )
@@ -33,7 +34,7 @@ type subscriber struct {
 	// start is the cursor at the time of the subscription.
 	start cursor
 	abort context.CancelCauseFunc
-	wake  signal
+	wake  concurrent.Signal
 	// progress holds the subscriber's position on each member that the hub followed when it
 	// subscribed. No entries are added or removed later.
 	progress map[*member]*progress
@@ -61,7 +62,7 @@ func (h *hub) subscribe(r Request, start cursor, abort context.CancelCauseFunc) 
 	h.mu.sequence++
 	s := &subscriber{
 		hub: h, id: h.mu.sequence, selection: selectionOf(r), values: r.Values, deltas: r.Deltas, start: start,
-		abort: abort, wake: newSignal(), progress: make(map[*member]*progress),
+		abort: abort, wake: concurrent.NewSignal(), progress: make(map[*member]*progress),
 	}
 	for _, m := range h.mu.members {
 		position, listed := start.find(m.hash)
@@ -177,7 +178,7 @@ func (s *subscriber) pushLocked(e *Event, live bool) {
 	}
 	s.queueBytes += e.size()
 	if s.queueBytes >= batchBytes {
-		s.wake.notify()
+		s.wake.Notify()
 	}
 }
 
