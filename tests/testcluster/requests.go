@@ -2,7 +2,6 @@ package testcluster
 
 import (
 	"fmt"
-	"net/http"
 	"strconv"
 	"strings"
 
@@ -47,7 +46,7 @@ func (c *Cluster) GetMerged(id, keyspace, key string) (v client.Value) {
 // there is none, so that a misspelled name does not read as 0.
 func (c *Cluster) Metric(id, selector string) float64 {
 	c.t.Helper()
-	resp, err := c.Client(id).Do(c.t.Context(), client.Request{Method: http.MethodGet, Path: "/metrics"})
+	resp, err := c.Client(id).Do(c.t.Context(), client.Request{Method: "GET", Path: "/metrics"})
 	if err != nil {
 		c.t.Fatalf("metrics of %s: %v", id, err)
 	}
