@@ -3,6 +3,7 @@ package drill
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"dynamo/node/causal"
@@ -40,6 +41,7 @@ func watchDrills() []Drill {
 		{"watch-reaped-delete", mirror.Promise, 3, watching(reapedDeleteResets), nil},
 		{"watch-without-primaries", mirror.Promise, 5, watching(watchWithoutPrimaries), nil},
 		{"watch-write-during-subscribe", mirror.Promise, 3, watching(writeDuringSubscribeWakesPoll), oneCopy},
+		{"watch-deltas", mirror.Promise, 3, watching(deltasFollowEachConnection), noReset},
 	}
 }
 
@@ -57,6 +59,33 @@ func repairedKeyIsReported(w *watcher) {
 	w.heal()
 	w.connect(w.at[1])
 	w.expectShown("v", "v")
+}
+
+// deltasFollowEachConnection edits a large value while one watcher stays connected and another one
+// reconnects. The node then has a source for the key, which the new connection lacks.
+func deltasFollowEachConnection(w *watcher) {
+	steady := &watcher{stage: w.stage, mirror: &mirror.Mirror{Keyspace: notes}, disconnect: func() {}}
+	steady.connect(w.at[0])
+	defer steady.disconnect()
+	var text strings.Builder
+	for i := range 1000 {
+		fmt.Fprint(&text, i, " ")
+	}
+	// Each edit moves the text, so that its delta fits no earlier version.
+	value := text.String()
+	edit := func() {
+		value = "x" + value
+		w.put(w.at[1], value, coordinator.QuorumAll)
+	}
+	edit()
+	w.takeCursor(w.at[0])
+	edit()
+	w.connect(w.at[0])
+	edit()
+	edit()
+	if got, all := w.mirror.Stats().Deltas, steady.mirror.Stats().Deltas; got != 2 || all != 3 {
+		w.Errorf("the watchers got %d and %d deltas, want 2 and 3", got, all)
+	}
 }
 
 // expiryEmitsDelete checks that a watcher sees an expiry as a delete. A long poll must return as

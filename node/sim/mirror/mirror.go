@@ -2,6 +2,7 @@
 package mirror
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/internal/delta"
 	"dynamo/node"
 	"dynamo/node/coordinator"
 	"dynamo/node/internal/requests/feed"
@@ -29,11 +31,13 @@ type Mirror struct {
 		cursor string
 		last   map[string]*feed.Event
 		stats  Stats
+		// badDeltas has the events whose delta did not give their value.
+		badDeltas []Difference
 	}
 }
 
-// Stats counts the events of each type.
-type Stats struct{ Changes, Readies, Resets int }
+// Stats counts the events of each type. Deltas are those of the Changes that had a delta.
+type Stats struct{ Changes, Readies, Resets, Deltas int }
 
 // Stats returns the counts so far.
 func (m *Mirror) Stats() Stats {
@@ -56,9 +60,9 @@ func (m *Mirror) Follow(ctx context.Context, n *node.Node) error {
 	m.mu.Unlock()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stream, err := n.Feed().Open(ctx, feed.Request{Keyspace: m.Keyspace, Cursor: cursor, Snapshot: true, Values: true})
+	stream, err := n.Feed().Open(ctx, feed.Request{Keyspace: m.Keyspace, Cursor: cursor, Snapshot: true, Values: true, Deltas: true})
 	if err == nil {
-		err = stream.Run(ctx, cancel, sink{m})
+		err = stream.Run(ctx, cancel, sink{m, make(map[string][]byte)})
 	}
 	if _, reset := errors.AsType[*feed.ResetError](err); reset {
 		m.mu.Lock()
@@ -69,13 +73,38 @@ func (m *Mirror) Follow(ctx context.Context, n *node.Node) error {
 	return err
 }
 
-type sink struct{ *Mirror }
+// sink receives the events of one connection.
+type sink struct {
+	*Mirror
+	// values has the value of each key's previous event on this connection.
+	values map[string][]byte
+}
+
+// checkDeltaLocked applies the delta of an event, if it has one, as a client would.
+func (s sink) checkDeltaLocked(e *feed.Event) {
+	key := string(e.Key)
+	if e.Delta != nil {
+		s.mu.stats.Deltas++
+		value, err := delta.Apply(s.values[key], e.Delta)
+		if err == nil && !bytes.Equal(value, e.State.Value.Bytes) {
+			err = errors.New("it gives another value")
+		}
+		if err != nil {
+			s.mu.badDeltas = append(s.mu.badDeltas, Difference{Key: key, Event: e.State.Response, Delta: err})
+		}
+	}
+	delete(s.values, key)
+	if e.State.Value != nil {
+		s.values[key] = e.State.Value.Bytes
+	}
+}
 
 func (s sink) Changes(events []*feed.Event, cursor string) error {
 	for _, e := range events {
 		s.mu.Lock()
 		s.mu.last[string(e.Key)] = e
 		s.mu.stats.Changes++
+		s.checkDeltaLocked(e)
 		s.mu.Unlock()
 		if s.OnChange != nil {
 			s.OnChange(e)
@@ -99,15 +128,20 @@ func (s sink) Progress(cursor string) error {
 	return nil
 }
 
-// Difference is a key whose last event does not agree with a read.
+// Difference is a key whose last event does not agree with a read, or that has got a wrong delta.
 type Difference struct {
 	Key string
 	// Event is zero if there was none.
 	Event, Read coordinator.Response
+	// Delta is the reason why the delta of Event was wrong, or nil.
+	Delta error
 }
 
 // String implements fmt.Stringer.
 func (d Difference) String() string {
+	if d.Delta != nil {
+		return fmt.Sprintf("the mirror of %s got a wrong delta for %.200s: %v", d.Key, describe(d.Event), d.Delta)
+	}
 	return fmt.Sprintf("the mirror of %s has %.200s, but a read shows %.200s", d.Key, describe(d.Event), describe(d.Read))
 }
 
@@ -126,7 +160,7 @@ func describe(r coordinator.Response) string {
 }
 
 // Compare reads, through n, every key that is in the mirror or in a listing of the keyspace. It
-// returns the keys whose last event differs from the read.
+// returns the keys whose last event differs from the read, and those that have ever got a wrong delta.
 func (m *Mirror) Compare(ctx context.Context, n *node.Node) (differences []Difference, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
@@ -146,6 +180,7 @@ func (m *Mirror) Compare(ctx context.Context, n *node.Node) (differences []Diffe
 	}
 	m.mu.Lock()
 	maps.Copy(events, m.mu.last)
+	differences = slices.Clone(m.mu.badDeltas)
 	m.mu.Unlock()
 	for _, key := range slices.Sorted(maps.Keys(events)) {
 		d := Difference{Key: key}

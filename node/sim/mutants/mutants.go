@@ -126,6 +126,8 @@ func Drills() map[string]string {
 		"no-reset":                "watch-reaped-delete",
 		"every-poll-renews":       "watch-without-primaries",
 		"first-contact-silent":    "watch-write-during-subscribe",
+		"delta-without-source":    "watch-deltas",
+		"stale-delta-source":      "watch-deltas",
 
 		"damage-reads-as-absent":   "tables-are-lost",
 		"damage-keeps-older-value": "tables-are-lost",
