@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"math"
@@ -37,6 +38,11 @@ type command struct {
 	Times int
 	// Until is the content of the keyspace that a watch waits for.
 	Until map[string]string
+	// New ends the previous watch and starts one, of Keys if there are any.
+	New  bool
+	Keys []string
+	// FailToken makes the token function fail during the command.
+	FailToken bool
 	// Via is "silent", "stall" or "slow": the command goes once to that path of the first endpoint, with
 	// a timeout of shortTimeout. With "slow", the timeout for long calls is not shortened.
 	Via string
@@ -56,7 +62,6 @@ type command struct {
 }
 
 type goDriver struct {
-	t         *testing.T
 	client    *client.Client
 	endpoints []string
 	uploaded  string
@@ -65,16 +70,31 @@ type goDriver struct {
 	undecided *client.UndecidedError
 	calls     atomic.Int64
 	nextEvent func() (client.Event, error, bool)
+	stopWatch func()
 	mirror    map[string]string
+	// tokens counts the calls of the token function.
+	tokens    atomic.Int64
+	failToken atomic.Bool
+}
+
+func (d *goDriver) newToken(context.Context) (string, error) {
+	if d.failToken.Load() {
+		return "", errors.New("the login service is down")
+	}
+	return fmt.Sprint(token, "#", d.tokens.Add(1)), nil
 }
 
 func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
-	c, err := client.New(client.Options{Endpoints: endpoints, Token: token, RetryTimeout: testcluster.Timeout})
+	d := &goDriver{endpoints: endpoints, stopWatch: func() {}}
+	t.Cleanup(func() { d.stopWatch() })
+	c, err := client.New(client.Options{Endpoints: endpoints, TokenFunc: d.newToken, RetryTimeout: testcluster.Timeout})
 	assert.OK(t, err)
-	d := &goDriver{t: t, client: c, endpoints: endpoints, mirror: map[string]string{}}
+	d.client = c
 	return func(text string) result {
 		var cmd command
 		assert.OK(t, json.Unmarshal([]byte(text), &cmd))
+		d.failToken.Store(cmd.FailToken)
+		tokensBefore := d.tokens.Load()
 		var others errgroup.Group
 		for range cmd.Times - 1 {
 			others.Go(func() error { return d.run(ctx, cmd, result{}) })
@@ -88,6 +108,7 @@ func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
 			}
 		}
 		r["calls"] = d.calls.Swap(0)
+		r["tokens"] = d.tokens.Load() - tokensBefore
 		encoded, err := json.Marshal(r) // for the same types as in the results of other drivers
 		assert.OK(t, cmp.Or(err, json.Unmarshal(encoded, &r)))
 		return r
@@ -97,6 +118,9 @@ func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
 func errorCode(err error) string {
 	if client.MaybeStored(err) {
 		return "undecided"
+	}
+	if errors.Is(err, client.ErrTokenUnavailable) {
+		return "token_unavailable"
 	}
 	if _, ok := errors.AsType[*client.ConflictError](err); ok {
 		return "siblings"
@@ -196,10 +220,10 @@ func (d *goDriver) increment(v client.Value) ([]byte, error) {
 }
 
 func (d *goDriver) watch(ctx context.Context, cmd command) (resets int, _ error) {
-	if d.nextEvent == nil {
-		next, stop := iter.Pull2(d.client.Watch(ctx, cmd.KS, client.WatchOptions{Snapshot: true, Values: true}))
-		d.nextEvent = next
-		d.t.Cleanup(stop)
+	if cmd.New {
+		d.stopWatch()
+		d.nextEvent, d.stopWatch = iter.Pull2(d.client.Watch(ctx, cmd.KS, client.WatchOptions{Keys: cmd.Keys, Snapshot: true, Values: true}))
+		d.mirror = map[string]string{}
 	}
 	for {
 		e, err, _ := d.nextEvent()

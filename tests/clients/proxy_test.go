@@ -11,6 +11,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -30,6 +31,8 @@ type proxy struct {
 	killing   atomic.Bool // keeps retries from succeeding before the kill
 	killed    atomic.Bool
 	awaitKill func()
+	// expired has the tokens that get 401. The drivers' token functions append "#" and a number.
+	expired sync.Map
 }
 
 func startProxy(t *testing.T, c *testcluster.Cluster, awaitKill func()) *proxy {
@@ -45,6 +48,10 @@ func startProxy(t *testing.T, c *testcluster.Cluster, awaitKill func()) *proxy {
 			if via, rest, _ := strings.Cut(r.URL.Path[1:], "/"); via != "v1" {
 				r.URL.Path = "/" + rest
 				delay(via, node, w, r)
+				return
+			}
+			if _, expired := p.expired.Load(r.Header.Get("Authorization")); expired {
+				refuse(w, http.StatusUnauthorized, "unauthorized")
 				return
 			}
 			p.inject(p.nextFault(r), node, w, r)
@@ -83,6 +90,13 @@ func (p *proxy) nextFault(r *http.Request) (fault string) {
 }
 
 func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r *http.Request) {
+	if fault == "expired" {
+		p.expired.Store(r.Header.Get("Authorization"), true)
+		refuse(w, http.StatusUnauthorized, "unauthorized")
+		return
+	}
+	authorization, _, _ := strings.Cut(r.Header.Get("Authorization"), "#")
+	r.Header.Set("Authorization", authorization)
 	switch fault {
 	case "":
 		node.ServeHTTP(w, r)
@@ -138,7 +152,7 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 			fmt.Fprint(w, "event: ready\nid: old\ndata: {}\n\nevent: reset\nid:\ndata: {\"reason\":\"test\"}\n\n")
 		}
 	default:
-		panic("unknown fault " + fault)
+		injectIntoWatch(fault, node, w, r)
 	}
 }
 

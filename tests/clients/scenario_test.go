@@ -178,8 +178,33 @@ var scenario = []step{
 	{"", `{"op":"purgeKeyspace","ks":"own"}`, `{}`},
 	{"", `{"op":"trash","ks":"own"}`, `{"listed":false}`},
 
+	// Each client has a token function. "tokens" counts its calls.
+	{"expired", `{"op":"get","ks":"plain","key":"renewed"}`, `{"found":false,"tokens":1}`},
+	{"expired", `{"op":"put","ks":"plain","key":"renewed","value":"{\"n\":1}"}`, `{"tokens":1}`},
+	{"lose expired", `{"op":"create","ks":"plain","key":"created-once","value":"{\"n\":1}"}`, `{"replayed":true,"tokens":1}`},
+	{"expired expired", `{"op":"put","ks":"plain","key":"renewed","value":"3"}`, `{"error":"unauthorized","tokens":1}`},
+	{"", `{"op":"batch","ks":"plain","items":[{"op":"get","key":"renewed"}]}`, `{"results":["={\"n\":1}"],"tokens":1}`},
+	{"expired", `{"op":"get","ks":"plain","key":"renewed","times":8}`, `{"value":"{\"n\":1}","tokens":1}`},
+	{"expired", `{"op":"put","ks":"plain","key":"renewed","value":"4","failToken":true}`, `{"error":"token_unavailable"}`},
+	{"", `{"op":"get","ks":"plain","key":"renewed"}`, `{"value":"{\"n\":1}","tokens":1}`},
+
+	// Watches of keys, and deltas.
+	{"", putLarge("w/a", "1"), `{}`},
+	{"", putLarge("w/ab", "1"), `{}`},
+	{"", newWatch("1"), `{"resets":0}`},
+	{"", putLarge("w/a", "2"), `{}`},
+	{"", watchUntil("2"), `{"resets":0}`},
+	{"", putLarge("w/ab", "2"), `{}`},
+	{"", putLarge("w/a", "3"), `{}`},
+	{"", watchUntil("3"), `{"resets":0}`},
+	{"release-0.4 prefix-only", newWatch("3"), `{"resets":0}`},
+	{"delta", newWatch("scripted"), `{"resets":0}`},
+	{"wrong-source no-deltas", newWatch("3"), `{"resets":1}`},
+	{"missing-source no-deltas", newWatch("3"), `{"resets":0}`},
+	{"until-ready expired resumed", newWatch("3"), `{"resets":0,"tokens":1}`},
+
 	// The watch and a stored but unacknowledged write are on the node that is killed.
-	{"partial-snapshot internal reset", `{"op":"watch","ks":"exact","until":{"c":"{\"n\":7}","d":"{\"name\":\"x\"}"}}`, `{"resets":2}`},
+	{"partial-snapshot internal reset", `{"op":"watch","ks":"exact","new":true,"until":{"c":"{\"n\":7}","d":"{\"name\":\"x\"}"}}`, `{"resets":2}`},
 	{"kill", `{"op":"update","ks":"exact","key":"c"}`, `{"calls":1}`},
 	{"", `{"op":"apply","ks":"exact","key":"c","value":"{\"add\":{\"n\":1}}","times":80}`, `{}`},
 	{"", `{"op":"update","ks":"exact","key":"c","times":12}`, `{}`},
@@ -200,6 +225,22 @@ const (
 
 func batch(items ...string) string {
 	return `{"op":"batch","ks":"own","items":[` + strings.Join(items, ",") + `]}`
+}
+
+// large returns a value that is large enough for deltas.
+func large(suffix string) string { return strings.Repeat("0123456789", 200) + suffix }
+
+func putLarge(key, suffix string) string {
+	return `{"op":"put","ks":"plain","key":"` + key + `","replace":true,"value":"` + large(suffix) + `"}`
+}
+
+// newWatch starts a watch of two keys, and waits for a large value of w/a.
+func newWatch(suffix string) string {
+	return `{"op":"watch","ks":"plain","new":true,"keys":["w/a","w/b"],"until":{"w/a":"` + large(suffix) + `"}}`
+}
+
+func watchUntil(suffix string) string {
+	return `{"op":"watch","ks":"plain","until":{"w/a":"` + large(suffix) + `"}}`
 }
 
 // largeMetadata returns more entries than the 100 headers that Python's http.client accepts.

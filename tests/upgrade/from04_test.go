@@ -27,6 +27,7 @@ func TestRollingUpgrade(t *testing.T) {
 	c.waitForFormat(4, 4)
 	c.wantRefusal(c.putKeyspace(`{"strict":true}`), 409, "n2 runs release 0.4")
 	checks["mixed"]()
+	c.moveWatch("n1", "n2", "n1")
 
 	c.restart("n2", current, "--max-format", "4")
 	c.restart("n3", current, "--max-format", "4")

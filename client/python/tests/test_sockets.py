@@ -50,9 +50,9 @@ class SocketCases:
         self.threads.submit(run)
         return closed
 
-    def connect(self, scheme="http", tls=None):
+    def connect(self, scheme="http", tls=None, **options):
         url = f"{scheme}://127.0.0.1:{self.listener.getsockname()[1]}"
-        return self.client_class(url, timeout=TIMEOUT, retry_timeout=0, tls=tls)
+        return self.client_class(url, timeout=TIMEOUT, retry_timeout=0, tls=tls, **options)
 
     async def check_reuse(self, client, closed):
         for _ in range(2):
@@ -89,9 +89,22 @@ class ClientTest(SocketCases, unittest.IsolatedAsyncioTestCase):
         blocking, asynchronous = ({n for n in dir(c) if n[0] != "_"} for c in (Client, AsyncClient))
         self.assertEqual(blocking, asynchronous)
 
+    def test_threads_share_max_connections(self):
+        self.serve(8)  # a second connection would get no response
+        with self.connect(max_connections=1) as client, ThreadPoolExecutor(8) as callers:
+            self.assertEqual(list(callers.map(lambda _: client.get("ks", "k").data, range(8))), [VALUE] * 8)
+
 
 class AsyncClientTest(SocketCases, unittest.IsolatedAsyncioTestCase):
     client_class = AsyncClient
+
+    async def test_tasks_share_max_connections(self):
+        self.serve(8)  # a second connection would get no response
+        async with self.connect(max_connections=1) as client:
+            calls = [asyncio.create_task(client.get("ks", "k")) for _ in range(9)]
+            await asyncio.sleep(0)
+            calls.pop(1).cancel()  # while it waits for the connection
+            self.assertEqual([value.data for value in await asyncio.gather(*calls)], [VALUE] * 8)
 
     async def test_cancelled_call_closes_its_connection(self):
         received = threading.Event()

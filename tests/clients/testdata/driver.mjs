@@ -4,9 +4,14 @@ import { isDeepStrictEqual } from 'node:util';
 import { BatchError, Client, DynamoError } from 'dynamo-client';
 
 const [token, ...endpoints] = process.argv.slice(2);
-const mainClient = new Client({ endpoints, token, timeoutMs: 120000, retryTimeoutMs: 120000 });
-let context, etag, lastError, events, calls, uploaded;
-let mirror = {};
+const mainClient = new Client({ endpoints, token: newToken, timeoutMs: 120000, retryTimeoutMs: 120000 });
+let context, etag, lastError, events, calls, uploaded, failToken, mirror;
+let tokens = 0;
+
+async function newToken() {
+  if (failToken) throw new Error('the login service is down');
+  return `${token}#${++tokens}`;
+}
 
 const texts = (siblings) => siblings.map((sibling) => Buffer.from(sibling.bytes).toString()).sort();
 
@@ -28,8 +33,12 @@ function increment(value) {
   return JSON.stringify({ n: value.found ? value.json().n + 1 : 1 });
 }
 
-async function watch({ ks, until }) {
-  events ??= mainClient.watch(ks, { snapshot: true, values: true });
+async function watch({ ks, until, keys, new: isNew }) {
+  if (isNew) {
+    await events?.return();
+    events = mainClient.watch(ks, { keys, snapshot: true, values: true });
+    mirror = {};
+  }
   for (let resets = 0; ; ) {
     const { value: event } = await events.next();
     if (event.type === 'reset') {
@@ -161,12 +170,16 @@ async function run(command) {
 for await (const line of createInterface({ input: process.stdin })) {
   const command = JSON.parse(line);
   calls = 0;
+  failToken = command.failToken;
+  const tokensBefore = tokens;
   try {
     const [result] = await Promise.all(Array.from({ length: command.times ?? 1 }, () => run(command)));
-    console.log(JSON.stringify({ ...result, calls }));
+    console.log(JSON.stringify({ ...result, calls, tokens: tokens - tokensBefore }));
   } catch (error) {
     if (!(error instanceof DynamoError)) throw error;
     lastError = error;
-    console.log(JSON.stringify({ error: errorCode(error), message: error.message, calls }));
+    console.log(
+      JSON.stringify({ error: errorCode(error), message: error.message, calls, tokens: tokens - tokensBefore }),
+    );
   }
 }

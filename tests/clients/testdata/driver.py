@@ -107,10 +107,22 @@ class Driver:
     def __init__(self, mode, token, *endpoints):
         self.blocking, self.token, self.endpoints = mode == "python", token, endpoints
         self.new_client = Awaitable if self.blocking else AsyncClient
-        self.client = self.new_client(endpoints, token=token, timeout=120, retry_timeout=120)
+        self.tokens, self.fail_token = 0, False
+        new_token = self.new_token if self.blocking else self.new_token_later
+        self.client = self.new_client(endpoints, token=new_token, timeout=120, retry_timeout=120)
         self.context = self.etag = self.last_error = self.events = self.uploaded = None
         self.calls = 0
         self.mirror = {}
+
+    def new_token(self):
+        if self.fail_token:
+            raise OSError("the login service is down")
+        self.tokens += 1
+        return f"{self.token}#{self.tokens}"
+
+    async def new_token_later(self):
+        await asyncio.sleep(0)
+        return self.new_token()
 
     def increment(self, value):
         self.calls += 1
@@ -120,8 +132,12 @@ class Driver:
         await asyncio.sleep(0)
         return self.increment(value)
 
-    async def watch(self, keyspace, until):
-        self.events = self.events or self.client.watch(keyspace, snapshot=True, values=True)
+    async def watch(self, keyspace, command):
+        if command.get("new"):
+            if self.events:
+                await self.events.aclose()
+            self.events = self.client.watch(keyspace, keys=command.get("keys"), snapshot=True, values=True)
+            self.mirror.clear()
         resets = 0
         async for event in self.events:
             if event.type == "reset":
@@ -131,7 +147,7 @@ class Driver:
                 self.mirror.pop(event.key, None)
             elif event.type == "change":
                 self.mirror[event.key] = describe(event.value)["value"]
-            if event.cursor and self.mirror == until:
+            if event.cursor and self.mirror == command["until"]:
                 return {"resets": resets}
 
     async def run(self, command):
@@ -179,7 +195,7 @@ class Driver:
                 entries = client.scan(ks, values=True, page_size=2)
                 return {"entries": [f"{k}={v.text()}" async for k, v in entries]}
             case "watch":
-                return await self.watch(ks, command["until"])
+                return await self.watch(ks, command)
             case "batch":
                 return await batch(client, ks, command["items"])
             case _:
@@ -228,12 +244,15 @@ class Driver:
         for line in sys.stdin.buffer:
             command = json.loads(line)
             self.calls = 0
+            self.fail_token, tokens_before = command.get("failToken"), self.tokens
             try:
                 result, *_ = await self.run_concurrently(command, command.get("times", 1))
             except DynamoError as error:
                 self.last_error = error
                 result = {"error": error_code(error), "message": str(error)}
-            print(json.dumps({**result, "calls": self.calls}), flush=True)
+            print(
+                json.dumps({**result, "calls": self.calls, "tokens": self.tokens - tokens_before}), flush=True
+            )
 
 
 if __name__ == "__main__":

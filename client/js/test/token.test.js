@@ -1,0 +1,70 @@
+// Cases that are specific to JavaScript. tests/clients has the renewal of tokens.
+import assert from 'node:assert/strict';
+import { createHmac } from 'node:crypto';
+import { test } from 'node:test';
+import { Client, signToken } from 'dynamo-client';
+
+const endpoints = ['http://127.0.0.1:1'];
+const KEY = '0123456789abcdef0123456789abcdef';
+const grants = [
+  { keyspace: 'docs', key: 'bob/plän', role: 'read' },
+  { keyspace: 'prices', prefix: '', role: 'read' },
+];
+const claims = { issuer: 'app', subject: 'ann', ttlSeconds: 60, grants };
+
+function mockNode(t) {
+  return t.mock.method(globalThis, 'fetch', async () => new Response('', { headers: { 'x-dynamo-node': 'n1' } }));
+}
+
+test('signToken signs with the first key of a file', async (t) => {
+  t.mock.method(Date, 'now', () => 1000500);
+  const token = await signToken(Buffer.from(`\ufeff\r\n${KEY}\r\n${KEY.toUpperCase()}\n`), claims);
+  const [header, payload, signature] = token.split('.');
+  const decode = (part) => JSON.parse(Buffer.from(part, 'base64url'));
+  assert.equal(decode(header).alg, 'HS256');
+  assert.deepEqual(decode(payload), { iss: 'app', sub: 'ann', iat: 1000, exp: 1061, dynamo: grants });
+  assert.equal(signature, createHmac('sha256', KEY).update(`${header}.${payload}`).digest('base64url'));
+});
+
+test('signToken refuses what would grant too much or nothing', async () => {
+  await assert.rejects(signToken(KEY.slice(1), claims), RangeError);
+  await assert.rejects(signToken(KEY, { ...claims, ttlSeconds: undefined }), RangeError);
+  await assert.rejects(signToken(KEY, { ...claims, subject: undefined }), TypeError);
+  for (const fields of [{}, { prefix: null }, { key: '' }, { key: 'a', prefix: 'a' }, { key: '\ud800' }]) {
+    const grant = { keyspace: 'docs', role: 'read', ...fields };
+    await assert.rejects(signToken(KEY, { ...claims, grants: [grant] }), TypeError);
+  }
+});
+
+test('a token function that hangs or returns no token blocks no later request', async (t) => {
+  const fetch = mockNode(t);
+  const results = [new Promise(() => {}), undefined, 'a\nb', ' good\n'];
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const client = new Client({ endpoints, token: () => results.shift() });
+  const controller = new AbortController();
+  const aborted = client.put('ks', 'k', 'v', { signal: controller.signal });
+  const waiting = client.put('ks', 'k', 'v');
+  controller.abort();
+  await assert.rejects(aborted, { name: 'AbortError' });
+  t.mock.timers.tick(60000);
+  const unavailable = { code: 'token_unavailable', maybeStored: false };
+  await assert.rejects(waiting, unavailable);
+  await assert.rejects(client.put('ks', 'k', 'v'), unavailable);
+  await assert.rejects(client.put('ks', 'k', 'v'), unavailable);
+  await client.put('ks', 'k', 'v');
+  const sent = fetch.mock.calls.map((call) => call.arguments[1].headers.get('authorization'));
+  assert.deepEqual(sent, ['Bearer good']);
+});
+
+test('only reads bypass the cache, because that also bypasses the cache of preflights', async (t) => {
+  const fetch = mockNode(t);
+  const client = new Client({ endpoints });
+  await client.get('ks', 'k');
+  await client.apply('ks', 'k', {});
+  const modes = fetch.mock.calls.map((call) => call.arguments[1].cache);
+  assert.deepEqual(modes, ['no-store', 'default']);
+});
+
+test('an empty list of keys does not watch the whole keyspace', async () => {
+  await assert.rejects(new Client({ endpoints }).watch('ks', { keys: [] }).next(), TypeError);
+});
