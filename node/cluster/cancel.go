@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/ring"
 )
 
@@ -89,7 +90,7 @@ func (m Member) joiner() bool { return m.Status == Joining || (m.Status == Leavi
 
 // successors returns the joining members that replace id.
 func (v *View) successors(id string) []Member {
-	return slices.DeleteFunc(slices.Clone(v.Members), func(m Member) bool {
+	return slicesx.Without(v.Members, func(m Member) bool {
 		return m.Status != Joining || m.Replaces != id
 	})
 }

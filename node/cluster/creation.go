@@ -2,8 +2,9 @@ package cluster
 
 import (
 	"fmt"
-	"slices"
 	"strings"
+
+	"dynamo/internal/slicesx"
 )
 
 // Nodes that create the same keyspace on both sides of a network partition choose the same
@@ -83,5 +84,5 @@ func (v *View) hold(d *drop) {
 
 // Held returns the keyspaces in the trash that never expire; see Trashed.Held.
 func (v *View) Held() []Trashed {
-	return slices.DeleteFunc(slices.Clone(v.trash), func(t Trashed) bool { return !t.Held })
+	return slicesx.Filter(v.trash, func(t Trashed) bool { return t.Held })
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/config"
 	"dynamo/node/ring"
 )
@@ -180,7 +181,7 @@ func (c *change) replace(id string, lost bool) error {
 // checkCanJoin fails if an address of m is taken or if there would be more members than partitions.
 // A lost member that m replaces does not count.
 func (v *View) checkCanJoin(m Member, lost bool) error {
-	others := slices.DeleteFunc(slices.Clone(v.Members), func(o Member) bool { return lost && o.ID == m.Replaces })
+	others := slicesx.Without(v.Members, func(o Member) bool { return lost && o.ID == m.Replaces })
 	if len(others) >= v.Ring.Q() {
 		return fmt.Errorf("node %s: a cluster with %d partitions cannot have more than %d nodes: %w", m.ID, v.Ring.Q(), len(v.Members), ErrConflict)
 	}

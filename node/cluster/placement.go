@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/ring"
 )
 
@@ -249,7 +250,7 @@ func (v *View) Holders() []Member {
 	if !slices.ContainsFunc(v.Members, func(m Member) bool { return m.Status == Joining }) {
 		return v.Members
 	}
-	return slices.DeleteFunc(slices.Clone(v.Members), func(m Member) bool { return m.Status == Joining && !v.Placed(m.ID) })
+	return slicesx.Without(v.Members, func(m Member) bool { return m.Status == Joining && !v.Placed(m.ID) })
 }
 
 // Previous returns the oldest active ring. It equals Ring unless partitions are moving.

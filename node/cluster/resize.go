@@ -5,6 +5,8 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+
+	"dynamo/internal/slicesx"
 )
 
 // Changing the N of a keyspace works like a membership change. Both values are active for a while,
@@ -99,7 +101,7 @@ func (c *change) putResized(was, k Keyspace) error {
 	k.Resized = was.Resized
 	if was.Resizing() || was.N != k.N {
 		first := was.activeCopies()[0]
-		k.Numbers = slices.DeleteFunc(slices.Clone(was.activeCopies()), func(n Copies) bool { return n.N == k.N })
+		k.Numbers = slicesx.Filter(was.activeCopies(), func(n Copies) bool { return n.N != k.N })
 		if first.N == k.N {
 			k.Numbers = slices.Insert(k.Numbers, 0, k.copies())
 		} else {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
 	"dynamo/node/ring"
 	"dynamo/node/store"
@@ -189,7 +190,7 @@ func (r *Repairer) MissingSources(id store.TreeID) []string {
 
 // sourcesAmong returns the owners of a partition from which self can fetch it.
 func sourcesAmong(v *cluster.View, self string, owners []string) []string {
-	return slices.DeleteFunc(slices.Clone(owners), func(owner string) bool {
+	return slicesx.Without(owners, func(owner string) bool {
 		_, member := v.Member(owner)
 		return !member || owner == self
 	})

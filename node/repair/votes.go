@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
@@ -79,7 +80,7 @@ func (s *voteState) covers(v *cluster.View, members []string) bool {
 }
 
 func containsAll(set, ids []string) bool {
-	return !slices.ContainsFunc(ids, func(id string) bool { return !slices.Contains(set, id) })
+	return slicesx.All(ids, func(id string) bool { return slices.Contains(set, id) })
 }
 
 // LostVotes reports whether this node may have lost votes or objects, and has not restored all of them.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/jobs"
@@ -410,7 +411,7 @@ func (w *WipeChecker) sendReceipts(v *cluster.View) error {
 
 func (w *WipeChecker) sendReceiptPage(v *cluster.View, p ring.Partition, page []wire.ReceiptEntry) error {
 	for _, member := range w.r.otherHolders(v) {
-		owned := slices.DeleteFunc(slices.Clone(page), func(e wire.ReceiptEntry) bool {
+		owned := slicesx.Without(page, func(e wire.ReceiptEntry) bool {
 			ks, stored := v.StoredByID(e.KeyspaceID)
 			return !stored || !slices.Contains(v.Owners(p, ks), member)
 		})

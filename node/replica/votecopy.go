@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
 	"dynamo/node/internal/model/paxos"
 	"dynamo/node/record"
@@ -175,8 +176,8 @@ func (c *VoteCopy) Partitions(source string) (out []ring.Partition) {
 
 // AddReceipts stores a source's receipts of a partition.
 func (c *VoteCopy) AddReceipts(p ring.Partition, page *wire.ReceiptsPage) error {
-	entries := slices.DeleteFunc(slices.Clone(page.Entries), func(e wire.ReceiptEntry) bool {
-		return !c.takes(store.TreeID{Partition: p, Keyspace: e.KeyspaceID})
+	entries := slicesx.Filter(page.Entries, func(e wire.ReceiptEntry) bool {
+		return c.takes(store.TreeID{Partition: p, Keyspace: e.KeyspaceID})
 	})
 	if len(entries) == 0 {
 		return nil

@@ -20,6 +20,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
@@ -228,13 +229,13 @@ func (c *Cluster) Member(id string) cluster.Member {
 // file returns a node's cluster file: the initial members, plus the node itself if it is a spare.
 func (c *Cluster) file(id string) *config.Cluster {
 	f := *c.opts.Config
-	f.Nodes = slices.DeleteFunc(slices.Clone(f.Nodes), func(n config.Node) bool { return n.ID != id && slices.Contains(c.opts.Spare, n.ID) })
+	f.Nodes = slicesx.Without(f.Nodes, func(n config.Node) bool { return n.ID != id && slices.Contains(c.opts.Spare, n.ID) })
 	return &f
 }
 
 // StartAll boots every stopped node except spares and waits until all are ready.
 func (c *Cluster) StartAll(ctx context.Context) error {
-	all := slices.DeleteFunc(slices.Clone(c.opts.Config.Nodes), func(n config.Node) bool { return slices.Contains(c.opts.Spare, n.ID) })
+	all := slicesx.Without(c.opts.Config.Nodes, func(n config.Node) bool { return slices.Contains(c.opts.Spare, n.ID) })
 	for _, n := range all {
 		if c.Node(n.ID) == nil {
 			if err := c.Boot(ctx, n.ID); err != nil {

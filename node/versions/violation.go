@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
 	"dynamo/node/replica"
@@ -28,7 +29,7 @@ const (
 // Vet tests the merge laws on the inputs of one merge, and quarantines the version if it breaks one. It
 // implements conflict.Options.Vet.
 func (l *Laws) Vet(ctx context.Context, p conflict.Policy, m *resolver.Module, key []byte, inputs []causal.Value, result causal.Value) (lawful bool) {
-	inputs = slices.DeleteFunc(slices.Clone(inputs), func(v causal.Value) bool { return v.Deleted })
+	inputs = slicesx.Without(inputs, func(v causal.Value) bool { return v.Deleted })
 	differs := func(v causal.Value) bool { return !v.SameContent(&inputs[0]) }
 	if !slices.ContainsFunc(inputs, differs) && !result.Deleted {
 		inputs = append(inputs, result) // the check needs two different values

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
 	"dynamo/node/coordinator"
 	"dynamo/node/schema"
@@ -13,7 +14,7 @@ import (
 
 // exclude removes nodes from the set that is started and checked.
 func (s *stage) exclude(ids ...string) {
-	s.IDs = slices.DeleteFunc(slices.Clone(s.IDs), func(id string) bool { return slices.Contains(ids, id) })
+	s.IDs = slicesx.Without(s.IDs, func(id string) bool { return slices.Contains(ids, id) })
 }
 
 // areRemoved reports whether via considers all the given members removed.

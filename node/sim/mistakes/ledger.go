@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node"
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
@@ -254,7 +255,7 @@ func (r *run) verify(members []*machine) {
 			r.Verified++
 		}
 	}
-	if !slices.ContainsFunc(members, func(m *machine) bool { return m.disk.cluster != anyCluster }) {
+	if slicesx.All(members, func(m *machine) bool { return m.disk.cluster == anyCluster }) {
 		return // the cluster may have been founded again from an edited file
 	}
 	for i, id := range names(r.plan.Nodes + spares) {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node"
 	"dynamo/node/config"
 	"dynamo/node/sim"
@@ -87,7 +88,7 @@ func (r *run) machine(name string) *machine {
 }
 
 func (r *run) filter(keep func(*machine) bool) []*machine {
-	return slices.DeleteFunc(slices.Clone(r.machines), func(m *machine) bool { return !keep(m) })
+	return slicesx.Filter(r.machines, func(m *machine) bool { return keep(m) })
 }
 
 func (r *run) running() []*machine {

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node"
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
@@ -322,7 +323,7 @@ func (w *Watcher) scanReplicas(id string, state *nodeState, d node.Disk) {
 
 // onlyTombstones reports whether o has no versions other than tombstones.
 func onlyTombstones(o causal.Object) bool {
-	return !slices.ContainsFunc(o.Versions, func(v causal.Version) bool { return !v.Deleted })
+	return slicesx.All(o.Versions, func(v causal.Version) bool { return v.Deleted })
 }
 
 // observe records an observation, with truncated values.

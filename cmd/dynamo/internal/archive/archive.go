@@ -14,6 +14,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"dynamo/cmd/dynamo/internal/storage"
+	"dynamo/internal/slicesx"
 )
 
 // Point is a restore point: the directory written by one backup run, which may be unfinished.
@@ -242,7 +243,7 @@ func checkSizes(sizes map[string]int64, packs []Pack) error {
 
 // Points returns the finished points, and the unfinished runs that were not resumed, oldest first.
 func (a *Archive) Points() []*Point {
-	return slices.DeleteFunc(slices.Clone(a.points), func(p *Point) bool {
+	return slicesx.Without(a.points, func(p *Point) bool {
 		return !p.Finished && (p.resumed || p.Manifest == nil)
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/schema"
 )
@@ -186,8 +187,8 @@ func (a *Archive) isOrigin(ctx context.Context, c schema.BackupCatalog, p *Point
 		var info schema.KeyspaceInfo
 		return json.Unmarshal(k.Options, &info) == nil && info.LastBackup.Equal(p.Manifest.Time)
 	})
-	restored := !slices.ContainsFunc(p.Manifest.Keyspaces, func(k schema.BackupKeyspace) bool {
-		return c.Restored[k.Name] != RestoreID(p.ID, k.Name)
+	restored := slicesx.All(p.Manifest.Keyspaces, func(k schema.BackupKeyspace) bool {
+		return c.Restored[k.Name] == RestoreID(p.ID, k.Name)
 	})
 	if recorded || (restored && p.Manifest.ClusterID == "") {
 		return true, nil

@@ -7,6 +7,8 @@ import (
 	"path"
 	"slices"
 	"time"
+
+	"dynamo/internal/slicesx"
 )
 
 // Retention selects the points to keep. A point stays if Last or Within selects it.
@@ -73,7 +75,7 @@ func (a *Archive) PlanPrune(r Retention, now time.Time) *PrunePlan {
 
 // isStarting reports whether a backup may be storing the point's first file.
 func (p *Point) isStarting(now time.Time) bool {
-	return now.Sub(p.idTime()) < resumeWindow && !slices.ContainsFunc(p.files, func(name string) bool { return path.Ext(name) != ".tmp" })
+	return now.Sub(p.idTime()) < resumeWindow && slicesx.All(p.files, func(name string) bool { return path.Ext(name) == ".tmp" })
 }
 
 // selectFiles sets the points and files of a plan to those that plan.kept does not need.

@@ -14,6 +14,7 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/internal/slicesx"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
@@ -169,7 +170,7 @@ func selectKeyspaces(all []schema.BackupKeyspace, names []string) ([]schema.Back
 			return nil, fmt.Errorf("there is no keyspace %q", name)
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(k schema.BackupKeyspace) bool {
+	return slicesx.Without(all, func(k schema.BackupKeyspace) bool {
 		return len(names) > 0 && !slices.Contains(names, k.Name)
 	}), nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/cmd/dynamo/internal/archive"
+	"dynamo/internal/slicesx"
 )
 
 // keyspaceNames returns the keyspaces that a run was to copy, including those that failed.
@@ -27,7 +28,7 @@ func isCandidate(m *archive.Manifest, names []string) bool {
 	if len(names) == 0 {
 		return !m.Partial || slices.ContainsFunc(all, m.Covers)
 	}
-	return slices.ContainsFunc(names, m.Covers) && !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(all, name) })
+	return slices.ContainsFunc(names, m.Covers) && slicesx.All(names, func(name string) bool { return slices.Contains(all, name) })
 }
 
 // findPoint returns the restore point that at selects (see RestoreOptions.At). It does not pass over

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/slicesx"
 	"dynamo/node/jobs"
 )
 
@@ -108,7 +109,7 @@ func (w *Writer) assign(ctx context.Context, s *sender, pending []*assignment, r
 		if err := w.write(ctx, s, pending); err != nil {
 			return err
 		}
-		failed := slices.DeleteFunc(slices.Clone(pending), func(a *assignment) bool { return a.failure == nil })
+		failed := slicesx.Filter(pending, func(a *assignment) bool { return a.failure != nil })
 		if len(failed) < len(pending) || errors.Is(failed[0].failure, errSlow) {
 			backoff = w.client.Backoff()
 		} else if !backoff.Wait(ctx) {
@@ -209,7 +210,7 @@ func versions(r client.BatchResult) []client.Sibling {
 }
 
 func (w *Writer) needsWrite(a *assignment, stored []client.Sibling) bool {
-	live := slices.DeleteFunc(slices.Clone(stored), func(s client.Sibling) bool { return s.Deleted })
+	live := slicesx.Without(stored, func(s client.Sibling) bool { return s.Deleted })
 	for _, s := range live {
 		if !a.has(s) {
 			return !w.OnlyMissing
@@ -233,7 +234,7 @@ func (a *assignment) has(s client.Sibling) bool {
 
 // owns reports whether the key has values, and all of them are from the record.
 func (a *assignment) owns(stored []client.Sibling) bool {
-	return len(stored) > 0 && !slices.ContainsFunc(stored, func(s client.Sibling) bool { return !a.has(s) })
+	return len(stored) > 0 && slicesx.All(stored, func(s client.Sibling) bool { return a.has(s) })
 }
 
 func (a *assignment) hasDuplicates(stored []client.Sibling) bool {

@@ -10,6 +10,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/internal/slicesx"
 	"dynamo/node/schema"
 )
 
@@ -127,7 +128,7 @@ func (w *Writer) admit(records []Record) (admitted []Record) {
 			})
 		}
 		isDelete := len(r.Values) == 0
-		r.Values = slices.DeleteFunc(slices.Clone(r.Values), expired)
+		r.Values = slicesx.Without(r.Values, expired)
 		switch {
 		case len(r.Values) == 0 && !isDelete:
 			w.increment(&w.mu.counts.Expired)

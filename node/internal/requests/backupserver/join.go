@@ -5,8 +5,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
@@ -75,7 +75,7 @@ func firstKey(mode wire.BackupMode, pages []*wire.BackupPage) (first []byte) {
 
 // joinValues joins the objects or hashes of one key. A replica without the key has a nil value.
 func joinValues(mode wire.BackupMode, values [][]byte) ([]byte, error) {
-	if !slices.ContainsFunc(values, func(v []byte) bool { return !bytes.Equal(v, values[0]) }) {
+	if slicesx.All(values, func(v []byte) bool { return bytes.Equal(v, values[0]) }) {
 		return values[0], nil
 	}
 	if mode == wire.BackupHashes {

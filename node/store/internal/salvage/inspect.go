@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/record"
 )
 
@@ -70,7 +71,7 @@ func Inspect(o Options, metadata string) (in Inspection, err error) {
 
 // difference returns the elements of a that are not in b, which is sorted.
 func difference(a, b []TableNumber) []TableNumber {
-	return slices.DeleteFunc(slices.Clone(a), func(n TableNumber) bool {
+	return slicesx.Without(a, func(n TableNumber) bool {
 		_, found := slices.BinarySearch(b, n)
 		return found
 	})
