@@ -19,11 +19,13 @@ func (r *Replica) Conflicts(ctx context.Context, l *wire.List) (*wire.ListReply,
 		return nil, err
 	}
 	var h keyHeap
-	more, limit := false, max(l.Limit, 1)
+	more := false
+	limit := max(l.Limit, 1)
 	for p := range r.opts.View().Ring.Q() {
 		id := store.TreeID{Partition: ring.Partition(p), Keyspace: l.KeyspaceID}
 		err := r.opts.Trees.Entries(id, 0, merkle.Positions, nil, func(e store.Entry) bool {
-			if e.Flags&store.EntrySiblings == 0 || !bytes.HasPrefix(e.Key, l.Prefix) || (l.After != nil && bytes.Compare(e.Key, l.After) <= 0) {
+			inRange := bytes.HasPrefix(e.Key, l.Prefix) && (l.After == nil || bytes.Compare(e.Key, l.After) > 0)
+			if e.Flags&store.EntrySiblings == 0 || !inRange {
 				return true
 			}
 			if len(h) == limit {

@@ -14,8 +14,8 @@ import (
 // write could be acknowledged and never be merged, because its base is gone. So in a keyspace with
 // ancestors, a reader gets only versions that are on at least one disk.
 
-// ReadsAwaitSync reports whether reads of a keyspace wait until their versions are on disk. A buffered
-// keyspace has chosen speed over that.
+// ReadsAwaitSync reports whether reads of a keyspace wait until their versions are on disk. They do not
+// with the durability "buffered", which accepts the loss of recent writes in a crash.
 func ReadsAwaitSync(ks cluster.Keyspace) bool {
 	return ks.Remembers && ks.Conflict != config.PolicyLWW && ks.Durability != config.DurabilityBuffered
 }

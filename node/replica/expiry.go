@@ -11,7 +11,7 @@ type Clock interface {
 // expire replaces expired values by markers, unless the time cannot be trusted.
 func (r *Replica) expire(o causal.Object) causal.Object {
 	if o.Deadlines().NextMs == 0 {
-		return o // spares most writes a clock reading
+		return o // most keys have no deadline, and need not read the clock
 	}
 	return o.Expire(r.opts.Clock.ReclaimMs())
 }
@@ -24,7 +24,9 @@ func (r *Replica) mayCollapse(o causal.Object) bool {
 	if nextMs == 0 {
 		return true
 	}
-	expiryMs := r.opts.Clock.ExpiryMs() // first, so that it is not later than a trusted ReclaimMs
+	// Reads hide a value from ExpiryMs on, but it is dropped only from ReclaimMs on, which is 0 or lags
+	// while the clock is not trusted. Read ExpiryMs first, so that a trusted clock never seems to lag.
+	expiryMs := r.opts.Clock.ExpiryMs()
 	reclaimMs := r.opts.Clock.ReclaimMs()
 	return reclaimMs != 0 && (reclaimMs >= expiryMs || nextMs > expiryMs)
 }

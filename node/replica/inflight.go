@@ -10,7 +10,13 @@ import (
 // for older requests, or one of them could restore a deleted value after its tombstone is gone.
 //
 // It works like a grace period of read-copy-update. Each request belongs to the generation in which
-// it began. A barrier starts a new generation and waits for the older ones to drain.
+// it began. A barrier starts a new generation and waits for the older ones to drain. A registered request
+// is called a flight.
+//
+// Example: n1 reads the value x in generation 5, and its read repair is delayed. A client deletes x, and
+// garbage collection begins. The barrier on n1 starts generation 6, and waits until the repair has been sent
+// or dropped. If the message is still in the network, it carries generation 5, and the receiver's fence
+// rejects it.
 type InflightTracker struct {
 	// open counts the requests of each generation that has any. drained is closed and replaced when
 	// a generation drains.
@@ -88,7 +94,7 @@ func (f *InflightTracker) Barrier(ctx context.Context) (uint64, error) {
 	next := f.mu.generation
 	f.mu.Unlock()
 	for {
-		old, drained := f.older(next)
+		old, drained := f.hasOlder(next)
 		if !old {
 			return next, nil
 		}
@@ -100,7 +106,9 @@ func (f *InflightTracker) Barrier(ctx context.Context) (uint64, error) {
 	}
 }
 
-func (f *InflightTracker) older(next uint64) (bool, <-chan struct{}) {
+// hasOlder reports whether a generation before next has requests. If so, it returns a channel that is
+// closed when any generation drains.
+func (f *InflightTracker) hasOlder(next uint64) (bool, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for g := range f.mu.open {

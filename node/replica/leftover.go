@@ -15,7 +15,8 @@ import (
 // A record outlives its round if the proposer fails, or if a primary misses the round. The coordinator
 // finds such records with the methods of this file, and replaces them in a new round.
 
-func always(time.Time) bool { return true }
+// anyTime makes openRefs return all keys.
+func anyTime(time.Time) bool { return true }
 
 // openRefs returns the keys, in order, whose record has a proposal that was stored at a matching time.
 func (v *Voter) openRefs(match func(stored time.Time) bool) (refs []store.Ref) {
@@ -43,7 +44,7 @@ func (v *Voter) OpenProposals() int {
 
 // HasProposals reports whether a keyspace has proposals that are not released.
 func (v *Voter) HasProposals(keyspace uint64) bool {
-	return slices.ContainsFunc(v.openRefs(always), func(ref store.Ref) bool { return ref.Keyspace == keyspace })
+	return slices.ContainsFunc(v.openRefs(anyTime), func(ref store.Ref) bool { return ref.Keyspace == keyspace })
 }
 
 // Abandoned returns the keys whose proposal has not been released for longer than age.
@@ -59,11 +60,11 @@ func (v *Voter) ReleasedTrees() []store.TreeID {
 	return slices.SortedFunc(maps.Keys(v.mu.released), compareTrees)
 }
 
-// Released returns the keys of a tree whose record has no proposal, from a page of at most limit records
-// after a key. next is the start of the following page, or nil.
+// Released reads up to limit records of a tree, starting after a key, and returns the keys of those without
+// a proposal. next is the value of after for the following page, or nil at the end.
 func (v *Voter) Released(id store.TreeID, after []byte, limit int) (refs []store.Ref, next []byte, err error) {
 	v.mu.Lock()
-	before := v.mu.released[id]
+	releasesBefore := v.mu.released[id]
 	v.mu.Unlock()
 	err = v.opts.Store.ScanVotes(store.Ref{Partition: id.Partition, Keyspace: id.Keyspace, Key: after}, func(ref store.Ref, vote record.Vote, _ error) bool {
 		if ref.Tree() != id {
@@ -78,9 +79,11 @@ func (v *Voter) Released(id store.TreeID, after []byte, limit int) (refs []store
 		}
 		return next == nil
 	})
+	// A tree without such records leaves the index, unless one was released during the scan, which may
+	// have missed it.
+	scannedAll := after == nil && next == nil && err == nil
 	v.mu.Lock()
-	// The scan may have missed a record that was released in the meantime.
-	if after == nil && next == nil && len(refs) == 0 && err == nil && v.mu.released[id] == before {
+	if scannedAll && len(refs) == 0 && v.mu.released[id] == releasesBefore {
 		delete(v.mu.released, id)
 	}
 	v.mu.Unlock()
@@ -95,7 +98,7 @@ func (v *Voter) dropObsolete(refs []store.Ref) (rest []store.Ref, err error) {
 	for _, ref := range refs {
 		unlock := v.lock(ref)
 		view := v.r.opts.View()
-		vote, _ := v.opts.Store.Vote(ref) // a corrupt vote counts as one with other owners
+		vote, _ := v.opts.Store.Vote(ref) // a corrupt vote is zero, so its owners never match
 		if v.obsolete(view, ref.Tree(), vote) {
 			err = v.save(view, ref, paxos.Record{})
 		} else {

@@ -26,46 +26,46 @@ const (
 type lineageCache struct {
 	mu struct {
 		sync.Mutex
-		by map[causal.Dot]causal.Dots
-		// ring has the keys of by, for FIFO eviction at next.
+		replaced map[causal.Dot]causal.Dots
+		// ring has the keys of replaced in the order of their addition. ring[next] is evicted first.
 		ring []causal.Dot
 		next int
 	}
 }
 
 // addObject records the lineage of o's version if it has only one. Call it before o gets a sibling.
-func (p *lineageCache) addObject(o causal.Object) {
+func (c *lineageCache) addObject(o causal.Object) {
 	if d, past, ok := o.SoleVersion(); ok {
-		p.add(d, past)
+		c.add(d, past)
 	}
 }
 
-func (p *lineageCache) add(d causal.Dot, past causal.Dots) {
+func (c *lineageCache) add(d causal.Dot, past causal.Dots) {
 	if len(past) > maxPastRanges {
 		return
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.by == nil {
-		p.mu.by = make(map[causal.Dot]causal.Dots)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.replaced == nil {
+		c.mu.replaced = make(map[causal.Dot]causal.Dots)
 	}
-	_, known := p.mu.by[d]
-	p.mu.by[d] = past
+	_, known := c.mu.replaced[d]
+	c.mu.replaced[d] = past
 	switch {
 	case known:
-	case len(p.mu.ring) < lineageCacheSize:
-		p.mu.ring = append(p.mu.ring, d)
+	case len(c.mu.ring) < lineageCacheSize:
+		c.mu.ring = append(c.mu.ring, d)
 	default:
-		delete(p.mu.by, p.mu.ring[p.mu.next])
-		p.mu.ring[p.mu.next] = d
-		p.mu.next = (p.mu.next + 1) % lineageCacheSize
+		delete(c.mu.replaced, c.mu.ring[c.mu.next])
+		c.mu.ring[c.mu.next] = d
+		c.mu.next = (c.mu.next + 1) % lineageCacheSize
 	}
 }
 
-func (p *lineageCache) get(d causal.Dot) (past causal.Dots, known bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	past, known = p.mu.by[d]
+func (c *lineageCache) get(d causal.Dot) (past causal.Dots, known bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	past, known = c.mu.replaced[d]
 	return past, known
 }
 

@@ -54,8 +54,8 @@ func TestLineageCacheEvictsOldest(t *testing.T) {
 		p.add(dot(n), causal.DotsOf(dot(n+1)))
 		p.add(dot(n), causal.DotsOf(dot(n+2)))
 	}
-	if len(p.mu.by) != lineageCacheSize || len(p.mu.ring) != lineageCacheSize {
-		t.Errorf("got %d map entries and %d ring entries, want lineageCacheSize", len(p.mu.by), len(p.mu.ring))
+	if len(p.mu.replaced) != lineageCacheSize || len(p.mu.ring) != lineageCacheSize {
+		t.Errorf("got %d map entries and %d ring entries, want lineageCacheSize", len(p.mu.replaced), len(p.mu.ring))
 	}
 	for n, want := range map[int]bool{lineageCacheSize + 10: false, lineageCacheSize + 11: true, 2*lineageCacheSize + 10: true} {
 		if past, known := p.get(dot(n)); known != want || (known && !past.Contains(dot(n+2))) {
@@ -77,7 +77,7 @@ func TestCollapsedVersionHasNoLineage(t *testing.T) {
 		t.Errorf("got lineage %v, want none", past)
 	}
 	p.addObject(one)
-	if len(p.mu.by) != 1 {
-		t.Errorf("got %v, want one entry", p.mu.by)
+	if len(p.mu.replaced) != 1 {
+		t.Errorf("got %v, want one entry", p.mu.replaced)
 	}
 }

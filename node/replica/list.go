@@ -21,11 +21,13 @@ const MaxListBytes = 8 << 20
 // partition stops at the first key beyond them.
 func (r *Replica) List(l *wire.List) (*wire.ListReply, error) {
 	var h keyHeap
-	more, v := false, r.opts.View()
+	more := false
+	v := r.opts.View()
 	if slices.Contains(v.DroppedIDs(), l.KeyspaceID) {
 		return nil, ErrDropped
 	}
-	if err := r.keyspaceCompleteness(l.KeyspaceID).Err(); err != nil { // the reply has no field for this
+	// A ListReply cannot say that the replica is incomplete, so the request fails instead.
+	if err := r.keyspaceCompleteness(l.KeyspaceID).Err(); err != nil {
 		return nil, err
 	}
 	for p := range v.Ring.Q() {

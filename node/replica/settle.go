@@ -14,6 +14,9 @@ import (
 	"dynamo/node/wire"
 )
 
+// This file has the steps of garbage collection that run on each member: the fence, the check and the
+// removal. repair/settle.go leads the round, and explains why it is safe.
+
 // checkFence rejects a peer's request if its generation is below the minimum set by garbage
 // collection. Such a request may carry values whose tombstones have been removed.
 func (r *Replica) checkFence(from string, generation uint64) error {
@@ -95,6 +98,8 @@ func (r *Replica) SettleCheck(ctx context.Context, m *wire.SettleCheck) (*wire.S
 		}
 		c := &out.Copies[i]
 		c.Hash = rec.Object.Hash()
+		// The record and its index entry are read separately. If they differ, the key has just changed, and
+		// QuietMs stays 0.
 		if found && e.Hash == c.Hash {
 			c.QuietMs = uint64(r.opts.Age(e.Changed) / time.Millisecond)
 		}
@@ -126,7 +131,7 @@ func (r *Replica) SettleApply(ctx context.Context, m *wire.SettleApply) (*wire.S
 		ref := Ref(v, wire.Target{Keyspace: ks.Name, KeyspaceID: m.KeyspaceID, Key: item.Key}, "")
 		_, err := r.opts.Store.Update(ctx, ref, store.Buffered, func(rec store.Record) (store.Record, error) {
 			if rec.Object.Hash() != item.Agreed {
-				return rec, nil
+				return rec, nil // the key has changed since the check
 			}
 			out.Done++
 			if next.IsZero() {

@@ -7,11 +7,15 @@ import (
 )
 
 // Under lww, a write gets a later timestamp than the versions that it supersedes, whatever the clock
-// says. Otherwise, with timestamps w < y < x where w supersedes x, one replica could drop y for x and
-// another w for y, and their join would have no version.
+// says. Otherwise a key could lose all its versions. Suppose that w supersedes x, y is concurrent with
+// both, and their timestamps are w < y < x:
 //
-// A timestamp far in the future would therefore be inherited by all later writes, and conflicts would
-// go to the side with more writes. FuturePolicy says what to do instead.
+//	n1 has x and y, and keeps x, the later one.
+//	n2 has w and y, and keeps y.
+//	In their join, x is superseded by n2's context, and y by n1's. No version is left.
+//
+// Because of this rule, a timestamp far in the future would be inherited by all later writes, and
+// conflicts would go to the side with more writes. FuturePolicy says what to do instead.
 
 const (
 	// maxLeadMs is how far a stored timestamp may be ahead of a write before FuturePolicy applies.
@@ -42,10 +46,12 @@ const (
 
 // timestamp returns the timestamp of an lww write over the local copy o.
 func (w *Write) timestamp(o causal.Object) (uint64, error) {
-	now, earliest := w.Value.TimeMs, nextTimestamp(o)
+	now := w.Value.TimeMs
+	earliest := nextTimestamp(o)
 	if fetched := nextTimestamp(w.Fetched); w.Future != FutureReset || fetched <= now+maxLeadMs {
 		earliest = max(earliest, fetched)
 	} else if w.Fetched.Context.Covers(o.Context) {
+		// The write supersedes all versions of all primaries, so it may go back to the present.
 		return now, nil
 	}
 	switch {
@@ -53,6 +59,7 @@ func (w *Write) timestamp(o causal.Object) (uint64, error) {
 	case w.Future == FutureRefuse:
 		return 0, ErrFutureTimestamp
 	default:
+		// Add the fewest whole units that bring the time within maxLeadMs of the stored one.
 		now += (earliest - now - maxLeadMs + shiftUnitMs - 1) / shiftUnitMs * shiftUnitMs
 	}
 	return max(now, earliest), nil

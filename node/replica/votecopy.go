@@ -16,8 +16,23 @@ import (
 	"dynamo/node/wire"
 )
 
-// This file has both ends of copying votes to a new owner or a new disk. node/repair/votes.go decides
-// when that happens.
+// This file has both ends of copying votes: the handlers of the source, and VoteCopy on the node that
+// receives them. repair/votecopy.go sends the requests, and repair/votes.go decides when.
+//
+// A new owner or a new disk needs the votes because Paxos relies on any two majorities having a node in
+// common that remembers its vote.
+//
+// Invariants:
+//
+//   - A copy only raises promises, and replaces a record only by one with a higher ballot. The exception is
+//     DropUnshared.
+//   - A proposal that only a possible disk snapshot has is never copied. It may have been overruled.
+//
+// Example: n1 alone accepts the proposal P with ballot 7, and its disk is snapshotted. A round with ballot 9
+// chooses another write, all three nodes accept it, and they delete their records. n1 then starts from the
+// snapshot. Its record (7, P) is now the highest, and the next round would complete P. So n1 drops it when it
+// finds that neither n2 nor n3 has a record of the key (DropUnshared). If n2 copies from n1 before that, it
+// does not adopt P (AddDoubtful).
 
 // A page of votes ends at one of these limits.
 const (
@@ -28,6 +43,8 @@ const (
 // ReceiptBytes is the approximate size of a receipt with its key.
 const ReceiptBytes = 96
 
+// barrier waits for the rounds that this node is running as a proposer. The reply tells the sender whether
+// it can copy this node's votes, and how far to trust them.
 func (v *Voter) barrier(ctx context.Context, from string) (*wire.VoteBarrierReply, error) {
 	rings := v.r.opts.View().Rings()
 	if _, err := v.rounds.Barrier(ctx); err != nil {
@@ -35,7 +52,13 @@ func (v *Voter) barrier(ctx context.Context, from string) (*wire.VoteBarrierRepl
 	}
 	active := v.opts.Store.MarkedFormat() >= 4 || v.ceiling.Load() > 0
 	mark, err := v.loadNumber(metaMarkOf + from)
-	return &wire.VoteBarrierReply{Active: active, Recovering: v.r.Recovering(), Lost: v.opts.LostVotes(), Rings: rings, Mark: mark}, err
+	return &wire.VoteBarrierReply{
+		Active:     active,
+		Recovering: v.r.Recovering(),
+		Lost:       v.opts.LostVotes(),
+		Rings:      rings,
+		Mark:       mark,
+	}, err
 }
 
 // page returns the next records of keys that the sender owns.
@@ -44,13 +67,15 @@ func (v *Voter) page(from string, m *wire.VotesGet) (*wire.VotesReply, error) {
 	if view.Rings() != m.Rings {
 		return nil, errOtherRings()
 	}
-	reply, scanned, size := &wire.VotesReply{}, 0, 0
+	reply := &wire.VotesReply{}
+	scanned, size := 0, 0
 	var corrupt error
 	err := v.opts.Store.ScanVotes(refOfVote(m.After), func(ref store.Ref, vote record.Vote, err error) bool {
 		reply.Last = wire.VoteKey{Tree: wire.Tree{Partition: ref.Partition, KeyspaceID: ref.Keyspace}, Key: ref.Key}
 		if owns(view, from, ref.Tree()) && !v.obsolete(view, ref.Tree(), vote) {
 			reply.Entries = append(reply.Entries, wire.VoteEntry{VoteKey: reply.Last, Record: vote.Record})
-			size, corrupt = size+len(ref.Key)+len(vote.Proposal), err
+			size += len(ref.Key) + len(vote.Proposal)
+			corrupt = err
 		}
 		scanned++
 		reply.More = scanned == votePageRecords || size >= votePageBytes
@@ -71,6 +96,7 @@ func refOfVote(k wire.VoteKey) store.Ref {
 	return store.Ref{Partition: k.Partition, Keyspace: k.KeyspaceID, Key: k.Key}
 }
 
+// owns reports whether a node owns a tree in any active ring.
 func owns(view *cluster.View, node string, id store.TreeID) bool {
 	ks, ok := view.StoredByID(id.Keyspace)
 	return ok && uint64(id.Partition) < uint64(view.Ring.Q()) && slices.Contains(view.Owners(id.Partition, ks), node)
@@ -81,22 +107,24 @@ type VoteCopy struct {
 	v      *Voter
 	view   *cluster.View
 	wanted func(store.TreeID) bool
-	// alone has this node's proposals for keys of which no source has sent a record.
-	alone map[voteID]bool
+	// unshared has the keys of this node's proposals for which no source has sent a record so far.
+	unshared map[voteID]bool
 	// doubtful has the proposals of sources that may be snapshots; see AddDoubtful.
 	doubtful map[voteID][]paxos.Record
 }
 
 // BeginCopy starts to copy the votes of the wanted trees, under the rings of view.
 //
-// No round of those trees may be unanimous until the copy is finished, or the copy could bring back a
-// proposal that the round has overruled. So they must be moving, or this node must not vote on them.
+// No round of those trees may delete its records until the copy is finished, or the copy could bring back
+// a proposal that the round has overruled. A round does that only if it is unanimous, and outside a move.
+// So the trees must be moving, or this node must not vote on them.
 func (v *Voter) BeginCopy(view *cluster.View, wanted func(store.TreeID) bool) (*VoteCopy, error) {
-	refs, err := v.dropObsolete(v.openRefs(always)) // before this node gets their trees back
-	c := &VoteCopy{v: v, view: view, wanted: wanted, alone: make(map[voteID]bool), doubtful: make(map[voteID][]paxos.Record)}
+	// Once a tree has come back to this node, its old votes can no longer be recognized as obsolete.
+	refs, err := v.dropObsolete(v.openRefs(anyTime))
+	c := &VoteCopy{v: v, view: view, wanted: wanted, unshared: make(map[voteID]bool), doubtful: make(map[voteID][]paxos.Record)}
 	for _, ref := range refs {
 		if wanted(ref.Tree()) {
-			c.alone[voteIDOf(ref)] = true
+			c.unshared[voteIDOf(ref)] = true
 		}
 	}
 	return c, err
@@ -113,10 +141,10 @@ func (c *VoteCopy) Add(ctx context.Context, page *wire.VotesReply) error {
 	}
 	for _, e := range page.Entries {
 		ref := refOfVote(e.VoteKey)
-		if !c.takes(ref.Tree()) {
+		if !c.wantsTree(ref.Tree()) {
 			continue
 		}
-		delete(c.alone, voteIDOf(ref))
+		delete(c.unshared, voteIDOf(ref))
 		if err := c.update(ref, e.Record, e.Outranks); err != nil {
 			return err
 		}
@@ -133,9 +161,9 @@ func (c *VoteCopy) AddDoubtful(ctx context.Context, page *wire.VotesReply) error
 		ref := refOfVote(e.VoteKey)
 		if !e.Open() {
 			released.Entries = append(released.Entries, e)
-		} else if c.takes(ref.Tree()) {
+		} else if c.wantsTree(ref.Tree()) {
 			id := voteIDOf(ref)
-			delete(c.alone, id)
+			delete(c.unshared, id)
 			c.doubtful[id] = append(c.doubtful[id], paxos.Record{Ballot: e.Ballot, Proposal: bytes.Clone(e.Proposal)})
 		}
 	}
@@ -157,7 +185,8 @@ func (c *VoteCopy) adoptShared() error {
 	return nil
 }
 
-func (c *VoteCopy) takes(id store.TreeID) bool {
+// wantsTree reports whether this node owns a tree, and the copy is for it.
+func (c *VoteCopy) wantsTree(id store.TreeID) bool {
 	return owns(c.view, c.v.r.opts.Self, id) && c.wanted(id)
 }
 
@@ -166,7 +195,7 @@ func (c *VoteCopy) Partitions(source string) (out []ring.Partition) {
 	for p := range ring.Partition(c.view.Ring.Q()) {
 		if slices.ContainsFunc(c.view.Stored(), func(ks cluster.Keyspace) bool {
 			id := store.TreeID{Partition: p, Keyspace: ks.ID()}
-			return owns(c.view, source, id) && c.takes(id)
+			return owns(c.view, source, id) && c.wantsTree(id)
 		}) {
 			out = append(out, p)
 		}
@@ -177,7 +206,7 @@ func (c *VoteCopy) Partitions(source string) (out []ring.Partition) {
 // AddReceipts stores a source's receipts of a partition.
 func (c *VoteCopy) AddReceipts(p ring.Partition, page *wire.ReceiptsPage) error {
 	entries := slicesx.Filter(page.Entries, func(e wire.ReceiptEntry) bool {
-		return c.takes(store.TreeID{Partition: p, Keyspace: e.KeyspaceID})
+		return c.wantsTree(store.TreeID{Partition: p, Keyspace: e.KeyspaceID})
 	})
 	if len(entries) == 0 {
 		return nil
@@ -193,13 +222,14 @@ func (c *VoteCopy) AddReceipts(p ring.Partition, page *wire.ReceiptsPage) error 
 // and a unanimous round has replaced it since. It is only for trees on which this node does not vote.
 func (c *VoteCopy) DropUnshared(sources []string) error {
 	self := c.v.r.opts.Self
-	for id := range c.alone {
+	for id := range c.unshared {
 		ks, ok := c.view.StoredByID(id.tree.Keyspace)
 		if !ok || len(c.view.Established(id.tree.Partition, ks).Owners) == 1 {
-			continue // one vote is a majority
+			continue // with a single owner, its vote alone has chosen the proposal
 		}
-		if slices.ContainsFunc(c.view.Owners(id.tree.Partition, ks), func(o string) bool { return o != self && !slices.Contains(sources, o) }) {
-			continue
+		answered := func(owner string) bool { return owner == self || slices.Contains(sources, owner) }
+		if !slicesx.All(c.view.Owners(id.tree.Partition, ks), answered) {
+			continue // the missing owner may have a record
 		}
 		if err := c.update(id.ref(), paxos.Record{}, func(paxos.Record) bool { return true }); err != nil {
 			return err
@@ -208,7 +238,7 @@ func (c *VoteCopy) DropUnshared(sources []string) error {
 	return nil
 }
 
-// Finish makes the copy durable.
+// Finish adopts the doubtful proposals that several owners have, and makes the copy durable.
 func (c *VoteCopy) Finish(ctx context.Context) error {
 	if err := c.adoptShared(); err != nil {
 		return err
@@ -216,7 +246,8 @@ func (c *VoteCopy) Finish(ctx context.Context) error {
 	return c.v.Stamp(ctx)
 }
 
-// update stores r as a key's record if it replaces the present one.
+// update stores r as a key's record if replaces returns true for the present one. A corrupt record counts
+// as absent.
 func (c *VoteCopy) update(ref store.Ref, r paxos.Record, replaces func(own paxos.Record) bool) error {
 	v := c.v
 	defer v.lock(ref)()

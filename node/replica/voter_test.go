@@ -30,7 +30,7 @@ func TestVoterAgreesWithDisk(t *testing.T) {
 		case 0:
 			last = v.mu.promises.Highest() + 1
 			want.Ballot, want.Proposal = last, make([]byte, random.IntN(2))
-			_, err = v.keep(&wire.Accept{Target: target, Rings: view.Rings(), Ballot: last, Proposal: want.Proposal})
+			_, err = v.acceptProposal(&wire.Accept{Target: target, Rings: view.Rings(), Ballot: last, Proposal: want.Proposal})
 		case 1, 2:
 			m := &wire.Release{All: random.IntN(2) == 0, Target: target, Ballot: last - random.Uint64N(2)}
 			want.Record, err = want.Released(m.Ballot, m.All), v.release(m)

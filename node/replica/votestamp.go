@@ -7,15 +7,20 @@ import (
 	"dynamo/node/record"
 )
 
-// A disk snapshot looks like the disk after a crash or a shutdown, but lacks the later votes. No other
-// node can rule that out:
+// This file lets a node prove at startup that its disk has every vote that it has confirmed. A disk that
+// was restored from a snapshot looks like a disk after a crash or a shutdown, but lacks the later votes.
+// If it voted, a key could get two winners. The other nodes cannot always tell:
 //
 //	n3 is cut off. n1 and n2 choose a write. n2 fails, n1 starts from an older snapshot, and n3 returns.
 //
 // For n3 and for the disk of n1, this is the same as if n1 had stopped at the time of the snapshot. The
-// proof must therefore come from outside the disk. Before a node confirms a vote, it syncs a stamp with it,
-// and then gives the stamp to a witness in the machine's memory. A disk that has the witness's stamp has
-// all votes. Any other disk must copy them from the other owners; see node/repair/votes.go.
+// proof must therefore come from outside the disk. A stamp is the ID of the process and a counter. Before a
+// node confirms a vote, it syncs a new stamp together with the vote, and then gives the stamp to a witness
+// in the machine's memory.
+//
+// Invariant: the witness never has a stamp that is not on the disk yet, and never one from before a confirmed
+// vote. So a disk that has the witness's stamp has all votes. Any other disk, and every disk after a reboot
+// of the machine, must copy them from the other owners; see repair/votes.go.
 
 // Witness keeps values outside the data directory, where no disk snapshot includes them. It may lose a
 // value at any time, but never returns one that is older than the last successful Save.
@@ -50,8 +55,8 @@ func (v *Voter) hasProof() bool {
 
 func (v *Voter) witnessName() string { return v.r.opts.View().ClusterID() + "/" + v.r.opts.Self }
 
-// Stamp syncs all that this node has stored, and makes sure that no earlier snapshot of the disk passes
-// for its latest state.
+// Stamp syncs all earlier writes together with a new stamp, and gives that to the witness. A snapshot from
+// before the call is then detected at startup.
 func (v *Voter) Stamp(ctx context.Context) error {
 	stamp, err := v.writeStamp()
 	if err != nil {

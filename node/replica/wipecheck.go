@@ -55,7 +55,7 @@ func (r *Replica) MissingDots(m *wire.MissingDots) (*wire.MissingDotsReply, erro
 		return logErr == nil && reply.Next == nil
 	})
 	if errors.Is(scanErr, record.ErrLost) {
-		scanErr = nil // no node has a copy of that key, and the scan has gone on
+		scanErr = nil // Scan has skipped a key that is lost on all nodes, and needs no versions
 	}
 	if err := errors.Join(scanErr, logErr); err != nil {
 		return nil, fmt.Errorf("find missing versions: %w", err)
