@@ -54,9 +54,11 @@ func (b *ballast) init(s *Store, mainBytes int64) {
 	b.s = s
 	for i := range b.files {
 		f := &b.files[i]
-		f.name, f.bytes = ballastName, mainBytes
+		f.name = ballastName
+		f.bytes = mainBytes
 		if i > 0 {
-			f.name, f.bytes = fmt.Sprintf("%s.%d", ballastName, i), max(mainBytes/smallBallastShare, minSmallBallast)
+			f.name = fmt.Sprintf("%s.%d", ballastName, i)
+			f.bytes = max(mainBytes/smallBallastShare, minSmallBallast)
 		}
 		_, err := s.fs.Stat(b.path(f))
 		f.held.Store(err == nil)
@@ -88,8 +90,8 @@ func (b *ballast) releaseMain() bool {
 	return true
 }
 
-// releaseSmall removes a small file for a write of n bytes, and reports whether it did. It leaves keep
-// files, and removes none if all others together would be too small.
+// releaseSmall removes one small file to make room for a write of n bytes, and reports whether it did. The last
+// keep files are not available. If the available ones together are too small for the write, it removes none.
 func (b *ballast) releaseSmall(n, keep int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -124,7 +126,8 @@ func (b *ballast) allocate(minFree int64, renew bool) {
 	defer b.mu.Unlock()
 	for i := len(b.files) - 1; i >= 0 && !b.mu.failed; i-- {
 		f := &b.files[i]
-		if f.bytes == 0 || (f.held.Load() && (f.fresh || !renew)) {
+		allocated := f.held.Load() && (f.fresh || !renew)
+		if f.bytes == 0 || allocated {
 			continue
 		}
 		if free, err := b.s.free(); err != nil || free < minFree+f.bytes {

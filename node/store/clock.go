@@ -45,7 +45,8 @@ func (s *Store) openClock() error {
 		return fmt.Errorf("metadata %q: %w", metaClock, err)
 	}
 	local, skipped := clock.ResumeLocal(s.now, clock.Checkpoint{Local: time.UnixMilli(saved.LocalMs), Wall: time.UnixMilli(saved.WallMs)})
-	s.clock.Local, s.clock.trustedMs = local, saved.TrustedMs
+	s.clock.Local = local
+	s.clock.trustedMs = saved.TrustedMs
 	s.clock.hintDowntimeMs.Store(saved.HintDowntimeMs + skipped.Milliseconds())
 	return nil
 }
@@ -78,6 +79,7 @@ func (s *Store) SaveClock(trustedMs uint64) error {
 	return s.PutMeta(metaClock, b)
 }
 
+// forgetHintDowntime resets the downtime if there are no hints, because none has waited through it.
 func (s *Store) forgetHintDowntime() {
 	if s.hints.empty() {
 		s.clock.hintDowntimeMs.Store(0)

@@ -83,6 +83,7 @@ func (s *Store) CountKeys(id TreeID) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	// Add the changes that writes have made since the snapshot.
 	if c := &t.mu.counter; c.epoch == before.counter.epoch {
 		counts.Live += c.Live - before.counter.Live
 		counts.Conflicts += c.Conflicts - before.counter.Conflicts

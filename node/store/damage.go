@@ -15,7 +15,8 @@ import (
 )
 
 // Pebble can neither scan nor compact past a corrupt block. A store that finds one leaves a marker
-// file and fails with ErrNeedsRepair. The next Open repairs the tables before it uses them.
+// file and fails with ErrNeedsRepair. The next Open repairs the tables before it uses them: package salvage
+// copies the readable entries, and stores a placeholder for each replica that is unreadable (placeholder.go).
 
 const (
 	// damageMarker is the name of the file in the database directory that requests a repair. It
@@ -37,11 +38,11 @@ var ErrNeedsRepair = errors.New("store: the database is damaged; the next start 
 type damageTracker struct {
 	sync.Mutex
 	failures map[string]int
-	// open is true from the end of Open until the store fails because of damage.
-	open bool
-	// early is the last failure while open was false. Open returns it instead of calling OnFatal.
+	// running is true from the end of Open until the store fails because of damage.
+	running bool
+	// early is the last failure while running was false. Open returns it instead of calling OnFatal.
 	early error
-	// retries counts the failures while open is false.
+	// retries counts the failures while running is false.
 	retries int
 }
 
@@ -64,23 +65,23 @@ func (s *Store) fileCorrupt(path string, cause error) {
 func (d *damageTracker) add(path string, cause error) bool {
 	d.Lock()
 	defer d.Unlock()
-	if !d.open {
+	if !d.running {
 		d.early = cause
 		return false
 	}
 	d.failures[path]++
-	d.open = d.failures[path] < maxReadFailures
-	return !d.open
+	d.running = d.failures[path] < maxReadFailures
+	return !d.running
 }
 
 // retryDelay returns how long to wait after a failed read. Pebble's statistics job retries a corrupt
 // table without a pause, which would spin and flood the log while the store opens or has failed.
 func (d *damageTracker) retryDelay() time.Duration {
-	// Other readers may hold locks and must not sleep. They cause fewer failures than this.
+	// The first failures get no delay, because they may come from other readers, which hold locks and must not sleep.
 	const freeRetries = 100
 	d.Lock()
 	defer d.Unlock()
-	if d.open {
+	if d.running {
 		return 0
 	}
 	d.retries++
@@ -94,7 +95,8 @@ func (d *damageTracker) retryDelay() time.Duration {
 func (d *damageTracker) finishOpen() error {
 	d.Lock()
 	defer d.Unlock()
-	d.failures, d.open = make(map[string]int), d.early == nil
+	d.failures = make(map[string]int)
+	d.running = d.early == nil
 	return d.early
 }
 

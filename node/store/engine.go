@@ -15,6 +15,8 @@ type engine interface {
 	enter() error
 	exit()
 	each(lower, upper []byte, fn func(*pebble.Iterator) (bool, error)) error
+	value(key []byte) ([]byte, error)
+	seekValue(it *pebble.Iterator, key []byte) ([]byte, error)
 	commit(b *pebble.Batch) error
 	excise(span pebble.KeyRange, done func()) error
 	markLogLost(neededBytes int64) error

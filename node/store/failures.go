@@ -61,7 +61,7 @@ func (f *failures) clear() {
 func (s *Store) backgroundError(err error) {
 	s.counts.backgroundErrors.Add(1)
 	n, expired := s.failures.add()
-	if n&(n-1) == 0 {
+	if isPowerOfTwo := n&(n-1) == 0; isPowerOfTwo { // log less and less often
 		s.log.Error("flush or compaction failed; retrying", "dir", s.dir, "in_a_row", n, "err", err)
 	}
 	switch {

@@ -36,8 +36,11 @@ type HintStat struct {
 	LongestWait time.Duration
 }
 
-// hintQueue keeps the order of the hints for each node, and their number and size. The hints themselves
-// are records. A node without hints has no entry.
+// hintQueue keeps the order of the hints for each node, and their number and size.
+//
+// A hint is a record under its key, so that further writes of the key join it. Handoff needs the hints oldest
+// first, so each also has a queue entry under a sequence number, which points to the record. Both change in one
+// batch. A hint keeps its place in the queue when it grows.
 type hintQueue struct {
 	engine engine
 	clock  *ageClock
@@ -48,6 +51,7 @@ type hintQueue struct {
 	seq atomic.Uint64
 	mu  struct {
 		sync.Mutex
+		// byNode has no entry for a node without hints.
 		byNode map[string]hintTotal
 		bytes  int64
 	}
@@ -55,13 +59,17 @@ type hintQueue struct {
 
 type hintTotal struct {
 	count, bytes int64
-	// oldest is the head of the queue. If its time is zero, its sequence number is only a lower
-	// bound.
-	oldest record.QueuePosition
+	// oldest is the head of the queue, if oldestKnown is set. Otherwise it is at most the head's position, and
+	// findOldest searches from there.
+	oldest      record.QueuePosition
+	oldestKnown bool
 }
 
 func (q *hintQueue) init(o Options, e engine, c *ageClock) {
-	q.engine, q.clock, q.log, q.maxBytes = e, c, o.Logger, o.HintMaxBytes
+	q.engine = e
+	q.clock = c
+	q.log = o.Logger
+	q.maxBytes = o.HintMaxBytes
 	q.mu.byNode = make(map[string]hintTotal)
 }
 
@@ -89,10 +97,12 @@ func (q *hintQueue) add(node string, count, size int64) {
 func (q *hintQueue) changed(ref Ref, key, was, raw []byte) {
 	var n, size int64
 	if was != nil {
-		n, size = n-1, size-int64(len(key)+len(was))
+		n--
+		size -= int64(len(key) + len(was))
 	}
 	if raw != nil {
-		n, size = n+1, size+int64(len(key)+len(raw))
+		n++
+		size += int64(len(key) + len(raw))
 	}
 	q.add(ref.HintFor, n, size)
 	q.updateOldest(ref.HintFor, key, was, raw)
@@ -108,7 +118,7 @@ func (q *hintQueue) stats() map[string]HintStat {
 	q.mu.Lock()
 	for node, t := range q.mu.byNode {
 		out[node] = HintStat{Count: t.count, Bytes: t.bytes, Oldest: t.oldest.Time()}
-		if t.oldest.FirstMs == 0 {
+		if !t.oldestKnown {
 			unknown = append(unknown, node)
 		}
 	}

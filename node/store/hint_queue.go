@@ -32,7 +32,8 @@ func (q *hintQueue) admit(ref Ref, key, was, raw []byte) error {
 	if was == nil {
 		grow += int64(len(key))
 	}
-	if ref.HintFor == "" || raw == nil || grow <= 0 || q.maxBytes <= 0 {
+	growsHint := ref.HintFor != "" && raw != nil && grow > 0
+	if !growsHint || q.maxBytes <= 0 {
 		return nil
 	}
 	q.mu.Lock()
@@ -79,10 +80,16 @@ func (q *hintQueue) batch(b *pebble.Batch, ref Ref, key, was, raw []byte) error 
 	return b.Set(k, record.QueueEntry(k, to, key), nil)
 }
 
+// setOldest sets the head of the queue. A position without a time, as of an unreadable hint, leaves it unknown.
+func (t *hintTotal) setOldest(p record.QueuePosition) {
+	t.oldest = p
+	t.oldestKnown = p.FirstMs != 0
+}
+
 // updateOldest updates the cached head of the queue after a hint has changed from was to raw.
 func (q *hintQueue) updateOldest(node string, key, was, raw []byte) {
 	if was != nil && raw != nil {
-		return
+		return // the hint keeps its position
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -92,10 +99,10 @@ func (q *hintQueue) updateOldest(node string, key, was, raw []byte) {
 	}
 	if raw != nil {
 		if p := storedPosition(key, raw); t.count == 1 || p.Seq < t.oldest.Seq {
-			t.oldest = p
+			t.setOldest(p)
 		}
 	} else if p := storedPosition(key, was); p.Seq == 0 || p.Seq == t.oldest.Seq {
-		t.oldest.FirstMs = 0
+		t.oldestKnown = false
 	}
 	q.mu.byNode[node] = t
 }
@@ -103,10 +110,10 @@ func (q *hintQueue) updateOldest(node string, key, was, raw []byte) {
 // findOldest reads and caches the head of a node's queue.
 func (q *hintQueue) findOldest(node string) time.Time {
 	q.mu.Lock()
-	from := q.mu.byNode[node].oldest
+	before := q.mu.byNode[node]
 	q.mu.Unlock()
 	var head record.QueuePosition
-	err := q.engine.each(record.QueueKey(node, from.Seq), record.Successor(record.AppendQueueNode(nil, node)), func(it *pebble.Iterator) (bool, error) {
+	err := q.engine.each(record.QueueKey(node, before.oldest.Seq), record.Successor(record.AppendQueueNode(nil, node)), func(it *pebble.Iterator) (bool, error) {
 		v, err := it.ValueAndErr()
 		if err != nil {
 			return false, err
@@ -122,8 +129,9 @@ func (q *hintQueue) findOldest(node string) time.Time {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if t, ok := q.mu.byNode[node]; ok && t.oldest == from {
-		t.oldest = head
+	// Do not overwrite what a concurrent change has found.
+	if t, ok := q.mu.byNode[node]; ok && t.oldest == before.oldest && t.oldestKnown == before.oldestKnown {
+		t.setOldest(head)
 		q.mu.byNode[node] = t
 	}
 	return head.Time()
@@ -190,7 +198,7 @@ func (q *hintQueue) queued(it *pebble.Iterator) (Hint, error) {
 // open computes the totals of hints. It reads their values only if the queue is incomplete,
 // as it is in data of earlier releases. Hints in a corrupt file are skipped.
 func (q *hintQueue) open() error {
-	places, heads, err := q.readQueue()
+	queued, heads, err := q.readQueue()
 	if err != nil && !errors.Is(err, ErrCorrupt) {
 		return err
 	}
@@ -207,21 +215,22 @@ func (q *hintQueue) open() error {
 	if err != nil && !errors.Is(err, ErrCorrupt) {
 		return err // corruption is counted and logged
 	}
-	var odd []string
+	// incomplete lists the nodes whose number of queue entries differs from their number of hints.
+	var incomplete []string
 	q.mu.Lock()
-	for node := range places {
+	for node := range queued {
 		if t, ok := q.mu.byNode[node]; ok {
-			t.oldest = heads[node]
+			t.setOldest(heads[node])
 			q.mu.byNode[node] = t
 		}
 	}
 	for node, t := range q.mu.byNode {
-		if places[node] != t.count {
-			odd = append(odd, node)
+		if queued[node] != t.count {
+			incomplete = append(incomplete, node)
 		}
 	}
 	q.mu.Unlock()
-	for _, node := range odd {
+	for _, node := range incomplete {
 		if err := q.enqueue(node); err != nil && !errors.Is(err, ErrCorrupt) {
 			return err
 		}
@@ -230,8 +239,8 @@ func (q *hintQueue) open() error {
 }
 
 // readQueue counts the intact queue entries of each node and finds the first.
-func (q *hintQueue) readQueue() (places map[string]int64, heads map[string]record.QueuePosition, err error) {
-	places, heads = make(map[string]int64), make(map[string]record.QueuePosition)
+func (q *hintQueue) readQueue() (queued map[string]int64, heads map[string]record.QueuePosition, err error) {
+	queued, heads = make(map[string]int64), make(map[string]record.QueuePosition)
 	lower := []byte{record.FamilyQueue}
 	err = q.engine.each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
 		node, seq, err := record.DecodeQueueKey(it.Key())
@@ -244,14 +253,14 @@ func (q *hintQueue) readQueue() (places map[string]int64, heads map[string]recor
 			return pebble.IsCorruptionError(err), nil
 		}
 		if p, _, err := record.DecodeQueueEntry(it.Key(), v); err == nil {
-			places[node]++
-			if places[node] == 1 {
+			queued[node]++
+			if queued[node] == 1 {
 				heads[node] = p
 			}
 		}
 		return true, nil
 	})
-	return places, heads, err
+	return queued, heads, err
 }
 
 // enqueueBatchHints is the number of hints that enqueue commits at a time.
@@ -301,7 +310,7 @@ func (q *hintQueue) enqueue(node string) error {
 	}
 	q.mu.Lock()
 	t := q.mu.byNode[node]
-	t.oldest = record.QueuePosition{}
+	t.setOldest(record.QueuePosition{})
 	q.mu.byNode[node] = t
 	q.mu.Unlock()
 	q.log.Info("rebuilt the hint queue", "for", node, "hints", n)

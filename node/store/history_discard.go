@@ -125,7 +125,7 @@ func (g *spaceGuard) fitHistory(headroom int64) (credit int64) {
 	l.spaceLimit.Store(max((headroom+tables)/2, minCompactBytes))
 	l.wakeNearLimit()
 	if tables < minCompactBytes {
-		tables = 0
+		tables = 0 // too small to be worth discarding
 	}
 	needed := tables > 0 && headroom < min(tables/4, g.watermark)
 	l.spaceNeeded.Store(needed)
@@ -188,7 +188,8 @@ func (l *versionLog) discard(span pebble.KeyRange, reason trimReason) error {
 		var size int64
 		for _, q := range l.queues() {
 			if span.Contains(bytes.Compare, pebble.InternalKey{UserKey: keyspaceSpan(q.keyspace).Start}) {
-				keyspaces, size = keyspaces+1, size+q.bytes()
+				keyspaces++
+				size += q.bytes()
 				l.removed(q.keyspace, q.end, q.oldestMs, reason)
 			}
 		}

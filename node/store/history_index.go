@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -25,9 +24,17 @@ const (
 
 // versionLog stores superseded versions, from which merges take their ancestors.
 //
-// Entries are keyed by dot, so each keyspace also has an age index: a queue with one record for each
-// batch that logged something. Records get their positions under the commit lock. A crash therefore
-// leaves a queue without gaps, whose first and last record give the size of the log.
+// Entries are keyed by dot, but must be removed oldest first. So each keyspace also has an age index: a
+// queue with one record for each batch that logged something. A record lists the batch's dots and its time.
+// Its position is the total size of all earlier batches.
+//
+// Invariant: a queue has no holes, even after a crash, because records get their positions under the
+// commit lock. Open therefore gets the size of the log from the first and the last record, without a scan:
+//
+//	position   size   dots
+//	1000       300    a:7          the log has 1500 + 200 - 1000 = 700 bytes
+//	1300       200    b:2 b:3
+//	1500       200    a:8
 //
 // A dot that is logged twice is counted twice, and removed with its first record.
 type versionLog struct {
@@ -37,12 +44,12 @@ type versionLog struct {
 	// corruptEntries counts the entries that could not be decoded.
 	corruptEntries *atomic.Uint64
 
-	maxAge, minReceiptAge time.Duration
-	maxBytes              int64
+	maxAge   time.Duration
+	maxBytes int64
 	// bytes is the size of all queues.
 	bytes atomic.Int64
-	// receiptBytes is the size of the receipts, which share the log's limit.
-	receiptBytes atomic.Int64
+	// receiptBytes returns the size of the receipts, which share the log's limit.
+	receiptBytes func() int64
 	// spaceLimit is the size for which the disk has room, and spaceNeeded reports that writes need
 	// the space of the log's tables. The space guard sets both.
 	spaceLimit  atomic.Int64
@@ -74,13 +81,16 @@ func (q ageQueue) bytes() int64 { return int64(q.end.Bytes - q.start.Bytes) }
 // now returns the time for a new entry.
 func (l *versionLog) now() time.Time { return l.clock.Now() }
 
-// age returns the age of an entry or a period of receipts.
+// age returns the age of an entry.
 func (l *versionLog) age(timeMs int64) time.Duration { return l.clock.Age(time.UnixMilli(timeMs)) }
 
-func (l *versionLog) init(o Options, e engine, c *ageClock, corruptEntries *atomic.Uint64) {
-	l.engine, l.clock, l.log, l.corruptEntries = e, c, o.Logger.With("dir", o.Dir), corruptEntries
+func (l *versionLog) init(o Options, e engine, c *ageClock, corruptEntries *atomic.Uint64, receiptBytes func() int64) {
+	l.engine = e
+	l.clock = c
+	l.log = o.Logger.With("dir", o.Dir)
+	l.corruptEntries = corruptEntries
+	l.receiptBytes = receiptBytes
 	l.maxAge, l.maxBytes = o.HistoryAge, o.HistoryBytes
-	l.minReceiptAge = cmp.Or(o.MinReceiptAge, minReceiptPeriod)
 	l.spaceLimit.Store(math.MaxInt64)
 	l.wake = concurrent.NewSignal()
 	l.mu.queues = make(map[uint64]ageQueue)
@@ -220,7 +230,7 @@ type HistoryStats struct {
 func (s *Store) HistoryStats() HistoryStats { return s.history.stats() }
 
 func (l *versionLog) stats() HistoryStats {
-	stats := HistoryStats{Bytes: l.bytes.Load(), LimitBytes: l.limit(), ReceiptBytes: l.receiptBytes.Load(), Trimmed: make(map[string]uint64)}
+	stats := HistoryStats{Bytes: l.bytes.Load(), LimitBytes: l.limit(), ReceiptBytes: l.receiptBytes(), Trimmed: make(map[string]uint64)}
 	for _, q := range l.queues() {
 		stats.OldestAge = max(stats.OldestAge, l.age(q.oldestMs))
 	}

@@ -45,9 +45,10 @@ func (r trimReason) String() string {
 // totalLimit is the size limit of the version log and the receipts together.
 func (l *versionLog) totalLimit() int64 { return min(l.maxBytes, l.spaceLimit.Load()) }
 
+// limit is the size limit of the version log alone.
 func (l *versionLog) limit() int64 {
 	total := l.totalLimit()
-	return total - min(l.receiptBytes.Load(), total/receiptShare)
+	return total - min(l.receiptBytes(), total/receiptShare)
 }
 
 // trimSlack returns the margin for trimming by size. Trimming starts when the log exceeds limit -
@@ -105,7 +106,7 @@ func (s *Store) trimStep(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	defer s.exit()
-	// The log may be the cause of a write stall, so it is discarded without waiting for one to end.
+	// Discard the log even during a write stall, because the log may be its cause.
 	switch {
 	case s.history.corrupt.Load():
 		return false, s.reclaimHistory(ctx, historySpan(), trimCorrupt)
@@ -114,7 +115,7 @@ func (s *Store) trimStep(ctx context.Context) (more bool, err error) {
 	case s.writesBlocked():
 		return false, nil // deletions are writes too
 	}
-	if err := s.trimReceipts(); err != nil {
+	if err := s.receipts.trim(s.history.totalLimit() / receiptShare); err != nil {
 		return false, err
 	}
 	return s.history.trimBatch()
@@ -182,7 +183,9 @@ func (l *versionLog) queuesBySize() []ageQueue {
 // holds trimMu.
 func (l *versionLog) trimQueue(q ageQueue, reason trimReason, due func(record.AgeRecord) bool) error {
 	b := l.engine.database().NewBatch()
-	start, oldestMs := q.end, q.oldestMs
+	// start becomes the position of the first record that stays, and oldestMs its time.
+	start := q.end
+	oldestMs := q.oldestMs
 	lower, upper := record.AgeKey(q.keyspace, q.start.Bytes), record.AgeKey(q.keyspace, q.end.Bytes)
 	err := l.engine.each(lower, upper, func(it *pebble.Iterator) (bool, error) {
 		a, err := ageRecordAt(it)

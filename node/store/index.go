@@ -40,8 +40,11 @@ func (s *Store) Entries(id TreeID, from, to merkle.Position, after []byte, fn fu
 	if after != nil {
 		lower = append(record.IndexKey(id, after), 0)
 	}
-	dirty, more := s.dirtyEntries(id, from, to, after), true
+	// Take the dirty records before the database is read. A concurrent write-back then cannot hide a key from both.
+	dirty := s.dirtyEntries(id, from, to, after)
+	more := true
 	var dirtyErr error
+	// emitDirty passes the first dirty record to fn, unless it is a removal.
 	emitDirty := func() {
 		if d := dirty[0]; d.entry != nil {
 			var e Entry
@@ -51,6 +54,7 @@ func (s *Store) Entries(id TreeID, from, to merkle.Position, after []byte, fn fu
 		dirty = dirty[1:]
 	}
 	err := s.scanIndex(s.db, id, lower, to, func(e Entry) bool {
+		// Both sequences are in index order. Emit the dirty records up to e.
 		for more && len(dirty) > 0 {
 			order := dirty[0].compareInIndex(e.Position(), e.Key)
 			if order > 0 {

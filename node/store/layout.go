@@ -25,7 +25,9 @@ const (
 	minReserveBytes   = 1 << 20
 )
 
-// layout shapes the tables so that each compaction fits into the reserve of a full disk.
+// layout shapes the tables so that each compaction fits into the reserve of a full disk. It limits their size, and
+// with a small reserve it also chooses cuts: keys at which tables end, so that a compaction between two of them
+// does not involve the other tables.
 type layout struct {
 	s            *Store
 	reserveBytes int64
@@ -38,7 +40,8 @@ type layout struct {
 }
 
 func (l *layout) init(s *Store, watermark, diskBytes int64) {
-	l.s, l.reserveBytes = s, max(watermark, min(diskBytes/minReserveShare, maxAssumedReserve), minReserveBytes)
+	l.s = s
+	l.reserveBytes = max(watermark, min(diskBytes/minReserveShare, maxAssumedReserve), minReserveBytes)
 }
 
 func (l *layout) configure(p *pebble.Options) {

@@ -21,7 +21,8 @@ func (s *Store) PutMeta(name string, value []byte) error {
 // Meta returns the metadata stored under name, and reports whether it exists. If the first copy is
 // corrupt, it reads the second.
 func (s *Store) Meta(name string) ([]byte, bool, error) {
-	keys, what := record.MetaKeys(name), fmt.Sprintf("metadata %q", name)
+	keys := record.MetaKeys(name)
+	what := fmt.Sprintf("metadata %q", name)
 	value, ok, err := s.blob(keys[0], keys[0], what)
 	if errors.Is(err, ErrCorrupt) {
 		if value, ok, _ := s.blob(keys[1], keys[0], "the second copy of "+what); ok {
@@ -127,7 +128,8 @@ func (s *Store) putBlobWith(commit func(*pebble.Batch) error, value []byte, keys
 	return commit(b)
 }
 
-// blob reads a value of putBlob under key. first is the key that its checksum covers.
+// blob reads a value that putBlob has stored under key. first is the first of putBlob's keys, which the checksum
+// covers.
 func (s *Store) blob(key, first []byte, name string) ([]byte, bool, error) {
 	if err := s.enter(); err != nil {
 		return nil, false, err

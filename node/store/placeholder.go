@@ -5,6 +5,12 @@ import (
 	"dynamo/node/record"
 )
 
+// A placeholder takes the place of a replica that was in a damaged table. Without it, the key would read as
+// absent, or as an older value from another table, and that answer would count toward a quorum.
+//
+//   - record.Damaged makes reads fail until repair.CorruptionRepairer has restored the replica from other nodes.
+//   - record.Lost replaces it if no node has an intact copy. Reads still fail, but a write may replace it.
+
 // describePlaceholder returns the encodedRecord for record.Damaged or record.Lost. A placeholder is
 // indexed like a live value, so that listings and anti-entropy see its key. All lost replicas of a
 // key have the same hash.

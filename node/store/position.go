@@ -27,7 +27,8 @@ const (
 // positionBatch returns a batch that sets both copies of the position.
 func positionBatch(p journal.Position) *pebble.Batch {
 	value := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{positionV1}, p.Salt), p.First)
-	keys, b := record.MetaKeys(metaPosition), &pebble.Batch{}
+	keys := record.MetaKeys(metaPosition)
+	b := &pebble.Batch{}
 	for _, key := range keys {
 		_ = b.Set(key, record.AppendBlob(nil, keys[0], value), nil) // fails only for an indexed batch
 	}
@@ -45,8 +46,9 @@ func decodePosition(b []byte) (journal.Position, error) {
 	return journal.Position{Salt: binary.BigEndian.Uint64(b[1:]), First: binary.BigEndian.Uint64(b[9:])}, nil
 }
 
-// journalPreamble returns the first entry of each segment. This release skips it. Release 0.3 applies it
-// before it releases the segment, so after a downgrade the tables no longer ask for that segment.
+// journalPreamble returns the first entry of each segment, which exists for a downgrade. Release 0.3 releases
+// segments without updating the position, so a later upgrade would look for a segment that is gone. This entry
+// resets the position when 0.3 replays it. This release skips it.
 func journalPreamble(salt uint64) []byte { return positionBatch(journal.Position{Salt: salt}).Repr() }
 
 // recordPosition adds the position to the memtable, which must have all earlier entries. Memtables are

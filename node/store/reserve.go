@@ -56,7 +56,7 @@ func (w *waitingWrites) add(n int64) {
 	case count == 0:
 		ch := make(chan struct{})
 		w.some.Store(&ch)
-	case count == n:
+	case count == n: // this is the first waiting write
 		close(*w.some.Load())
 	}
 }
@@ -92,7 +92,9 @@ func (g *spaceGuard) admitChange(c *change) error {
 	for i := range c.evicted {
 		size += len(c.evicted[i].Bytes) + typicalEntryOverhead
 	}
-	cost, floor := writeCost*int64(size), g.critical
+	cost := writeCost * int64(size)
+	// floor is the space that the change must leave free. A change that frees space may go lower.
+	floor := g.critical
 	if c.to.flags&EntryDeleted == 0 && len(c.to.raw) >= len(c.from.raw) {
 		floor = g.watermark / valueShare
 	}
@@ -101,9 +103,12 @@ func (g *spaceGuard) admitChange(c *change) error {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.check() // does not see this change yet
-	few := g.watermark / flushShare
-	if g.written.Add(cost) < g.free.Load()-floor || (cost <= few && g.reclaimer.replacedBytes.Load() <= few) {
+	// The check resets written, although this change is not on the disk yet. So it is charged again.
+	g.check()
+	fits := g.written.Add(cost) < g.free.Load()-floor
+	allowance := g.watermark / flushShare
+	withinAllowance := cost <= allowance && g.reclaimer.replacedBytes.Load() <= allowance
+	if fits || withinAllowance {
 		return nil
 	}
 	g.written.Add(-cost)
@@ -124,8 +129,12 @@ func (g *spaceGuard) probe(written int64) bool {
 // awaitReclaim slows deletes down when they have used a part of the reserve, so that they need not be
 // refused. It waits for one round of compactions, or at most for stallAfter.
 func (g *spaceGuard) awaitReclaim(ctx context.Context) {
-	if g == nil || !g.full.Load() || g.free.Load()-g.written.Load() > g.watermark-g.critical ||
-		g.reclaimer.replacedBytes.Load() <= g.watermark/flushShare {
+	if g == nil || !g.full.Load() {
+		return
+	}
+	reserveIsLow := g.free.Load()-g.written.Load() <= g.watermark-g.critical
+	worthCompacting := g.reclaimer.replacedBytes.Load() > g.watermark/flushShare
+	if !reserveIsLow || !worthCompacting {
 		return
 	}
 	timeout := time.NewTimer(stallAfter)

@@ -12,6 +12,10 @@ import (
 	"dynamo/node/record"
 )
 
+// Watches need to know which keys have changed since a given point, but no log of changes is stored. Instead, each
+// change writes a stamp into the key's index entry: an epoch, which grows at every start, and a counter. Package
+// changelog finds the keys by their stamps. These stamps are unrelated to those of votes.
+
 // metaEpochs names the first and the latest epoch of the disk's stamps.
 //
 //	epochs := u8 version=1  u64 first  u64 latest
