@@ -35,13 +35,13 @@ type Checker interface {
 func (r *Repairer) runCheck(j *jobs.Job) {
 	t := time.NewTicker(checkPollInterval)
 	defer t.Stop()
-	read := r.opts.Now()
+	scrubbedUntil := r.opts.Now()
 	for {
 		now := r.opts.Now()
-		if due := partitionsToScrub(read, now, r.opts.View().Ring.Q(), ring.Hash("", []byte(r.opts.Self))); len(due) > 0 {
+		if due := partitionsToScrub(scrubbedUntil, now, r.opts.View().Ring.Q(), ring.Hash("", []byte(r.opts.Self))); len(due) > 0 {
 			j.Work(func() { r.scrubPartitions(due) })
 		}
-		read = now
+		scrubbedUntil = now
 		if upTo, needsCheck := r.opts.Checker.TreesInDoubt(); needsCheck {
 			j.Work(func() { r.checkTrees(upTo) })
 		}
@@ -56,8 +56,9 @@ func (r *Repairer) runCheck(j *jobs.Job) {
 // partitionsToScrub returns the partitions scheduled in (since, now]. The schedule depends only on
 // the clock, so it survives restarts. offset staggers the nodes.
 func partitionsToScrub(since, now time.Time, q int, offset uint64) []ring.Partition {
-	each := int64(scrubPeriod) / int64(q)
-	from, to := since.UnixNano()/each, now.UnixNano()/each
+	// Time is divided into turns, and each turn belongs to one partition.
+	turnNs := int64(scrubPeriod) / int64(q)
+	from, to := since.UnixNano()/turnNs, now.UnixNano()/turnNs
 	var due []ring.Partition
 	for turn := max(from, to-int64(q)) + 1; turn <= to; turn++ {
 		due = append(due, ring.Partition((uint64(turn)+offset)%uint64(q)))

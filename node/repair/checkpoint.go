@@ -79,6 +79,7 @@ func (r *Repairer) checkpointKeyspace(ks cluster.Keyspace, counts *ForkCounts) e
 	}
 }
 
+// isFirstReachable reports whether this node is among nodes, and all before it are unreachable.
 func (r *Repairer) isFirstReachable(nodes []string) bool {
 	i := slices.Index(nodes, r.opts.Self)
 	return i >= 0 && !slices.ContainsFunc(nodes[:i], r.opts.Members.Reachable)

@@ -40,6 +40,7 @@ type Backlog struct {
 	Tombstones, Other int
 }
 
+// add adds n, which may be negative, to the count for c. Recently written keys are not due, and not counted.
 func (b *Backlog) add(c candidate, n int) {
 	switch {
 	case c.busy:
@@ -60,7 +61,10 @@ type cursor struct {
 	busy int
 }
 
-func (c *cursor) nextTree() { c.trees, c.after = c.trees[1:], nil }
+func (c *cursor) nextTree() {
+	c.trees = c.trees[1:]
+	c.after = nil
+}
 
 // collector runs garbage collection.
 type collector struct {
@@ -123,13 +127,13 @@ func (gc *collector) collect(at cursor) cursor {
 		if len(keys) == 0 {
 			return next
 		}
-		cleaned, hinted, err := gc.settleRound(v, keys)
+		cleaned, skipped, err := gc.settleRound(v, keys)
 		if err != nil {
 			gc.opts.Logger.Debug("garbage collection postponed", "err", err)
 			break
 		}
 		at = next
-		for len(at.trees) > 0 && hinted[at.trees[0].Partition] {
+		for len(at.trees) > 0 && skipped[at.trees[0].Partition] {
 			at.nextTree()
 		}
 		// Throttle between rounds rather than within one, so that little time passes between the
@@ -150,7 +154,8 @@ func (gc *collector) countBacklog(v *cluster.View) (trees []store.TreeID) {
 	var backlog Backlog
 	for _, ks := range v.Keyspaces() {
 		for p := range v.Ring.Q() {
-			id, found := store.TreeID{Partition: ring.Partition(p), Keyspace: ks.ID()}, false
+			id := store.TreeID{Partition: ring.Partition(p), Keyspace: ks.ID()}
+			found := false
 			gc.scan(v, id, nil, func(c candidate) bool {
 				backlog.add(c, 1)
 				found = true
@@ -191,9 +196,15 @@ func (gc *collector) candidates(v *cluster.View, at cursor, limit int) ([]candid
 // does nothing unless this node is the first primary of the partition.
 func (gc *collector) scan(v *cluster.View, id store.TreeID, after []byte, fn func(candidate) bool) {
 	ks, ok := v.KeyspaceByID(id.Keyspace)
-	if !ok || ks.InRestore || slices.Index(v.Ring.PreferenceList(id.Partition), gc.opts.Self) != 0 || gc.ctx.Err() != nil {
+	if !ok || ks.InRestore || gc.ctx.Err() != nil {
 		return
 	}
+	isFirstPrimary := slices.Index(v.Ring.PreferenceList(id.Partition), gc.opts.Self) == 0
+	if !isFirstPrimary {
+		return
+	}
+	// The garbage is tombstones, large contexts and past versions. Histories are garbage too if the keyspace has
+	// no ancestors any more, and siblings if a lawful resolver can collapse them.
 	wanted := store.EntryDeleted | store.EntryCrowded | store.EntryPast
 	if !ks.Remembers {
 		wanted |= store.EntryTraced
@@ -206,6 +217,7 @@ func (gc *collector) scan(v *cluster.View, id store.TreeID, after []byte, fn fun
 		case e.Flags&wanted != 0 && gc.opts.Age(e.Changed) > gc.opts.SettleAfter:
 			return fn(candidate{id: id, key: e.Key, hash: e.Hash, deleted: e.Flags&store.EntryDeleted != 0})
 		case e.Flags&store.EntryCrowded != 0:
+			// The key has changed recently, but its context may still lose actors; see spent.go.
 			return fn(candidate{id: id, key: e.Key, busy: true})
 		}
 		return true

@@ -83,73 +83,73 @@ type CorruptionStats struct {
 
 // StartCorruptionRepairer starts a CorruptionRepairer. The caller must close it.
 func StartCorruptionRepairer(o CorruptionOptions) *CorruptionRepairer {
-	m := &CorruptionRepairer{opts: o, wake: concurrent.NewSignal()}
-	m.mu.pending = make(map[string]*corruptRecord)
-	m.ctx, m.cancel = context.WithCancel(context.Background())
-	m.wg.Go(m.run)
-	return m
+	cr := &CorruptionRepairer{opts: o, wake: concurrent.NewSignal()}
+	cr.mu.pending = make(map[string]*corruptRecord)
+	cr.ctx, cr.cancel = context.WithCancel(context.Background())
+	cr.wg.Go(cr.run)
+	return cr
 }
 
 // Close stops the worker and waits for it.
-func (m *CorruptionRepairer) Close() {
-	m.cancel()
-	m.wg.Wait()
+func (cr *CorruptionRepairer) Close() {
+	cr.cancel()
+	cr.wg.Wait()
 }
 
 // Stats returns the counters.
-func (m *CorruptionRepairer) Stats() CorruptionStats {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (cr *CorruptionRepairer) Stats() CorruptionStats {
+	cr.mu.Lock()
+	defer cr.mu.Unlock()
 	return CorruptionStats{
-		Mended: m.stats.repaired.Load(), Discarded: m.stats.discarded.Load(), Failed: m.stats.failed.Load(),
-		Dropped: m.stats.dropped.Load(), Lost: m.stats.lost.Load(), Pending: len(m.mu.pending),
+		Mended: cr.stats.repaired.Load(), Discarded: cr.stats.discarded.Load(), Failed: cr.stats.failed.Load(),
+		Dropped: cr.stats.dropped.Load(), Lost: cr.stats.lost.Load(), Pending: len(cr.mu.pending),
 	}
 }
 
 // Enqueue queues a record for repair and takes ownership of ref. It never blocks.
-func (m *CorruptionRepairer) Enqueue(ref store.Ref) { m.enqueue(ref, m.opts.Pending) }
+func (cr *CorruptionRepairer) Enqueue(ref store.Ref) { cr.enqueue(ref, cr.opts.Pending) }
 
 // EnqueueDamaged is like Enqueue, but for a record of a damaged table. It is never dropped, because
 // anti-entropy does not notice a record whose index entry is intact.
-func (m *CorruptionRepairer) EnqueueDamaged(ref store.Ref) { m.enqueue(ref, math.MaxInt) }
+func (cr *CorruptionRepairer) EnqueueDamaged(ref store.Ref) { cr.enqueue(ref, math.MaxInt) }
 
-func (m *CorruptionRepairer) enqueue(ref store.Ref, limit int) {
+func (cr *CorruptionRepairer) enqueue(ref store.Ref, limit int) {
 	name := ref.String()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.mu.pending[name] != nil {
+	cr.mu.Lock()
+	defer cr.mu.Unlock()
+	if cr.mu.pending[name] != nil {
 		return
 	}
-	if len(m.mu.pending) >= limit {
-		m.stats.dropped.Add(1)
+	if len(cr.mu.pending) >= limit {
+		cr.stats.dropped.Add(1)
 		return
 	}
-	m.mu.pending[name] = &corruptRecord{ref: ref}
-	m.wake.Notify()
+	cr.mu.pending[name] = &corruptRecord{ref: ref}
+	cr.wake.Notify()
 }
 
-func (m *CorruptionRepairer) run() {
-	t := time.NewTicker(m.opts.RetryEvery)
+func (cr *CorruptionRepairer) run() {
+	t := time.NewTicker(cr.opts.RetryEvery)
 	defer t.Stop()
 	for {
 		retry := false
 		select {
-		case <-m.ctx.Done():
+		case <-cr.ctx.Done():
 			return
-		case <-m.wake:
+		case <-cr.wake:
 		case <-t.C:
 			retry = true
 		}
-		m.attemptAll(m.due(retry))
+		cr.attemptAll(cr.due(retry))
 	}
 }
 
 // due returns the records not yet attempted or, if retry is set, all pending records.
-func (m *CorruptionRepairer) due(retry bool) map[string]store.Ref {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (cr *CorruptionRepairer) due(retry bool) map[string]store.Ref {
+	cr.mu.Lock()
+	defer cr.mu.Unlock()
 	out := make(map[string]store.Ref)
-	for name, c := range m.mu.pending {
+	for name, c := range cr.mu.pending {
 		if retry || !c.tried {
 			c.tried = true
 			out[name] = c.ref
@@ -158,93 +158,98 @@ func (m *CorruptionRepairer) due(retry bool) map[string]store.Ref {
 	return out
 }
 
-// concurrentRefills is the number of records that are restored at a time, so that they share syncs.
-const concurrentRefills = 32
+// concurrentRestores is the number of records that are restored at a time, so that they share syncs.
+const concurrentRestores = 32
 
-func (m *CorruptionRepairer) attemptAll(refs map[string]store.Ref) {
+func (cr *CorruptionRepairer) attemptAll(refs map[string]store.Ref) {
 	var wg sync.WaitGroup
 	var warn sync.Once
-	slots, before := make(chan struct{}, concurrentRefills), m.stats.repaired.Load()
+	slots := make(chan struct{}, concurrentRestores)
+	repairedBefore := cr.stats.repaired.Load()
 	for name, ref := range refs {
 		slots <- struct{}{}
-		if m.ctx.Err() != nil {
+		if cr.ctx.Err() != nil {
 			break
 		}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			if err := m.repairRecord(ref); err != nil {
-				m.stats.failed.Add(1)
-				warn.Do(func() { m.opts.Logger.Warn("failed to restore corrupt record; will retry", "record", name, "err", err) })
+			if err := cr.repairRecord(ref); err != nil {
+				cr.stats.failed.Add(1)
+				warn.Do(func() {
+					cr.opts.Logger.Warn("failed to restore corrupt record; will retry", "record", name, "err", err)
+				})
 				return
 			}
-			m.mu.Lock()
-			defer m.mu.Unlock()
-			delete(m.mu.pending, name)
+			cr.mu.Lock()
+			defer cr.mu.Unlock()
+			delete(cr.mu.pending, name)
 		})
 	}
 	wg.Wait()
-	if n := m.stats.repaired.Load() - before; n > 0 {
-		m.opts.Logger.Info("restored corrupt records", "records", n)
+	if n := cr.stats.repaired.Load() - repairedBefore; n > 0 {
+		cr.opts.Logger.Info("restored corrupt records", "records", n)
 	}
 }
 
-// repairRecord restores one record. An error means that it must be retried.
-func (m *CorruptionRepairer) repairRecord(ref store.Ref) error {
-	defer m.opts.Flights.End(m.opts.Flights.Begin())
-	if done, err := m.restore(ref); done || err != nil {
+// repairRecord restores one record, from the cache if possible, and otherwise from the other nodes. An error
+// means that it must be retried.
+func (cr *CorruptionRepairer) repairRecord(ref store.Ref) error {
+	defer cr.opts.Flights.End(cr.opts.Flights.Begin())
+	if done, err := cr.restore(ref); done || err != nil {
 		return err
 	}
-	name, known := m.opts.Members.KeyspaceName(ref.Keyspace)
+	name, known := cr.opts.Members.KeyspaceName(ref.Keyspace)
 	if ref.HintFor != "" || !known {
 		// A hint is redundant: its primary gets the data from the other replicas.
-		return m.discard(ref)
+		return cr.discard(ref)
 	}
-	found, err := m.gather(ref, wire.Target{Keyspace: name, KeyspaceID: ref.Keyspace, Key: ref.Key})
+	found, err := cr.gather(ref, wire.Target{Keyspace: name, KeyspaceID: ref.Keyspace, Key: ref.Key})
 	if err != nil {
 		return err
 	}
 	o := found.joined
 	if found.incomplete && (o.IsZero() || found.intact == 0) {
+		// A node that has not answered may have the only good copy.
 		return errors.New("no reachable replica has the key, and some nodes do not answer")
 	}
 	if o.IsZero() && (found.corrupt > 0 || found.intact == 0) {
 		// No node has an intact copy. Mark the key as lost, because discarding the record would turn
 		// an acknowledged write into a 404.
-		marked, err := m.opts.MarkLost(ref)
+		marked, err := cr.opts.MarkLost(ref)
 		if marked {
-			m.stats.lost.Add(1)
-			m.opts.Logger.Error("all copies of a key are lost", "keyspace", name, "key", string(ref.Key))
+			cr.stats.lost.Add(1)
+			cr.opts.Logger.Error("all copies of a key are lost", "keyspace", name, "key", string(ref.Key))
 		}
 		return err
 	}
 	if o.IsZero() {
 		// The record was never replicated. Keeping it would fail reads on this replica permanently.
-		m.opts.Logger.Error("lost a corrupt record: no other replica has the key", "record", ref.String())
-		return m.discard(ref)
+		cr.opts.Logger.Error("lost a corrupt record: no other replica has the key", "record", ref.String())
+		return cr.discard(ref)
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, m.opts.CallTimeout)
+	ctx, cancel := context.WithTimeout(cr.ctx, cr.opts.CallTimeout)
 	defer cancel()
-	done, err := m.opts.Replace(ctx, ref, o)
+	done, err := cr.opts.Replace(ctx, ref, o)
 	if err == nil && done {
-		m.stats.repaired.Add(1)
+		cr.stats.repaired.Add(1)
 	}
 	return err
 }
 
-func (m *CorruptionRepairer) restore(ref store.Ref) (bool, error) {
-	ctx, cancel := context.WithTimeout(m.ctx, m.opts.CallTimeout)
+func (cr *CorruptionRepairer) restore(ref store.Ref) (bool, error) {
+	ctx, cancel := context.WithTimeout(cr.ctx, cr.opts.CallTimeout)
 	defer cancel()
-	done, err := m.opts.Restore(ctx, ref)
+	done, err := cr.opts.Restore(ctx, ref)
 	if err == nil && done {
-		m.stats.repaired.Add(1)
+		cr.stats.repaired.Add(1)
 	}
 	return done, err
 }
 
-func (m *CorruptionRepairer) discard(ref store.Ref) error {
-	done, err := m.opts.Discard(ref)
+func (cr *CorruptionRepairer) discard(ref store.Ref) error {
+	done, err := cr.opts.Discard(ref)
 	if err == nil && done {
-		m.stats.discarded.Add(1)
+		cr.stats.discarded.Add(1)
 	}
 	return err
 }
@@ -260,20 +265,21 @@ type otherCopies struct {
 }
 
 // gather reads the key from all other nodes. It fails unless every reachable primary answers.
-func (m *CorruptionRepairer) gather(ref store.Ref, t wire.Target) (found otherCopies, err error) {
-	primaries, fallbacks := m.opts.Replicas(ref.Partition, ref.Keyspace)
+func (cr *CorruptionRepairer) gather(ref store.Ref, t wire.Target) (found otherCopies, err error) {
+	primaries, fallbacks := cr.opts.Replicas(ref.Partition, ref.Keyspace)
 	for i, id := range slices.Concat(primaries, fallbacks) {
-		if id == m.opts.Self {
+		if id == cr.opts.Self {
 			continue
 		}
-		if !m.opts.Members.Reachable(id) {
+		if !cr.opts.Members.Reachable(id) {
 			found.incomplete = true
 			continue
 		}
 		fallback := i >= len(primaries)
-		o, err := m.read(id, &wire.Read{Target: t, WantObject: true, Hints: fallback})
+		o, err := cr.read(id, &wire.Read{Target: t, WantObject: true, Hints: fallback})
 		switch {
 		case errors.Is(err, errAbsenceUnconfirmed):
+			// The node may have lost the key, so its answer proves nothing.
 		case fallback:
 			found.incomplete = found.incomplete || (err != nil && !isCorrupt(err))
 		case isCorrupt(err):
@@ -296,12 +302,12 @@ func isCorrupt(err error) bool {
 
 var errAbsenceUnconfirmed = errors.New("the replica lacks the key, but is recovering")
 
-func (m *CorruptionRepairer) read(node string, r *wire.Read) (causal.Object, error) {
-	ctx, cancel := context.WithTimeout(m.ctx, m.opts.CallTimeout)
+func (cr *CorruptionRepairer) read(node string, r *wire.Read) (causal.Object, error) {
+	ctx, cancel := context.WithTimeout(cr.ctx, cr.opts.CallTimeout)
 	defer cancel()
-	rr, err := peer.Call[*wire.ReadReply](ctx, m.opts.Transport, node, r)
+	rr, err := peer.Call[*wire.ReadReply](ctx, cr.opts.Transport, node, r)
 	if isDropped(err) {
-		return m.readTrashed(ctx, node, r.Target)
+		return cr.readTrashed(ctx, node, r.Target)
 	}
 	if err != nil {
 		return causal.Object{}, err
@@ -316,8 +322,8 @@ func (m *CorruptionRepairer) read(node string, r *wire.Read) (causal.Object, err
 }
 
 // readTrashed reads a node's own copy of a key whose keyspace is in the trash.
-func (m *CorruptionRepairer) readTrashed(ctx context.Context, node string, t wire.Target) (causal.Object, error) {
-	reply, err := m.opts.Transport.Call(ctx, node, &wire.ObjectsGet{KeyspaceID: t.KeyspaceID, Keys: [][]byte{t.Key}})
+func (cr *CorruptionRepairer) readTrashed(ctx context.Context, node string, t wire.Target) (causal.Object, error) {
+	reply, err := cr.opts.Transport.Call(ctx, node, &wire.ObjectsGet{KeyspaceID: t.KeyspaceID, Keys: [][]byte{t.Key}})
 	if err != nil {
 		return causal.Object{}, err
 	}

@@ -16,6 +16,24 @@ import (
 	"dynamo/node/wire"
 )
 
+// This file synchronizes one hash tree with one peer. A tree has a root, 64 branches, and 64 leaves below each
+// branch. The exchange descends only where the digests differ, and skips levels if there are few keys:
+//
+//	TreeDigests    the branches of the peer, then the leaves of a large differing branch
+//	TreeKeys       its keys and hashes in the differing leaves
+//	ObjectsGet     its objects of the differing keys, which this node joins into its own
+//	ObjectsPut     the results that the peer lacks, which it joins into its own
+//
+// Invariants:
+//
+//   - An object is joined, never overwritten. So an exchange is safe beside client writes and other
+//     exchanges, and may stop at any point.
+//   - An object is read and sent within one flight, so that garbage collection can wait for it.
+//
+// Example: after a network partition, n1 has the version a:2 of a key, and n2 has b:1. n1 fetches b:1, and
+// stores both as siblings. The result differs from the hash that n2 has listed, so n1 sends it to n2. If n1 had
+// only been behind, its result would equal n2's object, and nothing would be sent.
+
 const (
 	// smallTree is the key count up to which a tree is compared by listing its keys, which takes no
 	// more bytes than its digests.
@@ -23,9 +41,10 @@ const (
 	// smallBranch is the key count up to which a branch is compared by listing its keys. It is above
 	// smallTree because saving a round trip is worth listing a few more keys.
 	smallBranch = 512
-	// pageKeys is the approximate number of keys per message; see replica.TreeKeys. Two ranges
-	// share a message if at most smallGap equal keys lie between them.
-	pageKeys, smallGap = 4096, 64
+	// pageKeys is the approximate number of keys per message; see replica.TreeKeys.
+	pageKeys = 4096
+	// Two differing ranges share a message if at most smallGap equal keys lie between them.
+	smallGap = 64
 	// concurrentRanges is the number of ranges of one tree compared in parallel.
 	concurrentRanges = 4
 	// keysPerFetch limits the objects requested per message. replica.Objects also limits the bytes.
@@ -35,16 +54,24 @@ const (
 	maxObjectMessages = 16
 )
 
+// rootBranch is the value of wire.TreeDigests.Branch that asks for the digests below the root.
+const rootBranch = -1
+
 // errTreeFailed is wrapped by errors that affect one tree rather than the whole peer.
 var errTreeFailed = errors.New("repair: this tree cannot be exchanged")
 
 var errUnready = fmt.Errorf("%w: it is being rebuilt", errTreeFailed)
 
-// call sends a request with exchangeTimeout.
+// call sends a request with exchangeTimeout. It is cancelled when r is closed.
 func call[T wire.Message](r *Repairer, node string, m wire.Message) (T, error) {
-	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
+	return callPeer[T](r.ctx, r.opts.Transport, node, m)
+}
+
+// callPeer is like call, for code that has no Repairer.
+func callPeer[T wire.Message](ctx context.Context, transport Transport, node string, m wire.Message) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
-	return peer.Call[T](ctx, r.opts.Transport, node, m)
+	return peer.Call[T](ctx, transport, node, m)
 }
 
 // exchange synchronizes one tree with another node, by joining the differing objects on both sides.
@@ -59,7 +86,7 @@ func (r *Repairer) compareTree(node string, t wire.Tree, repair repairFunc) erro
 	if root, _ := r.opts.Trees.TreeRoot(id); root.Count <= smallTree {
 		return r.exchangeLeaves(node, t, 0, merkle.Positions, repair)
 	}
-	reply, err := call[*wire.TreeDigestsReply](r, node, &wire.TreeDigests{Tree: t, Branch: -1})
+	reply, err := call[*wire.TreeDigestsReply](r, node, &wire.TreeDigests{Tree: t, Branch: rootBranch})
 	if err != nil {
 		return err
 	}
@@ -74,6 +101,7 @@ func (r *Repairer) compareTree(node string, t wire.Tree, repair repairFunc) erro
 	})
 }
 
+// exchangeBranch compares the leaves of a branch that has too many keys to list them all.
 func (r *Repairer) exchangeBranch(node string, t wire.Tree, branch int, repair repairFunc) error {
 	reply, err := call[*wire.TreeDigestsReply](r, node, &wire.TreeDigests{Tree: t, Branch: branch})
 	if err != nil {
@@ -122,7 +150,9 @@ func differingRanges(ours, theirs []merkle.Digest, limit uint64) (all []digestRa
 		if len(all) > 0 {
 			last := &all[len(all)-1]
 			gap := keys(last.to, i)
-			if gap <= smallGap && !last.oversized(limit) && !next.oversized(limit) && last.keys+gap+next.keys <= pageKeys {
+			fitsOnePage := last.keys+gap+next.keys <= pageKeys
+			eitherOversized := last.oversized(limit) || next.oversized(limit)
+			if gap <= smallGap && fitsOnePage && !eitherOversized {
 				*last = digestRange{last.from, next.to, last.keys + gap + next.keys}
 				continue
 			}
@@ -143,7 +173,9 @@ func (r *Repairer) exchangeLeaves(node string, t wire.Tree, from, to merkle.Posi
 		if err != nil {
 			return err
 		}
-		end, more := to, reply.More
+		// end is the leaf at which the page stops. The next page continues within that leaf.
+		end := to
+		more := reply.More
 		if more && len(reply.Keys) == 0 {
 			return errors.New("repair: an empty page that is not the last")
 		}
@@ -173,7 +205,7 @@ func (r *Repairer) exchangePage(node string, m *wire.TreeKeys, page *wire.TreeKe
 	for _, k := range page.Keys {
 		theirs[string(k.Key)] = k.Hash
 	}
-	last := []byte(nil)
+	var last []byte
 	to := end
 	if page.More {
 		last = page.Keys[len(page.Keys)-1].Key
@@ -186,11 +218,11 @@ func (r *Repairer) exchangePage(node string, m *wire.TreeKeys, page *wire.TreeKe
 		full := false
 		err := r.opts.Trees.Entries(id, from, to, after, func(e store.Entry) bool {
 			if page.More && e.Position() == end && string(e.Key) > string(last) {
-				return false
+				return false // this key belongs to the peer's next page
 			}
-			h, there := theirs[string(e.Key)]
+			h, peerHasKey := theirs[string(e.Key)]
 			delete(theirs, string(e.Key))
-			if !there || h != e.Hash {
+			if !peerHasKey || h != e.Hash {
 				differ = append(differ, difference{key: e.Key, ours: e.Hash, theirs: h})
 			}
 			from, after = e.Position(), e.Key
@@ -201,6 +233,7 @@ func (r *Repairer) exchangePage(node string, m *wire.TreeKeys, page *wire.TreeKe
 			return err
 		}
 		if !full {
+			// The scan is complete, so the remaining keys exist only on the peer.
 			for key, h := range theirs {
 				differ = append(differ, difference{key: []byte(key), theirs: h})
 			}
@@ -277,9 +310,9 @@ func (s *sizeEstimator) observe(objects, bytes int) {
 }
 
 // reserveBandwidth waits until the throttle allows the transfer of the given number of objects, based
-// on their estimated size. The caller reports the actual size by calling moved. Call it before
+// on their estimated size. The caller reports the actual size by calling reportSize. Call it before
 // Flights.Begin, or garbage collection and membership changes would wait for the throttle too.
-func (r *Repairer) reserveBandwidth(objects int) (moved func(objects, bytes int), err error) {
+func (r *Repairer) reserveBandwidth(objects int) (reportSize func(objects, bytes int), err error) {
 	guess := r.sizes.estimate(objects) + objects*objectCost
 	return func(objects, bytes int) {
 		r.throttle.AdjustBytes(bytes + objects*objectCost - guess)
@@ -290,11 +323,12 @@ func (r *Repairer) reserveBandwidth(objects int) (moved func(objects, bytes int)
 // fetch joins one message's worth of the peer's objects into the local replica. It returns the
 // number of keys processed.
 func (r *Repairer) fetch(node string, keyspace uint64, keys [][]byte) (int, error) {
-	moved, err := r.reserveBandwidth(len(keys))
+	reportSize, err := r.reserveBandwidth(len(keys))
 	if err != nil {
 		return 0, err
 	}
-	flight := r.opts.Flights.Begin() // must precede the read
+	// Register before the peer reads the objects. Garbage collection then waits until they are stored here.
+	flight := r.opts.Flights.Begin()
 	defer r.opts.Flights.End(flight)
 	reply, err := call[*wire.ObjectsReply](r, node, &wire.ObjectsGet{KeyspaceID: keyspace, Keys: keys})
 	if err != nil {
@@ -311,7 +345,7 @@ func (r *Repairer) fetch(node string, keyspace uint64, keys [][]byte) (int, erro
 			entries = append(entries, e)
 		}
 	}
-	moved(len(entries), size)
+	reportSize(len(entries), size)
 	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
 	defer cancel()
 	if err := r.opts.Copies.ApplyAll(ctx, keyspace, entries); err != nil {
@@ -326,7 +360,7 @@ func (r *Repairer) fetch(node string, keyspace uint64, keys [][]byte) (int, erro
 func (r *Repairer) skipDamaged(node string, e wire.ListEntry) bool {
 	damaged := string(e.Object) == record.Damaged
 	if damaged {
-		r.skipped.Store(node, true)
+		r.corruptPeers.Store(node, true)
 	}
 	return damaged
 }
@@ -334,7 +368,7 @@ func (r *Repairer) skipDamaged(node string, e wire.ListEntry) bool {
 // push sends one message's worth of local objects, skipping those that the peer already has. It
 // returns the number of keys processed.
 func (r *Repairer) push(node string, keyspace uint64, keys [][]byte, theirs map[string]causal.Hash) (int, error) {
-	moved, err := r.reserveBandwidth(len(keys))
+	reportSize, err := r.reserveBandwidth(len(keys))
 	if err != nil {
 		return 0, err
 	}
@@ -356,7 +390,7 @@ func (r *Repairer) push(node string, keyspace uint64, keys [][]byte, theirs map[
 		m.Entries = append(m.Entries, e)
 		size += len(e.Object) + len(e.Key)
 	}
-	moved(len(m.Entries), size)
+	reportSize(len(m.Entries), size)
 	if len(m.Entries) == 0 {
 		return len(reply.Entries), nil
 	}

@@ -105,7 +105,7 @@ func (s *gapSearch) fillPage(page []wantedVersions) error {
 	}
 	if len(unreachable) == 0 && len(failed) == 0 {
 		for i := range page {
-			page[i].missing = nil // these versions have left all logs
+			page[i].missing = nil // every member has answered, so no node has the remaining versions
 		}
 	}
 	if len(stillMissing(page)) > 0 {
@@ -132,8 +132,8 @@ func (s *gapSearch) fillPage(page []wantedVersions) error {
 	return nil
 }
 
-// dropPage closes gaps on a full disk, because they would block the membership change that makes room.
-// The mark of a lost log opens them again afterwards.
+// dropPage closes gaps without filling them, because the disk is full. Open gaps would block the membership change
+// that makes room. It marks the log as lost, so that the gaps are opened again once there is space.
 func (s *gapSearch) dropPage(page []wantedVersions) error {
 	if err := s.r.opts.Gaps.MarkLogLost(); err != nil {
 		return err
@@ -173,7 +173,8 @@ func (s *gapSearch) sources() []string {
 
 // fetchFrom stores all versions that a member has of the wanted ones.
 func (s *gapSearch) fetchFrom(node string, wanted []*wantedVersions) error {
-	r, batched := s.r, true
+	r := s.r
+	batched := true // until the member turns out to run release 0.4
 	for len(wanted) > 0 {
 		replies, err := s.ask(node, wanted, batched)
 		if peer.Unsupported(err) && batched {
@@ -207,6 +208,7 @@ func (s *gapSearch) fetchFrom(node string, wanted []*wantedVersions) error {
 		if err := r.throttle.Wait(r.ctx, cost); err != nil {
 			return err
 		}
+		// Continue with the keys that have more versions, and those that did not fit into the reply.
 		wanted = append(again, wanted[len(replies):]...)
 	}
 	return nil

@@ -18,6 +18,19 @@ import (
 	"dynamo/node/wire"
 )
 
+// A hint is a write that this node took as a fallback, for a primary that was unreachable. This file passes
+// hints on, in one of three ways:
+//
+//	the primary is                         action      the hint is deleted once it is on
+//	reachable                              deliver     that primary
+//	unreachable for longer than HintMaxAge expire      any other primary
+//	no longer an owner of any partition    redirect    all current primaries, or after HintMaxAge on any
+//
+// Invariant: unless its keyspace is gone, a hint is deleted only after a primary has stored exactly its content.
+//
+// Example: n4 sends its hint with the version a:1 to n1. Before n1 acknowledges it, another write adds b:1 to the
+// hint. DeleteHints finds that the hash has changed and keeps the hint, so the next attempt delivers both.
+
 // Limits of a batch of hints read from disk for one primary.
 const (
 	handoffBatch      = 256
@@ -43,21 +56,21 @@ func (r *Repairer) runHandoff(j *jobs.Job) {
 		working := false
 		for node, st := range r.opts.Hints.HintStats() {
 			v, _ := handoffs.LoadOrStore(node, &handoff{r: r, node: node})
-			p := v.(*handoff)
-			if p.running.Load() {
+			ho := v.(*handoff)
+			if ho.running.Load() {
 				working = true
 				continue
 			}
-			p.updateReachable()
-			work := p.chooseAction(st)
-			if work == nil || r.opts.Now().Before(p.notBefore) {
+			ho.updateReachable()
+			work := ho.chooseAction(st)
+			if work == nil || r.opts.Now().Before(ho.notBefore) {
 				continue
 			}
 			working = true
-			p.running.Store(true)
+			ho.running.Store(true)
 			wg.Go(func() {
-				defer p.running.Store(false)
-				p.updateBackoff(p.processAll(work))
+				defer ho.running.Store(false)
+				ho.updateBackoff(ho.processAll(work))
 			})
 		}
 		if working {
@@ -81,30 +94,30 @@ type handoff struct {
 }
 
 // updateReachable resets the backoff if the node has become reachable.
-func (p *handoff) updateReachable() {
-	now := p.r.opts.Members.Reachable(p.node)
-	if now && !p.reachable {
-		p.failures, p.notBefore = 0, time.Time{}
+func (ho *handoff) updateReachable() {
+	reachable := ho.r.opts.Members.Reachable(ho.node)
+	if reachable && !ho.reachable {
+		ho.failures, ho.notBefore = 0, time.Time{}
 	}
-	p.reachable = now
+	ho.reachable = reachable
 }
 
 // unknownKeyspace discards a hint if its keyspace was purged or is orphaned. Otherwise it keeps the
 // hint, because the keyspace's metadata may still arrive.
-func (p *handoff) unknownKeyspace(h store.Hint) hintResult {
-	if !p.r.opts.Members.KeyspaceDropped(h.Ref.Keyspace) && !p.orphaned(h) {
+func (ho *handoff) unknownKeyspace(h store.Hint) hintResult {
+	if !ho.r.opts.Members.KeyspaceDropped(h.Ref.Keyspace) && !ho.orphaned(h) {
 		return hintKeep
 	}
-	p.r.stats.droppedKeyspace.Add(1)
+	ho.r.stats.droppedKeyspace.Add(1)
 	return hintDone
 }
 
 // orphaned reports whether all members confirm that they do not know a hint's keyspace. That happens
 // if the node that created the keyspace lost its disk before the metadata had spread. The members are
 // asked only if the hint has expired or this node no longer owns partitions.
-func (p *handoff) orphaned(h store.Hint) bool {
-	r := p.r
-	if r.opts.Members.Placed(r.opts.Self) && !p.expired(h.First) {
+func (ho *handoff) orphaned(h store.Hint) bool {
+	r := ho.r
+	if r.opts.Members.Placed(r.opts.Self) && !ho.expired(h.First) {
 		return false
 	}
 	members := cluster.IDs(r.opts.View().Holders())
@@ -120,33 +133,33 @@ func (p *handoff) orphaned(h store.Hint) bool {
 }
 
 // chooseAction returns the function to apply to each hint, or nil if there is nothing to do.
-func (p *handoff) chooseAction(st store.HintStat) func(store.Hint) hintResult {
+func (ho *handoff) chooseAction(st store.HintStat) func(store.Hint) hintResult {
 	switch {
 	case st.Count == 0:
 		return nil
-	case !p.r.opts.Members.Placed(p.node) || p.node == p.r.opts.Self:
-		return p.redirect
-	case p.r.opts.Members.Reachable(p.node):
-		return p.deliver
-	case !st.Oldest.IsZero() && p.expired(st.Oldest):
-		return p.expire
+	case !ho.r.opts.Members.Placed(ho.node) || ho.node == ho.r.opts.Self:
+		return ho.redirect
+	case ho.r.opts.Members.Reachable(ho.node):
+		return ho.deliver
+	case !st.Oldest.IsZero() && ho.expired(st.Oldest):
+		return ho.expire
 	}
 	return nil
 }
 
-func (p *handoff) expired(first time.Time) bool {
-	return p.r.opts.Age(first) > p.r.opts.HintMaxAge
+func (ho *handoff) expired(first time.Time) bool {
+	return ho.r.opts.Age(first) > ho.r.opts.HintMaxAge
 }
 
 // updateBackoff schedules the next attempt.
-func (p *handoff) updateBackoff(ok bool) {
+func (ho *handoff) updateBackoff(ok bool) {
 	if ok {
-		p.failures, p.notBefore = 0, time.Time{}
+		ho.failures, ho.notBefore = 0, time.Time{}
 		return
 	}
-	p.failures++
-	pause := backoff.Policy{Min: p.r.opts.HandoffEvery, Max: maxHandoffBackoff}.Delay(p.failures - 1)
-	p.notBefore = p.r.opts.Now().Add(pause)
+	ho.failures++
+	pause := backoff.Policy{Min: ho.r.opts.HandoffEvery, Max: maxHandoffBackoff}.Delay(ho.failures - 1)
+	ho.notBefore = ho.r.opts.Now().Add(pause)
 }
 
 // hintResult is the result of processing one hint.
@@ -160,6 +173,7 @@ const (
 	hintSkipRest                   // stop, because the remaining hints need no work
 )
 
+// outcome is the result of one hint of a batch, and the time that it took.
 type outcome struct {
 	hint store.Hint
 	hintResult
@@ -167,29 +181,29 @@ type outcome struct {
 }
 
 // processAll applies work to the node's hints in batches, oldest first. It returns false if any failed.
-func (p *handoff) processAll(work func(store.Hint) hintResult) bool {
+func (ho *handoff) processAll(work func(store.Hint) hintResult) bool {
 	after := uint64(0)
 	ok := true
-	for p.r.ctx.Err() == nil {
+	for ho.r.ctx.Err() == nil {
 		var batch []store.Hint
 		size := 0
-		err := p.r.opts.Hints.ScanQueue(p.node, after, func(h store.Hint) bool {
+		err := ho.r.opts.Hints.ScanQueue(ho.node, after, func(h store.Hint) bool {
 			batch = append(batch, h)
 			size += h.Bytes
 			return len(batch) < handoffBatch && size < handoffBatchBytes
 		})
 		if err != nil {
-			p.r.opts.Logger.Error("failed to read hints", "primary", p.node, "err", err)
+			ho.r.opts.Logger.Error("failed to read hints", "primary", ho.node, "err", err)
 			ok = false
 		}
 		if len(batch) == 0 {
 			return ok
 		}
-		if p.r.throttle.Wait(p.r.ctx, size+len(batch)*objectCost) != nil {
+		if ho.r.throttle.Wait(ho.r.ctx, size+len(batch)*objectCost) != nil {
 			return false
 		}
 		after = batch[len(batch)-1].Seq
-		passed, more := p.processBatch(batch, work)
+		passed, more := ho.processBatch(batch, work)
 		ok = ok && passed
 		if !more {
 			return ok
@@ -200,7 +214,7 @@ func (p *handoff) processAll(work func(store.Hint) hintResult) bool {
 
 // processBatch applies work to the hints, as many at a time as the window allows, and deletes the
 // finished ones with one sync. passed means that none failed, and more that the next batch may follow.
-func (p *handoff) processBatch(hints []store.Hint, work func(store.Hint) hintResult) (passed, more bool) {
+func (ho *handoff) processBatch(hints []store.Hint, work func(store.Hint) hintResult) (passed, more bool) {
 	passed, more = true, true
 	results := make(chan outcome, len(hints))
 	var finished []store.HintContent
@@ -208,14 +222,14 @@ func (p *handoff) processBatch(hints []store.Hint, work func(store.Hint) hintRes
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for len(hints) > 0 || inflight > 0 {
-		for len(hints) > 0 && more && inflight < p.window.size() {
+		for len(hints) > 0 && more && inflight < ho.window.size() {
 			h := hints[0]
 			hints = hints[1:]
 			inflight++
 			wg.Go(func() {
-				from := p.r.opts.Now()
+				from := ho.r.opts.Now()
 				v := work(h)
-				results <- outcome{h, v, p.r.opts.Now().Sub(from)}
+				results <- outcome{h, v, ho.r.opts.Now().Sub(from)}
 			})
 		}
 		if inflight == 0 {
@@ -223,7 +237,7 @@ func (p *handoff) processBatch(hints []store.Hint, work func(store.Hint) hintRes
 		}
 		o := <-results
 		inflight--
-		p.window.observe(o.hintResult, o.took)
+		ho.window.observe(o.hintResult, o.took)
 		switch o.hintResult {
 		case hintDone:
 			finished = append(finished, store.HintContent{Ref: o.hint.Ref, Content: o.hint.Record.Object.Hash()})
@@ -232,7 +246,7 @@ func (p *handoff) processBatch(hints []store.Hint, work func(store.Hint) hintRes
 			passed = false
 		case hintRetry:
 			rejections++
-			if rejections > maxRejections || !p.waitToRetry(rejections) {
+			if rejections > maxRejections || !ho.waitToRetry(rejections) {
 				passed, more = false, false
 				continue
 			}
@@ -244,8 +258,8 @@ func (p *handoff) processBatch(hints []store.Hint, work func(store.Hint) hintRes
 		}
 	}
 	if len(finished) > 0 {
-		if _, err := p.r.opts.Hints.DeleteHints(finished); err != nil {
-			p.r.opts.Logger.Error("failed to delete delivered hints", "primary", p.node, "err", err)
+		if _, err := ho.r.opts.Hints.DeleteHints(finished); err != nil {
+			ho.r.opts.Logger.Error("failed to delete delivered hints", "primary", ho.node, "err", err)
 			return false, false
 		}
 	}
@@ -256,27 +270,27 @@ func (p *handoff) processBatch(hints []store.Hint, work func(store.Hint) hintRes
 const maxRejections = 64
 
 // waitToRetry backs off after a rejection. It returns false if the Repairer is closed.
-func (p *handoff) waitToRetry(rejections int) bool {
-	return jobs.Pause(p.r.ctx, backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}.Delay(rejections))
+func (ho *handoff) waitToRetry(rejections int) bool {
+	return jobs.Pause(ho.r.ctx, backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}.Delay(rejections))
 }
 
 // deliver sends a hint to its primary. The hint is deleted only if exactly that content was
 // acknowledged.
-func (p *handoff) deliver(h store.Hint) hintResult {
-	t, known := p.target(h)
+func (ho *handoff) deliver(h store.Hint) hintResult {
+	t, known := ho.target(h)
 	if !known {
-		return p.unknownKeyspace(h)
+		return ho.unknownKeyspace(h)
 	}
-	err := p.send(p.node, t, h)
+	err := ho.send(ho.node, t, h)
 	if err == nil {
-		p.r.stats.delivered.Add(1)
+		ho.r.stats.delivered.Add(1)
 		return hintDone
 	}
-	if p.r.ctx.Err() != nil {
+	if ho.r.ctx.Err() != nil {
 		return hintAbort
 	}
-	p.r.stats.deliveryFailed.Add(1)
-	p.r.opts.Logger.Debug("failed to deliver hint", "primary", p.node, "err", err)
+	ho.r.stats.deliveryFailed.Add(1)
+	ho.r.opts.Logger.Debug("failed to deliver hint", "primary", ho.node, "err", err)
 	return classifyError(err)
 }
 
@@ -285,12 +299,14 @@ const handoffReceipts = 8192
 
 // send sends a hint to a node, with the receipts of its writes. Otherwise the primaries could miss
 // the retry of a write that only fallbacks took.
-func (p *handoff) send(node string, t wire.Target, h store.Hint) (err error) {
+func (ho *handoff) send(node string, t wire.Target, h store.Hint) (err error) {
 	o := h.Record.Object
 	var receipts []causal.Receipt
-	scanErr := p.r.opts.Hints.ScanReceipts(h.Ref, func(r causal.Receipt) bool {
+	scanErr := ho.r.opts.Hints.ScanReceipts(h.Ref, func(r causal.Receipt) bool {
 		if len(receipts) == handoffReceipts {
-			err, receipts = p.r.apply(node, t, o, receipts...), nil
+			// The message is full. The next one repeats the object, which does no harm.
+			err = ho.r.apply(node, t, o, receipts...)
+			receipts = nil
 		}
 		if o.Context.Contains(r.Dot) {
 			receipts = append(receipts, r)
@@ -298,12 +314,12 @@ func (p *handoff) send(node string, t wire.Target, h store.Hint) (err error) {
 		return err == nil
 	})
 	if scanErr != nil { // the write matters more than its receipt
-		p.r.opts.Logger.Warn("failed to read the receipts of a hint", "primary", p.node, "err", scanErr)
+		ho.r.opts.Logger.Warn("failed to read the receipts of a hint", "primary", ho.node, "err", scanErr)
 	}
 	if err != nil {
 		return err
 	}
-	return p.r.apply(node, t, o, receipts...)
+	return ho.r.apply(node, t, o, receipts...)
 }
 
 // classifyError distinguishes an overloaded primary, a rejected hint and an unreachable primary.
@@ -321,15 +337,16 @@ func classifyError(err error) hintResult {
 }
 
 // redirect sends a hint for a former member to all current primaries.
-func (p *handoff) redirect(h store.Hint) hintResult {
-	acks, asked, known := p.push(h)
+func (ho *handoff) redirect(h store.Hint) hintResult {
+	acks, asked, known := ho.push(h)
+	allHaveIt := asked > 0 && acks == asked
 	switch {
 	case !known:
-		return p.unknownKeyspace(h)
-	case p.r.ctx.Err() != nil:
+		return ho.unknownKeyspace(h)
+	case ho.r.ctx.Err() != nil:
 		return hintAbort
-	case (asked > 0 && acks == asked) || (acks > 0 && p.expired(h.First)):
-		p.r.stats.redirected.Add(1)
+	case allHaveIt || (acks > 0 && ho.expired(h.First)):
+		ho.r.stats.redirected.Add(1)
 		return hintDone
 	}
 	return hintKeep
@@ -337,63 +354,65 @@ func (p *handoff) redirect(h store.Hint) hintResult {
 
 // expire discards an expired hint once another primary has stored it durably. Anti-entropy delivers
 // it from there. Processing stops at the first unexpired hint.
-func (p *handoff) expire(h store.Hint) hintResult {
-	if !p.expired(h.First) {
+func (ho *handoff) expire(h store.Hint) hintResult {
+	if !ho.expired(h.First) {
 		return hintSkipRest
 	}
-	acks, _, known := p.push(h)
+	acks, _, known := ho.push(h)
 	switch {
 	case !known:
-		return p.unknownKeyspace(h)
-	case p.r.ctx.Err() != nil:
+		return ho.unknownKeyspace(h)
+	case ho.r.ctx.Err() != nil:
 		return hintAbort
 	case acks == 0:
 		return hintKeep
 	}
-	p.r.stats.expired.Add(1)
+	ho.r.stats.expired.Add(1)
 	return hintDone
 }
 
-// push sends a hint's object to the primaries other than its intended recipient.
-func (p *handoff) push(h store.Hint) (acks, asked int, known bool) {
-	t, known := p.target(h)
+// push sends a hint's object to the primaries other than its intended recipient. asked counts those primaries,
+// and acks those that have stored it. known is false if the hint's keyspace is unknown.
+func (ho *handoff) push(h store.Hint) (acks, asked int, known bool) {
+	t, known := ho.target(h)
 	if !known {
 		return 0, 0, false
 	}
-	for _, id := range p.r.opts.Members.Primaries(t.Keyspace, t.KeyspaceID, t.Key) {
+	for _, id := range ho.r.opts.Members.Primaries(t.Keyspace, t.KeyspaceID, t.Key) {
 		var err error
 		switch {
-		case id == p.node && id != p.r.opts.Self:
+		case id == ho.node && id != ho.r.opts.Self:
 			continue
-		case id == p.r.opts.Self:
-			err = p.applyLocal(t, h)
-		case !p.r.opts.Members.Reachable(id):
+		case id == ho.r.opts.Self:
+			err = ho.applyLocal(t, h)
+		case !ho.r.opts.Members.Reachable(id):
 			err = peer.ErrUnreachable
 		default:
-			err = p.send(id, t, h)
+			err = ho.send(id, t, h)
 		}
 		asked++
 		if err == nil {
 			acks++
 		} else {
-			p.r.opts.Logger.Debug("failed to redirect hint", "primary", p.node, "to", id, "err", err)
+			ho.r.opts.Logger.Debug("failed to redirect hint", "primary", ho.node, "to", id, "err", err)
 		}
 	}
 	return acks, asked, true
 }
 
-func (p *handoff) applyLocal(t wire.Target, h store.Hint) error {
-	ctx, cancel := context.WithTimeout(p.r.ctx, p.r.opts.CallTimeout)
+// applyLocal joins a hint into this node's own replica, because the node has become a primary of the key.
+func (ho *handoff) applyLocal(t wire.Target, h store.Hint) error {
+	ctx, cancel := context.WithTimeout(ho.r.ctx, ho.r.opts.CallTimeout)
 	defer cancel()
-	err := p.r.opts.Local(ctx, t, h.Record.Object)
+	err := ho.r.opts.Local(ctx, t, h.Record.Object)
 	if isDropped(err) {
-		return p.r.apply(p.r.opts.Self, t, h.Record.Object)
+		return ho.r.apply(ho.r.opts.Self, t, h.Record.Object)
 	}
 	return err
 }
 
-func (p *handoff) target(h store.Hint) (wire.Target, bool) {
-	name, known := p.r.opts.Members.KeyspaceName(h.Ref.Keyspace)
+func (ho *handoff) target(h store.Hint) (wire.Target, bool) {
+	name, known := ho.r.opts.Members.KeyspaceName(h.Ref.Keyspace)
 	return wire.Target{Keyspace: name, KeyspaceID: h.Ref.Keyspace, Key: h.Ref.Key}, known
 }
 

@@ -9,13 +9,16 @@ import (
 	"dynamo/node/store"
 )
 
-// lagTracker finds a time before which this node has received every write of its keys. A write may
-// wait in a hint, so that takes two steps: the members report their oldest hints, and then an
-// anti-entropy pass fetches what has reached the other primaries.
+// lagTracker finds a time before which this node has received every write of its keys. Expiry needs that: a
+// write that is still on its way may renew a value that looks expired here.
+//
+// A write may wait in a hint, so it takes two steps. First all members report the age of their oldest hint. If
+// that is from 10:00, every earlier write has reached a primary. Then an anti-entropy pass, which must begin
+// after the reports, fetches those writes from the other primaries. The result is 10:00.
 type lagTracker struct {
 	// lastPass is written by anti-entropy. The other fields belong to the caller of Lag.
 	lastPass atomic.Pointer[pass]
-	// No write from before handedOff was in a hint at the time checked.
+	// checked is when the members last reported their hints. handedOff is the time of the oldest one then.
 	handedOff, checked time.Time
 	// received is the result, for all trees but those in failed.
 	received time.Time
@@ -30,11 +33,12 @@ type pass struct {
 	failed map[store.TreeID]bool
 }
 
-// recordPass notes a finished pass with all peers, unless it has left unknown trees out.
+// recordPass notes a finished pass with all peers. It ignores a pass that cannot tell which trees may still
+// differ.
 func (r *Repairer) recordPass(began time.Time, peers []*peerComparison) {
 	p := &pass{began: began, failed: make(map[store.TreeID]bool)}
 	for _, m := range peers {
-		if _, skipped := r.skipped.Load(m.node); skipped || m.mu.failedAll {
+		if _, corrupt := r.corruptPeers.Load(m.node); corrupt || m.mu.failedAll {
 			return
 		}
 		for _, id := range m.mu.failedTrees {
@@ -49,13 +53,16 @@ func (r *Repairer) recordPass(began time.Time, peers []*peerComparison) {
 func (r *Repairer) Lag(ctx context.Context) func(store.TreeID) time.Duration {
 	t := &r.lag
 	last := t.lastPass.Load()
-	passed := !t.checked.IsZero() && last != nil && last.began.After(t.checked)
-	if passed {
-		t.received, t.failed = t.handedOff, last.failed
+	passSinceCheck := !t.checked.IsZero() && last != nil && last.began.After(t.checked)
+	if passSinceCheck {
+		t.received = t.handedOff
+		t.failed = last.failed
 	}
-	if passed || t.checked.IsZero() {
+	// Do not ask again before such a pass, or frequent calls would keep any pass from counting.
+	if passSinceCheck || t.checked.IsZero() {
 		if at, ok := r.handedOffBefore(ctx); ok {
-			t.handedOff, t.checked = at, r.opts.Now()
+			t.handedOff = at
+			t.checked = r.opts.Now()
 		}
 	}
 	return func(id store.TreeID) time.Duration {

@@ -25,7 +25,8 @@ type passes struct {
 }
 
 func (r *Repairer) passes() passes {
-	return passes{r.ctx, min(max(r.opts.SettleAfter/10, minPassInterval), maxPassInterval), r.throttle, r.jitter}
+	interval := min(max(r.opts.SettleAfter/10, minPassInterval), maxPassInterval)
+	return passes{ctx: r.ctx, interval: interval, throttle: r.throttle, jitter: r.jitter}
 }
 
 // run calls pass at jittered intervals until p.ctx is done.

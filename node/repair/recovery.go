@@ -12,25 +12,31 @@ import (
 // do not count toward R until it has synchronized with every reachable replica.
 type recovery struct {
 	active atomic.Bool
-	// since and synced are owned by the anti-entropy goroutine.
+	// since is when the recovery began, and synced has the members with which a sweep has exchanged votes and
+	// objects since. Both are owned by the anti-entropy goroutine.
 	since  time.Time
 	synced map[string]bool
 }
 
-// finishIfDone ends recovery once every member has been synchronized or has timed out.
-func (d *recovery) finishIfDone(v *cluster.View, r *Repairer) {
-	if !d.active.Load() {
+// finishRecoveryIfDone ends recovery once every member has been synchronized or has timed out.
+func (r *Repairer) finishRecoveryIfDone(v *cluster.View) {
+	state := &r.recovery
+	if !state.active.Load() {
 		return
 	}
-	waited := r.opts.Now().Sub(d.since)
+	waited := r.opts.Now().Sub(state.since)
 	for _, m := range v.Holders() {
-		synced := m.ID == r.opts.Self || d.synced[m.ID]
-		if !synced && waited < recoveryTimeout && (waited < unreachableTimeout || r.opts.Members.Responding(m.ID)) {
+		if m.ID == r.opts.Self || state.synced[m.ID] {
+			continue
+		}
+		// A member that is up may not have answered yet just after the start.
+		mayBeUp := waited < unreachableTimeout || r.opts.Members.Responding(m.ID)
+		if mayBeUp && waited < recoveryTimeout {
 			return
 		}
 	}
-	d.active.Store(false)
-	r.opts.Logger.Info("recovery finished: synchronized with the other replicas", "met", len(d.synced), "took", waited)
+	state.active.Store(false)
+	r.opts.Logger.Info("recovery finished: synchronized with the other replicas", "met", len(state.synced), "took", waited)
 }
 
 // Recovering reports whether this node is recovering and may lack writes that it acknowledged.

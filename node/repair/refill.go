@@ -13,6 +13,19 @@ import (
 	"dynamo/node/store"
 )
 
+// A refill copies all data to a disk that is new, outdated or damaged. Sweeps do the copying; this file tracks
+// from which members they have fetched.
+//
+// Invariants:
+//
+//   - A replica on a replaced disk does not count toward a read quorum until the node has fetched from all other
+//     owners of its partition; see MissingSources.
+//   - The progress is durable, so a restart does not end the refill.
+//
+// Example: with N=3 and R=W=2, n1 and n2 acknowledge a write while n3 is cut off. n1 then gets an empty disk. If
+// it counted, a read from n1 and n3 would report the key as absent. Fetching from n3 does not help, so n1 waits
+// for n2, however long that takes.
+
 // MetaStore stores small named values durably.
 type MetaStore interface {
 	Meta(name string) ([]byte, bool, error)
@@ -26,19 +39,22 @@ const (
 
 // refillProgress is stored as JSON under metaRefill.
 type refillProgress struct {
-	Version int  `json:"version"`
-	Active  bool `json:"active"`
+	Version int `json:"version"`
+	// Active means that some members have not been fetched from yet. It is also true on a node's first disk,
+	// which has lost nothing; see Repairer.Refilling.
+	Active bool `json:"active"`
 	// Damaged means that the disk is not new, but has lost keys whose names are unknown.
 	Damaged bool `json:"damaged,omitempty"`
 	// VotesLost means that the disk is not new, but lacks writes on which it has voted.
 	VotesLost bool `json:"votes_lost,omitempty"`
 	// Fetched lists the members with which all shared trees were exchanged.
 	Fetched []string `json:"fetched,omitempty"`
-	// Unfilled has an entry for each of those members that was being filled itself. It lists the
-	// members whose data that one lacked.
+	// Unfilled has an entry for each fetched member whose own disk was still being filled. The entry lists the
+	// members from which that disk had not fetched yet. See unfilled.go.
 	Unfilled map[string][]string `json:"unfilled,omitempty"`
 }
 
+// lacks reports whether the refill has yet to fetch the data of a member.
 func (p *refillProgress) lacks(id string) bool { return p.Active && !slices.Contains(p.Fetched, id) }
 
 // refill tracks the progress of a node that started with an empty, outdated or damaged disk. Unlike
@@ -52,6 +68,7 @@ type refill struct {
 	progress atomic.Pointer[refillProgress]
 }
 
+// pending reports whether Recover has been called, and anti-entropy has not restarted the recovery yet.
 func (f *refill) pending() bool { return f.requested.Load() > f.begun.Load() }
 
 // lacks reports whether the refill has yet to fetch the data of a member.
@@ -67,6 +84,7 @@ func (r *Repairer) loadRefill() {
 	incomplete, _, incompleteErr := r.opts.Meta.Meta(store.MetaIncomplete)
 	switch {
 	case len(incomplete) > 0 || incompleteErr != nil:
+		// The store has repaired a damaged table, and lost keys that it cannot name.
 		if r.saveRefill(&refillProgress{Active: true, Damaged: true}) {
 			_ = r.opts.Meta.PutMeta(store.MetaIncomplete, nil) // otherwise the next start repeats the refill
 		}
@@ -74,6 +92,7 @@ func (r *Repairer) loadRefill() {
 		r.opts.Logger.Warn("failed to read the refill progress; starting over", "version", p.Version, "err", err)
 		r.saveRefill(&refillProgress{Active: true})
 	case !found && len(r.opts.Trees.Trees()) == 0:
+		// The disk is empty. The metadata will show whether it replaces another one.
 		r.saveRefill(&refillProgress{Active: true})
 	default:
 		r.refill.progress.Store(&p)
@@ -98,11 +117,18 @@ func (r *Repairer) saveRefill(p *refillProgress) bool {
 // advanceRefill records the members whose data a sweep has fetched.
 func (r *Repairer) advanceRefill(fetched []string) {
 	before := r.refill.progress.Load()
-	if !before.Active || r.refill.pending() { // a sweep from before Recover does not count
+	if !before.Active || r.refill.pending() { // a sweep that began before Recover does not count
 		return
 	}
-	v, replaced := r.opts.View(), r.Refilling()
-	after := &refillProgress{Active: true, Damaged: before.Damaged, VotesLost: before.VotesLost, Fetched: slices.Clone(before.Fetched), Unfilled: make(map[string][]string)}
+	v := r.opts.View()
+	replaced := r.Refilling()
+	after := &refillProgress{
+		Active:    true,
+		Damaged:   before.Damaged,
+		VotesLost: before.VotesLost,
+		Fetched:   slices.Clone(before.Fetched),
+		Unfilled:  make(map[string][]string),
+	}
 	maps.Copy(after.Unfilled, before.Unfilled)
 	if replaced {
 		fetched = r.surveySources(v, after, fetched)
@@ -113,11 +139,12 @@ func (r *Repairer) advanceRefill(fetched []string) {
 		}
 	}
 	after.Active = slices.ContainsFunc(r.Unfetched(), after.lacks) || r.lacksVotes(v)
-	if after.Active && len(after.Fetched) == len(before.Fetched) && maps.EqualFunc(after.Unfilled, before.Unfilled, slices.Equal) {
+	unchanged := len(after.Fetched) == len(before.Fetched) && maps.EqualFunc(after.Unfilled, before.Unfilled, slices.Equal)
+	if after.Active && unchanged {
 		return
 	}
 	if replaced {
-		// Report first: after a crash in between, the next sweep reports again.
+		// Report before the progress is saved. After a crash in between, the next sweep reports again.
 		if u := unfilledPartitions(v, r.opts.Self, before, after); len(u.Partitions) > 0 {
 			if err := r.opts.Members.ReportUnfilled(r.ctx, u); err != nil {
 				r.opts.Logger.Warn("failed to finish the refill", "err", err)
@@ -151,16 +178,6 @@ func (r *Repairer) Unfetched() []string {
 // that, a disk that replaces another looks like the node's first, which needs no receipts or votes.
 func (r *Repairer) awaitsDiskRecord(v *cluster.View) bool {
 	return r.refill.progress.Load().Active && v.OwnerOf(r.opts.Disk()) == ""
-}
-
-// ReceiptSources lists the owners from which this node has yet to copy receipts and votes, because its disk
-// is new or may be a snapshot.
-func (r *Repairer) ReceiptSources() []string {
-	if !r.LostVotes() {
-		return nil
-	}
-	v := r.opts.View()
-	return slices.DeleteFunc(r.otherOwners(v), func(id string) bool { return r.votes.covers(v, []string{id}) })
 }
 
 // Refilling reports whether this node's disk has replaced another one or has lost keys, and is not
@@ -204,8 +221,8 @@ func (r *Repairer) RefillBlockers() []string {
 	}
 	v := r.opts.View()
 	return slices.DeleteFunc(r.Unfetched(), func(id string) bool {
-		awaited := r.Recovering() && r.opts.Members.Reachable(id) // it may not have been asked yet
-		return awaited || r.opts.Members.Responding(id) || !sharePartition(v, r.opts.Self, id)
+		mayNotBeAskedYet := r.Recovering() && r.opts.Members.Reachable(id)
+		return mayNotBeAskedYet || r.opts.Members.Responding(id) || !sharePartition(v, r.opts.Self, id)
 	})
 }
 
@@ -246,8 +263,7 @@ func (r *Repairer) recoverIfRequested() {
 	}
 	r.recovery.since = r.opts.Now()
 	clear(r.recovery.synced)
-	r.votes.last = nil
-	r.votes.restored.Store(nil)
+	r.votes.forgetCopies()
 	r.recovery.active.Store(true)
 	r.refill.begun.Store(requested)
 }

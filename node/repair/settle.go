@@ -37,6 +37,10 @@ import (
 // No older state of the key therefore exists anywhere when it is collected. If step 4 reaches only some
 // primaries, anti-entropy restores the object, including its tombstones, and a later round retries.
 //
+// Example: x was deleted while n3 was down, and n3 still has the value. If n1 and n2 removed their tombstones, the
+// next anti-entropy pass would bring x back from n3. But no round runs while n3 is down, and once it is back, the
+// check fails until it has had the tombstone for settle_after.
+//
 // For a frequently written key, the round only prunes inactive actors. See spent.go.
 
 // Merger permanently replaces siblings with their merged value.
@@ -86,8 +90,9 @@ func (s *settleStats) get() SettleStats {
 
 // candidate is a key that may have garbage to collect.
 type candidate struct {
-	id   store.TreeID
-	key  []byte
+	id  store.TreeID
+	key []byte
+	// hash is that of the object to replace. For a busy key, it is set only in the check step.
 	hash causal.Hash
 	// busy means that the key has changed within settle_after.
 	busy bool
@@ -99,7 +104,7 @@ type candidate struct {
 // and the partitions that it skipped.
 func (gc *collector) settleRound(v *cluster.View, keys []candidate) (int, map[ring.Partition]bool, error) {
 	gc.stats.add(func(s *SettleStats) { s.Rounds++ })
-	hinted, err := gc.fence(v)
+	skipped, err := gc.fence(v)
 	if err == nil && gc.opts.RaiseHorizon != nil && gc.mayCollect(keys) {
 		err = gc.opts.RaiseHorizon(gc.ctx)
 	}
@@ -111,13 +116,15 @@ func (gc *collector) settleRound(v *cluster.View, keys []candidate) (int, map[ri
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, concurrentBatches)
 	for len(keys) > 0 {
+		// A batch has consecutive keys of one tree.
 		n := 1
 		for n < len(keys) && n < batchKeys && keys[n].id == keys[0].id {
 			n++
 		}
-		batch, partition := keys[:n], keys[0].id.Partition
+		batch := keys[:n]
+		partition := batch[0].id.Partition
 		keys = keys[n:]
-		if hinted[partition] {
+		if skipped[partition] {
 			continue
 		}
 		slots <- struct{}{}
@@ -131,7 +138,7 @@ func (gc *collector) settleRound(v *cluster.View, keys []candidate) (int, map[ri
 		})
 	}
 	wg.Wait()
-	return int(cleaned.Load()), hinted, nil
+	return int(cleaned.Load()), skipped, nil
 }
 
 // mayCollect reports whether a round over keys might remove anything. It is false if all keys were
@@ -166,13 +173,13 @@ func (gc *collector) fence(v *cluster.View) (map[ring.Partition]bool, error) {
 	if err != nil {
 		return nil, err
 	}
-	hinted := make(map[ring.Partition]bool)
+	skipped := make(map[ring.Partition]bool)
 	for _, f := range fences {
 		for _, p := range f.Hinted {
-			hinted[p] = true
+			skipped[p] = true
 		}
 	}
-	return hinted, nil
+	return skipped, nil
 }
 
 // callAll broadcasts m and returns the replies and the first error.
@@ -182,7 +189,8 @@ func callAll[T wire.Message](gc *collector, nodes []string, m wire.Message) ([]T
 	replies := make([]T, len(nodes))
 	var err error
 	for i, res := range peer.Broadcast[T](ctx, gc.opts.Transport, nodes, m) {
-		replies[i], err = res.Reply, cmp.Or(err, res.Err)
+		replies[i] = res.Reply
+		err = cmp.Or(err, res.Err)
 	}
 	return replies, err
 }
@@ -211,11 +219,13 @@ func (gc *collector) settleKeys(v *cluster.View, keys []candidate) (cleaned int,
 		for size := 0; i < len(keys) && size < applyBytes; i++ {
 			c := keys[i]
 			if c.busy && i < len(checks[0].Copies) {
+				// The key has probably changed since the scan, so compare the primaries with the first of them.
 				c.hash = checks[0].Copies[i].Hash
 			}
 			if next, change := gc.replacement(v, ks, c, i, checks, &counts); change {
 				apply.Items = append(apply.Items, wire.SettleItem{Key: c.key, Agreed: c.hash, Object: next})
-				changed, size = append(changed, c), size+len(next)
+				changed = append(changed, c)
+				size += len(next)
 			}
 		}
 		if err := gc.settleApply(primaries, apply, changed, counts); err != nil {
@@ -253,15 +263,18 @@ func (gc *collector) settleApply(primaries []string, apply *wire.SettleApply, ke
 }
 
 // replacement returns the encoded object that replaces a key's object, or nil to delete it. It
-// returns false to leave the key unchanged. It adds the planned changes to counts.
+// returns false to leave the key unchanged. i is the index of the key in the checks. It adds the planned changes to counts.
 func (gc *collector) replacement(v *cluster.View, ks cluster.Keyspace, c candidate, i int, checks []*wire.SettleCheckReply, counts *SettleStats) ([]byte, bool) {
-	var owns []causal.Actor
+	// All primaries must have the same object, and unless the key is busy, have had it for settle_after.
+	// writers collects the actors with which they can still write the key. Those must stay in the context.
+	var writers []causal.Actor
 	for _, check := range checks {
-		if i >= len(check.Copies) || check.Copies[i].Hash != c.hash || (!c.busy && time.Duration(check.Copies[i].QuietMs)*time.Millisecond < gc.opts.SettleAfter) {
+		sameObject := i < len(check.Copies) && check.Copies[i].Hash == c.hash
+		if !sameObject || (!c.busy && time.Duration(check.Copies[i].QuietMs)*time.Millisecond < gc.opts.SettleAfter) {
 			gc.stats.add(func(s *SettleStats) { s.Refused++ })
 			return nil, false
 		}
-		owns = append(owns, check.Copies[i].Own)
+		writers = append(writers, check.Copies[i].Own)
 	}
 	reply, err := gc.opts.Copies.Objects(&wire.ObjectsGet{KeyspaceID: ks.ID(), Keys: [][]byte{c.key}})
 	if err != nil || len(reply.Entries) != 1 || causal.HashOf(reply.Entries[0].Object) != c.hash {
@@ -277,19 +290,23 @@ func (gc *collector) replacement(v *cluster.View, ks cluster.Keyspace, c candida
 		o = p.WithoutMarkers(o)
 	}
 	if !c.busy && !o.HasValue() {
+		// Only tombstones and markers of expired values are left, so the key is removed.
 		counts.Reaped++
 		return nil, true
 	}
 	gc.rewriting <- struct{}{}
 	defer func() { <-gc.rewriting }()
 	if c.busy {
-		next := gc.spent.prune(fmt.Sprint(c.id, string(c.key)), o, owns, gc.opts.Now(), gc.opts.SettleAfter)
+		// Clients may hold contexts of this object, so only spent actors can go.
+		next := gc.spent.prune(fmt.Sprint(c.id, string(c.key)), o, writers, gc.opts.Now(), gc.opts.SettleAfter)
 		if len(next.Context) == len(o.Context) {
 			return nil, false
 		}
 		counts.Pruned++
 		return causal.AppendObject(nil, next), true
 	}
+	// No valid context is older than this object. So its siblings can be collapsed, and its history and
+	// inactive actors removed.
 	next := o
 	if p.Lawful && p.Conflict == config.PolicyResolver && o.NeedsMerge() {
 		p.Quiet = true
@@ -305,7 +322,7 @@ func (gc *collector) replacement(v *cluster.View, ks cluster.Keyspace, c candida
 		}
 		next = forgotten
 	}
-	if pruned := next.Prune(owns); len(pruned.Context) < len(next.Context) {
+	if pruned := next.Prune(writers); len(pruned.Context) < len(next.Context) {
 		next = pruned
 		counts.Pruned++
 	}

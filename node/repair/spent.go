@@ -27,11 +27,12 @@ type spentActor struct {
 }
 
 // spentTracker tracks the spent actors of frequently written keys. It is not safe for concurrent use.
-type spentTracker map[string]*watchedKey
+type spentTracker map[string]*trackedKey
 
-type watchedKey struct {
-	actors map[causal.Actor]spentActor
-	last   time.Time
+// trackedKey has the actors of a key that were spent in the last round that checked it.
+type trackedKey struct {
+	actors      map[causal.Actor]spentActor
+	lastChecked time.Time
 }
 
 // prune returns o without the actors that have been spent for at least age. All primaries must
@@ -42,23 +43,24 @@ func (s spentTracker) prune(key string, o causal.Object, open []causal.Actor, no
 		if len(s) >= maxBusyKeys {
 			return o
 		}
-		k = &watchedKey{}
+		k = &trackedKey{}
 		s[key] = k
 	}
-	was := k.actors
-	k.actors, k.last = make(map[causal.Actor]spentActor), now
+	previous := k.actors
+	k.actors = make(map[causal.Actor]spentActor)
+	k.lastChecked = now
 	needed := o.Prune(open).Context
 	for _, seen := range o.Context {
 		if needed.Counter(seen.Actor) > 0 {
-			continue
+			continue // it can still write, or has a live version
 		}
-		before, ok := was[seen.Actor]
+		before, ok := previous[seen.Actor]
 		if !ok || before.counter < seen.Counter {
 			before = spentActor{now, seen.Counter}
 		}
 		k.actors[seen.Actor] = before
 		if now.Sub(before.since) < age {
-			open = append(open, seen.Actor)
+			open = append(open, seen.Actor) // keep it until it has been spent for long enough
 		}
 	}
 	return o.Prune(open)
@@ -67,7 +69,7 @@ func (s spentTracker) prune(key string, o causal.Object, open []causal.Actor, no
 // forget drops the keys that have not been visited for longer than age.
 func (s spentTracker) forget(now time.Time, age time.Duration) {
 	for key, k := range s {
-		if now.Sub(k.last) > age {
+		if now.Sub(k.lastChecked) > age {
 			delete(s, key)
 		}
 	}

@@ -28,10 +28,12 @@ type Throttle struct {
 		// which releases the waiters in order.
 		requested  float64
 		granted    float64
-		advancedAt time.Time
+		grantedAt  time.Time
 		adjustedAt time.Time
 		// moved counts the bytes granted since the last adjustment.
-		moved   float64
+		moved float64
+		// samples has the latest latencies since the last adjustment. seen and sum are the number and the total of
+		// all of them.
 		samples []time.Duration
 		seen    int
 		sum     time.Duration
@@ -76,7 +78,7 @@ const (
 func NewThrottle(o ThrottleOptions) *Throttle {
 	t := &Throttle{opts: o}
 	t.mu.rate = o.Most
-	t.mu.advancedAt, t.mu.adjustedAt = o.Now(), o.Now()
+	t.mu.grantedAt, t.mu.adjustedAt = o.Now(), o.Now()
 	return t
 }
 
@@ -122,7 +124,7 @@ func (t *Throttle) AdjustBytes(n int) {
 func (t *Throttle) enqueue(n int) (position float64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.advance()
+	t.grantAccrued()
 	t.mu.requested += float64(n)
 	return t.mu.requested
 }
@@ -131,17 +133,17 @@ func (t *Throttle) enqueue(n int) (position float64) {
 func (t *Throttle) timeUntil(position float64) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.advance()
+	t.grantAccrued()
 	return time.Duration((position-t.mu.granted)/t.mu.rate*float64(time.Second)) - burst
 }
 
-// advance grants the bytes accrued since the last call. The caller must hold mu.
-func (t *Throttle) advance() {
+// grantAccrued grants the bytes accrued since the last call. The caller must hold mu.
+func (t *Throttle) grantAccrued() {
 	now := t.opts.Now()
 	before := t.mu.granted
-	t.mu.granted = min(t.mu.requested, before+now.Sub(t.mu.advancedAt).Seconds()*t.mu.rate)
+	t.mu.granted = min(t.mu.requested, before+now.Sub(t.mu.grantedAt).Seconds()*t.mu.rate)
 	t.mu.moved += t.mu.granted - before
-	t.mu.advancedAt = now
+	t.mu.grantedAt = now
 	t.maybeAdjust(now)
 }
 
@@ -151,18 +153,23 @@ func (t *Throttle) maybeAdjust(now time.Time) {
 	if since < t.opts.Every {
 		return
 	}
-	throughput, n, sum := t.mu.moved/since.Seconds(), t.mu.seen, t.mu.sum
-	t.mu.adjustedAt, t.mu.moved, t.mu.p99 = now, 0, 0
+	throughput := t.mu.moved / since.Seconds()
+	requests, sum := t.mu.seen, t.mu.sum
+	t.mu.adjustedAt = now
+	t.mu.moved = 0
+	t.mu.p99 = 0
 	if kept := len(t.mu.samples); kept >= minSamples {
 		slices.Sort(t.mu.samples)
 		t.mu.p99 = t.mu.samples[kept-1-kept/100]
 	}
-	t.mu.samples, t.mu.seen, t.mu.sum = t.mu.samples[:0], 0, 0
-	if n < minSamples {
+	t.mu.samples = t.mu.samples[:0]
+	t.mu.seen, t.mu.sum = 0, 0
+	if requests < minSamples {
+		// The node is idle, so there are no clients to protect.
 		t.mu.rate = min(t.opts.Most, t.mu.rate*2)
 		return
 	}
-	t.adapt(throughput, sum/time.Duration(n))
+	t.adapt(throughput, sum/time.Duration(requests))
 }
 
 // adapt sets the rate from the background throughput and the mean request latency.
@@ -172,6 +179,7 @@ func (t *Throttle) adapt(throughput float64, latency time.Duration) {
 	low := t.mu.baseline + max(t.mu.baseline/10, latencySlack)
 	switch {
 	case throughput <= t.opts.Least*1.5:
+		// Background work was nearly idle, so this latency is a measurement of the baseline.
 		if t.mu.baseline == 0 {
 			t.mu.baseline = latency
 		}
@@ -179,11 +187,15 @@ func (t *Throttle) adapt(throughput float64, latency time.Duration) {
 		t.mu.rate = max(min(t.mu.rate*2, t.opts.Least*initialRateFactor), t.mu.resumeRate)
 		t.mu.baselineAge, t.mu.resumeRate = 0, 0
 	case t.mu.baseline == 0:
+		// Slow down in order to measure the first baseline.
 		t.mu.rate = t.opts.Least
 	case latency > high:
+		// Clients suffer. Halve the actual throughput, which may be far below the limit.
 		t.mu.rate = max(t.opts.Least, min(t.mu.rate, throughput)/2)
 	case t.mu.baselineAge >= maxBaselineAge:
-		t.mu.rate, t.mu.resumeRate = t.opts.Least, t.mu.rate
+		// Slow down for one interval in order to measure the baseline again.
+		t.mu.resumeRate = t.mu.rate
+		t.mu.rate = t.opts.Least
 	case latency < low:
 		t.mu.rate = min(t.opts.Most, t.mu.rate*1.25)
 	}
@@ -194,7 +206,7 @@ func (t *Throttle) adapt(throughput float64, latency time.Duration) {
 func (t *Throttle) Rate() (bytesPerSecond float64, p99 time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.advance()
+	t.grantAccrued()
 	return t.mu.rate, t.mu.p99
 }
 

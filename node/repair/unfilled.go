@@ -3,6 +3,7 @@ package repair
 import (
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
 	"dynamo/node/peer"
 	"dynamo/node/ring"
@@ -14,13 +15,13 @@ import (
 // others, and all count as filled. The first to finish can tell, because every other owner of the
 // partition is still being filled. It reports the partition in the cluster metadata.
 
-// surveySources asks the members that a sweep has fetched from whether they are filled themselves,
-// and updates p.Unfilled. It returns the members for which that is known.
+// surveySources asks the members that a sweep has fetched from whether their own disks are filled, and updates
+// p.Unfilled. It returns the members for which the answer is known. The others do not count as fetched yet.
 func (r *Repairer) surveySources(v *cluster.View, p *refillProgress, fetched []string) []string {
 	var known []string
 	for _, id := range fetched {
 		if slices.Contains(p.Fetched, id) && p.Unfilled[id] == nil {
-			continue
+			continue // an earlier sweep has found it filled
 		}
 		reply, err := call[*wire.SurveyReply](r, id, &wire.Survey{})
 		switch {
@@ -31,12 +32,14 @@ func (r *Repairer) surveySources(v *cluster.View, p *refillProgress, fetched []s
 		case !v.ChangedDisk(id) && reply.Recovering:
 			continue // it may have a new disk that this node's metadata does not show yet
 		case !v.ChangedDisk(id):
+			// A node's first disk has all writes that it has acknowledged, even if it has not fetched from everyone.
 			delete(p.Unfilled, id)
 		case p.Unfilled[id] == nil:
 			p.Unfilled[id] = reply.Unfetched
 		default:
-			// Keep the best state, in case the member has lost another disk since.
-			p.Unfilled[id] = slices.DeleteFunc(reply.Unfetched, func(o string) bool { return !slices.Contains(p.Unfilled[id], o) })
+			// The list only shrinks. If the member has lost another disk since, this node still has what it fetched
+			// from the previous one.
+			p.Unfilled[id] = slicesx.Filter(reply.Unfetched, func(o string) bool { return slices.Contains(p.Unfilled[id], o) })
 			if len(p.Unfilled[id]) == 0 {
 				delete(p.Unfilled, id)
 			}
@@ -53,8 +56,10 @@ func unfilledPartitions(v *cluster.View, self string, before, after *refillProgr
 		for p := range ring.Partition(v.Ring.Q()) {
 			owners := v.Established(p, ks).Owners
 			sources := sourcesAmong(v, self, owners)
-			ends := (slices.ContainsFunc(sources, before.lacks) && !slices.ContainsFunc(sources, after.lacks)) ||
-				(len(sources) == 0 && !after.Active)
+			fetchedLastSource := slices.ContainsFunc(sources, before.lacks) && !slices.ContainsFunc(sources, after.lacks)
+			endsWithoutSources := len(sources) == 0 && !after.Active
+			ends := fetchedLastSource || endsWithoutSources
+			// A source is filled if it had fetched from all owners of this partition.
 			filled := func(source string) bool {
 				return !slices.ContainsFunc(after.Unfilled[source], func(id string) bool { return slices.Contains(owners, id) })
 			}

@@ -71,7 +71,7 @@ type WipeChecker struct {
 	mu struct {
 		sync.Mutex
 		requested, begun, finished uint64
-		// err is the result of the pass finished.
+		// err is the result of the last finished pass.
 		err error
 	}
 }
@@ -83,20 +83,22 @@ func (r *Repairer) StartWipeChecker(o WipeOptions) *WipeChecker {
 	return w
 }
 
-// Serve answers a [wire.WipeCheck].
+// Serve answers a [wire.WipeCheck]. A request without an ID starts a check and gets its ID, with which the caller
+// then polls for the result.
 func (w *WipeChecker) Serve(m *wire.WipeCheck) (*wire.WipeCheckReply, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	prefix := fmt.Sprintf("%x-", w.r.opts.Process[:8])
 	if m.ID == "" {
-		// A pass that is running may have read past the latest writes.
+		// Request a new pass, because the running one may have missed the latest writes.
 		w.mu.requested = w.mu.begun + 1
 		w.wake.Notify()
 		return &wire.WipeCheckReply{ID: prefix + strconv.FormatUint(w.mu.requested, 10)}, nil
 	}
 	digits, ours := strings.CutPrefix(m.ID, prefix)
 	pass, err := strconv.ParseUint(digits, 10, 64)
-	if !ours || err != nil || pass == 0 || pass > w.mu.requested {
+	wasRequested := err == nil && 0 < pass && pass <= w.mu.requested
+	if !ours || !wasRequested {
 		return &wire.WipeCheckReply{Done: true, ID: m.ID, Failure: "it does not know this check, and may have restarted"}, nil
 	}
 	reply := &wire.WipeCheckReply{Done: w.mu.finished >= pass, ID: m.ID}
@@ -264,10 +266,11 @@ type proposalID struct {
 	ballot   uint64
 }
 
-// openProposals leaves out the trash and partitions that have moved away, where no round runs.
+// openProposals returns the proposals that this node has accepted and not released. It leaves out the trash and
+// partitions that have moved away, because no round will complete those.
 func (w *WipeChecker) openProposals(v *cluster.View) (map[proposalID]bool, error) {
 	open := make(map[proposalID]bool)
-	// A corrupt vote is zero, and a wipe loses nothing more of it.
+	// A corrupt vote is passed as zero. It is lost already, so it need not block the wipe.
 	err := w.opts.Disk.ScanVotes(store.Ref{}, func(ref store.Ref, vote record.Vote, _ error) bool {
 		ks, inUse := v.KeyspaceByID(ref.Keyspace)
 		if vote.Open() && inUse && slices.Contains(v.Owners(ref.Partition, ks), w.r.opts.Self) {

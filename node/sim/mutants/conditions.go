@@ -58,7 +58,7 @@ func conditions() []Mutant {
 		guarded("restart-never-proves", "every restart waits for all other primaries", "conditional writes are decided while a majority of the primaries is up",
 			before("node/replica.Voter.hasProof", "Witness#1", "return false")),
 		guarded("receipts-not-copied", "moves and refills copy no receipts", "a retry takes effect once",
-			before("node/repair.Repairer.copyReceipts", "ReceiptsGet#1", "return nil")),
+			before("node/repair.voteCopier.copyPartitionReceipts", "ReceiptsGet#1", "return nil")),
 		guarded("endless-rounds", "a round that finds no record leaves one", "conditional writes are decided while a majority of the primaries is up",
 			after("node/coordinator.proposer.completeRound", "needed#1", "needed = true")),
 		guarded("round-searches-history", "a conditional write without a context searches the key's whole history", "conditional writes are decided while a majority of the primaries is up",

@@ -12,7 +12,7 @@ func damage() []Mutant {
 		guarded("damaged-replicas-wait", "two damaged replicas wait for each other", lost,
 			before("node/repair.isCorrupt", "", "return false")),
 		guarded("lost-key-discarded", "a key without an intact copy answers 404", lost,
-			before("node/repair.CorruptionRepairer.repairRecord", "MarkLost", "return m.discard(ref)")),
+			before("node/repair.CorruptionRepairer.repairRecord", "MarkLost", "return cr.discard(ref)")),
 		guarded("lost-key-not-moved", "a key without an intact copy answers 404 after its partition has moved", lost,
 			before("node/store.Store.AddLost", "", "return nil")),
 	}

@@ -35,7 +35,7 @@ func partitions() []Mutant {
 		guarded("siblings-expire-apart", "exactly merged siblings keep their own deadlines", oracle.ExactlyOnce,
 			always("node/causal.Object.withSharedDeadlines", "ExpiresApart")),
 		guarded("erased-before-renewal", "a replica erases an expired value although it may have missed a renewal", oracle.ExactlyOnce,
-			after("node.Node.holdExpired", "StoredByID", "return 0")),
+			after("node.Node.expiryGrace", "StoredByID", "return 0")),
 		guarded("isolated-operation-stored", "a node without a quorum stores the operation that it refuses", oracle.Available,
 			never("node/coordinator.commitGroup.update", "reachable")),
 		guarded("no-deferred-writes", "a busy key refuses writes from the other side of a partition", oracle.Available,

@@ -15,7 +15,7 @@ func retention() []Mutant {
 		guarded("tombstones-age-by-wall-clock", "index entries get the wall clock's time", history.Collected,
 			after("node/store.Store.newDirtyRecord", "AppendEntry", "d.entry = record.AppendEntry(nil, c.to.hash, s.now(), c.to.flags, c.to.deadlines)")),
 		guarded("hints-age-by-wall-clock", "hints expire by the wall clock", history.NotLost,
-			before("node/repair.handoff.expired", "", "return p.r.opts.Now().Sub(first) > p.r.opts.HintMaxAge")),
+			before("node/repair.handoff.expired", "", "return ho.r.opts.Now().Sub(first) > ho.r.opts.HintMaxAge")),
 		guarded("restart-ends-pause", "a restart makes a node trust a time that has jumped", history.Expires,
 			before("node/store.Store.SavedTrustedMs", "", "return 0")),
 		guarded("new-disk-trusts-jump", "a node with a new disk trusts a time that has jumped", history.Expires,

@@ -72,7 +72,7 @@ func RunTrash(ctx context.Context, o TrashOptions, j *jobs.Job) {
 			continue
 		}
 		j.Work(func() {
-			c.advance(trash)
+			c.addRunningTime(trash)
 			err := errors.Join(c.expire(ctx, trash), c.makeRoom(ctx, trash), o.Metadata.FinishUndeletes(ctx))
 			if err != nil && !failing && ctx.Err() == nil {
 				o.Logger.Warn("failed to purge or undelete a keyspace; retrying", "err", err)
@@ -84,7 +84,7 @@ func RunTrash(ctx context.Context, o TrashOptions, j *jobs.Job) {
 
 func ageKey(t cluster.Trashed) string { return fmt.Sprintf("%s/%d/%d", t.Name, t.Generation, t.Drop) }
 
-func (c *trashCollector) advance(trash []cluster.Trashed) {
+func (c *trashCollector) addRunningTime(trash []cluster.Trashed) {
 	ages := make(map[string]time.Duration, len(trash))
 	for _, t := range trash {
 		key := ageKey(t)

@@ -1,0 +1,344 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dynamo/internal/slicesx"
+	"dynamo/node/cluster"
+	"dynamo/node/internal/model/concurrent"
+	"dynamo/node/peer"
+	"dynamo/node/replica"
+	"dynamo/node/ring"
+	"dynamo/node/store"
+	"dynamo/node/wire"
+)
+
+// This file fetches the votes of other nodes. votes.go says when, and replica/votecopy.go stores them.
+//
+// The order of the steps matters:
+//
+//  1. Barrier. All sources finish the rounds that they are running. Such a round may have counted a vote
+//     that this node has lost since. Afterwards, its result is on the sources.
+//  2. Promises and records.
+//  3. Receipts and, after a loss of votes, objects, which the sweep fetches. They come last because a source
+//     drops a proposal once it has been stored. In the other order, a write could move from the record to the
+//     replica between the two reads, and this node would get neither.
+
+// voteCopier copies votes from other nodes, and remembers from which. Only hasCopiedFrom is safe for
+// concurrent use; the other methods belong to the anti-entropy goroutine.
+type voteCopier struct {
+	ctx      context.Context
+	opts     voteCopierOptions
+	throttle *Throttle
+
+	// last is the latest result of copyForRecovery, or nil.
+	last *finishedCopy
+	// restored names the members from which this node has both votes and objects. It may be nil.
+	restored atomic.Pointer[restoredVotes]
+	// movedRings are the active rings for which copyForMove has finished.
+	movedRings string
+	// stamped is the state at the last successful call of stamp.
+	stamped stampedState
+}
+
+// voteCopierOptions are the fields of Options that a voteCopier uses.
+type voteCopierOptions struct {
+	Self        string
+	Votes       Votes
+	Members     interface{ Reachable(id string) bool }
+	Transport   Transport
+	CallTimeout time.Duration
+	Logger      *slog.Logger
+}
+
+func newVoteCopier(ctx context.Context, o Options, throttle *Throttle) *voteCopier {
+	return &voteCopier{ctx: ctx, throttle: throttle, opts: voteCopierOptions{
+		Self: o.Self, Votes: o.Votes, Members: o.Members, Transport: o.Transport, CallTimeout: o.CallTimeout, Logger: o.Logger,
+	}}
+}
+
+// finishedCopy describes a successful call of copyForRecovery.
+type finishedCopy struct {
+	rings string
+	// lost is the argument of that call. If it is true, the copy includes the receipts.
+	lost bool
+	// sources are the members that have taken part in the copy.
+	sources []string
+	// fetched are the sources whose objects this node has fetched since.
+	fetched []string
+}
+
+// restoredVotes lists the members from which this node has copied both votes and objects, in one group for
+// each copy. It is immutable.
+//
+// The groups are not merged, because a tree needs all its other owners in one copy. If n2 is copied before
+// the barrier on n3, a round of n3 may still change n2's records afterwards.
+type restoredVotes struct {
+	rings  string
+	groups [][]string
+}
+
+// stampedState is what a stamp depends on besides the votes.
+type stampedState struct {
+	clusterID, rings string
+	unproven         bool
+}
+
+// barrierReplies has the replies to a wire.VoteBarrier by node. Nodes that have not answered are absent.
+type barrierReplies map[string]*wire.VoteBarrierReply
+
+func containsAll(set, ids []string) bool {
+	return slicesx.All(ids, func(id string) bool { return slices.Contains(set, id) })
+}
+
+// hasCopiedFrom reports whether one copy under the rings of v has restored the votes and objects of all
+// these members.
+func (c *voteCopier) hasCopiedFrom(v *cluster.View, members []string) bool {
+	if len(members) == 0 {
+		return true
+	}
+	restored := c.restored.Load()
+	if restored == nil || restored.rings != v.Rings() {
+		return false
+	}
+	return slices.ContainsFunc(restored.groups, func(group []string) bool { return containsAll(group, members) })
+}
+
+// forgetCopies discards the results of copyForRecovery, so that the next call starts over.
+func (c *voteCopier) forgetCopies() {
+	c.last = nil
+	c.restored.Store(nil)
+}
+
+// copyForRecovery copies the votes of the wanted trees from peers, and returns those that have taken part. It
+// returns nil after a failure. lost means that the disk is new or may be a snapshot; otherwise the node has
+// only crashed.
+//
+// Every sweep calls it until the node has recovered, so it repeats a copy only if that would add a source.
+func (c *voteCopier) copyForRecovery(v *cluster.View, peers []string, lost bool, wanted func(store.TreeID) bool) []string {
+	last := c.last
+	sameRings := last != nil && last.rings == v.Rings()
+	// A copy after a loss also serves a recovery from a crash, but not the other way round.
+	if sameRings && (last.lost || !lost) && containsAll(last.sources, peers) {
+		return last.sources
+	}
+
+	c.last = nil
+	replies := c.barrier(peers)
+	var sources, trusted []string
+	for _, id := range peers {
+		reply := replies[id]
+		// A member with other rings may have other owners in mind. That does not matter if it has never voted.
+		if reply == nil || (reply.Active && reply.Rings != v.Rings()) {
+			continue
+		}
+		sources = append(sources, id)
+		// A source that has lost votes may be a snapshot, whose records have been overruled. A node that has
+		// only crashed does without them. One that has lost votes too takes them as doubtful; see copyVotes.
+		if lost || !reply.Lost {
+			trusted = append(trusted, id)
+		}
+	}
+	if sameRings && last.lost == lost && containsAll(last.sources, sources) {
+		// The peers that were missing from the last copy cannot take part this time either.
+		c.last = last
+		return last.sources
+	}
+
+	target, err := c.opts.Votes.BeginCopy(v, wanted)
+	if err == nil {
+		err = c.copyVotes(v, target, trusted, replies)
+	}
+	if err == nil && lost {
+		err = c.copyReceipts(target, sources, replies)
+	}
+	if err == nil {
+		err = target.DropUnshared(trusted)
+	}
+	if !c.finish(target, err) {
+		return nil
+	}
+	c.last = &finishedCopy{rings: v.Rings(), lost: lost, sources: sources}
+	return sources
+}
+
+// noteFetched records the members whose objects a sweep has fetched after copyForRecovery. That is the last
+// step of restoring their votes.
+func (c *voteCopier) noteFetched(fetched []string) {
+	last := c.last
+	if last == nil || !last.lost {
+		return
+	}
+	before := len(last.fetched)
+	for _, id := range fetched {
+		if slices.Contains(last.sources, id) && !slices.Contains(last.fetched, id) {
+			last.fetched = append(last.fetched, id)
+		}
+	}
+	if len(last.fetched) == before {
+		return
+	}
+	// Keep the groups of earlier copies, unless the new group includes them.
+	next := &restoredVotes{rings: last.rings, groups: [][]string{slices.Clone(last.fetched)}}
+	if old := c.restored.Load(); old != nil && old.rings == last.rings {
+		for _, group := range old.groups {
+			if !containsAll(last.fetched, group) {
+				next.groups = append(next.groups, group)
+			}
+		}
+	}
+	c.restored.Store(next)
+}
+
+// copyForMove copies the votes of moving partitions from peers, which must be all other members. It reports
+// whether that is done.
+//
+// Owners that stay copy too, because they may become a majority by themselves. If N drops from 5 to 3, the
+// nodes n3, n4 and n5 may have chosen a write, and n1 and n2 are a majority afterwards.
+func (c *voteCopier) copyForMove(v *cluster.View, peers []string) (done bool) {
+	if c.movedRings == v.Rings() {
+		return true
+	}
+	if !slicesx.All(peers, c.opts.Members.Reachable) {
+		return false
+	}
+	members := append(slices.Clone(peers), c.opts.Self)
+	replies := c.barrier(members)
+	mustRepeat := false
+	for _, id := range members {
+		switch reply := replies[id]; {
+		case reply == nil:
+			return false
+		case reply.Active && (reply.Recovering || reply.Lost):
+			return false // it must first restore its own votes
+		case reply.Rings == v.Rings():
+		case reply.Active:
+			return false // it may still vote in rounds that leave out the new owners
+		default:
+			mustRepeat = true // it has never voted, but might still do so under its other rings
+		}
+	}
+	isMoving := func(id store.TreeID) bool {
+		ks, ok := v.StoredByID(id.Keyspace)
+		return ok && v.Quorums(id.Partition, ks) != nil
+	}
+	target, err := c.opts.Votes.BeginCopy(v, isMoving)
+	if err == nil {
+		err = c.copyVotes(v, target, peers, replies)
+	}
+	if err == nil {
+		err = c.copyReceipts(target, peers, replies)
+	}
+	if !c.finish(target, err) {
+		return false
+	}
+	if !mustRepeat {
+		c.movedRings = v.Rings()
+	}
+	return true
+}
+
+// stamp makes a new vote stamp unless the last one is still accurate. It returns false if that has failed.
+func (c *voteCopier) stamp(v *cluster.View) (ok bool) {
+	state := stampedState{clusterID: v.ClusterID(), rings: v.Rings(), unproven: c.opts.Votes.Unproven()}
+	// During a move, every sweep needs a stamp: a snapshot from before it may lack the objects of a new partition.
+	if state == c.stamped && !v.Moving() {
+		return true
+	}
+	if err := c.opts.Votes.Stamp(c.ctx); err != nil {
+		c.opts.Logger.Debug("failed to stamp the votes", "err", err)
+		return false
+	}
+	c.stamped = state
+	return true
+}
+
+// barrier waits until the nodes have finished the rounds that they are running. A node whose release has no
+// votes counts as one that has never voted.
+func (c *voteCopier) barrier(nodes []string) barrierReplies {
+	ctx, cancel := context.WithTimeout(c.ctx, 2*c.opts.CallTimeout)
+	defer cancel()
+	replies := make(barrierReplies)
+	for _, res := range peer.Broadcast[*wire.VoteBarrierReply](ctx, c.opts.Transport, nodes, &wire.VoteBarrier{}) {
+		switch {
+		case res.Err == nil:
+			replies[res.Node] = res.Reply
+		case peer.Unsupported(res.Err):
+			replies[res.Node] = &wire.VoteBarrierReply{}
+		}
+	}
+	return replies
+}
+
+// copyVotes fetches the promises and records of the sources that have ever voted.
+func (c *voteCopier) copyVotes(v *cluster.View, target *replica.VoteCopy, sources []string, replies barrierReplies) error {
+	for _, id := range sources {
+		add := target.Add
+		if replies[id].Lost {
+			add = target.AddDoubtful
+		}
+		request := &wire.VotesGet{Rings: v.Rings()}
+		for more := replies[id].Active; more; {
+			page, err := callPeer[*wire.VotesReply](c.ctx, c.opts.Transport, id, request)
+			if err == nil {
+				err = add(c.ctx, page)
+			}
+			if err != nil {
+				return fmt.Errorf("node %s: %w", id, err)
+			}
+			request = &wire.VotesGet{Rings: v.Rings(), After: page.Last}
+			more = page.More
+		}
+	}
+	return nil
+}
+
+// copyReceipts fetches the receipts of the sources that have ever voted. It must run after copyVotes.
+func (c *voteCopier) copyReceipts(target *replica.VoteCopy, sources []string, replies barrierReplies) error {
+	for _, id := range sources {
+		if !replies[id].Active {
+			continue
+		}
+		err := concurrent.TryEach(target.Partitions(id), concurrentTrees, func(p ring.Partition) error {
+			return c.copyPartitionReceipts(target, id, p)
+		})
+		if err != nil {
+			return fmt.Errorf("node %s: %w", id, err)
+		}
+	}
+	return nil
+}
+
+func (c *voteCopier) copyPartitionReceipts(target *replica.VoteCopy, source string, p ring.Partition) error {
+	request := &wire.ReceiptsGet{Partition: p}
+	for {
+		page, err := callPeer[*wire.ReceiptsPage](c.ctx, c.opts.Transport, source, request)
+		if err != nil {
+			return err
+		}
+		addErr := target.AddReceipts(p, page)
+		waitErr := c.throttle.Wait(c.ctx, len(page.Entries)*replica.ReceiptBytes)
+		if err := cmp.Or(addErr, waitErr); err != nil || len(page.Next) == 0 {
+			return err
+		}
+		request = &wire.ReceiptsGet{Partition: p, After: page.Next}
+	}
+}
+
+// finish makes a copy durable, unless an earlier step has failed with err. It logs a failure, and reports
+// whether the copy has succeeded.
+func (c *voteCopier) finish(target *replica.VoteCopy, err error) (ok bool) {
+	if err == nil {
+		err = target.Finish(c.ctx)
+	}
+	if err != nil && c.ctx.Err() == nil {
+		c.opts.Logger.Debug("failed to copy votes", "err", err)
+	}
+	return err == nil
+}
