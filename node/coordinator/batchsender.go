@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
@@ -105,7 +106,7 @@ func (s *batchSender) drain(node string) {
 	defer cancel()
 	for calls := s.take(node); calls != nil; calls = s.take(node) {
 		groups := splitCalls(calls)
-		forEachLimit(len(groups), maxBatchCalls, func(i int) {
+		concurrent.ForEach(len(groups), maxBatchCalls, func(i int) {
 			if _, isRead := groups[i][0].message.(*wire.Read); isRead {
 				s.sendReads(ctx, node, groups[i])
 			} else {

@@ -428,7 +428,7 @@ func (g *commitGroup) outcomeOf(e *queueEntry, written replica.Written) (out out
 		out = g.c.exactOutcome(g.p, e.planned, written)
 	}
 	out.replayed = out.replayed || e.replayed
-	// A forwarding node of release 0.3 expects the whole object.
+	// A forwarding node of release 0.3 cannot decode an outcome with ownVersionOnly.
 	if e.Operation && g.c.settings.Format4.Available() {
 		g.narrowToOwnVersion(&out, e, written)
 	}

@@ -8,6 +8,7 @@ import (
 	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
+	"dynamo/node/internal/model/concurrent"
 )
 
 // conflictScanTimeout limits the wait for unresponsive members. A partial list is more useful than
@@ -102,7 +103,7 @@ func (sc *keyScanner) scanConflicts(ctx context.Context, p plan, req ConflictReq
 // inspectConflicts reads the keys and tries to merge their siblings.
 func (c *Coordinator) inspectConflicts(ctx context.Context, req ConflictRequest, keys []scannedKey) []ConflictEntry {
 	out := make([]ConflictEntry, len(keys))
-	forEachLimit(len(keys), maxParallelReads, func(i int) { out[i] = c.inspectConflict(ctx, req.Keyspace, keys[i].key) })
+	concurrent.ForEach(len(keys), maxParallelReads, func(i int) { out[i] = c.inspectConflict(ctx, req.Keyspace, keys[i].key) })
 	return out
 }
 

@@ -71,7 +71,8 @@ func (d *forwardDedup) end(id forwardID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.known[id] = nil
-	if d.mu.past = append(d.mu.past, id); len(d.mu.past) > dedupWindow {
+	d.mu.past = append(d.mu.past, id)
+	if len(d.mu.past) > dedupWindow {
 		delete(d.mu.known, d.mu.past[0])
 		d.mu.past = d.mu.past[1:]
 	}

@@ -89,8 +89,8 @@ func (w *write) planExact(update replica.Write) (localWrite, error) {
 	return localWrite{Write: update, planned: planned}, nil
 }
 
-// readLocalCopy returns this node's replica of the key, or its hints if it is a fallback. A record that was
-// lost to disk damage is not an error.
+// readLocalCopy returns this node's replica of the key, or its hints if it is a fallback. It is not an
+// error if all copies of the value are lost, because writing the key again is the remedy for that.
 func (w *write) readLocalCopy() (causal.Object, error) {
 	o, err := w.c.settings.Local.Read(w.p.target, w.hintFor != "")
 	if errors.Is(err, record.ErrLost) {

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/jobs"
 	"dynamo/node/problem"
 	"dynamo/node/store"
@@ -91,7 +92,7 @@ func (pr *proposer) mustKeepReleased(id store.TreeID) bool {
 // completeAll asks for a round for each key, and reports whether all have succeeded.
 func (pr *proposer) completeAll(ctx context.Context, refs []store.Ref) bool {
 	var failed atomic.Bool
-	forEachLimit(len(refs), concurrentLeftovers, func(i int) {
+	concurrent.ForEach(len(refs), concurrentLeftovers, func(i int) {
 		if err := pr.requestCompletion(ctx, refs[i]); err != nil {
 			failed.Store(true)
 			pr.c.settings.Logger.Debug("failed to complete a round", "partition", refs[i].Partition, "err", err)

@@ -12,6 +12,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/internal/model/quorum"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
@@ -207,7 +208,7 @@ func (l *listing) readObjects(ctx context.Context, keys []scannedKey, all bool) 
 		})
 	}
 	wg.Wait()
-	forEachLimit(len(needQuorum), maxParallelReads, func(j int) {
+	concurrent.ForEach(len(needQuorum), maxParallelReads, func(j int) {
 		i := needQuorum[j]
 		q, err := c.plan(p.generation, p.keyspace.Name, keys[i].key, Options{R: p.askedR, PrimariesOnly: !p.sloppy})
 		if err == nil {
