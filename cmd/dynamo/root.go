@@ -53,7 +53,7 @@ module that you upload per keyspace.
 	root.SetFlagErrorFunc(flagError)
 	root.AddCommand(
 		newServe(), newUp(), newConfig(), newKV(), newWatch(), newKeyspace(), newResolver(), newCluster(), newExplain(), newBench(), newSim(), newHealth(), newVersion(),
-		newCerts(), newCompletion(), newManual(), newCompile(), newHook(),
+		newCerts(), newToken(), newCompletion(), newManual(), newCompile(), newHook(),
 		newImport(), newExport(), newBackup(), newRestore(),
 	)
 	addAliases(root)
