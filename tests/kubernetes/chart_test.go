@@ -48,12 +48,32 @@ func TestChart(t *testing.T) {
 		t.Errorf("cluster file: %+v", file)
 	}
 
+	p.checkIssuers(file)
+
 	p.helm("uninstall", "dynamo")
 	p.helm("install", "dynamo", chart)
 	for key, value := range secret {
 		if string(p.secret("dynamo-auth")[key]) != string(value) {
 			t.Errorf("%s has not survived upgrades and a reinstallation", key)
 		}
+	}
+}
+
+// checkIssuers checks a release with the values of everything.
+func (p *controlPlane) checkIssuers(file *config.Cluster) {
+	want := []config.Issuer{
+		{Name: "app", KeyFile: "/etc/dynamo/auth/app-key", Keyspaces: []string{"notes"}},
+		{Name: "login", Issuer: "https://login.example.com", Audience: "shop", JWKSURL: "https://login.example.com/keys", Grants: []config.Grant{
+			{Keyspace: "carts", Key: "{sub}/", IsPrefix: true, Role: config.RoleWrite},
+			{Keyspace: "notes", IsPrefix: true, Role: config.RoleRead},
+		}},
+	}
+	if !reflect.DeepEqual(file.Issuers, want) || !file.PrivateMetrics {
+		p.t.Errorf("issuers: %+v with private metrics %t, want %+v with private metrics", file.Issuers, file.PrivateMetrics, want)
+	}
+	secret := p.secret("dynamo-auth")
+	if len(secret["app-key"]) < config.MinIssuerKeyBytes || len(secret["metrics-token"]) == 0 || secret["login-key"] != nil {
+		p.t.Errorf("generated Secret: %q", secret)
 	}
 }
 
@@ -80,7 +100,10 @@ func (p *controlPlane) checkRendering() {
 		{"--set podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null", "runAsNonRoot", "65532"},
 		// Applied without Helm, hooks are ordinary objects.
 		{"--no-hooks", "kind: StatefulSet", "kind: Job"},
-		{upgrade + "--set jobs.check=null", "--quorums=true", "<nil>"}, // the values of the chart 0.4
+		{upgrade + "--set jobs.check=null", "--quorums=true", "<nil>"},                   // the values of the chart 0.4
+		{"--set metrics.public=null,auth.issuers=null", "admin-token", "public_metrics"}, // the same
+		{upgrade + "--values " + everything, "app-key: placeholder", "login-key"},
+		{"--values " + everything, "key: metrics-token", "<nil>"},
 		{upgrade + "--set jobs.check.members=false", "[config, check,", "--quorums"},
 		{upgrade + "--set replicaCount=1", "--quorums=false", "--quorums=true"},
 		{upgrade + "--set probes.startupNeedsQuorum=false", "--quorums=false", "--quorums=true"},
@@ -113,6 +136,7 @@ func (p *controlPlane) checkRefusedValues() {
 		"auth.existingSecret=own":                            "has no key cluster-secret",
 		"keyspaces[0].name=a,keyspaces[0].resolver=a.js":     "a.js is not in resolvers.files",
 		"auth.tokens[0].name=admin,auth.tokens[0].role=read": "already in use",
+		"auth.issuers[0].name=app":                           "keyspaces",
 	} {
 		if out, err := p.tryHelm("install", "dynamo", chart, "--dry-run=server", "--set", values); err == nil || !strings.Contains(out, want) {
 			p.t.Errorf("--set %s: got %v, want an error with %q\n%s", values, err, want, tail(out, 5))

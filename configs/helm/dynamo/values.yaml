@@ -49,13 +49,22 @@ resolvers:
   existingConfigMap: ""
 
 auth:
-  # A Secret with the keys cluster-secret, admin-token, and NAME-token for each of the tokens below.
+  # A Secret with the keys cluster-secret, admin-token, NAME-token for each of the tokens below,
+  # NAME-key for each of the issuers without jwks, and metrics-token if metrics.public is false.
   # Without it, the chart generates one. Set it if you render the chart with "helm template" or Argo CD,
   # which would generate new values each time.
   existingSecret: ""
   # Tokens besides "admin".
   tokens: []
   #  - {name: shop, role: write, keyspaces: [carts]}
+  # Issuers of signed tokens for users, as in the cluster file. One without jwks gets a key in the Secret.
+  issuers: []
+  #  - {name: app, keyspaces: [docs]}
+  #  - name: login
+  #    issuer: https://login.example.com
+  #    audience: shop
+  #    jwks: https://login.example.com/keys
+  #    grants: [{keyspace: carts, prefix: "{sub}/", role: write}]
 
 tls:
   enabled: false
@@ -232,8 +241,10 @@ backup:
     limits:
       memory: 1Gi
 
-# These need the Prometheus Operator.
 metrics:
+  # With false, /metrics needs a token. The chart then adds the token "metrics", which the ServiceMonitor sends.
+  public: true
+  # These two need the Prometheus Operator.
   serviceMonitor:
     enabled: false
     interval: 30s

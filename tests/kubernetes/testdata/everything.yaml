@@ -13,6 +13,13 @@ resolvers:
   files: {notes.yaml: "likes: sum\n"}
 auth:
   tokens: [{name: shop, role: write, keyspaces: [carts]}]
+  issuers:
+    - {name: app, keyspaces: [notes]}
+    - name: login
+      issuer: https://login.example.com
+      audience: shop
+      jwks: https://login.example.com/keys
+      grants: [{keyspace: carts, prefix: "{sub}/", role: write}, {keyspace: notes, prefix: "", role: read}]
 tls:
   enabled: true
   certManager: {enabled: true, extraDnsNames: [db.example.com]}
@@ -24,5 +31,6 @@ tolerations: [{key: storage, operator: Exists}]
 extraEnv: [{name: EXAMPLE, value: "1"}]
 backup: {enabled: true, s3Url: "s3://backups/shop", s3Endpoint: "https://s3.example.com", credentialsSecret: s3}
 metrics:
+  public: false
   serviceMonitor: {enabled: true, labels: {release: prometheus}}
   prometheusRule: {enabled: true}

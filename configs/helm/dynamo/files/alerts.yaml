@@ -145,6 +145,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use its changed certificate files"
           runbook: docs/security.md#renew-certificates
+      - alert: DynamoIssuerKeysNotReloaded
+        expr: dynamo_issuer_reload_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load the keys of issuer {{ $labels.issuer }}, and would refuse its tokens after a restart"
+          runbook: docs/security.md#accept-the-tokens-of-an-openid-connect-provider
       - alert: DynamoNodeRejected
         expr: increase(dynamo_peer_refused_total[15m]) > 0
         for: 15m

@@ -8,6 +8,43 @@
 {{- end -}}
 {{- end -}}
 
+{{/* Not empty if /metrics needs a token. With --reuse-values, a release of the chart 0.4 has no metrics.public. */}}
+{{- define "dynamo.privateMetrics" -}}
+{{- if not (dig "public" true .Values.metrics) }}true{{ end -}}
+{{- end -}}
+
+{{/* The static tokens, as a JSON list. */}}
+{{- define "dynamo.tokens" -}}
+{{- $tokens := append .Values.auth.tokens (dict "name" "admin" "role" "admin") -}}
+{{- if include "dynamo.privateMetrics" . -}}
+  {{- $tokens = append $tokens (dict "name" "metrics" "role" "read") -}}
+{{- end -}}
+{{- toJson $tokens -}}
+{{- end -}}
+
+{{/* The keys of the Secret that the cluster file refers to, as a JSON list. */}}
+{{- define "dynamo.secretKeys" -}}
+{{- $keys := list "cluster-secret" -}}
+{{- range include "dynamo.tokens" . | fromJsonArray -}}
+  {{- $key := printf "%s-token" .name -}}
+  {{- if has $key $keys -}}
+    {{- fail (printf "auth.tokens: the name %s is already in use" .name) -}}
+  {{- end -}}
+  {{- $keys = append $keys $key -}}
+{{- end -}}
+{{- $issuers := list -}}
+{{- range .Values.auth.issuers -}}
+  {{- if has .name $issuers -}}
+    {{- fail (printf "auth.issuers: the name %s is already in use" .name) -}}
+  {{- end -}}
+  {{- $issuers = append $issuers .name -}}
+  {{- if not .jwks -}}
+    {{- $keys = append $keys (printf "%s-key" .name) -}}
+  {{- end -}}
+{{- end -}}
+{{- toJson $keys -}}
+{{- end -}}
+
 {{- define "dynamo.clusterFile" -}}
 {{- $name := include "dynamo.fullname" . -}}
 {{- $replicas := int .Values.replicaCount -}}
@@ -34,9 +71,15 @@
   {{- fail (printf "replicaCount is %d, but a keyspace has n: %d; lower n in an upgrade of its own first" $replicas (int $maxN)) -}}
 {{- end -}}
 
-{{- $tokens := list (dict "name" "admin" "role" "admin") | concat (deepCopy .Values.auth.tokens) -}}
+{{- $tokens := include "dynamo.tokens" . | fromJsonArray -}}
 {{- range $t := $tokens -}}
   {{- $_ := set $t "token_file" (printf "/etc/dynamo/auth/%s-token" $t.name) -}}
+{{- end -}}
+{{- $issuers := deepCopy (.Values.auth.issuers | default list) -}}
+{{- range $i := $issuers -}}
+  {{- if not $i.jwks -}}
+    {{- $_ := set $i "key_file" (printf "/etc/dynamo/auth/%s-key" $i.name) -}}
+  {{- end -}}
 {{- end -}}
 
 cluster: {{ .Values.cluster.name | default $name | quote }}
@@ -47,6 +90,9 @@ partitions: {{ int .Values.cluster.partitions }}
 secret_file: /etc/dynamo/auth/cluster-secret
 tokens:
   {{- toYaml $tokens | nindent 2 }}
+{{- if include "dynamo.privateMetrics" . }}
+public_metrics: false
+{{- end }}
 {{- if .Values.tls.enabled }}
 tls:
   ca: /etc/dynamo/tls/ca.crt
@@ -64,7 +110,7 @@ node_template:
 seed: _peer._tcp.{{ include "dynamo.podDomain" . }}
 {{- /* Only the founders are listed, so that scaling does not change the file and restarts no pod. */}}
 nodes: {{ include "dynamo.pods" (list . (min $replicas (max 3 $maxN))) | splitList "," | toJson }}
-{{- range $key, $value := dict "replication" $replication "keyspaces" $keyspaces "limits" .Values.cluster.limits "cors_origins" .Values.cluster.corsOrigins }}
+{{- range $key, $value := dict "replication" $replication "keyspaces" $keyspaces "limits" .Values.cluster.limits "cors_origins" .Values.cluster.corsOrigins "issuers" $issuers }}
 {{- if $value }}
 {{ $key }}:
   {{- toYaml $value | nindent 2 }}

@@ -19,10 +19,8 @@ metadata:
 data:
   cluster.yaml: |
     {{- include "dynamo.clusterFile" . | nindent 4 }}
-  cluster-secret: placeholder-for-the-cluster-secret
-  admin-token: placeholder-for-the-token-admin
-  {{- range .Values.auth.tokens }}
-  {{ .name }}-token: placeholder-for-the-token-{{ .name }}
+  {{- range include "dynamo.secretKeys" . | fromJsonArray }}
+  {{ . }}: placeholder-for-the-value-of-{{ . }}
   {{- end }}
 ---
 {{- if or .Values.resolvers.files .Values.resolvers.binaryFiles }}

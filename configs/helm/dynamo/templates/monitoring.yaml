@@ -18,6 +18,10 @@ spec:
       path: /metrics
       interval: {{ .interval }}
       scheme: {{ include "dynamo.scheme" $ }}
+      {{- if include "dynamo.privateMetrics" $ }}
+      authorization:
+        credentials: {name: {{ include "dynamo.authSecret" $ | quote }}, key: metrics-token}
+      {{- end }}
       {{- if eq (include "dynamo.scheme" $) "https" }}
       tlsConfig:
         serverName: {{ include "dynamo.serviceHost" $ }}

@@ -1,11 +1,4 @@
-{{- $keys := list "cluster-secret" "admin-token" }}
-{{- range .Values.auth.tokens }}
-{{- $key := printf "%s-token" .name }}
-{{- if has $key $keys }}
-{{- fail (printf "auth.tokens: the name %s is already in use" .name) }}
-{{- end }}
-{{- $keys = append $keys $key }}
-{{- end }}
+{{- $keys := include "dynamo.secretKeys" . | fromJsonArray }}
 {{- $existing := (lookup "v1" "Secret" .Release.Namespace (include "dynamo.authSecret" .)).data | default dict }}
 {{- if .Values.auth.existingSecret }}
 {{- range $keys }}
