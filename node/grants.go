@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 
+	"dynamo/node/config"
 	"dynamo/node/internal/requests/grants"
 )
 
@@ -21,5 +22,13 @@ func (n *Node) openGrants() error {
 		n.grants.Close()
 		return nil
 	})
-	return n.grants.SetIssuers(n.opts.Cluster.Issuers)
+	return n.setIssuers(n.opts.Cluster.Issuers)
+}
+
+func (n *Node) setIssuers(issuers []config.Issuer) error {
+	// A node on loopback needs no secret, but users may still reach it through a proxy.
+	if len(issuers) > 0 && !n.opts.Cluster.HasSecret() {
+		n.log.Warn("the cluster has issuers but no secret: users can forge causal contexts, and so drop the writes of others to shared keys")
+	}
+	return n.grants.SetIssuers(issuers)
 }

@@ -13,7 +13,7 @@ func (n *Node) openReloader() error {
 		Self:       n.self,
 		SetSecrets: n.setSecrets,
 		SetTokens:  n.setTokens,
-		SetIssuers: n.grants.SetIssuers,
+		SetIssuers: n.setIssuers,
 		Metadata:   n.state,
 		Resolvers:  n.resolvers,
 		Logger:     n.log,

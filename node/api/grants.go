@@ -174,12 +174,13 @@ func (c *request) checkExpiry() error {
 	return c.caller.signed.CheckExpiry(c.server.opts.Now())
 }
 
-// untilExpiry returns a context that ends when the caller's token expires.
+// untilExpiry returns a context that ends when the caller's token expires, with a 401 as its cause.
 func (c *request) untilExpiry(ctx context.Context) (context.Context, context.CancelFunc) {
-	if c.caller.signed == nil {
+	t := c.caller.signed
+	if t == nil {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, c.caller.signed.Expires.Sub(c.server.opts.Now()))
+	return context.WithTimeoutCause(ctx, t.Expires.Sub(c.server.opts.Now()), t.CheckExpiry(t.Expires))
 }
 
 // describe is like Server.describe, but leaves out what the holder of a signed token must not learn.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"dynamo/node/api/door"
@@ -40,10 +41,12 @@ func (c *request) readOrWait(r coordinator.ReadRequest) (coordinator.Response, e
 
 	p := longPoll{c: c, request: r, etags: c.list(headerIfNoneMatch), authorize: c.reauthorizer()}
 	switch err := c.server.opts.Feed.Await(ctx, r.Keyspace, r.Key, p.check); {
-	case err != nil:
-		return coordinator.Response{}, err
 	case p.done:
 		return p.response, p.err
+	case errors.Is(authorized.Err(), context.DeadlineExceeded):
+		return coordinator.Response{}, context.Cause(authorized)
+	case err != nil:
+		return coordinator.Response{}, err
 	case c.server.draining.Err() != nil:
 		return coordinator.Response{}, context.Canceled
 	}
