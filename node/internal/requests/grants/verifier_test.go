@@ -444,3 +444,30 @@ func FuzzParseKeySet(f *testing.F) {
 		}
 	})
 }
+
+// BenchmarkVerify measures the first request of a token on a node, and the later ones.
+func BenchmarkVerify(b *testing.B) {
+	rsaKey, ecKey, edKey := testissuer.RSA("r", 2048), testissuer.ECDSA("c"), testissuer.Ed25519("d")
+	p := &provider{}
+	p.publish(rsaKey, ecKey, edKey)
+	v := newVerifier(b, p, appIssuer(secret), loginIssuer())
+	for _, test := range []struct{ name, text string }{
+		{"HS256", testissuer.Shared(secret).Sign(appClaims())},
+		{"RS256", rsaKey.Sign(loginClaims())},
+		{"ES256", ecKey.Sign(loginClaims())},
+		{"EdDSA", edKey.Sign(loginClaims())},
+	} {
+		b.Run(test.name+"/first", func(b *testing.B) {
+			for b.Loop() {
+				_, err := v.verify(test.text)
+				assert.OK(b, err)
+			}
+		})
+		b.Run(test.name+"/cached", func(b *testing.B) {
+			for b.Loop() {
+				_, err := verify(v, test.text)
+				assert.OK(b, err)
+			}
+		})
+	}
+}
