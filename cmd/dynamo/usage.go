@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"dynamo/internal/slicesx"
 )
 
 // This file helps users who guess a command from another tool, or get its arguments wrong.
@@ -90,12 +92,12 @@ func suggestCommands(parent *cobra.Command, word string) []*cobra.Command {
 	// The commands for keys are the most used.
 	isKV := func(c *cobra.Command) int { return map[string]int{"kv": 1}[c.Parent().Name()] }
 	slices.SortStableFunc(all, func(a, b *cobra.Command) int { return cmp.Compare(isKV(b), isKV(a)) })
-	children := slices.DeleteFunc(slices.Clone(all), func(c *cobra.Command) bool { return c.Parent() != parent })
+	children := slicesx.Filter(all, func(c *cobra.Command) bool { return c.Parent() == parent })
 	for _, step := range []struct {
 		among   []*cobra.Command
 		matches func(*cobra.Command) bool
 	}{{children, hasName}, {children, hasSynonym}, {all, hasName}, {all, hasSynonym}, {children, isMisspelled}} {
-		found := slices.DeleteFunc(slices.Clone(step.among), func(c *cobra.Command) bool { return !step.matches(c) })
+		found := slicesx.Filter(step.among, step.matches)
 		if len(found) > 0 {
 			return found
 		}
