@@ -45,6 +45,7 @@ func (m *Module) Merge(ctx context.Context, req Request, maxOutputBytes int) (Re
 
 // acquire waits for an execution slot and keeps the module open until release is called.
 func (m *Module) acquire(ctx context.Context) error {
+	m.calls.Add(1)
 	if err := m.runtime.wait(ctx); err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/tetratelabs/wazero"
-	"github.com/tetratelabs/wazero/api"
 	"golang.org/x/sys/cpu"
 )
 
@@ -65,6 +64,8 @@ type Runtime struct {
 		closed bool
 		// modules holds the open modules. It is empty once closed is set.
 		modules map[*Module]struct{}
+		// programs holds the programs that have users, by the SHA-256 of their module.
+		programs map[[32]byte]*program
 	}
 }
 
@@ -110,6 +111,7 @@ func New(o Options) (*Runtime, error) {
 		compiling: make(chan struct{}, 1),
 	}
 	r.mu.modules = map[*Module]struct{}{}
+	r.mu.programs = map[[32]byte]*program{}
 	return r, nil
 }
 
@@ -138,6 +140,8 @@ func (r *Runtime) Check(module []byte) (Info, error) {
 
 // Load checks and compiles a module. If there is a configuration, Load also starts the module to
 // validate it. Errors have a Code. The caller must close the Module.
+//
+// Open modules with the same bytes share their machine code, whatever their configurations.
 //
 // ctx cancels the wait for the compiler and the trial. Compilation in this process cannot be
 // canceled, but the limits of Check bound its duration.
@@ -169,23 +173,10 @@ func (m *Module) load(ctx context.Context, module []byte) (err error) {
 		}
 		return err
 	}
-	if m.prepared, err = inspect(module, r.limits); err != nil {
+	if m.program, err = r.acquireProgram(ctx, module, m.config); err != nil {
 		return err
 	}
-	if err := m.acceptsConfig(m.config, r.limits); err != nil {
-		return err
-	}
-	select {
-	case r.compiling <- struct{}{}:
-	case <-ctx.Done():
-		return &Error{Code: CodeCanceled, Message: "waiting to compile", Err: context.Cause(ctx)}
-	}
-	err = m.compileOnTrial(ctx, module)
-	<-r.compiling
-	m.code = nil
-	if err != nil {
-		return err
-	}
+	m.prepared = m.program.prepared
 	return m.describe(ctx, module)
 }
 
@@ -207,42 +198,6 @@ func (m *Module) start(ctx context.Context) (err error) {
 // Idle returns the number of idle instances and their memory in bytes.
 func (r *Runtime) Idle() (instances int, bytes uint64) { return r.pool.stats() }
 
-// compile compiles the code or loads it from the cache. Cache errors are only logged.
-func (m *Module) compile(ctx context.Context, cache codeCache) error {
-	code := m.code
-	if cache.dir == "" {
-		return m.compileIn(ctx, code, "")
-	}
-	entry := entryName(code, m.runtime.limits.pages())
-	cacheErr := m.compileCached(ctx, code, cache, entry)
-	if m.compiled == nil {
-		// The cache may have caused the failure, so retry without it.
-		if err := m.compileIn(ctx, code, ""); err != nil {
-			return err
-		}
-	}
-	if cacheErr != nil {
-		m.runtime.log.Warn("failed to cache machine code", slog.String("dir", cache.dir), slog.Any("err", cacheErr))
-	}
-	return nil
-}
-
-// compileCached compiles with the cache. It sets m.compiled if compilation succeeded, even when it
-// returns a cache error.
-func (m *Module) compileCached(ctx context.Context, code []byte, cache codeCache, entry string) error {
-	s, err := cache.open(entry)
-	if err != nil {
-		return err
-	}
-	if err = m.compileIn(ctx, code, s.dir); err == nil {
-		err = cache.save(entry, s)
-	} else {
-		err = errors.Join(m.abandon(ctx, err), cache.drop(entry, s))
-		m.engine, m.compiled, m.cache = nil, nil, nil
-	}
-	return errors.Join(err, s.remove())
-}
-
 // engineConfig chooses between wazero's compiler and its interpreter. All nodes of a cluster must
 // make the same choice, because the two may differ in the bits of a NaN. The interpreter is used
 // only in the simulator, which runs all nodes of a cluster as WebAssembly.
@@ -260,40 +215,4 @@ func engineConfig() (wazero.RuntimeConfig, error) {
 		return wazero.NewRuntimeConfigInterpreter(), nil
 	}
 	return nil, errors.New("resolver: modules are compiled for amd64 and arm64 only, and " + runtime.GOARCH + " is not supported")
-}
-
-// compileIn compiles the module in its own engine, so that data that an engine never frees, such as
-// function types, is released with the module. dir is the engine's cache directory, or "".
-func (m *Module) compileIn(ctx context.Context, code []byte, dir string) (err error) {
-	// The engine's decoder and compiler have panicked on some inputs. They must run on this
-	// goroutine so that the panic can be recovered.
-	defer func() {
-		if p := recover(); p != nil {
-			err = failf(CodeCompile, "the compiler panicked: %v", p)
-		}
-	}()
-	config, err := engineConfig()
-	if err != nil {
-		return err
-	}
-	config = config.WithCoreFeatures(api.CoreFeaturesV2).
-		WithMemoryLimitPages(m.runtime.limits.pages()).
-		WithCloseOnContextDone(false). // yield checks the context more cheaply
-		WithDebugInfoEnabled(false)
-	if dir != "" {
-		if m.cache, err = wazero.NewCompilationCacheWithDir(dir); err != nil {
-			return &Error{Code: CodeInternal, Message: "compilation cache", Err: err}
-		}
-		config = config.WithCompilationCache(m.cache)
-	}
-	m.engine = wazero.NewRuntimeWithConfig(ctx, config)
-	if err := installHost(ctx, m.engine, m.info.Imports); err != nil {
-		return &Error{Code: CodeInternal, Message: "host functions", Err: err}
-	}
-	m.compiled, err = m.engine.CompileModule(ctx, code)
-	if err != nil {
-		m.compiled = nil
-		return &Error{Code: CodeCompile, Err: errors.New(guestText([]byte(err.Error())))}
-	}
-	return nil
 }

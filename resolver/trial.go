@@ -133,14 +133,14 @@ func (r *Runtime) storeVerdict(key [32]byte, verdict string) {
 
 // compileOnTrial compiles a module. The first compilation runs in a child process, which passes the
 // machine code back through the cache.
-func (m *Module) compileOnTrial(ctx context.Context, module []byte) error {
-	r := m.runtime
-	entry := entryName(m.code, r.limits.pages())
+func (p *program) compileOnTrial(ctx context.Context, module []byte) error {
+	r := p.runtime
+	entry := entryName(p.code, r.limits.pages())
 	if r.trial == nil || r.cache.has(entry) {
-		return m.compile(ctx, r.cache)
+		return p.compile(ctx, r.cache)
 	}
 	passed := sha256.Sum256([]byte(entry))
-	reason, err := r.verdict(r.failedKey(m.info.SHA256))
+	reason, err := r.verdict(r.failedKey(p.info.SHA256))
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (m *Module) compileOnTrial(ctx context.Context, module []byte) error {
 	case err != nil:
 		return err
 	case before == verdictPassed:
-		return m.compile(ctx, r.cache)
+		return p.compile(ctx, r.cache)
 	}
 	cache := r.cache
 	if cache.dir == "" {
@@ -166,12 +166,12 @@ func (m *Module) compileOnTrial(ctx context.Context, module []byte) error {
 	}
 	if err := r.trial.run(ctx, module, r.limits, cache.dir); err != nil {
 		if CodeOf(err) == CodeCompile {
-			r.storeVerdict(r.failedKey(m.info.SHA256), reasonOf(err))
+			r.storeVerdict(r.failedKey(p.info.SHA256), reasonOf(err))
 		}
 		return err
 	}
 	r.storeVerdict(passed, verdictPassed)
-	return m.compile(ctx, cache)
+	return p.compile(ctx, cache)
 }
 
 // The trial protocol. The parent sends a big-endian u32 length, a JSON header of that length, and

@@ -6,14 +6,15 @@ import (
 	"dynamo/resolver"
 )
 
-// features returns the features of the policy's module, or none while it is being compiled. They follow
+// features returns the features of the policy's module, or none before its first compilation. They follow
 // from the module alone, however it was uploaded.
 func (s *Merger) features(p Policy) resolver.Features {
 	f := undeclaredFeatures(p.Module)
 	if m := s.modules.compiled(p.Module); m != nil {
-		f |= m.Description().Features
+		return f | m.Description().Features
 	}
-	return f
+	declared, _ := s.modules.unloadedFeatures(p.Module)
+	return f | declared
 }
 
 // undeclaredFeatures returns the features of built-in modules that were released before a module could

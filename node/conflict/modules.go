@@ -25,11 +25,13 @@ type modules struct {
 	ctx  context.Context
 	stop context.CancelFunc
 	wg   sync.WaitGroup
-	// mu guards byID. Invariant: an entry's fields are written before done is closed and never after.
+	// Invariant: an entry's module, err and retry are written before done is closed and never after.
 	mu struct {
 		sync.Mutex
-		byID   map[[32]byte]*loaded
-		closed bool
+		byID map[[32]byte]*loaded
+		// unloaded has the features of the modules that UnloadUnused has ever unloaded.
+		unloaded map[[32]byte]resolver.Features
+		closed   bool
 	}
 }
 
@@ -38,12 +40,24 @@ type loaded struct {
 	module *resolver.Module
 	err    error
 	retry  time.Time
+	usage  usage // guarded by modules.mu
+}
+
+// compiled returns the module, or nil if it is still being compiled or has failed.
+func (l *loaded) compiled() *resolver.Module {
+	select {
+	case <-l.done:
+		return l.module
+	default:
+		return nil
+	}
 }
 
 func newModules(o Options) *modules {
 	m := &modules{opts: o}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.mu.byID = make(map[[32]byte]*loaded)
+	m.mu.unloaded = make(map[[32]byte]resolver.Features)
 	return m
 }
 
@@ -64,12 +78,13 @@ func (m *modules) get(ctx context.Context, sha [32]byte) (*resolver.Module, erro
 }
 
 // getWithTimeout is like get, but with the timeout Options.Patience. A read returns siblings instead of
-// waiting for a long compilation.
+// waiting for a long compilation. The timeout does not apply to a module that this node has unloaded,
+// because the request would have succeeded otherwise.
 func (m *modules) getWithTimeout(ctx context.Context, sha [32]byte) (*resolver.Module, error) {
 	if module := m.compiled(sha); module != nil {
 		return module, nil
 	}
-	if m.opts.Patience > 0 {
+	if _, wasUnloaded := m.unloadedFeatures(sha); m.opts.Patience > 0 && !wasUnloaded {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, m.opts.Patience)
 		defer cancel()
@@ -84,9 +99,10 @@ func (m *modules) start(sha [32]byte) (*loaded, error) {
 		return nil, errClosed
 	}
 	if l, ok := m.mu.byID[sha]; ok && !m.retryDue(l) {
+		l.usage.requested = true
 		return l, nil
 	}
-	l := &loaded{done: make(chan struct{})}
+	l := &loaded{done: make(chan struct{}), usage: usage{requested: true}}
 	m.mu.byID[sha] = l
 	m.wg.Go(func() {
 		defer close(l.done)
@@ -168,17 +184,13 @@ func Parts(ctx context.Context, fetch func(context.Context, [32]byte) ([]byte, e
 // compiled returns the module if it is compiled, and otherwise nil.
 func (m *modules) compiled(sha [32]byte) *resolver.Module {
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	l, ok := m.mu.byID[sha]
-	m.mu.Unlock()
 	if !ok {
 		return nil
 	}
-	select {
-	case <-l.done:
-		return l.module
-	default:
-		return nil
-	}
+	l.usage.requested = true
+	return l.compiled()
 }
 
 func (m *modules) close(ctx context.Context) error {
@@ -204,6 +216,7 @@ func (s *Merger) Forget(ctx context.Context, sha [32]byte) error { return s.modu
 
 func (m *modules) forget(ctx context.Context, sha [32]byte) error {
 	m.mu.Lock()
+	delete(m.mu.unloaded, sha)
 	l, ok := m.mu.byID[sha]
 	if ok {
 		select {

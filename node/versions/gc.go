@@ -162,15 +162,9 @@ func (s *moduleGC) partsOf(id [32]byte) ([][32]byte, error) {
 	return parts, nil
 }
 
-// referencedVersions returns each keyspace's active version, shadow and recent history, and all
-// versions of keyspaces in the trash.
-func referencedVersions(v *cluster.View) map[[32]byte]bool {
+// runningVersions returns each keyspace's active version and shadow.
+func runningVersions(v *cluster.View) map[[32]byte]bool {
 	out := make(map[[32]byte]bool)
-	for _, t := range v.Trash() {
-		for _, id := range t.Modules {
-			out[id] = true
-		}
-	}
 	for _, ks := range v.Keyspaces() {
 		if b, ok := v.Active(ks.Name); ok {
 			out[b.SHA256] = true
@@ -178,6 +172,20 @@ func referencedVersions(v *cluster.View) map[[32]byte]bool {
 		if candidate, ok := v.Shadow(ks.Name); ok {
 			out[candidate] = true
 		}
+	}
+	return out
+}
+
+// referencedVersions returns each keyspace's active version, shadow and recent history, and all
+// versions of keyspaces in the trash.
+func referencedVersions(v *cluster.View) map[[32]byte]bool {
+	out := runningVersions(v)
+	for _, t := range v.Trash() {
+		for _, id := range t.Modules {
+			out[id] = true
+		}
+	}
+	for _, ks := range v.Keyspaces() {
 		latest := make(map[[32]byte]bool)
 		for _, b := range slices.Backward(v.Bindings(ks.Name)) {
 			latest[b.SHA256] = true

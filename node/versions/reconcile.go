@@ -179,6 +179,12 @@ func (r *Resolvers) PreloadActive() {
 	}
 }
 
+// UnloadUnused frees the memory of the versions that are neither active nor a shadow, and that no request
+// has used recently.
+func (r *Resolvers) UnloadUnused(ctx context.Context) error {
+	return r.settings.Merger.UnloadUnused(ctx, runningVersions(r.settings.Catalog.View()))
+}
+
 // FollowShadows starts and stops shadow resolvers to match the cluster metadata. following maps
 // keyspaces to the shadows seen by the previous call, and is updated in place. Only changes since
 // that call are applied, because a peer may have started or stopped a shadow on this node before

@@ -27,6 +27,7 @@ type Resolvers interface {
 	FollowShadows(following map[string][32]byte, prune bool)
 	LoadActive(ctx context.Context, booting bool)
 	PreloadActive()
+	UnloadUnused(ctx context.Context) error
 	Sweep(ctx context.Context, onRemove func(id [32]byte) error) error
 }
 
@@ -88,6 +89,9 @@ func (r *Reconciler) Run(ctx context.Context, j *jobs.Job) {
 			r.DropPurged()
 			r.Resolvers.PreloadActive()
 			r.Resolvers.FollowShadows(shadows, true)
+			if err := r.Resolvers.UnloadUnused(ctx); err != nil {
+				r.Logger.Error("failed to unload unused resolver modules", "err", err)
+			}
 		case <-moduleGC.C:
 			if err := r.Resolvers.Sweep(ctx, r.OnModuleRemoved); err != nil {
 				r.Logger.Error("failed to remove unused resolver modules", "err", err)

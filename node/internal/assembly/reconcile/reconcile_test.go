@@ -35,6 +35,7 @@ func (n *fakeNode) record(f func()) error {
 func (n *fakeNode) DropKeyspaces(ids []uint64) error        { return n.record(func() { n.dropped = ids }) }
 func (n *fakeNode) FollowShadows(map[string][32]byte, bool) {}
 func (n *fakeNode) LoadActive(context.Context, bool)        { _ = n.record(func() { n.loads++ }) }
+func (n *fakeNode) UnloadUnused(context.Context) error      { return nil }
 func (n *fakeNode) PreloadActive()                          { _ = n.record(func() { n.preloads++ }) }
 
 func (n *fakeNode) Sweep(context.Context, func([32]byte) error) error {
