@@ -22,7 +22,7 @@ type observedTransport struct {
 	// Caller and Sender are the underlying transport.
 	Caller peer.Transport
 	Sender peer.Sender
-	// OnRoundTrip receives the duration of each Call that another node answered.
+	// OnRoundTrip receives the duration of each Call or Send that another node answered.
 	OnRoundTrip func(node string, took time.Duration)
 	// OnError receives the error of each failed Call or Send.
 	OnError func(node string, err error)
@@ -35,14 +35,14 @@ type observedTransport struct {
 func (t *observedTransport) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
 	began := t.Now()
 	reply, err := t.Caller.Call(ctx, node, m)
-	if node != t.Self && peer.Answered(err) {
-		t.OnRoundTrip(node, t.Now().Sub(began))
-	}
-	return reply, t.observe(node, err)
+	return reply, t.observe(node, began, err)
 }
 
 // observe inspects the result of a call and returns the error for the caller.
-func (t *observedTransport) observe(node string, err error) error {
+func (t *observedTransport) observe(node string, began time.Time, err error) error {
+	if node != t.Self && peer.Answered(err) {
+		t.OnRoundTrip(node, t.Now().Sub(began))
+	}
 	if err == nil {
 		return nil
 	}
@@ -59,16 +59,17 @@ func (t *observedTransport) observe(node string, err error) error {
 
 // Send implements peer.Sender.
 func (t *observedTransport) Send(node string, m wire.Message, timeout time.Duration, h peer.ReplyHandler) peer.PendingCall {
-	return t.Sender.Send(node, m, timeout, &observedCall{t, h})
+	return t.Sender.Send(node, m, timeout, &observedCall{t, h, t.Now()})
 }
 
 // observedCall inspects the result of a Send before it reaches the handler.
 type observedCall struct {
 	transport *observedTransport
 	handler   peer.ReplyHandler
+	began     time.Time
 }
 
 // OnReply implements peer.ReplyHandler.
 func (c *observedCall) OnReply(node string, m wire.Message, err error) {
-	c.handler.OnReply(node, m, c.transport.observe(node, err))
+	c.handler.OnReply(node, m, c.transport.observe(node, c.began, err))
 }

@@ -19,10 +19,10 @@ const (
 	// minSilence is how long a member must have sent no response before an overdue request counts
 	// as a strike. Under load some responses are late while others still arrive.
 	minSilence = 250 * time.Millisecond
-	// probeBaseTimeout bounds a probe, excluding the round-trip time. While the RTT is unknown, it
-	// doubles after each timeout, up to maxDoublings times.
+	// probeBaseTimeout is the time after which a probe has failed, excluding the round-trip time.
 	probeBaseTimeout = 500 * time.Millisecond
-	maxDoublings     = 3
+	// lateProbeWait is how long the node still waits for the answer to a failed probe, to measure it.
+	lateProbeWait = 4 * time.Second
 	// Bounds of the backoff between probes.
 	minProbeBackoff = 50 * time.Millisecond
 	maxProbeBackoff = 400 * time.Millisecond
@@ -60,43 +60,11 @@ type memberHealth struct {
 	// lastRoundTrip is when the member last answered a message of any kind. Unlike lastResponse, it
 	// does not show that the member serves requests.
 	lastRoundTrip time.Time
-	// probing is set while a probe is in flight.
+	// probing is set from the start of a probe until its answer or its timeout.
 	probing   bool
 	nextProbe time.Time
 	backoff   time.Duration
-	// probeTimeouts counts timeouts since the last successful probe.
-	probeTimeouts int
-	rtt           minRTT
-}
-
-// minRTT tracks a member's shortest recent response time. The minimum is insensitive to load and
-// disk latency, so it measures network distance.
-type minRTT struct {
-	// The minimum of each window, or 0 if it has no samples.
-	current, previous time.Duration
-	windowStart       time.Time
-}
-
-// rttWindow is the length of a measurement window. An increase in RTT shows after two windows.
-const rttWindow = time.Minute
-
-func (w *minRTT) add(now time.Time, took time.Duration) {
-	if took <= 0 {
-		return // the clock was stepped
-	}
-	if now.Sub(w.windowStart) >= rttWindow {
-		w.previous, w.current, w.windowStart = w.current, 0, now
-	}
-	w.current = minNonzero(w.current, took)
-}
-
-func (w minRTT) shortest() time.Duration { return minNonzero(w.current, w.previous) }
-
-func minNonzero(a, b time.Duration) time.Duration {
-	if a == 0 || b == 0 {
-		return max(a, b)
-	}
-	return min(a, b)
+	rtt       minRTT
 }
 
 func newFailureDetector(now func() time.Time, probes bool) *failureDetector {
@@ -132,8 +100,11 @@ func (h *failureDetector) update(id string, f func(*memberHealth)) {
 }
 
 // needsProbe reports whether the member should be probed. A single overdue request is enough,
-// because only a probe can tell one slow request from an unresponsive member.
-func (v memberHealth) needsProbe() bool { return v.down || v.suspect || v.strikes > 0 }
+// because only a probe can tell one slow request from an unresponsive member. After a slow probe,
+// further ones follow until it is clear whether the round trip has risen.
+func (v memberHealth) needsProbe() bool {
+	return v.down || v.suspect || v.strikes > 0 || v.rtt.slow.probes > 0
+}
 
 // markSuspect makes the member suspect and schedules an immediate probe.
 func (v *memberHealth) markSuspect(now time.Time) {
@@ -150,6 +121,15 @@ func (h *failureDetector) recordRTT(id string, d time.Duration) {
 	v.rtt.add(now, d)
 	v.lastRoundTrip = now
 	h.mu.members[id] = v
+}
+
+// recordProbeRTT records the response time of a probe, whether or not it was in time.
+func (h *failureDetector) recordProbeRTT(id string, d time.Duration) {
+	now := h.now()
+	h.update(id, func(v *memberHealth) {
+		v.rtt.addProbe(now, d)
+		v.lastRoundTrip = now
+	})
 }
 
 // lastAnswer returns when the member last answered this process, or the zero time.
@@ -170,13 +150,7 @@ func (h *failureDetector) rtt(id string) time.Duration {
 }
 
 func (h *failureDetector) probeTimeout(id string) time.Duration {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	v := h.mu.members[id]
-	if rtt := v.rtt.shortest(); rtt > 0 || !v.lastResponse.IsZero() {
-		return probeBaseTimeout + 2*rtt
-	}
-	return backoff.Policy{Min: probeBaseTimeout, Max: probeBaseTimeout << maxDoublings}.Delay(v.probeTimeouts)
+	return probeBaseTimeout + 2*h.rtt(id)
 }
 
 // recordResponse records any response, including an error response.
@@ -267,17 +241,14 @@ func (h *failureDetector) recordProbe(id string, err error) {
 		v.probing = false
 		v.backoff = backoff.Policy{Min: minProbeBackoff, Max: maxProbeBackoff}.Next(v.backoff)
 		v.nextProbe = now.Add(v.backoff)
-		if errors.Is(err, context.DeadlineExceeded) {
-			v.probeTimeouts++
-		}
 		if err == nil {
-			v.suspect, v.strikes, v.probeTimeouts, v.lastResponse = false, 0, 0, now
+			v.suspect, v.strikes, v.lastResponse = false, 0, now
 		}
 	})
 }
 
 // probeLoop probes members that are down or suspect. Each member has its own backoff and at most
-// one probe in flight.
+// one probe that has not timed out.
 func (s *State) probeLoop() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -302,17 +273,24 @@ func (s *State) probeLoop() {
 	}
 }
 
+// probe sends one probe. If it times out, the member stays suspect and the next probe is scheduled, but
+// the call goes on. Otherwise no answer could ever show that the round trip has outgrown the timeout.
 func (s *State) probe(id string) {
 	if _, ok := s.View().Member(id); !ok {
 		s.health.forget(id) // gossip or a late response has reported a node that is not a member
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, s.health.probeTimeout(id))
+	timeout := s.health.probeTimeout(id)
+	ctx, cancel := context.WithTimeout(s.ctx, timeout+lateProbeWait)
 	defer cancel()
+	timer := time.AfterFunc(timeout, func() { s.health.recordProbe(id, context.DeadlineExceeded) })
 	began := s.health.now()
 	err := s.opts.Probe(ctx, id)
+	inTime := timer.Stop()
 	if err == nil {
-		s.health.recordRTT(id, s.health.now().Sub(began))
+		s.health.recordProbeRTT(id, s.health.now().Sub(began))
 	}
-	s.health.recordProbe(id, err)
+	if inTime {
+		s.health.recordProbe(id, err)
+	}
 }

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"testing"
 	"time"
 )
@@ -49,21 +48,39 @@ func TestMinRTT(t *testing.T) {
 }
 
 // The probe timeout grows while the RTT is unknown.
-func TestProbeTimeout(t *testing.T) {
-	now := time.Unix(1000, 0)
-	h := newFailureDetector(func() time.Time { return now }, true)
-	for _, want := range []time.Duration{500, 1000, 2000, 4000, 4000} {
-		if got := h.probeTimeout("n2"); got != want*time.Millisecond {
-			t.Errorf("%v, want %d ms", got, want)
+func TestSlowProbesRaiseRTT(t *testing.T) {
+	const ms = time.Millisecond
+	type answer struct {
+		at, took time.Duration
+		probe    bool
+	}
+	probe := func(atMs, tookMs time.Duration) answer { return answer{atMs * ms, tookMs * ms, true} }
+	request := func(atMs, tookMs time.Duration) answer { return answer{atMs * ms, tookMs * ms, false} }
+	for _, c := range []struct {
+		name    string
+		answers []answer
+		want    time.Duration
+	}{
+		{"three slow probes", []answer{probe(1000, 720), probe(2000, 700), probe(3000, 710)}, 700 * ms},
+		{"two slow probes", []answer{probe(1000, 700), probe(5000, 700)}, ms},
+		{"slow requests", []answer{request(1000, 700), request(3000, 700), request(5000, 700)}, ms},
+		{"end of a pause", []answer{probe(4000, 3000), probe(4001, 2000), probe(4002, 1000)}, ms},
+		{"fast answer in between", []answer{probe(1000, 700), request(1500, 2), probe(2000, 700), probe(3000, 700)}, ms},
+		{"less slow answer in between", []answer{probe(1000, 700), request(1500, 300), probe(2000, 700), probe(3000, 700)}, 300 * ms},
+		{"fast again", []answer{probe(1000, 700), probe(2000, 700), probe(3000, 700), request(3100, 5)}, 5 * ms},
+	} {
+		var w minRTT
+		start := time.Unix(1e9, 0)
+		w.add(start, ms)
+		for _, a := range c.answers {
+			if a.probe {
+				w.addProbe(start.Add(a.at), a.took)
+			} else {
+				w.add(start.Add(a.at), a.took)
+			}
 		}
-		h.recordProbe("n2", context.DeadlineExceeded)
-	}
-	h.recordProbe("n2", nil)
-	if got := h.probeTimeout("n2"); got != probeBaseTimeout {
-		t.Errorf("%v after an answer, want %v", got, probeBaseTimeout)
-	}
-	h.recordRTT("n2", 600*time.Millisecond)
-	if h.probeTimeout("n2") != 1700*time.Millisecond {
-		t.Errorf("with an RTT of 600ms: got %v, want 1.7s", h.probeTimeout("n2"))
+		if got := w.shortest(); got != c.want {
+			t.Errorf("%s: the expected round trip is %v, want %v", c.name, got, c.want)
+		}
 	}
 }

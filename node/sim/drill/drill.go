@@ -93,6 +93,7 @@ func All() []Drill {
 		canStopDrills(),
 		conditionDrills(),
 		snapshotDrills(),
+		limitDrills(),
 	)
 }
 

@@ -20,6 +20,8 @@ const (
 	// Expires: a value is shown until its deadline and dropped after it, and no other value is
 	// affected.
 	Expires = "values expire at their deadlines"
+	// Adapts: a member that answers every request counts as reachable within seconds, however far away it is.
+	Adapts = "members that answer late count as reachable"
 	// DropsAll: a dropped keyspace leaves no data behind.
 	DropsAll = "dropped keyspaces leave no data"
 )

@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), expiry(), retention(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections())
+	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), expiry(), retention(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), limits())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -51,6 +51,8 @@ func Drills() map[string]string {
 		"wipe-ignores-receipts":       "wipe-with-only-receipt",
 		"wipe-ignores-modules":        "wipe-with-only-module",
 		"wipe-check-is-shared":        "wipe-checks-overlap",
+
+		"late-probes-ignored": "round-trip-rises",
 
 		"no-completion":           "accepted-write-is-completed",
 		"highest-record-only":     "released-record-outranks",

@@ -1,0 +1,75 @@
+package cluster
+
+import "time"
+
+const (
+	// rttWindow is the length of a measurement window.
+	rttWindow = time.Minute
+	// An answer is slow if it takes slowMargin longer than the expected round trip.
+	slowMargin = 50 * time.Millisecond
+	// The round trip has risen once slowProbes probes, over at least slowPeriod, and all answers between
+	// them were slow. The period excludes a member that resumes after a pause and answers all at once.
+	slowProbes = 3
+	slowPeriod = 2 * time.Second
+)
+
+// minRTT tracks a member's expected round trip: its shortest recent response time. The minimum is
+// insensitive to load and disk latency, so it measures network distance.
+//
+// A fast answer lowers it at once. Slow answers raise it after two windows, because a request may be slow
+// by nature, as a long merge is. A probe is never slow by nature, so slow probes raise it within seconds.
+type minRTT struct {
+	// The minimum of each window, or 0 if it has no samples.
+	current, previous time.Duration
+	windowStart       time.Time
+	slow              slowRun
+}
+
+// slowRun is a run of slow answers that began with a probe. The zero value means that there is none.
+type slowRun struct {
+	probes   int
+	since    time.Time
+	shortest time.Duration
+}
+
+// add records the response time of any request.
+func (w *minRTT) add(now time.Time, took time.Duration) {
+	if took <= 0 {
+		return // the clock was stepped
+	}
+	if now.Sub(w.windowStart) >= rttWindow {
+		w.previous, w.current, w.windowStart = w.current, 0, now
+	}
+	w.current = minNonzero(w.current, took)
+	if w.isSlow(took) {
+		w.slow.shortest = min(w.slow.shortest, took)
+	} else {
+		w.slow = slowRun{}
+	}
+}
+
+// addProbe is like add, for a probe.
+func (w *minRTT) addProbe(now time.Time, took time.Duration) {
+	w.add(now, took)
+	if !w.isSlow(took) {
+		return
+	}
+	if w.slow.probes == 0 {
+		w.slow = slowRun{since: now, shortest: took}
+	}
+	w.slow.probes++
+	if w.slow.probes >= slowProbes && now.Sub(w.slow.since) >= slowPeriod {
+		*w = minRTT{current: w.slow.shortest, windowStart: now}
+	}
+}
+
+func (w minRTT) isSlow(took time.Duration) bool { return took > w.shortest()+slowMargin }
+
+func (w minRTT) shortest() time.Duration { return minNonzero(w.current, w.previous) }
+
+func minNonzero(a, b time.Duration) time.Duration {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
