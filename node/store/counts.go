@@ -35,8 +35,9 @@ func (c *keyCounter) reset(counts KeyCounts, known bool) {
 	*c = keyCounter{counts, known, c.epoch + 1}
 }
 
-// countChange updates the tree's key counts for c. The caller must hold t.mu.
+// countChange updates the tree's key counts and size for c. The caller must hold t.mu.
 func (t *tree) countChange(c *change) {
+	t.countSize(c)
 	if c.damaged {
 		t.mu.counter.reset(KeyCounts{}, false)
 		return

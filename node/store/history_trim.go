@@ -208,6 +208,7 @@ func (l *versionLog) trimQueue(q ageQueue, reason trimReason, due func(record.Ag
 	}
 	if err == nil {
 		l.removed(q.keyspace, start, oldestMs, reason)
+		l.removedBytes.Add(int64(start.Bytes - q.start.Bytes))
 	}
 	return err
 }

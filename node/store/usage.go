@@ -1,0 +1,185 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"dynamo/node/record"
+)
+
+// The live bytes of a keyspace are the keys and records of its replicas that have a value, before
+// compression. Every write updates the total. It is not stored, so after Open it lacks the existing
+// replicas until CountBytes has read them.
+
+// keyspaceUsage is the sum of the sizes of a keyspace's trees.
+type keyspaceUsage struct {
+	liveBytes atomic.Int64
+	// uncountedTrees is the number of trees whose size is uncounted.
+	uncountedTrees atomic.Int64
+}
+
+// treeSize is the live bytes of one tree. The zero value describes an empty tree.
+type treeSize struct {
+	bytes int64
+	// uncounted means that bytes is off by an unknown amount. The difference between two readings of one
+	// epoch is still right.
+	uncounted bool
+	epoch     uint64
+}
+
+// resetSize replaces the size of a tree. The caller holds t.mu, unless the store is being opened.
+func (t *tree) resetSize(bytes int64, counted bool) {
+	old := t.mu.size
+	t.mu.size = treeSize{bytes: bytes, uncounted: !counted, epoch: old.epoch + 1}
+	t.usage.liveBytes.Add(bytes - old.bytes)
+	switch {
+	case old.uncounted && counted:
+		t.usage.uncountedTrees.Add(-1)
+	case !old.uncounted && !counted:
+		t.usage.uncountedTrees.Add(1)
+	}
+}
+
+// countSize updates the size of a tree for c. The caller holds t.mu.
+func (t *tree) countSize(c *change) {
+	if c.damaged {
+		t.resetSize(t.mu.size.bytes, false) // the size of the old record is unknown
+		return
+	}
+	if growth := liveBytes(c.key, c.to.raw, c.to.flags) - liveBytes(c.key, c.from.raw, c.from.flags); growth != 0 {
+		t.mu.size.bytes += growth
+		t.usage.liveBytes.Add(growth)
+	}
+}
+
+// liveBytes returns what a replica adds to the live bytes. A tombstone adds nothing, even if it keeps the
+// deleted value as an ancestor. Otherwise deletes could not make room before garbage collection.
+func liveBytes(key, raw []byte, flags record.EntryFlags) int64 {
+	if flags&EntryDeleted != 0 {
+		return 0
+	}
+	return int64(len(key) + len(raw))
+}
+
+// LiveBytes returns the live bytes of a keyspace in constant time. If counted is false, the result lacks
+// replicas that CountBytes has yet to read.
+func (s *Store) LiveBytes(keyspace uint64) (bytes int64, counted bool) {
+	s.trees.mu.RLock()
+	usage := s.trees.mu.usage[keyspace]
+	s.trees.mu.RUnlock()
+	if usage == nil {
+		return 0, true
+	}
+	// resetSize updates the two fields in the opposite order, so a counted result is complete.
+	counted = usage.uncountedTrees.Load() == 0
+	return max(usage.liveBytes.Load(), 0), counted
+}
+
+// KeyspaceBytes is the data that this disk stores for a keyspace, not counting tombstones and hints.
+type KeyspaceBytes struct {
+	// Live is the size of the replicas that have a value. If Estimated is set, it is the size of the
+	// keyspace's tables instead, because nothing has called CountBytes since Open.
+	Live      int64
+	Estimated bool
+	// History is the size of the keyspace's version log.
+	History int64
+}
+
+// KeyspaceBytes returns the stored bytes of a keyspace, for metrics. It reads no records.
+func (s *Store) KeyspaceBytes(keyspace uint64) KeyspaceBytes {
+	live, counted := s.LiveBytes(keyspace)
+	b := KeyspaceBytes{Live: live, Estimated: !counted, History: s.history.queue(keyspace).bytes()}
+	if counted || s.enter() != nil {
+		return b
+	}
+	defer s.exit()
+	b.Live = 0
+	for _, t := range s.trees.ofKeyspace(keyspace) {
+		if size, err := s.db.EstimateDiskUsage(t.replicaRange()); err == nil {
+			b.Live += int64(size)
+		}
+	}
+	return b
+}
+
+// CountBytes reads the replicas of a keyspace that LiveBytes lacks. Writes continue meanwhile. After a
+// read error, it still counts the other partitions.
+func (s *Store) CountBytes(ctx context.Context, keyspace uint64) error {
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.exit()
+	var errs []error
+	for _, t := range s.trees.ofKeyspace(keyspace) {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		errs = append(errs, s.countTreeBytes(ctx, t))
+	}
+	return errors.Join(errs...)
+}
+
+// countTreeBytes sums up the replicas in a snapshot, and adds the changes since that snapshot.
+func (s *Store) countTreeBytes(ctx context.Context, t *tree) error {
+	t.mu.Lock()
+	uncounted := t.mu.size.uncounted
+	t.mu.Unlock()
+	if !uncounted {
+		return nil
+	}
+	snap, before, err := s.snapshotTree(t)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = snap.Close() }() // never fails
+
+	lower, upper := t.replicaRange()
+	it, err := snap.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	if err != nil {
+		return s.readError(Ref{}, "replicas", err)
+	}
+	var bytes int64
+	for ok := it.First(); ok && ctx.Err() == nil; ok = it.Next() {
+		// A corrupt record counts as empty. Its repair makes the tree uncounted again.
+		raw := it.Value()
+		if r, err := record.Decode(it.Key(), raw); err == nil {
+			bytes += liveBytes(it.Key(), raw, record.FlagsOf(r.Object))
+		}
+	}
+	if err := it.Close(); err != nil {
+		return s.readError(Ref{}, "replicas", err)
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now := t.mu.size; now.epoch == before.size.epoch {
+		t.resetSize(bytes+now.bytes-before.size.bytes, true)
+	}
+	return nil
+}
+
+// replicaRange returns the bounds of the database keys of a tree's replicas.
+func (t *tree) replicaRange() (lower, upper []byte) {
+	lower = record.AppendScope([]byte{record.FamilyOwn}, t.id.Partition, t.id.Keyspace)
+	return lower, record.Successor(lower)
+}
+
+// ofKeyspace returns the trees of a keyspace, ordered by partition.
+func (t *trees) ofKeyspace(keyspace uint64) (out []*tree) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for id, tr := range t.mu.byID {
+		if id.Keyspace == keyspace {
+			out = append(out, tr)
+		}
+	}
+	slices.SortFunc(out, func(a, b *tree) int { return compareTrees(a.id, b.id) })
+	return out
+}
