@@ -159,7 +159,10 @@ func showKeyspaces(c *cobra.Command, ks ...schema.KeyspaceInfo) {
 	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 3, ' ', 0)
 	fmt.Fprint(w, "KEYSPACE")
 	for _, name := range columns {
-		fmt.Fprint(w, "\t", strings.ToUpper(strings.ReplaceAll(strings.TrimSuffix(name, "_bytes"), "_", " ")))
+		if name == "max_value_bytes" {
+			name = "max_value"
+		}
+		fmt.Fprint(w, "\t", strings.ToUpper(strings.ReplaceAll(name, "_", " ")))
 	}
 	for _, k := range ks {
 		values := k.Options()

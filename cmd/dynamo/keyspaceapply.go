@@ -66,13 +66,16 @@ func applyKeyspace(ctx context.Context, cl *client.Client, k config.Keyspace) er
 		return err
 	}
 	change := keyspaceChange(k)
-	// Nodes of release 0.4 reject the option strict, so send it only if it makes a difference.
+	// Nodes of release 0.4 reject the options strict and max_bytes, so send them only if they make a difference.
 	current, err := cl.Keyspace(ctx, k.Name)
 	if err != nil && !hasCode(err, problem.KeyspaceUnknown) {
 		return err
 	}
 	if !k.Strict && !current.Strict {
 		delete(change, "strict")
+	}
+	if k.MaxBytes == 0 && current.MaxBytes == 0 {
+		delete(change, "max_bytes")
 	}
 	body, err := json.Marshal(change)
 	if err != nil {

@@ -38,6 +38,8 @@ type Keyspace struct {
 	TTL time.Duration `json:"ttl,omitempty"`
 	// Strict refuses blind overwrites and unreadable values; see config.Keyspace.
 	Strict bool `json:"strict,omitempty"`
+	// MaxBytes limits the size of the live keys on each node, or is 0.
+	MaxBytes int64 `json:"max_bytes,omitempty"`
 	// Dropped means that this generation is in the trash or purged.
 	Dropped bool `json:"dropped,omitempty"`
 	// InRestore is true if an unfinished restore closes the keyspace to clients. See backup.go.
@@ -58,7 +60,7 @@ func (k Keyspace) Options() config.Keyspace {
 	return config.Keyspace{
 		Name: k.Name, N: k.N, R: k.R, W: k.W, LocalR: k.LocalR, LocalW: k.LocalW, Conflict: k.Conflict, Durability: k.Durability,
 		MaxValueBytes: k.MaxValueBytes, TTL: k.TTL, Ancestors: k.Ancestors, AutoAncestors: k.AutoAncestors, KeepStaleWrites: k.KeepStaleWrites,
-		Strict: k.Strict,
+		Strict: k.Strict, MaxBytes: k.MaxBytes,
 	}
 }
 
@@ -67,7 +69,7 @@ func (k *Keyspace) SetOptions(o config.Keyspace) {
 	k.N, k.R, k.W, k.LocalR, k.LocalW = o.N, o.R, o.W, o.LocalR, o.LocalW
 	k.Conflict, k.Durability, k.MaxValueBytes, k.TTL = o.Conflict, o.Durability, o.MaxValueBytes, o.TTL
 	k.Ancestors, k.AutoAncestors, k.KeepStaleWrites = o.Ancestors, o.AutoAncestors, o.KeepStaleWrites
-	k.Strict = o.Strict
+	k.Strict, k.MaxBytes = o.Strict, o.MaxBytes
 	k.Remembers = k.Remembers && k.Ancestors
 }
 
@@ -76,7 +78,7 @@ func (v *View) Describe(k Keyspace) schema.KeyspaceInfo {
 	info := schema.KeyspaceInfo{
 		Name: k.Name, N: k.N, R: k.R, W: k.W, LocalR: k.LocalR, LocalW: k.LocalW, Conflict: string(k.Conflict), Durability: string(k.Durability),
 		MaxValueBytes: k.MaxValueBytes, TTL: schema.TTL(k.TTL), Ancestors: k.Ancestors, StaleWrites: k.Options().StaleWrites(),
-		Strict: k.Strict, Generation: k.Generation, Moving: k.Resizing(), InRestore: k.InRestore, LastBackup: v.LastBackup(k),
+		Strict: k.Strict, MaxBytes: k.MaxBytes, Generation: k.Generation, Moving: k.Resizing(), InRestore: k.InRestore, LastBackup: v.LastBackup(k),
 	}
 	if b, ok := v.Active(k.Name); ok && k.Conflict == config.PolicyResolver {
 		info.Resolver = hex.EncodeToString(b.SHA256[:])

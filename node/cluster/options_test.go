@@ -17,7 +17,7 @@ import (
 func otherValues() map[string]string {
 	return map[string]string{
 		"n": "5", "r": "1", "w": "3", "conflict": "siblings", "durability": "buffered", "max_value_bytes": "5000", "ttl": "1h",
-		"ancestors": "true", "stale_writes": "keep", "strict": "true",
+		"ancestors": "true", "stale_writes": "keep", "strict": "true", "max_bytes": "10737418240",
 	}
 }
 

@@ -233,7 +233,7 @@ keyspaces:
 	got := fmt.Sprint(c.Name, " ", c.Secret, " ", c.Insecure, c.Replication, c.Nodes, c.Keyspaces)
 	const want = "my-shop.shop x$y${NAME}a$NAME${NAME} true {2 2 2} " +
 		"[{n1 default 1 h1:81 h1:181 [::1]:2 {  } /n1} {n2 default 1 h2:81 h2:181 [::1]:3 {  } /etc/d/n2}] " +
-		"[{shop 2 2 2 resolver builtin:cart sync 2097152 false true false false false 0s false} {other 2 2 2 resolver /$m.wasm sync 1048576 false true false false false 0s false}]"
+		"[{shop 2 2 2 resolver builtin:cart sync 2097152 false true false false false 0s false 0} {other 2 2 2 resolver /$m.wasm sync 1048576 false true false false false 0s false 0}]"
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

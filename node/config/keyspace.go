@@ -69,6 +69,9 @@ func checkKeyspace(k Keyspace, nodes int, l Limits) []*FieldError {
 		fail("max_value_bytes", "a value of %d bytes does not fit into the memory of a resolver, %d bytes (limits.resolver_memory_bytes)",
 			k.MaxValueBytes, l.ResolverMemoryBytes)
 	}
+	if k.MaxBytes < 0 {
+		fail("max_bytes", "%d must not be negative; 0 means no limit", k.MaxBytes)
+	}
 	return wrong
 }
 

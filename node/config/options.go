@@ -37,6 +37,9 @@ type Keyspace struct {
 	// Strict refuses a PUT without a context to a key that has a value, and a value that the resolver
 	// cannot read. It needs storage format 5.
 	Strict bool
+	// MaxBytes limits the size of the keyspace's live keys on each node. Beyond it, the node refuses writes
+	// other than deletes. Zero means no limit. It needs storage format 5.
+	MaxBytes int64
 }
 
 // OptionType is the type of a keyspace option's value.
@@ -109,7 +112,11 @@ func KeyspaceOptions() []KeyspaceOption {
 		{
 			Name: "max_value_bytes", Help: "largest value, in bytes or with a unit such as 4MiB", Type: OptionSize,
 			get: func(k Keyspace) string { return strconv.Itoa(k.MaxValueBytes) },
-			set: func(k *Keyspace, s string) (err error) { k.MaxValueBytes, err = parseBytes(s); return err },
+			set: func(k *Keyspace, s string) error {
+				n, err := parseBytes(s)
+				k.MaxValueBytes = int(n)
+				return err
+			},
 		},
 		{
 			Name: "ttl", Help: "expire values that are written without a TTL after this `duration`; 0 means never", Type: OptionTTL,
@@ -143,6 +150,14 @@ func KeyspaceOptions() []KeyspaceOption {
 			get: func(k Keyspace) string { return strconv.FormatBool(k.Strict) },
 			set: func(k *Keyspace, s string) (err error) {
 				k.Strict, err = strconv.ParseBool(s)
+				return err
+			},
+		},
+		{
+			Name: "max_bytes", Help: "refuse writes beyond this much data on a node, in bytes or with a unit such as 10GiB; 0 means no limit", Type: OptionSize,
+			get: func(k Keyspace) string { return strconv.FormatInt(k.MaxBytes, 10) },
+			set: func(k *Keyspace, s string) (err error) {
+				k.MaxBytes, err = parseBytes(s)
 				return err
 			},
 		},
@@ -205,13 +220,13 @@ func parseQuorum(s string, n int) (replicas int, local bool, err error) {
 }
 
 // parseBytes parses a size. It leaves negative numbers to ValidateKeyspace.
-func parseBytes(s string) (int, error) {
-	if n, err := strconv.Atoi(s); err == nil {
+func parseBytes(s string) (int64, error) {
+	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		return n, nil
 	}
 	n, ok := parseSize(s)
 	if !ok {
 		return 0, errors.New("must be a size such as 65536 or 64KiB")
 	}
-	return int(n), nil
+	return n, nil
 }

@@ -271,6 +271,9 @@ func (g *commitGroup) put(e *queueEntry) (err error) {
 	if err := g.checkAbsence(e); err != nil {
 		return err
 	}
+	if err := g.checkPutQuota(e); err != nil {
+		return err
+	}
 	e.planned, err = g.planner.Put(e.plannerInput)
 	if err != nil {
 		return g.refusal(e.change, err)

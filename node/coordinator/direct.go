@@ -50,6 +50,9 @@ func (w *write) planLocal() (localWrite, error) {
 	if w.exact {
 		return w.planExact(update)
 	}
+	if err := w.c.checkQuota(&w.p, &w.WriteRequest); err != nil {
+		return localWrite{}, err
+	}
 	update.Seen = w.clientContext.Seen
 	update.Fetched = w.fetched
 	update.Value = w.Value
@@ -79,6 +82,11 @@ func (w *write) planExact(update replica.Write) (localWrite, error) {
 		// This node's copy does not suffice for the write. Treat the key as busy: the queue fetches
 		// missing versions, and only it may refuse a write.
 		return localWrite{}, replica.ErrContended
+	}
+	if !planned.Retry {
+		if err := w.c.checkQuota(&w.p, &w.WriteRequest); err != nil {
+			return localWrite{}, err
+		}
 	}
 	update.Batch = new(planner.Finish())
 	update.Batch.Snapshot = snapshot // without the expiry markers of visible, which must not be stored

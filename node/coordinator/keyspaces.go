@@ -97,6 +97,11 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 			return schema.KeyspaceInfo{}, false, err
 		}
 	}
+	if c.MaxBytes != nil && *c.MaxBytes > 0 {
+		if err := k.formats.ActivateFormat(ctx, quotaFormat); err != nil {
+			return schema.KeyspaceInfo{}, false, err
+		}
+	}
 	needsFormat3 := func(o config.KeyspaceOption) bool { return given[o.Name] != "" && o.NeedsFormat3(trial.Options()) }
 	if slices.ContainsFunc(config.KeyspaceOptions(), needsFormat3) {
 		if err := k.formats.Activate(ctx); err != nil {

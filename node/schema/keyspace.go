@@ -18,6 +18,7 @@ type KeyspaceInfo struct {
 	Ancestors     bool   `json:"ancestors"`
 	StaleWrites   string `json:"stale_writes"`
 	Strict        bool   `json:"strict"`
+	MaxBytes      int64  `json:"max_bytes,omitempty"`
 	TTL           TTL    `json:"ttl,omitempty"`
 	Generation    uint64 `json:"generation"`
 	Resolver      string `json:"resolver_sha256,omitempty"`
@@ -57,6 +58,9 @@ type KeyspaceChange struct {
 	TTL *TTL `json:"ttl,omitempty"`
 	// Strict is omitted if nil, because nodes before 0.5 reject the field.
 	Strict *bool `json:"strict,omitempty"`
+	// MaxBytes limits the keyspace's data on each node. Zero removes the limit. It is omitted if nil,
+	// because nodes before 0.5 reject the field.
+	MaxBytes *int64 `json:"max_bytes,omitempty"`
 }
 
 // Options returns the fields of k as text, by their names in JSON.

@@ -123,6 +123,7 @@ declare namespace Api {
     max_value_bytes: number;
     ancestors: boolean;
     strict?: boolean;
+    max_bytes?: number;
     stale_writes: 'refuse' | 'keep';
     ttl?: string;
     generation: number;

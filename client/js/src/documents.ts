@@ -12,11 +12,13 @@ export interface KeyspaceOptions {
   ancestors?: boolean;
   stale_writes?: 'refuse' | 'keep';
   strict?: boolean;
+  /** Limits the keyspace's data on each node. 0 removes the limit. */
+  max_bytes?: number;
   /** The default lifetime of new values: whole seconds, or a duration such as "30m". 0 removes it. */
   ttl?: number | string;
 }
 
-export interface KeyspaceInfo extends Required<Omit<KeyspaceOptions, 'r' | 'w' | 'ttl' | 'strict'>> {
+export interface KeyspaceInfo extends Required<Omit<KeyspaceOptions, 'r' | 'w' | 'ttl' | 'strict' | 'max_bytes'>> {
   name: string;
   r: number;
   w: number;
@@ -26,6 +28,8 @@ export interface KeyspaceInfo extends Required<Omit<KeyspaceOptions, 'r' | 'w' |
   generation: number;
   /** Absent in the response of a node before 0.5. */
   strict?: boolean;
+  /** Absent if there is no limit. */
+  max_bytes?: number;
   resolver_sha256?: string;
   resolver_kind?: ResolverKind;
   resolver_name?: string;

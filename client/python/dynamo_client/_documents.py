@@ -24,6 +24,8 @@ class KeyspaceOptions(TypedDict, total=False):
     ancestors: bool
     stale_writes: Literal["refuse", "keep"]
     strict: bool
+    max_bytes: int
+    """Limits the keyspace's data on each node. 0 removes the limit."""
     ttl: float | timedelta | str
     """The default lifetime of new values: seconds, or a duration such as "30m". 0 removes it."""
 
@@ -41,6 +43,7 @@ class KeyspaceInfo(TypedDict):
     ancestors: bool
     stale_writes: Literal["refuse", "keep"]
     strict: NotRequired[bool]
+    max_bytes: NotRequired[int]
     ttl: NotRequired[str]
     generation: int
     resolver_sha256: NotRequired[str]

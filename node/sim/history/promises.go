@@ -22,6 +22,8 @@ const (
 	Expires = "values expire at their deadlines"
 	// Adapts: a member that answers every request counts as reachable within seconds, however far away it is.
 	Adapts = "members that answer late count as reachable"
+	// Quota: beyond max_bytes a keyspace refuses new values, and nothing else.
+	Quota = "a keyspace beyond max_bytes refuses only new values"
 	// DropsAll: a dropped keyspace leaves no data behind.
 	DropsAll = "dropped keyspaces leave no data"
 )

@@ -7,5 +7,13 @@ func limits() []Mutant {
 	return []Mutant{
 		guarded("late-probes-ignored", "slow answers to probes do not raise the expected round trip", history.Adapts,
 			before("node/cluster.minRTT.addProbe", "isSlow", "return")),
+		guarded("quota-refuses-deletes", "a delete is refused beyond max_bytes", history.Quota,
+			never("node/coordinator.Coordinator.checkQuota", "isDelete")),
+		guarded("quota-refuses-retries", "the retry of a stored put is refused beyond max_bytes", history.Quota,
+			always("node/coordinator.write.planExact", "Retry")),
+		guarded("queue-ignores-quota", "a put in the key's queue passes beyond max_bytes", history.Quota,
+			before("node/coordinator.commitGroup.checkPutQuota", "", "return nil")),
+		guarded("restart-lifts-quota", "data from before a restart does not count toward max_bytes", history.Quota,
+			before("node/store.Store.CountBytes", "", "return nil")),
 	}
 }

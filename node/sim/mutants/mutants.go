@@ -52,7 +52,11 @@ func Drills() map[string]string {
 		"wipe-ignores-modules":        "wipe-with-only-module",
 		"wipe-check-is-shared":        "wipe-checks-overlap",
 
-		"late-probes-ignored": "round-trip-rises",
+		"late-probes-ignored":   "round-trip-rises",
+		"quota-refuses-deletes": "quota",
+		"quota-refuses-retries": "quota-with-exact-merges",
+		"queue-ignores-quota":   "quota-with-exact-merges",
+		"restart-lifts-quota":   "quota",
 
 		"no-completion":           "accepted-write-is-completed",
 		"highest-record-only":     "released-record-outranks",

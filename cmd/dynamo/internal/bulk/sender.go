@@ -43,6 +43,11 @@ func isTransient(err error) bool {
 	return e.Status >= 500 || e.Code == string(problem.KeyspaceUnknown) || (e.Code == string(problem.TooLarge) && e.Retryable)
 }
 
+func exceedsQuota(r client.BatchResult) bool {
+	e, responded := errors.AsType[*client.Error](r.Err)
+	return responded && e.Code == string(problem.QuotaExceeded)
+}
+
 // sendIdempotent is like send, but repeats items until none has a transient error.
 func (s *sender) sendIdempotent(ctx context.Context, items []client.BatchItem, o client.BatchOptions) ([]client.BatchResult, error) {
 	results := make([]client.BatchResult, len(items))
@@ -94,6 +99,9 @@ func (s *sender) send(ctx context.Context, items []client.BatchItem, o client.Ba
 			continue
 		case responded && (e.Status < 502 || e.Status > 504):
 			return nil, err
+		}
+		if i := slices.IndexFunc(results, exceedsQuota); i >= 0 {
+			return nil, results[i].Err // all other keys would be refused too
 		}
 		all, items = append(all, results...), items[n:]
 	}
