@@ -18,7 +18,7 @@ func TestSelection(t *testing.T) {
 		if s.prefix != prefix {
 			t.Errorf("%q has the prefix %q, want %q", list, s.prefix, prefix)
 		}
-		for _, key := range bytes.Fields([]byte(list)) {
+		for key := range bytes.FieldsSeq([]byte(list)) {
 			if !s.contains(key) || s.contains([]byte(string(key)+"x")) {
 				t.Errorf("%q does not select exactly %q", list, key)
 			}
