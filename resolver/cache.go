@@ -211,7 +211,8 @@ func (c codeCache) removeAbandoned(fresh string) error {
 func isEntry(name string) bool {
 	sum, rest, ok := strings.Cut(name, cacheSuffix)
 	_, err := hex.DecodeString(sum)
-	return ok && err == nil && len(sum) == 2*sha256.Size && (rest == "" || strings.HasSuffix(rest, ".tmp"))
+	isHash := err == nil && len(sum) == 2*sha256.Size
+	return ok && isHash && (rest == "" || strings.HasSuffix(rest, ".tmp"))
 }
 
 func readEntry(path string) (name string, code []byte, err error) {

@@ -119,8 +119,9 @@ func (c *Counter) Count(wanted func(keyspace uint64) bool) (out map[store.TreeID
 		}
 		counts, known := c.store.KeyCounts(id)
 		complete = complete && known && inTime && err == nil
-		keys, s := uint64(counts.Live), c.mu.samples[id]
 		if known {
+			keys := uint64(counts.Live)
+			s := c.mu.samples[id]
 			out[id] = schema.KeyspaceCounts{Keys: keys, Conflicts: uint64(counts.Conflicts), Bytes: keys * s.bytes / max(s.keys, 1)}
 		}
 	}
@@ -135,8 +136,13 @@ func (c *Counter) refresh(id store.TreeID) error {
 	}
 	counts, known := c.store.KeyCounts(id)
 	root, _ := c.store.TreeRoot(id)
-	keys, old := uint64(counts.Live), c.mu.samples[id]
-	if !known || keys == 0 || root == old.root || (keys > samples && keys <= 2*old.treeKeys && 2*keys >= old.treeKeys) {
+	keys := uint64(counts.Live)
+	old := c.mu.samples[id]
+	if !known || keys == 0 || root == old.root {
+		return nil
+	}
+	similarSize := keys <= 2*old.treeKeys && 2*keys >= old.treeKeys
+	if keys > samples && similarSize {
 		return nil
 	}
 	var first [][]byte

@@ -103,7 +103,9 @@ func (v *View) Candidates(name string) []Candidate {
 	for _, c := range all {
 		isActive := v.active[name].SHA256 == c.SHA256
 		isOld := slices.ContainsFunc(out, func(o Candidate) bool { return o.SHA256 == c.SHA256 })
-		if at, ok := activated[c.SHA256]; !isActive && !isOld && (!ok || at < c.Time) {
+		activatedAt, wasActive := activated[c.SHA256]
+		uploadedSince := !wasActive || activatedAt < c.Time
+		if !isActive && !isOld && uploadedSince {
 			out = append(out, c)
 		}
 	}

@@ -84,7 +84,8 @@ func (h *failureDetector) reachable(id string) bool {
 	if v.suspect && (h.probes || now.Sub(v.suspectSince) < suspicionWithoutProbe) {
 		return false
 	}
-	return !v.down || (v.strikes == 0 && !v.lastResponse.IsZero() && now.Sub(v.lastResponse) < responseTrustPeriod)
+	respondedRecently := !v.lastResponse.IsZero() && now.Sub(v.lastResponse) < responseTrustPeriod
+	return !v.down || (v.strikes == 0 && respondedRecently)
 }
 
 func (h *failureDetector) update(id string, f func(*memberHealth)) {
@@ -159,7 +160,8 @@ func (h *failureDetector) recordResponse(id string) {
 	h.mu.Lock()
 	v := h.mu.members[id]
 	h.mu.Unlock()
-	if !v.suspect && v.strikes == 0 && now.Sub(v.lastResponse) < responseResolution && !now.Before(v.lastResponse) {
+	justRecorded := now.Sub(v.lastResponse) < responseResolution && !now.Before(v.lastResponse)
+	if !v.suspect && v.strikes == 0 && justRecorded {
 		return
 	}
 	h.update(id, func(v *memberHealth) { v.suspect, v.strikes, v.lastResponse = false, 0, now })

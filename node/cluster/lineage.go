@@ -87,7 +87,8 @@ func (l Lineage) SameCluster(o Lineage) bool {
 	for _, node := range o.Disks {
 		overlap = overlap || members[node]
 	}
-	return l.sameOrigin(o) && (!overlap || (l.Partial && o.Partial))
+	bothPartial := l.Partial && o.Partial
+	return l.sameOrigin(o) && (!overlap || bothPartial)
 }
 
 func (l Lineage) sameOrigin(o Lineage) bool {

@@ -348,7 +348,9 @@ func (v *View) TargetHistory(running func(id string) bool) ([]ring.Member, bool)
 			continue
 		}
 		successor, replaced := v.unplacedSuccessor(m.ID)
-		if (replaced && !present[successor.ID]) || (!replaced && spare < 0) {
+		awaitsSuccessor := replaced && !present[successor.ID]
+		awaitsMoreNodes := !replaced && spare < 0
+		if awaitsSuccessor || awaitsMoreNodes {
 			spare++ // keep it until its successor, or enough other nodes, have joined
 			continue
 		}
@@ -402,7 +404,8 @@ func (m Member) body() Member {
 func (v *View) placeable(running func(id string) bool) map[string]bool {
 	present := make(map[string]bool)
 	for _, m := range v.Members {
-		if (m.Status == Up || m.Status == Joining) && (v.Ring.Tokens(m.ID) > 0 || running(m.ID)) {
+		stays := m.Status == Up || m.Status == Joining
+		if stays && (v.Ring.Tokens(m.ID) > 0 || running(m.ID)) {
 			present[m.ID] = true
 		}
 	}

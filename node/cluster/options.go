@@ -167,7 +167,8 @@ func (s *State) mergeKeyspaces(joined, ours, theirs records) (records, error) {
 func (s *State) mergeOptions(winner, loser record) (k Keyspace, changed bool) {
 	k, ok := decodeKeyspace(winner.body)
 	other, otherOK := decodeKeyspace(loser.body)
-	if !ok || !otherOK || k.Dropped || other.Dropped || k.Generation != other.Generation {
+	bothExist := ok && otherOK && !k.Dropped && !other.Dropped
+	if !bothExist || k.Generation != other.Generation {
 		return k, false
 	}
 	options, wanted, later := k.Options(), other.Options(), stampsOf(other, loser)

@@ -75,7 +75,9 @@ func ringKey(number uint64, writer string) string {
 func ringNumber(key string) (uint64, bool) {
 	digits, _, ok := strings.Cut(strings.TrimPrefix(key, kindRing+"/"), "-")
 	n, err := strconv.ParseUint(digits, 10, 64)
-	return n, ok && err == nil && n > 0 && n <= maxVersion && strings.HasPrefix(key, kindRing+"/") && len(digits) == 20
+	wellFormed := ok && strings.HasPrefix(key, kindRing+"/") && len(digits) == 20
+	inRange := err == nil && n > 0 && n <= maxVersion
+	return n, wellFormed && inRange
 }
 
 // ringRecord is a decoded ring record.

@@ -163,7 +163,8 @@ type reader struct {
 // uvarint reads a minimally encoded number of at most limit.
 func (r *reader) uvarint(limit uint64) uint64 {
 	v, n := binary.Uvarint(r.b)
-	if r.bad || n <= 0 || v > limit || (n > 1 && r.b[n-1] == 0) {
+	minimal := n == 1 || (n > 1 && r.b[n-1] != 0)
+	if r.bad || !minimal || v > limit {
 		r.bad = true
 		return 0
 	}

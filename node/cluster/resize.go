@@ -71,7 +71,10 @@ func (b keyspaceBody) keyspace() Keyspace {
 	return k
 }
 
-func (c Copies) valid() bool { return c.N >= 1 && c.R >= 1 && c.R <= c.N && c.W >= 1 && c.W <= c.N }
+func (c Copies) valid() bool {
+	isQuorum := func(n int) bool { return 1 <= n && n <= c.N }
+	return isQuorum(c.R) && isQuorum(c.W)
+}
 
 func (k *Keyspace) setCopies(c Copies) { k.N, k.R, k.W = c.N, c.R, c.W }
 func (k Keyspace) copies() Copies      { return Copies{N: k.N, R: k.R, W: k.W} }

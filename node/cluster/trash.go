@@ -53,8 +53,11 @@ type trashBody struct {
 }
 
 func (b trashBody) valid(key string) bool {
-	if o := b.Options; o != nil && (o.check() != nil || o.Name != b.Name || o.Generation != b.Generation) {
-		return false
+	if o := b.Options; o != nil {
+		sameKeyspace := o.Name == b.Name && o.Generation == b.Generation
+		if o.check() != nil || !sameKeyspace {
+			return false
+		}
 	}
 	return b.Generation <= maxVersion && trashKey(b.Name, b.Generation) == key
 }

@@ -36,7 +36,7 @@ func (s *Merger) CheckValue(ctx context.Context, p Policy, key []byte, v causal.
 	return &Failure{codeOf(err), err.Error()}
 }
 
-// refusalOf words a resolver's message about a value for the client that sent it.
+// refusalOf turns a resolver's message about a value into one for the client that sent the value.
 func refusalOf(m *resolver.Module, v causal.Value, message string) string {
 	message = strings.TrimPrefix(message, "sibling 0, ") // built-in resolvers name their input
 	takesJSON := m.Description().Features&resolver.FeatureFieldByField != 0

@@ -68,7 +68,11 @@ func (s *Merger) collapsedValue(ctx context.Context, p Policy, key []byte, o cau
 		return causal.Value{Deleted: true, TimeMs: newestTime(vs)}, true
 	case res.Kind == Deleted:
 		m, err := s.modules.getWithTimeout(ctx, p.Module)
-		return res.Value, err == nil && (m.WantsDeleted() || (m.MergesDeletes() && s.usesAncestors(p, vs)))
+		if err != nil {
+			return res.Value, false
+		}
+		getsTombstones := m.WantsDeleted() || (m.MergesDeletes() && s.usesAncestors(p, vs))
+		return res.Value, getsTombstones
 	}
 	return causal.Value{}, false
 }

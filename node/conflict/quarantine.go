@@ -158,7 +158,8 @@ func (w *breakers) getLocked(p Policy) *breaker {
 	if now != nil && now.module == p.Module && now.epoch == p.Epoch {
 		return now
 	}
-	if p.Module == ([32]byte{}) || p.Keyspace == "" || (now != nil && p.Epoch < now.epoch) {
+	stale := now != nil && p.Epoch < now.epoch
+	if p.Module == ([32]byte{}) || p.Keyspace == "" || stale {
 		return nil
 	}
 	next := &breaker{module: p.Module, epoch: p.Epoch}

@@ -61,7 +61,10 @@ func CompareMark(fs FS, dir, db string) (MarkState, error) {
 // not if the first run has crashed, which may have been before it created one.
 func HadDatabase(fs FS, dir string) bool {
 	id, found, err := readIdentity(fs, dir, slog.New(slog.DiscardHandler)) // Boot reports a bad file
-	return err == nil && found && (id.stop != Unclean || id.Boot > 1 || id.format != 0)
+	if err != nil || !found {
+		return false
+	}
+	return id.stop != Unclean || id.Boot > 1 || id.format != 0
 }
 
 // fingerprint hashes the current MANIFEST and the name and size of each log. The MANIFEST lists all

@@ -71,7 +71,8 @@ func (m *Mover) change(ctx context.Context, cmd cluster.Command, precondition fu
 	default:
 		was, known := v.Member(n.ID)
 		n.Zone, n.Weight = cmp.Or(n.Zone, was.Zone, config.DefaultZone), cmp.Or(n.Weight, was.Weight, 1)
-		if known && n.Replaces == "" && (was.Zone != n.Zone || was.Weight != n.Weight) {
+		changed := was.Zone != n.Zone || was.Weight != n.Weight
+		if known && n.Replaces == "" && changed {
 			p.Change = "update"
 		}
 		displaced := n.Replaces

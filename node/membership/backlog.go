@@ -12,7 +12,8 @@ import (
 // and until all members have the resolver versions. The leader therefore first waits for the objects,
 // then notes the latest gap of each member, and waits until all gaps up to that one are closed.
 
-// backlogMarks has each member's first reply after the objects have arrived.
+// backlogMarks has, for each member, its backlog at the time when all objects had arrived. Later gaps come from
+// ordinary writes, and the change does not wait for them.
 type backlogMarks map[string]*wire.BacklogReply
 
 // awaitBacklogs returns an error while a member has a gap from before its mark, or lacks a resolver

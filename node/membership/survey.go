@@ -35,7 +35,9 @@ func (m *Mover) survey(v *cluster.View, id string) survey {
 			if err == nil {
 				s.replies[member.ID] = r
 			}
-			if (member.ID == id && peer.Answered(err)) || (err == nil && r.Reached) {
+			answeredItself := member.ID == id && peer.Answered(err)
+			reachedByOther := err == nil && r.Reached
+			if answeredItself || reachedByOther {
 				s.lost = ""
 			}
 		})

@@ -349,7 +349,9 @@ func (h *handshake) read(kind byte, role string) ([]byte, error) {
 		return nil, err
 	}
 	n := binary.BigEndian.Uint32(head[:])
-	if n < 2 || n > maxRecordBytes || head[5] < recordHello || head[5] > recordRefusal {
+	validLength := 2 <= n && n <= maxRecordBytes
+	knownKind := recordHello <= head[5] && head[5] <= recordRefusal
+	if !validLength || !knownKind {
 		return nil, fmt.Errorf("%w: not the peer protocol of a dynamo node", wire.ErrMalformed)
 	}
 	if v := head[4]; v != protocolVersion {

@@ -207,9 +207,9 @@ func (r *Repairer) MissingSources(id store.TreeID) []string {
 
 // sourcesAmong returns the owners of a partition from which self can fetch it.
 func sourcesAmong(v *cluster.View, self string, owners []string) []string {
-	return slicesx.Without(owners, func(owner string) bool {
+	return slicesx.Filter(owners, func(owner string) bool {
 		_, member := v.Member(owner)
-		return !member || owner == self
+		return member && owner != self
 	})
 }
 

@@ -414,9 +414,9 @@ func (w *WipeChecker) sendReceipts(v *cluster.View) error {
 
 func (w *WipeChecker) sendReceiptPage(v *cluster.View, p ring.Partition, page []wire.ReceiptEntry) error {
 	for _, member := range w.r.otherHolders(v) {
-		owned := slicesx.Without(page, func(e wire.ReceiptEntry) bool {
+		owned := slicesx.Filter(page, func(e wire.ReceiptEntry) bool {
 			ks, stored := v.StoredByID(e.KeyspaceID)
-			return !stored || !slices.Contains(v.Owners(p, ks), member)
+			return stored && slices.Contains(v.Owners(p, ks), member)
 		})
 		if len(owned) == 0 {
 			continue

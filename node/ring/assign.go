@@ -165,7 +165,8 @@ func (l loads) leastLoaded() int32 {
 func (l loads) mostLoaded(newcomer int32) int32 {
 	best := noMember
 	for _, i := range l.members {
-		if i != newcomer && l.a.count[i] > 1 && (best == noMember || l.excess(i) > l.excess(best)) {
+		eligible := i != newcomer && l.a.count[i] > 1
+		if eligible && (best == noMember || l.excess(i) > l.excess(best)) {
 			best = i
 		}
 	}

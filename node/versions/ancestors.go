@@ -51,7 +51,7 @@ func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Mod
 	return nil
 }
 
-// untestedThreeWay is the obstacle that Retest can remove.
+// untestedThreeWay is the only result of ancestorsObstacle that a later Retest can change.
 const untestedThreeWay = "the three-way laws were not tested"
 
 // ancestorsObstacle returns the reason why module id does not switch ancestors on, or "" if it does.

@@ -55,7 +55,8 @@ func (l *Laws) Certificate(id [32]byte) json.RawMessage {
 	if err != nil {
 		l.settings.Logger.Error("failed to read the evidence of a law check", "resolver", hex.EncodeToString(id[:8]), "err", err)
 	}
-	if err != nil || !ok || len(b) < 2 || b[0] != certificateVersion || !json.Valid(b[1:]) {
+	wellFormed := len(b) >= 2 && b[0] == certificateVersion && json.Valid(b[1:])
+	if err != nil || !ok || !wellFormed {
 		return nil
 	}
 	return b[1:]

@@ -101,7 +101,7 @@ func (r *Resolvers) ActiveKind(keyspace string) (kind schema.ResolverKind, name 
 	return r.kind(b), nameOf(b, v.Sources(ks))
 }
 
-// sourceOf returns what the translation of u to a module would lose.
+// sourceOf returns the parts of an upload that its translation to a module does not keep.
 func sourceOf(u schema.Upload) cluster.Source {
 	source := cluster.Source{Name: u.Name}
 	if isRules(u.Media) && utf8.Valid(u.Module) {

@@ -23,7 +23,7 @@ const (
 	lostRetryInterval = 10 * time.Minute
 )
 
-// keptVersions has the results of the failed searches for versions.
+// keptVersions remembers the versions that this node has failed to fetch, and from which members.
 type keptVersions struct {
 	mu struct {
 		sync.Mutex
@@ -131,7 +131,7 @@ func (r *Resolvers) fetchMissing(ctx context.Context, missing [][32]byte, work f
 				r.settings.Logger.Warn("no member has this resolver version; upload it again before a rollback", "module", hex.EncodeToString(id[:]))
 			}
 		case errors.Is(err, store.ErrDiskFull):
-			// It counts as lost for now. Otherwise it would block the membership change that makes room.
+			// Treat the version as lost for now. Otherwise it would block the membership change that makes room.
 			failures[id] = failedSearch{at: r.settings.Now()}
 		case ctx.Err() == nil:
 			r.settings.Logger.Debug("failed to store a resolver module", "module", hex.EncodeToString(id[:]), "err", err)

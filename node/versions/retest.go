@@ -67,7 +67,11 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
 	b, bound := v.Active(keyspace)
-	if !ok || !bound || !needsVerdict(b) || replica.PolicyOf(v, ks).Module != b.SHA256 || !r.settings.Merger.Loaded(b.SHA256) || !r.retestSchedule.due(b, r.settings.Now()) {
+	if !ok || !bound || !needsVerdict(b) {
+		return
+	}
+	inUse := replica.PolicyOf(v, ks).Module == b.SHA256 && r.settings.Merger.Loaded(b.SHA256)
+	if !inUse || !r.retestSchedule.due(b, r.settings.Now()) {
 		return
 	}
 	check, err := r.Check(ctx, keyspace, "", nil)
@@ -83,7 +87,8 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 		return
 	}
 	ancestors := check.ThreeWay && r.ancestorsObstacle(v, ks, b.SHA256, check) == ""
-	if !ancestors && !check.Sound() && (check.Outcome == b.Outcome || check.Outcome == schema.OutcomeUntested) {
+	nothingNew := check.Outcome == b.Outcome || check.Outcome == schema.OutcomeUntested
+	if !ancestors && !check.Sound() && nothingNew {
 		return
 	}
 	b.Outcome, b.Lawful = check.Outcome, check.Sound()
@@ -119,5 +124,6 @@ func (r *Resolvers) quarantineAfterRetest(ctx context.Context, p conflict.Policy
 
 // needsVerdict reports whether a version is still untested or inconclusive.
 func needsVerdict(b cluster.Binding) bool {
-	return !b.Lawful && (b.Outcome == "" || b.Outcome == schema.OutcomeUntested || b.Outcome == schema.OutcomeInconclusive)
+	undecided := b.Outcome == "" || b.Outcome == schema.OutcomeUntested || b.Outcome == schema.OutcomeInconclusive
+	return !b.Lawful && undecided
 }

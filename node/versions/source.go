@@ -142,7 +142,11 @@ func checkScript(u schema.Upload, check schema.ResolverCheck) (warning string, e
 // withContentTypeHint extends err if source text was uploaded as WebAssembly.
 func withContentTypeHint(err error, module []byte) error {
 	e, ok := errors.AsType[*problem.Error](err)
-	if !ok || resolver.CodeOf(e.Err) != resolver.CodeMalformed || bytes.HasPrefix(module, []byte("\x00asm")) || !utf8.Valid(module) {
+	if !ok || resolver.CodeOf(e.Err) != resolver.CodeMalformed {
+		return err
+	}
+	isText := !bytes.HasPrefix(module, []byte("\x00asm")) && utf8.Valid(module)
+	if !isText {
 		return err
 	}
 	e.Detail += fmt.Sprintf("; set the content type to %s for a script, %s for merge rules", MediaJavaScript, MediaYAML)

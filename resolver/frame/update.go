@@ -59,8 +59,9 @@ func DecodeUpdate(b []byte) (UpdateRequest, error) {
 	value, _ := f.record()
 	op, opFlags := f.record()
 	id, idFlags := f.record()
-	if f.bad || len(f.rest) != 0 || count != updateRecords ||
-		value.Ancestor || opFlags&flagOperation == 0 || idFlags&flagOperationID == 0 {
+	wellFormed := !f.bad && len(f.rest) == 0 && count == updateRecords
+	inOrder := !value.Ancestor && opFlags&flagOperation != 0 && idFlags&flagOperationID != 0
+	if !wellFormed || !inOrder {
 		return UpdateRequest{}, fmt.Errorf("update request: %w: want a value, an operation and an ID", ErrMalformed)
 	}
 	return UpdateRequest{

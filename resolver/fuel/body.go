@@ -282,7 +282,9 @@ func (m *module) structure(f *flow, op byte, at int) {
 
 func (m *module) opening(f *flow, op byte, at int) {
 	t := m.c.signed(33)
-	if (m.c.err == nil && (t < -64 || (t < 0 && t != -64 && !ValueType(t&0x7f).known()))) || t >= int64(len(m.types)) {
+	// A negative number is a value type, or -64 for a block without a result. Any other is an index of a type.
+	unknownValueType := t < -64 || (t < 0 && t != -64 && !ValueType(t&0x7f).known())
+	if (m.c.err == nil && unknownValueType) || t >= int64(len(m.types)) {
 		m.c.fail(CodeMalformed, "unknown type of block %d", t)
 		return
 	}
@@ -539,7 +541,8 @@ func (m *module) instructionFD(f *flow, at int) {
 // all NaNs alike.
 func (m *module) nextIgnoresNaNBits() bool {
 	rest := m.c.b[m.c.pos:m.c.end]
-	return (len(rest) > 0 && ignoresNaNBits(rest[0])) || (len(rest) > 1 && rest[0] == opPrefixFC && rest[1] <= 7)
+	isSaturatingTruncation := len(rest) > 1 && rest[0] == opPrefixFC && rest[1] <= 7
+	return isSaturatingTruncation || (len(rest) > 0 && ignoresNaNBits(rest[0]))
 }
 
 // nextReadsLanes is like nextIgnoresNaNBits, but for vectors. The next instruction must use the

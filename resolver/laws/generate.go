@@ -209,7 +209,8 @@ func longer(b []byte, at, from, size int, ties bool) []byte {
 	}
 	var lists []*tree
 	for _, n := range t.nodes() {
-		if (n.kind == '[' && len(n.children) > 0) || (n.kind == '{' && len(n.children) > 0 && n != t) {
+		isCollection := n.kind == '[' || (n.kind == '{' && n != t)
+		if isCollection && len(n.children) > 0 {
 			lists = append(lists, n)
 		}
 	}

@@ -48,7 +48,8 @@ func (t *tree) fill(at string, c contents) {
 }
 
 func (t *tree) blank() bool {
-	return t.text == "" || (t.kind == 'v' && t.text != "true") || (t.kind == '0' && decimal(t.text) == "0")
+	isFalseOrNull := t.kind == 'v' && t.text != "true"
+	return t.text == "" || isFalseOrNull || (t.kind == '0' && decimal(t.text) == "0")
 }
 
 // normalKey returns the same key for equivalent scalars: equal numbers, equal instants, and strings
@@ -391,8 +392,12 @@ func damage(inputs []value, out value) (int, *change) {
 				}
 				for _, k := range slices.Sorted(maps.Keys(in[at])) {
 					d := change{at, in[at][k], is}
-					if merged[at][k] == nil && ((d.before.kind == '0' && is.kind == '0' && d.rounded()) ||
-						(d.before.kind == '"' && is.kind == '"' && d.damaged(all[at]))) {
+					if merged[at][k] != nil || d.before.kind != is.kind {
+						continue
+					}
+					roundedNumber := is.kind == '0' && d.rounded()
+					damagedString := is.kind == '"' && d.damaged(all[at])
+					if roundedNumber || damagedString {
 						return i, &d
 					}
 				}

@@ -300,11 +300,13 @@ func (t *Table) nextRaw() (Row, error) {
 		if err != nil {
 			return Row{}, err
 		}
-		width, first := len(t.Header), row.Cells[0].Text
+		width := len(t.Header)
+		first := row.Cells[0].Text
+		isLoneCell := len(row.Cells) == 1 && width > 1
 		switch {
 		case len(row.Cells) == 1 && first == endOfData && t.dialect == Postgres:
 			return Row{}, t.skipRestOfDump()
-		case len(row.Cells) == 1 && width > 1 && (isRowCount(first) || (t.displayed && isRule(first))):
+		case isLoneCell && (isRowCount(first) || (t.displayed && isRule(first))):
 			continue
 		case !slices.ContainsFunc(row.Cells, Cell.filled) && !t.hasBlankKey(row):
 			continue

@@ -109,10 +109,11 @@ func (d detector) plainOrCSV(quotedHeader bool) (Detection, error) {
 		unquoted = csv.needlessQuote
 	}
 	fitsPostgres := plain.backslash != "" && plain.notPostgres == ""
+	quotesSuggestCSV := unquoted == "" && plain.leadingQuote != ""
 	switch {
 	case fitsPostgres && plain.null != "" && plain.path == "":
 		return certain(Postgres, plain.null), nil
-	case fitsPostgres && (plain.null != "" || (plain.path == "" && (unquoted != "" || plain.leadingQuote == ""))):
+	case fitsPostgres && (plain.null != "" || (plain.path == "" && !quotesSuggestCSV)):
 		return Detection{Postgres, cmp.Or(plain.null, plain.backslash), Plain}, nil
 	case plain.leadingQuote != "" && unquoted != "":
 		return Detection{Plain, unquoted, CSV}, nil

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"dynamo/internal/slicesx"
 )
 
 // headerCandidate is a row that has all required names.
@@ -116,7 +118,10 @@ func (c headerCandidate) looksLikeData(sample string, required []string) bool {
 	hasNumber := slices.ContainsFunc(c.cells, func(cell Cell) bool { return isNumber(cell.Text) && !isYear(cell.Text) })
 	// A matrix has numbers as names, after the name of its key.
 	otherSpelling := !slices.Contains(names(c.cells), required[0]) && (c.line > 1 || !SameName(c.cells[0].Text, required[0]))
-	return (belowRows && (hasNumber || otherSpelling)) || (hasNumber && otherSpelling)
+	if belowRows {
+		return hasNumber || otherSpelling
+	}
+	return hasNumber && otherSpelling
 }
 
 func isNumber(text string) bool {
@@ -201,5 +206,5 @@ func trimRow(cells []Cell) []Cell {
 
 func hasNames(cells []Cell, required []string) bool {
 	found := foldedNames(cells)
-	return !slices.ContainsFunc(required, func(name string) bool { return name == "" || !slices.Contains(found, fold(name)) })
+	return slicesx.All(required, func(name string) bool { return name != "" && slices.Contains(found, fold(name)) })
 }

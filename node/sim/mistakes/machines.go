@@ -88,7 +88,7 @@ func (r *run) machine(name string) *machine {
 }
 
 func (r *run) filter(keep func(*machine) bool) []*machine {
-	return slicesx.Filter(r.machines, func(m *machine) bool { return keep(m) })
+	return slicesx.Filter(r.machines, keep)
 }
 
 func (r *run) running() []*machine {

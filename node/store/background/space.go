@@ -143,7 +143,8 @@ func (f *manifestFile) Write(b []byte) (int, error) {
 	n, err := f.retriedFile.Write(b)
 	f.size += int64(n)
 	const step = 2 * manifestAheadBytes
-	if err == nil && f.allocated < f.size+manifestAheadBytes && f.space.Claim(Padding, step) == nil && f.Preallocate(f.size, step) == nil {
+	needsPadding := err == nil && f.allocated < f.size+manifestAheadBytes
+	if needsPadding && f.space.Claim(Padding, step) == nil && f.Preallocate(f.size, step) == nil {
 		f.allocated = f.size + step
 	}
 	return n, err

@@ -112,7 +112,9 @@ func (a *Archive) canExtend(chain []*Manifest) bool {
 }
 
 func (p *Point) resumable(now time.Time) bool {
-	return !p.Finished && !p.resumed && p.Err == nil && p.Manifest != nil && now.Sub(p.Manifest.Time) < resumeWindow
+	readable := p.Err == nil && p.Manifest != nil
+	interrupted := !p.Finished && !p.resumed
+	return interrupted && readable && now.Sub(p.Manifest.Time) < resumeWindow
 }
 
 // resume adds the pack files of the most recent backup to m, if that backup is unfinished and has

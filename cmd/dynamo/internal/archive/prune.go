@@ -47,7 +47,10 @@ func (a *Archive) keptChains(r Retention, now time.Time) map[string]bool {
 		if m == nil || (r.DropCluster != "" && p.Cluster == r.DropCluster) {
 			continue
 		}
-		keep := keepAll || p.resumable(now) || (p.Finished && (!hasLast[p.Cluster] || (r.Within > 0 && now.Sub(m.Time) <= r.Within)))
+		isLatest := !hasLast[p.Cluster]
+		isRecent := r.Within > 0 && now.Sub(m.Time) <= r.Within
+		retained := p.Finished && (isLatest || isRecent)
+		keep := keepAll || p.resumable(now) || retained
 		hasLast[p.Cluster] = hasLast[p.Cluster] || p.Finished
 		for _, k := range m.Keyspaces {
 			id := (clusterKeyspace{p.Cluster, k.Name})

@@ -90,7 +90,9 @@ func checkOneCluster(points []*archive.Point, keyspaces []string) error {
 // test, or nil.
 func earlierPoint(points []*archive.Point, p *archive.Point, test func(*archive.Point) bool) *archive.Point {
 	for _, e := range slices.Backward(points) {
-		if e.ID < p.ID && e.Finished && e.Manifest != nil && e.Cluster == p.Cluster && test(e) {
+		isEarlier := e.Cluster == p.Cluster && e.ID < p.ID
+		usable := e.Finished && e.Manifest != nil
+		if isEarlier && usable && test(e) {
 			return e
 		}
 	}

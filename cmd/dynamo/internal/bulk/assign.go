@@ -234,7 +234,7 @@ func (a *assignment) has(s client.Sibling) bool {
 
 // owns reports whether the key has values, and all of them are from the record.
 func (a *assignment) owns(stored []client.Sibling) bool {
-	return len(stored) > 0 && slicesx.All(stored, func(s client.Sibling) bool { return a.has(s) })
+	return len(stored) > 0 && slicesx.All(stored, a.has)
 }
 
 func (a *assignment) hasDuplicates(stored []client.Sibling) bool {

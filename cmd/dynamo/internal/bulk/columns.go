@@ -79,10 +79,11 @@ func inferColumns(t *textfile.Table, dialect textfile.Dialect, o SourceOptions, 
 			continue
 		}
 		decimal, n := s.notation(o.Decimal, t.Delimiter)
+		separatorUnknown := o.Decimal == 0 && s.ambiguous != "" && s.point.valid == s.comma.valid
 		switch {
 		case !numbers[i] && n.plain < s.cells:
 			s.reportText(c.name, n, meter)
-		case o.Decimal == 0 && s.ambiguous != "" && s.point.valid == s.comma.valid && (mayUseCommas || n.plain < n.valid):
+		case separatorUnknown && (mayUseCommas || n.plain < n.valid):
 			return nil, fmt.Errorf("%s could have a decimal or a thousands separator; use --decimal with --number %q, or --text %[2]q", s.ambiguous, c.name)
 		default:
 			c.decimal = decimal

@@ -209,7 +209,9 @@ func (o jsonObject) find(name string, wrapped bool) (value json.RawMessage, spel
 		if i == 0 {
 			value, found, err = o.field(step)
 		} else {
-			if inner, _ := parseObject(value); wrapped && len(inner.names) == 1 && inner.names[0] != step && (inner.names[0] == "M" || inner.names[0] == "L") {
+			inner, _ := parseObject(value)
+			isTypeWrapper := len(inner.names) == 1 && (inner.names[0] == "M" || inner.names[0] == "L")
+			if wrapped && isTypeWrapper && inner.names[0] != step {
 				value = inner.values[0]
 			}
 			value, found, err = child(value, step)

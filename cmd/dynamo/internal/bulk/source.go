@@ -161,7 +161,8 @@ func groupSiblings(next func() (Record, error)) func() (Record, error) {
 		}
 		for {
 			ahead, aheadErr = next()
-			if err != nil || aheadErr != nil || ahead.Key != r.Key || len(r.Values) == 0 || len(ahead.Values) == 0 {
+			areSiblings := ahead.Key == r.Key && len(r.Values) > 0 && len(ahead.Values) > 0
+			if err != nil || aheadErr != nil || !areSiblings {
 				return r, err
 			}
 			if r.Values = append(r.Values, ahead.Values...); len(r.Values) > maxSiblings || r.size() > maxBytes {

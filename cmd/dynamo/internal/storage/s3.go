@@ -49,7 +49,8 @@ func openS3(ctx context.Context, location string, o S3Options) (Storage, error) 
 		return nil, fmt.Errorf("S3 bucket %q: %w", name, err)
 	}
 	u, err := url.Parse(cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
-	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || strings.Trim(u.Path, "/") != "" {
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Host == "" || strings.Trim(u.Path, "/") != "" {
 		return nil, errors.New("the S3 endpoint must be http://HOST[:PORT] or https://HOST[:PORT]")
 	}
 	transport, err := newTransport(os.Getenv("AWS_CA_BUNDLE"))
@@ -124,9 +125,10 @@ func (b *bucket) describe(err error) error {
 // isTransient reports whether a later attempt may succeed.
 func isTransient(err error) bool {
 	if e := minio.ToErrorResponse(err); e.StatusCode != 0 {
-		return (e.StatusCode >= http.StatusInternalServerError && e.StatusCode != http.StatusNotImplemented) ||
-			e.StatusCode == http.StatusRequestTimeout || e.StatusCode == http.StatusTooManyRequests ||
-			e.Code == "RequestTimeout" || e.Code == "OperationAborted"
+		serverFailed := e.StatusCode >= http.StatusInternalServerError && e.StatusCode != http.StatusNotImplemented
+		timedOut := e.StatusCode == http.StatusRequestTimeout || e.Code == "RequestTimeout"
+		busy := e.StatusCode == http.StatusTooManyRequests || e.Code == "OperationAborted"
+		return serverFailed || timedOut || busy
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	return !untrusted && !errors.Is(err, errRangeIgnored) && !errors.Is(err, http.ErrSchemeMismatch)

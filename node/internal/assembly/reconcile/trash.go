@@ -84,6 +84,8 @@ func RunTrash(ctx context.Context, o TrashOptions, j *jobs.Job) {
 
 func ageKey(t cluster.Trashed) string { return fmt.Sprintf("%s/%d/%d", t.Name, t.Generation, t.Drop) }
 
+// addRunningTime makes each keyspace in the trash older by one interval. Counting intervals instead of reading the
+// clock keeps downtime and clock jumps from purging a keyspace early.
 func (c *trashCollector) addRunningTime(trash []cluster.Trashed) {
 	ages := make(map[string]time.Duration, len(trash))
 	for _, t := range trash {

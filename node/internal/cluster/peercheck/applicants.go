@@ -48,7 +48,8 @@ func (c *Controller) alreadyJoined(peer *credentials, v verdict) bool {
 	}
 	_, ownerIsMember := view.Member(peer.Owner)
 	ownerRuns := peer.Owner == c.opts.Self || (c.mu.sessions[peer.Owner] != nil && c.opts.State.Reachable(peer.Owner))
-	return v.Code == wrongNode && (!ownerIsMember || (ownerRuns && !view.ChangedDisk(peer.Owner)))
+	ownerHasItsDisk := ownerRuns && !view.ChangedDisk(peer.Owner)
+	return v.Code == wrongNode && (!ownerIsMember || ownerHasItsDisk)
 }
 
 func (c *Controller) expireApplicants() {
@@ -78,7 +79,12 @@ func (c *Controller) RefusedDatabase(node string) (Database, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	a := c.mu.applicants[node]
-	if a == nil || (a.Empty && a.verdict.Code != duplicate) || (!a.HasData && a.verdict.Code == removed) {
+	if a == nil {
+		return Database{}, false
+	}
+	refusedWhileEmpty := a.Empty && a.verdict.Code != duplicate
+	removedWithoutData := !a.HasData && a.verdict.Code == removed
+	if refusedWhileEmpty || removedWithoutData {
 		return Database{}, false
 	}
 	db := Database{Foreign: a.verdict.Code == foreign || a.verdict.Code == wrongCluster, Address: a.Address}

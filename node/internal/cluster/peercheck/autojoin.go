@@ -15,7 +15,7 @@ import (
 // A process stops asking once any peer has admitted it. Otherwise a decommissioned node would join
 // again as soon as it was removed.
 
-// requestRounds is the number of probe rounds after which a request that was not repeated is void.
+// requestRounds is the number of probe rounds after which a request to join expires, unless it is repeated.
 const requestRounds = 2
 
 // joinRequest describes the member that a node wants to become.
@@ -31,7 +31,8 @@ func (c *Controller) autoJoin() bool { return c.opts.File.AutoJoin && c.opts.Fil
 
 // joinRequest returns this node's request to join, or nil. c.mu must be held.
 func (c *Controller) joinRequest() *joinRequest {
-	if code := c.mu.quarantine.Code; !c.autoJoin() || c.mu.wasAdmitted || (code != notMember && code != removed) {
+	refusedAsNonMember := c.mu.quarantine.Code == notMember || c.mu.quarantine.Code == removed
+	if !c.autoJoin() || c.mu.wasAdmitted || !refusedAsNonMember {
 		return nil
 	}
 	n, _ := c.opts.File.Node(c.opts.Self)

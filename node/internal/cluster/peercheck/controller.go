@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/internal/model/concurrent"
@@ -205,7 +205,7 @@ func (c *Controller) credentialsFor(other peer.Hello, stored []string) *credenti
 
 // allMembersAnswered reports whether every member that may store data has answered. c.mu must be held.
 func (c *Controller) allMembersAnswered() bool {
-	return !slices.ContainsFunc(c.opts.State.View().Holders(), func(m cluster.Member) bool {
-		return m.ID != c.opts.Self && c.mu.contacts[m.ID] == nil && c.mu.sessions[m.ID] == nil
+	return slicesx.All(c.opts.State.View().Holders(), func(m cluster.Member) bool {
+		return m.ID == c.opts.Self || c.mu.contacts[m.ID] != nil || c.mu.sessions[m.ID] != nil
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
 )
 
@@ -84,8 +85,9 @@ func checkProcess(a, b *credentials) verdict {
 	ours, theirs := a.Self.Claim, b.Peer.Claim
 	overtaken := theirs.Process != a.Process && theirs.Version >= ours.Version && theirs != ours
 	overtaken = overtaken || b.Peer.BootSeen
+	outdated := overtaken || missedEpochs(a, b)
 	switch {
-	case b.Peer.isMember() && (overtaken || missedEpochs(a, b)) && !slices.Contains(b.Peer.Addresses, a.Address):
+	case b.Peer.isMember() && outdated && !slices.Contains(b.Peer.Addresses, a.Address):
 		return verdict{displaced, b.Node}
 	case overtaken:
 		return verdict{Code: renew}
@@ -124,8 +126,9 @@ func abandonsCluster(a, b *credentials) bool {
 	case !a.Cluster.Partial || !b.Peer.isMember():
 		return false
 	}
-	// A majority decides by its metadata, which is the same on all of its nodes. If each decided by
-	// its own data, those with little data would change sides and outvote the rest.
+	// If a's cluster has a majority of the founders, the decision depends only on the metadata, which is the same on
+	// all of its nodes. If each node decided by its own data, those with little data would change sides and outvote
+	// the rest.
 	if (side{credentials: a}).hasMajority(side{b, []string{b.Node}}) {
 		return a.fitsInto(b)
 	}
@@ -134,9 +137,10 @@ func abandonsCluster(a, b *credentials) bool {
 	// any node behind a network partition. Half of them may be a real cluster, whose data must not be
 	// deleted because of one foreign disk.
 	minority := 2*len(a.Cluster.Members()) < len(a.Cluster.Founders)
-	return !slices.ContainsFunc(a.Stored, func(name string) bool {
+	return slicesx.All(a.Stored, func(name string) bool {
 		id, known := b.Keyspaces[name]
-		return a.Keyspaces[name] == 0 || !known || (id != a.Keyspaces[name] && !minority)
+		knownToBoth := known && a.Keyspaces[name] != 0
+		return knownToBoth && (id == a.Keyspaces[name] || minority)
 	})
 }
 

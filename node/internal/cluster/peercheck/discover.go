@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/config"
 )
 
@@ -49,7 +50,9 @@ func (c *Controller) isFounder() bool {
 // mayBootstrap reports whether an empty node may found the cluster that cluster_id names. A node that
 // does not answer may have that cluster's data, so all must have shown an empty disk. c.mu must be held.
 func (c *Controller) mayBootstrap() bool {
-	objects := func(k *contact) bool { return !k.Empty || k.ClusterID != c.opts.File.ID }
-	return c.opts.File.Bootstrap && c.allMembersAnswered() && c.allSeedsAnswered() &&
-		len(c.mu.sessions) == 0 && !slices.ContainsFunc(c.sortedContacts(), objects)
+	if !c.opts.File.Bootstrap || len(c.mu.sessions) > 0 {
+		return false
+	}
+	isEmptyPeer := func(k *contact) bool { return k.Empty && k.ClusterID == c.opts.File.ID }
+	return c.allMembersAnswered() && c.allSeedsAnswered() && slicesx.All(c.sortedContacts(), isEmptyPeer)
 }

@@ -85,8 +85,11 @@ func (c *Controller) Observe(node string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := &c.mu.legacy
-	if (bootSeen && !l.bootSeen) || (rejection != "" && l.votes[node] == "") {
-		l.bootSeen, l.recount = l.bootSeen || bootSeen, true
+	newlyBootSeen := bootSeen && !l.bootSeen
+	newlyRejected := rejection != "" && l.votes[node] == ""
+	if newlyBootSeen || newlyRejected {
+		l.bootSeen = l.bootSeen || bootSeen
+		l.recount = true
 		c.wake.Notify()
 	}
 }

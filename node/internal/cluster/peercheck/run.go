@@ -85,7 +85,8 @@ func (c *Controller) peersToProbe() []string {
 	}
 	for _, m := range c.opts.State.View().Members {
 		k := c.mu.contacts[m.ID]
-		probe[m.ID] = all || c.mu.sessions[m.ID] == nil || (k != nil && k.err != nil) || len(c.candidates(m.ID)) > 1
+		notAdmitted := c.mu.sessions[m.ID] == nil || (k != nil && k.err != nil)
+		probe[m.ID] = all || notAdmitted || len(c.candidates(m.ID)) > 1
 	}
 	maps.DeleteFunc(probe, func(id string, wanted bool) bool { return !wanted || id == c.opts.Self })
 	return slices.Sorted(maps.Keys(probe))
@@ -219,7 +220,8 @@ func (c *Controller) findCluster(ctx context.Context, mayFound bool) error {
 	case hasLegacyPeers:
 		c.opts.State.SyncReachable(ctx)
 	}
-	if c.opts.State.Fresh() && (source != nil || (!mayFound && !allEmpty)) {
+	mayBootstrap := source == nil && (mayFound || allEmpty)
+	if c.opts.State.Fresh() && !mayBootstrap {
 		return nil
 	}
 	return c.enterCluster()

@@ -7,8 +7,8 @@ import (
 	"dynamo/node/cluster"
 )
 
-// vote returns the verdict foreign if the nodes of one other cluster, among those that this node
-// dials, outweigh its own cluster. c.mu must be held.
+// vote decides whether this node is in the wrong cluster. It returns the verdict foreign if, among the nodes that
+// it dials, those of one other cluster outweigh those of its own. c.mu must be held.
 func (c *Controller) vote(v *cluster.View) verdict {
 	if c.findContact(foreign) == nil {
 		return verdict{}
@@ -70,7 +70,8 @@ func outweighs(a, b side) bool {
 	return len(a.nodes) > len(b.nodes)
 }
 
-// standsAgainst reports whether s is a partial cluster that neither adopts o nor gives way to it.
+// standsAgainst reports whether s is a partial cluster that keeps serving beside o: it is in use, has a majority of
+// its founders, and cannot adopt o without losing a keyspace.
 func (s side) standsAgainst(o side) bool {
 	return s.Cluster.Partial && s.Cluster.Used && s.hasMajority(o) && !s.fitsInto(o.credentials)
 }

@@ -159,7 +159,10 @@ func (t *Tracker) AskAll() {
 		if r.state != unasked {
 			continue
 		}
-		replaced := r.unreachable && (t.hasFallback(r.Node) || (t.plan.Sloppy && t.askFallback(r.Node, true)))
+		replaced := false
+		if r.unreachable {
+			replaced = t.hasFallback(r.Node) || (t.plan.Sloppy && t.askFallback(r.Node, true))
+		}
 		if !replaced {
 			t.replicas[i].state = queued
 		}

@@ -28,7 +28,10 @@ type Name struct {
 
 // Matches reports whether n selects a field.
 func (n Name) Matches(field string) bool {
-	return n.Match == Wildcard || n.Text == field || (n.Match == IgnoreCase && n.Text == lower(field))
+	if n.Match == Wildcard || n.Text == field {
+		return true
+	}
+	return n.Match == IgnoreCase && n.Text == lower(field)
 }
 
 // String returns the canonical spelling of n.
@@ -40,7 +43,8 @@ func (n Name) String() string {
 	for i, c := range n.Text {
 		special := c == '"'
 		if n.Match == IgnoreCase {
-			special = strings.ContainsRune(".*[]", c) || n.Text == Root || (i == 0 && c == '/')
+			leadingSlash := i == 0 && c == '/'
+			special = strings.ContainsRune(".*[]", c) || n.Text == Root || leadingSlash
 		}
 		if special || c == '\\' {
 			b.WriteByte('\\')

@@ -142,7 +142,9 @@ func (r *restore) begin(ctx context.Context) error {
 	if err := r.prepare(ctx, options); err != nil {
 		// If this restore created the keyspace, leave it closed to clients. They would otherwise
 		// mistake the empty keyspace for the restored one.
-		if _, created := r.service.State.View().KeyspaceByID(r.ks.ID()); (created && !r.exists) || (r.ks.InRestore && !isConflict(err)) {
+		_, existsNow := r.service.State.View().KeyspaceByID(r.ks.ID())
+		created := existsNow && !r.exists
+		if created || (r.ks.InRestore && !isConflict(err)) {
 			return err
 		}
 		return cmp.Or(r.service.State.SetRestore(ctx, r.ks, checking, cluster.Restore{}), err)
@@ -154,7 +156,9 @@ func (r *restore) begin(ctx context.Context) error {
 // options returns the backup's options, with N, R and W reduced to fit the cluster.
 func (r *restore) options() (o schema.KeyspaceChange, err error) {
 	k := r.req.Keyspace
-	if k == nil || json.Unmarshal(k.Options, &o) != nil || o.N == nil || o.R == nil || o.W == nil || (k.Resolver == nil) != (r.req.Module == nil) {
+	decoded := k != nil && json.Unmarshal(k.Options, &o) == nil
+	hasQuorums := o.N != nil && o.R != nil && o.W != nil
+	if !decoded || !hasQuorums || (k.Resolver == nil) != (r.req.Module == nil) {
 		return o, fail(problem.BadRequest, "the keyspace's options or resolver are missing or invalid")
 	}
 	if o.TTL == nil {

@@ -50,8 +50,8 @@ func verdict(reasons ...string) schema.StopVerdict {
 	return schema.StopVerdict{Safe: len(reasons) == 0, Reasons: append([]string{}, reasons...)}
 }
 
-// verdictOnFormerMember judges a node that no member talks to any more. Its disk cannot be compared, and
-// the metadata does not say whether it left with a transfer or was removed as lost.
+// verdictOnFormerMember answers CanStop for a node that has been removed. Its disk cannot be compared with the
+// others, and the metadata does not say whether it left with a transfer or was removed as lost.
 func (s *Reporter) verdictOnFormerMember(q schema.StopQuery) schema.StopVerdict {
 	if !q.Wipe {
 		return verdict()

@@ -80,7 +80,8 @@ func (s *Reporter) askMember(ctx context.Context, id string) (report schema.Node
 		return report, ""
 	}
 	survey, err := peer.Call[*wire.SurveyReply](ctx, s.Transport, id, &wire.Survey{Probe: s.Self})
-	if isDown(err) || peer.Unsupported(err) || (err == nil && survey.Reached) {
+	reachesThisNode := err == nil && survey.Reached
+	if reachesThisNode || isDown(err) || peer.Unsupported(err) {
 		return report, ""
 	}
 	return report, health.CannotReach(id)

@@ -46,11 +46,13 @@ func ReadManifest(r io.Reader) (m Manifest, err error) {
 		for at := 0; at < n && at+chunkHeaderBytes <= len(buf); {
 			kind, size := parseChunk(buf[at:n])
 			starts := kind == chunkFull || kind == chunkFirst
+			continuesNothing := !starts && !inRecord
 			switch {
 			case starts && (m.Torn || inRecord):
 				return m, fmt.Errorf("record %d is damaged, and another one follows at offset %d", m.Records+1, offset+at)
-			case m.Torn || kind == 0 || (!starts && !inRecord):
-				m.Torn, size = true, 1 // the length may be wrong, so try every offset
+			case m.Torn || kind == 0 || continuesNothing:
+				m.Torn = true
+				size = 1 // the length may be wrong, so try every offset
 			case kind == chunkFull || kind == chunkLast:
 				m.Records, inRecord = m.Records+1, false
 			default:

@@ -152,7 +152,8 @@ type tableWriter struct {
 }
 
 func (w *tableWriter) add(key, value []byte) error {
-	if w.current != nil && (w.current.Raw().EstimatedSize() >= tableBytes || (w.limit != nil && bytes.Compare(key, w.limit) >= 0)) {
+	reachedLimit := w.limit != nil && bytes.Compare(key, w.limit) >= 0
+	if w.current != nil && (reachedLimit || w.current.Raw().EstimatedSize() >= tableBytes) {
 		if err := w.finishTable(); err != nil {
 			return err
 		}
