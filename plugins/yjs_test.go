@@ -211,6 +211,10 @@ func TestYjsRefusesReusedIDs(t *testing.T) {
 		"content":  {yOne(yString, "a"), yOne(yAny, 1, byte(yNull))},
 		"number":   {yOne(yAny, 1, byte(yInteger), 1), yOne(yAny, 1, byte(yInteger), 2)},
 		"JSON":     {yOne(yEmbed, `{"a":1,"b":2}`), yOne(yEmbed, `{"a":2,"b":1}`)},
+		"fraction": {yOne(yEmbed, `0.000001`), yOne(yEmbed, `1e-7`)},
+		"sign":     {yOne(yEmbed, `1.5`), yOne(yEmbed, `-1.5`)},
+		"escape":   {yOne(yEmbed, `"\n"`), yOne(yEmbed, `"n"`)},
+		"guid":     {yOne(yDoc, "a", byte(yObject), 0), yOne(yDoc, "b", byte(yObject), 0)},
 		"position": {yOne(yString, "a"), y(yStructs(0, y(byte(yString|yRight), 8, 0, "a")), 0)},
 		"parent":   {yOne(yString, "a"), y(yStructs(0, y(yString, 1, "u", "a")), 0)},
 	} {

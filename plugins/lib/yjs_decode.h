@@ -106,7 +106,8 @@ static u32 read_utf8(struct reader *r, u32 size) {
 }
 
 // --- Elements. Their readers return a fingerprint, which is equal for all encodings of a value.
-// Implementations of Yjs differ in the order of an object's members and in the type of a number. ---
+// Yjs and Yrs do not keep the bytes that they read, so a client may send a stored element again with
+// its members in another order, another type or spelling of a number, or other escapes in JSON. ---
 
 static u64 mix(u64 hash, u64 word) {
   hash = (hash ^ hash >> 29 ^ word * 0x9e3779b97f4a7c15ull) * 0xbf58476d1ce4e5b9ull;
@@ -121,6 +122,7 @@ static u64 fingerprint_bytes(const u8 *at, const u8 *end) {
 
 static u64 fingerprint_number(double n) {
   u64 bits = 1; // for every NaN
+  if (n == 0) n = 0; // Yrs drops the sign of -0
   if (n == n) __builtin_memcpy(&bits, &n, 8);
   return mix(T_FLOAT64, bits);
 }
@@ -143,6 +145,14 @@ static double read_integer(struct reader *r) {
   u64 n = (first & 128 ? read_varint(r) << 6 : 0) | (first & 63);
   if (n > MAX_SAFE_INTEGER) malformed(r, INVALID "a number has more than 53 bits");
   return first & 64 ? -(double)n : (double)n;
+}
+
+// is_prototype_key reports whether the next name is "__proto__". Yjs writes such a member of an
+// object, but loses it when it reads the object.
+static int is_prototype_key(const struct reader *r) {
+  static const char encoded[] = "\x09__proto__";
+  u32 size = sizeof encoded - 1;
+  return (u32)(r->end - r->at) >= size && equal_text(r->at, size, encoded);
 }
 
 static u32 too_deep(struct reader *r) { return malformed(r, "a value is nested more than 256 levels deep"); }
@@ -168,8 +178,10 @@ static u64 read_any(struct reader *r, u32 depth) {
     break;
   case T_OBJECT:
     for (u32 n = read_count(r); n && !error; n--) {
+      int ignored = is_prototype_key(r);
       u64 key = read_name(r);
-      hash += mix(key, read_any(r, depth + 1));
+      u64 member = mix(key, read_any(r, depth + 1));
+      if (!ignored) hash += member;
     }
     break;
   default: malformed(r, INVALID "unknown type of value");
@@ -189,30 +201,95 @@ static int skip_word(struct reader *r, const char *word) {
   return 1;
 }
 
-static void skip_digits(struct reader *r) {
+// Digits after the first 18 cannot change the fingerprint of a number, and larger exponents are out of range.
+#define MAX_MANTISSA 100000000000000000ull
+#define MAX_EXPONENT 100000
+
+// read_digits appends one or more digits to n until it reaches limit. It returns how many it has appended.
+static i32 read_digits(struct reader *r, u64 *n, u64 limit) {
+  i32 appended = 0;
   if (!is_digit(r)) invalid_json(r);
-  while (is_digit(r)) r->at++;
+  for (; is_digit(r); r->at++) {
+    if (*n >= limit) continue;
+    *n = *n * 10 + (*r->at - '0');
+    appended++;
+  }
+  return appended;
 }
 
-static void skip_json_number(struct reader *r) {
-  skip(r, '-');
-  if (!skip(r, '0')) skip_digits(r);
-  if (skip(r, '.')) skip_digits(r);
-  if (!skip(r, 'e') && !skip(r, 'E')) return;
-  if (!skip(r, '-')) skip(r, '+');
-  skip_digits(r);
+// fingerprint_decimal returns the fingerprint of mantissa * 10^exponent, rounded to a 32-bit float.
+// Parsers round to a 64-bit float, and not all in the same way, so the last digits may differ between copies.
+static u64 fingerprint_decimal(int negative, u64 mantissa, i32 exponent) {
+  for (; mantissa && mantissa % 10 == 0; mantissa /= 10) exponent++; // 1.50 and 15e-1 must round alike
+  double n = (double)mantissa, power = 10;
+  for (u32 bits = exponent < 0 ? -exponent : exponent; bits && mantissa; bits >>= 1) {
+    if (bits & 1) n = exponent < 0 ? n / power : n * power;
+    power *= power;
+  }
+  return fingerprint_number((float)(negative ? -n : n));
 }
 
-// skip_json_string starts after the opening quote.
-static void skip_json_string(struct reader *r) {
+static u64 read_json_number(struct reader *r) {
+  int negative = skip(r, '-');
+  u64 mantissa = 0;
+  i32 exponent = 0;
+  if (!skip(r, '0')) {
+    u8 *from = r->at;
+    i32 appended = read_digits(r, &mantissa, MAX_MANTISSA);
+    exponent = (i32)(r->at - from) - appended;
+  }
+  if (skip(r, '.')) exponent -= read_digits(r, &mantissa, MAX_MANTISSA);
+  if (skip(r, 'e') || skip(r, 'E')) {
+    int negative_exponent = skip(r, '-');
+    if (!negative_exponent) skip(r, '+');
+    u64 written = 0;
+    read_digits(r, &written, MAX_EXPONENT);
+    exponent += negative_exponent ? -(i32)written : (i32)written;
+  }
+  return fingerprint_decimal(negative, mantissa, exponent);
+}
+
+// read_json_escape starts after the backslash, and returns a UTF-16 code unit.
+static u32 read_json_escape(struct reader *r) {
+  u8 c = read_byte(r);
+  i32 unit;
+  switch (c) {
+  case '"':
+  case '\\':
+  case '/': return c;
+  case 'b': return '\b';
+  case 'f': return '\f';
+  case 'n': return '\n';
+  case 'r': return '\r';
+  case 't': return '\t';
+  case 'u': unit = hex4(r); return unit < 0 ? invalid_json(r) : (u32)unit;
+  default: return invalid_json(r);
+  }
+}
+
+// read_json_rune reads the rest of a character that starts with the byte first. read_json has checked the UTF-8.
+static u32 read_json_rune(struct reader *r, u8 first) {
+  if (first < 0x80) return first;
+  u32 more = first < 0xe0 ? 1 : first < 0xf0 ? 2 : 3;
+  u32 rune = first & (0x3f >> more);
+  for (; more; more--) rune = rune << 6 | (read_byte(r) & 0x3f);
+  return rune;
+}
+
+// read_json_string starts after the opening quote. The fingerprint is that of the UTF-16 code units.
+static u64 read_json_string(struct reader *r) {
+  u64 hash = T_STRING;
   while (!error && !skip(r, '"')) {
     u8 c = read_byte(r);
     if (c < ' ') invalid_json(r);
-    if (c != '\\') continue;
-    c = read_byte(r);
-    int valid = c == 'u' ? hex4(r) >= 0 : c == '"' || c == '\\' || c == '/' || c == 'b' || c == 'f' || c == 'n' || c == 'r' || c == 't';
-    if (!valid) invalid_json(r);
+    u32 rune = c == '\\' ? read_json_escape(r) : read_json_rune(r, c);
+    if (rune > 0xffff) {
+      hash = mix(hash, 0xd800 + ((rune - 0x10000) >> 10));
+      rune = 0xdc00 + (rune & 0x3ff);
+    }
+    hash = mix(hash, rune);
   }
+  return hash;
 }
 
 static u64 read_json_value(struct reader *r, u32 depth) {
@@ -232,12 +309,12 @@ static u64 read_json_value(struct reader *r, u32 depth) {
       hash = close == '}' ? hash + mix(item, read_json_value(r, depth + 1)) : mix(hash, item);
     }
     hash = mix(close, hash);
-  } else {
-    if (skip(r, '"'))
-      skip_json_string(r);
-    else if (!skip_word(r, "true") && !skip_word(r, "false") && !skip_word(r, "null"))
-      skip_json_number(r);
+  } else if (skip(r, '"')) {
+    hash = read_json_string(r);
+  } else if (skip_word(r, "true") || skip_word(r, "false") || skip_word(r, "null")) {
     hash = fingerprint_bytes(from, r->at);
+  } else {
+    hash = read_json_number(r);
   }
   skip_space(r);
   return hash;
@@ -270,7 +347,8 @@ static u64 read_element(struct reader *r, enum content content) {
   case Y_DOC:
     hash = read_name(r);
     if (r->at < r->end && *r->at != T_OBJECT) return malformed(r, INVALID "the options of a subdocument are not an object");
-    return mix(hash, read_any(r, 0));
+    read_any(r, 0); // each implementation writes its own set of options, so only the guid counts
+    return hash;
   default: __builtin_unreachable();
   }
 }
