@@ -18,7 +18,16 @@ func TestYjsProvider(t *testing.T) {
 	t.Cleanup(builder.Remove)
 	c := testcluster.New(t, testcluster.Config{
 		Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 3),
-		YAML: `keyspaces: [{name: docs, conflict: resolver, resolver: "builtin:yjs", ancestors: true}, {name: plain}]` + "\n",
+		Token: "token-of-the-writer",
+		YAML: `
+keyspaces:
+  - {name: docs, conflict: resolver, resolver: "builtin:yjs", ancestors: true}
+  - {name: cursors, conflict: lww}
+  - {name: plain}
+tokens:
+  - {name: writer, token: token-of-the-writer, role: write}
+  - {name: viewer, token: token-of-the-viewer, role: read}
+`,
 	})
 	c.Start()
 	c.WaitReady()
@@ -30,7 +39,7 @@ func TestYjsProvider(t *testing.T) {
 		})
 		endpoints = append(endpoints, c.Node(id).URL())
 	}
-	cmd := exec.CommandContext(t.Context(), "node", "--test", "../../client/js/test/cluster/yjs.test.js")
+	cmd := exec.CommandContext(t.Context(), "node", "--test", "../../client/js/test/cluster/yjs.test.js", "../../client/js/test/cluster/awareness.test.js")
 	cmd.Env = append(cmd.Environ(), "DYNAMO_ENDPOINTS="+strings.Join(endpoints, ","))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)

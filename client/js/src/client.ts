@@ -14,7 +14,15 @@ import {
 } from './encoding.js';
 import { ConflictError, DynamoError } from './errors.js';
 import { isExactContext, OperationKeys, randomKey } from './idempotency.js';
-import type { CallOptions, DeleteOptions, PutOptions, ScanOptions, UpdateOptions, WriteOptions } from './options.js';
+import type {
+  CallOptions,
+  DeleteOptions,
+  GetOptions,
+  PutOptions,
+  ScanOptions,
+  UpdateOptions,
+  WriteOptions,
+} from './options.js';
 import { type ClientOptions, Transport } from './transport.js';
 import {
   decodeKey,
@@ -41,9 +49,26 @@ export class Client extends AdminCalls {
     this.#transport = transport;
   }
 
+  /** True if the option `token` is a function, so that a request may succeed later after a 401. */
+  get hasTokenFunction(): boolean {
+    return this.#transport.hasTokenFunction;
+  }
+
   /** Reads a key. A missing key is not an error: `found` is false. */
-  async get(keyspace: string, key: Key, { r, signal }: CallOptions = {}): Promise<Value> {
-    return decodeValue(await this.#read(keyTarget(keyspace, key, { r }), signal));
+  async get(keyspace: string, key: Key, { r, sloppy, signal }: GetOptions = {}): Promise<Value> {
+    return decodeValue(await this.#read(keyTarget(keyspace, key, { r, sloppy }), signal));
+  }
+
+  /** Like `get`, but returns undefined if the key still has the ETag of an earlier read. */
+  async getIfChanged(
+    keyspace: string,
+    key: Key,
+    etag: string | undefined,
+    options: GetOptions = {},
+  ): Promise<Value | undefined> {
+    const { r, sloppy, signal } = options;
+    const reply = await this.#read(keyTarget(keyspace, key, { r, sloppy }), signal, etag || undefined);
+    return reply.status === 304 ? undefined : decodeValue(reply);
   }
 
   /** Writes a value. Without `replace`, a context or a condition, it is concurrent with any existing value. */
@@ -169,11 +194,11 @@ export class Client extends AdminCalls {
     return watch(this.#transport, keyspace, options);
   }
 
-  #read(target: string, signal?: AbortSignal): Promise<Reply> {
+  #read(target: string, signal?: AbortSignal, ifNoneMatch?: string): Promise<Reply> {
     return this.#transport.send({
       method: 'GET',
       target,
-      headers: this.#transport.headers(),
+      headers: this.#transport.headers({ 'if-none-match': ifNoneMatch }),
       idempotent: true,
       signal,
     });
@@ -209,7 +234,7 @@ export class Client extends AdminCalls {
     options: WriteOptions,
     keep?: string,
   ): Promise<WriteResult> {
-    const { r, w, context, ttlSeconds, signal } = options;
+    const { r, w, context, ttlSeconds, keepalive, signal } = options;
     const conditional = Boolean(options.ifMatch || options.ifAbsent);
     const needsKey = conditional || (context && !isExactContext(context));
     const target = keyTarget(keyspace, key, { r, w, return: options.returnValue ? 'value' : undefined });
@@ -226,7 +251,7 @@ export class Client extends AdminCalls {
       headers.append(META_PREFIX + name, toByteString(text));
     // Without a context or a condition, a retry that no node recognizes could replace later writes.
     const idempotent = method === 'POST' || method === 'PATCH' || Boolean(context) || conditional;
-    return decodeResult(await this.#transport.send({ method, target, headers, body, idempotent, signal }));
+    return decodeResult(await this.#transport.send({ method, target, headers, body, idempotent, keepalive, signal }));
   }
 }
 

@@ -4,6 +4,7 @@ export * from './client.js';
 export type * from './documents.js';
 export type { Body, Key } from './encoding.js';
 export * from './errors.js';
+export { type FollowEvent, type FollowOptions, follow } from './follow.js';
 export * from './grant.js';
 export type * from './options.js';
 export type { TokenFunction } from './token.js';

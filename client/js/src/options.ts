@@ -12,6 +12,11 @@ export interface CallOptions extends Abortable {
   w?: Quorum;
 }
 
+export interface GetOptions extends CallOptions {
+  /** With false, only primaries count toward the quorum. */
+  sloppy?: boolean;
+}
+
 export interface DeleteOptions extends CallOptions {
   /** The context of the read or write that this write is based on. */
   context?: string;
@@ -19,6 +24,8 @@ export interface DeleteOptions extends CallOptions {
   ifMatch?: string;
   /** Identifies the retries of a write. A write that the client may repeat gets one automatically. */
   idempotencyKey?: string;
+  /** Lets the request outlive the page, as with fetch. Browsers limit its body to 64 KiB. */
+  keepalive?: boolean;
 }
 
 export interface ValueOptions extends CallOptions {

@@ -28,6 +28,7 @@ export interface Request {
   idempotent: boolean;
   /** Marks a request that changes nothing, although it is not a GET. */
   readOnly?: boolean;
+  keepalive?: boolean;
   signal?: AbortSignal;
 }
 
@@ -89,13 +90,13 @@ export class Attempt {
   }
 
   open(): Promise<Response> {
-    const { method, target, headers, body } = this.request;
+    const { method, target, headers, body, keepalive } = this.request;
     const { signal } = this.#controller;
     // A cache could give one context to two readers. It stores no responses to other methods, for which
     // "no-store" would only make Chromium send a preflight with every request.
     const cache = method === 'GET' ? 'no-store' : 'default';
     // A redirect can turn a write into a GET.
-    return fetch(this.endpoint + target, { method, headers, body, signal, cache, redirect: 'manual' });
+    return fetch(this.endpoint + target, { method, headers, body, signal, cache, keepalive, redirect: 'manual' });
   }
 
   /** Waits for network I/O, and converts its failure to a DynamoError. */
@@ -122,7 +123,8 @@ export class Attempt {
   async read(response: Response): Promise<Reply> {
     const { status, headers } = response;
     const reply = { status, headers, body: new Uint8Array(await response.arrayBuffer()) };
-    if (status >= 200 && status <= 300 && headers.has('x-dynamo-node')) return reply;
+    const isAnswer = (status >= 200 && status <= 300) || (status === 304 && this.request.headers.has('if-none-match'));
+    if (isAnswer && headers.has('x-dynamo-node')) return reply;
     const isProblem = headers.get('content-type')?.startsWith('application/problem+json');
     const { code, detail, maybe_stored } = isProblem ? JSON.parse(toText(reply.body)) : Object.create(null);
     if (!code) {
@@ -157,6 +159,10 @@ export class Transport {
     this.#longTimeoutMs = Math.min(Math.max(timeoutMs, longTimeoutMs), MAX_TIMEOUT_MS);
     this.retryTimeoutMs = retryTimeoutMs;
     this.#token = typeof token === 'function' ? new TokenSource(token, this.#longTimeoutMs) : token;
+  }
+
+  get hasTokenFunction(): boolean {
+    return this.#token instanceof TokenSource;
   }
 
   headers(fields: Record<string, string | undefined> = {}): Headers {

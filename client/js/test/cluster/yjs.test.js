@@ -1,37 +1,22 @@
 // These tests need the cluster of TestYjsProvider in tests/clients.
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { setTimeout } from 'node:timers/promises';
-import { Client, DynamoError } from 'dynamo-client';
-import { YjsProvider } from 'dynamo-client/yjs';
+import { DynamoError } from 'dynamo-client';
 import * as Y from 'yjs';
-
-const endpoints = process.env.DYNAMO_ENDPOINTS.split(',');
-const admin = new Client({ endpoints, timeoutMs: 60000 });
-
-/** Opens a document. `sent` has the sizes of its operations, and `faults` replace its next ones. */
-function open(t, key, { keyspace = 'docs', ...options } = {}) {
-  const client = new Client({ endpoints, timeoutMs: 60000 });
-  const sent = [];
-  const faults = [];
-  client.apply = (...args) => {
-    sent.push(args[2].length);
-    const send = () => Client.prototype.apply.apply(client, args);
-    return faults.length > 0 ? faults.shift()(send) : send();
-  };
-  const doc = new Y.Doc();
-  t.after(() => doc.destroy());
-  return { doc, text: doc.getText(), sent, faults, provider: new YjsProvider(client, keyspace, key, doc, options) };
-}
-
-async function eventually(t, condition) {
-  while (!(await condition())) await setTimeout(20, undefined, { signal: t.signal });
-}
+import { admin, eventually, open, VIEWER, WRITER } from './providers.js';
 
 async function storedText(key) {
   const doc = new Y.Doc();
   Y.applyUpdate(doc, (await admin.get('docs', key)).bytes());
   return doc.getText().toString();
+}
+
+/** Opens a document with a stored text. */
+async function create(t, key, text, options) {
+  const author = open(t, key, options);
+  author.text.insert(0, text);
+  await author.provider.whenSynced();
+  return author;
 }
 
 describe('YjsProvider', { concurrency: true, timeout: 180000 }, () => {
@@ -75,6 +60,18 @@ describe('YjsProvider', { concurrency: true, timeout: 180000 }, () => {
     assert.ok(statuses.includes('retrying'));
   });
 
+  test('stores edits while no watch can start', async (t) => {
+    const ann = open(t, 'unwatched', { connect: false });
+    ann.provider.client.watch = () => {
+      throw new DynamoError('quorum_unmet', 'too few members', 503);
+    };
+    ann.text.insert(0, 'kept');
+    ann.provider.connect();
+    await eventually(t, async () => (await admin.get('docs', 'unwatched')).found);
+    ann.text.insert(4, '!');
+    await eventually(t, async () => (await storedText('unwatched')) === 'kept!');
+  });
+
   test('restores edits that a PUT has overwritten', async (t) => {
     const ann = open(t, 'overwritten');
     ann.text.insert(0, 'kept');
@@ -83,19 +80,174 @@ describe('YjsProvider', { concurrency: true, timeout: 180000 }, () => {
     await eventually(t, async () => (await storedText('overwritten')) === 'kept');
   });
 
-  test('does not bring a deleted document back until it is connected again', async (t) => {
-    const [ann, bob] = [open(t, 'deleted'), open(t, 'deleted')];
-    ann.text.insert(0, 'draft');
+  for (const [mode, options] of [
+    ['watching', {}],
+    ['polling', { maxWatches: 0 }],
+  ]) {
+    test(`notices edits and a delete while ${mode}`, async (t) => {
+      const key = `deleted-${mode}`;
+      const bob = open(t, key, options);
+      await bob.provider.whenSynced();
+      const ann = await create(t, key, 'draft', options);
+      ann.provider.disconnect();
+      await eventually(t, () => bob.text.toString() === 'draft');
+      await admin.delete('docs', key);
+      await eventually(t, () => bob.provider.status === 'disconnected');
+      assert.equal(bob.provider.error.code, 'not_found');
+      for (const { provider, text } of [ann, bob]) {
+        text.insert(0, 'my ');
+        provider.connect();
+        await assert.rejects(provider.whenSynced(), { code: 'not_found' });
+      }
+      assert.equal((await admin.get('docs', key)).found, false);
+      bob.provider.recreate();
+      await bob.provider.whenSynced();
+      assert.equal(await storedText(key), 'my draft');
+    });
+  }
+
+  test('does not bring a deleted document back from a local copy', async (t) => {
+    const ann = await create(t, 'purged', 'draft');
+    const copy = Y.encodeStateAsUpdate(ann.doc);
+    ann.provider.destroy();
+    await admin.delete('docs', 'purged');
+    for (const readOnly of [false, true]) {
+      const [early, late] = [open(t, 'purged', { readOnly }), open(t, 'purged', { readOnly })];
+      Y.applyUpdate(early.doc, copy);
+      await late.provider.whenSynced();
+      Y.applyUpdate(late.doc, copy);
+      for (const { provider, sent } of [early, late]) {
+        await assert.rejects(provider.whenSynced(), { code: 'not_found' });
+        assert.deepEqual(sent, []);
+      }
+    }
+    const elsewhere = open(t, 'copy-of-purged');
+    Y.applyUpdate(elsewhere.doc, copy);
+    await elsewhere.provider.whenSynced();
+    assert.equal(await storedText('copy-of-purged'), 'draft');
+  });
+
+  test('does not retry an edit if the document was deleted meanwhile', async (t) => {
+    const ann = await create(t, 'deleted-in-outage', 'draft');
+    ann.faults.push(async () => {
+      await admin.delete('docs', 'deleted-in-outage');
+      throw new DynamoError('unreachable', 'lost');
+    });
+    ann.text.insert(0, 'my ');
+    await assert.rejects(ann.provider.whenSynced(), { code: 'not_found' });
+    assert.equal((await admin.get('docs', 'deleted-in-outage')).found, false);
+  });
+
+  test('sends only the part of a local copy that the store lacks', async (t) => {
+    const ann = await create(t, 'cached', 'x'.repeat(20000));
+    ann.doc.transact(() => {
+      for (let i = 0; i < 500; i++) ann.text.delete(i, 1);
+    });
     await ann.provider.whenSynced();
-    ann.provider.disconnect();
+    ann.provider.destroy();
+    const unchanged = open(t, 'cached');
+    Y.applyUpdate(unchanged.doc, Y.encodeStateAsUpdate(ann.doc));
+    await unchanged.provider.whenSynced();
+    assert.deepEqual(unchanged.sent, []);
+
+    ann.text.insert(0, 'new');
+    const edited = open(t, 'cached');
+    Y.applyUpdate(edited.doc, Y.encodeStateAsUpdate(ann.doc));
+    await edited.provider.whenSynced();
+    assert.ok(Math.max(...edited.sent) < 100, `sent ${edited.sent}`);
+    assert.equal(await storedText('cached'), ann.text.toString());
+  });
+
+  test('sends nothing for the deletions that Yjs makes by itself', async (t) => {
+    for (const name of ['Ann', 'Bob']) {
+      const doc = new Y.Doc();
+      doc.getMap('fields').set('owner', name);
+      await admin.apply('docs', 'concurrent-sets', Y.encodeStateAsUpdate(doc));
+    }
+    const viewer = open(t, 'concurrent-sets', { token: VIEWER });
+    await viewer.provider.whenSynced();
+    assert.deepEqual(viewer.sent, []);
+  });
+
+  test('keeps following after a refused write, and with readOnly', async (t) => {
+    const ann = await create(t, 'viewed', 'one');
+    const [refused, readOnly] = [false, true].map((readOnly) => open(t, 'viewed', { token: VIEWER, readOnly }));
+    for (const { provider, doc } of [refused, readOnly]) {
+      await provider.whenSynced();
+      doc.getMap('local').set('clicked', true);
+    }
+    await assert.rejects(refused.provider.whenSynced(), { code: 'forbidden' });
+    ann.text.insert(3, ' two');
+    await eventually(t, () => [refused, readOnly].every(({ text }) => text.toString() === 'one two'));
+    assert.deepEqual([refused.provider.status, readOnly.provider.status], ['refused', 'synced']);
+    assert.deepEqual(readOnly.sent, []);
+  });
+
+  test('saves again after an edit that was too large is undone', async (t) => {
+    const ann = await create(t, 'pasted', 'text');
+    const history = new Y.UndoManager(ann.text);
+    ann.text.insert(0, 'x'.repeat(2 ** 20));
+    await assert.rejects(ann.provider.whenSynced(), { code: 'too_large' });
+    history.undo();
+    ann.text.insert(4, '!');
+    await ann.provider.whenSynced();
+    assert.equal(await storedText('pasted'), 'text!');
+  });
+
+  test('logs the exceptions of observers and listeners, and stays connected', async (t) => {
+    const log = t.mock.method(console, 'error', () => {});
+    const fail = () => assert.fail('a bug of the application');
+    const bob = open(t, 'observer');
+    bob.provider.on('sync', fail);
+    bob.text.observe(fail);
+    await create(t, 'observer', 'one');
     await eventually(t, () => bob.text.length > 0);
-    await admin.delete('docs', 'deleted');
-    await eventually(t, () => bob.provider.status === 'disconnected');
-    assert.equal(bob.provider.error.code, 'not_found');
-    assert.equal((await admin.get('docs', 'deleted')).found, false);
-    bob.provider.connect();
+    bob.text.unobserve(fail);
+    bob.provider.off('sync', fail);
+    assert.ok(log.mock.callCount() >= 2);
+    bob.text.insert(3, ' two');
     await bob.provider.whenSynced();
-    assert.equal(await storedText('deleted'), 'draft');
+    assert.equal(await storedText('observer'), 'one two');
+  });
+
+  test('skips a sibling that is not a Yjs update', async (t) => {
+    (await create(t, 'damaged', 'one')).provider.destroy();
+    await admin.put('docs', 'damaged', 'hello');
+    const bob = open(t, 'damaged');
+    await bob.provider.whenSynced();
+    assert.equal(bob.text.toString(), 'one');
+    bob.text.insert(3, ' two');
+    await eventually(t, () => bob.provider.error);
+    await admin.put('docs', 'damaged', Y.encodeStateAsUpdate(new Y.Doc()), { replace: true });
+    await eventually(t, async () => (await storedText('damaged')) === 'one two');
+  });
+
+  test('retries after a 401 only with a token function', async (t) => {
+    await assert.rejects(open(t, 'token', { token: 'wrong' }).provider.whenSynced(), { code: 'unauthorized' });
+    let token = 'wrong';
+    const ann = open(t, 'token', { token: () => token });
+    ann.text.insert(0, 'kept');
+    await eventually(t, () => ann.provider.error?.code === 'unauthorized');
+    token = WRITER;
+    await ann.provider.whenSynced();
+    assert.equal(await storedText('token'), 'kept');
+  });
+
+  test('has the events and properties of y-websocket', async (t) => {
+    const { provider, text, sent } = open(t, 'events');
+    const events = [];
+    provider.on('status', ({ status }) => events.push(status));
+    provider.on('sync', (synced) => events.push(synced));
+    provider.on('connection-close', () => events.push('close'));
+    assert.deepEqual([provider.synced, provider.wsconnecting, provider.wsconnected], [false, true, false]);
+    await new Promise((resolve) => provider.once('synced', resolve));
+    assert.deepEqual([provider.synced, provider.wsconnecting, provider.wsconnected], [true, false, true]);
+    provider.destroy();
+    provider.connect();
+    text.insert(0, 'unsent');
+    await assert.rejects(provider.whenSynced(), /disconnected/);
+    assert.deepEqual(events, ['connecting', 'connected', true, 'close', 'disconnected', false]);
+    assert.deepEqual(sent, []);
   });
 
   test('ignores keys that start with its key', async (t) => {
