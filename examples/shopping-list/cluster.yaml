@@ -7,5 +7,19 @@ nodes:
 keyspaces:
   - {name: lists, conflict: resolver, resolver: rules.yaml, ancestors: true}
 
+# The example sets both variables to random values if they are empty. The page gets neither.
+secret: "${EXAMPLE_SECRET}"
+tokens:
+  - {name: admin, token: "${EXAMPLE_ADMIN_TOKEN}", role: admin}
+
+# The nodes accept the tokens of this login. {sub} is the name of the user.
+issuers:
+  - name: example-login
+    issuer: http://127.0.0.1:7421
+    jwks: http://127.0.0.1:7421/jwks
+    audience: shopping-list
+    grants:
+      - {keyspace: lists, prefix: "{sub}/", role: write}
+
 # The page is served at this address, and calls the nodes directly.
 cors_origins: ["http://127.0.0.1:7400"]

@@ -6,6 +6,28 @@ nodes:
   - {id: n3, zone: c, http: 127.0.0.1:7413, peer: 127.0.0.1:7416, gossip: 127.0.0.1:7419, data: ../../data/text-editor/n3}
 keyspaces:
   - {name: docs, conflict: resolver, resolver: "builtin:yjs", ancestors: true}
+  - {name: cursors, conflict: lww, durability: buffered}
+
+# The example sets both variables to random values if they are empty. The page gets neither.
+secret: "${EXAMPLE_SECRET}"
+tokens:
+  - {name: admin, token: "${EXAMPLE_ADMIN_TOKEN}", role: admin}
+
+# The nodes accept the tokens of this login. {sub} is the name of the user.
+issuers:
+  - name: example-login
+    issuer: http://127.0.0.1:7420
+    jwks: http://127.0.0.1:7420/jwks
+    audience: text-editor
+    grants:
+      - {keyspace: docs, prefix: "private/{sub}/", role: write}
+      - {keyspace: docs, prefix: "shared/", role: write}
+      - {keyspace: docs, prefix: "published/{sub}/", role: write}
+      - {keyspace: docs, prefix: "published/", role: read}
+      - {keyspace: cursors, prefix: "private/{sub}/", role: write}
+      - {keyspace: cursors, prefix: "shared/", role: write}
+      - {keyspace: cursors, prefix: "published/{sub}/", role: write}
+      - {keyspace: cursors, prefix: "published/", role: read}
 
 # The page is served at this address, and calls the nodes directly.
 cors_origins: ["http://127.0.0.1:7410"]

@@ -2,11 +2,17 @@ package browser
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"os/exec"
 	"strings"
 	"testing"
 
+	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/chromedp"
+
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -24,18 +30,109 @@ func buildExample(t *testing.T, name string) {
 	}
 }
 
-// startExample runs that command, and waits until its output contains ready.
-func startExample(t *testing.T, name, binary, clusterFile, ready string) {
+// startExample runs that command, and waits until its output contains all texts in ready.
+func startExample(t *testing.T, name, binary, clusterFile string, ready ...string) *testcluster.Process {
 	t.Helper()
 	cmd := exec.Command("bin/"+name, "-dynamo", binary, "-config", clusterFile)
 	cmd.Dir = root
 	process := testcluster.StartProcess(t, cmd)
-	if err := process.Poll(t.Context(), func(context.Context) error {
-		if !strings.Contains(process.Output(), ready) {
-			return fmt.Errorf("it has not printed %s", ready)
+	for _, text := range ready {
+		waitForOutput(t, process, text)
+	}
+	return process
+}
+
+func waitForOutput(t testing.TB, process *testcluster.Process, text string) {
+	t.Helper()
+	assert.OK(t, process.Poll(t.Context(), func(context.Context) error {
+		if !strings.Contains(process.Output(), text) {
+			return fmt.Errorf("it has not printed %q", text)
 		}
 		return nil
-	}); err != nil {
-		t.Fatal(err)
-	}
+	}))
+}
+
+// login is the OpenID Connect provider of the examples, run by testdata/login.mjs.
+type login struct {
+	process  *testcluster.Process
+	input    io.Writer
+	commands int
+}
+
+func startLogin(t *testing.T, issuer, audience, page string) *login {
+	t.Helper()
+	cmd := exec.Command("node", "testdata/login.mjs", issuer, audience, page)
+	input, err := cmd.StdinPipe()
+	assert.OK(t, err)
+	l := &login{process: testcluster.StartProcess(t, cmd), input: input}
+	l.do(t, "start")
+	return l
+}
+
+// do runs a command: start, stop, rotate, or "lifetime SECONDS" for the tokens that it issues next.
+func (l *login) do(t testing.TB, command string) {
+	t.Helper()
+	_, err := fmt.Fprintln(l.input, command)
+	assert.OK(t, err)
+	l.commands++
+	waitForOutput(t, l.process, fmt.Sprintf("done %d\n", l.commands))
+}
+
+// signIn goes through the login of an example.
+func signIn(p *tab, name string) {
+	p.t.Helper()
+	// These clicks load another page, so tab.click could not check their effect.
+	p.apply(element{"button", "Sign in"}, `function() { this.click(); return ''; }`)
+	p.fill(element{"textbox", "Name"}, name)
+	p.apply(element{"button", "Continue"}, `function() { setTimeout(() => this.click()); return ''; }`)
+	p.waitForText("Signed in as " + name)
+}
+
+// storedLogin is a JavaScript expression for the name of the page's login in local storage.
+const storedLogin = `Object.keys(localStorage).find((name) => name.startsWith('oidc.user:'))`
+
+// accessToken returns the token that the page has received last.
+func accessToken(p *tab) string {
+	p.t.Helper()
+	token, err := evalJS[string](p, `() => JSON.parse(localStorage[`+storedLogin+`]).access_token`)
+	assert.OK(p.t, err)
+	return token
+}
+
+// renewToken makes the page replace its token, by marking it as expired and reloading.
+func renewToken(p *tab) {
+	p.t.Helper()
+	old := accessToken(p)
+	_, err := evalJS[string](p, `() => {
+		const name = `+storedLogin+`;
+		return localStorage[name] = JSON.stringify({...JSON.parse(localStorage[name]), expires_at: 1});
+	}`)
+	assert.OK(p.t, err)
+	p.reload()
+	testcluster.Eventually(p.t, "a new token", func() error {
+		if accessToken(p) == old {
+			return errors.New("the page still has the old one")
+		}
+		return nil
+	})
+}
+
+// fetchStatus sends a request with the page's token, as its user could in the browser's console.
+func fetchStatus(p *tab, method, url, body string) int {
+	p.t.Helper()
+	status, err := evalJS[int](p, `async (method, url, body, token) => {
+		const response = await fetch(url, {method, body: body || undefined, headers: {authorization: 'Bearer ' + token}});
+		await response.body?.cancel();
+		return response.status;
+	}`, method, url, body, accessToken(p))
+	assert.OK(p.t, err)
+	return status
+}
+
+func setDisconnected(p *tab, offline bool) {
+	params := network.EmulateNetworkConditionsByRuleParams{MatchedNetworkConditions: []*network.Conditions{
+		{Offline: offline, DownloadThroughput: -1, UploadThroughput: -1},
+	}}
+	_, err := chromedp.Call(p.ctx, network.EmulateNetworkConditionsByRule, params)
+	assert.OK(p.t, err)
 }

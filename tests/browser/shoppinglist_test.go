@@ -2,13 +2,11 @@ package browser
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/chromedp/cdproto/network"
-	"github.com/chromedp/chromedp"
 
 	"dynamo/internal/assert"
 	"dynamo/tests/ports"
@@ -17,7 +15,9 @@ import (
 func TestShoppingList(t *testing.T) {
 	url, nodes := startShoppingList(t, binaryToTest(t))
 	browser := startBrowser(t, *chromiumFlag)
-	ann, bob := open(t, browser, url), open(t, browser, url)
+	laptop, phone := open(t, browser, url), open(t, browser, url)
+	signIn(laptop, "ann")
+	signIn(phone, "ann")
 	add := func(p *tab, names ...string) {
 		for _, name := range names {
 			p.fill(element{"textbox", "Item"}, name)
@@ -26,61 +26,62 @@ func TestShoppingList(t *testing.T) {
 	}
 	bothShow := func(want string) {
 		t.Helper()
-		for _, p := range []*tab{ann, bob} {
+		for _, p := range []*tab{laptop, phone} {
 			p.waitForText("Up to date")
 			p.waitForValue(`() => [...document.querySelectorAll('li label')]
 				.map((label) => label.textContent.trim() + (label.control.checked ? ' (bought)' : '')).sort().join(', ')`, want)
 		}
 	}
 	bothShow("")
-	add(ann, "milk", "eggs", "bread", "jam")
+	add(laptop, "milk", "eggs", "bread", "jam")
 	bothShow("1 bread, 1 eggs, 1 jam, 1 milk")
 
-	setDisconnected(bob, true)
-	add(bob, " Milk", "<b>tea")
-	bob.click(element{"button", "Remove eggs"})
-	bob.click(element{"checkbox", "1 bread"})
-	bob.click(element{"checkbox", "1 jam"})
-	bob.waitForText("Retrying, 5 unsent", "2 milk")
-	add(ann, "<b>tea", "rice")
-	ann.click(element{"button", "More milk"})
-	ann.click(element{"button", "Remove jam"})
-	ann.waitForText("Up to date", "2 milk", "1 eggs")
-	setDisconnected(bob, false)
+	setDisconnected(phone, true)
+	add(phone, " Milk", "<b>tea")
+	phone.click(element{"button", "Remove eggs"})
+	phone.click(element{"checkbox", "1 bread"})
+	phone.click(element{"checkbox", "1 jam"})
+	phone.waitForText("Retrying, 5 unsent", "2 milk")
+	add(laptop, "<b>tea", "rice")
+	laptop.click(element{"button", "More milk"})
+	laptop.click(element{"button", "Remove jam"})
+	laptop.waitForText("Up to date", "2 milk", "1 eggs")
+	setDisconnected(phone, false)
 	bothShow("1 bread (bought), 1 rice, 2 <b>tea, 3 milk")
 
 	// An edit whose responses are lost is sent again after a reload, and counts once.
-	if _, err := evalJS[bool](bob, `() => {
+	if _, err := evalJS[bool](phone, `() => {
 		const send = fetch;
 		window.fetch = (...args) => send(...args).then(() => Promise.reject(new TypeError('lost')));
 		return true;
 	}`); err != nil {
 		t.Fatal(err)
 	}
-	add(bob, "milk")
-	ann.waitForText("4 milk")
-	bob.click(element{"checkbox", "Work offline"})
-	add(bob, "milk")
-	bob.visit(url + "/?reload")
-	bob.waitForText("Offline, 2 unsent")
-	bob.click(element{"checkbox", "Work offline"})
+	add(phone, "milk")
+	laptop.waitForText("4 milk")
+	phone.click(element{"checkbox", "Work offline"})
+	add(phone, "milk")
+	phone.visit(url + "/?reload")
+	phone.waitForText("Offline, 2 unsent")
+	phone.click(element{"checkbox", "Work offline"})
 	bothShow("1 bread (bought), 1 rice, 2 <b>tea, 5 milk")
 
-	bob.setHidden(true)
+	phone.setHidden(true)
 	waitForWatchers(t, nodes, 1)
-	ann.click(element{"button", "Remove rice"})
-	ann.waitForText("Up to date")
-	bob.setHidden(false)
+	laptop.click(element{"button", "Remove rice"})
+	laptop.waitForText("Up to date")
+	phone.setHidden(false)
 	waitForWatchers(t, nodes, 2)
 	bothShow("1 bread (bought), 2 <b>tea, 5 milk")
-}
 
-func setDisconnected(p *tab, offline bool) {
-	params := network.EmulateNetworkConditionsByRuleParams{MatchedNetworkConditions: []*network.Conditions{
-		{Offline: offline, DownloadThroughput: -1, UploadThroughput: -1},
-	}}
-	if _, err := chromedp.Call(p.ctx, network.EmulateNetworkConditionsByRule, params); err != nil {
-		p.t.Fatal(err)
+	// Another user of the same browser has another list, and cannot read the first.
+	laptop.apply(element{"button", "Sign out"}, `function() { this.click(); return ''; }`)
+	signIn(laptop, "bob")
+	add(laptop, "soap")
+	laptop.waitForText("Up to date", "1 soap")
+	laptop.waitForNoText("milk")
+	if status := fetchStatus(laptop, "GET", "http://"+nodes[0]+"/v1/kv/lists/ann/shopping", ""); status != http.StatusForbidden {
+		t.Errorf("Bob reads Ann's list: got status %d, want 403", status)
 	}
 }
 
@@ -88,9 +89,9 @@ func setDisconnected(p *tab, offline bool) {
 // HTTP addresses of its nodes.
 func startShoppingList(t *testing.T, binary string) (url string, nodes []string) {
 	buildExample(t, "shopping-list")
-	dir, addresses := t.TempDir(), ports.Free(t, 10)
-	replacements := []string{"../../data", "data"}
-	for i, address := range addresses {
+	dir, addresses := t.TempDir(), ports.Free(t, 11)
+	replacements := []string{"../../data", "data", "127.0.0.1:7421", addresses[10]}
+	for i, address := range addresses[:10] {
 		replacements = append(replacements, fmt.Sprint("127.0.0.1:", 7400+i), address)
 	}
 	for _, name := range []string{"cluster.yaml", "rules.yaml"} {
@@ -99,6 +100,6 @@ func startShoppingList(t *testing.T, binary string) (url string, nodes []string)
 		text = []byte(strings.NewReplacer(replacements...).Replace(string(text)))
 		assert.OK(t, os.WriteFile(filepath.Join(dir, name), text, 0o600))
 	}
-	startExample(t, "shopping-list", binary, filepath.Join(dir, "cluster.yaml"), "http://"+addresses[1])
+	startExample(t, "shopping-list", binary, filepath.Join(dir, "cluster.yaml"), "http://"+addresses[1], "The login runs")
 	return "http://" + addresses[0], addresses[1:4]
 }

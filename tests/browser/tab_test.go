@@ -14,6 +14,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 
@@ -36,7 +37,18 @@ var errNoElement = errors.New("no such element")
 // open loads url in a new tab. Browser errors in the tab fail the test when it ends.
 func open(t testing.TB, browser context.Context, url string) *tab {
 	t.Helper()
-	ctx, cancel := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
+	return openIn(t, browser, chromedp.WithNewBrowserContext(), url)
+}
+
+// openTab loads url in another tab that shares the storage and the connections of p.
+func (p *tab) openTab(url string) *tab {
+	p.t.Helper()
+	return openIn(p.t, p.ctx, chromedp.WithExistingBrowserContext(chromedp.FromContext(p.ctx).BrowserContextID), url)
+}
+
+func openIn(t testing.TB, browser context.Context, profile chromedp.ContextOption, url string) *tab {
+	t.Helper()
+	ctx, cancel := chromedp.NewContext(browser, profile)
 	t.Cleanup(cancel)
 	p := &tab{t: t, ctx: ctx}
 	assert.OK(t, chromedp.Listen(ctx, p.browserErrors.listen))
@@ -60,6 +72,18 @@ func open(t testing.TB, browser context.Context, url string) *tab {
 func (p *tab) visit(url string) {
 	p.t.Helper()
 	p.do(chromedp.Navigate(url))
+}
+
+func (p *tab) reload() {
+	p.t.Helper()
+	p.do(chromedp.Reload())
+}
+
+// runBeforePages runs a script at the start of each page that the tab loads from now on.
+func (p *tab) runBeforePages(script string) {
+	p.t.Helper()
+	_, err := chromedp.Call(p.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: script})
+	assert.OK(p.t, err)
 }
 
 func (p *tab) do(steps ...chromedp.Action[chromedp.Void]) {

@@ -5,9 +5,10 @@ cd "$(dirname "$0")/../.."
 PATH=$PWD/bin/python-tools/bin:$PWD/client/js/node_modules/.bin:$PATH
 
 if command -v npm >/dev/null; then
-	make client/js/dist/index.js
+	make client/js/dist/index.js examples/node_modules/.package-lock.json
 	tsc -p examples/shopping-list
 	tsc -p examples/text-editor
+	tsc -p examples/internal/login
 	biome check --error-on-warnings
 else
 	echo 'SKIPPED: types and lint of the TypeScript client are NOT checked, because npm is missing'

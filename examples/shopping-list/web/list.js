@@ -1,16 +1,16 @@
 /** @import { Client } from 'dynamo-client' */
 /** @typedef {{ name: string, quantity: number, bought: boolean }} Item */
 /** @typedef {{ base: string, value: string, idempotencyKey: string }} Change */
+import { follow } from 'dynamo-client';
 
 const KEYSPACE = 'lists';
-const KEY = 'shopping';
 const EMPTY = '{"items":[]}';
 const RETRY_MS = 1000;
 
 /** A local copy of the list, and the edits that the cluster has not acknowledged. */
 export class SharedList {
   /** @type {{ json: string, outbox: Change[], offline: boolean }} */
-  state = JSON.parse(sessionStorage.getItem(KEY) ?? 'null') ?? { json: EMPTY, outbox: [], offline: false };
+  state;
   error = '';
   syncing = false;
   #needsRead = false;
@@ -18,9 +18,11 @@ export class SharedList {
   #name = crypto.randomUUID();
   #edits = 0;
 
-  /** @param {Client} client @param {() => void} onChange */
-  constructor(client, onChange) {
+  /** @param {Client} client @param {string} key @param {() => void} onChange */
+  constructor(client, key, onChange) {
+    this.state = JSON.parse(sessionStorage.getItem(key) ?? 'null') ?? { json: EMPTY, outbox: [], offline: false };
     this.client = client;
+    this.key = key;
     this.onChange = onChange;
   }
 
@@ -44,15 +46,15 @@ export class SharedList {
     this.#sync();
   }
 
-  /** Synchronizes now, and after every change in the cluster until `signal` aborts. @param {AbortSignal} signal */
-  async follow(signal) {
+  /** Synchronizes now, and after every change in the cluster. */
+  async follow() {
     this.#sync();
     try {
-      for await (const event of this.client.watch(KEYSPACE, { prefix: KEY, signal })) {
-        if (event.type !== 'progress') this.#sync();
+      for await (const event of follow(this.client, KEYSPACE, { key: this.key })) {
+        if (event.type === 'change' || event.type === 'ready') this.#sync();
       }
     } catch {
-      if (!signal.aborted) setTimeout(() => this.follow(signal), RETRY_MS); // #sync reports an unreachable cluster
+      setTimeout(() => this.follow(), RETRY_MS); // #sync reports the error
     }
   }
 
@@ -80,18 +82,21 @@ export class SharedList {
     const { outbox } = this.state;
     if (outbox.length > 0) {
       const { base, value, idempotencyKey } = outbox[0];
-      await this.client.applyChange(KEYSPACE, KEY, base, value, { idempotencyKey, contentType: 'application/json' });
+      await this.client.applyChange(KEYSPACE, this.key, base, value, {
+        idempotencyKey,
+        contentType: 'application/json',
+      });
       outbox.shift();
       return;
     }
     this.#needsRead = false;
-    const value = await this.client.get(KEYSPACE, KEY);
+    const value = await this.client.get(KEYSPACE, this.key);
     // The response lacks any edit that was made during the read.
     if (outbox.length === 0) this.state.json = value.found ? value.text() : EMPTY;
   }
 
   #save() {
-    sessionStorage.setItem(KEY, JSON.stringify(this.state));
+    sessionStorage.setItem(this.key, JSON.stringify(this.state));
     this.onChange();
   }
 }

@@ -1,16 +1,13 @@
 /** @import { Item } from './list.js' */
-import { Client } from 'dynamo-client';
+import { element, startSession } from '../../internal/web/session.js';
 import { SharedList } from './list.js';
 
-/** @param {string} id */
-const element = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 const nameInput = /** @type {HTMLInputElement} */ (element('name'));
 const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
 
-const endpoints = await (await fetch('endpoints.json')).json();
-const list = new SharedList(new Client({ endpoints, retryTimeoutMs: 0 }), render);
+const { client, user } = await startSession();
+const list = new SharedList(client, user ? `${user}/shopping` : 'shopping', render);
 let renderedItems = '';
-let watch = new AbortController();
 
 /** @param {string} name */
 function add(name) {
@@ -63,13 +60,6 @@ function render() {
   if (focused) document.getElementById(focused)?.focus();
 }
 
-// Browsers open at most six connections to a node, so a hidden tab gives up its watch. It still sends its outbox.
-function followWhileVisible() {
-  watch.abort();
-  if (!document.hidden) watch = new AbortController();
-  list.follow(watch.signal);
-}
-
 element('add').onsubmit = (event) => {
   event.preventDefault();
   const name = nameInput.value.trim().replace(/\s+/g, ' ').normalize().toLowerCase();
@@ -77,5 +67,5 @@ element('add').onsubmit = (event) => {
   nameInput.value = '';
 };
 offlineInput.onchange = () => list.setOffline(offlineInput.checked);
-document.addEventListener('visibilitychange', followWhileVisible);
-followWhileVisible();
+element('app').hidden = false;
+list.follow();

@@ -1,48 +1,103 @@
-import { Client } from 'dynamo-client';
-import { YjsProvider } from 'dynamo-client/yjs';
-import * as Y from 'yjs';
-import { bindTextarea } from './textarea.js';
+import { element, startSession } from '../../internal/web/session.js';
+import { OpenDocument } from './editor.js';
+import { Library, titleOf } from './library.js';
 
-const LABELS = {
-  connecting: 'Connecting',
-  syncing: 'Saving',
-  synced: 'Saved',
-  retrying: 'Retrying',
-  disconnected: 'Offline',
-};
+const LIST_INTERVAL_MS = 30000;
 
-const statusLine = /** @type {HTMLElement} */ (document.getElementById('status'));
-const offlineInput = /** @type {HTMLInputElement} */ (document.getElementById('offline'));
+const titleInput = /** @type {HTMLInputElement} */ (element('title'));
+const folderInput = /** @type {HTMLSelectElement} */ (element('folder'));
+const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
 
-const doc = new Y.Doc();
-bindTextarea(/** @type {HTMLTextAreaElement} */ (document.getElementById('text')), doc.getText());
+navigator.serviceWorker?.register('offline.js');
+const session = await startSession();
+const user = session.user ?? 'guest';
+const library = new Library(session.client, user);
+/** @type {OpenDocument | undefined} */
+let current;
+let renderedList = '';
 
-/** True while the provider is disconnected because the tab is hidden. All edits are stored then. */
-let paused = false;
-
-const endpoints = await (await fetch('endpoints.json')).json();
-const provider = new YjsProvider(new Client({ endpoints, retryTimeoutMs: 0 }), 'docs', 'notes', doc, {
-  onStatus(status, error) {
-    if (paused) return;
-    statusLine.textContent = error ? `${LABELS[status]} (${error.message})` : LABELS[status];
-    offlineInput.checked = status === 'disconnected';
-    pauseWhileHidden();
-  },
-});
-
-// Browsers open at most six connections to a node, so a hidden tab gives up its watch once its edits are stored.
-function pauseWhileHidden() {
-  if (document.hidden && provider.status === 'synced') {
-    paused = true;
-    provider.disconnect();
-  } else if (!document.hidden && paused) {
-    paused = false;
-    provider.connect();
-  }
+/**
+ * @param {string} tag
+ * @param {...(Node | string)} children
+ */
+function create(tag, ...children) {
+  const node = document.createElement(tag);
+  node.append(...children);
+  return node;
 }
 
-document.addEventListener('visibilitychange', pauseWhileHidden);
-offlineInput.onchange = () => (offlineInput.checked ? provider.disconnect() : provider.connect());
-addEventListener('beforeunload', (event) => {
-  if (!paused && provider.status !== 'synced') event.preventDefault(); // unsent edits are only in memory
-});
+/** @param {string} key */
+function listItem(key) {
+  const link = create('a', titleOf(key));
+  link.setAttribute('href', `#${new URLSearchParams({ key })}`);
+  if (key === current?.key) link.ariaCurrent = 'page';
+  return create('li', link);
+}
+
+function renderList() {
+  const { keys, folders } = library;
+  const list = JSON.stringify([keys, current?.key]);
+  if (list === renderedList) return;
+  renderedList = list;
+  const sections = folders.map(({ name, access, readPrefix }) => {
+    const items = keys.filter((key) => key.startsWith(readPrefix)).map(listItem);
+    return create('section', create('h2', name), create('small', access), create('ul', ...items));
+  });
+  element('folders').replaceChildren(...sections);
+}
+
+async function refreshList() {
+  if (document.hidden) return;
+  await library.refresh().catch(() => {}); // while offline, the last list stays
+  renderList();
+}
+
+/** Opens the document that the address names, so that a link to it can be shared. */
+function openFromAddress() {
+  const key = new URLSearchParams(location.hash.slice(1)).get('key');
+  current?.close();
+  element('editor').replaceChildren();
+  current = key ? new OpenDocument(session, user, key, !library.mayWrite(key)) : undefined;
+  document.title = key ? titleOf(key) : 'Documents';
+  element('document').hidden = !key;
+  element('delete').hidden = !key || !library.mayWrite(key);
+  offlineInput.checked = false;
+  renderList();
+}
+
+/** Runs an action that needs the cluster, and shows its error. @param {() => Promise<void>} action */
+async function change(action) {
+  element('error').textContent = '';
+  try {
+    await action();
+  } catch (error) {
+    element('error').textContent = String(error);
+  }
+  await refreshList();
+}
+
+element('create').onsubmit = (event) => {
+  event.preventDefault();
+  change(async () => {
+    const key = await library.create(folderInput.value, titleInput.value.trim() || 'Untitled');
+    titleInput.value = '';
+    location.hash = String(new URLSearchParams({ key }));
+  });
+};
+element('delete').onclick = () => {
+  if (!confirm('Delete this document for everyone?')) return;
+  change(async () => {
+    await current?.delete();
+    location.hash = '';
+  });
+};
+offlineInput.onchange = () => current?.setOffline(offlineInput.checked);
+addEventListener('hashchange', openFromAddress);
+document.addEventListener('visibilitychange', refreshList);
+addEventListener('focus', refreshList);
+setInterval(refreshList, LIST_INTERVAL_MS);
+
+folderInput.append(...library.folders.map(({ name, writePrefix }) => new Option(name, writePrefix)));
+element('app').hidden = false;
+openFromAddress();
+refreshList();

@@ -1,0 +1,99 @@
+// An OpenID Connect provider for the examples. It accepts any name without a password, and keeps its
+// sessions in memory. An application would use its own provider instead, such as Keycloak.
+import { generateKeyPairSync, randomUUID } from 'node:crypto';
+import { text } from 'node:stream/consumers';
+import Provider from 'oidc-provider';
+
+/** @import { RequestListener } from 'node:http' */
+/** @import { Configuration, JWK, KoaContextWithOIDC } from 'oidc-provider' */
+
+const DAY_SECONDS = 24 * 60 * 60;
+const USER_NAME = /^[a-z0-9]{1,30}$/;
+const FORM = `<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<title>Example login</title>
+<link rel="icon" href="data:,">
+<style>
+  :root { color-scheme: light dark; font: 17px/1.5 system-ui, sans-serif; }
+  body { max-width: 24rem; margin: 4rem auto; padding: 0 1rem; }
+  input, button { font: inherit; padding: 0.25rem 0.75rem; }
+</style>
+<h1>Example login</h1>
+<p>Choose any name of letters and digits, such as ann or bob. There are no passwords.</p>
+<form method="post">
+  <input name="name" aria-label="Name" pattern="[A-Za-z0-9]{1,30}" size="14" required autofocus>
+  <button>Continue</button>
+</form>`;
+
+/** @returns {JWK} a private RS256 key */
+export function newSigningKey() {
+  const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
+  return { ...privateKey.export({ format: 'jwk' }), kid: randomUUID(), alg: 'RS256' };
+}
+
+/**
+ * Returns the provider's HTTP handler.
+ * @param {{ issuer: string, audience: string, page: string }} app the claims iss and aud, and the page's origin
+ * @param {Configuration} settings at least `jwks`, whose first key signs the tokens
+ * @returns {RequestListener}
+ */
+export function createLogin({ issuer, audience, page }, settings) {
+  const provider = new Provider(issuer, {
+    clients: [
+      {
+        client_id: 'page',
+        token_endpoint_auth_method: 'none',
+        grant_types: ['authorization_code', 'refresh_token'],
+        redirect_uris: [`${page}/`],
+      },
+    ],
+    clientBasedCORS: (_, origin) => origin === page,
+    cookies: { keys: [randomUUID()] },
+    findAccount: (_, name) => ({ accountId: name, claims: () => ({ sub: name }) }),
+    features: {
+      devInteractions: { enabled: false },
+      // Nodes verify tokens by themselves, so an access token must be a JWT.
+      resourceIndicators: {
+        defaultResource: () => `${page}/`,
+        useGrantedResource: () => true,
+        getResourceServerInfo: () => ({ audience, scope: '', accessTokenFormat: 'jwt' }),
+      },
+    },
+    loadExistingGrant: grantWithoutConsent,
+    issueRefreshToken: () => true,
+    rotateRefreshToken: false,
+    expiresWithSession: () => false,
+    ...settings,
+    ttl: {
+      AccessToken: 300,
+      IdToken: 300,
+      Interaction: DAY_SECONDS,
+      Session: DAY_SECONDS,
+      Grant: DAY_SECONDS,
+      RefreshToken: DAY_SECONDS,
+      ...settings.ttl,
+    },
+  });
+  provider.use(async (context, next) => {
+    if (!context.path.startsWith('/interaction/')) return next();
+    const form = new URLSearchParams(await text(context.req));
+    const name = form.get('name')?.toLowerCase() ?? '';
+    if (!USER_NAME.test(name)) {
+      context.body = FORM;
+      return;
+    }
+    context.status = 303;
+    context.redirect(await provider.interactionResult(context.req, context.res, { login: { accountId: name } }));
+  });
+  return provider.callback();
+}
+
+/** @param {KoaContextWithOIDC} context */
+async function grantWithoutConsent({ oidc }) {
+  const grant = new oidc.provider.Grant({ clientId: oidc.client?.clientId, accountId: oidc.session?.accountId });
+  grant.addOIDCScope('openid');
+  await grant.save();
+  return grant;
+}

@@ -1,0 +1,65 @@
+/** @import { Client } from 'dynamo-client' */
+import * as Y from 'yjs';
+
+export const KEYSPACE = 'docs';
+
+/**
+ * The documents that a user can see. A key is FOLDER/ID/TITLE, and the grants in cluster.yaml decide who may
+ * read and write each folder. This class only mirrors them for display.
+ */
+export class Library {
+  /** @param {Client} client @param {string} user */
+  constructor(client, user) {
+    this.client = client;
+    this.user = user;
+    this.folders = [
+      { name: 'Private', access: 'Only you', readPrefix: `private/${user}/`, writePrefix: `private/${user}/` },
+      { name: 'Shared', access: 'Everyone edits', readPrefix: 'shared/', writePrefix: 'shared/' },
+      {
+        name: 'Published',
+        access: 'Only the author edits',
+        readPrefix: 'published/',
+        writePrefix: `published/${user}/`,
+      },
+    ];
+  }
+
+  /** The keys of the last listing, which are also available offline. @returns {string[]} */
+  get keys() {
+    return JSON.parse(localStorage.getItem(`keys:${this.user}`) ?? '[]');
+  }
+
+  async refresh() {
+    const keys = [];
+    for (const { readPrefix } of this.folders) {
+      for await (const { key } of this.client.scan(KEYSPACE, { prefix: readPrefix })) {
+        if (typeof key === 'string') keys.push(key);
+      }
+    }
+    keys.sort((a, b) => titleOf(a).localeCompare(titleOf(b)));
+    localStorage.setItem(`keys:${this.user}`, JSON.stringify(keys));
+  }
+
+  /** @param {string} key */
+  mayWrite(key) {
+    return this.folders.some(({ writePrefix }) => key.startsWith(writePrefix));
+  }
+
+  /** Stores a document that has only its title, and returns its key. @param {string} prefix @param {string} title */
+  async create(prefix, title) {
+    // Each document gets a new key, so that local copies of a deleted one never merge into it.
+    const key = `${prefix}${crypto.randomUUID()}/${title.replaceAll('/', '∕')}`;
+    const heading = new Y.XmlElement('heading');
+    heading.insert(0, [new Y.XmlText(title)]);
+    const doc = new Y.Doc();
+    contentOf(doc).insert(0, [heading, new Y.XmlElement('paragraph')]);
+    await this.client.apply(KEYSPACE, key, Y.encodeStateAsUpdate(doc), { contentType: 'application/octet-stream' });
+    return key;
+  }
+}
+
+/** @param {string} key */
+export const titleOf = (key) => key.slice(key.lastIndexOf('/') + 1);
+
+/** Returns the shared type that the editor is bound to. @param {Y.Doc} doc */
+export const contentOf = (doc) => doc.getXmlFragment('default');
