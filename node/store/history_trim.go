@@ -155,7 +155,7 @@ func (l *versionLog) trimBatch() (bool, error) {
 		return false, nil
 	}
 	reason := trimSize
-	if limit < l.maxBytes {
+	if l.totalLimit() < l.maxBytes {
 		reason = trimDiskSpace
 	}
 	// The largest keyspace loses its oldest entries, so one that fills the log cannot erase the history

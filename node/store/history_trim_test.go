@@ -83,6 +83,20 @@ func TestHistoryTrimsTheLargestKeyspaceFirst(t *testing.T) {
 	checkHistoryBytes(t, s)
 }
 
+func TestReceiptsDoNotCountAsLackOfDiskSpace(t *testing.T) {
+	o := testOptions(vfs.NewMem(), 1)
+	o.HistoryBytes = 200 << 10
+	s := mustOpen(t, o)
+	s.history.receiptBytes = func() int64 { return 1 << 10 }
+	for n := uint64(10); n <= 500; n += 10 {
+		logRange(t, s, 1, n-9, n)
+	}
+	assert.OK(t, s.trimHistory(t.Context()))
+	if trimmed := s.HistoryStats().Trimmed; trimmed["size"] == 0 || trimmed["disk_space"] != 0 {
+		t.Errorf("trimmed %v, want only the reason size", trimmed)
+	}
+}
+
 // The limit must hold even if the trimming job is starved, so the test does not start it.
 func TestHistoryLimitHoldsUnderLoad(t *testing.T) {
 	const writers, batchBytes = 4, 10 << 10
