@@ -7,7 +7,8 @@ import "time"
 // and existing deadlines are checked against the earlier one.
 
 const (
-	// maxJump is the largest forward step of the cluster's time that is trusted at once.
+	// maxJump is the largest forward jump of the cluster's time that the trusted time follows without
+	// delay. Expired values are removed by the trusted time; see noteJump.
 	maxJump = time.Minute
 	// JumpPause is how long expired values are kept after a larger step, so that an operator can
 	// correct the clocks without losing data.

@@ -10,10 +10,13 @@ package coordinator
 //     the next entry sees its effect.
 //  4. commit stores the drafts with one update, replicates it, and answers the entries.
 //
+// A group of conditional writes with a vote also runs a Paxos round: Prepare in step 1, and the other steps
+// of the round in step 4. condition.go has an example.
+//
 // Invariants:
 //
-//   - Steps 1 to 3 hold no lock and store nothing. A write that is stored directly meanwhile becomes a
-//     sibling of the group's result, and the next merge includes it.
+//   - Steps 1 to 3 hold no lock and store none of the group's writes. A write that is stored directly
+//     meanwhile becomes a sibling of the group's result, and the next merge includes it.
 //   - An entry that is refused leaves the drafts unchanged, so it does not affect the others.
 //   - No entry succeeds before W replicas have the object. That includes a retry, which adds no draft.
 //
@@ -121,7 +124,8 @@ func (qs *keyQueues) runGroup(entries []*queueEntry) remainder {
 
 	if g.isStep {
 		c.stats.replaySteps.Add(1)
-		// Without a stored step, the next group would only repeat this one.
+		// Continue the merge only if this step has stored its progress. Otherwise the next group would
+		// start from the same state and repeat the same work.
 		rest.merging = stored
 	}
 	if !rest.merging {

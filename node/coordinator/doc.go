@@ -3,7 +3,7 @@
 //
 // # Reading order
 //
-// Each of these files opens with an overview and an example.
+// Most of these files open with an overview, and many with an example.
 //
 //   - A PUT: write.go has the steps and the kinds of writes. forward.go passes a write to another node,
 //     direct.go and replicate.go store it, and outcome.go answers it. retry.go recognizes a repeated one.
@@ -11,7 +11,8 @@
 //   - Both start from a plan (plan.go) and run a fanout (fanout.go). peers.go explains when a node counts
 //     as slow or down.
 //   - An operation, or a write to a busy key: queue.go, then commitgroup.go.
-//   - A conditional write: condition.go, then round.go for the Paxos round that decides it.
+//   - A conditional write: the examples in write.go and condition.go, then round.go for the Paxos round
+//     that decides it. It runs in a commit group, so read commitgroup.go too.
 //   - A heal after a network partition: the example in queue.go, then checkpoint.go, history.go and
 //     steps.go.
 //   - Many keys at once: batch.go and batchwrite.go for batches, and scan.go and list.go for listings.

@@ -60,7 +60,8 @@ type fanout struct {
 	batch      *batchSender
 	generation uint64
 	deadline   time.Time
-	// slot belongs to the scheduler.
+	// slot is the fanout's entry in the scheduler, which calls check to notice overdue replies and the
+	// deadline. After init, only the scheduler accesses its fields.
 	slot schedulerSlot
 
 	// err and localQuorum are set before decided is closed. localQuorum means that the quorum was met in

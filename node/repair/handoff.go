@@ -21,10 +21,11 @@ import (
 // A hint is a write that this node took as a fallback, for a primary that was unreachable. This file passes
 // hints on, in one of three ways:
 //
-//	the primary is                         action      the hint is deleted once it is on
-//	reachable                              deliver     that primary
-//	unreachable for longer than HintMaxAge expire      any other primary
-//	no longer an owner of any partition    redirect    all current primaries, or after HintMaxAge on any
+//	the primary is                        action      the hint is deleted once it is on
+//	reachable                             deliver     that primary
+//	unreachable, and the hint is older    expire      any other primary
+//	than HintMaxAge
+//	no longer an owner of any partition   redirect    all current primaries, or after HintMaxAge on any
 //
 // Invariant: unless its keyspace is gone, a hint is deleted only after a primary has stored exactly its content.
 //

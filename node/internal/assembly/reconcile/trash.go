@@ -50,8 +50,8 @@ type TrashOptions struct {
 
 type trashCollector struct {
 	opts TrashOptions
-	// ages is how long this node has run with each drop in the trash. It counts checks instead of
-	// reading the clock, so neither downtime nor a wrong clock shortens the retention.
+	// ages has, by ageKey, how long each keyspace has been in the trash while this node was running. Each
+	// check adds checkInterval, so neither downtime nor a wrong clock shortens the retention.
 	ages map[string]time.Duration
 	// unsaved is the time that has been added to ages since they were last stored.
 	unsaved time.Duration

@@ -8,7 +8,7 @@ import (
 )
 
 // Two siblings can each have writes that the other lacks, as after a network partition. combine merges
-// such a fork. Its sides may share writes in two strategies: by dot, from before the fork, and by id, if a
+// such a fork. Its sides may share writes in two ways: by dot, from before the fork, and by id, if a
 // client has retried a write on the other side. Each shared write must count once.
 //
 // There are two strategies, which give the same counts:
@@ -123,12 +123,14 @@ func (r *Replayer) compare(a, oldA, b, oldB causal.Dots) (onlyA, onlyB branch, e
 	return onlyA, onlyB, err
 }
 
-// combine merges two sides that may each have many writes. It can always replay one side on the
-// other. As a shortcut, it tries one three-way merge, whose ancestor has exactly the writes that both
-// sides have, by dot or by id:
+// combine merges two sides that may each have many writes. It usually tries a shortcut first: one three-way
+// merge, whose ancestor has exactly the writes that both sides have, by dot or by id. If that ancestor
+// cannot be built, it replays one side on the other.
 //
-//	a: 9 → Ed's +1 → 2,010     The largest common version is 9. Ed's write and its retry have
-//	b: 9 → Ed's +1 → 2,010     one id, so the ancestor is 10, and the result 4,010.
+// In this example, a client has sent the same +1 to both sides, and others have then added 2,000 on each:
+//
+//	a: 9 → 10 → ... → 2,010     The largest common version is 9. The +1 and its retry have
+//	b: 9 → 10 → ... → 2,010     one id, so the ancestor is 10, and the result 4,010.
 func (r *Replayer) combine(a State, b version) (causal.Value, error) {
 	onlyA, onlyB, err := r.branches(a.Seen, b.seen)
 	switch {
@@ -220,7 +222,7 @@ func (r *Replayer) common(a State, b version) (start State, writes []causal.Dot,
 	return start, writes, err
 }
 
-// mergeFromCommon merges a and b three strategies. It builds their ancestor from their common history and
+// mergeFromCommon does a three-way merge of a and b. It builds their ancestor from their common history and
 // the copies of writes that both have as retries.
 func (r *Replayer) mergeFromCommon(a State, b version, copies []causal.Dot) (causal.Value, error) {
 	start, shared, err := r.common(a, b)

@@ -35,7 +35,7 @@ type Operation struct {
 // Update adds the result of an operation, unless it is a retry. The new version supersedes exactly
 // the versions from which its input was merged. After an error the plan is unchanged.
 func (p *Planner) Update(op Operation) (Planned, error) {
-	// An operation has no context, so its retries are recognized by the keys that the object remembers.
+	// The retry of an operation is recognized by its idempotency key, which the object records.
 	applied, forgotten := p.plan.Operations.Lookup(op.Key)
 	if applied {
 		return Planned{Retry: true, Result: op.Key.WriteID(), deferred: p.replayer.Deferred}, nil

@@ -8,7 +8,7 @@
 //     condition on the join of the replicas.
 //  2. Accept. A majority syncs the proposal, which is the finished object, as a record. Readers do not
 //     see records, so a write that loses never becomes a sibling.
-//  3. Store. The object is replicated like that of any write.
+//  3. Apply. The object is replicated like that of any write.
 //  4. Release. The acceptors drop the proposal, and usually the whole record.
 //
 // There is no log: the replicas are the state, and a key at rest has no record. Clocks only help

@@ -45,9 +45,10 @@ type cursor struct {
 	entries []cursorEntry
 }
 
-// RestartCursor returns the id of a reset event, which stands for no cursor. It is well-formed and
-// matches no scope, so a node of release 0.3 answers it with a reset of its own. An error status
-// would make a browser give up.
+// RestartCursor returns the event id of a reset event. A client that reconnects with it starts a new watch,
+// as if it had no cursor. A node of release 0.3 does not know this id. It is a well-formed cursor that
+// matches no scope, so that such a node sends another reset event. A malformed one would get an error
+// status, after which a browser does not reconnect.
 func RestartCursor() string { return cursor{time: time.UnixMilli(0)}.encode() }
 
 type cursorEntry struct {

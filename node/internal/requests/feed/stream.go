@@ -128,7 +128,8 @@ func (s *Stream) Run(ctx context.Context, abort context.CancelCauseFunc, sink Si
 	if s.cursor.scope != scopeOf(s.config, s.selection.prefix) {
 		return &ResetError{"the cursor is for another prefix, other keys or another keyspace, or the keyspace's N, policy or resolver has changed"}
 	}
-	// The cursor of a prefix is valid for a list of keys with that prefix, but not the other way round.
+	// A watch of a list of keys may resume from the cursor of a watch of their common prefix, whose keysHash
+	// is 0. A cursor from a list of keys is valid only for the same list.
 	keysHash := s.selection.keysHash()
 	if s.cursor.keysHash != 0 && s.cursor.keysHash != keysHash {
 		return &ResetError{"the cursor is for other keys"}

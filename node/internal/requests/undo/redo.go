@@ -120,8 +120,9 @@ func (s *Service) recompute(ctx context.Context, k *coordinator.Snapshot, key []
 // redoID identifies a redo of one key.
 type redoID struct{ version, generation int }
 
-// earlierRedos recognizes the redos in a key's history. It keeps their lowest version and their
-// highest generation.
+// earlierRedos recognizes the redos in a key's history by their write ids. The embedded redoID has the
+// lowest resolver version from which the new redo or a noted one starts, and the highest generation among
+// the noted ones. A generation is the number of a redo among those of its key, from 1 to MaxRedos.
 type earlierRedos struct {
 	redoID
 	ids map[causal.WriteID]redoID

@@ -31,7 +31,8 @@ type Options struct {
 	// Scan reads a page of a partition, including tombstones, which listings leave out.
 	Scan   func(ctx context.Context, keyspace string, m *wire.BackupRead) (*wire.BackupPage, error)
 	Limits config.Limits
-	// ClusterNow is the cluster's time, and Timestamp the time of a write through this node.
+	// ClusterNow returns the cluster's time. Timestamp returns the timestamp that this node would give a
+	// write now; see clock.Clock.Timestamp.
 	ClusterNow, Timestamp func() time.Time
 }
 
