@@ -63,8 +63,11 @@ func (w *Writer) writeBatch(ctx context.Context, records []Record) error {
 			return err
 		}
 	}
+	var quotaErr error
 	for _, a := range all {
 		switch {
+		case exceedsQuota(a.refusal):
+			quotaErr = a.refusal // stops the command, because all further keys would be refused too
 		case a.refusal != nil:
 			w.refuseRecord(a.Record, a.refusal.Error())
 		case a.sent:
@@ -73,7 +76,7 @@ func (w *Writer) writeBatch(ctx context.Context, records []Record) error {
 			w.increment(&w.mu.counts.Unchanged)
 		}
 	}
-	return nil
+	return quotaErr
 }
 
 func (w *Writer) removeDuplicates(ctx context.Context, s *sender, all []*assignment) error {

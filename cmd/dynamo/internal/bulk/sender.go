@@ -40,11 +40,14 @@ func isTransient(err error) bool {
 	if !responded {
 		return err != nil
 	}
+	if exceedsQuota(err) {
+		return false // it lasts until an operator acts
+	}
 	return e.Status >= 500 || e.Code == string(problem.KeyspaceUnknown) || (e.Code == string(problem.TooLarge) && e.Retryable)
 }
 
-func exceedsQuota(r client.BatchResult) bool {
-	e, responded := errors.AsType[*client.Error](r.Err)
+func exceedsQuota(err error) bool {
+	e, responded := errors.AsType[*client.Error](err)
 	return responded && e.Code == string(problem.QuotaExceeded)
 }
 
@@ -99,9 +102,6 @@ func (s *sender) send(ctx context.Context, items []client.BatchItem, o client.Ba
 			continue
 		case responded && (e.Status < 502 || e.Status > 504):
 			return nil, err
-		}
-		if i := slices.IndexFunc(results, exceedsQuota); i >= 0 {
-			return nil, results[i].Err // all other keys would be refused too
 		}
 		all, items = append(all, results...), items[n:]
 	}

@@ -105,7 +105,7 @@ func (w *Writer) refuseRecord(r Record, reason string) {
 func (w *Writer) mergesChanges() bool { return w.keyspace.Ancestors && w.keyspace.Resolver != "" }
 
 // Write stores records with distinct keys. A record that the cluster refuses is counted and
-// reported, and is not an error.
+// reported, and is not an error, unless the keyspace has exceeded its max_bytes.
 func (w *Writer) Write(ctx context.Context, records []Record) error {
 	for batch := range slices.Chunk(w.admit(records), batchRecords) {
 		if err := w.writeBatch(ctx, batch); err != nil {

@@ -15,6 +15,8 @@ import (
 
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/internal/assert"
+	"dynamo/node/schema"
 )
 
 // holdWrite returns a function that sends r to the cluster, or nil if r is not a batch of writes.
@@ -149,6 +151,26 @@ func TestWriterGivesUp(t *testing.T) {
 		err = w.Write(t.Context(), []Record{{Key: "a", Values: []Value{{Bytes: []byte{}}}}})
 		if err == nil || !strings.Contains(err.Error(), "502") || w.Counts() != (Counts{}) {
 			t.Errorf("got %v and %s", err, w.Counts())
+		}
+	})
+}
+
+func TestWriterStopsAtTheQuota(t *testing.T) {
+	withCluster(t, "siblings", func(t *testing.T, c *clustertest.Cluster) {
+		cl := c.Retrying(nil)
+		_, err := cl.UpdateKeyspace(t.Context(), "ks", schema.KeyspaceChange{MaxBytes: new(int64(5000))})
+		assert.OK(t, err)
+		time.Sleep(5 * time.Second) // until all nodes have the limit
+		w, err := NewWriter(t.Context(), cl, "ks", progress.New(io.Discard, ""))
+		assert.OK(t, err)
+		var records []Record
+		for i := range 100 {
+			records = append(records, Record{Key: fmt.Sprint("k", i), Values: []Value{{Bytes: bytes.Repeat([]byte("x"), 1000)}}})
+		}
+		err = w.Write(t.Context(), records)
+		stored := int64(len(c.Dump("ks")))
+		if !exceedsQuota(err) || stored == 0 || w.Counts() != (Counts{Written: stored}) {
+			t.Errorf("got %v and %s, with %d keys stored; want quota_exceeded and that count", err, w.Counts(), stored)
 		}
 	})
 }
