@@ -54,8 +54,12 @@ func TestSlowProbesRaiseRTT(t *testing.T) {
 		at, took time.Duration
 		probe    bool
 	}
-	probe := func(atMs, tookMs time.Duration) answer { return answer{atMs * ms, tookMs * ms, true} }
-	request := func(atMs, tookMs time.Duration) answer { return answer{atMs * ms, tookMs * ms, false} }
+	probe := func(atMs, tookMs int) answer {
+		return answer{time.Duration(atMs) * ms, time.Duration(tookMs) * ms, true}
+	}
+	request := func(atMs, tookMs int) answer {
+		return answer{time.Duration(atMs) * ms, time.Duration(tookMs) * ms, false}
+	}
 	for _, c := range []struct {
 		name    string
 		answers []answer
