@@ -14,9 +14,16 @@ const summaryDerived = 1 << 1
 
 // AppendLogEntry appends a version, which must have a history, as the version log stores it.
 func AppendLogEntry(dst []byte, v Version) []byte {
-	s := v.Summary()
+	return appendLogObject(appendSummary(dst, v.Summary()), v)
+}
+
+func appendSummary(dst []byte, s Summary) []byte {
 	dst = append(dst, logEntryV1, byte(s.Kind), flag(s.Deleted, flagDeleted)|flag(s.Derived, summaryDerived))
-	dst = append(dst, s.ID[:]...)
+	return append(dst, s.ID[:]...)
+}
+
+// appendLogObject appends an object that has v as its only sibling.
+func appendLogObject(dst []byte, v Version) []byte {
 	context := v.History.Seen.Context
 	for _, r := range v.Label.Unseen(context) {
 		context = context.With(Dot{r.Actor, r.To})
@@ -49,24 +56,33 @@ func (d *decoder) summary() (s Summary) {
 func DecodeLogEntry(entry []byte) (Version, error) {
 	d := decoder{b: entry}
 	summary := d.summary()
+	v := d.logObject()
 	if d.err != nil {
 		return Version{}, d.err
 	}
-	o, err := DecodeObject(d.b)
-	if err != nil {
-		return Version{}, err
-	}
-	if len(o.Versions) != 1 || len(o.Past) > 0 || o.Versions[0].History == nil {
-		d.fail("log entry is not one version with a history")
-		return Version{}, d.err
-	}
-	v := o.Versions[0]
 	summary.Dot = v.Dot()
 	if summary != v.Summary() {
 		d.fail("summary of log entry does not match its version")
 		return Version{}, d.err
 	}
 	return v, nil
+}
+
+// logObject reads the rest of the input as the result of appendLogObject.
+func (d *decoder) logObject() Version {
+	if d.err != nil {
+		return Version{}
+	}
+	o, err := DecodeObject(d.b)
+	if err != nil {
+		d.b, d.err = nil, err
+		return Version{}
+	}
+	if len(o.Versions) != 1 || len(o.Past) > 0 || o.Versions[0].History == nil {
+		d.fail("log entry is not one version with a history")
+		return Version{}
+	}
+	return o.Versions[0]
 }
 
 // AppendDots appends the encoding of s.

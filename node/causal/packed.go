@@ -1,0 +1,180 @@
+package causal
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"dynamo/internal/delta"
+)
+
+// A message may carry a packed object: the encoding of the object as a delta from the value of one
+// version, its source. It needs storage format 5.
+//
+//	packed := u8 255  dot  delta
+//	dot    := actor  uvarint counter
+//
+// Invariants:
+//   - The source is named by its dot. A dot names one value permanently, so any node that has the
+//     version can unpack the object, and no node has to track what another has.
+//   - Unpacking gives the exact bytes of the canonical encoding, or an error. Objects are hashed and
+//     joined only when unpacked.
+//
+// For example, n1 has the version a:7 of 100 KB, and a client changes one field. n1 sends the object
+// with a:8 as a delta from a:7. n2 has a:7 and unpacks it. n3 has missed a:7, fails with ErrUnpack, and
+// is sent the whole object.
+
+// packedTag takes the place of an object's version byte.
+const packedTag = 255
+
+// MinPackedBytes is the size of the smallest encoded object that is packed. A smaller one needs about
+// as many packets as its delta.
+const MinPackedBytes = 2 << 10
+
+// ErrUnpack means that the source of a delta is missing, or that the delta does not match it.
+var ErrUnpack = errors.New("causal: failed to apply a delta")
+
+// Source is the value of a version, from which deltas can be made. The zero value makes none.
+type Source struct {
+	Dot   Dot
+	Bytes []byte
+}
+
+// isSource reports whether v is worth a delta and is the only value of its dot. A collapsed version is
+// not, because it shares its dot with one of its parts.
+func (v *Version) isSource() bool {
+	return len(v.Bytes) >= delta.MinBytes && !v.collapsed()
+}
+
+func (v *Version) collapsed() bool { return v.Label.Exceeds(1) || v.Resolver != Provenance{} }
+
+// AsSource returns v as a source, if it can be one.
+func (v *Version) AsSource() (Source, bool) {
+	if !v.isSource() {
+		return Source{}, false
+	}
+	return Source{v.Dot(), v.Bytes}, true
+}
+
+// SiblingSource returns the first sibling that can be a source.
+func (o Object) SiblingSource() (Source, bool) {
+	for i := range o.Versions {
+		if source, ok := o.Versions[i].AsSource(); ok {
+			return source, true
+		}
+	}
+	return Source{}, false
+}
+
+// SourceAmong returns the newest sibling or past version that has one of the dots and can be a source.
+func (o Object) SourceAmong(dots Dots) (Source, bool) {
+	if !o.holdsAny(dots) {
+		return Source{}, false // spares the decoding of the past
+	}
+	for v := range o.All() {
+		if v.isSource() && dots.Contains(v.Dot()) {
+			return v.AsSource()
+		}
+	}
+	return Source{}, false
+}
+
+func (o Object) holdsAny(dots Dots) bool {
+	for v := range o.decoded() {
+		if dots.Contains(v.Dot()) {
+			return true
+		}
+	}
+	for i := range o.encoded.all() {
+		if dots.Contains(o.encoded.dot(i)) {
+			return true
+		}
+	}
+	return false
+}
+
+// SourceDots returns the dots from which a node may pack an object for the holder of o. It is empty if
+// o is so small that the other object would hardly be packed.
+func (o Object) SourceDots() Dots {
+	valueBytes := o.ValueBytes()
+	if valueBytes < delta.MinBytes || (valueBytes < MinPackedBytes && !o.HasPast()) {
+		return nil
+	}
+	var dots []Dot
+	for v := range o.decoded() {
+		if v.isSource() {
+			dots = append(dots, v.Dot())
+		}
+	}
+	// An encoded version is neither collapsed nor expired. If it is small, the other node does not use it.
+	for i := range o.encoded.all() {
+		dots = append(dots, o.encoded.dot(i))
+	}
+	return DotsOf(dots...)
+}
+
+// FindSource returns the value of a dot, if o has it and it can be a source. It is a [SourceFinder].
+func (o Object) FindSource(d Dot) ([]byte, bool) {
+	source, ok := o.SourceAmong(DotsOf(d))
+	return source.Bytes, ok
+}
+
+// SourceFinder returns the value of a dot, or false if it is not available.
+type SourceFinder func(Dot) ([]byte, bool)
+
+// Pack returns an encoded object as a delta from a source. If that does not pay, it returns object and
+// false.
+func Pack(object []byte, from Source) ([]byte, bool) {
+	if len(object) < MinPackedBytes || len(from.Bytes) < delta.MinBytes {
+		return object, false
+	}
+	packed, ok := delta.Append(appendDot([]byte{packedTag}, from.Dot), from.Bytes, object)
+	if !ok {
+		return object, false
+	}
+	return packed, true
+}
+
+// IsPacked reports whether the object of a message is packed.
+func IsPacked(object []byte) bool { return len(object) > 0 && object[0] == packedTag }
+
+// DecodePacked is like DecodeObject, but also accepts a packed object.
+func DecodePacked(object []byte, find SourceFinder) (Object, error) {
+	if !IsPacked(object) {
+		return DecodeObject(object)
+	}
+	d := decoder{b: object[1:]}
+	source := d.dot()
+	if d.err != nil {
+		return Object{}, d.err
+	}
+	unpacked, err := applyDelta(source, d.b, find)
+	if err != nil {
+		return Object{}, err
+	}
+	return DecodeObject(unpacked)
+}
+
+func applyDelta(source Dot, difference []byte, find SourceFinder) ([]byte, error) {
+	value, ok := find(source)
+	if !ok {
+		return nil, fmt.Errorf("%w: its source %s is missing", ErrUnpack, source)
+	}
+	target, err := delta.Apply(value, difference)
+	if err != nil {
+		return nil, fmt.Errorf("%w to %s: %w", ErrUnpack, source, err)
+	}
+	return target, nil
+}
+
+func appendDot(dst []byte, d Dot) []byte {
+	return binary.AppendUvarint(AppendActor(dst, d.Actor), d.Counter)
+}
+
+func (d *decoder) dot() Dot {
+	dot := Dot{d.actor(), d.uvarint()}
+	if dot.Counter == 0 || dot.Counter > maxCounter {
+		d.fail("dot out of range")
+	}
+	return dot
+}
