@@ -191,14 +191,14 @@ func (s *gapSearch) fetchFrom(node string, wanted []*wantedVersions) error {
 		var again []*wantedVersions
 		cost := len(replies) * gapCost
 		for i, reply := range replies {
-			versions := s.accept(node, wanted[i], reply)
-			if len(versions) > 0 {
-				fills = append(fills, replica.Fill{Ref: wanted[i].gap.Ref, Versions: versions})
+			fill := s.accept(node, wanted[i], reply)
+			if fill.Len() > 0 {
+				fills = append(fills, fill)
 			}
 			if reply.More && !wanted[i].missing.Empty() {
 				again = append(again, wanted[i])
 			}
-			cost += causal.Object{Versions: versions}.ValueBytes() + len(versions)*gapCost
+			cost += fill.Bytes() + fill.Len()*gapCost
 		}
 		if len(fills) > 0 {
 			if err := r.opts.History.FillGaps(r.ctx, fills); err != nil {
@@ -225,7 +225,7 @@ func (s *gapSearch) ask(node string, wanted []*wantedVersions, batched bool) ([]
 	requests := make([]wire.History, len(wanted))
 	for i, w := range wanted {
 		target := wire.Target{Keyspace: s.keyspace.Name, KeyspaceID: s.tree.Keyspace, Key: w.gap.Ref.Key}
-		requests[i] = wire.History{Target: target, Dots: w.missing, Values: true}
+		requests[i] = wire.History{Target: target, Dots: w.missing, Values: true, Packed: batched}
 	}
 	var replies []wire.HistoryReply
 	if batched {
@@ -253,22 +253,21 @@ func (s *gapSearch) ask(node string, wanted []*wantedVersions, batched bool) ([]
 }
 
 // accept returns the versions of a reply that belong into the log, and updates wanted.
-func (s *gapSearch) accept(node string, wanted *wantedVersions, reply wire.HistoryReply) []causal.Version {
-	var versions []causal.Version
-	var erased causal.Dots
+func (s *gapSearch) accept(node string, wanted *wantedVersions, reply wire.HistoryReply) replica.Fill {
+	fill := replica.Fill{Ref: wanted.gap.Ref}
 	for _, entry := range reply.Entries {
-		v, err := causal.DecodeLogEntry(entry)
-		if err != nil {
+		if err := fill.Add(entry); err != nil {
 			s.r.opts.Logger.Error("failed to decode a logged version", "peer", node, "err", err)
-			continue
 		}
+	}
+	var erased causal.Dots
+	for _, v := range fill.Versions { // a marker is never packed
 		// Under lww, the history of a key that was written again includes its expired or purged values.
 		// The owners have erased them, but a fallback may not have. Their marker says which they are.
 		if v.Expired && replica.PolicyOf(s.r.opts.View(), s.keyspace).LogsReplaced {
 			erased = erased.Union(v.History.Before(v.Label))
 		}
-		versions = append(versions, v)
 	}
 	wanted.missing = wanted.missing.Minus(reply.Dots).Minus(erased)
-	return slices.DeleteFunc(versions, func(v causal.Version) bool { return erased.Contains(v.Dot()) })
+	return fill.Without(func(v causal.Version) bool { return erased.Contains(v.Dot()) })
 }

@@ -353,7 +353,7 @@ func (w *WipeChecker) sendTreeVersions(member string, ks cluster.Keyspace, p rin
 func (w *WipeChecker) sendKeyVersions(member string, ks cluster.Keyspace, missing wire.KeyDots) error {
 	target := wire.Target{Keyspace: ks.Name, KeyspaceID: ks.ID(), Key: missing.Key}
 	for dots := missing.Dots; !dots.Empty(); {
-		found, err := w.opts.History(&wire.History{Target: target, Dots: dots, Values: true})
+		found, err := w.opts.History(&wire.History{Target: target, Dots: dots, Values: true, Packed: true})
 		if err != nil || len(found.Entries) == 0 {
 			return err
 		}

@@ -47,7 +47,7 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	s, err := store.Open(store.Options{Dir: t.TempDir(), Logger: log, Rand: rand.Reader, Now: time.Now, OnFatal: func(err error) { t.Error(err) }})
+	s, err := store.Open(store.Options{Dir: t.TempDir(), Logger: log, Rand: rand.Reader, Now: time.Now, OnFatal: func(err error) { t.Error(err) }, DeltasAvailable: func() bool { return true }})
 	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {

@@ -64,11 +64,12 @@ func (r *Replica) MissingDots(m *wire.MissingDots) (*wire.MissingDotsReply, erro
 }
 
 func (r *Replica) serveVersionsPut(ctx context.Context, m *wire.VersionsPut) (*wire.Ack, error) {
-	versions, err := decodeLog(m.Entries)
-	if err != nil {
-		return nil, err
+	fill := Fill{Ref: Ref(r.opts.View(), m.Target, "")}
+	for i, entry := range m.Entries {
+		if err := fill.Add(entry); err != nil {
+			return nil, fmt.Errorf("log entry %d: %w", i, err)
+		}
 	}
-	fill := Fill{Ref: Ref(r.opts.View(), m.Target, ""), Versions: versions}
 	if err := r.FillGaps(ctx, []Fill{fill}); err != nil {
 		return nil, fmt.Errorf("store missing versions: %w", err)
 	}
