@@ -135,6 +135,9 @@ func checkPacked(t *testing.T, b []byte) {
 	find := always(document(2).Bytes)
 	if o, err := DecodePacked(b, find); err == nil {
 		checkDecode(t, AppendObject(nil, o))
+		for v := range o.All() {
+			v.Base() // must not panic
+		}
 	}
 	packed, err := DecodePackedEntry(b)
 	if err != nil {
@@ -155,6 +158,9 @@ func FuzzDecodePacked(f *testing.F) {
 	object, _ := Pack(AppendObject(nil, o), mustSource(f, versions[1]))
 	f.Add(entry)
 	f.Add(object)
+	batch, _ := editOf(o, 3).WithPackedBases()
+	o, _ = o.PutBatch(batch, writer(1))
+	f.Add(AppendObject(nil, o.WithoutPast()))
 	f.Fuzz(checkPacked)
 }
 
@@ -217,5 +223,49 @@ func TestSiblingThatMayVanishIsNoSource(t *testing.T) {
 	}
 	if _, ok := NewLogSources(second.WithoutHistory(), first.Versions).For(&first.Versions[0]); !ok {
 		t.Error("the value of an lww key is not a source")
+	}
+}
+
+func TestPackedBases(t *testing.T) {
+	var plain, packed Object
+	for n := 1; n <= 3; n++ {
+		plain, _ = plain.PutBatch(editOf(plain, n), writer(1))
+		original := editOf(packed, n)
+		batch, ok := original.WithPackedBases()
+		if !ok || original.Drafts[0].Change.hasPackedBase() {
+			t.Fatal("the base was not packed, or the original batch was changed")
+		}
+		packed, _ = packed.PutBatch(batch, writer(1))
+	}
+	encoded := AppendObject(nil, packed)
+	if saved := len(AppendObject(nil, plain)) - len(encoded); saved < 3*4000 || encoded[0] != 5 || plain.Format() != 3 {
+		t.Errorf("packed bases save %d bytes, and the formats are %d and %d", saved, encoded[0], plain.Format())
+	}
+
+	// The format is also that of a past which stays encoded.
+	next, _ := packed.PutWithHistory(packed.Basis(), writer(1), Value{})
+	stored, err := DecodeStored(AppendObject(nil, next))
+	if err != nil || stored.encoded == nil || stored.Format() != 5 {
+		t.Fatalf("the stored object has format %d and error %v", stored.Format(), err)
+	}
+	for _, v := range stored.DecodePast().Past {
+		base, ok := v.Base()
+		if want := document(int(v.Dot().Counter) - 1); !ok || base.Compare(want) != 0 {
+			t.Errorf("%s has a wrong base", v.Label)
+		}
+	}
+	if erased := packed.Erase(1); erased.Format() != 3 || SizeOf(erased) > 1000 {
+		t.Errorf("an erased object has format %d and %d bytes", erased.Format(), SizeOf(erased))
+	}
+
+	encoded[0] = 4
+	if _, err := DecodeObject(encoded); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("a packed base in format 4: got error %v, want ErrCorrupt", err)
+	}
+	other := packed.Versions[0]
+	other.Bytes = slices.Clone(other.Bytes)
+	other.Bytes[1000]++
+	if _, ok := other.Base(); ok {
+		t.Error("a packed base was applied to another value")
 	}
 }

@@ -105,7 +105,10 @@ func (h *history) recoverValue(seen causal.Dots) (causal.Value, error) {
 	if !found {
 		return causal.Value{}, errValueExpired
 	}
-	base, _ := successor.Base()
+	base, ok := successor.Base()
+	if !ok {
+		return causal.Value{}, errNoBase
+	}
 	return base, nil
 }
 

@@ -174,6 +174,9 @@ func (d *redo) valuesBefore(v version, before causal.Dots) (read, right causal.V
 	if v.kind() == causal.KindCheckpoint {
 		read, stored = v.Value, true
 	}
+	if !stored && v.kind() == causal.KindFromBase {
+		return read, right, errNoBase // a damaged base must not be guessed
+	}
 	if !stored {
 		if read, err = d.guessBase(v, before); err == nil {
 			right, err = d.merge(d.fixed, nil, before, order{})
