@@ -138,6 +138,16 @@ func Pack(object []byte, from Source) ([]byte, bool) {
 // IsPacked reports whether the object of a message is packed.
 func IsPacked(object []byte) bool { return len(object) > 0 && object[0] == packedTag }
 
+// UnpackedBytes returns the size that the object of a message has, or claims to have, when it is unpacked.
+func UnpackedBytes(object []byte) int {
+	if !IsPacked(object) {
+		return len(object)
+	}
+	d := decoder{b: object[1:]}
+	d.dot()
+	return delta.TargetBytes(d.b)
+}
+
 // DecodePacked is like DecodeObject, but also accepts a packed object.
 func DecodePacked(object []byte, find SourceFinder) (Object, error) {
 	if !IsPacked(object) {

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 
+	"dynamo/node/causal"
 	"dynamo/node/wire"
 )
 
@@ -22,7 +23,7 @@ func (r *Replica) serveReadMany(ctx context.Context, m *wire.ReadMany) (wire.Mes
 			break
 		}
 		out.Replies = append(out.Replies, reply)
-		size += len(reply.Object)
+		size += causal.UnpackedBytes(reply.Object)
 		if size >= readManyBytes || ctx.Err() != nil {
 			break
 		}
