@@ -71,13 +71,13 @@ type redo struct {
 	// resolvers are the distinct resolvers of the activations, starting with the active one.
 	resolvers []*Resolver
 	// fixed has the versions whose value or base is different now.
-	fixed map[causal.Dot]*causal.Version
+	fixed replacements
 }
 
 // Redo returns the value that the key would have if r's resolver had made all merges since a time,
 // and the clients had made the same changes. It fails if a version since that time is missing.
 func (r *Replayer) Redo(o RedoOptions) (Redone, error) {
-	d := redo{Timeline: r.newTimeline(o.SinceMs), RedoOptions: o, resolvers: []*Resolver{nil}, fixed: make(map[causal.Dot]*causal.Version)}
+	d := redo{Timeline: r.newTimeline(o.SinceMs), RedoOptions: o, resolvers: []*Resolver{nil}, fixed: make(replacements)}
 	// One write from a slow clock would otherwise hide all wrong merges before it.
 	if _, err := d.rewind(rewindOptions{within: r.seen, limit: math.MaxUint64, distrustTimes: true}); err != nil {
 		return Redone{}, err
@@ -91,15 +91,34 @@ func (r *Replayer) Redo(o RedoOptions) (Redone, error) {
 			d.resolvers = append(d.resolvers, a.Resolver)
 		}
 	}
-	for _, v := range d.later {
-		if err := d.fix(v); err != nil {
-			return Redone{}, err
-		}
+	if err := d.fixLater(); err != nil {
+		return Redone{}, err
 	}
 	value, err := d.merge(d.fixed, nil, r.seen, order{})
+	if !d.unreadable.SubsetOf(d.cut) {
+		return Redone{}, errMissing // the failed merge may have been taken for one in another order
+	}
 	d.out.Value = value
 	d.out.Versions = len(d.later)
 	return d.out, err
+}
+
+// fixLater calls fix for each version after the cut, in causal order.
+func (d *redo) fixLater() error {
+	cached := 0
+	for i, v := range d.later {
+		if i == cached {
+			cached += d.readAhead(d.later[i:])
+		}
+		whole, ok := d.withValue(v)
+		if !ok {
+			return errMissing
+		}
+		if err := d.fix(whole); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // fix enters the corrected form of v into d.fixed. Its history has been corrected before.
@@ -142,8 +161,7 @@ func (d *redo) fix(v version) error {
 	if v.kind() != causal.KindCheckpoint {
 		history.Change = causal.ChangeFrom(v.Summary().ID, right, fixed.Value)
 	}
-	d.fixed[v.Dot()] = &fixed
-	d.bytes += len(fixed.Bytes)
+	d.bytes += d.fixed.set(v, fixed)
 	if d.bytes > 2*maxTimelineBytes {
 		return errTooLarge
 	}
@@ -335,7 +353,7 @@ func (d *redo) headsSeenBy(batch, before causal.Dots) []version {
 
 // merge returns the value of a history in which some versions are replaced. A nil resolver is the
 // active one.
-func (d *redo) merge(replaced map[causal.Dot]*causal.Version, resolver *Resolver, dots causal.Dots, o order) (causal.Value, error) {
+func (d *redo) merge(replaced replacements, resolver *Resolver, dots causal.Dots, o order) (causal.Value, error) {
 	if resolver == nil {
 		resolver = &d.r.resolver
 	}

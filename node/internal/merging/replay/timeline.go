@@ -9,8 +9,8 @@ import (
 	"dynamo/node/causal"
 )
 
-// maxTimelineBytes bounds the versions that a Timeline holds. Each counts as its value plus
-// versionOverhead.
+// maxTimelineBytes bounds the versions that a Timeline holds. Each counts as versionOverhead, plus its
+// value unless it is an outline.
 const maxTimelineBytes, versionOverhead = 256 << 20, 256
 
 var (
@@ -36,6 +36,11 @@ type Timeline struct {
 	bytes     int
 	// erased are the dots that expiry markers have seen. A log may still have their values.
 	erased causal.Dots
+	// outlined marks the versions in loaded and later that lack their values, and unreadable those of them
+	// whose values were not found. See timeline_values.go.
+	outlined   map[causal.Dot]bool
+	unreadable causal.Dots
+	values     valueCache
 }
 
 // rewindOptions select the versions that Timeline.rewind reads.
@@ -57,7 +62,7 @@ func (r *Replayer) Rewind(ms uint64) (*Timeline, error) {
 }
 
 func (r *Replayer) newTimeline(ms uint64) *Timeline {
-	t := &Timeline{r: r, ms: ms, loaded: make(map[causal.Dot]version)}
+	t := &Timeline{r: r, ms: ms, loaded: make(map[causal.Dot]version), outlined: make(map[causal.Dot]bool)}
 	r.decodePast(r.source.EncodedDots())
 	for v := range r.known() {
 		t.add(v)
@@ -148,7 +153,7 @@ func (t *Timeline) coverGaps(gaps causal.Dots) (covered bool) {
 // found.
 func (t *Timeline) parents(v version) []version { return t.load(latest(v.seen.Minus(v.Label), 1)) }
 
-// load returns the versions with these dots that the object or a log has.
+// load returns the versions with these dots that the object or a log has. Some may be outlines.
 func (t *Timeline) load(dots causal.Dots) (out []version) {
 	var wanted []causal.Dot
 	for d := range dots.Minus(t.absent).All() {
@@ -161,12 +166,7 @@ func (t *Timeline) load(dots causal.Dots) (out []version) {
 	if len(wanted) == 0 {
 		return out
 	}
-	for _, logged := range t.r.log.Versions(causal.DotsOf(wanted...)) {
-		v := newVersion(&logged)
-		v.seen = t.r.withoutPruned(v.seen, v.Label)
-		t.add(v)
-		out = append(out, v)
-	}
+	out = append(out, t.readOutlines(causal.DotsOf(wanted...))...)
 	wanted = slices.DeleteFunc(wanted, func(d causal.Dot) bool { return t.loaded[d].Version != nil })
 	t.absent = t.absent.Union(causal.DotsOf(wanted...))
 	return out
@@ -219,16 +219,43 @@ func (r *Replayer) List(sinceMs, nowMs uint64, limit int) Listing {
 	slices.Reverse(versions)
 	slices.SortStableFunc(versions, func(a, b version) int { return cmp.Compare(b.TimeMs, a.TimeMs) })
 	out := Listing{Complete: err == nil, Truncated: truncated || len(versions) > limit}
-	for _, v := range versions[:min(len(versions), limit)] {
-		e := Entry{Version: *v.Version, Erased: t.isErased(v, nowMs)}
-		if e.Erased {
-			e.Value = v.Tombstone()
-		} else if v.kind().IsWrite() {
-			e.Base = t.visibleBase(v, nowMs)
+	versions = versions[:min(len(versions), limit)]
+	listedBytes, cached := 0, 0
+	for i, v := range versions {
+		if listedBytes > maxTimelineBytes {
+			out.Truncated = true
+			break
+		}
+		if i == cached {
+			cached += t.readAhead(versions[i:])
+		}
+		e, ok := t.entry(v, nowMs)
+		if !ok {
+			out.Complete = false
+			continue
 		}
 		out.Entries = append(out.Entries, e)
+		listedBytes += len(e.Bytes)
 	}
 	return out
+}
+
+// entry returns the entry of a listing for v. It reports false if the value is missing.
+func (t *Timeline) entry(v version, nowMs uint64) (Entry, bool) {
+	if t.isErased(v, nowMs) {
+		e := Entry{Version: *v.Version, Erased: true}
+		e.Value = v.Tombstone()
+		return e, true
+	}
+	v, ok := t.withValue(v)
+	if !ok {
+		return Entry{}, false
+	}
+	e := Entry{Version: *v.Version, Erased: v.Expired} // it may have been purged since its outline was read
+	if !e.Erased && v.kind().IsWrite() {
+		e.Base = t.visibleBase(v, nowMs)
+	}
+	return e, true
 }
 
 // visibleBase returns the base of a write if it needs no merge, and has no erased value in it.
@@ -250,7 +277,11 @@ func (t *Timeline) visibleBase(w version, nowMs uint64) *causal.Value {
 		}
 		rest = rest.Minus(p.seen)
 		if !known && before.SubsetOf(p.seen) {
-			base, known = p.Value, true
+			whole, ok := t.withValue(p)
+			if !ok || whole.Expired {
+				return nil
+			}
+			base, known = whole.Value, true
 		}
 	}
 	if !known || !rest.Empty() {
@@ -334,30 +365,48 @@ func (p Past) Merge() (_ causal.Value, inexact string, _ error) {
 type overlay struct {
 	Log
 	t        *Timeline
-	replaced map[causal.Dot]*causal.Version
+	replaced replacements
 }
 
 func (l overlay) Versions(dots causal.Dots) (out []causal.Version) {
-	for _, v := range l.t.load(dots) {
-		if other := l.replaced[v.Dot()]; other != nil {
-			v.Version = other
+	for _, stored := range l.t.withValues(l.t.load(dots)) {
+		v, err := l.replaced.apply(stored)
+		if err != nil {
+			l.t.unreadable = l.t.unreadable.Union(stored.Label)
+			continue
 		}
-		out = append(out, *v.Version)
+		out = append(out, v)
 	}
 	return out
 }
 
 func (l overlay) Summaries(dots causal.Dots) (out []causal.Summary) {
-	for _, v := range l.Versions(dots) {
-		if v.History != nil && !v.Label.Exceeds(1) {
+	// The id of a version without a change is derived from its value.
+	var derived []version
+	for _, v := range l.t.load(dots) {
+		other, isReplaced := l.replaced[v.Dot()]
+		switch {
+		case v.History == nil || v.collapsed():
+		case isReplaced:
+			out = append(out, other.version.Summary())
+		case v.HasChange():
+			out = append(out, v.Summary())
+		default:
+			derived = append(derived, v)
+		}
+	}
+	for len(derived) > 0 {
+		n := l.t.readAhead(derived)
+		for _, v := range l.t.withValues(derived[:n]) {
 			out = append(out, v.Summary())
 		}
+		derived = derived[n:]
 	}
 	return out
 }
 
 // replayer returns a Replayer that has no siblings and reads all versions through an overlay.
-func (t *Timeline) replayer(replaced map[causal.Dot]*causal.Version, resolver Resolver) *Replayer {
+func (t *Timeline) replayer(replaced replacements, resolver Resolver) *Replayer {
 	h := history{log: overlay{t.r.log, t, replaced}, seen: t.r.seen, lapsed: t.r.lapsed}
 	for _, v := range t.collapsed { // no single dot finds them
 		if v.Label.SubsetOf(t.cut) {
