@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
@@ -200,7 +201,7 @@ func (s *batchSender) sendReads(ctx context.Context, node string, calls []batchC
 		switch {
 		case err == nil && len(reply.Replies) > 0 && len(reply.Replies) <= len(calls):
 			for i, r := range reply.Replies {
-				s.readBytes.Add(int64(len(r.Object)))
+				s.readBytes.Add(int64(causal.UnpackedBytes(r.Object)))
 				calls[i].handler.OnReply(node, r, nil)
 			}
 			calls = calls[len(reply.Replies):]

@@ -40,3 +40,10 @@ func (s *Snapshot) Correct(ctx context.Context, current Response, v causal.Value
 	}
 	return err
 }
+
+// ReadChanged is ReadChangedSince without an earlier result.
+//
+// Deprecated: Use [Coordinator.ReadChangedSince].
+func (c *Coordinator) ReadChanged(ctx context.Context, keyspace string, key []byte, reporter string, hash causal.Hash) (KeyState, error) {
+	return c.ReadChangedSince(ctx, keyspace, key, reporter, hash, nil)
+}

@@ -115,7 +115,7 @@ func (g *commitGroup) readHints(missing causal.Dots) (allAnswered bool) {
 	ctx, cancel := context.WithTimeout(g.ctx, 2*c.peers.hedgeDelay(creators...))
 	defer cancel()
 	for _, node := range creators {
-		o, err := c.copyOf(ctx, node, p, causal.Hash{})
+		o, err := c.copyOf(ctx, node, p, causal.Hash{}, g.snapshot)
 		if err != nil {
 			return false
 		}

@@ -102,10 +102,10 @@ func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedK
 		return nil, err
 	}
 	c.Key = bytes.Clone(c.Key) // a queued event must not keep the whole reply in memory
-	state, err := h.feed.read(ctx, h.config.name, c.Key, reporter, c.Hash)
-
 	key := string(c.Key)
 	source := sourceKey{h, key}
+	state, err := h.feed.read(ctx, h.config.name, c.Key, reporter, c.Hash, h.feed.sources.state(source))
+
 	var asDelta *Event
 	if err == nil {
 		// This takes too long for the hub's lock. Until the read has ended, the source may be removed,
@@ -165,11 +165,11 @@ func (h *hub) beginRead(ctx context.Context, c wire.ChangedKey, only *subscriber
 	return recipients, h.mu.sequence, nil
 }
 
-func (f *Feed) read(ctx context.Context, keyspace string, key []byte, reporter string, hash causal.Hash) (coordinator.KeyState, error) {
+func (f *Feed) read(ctx context.Context, keyspace string, key []byte, reporter string, hash causal.Hash, earlier *coordinator.KeyState) (coordinator.KeyState, error) {
 	if err := ctx.Err(); err != nil {
 		return coordinator.KeyState{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.opts.Limits.RequestTimeout)
 	defer cancel()
-	return f.opts.Reader.ReadChanged(ctx, keyspace, key, reporter, hash)
+	return f.opts.Reader.ReadChangedSince(ctx, keyspace, key, reporter, hash, earlier)
 }

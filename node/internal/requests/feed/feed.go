@@ -41,7 +41,7 @@ const (
 
 // Reader reads keys from the cluster.
 type Reader interface {
-	ReadChanged(ctx context.Context, keyspace string, key []byte, reporter string, hash causal.Hash) (coordinator.KeyState, error)
+	ReadChangedSince(ctx context.Context, keyspace string, key []byte, reporter string, hash causal.Hash, earlier *coordinator.KeyState) (coordinator.KeyState, error)
 	List(ctx context.Context, r coordinator.ListRequest) (coordinator.ListPage, error)
 	// CheckKeyspace returns the error that any request for the keyspace would get now, or nil.
 	CheckKeyspace(keyspace string) error

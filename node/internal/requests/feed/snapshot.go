@@ -63,7 +63,7 @@ func (s *snapshot) readKeys(ctx context.Context) error {
 	events, errs := make([]*Event, len(keys)), make([]error, len(keys))
 	concurrent.ForEach(len(keys), maxParallelReads, func(i int) {
 		key := []byte(keys[i])
-		state, err := s.feed.read(ctx, s.next.Keyspace, key, "", causal.Hash{})
+		state, err := s.feed.read(ctx, s.next.Keyspace, key, "", causal.Hash{}, nil)
 		errs[i] = err
 		if err == nil && state.Found() {
 			events[i] = newEvent(key, &state, s.next.Values)
@@ -91,7 +91,7 @@ func (s *snapshot) listPrefix(ctx context.Context) error {
 			Bytes:    len(e.Answer.Newest().Bytes) * max(len(e.Answer.Siblings), 1),
 		}
 		if state.MergeInterrupted() {
-			if state, err = s.feed.read(ctx, s.next.Keyspace, e.Key, "", causal.Hash{}); err != nil {
+			if state, err = s.feed.read(ctx, s.next.Keyspace, e.Key, "", causal.Hash{}, nil); err != nil {
 				return err
 			}
 		}

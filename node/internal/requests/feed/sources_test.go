@@ -26,7 +26,7 @@ type fixedReader struct {
 	err   error
 }
 
-func (r *fixedReader) ReadChanged(context.Context, string, []byte, string, causal.Hash) (coordinator.KeyState, error) {
+func (r *fixedReader) ReadChangedSince(context.Context, string, []byte, string, causal.Hash, *coordinator.KeyState) (coordinator.KeyState, error) {
 	return r.state, r.err
 }
 

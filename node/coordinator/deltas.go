@@ -1,0 +1,78 @@
+package coordinator
+
+// Three messages of a request would carry a large value, and this file keeps it out of each of them:
+//
+//   - A write is replicated as a delta from the value that its coordinator had before.
+//   - A read names the values that the reader has, and replicas answer with a delta from one of them.
+//   - The reply to a forwarded write has the ETag in place of the values, unless the client wants them.
+//
+// All three need storage format 5, which the first packed write activates. No node remembers what another
+// has: a replica that lacks the source of a write refuses it, like any partial object (partial.go).
+//
+// For example, n2 forwards an operation on 100 KB to n1. n1 reads with a:7, and n3 answers with a hash. n1
+// stores a:8, sends it to n2 and n3 as a delta from a:7, and tells n2 the new ETag.
+
+import (
+	"dynamo/node/causal"
+	"dynamo/node/replica"
+	"dynamo/node/wire"
+)
+
+// packWrite returns m, a message for written, with deltas. It reports false if they do not pay or the
+// cluster does not allow them.
+func (c *Coordinator) packWrite(written replica.Written, m wire.Apply) (wire.Apply, bool) {
+	format := c.settings.Format5
+	if !format.Available() {
+		return wire.Apply{}, false
+	}
+	packed, ok := written.Packed(m)
+	return packed, ok && format.Activate(c.work.ctx) == nil
+}
+
+// heldValues are the values of a reader, from which replies may be deltas. A nil pointer has none.
+type heldValues struct {
+	object causal.Object
+	dots   causal.Dots
+}
+
+// heldValuesOf returns the values of o, or nil if they are small or the cluster does not allow deltas.
+func (c *Coordinator) heldValuesOf(o causal.Object) *heldValues {
+	dots := o.SourceDots()
+	if dots.Empty() || !c.settings.Format5.Active() {
+		return nil
+	}
+	return &heldValues{o, dots}
+}
+
+// offer names the values in a request for an object.
+func (h *heldValues) offer(m *wire.Read) {
+	if h != nil && m.WantObject {
+		m.Have = h.dots
+	}
+}
+
+// decode returns the object of a reply to such a request.
+func (h *heldValues) decode(m *wire.ReadReply) (causal.Object, error) {
+	if h == nil {
+		return causal.DecodeObject(m.Object)
+	}
+	return causal.DecodePacked(m.Object, h.object.FindSource)
+}
+
+// wantsBriefReply reports whether the node to which w is forwarded may leave the values out of its reply.
+// The reply to a plain write of a small value is as a rule small anyway.
+func (w *write) wantsBriefReply() bool {
+	mayBeLarge := w.exact || len(w.Value.Bytes) >= causal.MinPackedBytes
+	return mayBeLarge && !w.ReturnValue && w.c.settings.Format5.Active()
+}
+
+// withoutLargeValues returns out with a brief result in place of a large object.
+func (w *write) withoutLargeValues(out outcome) outcome {
+	if out.object.ValueBytes() < causal.MinPackedBytes {
+		return out
+	}
+	resp := w.response(out)
+	out.brief = &wire.BriefResult{ETag: resp.ETag, ExpiresMs: resp.ExpiresMs}
+	out.object = causal.Object{}
+	return out
+}
