@@ -126,14 +126,21 @@ type workload struct {
 }
 
 func (w *workload) open() {
-	w.s = mustOpen(w.t, testOptions(w.fs, byte(w.rng.Uint32())))
+	w.s = mustOpen(w.t, withDeltas(testOptions(w.fs, byte(w.rng.Uint32()))))
 }
 
 func (w *workload) write() {
 	state, i := w.states[len(w.states)-1], w.rng.IntN(mixtureKeys)
+	isLarge := w.rng.IntN(4) == 0
+	if isLarge {
+		i %= 2 // these keys are written often enough for deltas in the journal
+	}
 	update := remove
 	if state[i] == "" || w.rng.IntN(4) > 0 {
 		state[i] = fmt.Sprint(len(w.states), w.rng.Perm(100))
+		if isLarge {
+			state[i] = largeValue(len(w.states))
+		}
 		update = write(state[i])
 	} else {
 		state[i] = ""

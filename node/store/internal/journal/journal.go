@@ -86,6 +86,8 @@ type Journal struct {
 		waits               uint64
 		// onSealed, if set, asks the writer to end the active segment after the next group.
 		onSealed chan<- error
+		// lastSealed is the last entry of the latest group after which the writer was to end its segment.
+		lastSealed uint64
 		// sealedAt is the result of the last Seal.
 		sealedAt Position
 		// timer is set while a sync is scheduled for SyncInterval.
@@ -112,6 +114,21 @@ type waiter struct {
 func (j *Journal) Append(entry []byte) uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	return j.appendLocked(entry)
+}
+
+// AppendInSegmentOf is like Append for an entry that depends on the one with sequence number earlier. It
+// adds nothing and returns false if a Seal may separate the two.
+func (j *Journal) AppendInSegmentOf(earlier uint64, entry []byte) (seq uint64, ok bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if earlier <= j.mu.lastSealed {
+		return 0, false
+	}
+	return j.appendLocked(entry), true
+}
+
+func (j *Journal) appendLocked(entry []byte) uint64 {
 	b := j.mu.buffer
 	if need := len(b) + binary.MaxVarintLen64 + len(entry); need > cap(b) {
 		b = append(alignedBuffer(max(need, 2*cap(b)))[:0], b...)
@@ -318,6 +335,9 @@ func (j *Journal) takeGroup(unused []byte) (group, bool) {
 	g := group{bytes: j.mu.buffer, first: j.mu.taken + 1, last: j.mu.last, seal: j.mu.onSealed != nil}
 	j.mu.buffer, j.mu.taken = unused[:headerBytes], j.mu.last
 	j.mu.writingBytes = int64(len(g.bytes) - headerBytes)
+	if g.seal {
+		j.mu.lastSealed = g.last
+	}
 	return g, j.mu.err == nil
 }
 
