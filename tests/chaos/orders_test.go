@@ -54,7 +54,7 @@ func newBusyKey(r *run) orders {
 	keyspace := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"keep", "refuse"}[r.seed%2])
 	r.keyspaces, r.watched = append(r.keyspaces, oracle.Keyspace), append(r.watched, oracle.Keyspace)
 	o := newOrders(r.t, r.c.Cluster, r.c.hosts, keyspace, oracle.Options{
-		Seed: r.seed, Clients: 16, Think: 100 * time.Millisecond, TTL: 8 * time.Second, Elapsed: r.since,
+		Seed: r.seed, Clients: 16, Think: 100 * time.Millisecond, TTL: 8 * time.Second, Elapsed: r.since, PaddingBytes: 8 << 10,
 		Healthy:   func() bool { return false },
 		Violation: func(promise, detail string) { r.violation("%s: %s", promise, detail) },
 	})

@@ -33,7 +33,7 @@ type Drill struct {
 
 // All lists the drills.
 func All() []Drill {
-	return slices.Concat([]Drill{
+	drills := slices.Concat([]Drill{
 		{"hint-holders-lose-power", history.NotLost, 5, hintHoldersLosePower, nil},
 		{"hint-grows-on-its-way", history.NotLost, 4, hintUpdatedDuringHandoff, nil},
 		{"hints-for-two-primaries", history.NotLost, 5, hintsForTwoPrimaries, nil},
@@ -95,6 +95,7 @@ func All() []Drill {
 		snapshotDrills(),
 		limitDrills(),
 	)
+	return append(drills, deltaDrills(drills)...)
 }
 
 // Find returns the drill or scenario with a name.
@@ -211,6 +212,8 @@ type stage struct {
 	opts   Options
 	limits config.Limits
 	report *report
+	// padding, if set, is added to the values of counters; see deltaDrills.
+	padding string
 }
 
 // pickKey picks a key and returns it with its preference list: primaries, then fallbacks.

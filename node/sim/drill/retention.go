@@ -3,7 +3,6 @@ package drill
 import (
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"dynamo/node/coordinator"
@@ -98,7 +97,7 @@ func otherKeyspaceFillsLog(c *counter) {
 		path := "/v1/kv/drafts/" + via + c.query
 		for i := range 3 * writesToEvictPast {
 			read := oracle.Request{Method: http.MethodGet, Path: path}.Send(c.Ctx, c.Cluster, via)
-			body := fmt.Appendf(nil, `{"text":"%d %s"}`, i, strings.Repeat("x", 8<<10))
+			body := fmt.Appendf(nil, `{"text":[%s,%s]}`, noiseValue(0, i), noiseValue(1, i)) // too different for a delta
 			oracle.Request{Method: http.MethodPut, Path: path, Context: read.Context, Body: body}.Send(c.Ctx, c.Cluster, via)
 		}
 		if c.Node(via).HistoryStats().Trimmed["size"] == 0 {

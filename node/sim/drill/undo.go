@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -133,7 +134,7 @@ func (c *counter) expectAt(via int, at string, want int) {
 		return
 	}
 	r := c.request(via, http.MethodGet, c.historyPath()+"?at="+at, "", http.StatusOK)
-	if r.Status == http.StatusOK && (string(r.Body) != fmt.Sprintf(`{"count":%d}`, want) || r.Context != "") {
+	if r.Status == http.StatusOK && (!bytes.Equal(r.Body, c.padded(putRequest("", want).Body)) || r.Context != "") {
 		c.Errorf("the value at %s is %s with the context %q, want a count of %d without one", at, r.Body, r.Context, want)
 	}
 }

@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), expiry(), retention(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), limits())
+	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), limits())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -57,6 +57,14 @@ func Drills() map[string]string {
 		"quota-refuses-retries": "quota-with-exact-merges",
 		"queue-ignores-quota":   "quota-with-exact-merges",
 		"restart-lifts-quota":   "quota",
+
+		"delta-is-not-checked":       "chain-is-damaged",
+		"missing-source-fails-write": "replica-lacks-source",
+		"outline-is-a-value":         "chain-is-damaged",
+		"deltas-are-not-filled":      "history-outlives-disks-with-deltas",
+		"chain-ends-outside-log":     "chain-is-damaged",
+		"purge-keeps-deltas":         "purge-erases-deltas",
+		"journal-delta-is-skipped":   "changes-are-sent-as-deltas",
 
 		"no-completion":           "accepted-write-is-completed",
 		"highest-record-only":     "released-record-outranks",

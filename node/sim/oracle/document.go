@@ -26,6 +26,8 @@ type document struct {
 	// Checksum is the sum of the changes' random weights. It reveals a change that was applied
 	// twice: adding its bit twice carries into the bit of another change, whose weight differs.
 	Checksum int64 `json:"checksum,omitempty"`
+	// Padding is empty or the result of Padding. It lies between fields that change.
+	Padding string `json:"padding,omitempty"`
 	// Stock holds counters that go up and down. New ones keep appearing, so that an ancestor may
 	// lack a counter that both sides have changed.
 	Stock map[int]int64 `json:"stock,omitempty"`
@@ -35,6 +37,16 @@ type document struct {
 	// known exactly. Note is overwritten concurrently. Both hold the weight of a change.
 	Owner int64 `json:"owner,omitempty"`
 	Note  int64 `json:"note,omitempty"`
+}
+
+// Padding returns a text of the given size that makes a value large enough for deltas. No part of it
+// repeats, so a delta that copies the wrong range changes it.
+func Padding(size int) string {
+	var text []byte
+	for n := 0; len(text) < size; n++ {
+		text = strconv.AppendInt(append(text, ' '), int64(n), 36)
+	}
+	return string(text[:size])
 }
 
 // change is one modification of the document.

@@ -21,7 +21,9 @@ const (
 
 // ledger records all changes and decides whether a value is correct. It does no I/O.
 type ledger struct {
-	// mu guards all fields.
+	// padding is the only valid text of document.Padding.
+	padding string
+	// mu guards all other fields.
 	mu sync.Mutex
 	// changes is indexed by number. Unused numbers are nil.
 	changes               []*change
@@ -181,6 +183,8 @@ func (l *ledger) checkFields(v value) error {
 	case v.Count != want.Count || v.Checksum != want.Checksum:
 		return fmt.Errorf("count is %d for %d marked changes, and the checksum is off by %d%s",
 			v.Count, want.Count, v.Checksum-want.Checksum, l.findDouble(v.document))
+	case v.Padding != "" && v.Padding != l.padding:
+		return fmt.Errorf("the padding has changed to %q", v.Padding)
 	case !slices.Equal(items, want.Items):
 		return fmt.Errorf("items are %v, want %v", items, want.Items)
 	case !maps.Equal(v.Stock, want.Stock):

@@ -142,10 +142,11 @@ func (o *OldKeys) addEntries(ctx context.Context, k *sideKey, count int) (keys [
 	var wg sync.WaitGroup
 	for i := range count {
 		n := k.add(&entry{})
-		requests[i] = Request{
-			Method: http.MethodPost, IdempotencyKey: fmt.Sprintf("%s-entry-%d", k.name, n),
-			Body: encode(map[string]map[string]int{"add": {"count": 1, fmt.Sprint("stock.", n): 1}}),
+		operation := map[string]any{"add": map[string]int{"count": 1, fmt.Sprint("stock.", n): 1}}
+		if padding := o.w.ledger.padding; padding != "" {
+			operation["insert"] = map[string][]string{"items": {padding}} // each time, because a PUT drops it
 		}
+		requests[i] = Request{Method: http.MethodPost, IdempotencyKey: fmt.Sprintf("%s-entry-%d", k.name, n), Body: encode(operation)}
 		c := o.w.newClient(o.c.id+n, Mix{}, make(chan struct{}, 1))
 		c.pinned = o.c.pinned
 		wg.Go(func() { results[i] = c.write(ctx, fmt.Sprint(k.name, " +", n), basis{key: k.name}, requests[i]) })

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/sim/plan"
 )
@@ -20,6 +21,9 @@ func drawsOrders(p plan.Plan) bool {
 
 // leaseTTL is the TTL of the expiring side keys of package oracle.
 const leaseTTL = 8 * time.Second
+
+// paddingBytes makes the documents of some runs just large enough for all kinds of deltas.
+const paddingBytes = causal.MinPackedBytes
 
 // prepareOrders creates the keyspace and the clients of the busy key.
 func (r *run) prepareOrders(ctx context.Context) error {
@@ -54,9 +58,12 @@ func (r *run) prepareOrders(ctx context.Context) error {
 	if !r.plan.Skewed() && !outlastsLog(r.plan) {
 		o.TTL = leaseTTL
 	}
+	if rand.New(rand.NewPCG(r.plan.Seed, 0x706164)).IntN(3) == 0 { // a separate stream leaves other choices unchanged
+		o.PaddingBytes = paddingBytes
+	}
 	r.orders = oracle.New(o)
 	options := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"refuse", "refuse", "keep"}[rng.IntN(3)])
-	r.logf("%s has %d clients and the options %s", orders, clients, options)
+	r.logf("%s has %d clients, %d bytes of padding and the options %s", orders, clients, o.PaddingBytes, options)
 	if err := oracle.Setup(ctx, r.c, r.memberIDs(), options); err != nil {
 		return err
 	}
