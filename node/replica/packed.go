@@ -44,7 +44,7 @@ func (w Written) Packed(m wire.Apply) (wire.Apply, bool) {
 	return m, true
 }
 
-// sourceFinder returns a function that finds values in a replica and in the version log.
+// sourceFinder returns a function that finds values in a replica or hint and in the version log.
 func (r *Replica) sourceFinder(ref store.Ref) causal.SourceFinder {
 	return func(d causal.Dot) ([]byte, bool) {
 		rec, _ := r.opts.Store.Get(ref) // an unreadable replica has no sources
@@ -52,7 +52,7 @@ func (r *Replica) sourceFinder(ref store.Ref) causal.SourceFinder {
 	}
 }
 
-// decodeObject decodes an object that another node has sent for a replica. It may be packed.
+// decodeObject decodes an object that another node has sent for a replica or hint. It may be packed.
 func (r *Replica) decodeObject(ref store.Ref, object []byte) (causal.Object, error) {
 	if !causal.IsPacked(object) {
 		return causal.DecodeObject(object)
