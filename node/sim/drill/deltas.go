@@ -29,7 +29,9 @@ func deltaDrills(others []Drill) []Drill {
 	}
 	drills := []Drill{
 		{"changes-are-sent-as-deltas", oracle.ExactlyOnce, 4, onCounter(withAncestors, changesAreSentAsDeltas), configure},
+		{"hints-are-sent-as-deltas", oracle.ExactlyOnce, 4, onCounter(withAncestors, hintsAreSentAsDeltas), configure},
 		counterDrill("replica-lacks-source", replicaLacksSource, configure),
+		counterDrill("brief-reply-has-etag", briefReplyHasETag, configure),
 		counterDrill("chain-is-damaged", chainIsDamaged, configure),
 		counterDrill("purge-erases-deltas", purgeErasesDeltas, configure),
 	}
@@ -68,22 +70,7 @@ func changesAreSentAsDeltas(c *counter) {
 	c.put(0, c.get(0, 0), 1)
 	c.increment(0, 1, 1)
 	c.Wait(detectionDelay) // the first delta has activated the storage format
-	var whole atomic.Int64
-	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
-		reply, err := r.Send()
-		for _, m := range []wire.Message{r.Message, reply} {
-			isRequestPath := slices.Contains([]wire.Kind{wire.KindApply, wire.KindChange, wire.KindRead}, r.Message.Kind())
-			if isRequestPath && m != nil && len(m.AppendTo(nil)) > paddingBytes {
-				whole.Add(1)
-			}
-		}
-		return reply, err
-	})
-	for i := range writesToEvictPast {
-		c.send(i%len(c.nodes), incrementRequest(fmt.Sprint("a/", i)), http.StatusNoContent)
-	}
-	c.Intercept(nil)
-	if n := whole.Load(); n > 0 {
+	if n := c.countWholeMessages("a", writesToEvictPast, 0, 1, 2, 3); n > 0 {
 		c.Errorf("%d messages had the whole value", n)
 	}
 	for _, id := range c.nodes[:3] {
@@ -94,6 +81,46 @@ func changesAreSentAsDeltas(c *counter) {
 	c.PowerCut(c.nodes...)
 	c.Start(c.nodes...)
 	c.expectHealed(2 + writesToEvictPast)
+}
+
+// hintsAreSentAsDeltas makes operations while a primary is down. Its fallback needs only one whole value.
+func hintsAreSentAsDeltas(c *counter) {
+	const writes = 5
+	c.put(0, c.get(0, 0), 1)
+	c.Wait(detectionDelay) // gossip reports a node as down only if it has seen it up
+	c.Stop(c.nodes[2])
+	c.Wait(detectionDelay)
+	c.send(0, incrementRequest("first/1"), http.StatusNoContent)
+	c.Wait(detectionDelay)
+	if n := c.countWholeMessages("a", writes, 0); n > 0 {
+		c.Errorf("%d messages had the whole value", n)
+	}
+	c.Start(c.nodes[2])
+	c.heal()
+	c.expectHealed(2 + writes)
+}
+
+// countWholeMessages makes a client's operations through the given nodes in turn. It returns the number of
+// their messages that are larger than the value.
+func (c *counter) countWholeMessages(client string, operations int, via ...int) int64 {
+	var whole atomic.Int64
+	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		reply, err := r.Send()
+		if !slices.Contains([]wire.Kind{wire.KindApply, wire.KindChange, wire.KindRead}, r.Message.Kind()) {
+			return reply, err
+		}
+		for _, m := range []wire.Message{r.Message, reply} {
+			if m != nil && len(m.AppendTo(nil)) > paddingBytes {
+				whole.Add(1)
+			}
+		}
+		return reply, err
+	})
+	defer c.Intercept(nil)
+	for i := range operations {
+		c.send(via[i%len(via)], incrementRequest(fmt.Sprint(client, "/", i)), http.StatusNoContent)
+	}
+	return whole.Load()
 }
 
 // replicaLacksSource has a replica miss the version from which the next write is a delta. That write must
@@ -114,6 +141,27 @@ func replicaLacksSource(c *counter) {
 	c.query = "?w=all"
 	c.put(0, token, 3)
 	c.get(2, 3)
+}
+
+// briefReplyHasETag checks the answers to forwarded operations, which the forwarding node builds without
+// the value unless the client wants it.
+func briefReplyHasETag(c *counter) {
+	c.put(0, c.get(0, 0), 1)
+	c.increment(0, 1, 1)
+	c.Wait(detectionDelay)
+	for via := range c.nodes {
+		written := c.send(via, incrementRequest(fmt.Sprint("a/", via)), http.StatusNoContent)
+		if read := c.read(via, 3+via); written.ETag == "" || written.ETag != read.ETag {
+			c.Errorf("the operation via %s has the ETag %s, and a read %s", c.nodes[via], written.ETag, read.ETag)
+		}
+	}
+	c.query = "?w=all&return=value"
+	for via := range c.nodes {
+		r := c.send(via, incrementRequest(fmt.Sprint("b/", via)), http.StatusOK)
+		if !bytes.Equal(r.Body, c.padded(putRequest("", 6+via).Body)) {
+			c.Errorf("the operation via %s returns %.40s", c.nodes[via], r.Body)
+		}
+	}
 }
 
 // packedEntries returns the packed entries in a node's version log, and the replica that they belong to.

@@ -1,11 +1,15 @@
 package backup
 
 import (
+	"fmt"
 	"testing"
+	"time"
 
+	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/node/causal"
 	"dynamo/node/sim"
+	"dynamo/node/sim/oracle"
 )
 
 func TestRestoreOfFormat4(t *testing.T) {
@@ -41,5 +45,30 @@ func TestRestoreOfFormat4(t *testing.T) {
 		other.restore(RestoreOptions{})
 		other.Expect("ks", values{"plain": "1", "deferred": "2"})
 		expectActive(other, 4)
+	})
+}
+
+// An operation that changes both ends of a large value stores its base as a delta.
+func TestRestoreOfFormat5(t *testing.T) {
+	withFixture(t, "sum", func(t *testing.T, f *fixture) {
+		document := func(n int) string { return fmt.Sprintf(`{"a":%d,"m":%q,"n":%[1]d}`, n, oracle.Padding(4000)) }
+		f.Do("PUT", "/v1/keyspaces/ks/resolver", `{"a":"sum","n":"sum"}`)
+		time.Sleep(5 * time.Second) // until all members have the resolver, and have announced their formats
+		f.Set("ks", "k", document(1))
+		_, err := f.Client("n1").Apply(t.Context(), "ks", "k", []byte(`{"add":{"a":1,"n":1}}`), client.CallOptions{})
+		f.Must(err)
+		f.backup()
+
+		postponed := &fixture{t: t, storage: f.storage, Cluster: clustertest.StartWith(t, sim.Options{
+			Config: sim.Config(3, partitions), Seed: 3, MaxFormat: map[string]int{"n3": 4},
+		})}
+		_, err = postponed.job().Restore(t.Context(), RestoreOptions{})
+		f.expectError(err, `key "k" needs storage format 5, so nothing was restored`)
+
+		other := f.otherCluster(3)
+		other.restore(RestoreOptions{})
+		other.Expect("ks", values{"k": document(2)})
+		other.Set("ks", "k", document(3))
+		other.Expect("ks", values{"k": document(3)})
 	})
 }
