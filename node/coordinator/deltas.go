@@ -22,7 +22,8 @@ import (
 // cluster does not allow them.
 func (c *Coordinator) packWrite(written replica.Written, m wire.Apply) (wire.Apply, bool) {
 	format := c.settings.Format5
-	if !format.Available() {
+	isSmall := len(m.Object) < causal.MinPackedBytes && len(m.Log) == 0
+	if isSmall || !format.Available() {
 		return wire.Apply{}, false
 	}
 	packed, ok := written.Packed(m)

@@ -28,8 +28,8 @@ func (w Written) Packed(m wire.Apply) (wire.Apply, bool) {
 	if !packed && len(m.Log) == 0 {
 		return wire.Apply{}, false
 	}
-	log := slices.Clone(m.Log) // the entries of w.Evicted
-	for i, v := range w.Evicted[:len(log)] {
+	log := slices.Clone(m.Log) // the entries of w.Evicted, or none
+	for i, v := range w.Evicted[:min(len(log), len(w.Evicted))] {
 		if entry, ok := causal.AppendPackedEntry(nil, v, w.source); ok {
 			log[i], packed = entry, true
 		}
