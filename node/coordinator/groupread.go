@@ -90,12 +90,14 @@ func (g *commitGroup) readQuorum(missing causal.Dots) (allAnswered bool) {
 	ctx, cancel := context.WithTimeout(g.ctx, 2*c.peers.hedgeDelay(p.primaries()...))
 	defer cancel()
 	hasMissing := func(o causal.Object) bool { return missing.SeenBy(o.Context) }
+	// The read skips the nodes that are unreachable when it starts. They may be back before it ends.
+	skipsNode := slices.ContainsFunc(p.list, c.peers.unreachable)
 	read := c.startRead(ctx, &p, readOptions{minimal: true, until: hasMissing})
 	o, err := read.wait()
 	g.readErr = err
 	g.join(o)
 	readSucceeded := err == nil && !read.missedReplica && ctx.Err() == nil
-	return readSucceeded && !slices.ContainsFunc(p.list, c.peers.unreachable)
+	return readSucceeded && !skipsNode && !slices.ContainsFunc(p.list, c.peers.unreachable)
 }
 
 // readHints joins into the snapshot the hints of the fallbacks that have created missing dots. After
