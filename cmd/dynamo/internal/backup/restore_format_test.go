@@ -3,6 +3,7 @@ package backup
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dynamo/client"
@@ -54,6 +55,7 @@ func TestRestoreOfFormat5(t *testing.T) {
 		document := func(n int) string { return fmt.Sprintf(`{"a":%d,"m":%q,"n":%[1]d}`, n, oracle.Padding(4000)) }
 		f.Do("PUT", "/v1/keyspaces/ks/resolver", `{"a":"sum","n":"sum"}`)
 		time.Sleep(5 * time.Second) // until all members have the resolver, and have announced their formats
+		synctest.Wait()
 		f.Set("ks", "k", document(1))
 		_, err := f.Client("n1").Apply(t.Context(), "ks", "k", []byte(`{"add":{"a":1,"n":1}}`), client.CallOptions{})
 		f.Must(err)
