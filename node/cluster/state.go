@@ -372,15 +372,20 @@ func (s *State) Distance(id string) time.Duration { return s.health.rtt(id) }
 // rttRankStep is the granularity of Farness. Smaller differences in RTT are dominated by load.
 const rttRankStep = 10 * time.Millisecond
 
-// Farness ranks a member by proximity. It is 0 within this node's zone, and otherwise positive and
-// increasing with the round-trip time.
+// maxZoneRTT is the round-trip time from which a member of this node's zone counts as far. Its link is
+// then faulty, but it answers as expected, so the failure detector does not suspect it.
+const maxZoneRTT = 100 * time.Millisecond
+
+// Farness ranks a member by proximity. It is 0 for the near members of this node's zone, and otherwise
+// positive and increasing with the round-trip time.
 func (s *State) Farness(id string) int {
 	v := s.View()
 	self, _ := v.Member(s.opts.Self)
-	if m, ok := v.Member(id); ok && m.Zone == self.Zone {
+	rtt := s.health.rtt(id)
+	if m, ok := v.Member(id); ok && m.Zone == self.Zone && rtt < maxZoneRTT {
 		return 0
 	}
-	return 1 + int(s.health.rtt(id)/rttRankStep)
+	return 1 + int(rtt/rttRankStep)
 }
 
 // commit persists next (unless fresh is set), publishes it to readers, and then announces it to
