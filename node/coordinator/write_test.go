@@ -43,6 +43,12 @@ type fakeCluster struct {
 	wg           sync.WaitGroup
 }
 
+// inactiveFormat is a storage format that the cluster cannot use yet.
+type inactiveFormat struct{ Format }
+
+func (inactiveFormat) Active() bool    { return false }
+func (inactiveFormat) Available() bool { return false }
+
 type fakeReply struct {
 	after time.Duration
 	err   error
@@ -123,8 +129,8 @@ func (s *fakeCluster) coordinatorOver(t Transport) *Coordinator {
 	sender, _ := peer.SenderFor(t) // synctest waits for its goroutines
 	s.applied, s.timeouts, s.bufferedPuts = map[string][]string{}, map[string]int{}, map[string]int{}
 	return New(Settings{
-		Expiry: clock.New(time.Now),
-		Self:   "n1", Members: s, Transport: t, Sender: sender, Local: s, Flights: replica.NewInflightTracker(1), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		Expiry: clock.New(time.Now), Format5: inactiveFormat{},
+		Self: "n1", Members: s, Transport: t, Sender: sender, Local: s, Flights: replica.NewInflightTracker(1), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 		Limits: config.Limits{RequestTimeout: 5 * time.Second}, RandN: func(uint64) uint64 { return 0 },
 	})
 }
