@@ -226,7 +226,7 @@ func Drills() map[string]string {
 		"ancestors-stay-off":           "default-keyspace",
 		"no-write-ids":                 "retry-across-partition",
 		"no-version-log":               "retry-across-partition",
-		"own-log-only":                 "retry-across-partition",
+		"own-log-only":                 "chain-is-damaged",
 		"dependent-retry":              "decrement-on-both-sides",
 		"no-shared-ids":                "retry-across-partition",
 		"retry-not-replicated":         "retry-without-quorum",
