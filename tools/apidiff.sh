@@ -29,6 +29,8 @@ compare() {
 	changes=$(env "$@" "$apidiff" -incompatible "$work/api" "dynamo/$package")
 	# LatestFormat is defined as the format of the current release, so its value grows.
 	changes=$(echo "$changes" | sed '/^- LatestFormat: value changed/d')
+	# The type that Node.Feed returns has moved between internal packages, which no other module can name.
+	changes=$(echo "$changes" | sed '\|^- (\*Node)\.Feed: changed from .* to func() \*dynamo/node/internal/requests/feed\.Feed$|d')
 	if [ -n "$changes" ]; then
 		printf '%s is incompatible with release %s:\n%s\n' "$package" "$version" "$changes"
 		status=1
