@@ -6,7 +6,9 @@ import "dynamo/node/sim/oracle"
 func corrections() []Mutant {
 	return []Mutant{
 		guarded("reverts-merge", "a correction is merged with a concurrent revert", oracle.ExactlyOnce,
-			after("node/internal/merging/replay.Planner.PutCorrection", "ParseRevertID", "isRevert = false")),
+			after("node/internal/merging/replay.Planner.PutCorrection", "ParseRevertID", "isRevert = false"),
+			// A revert is also a voted write, which is a second reason not to merge with it.
+			before("node/coordinator.commitGroup.hasVotedWriteSince", "", "return false")),
 		guarded("redos-merge", "a correction is merged with a concurrent redo", oracle.ExactlyOnce,
 			before("node/internal/merging/replay.Planner.PutCorrection", "", "isRedo = func(causal.WriteID) bool { return false }")),
 		guarded("revert-replaces", "a revert replaces the writes since its read, although it could be merged", oracle.ExactlyOnce,
