@@ -90,3 +90,21 @@ func hintTotals(s *Store) map[string]HintStat {
 	}
 	return stats
 }
+
+// A node saves its clock when idle and at each stop. Without the space guard, that write could end it.
+func TestSaveClockLeavesFullDiskAlone(t *testing.T) {
+	disk := vfs.NewMem()
+	s := mustOpen(t, testOptions(disk, 1))
+	for _, tc := range []struct {
+		free  uint64
+		saved bool
+	}{{0, false}, {mib, true}} {
+		setFree(disk, tc.free)
+		assert.OK(t, s.SaveClock(1))
+		_, saved, err := s.Meta(metaClock)
+		assert.OK(t, err)
+		if saved != tc.saved {
+			t.Errorf("with %d bytes free: saved is %t, want %t", tc.free, saved, tc.saved)
+		}
+	}
+}

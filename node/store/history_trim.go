@@ -123,7 +123,15 @@ func (s *Store) trimStep(ctx context.Context) (more bool, err error) {
 
 // writesBlocked reports whether even small writes of background jobs should wait.
 func (s *Store) writesBlocked() bool {
-	return s.pressure.high.Load() || (s.space != nil && s.space.free.Load() <= s.space.critical)
+	if s.pressure.high.Load() {
+		return true
+	}
+	if s.space != nil {
+		return s.space.free.Load() <= s.space.critical
+	}
+	// Without the space guard, a write that finds no space stops the node. Optional writes must not cause that.
+	free, err := s.free()
+	return err == nil && free < minJournalBytes
 }
 
 // enforceLimit makes a writer trim one batch if the background job has fallen behind. The
