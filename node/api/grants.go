@@ -39,7 +39,7 @@ var errClosedToGrants = &problem.Error{
 	Detail: "a token with grants can only read, write, list and watch its keys, and call /v1/whoami",
 }
 
-// closeToGrants returns err, which says that a path, method or keyspace name does not exist. A signed
+// closeToGrants returns err, the error for an unknown path, method or keyspace name. A signed
 // token gets the same 403 as for one that exists.
 func (c *request) closeToGrants(err error) error {
 	if c.caller.signed != nil {

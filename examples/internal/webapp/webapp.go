@@ -85,7 +85,7 @@ func run(dir, binary, file string) error {
 	return err
 }
 
-// errExited says that a child process has ended with status 0.
+// errExited means that a child process has ended with status 0.
 var errExited = errors.New("the process has exited")
 
 // runChild runs a program until it exits or ctx ends. It always returns an error.
