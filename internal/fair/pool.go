@@ -1,0 +1,151 @@
+package fair
+
+import (
+	"cmp"
+	"sync"
+	"time"
+)
+
+// maxCandidates bounds the items that a full Pool examines for one eviction. They are spread evenly over all
+// items, so a user who holds a large part of the pool is always among their owners.
+const maxCandidates = 256
+
+// PoolOptions configure a Pool.
+type PoolOptions[T any] struct {
+	// Capacity is the number of items, which a lone user can hold alone.
+	Capacity int
+	// Idle, if set, returns for how long an item has been unused. The item with the largest result is evicted
+	// first. Idle is called with the pool's lock held.
+	Idle func(T) time.Duration
+	// LeakedAfter is the idle time from which an item counts as leaked. A leaked item also gives way to its own
+	// user, and to any user who holds no more. With 0, none is leaked.
+	LeakedAfter time.Duration
+}
+
+// Pool limits items that are held indefinitely. If it is full, a new item evicts one of a user who holds more.
+// It is safe for concurrent use.
+type Pool[T comparable] struct {
+	opts PoolOptions[T]
+	// Invariant: places[index[x]].item == x, and each account holds the number of its places.
+	mu struct {
+		sync.Mutex
+		*ledger
+		places []place[T]
+		index  map[T]int
+		// searches counts the searches for an item to evict. Each examines other candidates.
+		searches int
+	}
+}
+
+type place[T any] struct {
+	item  T
+	owner *account
+}
+
+// Eviction is an item that has lost its place. The caller of Add must end its use.
+type Eviction[T any] struct {
+	Item T
+	User User
+	// Held is the number of items that User had.
+	Held int64
+}
+
+// NewPool returns an empty Pool.
+func NewPool[T comparable](o PoolOptions[T]) *Pool[T] {
+	p := &Pool[T]{opts: o}
+	p.mu.ledger = newLedger()
+	p.mu.index = map[T]int{}
+	return p
+}
+
+// Add gives item a place on behalf of u, and reports whether there was one. If another item had to give way,
+// evicted is not nil. An item that already has a place keeps it, and counts toward u from now on.
+func (p *Pool[T]) Add(u User, item T) (evicted *Eviction[T], ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.removeLocked(item)
+	a := p.mu.account(u)
+	if len(p.mu.places) >= p.opts.Capacity {
+		victim := p.victimLocked(a)
+		if victim.owner == nil {
+			return nil, false
+		}
+		evicted = &Eviction[T]{Item: victim.item, User: victim.owner.user, Held: victim.owner.held}
+		p.removeLocked(victim.item)
+	}
+	p.mu.index[item] = len(p.mu.places)
+	p.mu.places = append(p.mu.places, place[T]{item: item, owner: a})
+	a.add(1, 0)
+	return evicted, true
+}
+
+// Remove frees the place of item, if it has one.
+func (p *Pool[T]) Remove(item T) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.removeLocked(item)
+}
+
+// Len returns the number of items.
+func (p *Pool[T]) Len() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.mu.places)
+}
+
+func (p *Pool[T]) removeLocked(item T) {
+	i, ok := p.mu.index[item]
+	if !ok {
+		return
+	}
+	p.mu.places[i].owner.add(-1, 0)
+	last := len(p.mu.places) - 1
+	p.mu.places[i] = p.mu.places[last]
+	p.mu.index[p.mu.places[i].item] = i
+	p.mu.places[last] = place[T]{}
+	p.mu.places = p.mu.places[:last]
+	delete(p.mu.index, item)
+}
+
+// candidate is a place that might be taken away.
+type candidate[T any] struct {
+	place[T]
+	idle   time.Duration
+	leaked bool
+}
+
+// victimLocked returns the place that a may take, or the zero place.
+func (p *Pool[T]) victimLocked(a *account) place[T] {
+	var best candidate[T]
+	step := len(p.mu.places)/maxCandidates + 1
+	p.mu.searches++
+	for i := p.mu.searches % step; i < len(p.mu.places); i += step {
+		c := candidate[T]{place: p.mu.places[i]}
+		if p.opts.Idle != nil {
+			c.idle = p.opts.Idle(c.item)
+			c.leaked = p.opts.LeakedAfter > 0 && c.idle >= p.opts.LeakedAfter
+		}
+		if c.givesWayTo(a) && (best.owner == nil || c.goesBefore(best)) {
+			best = c
+		}
+	}
+	return best.place
+}
+
+func (c candidate[T]) givesWayTo(a *account) bool {
+	owner, newcomer := rivals(c.owner, a)
+	if c.leaked {
+		return owner.held >= newcomer.held
+	}
+	// A difference of one is not enough, because the two would keep evicting each other.
+	return owner.held > newcomer.held+1
+}
+
+// goesBefore reports whether c should be evicted rather than other.
+func (c candidate[T]) goesBefore(other candidate[T]) bool {
+	if c.leaked != other.leaked {
+		return c.leaked
+	}
+	owner, otherOwner := rivals(c.owner, other.owner)
+	return cmp.Or(cmp.Compare(owner.held, otherOwner.held), cmp.Compare(c.idle, other.idle)) > 0
+}
