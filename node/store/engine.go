@@ -16,8 +16,10 @@ type engine interface {
 	exit()
 	each(lower, upper []byte, fn func(*pebble.Iterator) (bool, error)) error
 	value(key []byte) ([]byte, error)
-	seekValue(it *pebble.Iterator, key []byte) ([]byte, error)
 	commit(b *pebble.Batch) error
+	Trees() []TreeID
+	findDirtyReceipt(id TreeID, key []byte) []byte
+	writeBackReceipts(ids ...TreeID) error
 	excise(span pebble.KeyRange, done func()) error
 	markLogLost(neededBytes int64) error
 	read(ref Ref, key []byte) (Record, []byte, error)

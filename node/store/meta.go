@@ -109,11 +109,6 @@ func moduleKey(sha [32]byte) []byte { return slices.Concat([]byte{record.FamilyM
 
 // putBlob writes the same bytes under all keys, with the checksum of the first.
 func (s *Store) putBlob(value []byte, keys ...[]byte) error {
-	return s.putBlobWith(s.commitSync, value, keys...)
-}
-
-// putBlobWith is like putBlob, but leaves it to commit whether to wait for a sync.
-func (s *Store) putBlobWith(commit func(*pebble.Batch) error, value []byte, keys ...[]byte) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
@@ -125,7 +120,7 @@ func (s *Store) putBlobWith(commit func(*pebble.Batch) error, value []byte, keys
 			return fmt.Errorf("store: writing metadata: %w", err)
 		}
 	}
-	return commit(b)
+	return s.commitSync(b)
 }
 
 // blob reads a value that putBlob has stored under key. first is the first of putBlob's keys, which the checksum

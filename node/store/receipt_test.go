@@ -1,6 +1,8 @@
 package store
 
 import (
+	"crypto/sha256"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -9,6 +11,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/causal"
+	"dynamo/node/record"
 )
 
 func testReceipt(n byte) causal.Receipt {
@@ -28,6 +31,9 @@ func hasReceipt(t *testing.T, s *Store, ref Ref, n byte) bool {
 	t.Helper()
 	found, err := s.Receipts(ref, []causal.WriteID{{n}})
 	assert.OK(t, err)
+	if len(found) > 0 && !s.MayHaveReceipts(ref, []causal.WriteID{{n}}) {
+		t.Fatalf("receipt %d exists, but MayHaveReceipts returned false", n)
+	}
 	scanned := false
 	assert.OK(t, s.ScanReceipts(ref, func(r causal.Receipt) bool {
 		scanned = scanned || r == testReceipt(n)
@@ -94,25 +100,38 @@ func TestReceiptLifetime(t *testing.T) {
 	}
 }
 
-func TestReceiptFilter(t *testing.T) {
-	const words, perWord = 1 << 10, 6 // the load of 1.5 million receipts
-	key := func(n int) []byte {
-		return receiptPeriod{}.key(own(0, 1, "k"), causal.WriteID{byte(n), byte(n >> 8)})
+// A receipt that is still in memory when its period is removed must not reach the database afterwards.
+func TestTrimRemovesDirtyReceipts(t *testing.T) {
+	var hours atomic.Int64
+	o := testOptions(vfs.NewMem(), 1)
+	o.HistoryAge = time.Hour
+	o.Now = func() time.Time { return time.Unix(1e9, 0).Add(time.Duration(hours.Load()) * time.Hour) }
+	s := mustOpen(t, o)
+	storeReceipt(t, s, own(0, 1, "k"), 1)
+	for range 2 {
+		hours.Add(1)
+		assert.OK(t, s.receipts.trim(1<<30))
 	}
-	f := make(receiptFilter, words)
-	for n := range words * perWord {
-		f.add(key(n))
+	mustClose(t, s)
+	if hasReceipt(t, mustOpen(t, o), own(0, 1, "k"), 1) {
+		t.Error("the receipt is back after a restart")
 	}
-	passed := 0
-	for n := range words * perWord {
-		if f.excludes(key(n)) {
-			t.Fatalf("receipt %d was added, but is excluded", n)
-		}
-		if !f.excludes(key(words*perWord + n)) {
-			passed++
-		}
-	}
-	if passed > words*perWord/40 {
-		t.Errorf("%d of %d absent keys pass the filter", passed, words*perWord)
+}
+
+// The test builds the database key as release 0.4 does.
+func TestReceiptOfRelease04IsFound(t *testing.T) {
+	r := testReceipt(1)
+	ofKey := sha256.Sum256([]byte("k"))
+	ofWrite := sha256.Sum256(append(r.ID[:], 'k'))
+	const period, partition, keyspace = "\x00\x00\x01\xa0\x00\x00\x00\x00", "\x00\x00\x00\x05", "\x00\x00\x00\x00\x00\x00\x00\x07"
+	key := slices.Concat([]byte("r"+period+partition+keyspace), ofKey[:8], ofWrite[:8])
+
+	o := testOptions(vfs.NewMem(), 1)
+	s := mustOpen(t, o)
+	putRaw(t, s, key, record.AppendBlob(nil, key, causal.AppendReceipt(nil, r)))
+	assert.OK(t, s.db.Flush())
+	mustClose(t, s)
+	if !hasReceipt(t, mustOpen(t, o), own(5, 7, "k"), 1) {
+		t.Error("the receipt was not found")
 	}
 }
