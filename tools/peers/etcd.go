@@ -24,7 +24,15 @@ func (c etcdClient) Put(ctx context.Context, key string, value []byte) error {
 }
 
 func (c etcdClient) Get(ctx context.Context, key string) error {
-	response, err := c.Client.Get(ctx, key)
+	return c.getExisting(ctx, key)
+}
+
+func (c etcdClient) GetSerializable(ctx context.Context, key string) error {
+	return c.getExisting(ctx, key, clientv3.WithSerializable())
+}
+
+func (c etcdClient) getExisting(ctx context.Context, key string, options ...clientv3.OpOption) error {
+	response, err := c.Client.Get(ctx, key, options...)
 	if err == nil && len(response.Kvs) == 0 {
 		return errors.New("key not found")
 	}

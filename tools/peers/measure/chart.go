@@ -54,7 +54,7 @@ func chart(reports []report) (string, error) {
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="Helvetica, Arial, sans-serif" font-size="13">`+"\n", width, height)
 	b.WriteString("  <!-- Written by tools/peers with -chart. Do not edit. -->\n" + chartStyle)
 	fmt.Fprintf(&b, `  <rect class="card" x="0.5" y="0.5" width="%d" height="%d" rx="6"/>`+"\n", width-1, height-1)
-	fmt.Fprintf(&b, `  <text x="%d" y="27" font-size="15">Operations per second: three replicas, synced writes, %d cores for servers and clients</text>`+"\n",
+	fmt.Fprintf(&b, `  <text x="%d" y="27" font-size="15">Operations per second: three replicas, synced writes, each store's Go client, %d cores for servers and clients</text>`+"\n",
 		chartMargin, reports[len(reports)-1].Machine.Cores)
 	fmt.Fprintf(&b, `  <text class="note" x="%d" y="46">Each load has its own scale. A bar is the median of the rounds; its line spans the slowest and the fastest round.</text>`+"\n", chartMargin)
 	return b.String() + panels.String() + "</svg>\n", nil

@@ -1,15 +1,17 @@
 package measure
 
 import (
-	"bytes"
 	"context"
-	"crypto/rand"
+	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
-	"github.com/valyala/fasthttp"
+	dynamo "dynamo/client"
+	"dynamo/node/schema"
 )
 
 // dynamoStore is three nodes with N=3, R=W=2, and plain HTTP/1.1.
@@ -17,19 +19,16 @@ type dynamoStore struct {
 	cluster
 	binary, durability string
 	memory             string // of each node; empty for the node's default
-	dir                string
 	http               []string
 }
 
 // plainKeyspace is the keyspace of the cluster file, in which the last write wins.
 const plainKeyspace = "bench"
 
-// keyspace says where a client of dynamo writes, and how it replaces a value that it has read: on a
-// condition, or else with the context of the read.
+// keyspace says where a client of dynamo writes.
 type keyspace struct {
-	name        string
-	rules       string // merge rules, which come with ancestors
-	conditional bool
+	name  string
+	rules string // merge rules, which come with ancestors
 }
 
 func (k keyspace) merges() bool { return k.rules != "" }
@@ -39,7 +38,7 @@ func (s *dynamoStore) start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	s.dir, s.http = dir, p[:3]
+	s.http = p[:3]
 	var b strings.Builder
 	fmt.Fprintf(&b, "cluster: peers\nkeyspaces:\n  - {name: %s, conflict: lww, durability: %s}\nnodes:\n", plainKeyspace, s.durability)
 	for i := range 3 {
@@ -57,110 +56,192 @@ func (s *dynamoStore) start(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	return s.waitForAll(ctx, "/readyz", "")
+	return s.waitForAll(ctx, func(ctx context.Context, c *dynamo.Client) error {
+		_, err := c.Do(ctx, dynamo.Request{Method: http.MethodGet, Path: "/readyz"})
+		return err
+	})
 }
 
-// waitForAll waits until every node answers a GET with 200 and a body that contains the text.
-func (s *dynamoStore) waitForAll(ctx context.Context, path, text string) error {
+// waitForAll waits until check succeeds on every node.
+func (s *dynamoStore) waitForAll(ctx context.Context, check func(context.Context, *dynamo.Client) error) error {
 	for _, address := range s.http {
-		c := dialHTTP(address)
-		defer c.close()
-		if err := s.ready(ctx, func(context.Context) error {
-			err := c.send(fasthttp.MethodGet, path, nil, fasthttp.StatusOK)
-			if err == nil && !bytes.Contains(c.response.Body(), []byte(text)) {
-				err = fmt.Errorf("GET %s: no %s in %s", path, text, c.response.Body())
-			}
+		c, err := dialDynamo(address)
+		if err != nil {
 			return err
-		}); err != nil {
+		}
+		err = s.ready(ctx, func(ctx context.Context) error { return check(ctx, c.client) })
+		c.close()
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// dial gives a client all nodes, as an application would. The clients start at different ones.
 func (s *dynamoStore) dial(_ context.Context, client int) (conn, error) {
-	return dialHTTP(s.http[client%len(s.http)]), nil
+	first := client % len(s.http)
+	return dialDynamo(slices.Concat(s.http[first:], s.http[:first])...)
 }
 
 // createKeyspace creates a keyspace with ancestors, and waits until every node has its merge rules.
 func (s *dynamoStore) createKeyspace(ctx context.Context, k keyspace) error {
-	c := dialHTTP(s.http[0])
+	c, err := dialDynamo(s.http[0])
+	if err != nil {
+		return err
+	}
 	defer c.close()
-	path := "/v1/keyspaces/" + k.name
-	options := fmt.Appendf(nil, `{"conflict":"resolver","ancestors":true,"durability":%q}`, s.durability)
-	if err := s.ready(ctx, func(context.Context) error {
-		return c.send(fasthttp.MethodPut, path, options, fasthttp.StatusCreated, jsonContent())
-	}); err != nil {
+
+	options := schema.KeyspaceChange{Conflict: new("resolver"), Ancestors: new(true), Durability: &s.durability}
+	err = s.ready(ctx, func(ctx context.Context) error {
+		_, err := c.client.PutKeyspace(ctx, k.name, options)
+		return err
+	})
+	if err != nil {
 		return err
 	}
-	rules := k.name + ".yaml"
-	if err := os.WriteFile(filepath.Join(s.dir, rules), []byte(k.rules), 0o600); err != nil {
+	if _, err := c.client.UploadResolver(ctx, k.name, dynamo.Upload{Rules: []byte(k.rules)}); err != nil {
 		return err
 	}
-	if err := command(ctx, s.dir, nil, s.binary, "resolver", "upload", k.name, rules, "--endpoint", "http://"+s.http[0]); err != nil {
+	return s.waitForAll(ctx, func(ctx context.Context, c *dynamo.Client) error {
+		info, err := c.Keyspace(ctx, k.name)
+		if err == nil && info.Resolver == "" {
+			return errors.New("the keyspace has no resolver yet")
+		}
 		return err
-	}
-	return s.waitForAll(ctx, path, "resolver_sha256")
+	})
 }
 
-func jsonContent() header { return header{fasthttp.HeaderContentType, "application/json"} }
+const jsonType = "application/json"
 
-func (c *httpConn) operate(key, operation string) error {
-	return c.send(fasthttp.MethodPost, c.path(key), []byte(operation), fasthttp.StatusNoContent, jsonContent())
+// dynamoConn is dynamo's Go client with its default options.
+type dynamoConn struct {
+	client   *dynamo.Client
+	keyspace keyspace
 }
 
-func (c *httpConn) read(_ context.Context, key string) ([]byte, version, error) {
-	status, err := c.exchange(fasthttp.MethodGet, c.path(key), nil)
-	switch {
-	case err != nil:
-		return nil, version{}, err
-	case status == fasthttp.StatusNotFound:
-		return nil, version{context: c.header("X-Dynamo-Context")}, c.checkExact()
-	case status == fasthttp.StatusMultipleChoices:
-		return nil, version{}, fmt.Errorf("%w: %s has siblings that were not merged: %s", errWrong, key, c.header("X-Dynamo-Resolver-Error"))
-	case status != fasthttp.StatusOK:
-		return nil, version{}, c.statusError()
+func dialDynamo(addresses ...string) (*dynamoConn, error) {
+	var options dynamo.Options
+	for _, address := range addresses {
+		options.Endpoints = append(options.Endpoints, "http://"+address)
 	}
-	return bytes.Clone(c.response.Body()), c.version(), c.checkExact()
+	c, err := dynamo.New(options)
+	if err != nil {
+		return nil, err
+	}
+	return &dynamoConn{client: c, keyspace: keyspace{name: plainKeyspace}}, nil
 }
 
-// replace sends an idempotency key with merged and conditional writes, as the client libraries do. The
-// first such write activates storage format 4. A plain keyspace gets none, because it is the baseline,
-// and the key would cost it another round trip.
-func (c *httpConn) replace(_ context.Context, e entry, old version) (version, error) {
-	headers := []header{jsonContent()}
-	switch {
-	case c.keyspace.conditional && old.etag == "":
-		headers = append(headers, header{fasthttp.HeaderIfNoneMatch, "*"})
-	case c.keyspace.conditional:
-		headers = append(headers, header{fasthttp.HeaderIfMatch, old.etag})
-	case old.context != "":
-		headers = append(headers, header{"X-Dynamo-Context", old.context})
+func (c *dynamoConn) put(ctx context.Context, e entry) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	_, err := c.client.Put(ctx, c.keyspace.name, e.key, e.value, dynamo.CallOptions{})
+	return err
+}
+
+func (c *dynamoConn) get(ctx context.Context, key string) error {
+	return c.getExisting(ctx, key, dynamo.CallOptions{})
+}
+
+func (c *dynamoConn) getFromOneReplica(ctx context.Context, key string) error {
+	return c.getExisting(ctx, key, dynamo.CallOptions{R: "1"})
+}
+
+func (c *dynamoConn) getExisting(ctx context.Context, key string, o dynamo.CallOptions) error {
+	v, err := c.getExact(ctx, key, o)
+	if err == nil && !v.Found {
+		return fmt.Errorf("key %s not found", key)
 	}
-	if c.keyspace.conditional || c.keyspace.merges() {
-		headers = append(headers, header{"Idempotency-Key", rand.Text()})
+	return err
+}
+
+// getExact reads a key, and rejects siblings and inexact merges.
+func (c *dynamoConn) getExact(ctx context.Context, key string, o dynamo.CallOptions) (dynamo.Value, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	v, err := c.client.Get(ctx, c.keyspace.name, key, o)
+	if err != nil {
+		return v, err
 	}
-	status, err := c.exchange(fasthttp.MethodPut, c.path(e.key), e.value, headers...)
+	if len(v.Siblings) > 0 {
+		return v, fmt.Errorf("%w: %s has siblings that were not merged: %s", errWrong, key, v.ResolverError)
+	}
+	return v, checkExact(v.Inexact)
+}
+
+func (c *dynamoConn) putAll(ctx context.Context, batch []entry) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	items := make([]dynamo.BatchItem, len(batch))
+	for i, e := range batch {
+		items[i] = dynamo.BatchItem{Op: dynamo.BatchPut, Key: e.key, Value: e.value}
+		if c.keyspace.merges() {
+			items[i].ContentType = jsonType
+		}
+	}
+	_, err := c.client.Batch(ctx, c.keyspace.name, items, dynamo.BatchOptions{})
+	return err
+}
+
+func (c *dynamoConn) read(ctx context.Context, key string) ([]byte, version, error) {
+	v, err := c.getExact(ctx, key, dynamo.CallOptions{})
+	return v.Bytes, version{etag: v.ETag}, err
+}
+
+func (c *dynamoConn) replace(ctx context.Context, e entry, old version) (version, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	r, err := c.client.CompareAndSet(ctx, c.keyspace.name, e.key, old.etag, e.value, dynamo.CallOptions{ContentType: jsonType})
 	switch {
+	case dynamo.IsPreconditionFailed(err):
+		return version{}, errConflict
 	case err != nil:
 		return version{}, err
-	case status == fasthttp.StatusNoContent:
-		return c.version(), c.checkExact()
-	case status == fasthttp.StatusPreconditionFailed, status == fasthttp.StatusConflict && bytes.Contains(c.response.Body(), []byte(`"stale_context"`)):
-		return version{}, errConflict
 	}
-	return version{}, c.statusError()
+	return version{etag: r.ETag}, checkExact(r.Inexact)
 }
 
-func (c *httpConn) version() version {
-	return version{etag: c.header(fasthttp.HeaderETag), context: c.header("X-Dynamo-Context"), merged: c.header("X-Dynamo-Merged") != ""}
+// tryUpdate is the client's Update: a read, and a write with its context and an idempotency key.
+func (c *dynamoConn) tryUpdate(ctx context.Context, key string, apply change) (merged bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	update := func(current dynamo.Value) ([]byte, error) {
+		merged = current.Merged != ""
+		if err := checkExact(current.Inexact); err != nil {
+			return nil, err
+		}
+		return apply(current.Bytes)
+	}
+	r, err := c.client.UpdateWithOptions(ctx, c.keyspace.name, key, update, dynamo.UpdateOptions{ContentType: jsonType})
+	_, hasSiblings := errors.AsType[*dynamo.ConflictError](err)
+	switch {
+	case hasSiblings:
+		return merged, fmt.Errorf("%w: %s: %w", errWrong, key, err)
+	case dynamo.IsStaleContext(err):
+		return merged, errConflict
+	case err != nil:
+		return merged, err
+	}
+	return merged, checkExact(r.Inexact)
 }
 
-// checkExact rejects a merge without an ancestor and a condition without a vote. Both cost less than
-// what is to be measured.
-func (c *httpConn) checkExact() error {
-	if reason := c.header("X-Dynamo-Inexact"); reason != "" {
-		return fmt.Errorf("%w: X-Dynamo-Inexact: %s", errWrong, reason)
+func (c *dynamoConn) increment(ctx context.Context, key string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	r, err := c.client.Apply(ctx, c.keyspace.name, key, []byte(`{"add":1}`), dynamo.CallOptions{})
+	if err != nil {
+		return err
+	}
+	return checkExact(r.Inexact)
+}
+
+func (c *dynamoConn) close() { c.client.Close() }
+
+// checkExact takes the Inexact of a result. It rejects a merge without an ancestor and a condition without
+// a vote, because both cost less than what is to be measured.
+func checkExact(reason string) error {
+	if reason != "" {
+		return fmt.Errorf("%w: %s: %s", errWrong, dynamo.HeaderInexact, reason)
 	}
 	return nil
 }

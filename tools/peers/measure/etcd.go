@@ -24,6 +24,8 @@ type EtcdClient interface {
 	Put(ctx context.Context, key string, value []byte) error
 	// Get fails if there is no such key.
 	Get(ctx context.Context, key string) error
+	// GetSerializable is like Get, but the member answers without asking the others.
+	GetSerializable(ctx context.Context, key string) error
 	// PutAll writes all keys in one transaction.
 	PutAll(ctx context.Context, keys []string, values [][]byte) error
 	// GetRevision returns a value and the revision of its last change, which is 0 for an absent key.
@@ -41,6 +43,10 @@ type DialEtcd func(url string, timeout time.Duration, requestBytes int) (EtcdCli
 // fits.
 const etcdRequestBytes = 16 << 20
 
+// etcdRetention is the age at which etcd compacts old revisions, and the interval between compactions. By
+// default it keeps them all. Installations use minutes or hours, which no run is long enough to see.
+const etcdRetention = 10 * time.Second
+
 func (s *etcdStore) start(ctx context.Context, dir string) error {
 	p, err := s.ports.take(6)
 	if err != nil {
@@ -57,6 +63,7 @@ func (s *etcdStore) start(ctx context.Context, dir string) error {
 			"--listen-client-urls", s.urls[i], "--advertise-client-urls", s.urls[i],
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","),
 			"--max-txn-ops", strconv.Itoa(batchKeys), "--max-request-bytes", strconv.Itoa(etcdRequestBytes),
+			"--auto-compaction-mode", "periodic", "--auto-compaction-retention", etcdRetention.String(),
 			"--quota-backend-bytes", strconv.Itoa(8<<30), "--log-level", "error"); err != nil {
 			return err
 		}
@@ -85,6 +92,12 @@ func (c etcdConn) get(ctx context.Context, key string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return c.Get(ctx, key)
+}
+
+func (c etcdConn) getFromOneReplica(ctx context.Context, key string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return c.GetSerializable(ctx, key)
 }
 
 func (c etcdConn) putAll(ctx context.Context, batch []entry) error {

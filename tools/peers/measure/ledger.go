@@ -17,9 +17,8 @@ var (
 
 // version identifies the state of a key for a later write. The zero value is an absent key.
 type version struct {
-	revision      uint64 // etcd and NATS
-	etag, context string // dynamo
-	merged        bool   // dynamo has merged concurrent writes to answer the read
+	revision uint64 // etcd and NATS
+	etag     string // dynamo
 }
 
 // versionedConn is a connection whose writes can name the version that they are based on.
@@ -33,11 +32,16 @@ type versionedConn interface {
 // change computes a key's new value from the current one.
 type change func(old []byte) ([]byte, error)
 
+// updater is a connection that updates a key by other means than compare-and-set.
+type updater interface {
+	tryUpdate(ctx context.Context, key string, apply change) (merged bool, err error)
+}
+
 // tryUpdate reads a key and writes the changed value. It reports whether the value that it read was a
 // merge.
 func tryUpdate(ctx context.Context, c conn, key string, apply change) (merged bool, err error) {
-	if r, ok := c.(redisConn); ok {
-		return false, r.tryUpdate(ctx, key, apply)
+	if u, ok := c.(updater); ok {
+		return u.tryUpdate(ctx, key, apply)
 	}
 	old, v, err := c.(versionedConn).read(ctx, key)
 	if err != nil {
@@ -48,13 +52,15 @@ func tryUpdate(ctx context.Context, c conn, key string, apply change) (merged bo
 		return false, err
 	}
 	_, err = c.(versionedConn).replace(ctx, entry{key: key, value: value}, v)
-	return v.merged, err
+	return false, err
 }
 
 // ledger counts the increments that clients send to the fields of numbered keys, to check afterwards
 // that none was lost or doubled.
 type ledger struct {
 	document
+	// read returns a key's value for the check.
+	read         func(ctx context.Context, c conn, key string) ([]byte, error)
 	acknowledged []atomic.Int64 // by key, then by field
 	undecided    []atomic.Int64 // failed, but may have taken effect
 
@@ -62,7 +68,12 @@ type ledger struct {
 }
 
 func newLedger(d document, keys int) *ledger {
-	return &ledger{document: d, acknowledged: make([]atomic.Int64, keys*d.fields), undecided: make([]atomic.Int64, keys*d.fields)}
+	return &ledger{
+		document:     d,
+		read:         readValue,
+		acknowledged: make([]atomic.Int64, keys*d.fields),
+		undecided:    make([]atomic.Int64, keys*d.fields),
+	}
 }
 
 // record notes the outcome of one increment, and returns it.
@@ -79,10 +90,13 @@ func (l *ledger) record(n, field int, err error) error {
 // update increments a random field of key n. After a conflict it starts again, without backoff.
 func (l *ledger) update(ctx context.Context, c *client, n int) error {
 	field := c.rnd.IntN(l.fields)
+	apply := func(old []byte) ([]byte, error) {
+		l.attempts.Add(1) // counted here, because dynamo's client may start again by itself
+		return l.increment(old, field, c.rnd)
+	}
 	l.updates.Add(1)
 	for {
-		l.attempts.Add(1)
-		merged, err := tryUpdate(ctx, c.conn, l.key(n), func(old []byte) ([]byte, error) { return l.increment(old, field, c.rnd) })
+		merged, err := tryUpdate(ctx, c.conn, l.key(n), apply)
 		if merged {
 			l.merges.Add(1)
 		}
@@ -121,7 +135,7 @@ func (l *ledger) check(ctx context.Context, clients []*client) error {
 		if !changed {
 			return nil
 		}
-		value, err := readValue(ctx, c.conn, l.key(n))
+		value, err := l.read(ctx, c.conn, l.key(n))
 		if err != nil {
 			return fmt.Errorf("failed to check %s: %w", l.key(n), err)
 		}

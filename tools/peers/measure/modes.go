@@ -73,6 +73,13 @@ func modes() []mode {
 		{name: "ycsb-b", title: ycsbTitle("ycsb-b: 95 % reads, 5 % writes"), run: ycsb(0.95), supports: anyStore, tables: []table{rates(), latencies}},
 		{name: "ycsb-c", title: ycsbTitle("ycsb-c: only reads"), run: ycsb(1), supports: anyStore, tables: []table{rates(), latencies}},
 		{
+			name:     "read-one",
+			title:    ycsbTitle("read-one: only reads, each answered by one replica"),
+			run:      readOneReplica,
+			supports: anyStore,
+			tables:   []table{rates(), latencies},
+		},
+		{
 			name:     "ycsb-f",
 			title:    ycsbTitle("ycsb-f: half reads, half read-modify-writes, by merges in dynamo and by compare-and-set loops elsewhere"),
 			run:      readModifyWrite,
@@ -80,9 +87,18 @@ func modes() []mode {
 			tables:   []table{rates(attempts, merged), latencies},
 		},
 		{
+			name: "update",
+			title: func(s settings) string {
+				return fmt.Sprintf("update: read-modify-write without contention, by Update in dynamo and by compare-and-set elsewhere; %d clients with %d keys each", s.Clients, ownKeys)
+			},
+			run:      updateOwnKeys,
+			supports: isDatabase,
+			tables:   []table{rates(attempts, p50, p99)},
+		},
+		{
 			name: "cas",
 			title: func(s settings) string {
-				return fmt.Sprintf("cas: compare-and-set without contention; %d clients with %d keys each", s.Clients, swapKeys)
+				return fmt.Sprintf("cas: compare-and-set without contention; %d clients with %d keys each", s.Clients, ownKeys)
 			},
 			run:      compareAndSet,
 			supports: hasVersions,
@@ -106,10 +122,10 @@ func modes() []mode {
 		{
 			name: "counter",
 			title: func(s settings) string {
-				return fmt.Sprintf("counter: %d clients increment one key, by operations in dynamo and by compare-and-set loops elsewhere", s.Clients)
+				return fmt.Sprintf("counter: %d clients increment one key, by compare-and-set loops in etcd and on the server elsewhere", s.Clients)
 			},
 			run:      contendedCounter,
-			supports: hasVersions,
+			supports: isDatabase,
 			tables: []table{{perRound: opsPerSecond, columns: []column{
 				{"increments/s", opsPerSecond, whole},
 				{"ratio", opsPerSecond, ratio},

@@ -2,6 +2,7 @@ package measure
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -21,7 +22,12 @@ type natsStore struct {
 	urls   []string
 }
 
-const natsBucket = "bench"
+const (
+	natsBucket = "bench"
+	// natsCounters is the stream of counters, and the first token of their subjects. A bucket cannot
+	// hold counters.
+	natsCounters = "counters"
+)
 
 func (s *natsStore) start(ctx context.Context, dir string) error {
 	p, err := s.ports.take(6)
@@ -49,6 +55,29 @@ func (s *natsStore) start(ctx context.Context, dir string) error {
 			return err
 		}
 	}
+	return s.configure(ctx, func(ctx context.Context, js jetstream.JetStream) error {
+		_, err := js.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: natsBucket, Replicas: 3, Storage: jetstream.FileStorage})
+		return err
+	})
+}
+
+// createCounters creates a stream that keeps the last value of each counter, as a bucket does for a key.
+func (s *natsStore) createCounters(ctx context.Context) error {
+	return s.configure(ctx, func(ctx context.Context, js jetstream.JetStream) error {
+		_, err := js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
+			Name:              natsCounters,
+			Subjects:          []string{natsCounters + ".*"},
+			Replicas:          3,
+			Storage:           jetstream.FileStorage,
+			MaxMsgsPerSubject: 1,
+			AllowMsgCounter:   true,
+		})
+		return err
+	})
+}
+
+// configure repeats an administrative request until it succeeds.
+func (s *natsStore) configure(ctx context.Context, request func(context.Context, jetstream.JetStream) error) error {
 	return s.ready(ctx, func(ctx context.Context) error {
 		// A request that arrives before the election gets no answer, so do not wait long.
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -58,8 +87,7 @@ func (s *natsStore) start(ctx context.Context, dir string) error {
 			return err
 		}
 		defer c.close()
-		_, err = c.stream.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: natsBucket, Replicas: 3, Storage: jetstream.FileStorage})
-		return err
+		return request(ctx, c.stream)
 	})
 }
 
@@ -162,6 +190,32 @@ func (c *natsConn) replace(ctx context.Context, e entry, old version) (version, 
 		err = errConflict
 	}
 	return version{revision: revision}, err
+}
+
+func (c *natsConn) increment(ctx context.Context, key string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	_, err := c.stream.PublishMsg(ctx, &nats.Msg{Subject: natsCounters + "." + key, Header: nats.Header{"Nats-Incr": {"+1"}}})
+	return err
+}
+
+// readNATSCounter returns the decimal value of a counter.
+func readNATSCounter(ctx context.Context, c conn, key string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	stream, err := c.(*natsConn).stream.Stream(ctx, natsCounters)
+	if err != nil {
+		return nil, err
+	}
+	last, err := stream.GetLastMsgForSubject(ctx, natsCounters+"."+key)
+	if err != nil {
+		return nil, err
+	}
+	var counter struct {
+		Value string `json:"val"`
+	}
+	err = json.Unmarshal(last.Data, &counter)
+	return []byte(counter.Value), err
 }
 
 func (c *natsConn) close() { c.connection.Close() }

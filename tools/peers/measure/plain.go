@@ -7,19 +7,26 @@ import (
 
 // This file has the loads of plain reads and writes on the session's data set.
 
-// mixedLoad measures the mixed load, and then the CPU cost of reads and writes separately.
+// mixedLoad measures the mixed load, and the CPU cost of reads and writes separately.
 func mixedLoad(ctx context.Context, s *session) (figures, error) {
 	if err := s.loadKeys(ctx); err != nil {
 		return nil, err
 	}
-	f, err := s.measureSteps(ctx, s.data.mixed(s.Reads, uniform(s.data.keys)))
-	if err != nil || s.Brief {
-		return f, err
+	mixed := s.data.mixed(s.Reads, uniform(s.data.keys))
+	if s.Brief {
+		return s.measureSteps(ctx, mixed)
 	}
-	if err := s.settle(ctx, f); err != nil { // or the reads would pay for the writes before them
+
+	// The reads come first. After overwrites, they would pay for compactions that start seconds later.
+	reads := s.data.mixed(1, uniform(s.data.keys))
+	if err := s.warmUp(ctx, figures{}, s.clients, reads); err != nil {
 		return nil, err
 	}
-	gets, err := s.measureSide(ctx, s.data.mixed(1, uniform(s.data.keys)))
+	gets, err := s.measureSide(ctx, reads)
+	if err != nil {
+		return nil, err
+	}
+	f, err := s.measureSteps(ctx, mixed)
 	if err != nil {
 		return nil, err
 	}
@@ -40,6 +47,27 @@ func ycsb(reads float64) func(context.Context, *session) (figures, error) {
 		}
 		return s.measureSteps(ctx, s.data.mixed(reads, scrambledZipfian(s.data.keys)))
 	}
+}
+
+// quorumReader is a connection whose ordinary reads involve a majority of the replicas.
+type quorumReader interface {
+	// getFromOneReplica is like get, but the value may be stale.
+	getFromOneReplica(ctx context.Context, key string) error
+}
+
+// readOneReplica is YCSB's workload C with reads that one replica answers, as NATS and Redis always do.
+func readOneReplica(ctx context.Context, s *session) (figures, error) {
+	if err := s.loadKeys(ctx); err != nil {
+		return nil, err
+	}
+	draw := scrambledZipfian(s.data.keys)
+	return s.measureSteps(ctx, func(ctx context.Context, c *client) (bool, error) {
+		key := s.data.entry(draw(c.rnd), c.rnd).key
+		if r, ok := c.conn.(quorumReader); ok {
+			return true, r.getFromOneReplica(ctx, key)
+		}
+		return true, c.get(ctx, key)
+	})
 }
 
 func pacedWrites(ctx context.Context, s *session) (figures, error) {

@@ -120,8 +120,8 @@ func flush(r redis.Conn) ([]any, error) {
 
 // tryUpdate is a transaction with WATCH, in two round trips. Redis has no version that a write could
 // name, so redisConn is not a versionedConn.
-func (c redisConn) tryUpdate(ctx context.Context, key string, apply change) error {
-	return c.use(ctx, func(r redis.Conn) error {
+func (c redisConn) tryUpdate(ctx context.Context, key string, apply change) (merged bool, err error) {
+	return false, c.use(ctx, func(r redis.Conn) error {
 		if err := errors.Join(r.Send("WATCH", key), r.Send("GET", key)); err != nil {
 			return err
 		}
@@ -140,6 +140,16 @@ func (c redisConn) tryUpdate(ctx context.Context, key string, apply change) erro
 		if answers, err = waitForReplicas(r, 1); err == nil && answers[2] == nil {
 			return errConflict
 		}
+		return err
+	})
+}
+
+func (c redisConn) increment(ctx context.Context, key string) error {
+	return c.use(ctx, func(r redis.Conn) error {
+		if err := r.Send("INCR", key); err != nil {
+			return err
+		}
+		_, err := waitForReplicas(r, 1)
 		return err
 	})
 }

@@ -66,7 +66,7 @@ func (s *session) use(ctx context.Context, k keyspace) error {
 		return nil
 	}
 	for _, c := range s.clients {
-		c.conn.(*httpConn).keyspace = k
+		c.conn.(*dynamoConn).keyspace = k
 	}
 	if !k.merges() {
 		return nil

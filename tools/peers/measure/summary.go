@@ -29,7 +29,9 @@ func rateLines(s settings) []line {
 		{label: "YCSB A: 50 % reads", mode: "ycsb-a", metric: opsPerSecond},
 		{label: "YCSB B: 95 % reads", mode: "ycsb-b", metric: opsPerSecond},
 		{label: "YCSB C: only reads", mode: "ycsb-c", metric: opsPerSecond},
+		{label: "YCSB C from one replica", mode: "read-one", metric: opsPerSecond},
 		{label: "YCSB F: read-modify-write", mode: "ycsb-f", metric: opsPerSecond},
+		{label: "updates of own keys", mode: "update", metric: opsPerSecond},
 		{label: "compare-and-set, own keys", mode: "cas", metric: opsPerSecond},
 		{label: "updates of carts", mode: "cart", metric: opsPerSecond},
 		{label: "increments of one counter", mode: "counter", metric: opsPerSecond},
@@ -42,6 +44,7 @@ func costLines(s settings) []line {
 	return []line{
 		{label: "CPU time per GET", mode: "mixed", group: synced, metric: cpuPerGet, unit: "µs"},
 		{label: "CPU time per PUT", mode: "mixed", group: synced, metric: cpuPerPut, unit: "µs"},
+		{label: "CPU time per update of an own key", mode: "update", group: synced, metric: cpuPerOp, unit: "µs"},
 		{label: "CPU time per update of a cart", mode: "cart", group: synced, metric: cpuPerOp, unit: "µs"},
 		{label: "the same, divided by that in a plain keyspace", mode: "cart", group: synced, metric: cpuToPlain, unit: "×"},
 		{label: "reads of carts that merged a conflict", mode: "cart", group: synced, metric: mergedPercent, unit: "%"},
@@ -51,6 +54,7 @@ func costLines(s settings) []line {
 		{label: "p99 of writes at half the maximum rate", mode: "paced", group: synced, metric: writeP99, unit: "ms"},
 		{label: "peak memory, " + keys + " keys", mode: "mixed", group: synced, metric: peakMemory, unit: "MiB"},
 		{label: "peak memory, " + largeKeys + " keys", mode: "large", group: synced, metric: peakMemory, unit: "MiB"},
+		{label: "in addition, CPU time of the client per request, half reads", mode: "mixed", group: synced, metric: clientCPUPerOp, unit: "µs"},
 	}
 }
 
@@ -88,6 +92,16 @@ func collect(reports []report, lines func(settings) []line) []line {
 		}
 	}
 	return slices.DeleteFunc(found, func(l line) bool { return l.results == nil })
+}
+
+// baseTrails reports whether the base of the line was slower than another of its results in any round.
+func (l line) baseTrails(other result) bool {
+	base := l.results[0]
+	if !base.complete() || !other.complete() {
+		return false
+	}
+	ratios, measured := spreads(quotients(base.Rounds, other.Rounds))[l.metric]
+	return measured && ratios.Min < 1
 }
 
 // complete reports whether every round has succeeded. The documentation shows no other results.

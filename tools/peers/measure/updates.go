@@ -31,21 +31,37 @@ func readModifyWrite(ctx context.Context, s *session) (figures, error) {
 	})
 }
 
-// swapKeys is the number of keys that each client owns in compareAndSet.
-const swapKeys = 16
+// ownKeys is the number of keys that each client owns in updateOwnKeys and compareAndSet.
+const ownKeys = 16
+
+// ownKey returns the number of a random key that no other client writes.
+func (c *client) ownKey() int { return c.number*ownKeys + c.rnd.IntN(ownKeys) }
+
+// updateOwnKeys has each client read and change its own records. Nothing conflicts, so dynamo needs no
+// merges, and uses the plain keyspace.
+func updateOwnKeys(ctx context.Context, s *session) (figures, error) {
+	keys := len(s.clients) * ownKeys
+	l := newLedger(s.data.recordDocument("own"), keys)
+	newRecord := func(n int, rnd *rand.Rand) entry {
+		return entry{key: l.key(n), value: s.data.record(0, rnd)}
+	}
+	if err := s.fill(ctx, keys, newRecord); err != nil {
+		return nil, err
+	}
+	return l.measure(ctx, s, func(ctx context.Context, c *client) (bool, error) {
+		return false, l.update(ctx, c, c.ownKey())
+	})
+}
 
 // compareAndSet has each client write its own keys, on the condition that they still have the version
 // of its last write.
 func compareAndSet(ctx context.Context, s *session) (figures, error) {
-	if err := s.use(ctx, keyspace{name: plainKeyspace, conditional: true}); err != nil {
-		return nil, err
-	}
 	type state struct {
 		version version
 		updates int64
 		unknown bool // the last write has failed
 	}
-	keys := make([]state, len(s.clients)*swapKeys)
+	keys := make([]state, len(s.clients)*ownKeys)
 	l := newLedger(s.data.recordDocument("swap"), len(keys))
 	swap := func(ctx context.Context, c *client, n int) error {
 		k := &keys[n]
@@ -82,23 +98,35 @@ func compareAndSet(ctx context.Context, s *session) (figures, error) {
 	}
 
 	return l.measure(ctx, s, func(ctx context.Context, c *client) (bool, error) {
-		return false, swap(ctx, c, c.number*swapKeys+c.rnd.IntN(swapKeys))
+		return false, swap(ctx, c, c.ownKey())
 	})
 }
 
-// contendedCounter has all clients increment one key.
+// incrementer is a connection to a store that increments a counter on the server.
+type incrementer interface {
+	increment(ctx context.Context, key string) error
+}
+
+// contendedCounter has all clients increment one key. etcd has no counters, and gets updates instead.
 func contendedCounter(ctx context.Context, s *session) (figures, error) {
 	if err := s.use(ctx, keyspace{name: "counters", rules: "sum\n"}); err != nil {
 		return nil, err
 	}
 	l := newLedger(counterDocument(), 1)
-	return l.measure(ctx, s, func(ctx context.Context, c *client) (bool, error) {
-		if h, ok := c.conn.(*httpConn); ok {
-			l.updates.Add(1)
-			l.attempts.Add(1)
-			return false, l.record(0, 0, h.operate(l.key(0), `{"add":1}`))
+	if n, ok := s.store.(*natsStore); ok {
+		if err := n.createCounters(ctx); err != nil {
+			return nil, fmt.Errorf("failed to create the stream of counters: %w", err)
 		}
-		return false, l.update(ctx, c, 0)
+		l.read = readNATSCounter
+	}
+	return l.measure(ctx, s, func(ctx context.Context, c *client) (bool, error) {
+		counters, ok := c.conn.(incrementer)
+		if !ok {
+			return false, l.update(ctx, c, 0)
+		}
+		l.updates.Add(1)
+		l.attempts.Add(1)
+		return false, l.record(0, 0, counters.increment(ctx, l.key(0)))
 	})
 }
 
