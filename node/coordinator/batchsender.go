@@ -159,6 +159,11 @@ func (s *batchSender) call(ctx context.Context, node string, m wire.Message) (wi
 // sent whole instead.
 func (s *batchSender) sendWrites(ctx context.Context, node string, calls []batchCall, retries *int) {
 	reply, err := s.putObjects(ctx, node, calls)
+	if peer.Unsupported(err) && receiptsOf(calls) != nil {
+		// The node has just been downgraded to release 0.4, which takes receipts only in an Apply.
+		s.sendSeparately(ctx, node, calls)
+		return
+	}
 	refusedPartial := calls[0].message.(*wire.Apply).Partial() && wantsWhole(err)
 	*retries--
 	if !refusedPartial && mayConcernOneKey(err) && len(calls) > 1 && *retries > 0 {
@@ -167,6 +172,34 @@ func (s *batchSender) sendWrites(ctx context.Context, node string, calls []batch
 		return
 	}
 	replyToAll(node, calls, reply, err)
+}
+
+// sendSeparately sends each call as a message of its own.
+func (s *batchSender) sendSeparately(ctx context.Context, node string, calls []batchCall) {
+	concurrent.ForEach(len(calls), maxBatchCalls, func(i int) {
+		reply, err := s.call(ctx, node, calls[i].message)
+		calls[i].handler.OnReply(node, reply, err)
+	})
+}
+
+// receiptsOf returns the value of wire.ObjectsPut.Receipts for some writes.
+func receiptsOf(calls []batchCall) [][]causal.Receipt {
+	return receiptLists(len(calls), func(i int) []causal.Receipt { return calls[i].message.(*wire.Apply).Receipts })
+}
+
+// receiptLists returns the receipts of n writes, or nil if there are none at all.
+func receiptLists(n int, receipts func(i int) []causal.Receipt) (lists [][]causal.Receipt) {
+	for i := range n {
+		list := receipts(i)
+		if len(list) == 0 {
+			continue
+		}
+		if lists == nil {
+			lists = make([][]causal.Receipt, n)
+		}
+		lists[i] = list
+	}
+	return lists
 }
 
 func (s *batchSender) putObjects(ctx context.Context, node string, calls []batchCall) (wire.Message, error) {
@@ -182,6 +215,7 @@ func (s *batchSender) putObjects(ctx context.Context, node string, calls []batch
 			m.Whole = append(m.Whole, apply.Whole)
 		}
 	}
+	m.Receipts = receiptsOf(calls)
 	reply, err := s.call(ctx, node, new(m))
 	if m.Buffered && peer.Unsupported(err) { // release 0.1 always syncs
 		m.Buffered = false

@@ -7,7 +7,7 @@ package coordinator
 // If these primaries replicated them, every pair of nodes would exchange a message.
 //
 // The batch takes only the simple case. Any write that needs more gets Result.Alone, and has stored
-// nothing. The caller then passes it to Write.
+// nothing. The caller then passes it to Write. That includes retries; see batchlookup.go.
 //
 // Example: n1 gets a batch with the keys a and b. It is a primary of a, but not of b. It applies a itself,
 // and sends b in a Mint message to n2, which applies it and returns the object. n1 then sends each node one
@@ -20,6 +20,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/replica"
 	"dynamo/node/store"
 	"dynamo/node/wire"
@@ -28,6 +29,11 @@ import (
 // batchWrite is the state of one put or delete of a batch.
 type batchWrite struct {
 	write
+	// mayBeRetry means that the batch must not apply the write, because an earlier attempt may have been stored.
+	mayBeRetry bool
+	// awaitsContext is set for a delete without a context, until a read has given it one. That context
+	// is empty if the key is absent.
+	awaitsContext bool
 	// hasResult is set once the write has been applied, has failed, or turns out to be a no-op.
 	hasResult bool
 	result    Result
@@ -39,6 +45,14 @@ type batchWrite struct {
 func (w *batchWrite) succeed(resp Response) {
 	w.hasResult = true
 	w.result = Result{Answer: resp}
+}
+
+// receipts returns the receipts that the write has left.
+func (w *batchWrite) receipts() []causal.Receipt {
+	if w.written == nil {
+		return nil
+	}
+	return w.written.Receipts
 }
 
 func (w *batchWrite) fail(err error) {
@@ -53,7 +67,7 @@ type batchWriter struct {
 }
 
 // WriteMany puts or deletes several distinct keys. It leaves to Write the requests that need a hint,
-// a precondition check or the key's queue.
+// a precondition check or the key's queue, and those that may be retries.
 func (c *Coordinator) WriteMany(ctx context.Context, reqs []WriteRequest) []Result {
 	generation, err := c.begin()
 	if err != nil {
@@ -74,7 +88,9 @@ func (c *Coordinator) WriteMany(ctx context.Context, reqs []WriteRequest) []Resu
 		}
 	}
 	writer := batchWriter{c: c, ctx: ctx}
-	for _, chunk := range writer.split(writer.readDeleteContexts(batched)) {
+	batched = writer.withoutRetries(batched)
+	batched = writer.readDeleteContexts(batched)
+	for _, chunk := range writer.split(batched) {
 		writer.store(chunk)
 	}
 	results := make([]Result, len(reqs))
@@ -101,10 +117,14 @@ func (w *batchWrite) wait() Result {
 
 // fitsBatch reports whether the write may be stored together with others.
 func (w *write) fitsBatch() bool {
-	// A batch does not look for earlier attempts, which these writes need.
-	needsRetryCheck := w.keyed || (w.deletesCurrent() && w.IdempotencyKey != "")
-	if w.kind != kindDirect || w.ReturnValue || needsRetryCheck {
+	if w.kind != kindDirect || w.ReturnValue {
 		return false
+	}
+	if w.keyed && !w.c.settings.Format5.Available() {
+		return false // some member may reject the messages of batchlookup.go
+	}
+	if !w.keyed && w.deletesCurrent() && w.IdempotencyKey != "" {
+		return false // before format 4, only readBeforeWrite can find the first attempt
 	}
 	// Hints cannot be batched. A write that needs one runs as a separate request, so that the client
 	// cannot submit writes faster than their hints are sent.
@@ -119,6 +139,7 @@ func (b batchWriter) readDeleteContexts(writes []*batchWrite) []*batchWrite {
 	for i, w := range writes {
 		if w.deletesCurrent() {
 			plans[i] = &w.p
+			w.awaitsContext = true
 		}
 	}
 	// A read that hangs must leave time for the other writes.
@@ -126,10 +147,17 @@ func (b batchWriter) readDeleteContexts(writes []*batchWrite) []*batchWrite {
 	defer cancel()
 	c.readMany(ctx, plans, func(i int, r *quorumRead) {
 		w, o := writes[i], r.result
+		// The version log may show an earlier attempt whose receipt the lookup has missed.
+		if w.keyed && w.exact && w.replayWrite().IsRetry(w.p.visible(o), &clusterLog{c: c, ctx: ctx, p: w.p}) {
+			return
+		}
+		w.awaitsContext = false
+		// A keyed delete is stored even if the key is absent. Without its receipt, a retry would delete a later value.
+		nothingToDelete := len(o.Versions) == 0 && !w.keyed
 		switch err := w.setDeleteContext(ctx, o); {
 		case err != nil:
 			w.fail(err)
-		case len(o.Versions) == 0: // there is nothing to delete
+		case nothingToDelete:
 			w.succeed(w.response(outcome{token: w.Token}))
 		case !w.exact:
 			// The write may be sent to a primary, so it needs the encoded context, as an exact one has.
@@ -137,7 +165,7 @@ func (b batchWriter) readDeleteContexts(writes []*batchWrite) []*batchWrite {
 		}
 	})
 	// A delete whose read has failed still has no context, and is left to Write.
-	return slices.DeleteFunc(writes, func(w *batchWrite) bool { return w.hasResult || w.deletesCurrent() })
+	return slices.DeleteFunc(writes, func(w *batchWrite) bool { return w.hasResult || w.awaitsContext })
 }
 
 // chunkBytes is the size of the values in one chunk of a batch.
@@ -202,6 +230,7 @@ func replicateApplied(writes []*batchWrite) {
 	for _, w := range writes {
 		if w.written != nil {
 			m := wire.Apply{Target: w.p.target, Object: w.written.Bytes(), Buffered: w.p.durability() == store.Buffered}
+			m.Receipts = w.written.Receipts
 			w.replication.offerPartial(*w.written, m)
 			w.replication.start(w.p.generation, m)
 		}

@@ -37,6 +37,7 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 		if err != nil || local.planned.Retry {
 			continue // Write queues it, marks it as replayed, or reports the error
 		}
+		local.RefuseRetry = true
 		if onSync == nil {
 			local.Durability = store.Buffered
 		}
@@ -58,6 +59,8 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 		case r.Err == nil:
 			w.written = &r.Written
 			w.succeed(w.response(w.outcomeOf(planned[i], r.Written)))
+		case errors.Is(r.Err, replica.ErrHasReceipt):
+			// Write answers the retry.
 		case refusalCode(r.Err) != "", errors.Is(r.Err, replica.ErrContended), errors.Is(r.Err, replica.ErrFutureTimestamp):
 			// Nothing was stored, and Write can handle these cases.
 		default:
@@ -72,8 +75,15 @@ func (b batchWriter) mintRemotely(node string, writes []*batchWrite, hedgeDelay 
 	c := b.c
 	m := &wire.Mint{Claim: c.claims.begin()}
 	defer c.claims.end(m.Claim)
-	for _, w := range writes {
+	for i, w := range writes {
 		m.Changes = append(m.Changes, w.encode(0)) // the claim of the Mint covers all of them
+		if !w.keyed {
+			continue
+		}
+		if m.IDs == nil {
+			m.IDs = make([]causal.WriteID, len(writes))
+		}
+		m.IDs[i] = w.id
 	}
 	f := forwarder{c: c, claimID: m.Claim, message: m, nodes: []string{node}, canGiveUp: true, minDelay: hedgeDelay}
 	reply, err := peer.As[*wire.MintReply](f.run(b.ctx))
@@ -90,8 +100,11 @@ func (b batchWriter) mintRemotely(node string, writes []*batchWrite, hedgeDelay 
 	for i, w := range writes {
 		if err != nil {
 			w.fail(err)
-		} else {
-			w.setMinted(reply.Results[i])
+			continue
+		}
+		w.setMinted(reply.Results[i])
+		if w.written != nil && len(reply.Receipts) > 0 {
+			w.written.Receipts = reply.Receipts[i]
 		}
 	}
 }
@@ -145,6 +158,7 @@ func (c *Coordinator) HandleMint(ctx context.Context, from string, m *wire.Mint)
 		for i := range writes {
 			reply.Results = append(reply.Results, writes[i].minted())
 		}
+		reply.Receipts = receiptLists(len(writes), func(i int) []causal.Receipt { return writes[i].receipts() })
 		return reply, nil
 	})
 }
@@ -156,8 +170,17 @@ func (b batchWriter) acceptMint(generation uint64, m *wire.Mint, writes []batchW
 	size := 0
 	for i, encoded := range m.Changes {
 		w, err := c.acceptForwarded(b.ctx, generation, encoded)
-		if err != nil || w.keyed || !w.p.isPrimary(c.settings.Self) {
+		if err != nil || !w.p.isPrimary(c.settings.Self) {
 			continue
+		}
+		// The two nodes may disagree on whether format 4 is available. The write would then be stored
+		// without a lookup, or without a receipt.
+		hasID := len(m.IDs) > 0 && m.IDs[i] != causal.WriteID{}
+		if w.keyed != hasID {
+			continue
+		}
+		if hasID {
+			w.id = m.IDs[i]
 		}
 		o, err := c.settings.Local.Read(w.p.target, false)
 		size += causal.SizeOf(o)

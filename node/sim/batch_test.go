@@ -156,19 +156,19 @@ func TestBatchStepsShareSyncs(t *testing.T) {
 }
 
 // Each result belongs to its request, whether that is applied in an early step, by another primary,
-// or not at all because it has an idempotency key.
+// or not at all because it has a condition.
 func TestBatchStepsKeepResultsInOrder(t *testing.T) {
 	simulateFilled(t, newOptions(5, 0, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		puts, gets := largeBatch(600)
 		for i := 0; i < len(puts); i += 50 {
-			puts[i].IdempotencyKey = fmt.Sprint("line", i)
+			puts[i].IfNoneMatch = true
 		}
 		written := h.Node("n1").Requests().WriteMany(h.Ctx, puts)
 		for i, r := range h.Node("n2").Requests().GetMany(h.Ctx, gets) {
-			switch w, keyed := written[i], puts[i].IdempotencyKey != ""; {
-			case w.Err != nil || r.Err != nil || r.Alone || w.Alone != keyed || r.Answer.Found() == keyed:
+			switch w, conditional := written[i], puts[i].IfNoneMatch; {
+			case w.Err != nil || r.Err != nil || r.Alone || w.Alone != conditional || r.Answer.Found() == conditional:
 				t.Fatalf("k%d: unexpected results %+v and %+v", i, w, r)
-			case !keyed && (w.Answer.ETag != r.Answer.ETag || !bytes.Equal(r.Answer.Value.Bytes, puts[i].Value.Bytes)):
+			case !conditional && (w.Answer.ETag != r.Answer.ETag || !bytes.Equal(r.Answer.Value.Bytes, puts[i].Value.Bytes)):
 				t.Fatalf("k%d: wrote ETag %s, and read %s with %q", i, w.Answer.ETag, r.Answer.ETag, bytes.TrimSpace(r.Answer.Value.Bytes))
 			}
 		}

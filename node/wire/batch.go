@@ -42,28 +42,55 @@ func (d *Decoder) readManyReply() *ReadManyReply {
 // sender then replicates. The reply does not wait for a sync. Mint is not idempotent, so the receiver
 // must first get the sender's permission with a [Claim]. Nodes before 0.3 answer bad_request.
 //
-//	mint := uvarint claim  items of change
+//	mint := uvarint claim  items of change  [count * 16 bytes write id]
 type Mint struct {
 	Claim   uint64
 	Changes []*Change
+	// IDs, if not empty, has for each change the id of the receipt that it must leave, or zero. The sender
+	// has already looked for these receipts on other nodes. The receiver cannot compute the id of a delete
+	// whose context the sender has added. IDs may be set only if storage format 5 is available.
+	IDs []causal.WriteID
 }
 
 // AppendTo implements Message.
 func (m *Mint) AppendTo(dst []byte) []byte {
-	return appendItems(binary.AppendUvarint(dst, m.Claim), m.Changes)
+	dst = appendItems(binary.AppendUvarint(dst, m.Claim), m.Changes)
+	for i := range m.IDs {
+		dst = append(dst, m.IDs[i][:]...)
+	}
+	return dst
 }
 
-func (d *Decoder) mint() *Mint { return &Mint{d.Uvarint(), decodeItems(d, (*Decoder).change)} }
+func (d *Decoder) mint() *Mint {
+	m := &Mint{Claim: d.Uvarint(), Changes: decodeItems(d, (*Decoder).change)}
+	if d.Len() > 0 {
+		for range m.Changes {
+			m.IDs = append(m.IDs, causal.WriteID(d.hash()))
+		}
+	}
+	return m
+}
 
 // MintReply has one result for each change of a Mint.
 //
-//	mintReply := items of minted
-type MintReply struct{ Results []*Minted }
+//	mintReply := items of minted  [count * receipts]
+type MintReply struct {
+	Results []*Minted
+	// Receipts, if not empty, has the receipts of each result, and at least one. Only a Mint with IDs
+	// leaves receipts.
+	Receipts [][]causal.Receipt
+}
 
 // AppendTo implements Message.
-func (m *MintReply) AppendTo(dst []byte) []byte { return appendItems(dst, m.Results) }
+func (m *MintReply) AppendTo(dst []byte) []byte {
+	return appendReceiptLists(appendItems(dst, m.Results), m.Receipts)
+}
 
-func (d *Decoder) mintReply() *MintReply { return &MintReply{decodeItems(d, (*Decoder).minted)} }
+func (d *Decoder) mintReply() *MintReply {
+	m := &MintReply{Results: decodeItems(d, (*Decoder).minted)}
+	m.Receipts = d.receiptLists(len(m.Results))
+	return m
+}
 
 // Minted is the result of one change. The zero value means that the node has declined the change and
 // stored nothing.

@@ -92,6 +92,22 @@ func restrict(m any) {
 		if m.Whole = slices.Repeat(m.Whole[:min(len(m.Whole), 1)], len(m.Entries)); len(m.Whole) == 0 {
 			m.Whole = nil
 		}
+		m.Receipts = receiptsForEach(m.Receipts, len(m.Entries))
+		if m.Receipts != nil && m.Whole != nil {
+			m.Whole[0][0] |= 1 // zeros stand for no hashes
+		}
+	case *Mint:
+		if len(m.IDs) > 0 && len(m.Changes) > 0 {
+			m.IDs = slices.Repeat(m.IDs[:1], len(m.Changes))
+		} else {
+			m.IDs = nil
+		}
+	case *MintReply:
+		m.Receipts = receiptsForEach(m.Receipts, len(m.Results))
+	case *ReceiptsCheckReply:
+		for i := range m.States {
+			m.States[i] %= ReceiptPresent + 1
+		}
 	case *KeysReply:
 		m.More = m.More && len(m.Keys) > 0
 	case *BackupRead:
@@ -107,6 +123,16 @@ func restrict(m any) {
 	case *TreeKeys:
 		m.From, m.To = m.From%(merkle.Positions+1), m.To%(merkle.Positions+1)
 	}
+}
+
+// receiptsForEach pads or cuts lists to the length n. It returns nil if no receipt remains.
+func receiptsForEach(lists [][]causal.Receipt, n int) [][]causal.Receipt {
+	resized := make([][]causal.Receipt, n)
+	copy(resized, lists)
+	if len(slices.Concat(resized...)) == 0 {
+		return nil
+	}
+	return resized
 }
 
 func TestRoundTrip(t *testing.T) {

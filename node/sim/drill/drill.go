@@ -94,6 +94,7 @@ func All() []Drill {
 		conditionDrills(),
 		snapshotDrills(),
 		limitDrills(),
+		batchDrills(),
 	)
 	return append(drills, deltaDrills(drills)...)
 }

@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), limits())
+	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), limits(), batches())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -51,6 +51,16 @@ func Drills() map[string]string {
 		"wipe-ignores-receipts":       "wipe-with-only-receipt",
 		"wipe-ignores-modules":        "wipe-with-only-module",
 		"wipe-check-is-shared":        "wipe-checks-overlap",
+
+		"batch-skips-lookup":           "batch-is-retried-at-stale-node",
+		"batch-lookup-without-quorum":  "batch-is-retried-at-stale-node",
+		"batch-lookup-ends-at-quorum":  "batch-stops-halfway",
+		"batch-retry-at-any-node":      "batch-stops-halfway",
+		"batch-checks-once":            "batch-is-overtaken",
+		"batch-keeps-receipts":         "batch-is-retried-at-stale-node",
+		"mint-keeps-receipts":          "batch-of-deletes-is-retried",
+		"mint-computes-ids":            "batch-of-deletes-is-retried",
+		"absent-key-leaves-no-receipt": "batch-of-deletes-is-retried",
 
 		"late-probes-ignored":   "round-trip-rises",
 		"quota-refuses-deletes": "quota",

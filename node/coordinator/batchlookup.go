@@ -1,0 +1,201 @@
+package coordinator
+
+// A batch stores a write with an idempotency key only if it is a first attempt. Any other takes the path of a
+// single write, which answers retries and refuses reused keys (retry.go). Two checks tell them apart:
+//
+//  1. One message to each primary looks for the receipts of all writes. A write needs the same quorum as a
+//     single one (lookup.go).
+//  2. The primary that applies a write looks for its receipt again, under the key's lock; see mintLocally.
+//     That primary may not have answered in time, and another attempt may have reached it since.
+//
+// The receipts then travel with the objects, in MintReply and ObjectsPut. Release 0.4 rejects these
+// messages, so they are used only if storage format 5 is available. They do not activate it, because the
+// stored receipts are those of format 4.
+//
+// A batch that fails halfway can leave a receipt on a single primary, which a quorum may miss. So the lookup
+// briefly waits for the other primaries too, and such a retry runs on the primary that has the receipt.
+//
+// Example: n4 has n1 apply a write, and crashes before it replicates the object. The client repeats the batch
+// through n2. The replies of n2 and n3 are a quorum, but that of n1 follows, and has the receipt. n2 forwards
+// the write to n1, which replicates the first attempt.
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dynamo/node/internal/model/concurrent"
+	"dynamo/node/peer"
+	"dynamo/node/wire"
+)
+
+// lookupGrace is how long the lookup of a batch waits for further primaries once it has its quorums. It is
+// the most that one slow replica adds to a batch.
+const lookupGrace = 50 * time.Millisecond
+
+// batchLookup is the search for the receipt of one write of a batch.
+type batchLookup struct {
+	w *batchWrite
+	// holders are the primaries that have the receipt, and sure those that have never stored the write.
+	holders, sure []string
+	// answers counts the primaries that have replied.
+	answers int
+}
+
+func (l *batchLookup) add(node string, state wire.ReceiptState) {
+	l.answers++
+	switch state {
+	case wire.ReceiptAbsent:
+		l.sure = append(l.sure, node)
+	case wire.ReceiptPresent:
+		l.holders = append(l.holders, node)
+	}
+}
+
+func (l *batchLookup) found() bool { return len(l.holders) > 0 }
+
+// hasQuorum reports whether enough primaries have denied that they have the receipt.
+func (l *batchLookup) hasQuorum() bool {
+	// Recovering primaries can prevent a quorum. A sloppy write goes on once all of them have answered,
+	// as it does by itself.
+	if l.w.p.sloppy && l.answers == l.w.p.owners {
+		return true
+	}
+	single := receiptLookup{p: l.w.p, sure: l.sure}
+	return single.hasQuorum()
+}
+
+// needsHolder reports whether Write could miss the receipt that the lookup has found. It asks its own node
+// and a majority.
+func (l *batchLookup) needsHolder() bool {
+	isHolder := func(node string) bool { return slices.Contains(l.holders, node) }
+	return l.found() && !isHolder(l.w.c.settings.Self) && !l.w.p.voters().Majority(isHolder)
+}
+
+// needsLookup reports whether other nodes must be asked for the write's receipt. The version log reveals
+// the retries of an exact write with a context; see findUnloggedAttempt.
+func (w *write) needsLookup() bool {
+	hasExactContext := w.exact && w.clientContext.Exact()
+	return w.keyed && !hasExactContext
+}
+
+// withoutRetries returns the writes that the batch may store. It removes those that have a receipt, and
+// those for which too few primaries have answered.
+func (b batchWriter) withoutRetries(writes []*batchWrite) []*batchWrite {
+	var lookups []*batchLookup
+	for _, w := range writes {
+		if w.needsLookup() {
+			lookups = append(lookups, &batchLookup{w: w})
+		}
+	}
+	if len(lookups) == 0 {
+		return writes
+	}
+	b.lookUp(lookups)
+
+	var partial []*batchLookup
+	for _, l := range lookups {
+		l.w.mayBeRetry = l.found() || !l.hasQuorum()
+		if l.needsHolder() {
+			partial = append(partial, l)
+		}
+	}
+	concurrent.ForEach(len(partial), maxBatchCalls, func(i int) { partial[i].forwardToHolder() })
+	return slices.DeleteFunc(writes, func(w *batchWrite) bool { return w.mayBeRetry })
+}
+
+// forwardToHolder has a primary with the receipt coordinate the write. If none accepts it, the write is left
+// to Write.
+func (l *batchLookup) forwardToHolder() {
+	w := l.w
+	claimID := w.c.claims.begin()
+	defer w.c.claims.end(claimID)
+	out, err := w.forward(l.holders, claimID, true)
+	if _, noneAccepted := errors.AsType[*forwardError](err); noneAccepted {
+		return
+	}
+	if err != nil {
+		w.fail(err)
+		return
+	}
+	w.succeed(w.response(out))
+}
+
+// lookUp asks the reachable primaries, and adds their replies to lookups.
+func (b batchWriter) lookUp(lookups []*batchLookup) {
+	byNode := make(map[string][]*batchLookup)
+	for _, l := range lookups {
+		for _, node := range l.w.p.primaries() {
+			byNode[node] = append(byNode[node], l)
+		}
+	}
+	sender := b.c.newBatchSender(b.ctx)
+	replies := make(chan peer.Result[*wire.ReceiptsCheckReply], len(byNode))
+	var awaited []string
+	for node, asked := range byNode {
+		if b.c.settings.Members.Reachable(node) && sender.checkReceipts(node, asked, replies) {
+			awaited = append(awaited, node)
+		}
+	}
+
+	// A lookup that hangs must leave time for the other writes.
+	timeout := time.NewTimer(sender.minDelay)
+	defer timeout.Stop()
+	undecided := func(l *batchLookup) bool { return !l.found() && !l.hasQuorum() }
+	deservesGrace := func(node string) bool { return byNode[node][0].w.waitsFor(node) }
+	hasQuorums := false
+	for len(awaited) > 0 {
+		select {
+		case r := <-replies:
+			awaited = without(awaited, r.Node)
+			addStates(byNode[r.Node], r)
+		case <-timeout.C:
+			return
+		case <-b.ctx.Done():
+			return
+		}
+		if !hasQuorums && len(awaited) > 0 && !slices.ContainsFunc(lookups, undecided) {
+			hasQuorums = true
+			timeout.Reset(min(lookupGrace, sender.minDelay/2))
+		}
+		if hasQuorums && !slices.ContainsFunc(awaited, deservesGrace) {
+			return
+		}
+	}
+}
+
+// waitsFor reports whether the lookup gives a primary lookupGrace to answer. A distant one could not answer
+// in time, and a write with w=local waits for no other zone.
+func (w *batchWrite) waitsFor(node string) bool {
+	members := w.c.settings.Members
+	if w.p.localW && members.Farness(node) > 0 {
+		return false
+	}
+	return members.Distance(node) < lookupGrace
+}
+
+// addStates adds a node's reply to the lookups about which it was asked. A failure adds nothing.
+func addStates(asked []*batchLookup, r peer.Result[*wire.ReceiptsCheckReply]) {
+	if r.Err != nil || len(r.Reply.States) != len(asked) {
+		return
+	}
+	for i, l := range asked {
+		l.add(r.Node, r.Reply.States[i])
+	}
+}
+
+// checkReceipts asks a node in the background, and sends the result to replies. It reports false, and
+// sends nothing, if this node is stopping.
+func (s *batchSender) checkReceipts(node string, lookups []*batchLookup, replies chan<- peer.Result[*wire.ReceiptsCheckReply]) bool {
+	m := &wire.ReceiptsCheck{Writes: make([]wire.KeyedWrite, len(lookups))}
+	for i, l := range lookups {
+		m.Writes[i] = wire.KeyedWrite{Target: l.w.p.target, ID: l.w.id}
+	}
+	return s.work.spawn(func() {
+		ctx, cancel := context.WithDeadline(s.work.ctx, s.deadline)
+		defer cancel()
+		reply, err := peer.As[*wire.ReceiptsCheckReply](s.call(ctx, node, m))
+		replies <- peer.Result[*wire.ReceiptsCheckReply]{Node: node, Reply: reply, Err: err}
+	})
+}

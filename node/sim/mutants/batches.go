@@ -1,0 +1,32 @@
+package mutants
+
+import "dynamo/node/sim/history"
+
+// batches returns a mutant for each rule of batches with idempotency keys.
+func batches() []Mutant {
+	const (
+		once   = history.NoResurrection
+		writer = "node/coordinator.batchWriter."
+		lookup = "node/coordinator.batchLookup."
+	)
+	return []Mutant{
+		guarded("batch-skips-lookup", "a batch asks no other node for receipts", once,
+			before(writer+"withoutRetries", "", "return writes")),
+		guarded("batch-lookup-without-quorum", "a batch takes a write for new although its lookup has failed", once,
+			before(lookup+"hasQuorum", "", "return l.answers > 0")),
+		guarded("batch-lookup-ends-at-quorum", "the lookup of a batch does not wait for the last primary", once,
+			before("node/coordinator.batchWrite.waitsFor", "", "return false")),
+		guarded("batch-retry-at-any-node", "a retry whose receipt is on one primary runs on any node", once,
+			before(lookup+"needsHolder", "", "return false")),
+		guarded("batch-checks-once", "the primary that applies a write of a batch does not look for its receipt", once,
+			before("node/replica.Replica.checkFirstAttempt", "", "return nil")),
+		guarded("batch-keeps-receipts", "the objects of a batch are replicated without their receipts", once,
+			before("node/coordinator.receiptsOf", "", "return nil")),
+		guarded("mint-keeps-receipts", "the reply to Mint has no receipts", once,
+			before("node/coordinator.batchWrite.receipts", "", "return nil")),
+		guarded("mint-computes-ids", "the receipt of a delete depends on the context that its batch has read", once,
+			never(writer+"acceptMint", "hasID#2")),
+		guarded("absent-key-leaves-no-receipt", "a batch does not store the keyed delete of an absent key", once,
+			after(writer+"readDeleteContexts", "nothingToDelete#1", "nothingToDelete = len(o.Versions) == 0")),
+	}
+}
