@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -31,7 +32,9 @@ type assignment struct {
 	sent bool
 	// unconfirmed is true if a failed attempt may have been stored, or may still be.
 	unconfirmed bool
-	// overlapped is true if the key was written again although an unconfirmed attempt was not visible.
+	// resent is true if items are those of an unconfirmed attempt, with the same idempotency keys.
+	resent bool
+	// overlapped is true if the key may have been written beside an unconfirmed attempt.
 	overlapped bool
 	// failure is the transient error of the current attempt, and refusal a permanent one.
 	failure, refusal error
@@ -42,13 +45,16 @@ type writeRule func(a *assignment, stored []client.Sibling) bool
 
 // writeBatch reads the keys, and writes those that differ with the context of that read.
 //
-// Without exact merges, the cluster stores a repeated request as a sibling of the first. So a failed
-// write is not sent again as it was: the key is read again, and the new context supersedes the first
-// attempt. If that read does not show the first attempt, it can still arrive. Such keys are checked
-// after lateWriteWindow, and their duplicates are removed.
+// A write that may have been stored is repeated in one of three ways:
 //
-// Idempotency keys cannot replace this, because nodes may store both of two overlapping attempts, and
-// release 0.3 recognizes them only with exact merges.
+//   - With exact merges, it is sent again as it was. The cluster recognizes it by its context.
+//   - Otherwise, it is sent again with the same idempotency key, so it does not replace what another
+//     client has written since. Each new write gets a random key, so a second run is not taken for a retry.
+//   - A cluster that cannot use these keys would store the request again. So the write gets the context
+//     of a new read, which supersedes the first attempt.
+//
+// In the last two cases, attempts that overlap can both be stored. Such keys are checked after
+// lateWriteWindow, and their duplicates are removed.
 func (w *Writer) writeBatch(ctx context.Context, records []Record) error {
 	s := &sender{client: w.client, keyspace: w.keyspace.Name, latency: &w.latency}
 	all := make([]*assignment, len(records))
@@ -136,19 +142,37 @@ func (w *Writer) plan(ctx context.Context, s *sender, pending []*assignment, rul
 	if err != nil {
 		return err
 	}
+	name := rand.Text()
 	for i, a := range pending {
-		a.items, a.failure = nil, nil
+		a.failure = nil
 		switch stored := versions(results[i]); {
 		case results[i].Err != nil:
-			a.refusal = results[i].Err
+			a.items, a.refusal = nil, results[i].Err
 		case rule(a, stored):
 			a.overlapped = a.overlapped || a.unconfirmed
-			a.items, a.refusal = w.items(a.Record, results[i].Value.Context)
+			w.setItems(a, results[i].Value.Context, name)
 		case a.unconfirmed && a.owns(stored): // it may be on fewer than W replicas
-			a.items, a.refusal = w.items(a.Record, results[i].Value.Context)
+			w.setItems(a, results[i].Value.Context, name)
+		default:
+			a.items = nil
 		}
 	}
 	return nil
+}
+
+// setItems prepares the next attempt of a. context is that of the latest read. The idempotency keys of new
+// items start with name, which different stored keys may share.
+func (w *Writer) setItems(a *assignment, context, name string) {
+	a.resent = w.keyed && a.unconfirmed
+	if a.resent {
+		return
+	}
+	a.items, a.refusal = w.items(a.Record, context)
+	if w.keyed {
+		for i := range a.items {
+			a.items[i].IdempotencyKey = name + "/" + strconv.Itoa(i)
+		}
+	}
 }
 
 // items returns the writes that replace the versions of a context by r.
@@ -191,6 +215,7 @@ func (w *Writer) write(ctx context.Context, s *sender, pending []*assignment) er
 			switch {
 			case r.Err == nil:
 				a.sent = true
+				a.overlapped = a.overlapped || (a.resent && !r.Replayed)
 			case !isTransient(r.Err):
 				a.refusal = r.Err
 			case client.MaybeStored(r.Err):

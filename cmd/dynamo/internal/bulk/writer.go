@@ -53,6 +53,8 @@ type Writer struct {
 	client   *client.Client
 	keyspace schema.KeyspaceInfo
 	meter    *progress.Meter
+	// keyed means that writes have idempotency keys; see writeBatch.
+	keyed bool
 	// latency is shared by the senders of all batches.
 	latency              atomic.Int64
 	warnLWW, warnRewrite sync.Once
@@ -66,7 +68,28 @@ type Writer struct {
 func NewWriter(ctx context.Context, c *client.Client, keyspace string, meter *progress.Meter) (*Writer, error) {
 	w := &Writer{client: c, meter: meter}
 	err := c.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("keyspaces", keyspace)}, nil, &w.keyspace)
+	if err != nil {
+		return w, err
+	}
+	// With exact merges, the context and the value identify a write. A random key would hide that an
+	// interrupted run has made the same write.
+	if !w.mergesChanges() {
+		w.keyed, err = supportsKeyedBatches(ctx, c)
+	}
 	return w, err
+}
+
+// keyedBatchFormat is the storage format that must be available for idempotency keys in batches. Before it,
+// nodes run each keyed line as a separate request, ignore its key, or refuse the line.
+const keyedBatchFormat = 5
+
+func supportsKeyedBatches(ctx context.Context, c *client.Client) (bool, error) {
+	var info schema.ClusterInfo
+	err := c.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info)
+	if err != nil && !isTransient(err) {
+		return false, nil // the token or a proxy may allow only the keyspace
+	}
+	return info.Format.Available >= keyedBatchFormat, err
 }
 
 // Counts returns the outcomes so far.

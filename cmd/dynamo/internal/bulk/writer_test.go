@@ -17,6 +17,7 @@ import (
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/internal/assert"
 	"dynamo/node/schema"
+	"dynamo/node/sim"
 )
 
 // holdWrite returns a function that sends r to the cluster, or nil if r is not a batch of writes.
@@ -171,6 +172,53 @@ func TestWriterStopsAtTheQuota(t *testing.T) {
 		stored := int64(len(c.Dump("ks")))
 		if !exceedsQuota(err) || stored == 0 || w.Counts() != (Counts{Written: stored}) {
 			t.Errorf("got %v and %s, with %d keys stored; want quota_exceeded and that count", err, w.Counts(), stored)
+		}
+	})
+}
+
+// A retry must not replace what another client has written after the first attempt. A second run does.
+func TestRetriedBatchKeepsLaterWrites(t *testing.T) {
+	for _, policy := range []string{"siblings", "lww"} {
+		withCluster(t, policy, func(t *testing.T, c *clustertest.Cluster) {
+			var lost atomic.Bool
+			cl := c.Retrying(func(r *http.Request) (*http.Response, error) {
+				send := holdWrite(c, r)
+				if send == nil || lost.Swap(true) {
+					return c.RoundTrip(r)
+				}
+				send()
+				c.Set("ks", "a", "by a client")
+				return &http.Response{StatusCode: http.StatusGatewayTimeout, Body: http.NoBody}, nil
+			})
+			records := []Record{{Key: "a", Values: []Value{{Bytes: []byte("1"), ContentType: "text/plain"}}}, {Key: "b", Values: []Value{{Bytes: []byte("2"), ContentType: "text/plain"}}}}
+			for _, want := range []string{"by a client", "1"} {
+				w, err := NewWriter(t.Context(), cl, "ks", progress.New(t.Output(), ""))
+				c.Must(err)
+				c.Must(w.Write(t.Context(), records))
+				c.Expect("ks", map[string]string{"a": want, "b": "2"})
+			}
+		})
+	}
+}
+
+// A cluster that is held at an older format gets no idempotency keys, which would be slow there and activate
+// format 4. A retry still makes no siblings.
+func TestRetriedBatchBeforeFormat5(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.StartWith(t, sim.Options{Config: sim.Config(3, 16), Seed: 1, MaxFormat: map[string]int{"n3": 4}})
+		c.CreateKeyspace("ks", "siblings")
+		var lost atomic.Bool
+		importText(t, c.Retrying(func(r *http.Request) (*http.Response, error) {
+			send := holdWrite(c, r)
+			if send == nil || lost.Swap(true) {
+				return c.RoundTrip(r)
+			}
+			send()
+			return &http.Response{StatusCode: http.StatusGatewayTimeout, Body: http.NoBody}, nil
+		}), "ks", "key,n\na,1\nb,2")
+		c.Expect("ks", map[string]string{"a": `{"n":1}`, "b": `{"n":2}`})
+		if active := c.Node("n1").Cluster().Info().Format.Active; active >= 4 {
+			t.Errorf("the import has activated storage format %d", active)
 		}
 	})
 }
