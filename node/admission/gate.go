@@ -83,6 +83,8 @@ func (g *Gate) Full() bool {
 func (g *Gate) Load() (work, waiting int) { return len(g.slots), int(g.waiting.Load()) }
 
 // Budget limits a total number of bytes. It is safe for concurrent use.
+//
+// Deprecated: A node no longer uses it, because it cannot share memory fairly among users.
 type Budget struct {
 	limit int64
 	taken atomic.Int64

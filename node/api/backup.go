@@ -14,6 +14,10 @@ import (
 // exchange, or a resolver with its configuration.
 const maxBackupBytes = 80 << 20
 
+// backupPageBytes is reserved before a page is read: enough for the pages of three replicas that differ, and for
+// their join. A larger page reserves the rest afterwards.
+const backupPageBytes = 8 << 20
+
 // Backups serves the commands backup and restore. Package node/internal/requests/backupserver describes the methods.
 type Backups interface {
 	Catalog(ctx context.Context) (schema.BackupCatalog, error)
@@ -64,6 +68,9 @@ func (s *Server) completeBackup(c *request) error {
 
 func (s *Server) backupModule(c *request) error {
 	sha256, _ := c.query.get("sha256")
+	if err := c.reserveModule(1 + encodingCopies); err != nil {
+		return err
+	}
 	module, err := s.opts.Backups.Module(c.context, c.keyspace, sha256)
 	if err != nil {
 		return err
@@ -76,13 +83,16 @@ func (s *Server) backupRead(c *request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
-	page, err := s.opts.Backups.Read(c.context, c.keyspace, m.(*peerwire.BackupRead))
-	if err != nil {
-		return err
-	}
-	c.http.Response.Header.SetContentType(defaultContentType)
-	c.http.Response.SetBodyRaw(page.AppendTo(nil))
-	return nil
+	return c.memory.response.Run(c.context, patience(c.context), func() error {
+		if err := c.growResponse(backupPageBytes); err != nil {
+			return err
+		}
+		page, err := s.opts.Backups.Read(c.context, c.keyspace, m.(*peerwire.BackupRead))
+		if err != nil {
+			return err
+		}
+		return c.setBody(defaultContentType, page.AppendTo(nil))
+	})
 }
 
 func (s *Server) restoreStep(c *request) error {

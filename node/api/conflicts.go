@@ -20,7 +20,7 @@ func (s *Server) conflictRoutes() []resource {
 
 // listConflicts handles GET /v1/conflicts/{keyspace}.
 func (s *Server) listConflicts(c *request) error {
-	r := coordinator.ConflictRequest{Keyspace: c.keyspace}
+	r := coordinator.ConflictRequest{Keyspace: c.keyspace, Memory: &c.memory.response}
 	var err error
 	if r.Limit, err = c.query.number("limit", defaultListKeys, 1, maxListKeys); err != nil {
 		return err
@@ -54,6 +54,12 @@ func (s *Server) listConflicts(c *request) error {
 
 // explain handles GET /v1/explain/{keyspace}/{key}.
 func (s *Server) explain(c *request) error {
+	// Explain loads the copies of all replicas at once. It also reports an unknown keyspace.
+	if ks, err := s.opts.Keyspaces.Keyspace(c.keyspace); err == nil {
+		if err := c.growResponse(ks.N * ks.MaxValueBytes); err != nil {
+			return err
+		}
+	}
 	e, err := s.opts.KV.Explain(c.context, c.keyspace, c.key)
 	if err != nil {
 		return err

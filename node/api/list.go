@@ -68,6 +68,9 @@ func (s *Server) listKeys(c *request) error {
 		cursor := httptext.EncodeCursor(next)
 		out.Next = &cursor
 	}
+	if err := c.growResponse(encodingCopies * size); err != nil {
+		return err
+	}
 	return c.respondJSON(fasthttp.StatusOK, out)
 }
 
@@ -76,7 +79,7 @@ func (c *request) parseListRequest() (coordinator.ListRequest, error) {
 	if err != nil {
 		return coordinator.ListRequest{}, err
 	}
-	r := coordinator.ListRequest{Keyspace: c.keyspace, Options: o}
+	r := coordinator.ListRequest{Keyspace: c.keyspace, Options: o, Memory: &c.memory.response}
 	if r.Limit, err = c.query.number("limit", defaultListKeys, 1, maxListKeys); err != nil {
 		return r, err
 	}

@@ -81,6 +81,7 @@ func (p *longPoll) check() (done bool, again time.Duration) {
 	p.started = true
 	if !p.done {
 		p.response = coordinator.Response{} // do not hold the value while waiting
+		p.request.Memory.Clear()
 	}
 	return p.done, again
 }
@@ -101,5 +102,5 @@ func (p *longPoll) read() (coordinator.Response, error) {
 		return coordinator.Response{}, overloaded()
 	}
 	defer s.gate.Leave()
-	return s.opts.KV.Get(ctx, p.request)
+	return p.c.getWithinBudget(ctx, p.request)
 }

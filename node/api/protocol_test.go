@@ -13,6 +13,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/admission"
+	"dynamo/node/internal/requests/memory"
 	"dynamo/node/problem"
 )
 
@@ -387,7 +388,7 @@ func TestBodiesAreBounded(t *testing.T) {
 	w.read("PUT").want(t, 204)
 	h.kv.setBefore(nil)
 	h.do(t, "PUT", "/v1/kv/ks/l", body).want(t, 204)
-	if n := h.bodies.Taken(); n != 0 {
+	if n := h.budget.Reserved(); n != 0 {
 		t.Errorf("got %d bytes still reserved, want 0", n)
 	}
 }
@@ -494,7 +495,7 @@ func TestReadUpTo(t *testing.T) {
 		{strings.Repeat("x", 300_001), -1, 300_000, errTooLong},
 		{strings.Repeat("x", 300_000), 300_000, 1 << 30, nil},
 	} {
-		b, err := readUpTo(strings.NewReader(c.body), c.length, c.limit, func(int) bool { return true })
+		b, err := readUpTo(strings.NewReader(c.body), c.length, c.limit, func(int) error { return nil })
 		if !errors.Is(err, c.err) || (err == nil && string(b) != c.body) {
 			t.Errorf("%d of %d up to %d: %d, %v", len(c.body), c.length, c.limit, len(b), err)
 		}
@@ -513,16 +514,16 @@ func TestBodyReservation(t *testing.T) {
 		{declared/trustFactor - 1, declared, 8 << 20, declared / trustFactor, io.ErrUnexpectedEOF},
 		{declared/trustFactor + 100, declared, 8 << 20, declared, io.ErrUnexpectedEOF},
 		{declared, declared, 8 << 20, declared, nil},
-		{declared, declared, 3 << 20, declared / trustFactor, errNoMemory},
+		{declared, declared, 3 << 20, declared / trustFactor, memory.ErrExhausted},
 		{3 << 20, -1, 8 << 20, 4 << 20, nil},
 	} {
 		reserved := 0
-		b, err := readUpTo(bytes.NewReader(make([]byte, c.sent)), c.length, 16<<20, func(n int) bool {
+		b, err := readUpTo(bytes.NewReader(make([]byte, c.sent)), c.length, 16<<20, func(n int) error {
 			if reserved+n > c.available {
-				return false
+				return memory.ErrExhausted
 			}
 			reserved += n
-			return true
+			return nil
 		})
 		if !errors.Is(err, c.err) || reserved>>10 != c.wantReserved>>10 || cap(b) > reserved+1 {
 			t.Errorf("%+v: got %v, with %d bytes reserved for a buffer of %d", c, err, reserved, cap(b))

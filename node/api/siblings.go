@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/hex"
 	"fmt"
 	"mime/multipart"
@@ -10,6 +11,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"dynamo/node/api/httptext"
+	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/schema"
 )
@@ -38,14 +40,21 @@ func (c *request) wantsSiblingsAsJSON() bool {
 
 // respondSiblings responds with 300 and the siblings, as multipart or JSON.
 func (c *request) respondSiblings(a coordinator.Response) error {
-	r := &c.http.Response
-	r.SetStatusCode(fasthttp.StatusMultipleChoices)
+	c.http.Response.SetStatusCode(fasthttp.StatusMultipleChoices)
+	size := siblingsSize(a.Siblings)
 	if c.wantsSiblingsAsJSON() {
+		if err := c.growResponse(encodingCopies * base64.StdEncoding.EncodedLen(size)); err != nil {
+			return err
+		}
 		return c.respondJSON(fasthttp.StatusMultipleChoices, schema.Siblings{
 			Context: a.Token, Siblings: siblingsOf(a), ResolverError: a.ResolverError, ResolverMessage: a.ResolverMessage,
 		})
 	}
+	if err := c.growResponse(size); err != nil {
+		return err
+	}
 	var b bytes.Buffer
+	b.Grow(size)
 	w := multipart.NewWriter(&b)
 	var boundary [16]byte
 	c.server.randomBytes(boundary[:])
@@ -68,9 +77,16 @@ func (c *request) respondSiblings(a coordinator.Response) error {
 	if err := w.Close(); err != nil {
 		return fmt.Errorf("multipart: %w", err)
 	}
-	r.Header.SetContentType(mediaMultipart + "; boundary=" + w.Boundary())
-	r.SetBodyRaw(b.Bytes())
-	return nil
+	return c.setBody(mediaMultipart+"; boundary="+w.Boundary(), b.Bytes())
+}
+
+// siblingsSize estimates the size of a multipart body with the given siblings.
+func siblingsSize(siblings []causal.Value) (size int) {
+	const partHeaderBytes = 256
+	for _, v := range siblings {
+		size += partHeaderBytes + len(v.ContentType) + metadataSize(metadataOf(v)) + len(v.Bytes)
+	}
+	return size
 }
 
 func (c *request) respondJSON(status int, v any) error {
@@ -78,11 +94,8 @@ func (c *request) respondJSON(status int, v any) error {
 	if err != nil {
 		return fmt.Errorf("answer: %w", err)
 	}
-	r := &c.http.Response
-	r.SetStatusCode(status)
-	r.Header.SetContentType(mediaJSON)
-	r.SetBodyRaw(b)
-	return nil
+	c.http.Response.SetStatusCode(status)
+	return c.setBody(mediaJSON, b)
 }
 
 func itoa(n int) string { return strconv.Itoa(n) }

@@ -145,7 +145,7 @@ func (b batchWriter) readDeleteContexts(writes []*batchWrite) []*batchWrite {
 	// A read that hangs must leave time for the other writes.
 	ctx, cancel := context.WithTimeout(b.ctx, time.Until(c.deadline(b.ctx))/2)
 	defer cancel()
-	c.readMany(ctx, plans, func(i int, r *quorumRead) {
+	c.readMany(ctx, plans, nil, func(i int, r *quorumRead) {
 		w, o := writes[i], r.result
 		// The version log may show an earlier attempt whose receipt the lookup has missed.
 		if w.keyed && w.exact && w.replayWrite().IsRetry(w.p.visible(o), &clusterLog{c: c, ctx: ctx, p: w.p}) {

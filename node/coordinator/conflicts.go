@@ -9,6 +9,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
 	"dynamo/node/internal/model/concurrent"
+	"dynamo/node/internal/requests/memory"
 )
 
 // conflictScanTimeout limits the wait for unresponsive members. A partial list is more useful than
@@ -25,6 +26,8 @@ type ConflictRequest struct {
 	Limit    int
 	// Unmerged leaves out the keys whose siblings a resolver merges.
 	Unmerged bool
+	// Memory, if not nil, is charged for each object while it is inspected.
+	Memory *memory.Reservation
 }
 
 // ConflictEntry is one key that holds siblings now.
@@ -71,7 +74,11 @@ func (c *Coordinator) Conflicts(ctx context.Context, req ConflictRequest) (Confl
 		}
 		page.Unheard = slicesx.Filter(p.list, func(id string) bool { return unanswered[id] })
 		slices.Sort(page.Unheard)
-		for _, e := range c.inspectConflicts(ctx, req, s.keys) {
+		entries := c.inspectConflicts(ctx, req, s.keys)
+		if err := req.Memory.Err(); err != nil {
+			return ConflictPage{}, err
+		}
+		for _, e := range entries {
 			// The member that listed the key may have been stale.
 			hasNoConflict := e.Count < 2 && e.Why == ""
 			if hasNoConflict || (req.Unmerged && e.Merged != "") {
@@ -103,17 +110,23 @@ func (sc *keyScanner) scanConflicts(ctx context.Context, p plan, req ConflictReq
 // inspectConflicts reads the keys and tries to merge their siblings.
 func (c *Coordinator) inspectConflicts(ctx context.Context, req ConflictRequest, keys []scannedKey) []ConflictEntry {
 	out := make([]ConflictEntry, len(keys))
-	concurrent.ForEach(len(keys), maxParallelReads, func(i int) { out[i] = c.inspectConflict(ctx, req.Keyspace, keys[i].key) })
+	concurrent.ForEach(len(keys), maxParallelReads, func(i int) {
+		if req.Memory.Err() == nil {
+			out[i] = c.inspectConflict(ctx, req, keys[i].key)
+		}
+	})
 	return out
 }
 
-func (c *Coordinator) inspectConflict(ctx context.Context, keyspace string, key []byte) ConflictEntry {
+func (c *Coordinator) inspectConflict(ctx context.Context, req ConflictRequest, key []byte) ConflictEntry {
 	e := ConflictEntry{Key: key}
-	p, err := c.open(keyspace, key, Options{})
+	p, err := c.open(req.Keyspace, key, Options{})
 	var o causal.Object
 	if err == nil {
 		defer c.end(p.generation)
-		o, err = c.read(ctx, p)
+		var reserved int
+		o, reserved, err = c.readWithin(ctx, p, req.Memory)
+		defer req.Memory.Release(reserved)
 	}
 	if err != nil {
 		why := asProblem(err)

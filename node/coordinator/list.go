@@ -4,18 +4,12 @@ package coordinator
 // a value. The listing reads a key only if its replicas differ, or if the client wants the values.
 
 import (
-	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
-	"dynamo/node/internal/model/concurrent"
-	"dynamo/node/internal/model/quorum"
-	"dynamo/node/peer"
-	"dynamo/node/wire"
 )
 
 const (
@@ -94,9 +88,14 @@ func (l *listing) add(ctx context.Context, s scanResult) error {
 	keys := slices.DeleteFunc(s.keys, func(k scannedKey) bool { return k.status == keyAbsent })
 	for len(keys) > 0 {
 		n := min(len(keys), atOnce, l.req.Limit-len(l.page.Entries))
-		found, err := l.readObjects(ctx, keys[:n], needsObjects)
+		read := newListRead(l, keys[:n])
+		found, err := read.run(ctx, needsObjects)
 		if err != nil {
 			return err
+		}
+		if len(found) < n {
+			n = len(found)
+			atOnce = initialListBatch
 		}
 		size := 0
 		for i, k := range keys[:n] {
@@ -109,6 +108,9 @@ func (l *listing) add(ctx context.Context, s scanResult) error {
 			}
 			l.lastKey = k.key
 			size += found[i].ValueBytes()
+		}
+		if !l.req.Values {
+			l.req.Memory.Release(int(read.reservedBytes.Load())) // the page does not keep the objects
 		}
 		keys = keys[n:]
 		l.bytes += size
@@ -168,80 +170,4 @@ func (l *listing) planFor(key []byte, o causal.Object) (plan, error) {
 	p, err := l.c.plan(l.p.generation, l.req.Keyspace, key, l.req.Options)
 	p.nowMs = l.p.nowMs
 	return p, err
-}
-
-// readObjects reads the objects of the keys. Unless all is set, it skips keys that certainly have a
-// value. If R replicas have reported the same hash, one copy suffices, preferably the local one.
-func (l *listing) readObjects(ctx context.Context, keys []scannedKey, all bool) ([]causal.Object, error) {
-	c, p := l.c, l.p
-	out := make([]causal.Object, len(keys))
-	errs := make([]error, len(keys))
-	remote := make(map[string][]int)
-	var needQuorum []int
-	for i, k := range keys {
-		switch {
-		case k.certain && !all:
-			// The scan has shown that the key has a value.
-		case k.hash == causal.Hash{}:
-			needQuorum = append(needQuorum, i)
-		default:
-			t := p.target
-			t.Key = k.key
-			if slices.ContainsFunc(k.place.sets, func(set quorum.Set) bool { return slices.Contains(set.Nodes, c.settings.Self) }) {
-				if o, h, err := c.settings.Local.ReadHashed(t, false); err == nil && h == k.hash {
-					out[i] = o
-					continue
-				}
-			}
-			from := k.holders[i%len(k.holders)]
-			remote[from] = append(remote[from], i)
-		}
-	}
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	for node, at := range remote {
-		wg.Go(func() {
-			left := l.fetchObjects(ctx, node, keys, at, out)
-			mu.Lock()
-			defer mu.Unlock()
-			needQuorum = append(needQuorum, left...)
-		})
-	}
-	wg.Wait()
-	concurrent.ForEach(len(needQuorum), maxParallelReads, func(j int) {
-		i := needQuorum[j]
-		q, err := c.plan(p.generation, p.keyspace.Name, keys[i].key, Options{R: p.askedR, PrimariesOnly: !p.sloppy})
-		if err == nil {
-			out[i], err = c.read(ctx, q)
-		}
-		errs[i] = err
-	})
-	return out, cmp.Or(errs...)
-}
-
-// fetchObjects reads the keys at the given indexes from one member. It returns the indexes for
-// which it did not get the object with the expected hash.
-func (l *listing) fetchObjects(ctx context.Context, node string, keys []scannedKey, at []int, out []causal.Object) (left []int) {
-	m := &wire.ObjectsGet{KeyspaceID: l.p.keyspace.ID()}
-	for _, i := range at {
-		m.Keys = append(m.Keys, keys[i].key)
-	}
-	for len(at) > 0 {
-		r, err := peer.As[*wire.ObjectsReply](l.c.peers.call(ctx, node, m))
-		if err != nil || len(r.Entries) == 0 || len(r.Entries) > len(at) {
-			return append(left, at...)
-		}
-		for j, e := range r.Entries {
-			i := at[j]
-			o, err := causal.DecodeObject(e.Object)
-			if err != nil || causal.HashOf(e.Object) != keys[i].hash {
-				left = append(left, i)
-				continue
-			}
-			out[i] = o
-		}
-		at = at[len(r.Entries):]
-		m = &wire.ObjectsGet{KeyspaceID: m.KeyspaceID, Keys: m.Keys[len(r.Entries):]}
-	}
-	return left
 }

@@ -28,6 +28,7 @@ type Snapshot struct {
 }
 
 // ReadSnapshot reads a key of a keyspace with ancestors. The result is valid until ctx ends.
+// Versions that do not fit into req.Memory count as unreachable, so the caller must check its Err.
 func (c *Coordinator) ReadSnapshot(ctx context.Context, req ReadRequest) (*Snapshot, error) {
 	p, err := c.open(req.Keyspace, req.Key, req.Options)
 	if err != nil {
@@ -39,11 +40,11 @@ func (c *Coordinator) ReadSnapshot(ctx context.Context, req ReadRequest) (*Snaps
 	}
 	readCtx, cancel := context.WithTimeout(ctx, c.settings.Limits.MaxTimeout)
 	defer cancel()
-	o, err := c.read(readCtx, p)
+	o, _, err := c.readWithin(readCtx, p, req.Memory)
 	if err != nil {
 		return nil, AsError(err)
 	}
-	log := &clusterLog{c: c, ctx: ctx, p: p}
+	log := &clusterLog{c: c, ctx: ctx, p: p, memory: req.Memory}
 	return &Snapshot{Object: p.visible(o), NowMs: p.nowMs, Policy: p.policy, Log: log, c: c, p: p, request: req, stored: o}, nil
 }
 

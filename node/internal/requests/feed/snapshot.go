@@ -9,6 +9,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/internal/model/concurrent"
+	"dynamo/node/internal/requests/memory"
 	"dynamo/node/jobs"
 )
 
@@ -31,19 +32,30 @@ type snapshot struct {
 	// keys has the unread keys of a watch with a list of keys.
 	keys   []string
 	events []*Event
+	// memory covers events, and the objects while a page is being read.
+	memory *memory.Reservation
 	// done means that the last page has been read.
 	done bool
 }
 
 func newSnapshot(f *Feed, r Request, watched selection) *snapshot {
-	return &snapshot{feed: f, keys: watched.keys, next: coordinator.ListRequest{
+	mem := r.Memory.NewReservation()
+	return &snapshot{feed: f, keys: watched.keys, memory: mem, next: coordinator.ListRequest{
 		Keyspace: r.Keyspace, Prefix: r.Prefix, Limit: firstPageKeys, Values: r.Values, Meta: !r.Values,
-		Options: coordinator.Options{PrimariesOnly: true},
+		Options: coordinator.Options{PrimariesOnly: true}, Memory: mem,
 	}}
 }
 
 // readPage fills events with the next page.
 func (s *snapshot) readPage(ctx context.Context) error {
+	err := s.memory.Run(ctx, s.feed.opts.Limits.RequestTimeout, func() error { return s.tryPage(ctx) })
+	if err != nil {
+		s.memory.Clear()
+	}
+	return err
+}
+
+func (s *snapshot) tryPage(ctx context.Context) error {
 	if err := s.feed.listings.acquire(ctx); err != nil {
 		return err
 	}
@@ -66,7 +78,11 @@ func (s *snapshot) readKeys(ctx context.Context) error {
 		state, err := s.feed.read(ctx, s.next.Keyspace, key, "", causal.Hash{}, nil)
 		errs[i] = err
 		if err == nil && state.Found() {
-			events[i] = newEvent(key, &state, s.next.Values)
+			e := newEvent(key, &state, s.next.Values)
+			errs[i] = s.memory.Reserve(e.size())
+			if errs[i] == nil {
+				events[i] = e
+			}
 		}
 	})
 	if err := cmp.Or(errs...); err != nil {
@@ -98,6 +114,9 @@ func (s *snapshot) listPrefix(ctx context.Context) error {
 		events[i] = newEvent(e.Key, &state, s.next.Values)
 		size += events[i].size()
 	}
+	if err := s.memory.Resize(size); err != nil {
+		return err
+	}
 	s.events, s.next.After = events, page.Next
 	s.done = page.Next == nil
 	if len(events) > 0 {
@@ -118,6 +137,7 @@ func (s *snapshot) send(ctx context.Context, sink Sink, check func() error) erro
 			err = sink.Progress("")
 		}
 		s.events = nil
+		s.memory.Clear()
 		if err != nil || s.done {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/internal/requests/memory"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
@@ -41,6 +42,9 @@ type Request struct {
 	Snapshot, Values bool
 	// Deltas allows events with a Delta. It needs Values.
 	Deltas bool
+	// Memory, if not nil, is charged for the events that no other watcher shares: those of the snapshot, and
+	// those of catching up from a cursor.
+	Memory *memory.Account
 }
 
 // Sink sends a stream to a client. An error ends the stream.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dynamo/node/internal/model/concurrent"
+	"dynamo/node/internal/requests/memory"
 	"dynamo/node/jobs"
 	"dynamo/node/wire"
 )
@@ -43,6 +44,9 @@ type subscriber struct {
 	queue  []*Event
 	// liveBytes is the part of queueBytes that came from the hub, which never waits for a subscriber.
 	queueBytes, liveBytes int
+	// memory covers the events of catching up: those in the queue, and takenBytes of those that are being sent.
+	memory     *memory.Reservation
+	takenBytes int
 	// drained, if not nil, is closed when the queue is taken.
 	drained chan struct{}
 }
@@ -62,7 +66,7 @@ func (h *hub) subscribe(r Request, start cursor, abort context.CancelCauseFunc) 
 	h.mu.sequence++
 	s := &subscriber{
 		hub: h, id: h.mu.sequence, selection: selectionOf(r), values: r.Values, deltas: r.Deltas, start: start,
-		abort: abort, wake: concurrent.NewSignal(), progress: make(map[*member]*progress),
+		abort: abort, wake: concurrent.NewSignal(), progress: make(map[*member]*progress), memory: r.Memory.NewReservation(),
 	}
 	for _, m := range h.mu.members {
 		position, listed := start.find(m.hash)
@@ -168,6 +172,13 @@ func (s *subscriber) pushLocked(e *Event, live bool) {
 		s.abort(ErrSlow)
 		return
 	}
+	if !live {
+		if err := s.memory.Reserve(e.size()); err != nil {
+			s.closeLocked()
+			s.abort(err)
+			return
+		}
+	}
 	s.queue = append(s.queue, e)
 	e.queues++
 	if e.queues == 1 {
@@ -184,6 +195,7 @@ func (s *subscriber) pushLocked(e *Event, live bool) {
 
 func (s *subscriber) drainLocked() []*Event {
 	events := s.queue
+	s.takenBytes += s.queueBytes - s.liveBytes
 	s.queue, s.queueBytes, s.liveBytes = nil, 0, 0
 	if s.drained != nil {
 		close(s.drained)
@@ -192,7 +204,7 @@ func (s *subscriber) drainLocked() []*Event {
 	return events
 }
 
-// release removes events that have been sent from Feed.queuedBytes.
+// release removes events that have been sent from Feed.queuedBytes and from the memory budget.
 func (s *subscriber) release(events []*Event) {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
@@ -200,6 +212,8 @@ func (s *subscriber) release(events []*Event) {
 }
 
 func (s *subscriber) releaseLocked(events []*Event) {
+	s.memory.Release(s.takenBytes)
+	s.takenBytes = 0
 	for _, e := range events {
 		e.queues--
 		if e.queues == 0 {

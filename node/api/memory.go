@@ -1,0 +1,136 @@
+package api
+
+// A request reserves the memory of its body while that arrives, and the memory of its response while the
+// coordinator reads the values. The reservation of the response lasts until fasthttp has written it, which
+// client_timeout bounds. Package memory has the rules of the budget.
+//
+// Each response has a Content-Length or, in a watch, complete events. So a client can tell a response that was
+// cut off from a whole one.
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"dynamo/internal/fair"
+	"dynamo/node/coordinator"
+	"dynamo/node/internal/requests/memory"
+)
+
+// encodingCopies is the number of copies of a JSON document that exist while it is encoded: that in the
+// encoder's buffer, and the result.
+const encodingCopies = 2
+
+// requestMemory is a request's part of the memory budget.
+type requestMemory struct {
+	account memory.Account
+	// body covers the request's body and what is decoded from it. It ends with the handler.
+	body memory.Reservation
+	// response covers the values that are read, and then the response that is made of them.
+	response memory.Reservation
+}
+
+// openAccount must be called before the request reserves memory.
+func (c *request) openAccount() {
+	m := &c.memory
+	m.account.Open(c.server.budget, c.memoryUser())
+	m.account.Attach(&m.body)
+	m.account.Attach(&m.response)
+}
+
+// handleWithinBudget calls the endpoint's handler, and reserves the memory of its response. A GET that does not
+// fit waits for memory, and is handled again.
+func (c *request) handleWithinBudget() error {
+	// Watches and long polls repeat only their reads.
+	isRepeatable := c.endpoint.method == get && c.resource.pattern != watchPattern && !c.query.has("wait")
+	if !isRepeatable {
+		return c.handleOnce()
+	}
+	return c.memory.response.Run(c.context, patience(c.context), c.handleOnce)
+}
+
+func (c *request) handleOnce() error {
+	err := c.endpoint.handle(c)
+	if size := responseBytes(&c.http.Response); err == nil && size > c.memory.response.Size() {
+		err = c.resizeResponse(size)
+	}
+	if isOutOfMemory(err) {
+		c.server.resetResponse(&c.http.Response, c.server.opts.Now()) // drop the body, and headers such as the ETag
+	}
+	return err
+}
+
+// getWithinBudget reads a key for a request that is not handled again as a whole. It waits for r.Memory.
+func (c *request) getWithinBudget(ctx context.Context, r coordinator.ReadRequest) (a coordinator.Response, err error) {
+	err = r.Memory.Run(ctx, patience(ctx), func() error {
+		a, err = c.server.opts.KV.Get(ctx, r)
+		return err
+	})
+	return a, err
+}
+
+// patience returns how long a request may wait for memory. The other half of its time is left for the work.
+func patience(ctx context.Context) time.Duration {
+	deadline, _ := ctx.Deadline()
+	return time.Until(deadline) / 2
+}
+
+// resizeResponse sets the memory of the response. It never fails for a request that may have changed something,
+// whose client must learn the outcome.
+func (c *request) resizeResponse(size int) error {
+	if c.endpoint.isWrite || c.endpoint.isChange {
+		c.memory.response.Force(size)
+		return nil
+	}
+	return c.memory.response.Resize(size)
+}
+
+// growResponse adds to the memory of the response, as resizeResponse does.
+func (c *request) growResponse(size int) error {
+	return c.resizeResponse(c.memory.response.Size() + size)
+}
+
+// setBody sets a body that does not refer to the values from which it was made, and releases those.
+func (c *request) setBody(contentType string, body []byte) error {
+	if err := c.resizeResponse(cap(body)); err != nil {
+		return err
+	}
+	c.http.Response.Header.SetContentType(contentType)
+	c.http.Response.SetBodyRaw(body)
+	return nil
+}
+
+// accountKey is the key of the user value that closes a request's account.
+type accountKey struct{}
+
+// releaseMemory releases all memory but that of the response, and arranges for that to be released once the
+// response is sent or the connection fails. A watch closes its account together with its connection.
+func (c *request) releaseMemory(err error) {
+	m := &c.memory
+	if c.http.Hijacked() || !m.account.HoldsBudget() {
+		return
+	}
+	if err != nil || c.header.IsHead() || responseBytes(&c.http.Response) == 0 {
+		_ = m.account.Close() // never fails
+		return
+	}
+	c.body = nil // the user value keeps c alive
+	m.body.Clear()
+	if m.account.HoldsBudget() {
+		c.http.SetUserValue(accountKey{}, &m.account) // fasthttp closes user values when it is done with a request
+	}
+}
+
+// responseBytes returns the size of a response's body. Response.Body would copy a stream into memory.
+func responseBytes(r *fasthttp.Response) int {
+	if r.IsBodyStream() {
+		return r.Header.ContentLength()
+	}
+	return len(r.Body())
+}
+
+func isOutOfMemory(err error) bool { return errors.Is(err, memory.ErrExhausted) }
+
+func (c *request) memoryUser() fair.User { return fair.User{Kind: fair.Keyspace, Group: c.keyspace} }

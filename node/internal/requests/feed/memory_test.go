@@ -1,0 +1,78 @@
+package feed
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/internal/assert"
+	"dynamo/internal/fair"
+	"dynamo/node/causal"
+	"dynamo/node/internal/requests/memory"
+)
+
+const testValueBytes = 100_000
+
+// newMemoryTest returns a hub whose keys all have a large value, and a function that opens accounts. Their
+// budget has room for one such event, and another request has its overdraft.
+func newMemoryTest(t *testing.T) (s *sourcesTest, account func() *memory.Account) {
+	s = newSourcesTest()
+	s.setVersion(1)
+	s.reader.state.Value = &causal.Value{Bytes: make([]byte, testValueBytes)}
+	s.reader.state.Bytes = testValueBytes
+	budget := memory.NewBudget(memory.Options{LimitBytes: 3 * testValueBytes / 2, MaxWaiting: 1, Now: time.Now})
+	account = func() *memory.Account {
+		a := &memory.Account{}
+		a.Open(budget, fair.User{})
+		return a
+	}
+	assert.OK(t, account().NewReservation().Reserve(2*testValueBytes))
+	return s, account
+}
+
+func TestCatchingUpReservesMemory(t *testing.T) {
+	s, account := newMemoryTest(t)
+	var aborted error
+	subscribe := func() *subscriber {
+		return s.hub.subscribe(Request{Values: true, Memory: account()}, cursor{}, func(err error) { aborted = err })
+	}
+	first, second := subscribe(), subscribe()
+	s.report("a", first)
+	s.drain(first)
+	s.report("b", second)
+	s.report("live", nil) // shared events are not charged
+	assert.OK(t, aborted)
+	s.report("c", first)
+	if !errors.Is(aborted, memory.ErrExhausted) || !first.closed || second.closed {
+		t.Errorf("got %v, want only the subscriber without memory to end", aborted)
+	}
+}
+
+// discardSink accepts all changes.
+type discardSink struct{ Sink }
+
+func (discardSink) Changes([]*Event, string) error { return nil }
+
+func TestSnapshotHoldsMemoryUntilSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, account := newMemoryTest(t)
+		start := func() *snapshot {
+			r := Request{Keys: [][]byte{[]byte("k")}, Values: true, Memory: account()}
+			return newSnapshot(s.hub.feed, r, selectionOf(r))
+		}
+		first, second := start(), start()
+		assert.OK(t, first.readPage(t.Context()))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := second.readPage(ctx); !errors.Is(err, memory.ErrExhausted) {
+			t.Errorf("got %v, want ErrExhausted", err)
+		}
+		assert.OK(t, first.send(t.Context(), discardSink{}, func() error { return nil }))
+		assert.OK(t, second.readPage(t.Context()))
+		if len(second.events) != 1 {
+			t.Errorf("got %d events, want 1", len(second.events))
+		}
+	})
+}
