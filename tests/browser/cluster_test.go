@@ -31,6 +31,19 @@ func restart(t testing.TB, n *testcluster.Node) {
 	assert.OK(t, n.WaitReady(t.Context()))
 }
 
+// waitSynced waits until all nodes have recovered and reach each other.
+func (c *cluster) waitSynced(t testing.TB) {
+	t.Helper()
+	probe := client.Request{Path: "/readyz", Query: map[string][]string{"synced": {"true"}}}
+	for _, n := range c.Nodes {
+		own := c.Client(n.ID)
+		testcluster.Eventually(t, n.ID+" is synced", func() error {
+			_, err := own.Do(t.Context(), probe)
+			return err
+		})
+	}
+}
+
 // addresses returns the HTTP addresses of the nodes.
 func (c *cluster) addresses() (all []string) {
 	for _, n := range c.Nodes {

@@ -113,6 +113,9 @@ func (s *suite) testUnreadableKey(t *testing.T) {
 		s.Start(n.ID)
 	}
 	p.refreshUntil("one version", "still here")
+
+	// The next test reads plans, which count only the replicas that have recovered.
+	s.waitSynced(t)
 }
 
 func (s *suite) members(t *testing.T) []string {

@@ -27,9 +27,7 @@ func (s *suite) testResolver(t *testing.T) {
 	for _, value := range []string{`{"items":{"tea":1,"mug":1}}`, `{"items":{"tea":2,"bread":1}}`} {
 		s.put(t, "baskets", "ann", value, asJSON)
 	}
-	for range s.Nodes { // so that one read reaches the node that serves the page
-		s.get(t, "baskets", "ann")
-	}
+	s.Get("n1", "baskets", "ann", client.CallOptions{}) // the node that serves the page
 	p.refreshUntil("Merges on this node 1")
 	p.waitForFocus(samples())
 	p.apply(samples(), `function(text) { return this.value === text ? '' : 'it has the text ' + this.value; }`, entered)

@@ -32,10 +32,22 @@ func (s *suite) testWatch(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	// If the browser reconnects while the node is starting, it gets 503 and gives up. The page then resumes.
 	script(`() => {
-		window.source = new EventSource('/v1/watch/live?snapshot=true&values=true');
-		source.addEventListener('ready', () => document.body.append('[ready]'));
-		source.addEventListener('change', (e) => document.body.append('[' + atob(JSON.parse(e.data).value_base64) + ']'));
+		let cursor;
+		const show = (e, text) => {
+			cursor = e.lastEventId;
+			document.body.append('[' + text + ']');
+		};
+		const follow = (query) => {
+			window.source = new EventSource('/v1/watch/live?values=true&' + query);
+			source.addEventListener('ready', (e) => show(e, 'ready'));
+			source.addEventListener('change', (e) => show(e, atob(JSON.parse(e.data).value_base64)));
+			source.addEventListener('error', () => {
+				if (source.readyState === EventSource.CLOSED) setTimeout(follow, 200, 'since=' + encodeURIComponent(cursor));
+			});
+		};
+		follow('snapshot=true');
 		return true;
 	}`)
 	p.waitForText("[first][ready]")
@@ -64,7 +76,8 @@ func (s *suite) testWatch(t *testing.T) {
 	waitForWatchers(t, s.addresses(), 1)
 }
 
-// testEventSourceExample runs the code in docs/watch.md through an interrupted snapshot and a reset.
+// testEventSourceExample runs the code in docs/watch.md through an error status, an interrupted
+// snapshot and a reset.
 func (s *suite) testEventSourceExample(t *testing.T) {
 	manual, err := os.ReadFile(root + "/docs/watch.md")
 	assert.OK(t, err)
@@ -74,7 +87,8 @@ func (s *suite) testEventSourceExample(t *testing.T) {
 	put("alice/1")
 	put("alice/2")
 
-	// The first stream ends before "ready", and the second waits until a key is deleted.
+	// The first request gets 503. Then one stream ends before "ready", and the next waits until a key is deleted.
+	var refused atomic.Bool
 	var streams atomic.Int32
 	deleted := make(chan struct{})
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.Nodes[0].HTTP})
@@ -95,6 +109,10 @@ func (s *suite) testEventSourceExample(t *testing.T) {
 			fmt.Fprintf(w, `<!doctype html><script>
 				const keys = new Set(), clear = () => keys.clear(), show = (e) => (e.deleted ? keys.delete(e.key) : keys.add(e.key));
 				%s</script>`, strings.ReplaceAll(string(example), "/carts?", "/mirror?"))
+			return
+		}
+		if !refused.Swap(true) {
+			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
 		if streams.Load() > 0 {
