@@ -9,6 +9,7 @@ import (
 
 	"github.com/tetratelabs/wazero/sys"
 
+	"dynamo/internal/logrepeat"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/wasi"
 )
@@ -217,17 +218,15 @@ func outputError(err error) *Error {
 	return &Error{Code: CodeInvalidOutput, Err: err}
 }
 
-// logOutput logs the module's output, sampling repeated messages.
+// logOutput logs the module's output. Texts that differ only in numbers count as repeats.
 func (m *Module) logOutput(keyspace string, w *wasi.World) {
 	output := w.Log()
 	if len(output) == 0 {
 		return
 	}
 	text := strings.ToValidUTF8(string(output), "\ufffd")
-	if n := m.logSampler.count(text, m.runtime.now()); n > 0 {
-		m.runtime.log.Info("resolver says", slog.String("module", fmt.Sprintf("%x", m.id[:8])),
-			slog.String("keyspace", keyspace), slog.String("text", text), slog.Int("count", n))
-	}
+	log := logrepeat.By(slog.New(m.output), keyspace, logrepeat.WithoutDigits(text))
+	log.Info("resolver says", slog.String("module", fmt.Sprintf("%x", m.id[:8])), slog.String("keyspace", keyspace), slog.String("text", text))
 }
 
 // complete converts a response without a result to an error, and fills in the default content type.

@@ -12,6 +12,8 @@ import (
 
 	"github.com/tetratelabs/wazero"
 	"golang.org/x/sys/cpu"
+
+	"dynamo/internal/logrepeat"
 )
 
 // Options of a Runtime. The zero value of a field means its default.
@@ -146,7 +148,7 @@ func (r *Runtime) Check(module []byte) (Info, error) {
 // ctx cancels the wait for the compiler and the trial. Compilation in this process cannot be
 // canceled, but the limits of Check bound its duration.
 func (r *Runtime) Load(ctx context.Context, module, config []byte) (*Module, error) {
-	m := &Module{runtime: r, id: Identity(module, config), config: bytes.Clone(config)}
+	m := &Module{runtime: r, id: Identity(module, config), config: bytes.Clone(config), output: logrepeat.NewHandler(r.log.Handler())}
 	if err := m.load(ctx, module); err != nil {
 		return nil, m.abandon(ctx, err)
 	}

@@ -5,17 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"time"
 
 	"github.com/valyala/fasthttp"
 
+	"dynamo/internal/logrepeat"
 	"dynamo/node/api/door"
-	"dynamo/node/cluster"
 	"dynamo/node/problem"
 )
 
 func (s *Server) newDoor() *door.Door {
-	logLimit := cluster.NewLimiter(s.opts.Now, time.Minute)
 	o := door.Options{
 		Limit:            s.opts.Limits.MaxConnections,
 		AllowPlaintext:   s.opts.AllowPlaintext,
@@ -23,7 +21,7 @@ func (s *Server) newDoor() *door.Door {
 		RequiresToken:    s.requiresToken,
 		Response:         s.refusal,
 		OnRefused:        func() { s.metrics.refused.Inc() },
-		OnHandshakeError: func(client net.Addr, err error) { s.logHandshakeError(logLimit, client, err) },
+		OnHandshakeError: s.logHandshakeError,
 		Now:              s.opts.Now,
 		Logger:           s.log,
 	}
@@ -33,19 +31,16 @@ func (s *Server) newDoor() *door.Door {
 	return door.New(s.opts.Listener, o)
 }
 
-func (s *Server) logHandshakeError(limit *cluster.Limiter, client net.Addr, err error) {
-	// Rate-limit by a fixed reason. Raw error texts contain ports or client input, so each one would
-	// count as a new message.
+func (s *Server) logHandshakeError(client net.Addr, err error) {
 	var reason string
 	if errors.Is(err, door.ErrPlaintext) || errors.Is(err, door.ErrNoTLS) {
 		reason = err.Error()
 	} else {
 		reason = s.opts.TLS.ExplainAlert(err)
 	}
+	// Raw error texts may contain client input, so they would never count as repeats.
 	host, _, _ := net.SplitHostPort(client.String())
-	if limit.Allow(host + " " + reason) {
-		s.log.Warn("client handshake failed", "client", client.String(), "err", cmp.Or(reason, err.Error()))
-	}
+	logrepeat.By(s.log, host, reason).Warn("client handshake failed", "client", client.String(), "err", cmp.Or(reason, err.Error()))
 }
 
 // refusal returns the response to a connection that is rejected before a request is read.

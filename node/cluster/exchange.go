@@ -85,7 +85,7 @@ func (s *State) exchange(node string, push bool) {
 }
 
 func (s *State) warnRejected(node string, err error) {
-	if s.ctx.Err() == nil && !errors.Is(err, ErrClosed) && s.logLimiter.Allow("take "+node) {
+	if s.ctx.Err() == nil && !errors.Is(err, ErrClosed) {
 		s.log.Warn("rejected cluster metadata from another node", "from", node, "err", err)
 	}
 }

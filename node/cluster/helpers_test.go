@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/logrepeat"
 	"dynamo/node/config"
 )
 
@@ -66,7 +67,7 @@ func (l *logs) count(parts ...string) int {
 }
 
 func (l *logs) logger() *slog.Logger {
-	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelInfo}))
+	return slog.New(logrepeat.NewHandler(slog.NewTextHandler(l, nil)))
 }
 
 // disk is in-memory storage for Options.Load and Options.Save.

@@ -9,6 +9,8 @@ import (
 const maxLimiterKeys = 1024
 
 // Limiter rate-limits events, such as log messages, by key.
+//
+// Deprecated: A node limits repeated warnings by itself.
 type Limiter struct {
 	now      func() time.Time
 	interval time.Duration
@@ -20,6 +22,8 @@ type Limiter struct {
 }
 
 // NewLimiter returns a limiter that allows each key once per interval.
+//
+// Deprecated: See [Limiter].
 func NewLimiter(now func() time.Time, interval time.Duration) *Limiter {
 	l := &Limiter{now: now, interval: interval}
 	l.mu.last = make(map[string]time.Time)

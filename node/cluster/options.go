@@ -178,7 +178,7 @@ func (s *State) mergeOptions(winner, loser record) (k Keyspace, changed bool) {
 		case !differs(o, options, wanted) || theirs == 0 || theirs < ours || o.Automatic(wanted):
 		case theirs > ours && o.Set(&options, o.Get(wanted)) == nil:
 			k.stamps[o.Name], changed = theirs, true
-		case s.logLimiter.Allow("option " + k.Name + " " + o.Name):
+		default:
 			s.log.Warn("keyspace option was changed concurrently; one value is discarded",
 				"keyspace", k.Name, "option", o.Name, "kept", o.Get(options), "discarded", o.Get(wanted))
 		}

@@ -99,9 +99,8 @@ type Options struct {
 type State struct {
 	ignored atomic.Pointer[fileDifferences]
 
-	opts       Options
-	log        *slog.Logger
-	logLimiter *Limiter
+	opts Options
+	log  *slog.Logger
 	// view is the last committed metadata. Only commit replaces it.
 	view atomic.Pointer[View]
 	// changes serializes updates, so that each is based on the view that it replaces.
@@ -141,6 +140,8 @@ func (l diskLock) Lock()   { l <- struct{}{} }
 func (l diskLock) Unlock() { <-l }
 
 // WarnEvery is the minimum interval between repetitions of a warning.
+//
+// Deprecated: A node limits repeated warnings by itself.
 const WarnEvery = time.Minute
 
 // Open loads the metadata, or bootstraps it from the cluster file, and starts gossip. Errors wrap
@@ -160,7 +161,7 @@ func Open(o Options) (*State, error) {
 		o.Rand = rand.Reader
 	}
 	s := &State{
-		opts: o, log: o.Logger, logLimiter: NewLimiter(o.Now, WarnEvery), health: newFailureDetector(o.Now, o.Probe != nil),
+		opts: o, log: o.Logger, health: newFailureDetector(o.Now, o.Probe != nil),
 		changes: make(diskLock, 1), exchangeSlots: make(chan struct{}, maxExchanges), wake: concurrent.NewSignal(),
 	}
 	s.pending.nodes = make(map[string]struct{})
@@ -470,7 +471,7 @@ func (s *State) warnBootstrapMismatch(ours, theirs records) {
 	for key, a := range ours {
 		b, ok := theirs[key]
 		initial := a.version == 1 && b.version == 1 && a.writer == "" && b.writer == ""
-		if ok && initial && string(a.body) != string(b.body) && s.logLimiter.Allow("birth "+key) {
+		if ok && initial && string(a.body) != string(b.body) {
 			s.log.Error("nodes were bootstrapped from cluster files that differ; only one version of the record is kept",
 				"record", key, "here", string(a.body), "there", string(b.body))
 		}

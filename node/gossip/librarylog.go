@@ -4,27 +4,18 @@ import (
 	"context"
 	"log"
 	"log/slog"
-	"net"
 	"strings"
-	"time"
 
-	"dynamo/node/cluster"
+	"dynamo/internal/logrepeat"
 )
-
-// repeatInterval rate-limits memberlist messages that differ only in their digits.
-const repeatInterval = 30 * time.Second
 
 // libraryLog converts memberlist's log lines ("[WARN] memberlist: text from=address") to slog
 // records. Its errors usually mean that a peer is down, so they become warnings. Its per-packet
-// messages about a wrong cluster or secret become one error per host and minute.
-type libraryLog struct {
-	log     *slog.Logger
-	limiter *cluster.Limiter // for rejected senders
-	repeat  *cluster.Limiter
-}
+// messages about a wrong cluster or secret become errors that name the cause.
+type libraryLog struct{ log *slog.Logger }
 
-func newLibraryLog(l *slog.Logger, limiter *cluster.Limiter, now func() time.Time) *log.Logger {
-	return log.New(&libraryLog{log: l, limiter: limiter, repeat: cluster.NewLimiter(now, repeatInterval)}, "", 0)
+func newLibraryLog(l *slog.Logger) *log.Logger {
+	return log.New(&libraryLog{log: l}, "", 0)
 }
 
 // Write implements io.Writer; p is one line.
@@ -35,26 +26,16 @@ func (l *libraryLog) Write(p []byte) (int, error) {
 	case remote == "": // not about an incoming message
 	case strings.Contains(text, "unacceptable label"):
 		level = slog.LevelDebug
-		l.logRejection("cluster", remote, "refused gossip from another cluster", "cluster", foreignCluster(text))
+		l.log.Error("refused gossip from another cluster", "remote", remote, "cluster", foreignCluster(text))
 	case secretMismatch(text):
 		level = slog.LevelDebug
-		l.logRejection("secret", remote, "refused a gossip packet that cannot be decrypted: the sender has another secret or none", "err", text)
+		l.log.Error("refused a gossip packet that cannot be decrypted: the sender has another secret or none", "remote", remote, "err", text)
 	}
 	if strings.Contains(text, "ignoring alive message") || strings.Contains(text, "Conflicting address") {
 		level = slog.LevelDebug // already logged by the delegate
 	}
-	if level > slog.LevelDebug && !l.repeat.Allow(withoutDigits(text)) {
-		level = slog.LevelDebug
-	}
-	l.log.Log(context.Background(), level, "memberlist: "+text)
+	logrepeat.By(l.log, logrepeat.WithoutDigits(text)).Log(context.Background(), level, "memberlist", "text", text)
 	return len(p), nil
-}
-
-// logRejection logs a rejected sender, at most once a minute for each kind and host.
-func (l *libraryLog) logRejection(kind, remote, message, key, value string) {
-	if l.limiter.Allow(kind + " " + hostOf(remote)) {
-		l.log.Error(message, "remote", remote, key, value)
-	}
 }
 
 // secretMismatch reports whether a memberlist message indicates a different or missing secret.
@@ -103,21 +84,4 @@ func foreignCluster(text string) string {
 		return "unknown"
 	}
 	return name
-}
-
-func hostOf(address string) string {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return address
-	}
-	return host
-}
-
-func withoutDigits(s string) string {
-	return strings.Map(func(r rune) rune {
-		if '0' <= r && r <= '9' {
-			return -1
-		}
-		return r
-	}, s)
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"dynamo/internal/logrepeat"
 	"dynamo/node/cluster"
 )
 
@@ -57,7 +58,6 @@ const (
 type Memberlist struct {
 	opts      cluster.GossipOptions
 	log       *slog.Logger
-	limiter   *cluster.Limiter
 	list      *memberlist.Memberlist
 	transport *gossipTransport
 	queue     memberlist.TransmitLimitedQueue
@@ -84,10 +84,10 @@ var _ cluster.Gossip = (*Memberlist)(nil)
 
 // NewMemberlist returns a Memberlist that has not been started.
 func NewMemberlist(o cluster.GossipOptions) *Memberlist {
-	m := &Memberlist{opts: o, log: o.Logger.With("part", "gossip"), limiter: cluster.NewLimiter(o.Now, cluster.WarnEvery)}
+	m := &Memberlist{opts: o, log: o.Logger.With("part", "gossip")}
 	m.probeInterval, m.leaveTimeout = probeInterval, leaveTimeout
 	m.ctx, m.stop = context.WithCancel(context.Background())
-	m.transport = newGossipTransport(m.ctx, o.Self, o.Now, m.log, m.limiter)
+	m.transport = newGossipTransport(m.ctx, o.Self, o.Now, m.log)
 	m.queue = memberlist.TransmitLimitedQueue{RetransmitMult: retransmitMult, NumNodes: func() int { return int(m.alive.Load()) }}
 	return m
 }
@@ -103,7 +103,7 @@ func (m *Memberlist) Start(e cluster.Events) error {
 	if err != nil {
 		return fmt.Errorf("gossip address %s: %w", m.opts.Bind, err)
 	}
-	logger := newLibraryLog(m.log, m.limiter, m.opts.Now)
+	logger := newLibraryLog(m.log)
 	if err := m.transport.listen(host, port, logger); err != nil {
 		return err
 	}
@@ -237,14 +237,10 @@ func (m *Memberlist) join(id, address string) {
 	}
 	reason := oneLine(err)
 	if secretMismatch(reason) {
-		if m.limiter.Allow("secret " + id) {
-			m.log.Error("member with another secret rejected in gossip", "member", id, "address", address, "err", reason)
-		}
+		logrepeat.By(m.log, id).Error("member with another secret rejected in gossip", "member", id, "address", address, "err", reason)
 		return
 	}
-	if m.limiter.Allow("join " + id) {
-		m.log.Info("failed to reach a member by gossip; retrying", "member", id, "address", address, "err", reason)
-	}
+	logrepeat.By(m.log, id).Info("failed to reach a member by gossip; retrying", "member", id, "address", address, "err", reason)
 }
 
 // joinAtLastIP contacts a member at the IP address where it was last seen, unless that is the one that
@@ -412,7 +408,7 @@ func (d delegate) NotifyUpdate(*memberlist.Node) {}
 // NotifyAlive implements memberlist.AliveDelegate. It rejects nodes from other clusters.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	err := checkMeta(n.Meta, d.m.opts.Cluster, d.m.opts.Partitions)
-	if err != nil && d.m.limiter.Allow("alive "+n.Address()) {
+	if err != nil {
 		d.m.log.Error("node from another cluster rejected", "member", n.Name, "address", n.Address(), "err", err)
 	}
 	return err
@@ -430,8 +426,6 @@ func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
 
 // NotifyConflict implements memberlist.ConflictDelegate.
 func (d delegate) NotifyConflict(known, other *memberlist.Node) {
-	if d.m.limiter.Allow("conflict " + known.Name) {
-		d.m.log.Warn("two nodes have the same id, or a node has restarted at a new address", "member", known.Name,
-			"known_at", known.Address(), "refused_at", other.Address())
-	}
+	d.m.log.Warn("two nodes have the same id, or a node has restarted at a new address", "member", known.Name,
+		"known_at", known.Address(), "refused_at", other.Address())
 }

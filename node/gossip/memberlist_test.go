@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/logrepeat"
 	"dynamo/node/cluster"
 	"dynamo/tests/ports"
 )
@@ -69,7 +70,7 @@ func (n network) start(t *testing.T, id string, change func(*cluster.GossipOptio
 			maps.Copy(out, n)
 			return out
 		},
-		Logger: slog.New(slog.NewTextHandler(&g.logs, nil)), Now: time.Now,
+		Logger: slog.New(logrepeat.NewHandler(slog.NewTextHandler(&g.logs, nil))), Now: time.Now,
 	}
 	if change != nil {
 		change(&o)
@@ -260,9 +261,7 @@ func TestMemberlistPortInUse(t *testing.T) {
 func TestLibraryLog(t *testing.T) {
 	t.Parallel()
 	var l logs
-	now := time.Unix(0, 0)
-	rare := cluster.NewLimiter(func() time.Time { return now }, cluster.WarnEvery)
-	lib := newLibraryLog(l.logger(), rare, func() time.Time { return now })
+	lib := newLibraryLog(slog.New(logrepeat.NewHandler(l.logger().Handler())))
 	for i := range 3 {
 		lib.Printf("[ERR] memberlist: Failed to send gossip to 10.0.0.%d:7301: no route", i)
 		lib.Printf("[DEBUG] memberlist: Stream connection from=10.0.0.1:%d", i)
@@ -272,7 +271,6 @@ func TestLibraryLog(t *testing.T) {
 		t.Error(&l)
 	}
 	lib.Printf("[ERR] memberlist: discarding packet with unacceptable label \"dynamo/1/shop\": from=10.0.0.2:1")
-	now = now.Add(cluster.WarnEvery)
 	lib.Printf("[ERR] memberlist: discarding packet with unacceptable label \"other\": from=10.0.0.1:9")
 	if l.count("cluster=shop") != 2 || l.count("cluster=unknown") != 1 {
 		t.Error(&l)

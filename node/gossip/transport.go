@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-
-	"dynamo/node/cluster"
 )
 
 // Every stream starts with a header: streamFormat, ID length, sender ID. The header is not
@@ -43,7 +41,6 @@ type gossipTransport struct {
 	self    string
 	now     func() time.Time
 	log     *slog.Logger
-	limiter *cluster.Limiter
 	blocked atomic.Pointer[blocklist]
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -57,9 +54,9 @@ type gossipTransport struct {
 
 var _ memberlist.NodeAwareTransport = (*gossipTransport)(nil)
 
-func newGossipTransport(ctx context.Context, self string, now func() time.Time, l *slog.Logger, limiter *cluster.Limiter) *gossipTransport {
+func newGossipTransport(ctx context.Context, self string, now func() time.Time, l *slog.Logger) *gossipTransport {
 	return &gossipTransport{
-		self: self, now: now, log: l, limiter: limiter, ctx: ctx,
+		self: self, now: now, log: l, ctx: ctx,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 		closing: make(chan struct{}), closed: make(chan struct{}),
 	}
@@ -125,7 +122,7 @@ func (t *gossipTransport) receiveStream(c net.Conn) {
 	name, err := readStreamHeader(c)
 	if !expire.Stop() || err != nil {
 		_ = c.Close()
-		if err != nil && t.limiter.Allow("introduction "+hostOf(c.RemoteAddr().String())) {
+		if err != nil {
 			t.log.Warn("refused a connection to the gossip port: it is not from a node", "remote", c.RemoteAddr().String(), "err", err)
 		}
 		return

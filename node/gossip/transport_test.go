@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/cluster"
 )
 
 // The header is not authenticated, so a stream counts against the limit until it is closed.
@@ -18,7 +17,7 @@ func TestInboundStreamLimit(t *testing.T) {
 	address := newNetwork(t, 1)["n1"]
 	host, service, _ := net.SplitHostPort(address)
 	port, _ := strconv.Atoi(service)
-	tr := newGossipTransport(t.Context(), "n1", time.Now, slog.New(slog.DiscardHandler), cluster.NewLimiter(time.Now, time.Minute))
+	tr := newGossipTransport(t.Context(), "n1", time.Now, slog.New(slog.DiscardHandler))
 	assert.OK(t, tr.listen(host, port, log.New(io.Discard, "", 0)))
 	defer tr.Shutdown()
 	// connect returns the accepted end of a new stream, or nil if the transport closed it.

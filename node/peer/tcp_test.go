@@ -247,7 +247,7 @@ func TestRefusalsAreLoggedOnceOnBothSides(t *testing.T) {
 		},
 		"wrong address": {
 			func(*Options, *Options) {},
-			"n9", `refused by peer n9 (127.0.0.1`, `node \"n9\" was looked for at the address of node \"n2\"`,
+			"n9", `msg="refused by peer" peer=n9 addr=127.0.0.1`, `node \"n9\" was looked for at the address of node \"n2\"`,
 		},
 		"own name": {
 			func(caller, _ *Options) { caller.Hello = nodeSpec{id: "n2"}.hello },
@@ -593,24 +593,6 @@ func TestOptionsAreChecked(t *testing.T) {
 			n.Close()
 			t.Errorf("%s: no error", name)
 		}
-	}
-}
-
-func TestLogLimiterIsBounded(t *testing.T) {
-	now := time.Unix(0, 0)
-	q := logLimiter{now: func() time.Time { return now }}
-	if !q.allow("a") || q.allow("a") || !q.allow("b") {
-		t.Error("want exactly one line allowed per remote")
-	}
-	now = now.Add(logInterval)
-	if !q.allow("a") {
-		t.Error("a line was suppressed after logInterval")
-	}
-	for i := range 3 * maxLoggedRemotes {
-		q.allow(string(binary.BigEndian.AppendUint32(nil, uint32(i))))
-	}
-	if n := len(q.mu.last); n > maxLoggedRemotes {
-		t.Errorf("%d remotes remembered", n)
 	}
 }
 

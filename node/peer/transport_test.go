@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/logrepeat"
 	"dynamo/node/causal"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
@@ -686,7 +687,9 @@ func (l *logLines) count(part string) int {
 	return n
 }
 
-func (l *logLines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
+func (l *logLines) logger() *slog.Logger {
+	return slog.New(logrepeat.NewHandler(slog.NewTextHandler(l, nil)))
+}
 
 func dialRaw(t *testing.T, tr *TCP) net.Conn {
 	t.Helper()

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/internal/logrepeat"
 	"dynamo/node/causal"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
@@ -218,13 +219,13 @@ func (cr *CorruptionRepairer) repairRecord(ref store.Ref) error {
 		marked, err := cr.opts.MarkLost(ref)
 		if marked {
 			cr.stats.lost.Add(1)
-			cr.opts.Logger.Error("all copies of a key are lost", "keyspace", name, "key", string(ref.Key))
+			logrepeat.Always(cr.opts.Logger).Error("all copies of a key are lost", "keyspace", name, "key", string(ref.Key))
 		}
 		return err
 	}
 	if o.IsZero() {
 		// The record was never replicated. Keeping it would fail reads on this replica permanently.
-		cr.opts.Logger.Error("lost a corrupt record: no other replica has the key", "record", ref.String())
+		logrepeat.Always(cr.opts.Logger).Error("lost a corrupt record: no other replica has the key", "record", ref.String())
 		return cr.discard(ref)
 	}
 	ctx, cancel := context.WithTimeout(cr.ctx, cr.opts.CallTimeout)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"dynamo/internal/logrepeat"
 	"dynamo/node/causal"
 	"dynamo/node/record"
 )
@@ -39,7 +40,7 @@ func (s *Store) AddLost(ref Ref) error {
 		return c.from.raw == nil, nil
 	})
 	if added {
-		s.log.Error("all copies of a key are lost", "record", ref.String())
+		logrepeat.Always(s.log).Error("all copies of a key are lost", "record", ref.String())
 	}
 	return err
 }

@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"time"
 
-	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/jobs"
 )
@@ -24,7 +23,6 @@ type Checker struct {
 	// Nodes lists the nodes of the cluster file.
 	Nodes  []config.Node
 	Lookup func(ctx context.Context, host string) ([]string, error)
-	Now    func() time.Time
 	Logger *slog.Logger
 }
 
@@ -32,7 +30,6 @@ type Checker struct {
 // before its DNS record exists. If other machines cannot reach the resolved address, Wait logs and
 // returns the reason.
 func (c Checker) Wait(ctx context.Context) (unreachableReason string, err error) {
-	logLimit := cluster.NewLimiter(c.Now, cluster.WarnEvery)
 	listen := c.Self.Listening()
 	for _, address := range []string{listen.HTTP, listen.Peer, listen.Gossip} {
 		host, isName := hostName(address)
@@ -44,9 +41,7 @@ func (c Checker) Wait(ctx context.Context) (unreachableReason string, err error)
 			if ctx.Err() != nil {
 				return "", fmt.Errorf("the host name %s of this node: %w", host, err)
 			}
-			if logLimit.Allow(host) {
-				c.Logger.Warn("waiting for DNS: the host name of this node does not resolve yet", "host", host, "err", err)
-			}
+			c.Logger.Warn("waiting for DNS: the host name of this node does not resolve yet", "host", host, "err", err)
 			jobs.Pause(ctx, retryInterval)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"dynamo/internal/assert"
 	"dynamo/node/config"
@@ -38,7 +37,6 @@ func TestWait(t *testing.T) {
 				self.Listen = c.listen
 				calls := 0
 				checker := Checker{Logger: slog.New(slog.DiscardHandler), Self: self, Nodes: []config.Node{self, at("n2", c.other)}}
-				checker.Now = time.Now
 				checker.Lookup = func(_ context.Context, host string) ([]string, error) {
 					calls++
 					if ips := hosts[host]; ips != nil && calls > 1 { // the first lookup always fails
@@ -57,7 +55,7 @@ func TestWait(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	checker := Checker{Logger: slog.New(slog.DiscardHandler), Self: config.Node{HTTP: "not.yet:1", Peer: "a:2", Gossip: "a:3"}}
-	checker.Now, checker.Lookup = time.Now, func(context.Context, string) ([]string, error) { return nil, unknown }
+	checker.Lookup = func(context.Context, string) ([]string, error) { return nil, unknown }
 	if _, err := checker.Wait(ctx); !errors.Is(err, unknown) {
 		t.Errorf("Wait with a cancelled context: %v, want the lookup error", err)
 	}

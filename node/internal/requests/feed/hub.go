@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/internal/logrepeat"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/jobs"
 	"dynamo/node/wire"
@@ -129,7 +130,7 @@ func (h *hub) onPollError(m *member, err error) {
 	defer h.mu.Unlock()
 	if m.reconnected == nil && m.ctx.Err() == nil {
 		m.reconnected = make(chan struct{})
-		h.feed.opts.Logger.Info("failed to poll a member for changes; retrying", "keyspace", h.config.name, "peer", m.id, "err", err)
+		logrepeat.By(h.feed.opts.Logger, m.id).Info("failed to poll a member for changes; retrying", "keyspace", h.config.name, "peer", m.id, "err", err)
 	}
 }
 
