@@ -100,6 +100,7 @@ func (s *Server) restoreStep(c *request) error {
 	if err := c.decode(&req); err != nil {
 		return err
 	}
+	c.auditRestore(req)
 	status, err := s.opts.Backups.Restore(c.context, c.keyspace, req)
 	if err != nil {
 		return err

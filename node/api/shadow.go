@@ -35,6 +35,7 @@ func (s *Server) startShadow(c *request) error {
 		return err
 	}
 	res, err := s.opts.Resolvers.Shadow(c.context, c.keyspace, body.SHA256)
+	c.auditModule(res.SHA256)
 	if err != nil {
 		return err
 	}
@@ -69,6 +70,7 @@ func (s *Server) promoteResolver(c *request) error {
 		return err
 	}
 	up, err := s.opts.Resolvers.Promote(c.context, c.keyspace, body.SHA256, check)
+	c.auditModule(up.SHA256)
 	if err != nil {
 		return err
 	}
