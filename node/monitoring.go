@@ -1,11 +1,32 @@
 package node
 
 import (
+	"context"
+
 	"dynamo/node/internal/assembly/metrics"
+	"dynamo/node/internal/requests/quota"
 	"dynamo/node/internal/requests/status"
+	"dynamo/node/internal/requests/usage"
 	"dynamo/node/jobs"
 	"dynamo/node/schema"
 )
+
+// openUsage opens the components that measure and limit what each keyspace uses.
+func (n *Node) openUsage() error {
+	n.quotas = quota.New(n.opts.ID, n.store, n.log)
+	n.onClose(func(context.Context) error {
+		n.quotas.Close()
+		return nil
+	})
+	n.usage = &usage.Tracker{
+		View:       n.state.View,
+		Transport:  n.transport,
+		Bytes:      n.store.KeyspaceBytes,
+		StartCount: n.quotas.StartCount,
+		Now:        n.opts.Now,
+	}
+	return nil
+}
 
 func (n *Node) openStatus() error {
 	n.status = &status.Reporter{
@@ -52,6 +73,7 @@ func (n *Node) metricSources() metrics.Sources {
 		CorruptionStats: n.corruptionRepairer.Stats,
 		VoteStats:       n.coordinator.VoteStats,
 		MergeStats:      n.coordinator.MergeStats,
+		Usage:           n.usage.Local,
 		Forks:           n.repairer.Forks,
 		ClockOffsets:    n.clock.Offsets,
 		Started:         n.isReady,

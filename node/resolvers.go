@@ -41,6 +41,7 @@ func (n *Node) openMerger() error {
 		ViewBytes: int(n.opts.Cluster.Limits.ViewCacheBytes),
 		Logger:    n.log,
 		Now:       n.opts.Now,
+		OnCall:    func(keyspace string, took time.Duration) { n.usage.CountMerge(keyspace, took) },
 		Fetch:     func(ctx context.Context, sha [32]byte) ([]byte, error) { return n.resolvers.Fetch(ctx, sha) },
 		Vet: func(ctx context.Context, p conflict.Policy, m *resolver.Module, key []byte, inputs []causal.Value, result causal.Value) bool {
 			return n.laws.Vet(ctx, p, m, key, inputs, result)

@@ -34,6 +34,7 @@ func (s *Server) clusterRoutes() []resource {
 	return []resource{
 		{pattern: "/v1/cluster", endpoints: []endpoint{{method: get, role: config.RoleRead, handle: s.showCluster}}},
 		{pattern: "/v1/cluster/health", endpoints: []endpoint{{method: get, role: config.RoleRead, handle: s.showHealth}}},
+		{pattern: "/v1/cluster/usage", endpoints: []endpoint{{method: get, role: config.RoleRead, handle: s.showUsage}}},
 		{pattern: "/v1/cluster/can-stop", endpoints: []endpoint{{method: get, role: config.RoleRead, params: []string{"node", "wipe", "resume", "timeout"}, wait: waitLong, handle: s.canStop}}},
 		{pattern: "/v1/cluster/accept-loss", endpoints: []endpoint{{method: post, role: config.RoleAdmin, isWrite: true, isChange: true, handle: s.acceptLoss}}},
 		{pattern: "/v1/cluster/ring", endpoints: []endpoint{{method: get, role: config.RoleRead, params: []string{"keyspace", "key"}, handle: s.showRing}}},

@@ -59,6 +59,13 @@ func (s *stats) merged(sha [32]byte, out resolver.Outcome, code string) {
 	}
 }
 
+// reportCall passes the duration of a module call to Options.OnCall.
+func (s *Merger) reportCall(p Policy, out resolver.Outcome) {
+	if s.opts.OnCall != nil {
+		s.opts.OnCall(p.Keyspace, out.Duration)
+	}
+}
+
 // Quarantines returns this node's quarantines by keyspace.
 func (s *Merger) Quarantines() map[string]Quarantine {
 	s.breakers.mu.Lock()

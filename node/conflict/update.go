@@ -16,10 +16,11 @@ func (s *Merger) Update(ctx context.Context, p Policy, key []byte, value, operat
 		return causal.Value{}, failure
 	}
 	s.stats.paths[PathUpdate].Add(1)
-	resp, _, err := m.Update(ctx, resolver.UpdateRequest{
+	resp, out, err := m.Update(ctx, resolver.UpdateRequest{
 		Keyspace: p.Keyspace, Key: key, Value: SiblingOf(value),
 		Operation: operation.Bytes, ContentType: operation.ContentType, TimeMs: operation.TimeMs, ID: id,
 	}, p.MaxValueBytes)
+	s.reportCall(p, out)
 	switch {
 	case resolver.CodeOf(err) == resolver.CodeGuestError:
 		return causal.Value{}, &Failure{codeOf(err), string(resp.Payload)}

@@ -136,6 +136,7 @@ func callCluster(v *validator, c *testcluster.Cluster, spare *testcluster.Node) 
 
 	c.Stop("n4")
 	v.call(200, "GET /v1/cluster/health")
+	v.call(200, "GET /v1/cluster/usage")
 	const remove, member = "/v1/cluster/remove?preview=true&accept_data_loss=true", `{"id":"n4"}`
 	testcluster.Eventually(v.t, "n4 can be removed", func() error {
 		return c.Client("n1").JSON(v.t.Context(), client.Request{Method: "POST", Path: remove, Body: []byte(member)}, nil)

@@ -17,7 +17,7 @@ func (c collector) resolvers(m sink) {
 	for code, v := range t.FailuresByErrCode {
 		m.counter("merge_failures_by_code_total", "Calls of resolver modules that failed, by reason.", v, "code", code)
 	}
-	m.seconds("merge_seconds_total", "Time spent in resolver modules.", t.MergeTime)
+	m.seconds("merge_seconds_total", "Time spent in resolver modules.", t.MergeTime.Seconds())
 	m.counter("collapses_total", "Objects whose siblings were collapsed.", t.Collapsed)
 	for why, v := range t.Lacks {
 		m.counter("merges_by_ancestor_total", "Times that siblings were merged in keyspaces with ancestors, by why one was missing.", v, "missing", why)

@@ -17,6 +17,7 @@ import (
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/repair"
+	"dynamo/node/schema"
 	"dynamo/node/store"
 )
 
@@ -36,6 +37,7 @@ type Sources struct {
 	Forks           func() map[string]repair.ForkCounts
 	VoteStats       func() coordinator.VoteStats
 	MergeStats      func() coordinator.MergeStats
+	Usage           func() []schema.KeyspaceUsage
 	// Jobs returns the states of each group of background jobs.
 	Jobs func() []map[string]jobs.State
 	// ClockOffsets returns how far each member's clock is ahead of the cluster's time.
@@ -101,6 +103,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	c.members(m)
 	c.backups(m)
 	c.conflicts(m)
+	c.keyspaces(m)
 }
 
 type sink chan<- prometheus.Metric
@@ -110,8 +113,8 @@ func (s sink) counter(name, help string, v uint64, labels ...string) {
 }
 
 // seconds exports a duration as a counter.
-func (s sink) seconds(name, help string, d time.Duration) {
-	s.send(prometheus.CounterValue, name, help, d.Seconds(), nil)
+func (s sink) seconds(name, help string, seconds float64, labels ...string) {
+	s.send(prometheus.CounterValue, name, help, seconds, labels)
 }
 
 func (s sink) gauge(name, help string, v float64, labels ...string) {

@@ -82,6 +82,9 @@ func (c *Checker) Check(ks cluster.Keyspace) error {
 	}
 }
 
+// StartCount has the store count a keyspace in the background, unless that is in progress.
+func (c *Checker) StartCount(ks cluster.Keyspace) { c.startCount(ks.ID(), ks.Name) }
+
 // startCount begins to count a keyspace, unless that is in progress. It returns the channel to wait for.
 func (c *Checker) startCount(id uint64, name string) <-chan struct{} {
 	c.mu.Lock()

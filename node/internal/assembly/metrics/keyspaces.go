@@ -1,0 +1,28 @@
+package metrics
+
+// keyspaces exports a fixed number of series for each keyspace that exists.
+func (c collector) keyspaces(m sink) {
+	const (
+		requestsHelp = "Requests that this node has received from clients for a keyspace."
+		errorsHelp   = "Requests for a keyspace that failed with a 5xx status."
+		bodyHelp     = "Bytes of request bodies (in) and response bodies (out) for a keyspace."
+	)
+	for _, k := range c.Usage() {
+		m.counter("keyspace_requests_total", requestsHelp, k.Reads, "keyspace", k.Name, "kind", "read")
+		m.counter("keyspace_requests_total", requestsHelp, k.Writes, "keyspace", k.Name, "kind", "write")
+		m.counter("keyspace_requests_total", requestsHelp, k.Batches, "keyspace", k.Name, "kind", "batch")
+		m.counter("keyspace_batch_lines_total", "Lines of the batches for a keyspace.", k.BatchLines, "keyspace", k.Name)
+		m.counter("keyspace_errors_total", errorsHelp, k.Overloaded, "keyspace", k.Name, "code", "overloaded")
+		m.counter("keyspace_errors_total", errorsHelp, k.OverQuota, "keyspace", k.Name, "code", "quota_exceeded")
+		m.counter("keyspace_errors_total", errorsHelp, k.OtherErrors, "keyspace", k.Name, "code", "other")
+		m.counter("keyspace_body_bytes_total", bodyHelp, k.ReceivedBytes, "keyspace", k.Name, "direction", "in")
+		m.counter("keyspace_body_bytes_total", bodyHelp, k.SentBytes, "keyspace", k.Name, "direction", "out")
+		m.seconds("keyspace_request_seconds_total", "Duration of the requests for a keyspace, except for long polls.", k.RequestSeconds, "keyspace", k.Name)
+		m.seconds("keyspace_merge_seconds_total", "Time spent in the resolvers of a keyspace.", k.MergeSeconds, "keyspace", k.Name)
+		m.gauge("keyspace_stored_bytes", "Size of the keys of a keyspace that have a value on this node.", float64(k.StoredBytes), "keyspace", k.Name)
+		m.gauge("keyspace_history_bytes", "Size of the version log of a keyspace on this node.", float64(k.HistoryBytes), "keyspace", k.Name)
+		if k.MaxBytes > 0 {
+			m.gauge("keyspace_max_bytes", "The option max_bytes of a keyspace.", float64(k.MaxBytes), "keyspace", k.Name)
+		}
+	}
+}
