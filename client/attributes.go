@@ -48,7 +48,7 @@ func (o CallOptions) setAttributes(h http.Header) {
 }
 
 func expiresOf(h http.Header) (t time.Time) {
-	if text := h.Get(HeaderExpires); text != "" {
+	if text := field(h, HeaderExpires); text != "" {
 		t, _ = http.ParseTime(text) // zero if it is invalid
 	}
 	return t

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"sync/atomic"
+	"time"
 )
 
 // ErrTokenUnavailable reports that Options.TokenFunc has failed. errors.Is also matches its error.
@@ -36,10 +37,12 @@ func newTokenSource(fetch func(context.Context) (string, error)) *tokenSource {
 
 // get returns the current token. It fetches one if there is none, or if the current one is refused, the
 // result of an earlier call. Concurrent requests with the same refused token cause one fetch.
-func (s *tokenSource) get(ctx context.Context, refused *string) (*string, error) {
+func (s *tokenSource) get(ctx context.Context, deadline time.Time, refused *string) (*string, error) {
 	if token := s.current.Load(); token != refused {
 		return token, nil
 	}
+	ctx, cancel := withDeadline(ctx, deadline)
+	defer cancel()
 	select {
 	case s.fetching <- struct{}{}:
 		defer func() { <-s.fetching }()
@@ -66,23 +69,23 @@ func (s *tokenSource) get(ctx context.Context, refused *string) (*string, error)
 
 // open sends a request and returns the response with its body unread. If the token comes from
 // Options.TokenFunc and gets a 401, it sends the request once more with a new one. That is safe for any
-// request, because a node checks the token first.
-func (c *Client) open(ctx context.Context, httpClient http.Client, endpoint string, r Request) (*http.Response, error) {
+// request, because a node checks the token first. The deadline also applies to the body, and may be zero.
+func (c *Client) open(ctx context.Context, deadline time.Time, endpoint string, r Request) (*http.Response, error) {
 	if c.tokens == nil {
-		return c.openWithToken(ctx, httpClient, endpoint, r, c.opts.Token)
+		return c.openWithToken(ctx, deadline, endpoint, r, c.opts.Token)
 	}
-	token, err := c.tokens.get(ctx, nil)
+	token, err := c.tokens.get(ctx, deadline, nil)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := c.openWithToken(ctx, httpClient, endpoint, r, *token)
+	resp, err := c.openWithToken(ctx, deadline, endpoint, r, *token)
 	if err != nil || resp.StatusCode != http.StatusUnauthorized {
 		return resp, err
 	}
 	_ = resp.Body.Close() // the status is all that matters
-	token, err = c.tokens.get(ctx, token)
+	token, err = c.tokens.get(ctx, deadline, token)
 	if err != nil {
 		return nil, err
 	}
-	return c.openWithToken(ctx, httpClient, endpoint, r, *token)
+	return c.openWithToken(ctx, deadline, endpoint, r, *token)
 }

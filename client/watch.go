@@ -228,7 +228,9 @@ func (w *watch) follow(ctx context.Context, endpoint string, r Request) error {
 	defer timeout.Stop()
 	httpClient := *w.client.opts.HTTP
 	httpClient.Timeout = 0 // it would limit the duration of the stream
-	resp, err := w.client.open(ctx, httpClient, endpoint, r)
+	streaming := *w.client
+	streaming.opts.HTTP = &httpClient
+	resp, err := streaming.open(ctx, time.Time{}, endpoint, r)
 	if err != nil {
 		return err
 	}

@@ -174,7 +174,7 @@ func decodeResult(r Request, resp *Response, err error) (Result, error) {
 	}
 	h := resp.Header
 	return Result{
-		Context: h.Get(HeaderContext), Inexact: h.Get(HeaderInexact), Quorum: h.Get(HeaderQuorum), Expires: expiresOf(h),
-		Value: value, ETag: h.Get("ETag"), Replayed: h.Get(HeaderReplayed) == "true",
+		Context: field(h, HeaderContext), Inexact: field(h, HeaderInexact), Quorum: field(h, HeaderQuorum), Expires: expiresOf(h),
+		Value: value, ETag: field(h, headerETag), Replayed: field(h, HeaderReplayed) == "true",
 	}, nil
 }

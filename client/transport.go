@@ -1,0 +1,335 @@
+package client
+
+// This file and conn.go send ordinary requests without net/http's transport. That transport has two
+// goroutines for each connection, and passing a request between them costs more CPU time than the request
+// itself. Here the caller's goroutine writes the request and reads the response.
+//
+// Everything unusual is left to net/http: a caller's own HTTP client, proxies, large bodies, headers with a
+// meaning for the transport, and redirects. Both ways must give the same results and the same errors.
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// maxIdleConns limits the idle connections to one endpoint, and idleConnTimeout their idle time.
+	maxIdleConns    = 64
+	idleConnTimeout = 30 * time.Second
+	// handshakeTimeout limits a TLS handshake.
+	handshakeTimeout = 2 * dialTimeout
+	// maxDirectBodyBytes is a size that fits into the buffers of a socket. A server may refuse a larger body
+	// before it has read it, so the sender must read and write at the same time, as net/http does.
+	maxDirectBodyBytes = 32 << 10
+)
+
+func newDefaultHTTPClient(config *tls.Config) *http.Client {
+	return &http.Client{Transport: &http.Transport{
+		DialContext:         (&net.Dialer{Timeout: dialTimeout}).DialContext,
+		MaxIdleConnsPerHost: maxIdleConns,
+		IdleConnTimeout:     idleConnTimeout,
+		Proxy:               http.ProxyFromEnvironment,
+		TLSClientConfig:     config,
+		TLSHandshakeTimeout: handshakeTimeout,
+	}}
+}
+
+// pools has the connection pool of each endpoint. A nil *pools has none.
+type pools struct {
+	tls   *tls.Config
+	proxy func(*http.Request) (*url.URL, error)
+	// byEndpoint maps a base URL to its *pool, which is nil if only net/http can reach it.
+	byEndpoint sync.Map
+}
+
+// forRequest returns the pool that sends r, or nil if net/http must send it.
+func (ps *pools) forRequest(ctx context.Context, endpoint string, r Request) *pool {
+	if ps == nil || !isOrdinary(r) || httptrace.ContextClientTrace(ctx) != nil {
+		return nil
+	}
+	p, ok := ps.byEndpoint.Load(endpoint)
+	if !ok {
+		p, _ = ps.byEndpoint.LoadOrStore(endpoint, ps.newPool(endpoint))
+	}
+	return p.(*pool)
+}
+
+func (ps *pools) newPool(endpoint string) *pool {
+	u, err := url.Parse(endpoint)
+	if err != nil || u.User != nil || !canCheckIdleConns {
+		return nil
+	}
+	// net/http rewrites international names, IPv6 zones and empty ports.
+	isPlainHost := !strings.ContainsFunc(u.Host, func(r rune) bool { return r > '~' || r == '%' }) && !strings.HasSuffix(u.Host, ":")
+	if !isPlainHost {
+		return nil
+	}
+	if proxy, err := ps.proxy(&http.Request{URL: u}); proxy != nil || err != nil {
+		return nil
+	}
+	p := &pool{endpoint: endpoint, host: u.Host, prefix: u.EscapedPath()}
+	port := "80"
+	if u.Scheme == "https" {
+		port = "443"
+		p.tls = &tls.Config{}
+		if ps.tls != nil {
+			p.tls = ps.tls.Clone()
+		}
+		if p.tls.ServerName == "" {
+			p.tls.ServerName = u.Hostname()
+		}
+	}
+	if u.Port() != "" {
+		port = u.Port()
+	}
+	p.address = net.JoinHostPort(u.Hostname(), port)
+	return p
+}
+
+// isOrdinary reports whether net/http would send r as it is.
+func isOrdinary(r Request) bool {
+	switch r.Method {
+	case "", http.MethodGet, http.MethodPut, http.MethodPost, http.MethodPatch, http.MethodDelete:
+	default:
+		return false
+	}
+	for name := range r.Header {
+		if !isOrdinaryHeader(name) {
+			return false
+		}
+	}
+	return len(r.Body) <= maxDirectBodyBytes && isEscapedPath(r.Path)
+}
+
+// isOrdinaryHeader reports whether name is a request header of the API, other than Authorization.
+func isOrdinaryHeader(name string) bool {
+	switch name {
+	case "Accept", "Content-Type", "If-Match", "If-None-Match", HeaderIdempotencyKey:
+		return true
+	}
+	return strings.HasPrefix(name, "X-Dynamo-")
+}
+
+// isEscapedPath reports whether path has only the characters that Path produces.
+func isEscapedPath(path string) bool {
+	for i := range len(path) {
+		c := path[i]
+		isEscape := c == '%' && i+2 < len(path) && isHexDigit(path[i+1]) && isHexDigit(path[i+2])
+		if !isUnreserved(c) && c != '/' && !isEscape {
+			return false
+		}
+	}
+	return strings.HasPrefix(path, "/")
+}
+
+func isHexDigit(c byte) bool {
+	return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'F') || (c >= 'a' && c <= 'f')
+}
+
+// pool has the idle connections to one endpoint. They have no goroutines.
+type pool struct {
+	endpoint string
+	// address is the host and port to dial, host the Host header, and prefix the path of the endpoint.
+	address, host, prefix string
+	// tls is nil for an http endpoint.
+	tls *tls.Config
+
+	mu struct {
+		sync.Mutex
+		// idle is ordered by idleSince. A call of closeExpired is scheduled if expiring is true.
+		idle     []*conn
+		expiring bool
+	}
+}
+
+// roundTrip sends a request, and returns the response with its body unread. The deadline may be zero.
+//
+// A server may close an idle connection at any time. take skips the connections that are known to be
+// closed. If one closes after that check, a read is sent again. A write is sent again only if none of its
+// bytes were written, because the server may have stored it.
+func (p *pool) roundTrip(ctx context.Context, deadline time.Time, r Request, token string) (*http.Response, error) {
+	for {
+		if ctx.Err() != nil {
+			return nil, p.requestError(r, fmt.Errorf("%w: %w", errNotSent, context.Cause(ctx)))
+		}
+		c := p.take(deadline)
+		reused := c != nil
+		if !reused {
+			var err error
+			c, err = p.connect(ctx, deadline)
+			if err != nil {
+				return nil, p.requestError(r, err)
+			}
+		}
+		resp, err := c.roundTrip(ctx, r, token)
+		if err == nil {
+			return resp, nil
+		}
+		isSafeToResend := !c.wroteBytes || (isRead(r.Method) && !c.readBytes)
+		if !reused || !isSafeToResend || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
+			return nil, p.requestError(r, err)
+		}
+	}
+}
+
+// requestError wraps err as an http.Client does.
+func (p *pool) requestError(r Request, err error) error {
+	op := "Get"
+	if r.Method != "" {
+		op = r.Method[:1] + strings.ToLower(r.Method[1:])
+	}
+	return &url.Error{Op: op, URL: p.endpoint + r.target(), Err: err}
+}
+
+// connect returns a new connection. If the caller stops waiting, the connection goes to the pool. Otherwise
+// calls whose deadline is too short for a handshake and a request would never get one.
+func (p *pool) connect(ctx context.Context, deadline time.Time) (*conn, error) {
+	ctx, cancel := withDeadline(ctx, deadline)
+	defer cancel()
+	type result struct {
+		conn *conn
+		err  error
+	}
+	results := make(chan result)
+	go func() {
+		c, err := p.dial(context.WithoutCancel(ctx))
+		select {
+		case results <- result{c, err}:
+		case <-ctx.Done():
+			if err == nil {
+				p.put(c)
+			}
+		}
+	}()
+	select {
+	case r := <-results:
+		if r.err != nil {
+			return nil, r.err
+		}
+		_ = r.conn.SetDeadline(deadline) // it fails only if the connection is closed, and then so does the write
+		return r.conn, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: %w", errNotSent, context.Cause(ctx))
+	}
+}
+
+func (p *pool) dial(ctx context.Context) (*conn, error) {
+	dialer := net.Dialer{Timeout: dialTimeout}
+	socket, err := dialer.DialContext(ctx, "tcp", p.address)
+	if err != nil {
+		return nil, err
+	}
+	if p.tls == nil {
+		return newConn(p, socket, socket), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	stream := tls.Client(socket, p.tls)
+	err = stream.HandshakeContext(ctx)
+	if err == nil {
+		return newConn(p, socket, stream), nil
+	}
+	_ = socket.Close() // the error of the handshake says more
+	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && string(e.RecordHeader[:]) == "HTTP/" {
+		err = http.ErrSchemeMismatch
+	} else if ctx.Err() != nil {
+		err = errHandshakeTimeout // it must not look like the end of the caller's context
+	}
+	return nil, fmt.Errorf("%w: %w", errNotSent, err)
+}
+
+var errHandshakeTimeout = errors.New("TLS handshake timeout")
+
+// take returns the most recently used connection that is still open, with the given deadline, or nil.
+func (p *pool) take(deadline time.Time) *conn {
+	for {
+		p.mu.Lock()
+		last := len(p.mu.idle) - 1
+		if last < 0 {
+			p.mu.Unlock()
+			return nil
+		}
+		c := p.mu.idle[last]
+		p.mu.idle = slices.Delete(p.mu.idle, last, last+1)
+		p.mu.Unlock()
+
+		if c.prepare(deadline) {
+			return c
+		}
+		c.close()
+	}
+}
+
+// put adds an idle connection, or closes it if the pool is full.
+func (p *pool) put(c *conn) {
+	p.mu.Lock()
+	isFull := len(p.mu.idle) >= maxIdleConns
+	if !isFull {
+		c.idleSince = time.Now()
+		p.mu.idle = append(p.mu.idle, c)
+		if !p.mu.expiring {
+			p.mu.expiring = true
+			time.AfterFunc(idleConnTimeout, p.closeExpired)
+		}
+	}
+	p.mu.Unlock()
+	if isFull {
+		c.close()
+	}
+}
+
+// closeExpired closes the connections that have been idle for idleConnTimeout, and schedules its next call.
+func (p *pool) closeExpired() {
+	p.mu.Lock()
+	n := 0
+	for n < len(p.mu.idle) && time.Since(p.mu.idle[n].idleSince) >= idleConnTimeout {
+		n++
+	}
+	expired := slices.Clone(p.mu.idle[:n])
+	p.mu.idle = slices.Delete(p.mu.idle, 0, n)
+	p.mu.expiring = len(p.mu.idle) > 0
+	if p.mu.expiring {
+		time.AfterFunc(idleConnTimeout-time.Since(p.mu.idle[0].idleSince), p.closeExpired)
+	}
+	p.mu.Unlock()
+	for _, c := range expired {
+		c.close()
+	}
+}
+
+// isRedirect reports whether an http.Client may follow a response.
+func isRedirect(status int) bool {
+	switch status {
+	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
+		return true
+	}
+	return false
+}
+
+// afterResponse is a transport whose first request has already got its response. It lets an http.Client
+// follow a redirect without sending that request again.
+type afterResponse struct {
+	first *http.Response
+	next  http.RoundTripper
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t *afterResponse) RoundTrip(req *http.Request) (*http.Response, error) {
+	if t.first == nil {
+		return t.next.RoundTrip(req)
+	}
+	resp := t.first
+	t.first = nil
+	resp.Request = req
+	return resp, nil
+}
