@@ -4,16 +4,30 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
 	"dynamo/node/schema"
 )
+
+const (
+	// maxPartItems and maxPartBytes are the default limits of a node for one request.
+	maxPartItems, maxPartBytes = 1000, 32 << 20
+	// maxBatchKeyBytes leaves room for a number within the 128 characters of an idempotency key.
+	maxBatchKeyBytes = 100
+)
+
+// ErrBatchStopped is the result of an item that was not sent, because an earlier request of its batch failed.
+var ErrBatchStopped = errors.New("not sent, because an earlier request of the batch failed")
 
 // BatchOp is the kind of a BatchItem.
 type BatchOp string
@@ -32,8 +46,8 @@ type BatchItem struct {
 	Key string
 	// Value is the value of a BatchPut or the operation of a BatchApply.
 	Value []byte
-	// The remaining fields have the same meaning as in CallOptions. Unlike Client.Apply, a batch does
-	// not generate an IdempotencyKey if it is empty.
+	// The remaining fields have the same meaning as in CallOptions. A write without an IdempotencyKey
+	// gets one from the batch, unless its Context is one of exact merges, which identifies its retries.
 	ContentType    string
 	Context        string
 	IdempotencyKey string
@@ -45,7 +59,8 @@ type BatchItem struct {
 
 // BatchOptions apply to all items of a batch. The fields have the same meaning as in CallOptions.
 type BatchOptions struct {
-	R, W    string
+	R, W string
+	// Timeout covers all requests of the call together.
 	Timeout time.Duration
 	Raw     bool
 	// Strict counts only primaries toward the quorums.
@@ -53,6 +68,12 @@ type BatchOptions struct {
 	// SharedContext makes gets of the same versions return equivalent contexts, even with exact merges.
 	// Equal writes with them count as one change, so use it to assign values, and not for increments.
 	SharedContext bool
+	// IdempotencyKey lets you repeat the call with the same items in the same order: the writes that were
+	// stored are not stored again. It has up to 100 characters, and by default is random.
+	IdempotencyKey string
+	// NoRetry generates no idempotency keys and repeats no items. That saves the nodes a receipt for each
+	// write. Keys that the caller has set are still sent.
+	NoRetry bool
 }
 
 // BatchResult is the outcome of one BatchItem.
@@ -67,27 +88,174 @@ type BatchResult struct {
 	Time time.Time
 }
 
-// Batch sends items in one request, by default up to 1,000 and 32 MiB. It is not atomic, but items
-// with the same key run in order. A batch that may have stored something is never sent again.
+// Batch runs any number of items. It is not atomic, but items with the same key run in order. It sends one
+// request at a time, of up to 1,000 items and 32 MiB, or less if the server refuses that.
+//
+// If a request with writes gets no response, or items fail with 503, Batch repeats those items for
+// Options.RetryTimeout. It leaves out the keys whose items could get out of order. Only nodes of release 0.5
+// or later accept the repetition of a request that may have been stored.
 //
 // There is always one result for each item. The error is not nil if any item failed; each result's
-// Err then tells which ones did, and whether they may have been stored.
+// Err then tells which ones did, and whether they may have been stored. After a request has failed as a
+// whole, the remaining items get ErrBatchStopped. The error is an *Error only if that was the first request.
 func (c *Client) Batch(ctx context.Context, keyspace string, items []BatchItem, o BatchOptions) ([]BatchResult, error) {
-	results := make([]BatchResult, len(items))
-	if err := c.sendBatch(ctx, keyspace, items, o, results); err != nil {
-		for i, item := range items {
-			results[i] = BatchResult{Err: errorFor(err, item)}
-		}
-		return results, errorFor(err, items...)
+	ctx, cancel := withCallTimeout(ctx, o.Timeout)
+	defer cancel()
+	b := &batch{client: c, keyspace: keyspace, items: items, options: o, results: make([]BatchResult, len(items))}
+	if err := b.encode(); err != nil {
+		err = notWrittenError{err}
+		return slices.Repeat([]BatchResult{{Err: err}}, len(items)), err
 	}
-	for i, r := range results {
+	defer b.releaseOperationKey()
+
+	var failure error
+	for b.sent < len(items) && failure == nil {
+		failure = b.sendRange(ctx, b.endOfPart())
+	}
+	for i := b.sent; i < len(items); i++ {
+		b.results[i].Err = notWrittenError{ErrBatchStopped}
+	}
+	if failure != nil && !b.answered {
+		return b.results, errorFor(withContextError(ctx, failure), items[:b.sent]...)
+	}
+	for i, r := range b.results {
 		if r.Err != nil {
 			// Do not wrap the item's error. MaybeStored would then describe only this item, and the caller
 			// might repeat a batch whose other items were stored.
-			return results, errorFor(fmt.Errorf("batch item %d (%s %q): %v", i, items[i].Op, items[i].Key, r.Err), items...)
+			err := fmt.Errorf("batch item %d (%s %q): %v", i, items[i].Op, items[i].Key, r.Err)
+			return b.results, errorFor(withContextError(ctx, err), items...)
 		}
 	}
-	return results, nil
+	return b.results, nil
+}
+
+// batch is a call of Client.Batch.
+type batch struct {
+	client   *Client
+	keyspace string
+	items    []BatchItem
+	options  BatchOptions
+	results  []BatchResult
+
+	// key is the caller's idempotency key, or a random one. If addsKeys is true, the writes get keys
+	// that are derived from it, through a header if sendsHeader is true.
+	key                   string
+	addsKeys, sendsHeader bool
+	// operationKey is the last key that an operation has got from Client.keys, if any.
+	operationKey operationKey
+	// body has the lines of all items. That of item i starts at offsets[i], and ends at offsets[i+1].
+	body    []byte
+	offsets []int
+
+	// sent is the number of items that have a result, and answered is true if a node has sent any of those.
+	sent     int
+	answered bool
+}
+
+// encode checks and encodes all items, so that an invalid one fails the call before anything is stored.
+func (b *batch) encode() error {
+	given := b.options.IdempotencyKey
+	if len(given) > maxBatchKeyBytes || strings.ContainsFunc(given, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return fmt.Errorf("the idempotency key of a batch must have at most %d printable ASCII characters", maxBatchKeyBytes)
+	}
+	b.key = cmp.Or(given, rand.Text())
+	b.addsKeys = given != "" || !b.options.NoRetry
+	// The header would also give a key to the writes that must have none.
+	b.sendsHeader = b.addsKeys && !slices.ContainsFunc(b.items, BatchItem.isIdentifiedByContext)
+
+	var body bytes.Buffer
+	encoder := json.NewEncoder(&body)
+	b.offsets = make([]int, len(b.items)+1)
+	for i, item := range b.items {
+		for name, value := range item.Meta {
+			if !utf8.ValidString(value) { // encoding/json would replace the invalid bytes
+				return fmt.Errorf("batch item %d: metadata %q is not UTF-8", i, name)
+			}
+		}
+		line := item.line()
+		line.IdempotencyKey = b.lineKey(i)
+		if err := encoder.Encode(line); err != nil {
+			return err
+		}
+		b.offsets[i+1] = body.Len()
+	}
+	b.body = body.Bytes()
+	return nil
+}
+
+// lineKey returns the idempotency key in the line of item i. Most writes have none and rely on the header,
+// because releases before 0.3 refuse the field.
+func (b *batch) lineKey(i int) string {
+	item, isGiven := b.items[i], b.options.IdempotencyKey != ""
+	switch {
+	case !b.addsKeys, item.IdempotencyKey != "", item.Op == BatchGet, item.isIdentifiedByContext():
+		return item.IdempotencyKey
+	case item.Op == BatchApply && !isGiven:
+		if b.operationKey.name == "" {
+			b.operationKey = b.client.keys.take()
+		} else {
+			b.operationKey.number++
+		}
+		return b.operationKey.String()
+	case isGiven || !b.sendsHeader:
+		// Unlike a key from the header, this one stays the same if a later call is split differently.
+		return b.key + "/" + strconv.Itoa(i+1)
+	}
+	return ""
+}
+
+// isIdentifiedByContext reports whether the item is a put or delete with a context of exact merges and no
+// idempotency key. Nodes recognize its retries by that context, also across calls. A key would hide those.
+func (item BatchItem) isIdentifiedByContext() bool {
+	const exactPrefix = "Ag" // version 2 in base64
+	isPlainWrite := item.Op == BatchPut || item.Op == BatchDelete
+	return isPlainWrite && item.IdempotencyKey == "" && strings.HasPrefix(item.Context, exactPrefix)
+}
+
+// releaseOperationKey allows the reuse of the operations' name, unless one of them is undecided.
+func (b *batch) releaseOperationKey() {
+	if b.operationKey.name == "" {
+		return
+	}
+	for i, item := range b.items {
+		if item.Op == BatchApply && MaybeStored(b.results[i].Err) {
+			return
+		}
+	}
+	b.client.keys.release(b.operationKey)
+}
+
+// lines returns the lines of the items from start up to end.
+func (b *batch) lines(start, end int) []byte { return b.body[b.offsets[start]:b.offsets[end]] }
+
+// endOfPart returns the end of the next range of items that is within the default limits, or has one item.
+func (b *batch) endOfPart() int {
+	end := b.sent + 1
+	for end < len(b.items) && end-b.sent < maxPartItems && b.offsets[end+1]-b.offsets[b.sent] <= maxPartBytes {
+		end++
+	}
+	return end
+}
+
+// sendRange sends the items from b.sent up to end. It returns an error if the batch must stop.
+func (b *batch) sendRange(ctx context.Context, end int) error {
+	part := b.part(b.sent, end)
+	err := part.send(ctx)
+	e, responded := errors.AsType[*Error](err)
+	isTooLarge := responded && e.Status == http.StatusRequestEntityTooLarge
+	if isTooLarge && len(part.items) > 1 { // batch_lines or a proxy allows less
+		clear(part.results)
+		if err := b.sendRange(ctx, b.sent+len(part.items)/2); err != nil {
+			return err
+		}
+		return b.sendRange(ctx, end)
+	}
+	b.sent = end
+	b.answered = b.answered || part.answered
+	if isTooLarge && len(b.items) > 1 {
+		return nil // like any other failure of one item
+	}
+	return err
 }
 
 func onlyReads(items []BatchItem) bool {
@@ -100,58 +268,6 @@ func errorFor(err error, items ...BatchItem) error {
 		return notWrittenError{err}
 	}
 	return err
-}
-
-func (c *Client) sendBatch(ctx context.Context, keyspace string, items []BatchItem, o BatchOptions, results []BatchResult) error {
-	if len(items) == 0 {
-		return nil
-	}
-	var body bytes.Buffer
-	encoder := json.NewEncoder(&body)
-	for i, item := range items {
-		for name, value := range item.Meta {
-			if !utf8.ValidString(value) { // encoding/json would replace the invalid bytes
-				return notWrittenError{fmt.Errorf("batch item %d: metadata %q is not UTF-8", i, name)}
-			}
-		}
-		if err := encoder.Encode(item.line()); err != nil {
-			return notWrittenError{err}
-		}
-	}
-	ctx, cancel := withCallTimeout(ctx, o.Timeout)
-	defer cancel()
-	f := failover{client: c, idempotent: onlyReads(items), request: Request{
-		Method: http.MethodPost, Path: Path("kv", keyspace), Body: body.Bytes(),
-		Query:  o.query(),
-		Header: http.Header{"Content-Type": {"application/x-ndjson"}},
-	}}
-	resp, err := f.run(ctx)
-	if err != nil {
-		return err
-	}
-	decoder := json.NewDecoder(bytes.NewReader(resp.Body))
-	for i := range results {
-		var line struct {
-			schema.Answer
-			Error
-			Replayed bool `json:"replayed"`
-		}
-		if err := decoder.Decode(&line); err != nil {
-			return fmt.Errorf("decode the result of batch item %d: %w", i, err)
-		}
-		if line.Status < http.StatusOK {
-			return fmt.Errorf("the result of batch item %d has no status", i)
-		}
-		if line.Status <= http.StatusMultipleChoices || (items[i].Op == BatchGet && isAbsent(&line.Error)) {
-			results[i].Value, results[i].Replayed = valueFromJSON(line.Answer), line.Replayed
-		} else {
-			results[i].Err = &line.Error
-		}
-		if line.Time != nil {
-			results[i].Time = *line.Time
-		}
-	}
-	return nil
 }
 
 func (o BatchOptions) query() url.Values {
@@ -168,7 +284,7 @@ func (o BatchOptions) query() url.Values {
 func (item BatchItem) line() schema.BatchLine {
 	l := schema.BatchLine{
 		Op: string(item.Op), ContentType: item.ContentType,
-		Context: item.Context, IdempotencyKey: item.IdempotencyKey, Meta: item.Meta,
+		Context: item.Context, Meta: item.Meta,
 	}
 	if utf8.ValidString(item.Key) { // nodes decode this form faster
 		l.Key = &item.Key

@@ -1,10 +1,18 @@
 package client
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
+
+	"dynamo/internal/assert"
 )
 
 func TestBatchResults(t *testing.T) {
@@ -23,14 +31,116 @@ func TestBatchResults(t *testing.T) {
 	}
 }
 
-func TestOnlyReadBatchesAreResent(t *testing.T) {
-	for op, want := range map[BatchOp]int{BatchGet: 2, BatchApply: 1} {
+func TestBatchRetries(t *testing.T) {
+	put := []BatchItem{{Op: BatchPut, Key: "k"}}
+	for _, tc := range []struct {
+		items       []BatchItem
+		options     BatchOptions
+		steps, want string
+	}{
+		{[]BatchItem{{Op: BatchGet}}, BatchOptions{}, "disconnect disconnect", "failed"},
+		{put, BatchOptions{NoRetry: true}, "disconnect", "maybe stored"},
+		{put, BatchOptions{}, "not_ready not_ready not_ready conflict", "failed"},
+		{put, BatchOptions{}, "disconnect not_ready proxy conflict", "maybe stored"},
+		{append(put, put...), BatchOptions{}, "disconnect", "maybe stored"},
+		{append(put, put...), BatchOptions{}, "not_ready not_ready disconnect", "maybe stored"},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			c, s := newScript(t, 2, "disconnect")
-			if _, err := c.Batch(t.Context(), "ks", []BatchItem{{Op: op}}, BatchOptions{}); err == nil || len(s.keys) != want {
-				t.Errorf("%s: %d requests: %v", op, len(s.keys), err)
+			steps := strings.Fields(tc.steps)
+			c, s := newScript(t, 2, steps...)
+			_, err := c.Batch(t.Context(), "ks", tc.items, tc.options)
+			if outcome(err) != tc.want || len(s.keys) != len(steps) || len(slices.Compact(s.keys)) != 1 {
+				t.Errorf("%+v: got %v with the keys %q", tc, err, s.keys)
 			}
 		})
+	}
+}
+
+// batchRecorder accepts all batches, and describes each by its header and the idempotency keys of its lines.
+type batchRecorder struct{ requests []string }
+
+func (b *batchRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	keys := []string{cmp.Or(r.Header[strings.ToLower(HeaderIdempotencyKey)]...)}
+	for decoder := json.NewDecoder(r.Body); decoder.More(); {
+		var line struct {
+			Key string `json:"idempotency_key"`
+		}
+		if err := decoder.Decode(&line); err != nil {
+			return nil, err
+		}
+		keys = append(keys, line.Key)
+		fmt.Fprintln(w, `{"status":204}`)
+	}
+	b.requests = append(b.requests, strings.Join(keys, ","))
+	return w.Result(), nil
+}
+
+func recordBatches(t *testing.T, o BatchOptions, batches ...[]BatchItem) []string {
+	t.Helper()
+	var recorder batchRecorder
+	c, err := New(Options{Endpoints: []string{"http://n1"}, HTTP: &http.Client{Transport: &recorder}})
+	assert.OK(t, err)
+	for _, items := range batches {
+		assert.OK(t, errorOf(c.Batch(t.Context(), "ks", items, o)))
+	}
+	return recorder.requests
+}
+
+func TestBatchIdempotencyKeys(t *testing.T) {
+	items := []BatchItem{{Op: BatchPut}, {Op: BatchGet}, {Op: BatchApply}, {Op: BatchDelete, IdempotencyKey: "own"}}
+	exact := []BatchItem{{Op: BatchPut, Context: "AgAA"}, {Op: BatchPut}}
+	for _, tc := range []struct {
+		options BatchOptions
+		batches [][]BatchItem
+		// want has A, B, C for the random names in the order of their appearance.
+		want string
+	}{
+		{BatchOptions{}, [][]BatchItem{items, items}, "A,,,B/1,own C,,,B/2,own"},
+		{BatchOptions{}, [][]BatchItem{exact}, ",,A/2"},
+		{BatchOptions{}, [][]BatchItem{{{Op: BatchGet}}}, ","},
+		{BatchOptions{NoRetry: true}, [][]BatchItem{items}, ",,,,own"},
+		{BatchOptions{IdempotencyKey: "k"}, [][]BatchItem{items, exact}, "k,k/1,,k/3,own ,,k/2"},
+	} {
+		names := map[string]string{}
+		got := strings.Join(recordBatches(t, tc.options, tc.batches...), " ")
+		got = regexp.MustCompile(`[A-Z2-7]{16,}`).ReplaceAllStringFunc(got, func(name string) string {
+			names[name] = cmp.Or(names[name], string(rune('A'+len(names))))
+			return names[name]
+		})
+		if got != tc.want {
+			t.Errorf("%+v: got %s, want %s", tc.options, got, tc.want)
+		}
+	}
+}
+
+func TestBatchPartsAreWithinTheLimits(t *testing.T) {
+	for _, tc := range []struct{ lineBytes, want []int }{
+		{slices.Repeat([]int{1}, 2*maxPartItems+1), []int{maxPartItems, 2 * maxPartItems, 2*maxPartItems + 1}},
+		{[]int{maxPartBytes - 1, 1, 1, maxPartBytes + 1, 1}, []int{2, 3, 4, 5}},
+	} {
+		b := batch{items: make([]BatchItem, len(tc.lineBytes)), offsets: []int{0}}
+		for i, n := range tc.lineBytes {
+			b.offsets = append(b.offsets, b.offsets[i]+n)
+		}
+		var ends []int
+		for b.sent < len(b.items) {
+			b.sent = b.endOfPart()
+			ends = append(ends, b.sent)
+		}
+		if !slices.Equal(ends, tc.want) {
+			t.Errorf("the parts end at %v, want %v", ends, tc.want)
+		}
+	}
+}
+
+func TestBatchRejectsInvalidKey(t *testing.T) {
+	c := serve(t, func(http.ResponseWriter, *http.Request) { t.Error("the batch was sent") })
+	for _, key := range []string{strings.Repeat("k", maxBatchKeyBytes+1), "a\nb", "é"} {
+		r, err := c.Batch(t.Context(), "ks", []BatchItem{{Op: BatchPut}}, BatchOptions{IdempotencyKey: key})
+		if outcome(err) != "failed" || outcome(r[0].Err) != "failed" {
+			t.Errorf("%q: got %v", key, err)
+		}
 	}
 }
 

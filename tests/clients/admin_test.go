@@ -129,7 +129,7 @@ func runBatch(ctx context.Context, c *client.Client, cmd command, r result) {
 		}
 		items = append(items, item)
 	}
-	results, err := c.Batch(ctx, cmd.KS, items, client.BatchOptions{})
+	results, err := c.Batch(ctx, cmd.KS, items, client.BatchOptions{IdempotencyKey: cmd.IdempotencyKey, NoRetry: cmd.NoRetry})
 	outcomes := []string{}
 	for i, item := range results {
 		outcome := "ok"

@@ -48,6 +48,8 @@ type command struct {
 	Via string
 	// Items are the requests of a batch. The key "binary" stands for one that is not UTF-8.
 	Items []command
+	// NoRetry is the option of a batch.
+	NoRetry bool
 	// RawContext is the context of a batch item.
 	RawContext string
 	// Options are those of a keyspace.
@@ -118,6 +120,9 @@ func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
 func errorCode(err error) string {
 	if client.MaybeStored(err) {
 		return "undecided"
+	}
+	if errors.Is(err, client.ErrBatchStopped) {
+		return "batch_stopped"
 	}
 	if errors.Is(err, client.ErrTokenUnavailable) {
 		return "token_unavailable"

@@ -98,7 +98,7 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 	authorization, _, _ := strings.Cut(r.Header.Get("Authorization"), "#")
 	r.Header.Set("Authorization", authorization)
 	switch fault {
-	case "":
+	case "", "pass":
 		node.ServeHTTP(w, r)
 	case "lose", "502", "kill": // the node stores the write, but the client does not learn that
 		p.killing.Store(fault == "kill")
@@ -119,6 +119,26 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		first, _, _ := strings.Cut(response.Body.String(), "\n")
 		w.Header().Set("X-Dynamo-Node", "n1")
 		fmt.Fprintln(w, first)
+	case "lose-first-line": // the first line of a batch fails, and the response is lost
+		body, _ := io.ReadAll(r.Body)
+		_, rest, _ := strings.Cut(string(body), "\n")
+		changed := "{}\n" + rest
+		r.Body, r.ContentLength = io.NopCloser(strings.NewReader(changed)), int64(len(changed))
+		p.inject("lose", node, w, r)
+	case "first-line-503": // the node runs a batch, but reports its first line as undecided
+		response := httptest.NewRecorder()
+		node.ServeHTTP(response, r)
+		_, rest, _ := strings.Cut(response.Body.String(), "\n")
+		w.Header().Set("X-Dynamo-Node", "n1")
+		fmt.Fprint(w, `{"status":503,"code":"quorum_unmet","detail":"","maybe_stored":true}`, "\n", rest)
+	case "old-release":
+		if r.URL.Query().Has("require_receipts") {
+			refuse(w, http.StatusBadRequest, "bad_request")
+			return
+		}
+		node.ServeHTTP(w, r)
+	case "413":
+		refuse(w, http.StatusRequestEntityTooLarge, "too_large")
 	case "line-errors":
 		w.Header().Set("X-Dynamo-Node", "n1")
 		fmt.Fprintln(w, `{"status":503,"code":"quorum_unmet","detail":"","maybe_stored":true}`)

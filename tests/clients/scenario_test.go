@@ -150,15 +150,36 @@ var scenario = []step{
 	{"", batch(`{"op":"put","key":"é 🍎"}`, `{"op":"delete","key":"binary"}`, `{"op":"get","key":"binary"}`), `{"results":["ok","ok","="],"found":false}`},
 	{"", `{"op":"get","ks":"own","key":"é 🍎"}`, `{"found":true,"value":""}`},
 	{"", batch(`{"op":"put","key":""}`, addOne, `{"op":"delete","key":"n","rawContext":"x"}`), `{"results":["bad_key","ok","bad_context"],"failed":true,"maybeStored":true}`},
-	{"line-errors", batch(addOne, addOne), `{"results":["undecided","not_ready"],"failed":true,"maybeStored":true}`},
-	{"lose", batch(addOne, getN), `{"results":["undecided","unreachable"],"failed":true,"maybeStored":true}`},
-	{"502", batch(addOne), `{"results":["undecided"],"maybeStored":true}`},
+	{"line-errors", batch(addOne, addOne), `{"results":["ok","ok"],"failed":false}`},
+	{"lose", batch(addOne, getN), `{"results":["replayed","={\"n\":4}"],"failed":false}`},
+	{"502 lose", batch(addOne, addOne), `{"results":["replayed","replayed"],"failed":false}`},
 	{"cut", batch(addOne, addOne), `{"results":["undecided","undecided"],"maybeStored":true}`},
 	{"login-page", batch(addOne), `{"results":["undecided"],"maybeStored":true}`},
 	{"404", batch(addOne), `{"results":["bad_response"],"failed":true,"maybeStored":false}`},
-	{"lose", batch(addOneOnce), `{"results":["undecided"]}`},
+	{"lose old-release", batch(addOne, getN), `{"results":["undecided","unreachable"],"failed":true,"maybeStored":true}`},
+	{"lose-first-line", batch(addOne, addOne), `{"results":["undecided","replayed"],"maybeStored":true}`},
+	{"first-line-503", batch(addOne, addOne), `{"results":["undecided","ok"],"maybeStored":true}`},
+	{"lose", batchWith(`"ks":"own","noRetry":true`, addOneOnce), `{"results":["undecided"]}`},
 	{"", batch(addOneOnce), `{"results":["replayed"]}`},
-	{"", batch(getN), `{"results":["={\"n\":6}"],"failed":false}`},
+	{"line-errors", batchWith(`"ks":"own","noRetry":true`, addOne, addOne), `{"results":["undecided","not_ready"],"maybeStored":true}`},
+	{"", batch(getN), `{"results":["={\"n\":14}"],"failed":false}`},
+
+	// A repeated put would become a sibling, and a repeated delete could remove the value of the next put.
+	{"lose", plainBatch(put("b1"), `{"op":"delete","key":"b2"}`, put("b2")), `{"results":["replayed","undecided","undecided"]}`},
+	{"first-line-503", plainBatch(put("b3"), put("b4")), `{"results":["replayed","ok"],"failed":false}`},
+	{"413 pass lose", batchWith(`"ks":"plain","idempotencyKey":"load"`, put("b5"), put("b6")), `{"results":["ok","replayed"]}`},
+	{"", batchWith(`"ks":"plain","idempotencyKey":"load"`, put("b5"), put("b6")), `{"results":["replayed","replayed"]}`},
+	{"", plainBatch(get("b1"), get("b2"), get("b3"), get("b4"), get("b5"), get("b6")), `{"results":["=b1","=b2","=b3","=b4","=b5","=b6"]}`},
+
+	// Parts of a batch. The same line in another part is not a retry.
+	{"413", plainBatch(put("b7"), put("b7")), `{"results":["ok","ok"]}`},
+	{"413 413", plainBatch(put("b8"), put("b9")), `{"results":["too_large","ok"],"maybeStored":true}`},
+	{"413 404", plainBatch(put("b8"), put("b9")), `{"results":["bad_response","batch_stopped"],"maybeStored":false}`},
+	{"413 pass 404", plainBatch(put("b8"), put("c8")), `{"results":["ok","bad_response"],"maybeStored":true}`},
+	{
+		"pass 404", plainBatch(strings.Repeat(get("")+",", 1000) + get("b1")),
+		`{"results":[` + strings.Repeat(`"bad_key",`, 1000) + `"bad_response"],"maybeStored":false}`,
+	},
 	{"", `{"op":"batch","ks":"missing","items":[` + getN + `]}`, `{"results":["keyspace_unknown"],"failed":true,"maybeStored":false}`},
 	{"", `{"op":"batch","ks":"plain","items":[{"op":"put","key":"s","value":"1"},{"op":"put","key":"s","value":"2"},{"op":"get","key":"s"}]}`, `{"siblings":["1","2"]}`},
 
@@ -223,8 +244,16 @@ const (
 	addOneOnce = `{"op":"apply","key":"n","value":"{\"add\":{\"n\":1}}","idempotencyKey":"once"}`
 )
 
-func batch(items ...string) string {
-	return `{"op":"batch","ks":"own","items":[` + strings.Join(items, ",") + `]}`
+func put(key string) string { return `{"op":"put","key":"` + key + `","value":"` + key + `"}` }
+
+func get(key string) string { return `{"op":"get","key":"` + key + `"}` }
+
+func batch(items ...string) string { return batchWith(`"ks":"own"`, items...) }
+
+func plainBatch(items ...string) string { return batchWith(`"ks":"plain"`, items...) }
+
+func batchWith(fields string, items ...string) string {
+	return `{"op":"batch",` + fields + `,"items":[` + strings.Join(items, ",") + `]}`
 }
 
 // large returns a value that is large enough for deltas.

@@ -1,8 +1,17 @@
-import { type Body, encodeOperation, type Key, percentEncode, toBase64, toText, withQuery } from './encoding.js';
+import {
+  type Body,
+  encodeOperation,
+  type Key,
+  percentEncode,
+  toBase64,
+  toBytes,
+  toText,
+  withQuery,
+} from './encoding.js';
 import { BatchError, DynamoError } from './errors.js';
 import { isExactContext, type OperationKeys, randomKey } from './idempotency.js';
-import type { CallOptions } from './options.js';
-import { FETCH_MAY_RESEND, type Transport } from './transport.js';
+import type { BatchOptions } from './options.js';
+import { backoff, FETCH_MAY_RESEND, isTransient, type Transport } from './transport.js';
 import { type Metadata, Value, type WireValue, type WriteResult } from './value.js';
 
 interface BatchWrite {
@@ -38,6 +47,17 @@ type WireResult = WireValue & {
   replayed?: boolean;
 };
 
+/** The default limits of a node for one request. */
+const MAX_PART_ITEMS = 1000;
+const MAX_PART_BYTES = 32 * 2 ** 20;
+/** Leaves room for a number within the 128 characters of an idempotency key. */
+const VALID_BATCH_KEY = /^[ -~]{1,100}$/;
+/**
+ * Replaces an item that is not repeated. A node derives the idempotency key of a write from its line number,
+ * so the other lines must not move. The node refuses this line, and its result is ignored.
+ */
+const SKIPPED_LINE = '{}\n';
+
 const VALUE_FIELDS = ['context', 'idempotencyKey', 'contentType', 'ttlSeconds', 'meta'];
 const FIELDS = new Map([
   ['get', []],
@@ -57,16 +77,16 @@ function checkItem(item: BatchItem): void {
   }
 }
 
-/** Returns a key that makes it harmless if a browser resends the batch. Keys slow a batch down. */
-function keyAgainstResend(item: BatchItem, nextOperationKey: () => string): string | undefined {
-  if (!FETCH_MAY_RESEND || item.op === 'get') return undefined;
-  if (item.op === 'apply') return nextOperationKey();
-  return item.context && isExactContext(item.context) ? undefined : randomKey();
+/**
+ * Nodes recognize the retries of a put or delete by a context of exact merges, also across calls. An
+ * idempotency key would hide those.
+ */
+function isIdentifiedByContext(item: BatchItem): boolean {
+  return (item.op === 'put' || item.op === 'delete') && !item.idempotencyKey && isExactContext(item.context ?? '');
 }
 
-function encodeItem(item: BatchItem, nextOperationKey: () => string): string {
-  checkItem(item);
-  const { context, idempotencyKey, contentType, ttlSeconds, meta } = item as BatchWrite & BatchAttributes;
+function encodeItem(item: BatchItem, idempotencyKey: string | undefined): string {
+  const { context, contentType, ttlSeconds, meta } = item as BatchWrite & BatchAttributes;
   const line = {
     op: item.op === 'apply' ? 'update' : item.op,
     ...(typeof item.key === 'string' ? { key: item.key } : { key_base64: toBase64(item.key) }),
@@ -74,7 +94,7 @@ function encodeItem(item: BatchItem, nextOperationKey: () => string): string {
     ...(item.op === 'apply' && { value_base64: toBase64(encodeOperation(item.operation)) }),
     content_type: contentType ?? (item.op === 'apply' ? 'application/json' : undefined),
     context: context ?? undefined,
-    idempotency_key: idempotencyKey || keyAgainstResend(item, nextOperationKey),
+    idempotency_key: idempotencyKey,
     ttl: ttlSeconds == null ? undefined : `${ttlSeconds}s`,
     meta: meta ?? undefined,
   };
@@ -88,16 +108,16 @@ function allowingForResend(error: DynamoError): DynamoError {
   return inconclusive ? new DynamoError(code, detail, status, true) : error;
 }
 
-function decodeItem(wire: WireResult, isWrite: boolean): BatchResult {
+function decodeItem(wire: WireResult, writes: boolean): BatchResult {
   const { status, code = 'bad_response', detail = '' } = wire;
   if (!Number.isInteger(status) || status < 200) throw new Error('a result has no status');
-  if (status > 300 && (isWrite || code !== 'not_found')) {
+  if (status > 300 && (writes || code !== 'not_found')) {
     const error = new DynamoError(code, detail, status, wire.maybe_stored);
-    return { error: isWrite ? allowingForResend(error) : error };
+    return { error: writes ? allowingForResend(error) : error };
   }
   const value = new Value(wire);
   const { context, inexact, expires, etag } = value;
-  return { context, inexact, expires, etag, replayed: wire.replayed ?? false, value: isWrite ? undefined : value };
+  return { context, inexact, expires, etag, replayed: wire.replayed ?? false, value: writes ? undefined : value };
 }
 
 function decodeResults(body: Uint8Array, writes: boolean[]): BatchResult[] {
@@ -111,37 +131,236 @@ function decodeResults(body: Uint8Array, writes: boolean[]): BatchResult[] {
   }
 }
 
+/** An item with its progress. */
+interface Entry {
+  op: BatchItem['op'];
+  key: Key;
+  line: string;
+  /** Whether the next attempt sends the item. */
+  pending: boolean;
+  result?: BatchResult;
+}
+
+const isWrite = ({ op }: Entry) => op !== 'get';
+const mayBeStored = (entry: Entry) => isWrite(entry) && !!entry.result && (entry.result.error?.maybeStored ?? true);
+
+/** Splits entries into parts that are within the default limits, or have one item. */
+function* split(entries: Entry[]): Generator<Entry[]> {
+  let part: Entry[] = [];
+  let partBytes = 0;
+  for (const entry of entries) {
+    const bytes = toBytes(entry.line).length;
+    if (part.length === MAX_PART_ITEMS || (part.length > 0 && partBytes + bytes > MAX_PART_BYTES)) {
+      yield part;
+      part = [];
+      partBytes = 0;
+    }
+    part.push(entry);
+    partBytes += bytes;
+  }
+  if (part.length > 0) yield part;
+}
+
+/** Makes `error` the result of all pending items. */
+function recordFailure(part: Entry[], error: DynamoError): void {
+  const failedRead = new DynamoError(error.code, error.detail, error.status);
+  for (const entry of part) {
+    if (entry.pending) entry.result = { error: isWrite(entry) ? error : failedRead };
+  }
+}
+
+/** Takes the results of the pending items. Those whose failure is transient stay pending. */
+function recordResults(part: Entry[], results: BatchResult[], isRetry: boolean): void {
+  const replayedLater = new Set<string>();
+  for (const [i, entry] of [...part.entries()].reverse()) {
+    if (!entry.pending) continue;
+    let result = results[i] as BatchResult;
+    const { error } = result;
+    entry.pending = error !== undefined && isTransient(error);
+    if (error) {
+      if (mayBeStored(entry)) result = { error: new DynamoError(error.code, error.detail, error.status, true) };
+    } else if (isRetry && result.replayed) {
+      replayedLater.add(toBase64(entry.key));
+    } else if (isRetry && replayedLater.has(toBase64(entry.key))) {
+      // An earlier attempt has stored the later operation, and may have failed to store this one.
+      const detail = 'the operation was stored by a retry, possibly after a later operation on its key';
+      result = { error: new DynamoError('out_of_order', detail, 0, true) };
+    }
+    entry.result = result;
+  }
+}
+
+/**
+ * Unmarks the pending items whose repetition could change the order of a key's items, and reports whether
+ * any remain.
+ *
+ * A key is not repeated at all if one of its items comes before a write. For example, a delete that finds
+ * nothing leaves no receipt, so its repetition would delete the value of the next put. Several operations in
+ * a row are too common to be left out, so recordResults checks their order instead.
+ */
+function selectRetries(part: Entry[]): boolean {
+  if (!part.some((entry) => entry.pending)) return false;
+  if (part.every((entry) => entry.pending && !mayBeStored(entry))) return true;
+  const excluded = new Set<string>();
+  const previous = new Map<string, Entry>();
+  for (const entry of part) {
+    const key = toBase64(entry.key);
+    const before = previous.get(key);
+    previous.set(key, entry);
+    if (!before) continue;
+    const bothOperations = entry.op === 'apply' && before.op === 'apply';
+    const precedesWrite = isWrite(entry) && !bothOperations;
+    const precedesResult = before.pending && !entry.pending;
+    if (precedesWrite || precedesResult) excluded.add(key);
+  }
+  for (const entry of part) entry.pending &&= !excluded.has(toBase64(entry.key));
+  return part.some((entry) => entry.pending);
+}
+
+/** A call of `Client.batch`. */
+class Batch {
+  readonly #transport: Transport;
+  readonly #keyspace: string;
+  readonly #options: BatchOptions;
+  readonly #entries: Entry[];
+  /** The caller's idempotency key, or a random one. */
+  readonly #key: string;
+  /** Whether writes get keys that are derived from it, and whether that is done through a header. */
+  readonly #addsKeys: boolean;
+  readonly #sendsHeader: boolean;
+  /** The number of items that have a result, and whether a node has sent any of those. */
+  #sent = 0;
+  #answered = false;
+
+  /** Checks and encodes all items, so that an invalid one fails the call before anything is stored. */
+  constructor(
+    transport: Transport,
+    keyspace: string,
+    items: BatchItem[],
+    options: BatchOptions,
+    nextOperationKey: () => string,
+  ) {
+    if (options.idempotencyKey && !VALID_BATCH_KEY.test(options.idempotencyKey)) {
+      throw new TypeError('the idempotency key of a batch must have at most 100 printable ASCII characters');
+    }
+    items.forEach(checkItem);
+    this.#transport = transport;
+    this.#keyspace = keyspace;
+    this.#options = options;
+    this.#key = options.idempotencyKey || randomKey();
+    this.#addsKeys = Boolean(options.idempotencyKey) || !options.noRetry || FETCH_MAY_RESEND;
+    // The header would also give a key to the writes that must have none.
+    this.#sendsHeader = this.#addsKeys && !items.some(isIdentifiedByContext);
+    this.#entries = items.map((item, i) => {
+      const line = encodeItem(item, this.#lineKey(item, i, nextOperationKey));
+      return { op: item.op, key: item.key, line, pending: true };
+    });
+  }
+
+  /** Most writes have no key in their line and rely on the header, because releases before 0.3 refuse the field. */
+  #lineKey(item: BatchItem, index: number, nextOperationKey: () => string): string | undefined {
+    if (item.op === 'get' || isIdentifiedByContext(item)) return undefined;
+    if (item.idempotencyKey || !this.#addsKeys) return item.idempotencyKey || undefined;
+    const isGiven = Boolean(this.#options.idempotencyKey);
+    if (item.op === 'apply' && !isGiven) return nextOperationKey();
+    // Unlike a key from the header, this one stays the same if a later call is split differently. Release 0.3
+    // ignores the header, which matters if a browser resends the request by itself.
+    return isGiven || !this.#sendsHeader || FETCH_MAY_RESEND ? `${this.#key}/${index + 1}` : undefined;
+  }
+
+  async run(): Promise<BatchResult[]> {
+    let failure: DynamoError | undefined;
+    for (const part of split(this.#entries)) {
+      failure = await this.#sendOrSplit(part);
+      if (failure) break;
+    }
+    const stopped = { error: new DynamoError('batch_stopped', 'not sent, because an earlier request failed') };
+    const results = this.#entries.map(({ result }) => result ?? stopped);
+    if (failure && !this.#answered) throw new BatchError(failure, results);
+    const failed = results.findIndex((result) => result.error);
+    if (failed < 0) return results;
+    const detail = `item ${failed}: ${results[failed]?.error?.message}`;
+    throw new BatchError(new DynamoError('batch_failed', detail, 200, this.#entries.some(mayBeStored)), results);
+  }
+
+  /** Returns an error if the batch must stop. */
+  async #sendOrSplit(part: Entry[]): Promise<DynamoError | undefined> {
+    const failure = await this.#send(part);
+    const isTooLarge = failure?.status === 413; // batch_lines or a proxy allows less
+    if (isTooLarge && part.length > 1) {
+      for (const entry of part) {
+        entry.pending = true;
+        entry.result = undefined;
+      }
+      const half = Math.floor(part.length / 2);
+      return (await this.#sendOrSplit(part.slice(0, half))) ?? this.#sendOrSplit(part.slice(half));
+    }
+    this.#sent += part.length;
+    return isTooLarge && this.#entries.length > 1 ? undefined : failure;
+  }
+
+  /** Sets the results of a part. Returns an error if they come from the failure of a whole request. */
+  async #send(part: Entry[]): Promise<DynamoError | undefined> {
+    let failure: DynamoError | undefined;
+    const deadline = performance.now() + this.#transport.retryTimeoutMs;
+    const mayRetry = !this.#options.noRetry && part.some(isWrite);
+    for (let pass = 1; ; pass++) {
+      const stored = part.some(mayBeStored);
+      try {
+        recordResults(part, await this.#request(part, stored, deadline), stored);
+        this.#answered = true;
+        failure = undefined;
+      } catch (thrown) {
+        const error = this.#toFailure(thrown, part);
+        // If this attempt has changed nothing, the earlier results still hold.
+        if (!stored || error.maybeStored) {
+          failure = error;
+          recordFailure(part, error);
+        }
+        // The transport has already repeated a request that stored nothing.
+        if (!error.maybeStored || !isTransient(error)) return failure;
+      }
+      if (!mayRetry || !selectRetries(part) || performance.now() >= deadline) return failure;
+      await backoff(pass);
+    }
+  }
+
+  /** Rethrows the reason of an abort if nothing was sent. Otherwise the caller needs the results so far. */
+  #toFailure(thrown: unknown, part: Entry[]): DynamoError {
+    if (thrown instanceof DynamoError) return part.some(isWrite) ? allowingForResend(thrown) : thrown;
+    if (!this.#entries.some(mayBeStored)) throw thrown;
+    return new DynamoError('aborted', `${thrown}`);
+  }
+
+  /**
+   * Makes one attempt. A cluster before storage format 4 would store a repeated write again, so a request
+   * whose items may be `stored` has a parameter that such a cluster refuses.
+   */
+  async #request(part: Entry[], stored: boolean, deadline: number): Promise<BatchResult[]> {
+    const { r, w, signal } = this.#options;
+    const readOnly = !part.some(isWrite);
+    const query = { r, w, require_receipts: stored ? 'true' : undefined };
+    const partKey = this.#sent === 0 ? this.#key : `${this.#key}:${this.#sent}`;
+    const reply = await this.#transport.call('POST', withQuery(`/v1/kv/${percentEncode(this.#keyspace)}`, query), {
+      headers: {
+        'content-type': 'application/x-ndjson',
+        'idempotency-key': this.#sendsHeader && !readOnly ? partKey : undefined,
+      },
+      body: part.map(({ line, pending }) => (pending ? line : SKIPPED_LINE)).join(''),
+      readOnly,
+      signal,
+      deadline,
+    });
+    return decodeResults(reply, part.map(isWrite));
+  }
+}
+
 export function batch(
   transport: Transport,
   operationKeys: OperationKeys,
   keyspace: string,
   items: Iterable<BatchItem>,
-  { r, w, signal }: CallOptions,
+  options: BatchOptions,
 ): Promise<BatchResult[]> {
-  return operationKeys.use(async (nextOperationKey) => {
-    const list = [...items];
-    if (list.length === 0) return [];
-    const writes = list.map((item) => item.op !== 'get');
-    const body = list.map((item) => encodeItem(item, nextOperationKey)).join('');
-    const target = withQuery(`/v1/kv/${percentEncode(keyspace)}`, { r, w });
-    const headers = { 'content-type': 'application/x-ndjson' };
-    let results: BatchResult[];
-    try {
-      const reply = await transport.call('POST', target, { headers, body, readOnly: !writes.includes(true), signal });
-      results = decodeResults(reply, writes);
-    } catch (thrown) {
-      if (!(thrown instanceof DynamoError)) throw thrown;
-      const error = writes.includes(true) ? allowingForResend(thrown) : thrown;
-      const failedRead = new DynamoError(error.code, error.detail, error.status);
-      throw new BatchError(
-        error,
-        writes.map((isWrite) => ({ error: isWrite ? error : failedRead })),
-      );
-    }
-    const failed = results.findIndex((result) => result.error);
-    if (failed < 0) return results;
-    const maybeStored = results.some(({ error }, i) => writes[i] && (!error || error.maybeStored));
-    const detail = `item ${failed}: ${results[failed]?.error?.message}`;
-    throw new BatchError(new DynamoError('batch_failed', detail, 200, maybeStored), results);
-  });
+  return operationKeys.use((nextKey) => new Batch(transport, keyspace, [...items], options, nextKey).run());
 }

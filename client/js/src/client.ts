@@ -15,7 +15,7 @@ import {
 import { ConflictError, DynamoError } from './errors.js';
 import { isExactContext, OperationKeys, randomKey } from './idempotency.js';
 import type {
-  CallOptions,
+  BatchOptions,
   DeleteOptions,
   GetOptions,
   PutOptions,
@@ -168,11 +168,11 @@ export class Client extends AdminCalls {
   }
 
   /**
-   * Sends items in one request, by default up to 1,000 and 32 MiB, and returns a result for each. It is
-   * not atomic, but items with the same key run in order. If any item fails, it throws a BatchError
-   * with all results. A batch that may have stored something is never sent again.
+   * Runs any number of items, in requests of up to 1,000 and 32 MiB, and returns a result for each. It is
+   * not atomic, but items with the same key run in order. Items that get no response or a 503 are repeated
+   * where that is safe. If any item fails, it throws a BatchError with all results.
    */
-  async batch(keyspace: string, items: Iterable<BatchItem>, options: CallOptions = {}): Promise<BatchResult[]> {
+  async batch(keyspace: string, items: Iterable<BatchItem>, options: BatchOptions = {}): Promise<BatchResult[]> {
     return batch(this.#transport, this.#operationKeys, keyspace, items, options);
   }
 

@@ -1,4 +1,4 @@
-import { DynamoError } from './errors.js';
+import { BatchError, DynamoError } from './errors.js';
 
 /** Returns 96 random bits. crypto.randomUUID is missing on pages that are served without TLS. */
 export function randomKey(): string {
@@ -11,6 +11,12 @@ export function randomKey(): string {
  */
 export function isExactContext(context: string): boolean {
   return context.startsWith('Ag'); // version 2 in base64
+}
+
+/** The `maybeStored` of a BatchError also counts the items that have succeeded, so its results decide. */
+function isUndecided(error: unknown): boolean {
+  if (error instanceof BatchError) return error.results.some((result) => result.error?.maybeStored);
+  return error instanceof DynamoError && error.maybeStored;
 }
 
 /**
@@ -30,7 +36,7 @@ export class OperationKeys {
     try {
       return await send(() => `${name}/${number++}`);
     } catch (error) {
-      undecided = error instanceof DynamoError && error.maybeStored;
+      undecided = isUndecided(error);
       throw error;
     } finally {
       if (!undecided) this.#idle.push([name, number]);

@@ -12,6 +12,19 @@ export interface CallOptions extends Abortable {
   w?: Quorum;
 }
 
+export interface BatchOptions extends CallOptions {
+  /**
+   * Lets you repeat the call with the same items in the same order: the writes that were stored are not stored
+   * again. It has up to 100 characters, and by default is random.
+   */
+  idempotencyKey?: string;
+  /**
+   * Generates no idempotency keys and repeats no items. That saves the nodes a receipt for each write. In a
+   * browser, which may resend a request by itself, the writes still get keys.
+   */
+  noRetry?: boolean;
+}
+
 export interface GetOptions extends CallOptions {
   /** With false, only primaries count toward the quorum. */
   sloppy?: boolean;

@@ -30,10 +30,12 @@ export interface Request {
   readOnly?: boolean;
   keepalive?: boolean;
   signal?: AbortSignal;
+  /** The time, as of `performance.now()`, that replaces the end of `retryTimeoutMs`. */
+  deadline?: number;
 }
 
 /** The optional parts of a batch or an administrative request. */
-export interface Call extends Pick<Request, 'readOnly' | 'signal'> {
+export interface Call extends Pick<Request, 'readOnly' | 'signal' | 'deadline'> {
   headers?: Record<string, string | undefined>;
   body?: Body;
 }
@@ -196,9 +198,10 @@ export class Transport {
    * Sends a batch or an administrative request, and returns the body of the response. It is not sent
    * again if it may have changed something, and its error then offers no retry.
    */
-  async call(method: string, target: string, { headers, body, readOnly, signal }: Call): Promise<Uint8Array> {
+  async call(method: string, target: string, call: Call): Promise<Uint8Array> {
+    const { headers, body, readOnly, signal, deadline } = call;
     const idempotent = method === 'GET' || readOnly === true;
-    const request = { method, target, headers: this.headers(headers), idempotent, readOnly, signal };
+    const request = { method, target, headers: this.headers(headers), idempotent, readOnly, signal, deadline };
     const bytes = body === undefined ? undefined : toBytes(body);
     const timeoutMs = method === 'GET' ? this.timeoutMs : this.#longTimeoutMs;
     const reply = await this.send({ ...request, body: bytes }, false, timeoutMs).catch((error) => {
@@ -211,7 +214,7 @@ export class Transport {
 
   /** Sends a request with failover and retries. `maybeStored` is true if an earlier call may have stored it. */
   async send(request: Request, maybeStored = false, timeoutMs = this.timeoutMs): Promise<Reply> {
-    const deadline = performance.now() + this.retryTimeoutMs;
+    const deadline = request.deadline ?? performance.now() + this.retryTimeoutMs;
     const fail = (error: Error) =>
       maybeStored
         ? new UndecidedError(error, (signal) => this.send({ ...request, signal }, true).then(decodeResult))

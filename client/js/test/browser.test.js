@@ -22,5 +22,5 @@ test('each write of a batch is safe if the browser resends it', async (t) => {
     { op: 'put', key: 'k', value: 'v', context: 'Ag' },
   ]);
   await assert.rejects(batch, ({ results }) => results[0].error.maybeStored && results[5].error.maybeStored);
-  assert.match(lines.map((line) => line.idempotency_key ?? '-').join(' '), /^(\S+)\/1 \1\/2 [^/ ]{3,} own - -$/);
+  assert.match(lines.map((line) => line.idempotency_key ?? '-').join(' '), /^(\S+)\/1 \1\/2 \S{3,}\/3 own - -$/);
 });

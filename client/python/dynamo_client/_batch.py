@@ -1,7 +1,7 @@
 """Batches."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from datetime import timedelta
 from typing import Any
@@ -9,8 +9,18 @@ from typing import Any
 from ._encoding import Body, Key, check_metadata, encode_operation, encode_ttl, to_base64, to_json
 from ._endpoint import Query, Request
 from ._errors import DynamoError
-from ._transport import Transport
+from ._idempotency import OperationKeys, is_exact_context, random_key
+from ._transport import Transport, is_transient
 from ._value import WriteResult, value_from_json
+
+# The default limits of a node for one request.
+_MAX_PART_ITEMS = 1000
+_MAX_PART_BYTES = 32 << 20
+# Leaves room for a number within the 128 characters of an idempotency key.
+_MAX_KEY_LENGTH = 100
+# Replaces an item that is not repeated. A node derives the idempotency key of a write from its line
+# number, so the other lines must not move. The node refuses this line, and its result is ignored.
+_SKIPPED_LINE = b"{}\n"
 
 
 @dataclass(frozen=True)
@@ -74,32 +84,245 @@ class BatchError(DynamoError):
         return BatchError, (DynamoError(self.code, self.detail, self.status, self.maybe_stored), self.results)
 
 
+@dataclass
+class _Entry:
+    """An item with its progress. pending is true if the next attempt sends it."""
+
+    item: BatchItem
+    line: bytes
+    pending: bool = True
+    result: BatchResult | None = None
+
+    @property
+    def key(self) -> bytes:
+        key = self.item.key
+        return key.encode(errors="surrogateescape") if isinstance(key, str) else bytes(key)
+
+    @property
+    def is_write(self) -> bool:
+        return isinstance(self.item, _Write)
+
+    @property
+    def is_undecided(self) -> bool:
+        return bool(self.result and self.result.error and self.result.error.maybe_stored)
+
+    @property
+    def may_be_stored(self) -> bool:
+        has_succeeded = self.result is not None and self.result.error is None
+        return self.is_write and (has_succeeded or self.is_undecided)
+
+
 async def send_batch(
-    transport: Transport, keyspace: str, items: Sequence[BatchItem], query: Query
+    transport: Transport,
+    operation_keys: OperationKeys,
+    keyspace: str,
+    items: Sequence[BatchItem],
+    query: Query,
+    idempotency_key: str | None,
+    no_retry: bool,
 ) -> list[BatchResult]:
-    if not items:
-        return []
-    writes = [isinstance(item, _Write) for item in items]
-    body = b"".join(to_json(_encode_item(item)) + b"\n" for item in items)
-    headers = {"content-type": "application/x-ndjson"}
-    request = Request("POST", ["kv", keyspace], query, headers, body, read_only=not any(writes))
-    try:
-        results = _decode_results(await transport.call(request), writes)
-    except DynamoError as error:
-        failed_read = DynamoError(error.code, error.detail, error.status)
-        raise BatchError(error, [_failed(error if write else failed_read) for write in writes]) from error
+    name = operation_keys.take()
+    batch = _Batch(transport, keyspace, items, query, idempotency_key, no_retry, name.next_key)
+    failure = await batch.send()
+    if not any(entry.is_undecided for entry in batch.entries):
+        operation_keys.release(name)
+
+    stopped = _failed(DynamoError("batch_stopped", "not sent, because an earlier request failed"))
+    results = [entry.result or stopped for entry in batch.entries]
+    if failure and not batch.answered:
+        raise BatchError(failure, results) from failure
     for i, result in enumerate(results):
         if result.error:
-            maybe_stored = any(
-                write and (not r.error or r.error.maybe_stored)
-                for write, r in zip(writes, results, strict=True)
-            )
+            maybe_stored = any(entry.may_be_stored for entry in batch.entries)
             cause = DynamoError("batch_failed", f"item {i}: {result.error}", 200, maybe_stored)
             raise BatchError(cause, results)
     return results
 
 
-def _encode_item(item: BatchItem) -> dict[str, object]:
+class _Batch:
+    """A call of batch. It encodes all items first, so that an invalid one fails before anything is stored."""
+
+    def __init__(
+        self,
+        transport: Transport,
+        keyspace: str,
+        items: Sequence[BatchItem],
+        query: Query,
+        key: str | None,
+        no_retry: bool,
+        next_operation_key: Callable[[], str],
+    ) -> None:
+        if key and not (len(key) <= _MAX_KEY_LENGTH and key.isascii() and key.isprintable()):
+            limit = f"at most {_MAX_KEY_LENGTH} printable ASCII characters"
+            raise ValueError(f"the idempotency key of a batch must have {limit}")
+        self._transport = transport
+        self._keyspace = keyspace
+        self._query = query
+        self._next_operation_key = next_operation_key
+        self._key_is_given = bool(key)
+        self._key = key or random_key()
+        self._no_retry = no_retry
+        self._adds_keys = self._key_is_given or not no_retry
+        # The header would also give a key to the writes that must have none.
+        self._sends_header = self._adds_keys and not any(map(_is_identified_by_context, items))
+        self.entries = [
+            _Entry(item, to_json(_encode_item(item, self._line_key(item, i))) + b"\n")
+            for i, item in enumerate(items)
+        ]
+        # The number of items that have a result, and whether a node has sent any of those.
+        self._sent = 0
+        self.answered = False
+
+    def _line_key(self, item: BatchItem, index: int) -> str | None:
+        """Most writes have none and rely on the header, because releases before 0.3 refuse the field."""
+        if not isinstance(item, _Write) or _is_identified_by_context(item):
+            return None
+        if item.idempotency_key or not self._adds_keys:
+            return item.idempotency_key
+        if isinstance(item, BatchApply) and not self._key_is_given:
+            return self._next_operation_key()
+        if self._key_is_given or not self._sends_header:
+            # Unlike a key from the header, this one stays the same if a later call is split differently.
+            return f"{self._key}/{index + 1}"
+        return None
+
+    async def send(self) -> DynamoError | None:
+        """Sends the parts in turn. Returns the error of the request that has stopped the batch, if any."""
+        for part in _split(self.entries):
+            if failure := await self._send_or_split(part):
+                return failure
+        return None
+
+    async def _send_or_split(self, part: list[_Entry]) -> DynamoError | None:
+        failure = await self._send_part(part)
+        is_too_large = failure is not None and failure.status == 413  # batch_lines or a proxy allows less
+        if is_too_large and len(part) > 1:
+            for entry in part:
+                entry.result = None
+            half = len(part) // 2
+            return await self._send_or_split(part[:half]) or await self._send_or_split(part[half:])
+        self._sent += len(part)
+        return None if is_too_large and len(self.entries) > 1 else failure
+
+    async def _send_part(self, part: list[_Entry]) -> DynamoError | None:
+        """Sets the results of a part. Returns an error if they come from the failure of a whole request."""
+        now = self._transport.network.now
+        writes = [entry.is_write for entry in part]
+        failure: DynamoError | None = None
+        deadline = now() + self._transport.retry_timeout
+        may_retry = any(writes) and not self._no_retry
+        passes = 0
+        while True:
+            stored = any(entry.may_be_stored for entry in part)
+            try:
+                body = await self._transport.call(self._request(part, stored), deadline)
+                _record_results(part, _decode_results(body, writes), stored)
+                self.answered = True
+                failure = None
+            except DynamoError as error:
+                # If this attempt has changed nothing, the earlier results still hold.
+                if not stored or error.maybe_stored:
+                    failure = error
+                    _record_failure(part, error)
+                # The transport has already repeated a request that stored nothing.
+                if not error.maybe_stored or not is_transient(error):
+                    return failure
+            if not may_retry or not _select_retries(part) or now() >= deadline:
+                return failure
+            passes += 1
+            await self._transport.backoff(passes)
+
+    def _request(self, part: list[_Entry], stored: bool) -> Request:
+        read_only = not any(entry.is_write for entry in part)
+        headers = {"content-type": "application/x-ndjson"}
+        if self._sends_header and not read_only:
+            headers["idempotency-key"] = f"{self._key}:{self._sent}" if self._sent else self._key
+        # A cluster before storage format 4 would store a repeated write again. It refuses this parameter.
+        query = {**self._query, "require_receipts": "true" if stored else None}
+        body = b"".join(entry.line if entry.pending else _SKIPPED_LINE for entry in part)
+        return Request("POST", ["kv", self._keyspace], query, headers, body, read_only=read_only)
+
+
+def _is_identified_by_context(item: BatchItem) -> bool:
+    """Nodes recognize the retries of a put or delete by a context of exact merges, also across calls.
+
+    An idempotency key would hide those.
+    """
+    if not isinstance(item, BatchPut | BatchDelete):
+        return False
+    return not item.idempotency_key and is_exact_context(item.context or "")
+
+
+def _split(entries: list[_Entry]) -> Iterator[list[_Entry]]:
+    """Yields parts that are within the default limits, or have one item."""
+    part: list[_Entry] = []
+    part_bytes = 0
+    for entry in entries:
+        if len(part) == _MAX_PART_ITEMS or (part and part_bytes + len(entry.line) > _MAX_PART_BYTES):
+            yield part
+            part, part_bytes = [], 0
+        part.append(entry)
+        part_bytes += len(entry.line)
+    if part:
+        yield part
+
+
+def _record_failure(part: list[_Entry], error: DynamoError) -> None:
+    """Makes error the result of all pending items."""
+    failed_read = DynamoError(error.code, error.detail, error.status)
+    for entry in part:
+        if entry.pending:
+            entry.result = _failed(error if entry.is_write else failed_read)
+
+
+def _record_results(part: list[_Entry], results: list[BatchResult], is_retry: bool) -> None:
+    """Takes the results of the pending items. Those whose failure is transient stay pending."""
+    replayed_later: set[bytes] = set()
+    for entry, result in zip(reversed(part), reversed(results), strict=True):
+        if not entry.pending:
+            continue
+        error = result.error
+        entry.pending = error is not None and is_transient(error)
+        if error:
+            error.maybe_stored |= entry.may_be_stored
+        elif is_retry and result.replayed:
+            replayed_later.add(entry.key)
+        elif is_retry and entry.key in replayed_later:
+            # An earlier attempt has stored the later operation, and may have failed to store this one.
+            detail = "the operation was stored by a retry, possibly after a later operation on its key"
+            result = _failed(DynamoError("out_of_order", detail, 0, True))
+        entry.result = result
+
+
+def _select_retries(part: list[_Entry]) -> bool:
+    """Unmarks the pending items whose repetition could change the order of a key's items.
+
+    A key is not repeated at all if one of its items comes before a write. For example, a delete that finds
+    nothing leaves no receipt, so its repetition would delete the value of the next put. Several operations
+    in a row are too common to be left out, so _record_results checks their order instead.
+
+    Returns whether any items remain pending.
+    """
+    if not any(entry.pending for entry in part):
+        return False
+    if all(entry.pending and not entry.may_be_stored for entry in part):
+        return True
+    excluded: set[bytes] = set()
+    previous: dict[bytes, _Entry] = {}
+    for entry in part:
+        if before := previous.get(entry.key):
+            both_operations = isinstance(entry.item, BatchApply) and isinstance(before.item, BatchApply)
+            precedes_write = entry.is_write and not both_operations
+            precedes_result = before.pending and not entry.pending
+            if precedes_write or precedes_result:
+                excluded.add(entry.key)
+        previous[entry.key] = entry
+    for entry in part:
+        entry.pending = entry.pending and entry.key not in excluded
+    return any(entry.pending for entry in part)
+
+
+def _encode_item(item: BatchItem, idempotency_key: str | None) -> dict[str, object]:
     line: dict[str, object]
     match item:
         case BatchGet():
@@ -123,7 +346,7 @@ def _encode_item(item: BatchItem) -> dict[str, object]:
     else:
         line["key_base64"] = to_base64(item.key.encode(errors="surrogateescape"))
     if isinstance(item, _Write):
-        line |= {"context": item.context, "idempotency_key": item.idempotency_key}
+        line |= {"context": item.context, "idempotency_key": idempotency_key}
     if isinstance(item, _ValueWrite):
         check_metadata(item.meta)
         line |= {"ttl": encode_ttl(item.ttl), "meta": dict(item.meta) if item.meta else None}

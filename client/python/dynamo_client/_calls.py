@@ -167,14 +167,29 @@ class Calls(AdminCalls):
         return await self._operate("POST", keyspace, key, change, options)
 
     async def batch(
-        self, keyspace: str, items: Iterable[BatchItem], *, r: Quorum | None = None, w: Quorum | None = None
+        self,
+        keyspace: str,
+        items: Iterable[BatchItem],
+        *,
+        r: Quorum | None = None,
+        w: Quorum | None = None,
+        idempotency_key: str | None = None,
+        no_retry: bool = False,
     ) -> list[BatchResult]:
-        """Sends items in one request, by default up to 1,000 and 32 MiB, and returns a result for each.
+        """Runs any number of items, in requests of up to 1,000 and 32 MiB, and returns a result for each.
 
-        It is not atomic, but items with the same key run in order. If any item fails, it raises a
-        BatchError with all results. A batch that may have stored something is never sent again.
+        It is not atomic, but items with the same key run in order. Items that get no response or a 503 are
+        repeated where that is safe. If any item fails, it raises a BatchError with all results.
+
+        With an idempotency_key of up to 100 characters, you can repeat the call with the same items in the
+        same order: the writes that were stored are not stored again. With no_retry, the client generates no
+        idempotency keys and repeats no items, which saves the nodes a receipt for each write.
         """
-        return await send_batch(self._transport, keyspace, list(items), {"r": r, "w": w})
+        query = {"r": r, "w": w}
+        keys = self._operation_keys
+        return await send_batch(
+            self._transport, keys, keyspace, list(items), query, idempotency_key, no_retry
+        )
 
     async def _replace(self, keyspace: str, key: Key, value: Body, options: WriteOptions) -> WriteResult:
         if options.get("context") or options.get("if_match") or options.get("if_absent"):

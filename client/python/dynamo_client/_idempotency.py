@@ -2,6 +2,7 @@ import os
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 
 from ._errors import DynamoError
 
@@ -19,6 +20,18 @@ def is_exact_context(context: str) -> bool:
     return context.startswith("Ag")  # version 2 in base64
 
 
+@dataclass
+class OperationName:
+    """The NAME of some idempotency keys, with the last NUMBER that it has issued."""
+
+    name: str
+    number: int = 0
+
+    def next_key(self) -> str:
+        self.number += 1
+        return f"{self.name}/{self.number}"
+
+
 class OperationKeys:
     """Issues the idempotency keys of operations, in the form NAME/NUMBER with a random NAME.
 
@@ -29,20 +42,27 @@ class OperationKeys:
 
     def __init__(self) -> None:
         # By process ID: with its parent's names, a forked process's operations would count as retries.
-        self._idle: dict[int, list[tuple[str, int]]] = {}
+        self._idle: dict[int, list[OperationName]] = {}
+
+    def take(self) -> OperationName:
+        """Returns a name that no other operation is using."""
+        try:
+            return self._idle.get(os.getpid(), []).pop()  # atomic, so threads need no lock
+        except IndexError:
+            return OperationName(random_key())
+
+    def release(self, name: OperationName) -> None:
+        """Allows the reuse of a name. None of its operations may be undecided."""
+        self._idle.setdefault(os.getpid(), []).append(name)
 
     @contextmanager
     def use(self) -> Iterator[str]:
         """Yields a key that has never been used."""
-        idle = self._idle.setdefault(os.getpid(), [])
+        name = self.take()
         try:
-            name, number = idle.pop()  # atomic, so threads need no lock
-        except IndexError:
-            name, number = random_key(), 1
-        try:
-            yield f"{name}/{number}"
+            yield name.next_key()
         except DynamoError as error:
             if not error.maybe_stored:
-                idle.append((name, number + 1))
+                self.release(name)
             raise
-        idle.append((name, number + 1))
+        self.release(name)

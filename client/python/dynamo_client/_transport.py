@@ -80,13 +80,14 @@ class Transport:
         token = await self._tokens.get(refused=token)
         return await send(replace(request, headers={**request.headers, "authorization": token.header}))
 
-    async def call(self, request: Request) -> bytes:
+    async def call(self, request: Request, deadline: float | None = None) -> bytes:
         """Sends a batch or an administrative request, and returns the body of the response.
 
         It is not sent again if it may have changed something, and its error then offers no retry.
+        deadline replaces the end of retry_timeout.
         """
         request = replace(request, idempotent=not request.is_write, long=request.method != "GET")
-        outcome, _ = await self._try_endpoints(request, False)
+        outcome, _ = await self._try_endpoints(request, False, deadline)
         if isinstance(outcome, DynamoError):
             raise outcome
         if outcome.status == 404:
@@ -105,9 +106,12 @@ class Transport:
     async def _resend(self, request: Request) -> WriteResult:
         return decode_result(await self.send(request, True))
 
-    async def _try_endpoints(self, request: Request, maybe_stored: bool) -> tuple[Reply | DynamoError, bool]:
+    async def _try_endpoints(
+        self, request: Request, maybe_stored: bool, deadline: float | None = None
+    ) -> tuple[Reply | DynamoError, bool]:
         """Returns the reply or the most informative error, and whether a failed attempt may be stored."""
-        deadline = self.network.now() + self.retry_timeout
+        if deadline is None:
+            deadline = self.network.now() + self.retry_timeout
         failure: DynamoError | None = None
         passes = 0
         while failure is None or self.network.now() < deadline:

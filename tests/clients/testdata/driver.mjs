@@ -63,9 +63,9 @@ function batchItem({ op, key, value, type, ttl, rawContext, ...fields }) {
   return item;
 }
 
-async function batch(client, { ks, items }) {
+async function batch(client, { ks, items, idempotencyKey, noRetry }) {
   const outcome = { failed: false, maybeStored: false };
-  const results = await client.batch(ks, items.map(batchItem)).catch((error) => {
+  const results = await client.batch(ks, items.map(batchItem), { idempotencyKey, noRetry }).catch((error) => {
     if (!(error instanceof BatchError)) throw error;
     Object.assign(outcome, { failed: true, maybeStored: error.maybeStored });
     return error.results;

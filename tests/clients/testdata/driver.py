@@ -85,10 +85,11 @@ def batch_item(item):
             return BatchApply(key, json.loads(item["value"]), **write, **attributes(item))
 
 
-async def batch(client, keyspace, items):
+async def batch(client, keyspace, command):
+    options = {"idempotency_key": command.get("idempotencyKey"), "no_retry": command.get("noRetry", False)}
     outcome = {"results": [], "failed": False, "maybeStored": False}
     try:
-        results = await client.batch(keyspace, map(batch_item, items))
+        results = await client.batch(keyspace, map(batch_item, command["items"]), **options)
     except BatchError as error:
         results = error.results
         outcome |= {"failed": True, "maybeStored": error.maybe_stored}
@@ -197,7 +198,7 @@ class Driver:
             case "watch":
                 return await self.watch(ks, command)
             case "batch":
-                return await batch(client, ks, command["items"])
+                return await batch(client, ks, command)
             case _:
                 return await self.run_admin(client, command) or {}
         return describe_write(result)

@@ -113,6 +113,7 @@ func (s *sender) request(ctx context.Context, items []client.BatchItem, o client
 	if items[0].Op == client.BatchGet { // the client fails over by itself
 		return s.client.Batch(ctx, s.keyspace, items, o)
 	}
+	o.NoRetry = true // the sender chooses the keys and the retries
 	start, timeout := time.Now(), min(max(minWriteTimeout, s.timeout, 4*time.Duration(s.latency.Load())), maxWriteTimeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
