@@ -9,6 +9,7 @@ import (
 
 	"github.com/tetratelabs/wazero/sys"
 
+	"dynamo/internal/fair"
 	"dynamo/internal/logrepeat"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/wasi"
@@ -23,10 +24,11 @@ import (
 // The result is limited by Limits.OutputBytes, and by maxOutputBytes if that is positive.
 // Limits.Timeout excludes the wait for an execution slot; ctx includes it.
 func (m *Module) Merge(ctx context.Context, req Request, maxOutputBytes int) (Response, Outcome, error) {
-	if err := m.acquire(ctx); err != nil {
+	slot, err := m.acquire(ctx, req.Keyspace)
+	if err != nil {
 		return Response{}, Outcome{}, err
 	}
-	defer m.release()
+	defer m.release(slot)
 	if m.external != nil {
 		return m.external.Merge(ctx, req, maxOutputBytes)
 	}
@@ -45,22 +47,23 @@ func (m *Module) Merge(ctx context.Context, req Request, maxOutputBytes int) (Re
 }
 
 // acquire waits for an execution slot and keeps the module open until release is called.
-func (m *Module) acquire(ctx context.Context) error {
+func (m *Module) acquire(ctx context.Context, keyspace string) (fair.Lease, error) {
 	m.calls.Add(1)
-	if err := m.runtime.wait(ctx); err != nil {
-		return err
+	slot, err := m.runtime.slots.Acquire(ctx, fair.UserOf(ctx, keyspace), 1)
+	if err != nil {
+		return fair.Lease{}, &Error{Code: CodeCanceled, Message: "waiting for an execution slot", Err: ctx.Err()}
 	}
 	m.mu.RLock()
 	if m.mu.closed {
-		m.release()
-		return failf(CodeClosed, "the module is closed")
+		m.release(slot)
+		return fair.Lease{}, failf(CodeClosed, "the module is closed")
 	}
-	return nil
+	return slot, nil
 }
 
-func (m *Module) release() {
+func (m *Module) release(slot fair.Lease) {
 	m.mu.RUnlock()
-	<-m.runtime.slots
+	slot.Release()
 }
 
 // call describes a merge or an update.
@@ -86,21 +89,6 @@ func (m *Module) invoke(ctx context.Context, c call, maxOutputBytes int, encode 
 	resp, outcome, err := m.run(ctx, c, limit, encode)
 	outcome.Duration = r.now().Sub(start)
 	return resp, outcome, err
-}
-
-// wait acquires an execution slot.
-func (r *Runtime) wait(ctx context.Context) error {
-	select {
-	case r.slots <- struct{}{}:
-		return nil
-	default: // all slots are in use
-	}
-	select {
-	case r.slots <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return &Error{Code: CodeCanceled, Message: "waiting for an execution slot", Err: ctx.Err()}
-	}
 }
 
 // run executes a call on an instance from the pool.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"runtime"
 	"sync"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/tetratelabs/wazero"
 	"golang.org/x/sys/cpu"
 
+	"dynamo/internal/fair"
 	"dynamo/internal/logrepeat"
 )
 
@@ -25,8 +27,9 @@ type Options struct {
 	// Now is the clock that Outcome.Duration is measured with. Without it,
 	// durations are 0. Modules never see it.
 	Now func() time.Time
-	// Parallel is the maximum number of concurrent merges; default GOMAXPROCS. Each may use up to
-	// Limits.MemoryBytes, plus about 8 KiB per level of Limits.CallDepth.
+	// Parallel is the maximum number of concurrent merges. Each may use up to Limits.MemoryBytes, plus
+	// about 8 KiB per level of Limits.CallDepth. Keyspaces that compete for merges get equal time. The
+	// default is GOMAXPROCS, plus one merge for a keyspace that has less than its share.
 	Parallel int
 	// CacheDir, if set, caches machine code across restarts. It is created on demand and can be
 	// shared between processes. The oldest entries are evicted above 512 MiB. After a cache error,
@@ -58,7 +61,7 @@ type Runtime struct {
 	verdicts Verdicts
 	engine   Engine // nil for the built-in engine
 
-	slots     chan struct{} // semaphore for running merges
+	slots     *fair.Limiter // for running merges
 	compiling chan struct{} // allows one compilation at a time, to bound memory
 
 	mu struct {
@@ -85,8 +88,10 @@ func New(o Options) (*Runtime, error) {
 	if o.Parallel < 0 {
 		return nil, errors.New("resolver: Parallel is negative")
 	}
+	var burst int64
 	if o.Parallel == 0 {
 		o.Parallel = runtime.GOMAXPROCS(0)
+		burst = 1 // a running merge is not preempted, so a short one would otherwise wait for a long one
 	}
 	if o.Logger == nil {
 		o.Logger = slog.Default()
@@ -109,7 +114,7 @@ func New(o Options) (*Runtime, error) {
 		trial:     o.Trial,
 		verdicts:  o.Verdicts,
 		engine:    o.Engine,
-		slots:     make(chan struct{}, o.Parallel),
+		slots:     fair.NewLimiter(fair.Options{Capacity: int64(o.Parallel), Burst: burst, MaxWaiting: math.MaxInt, Now: o.Now}),
 		compiling: make(chan struct{}, 1),
 	}
 	r.mu.modules = map[*Module]struct{}{}

@@ -18,10 +18,11 @@ func (m *Module) Update(ctx context.Context, req UpdateRequest, maxOutputBytes i
 	if !m.HasUpdate() {
 		return Response{}, Outcome{}, failf(CodeMissingExport, "the module has no update function")
 	}
-	if err := m.acquire(ctx); err != nil {
+	slot, err := m.acquire(ctx, req.Keyspace)
+	if err != nil {
 		return Response{}, Outcome{}, err
 	}
-	defer m.release()
+	defer m.release(slot)
 	if updater, ok := m.external.(Updater); ok {
 		return updater.Update(ctx, req, maxOutputBytes)
 	}

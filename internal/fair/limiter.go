@@ -51,7 +51,7 @@ type Options struct {
 type Limiter struct {
 	opts    Options
 	created time.Time
-	mu struct {
+	mu      struct {
 		sync.Mutex
 		*ledger
 	}

@@ -12,13 +12,13 @@ const maxCandidates = 256
 
 // PoolOptions configure a Pool.
 type PoolOptions[T any] struct {
-	// Capacity is the number of items, which a lone user can hold alone.
+	// Capacity is the number of items, all of which a lone user can hold.
 	Capacity int
 	// Idle, if set, returns for how long an item has been unused. The item with the largest result is evicted
 	// first. Idle is called with the pool's lock held.
 	Idle func(T) time.Duration
-	// LeakedAfter is the idle time from which an item counts as leaked. A leaked item also gives way to its own
-	// user, and to any user who holds no more. With 0, none is leaked.
+	// LeakedAfter is the idle time from which an item counts as leaked. Leaked items are evicted before all
+	// others, and for any user who holds fewer. With 0, none is leaked.
 	LeakedAfter time.Duration
 }
 
@@ -135,7 +135,7 @@ func (p *Pool[T]) victimLocked(a *account) place[T] {
 func (c candidate[T]) givesWayTo(a *account) bool {
 	owner, newcomer := rivals(c.owner, a)
 	if c.leaked {
-		return owner.held >= newcomer.held
+		return owner.held > newcomer.held
 	}
 	// A difference of one is not enough, because the two would keep evicting each other.
 	return owner.held > newcomer.held+1

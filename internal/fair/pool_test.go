@@ -79,7 +79,7 @@ func TestPoolEvictsLeakedItemsFirst(t *testing.T) {
 		user string
 		// want is 0 if the item must be refused.
 		want time.Duration
-	}{{"other", 200}, {"heavy", 100}, {"heavy", 0}, {"other", 900}, {"other", 50}, {"other", 0}} {
+	}{{"heavy", 0}, {"other", 200}, {"other", 100}, {"other", 0}, {"new", 900}, {"new", 50}} {
 		evicted, ok := p.Add(token(c.user), time.Duration(10+i))
 		if ok != (c.want != 0) || (ok && evicted.Item != c.want) {
 			t.Fatalf("step %d: got %+v, %v; want item %d", i, evicted, ok, c.want)

@@ -28,6 +28,8 @@ type Options struct {
 }
 
 // Gate admits requests in arrival order. It is safe for concurrent use.
+//
+// Deprecated: A node no longer uses it, because it cannot share the slots among users.
 type Gate struct {
 	opts    Options
 	slots   chan struct{}

@@ -21,6 +21,7 @@ func (s *Server) newDoor() *door.Door {
 		RequiresToken:    s.requiresToken,
 		Response:         s.refusal,
 		OnRefused:        func() { s.metrics.refused.Inc() },
+		OnEvicted:        s.logEvictedConnection,
 		OnHandshakeError: s.logHandshakeError,
 		Now:              s.opts.Now,
 		Logger:           s.log,

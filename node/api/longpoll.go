@@ -26,14 +26,15 @@ func (c *request) readOrWait(r coordinator.ReadRequest) (coordinator.Response, e
 	if err != nil || wait < 0 || wait > maxWait {
 		return coordinator.Response{}, badRequest("wait=%q must be a duration of at most 5m, such as 30s", text)
 	}
-	if err := c.admitWatcher(); err != nil {
+	watcher, err := c.admitWatcher()
+	if err != nil {
 		return coordinator.Response{}, err
 	}
-	defer c.server.releaseWatcher()
+	defer watcher.release()
 	c.isLongPoll = true
 	c.server.metrics.inflight.Dec()
 	defer c.server.metrics.inflight.Inc()
-	authorized, stop := c.untilExpiry(c.server.draining)
+	authorized, stop := c.untilExpiry(watcher.context)
 	defer stop()
 	ctx, cancel := context.WithTimeout(authorized, wait)
 	defer cancel()
@@ -45,6 +46,8 @@ func (c *request) readOrWait(r coordinator.ReadRequest) (coordinator.Response, e
 		return p.response, p.err
 	case errors.Is(authorized.Err(), context.DeadlineExceeded):
 		return coordinator.Response{}, context.Cause(authorized)
+	case watcher.wasEvicted():
+		return coordinator.Response{}, errWatcherEvicted
 	case err != nil:
 		return coordinator.Response{}, err
 	case c.server.draining.Err() != nil:
@@ -96,11 +99,12 @@ func (p *longPoll) read() (coordinator.Response, error) {
 	if err != nil {
 		return coordinator.Response{}, err
 	}
-	ctx := newDeadline(s.base, timeout)
+	ctx := p.c.newContext(timeout)
 	defer ctx.end()
-	if s.gate.Enter(ctx) != nil {
+	slot, err := s.slots.requests.Acquire(ctx, p.c.user, 1)
+	if err != nil {
 		return coordinator.Response{}, overloaded()
 	}
-	defer s.gate.Leave()
+	defer slot.Release()
 	return p.c.getWithinBudget(ctx, p.request)
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"dynamo/internal/fair"
 	"dynamo/node/coordinator"
 	"dynamo/node/internal/requests/memory"
 )
@@ -35,7 +34,7 @@ type requestMemory struct {
 // openAccount must be called before the request reserves memory.
 func (c *request) openAccount() {
 	m := &c.memory
-	m.account.Open(c.server.budget, c.memoryUser())
+	m.account.Open(c.server.budget, c.user)
 	m.account.Attach(&m.body)
 	m.account.Attach(&m.response)
 }
@@ -132,5 +131,3 @@ func responseBytes(r *fasthttp.Response) int {
 }
 
 func isOutOfMemory(err error) bool { return errors.Is(err, memory.ErrExhausted) }
-
-func (c *request) memoryUser() fair.User { return fair.User{Kind: fair.Keyspace, Group: c.keyspace} }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/admission"
 	"dynamo/node/internal/requests/memory"
 	"dynamo/node/problem"
 )
@@ -314,29 +313,26 @@ func TestClientCannotSetRefusedHeader(t *testing.T) {
 }
 
 func TestTooManyConnections(t *testing.T) {
-	h := start(t, func(o *Options) { o.Limits.MaxConnections = 2 })
-	in := []*rawConn{dial(t, h.addr), dial(t, h.addr)}
-	for _, w := range in {
-		w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").read("GET").want(t, 200)
-	}
-	out := dial(t, h.addr)
-	a := out.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").read("GET")
-	a.problem(t, 503, "overloaded")
-	if a.Header.Get("Retry-After") == "" || a.Header.Get("X-Dynamo-Node") != "n1" {
-		t.Errorf("unexpected result: %v", a.Header)
-	}
-	out.wantClosed()
-	in[0].Close()
-	// The slot is freed once the server notices the close.
-	for deadline := time.Now().Add(time.Minute); ; {
-		w := dial(t, h.addr)
-		if w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").read("GET").StatusCode == 200 {
-			break
+	const get = "GET /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\n\r\n"
+	configure := func(o *Options) { o.Limits.MaxConnections = 2 }
+	onVirtualTime(t, configure, func(t *testing.T, _ *testServer, connect func() *rawConn) {
+		in := []*rawConn{connect(), connect()}
+		for _, w := range in {
+			w.send(get).read("GET").want(t, 404)
 		}
-		if time.Now().After(deadline) {
-			t.Fatal("the connection slot was not released")
+		<-time.After(time.Minute) // idle connections do not give way to their own user
+		for _, out := range []*rawConn{connect().send(get), connect()} {
+			a := out.read("GET")
+			a.problem(t, 503, "overloaded")
+			if a.Header.Get("Retry-After") == "" || a.Header.Get("X-Dynamo-Node") != "n1" {
+				t.Errorf("unexpected result: %v", a.Header)
+			}
+			out.wantClosed()
 		}
-	}
+		in[0].Close()
+		<-time.After(time.Second)
+		connect().send(get).read("GET").want(t, 404)
+	})
 }
 
 func TestTooManyRequests(t *testing.T) {
@@ -362,9 +358,9 @@ func TestTooManyRequests(t *testing.T) {
 	h.do(t, "GET", "/v1/kv/ks/k", "").want(t, 404)
 }
 
-func runningRequests(g *admission.Gate) int {
-	work, _ := g.Load()
-	return work
+func (h *testServer) runningRequests() int64 {
+	held, _ := h.slots.requests.Load()
+	return held
 }
 
 // The total memory of request bodies is limited, and is released afterwards.
@@ -462,7 +458,7 @@ func TestCloseAbortsRequests(t *testing.T) {
 	if _, err := io.ReadAll(w.r); err != nil {
 		t.Logf("connection aborted: %v", err)
 	}
-	if runningRequests(h.gate) != 0 {
+	if h.runningRequests() != 0 {
 		t.Error("a request is still running")
 	}
 }

@@ -104,7 +104,8 @@ func TestUnauthenticatedConnections(t *testing.T) {
 		return w
 	}
 	authenticated, anonymous := connect(withToken, 200), connect(healthRequest, 200)
-	connect(withToken, 503).Close()
+	beyondLimit := connect(withToken, 200)
+	beyondLimit.wantClosed() // an administrator is served from the reserve, for one request
 
 	hours.Add(1)
 	successor := connect(healthRequest, 200)

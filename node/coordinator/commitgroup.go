@@ -109,7 +109,7 @@ func (qs *keyQueues) runGroup(entries []*queueEntry) remainder {
 		first.finish(outcome{}, c.proposer.completeRound(ctx, p))
 		return remainder{}
 	}
-	g := &commitGroup{c: c, ctx: ctx, p: p, hintFor: first.hintFor, receipts: receiptsByID{}}
+	g := &commitGroup{c: c, ctx: first.withUser(ctx), p: p, hintFor: first.hintFor, receipts: receiptsByID{}}
 	if p.voted {
 		g.round = c.proposer.beginRound(ctx, p, g.timeout(entries))
 		defer g.round.end()

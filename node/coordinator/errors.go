@@ -49,6 +49,8 @@ func refusalCode(err error) problem.Code {
 		code = e.Code
 	}
 	switch {
+	case errors.Is(err, errNotAdmitted):
+		return ""
 	case code == problem.Overloaded, code == problem.NotReady, code == problem.DiskFull:
 		return code
 	case errors.Is(err, store.ErrDiskFull):

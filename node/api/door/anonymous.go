@@ -28,19 +28,15 @@ func AnonymousFor(nc net.Conn) time.Duration {
 	return c.door.opts.Now().Sub(c.opened)
 }
 
-// evictLocked closes the oldest unauthenticated connection, so that idle connections without a token
-// cannot lock clients out. It reports whether it freed a slot.
-func (d *Door) evictLocked() bool {
+// evictAnonymousLocked closes the oldest unauthenticated connection, so that idle connections without a
+// token cannot lock clients out.
+func (d *Door) evictAnonymousLocked() {
 	oldest := d.mu.anonymous.Front()
 	if oldest == nil || !d.opts.RequiresToken() {
-		return false
+		return
 	}
 	c, _ := oldest.Value.(*conn)
-	if AnonymousFor(c) < evictAfter {
-		return false
+	if AnonymousFor(c) >= evictAfter {
+		d.closeLocked(c)
 	}
-	d.mu.anonymous.Remove(oldest)
-	delete(d.mu.conns, c)
-	_ = c.Conn.Close() // its worker gets a read error
-	return true
 }

@@ -26,3 +26,8 @@ func HasEnded(nc net.Conn) bool { return ReachedEOF(nc) }
 //
 // Deprecated: Use [EnableLinger].
 func LingerOn(nc net.Conn) { EnableLinger(nc) }
+
+// Wait returns at once.
+//
+// Deprecated: A Door no longer has goroutines to wait for.
+func (d *Door) Wait() {}

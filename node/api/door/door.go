@@ -1,5 +1,5 @@
 // Package door implements the listener of the HTTP port. A [Door] limits and tracks connections,
-// and terminates TLS.
+// shares them among users, and terminates TLS.
 package door
 
 import (
@@ -13,7 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/internal/fair"
 	"dynamo/node/internal/model/backoff"
+	"dynamo/node/internal/model/concurrent"
 )
 
 const (
@@ -21,9 +23,9 @@ const (
 	// immediately would reset the connection, and the client might lose the response.
 	lingerTime  = time.Second
 	lingerBytes = 64 << 20
-	// MaxRefusing is the number of refused connections that may linger at a time.
+	// MaxRefusing is the size of the reserve, which holds the connections beyond the limit.
 	MaxRefusing = 64
-	// refuseTimeout bounds the TLS handshake of a refused connection.
+	// refuseTimeout is the time that a connection in the reserve has to begin its request.
 	refuseTimeout = 3 * time.Second
 	// acceptPauseMin and acceptPauseMax bound the backoff after a failed accept.
 	acceptPauseMin = 5 * time.Millisecond
@@ -33,9 +35,9 @@ const (
 // ErrLimit is the reason for refusing a connection beyond Options.Limit.
 var ErrLimit = errors.New("connection limit reached (max_connections); retry later or use another node")
 
-// Options configure a Door. All but TLS and AllowPlaintext are required.
+// Options configure a Door. All but TLS, AllowPlaintext and OnEvicted are required.
 type Options struct {
-	// Limit is the maximum number of connections, including those in a TLS handshake.
+	// Limit is the maximum number of connections outside the reserve, including those in a TLS handshake.
 	Limit int
 	// TLS enables HTTPS. With AllowPlaintext, the port serves plain HTTP as well.
 	TLS              *tls.Config
@@ -45,8 +47,10 @@ type Options struct {
 	RequiresToken func() bool
 	// Response returns the complete HTTP response for ErrLimit, ErrPlaintext or ErrNoTLS.
 	Response func(error) []byte
-	// OnRefused is called for each connection beyond the limit.
+	// OnRefused is called for each connection that is refused because of the limit.
 	OnRefused func()
+	// OnEvicted is called when a user, who held that many connections, loses one to another user.
+	OnEvicted func(u fair.User, held int64)
 	// OnHandshakeError is called with ErrPlaintext, ErrNoTLS or the error of a TLS handshake.
 	OnHandshakeError func(client net.Addr, err error)
 	Now              func() time.Time
@@ -63,9 +67,10 @@ type Door struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	// refusing is a semaphore that limits the goroutines that reject connections. wg waits for them.
-	refusing chan struct{}
-	wg       sync.WaitGroup
+	// places has the connections within the limit. It is changed only under mu.
+	places *fair.Pool[*conn]
+	// roomMade is signalled when a connection is removed or leaves the reserve.
+	roomMade concurrent.Signal
 
 	// mu guards the open connections. None are added after closed is set, and empty is then closed
 	// when the last connection ends.
@@ -76,12 +81,15 @@ type Door struct {
 		empty  chan struct{}
 		// anonymous lists the conns that have not authenticated, oldest first.
 		anonymous list.List
+		// reserve has the conns that are not in places.
+		reserve []*conn
 	}
 }
 
 // New returns a Door that wraps l.
 func New(l net.Listener, o Options) *Door {
-	d := &Door{Listener: l, opts: o, stop: make(chan struct{}), refusing: make(chan struct{}, MaxRefusing)}
+	d := &Door{Listener: l, opts: o, stop: make(chan struct{}), roomMade: concurrent.NewSignal()}
+	d.places = fair.NewPool(fair.PoolOptions[*conn]{Capacity: o.Limit, Idle: (*conn).idleTime, LeakedAfter: leakedAfter})
 	d.mu.conns = make(map[*conn]struct{})
 	d.mu.empty = make(chan struct{})
 	return d
@@ -115,60 +123,53 @@ func (d *Door) Accept() (net.Conn, error) {
 	}
 }
 
-// admit registers a connection, or rejects it and returns nil.
+// admit registers a connection. If the reserve is full, it waits for room, and later connections wait in the
+// listen backlog. Refusing them unread would refuse probes too. It returns nil if the Door is shutting down.
 func (d *Door) admit(nc net.Conn) *conn {
 	c := &conn{Conn: nc, door: d, opened: d.opts.Now()}
-	d.mu.Lock()
-	shut := d.mu.closed
-	full := !shut && len(d.mu.conns) >= d.opts.Limit && !d.evictLocked()
-	if !shut && !full {
-		d.mu.conns[c] = struct{}{}
-		c.element = d.mu.anonymous.PushBack(c)
-	}
-	d.mu.Unlock()
-	switch {
-	case shut:
-		_ = nc.Close() // shutting down; nothing was sent
-		return nil
-	case full:
-		d.refuse(c)
-		return nil
+	force := false
+	for !d.register(c) {
+		if d.Draining() {
+			_ = nc.Close() // nothing was sent
+			return nil
+		}
+		wait := d.makeRoom(force)
+		if wait == 0 {
+			continue
+		}
+		timer := time.NewTimer(wait)
+		select {
+		case <-timer.C:
+			force = true // whatever Options.Now says, which may have been set back
+		case <-d.roomMade:
+		case <-d.stop:
+		}
+		timer.Stop()
 	}
 	return c
 }
 
-// refuse answers a connection beyond the limit and closes it.
-func (d *Door) refuse(c *conn) {
-	d.opts.OnRefused()
-	select {
-	case d.refusing <- struct{}{}:
-		d.wg.Go(func() {
-			defer func() { <-d.refusing }()
-			d.writeRefusal(c, true)
-		})
+// register adds a connection, and reports whether there was room.
+func (d *Door) register(c *conn) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.mu.closed {
+		return false
+	}
+	if d.places.Len() >= d.opts.Limit {
+		d.evictAnonymousLocked()
+	}
+	switch {
+	case d.places.Len() < d.opts.Limit:
+		d.places.Add(fair.User{}, c)
+	case len(d.mu.reserve) < MaxRefusing:
+		d.enterReserveLocked(c)
 	default:
-		d.writeRefusal(c, false)
+		return false
 	}
-}
-
-func (d *Door) writeRefusal(c *conn, mayWait bool) {
-	defer c.Close()
-	c.linger.Store(mayWait)
-	if d.opts.TLS != nil {
-		// The response requires a handshake.
-		if !mayWait {
-			return
-		}
-		timeout := time.AfterFunc(refuseTimeout, func() { _ = c.Conn.Close() })
-		defer timeout.Stop()
-		if c.negotiate() != nil {
-			return
-		}
-	}
-	// The response fits in the send buffer of a new connection, so Write does not block.
-	if _, err := c.Write(d.opts.Response(ErrLimit)); err != nil {
-		d.opts.Logger.Debug("refused connection", "err", err)
-	}
+	d.mu.conns[c] = struct{}{}
+	c.element = d.mu.anonymous.PushBack(c)
+	return true
 }
 
 // StartDraining closes the listener and starts draining. Open connections remain usable, but their
@@ -231,16 +232,26 @@ func (d *Door) Abort() {
 // Drained returns a channel that is closed after Shutdown, once no connections remain.
 func (d *Door) Drained() <-chan struct{} { return d.mu.empty }
 
-// Wait waits for the goroutines that reject connections.
-func (d *Door) Wait() { d.wg.Wait() }
-
 func (d *Door) forget(c *conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.forgetLocked(c)
+}
+
+// closeLocked closes a connection to make room for another.
+func (d *Door) closeLocked(c *conn) {
+	d.forgetLocked(c)
+	_ = c.Conn.Close() // its worker gets an I/O error
+}
+
+func (d *Door) forgetLocked(c *conn) {
 	if _, ok := d.mu.conns[c]; !ok {
 		return
 	}
 	delete(d.mu.conns, c)
+	d.places.Remove(c)
+	d.leaveReserveLocked(c)
+	d.roomMade.Notify()
 	d.mu.anonymous.Remove(c.element)
 	if d.mu.closed && len(d.mu.conns) == 0 {
 		close(d.mu.empty)
@@ -270,8 +281,16 @@ type conn struct {
 	authenticated atomic.Bool
 	element       *list.Element // in Door.mu.anonymous
 
-	// active is set while a request is read or answered.
-	active atomic.Bool
+	// user is the user toward which the connection counts. Only the reading goroutine uses it.
+	user fair.User
+	// inReserve is changed, and reservedAt is used, under the door's lock.
+	inReserve  atomic.Bool
+	reservedAt time.Time
+
+	// active is set while a request is read or answered, and serving once that request has been admitted.
+	active, serving atomic.Bool
+	// lastUsedAge is the age of the connection at the end of its last request.
+	lastUsedAge atomic.Int64
 	// linger makes Close discard pending input first.
 	linger  atomic.Bool
 	closed  atomic.Bool
@@ -279,7 +298,7 @@ type conn struct {
 	// ended is set when Read reaches EOF.
 	ended atomic.Bool
 	// used is true once Read has returned a byte.
-	used bool
+	used atomic.Bool
 }
 
 // Close closes the connection once; later calls do nothing.
@@ -305,9 +324,15 @@ func (c *conn) Close() error {
 // SetActive records whether the connection has a request in progress. Shutdown skips active
 // connections.
 func SetActive(nc net.Conn, active bool) {
-	if c, ok := nc.(*conn); ok {
-		c.active.Store(active)
+	c, ok := nc.(*conn)
+	if !ok {
+		return
 	}
+	if !active {
+		c.serving.Store(false)
+		c.lastUsedAge.Store(int64(c.age()))
+	}
+	c.active.Store(active)
 }
 
 // ReachedEOF reports whether a read of the connection has reached EOF.

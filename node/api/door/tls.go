@@ -55,14 +55,25 @@ func (c *conn) handshake(secure *tls.Conn) error {
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
-	n, err := c.read(p)
-	c.used = c.used || n > 0
-	if !c.used && errors.Is(err, os.ErrDeadlineExceeded) {
-		// Close an unused connection like an idle one. A client that keeps it in a pool would take a
-		// 408 for the response to its next request.
-		return 0, io.EOF
+	if c.used.Load() {
+		return c.read(p)
 	}
-	return n, err
+	if c.inReserve.Load() {
+		timeout := time.AfterFunc(refuseTimeout, func() { _ = c.SetReadDeadline(time.Unix(1, 0)) })
+		defer timeout.Stop()
+	}
+	n, err := c.read(p)
+	c.used.Store(n > 0)
+	if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+		return n, err
+	}
+	if c.inReserve.Load() {
+		c.door.opts.OnRefused()
+		_, _ = c.Write(c.door.opts.Response(ErrLimit)) // the connection is closed either way
+	}
+	// Close an unused connection like an idle one. A client that keeps it in a pool would take a
+	// 408 for the response to its next request.
+	return 0, io.EOF
 }
 
 func (c *conn) read(p []byte) (int, error) {

@@ -92,10 +92,11 @@ func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedK
 	audience := uint64(allSubscribers)
 	if only != nil {
 		audience = only.id
-		if err := only.acquireRead(ctx); err != nil {
+		slot, err := only.acquireRead(ctx)
+		if err != nil {
 			return nil, err
 		}
-		defer h.feed.catchUpReads.release()
+		defer slot.Release()
 	}
 	recipients, sequence, err := h.beginRead(ctx, c, only)
 	if recipients == nil {

@@ -18,10 +18,12 @@ package feed
 import (
 	"context"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"dynamo/internal/fair"
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
@@ -73,7 +75,7 @@ type Feed struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	catchUpReads, listings semaphore
+	catchUpReads, listings *fair.Limiter
 	// queuedBytes is the size of all queued events. A shared event counts once.
 	queuedBytes atomic.Int64
 	sources     sourceCache
@@ -85,7 +87,7 @@ type Feed struct {
 
 // New returns a Feed. The caller must close it.
 func New(o Options) *Feed {
-	f := &Feed{opts: o, catchUpReads: make(semaphore, maxCatchUpReads), listings: make(semaphore, maxListings)}
+	f := &Feed{opts: o, catchUpReads: newSlots(maxCatchUpReads, o.Now), listings: newSlots(maxListings, o.Now)}
 	f.ctx, f.stop = context.WithCancel(context.Background())
 	f.mu.hubs = make(map[keyspaceConfig]*hub)
 	return f
@@ -176,18 +178,19 @@ func (f *Feed) retireHub(h *hub) bool {
 	return true
 }
 
-type semaphore chan struct{}
-
-func (s semaphore) acquire(ctx context.Context) error {
-	select {
-	case s <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+// newSlots returns a limit that the watchers share. max_watchers already bounds its waiters.
+func newSlots(capacity int64, now func() time.Time) *fair.Limiter {
+	return fair.NewLimiter(fair.Options{Capacity: capacity, MaxWaiting: math.MaxInt, Now: now})
 }
 
-func (s semaphore) release() { <-s }
+// acquireSlot waits for one of slots. It fails only if ctx ends.
+func acquireSlot(ctx context.Context, slots *fair.Limiter, keyspace string) (fair.Lease, error) {
+	slot, err := slots.Acquire(ctx, fair.UserOf(ctx, keyspace), 1)
+	if err != nil {
+		return slot, ctx.Err()
+	}
+	return slot, nil
+}
 
 func wait(ctx context.Context, c <-chan struct{}) error {
 	select {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/internal/fair"
 	"dynamo/internal/logrepeat"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/jobs"
@@ -50,7 +51,7 @@ type hub struct {
 type member struct {
 	id           string
 	hash         memberHash
-	catchUpPolls semaphore
+	catchUpPolls *fair.Limiter
 	// ctx ends when the member is removed or the hub stops.
 	ctx  context.Context
 	stop context.CancelFunc
@@ -97,7 +98,7 @@ func (h *hub) updateMembers(initial bool) {
 	})
 	for _, added := range v.Members {
 		if !followed[added.ID] {
-			m := &member{id: added.ID, hash: hashMember(added.ID), catchUpPolls: make(semaphore, maxCatchUpPolls), reconnected: make(chan struct{})}
+			m := &member{id: added.ID, hash: hashMember(added.ID), catchUpPolls: newSlots(maxCatchUpPolls, h.feed.opts.Now), reconnected: make(chan struct{})}
 			m.ctx, m.stop = context.WithCancel(h.ctx)
 			h.mu.members = append(h.mu.members, m)
 			h.feed.wg.Go(func() { h.follow(m, initial) })

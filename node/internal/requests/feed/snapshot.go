@@ -56,10 +56,11 @@ func (s *snapshot) readPage(ctx context.Context) error {
 }
 
 func (s *snapshot) tryPage(ctx context.Context) error {
-	if err := s.feed.listings.acquire(ctx); err != nil {
+	slot, err := acquireSlot(ctx, s.feed.listings, s.next.Keyspace)
+	if err != nil {
 		return err
 	}
-	defer s.feed.listings.release()
+	defer slot.Release()
 	ctx, cancel := context.WithTimeout(ctx, 2*s.feed.opts.Limits.RequestTimeout)
 	defer cancel()
 	if len(s.keys) > 0 {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/internal/fair"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/internal/requests/memory"
 	"dynamo/node/jobs"
@@ -113,7 +114,11 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 	var target wire.Position
 	for !own.caughtUp {
 		fetched, err := h.awaitMember(ctx, m)
-		if err != nil || m.catchUpPolls.acquire(ctx) != nil {
+		if err != nil {
+			return
+		}
+		slot, err := acquireSlot(ctx, m.catchUpPolls, h.config.name)
+		if err != nil {
 			return
 		}
 		if !reached(fetched, target) {
@@ -121,7 +126,7 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 		}
 		skipping := p.request.HeadOnly
 		reply, err := p.fetch(ctx)
-		m.catchUpPolls.release()
+		slot.Release()
 		if err != nil {
 			jobs.Pause(ctx, retryInterval)
 			continue
@@ -140,10 +145,11 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 }
 
 // acquireRead waits until the queue has room, and then takes a slot of Feed.catchUpReads.
-func (s *subscriber) acquireRead(ctx context.Context) error {
+func (s *subscriber) acquireRead(ctx context.Context) (fair.Lease, error) {
 	for {
-		if err := s.hub.feed.catchUpReads.acquire(ctx); err != nil {
-			return err
+		slot, err := acquireSlot(ctx, s.hub.feed.catchUpReads, s.hub.config.name)
+		if err != nil {
+			return fair.Lease{}, err
 		}
 		s.hub.mu.Lock()
 		if s.queueBytes >= batchBytes && s.drained == nil {
@@ -152,11 +158,11 @@ func (s *subscriber) acquireRead(ctx context.Context) error {
 		drained := s.drained
 		s.hub.mu.Unlock()
 		if drained == nil {
-			return nil
+			return slot, nil
 		}
-		s.hub.feed.catchUpReads.release()
+		slot.Release()
 		if err := wait(ctx, drained); err != nil {
-			return err
+			return fair.Lease{}, err
 		}
 	}
 }

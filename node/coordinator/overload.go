@@ -1,0 +1,70 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"dynamo/internal/fair"
+	"dynamo/node/problem"
+)
+
+// QueueAdmitter may be implemented by the context that is passed to Write. It lets the caller limit the writes
+// that wait for a busy key separately from its other requests.
+type QueueAdmitter interface {
+	// AdmitToQueue is called on the goroutine of Write before the write enters its key's queue, on this node or
+	// another one. It may block, and may be called again. If it reports false, Write fails with
+	// problem.Overloaded.
+	AdmitToQueue() bool
+}
+
+// errNotAdmitted is the cause of the error for a write that its QueueAdmitter has refused. No other node is
+// tried, because the write would wait there instead.
+var errNotAdmitted = errors.New("coordinator: not admitted to the key's queue")
+
+// admitToQueue asks the write's QueueAdmitter, if it has one.
+func (w *write) admitToQueue() error {
+	admitter, ok := w.ctx.(QueueAdmitter)
+	if !ok || admitter.AdmitToQueue() {
+		return nil
+	}
+	const detail = "too many writes are waiting for busy keys (max_inflight_requests); retry later"
+	return &problem.Error{Code: problem.Overloaded, Detail: detail, Retryable: true, Err: errNotAdmitted}
+}
+
+// withUser returns a context whose merges count toward the entry's user. That is the keyspace if another node
+// has sent the entry.
+func (e *queueEntry) withUser(ctx context.Context) context.Context {
+	return &fair.Context{Context: ctx, User: fair.UserOf(e.ctx, e.p.keyspace.Name)}
+}
+
+// lateAt returns when half of the time until the deadline of ctx will have passed, or else the zero time.
+func lateAt(ctx context.Context) time.Time {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return time.Time{}
+	}
+	now := timerNow()
+	return now.Add(deadline.Sub(now) / 2)
+}
+
+// lateWritesLast reorders the entries of a long queue in place, and fails the writes whose clients have left.
+//
+// If writes keep arriving faster than they are stored, the oldest one is always about to time out. In order of
+// arrival, the queue would then store nothing but writes whose clients get an error.
+func lateWritesLast(entries []*queueEntry) []*queueEntry {
+	now := timerNow()
+	inTime := entries[:0]
+	var late []*queueEntry
+	for _, e := range entries {
+		switch {
+		case e.task != taskWrite || e.lateAt.IsZero() || now.Before(e.lateAt):
+			inTime = append(inTime, e)
+		case e.ctx.Err() != nil:
+			e.finish(outcome{}, e.ctx.Err())
+		default:
+			late = append(late, e)
+		}
+	}
+	return append(inTime, late...)
+}
