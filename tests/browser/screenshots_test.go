@@ -39,14 +39,14 @@ func TestScreenshots(t *testing.T) {
 	if *screenshotsFlag != "" {
 		overview.waitForFullCharts()
 	}
-	overview.screenshot("overview", wholePage, 24)
+	overview.screenshot("overview", clusterState, 24)
 
 	s.Nodes[3].Kill()
 	overview.refreshUntil("n4 is unreachable", "Reads and writes continue", "hold")
 	if *screenshotsFlag != "" {
 		overview.waitForNoText("a few seconds", "under a second")
 	}
-	overview.screenshot("incident", wholePage, 24)
+	overview.screenshot("incident", clusterState, 24)
 	overview.setColourScheme("dark")
 	overview.setViewport(390, 1400, 2)
 	overview.screenshot("phone", ".top, .verdict, .rates", 14)
@@ -66,6 +66,9 @@ func (p *tab) waitForFullCharts() {
 
 // wholePage selects the page content, without the empty space below it.
 const wholePage = ".top, main > * > *"
+
+// clusterState selects the overview without the table of keyspaces at its end.
+const clusterState = ".top, .page.overview > div"
 
 // startTraffic reads and writes values at a steady rate until the test ends.
 func (s *suite) startTraffic(t *testing.T, keyspace string) {

@@ -99,6 +99,30 @@ declare namespace Api {
     merges?: { calls: number; failures: number; trials: number };
     clock_seconds?: number;
   }
+  interface NodeUsage {
+    id: string;
+    error?: string;
+    keyspaces: KeyspaceUsage[];
+  }
+  interface KeyspaceUsage {
+    name: string;
+    generation: number;
+    reads: number;
+    writes: number;
+    batches: number;
+    batch_lines: number;
+    overloaded: number;
+    over_quota: number;
+    other_errors: number;
+    request_seconds: number;
+    received_bytes: number;
+    sent_bytes: number;
+    merge_seconds: number;
+    stored_bytes: number;
+    estimated?: boolean;
+    max_bytes?: number;
+    history_bytes: number;
+  }
   interface Trash {
     keyspaces: TrashedKeyspace[];
     retention_seconds: number;

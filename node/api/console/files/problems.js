@@ -167,7 +167,7 @@ function onNode(id, { report, samples }) {
     add(
       'warn',
       `${id} returns server errors`,
-      `${count(lately('errors'))} responses in the last 30 s were 5xx: quorum not met, overload, or disk full. Search the log of ${id} for the request ID.`,
+      `${count(lately('errors'))} responses in the last 30 s were 5xx: quorum not met, overload, a quota or a full disk. The log of ${id} has the causes, and the overview shows the errors of each keyspace.`,
     );
   if (lately('failures'))
     add('warn', `Merges fail on ${id}`, 'A resolver rejects live values or crashes. Clients get the siblings.', [
