@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/textproto"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -23,6 +24,8 @@ const (
 	maxResponseHeaderBytes = 10 << 20
 	// readBufferBytes is the size of a connection's read buffer, which is also that of net/http.
 	readBufferBytes = 4 << 10
+	// smallMapEntries is the size up to which a map needs no table, and so is much cheaper to make.
+	smallMapEntries = 8
 )
 
 var errHeaderTooLarge = errors.New("the response headers are too large")
@@ -90,8 +93,11 @@ func (c *conn) prepare(deadline time.Time) bool {
 
 // roundTrip sends a request and reads the headers of the response. After an error, the connection is
 // closed. Otherwise it belongs to the body of the response.
-func (c *conn) roundTrip(ctx context.Context, r Request, token string) (*http.Response, error) {
-	body := &responseBody{conn: c, ctx: ctx}
+func (c *conn) roundTrip(ctx context.Context, limit *attemptLimit, r Request, token string) (*http.Response, error) {
+	body := &responseBody{conn: c, ctx: ctx, limit: limit}
+	if !limit.setConn(c) {
+		c.close() // the write fails
+	}
 	if ctx.Done() != nil {
 		body.stopWatching = context.AfterFunc(ctx, c.closeFunc)
 	}
@@ -103,7 +109,7 @@ func (c *conn) roundTrip(ctx context.Context, r Request, token string) (*http.Re
 	}
 	// A write can fail because the server has refused the request and closed the connection. Its response
 	// then says more than the error.
-	resp, err := c.readHeaders()
+	resp, err := c.readHeaders(r.isTyped)
 	if err != nil {
 		return nil, body.fail(cmp.Or(writeErr, err))
 	}
@@ -149,14 +155,14 @@ func appendStrings(b []byte, texts ...string) []byte {
 
 // readHeaders reads up to the body of the final response. If Body is nil, the body is the next ContentLength
 // bytes of c.reader.
-func (c *conn) readHeaders() (*http.Response, error) {
+func (c *conn) readHeaders(isTyped bool) (*http.Response, error) {
 	c.readLimit = maxResponseHeaderBytes
 	defer func() { c.readLimit = math.MaxInt64 }() // the reader of the body has its own limit
 	if _, err := c.reader.Peek(1); err != nil {
 		return nil, err
 	}
 	buffered, _ := c.reader.Peek(c.reader.Buffered()) // these bytes need no read
-	if resp, n := parsePlainResponse(buffered); resp != nil {
+	if resp, n := parsePlainResponse(buffered, isTyped); resp != nil {
 		_, err := c.reader.Discard(n)
 		return resp, err
 	}
@@ -174,8 +180,8 @@ func (c *conn) readHeaders() (*http.Response, error) {
 
 // parsePlainResponse is a fast path for the headers that nodes send. It returns the response without a Body,
 // and the length of its headers. It returns nil unless b has all headers, each name once, and the length of
-// the body is plain. Such a response is left to net/http.
-func parsePlainResponse(b []byte) (*http.Response, int) {
+// the body is plain. Such a response is left to net/http. For isTyped, see Request.
+func parsePlainResponse(b []byte, isTyped bool) (*http.Response, int) {
 	const prefix, statusEnd = "HTTP/1.1 ", len("HTTP/1.1 200")
 	end := bytes.Index(b, []byte("\r\n\r\n"))
 	if end <= statusEnd || string(b[:len(prefix)]) != prefix || b[statusEnd] != ' ' {
@@ -189,29 +195,33 @@ func parsePlainResponse(b []byte) (*http.Response, int) {
 		return nil, 0
 	}
 
-	values := make([]string, strings.Count(text, "\n"))
-	header := make(http.Header, len(values))
+	fields := strings.Count(text, "\n")
+	if isTyped {
+		fields = min(fields, smallMapEntries)
+	}
+	header, values := make(http.Header, fields), make([]string, 0, fields)
 	length := int64(-1)
-	for i := range values {
-		var line string
-		line, text, _ = strings.Cut(text, "\n")
-		line, endsWithCR := strings.CutSuffix(line, "\r")
+	for line := range strings.Lines(text) {
+		line, endsWithCR := strings.CutSuffix(line, "\r\n")
 		name, value, hasColon := strings.Cut(line, ":")
 		name = canonicalName(name)
 		if !endsWithCR || !hasColon || name == "" || hasControlCharacter(value) {
 			return nil, 0
 		}
-		values[i] = textproto.TrimString(value)
-		header[name] = values[i : i+1 : i+1]
+		value = textproto.TrimString(value)
 		switch name {
 		case "Connection", "Transfer-Encoding", "Pragma": // net/http interprets these
 			return nil, 0
 		case "Content-Length":
-			n, err := strconv.ParseUint(values[i], 10, 63)
-			if err != nil {
+			n, err := strconv.ParseUint(value, 10, 63)
+			if err != nil || length >= 0 {
 				return nil, 0
 			}
 			length = int64(n)
+		}
+		if !isTyped || isReadByClient(name) {
+			values = append(values, value)
+			header[name] = slices.Clip(values[len(values)-1:])
 		}
 	}
 	if status == http.StatusNoContent || status == http.StatusNotModified {
@@ -221,6 +231,15 @@ func parsePlainResponse(b []byte) (*http.Response, int) {
 		return nil, 0
 	}
 	return &http.Response{StatusCode: status, Header: header, ContentLength: length}, end + len("\r\n\r\n")
+}
+
+// isReadByClient reports whether this package uses the response header with the given canonical name.
+func isReadByClient(name string) bool {
+	switch name {
+	case "Content-Type", "Content-Encoding", "Location", headerETag, HeaderReplayed:
+		return true
+	}
+	return strings.HasPrefix(name, "X-Dynamo-")
 }
 
 // canonicalName is like http.CanonicalHeaderKey, but returns "" unless name has only letters, digits and hyphens.
@@ -249,9 +268,10 @@ func canonicalName(name string) string {
 // responseBody reads the body of a response. At its end, the connection goes back to the pool.
 type responseBody struct {
 	// conn is nil after the end of the body, which err describes.
-	conn *conn
-	err  error
-	ctx  context.Context
+	conn  *conn
+	err   error
+	ctx   context.Context
+	limit *attemptLimit
 	// stopWatching keeps ctx from closing the connection. It is nil if ctx cannot end.
 	stopWatching func() bool
 	// decoder is the body from net/http. If it is nil, the body is the next remaining bytes of the connection.
@@ -299,8 +319,8 @@ func (b *responseBody) Close() error {
 
 // fail closes the connection after an I/O error, and returns the cause as net/http reports it.
 func (b *responseBody) fail(err error) error {
-	if b.ctx.Err() != nil {
-		err = context.Cause(b.ctx)
+	if cause := b.limit.err(b.ctx); cause != nil {
+		err = cause
 	} else if errors.Is(err, os.ErrDeadlineExceeded) {
 		err = context.DeadlineExceeded
 	}
@@ -310,7 +330,8 @@ func (b *responseBody) fail(err error) error {
 
 func (b *responseBody) end(err error, reuse bool) {
 	wasCanceled := b.stopWatching != nil && !b.stopWatching()
-	if reuse && !wasCanceled {
+	wasAborted := !b.limit.setConn(nil)
+	if reuse && !wasCanceled && !wasAborted {
 		b.conn.pool.put(b.conn)
 	} else {
 		b.conn.close()

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 	"sync/atomic"
-	"time"
 )
 
 // ErrTokenUnavailable reports that Options.TokenFunc has failed. errors.Is also matches its error.
@@ -37,11 +36,11 @@ func newTokenSource(fetch func(context.Context) (string, error)) *tokenSource {
 
 // get returns the current token. It fetches one if there is none, or if the current one is refused, the
 // result of an earlier call. Concurrent requests with the same refused token cause one fetch.
-func (s *tokenSource) get(ctx context.Context, deadline time.Time, refused *string) (*string, error) {
+func (s *tokenSource) get(ctx context.Context, limit *attemptLimit, refused *string) (*string, error) {
 	if token := s.current.Load(); token != refused {
 		return token, nil
 	}
-	ctx, cancel := withDeadline(ctx, deadline)
+	ctx, cancel := limit.newContext(ctx)
 	defer cancel()
 	select {
 	case s.fetching <- struct{}{}:
@@ -69,23 +68,23 @@ func (s *tokenSource) get(ctx context.Context, deadline time.Time, refused *stri
 
 // open sends a request and returns the response with its body unread. If the token comes from
 // Options.TokenFunc and gets a 401, it sends the request once more with a new one. That is safe for any
-// request, because a node checks the token first. The deadline also applies to the body, and may be zero.
-func (c *Client) open(ctx context.Context, deadline time.Time, endpoint string, r Request) (*http.Response, error) {
+// request, because a node checks the token first. The limit also applies to the body.
+func (c *Client) open(ctx context.Context, limit *attemptLimit, endpoint string, r Request) (*http.Response, error) {
 	if c.tokens == nil {
-		return c.openWithToken(ctx, deadline, endpoint, r, c.opts.Token)
+		return c.openWithToken(ctx, limit, endpoint, r, c.opts.Token)
 	}
-	token, err := c.tokens.get(ctx, deadline, nil)
+	token, err := c.tokens.get(ctx, limit, nil)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := c.openWithToken(ctx, deadline, endpoint, r, *token)
+	resp, err := c.openWithToken(ctx, limit, endpoint, r, *token)
 	if err != nil || resp.StatusCode != http.StatusUnauthorized {
 		return resp, err
 	}
 	_ = resp.Body.Close() // the status is all that matters
-	token, err = c.tokens.get(ctx, deadline, token)
+	token, err = c.tokens.get(ctx, limit, token)
 	if err != nil {
 		return nil, err
 	}
-	return c.openWithToken(ctx, deadline, endpoint, r, *token)
+	return c.openWithToken(ctx, limit, endpoint, r, *token)
 }

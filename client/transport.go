@@ -152,31 +152,31 @@ type pool struct {
 	}
 }
 
-// roundTrip sends a request, and returns the response with its body unread. The deadline may be zero.
+// roundTrip sends a request, and returns the response with its body unread.
 //
 // A server may close an idle connection at any time. take skips the connections that are known to be
 // closed. If one closes after that check, a read is sent again. A write is sent again only if none of its
 // bytes were written, because the server may have stored it.
-func (p *pool) roundTrip(ctx context.Context, deadline time.Time, r Request, token string) (*http.Response, error) {
+func (p *pool) roundTrip(ctx context.Context, limit *attemptLimit, r Request, token string) (*http.Response, error) {
 	for {
-		if ctx.Err() != nil {
-			return nil, p.requestError(r, fmt.Errorf("%w: %w", errNotSent, context.Cause(ctx)))
+		if err := limit.err(ctx); err != nil {
+			return nil, p.requestError(r, fmt.Errorf("%w: %w", errNotSent, err))
 		}
-		c := p.take(deadline)
+		c := p.take(limit.deadline)
 		reused := c != nil
 		if !reused {
 			var err error
-			c, err = p.connect(ctx, deadline)
+			c, err = p.connect(ctx, limit)
 			if err != nil {
 				return nil, p.requestError(r, err)
 			}
 		}
-		resp, err := c.roundTrip(ctx, r, token)
+		resp, err := c.roundTrip(ctx, limit, r, token)
 		if err == nil {
 			return resp, nil
 		}
 		isSafeToResend := !c.wroteBytes || (isRead(r.Method) && !c.readBytes)
-		if !reused || !isSafeToResend || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
+		if !reused || !isSafeToResend || errors.Is(err, context.DeadlineExceeded) {
 			return nil, p.requestError(r, err)
 		}
 	}
@@ -193,8 +193,8 @@ func (p *pool) requestError(r Request, err error) error {
 
 // connect returns a new connection. If the caller stops waiting, the connection goes to the pool. Otherwise
 // calls whose deadline is too short for a handshake and a request would never get one.
-func (p *pool) connect(ctx context.Context, deadline time.Time) (*conn, error) {
-	ctx, cancel := withDeadline(ctx, deadline)
+func (p *pool) connect(ctx context.Context, limit *attemptLimit) (*conn, error) {
+	ctx, cancel := limit.newContext(ctx)
 	defer cancel()
 	type result struct {
 		conn *conn
@@ -216,7 +216,7 @@ func (p *pool) connect(ctx context.Context, deadline time.Time) (*conn, error) {
 		if r.err != nil {
 			return nil, r.err
 		}
-		_ = r.conn.SetDeadline(deadline) // it fails only if the connection is closed, and then so does the write
+		_ = r.conn.SetDeadline(limit.deadline) // it fails only if the connection is closed, and then so does the write
 		return r.conn, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: %w", errNotSent, context.Cause(ctx))

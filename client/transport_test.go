@@ -8,11 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"reflect"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -261,6 +263,30 @@ func TestCancellationAndAttemptTimeout(t *testing.T) {
 	}
 }
 
+func TestHedgedReadEndsTheFirstAttempt(t *testing.T) {
+	// The first endpoint stalls before or within its response. The timeout shortens the hedge delay.
+	for _, start := range []string{"", strings.TrimSuffix(okResponse, "k")} {
+		t.Run(strconv.Itoa(len(start)), func(t *testing.T) {
+			t.Parallel()
+			stalling, _, _ := rawServer(t, func(_ int32, conn net.Conn) bool {
+				fmt.Fprint(conn, start)
+				return true
+			})
+			healthy, _, _ := rawServer(t, func(_ int32, conn net.Conn) bool {
+				fmt.Fprint(conn, okResponse)
+				return true
+			})
+			c, err := New(Options{Endpoints: []string{healthy.Endpoints[0], stalling.Endpoints[0]}, AttemptTimeout: -1})
+			assert.OK(t, err)
+			resp, err := c.Do(t.Context(), Request{Path: "/v1/x", Query: url.Values{"timeout": {"1ms"}}})
+			assert.OK(t, err)
+			if string(resp.Body) != "ok" || c.endpoints.all[1].avoided.Load() == 0 {
+				t.Errorf("got %q, or the first endpoint is not avoided", resp.Body)
+			}
+		})
+	}
+}
+
 func TestBothTransportsSendTheSameRequests(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -361,7 +387,7 @@ func FuzzParsePlainResponse(f *testing.F) {
 	f.Add("HTTP/1.1 204 No Content\r\nETag: \"e\"\r\nx-dynamo-meta-a: \t b \r\nContent-Length: 7\r\n\r\n")
 	f.Add("HTTP/1.1 304 \r\nA:\r\n folded\r\n\r\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		got, n := parsePlainResponse([]byte(text))
+		got, n := parsePlainResponse([]byte(text), false)
 		if got == nil {
 			return
 		}
@@ -373,6 +399,10 @@ func FuzzParsePlainResponse(f *testing.F) {
 		sameFraming := got.ContentLength == want.ContentLength && string(rest) == text[n:] && !want.Close
 		if !sameFraming || got.StatusCode != want.StatusCode || !reflect.DeepEqual(got.Header, want.Header) {
 			t.Errorf("got %+v, want %+v", got, want)
+		}
+		maps.DeleteFunc(want.Header, func(name string, _ []string) bool { return !isReadByClient(name) })
+		if typed, _ := parsePlainResponse([]byte(text), true); typed == nil || !reflect.DeepEqual(typed.Header, want.Header) {
+			t.Errorf("for a typed call: got %+v, want %+v", typed, want)
 		}
 	})
 }

@@ -230,7 +230,7 @@ func (w *watch) follow(ctx context.Context, endpoint string, r Request) error {
 	httpClient.Timeout = 0 // it would limit the duration of the stream
 	streaming := *w.client
 	streaming.opts.HTTP = &httpClient
-	resp, err := streaming.open(ctx, time.Time{}, endpoint, r)
+	resp, err := streaming.open(ctx, &attemptLimit{}, endpoint, r)
 	if err != nil {
 		return err
 	}

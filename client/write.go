@@ -135,7 +135,7 @@ func (c *Client) operate(ctx context.Context, method, path string, body []byte, 
 func (c *Client) write(ctx context.Context, method, path string, body []byte, o CallOptions) (Result, error) {
 	ctx, cancel := withCallTimeout(ctx, o.Timeout)
 	defer cancel()
-	r := Request{Method: method, Path: path, Query: o.query(), Header: o.header(), Body: body}
+	r := Request{Method: method, Path: path, Query: o.query(), Header: o.header(), Body: body, isTyped: true}
 	o.setAttributes(r.Header)
 	if o.ReturnValue {
 		r.Query.Set("return", "value")

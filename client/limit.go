@@ -1,0 +1,72 @@
+package client
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// attemptLimit ends an attempt at a deadline, or when another endpoint has responded first. Contexts could
+// do both, but would be a large part of the cost of a request. So they are made only for the slow steps.
+type attemptLimit struct {
+	// deadline is zero if there is none.
+	deadline time.Time
+
+	mu struct {
+		sync.Mutex
+		aborted bool
+		// conn and cancel interrupt the current step of the attempt. Both may be nil.
+		conn   *conn
+		cancel context.CancelFunc
+	}
+}
+
+// abort interrupts the attempt, now or at its next step.
+func (l *attemptLimit) abort() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.aborted = true
+	if l.mu.conn != nil {
+		l.mu.conn.close()
+	}
+	if l.mu.cancel != nil {
+		l.mu.cancel()
+	}
+}
+
+// err returns the reason why ctx or abort has ended the attempt, or nil.
+func (l *attemptLimit) err(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.aborted {
+		return context.Canceled
+	}
+	return nil
+}
+
+// setConn sets the connection that abort closes, which may be nil. It reports false if abort has been called.
+func (l *attemptLimit) setConn(c *conn) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.conn = c
+	return !l.mu.aborted
+}
+
+// newContext returns a context for one step of the attempt. It ends at the deadline, and with abort.
+func (l *attemptLimit) newContext(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
+	if l.deadline.IsZero() {
+		ctx, cancel = context.WithCancel(parent)
+	} else {
+		ctx, cancel = context.WithDeadline(parent, l.deadline)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.cancel = cancel
+	if l.mu.aborted {
+		cancel()
+	}
+	return ctx, cancel
+}
