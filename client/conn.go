@@ -182,16 +182,17 @@ func (c *conn) readHeaders(isTyped bool) (*http.Response, error) {
 // and the length of its headers. It returns nil unless b has all headers, each name once, and the length of
 // the body is plain. Such a response is left to net/http. For isTyped, see Request.
 func parsePlainResponse(b []byte, isTyped bool) (*http.Response, int) {
-	const prefix, statusEnd = "HTTP/1.1 ", len("HTTP/1.1 200")
 	end := bytes.Index(b, []byte("\r\n\r\n"))
-	if end <= statusEnd || string(b[:len(prefix)]) != prefix || b[statusEnd] != ' ' {
+	if end < 0 {
 		return nil, 0
 	}
 	// All names and values are parts of this one string.
 	text := string(b[:end+len("\r\n")])
 	statusLine, text, _ := strings.Cut(text, "\r\n")
-	status, err := strconv.Atoi(statusLine[len(prefix):statusEnd])
-	if err != nil || status < http.StatusOK || hasControlCharacter(statusLine) {
+	statusText, isHTTP11 := strings.CutPrefix(statusLine, "HTTP/1.1 ")
+	code, _, _ := strings.Cut(statusText, " ")
+	status, err := strconv.Atoi(code)
+	if !isHTTP11 || err != nil || len(code) != 3 || status < http.StatusOK || hasControlCharacter(statusLine) {
 		return nil, 0
 	}
 

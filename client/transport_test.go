@@ -384,6 +384,7 @@ func TestIdleConnectionsAreLimitedAndExpire(t *testing.T) {
 // FuzzParsePlainResponse checks that net/http agrees with each result of the fast path.
 func FuzzParsePlainResponse(f *testing.F) {
 	f.Add(okResponse)
+	f.Add("HTTP/1.1 0\r\n \r\n\r\n")
 	f.Add("HTTP/1.1 204 No Content\r\nETag: \"e\"\r\nx-dynamo-meta-a: \t b \r\nContent-Length: 7\r\n\r\n")
 	f.Add("HTTP/1.1 304 \r\nA:\r\n folded\r\n\r\n")
 	f.Fuzz(func(t *testing.T, text string) {
