@@ -92,6 +92,9 @@ func (c *request) parseListRequest() (coordinator.ListRequest, error) {
 	if r.Meta && r.Values {
 		return r, badRequest("values=true and meta=true cannot be combined")
 	}
+	if r.Values {
+		r.MaxBytes = maxPageBytes
+	}
 	prefix, _ := c.query.get("prefix")
 	after, _ := c.query.get("after")
 	r.Prefix, r.After = []byte(prefix), httptext.DecodeCursor(after)

@@ -39,6 +39,12 @@ func (c *request) openAccount() {
 	m.account.Attach(&m.response)
 }
 
+// reserveBody adds to the memory of the body. It waits as long as a request waits for a slot, so that reads, which
+// queue for memory, cannot keep it from writes.
+func (c *request) reserveBody(size int) error {
+	return c.memory.body.Await(c.server.base, queueTimeout, size)
+}
+
 // handleWithinBudget calls the endpoint's handler, and reserves the memory of its response. A GET that does not
 // fit waits for memory, and is handled again.
 func (c *request) handleWithinBudget() error {

@@ -125,7 +125,7 @@ func TestResponsesHoldMemoryUntilSent(t *testing.T) {
 	}
 }
 
-func TestReadsWaitForMemory(t *testing.T) {
+func TestRequestsWaitForMemory(t *testing.T) {
 	withSmallBudget(t, func(m memoryTest) {
 		stalled := m.fillBudget()
 		refused := m.request("GET /v1/kv/ks/large", "").read("GET")
@@ -137,6 +137,18 @@ func TestReadsWaitForMemory(t *testing.T) {
 		m.request("PUT /v1/kv/ks/new", "x").read("PUT").want(m.t, 204)
 		m.request("GET /v1/kv/other/large", "").read("GET").want(m.t, 200)
 		m.request("GET /metrics", "").read("GET").want(m.t, 200)
+
+		const bodyBytes = 19_000
+		for range 2 { // take what the reads have left
+			m.connect().send("PUT /v1/kv/ks/slow HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", bodyBytes, strings.Repeat("x", bodyBytes-1))
+		}
+		write := m.connect()
+		m.wg.Go(func() {
+			write.send("PUT /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", bodyBytes, strings.Repeat("x", bodyBytes))
+		})
+		synctest.Wait()
+		stalled[1].read("GET")
+		write.read("PUT").want(m.t, 204)
 
 		waiting := m.request("GET /v1/kv/ks/large", "")
 		stalled[0].read("GET")

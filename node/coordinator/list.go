@@ -4,6 +4,7 @@ package coordinator
 // a value. The listing reads a key only if its replicas differ, or if the client wants the values.
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -78,6 +79,8 @@ type listing struct {
 	bytes   int
 }
 
+func (l *listing) maxBytes() int { return min(cmp.Or(l.req.MaxBytes, maxListBytes), maxListBytes) }
+
 // add appends the keys of one scan until the page is full.
 func (l *listing) add(ctx context.Context, s scanResult) error {
 	needsObjects := l.req.Values || l.req.Meta
@@ -114,7 +117,7 @@ func (l *listing) add(ctx context.Context, s scanResult) error {
 		}
 		keys = keys[n:]
 		l.bytes += size
-		if len(l.page.Entries) == l.req.Limit || l.bytes > maxListBytes {
+		if len(l.page.Entries) == l.req.Limit || l.bytes > l.maxBytes() {
 			l.full = true
 			if len(keys) > 0 || s.end != nil {
 				l.page.Next = l.lastKey

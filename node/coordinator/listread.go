@@ -15,7 +15,7 @@ import (
 )
 
 // listRead reads the objects of consecutive keys of a listing. Their sizes are not known beforehand, and large
-// values may follow a thousand small ones, so it stops once it has maxListBytes.
+// values may follow a thousand small ones, so it stops once it has the bytes of a whole page.
 type listRead struct {
 	l    *listing
 	keys []scannedKey
@@ -77,7 +77,7 @@ func (r *listRead) run(ctx context.Context, all bool) ([]causal.Object, error) {
 // skip marks the key with index i as skipped if the size limit is reached, and reports whether it is. The
 // first key is always read, so that the listing makes progress.
 func (r *listRead) skip(i int) bool {
-	r.skipped[i] = i > 0 && r.reservedBytes.Load() > maxListBytes
+	r.skipped[i] = i > 0 && r.reservedBytes.Load() > int64(r.l.maxBytes())
 	return r.skipped[i]
 }
 

@@ -19,6 +19,7 @@ const testValueBytes = 100_000
 // budget has room for one such event, and another request has its overdraft.
 func newMemoryTest(t *testing.T) (s *sourcesTest, account func() *memory.Account) {
 	s = newSourcesTest()
+	s.hub.feed.opts.Limits.MaxInflightBytes = freeQueueDivisor * 3 * testValueBytes / 2
 	s.setVersion(1)
 	s.reader.state.Value = &causal.Value{Bytes: make([]byte, testValueBytes)}
 	s.reader.state.Bytes = testValueBytes
@@ -47,6 +48,22 @@ func TestCatchingUpReservesMemory(t *testing.T) {
 	s.report("c", first)
 	if !errors.Is(aborted, memory.ErrExhausted) || !first.closed || second.closed {
 		t.Errorf("got %v, want only the subscriber without memory to end", aborted)
+	}
+}
+
+func TestLiveEventsAreChargedBeyondTheFreeAmount(t *testing.T) {
+	s, account := newMemoryTest(t)
+	var subscribers []*subscriber
+	for _, key := range []string{"a", "b", "c", "d"} {
+		r := Request{Prefix: []byte(key), Values: true, Memory: account()}
+		subscribers = append(subscribers, s.hub.subscribe(r, cursor{}, func(error) {}))
+		s.report(key, nil)
+	}
+	// Two events are free, and the budget has room for the third.
+	for i, sub := range subscribers {
+		if want := i == 3; sub.closed != want {
+			t.Errorf("subscriber %d: closed is %v, want %v", i, sub.closed, want)
+		}
 	}
 }
 

@@ -40,10 +40,14 @@ type snapshot struct {
 
 func newSnapshot(f *Feed, r Request, watched selection) *snapshot {
 	mem := r.Memory.NewReservation()
-	return &snapshot{feed: f, keys: watched.keys, memory: mem, next: coordinator.ListRequest{
+	s := &snapshot{feed: f, keys: watched.keys, memory: mem, next: coordinator.ListRequest{
 		Keyspace: r.Keyspace, Prefix: r.Prefix, Limit: firstPageKeys, Values: r.Values, Meta: !r.Values,
 		Options: coordinator.Options{PrimariesOnly: true}, Memory: mem,
 	}}
+	if r.Values {
+		s.next.MaxBytes = pageBytes
+	}
+	return s
 }
 
 // readPage fills events with the next page.

@@ -42,8 +42,8 @@ type Request struct {
 	Snapshot, Values bool
 	// Deltas allows events with a Delta. It needs Values.
 	Deltas bool
-	// Memory, if not nil, is charged for the events that no other watcher shares: those of the snapshot, and
-	// those of catching up from a cursor.
+	// Memory, if not nil, is charged for the events of the snapshot and of catching up, and for live events
+	// if many are unsent.
 	Memory *memory.Account
 }
 

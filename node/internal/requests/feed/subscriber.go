@@ -18,6 +18,9 @@ const (
 	maxQueueBytes = 16 << 20
 	// maxTotalQueueBytes bounds all queues of a node. Beyond it, each is limited to batchBytes.
 	maxTotalQueueBytes = 256 << 20
+	// Live events are not charged to the memory budget while all queues hold less than max_inflight_bytes
+	// divided by freeQueueDivisor.
+	freeQueueDivisor = 4
 	// batchBytes is the queue size at which a batch is sent at once, and catching up pauses.
 	batchBytes = 128 << 10
 )
@@ -45,9 +48,9 @@ type subscriber struct {
 	queue  []*Event
 	// liveBytes is the part of queueBytes that came from the hub, which never waits for a subscriber.
 	queueBytes, liveBytes int
-	// memory covers the events of catching up: those in the queue, and takenBytes of those that are being sent.
-	memory     *memory.Reservation
-	takenBytes int
+	// memory covers chargedBytes of the queue, and takenBytes of the events that are being sent.
+	memory                   *memory.Reservation
+	chargedBytes, takenBytes int
 	// drained, if not nil, is closed when the queue is taken.
 	drained chan struct{}
 }
@@ -178,12 +181,16 @@ func (s *subscriber) pushLocked(e *Event, live bool) {
 		s.abort(ErrSlow)
 		return
 	}
-	if !live {
+	// Watchers of all users share a live event, so it is free at first. Beyond the free amount, its first
+	// recipient pays for it, or many stalled watchers of different keys could each keep a large value.
+	freeBytes := s.hub.feed.opts.Limits.MaxInflightBytes / freeQueueDivisor
+	if !live || (e.queues == 0 && total.Load() > freeBytes) {
 		if err := s.memory.Reserve(e.size()); err != nil {
 			s.closeLocked()
 			s.abort(err)
 			return
 		}
+		s.chargedBytes += e.size()
 	}
 	s.queue = append(s.queue, e)
 	e.queues++
@@ -201,7 +208,8 @@ func (s *subscriber) pushLocked(e *Event, live bool) {
 
 func (s *subscriber) drainLocked() []*Event {
 	events := s.queue
-	s.takenBytes += s.queueBytes - s.liveBytes
+	s.takenBytes += s.chargedBytes
+	s.chargedBytes = 0
 	s.queue, s.queueBytes, s.liveBytes = nil, 0, 0
 	if s.drained != nil {
 		close(s.drained)

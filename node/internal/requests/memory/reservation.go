@@ -121,9 +121,23 @@ func (r *Reservation) Run(ctx context.Context, patience time.Duration, attempt f
 	return err
 }
 
-// Await sets the size of an empty reservation to n bytes, and waits for them as Run does.
+// Await is like Reserve, but waits for the bytes until patience has passed or ctx ends. It must not be called
+// during Run.
 func (r *Reservation) Await(ctx context.Context, patience time.Duration, n int) error {
-	return r.Run(ctx, patience, func() error { return r.Resize(n) })
+	err := r.Reserve(n)
+	if err == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if r.account.await(ctx, n) != nil {
+		return err
+	}
+	r.account.mu.Lock()
+	defer r.account.mu.Unlock()
+	r.used += n
+	r.refused = 0
+	return nil
 }
 
 // restart empties the reservation, and returns the size that the last attempt has asked for.
