@@ -52,13 +52,14 @@ func (s *Server) listConflicts(c *request) error {
 	return c.respondJSON(fasthttp.StatusOK, out)
 }
 
+// maxConcurrentExplains is the number of explanations that together take the whole memory budget.
+const maxConcurrentExplains = 16
+
 // explain handles GET /v1/explain/{keyspace}/{key}.
 func (s *Server) explain(c *request) error {
-	// Explain loads the copies of all replicas at once. It also reports an unknown keyspace.
-	if ks, err := s.opts.Keyspaces.Keyspace(c.keyspace); err == nil {
-		if err := c.growResponse(ks.N * ks.MaxValueBytes); err != nil {
-			return err
-		}
+	// Explain loads all siblings from all replicas at once, and does not say how large they were.
+	if err := c.growResponse(int(s.opts.Limits.MaxInflightBytes / maxConcurrentExplains)); err != nil {
+		return err
 	}
 	e, err := s.opts.KV.Explain(c.context, c.keyspace, c.key)
 	if err != nil {
