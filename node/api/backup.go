@@ -83,7 +83,7 @@ func (s *Server) backupRead(c *request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
-	return c.memory.response.Run(c.context, patience(c.context), func() error {
+	return c.repeatUntilItFits(func() error {
 		if err := c.growResponse(backupPageBytes); err != nil {
 			return err
 		}

@@ -101,10 +101,15 @@ func (p *longPoll) read() (coordinator.Response, error) {
 	}
 	ctx := p.c.newContext(timeout)
 	defer ctx.end()
-	slot, err := s.slots.requests.Acquire(ctx, p.c.user, 1)
-	if err != nil {
-		return coordinator.Response{}, overloaded()
-	}
-	defer slot.Release()
-	return p.c.getWithinBudget(ctx, p.request)
+	var response coordinator.Response
+	err = p.request.Memory.Run(ctx, patience(ctx), func() error {
+		slot, err := s.slots.requests.Acquire(ctx, p.c.user, 1)
+		if err != nil {
+			return overloaded()
+		}
+		defer slot.Release()
+		response, err = s.opts.KV.Get(ctx, p.request)
+		return err
+	})
+	return response, err
 }

@@ -14,7 +14,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"dynamo/node/coordinator"
+	"dynamo/internal/fair"
 	"dynamo/node/internal/requests/memory"
 )
 
@@ -33,8 +33,13 @@ type requestMemory struct {
 
 // openAccount must be called before the request reserves memory.
 func (c *request) openAccount() {
+	user := c.user
+	if c.endpoint.open {
+		// /metrics must work when memory is short. Its group is separate, because anybody may call it.
+		user = fair.User{Kind: fair.Admin, Group: "probes"}
+	}
 	m := &c.memory
-	m.account.Open(c.server.budget, c.user)
+	m.account.Open(c.server.budget, user)
 	m.account.Attach(&m.body)
 	m.account.Attach(&m.response)
 }
@@ -53,7 +58,7 @@ func (c *request) handleWithinBudget() error {
 	if !isRepeatable {
 		return c.handleOnce()
 	}
-	return c.memory.response.Run(c.context, patience(c.context), c.handleOnce)
+	return c.repeatUntilItFits(c.handleOnce)
 }
 
 func (c *request) handleOnce() error {
@@ -67,13 +72,23 @@ func (c *request) handleOnce() error {
 	return err
 }
 
-// getWithinBudget reads a key for a request that is not handled again as a whole. It waits for r.Memory.
-func (c *request) getWithinBudget(ctx context.Context, r coordinator.ReadRequest) (a coordinator.Response, err error) {
-	err = r.Memory.Run(ctx, patience(ctx), func() error {
-		a, err = c.server.opts.KV.Get(ctx, r)
+// repeatUntilItFits calls attempt, and again after waiting whenever the response's memory is refused. The request
+// gives up its slot while it waits, so that small requests can go on.
+func (c *request) repeatUntilItFits(attempt func() error) error {
+	hasSlot := true
+	return c.memory.response.Run(c.context, patience(c.context), func() error {
+		if !hasSlot {
+			if err := c.acquireSlot(); err != nil {
+				return err
+			}
+		}
+		err := attempt()
+		if isOutOfMemory(err) {
+			c.slot.Release()
+			hasSlot = false
+		}
 		return err
 	})
-	return a, err
 }
 
 // patience returns how long a request may wait for memory. The other half of its time is left for the work.

@@ -12,9 +12,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+
 	"dynamo/internal/assert"
+	"dynamo/internal/fair"
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
+	"dynamo/node/internal/requests/memory"
 	"dynamo/node/schema"
 )
 
@@ -136,7 +141,6 @@ func TestRequestsWaitForMemory(t *testing.T) {
 		m.request("GET /v1/kv/ks/small", "").read("GET").want(m.t, 200)
 		m.request("PUT /v1/kv/ks/new", "x").read("PUT").want(m.t, 204)
 		m.request("GET /v1/kv/other/large", "").read("GET").want(m.t, 200)
-		m.request("GET /metrics", "").read("GET").want(m.t, 200)
 
 		const bodyBytes = 19_000
 		for range 2 { // take what the reads have left
@@ -151,6 +155,9 @@ func TestRequestsWaitForMemory(t *testing.T) {
 		write.read("PUT").want(m.t, 204)
 
 		waiting := m.request("GET /v1/kv/ks/large", "")
+		if held, _ := m.slots.requests.Load(); held != 0 {
+			m.t.Errorf("got %d request slots held while a read waits for memory, want 0", held)
+		}
 		stalled[0].read("GET")
 		if a := waiting.read("GET").want(m.t, 200); len(a.body) != testValueBytes {
 			m.t.Errorf("got %d bytes, want %d", len(a.body), testValueBytes)
@@ -177,6 +184,24 @@ func TestStoredWritesAreAnsweredWithoutMemory(t *testing.T) {
 		}
 		m.request("GET /v1/kv/ks/refused", "").read("GET").want(m.t, 404)
 		first.read("PUT").want(m.t, 300)
+	})
+}
+
+func TestProbesHaveMemoryInReserve(t *testing.T) {
+	withSmallBudget(t, func(m memoryTest) {
+		hold := func(keyspace string, size int) {
+			var account memory.Account
+			account.Open(m.budget, fair.User{Kind: fair.Keyspace, Group: keyspace})
+			assert.OK(m.t, account.NewReservation().Reserve(size))
+		}
+		hold("ks", testBudgetBytes)
+		hold("other", testBudgetBytes/4) // all that is kept for light users
+		m.opts.Metrics = prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+			help := strings.Repeat("x", 2*memory.FreeBytes)
+			gauge := &dto.Metric{Gauge: &dto.Gauge{Value: new(1.0)}}
+			return []*dto.MetricFamily{{Name: new("large"), Help: &help, Type: dto.MetricType_GAUGE.Enum(), Metric: []*dto.Metric{gauge}}}, nil
+		})
+		m.request("GET /metrics", "").read("GET").want(m.t, 200)
 	})
 }
 

@@ -89,9 +89,9 @@ type Limits struct {
 	// ones get 503. Too small: short bursts are rejected. Too large: rejections are slow under
 	// overload.
 	MaxQueuedRequests int
-	// MaxInflightBytes limits the memory for all request bodies on a node; a request that does not
-	// fit gets 503. It must be at least max_value_bytes, and batches and modules need more. Too
-	// small: concurrent uploads are rejected. Too large: the node runs out of memory under
+	// MaxInflightBytes limits the memory for all request bodies and responses on a node; a request
+	// that does not fit waits or gets 503. It must be at least max_value_bytes. Too small:
+	// concurrent large requests are rejected. Too large: the node runs out of memory under
 	// overload.
 	MaxInflightBytes int64
 	// HintMaxBytes limits the disk space for hints on a node. Too small: during a long outage the
