@@ -20,6 +20,7 @@ func (c collector) keyspaces(m sink) {
 		m.seconds("keyspace_request_seconds_total", "Duration of the requests for a keyspace, except for long polls.", k.RequestSeconds, "keyspace", k.Name)
 		m.seconds("keyspace_merge_seconds_total", "Time spent in the resolvers of a keyspace.", k.MergeSeconds, "keyspace", k.Name)
 		m.gauge("keyspace_stored_bytes", "Size of the keys of a keyspace that have a value on this node.", float64(k.StoredBytes), "keyspace", k.Name)
+		m.gauge("keyspace_stored_bytes_estimated", "Whether dynamo_keyspace_stored_bytes is the compressed size of the tables instead.", boolValue(k.Estimated), "keyspace", k.Name)
 		m.gauge("keyspace_history_bytes", "Size of the version log of a keyspace on this node.", float64(k.HistoryBytes), "keyspace", k.Name)
 		if k.MaxBytes > 0 {
 			m.gauge("keyspace_max_bytes", "The option max_bytes of a keyspace.", float64(k.MaxBytes), "keyspace", k.Name)
