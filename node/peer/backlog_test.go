@@ -27,28 +27,34 @@ func (h *largeReplies) Handle(_ context.Context, _ string, m wire.Message) (wire
 	return &wire.ReadReply{Object: make([]byte, largeReplyBytes)}, nil
 }
 
+// startServerConn returns a connection whose writes block until they are read from far. serve starts a request,
+// and returns once that can go no further.
+func startServerConn(t *testing.T, h Handler, limit int64) (s *serverConn, far net.Conn, serve func(wire.Message, time.Duration)) {
+	near, far := net.Pipe()
+	transport := &TCP{opts: Options{MaxFrameBytes: 1 << 20, StallTimeout: time.Hour}}
+	transport.dispatcher = dispatcher{
+		handler: h, logger: slog.New(slog.DiscardHandler), counters: &transport.counters, ctx: t.Context(), maxTimeout: time.Hour,
+	}
+	s = &serverConn{framedConn: newFramedConn(transport, &handshake{conn: &meteredConn{Conn: near, stream: near}})}
+	s.backlog = newReplyBacklog(limit)
+	var wg sync.WaitGroup
+	t.Cleanup(func() {
+		s.close(errHungUp)
+		wg.Wait()
+	})
+	wg.Go(func() { s.writeLoop(time.Hour, func() {}) })
+	return s, far, func(m wire.Message, timeout time.Duration) {
+		wg.Go(func() { s.serve(nil, frame{kind: m.Kind(), timeout: timeout, payload: m.AppendTo(nil)}) })
+		synctest.Wait()
+	}
+}
+
 // While the peer reads nothing, replies to reads wait outside memory. Afterwards it gets all that are in time.
 func TestUnsentRepliesAreBounded(t *testing.T) {
 	const reads, limit = 20, 3 * largeReplyBytes
 	synctest.Test(t, func(t *testing.T) {
-		near, far := net.Pipe()
-		defer far.Close()
 		handler := &largeReplies{}
-		transport := &TCP{opts: Options{MaxFrameBytes: 1 << 20, StallTimeout: time.Hour}}
-		transport.dispatcher = dispatcher{
-			handler: handler, logger: slog.New(slog.DiscardHandler), counters: &transport.counters, ctx: t.Context(), maxTimeout: time.Hour,
-		}
-		s := &serverConn{framedConn: newFramedConn(transport, &handshake{conn: &meteredConn{Conn: near, stream: near}})}
-		s.backlog = newReplyBacklog(limit)
-		var wg sync.WaitGroup
-		defer wg.Wait()
-		defer s.close(errHungUp)
-		wg.Go(func() { s.writeLoop(time.Hour, func() {}) })
-		serve := func(m wire.Message, timeout time.Duration) {
-			wg.Go(func() { s.serve(nil, frame{kind: m.Kind(), timeout: timeout, payload: m.AppendTo(nil)}) })
-			synctest.Wait()
-		}
-
+		s, far, serve := startServerConn(t, handler, limit)
 		for range reads {
 			serve(read("k"), 0)
 		}
@@ -74,4 +80,33 @@ func TestUnsentRepliesAreBounded(t *testing.T) {
 			t.Errorf("the write ran %d times and %d bytes are left, want 1 and 0", writes, left)
 		}
 	})
+}
+
+// slowReads counts the reads that have begun. None of them ends before its context.
+type slowReads struct{ begun atomic.Int64 }
+
+func (h *slowReads) Handle(ctx context.Context, _ string, m wire.Message) (wire.Message, error) {
+	if string(m.(*wire.Read).Key) == "large" {
+		return &wire.ReadReply{Object: make([]byte, 2*throttleReplyBytes)}, nil
+	}
+	h.begun.Add(1)
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestReadsAreThrottledAfterALargeReply(t *testing.T) {
+	const reads = 3 * maxThrottledReads
+	for firstKey, want := range map[string]int64{"large": maxThrottledReads, "slow": 1 + reads} {
+		synctest.Test(t, func(t *testing.T) {
+			handler := &slowReads{}
+			_, _, serve := startServerConn(t, handler, 1<<20)
+			serve(read(firstKey), 0)
+			for range reads {
+				serve(read("slow"), 0)
+			}
+			if got := handler.begun.Load(); got != want {
+				t.Errorf("after a read of %q, %d reads run at a time, want %d", firstKey, got, want)
+			}
+		})
+	}
 }
