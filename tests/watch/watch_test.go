@@ -261,9 +261,10 @@ func (c cluster) testLimit(t *testing.T) {
 	for range 3 {
 		longPoll(ctx, t, c.Client("n1"), "never", "5m", "")
 	}
-	s := open(t, c.Client("n1"), "notes", client.WatchOptions{}).ready()
+	// All watchers use one keyspace. One of another keyspace would get its share by ending one of these.
+	s := open(t, c.Client("n1"), "latest", client.WatchOptions{}).ready()
 	c.awaitMetric(t, "n1", "dynamo_watchers", 4)
-	for _, path := range []string{"/v1/watch/notes", "/v1/kv/notes/k?wait=1s"} {
+	for _, path := range []string{"/v1/watch/latest", "/v1/kv/latest/k?wait=1s"} {
 		_, err := c.Client("n1").Do(t.Context(), client.Request{Path: path})
 		wantRefusal(t, err, http.StatusServiceUnavailable, "max_watchers")
 	}
