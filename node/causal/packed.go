@@ -100,17 +100,29 @@ func (o Object) SourceDots() Dots {
 	if valueBytes < delta.MinBytes || (valueBytes < MinPackedBytes && !o.HasPast()) {
 		return nil
 	}
-	var dots []Dot
+	var dots Dots
 	for v := range o.decoded() {
 		if v.isSource() {
-			dots = append(dots, v.Dot())
+			dots = appendOlderDot(dots, v.Dot())
 		}
 	}
 	// An encoded version is neither collapsed nor expired. If it is small, the other node does not use it.
 	for i := range o.encoded.all() {
-		dots = append(dots, o.encoded.dot(i))
+		dots = appendOlderDot(dots, o.encoded.dot(i))
 	}
-	return DotsOf(dots...)
+	return dots.normal()
+}
+
+// appendOlderDot adds d to ranges in any order, and may modify them. If the dots of each actor arrive in
+// descending order, as in a past, consecutive ones share a range.
+func appendOlderDot(ranges Dots, d Dot) Dots {
+	for i := range ranges {
+		if r := &ranges[i]; r.From == d.Counter+1 && r.Actor == d.Actor {
+			r.From = d.Counter
+			return ranges
+		}
+	}
+	return append(ranges, Range{d.Actor, d.Counter, d.Counter})
 }
 
 // FindSource returns the value of a dot, if o has it and it can be a source. It is a [SourceFinder].

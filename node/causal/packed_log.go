@@ -70,9 +70,7 @@ func NewLogSources(stored Object, logged []Version) LogSources {
 	}
 	s.add(logged)
 	s.add(stored.Past)
-	if n := len(stored.encoded.all()); n > 0 {
-		s.add(stored.encoded.decode(nil, max(n-decodedPastSources, 0), n)) // the oldest are the closest
-	}
+	s.add(stored.encoded.sourcesFor(logged))
 	// A sibling with a history but without a change may be collapsed, or expire beside another sibling. Its
 	// value would then be lost while its ancestors are still needed.
 	mayVanish := func(v Version) bool { return v.History != nil && !v.HasChange() }
@@ -81,6 +79,33 @@ func NewLogSources(stored Object, logged []Version) LogSources {
 	}
 	slices.SortStableFunc(s.candidates, func(a, b logCandidate) int { return cmp.Compare(a.historySize, b.historySize) })
 	return s
+}
+
+// sourcesFor decodes the oldest versions of p, which are the closest to those that have left the past. It
+// stops at one if that is a source for all of them, as it is unless writes were concurrent.
+func (p *encodedPast) sourcesFor(logged []Version) []Version {
+	n := len(p.all())
+	if n == 0 {
+		return nil
+	}
+	oldest := p.decode(nil, n-1, n)
+	if len(oldest) == 1 && oldest[0].isSourceForAll(logged) {
+		return oldest
+	}
+	return p.decode(nil, max(n-decodedPastSources, 0), n)
+}
+
+// isSourceForAll reports whether v is a source that descends from all the versions.
+func (v *Version) isSourceForAll(versions []Version) bool {
+	if v.History == nil || !v.isSource() {
+		return false
+	}
+	for i := range versions {
+		if !v.History.Seen.seesDots(versions[i].Label) {
+			return false
+		}
+	}
+	return true
 }
 
 func (s *LogSources) add(versions []Version) {

@@ -180,17 +180,51 @@ func TestLogSourcesAreDescendants(t *testing.T) {
 			logged := before.NotIn(replicas[i])
 			sources := NewLogSources(replicas[i], logged)
 			held := Object{Versions: slices.Concat(replicas[i].Versions, replicas[i].Past, logged)}
+			stored, err := DecodeStored(AppendObject(nil, replicas[i]))
+			if err != nil {
+				t.Fatal(err)
+			}
+			storedSources := NewLogSources(stored, logged)
 			for _, v := range logged {
-				source, ok := sources.For(&v)
-				isDescendant := func(w Version) bool {
-					return w.Dot() == source.Dot && w.Dot() != v.Dot() && w.History.Seen.seesDots(v.Label)
+				isDescendant := func(source Source) bool {
+					return source.Dot != v.Dot() && slices.ContainsFunc(held.Versions, func(w Version) bool {
+						return w.Dot() == source.Dot && w.History.Seen.seesDots(v.Label)
+					})
 				}
-				if !ok || !slices.ContainsFunc(held.Versions, isDescendant) {
+				if source, ok := sources.For(&v); !ok || !isDescendant(source) {
 					t.Fatalf("%s has the source %s (%v)", v.Label, source.Dot, ok)
 				}
+				// Only the end of an encoded past is searched, so it may offer no source.
+				if source, ok := storedSources.For(&v); ok && !isDescendant(source) {
+					t.Fatalf("%s has the source %s in the stored object", v.Label, source.Dot)
+				}
+			}
+
+			var dots []Dot
+			for v := range replicas[i].All() {
+				dots = append(dots, v.Dot())
+			}
+			if got, want := stored.SourceDots(), DotsOf(dots...); !got.Equal(want) {
+				t.Fatalf("the sources of the stored object are %s, want %s", got, want)
 			}
 		}
 	})
+}
+
+func TestStoredPastOffersTheNextVersion(t *testing.T) {
+	o, versions := edits(maxPastVersions + 2)
+	stored, err := DecodeStored(AppendObject(nil, o))
+	assert.OK(t, err)
+	oldest := len(versions) - len(o.Past) - 1
+	logged := versions[oldest-1 : oldest]
+	if got := stored.encoded.sourcesFor(logged); len(got) != 1 || got[0].Dot() != versions[oldest].Dot() {
+		t.Errorf("got %d versions, want only the oldest of the past", len(got))
+	}
+
+	fork, _ := Object{}.PutWithHistory(Basis{}, writer(9), document(9))
+	if got := stored.encoded.sourcesFor(slices.Concat(logged, fork.Versions)); len(got) != decodedPastSources {
+		t.Errorf("got %d versions for a concurrent one, want %d", len(got), decodedPastSources)
+	}
 }
 
 func TestChainsEnd(t *testing.T) {
