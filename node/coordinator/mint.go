@@ -30,7 +30,7 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 	updates := make([]replica.Write, 0, len(writes))
 	planned := make([]replay.Planned, 0, len(writes))
 	for _, w := range writes {
-		if w.boundForQueue() || w.lacksContext() || len(w.preferredWriters()) > 0 {
+		if w.boundForQueue() || w.lacksContext() {
 			continue
 		}
 		local, err := w.planLocal()
@@ -38,6 +38,9 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 			continue // Write queues it, marks it as replayed, or reports the error
 		}
 		local.RefuseRetry = true
+		if w.limitsOldActors() {
+			local.MaxOldActors = maxOldActors
+		}
 		if onSync == nil {
 			local.Durability = store.Buffered
 		}
@@ -61,6 +64,8 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 			w.succeed(w.response(w.outcomeOf(planned[i], r.Written)))
 		case errors.Is(r.Err, replica.ErrHasReceipt):
 			// Write answers the retry.
+		case errors.Is(r.Err, replica.ErrOldActors):
+			// Write chooses another primary; see preferredWriters.
 		case refusalCode(r.Err) != "", errors.Is(r.Err, replica.ErrContended), errors.Is(r.Err, replica.ErrFutureTimestamp):
 			// Nothing was stored, and Write can handle these cases.
 		default:

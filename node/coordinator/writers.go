@@ -9,11 +9,14 @@ import "slices"
 // before it forwards writes.
 const maxOldActors = 3
 
+// limitsOldActors reports whether maxOldActors applies to the write.
+func (w *write) limitsOldActors() bool { return w.c.settings.Restarted() && w.p.sets == nil }
+
 // preferredWriters returns the primaries, if any, that should write a key instead of this node:
 // those whose current incarnation has already written it, or else those with few old actors.
 func (w *write) preferredWriters() []string {
 	c, p := w.c, &w.p
-	if !c.settings.Restarted() || p.sets != nil {
+	if !w.limitsOldActors() {
 		return nil
 	}
 	seen := c.settings.Local.OldIncarnations(p.target, maxOldActors)

@@ -60,6 +60,26 @@ func TestCrashLoop(t *testing.T) {
 	})
 }
 
+// A batch leaves a key to Write once its context has too many actors of the crashing node, and still
+// stores the other keys itself.
+func TestBatchInCrashLoop(t *testing.T) {
+	simulateFilled(t, newOptions(3, 21, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
+		for crashes := range 4 {
+			// Each batch has one key more, so key i has an actor for each of the last crashes-i incarnations.
+			writes, _ := batchOf(crashes+1, false)
+			for i, r := range h.Node("n1").Requests().WriteMany(h.Ctx, writes) {
+				if wantAlone := crashes-i >= 3; r.Err != nil || r.Alone != wantAlone {
+					t.Fatalf("key %d after %d crashes: got %+v, want Alone to be %t", i, crashes, r, wantAlone)
+				}
+			}
+			time.Sleep(time.Second) // for the sync on n1
+			h.Crash("n1", 100)
+			h.Start("n1")
+			time.Sleep(10 * time.Second)
+		}
+	})
+}
+
 func otherNodes(h *Harness, id string) (out []string) {
 	for _, n := range h.opts.Config.Nodes {
 		if n.ID != id {
