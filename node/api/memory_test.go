@@ -211,14 +211,14 @@ func TestLargeBatchesTakeTurns(t *testing.T) {
 		m.store("ks/medium", 20_000)
 		sizes := map[string]int{"large": testValueBytes, "medium": 20_000, "small": 100}
 		keys := strings.Fields(strings.Repeat("small large medium medium medium medium small large large ", 2))
-		var body string
+		var body strings.Builder
 		for _, key := range keys {
-			body += getLines(key, 1)
+			body.WriteString(getLines(key, 1))
 		}
 		answers := make(chan testResponse)
 		const clients = 4
 		for range clients {
-			w := m.request("POST /v1/kv/ks", body)
+			w := m.request("POST /v1/kv/ks", body.String())
 			m.wg.Go(func() { answers <- w.read("POST") })
 		}
 		for range clients {
