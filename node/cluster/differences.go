@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"dynamo/internal/logrepeat"
 	"dynamo/node/config"
 )
 
@@ -14,7 +15,7 @@ func (s *State) WarnDifferences(f *config.Cluster) {
 	ignored := differences(f, v)
 	s.ignored.Store(&fileDifferences{f, ignored})
 	for _, difference := range slices.Concat(ignored, unlistedMembers(f, v)) {
-		s.log.Warn("cluster file differs from the cluster metadata; the difference is ignored: "+
+		logrepeat.Always(s.log).Warn("cluster file differs from the cluster metadata; the difference is ignored: "+
 			"change members and keyspaces through the API", "difference", difference)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/internal/logrepeat"
 	"dynamo/node/config"
 	"dynamo/node/jobs"
 	"dynamo/node/problem"
@@ -104,7 +105,7 @@ func (r *Resolvers) WarnDifferences(keyspaces []config.Keyspace) {
 			r.settings.Logger.Warn("failed to read a resolver of the cluster file", "keyspace", ks.Name, "err", err)
 		case ks.Resolver == config.BuiltinPrefix+active.Builtin: // its module may be from another release
 		case resolver.Identity(u.Module, u.Config) != active.SHA256:
-			r.settings.Logger.Warn("resolver in the cluster file differs from the active one and is ignored",
+			logrepeat.Always(r.settings.Logger).Warn("resolver in the cluster file differs from the active one and is ignored",
 				"keyspace", ks.Name, "command", fmt.Sprintf("dynamo resolver upload %s %s", ks.Name, ks.Resolver))
 			ignored = append(ignored, ignoredResolver{ks.Name, ks.Resolver, active.SHA256})
 		}

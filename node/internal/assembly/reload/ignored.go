@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dynamo/internal/logrepeat"
 	"dynamo/node/config"
 )
 
@@ -35,7 +36,7 @@ func (r *Reloader) warnIgnoredSettings(c *config.Cluster) {
 		{"data", restart, self.Data != r.opts.Self.Data},
 	} {
 		if s.changed {
-			r.opts.Logger.Warn("changed setting in the cluster file is ignored", "setting", s.name, "reason", s.reason)
+			logrepeat.Always(r.opts.Logger).Warn("changed setting in the cluster file is ignored", "setting", s.name, "reason", s.reason)
 			ignored = append(ignored, s.name+" "+s.reason)
 		}
 	}
