@@ -110,7 +110,7 @@ func TestTrimRemovesDirtyReceipts(t *testing.T) {
 	storeReceipt(t, s, own(0, 1, "k"), 1)
 	for range 2 {
 		hours.Add(1)
-		assert.OK(t, s.receipts.trim(1<<30))
+		assert.OK(t, s.receipts.trim(1<<30, false))
 	}
 	mustClose(t, s)
 	if hasReceipt(t, mustOpen(t, o), own(0, 1, "k"), 1) {
