@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -158,10 +159,15 @@ func (w *Workload) send(ctx context.Context, host, key string, q Request, batch 
 	if q.TTL != "" {
 		line["ttl"] = q.TTL
 	}
-	q = Request{Method: http.MethodPost, Path: "/v1/kv/" + Keyspace, ContentType: "application/x-ndjson", Body: encode(line)}
+	// A node runs a lone line as a single request. A second write makes it take the path of batches. That write
+	// is refused for its context, before it has any effect.
+	refused := map[string]any{"op": "delete", "key": key + "-refused", "context": "invalid"}
+	body := slices.Concat(encode(line), []byte("\n"), encode(refused))
+	q = Request{Method: http.MethodPost, Path: "/v1/kv/" + Keyspace, ContentType: "application/x-ndjson", Body: body}
 	r := q.Send(ctx, w.opts.Transport, host)
 	if r.Status != http.StatusOK {
 		return r
 	}
-	return decodeResponse(r.Body, Response{})
+	first, _, _ := bytes.Cut(r.Body, []byte("\n"))
+	return decodeResponse(first, Response{})
 }
