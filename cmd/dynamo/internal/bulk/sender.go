@@ -87,9 +87,9 @@ func (s *sender) sendIdempotent(ctx context.Context, items []client.BatchItem, o
 // send makes one attempt for each item, and returns one result for each. It returns an error only if
 // further requests are pointless.
 func (s *sender) send(ctx context.Context, items []client.BatchItem, o client.BatchOptions) (all []client.BatchResult, _ error) {
-	for limit := batchRecords; len(items) > 0; {
+	for len(items) > 0 {
 		n := 0
-		for size := 0; n < min(len(items), limit) && size < maxRequestBytes; n++ {
+		for size := 0; n < min(len(items), batchRecords) && size < maxRequestBytes; n++ {
 			size += len(items[n].Key) + len(items[n].Value)
 		}
 		results, err := s.request(ctx, items[:n], o)
@@ -97,9 +97,6 @@ func (s *sender) send(ctx context.Context, items []client.BatchItem, o client.Ba
 		switch {
 		case ctx.Err() != nil:
 			return nil, cmp.Or(err, ctx.Err())
-		case responded && e.Status == 413 && n > 1:
-			limit = n / 2 // batch_lines or a proxy allows less
-			continue
 		case responded && (e.Status < 502 || e.Status > 504):
 			return nil, err
 		}
