@@ -202,6 +202,12 @@ func (m *Module) start(ctx context.Context) (err error) {
 	return err
 }
 
+// ExpectedWait estimates how long a merge or update with this context and keyspace would wait for an execution
+// slot. It is 0 without Options.Now.
+func (r *Runtime) ExpectedWait(ctx context.Context, keyspace string) time.Duration {
+	return r.slots.ExpectedWait(fair.UserOf(ctx, keyspace))
+}
+
 // Idle returns the number of idle instances and their memory in bytes.
 func (r *Runtime) Idle() (instances int, bytes uint64) { return r.pool.stats() }
 

@@ -12,6 +12,8 @@ const (
 	minSweep = 1024
 	// usageHalfLife is the time after which past usage counts half.
 	usageHalfLife = 5 * time.Second
+	// holdSmoothing is roughly the number of leases over which account.typicalHold is averaged.
+	holdSmoothing = 8
 )
 
 // account is a node in a tree of three levels: the total, the groups, and their users. The amounts of an
@@ -34,6 +36,8 @@ type account struct {
 	// usage is the time for which leases were held, as of the half-life with the number usagePeriod.
 	usage       time.Duration
 	usagePeriod int64
+	// typicalHold is a moving average of the duration of a lease.
+	typicalHold time.Duration
 }
 
 func (a *account) isActive() bool { return a.held > 0 || a.waiting > 0 }
@@ -80,6 +84,7 @@ func (a *account) recentUsage(now time.Duration) time.Duration {
 
 // charge adds d to the usage of a user and its group.
 func (a *account) charge(d, now time.Duration) {
+	a.typicalHold += (d - a.typicalHold) / holdSmoothing
 	for ; a.parent != nil; a = a.parent {
 		a.usage = a.recentUsage(now) + d
 		a.usagePeriod = int64(now / usageHalfLife)

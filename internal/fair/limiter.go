@@ -132,6 +132,19 @@ func (l *Limiter) Full(u User, n int64) bool {
 	return !l.admitsLocked(a, n, l.now()) && l.displacedByLocked(a) == nil
 }
 
+// ExpectedWait estimates how long it takes to serve the current waiters of u, if each lease is one slot. A caller
+// can use it to refuse a request before it does any work for it.
+func (l *Limiter) ExpectedWait(u User) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.total.waiting == 0 {
+		return 0
+	}
+	a := l.mu.account(u)
+	competitors := len(l.mu.total.waitingChildren) * len(a.parent.waitingChildren)
+	return a.typicalHold * time.Duration(a.waiting*competitors) / time.Duration(l.opts.Capacity)
+}
+
 // Load returns the amount that is held, and the number of waiters.
 func (l *Limiter) Load() (held int64, waiting int) {
 	l.mu.Lock()
@@ -190,10 +203,12 @@ func (l *Limiter) nextLocked(now time.Duration) *waiter {
 	byClaim := func(a, b *account) int { return l.compareClaims(a, b, now) }
 	group := slices.MinFunc(l.mu.total.waitingChildren, byClaim)
 	user := slices.MinFunc(group.waitingChildren, byClaim)
-	// Under lasting overload, the oldest waiter is always about to time out. Serving in strict order of arrival
-	// would spend the whole resource on work that ends too late. So the late waiters go last.
-	firstInTime := slices.IndexFunc(user.waiters, func(w *waiter) bool { return now < w.lateAt })
-	return user.waiters[max(firstInTime, 0)]
+	if oldest := user.waiters[0]; now < oldest.lateAt {
+		return oldest
+	}
+	// Under lasting overload, the oldest waiter is always about to time out. Serving in order of arrival would
+	// spend the whole resource on work that ends too late. So the waiter with the most time left goes first.
+	return slices.MaxFunc(user.waiters, func(a, b *waiter) int { return cmp.Compare(a.lateAt, b.lateAt) })
 }
 
 // enqueueLocked adds a waiter. It returns nil if the queue has no room for it.

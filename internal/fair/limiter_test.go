@@ -188,6 +188,26 @@ func TestLightUsersBesideAFlood(t *testing.T) {
 	})
 }
 
+func TestExpectedWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := NewLimiter(Options{Capacity: 2, MaxWaiting: 20, Now: time.Now})
+		for range 10 * holdSmoothing {
+			c := startCall(l, token("a"), 1)
+			time.Sleep(100 * time.Millisecond)
+			c.end()
+		}
+		for range 12 {
+			defer startCall(l, token("a"), 1).end()
+		}
+		if got := l.ExpectedWait(token("a")).Round(10 * time.Millisecond); got != 500*time.Millisecond {
+			t.Errorf("10 waiters for 2 slots: got %v, want 500ms", got)
+		}
+		if got := l.ExpectedWait(token("b")); got != 0 {
+			t.Errorf("a user without waiters: got %v, want 0", got)
+		}
+	})
+}
+
 func TestLargeAmounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewLimiter(Options{Capacity: 100, MaxWaiting: 4, Now: time.Now})

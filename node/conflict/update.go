@@ -2,6 +2,7 @@ package conflict
 
 import (
 	"context"
+	"time"
 
 	"dynamo/node/causal"
 	"dynamo/resolver"
@@ -32,4 +33,12 @@ func (s *Merger) Update(ctx context.Context, p Policy, key []byte, value, operat
 		return value.Tombstone(), nil
 	}
 	return value.Merged(resp.Payload, resp.ContentType), nil
+}
+
+// ExpectedWait estimates how long Update would wait for other merges of the same user.
+func (s *Merger) ExpectedWait(ctx context.Context, p Policy) time.Duration {
+	if s.opts.Runtime == nil {
+		return 0
+	}
+	return s.opts.Runtime.ExpectedWait(ctx, p.Keyspace)
 }

@@ -18,8 +18,8 @@ type QueueAdmitter interface {
 	AdmitToQueue() bool
 }
 
-// errNotAdmitted is the cause of the error for a write that its QueueAdmitter has refused. No other node is
-// tried, because the write would wait there instead.
+// errNotAdmitted is the cause of the error for a write that was refused before its key's queue. No other node
+// is tried, because that would start a second queue for the key.
 var errNotAdmitted = errors.New("coordinator: not admitted to the key's queue")
 
 // admitToQueue asks the write's QueueAdmitter, if it has one.
@@ -28,7 +28,26 @@ func (w *write) admitToQueue() error {
 	if !ok || admitter.AdmitToQueue() {
 		return nil
 	}
-	const detail = "too many writes are waiting for busy keys (max_inflight_requests); retry later"
+	return notAdmitted("too many writes are waiting for busy keys (max_inflight_requests); retry later")
+}
+
+// checkMergeBacklog refuses an operation that would spend half of its time waiting for a merge slot. It would
+// probably time out, after its key has been read in vain. A forwarded operation is not refused, because its sender
+// would try another node.
+func (w *write) checkMergeBacklog() error {
+	_, isFromClient := w.ctx.(QueueAdmitter)
+	deadline, hasDeadline := w.ctx.Deadline()
+	if !w.Operation || !isFromClient || !hasDeadline {
+		return nil
+	}
+	wait := w.c.settings.Merger.ExpectedWait(w.ctx, w.p.policy)
+	if wait > 0 && wait > time.Until(deadline)/2 {
+		return notAdmitted("too many operations are waiting for their resolver; retry later")
+	}
+	return nil
+}
+
+func notAdmitted(detail string) error {
 	return &problem.Error{Code: problem.Overloaded, Detail: detail, Retryable: true, Err: errNotAdmitted}
 }
 
@@ -48,23 +67,29 @@ func lateAt(ctx context.Context) time.Time {
 	return now.Add(deadline.Sub(now) / 2)
 }
 
-// lateWritesLast reorders the entries of a long queue in place, and fails the writes whose clients have left.
+// lateWritesLast reorders the entries of a queue in place, and fails the writes whose clients have left.
 //
 // If writes keep arriving faster than they are stored, the oldest one is always about to time out. In order of
 // arrival, the queue would then store nothing but writes whose clients get an error.
 func lateWritesLast(entries []*queueEntry) []*queueEntry {
 	now := timerNow()
 	inTime := entries[:0]
-	var late []*queueEntry
+	var late, abandoned []*queueEntry
 	for _, e := range entries {
 		switch {
 		case e.task != taskWrite || e.lateAt.IsZero() || now.Before(e.lateAt):
 			inTime = append(inTime, e)
-		case e.ctx.Err() != nil:
-			e.finish(outcome{}, e.ctx.Err())
-		default:
+		case e.ctx.Err() == nil:
 			late = append(late, e)
+		default:
+			abandoned = append(abandoned, e)
 		}
+	}
+	if len(inTime) == 0 && len(late) == 0 {
+		return abandoned // their group may have to continue a long merge
+	}
+	for _, e := range abandoned {
+		e.finish(outcome{}, e.ctx.Err())
 	}
 	return append(inTime, late...)
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestLongQueueServesLateWritesLast(t *testing.T) {
+func TestQueueServesLateWritesLast(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	entry := func(ctx context.Context, task queueTask, lateIn time.Duration) *queueEntry {
@@ -28,6 +28,10 @@ func TestLongQueueServesLateWritesLast(t *testing.T) {
 	}
 	if group := qs.take(queueID{}, nil); !slices.Equal(group, []*queueEntry{late}) {
 		t.Errorf("the second group has %d entries, want only the late write", len(group))
+	}
+	last := []*queueEntry{entry(ended, taskWrite, -time.Hour)}
+	if group := qs.take(queueID{}, last); !slices.Equal(group, last) {
+		t.Error("a queue with only abandoned writes ended without a group")
 	}
 	if !errors.Is(abandoned.err, context.Canceled) {
 		t.Errorf("the abandoned write ended with %v", abandoned.err)
