@@ -54,3 +54,20 @@ func TestAsErrorKeepsNil(t *testing.T) {
 		t.Errorf("got %v, want nil", err)
 	}
 }
+
+// A full disk needs an operator, so no other refusal may hide it, whichever node is asked first.
+func TestDiskFullOutranksOtherRefusals(t *testing.T) {
+	for _, codes := range [][2]problem.Code{
+		{problem.Overloaded, problem.DiskFull},
+		{problem.DiskFull, problem.Overloaded},
+		{problem.NotReady, problem.DiskFull},
+	} {
+		var local, forwarded forwardError
+		local.record(&problem.Error{Code: codes[0]})
+		forwarded.record(&problem.Error{Code: codes[1]})
+		local.add(&forwarded)
+		if got := local.clientError().Code; got != problem.DiskFull {
+			t.Errorf("%v: got %s, want disk_full", codes, got)
+		}
+	}
+}
