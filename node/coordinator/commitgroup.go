@@ -427,10 +427,10 @@ func (g *commitGroup) outcomeOf(e *queueEntry, written replica.Written) (out out
 	switch {
 	case !e.Operation && e.hasStoredAttempt():
 		return g.c.retryOutcome(g.p, e.change, e.receipt, written.Object)
-	case !e.Operation && g.plain != nil:
+	case !e.exact && g.plain != nil:
+		// An exact entry in such a group is a retry. It must not get the context of the plain write, which
+		// its client has not seen.
 		out = g.c.plainOutcome(g.p, written)
-		out.inexact = e.planned.Inexact
-		out.replayed = e.planned.Retry
 	default:
 		out = g.c.exactOutcome(g.p, e.planned, written)
 	}

@@ -254,6 +254,50 @@ func TestProposalSurvivesTheTrash(t *testing.T) {
 	})
 }
 
+// A keyspace has lost its resolver, so the retry of an exact write can share a commit group with a write that is
+// not exact. The context of the retry must not cover that write, which its client has not seen.
+func TestExactRetryInGroupWithPlainWrite(t *testing.T) {
+	o := newOptions(3, 1, builtinKeyspace("cart", true))
+	o.Interceptable = true
+	simulateFilled(t, o, func(t *testing.T, h *Harness) {
+		at, err := h.Node("n1").Requests().Locate("ks", []byte("k"))
+		assert.OK(t, err)
+		key := Call{Via: at.PreferenceList[0], Keyspace: "ks", Key: "k"}
+		put := func(teas int, token, etag string) (coordinator.Response, error) {
+			value := causal.Value{Bytes: []byte(cartOf(teas)), ContentType: "application/json"}
+			return h.TryWrite(key.Via, coordinator.WriteRequest{Keyspace: "ks", Key: []byte("k"), Value: value, Token: token, IfMatch: etag})
+		}
+		h.MustDo(put(1, "", ""))
+		read := h.Get(key)
+		first, err := put(2, read.Token, read.ETag)
+		assert.OK(t, err)
+		_, _, err = h.Node(key.Via).Keyspaces().PutKeyspace(h.Ctx, "ks", schema.KeyspaceChange{Conflict: new("siblings")})
+		assert.OK(t, err)
+		h.Wait(5 * time.Second)
+
+		// The round of a write that fails keeps the queue busy, while the other two enter it in order.
+		h.Intercept(func(_ context.Context, r Request) (wire.Message, error) {
+			if r.Message.Kind() == wire.KindPrepare {
+				time.Sleep(50 * time.Millisecond)
+			}
+			return r.Send()
+		})
+		var clients sync.WaitGroup
+		var retry coordinator.Response
+		var retryErr, plainErr error
+		clients.Go(func() { _, _ = put(9, "", read.ETag) })
+		h.Wait(10 * time.Millisecond)
+		clients.Go(func() { retry, retryErr = put(2, read.Token, read.ETag) })
+		h.Wait(10 * time.Millisecond)
+		clients.Go(func() { _, plainErr = put(3, "", first.ETag) })
+		clients.Wait()
+		assert.OK(t, errors.Join(retryErr, plainErr))
+
+		h.MustDo(put(4, retry.Token, ""))
+		h.ExpectNow(key, cartOf(3), cartOf(4))
+	})
+}
+
 // A put that two full disks cannot store must leave no proposal behind, or the key could not be deleted.
 func TestConditionalDeleteOnFullDisks(t *testing.T) {
 	simulate(t, newOptions(3, 1, locks()), func(t *testing.T, h *Harness) {
