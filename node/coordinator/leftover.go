@@ -148,7 +148,7 @@ func (pr *proposer) completeRound(ctx context.Context, p plan) error {
 	r := pr.beginRound(ctx, p, pr.c.settings.Limits.RequestTimeout)
 	defer r.end()
 	releasing := pr.releasingBallot(&p)
-	if err := r.promise(wire.Prepare{}); err != nil {
+	if err := r.promise(ctx, wire.Prepare{}); err != nil {
 		return err
 	}
 	r.promises.awaitRest(pr.c.peers.hedgeDelay(p.primaries()...))

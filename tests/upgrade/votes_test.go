@@ -1,6 +1,7 @@
 package upgrade_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -88,6 +89,72 @@ func TestVotesAfterKillAndSnapshot(t *testing.T) {
 	c.Start("n2")
 	awaitCreate(412, "n3", "ann", "third")
 	awaitCreate(204, "n3", "ann", "second")
+}
+
+// n1 runs release 0.4, and forwards every conditional write to the key's first primary. n2 and n3 first try a round
+// of their own. Afterwards n1 is upgraded, and must recognize the retries of the creates.
+func TestRacingConditionsInMixedCluster(t *testing.T) {
+	current := builder.Binary(t)
+	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: current, Nodes: testcluster.Nodes(t, 3)})}
+	c.Node("n1").Binary = releaseBinary(t, release04)
+	c.Start()
+	c.WaitReady()
+	// A write is repeated until it is decided, which its idempotency key makes safe.
+	decide := func(via, path, value string, condition []string) (resp client.Response) {
+		headers := append([]string{"Idempotency-Key", value}, condition...)
+		err := testcluster.Poll(t.Context(), testcluster.Timeout, func(context.Context) error {
+			resp = c.send(via, "PUT", path, value, headers...)
+			if resp.Status != 204 && resp.Status != 412 {
+				return fmt.Errorf("got %d %s", resp.Status, resp.Body)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Errorf("PUT %s via %s: %v", path, via, err)
+		}
+		return resp
+	}
+	// Without format 4, a condition has no vote.
+	testcluster.Eventually(t, "activate format 4", c.beginRestore())
+	c.waitForFormat(4, 4)
+
+	ifAbsent := []string{"If-None-Match", "*"}
+	creators := make(map[string]string)
+	for i := range 12 {
+		path, condition := fmt.Sprint("/v1/kv/default/race", i), ifAbsent
+		for round := range 3 {
+			var racers sync.WaitGroup
+			answers := make([]client.Response, len(c.IDs()))
+			for j, id := range c.IDs() {
+				racers.Go(func() { answers[j] = decide(id, path, fmt.Sprint(id, "-", round), condition) })
+			}
+			racers.Wait()
+			winners := 0
+			for j, answer := range answers {
+				if answer.Status != 204 {
+					continue
+				}
+				winners++
+				condition = []string{"If-Match", answer.Header.Get("ETag")}
+				if round == 0 {
+					creators[path] = c.IDs()[j] + "-0"
+				}
+			}
+			if winners != 1 {
+				t.Fatalf("round %d of %s has %d winners", round, path, winners)
+			}
+		}
+	}
+
+	c.Stop("n1")
+	c.Node("n1").Binary = current
+	c.Start("n1")
+	c.WaitReady()
+	for path, value := range creators {
+		if resp := decide("n1", path, value, ifAbsent); resp.Header.Get("Idempotent-Replayed") != "true" {
+			t.Errorf("the retry of the create of %s is no replay: %d %s", path, resp.Status, resp.Body)
+		}
+	}
 }
 
 // Only n1 is upgraded, so the queues of most keys are on nodes that know neither corrections nor the new

@@ -16,8 +16,9 @@ import (
 // script is a running drill that decides where each message of a key's conditional writes arrives.
 // The letters a to e name the nodes of the key's preference list, so a, b and c are its primaries.
 //
-// No write is forwarded, so the node that gets a request runs its round. Messages of rounds are lost
-// unless a route lets them through, and so are those of the job that completes abandoned rounds.
+// No write is forwarded, so the node that gets a request runs its round, possibly after a local round that
+// has failed. Messages of rounds are lost unless a route lets them through, and so are those of the job that
+// completes abandoned rounds.
 type script struct {
 	*stage
 	workload *linear.Workload

@@ -108,6 +108,11 @@ func Drills() map[string]string {
 		"plain-write-waits":       "plain-write-passes-round",
 		"no-receipts":             "conditional-write-is-retried",
 
+		"undecided-is-forwarded":   "local-round-is-undecided",
+		"dot-proves-write":         "earlier-proposal-has-dot",
+		"new-actor-proves-nothing": "replaced-write-is-acknowledged",
+		"receipt-proves-nothing":   "replaced-write-is-acknowledged",
+
 		"reverts-merge":            "revert-is-overtaken",
 		"redos-merge":              "redo-is-overtaken",
 		"revert-replaces":          "revert-beside-writes",
