@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
@@ -79,11 +78,8 @@ func TestCommands(t *testing.T) {
 // The module copies its standard input to standard error, so the request appears in the log.
 func TestCommandReadsRequest(t *testing.T) {
 	var out bytes.Buffer
-	var now time.Time // advances on each call, so that repeated messages are not sampled
-	r, err := New(Options{Limits: testLimits(), Logger: slog.New(slog.NewTextHandler(&out, nil)), Now: func() time.Time {
-		now = now.Add(time.Hour)
-		return now
-	}})
+	withRepeats := &slog.HandlerOptions{Level: slog.LevelDebug}
+	r, err := New(Options{Limits: testLimits(), Logger: slog.New(slog.NewTextHandler(&out, withRepeats))})
 	assert.OK(t, err)
 	// Read the request to address 1024 in 7-byte chunks, using an iovec at 32, then print it.
 	code := slices.Concat(
