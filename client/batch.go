@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -71,8 +70,8 @@ type BatchOptions struct {
 	// IdempotencyKey lets you repeat the call with the same items in the same order: the writes that were
 	// stored are not stored again. It has up to 100 characters, and by default is random.
 	IdempotencyKey string
-	// NoRetry generates no idempotency keys and repeats no items. That saves the nodes a receipt for each
-	// write. Keys that the caller has set are still sent.
+	// NoRetry generates no idempotency keys and repeats only the gets that did not fit into a response. That
+	// saves the nodes a receipt for each write. Keys that the caller has set are still sent.
 	NoRetry bool
 }
 
@@ -89,7 +88,8 @@ type BatchResult struct {
 }
 
 // Batch runs any number of items. It is not atomic, but items with the same key run in order. It sends one
-// request at a time, of up to 1,000 items and 32 MiB, or less if the server refuses that.
+// request at a time, of up to 1,000 items and 32 MiB, or less if the server refuses that. Gets that do not
+// fit into a response are sent in a further request, even with NoRetry, unless they could get out of order.
 //
 // If a request with writes gets no response, or items fail with 503, Batch repeats those items for
 // Options.RetryTimeout. It leaves out the keys whose items could get out of order. Only nodes of release 0.5
@@ -241,9 +241,7 @@ func (b *batch) endOfPart() int {
 func (b *batch) sendRange(ctx context.Context, end int) error {
 	part := b.part(b.sent, end)
 	err := part.send(ctx)
-	e, responded := errors.AsType[*Error](err)
-	isTooLarge := responded && e.Status == http.StatusRequestEntityTooLarge
-	if isTooLarge && len(part.items) > 1 { // batch_lines or a proxy allows less
+	if isTooLarge(err) && len(part.items) > 1 { // batch_lines or a proxy allows less
 		clear(part.results)
 		if err := b.sendRange(ctx, b.sent+len(part.items)/2); err != nil {
 			return err
@@ -252,7 +250,7 @@ func (b *batch) sendRange(ctx context.Context, end int) error {
 	}
 	b.sent = end
 	b.answered = b.answered || part.answered
-	if isTooLarge && len(b.items) > 1 {
+	if isTooLarge(err) && len(b.items) > 1 {
 		return nil // like any other failure of one item
 	}
 	return err

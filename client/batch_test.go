@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"dynamo/internal/assert"
 )
@@ -161,4 +163,107 @@ func TestBatchOutcomeWithoutResults(t *testing.T) {
 	if _, err := c.Batch(t.Context(), "ks", []BatchItem{{Op: BatchGet}}, BatchOptions{}); outcome(err) != "failed" {
 		t.Errorf("only reads: got %v", err)
 	}
+}
+
+// limitedNode answers two gets of each batch with their keys, and the others with 413. It always refuses
+// the key "huge" with 413, and the key "busy" with 503 until it has done so busy times.
+type limitedNode struct {
+	busy int
+	// requests has the keys of each request, followed by "!" if it requires receipts.
+	requests []string
+}
+
+func (n *limitedNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	var keys []string
+	room := 2
+	for decoder := json.NewDecoder(r.Body); decoder.More(); {
+		var line struct{ Op, Key string }
+		if err := decoder.Decode(&line); err != nil {
+			return nil, err
+		}
+		if line.Op != "" {
+			keys = append(keys, line.Key)
+		}
+		switch {
+		case line.Op == "":
+			fmt.Fprintln(w, `{"status":400,"code":"bad_key"}`)
+		case line.Key == "busy" && n.busy > 0:
+			n.busy--
+			fmt.Fprintln(w, `{"status":503,"code":"overloaded"}`)
+		case line.Key == "huge", line.Op == "get" && room == 0:
+			fmt.Fprintln(w, `{"status":413,"code":"too_large"}`)
+		default:
+			if line.Op == "get" {
+				room--
+			}
+			fmt.Fprintf(w, "{\"status\":200,\"context\":%q}\n", line.Key)
+		}
+	}
+	if r.URL.Query().Has("require_receipts") {
+		keys = append(keys, "!")
+	}
+	n.requests = append(n.requests, strings.Join(keys, ","))
+	return w.Result(), nil
+}
+
+func TestBatchRepeatsRefusedGets(t *testing.T) {
+	for _, tc := range []struct {
+		// items has the keys of gets, and those of puts after a "+".
+		items            string
+		noRetry          bool
+		requests, failed string
+		waits            bool
+	}{
+		{items: "a b c d e", requests: "a,b,c,d,e c,d,e e"},
+		{items: "a b c d e", noRetry: true, requests: "a,b,c,d,e c,d,e e"},
+		{items: "+c a b c", requests: "c,a,b,c c"},
+		{items: "a b c +c d", requests: "a,b,c,c,d d", failed: "c"},
+		{items: "a huge", requests: "a,huge huge", failed: "huge"},
+		{items: "a +huge", requests: "a,huge", failed: "huge"},
+		{items: "a busy", requests: "a,busy busy busy", waits: true},
+		{items: "+a busy", requests: "a,busy busy busy", waits: true},
+		{items: "+busy a b c", requests: "busy,a,b,c busy busy c", waits: true},
+		{items: "busy a b c", noRetry: true, requests: "busy,a,b,c c", failed: "busy"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			node := &limitedNode{busy: 2}
+			c, err := New(Options{Endpoints: []string{"http://n1"}, HTTP: &http.Client{Transport: node}})
+			assert.OK(t, err)
+			var items []BatchItem
+			for word := range strings.FieldsSeq(tc.items) {
+				key, isPut := strings.CutPrefix(word, "+")
+				item := BatchItem{Op: BatchGet, Key: key}
+				if isPut {
+					item.Op = BatchPut
+				}
+				items = append(items, item)
+			}
+			start := time.Now()
+			results, _ := c.Batch(t.Context(), "ks", items, BatchOptions{NoRetry: tc.noRetry})
+			var failed []string
+			for i, r := range results {
+				if r.Err != nil || r.Value.Context != items[i].Key {
+					failed = append(failed, items[i].Key)
+				}
+			}
+			requests := strings.Join(node.requests, " ")
+			waited := time.Since(start) > 0
+			if requests != tc.requests || strings.Join(failed, " ") != tc.failed || waited != tc.waits {
+				t.Errorf("%+v: sent %q, failed %q, waited %t", tc, requests, failed, waited)
+			}
+		})
+	}
+}
+
+func TestBatchStopsRepeatingGets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := &limitedNode{busy: math.MaxInt}
+		c, err := New(Options{Endpoints: []string{"http://n1"}, HTTP: &http.Client{Transport: node}})
+		assert.OK(t, err)
+		results, _ := c.Batch(t.Context(), "ks", []BatchItem{{Op: BatchGet, Key: "busy"}}, BatchOptions{})
+		if !isUnavailable(results[0].Err) || len(node.requests) < 2 {
+			t.Errorf("got %v after %d requests", results[0].Err, len(node.requests))
+		}
+	})
 }

@@ -142,6 +142,9 @@ interface Entry {
 }
 
 const isWrite = ({ op }: Entry) => op !== 'get';
+const isPendingWrite = (entry: Entry) => entry.pending && isWrite(entry);
+const isTooLarge = ({ result }: Entry) => result?.error?.status === 413;
+const isUnavailable = ({ result }: Entry) => result?.error !== undefined && isTransient(result.error);
 const mayBeStored = (entry: Entry) => isWrite(entry) && !!entry.result && (entry.result.error?.maybeStored ?? true);
 
 /** Splits entries into parts that are within the default limits, or have one item. */
@@ -286,8 +289,8 @@ class Batch {
   /** Returns an error if the batch must stop. */
   async #sendOrSplit(part: Entry[]): Promise<DynamoError | undefined> {
     const failure = await this.#send(part);
-    const isTooLarge = failure?.status === 413; // batch_lines or a proxy allows less
-    if (isTooLarge && part.length > 1) {
+    const isRequestTooLarge = failure?.status === 413; // batch_lines or a proxy allows less
+    if (isRequestTooLarge && part.length > 1) {
       for (const entry of part) {
         entry.pending = true;
         entry.result = undefined;
@@ -296,13 +299,20 @@ class Batch {
       return (await this.#sendOrSplit(part.slice(0, half))) ?? this.#sendOrSplit(part.slice(half));
     }
     this.#sent += part.length;
-    return isTooLarge && this.#entries.length > 1 ? undefined : failure;
+    return isRequestTooLarge && this.#entries.length > 1 ? undefined : failure;
   }
 
   /** Sets the results of a part. Returns an error if they come from the failure of a whole request. */
   async #send(part: Entry[]): Promise<DynamoError | undefined> {
-    let failure: DynamoError | undefined;
     const deadline = performance.now() + this.#transport.retryTimeoutMs;
+    const failure = await this.#sendItems(part, deadline);
+    if (!failure) await this.#repeatGets(part, deadline);
+    return failure;
+  }
+
+  /** Makes attempts until one gets results and leaves no write to repeat, or it has to give up. */
+  async #sendItems(part: Entry[], deadline: number): Promise<DynamoError | undefined> {
+    let failure: DynamoError | undefined;
     const mayRetry = !this.#options.noRetry && part.some(isWrite);
     for (let pass = 1; ; pass++) {
       const stored = part.some(mayBeStored);
@@ -321,7 +331,39 @@ class Batch {
         if (!error.maybeStored || !isTransient(error)) return failure;
       }
       if (!mayRetry || !selectRetries(part) || performance.now() >= deadline) return failure;
+      if (!failure && !part.some(isPendingWrite)) return undefined;
       await backoff(pass);
+    }
+  }
+
+  /**
+   * Sends the gets again that did not fit into a response or were unavailable. The former need no backoff and
+   * no deadline, as long as each request leaves fewer gets. If a request fails as a whole, only its gets fail,
+   * because the other items already have their results.
+   */
+  async #repeatGets(part: Entry[], deadline: number): Promise<void> {
+    const mayRetry = !this.#options.noRetry;
+    let previous = part.length;
+    let pass = 0;
+    for (;;) {
+      for (const entry of part) {
+        entry.pending = !isWrite(entry) && (isTooLarge(entry) || (mayRetry && isUnavailable(entry)));
+      }
+      if (!selectRetries(part)) return;
+      const gets = part.filter((entry) => entry.pending);
+      const continuesAtOnce = gets.some(isTooLarge) && gets.length < previous;
+      if (!continuesAtOnce) {
+        if (!gets.some(isUnavailable) || performance.now() >= deadline) return;
+        await backoff(++pass);
+      }
+      previous = gets.length;
+      const requestDeadline = continuesAtOnce ? performance.now() + this.#transport.retryTimeoutMs : deadline;
+      try {
+        recordResults(part, await this.#request(part, false, requestDeadline), false);
+      } catch (thrown) {
+        recordFailure(part, this.#toFailure(thrown, gets));
+        return;
+      }
     }
   }
 
@@ -334,12 +376,12 @@ class Batch {
 
   /**
    * Makes one attempt. A cluster before storage format 4 would store a repeated write again, so a request
-   * whose items may be `stored` has a parameter that such a cluster refuses.
+   * whose writes may be `stored` has a parameter that such a cluster refuses.
    */
   async #request(part: Entry[], stored: boolean, deadline: number): Promise<BatchResult[]> {
     const { r, w, signal } = this.#options;
-    const readOnly = !part.some(isWrite);
-    const query = { r, w, require_receipts: stored ? 'true' : undefined };
+    const readOnly = !part.some(isPendingWrite);
+    const query = { r, w, require_receipts: stored && !readOnly ? 'true' : undefined };
     const partKey = this.#sent === 0 ? this.#key : `${this.#key}:${this.#sent}`;
     const reply = await this.#transport.call('POST', withQuery(`/v1/kv/${percentEncode(this.#keyspace)}`, query), {
       headers: {

@@ -19,8 +19,9 @@ export interface BatchOptions extends CallOptions {
    */
   idempotencyKey?: string;
   /**
-   * Generates no idempotency keys and repeats no items. That saves the nodes a receipt for each write. In a
-   * browser, which may resend a request by itself, the writes still get keys.
+   * Generates no idempotency keys and repeats only the gets that did not fit into a response. That saves the
+   * nodes a receipt for each write. In a browser, which may resend a request by itself, the writes still
+   * get keys.
    */
   noRetry?: boolean;
 }

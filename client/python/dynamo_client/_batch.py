@@ -103,6 +103,14 @@ class _Entry:
         return isinstance(self.item, _Write)
 
     @property
+    def is_too_large(self) -> bool:
+        return bool(self.result and self.result.error and self.result.error.status == 413)
+
+    @property
+    def is_unavailable(self) -> bool:
+        return bool(self.result and self.result.error and is_transient(self.result.error))
+
+    @property
     def is_undecided(self) -> bool:
         return bool(self.result and self.result.error and self.result.error.maybe_stored)
 
@@ -206,10 +214,17 @@ class _Batch:
 
     async def _send_part(self, part: list[_Entry]) -> DynamoError | None:
         """Sets the results of a part. Returns an error if they come from the failure of a whole request."""
+        deadline = self._transport.network.now() + self._transport.retry_timeout
+        failure = await self._send_items(part, deadline)
+        if not failure:
+            await self._repeat_gets(part, deadline)
+        return failure
+
+    async def _send_items(self, part: list[_Entry], deadline: float) -> DynamoError | None:
+        """Makes attempts until one gets results and leaves no write to repeat, or it has to give up."""
         now = self._transport.network.now
         writes = [entry.is_write for entry in part]
         failure: DynamoError | None = None
-        deadline = now() + self._transport.retry_timeout
         may_retry = any(writes) and not self._no_retry
         passes = 0
         while True:
@@ -229,18 +244,56 @@ class _Batch:
                     return failure
             if not may_retry or not _select_retries(part) or now() >= deadline:
                 return failure
+            if not failure and not _has_pending_write(part):
+                return None
             passes += 1
             await self._transport.backoff(passes)
 
+    async def _repeat_gets(self, part: list[_Entry], deadline: float) -> None:
+        """Sends the gets again that did not fit into a response or were unavailable.
+
+        The former need no backoff and no deadline, as long as each request leaves fewer gets. If a request
+        fails as a whole, only its gets fail, because the other items already have their results.
+        """
+        now = self._transport.network.now
+        writes = [entry.is_write for entry in part]
+        previous = len(part)
+        passes = 0
+        while True:
+            for entry in part:
+                is_repeatable = entry.is_too_large or (entry.is_unavailable and not self._no_retry)
+                entry.pending = is_repeatable and not entry.is_write
+            if not _select_retries(part):
+                return
+            gets = [entry for entry in part if entry.pending]
+            continues_at_once = any(entry.is_too_large for entry in gets) and len(gets) < previous
+            if not continues_at_once:
+                if not any(entry.is_unavailable for entry in gets) or now() >= deadline:
+                    return
+                passes += 1
+                await self._transport.backoff(passes)
+            previous = len(gets)
+            request_deadline = now() + self._transport.retry_timeout if continues_at_once else deadline
+            try:
+                body = await self._transport.call(self._request(part, stored=False), request_deadline)
+                _record_results(part, _decode_results(body, writes), is_retry=False)
+            except DynamoError as error:
+                _record_failure(part, error)
+                return
+
     def _request(self, part: list[_Entry], stored: bool) -> Request:
-        read_only = not any(entry.is_write for entry in part)
+        read_only = not _has_pending_write(part)
         headers = {"content-type": "application/x-ndjson"}
         if self._sends_header and not read_only:
             headers["idempotency-key"] = f"{self._key}:{self._sent}" if self._sent else self._key
         # A cluster before storage format 4 would store a repeated write again. It refuses this parameter.
-        query = {**self._query, "require_receipts": "true" if stored else None}
+        query = {**self._query, "require_receipts": "true" if stored and not read_only else None}
         body = b"".join(entry.line if entry.pending else _SKIPPED_LINE for entry in part)
         return Request("POST", ["kv", self._keyspace], query, headers, body, read_only=read_only)
+
+
+def _has_pending_write(part: list[_Entry]) -> bool:
+    return any(entry.pending and entry.is_write for entry in part)
 
 
 def _is_identified_by_context(item: BatchItem) -> bool:

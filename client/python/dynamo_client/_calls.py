@@ -183,7 +183,8 @@ class Calls(AdminCalls):
 
         With an idempotency_key of up to 100 characters, you can repeat the call with the same items in the
         same order: the writes that were stored are not stored again. With no_retry, the client generates no
-        idempotency keys and repeats no items, which saves the nodes a receipt for each write.
+        idempotency keys, which saves the nodes a receipt for each write, and repeats only the gets that did
+        not fit into a response.
         """
         query = {"r": r, "w": w}
         keys = self._operation_keys

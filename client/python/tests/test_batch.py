@@ -4,7 +4,7 @@ import json
 import unittest
 from unittest import mock
 
-from dynamo_client import BatchApply, BatchDelete, BatchGet, BatchPut, Client
+from dynamo_client import BatchApply, BatchDelete, BatchError, BatchGet, BatchPut, Client
 from dynamo_client._transport import Transport
 
 PUT = BatchPut("k", "v")
@@ -41,3 +41,68 @@ class BatchTest(unittest.TestCase):
         large = BatchDelete("k" * (17 << 20))
         self.client.batch("ks", [PUT, large, large], idempotency_key="k")
         self.assertEqual(self.requests, ["k,k/1,k/2", "k:2,k/3"])
+
+
+class LimitedNode:
+    """Answers two gets of each batch with their keys, and the others with 413.
+
+    It always refuses the key "huge" with 413, and the key "busy" twice with 503. requests has the keys of
+    each request, followed by "!" if it requires receipts.
+    """
+
+    def __init__(self) -> None:
+        self.requests: list[str] = []
+        self.busy = 2
+
+    async def call(self, request, _deadline) -> bytes:
+        lines = [json.loads(line) for line in request.body.splitlines()]
+        keys = ",".join(line["key"] for line in lines if line)
+        self.requests.append(keys + ("!" if request.query.get("require_receipts") else ""))
+        room = 2
+        results = []
+        for line in lines:
+            if not line:
+                results.append({"status": 400, "code": "bad_key"})
+            elif line["key"] == "busy" and self.busy > 0:
+                self.busy -= 1
+                results.append({"status": 503, "code": "overloaded"})
+            elif line["key"] == "huge" or (line["op"] == "get" and room == 0):
+                results.append({"status": 413, "code": "too_large"})
+            else:
+                room -= line["op"] == "get"
+                results.append({"status": 200, "context": line["key"]})
+        return "\n".join(map(json.dumps, results)).encode()
+
+
+class RefusedGetsTest(unittest.TestCase):
+    def check(self, words, sent, failed="", waits=0, no_retry=False, retry_timeout=600):
+        """words has the keys of gets, and those of puts after a "+"."""
+        node = LimitedNode()
+        items = [BatchPut(word[1:], "v") if word[0] == "+" else BatchGet(word) for word in words.split()]
+        client = Client("http://127.0.0.1:1", retry_timeout=retry_timeout)
+        with mock.patch.object(Transport, "call", node.call), mock.patch.object(Transport, "backoff") as wait:
+            try:
+                results = client.batch("ks", items, no_retry=no_retry)
+            except BatchError as error:
+                results = error.results
+        failed_keys = [item.key for item, r in zip(items, results, strict=True) if r.context != item.key]
+        self.assertEqual(" ".join(node.requests), sent)
+        self.assertEqual(" ".join(failed_keys), failed)
+        self.assertEqual(wait.call_count, waits)
+
+    def test_full_response(self):
+        self.check("a b c d e", "a,b,c,d,e c,d,e e", retry_timeout=0)
+        self.check("a b c d e", "a,b,c,d,e c,d,e e", no_retry=True)
+        self.check("a huge", "a,huge huge", failed="huge")
+
+    def test_writes(self):
+        self.check("+c a b c", "c,a,b,c c")
+        self.check("a b c +c d", "a,b,c,c,d d", failed="c")
+        self.check("a +huge", "a,huge", failed="huge")
+        self.check("+busy a b c", "busy,a,b,c busy busy c", waits=2)
+
+    def test_overloaded(self):
+        self.check("a busy", "a,busy busy busy", waits=2)
+        self.check("+a busy", "a,busy busy busy", waits=2)
+        self.check("a busy", "a,busy", failed="busy", retry_timeout=0)
+        self.check("busy a b c", "busy,a,b,c c", failed="busy", no_retry=True)

@@ -107,10 +107,11 @@ func (s *sender) send(ctx context.Context, items []client.BatchItem, o client.Ba
 
 // request sends one batch. Its error is a *client.Error only if the whole batch was refused.
 func (s *sender) request(ctx context.Context, items []client.BatchItem, o client.BatchOptions) ([]client.BatchResult, error) {
+	// The sender chooses the keys and the retries.
+	o.NoRetry = true
 	if items[0].Op == client.BatchGet { // the client fails over by itself
 		return s.client.Batch(ctx, s.keyspace, items, o)
 	}
-	o.NoRetry = true // the sender chooses the keys and the retries
 	start, timeout := time.Now(), min(max(minWriteTimeout, s.timeout, 4*time.Duration(s.latency.Load())), maxWriteTimeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
