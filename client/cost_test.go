@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -31,6 +32,9 @@ const (
 	costSliceRequests = 2000
 )
 
+// costCall sends one request. The caller owns the results.
+type costCall func(key string) (value []byte, causalContext string, err error)
+
 // BenchmarkCost compares the CPU time of a Client with its defaults to that of bare fasthttp. The
 // server runs in another process, so that its CPU time does not count.
 func BenchmarkCost(b *testing.B) {
@@ -38,9 +42,15 @@ func BenchmarkCost(b *testing.B) {
 	value := make([]byte, costValueBytes)
 	c, err := New(Options{Endpoints: endpoints})
 	assert.OK(b, err)
-	calls := map[string]func(key string) error{
-		"GET": func(key string) error { return errorOf(c.Get(b.Context(), "ks", key, CallOptions{})) },
-		"PUT": func(key string) error { return errorOf(c.Put(b.Context(), "ks", key, value, CallOptions{})) },
+	calls := map[string]costCall{
+		"GET": func(key string) ([]byte, string, error) {
+			v, err := c.Get(b.Context(), "ks", key, CallOptions{})
+			return v.Bytes, v.Context, err
+		},
+		"PUT": func(key string) ([]byte, string, error) {
+			causalContext, err := c.Put(b.Context(), "ks", key, value, CallOptions{})
+			return nil, causalContext, err
+		},
 	}
 	for _, method := range []string{"GET", "PUT"} {
 		b.Run(method, func(b *testing.B) {
@@ -59,13 +69,14 @@ func BenchmarkCost(b *testing.B) {
 	}
 }
 
-// bareCall returns a function that sends a request with fasthttp, and checks only the status.
-func bareCall(endpoints []string, method string, value []byte) func(key string) error {
+// bareCall returns a function that sends a request with fasthttp. It checks only the status, and copies the
+// value and the causal context out of fasthttp's buffers, because a caller needs them after the call.
+func bareCall(endpoints []string, method string, value []byte) costCall {
 	var (
 		c    fasthttp.Client
 		turn atomic.Uint64
 	)
-	return func(key string) error {
+	return func(key string) ([]byte, string, error) {
 		req, resp := fasthttp.AcquireRequest(), fasthttp.AcquireResponse()
 		defer fasthttp.ReleaseRequest(req)
 		defer fasthttp.ReleaseResponse(resp)
@@ -75,17 +86,17 @@ func bareCall(endpoints []string, method string, value []byte) func(key string) 
 			req.SetBodyRaw(value)
 		}
 		if err := c.DoTimeout(req, resp, time.Minute); err != nil {
-			return err
+			return nil, "", err
 		}
 		if resp.StatusCode() >= fasthttp.StatusMultipleChoices {
-			return fmt.Errorf("status %d", resp.StatusCode())
+			return nil, "", fmt.Errorf("status %d", resp.StatusCode())
 		}
-		return nil
+		return bytes.Clone(resp.Body()), string(resp.Header.Peek(HeaderContext)), nil
 	}
 }
 
 // cpuTimeOf returns the CPU time of n calls by concurrent callers.
-func cpuTimeOf(b *testing.B, n int, call func(key string) error) time.Duration {
+func cpuTimeOf(b *testing.B, n int, call costCall) time.Duration {
 	var (
 		wg      sync.WaitGroup
 		started atomic.Int64
@@ -94,8 +105,9 @@ func cpuTimeOf(b *testing.B, n int, call func(key string) error) time.Duration {
 	for range costCallers {
 		wg.Go(func() {
 			for i := started.Add(1); i <= int64(n); i = started.Add(1) {
-				if err := call("key-" + strconv.FormatInt(i, 10)); err != nil {
-					b.Error(err)
+				_, causalContext, err := call("key-" + strconv.FormatInt(i, 10))
+				if err != nil || causalContext == "" {
+					b.Errorf("got the context %q and the error %v", causalContext, err)
 					return
 				}
 			}
