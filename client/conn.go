@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -28,33 +29,40 @@ const (
 	smallMapEntries = 8
 )
 
-var errHeaderTooLarge = errors.New("the response headers are too large")
+var (
+	errHeaderTooLarge = errors.New("the response headers are too large")
+	errNotQuiet       = errors.New("the server has closed the idle connection, or has sent bytes on it")
+)
 
 // conn is an HTTP/1.1 connection. It belongs to its pool, or to one request.
 type conn struct {
 	// Conn carries the messages. It is socket, or a TLS connection on top of it.
 	net.Conn
 	socket net.Conn
+	// raw gives access to the file descriptor of socket.
+	raw    syscall.RawConn
 	pool   *pool
 	reader *bufio.Reader
 	// request is the buffer for the encoded request.
 	request []byte
-	// isQuiet reports whether the socket is open and has nothing to read. It does not wait.
-	isQuiet func() bool
-	// closeFunc is the method close as a value, which would otherwise be allocated for each request.
-	closeFunc func()
+	// closeFunc and writeIfQuietFunc are methods as values, which would otherwise be allocated for each request.
+	closeFunc        func()
+	writeIfQuietFunc func(fd uintptr) bool
+	// idleSince is zero if the connection has never been in the pool.
 	idleSince time.Time
 
 	// The remaining fields describe the current request.
 	wroteBytes, readBytes bool
+	writeErr              error
 	// readLimit is the number of bytes that Read may still return.
 	readLimit int64
 }
 
 func newConn(p *pool, socket, stream net.Conn) *conn {
-	c := &conn{Conn: stream, socket: socket, pool: p, isQuiet: newQuietCheck(socket)}
+	raw, _ := socket.(*net.TCPConn).SyscallConn() // it fails only for a zero TCPConn
+	c := &conn{Conn: stream, socket: socket, raw: raw, pool: p}
 	c.reader = bufio.NewReaderSize(c, readBufferBytes)
-	c.closeFunc = c.close
+	c.closeFunc, c.writeIfQuietFunc = c.close, c.writeIfQuiet
 	return c
 }
 
@@ -75,7 +83,7 @@ func (c *conn) Read(p []byte) (int, error) {
 }
 
 // prepare sets the deadline of an idle connection, and reports whether it can take a request. It cannot if
-// the server has closed it, or has sent bytes that would be mistaken for the next response.
+// it has buffered bytes, which would be mistaken for the next response. send checks the socket itself.
 func (c *conn) prepare(deadline time.Time) bool {
 	if c.reader.Buffered() > 0 {
 		return false
@@ -88,7 +96,44 @@ func (c *conn) prepare(deadline time.Time) bool {
 			return false
 		}
 	}
-	return c.SetDeadline(deadline) == nil && c.isQuiet()
+	return c.SetDeadline(deadline) == nil
+}
+
+// send writes c.request, and sets wroteBytes and writeErr. On a connection from the pool, it writes nothing
+// if the server has closed the connection or has sent bytes, which would be mistaken for the response.
+//
+// That check is a read that finds nothing. A read right after the write would usually find nothing as well,
+// and then wait until the socket is readable. So the check takes its place, and costs no extra system call:
+// the write runs inside raw.Read, between the check and the wait.
+func (c *conn) send() {
+	c.wroteBytes, c.readBytes, c.writeErr = false, false, nil
+	if c.idleSince.IsZero() {
+		c.write()
+		return
+	}
+	err := c.raw.Read(c.writeIfQuietFunc)
+	// If the wait has failed, the read of the response fails in the same way.
+	if err != nil && !c.wroteBytes {
+		c.writeErr = err
+	}
+}
+
+// writeIfQuiet is the callback of raw.Read. If it returns false, it is called again when fd is readable.
+func (c *conn) writeIfQuiet(fd uintptr) (done bool) {
+	if c.wroteBytes {
+		return true
+	}
+	if !isQuiet(fd) {
+		c.writeErr = errNotQuiet
+		return true
+	}
+	c.write()
+	return c.writeErr != nil
+}
+
+func (c *conn) write() {
+	n, err := c.Write(c.request)
+	c.wroteBytes, c.writeErr = n > 0, err
 }
 
 // roundTrip sends a request and reads the headers of the response. After an error, the connection is
@@ -102,18 +147,17 @@ func (c *conn) roundTrip(ctx context.Context, limit *attemptLimit, r Request, to
 		body.stopWatching = context.AfterFunc(ctx, c.closeFunc)
 	}
 	c.request = c.pool.appendRequest(c.request[:0], r, token)
-	n, writeErr := c.Write(c.request)
-	c.wroteBytes, c.readBytes = n > 0, false
-	if writeErr != nil && n == 0 {
-		return nil, body.fail(writeErr)
+	c.send()
+	if !c.wroteBytes {
+		return nil, body.fail(c.writeErr)
 	}
 	// A write can fail because the server has refused the request and closed the connection. Its response
 	// then says more than the error.
 	resp, err := c.readHeaders(r.isTyped)
 	if err != nil {
-		return nil, body.fail(cmp.Or(writeErr, err))
+		return nil, body.fail(cmp.Or(c.writeErr, err))
 	}
-	body.reusable = writeErr == nil && !resp.Close && resp.StatusCode != http.StatusSwitchingProtocols
+	body.reusable = c.writeErr == nil && !resp.Close && resp.StatusCode != http.StatusSwitchingProtocols
 	body.decoder, body.remaining = resp.Body, resp.ContentLength
 	resp.Body = body
 	if strings.EqualFold(field(resp.Header, "Content-Encoding"), "gzip") && resp.ContentLength != 0 {

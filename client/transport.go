@@ -154,7 +154,7 @@ type pool struct {
 
 // roundTrip sends a request, and returns the response with its body unread.
 //
-// A server may close an idle connection at any time. take skips the connections that are known to be
+// A server may close an idle connection at any time. Nothing is written to a connection that is known to be
 // closed. If one closes after that check, a read is sent again. A write is sent again only if none of its
 // bytes were written, because the server may have stored it.
 func (p *pool) roundTrip(ctx context.Context, limit *attemptLimit, r Request, token string) (*http.Response, error) {
@@ -250,7 +250,7 @@ func (p *pool) dial(ctx context.Context) (*conn, error) {
 
 var errHandshakeTimeout = errors.New("TLS handshake timeout")
 
-// take returns the most recently used connection that is still open, with the given deadline, or nil.
+// take returns the most recently used connection without buffered bytes, with the given deadline, or nil.
 func (p *pool) take(deadline time.Time) *conn {
 	for {
 		p.mu.Lock()
