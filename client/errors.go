@@ -123,6 +123,22 @@ func MaybeStored(err error) bool {
 	return err != nil && !badCertificate && !errors.Is(err, errNotSent)
 }
 
+// withoutMisleadingCause returns the error of an attempt that got no response. If ctx has interrupted the
+// attempt, err wraps the cause of ctx. That may be the error of another call, as it is in an errgroup, and
+// would be taken for the outcome of this one. Such a cause is kept only as text.
+func withoutMisleadingCause(ctx context.Context, err error) error {
+	cause := context.Cause(ctx)
+	if cause == nil {
+		return err
+	}
+	_, isResponse := errors.AsType[*Error](cause)
+	_, isUndecided := errors.AsType[*UndecidedError](cause)
+	if isResponse || isUndecided || !MaybeStored(cause) {
+		return fmt.Errorf("%w: %v", ctx.Err(), err)
+	}
+	return err
+}
+
 var errNotSent = errors.New("request not sent")
 
 // notWrittenError wraps an error that occurred before the write was sent, such as a failed read in

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/node/problem"
 )
 
 const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -259,6 +260,45 @@ func TestCancellationAndAttemptTimeout(t *testing.T) {
 			if !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("timed out after %q: got %v", start, err)
 			}
+		})
+	}
+}
+
+// An errgroup cancels its context with the error of another call. That error says nothing about this call.
+func TestCauseOfCancellationIsNotTakenForTheOutcome(t *testing.T) {
+	refused := errorOf(newClient(t, closedEndpoint(t), closedEndpoint(t)).Get(t.Context(), "ks", "k", CallOptions{}))
+	for name, cause := range map[string]error{
+		"failed condition":   &Error{Status: http.StatusPreconditionFailed, Code: string(problem.PreconditionFailed)},
+		"missing key":        &Error{Status: http.StatusNotFound, Code: string(problem.NotFound)},
+		"refused connection": refused,
+		"failed update":      notWrittenError{refused},
+		"not sent":           fmt.Errorf("%w: invalid header", errNotSent),
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachTransport(t, func(t *testing.T, connect func(Options) *Client) {
+				for _, start := range []string{"", strings.TrimSuffix(okResponse, "k")} {
+					// canceledClient returns a context that is canceled once the server has got a request.
+					canceledClient := func() (context.Context, *Client) {
+						ctx, cancel := context.WithCancelCause(t.Context())
+						o, _, _ := rawServer(t, func(_ int32, conn net.Conn) bool {
+							fmt.Fprint(conn, start)
+							cancel(cause)
+							return true
+						})
+						return ctx, connect(o)
+					}
+					ctx, c := canceledClient()
+					_, err := c.Create(ctx, "ks", "k", nil, CallOptions{})
+					if !MaybeStored(err) || IsPreconditionFailed(err) || !errors.Is(err, context.Canceled) {
+						t.Errorf("Create after %q: got %v, and MaybeStored is %t", start, err, MaybeStored(err))
+					}
+					ctx, c = canceledClient()
+					_, err = c.Get(ctx, "ks", "k", CallOptions{})
+					if _, responded := errors.AsType[*Error](err); responded || !errors.Is(err, context.Canceled) {
+						t.Errorf("Get after %q: got %v", start, err)
+					}
+				}
+			})
 		})
 	}
 }
