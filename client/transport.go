@@ -23,9 +23,12 @@ import (
 )
 
 const (
-	// maxIdleConns limits the idle connections to one endpoint, and idleConnTimeout their idle time.
+	// maxIdleConns is the number of connections to one endpoint that may be idle for idleConnTimeout.
 	maxIdleConns    = 64
 	idleConnTimeout = 30 * time.Second
+	// surplusConnTimeout is the idle time of any further connections in a pool. If they were closed at once,
+	// a program with more than maxIdleConns callers would reconnect after each burst of responses.
+	surplusConnTimeout = time.Second
 	// handshakeTimeout limits a TLS handshake.
 	handshakeTimeout = 2 * dialTimeout
 	// maxDirectBodyBytes is a size that fits into the buffers of a socket. A server may refuse a larger body
@@ -270,36 +273,38 @@ func (p *pool) take(deadline time.Time) *conn {
 	}
 }
 
-// put adds an idle connection, or closes it if the pool is full.
+// put adds an idle connection.
 func (p *pool) put(c *conn) {
 	p.mu.Lock()
-	isFull := len(p.mu.idle) >= maxIdleConns
-	if !isFull {
-		c.idleSince = time.Now()
-		p.mu.idle = append(p.mu.idle, c)
-		if !p.mu.expiring {
-			p.mu.expiring = true
-			time.AfterFunc(idleConnTimeout, p.closeExpired)
-		}
-	}
-	p.mu.Unlock()
-	if isFull {
-		c.close()
+	defer p.mu.Unlock()
+	c.idleSince = time.Now()
+	p.mu.idle = append(p.mu.idle, c)
+	if !p.mu.expiring {
+		p.mu.expiring = true
+		time.AfterFunc(surplusConnTimeout, p.closeExpired)
 	}
 }
 
-// closeExpired closes the connections that have been idle for idleConnTimeout, and schedules its next call.
+// closeExpired closes the connections that have been idle for too long. If any remain, it schedules its
+// next call.
 func (p *pool) closeExpired() {
 	p.mu.Lock()
-	n := 0
-	for n < len(p.mu.idle) && time.Since(p.mu.idle[n].idleSince) >= idleConnTimeout {
-		n++
+	surplus := len(p.mu.idle) - maxIdleConns
+	var expired []*conn
+	for i, c := range p.mu.idle {
+		timeout := idleConnTimeout
+		if i < surplus {
+			timeout = surplusConnTimeout
+		}
+		if time.Since(c.idleSince) < timeout {
+			break
+		}
+		expired = append(expired, c)
 	}
-	expired := slices.Clone(p.mu.idle[:n])
-	p.mu.idle = slices.Delete(p.mu.idle, 0, n)
+	p.mu.idle = slices.Delete(p.mu.idle, 0, len(expired))
 	p.mu.expiring = len(p.mu.idle) > 0
 	if p.mu.expiring {
-		time.AfterFunc(idleConnTimeout-time.Since(p.mu.idle[0].idleSince), p.closeExpired)
+		time.AfterFunc(surplusConnTimeout, p.closeExpired)
 	}
 	p.mu.Unlock()
 	for _, c := range expired {

@@ -408,14 +408,20 @@ func TestIdleConnectionsAreLimitedAndExpire(t *testing.T) {
 				t.Errorf("%d open connections, want %d", open.Load(), want)
 			}
 		}
-		add()
-		time.Sleep(idleConnTimeout / 2)
-		for range maxIdleConns {
+		for range 2 * maxIdleConns {
 			add()
 		}
+		time.Sleep(surplusConnTimeout / 2)
+		expect(2 * maxIdleConns)
+		time.Sleep(surplusConnTimeout)
+		expect(maxIdleConns)
+
+		time.Sleep(idleConnTimeout / 2)
+		add() // the oldest connection is now the surplus
+		time.Sleep(surplusConnTimeout)
 		expect(maxIdleConns)
 		time.Sleep(idleConnTimeout / 2)
-		expect(maxIdleConns - 1)
+		expect(1)
 		time.Sleep(idleConnTimeout / 2)
 		expect(0)
 	})

@@ -3,8 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"text/tabwriter"
 	"time"
 
@@ -62,10 +60,7 @@ and the PUT of a read-modify-write are measured together, as one request.
 			if err := checkBenchFlags(l, route, zone); err != nil {
 				return err
 			}
-			cl, err := r.clientWith(client.Options{RouteByKey: route, Zone: zone, HTTP: &http.Client{Transport: &http.Transport{
-				DialContext:         (&net.Dialer{Timeout: networkGrace}).DialContext,
-				MaxIdleConnsPerHost: l.Clients, MaxConnsPerHost: l.Clients,
-			}}})
+			cl, err := r.clientWith(client.Options{RouteByKey: route, Zone: zone})
 			if err != nil {
 				return err
 			}

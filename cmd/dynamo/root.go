@@ -158,8 +158,7 @@ func (r *remote) withClient(run func(c *cobra.Command, cl *client.Client, args [
 	}
 }
 
-// clientWith returns a client with the options o and the connection flags. If o.HTTP is set, it applies
-// --ca to its Transport, which must be an *http.Transport.
+// clientWith returns a client with the options o and the connection flags.
 func (r *remote) clientWith(o client.Options) (*client.Client, error) {
 	token, err := r.bearer()
 	if err != nil {
@@ -167,14 +166,9 @@ func (r *remote) clientWith(o client.Options) (*client.Client, error) {
 	}
 	o.Endpoints, o.Token = r.targets(), token
 	if path := r.caFile(); path != "" {
-		trust, err := certs.ClientConfig(path)
+		o.TLS, err = certs.ClientConfig(path)
 		if err != nil {
 			return nil, fmt.Errorf("CA file: %w", err)
-		}
-		if o.HTTP == nil {
-			o.TLS = trust
-		} else {
-			o.HTTP.Transport.(*http.Transport).TLSClientConfig = trust
 		}
 	}
 	return client.New(o)
