@@ -89,6 +89,8 @@ type restoreRun struct {
 	// now is the cluster's time at the start.
 	now       time.Time
 	snapshots map[*archive.Point]*archive.Snapshot
+	// warnedOfRetries keeps each keyspace from repeating the same warning.
+	warnedOfRetries bool
 
 	// mu guards summary.Problems.
 	mu      sync.Mutex

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -72,5 +73,24 @@ func TestRestoreOfFormat5(t *testing.T) {
 		other.Expect("ks", values{"k": document(2)})
 		other.Set("ks", "k", document(3))
 		other.Expect("ks", values{"k": document(3)})
+	})
+}
+
+func TestRestoreWarnsOnceOfUnsafeRetries(t *testing.T) {
+	withFixture(t, "siblings", func(t *testing.T, f *fixture) {
+		f.CreateKeyspace("other", "siblings")
+		f.Set("ks", "k", "1")
+		f.Set("other", "k", "1")
+		f.backup()
+
+		postponed := &fixture{t: t, storage: f.storage, Cluster: clustertest.StartWith(t, sim.Options{
+			Config: sim.Config(3, partitions), Seed: 3, MaxFormat: map[string]int{"n3": 4},
+		})}
+		for want, o := range []RestoreOptions{{Missing: true}, {Replace: true}} {
+			postponed.restore(o)
+			if got := strings.Count(postponed.log.String(), "a retried write can replace"); got != want {
+				t.Errorf("%+v: %d warnings, want %d", o, got, want)
+			}
+		}
 	})
 }

@@ -55,6 +55,8 @@ type Writer struct {
 	meter    *progress.Meter
 	// keyed means that writes have idempotency keys; see writeBatch.
 	keyed bool
+	// unsafeRetries is the reason why a retry can replace a later write, or empty if it cannot.
+	unsafeRetries string
 	// latency is shared by the senders of all batches.
 	latency              atomic.Int64
 	warnLWW, warnRewrite sync.Once
@@ -73,9 +75,11 @@ func NewWriter(ctx context.Context, c *client.Client, keyspace string, meter *pr
 	}
 	// With exact merges, the context and the value identify a write. A random key would hide that an
 	// interrupted run has made the same write.
-	if !w.mergesChanges() {
-		w.keyed, err = supportsKeyedBatches(ctx, c)
+	if w.mergesChanges() {
+		return w, nil
 	}
+	w.unsafeRetries, err = whyNoKeyedBatches(ctx, c)
+	w.keyed = w.unsafeRetries == ""
 	return w, err
 }
 
@@ -83,13 +87,28 @@ func NewWriter(ctx context.Context, c *client.Client, keyspace string, meter *pr
 // nodes run each keyed line as a separate request, ignore its key, or refuse the line.
 const keyedBatchFormat = 5
 
-func supportsKeyedBatches(ctx context.Context, c *client.Client) (bool, error) {
+// whyNoKeyedBatches returns the reason why batches cannot have idempotency keys, or "" if they can.
+func whyNoKeyedBatches(ctx context.Context, c *client.Client) (reason string, err error) {
 	var info schema.ClusterInfo
-	err := c.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info)
-	if err != nil && !isTransient(err) {
-		return false, nil // the token or a proxy may allow only the keyspace
+	err = c.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info)
+	switch {
+	case isTransient(err):
+		return "", err
+	case err != nil: // the token or a proxy may allow only the keyspace
+		return fmt.Sprintf("failed to read the cluster's storage format: %v", err), nil
+	case info.Format.Available < keyedBatchFormat:
+		return fmt.Sprintf(`storage format %d is not available yet (see "dynamo cluster status")`, keyedBatchFormat), nil
 	}
-	return info.Format.Available >= keyedBatchFormat, err
+	return "", nil
+}
+
+// WarnOfUnsafeRetries prints a warning if a retry can replace a later write, and reports whether it did.
+func (w *Writer) WarnOfUnsafeRetries() bool {
+	if w.unsafeRetries == "" {
+		return false
+	}
+	w.meter.Warnf("a retried write can replace a later write by another client, so stop other writers of these keys: %s", w.unsafeRetries)
+	return true
 }
 
 // Counts returns the outcomes so far.
