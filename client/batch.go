@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -164,6 +165,7 @@ func (b *batch) encode() error {
 	b.sendsHeader = b.addsKeys && !slices.ContainsFunc(b.items, BatchItem.isIdentifiedByContext)
 
 	var body bytes.Buffer
+	body.Grow(estimateBodyBytes(b.items))
 	encoder := json.NewEncoder(&body)
 	b.offsets = make([]int, len(b.items)+1)
 	for i, item := range b.items {
@@ -181,6 +183,18 @@ func (b *batch) encode() error {
 	}
 	b.body = body.Bytes()
 	return nil
+}
+
+// estimateBodyBytes returns a size that the lines of most batches do not exceed. A buffer that grows to
+// that size step by step allocates twice as much, and copies the lines.
+func estimateBodyBytes(items []BatchItem) int {
+	const otherBytes = 128 // the field names, the operation and a generated idempotency key
+	size := 0
+	for _, item := range items {
+		size += otherBytes + len(item.Key) + base64.StdEncoding.EncodedLen(len(item.Value))
+		size += len(item.ContentType) + len(item.Context) + len(item.IdempotencyKey)
+	}
+	return size
 }
 
 // lineKey returns the idempotency key in the line of item i. Most writes have none and rely on the header,
