@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,20 +48,20 @@ func (o CallOptions) setAttributes(h http.Header) {
 	}
 }
 
-func expiresOf(h http.Header) (t time.Time) {
-	if text := field(h, HeaderExpires); text != "" {
+func expiresOf(f fields) (t time.Time) {
+	if text := f.get(HeaderExpires); text != "" {
 		t, _ = http.ParseTime(text) // zero if it is invalid
 	}
 	return t
 }
 
-func metadataOf(h http.Header) (meta Metadata) {
-	for header := range h {
-		if name, ok := strings.CutPrefix(header, HeaderMetaPrefix); ok {
+func metadataOf(f fields) (meta Metadata) {
+	for _, h := range slices.Backward(f) { // the first value of a repeated name wins
+		if name, ok := strings.CutPrefix(h.name, HeaderMetaPrefix); ok {
 			if meta == nil {
 				meta = Metadata{}
 			}
-			meta[strings.ToLower(name)] = h.Get(header)
+			meta[strings.ToLower(name)] = h.value
 		}
 	}
 	return meta

@@ -2,18 +2,17 @@ package client
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net"
 	"net/http"
 	"net/textproto"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -25,8 +24,6 @@ const (
 	maxResponseHeaderBytes = 10 << 20
 	// readBufferBytes is the size of a connection's read buffer, which is also that of net/http.
 	readBufferBytes = 4 << 10
-	// smallMapEntries is the size up to which a map needs no table, and so is much cheaper to make.
-	smallMapEntries = 8
 )
 
 var (
@@ -149,16 +146,16 @@ func (c *conn) roundTrip(ctx context.Context, limit *attemptLimit, r Request, to
 	c.request = c.pool.appendRequest(c.request[:0], r, token)
 	c.send()
 	if !c.wroteBytes {
-		return nil, body.fail(c.writeErr)
+		return nil, fmt.Errorf("%w: %w", errNotSent, body.fail(c.writeErr))
 	}
 	// A write can fail because the server has refused the request and closed the connection. Its response
 	// then says more than the error.
-	resp, err := c.readHeaders(r.isTyped)
+	resp, plainFields, err := c.readHeaders(r.isTyped)
 	if err != nil {
 		return nil, body.fail(cmp.Or(c.writeErr, err))
 	}
 	body.reusable = c.writeErr == nil && !resp.Close && resp.StatusCode != http.StatusSwitchingProtocols
-	body.decoder, body.remaining = resp.Body, resp.ContentLength
+	body.decoder, body.remaining, body.fields = resp.Body, resp.ContentLength, plainFields
 	resp.Body = body
 	if strings.EqualFold(field(resp.Header, "Content-Encoding"), "gzip") && resp.ContentLength != 0 {
 		resp.Header.Del("Content-Encoding")
@@ -177,6 +174,9 @@ func (p *pool) appendRequest(b []byte, r Request, token string) []byte {
 		b = append(b, "Content-Length: "...)
 		b = strconv.AppendInt(b, int64(len(r.Body)), 10)
 		b = append(b, "\r\n"...)
+	}
+	if r.acceptsJSON {
+		b = append(b, "Accept: application/json\r\n"...)
 	}
 	if token != "" {
 		b = appendStrings(b, "Authorization: Bearer ", token, "\r\n")
@@ -197,117 +197,31 @@ func appendStrings(b []byte, texts ...string) []byte {
 	return b
 }
 
-// readHeaders reads up to the body of the final response. If Body is nil, the body is the next ContentLength
-// bytes of c.reader.
-func (c *conn) readHeaders(isTyped bool) (*http.Response, error) {
+// readHeaders reads up to the body of the final response. The plain response to a typed request has fields
+// instead of a Header, and no Body: its body is the next ContentLength bytes of c.reader.
+func (c *conn) readHeaders(isTyped bool) (*http.Response, fields, error) {
 	c.readLimit = maxResponseHeaderBytes
 	defer func() { c.readLimit = math.MaxInt64 }() // the reader of the body has its own limit
 	if _, err := c.reader.Peek(1); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	buffered, _ := c.reader.Peek(c.reader.Buffered()) // these bytes need no read
-	if resp, n := parsePlainResponse(buffered, isTyped); resp != nil {
-		_, err := c.reader.Discard(n)
-		return resp, err
+	if isTyped {
+		buffered, _ := c.reader.Peek(c.reader.Buffered()) // these bytes need no read
+		if plain, ok := parsePlainResponse(buffered); ok {
+			_, err := c.reader.Discard(plain.headerBytes)
+			return &http.Response{StatusCode: plain.status, ContentLength: plain.bodyBytes}, plain.fields, err
+		}
 	}
 	for {
 		resp, err := http.ReadResponse(c.reader, nil)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		isInformational := resp.StatusCode/100 == 1 && resp.StatusCode != http.StatusSwitchingProtocols
 		if !isInformational {
-			return resp, nil
+			return resp, nil, nil
 		}
 	}
-}
-
-// parsePlainResponse is a fast path for the headers that nodes send. It returns the response without a Body,
-// and the length of its headers. It returns nil unless b has all headers, each name once, and the length of
-// the body is plain. Such a response is left to net/http. For isTyped, see Request.
-func parsePlainResponse(b []byte, isTyped bool) (*http.Response, int) {
-	end := bytes.Index(b, []byte("\r\n\r\n"))
-	if end < 0 {
-		return nil, 0
-	}
-	// All names and values are parts of this one string.
-	text := string(b[:end+len("\r\n")])
-	statusLine, text, _ := strings.Cut(text, "\r\n")
-	statusText, isHTTP11 := strings.CutPrefix(statusLine, "HTTP/1.1 ")
-	code, _, _ := strings.Cut(statusText, " ")
-	status, err := strconv.Atoi(code)
-	if !isHTTP11 || err != nil || len(code) != 3 || status < http.StatusOK || hasControlCharacter(statusLine) {
-		return nil, 0
-	}
-
-	fields := strings.Count(text, "\n")
-	if isTyped {
-		fields = min(fields, smallMapEntries)
-	}
-	header, values := make(http.Header, fields), make([]string, 0, fields)
-	length := int64(-1)
-	for line := range strings.Lines(text) {
-		line, endsWithCR := strings.CutSuffix(line, "\r\n")
-		name, value, hasColon := strings.Cut(line, ":")
-		name = canonicalName(name)
-		if !endsWithCR || !hasColon || name == "" || hasControlCharacter(value) {
-			return nil, 0
-		}
-		value = textproto.TrimString(value)
-		switch name {
-		case "Connection", "Transfer-Encoding", "Pragma": // net/http interprets these
-			return nil, 0
-		case "Content-Length":
-			n, err := strconv.ParseUint(value, 10, 63)
-			if err != nil || length >= 0 {
-				return nil, 0
-			}
-			length = int64(n)
-		}
-		if !isTyped || isReadByClient(name) {
-			values = append(values, value)
-			header[name] = slices.Clip(values[len(values)-1:])
-		}
-	}
-	if status == http.StatusNoContent || status == http.StatusNotModified {
-		length = 0
-	}
-	if length < 0 || len(header) != len(values) {
-		return nil, 0
-	}
-	return &http.Response{StatusCode: status, Header: header, ContentLength: length}, end + len("\r\n\r\n")
-}
-
-// isReadByClient reports whether this package uses the response header with the given canonical name.
-func isReadByClient(name string) bool {
-	switch name {
-	case "Content-Type", "Content-Encoding", "Location", headerETag, HeaderReplayed:
-		return true
-	}
-	return strings.HasPrefix(name, "X-Dynamo-")
-}
-
-// canonicalName is like http.CanonicalHeaderKey, but returns "" unless name has only letters, digits and hyphens.
-func canonicalName(name string) string {
-	if name == "ETag" {
-		return headerETag
-	}
-	isCanonical, startsWord := true, true
-	for i := range len(name) {
-		switch c := name[i]; {
-		case c >= 'a' && c <= 'z':
-			isCanonical = isCanonical && !startsWord
-		case c >= 'A' && c <= 'Z':
-			isCanonical = isCanonical && startsWord
-		case c != '-' && (c < '0' || c > '9'):
-			return ""
-		}
-		startsWord = name[i] == '-'
-	}
-	if isCanonical {
-		return name
-	}
-	return http.CanonicalHeaderKey(name)
 }
 
 // responseBody reads the body of a response. At its end, the connection goes back to the pool.
@@ -323,6 +237,8 @@ type responseBody struct {
 	decoder   io.Reader
 	remaining int64
 	reusable  bool
+	// fields is set if the response has no Header.
+	fields fields
 }
 
 // Read implements io.Reader. A body that is cut off ends with an error other than io.EOF.

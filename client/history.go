@@ -14,6 +14,5 @@ func (c *Client) GetAt(ctx context.Context, keyspace, key string, at time.Time, 
 	defer cancel()
 	query := o.query()
 	query.Set("at", at.UTC().Format(time.RFC3339Nano))
-	h := http.Header{"Accept": {"application/json"}}
-	return decodeValue(c.Do(ctx, Request{Method: http.MethodGet, Path: Path("history", keyspace, key), Query: query, Header: h}))
+	return decodeValue(c.Do(ctx, Request{Method: http.MethodGet, Path: Path("history", keyspace, key), Query: query, acceptsJSON: true}))
 }

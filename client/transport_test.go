@@ -13,7 +13,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -118,13 +118,15 @@ func TestResponseFraming(t *testing.T) {
 					fmt.Fprint(conn, tc.response)
 					return false
 				})
-				resp, err := connect(o).Do(t.Context(), Request{Method: http.MethodPut, Path: "/v1/x"})
-				got := "error"
-				if err == nil {
-					got = string(resp.Body)
-				}
-				if got != tc.want || MaybeStored(err) != (err != nil) || requests.Load() != 1 {
-					t.Errorf("got %.20q, %v after %d requests", got, err, requests.Load())
+				for _, isTyped := range []bool{false, true} {
+					resp, err := connect(o).Do(t.Context(), Request{Method: http.MethodPut, Path: "/v1/x", isTyped: isTyped})
+					got := "error"
+					if err == nil {
+						got = string(resp.Body)
+					}
+					if n := requests.Swap(0); got != tc.want || MaybeStored(err) != (err != nil) || n != 1 {
+						t.Errorf("typed %t: got %.20q, %v after %d requests", isTyped, got, err, n)
+					}
 				}
 			})
 		})
@@ -214,6 +216,28 @@ func TestExtraResponseIsNotTakenForTheNext(t *testing.T) {
 	for range 2 {
 		if v, err := c.Get(t.Context(), "ks", "k", CallOptions{}); string(v.Bytes) != "ok" {
 			t.Errorf("got %q, %v", v.Bytes, err)
+		}
+	}
+}
+
+func TestBytesOnIdleConnectionAreNotTakenForTheResponse(t *testing.T) {
+	for _, method := range []string{http.MethodGet, http.MethodPut} {
+		serverConns := make(chan net.Conn, 2)
+		o, requests, conns := rawServer(t, func(_ int32, conn net.Conn) bool {
+			serverConns <- conn
+			fmt.Fprint(conn, okResponse)
+			return true
+		})
+		c, r := newClient(t, o.Endpoints...), Request{Method: method, Path: "/v1/x", isTyped: true}
+		assert.OK(t, errorOf(c.Do(t.Context(), r)))
+		fmt.Fprint(<-serverConns, "xHTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nwrong")
+		// Read the x, to wait until the rest has arrived.
+		assert.OK(t, errorOf(idleConn(t, c).socket.Read(make([]byte, 1))))
+
+		resp, err := c.Do(t.Context(), r)
+		assert.OK(t, err)
+		if string(resp.Body) != "ok" || requests.Load() != 2 || conns.Load() != 2 {
+			t.Errorf("%s: got %q after %d requests on %d connections", method, resp.Body, requests.Load(), conns.Load())
 		}
 	}
 }
@@ -339,6 +363,7 @@ func TestBothTransportsSendTheSameRequests(t *testing.T) {
 		{Path: Path("kv", "ks", "a b\xff"), Query: url.Values{"r": {"1 &"}}},
 		{Method: http.MethodPut, Path: "/v1/x", Header: http.Header{"X-Dynamo-Meta-A": {" 茶 ", ""}, HeaderIdempotencyKey: {"k"}}},
 		{Method: http.MethodPost, Path: "/v1/x", Body: []byte("body")},
+		{Path: "/v1/x", acceptsJSON: true},
 		{Method: http.MethodPatch, Path: "/v1/x"},
 		{Method: http.MethodDelete, Path: "/v1/x"},
 		{Path: "/v1/a b?c#d"},
@@ -432,10 +457,11 @@ func FuzzParsePlainResponse(f *testing.F) {
 	f.Add(okResponse)
 	f.Add("HTTP/1.1 0\r\n \r\n\r\n")
 	f.Add("HTTP/1.1 204 No Content\r\nETag: \"e\"\r\nx-dynamo-meta-a: \t b \r\nContent-Length: 7\r\n\r\n")
+	f.Add("HTTP/1.1 204 \r\nX-Dynamo-Meta-A: 1\r\nx-dynamo-meta-a: 2\r\nEtag: a\r\nETAG: b\r\nPragma: no-cache\r\n\r\n")
 	f.Add("HTTP/1.1 304 \r\nA:\r\n folded\r\n\r\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		got, n := parsePlainResponse([]byte(text), false)
-		if got == nil {
+		got, ok := parsePlainResponse([]byte(text))
+		if !ok {
 			return
 		}
 		reader := bufio.NewReader(strings.NewReader(text))
@@ -443,13 +469,18 @@ func FuzzParsePlainResponse(f *testing.F) {
 		assert.OK(t, err)
 		rest, err := io.ReadAll(reader)
 		assert.OK(t, err)
-		sameFraming := got.ContentLength == want.ContentLength && string(rest) == text[n:] && !want.Close
-		if !sameFraming || got.StatusCode != want.StatusCode || !reflect.DeepEqual(got.Header, want.Header) {
+		sameFraming := got.bodyBytes == want.ContentLength && string(rest) == text[got.headerBytes:] && !want.Close
+		if !sameFraming || got.status != want.StatusCode {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
-		maps.DeleteFunc(want.Header, func(name string, _ []string) bool { return !isReadByClient(name) })
-		if typed, _ := parsePlainResponse([]byte(text), true); typed == nil || !reflect.DeepEqual(typed.Header, want.Header) {
-			t.Errorf("for a typed call: got %+v, want %+v", typed, want)
+		wantFields := fieldsOf(want)
+		for _, h := range slices.Concat(got.fields, wantFields) {
+			if got.fields.get(h.name) != wantFields.get(h.name) {
+				t.Errorf("got the fields %q, want %q", got.fields, wantFields)
+			}
+		}
+		if !maps.Equal(metadataOf(got.fields), metadataOf(wantFields)) {
+			t.Errorf("got the metadata of %q, want that of %q", got.fields, wantFields)
 		}
 	})
 }

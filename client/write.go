@@ -139,7 +139,7 @@ func (c *Client) write(ctx context.Context, method, path string, body []byte, o 
 	o.setAttributes(r.Header)
 	if o.ReturnValue {
 		r.Query.Set("return", "value")
-		r.Header.Set("Accept", "application/json")
+		r.acceptsJSON = true
 	}
 	if o.IdempotencyKey == "" && o.conditional() {
 		o.IdempotencyKey = rand.Text()
@@ -172,9 +172,9 @@ func decodeResult(r Request, resp *Response, err error) (Result, error) {
 	case resp.Status >= http.StatusMultipleChoices:
 		return Result{}, &Error{Status: resp.Status}
 	}
-	h := resp.Header
+	f := resp.fields
 	return Result{
-		Context: field(h, HeaderContext), Inexact: field(h, HeaderInexact), Quorum: field(h, HeaderQuorum), Expires: expiresOf(h),
-		Value: value, ETag: field(h, headerETag), Replayed: field(h, HeaderReplayed) == "true",
+		Context: f.get(HeaderContext), Inexact: f.get(HeaderInexact), Quorum: f.get(HeaderQuorum), Expires: expiresOf(f),
+		Value: value, ETag: f.get(headerETag), Replayed: f.get(HeaderReplayed) == "true",
 	}, nil
 }
