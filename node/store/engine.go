@@ -19,6 +19,7 @@ type engine interface {
 	commit(b *pebble.Batch) error
 	Trees() []TreeID
 	findDirtyReceipt(id TreeID, key []byte) []byte
+	dirtyReceiptKeys(id TreeID) []string
 	writeBackReceipts(ids ...TreeID) error
 	excise(span pebble.KeyRange, done func()) error
 	markLogLost(neededBytes int64) error

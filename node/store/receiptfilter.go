@@ -17,7 +17,8 @@ import (
 //
 // A filter is never stored. A background goroutine builds it from the database after Open, and again with twice
 // the size whenever it is full. Doubling keeps the total cost at two scanned keys for each receipt. Until a
-// period has its first filter, its lookups go to the database.
+// period has its first filter, its lookups go to the database. A new period's filter is sized by the period
+// before, so a steady load causes no rebuilds.
 //
 // Invariant: a filter has every receipt of its period whose write has returned. A writer stores a receipt first
 // and adds it second. A rebuild installs its new filter first and scans second. So a receipt is either added to
@@ -27,7 +28,7 @@ const (
 	// receiptsPerWord is the load of a full filter, which passes under 2 % of the absent receipts. A filter
 	// that has just been rebuilt has half that load, so a receipt takes 1.3 to 2.7 bytes.
 	receiptsPerWord = 6
-	// minFilterWords is the size of a new period's filter.
+	// minFilterWords is the size of the smallest filter.
 	minFilterWords = 1 << 10
 	// rebuildPageKeys is the number of keys that a rebuild reads with one iterator. An iterator keeps obsolete
 	// tables from being deleted, and delays Close.
@@ -72,10 +73,20 @@ type receiptFilter struct {
 	}
 }
 
-// initEmpty initializes the filter of a period without receipts.
-func (f *receiptFilter) initEmpty() {
-	f.mu.current = make(bloomFilter, minFilterWords)
-	f.mu.limit = minFilterWords * receiptsPerWord
+// wordsFor returns the size of a filter that has room for twice count receipts.
+func wordsFor(count int) int { return max(2*count/receiptsPerWord, minFilterWords) }
+
+// initEmpty initializes the filter of a period without receipts, which is likely to get about expected.
+func (f *receiptFilter) initEmpty(expected int) {
+	f.mu.current = make(bloomFilter, wordsFor(expected))
+	f.mu.limit = len(f.mu.current) * receiptsPerWord
+}
+
+// count returns about the number of receipts.
+func (f *receiptFilter) count() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.mu.count
 }
 
 // initUnknown initializes the filter of a period that has about count receipts. A rebuild is due at once.
@@ -117,9 +128,7 @@ func (f *receiptFilter) needsRebuild() bool {
 // receipt that was stored before scan was called. If scan fails, the old filter stays, and the next rebuild is
 // due when the receipts have doubled.
 func (f *receiptFilter) rebuild(scan func(add func(key []byte)) error) error {
-	f.mu.Lock()
-	words := max(2*f.mu.count/receiptsPerWord, minFilterWords)
-	f.mu.Unlock()
+	words := wordsFor(f.count())
 	next := make(bloomFilter, words) // clearing it takes too long to hold the lock
 
 	f.mu.Lock()
@@ -178,11 +187,21 @@ func (s *Store) rebuildReceiptFilters() {
 	}
 }
 
-// scanKeys calls fn for the database key of each receipt in a period. fn must not keep the key.
+// scanKeys calls fn for the database key of each receipt in a period, twice if the receipt is written back
+// meanwhile. fn must not keep the key.
 func (l *receiptLog) scanKeys(p *receiptPeriod, fn func(key []byte)) error {
-	if err := l.engine.writeBackReceipts(l.engine.Trees()...); err != nil {
-		return err
+	// A write-back would also insert all dirty records, which costs much more than the scan. The dirty
+	// receipts come first, as in a lookup.
+	var key []byte
+	for _, id := range l.engine.Trees() {
+		for _, dirty := range l.engine.dirtyReceiptKeys(id) {
+			key = append(key[:0], dirty...)
+			if periodOf(key) == p.startMs {
+				fn(key)
+			}
+		}
 	}
+
 	upper := record.Successor(p.prefix())
 	for lower := p.prefix(); lower != nil; {
 		var nextPage []byte

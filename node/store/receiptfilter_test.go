@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"flag"
-	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -93,6 +92,39 @@ func TestReceiptFilterGrowsAndSurvivesRestarts(t *testing.T) {
 	})
 }
 
+func TestReceiptFilterRebuildLeavesRecordsDirty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const writes = minFilterWords * receiptsPerWord
+		o := testOptions(vfs.NewMem(), 1)
+		o.MemTableBytes = 32 << 20 // no checkpoint is due
+		s := mustOpen(t, o)
+		for n := range writes {
+			keyedWrite(t, s, n, "v")
+		}
+		synctest.Wait()
+		if s.receipts.currentPeriod().filter.needsRebuild() {
+			t.Fatal("the full filter was not rebuilt")
+		}
+		for n := range writes {
+			ref, r := numberedWrite(n)
+			if !findsReceipt(t, s, ref, r) || s.findDirty(ref) == nil {
+				t.Fatalf("write %d has lost its receipt, or was written back", n)
+			}
+		}
+	})
+}
+
+func TestReceiptFilterOfNewPeriodFitsTheSameLoad(t *testing.T) {
+	const previous = 10 * minFilterWords * receiptsPerWord
+	var f receiptFilter
+	f.initEmpty(previous)
+	for n := range uint64(previous + previous/2) {
+		if f.add(binary.BigEndian.AppendUint64(nil, n)) {
+			t.Fatalf("a rebuild is due after %d receipts", n+1)
+		}
+	}
+}
+
 // A rebuild must keep the receipts that are added during its scan. If it fails, it must exclude none.
 func TestReceiptFilterRebuild(t *testing.T) {
 	stored, concurrent, absent := []byte("\x01stored."), []byte("\x02concurr"), []byte("\x03absent.")
@@ -124,64 +156,86 @@ func TestReceiptFilterRebuild(t *testing.T) {
 
 var benchReceipts = flag.Int("receipts", 200_000, "number of stored receipts in BenchmarkReceiptCost")
 
-// BenchmarkReceiptCost compares the CPU time of a lookup and of a keyed write in a new store, in one with many
-// receipts, and after a restart of that. The time of a write includes checkpoints and compactions.
+// BenchmarkReceiptCost compares the CPU time of a lookup and of a keyed write in a store with many receipts,
+// before and after a restart, to that in a new store. The time of a write includes checkpoints and compactions.
 //
 //	go test ./node/store -run '^$' -bench ReceiptCost -benchtime 1x -receipts 5000000
 func BenchmarkReceiptCost(b *testing.B) {
-	// Each measurement of writes should span several checkpoints.
-	operations := *benchReceipts / 10
-	value := string(make([]byte, 1<<10))
-	stored := 0
-	lookupCost := func(s *Store) float64 {
-		runtime.GC()
-		used := cputime.Start(b)
-		for n := range operations {
-			ref, r := numberedWrite(stored + n)
-			findsReceipt(b, s, ref, r)
-		}
-		return float64(used()) / float64(operations)
-	}
-	writeCost := func(s *Store) float64 {
-		used := cputime.Start(b)
-		for range operations {
-			keyedWrite(b, s, stored, value)
-			stored++
-		}
-		awaitBackgroundWork(s)
-		return float64(used()) / float64(operations)
-	}
-
 	for b.Loop() {
-		stored = 0
-		o := Options{Dir: b.TempDir(), Rand: seeded(1), Now: time.Now}
-		s := mustOpen(b, o)
-		newLookup := lookupCost(s)
-		newWrite := writeCost(s)
-		b.ReportMetric(newLookup, "new-lookup-ns")
-		b.ReportMetric(newWrite, "new-write-ns")
+		full := newReceiptBench(b)
+		full.write(*benchReceipts, "v")
+		full.compareWithNew("full")
 
-		for ; stored < *benchReceipts; stored++ {
-			keyedWrite(b, s, stored, "v")
-		}
-		awaitBackgroundWork(s)
-		b.ReportMetric(lookupCost(s)/newLookup, "full-lookup-ratio")
-		b.ReportMetric(writeCost(s)/newWrite, "full-write-ratio")
-
-		mustClose(b, s)
+		mustClose(b, full.store)
 		used := cputime.Start(b)
-		s = mustOpen(b, o)
-		awaitBackgroundWork(s)
+		full.store = mustOpen(b, full.options)
+		awaitBackgroundWork(full.store)
 		b.ReportMetric(used().Seconds(), "reopen-cpu-s")
-		b.ReportMetric(lookupCost(s)/newLookup, "reopened-lookup-ratio")
-		b.ReportMetric(writeCost(s)/newWrite, "reopened-write-ratio")
-		for n := 0; n < stored; n += 997 {
-			if ref, r := numberedWrite(n); !findsReceipt(b, s, ref, r) {
+		full.compareWithNew("reopened")
+
+		for n := 0; n < full.stored; n += 997 {
+			if ref, r := numberedWrite(n); !findsReceipt(b, full.store, ref, r) {
 				b.Fatalf("receipt %d is missing", n)
 			}
 		}
-		mustClose(b, s)
+		mustClose(b, full.store)
 	}
+}
+
+// receiptBench is a store of BenchmarkReceiptCost.
+type receiptBench struct {
+	b       *testing.B
+	options Options
+	store   *Store
+	// stored is the number of writes so far.
+	stored int
+}
+
+func newReceiptBench(b *testing.B) *receiptBench {
+	o := Options{Dir: b.TempDir(), Rand: seeded(1), Now: time.Now}
+	return &receiptBench{b: b, options: o, store: mustOpen(b, o)}
+}
+
+// write returns the CPU time of n keyed writes, and of the background work that they cause.
+func (r *receiptBench) write(n int, value string) time.Duration {
+	used := cputime.Start(r.b)
+	for range n {
+		keyedWrite(r.b, r.store, r.stored, value)
+		r.stored++
+	}
+	awaitBackgroundWork(r.store)
+	return used()
+}
+
+// lookUp returns the CPU time of n lookups of absent receipts.
+func (r *receiptBench) lookUp(n int) time.Duration {
+	used := cputime.Start(r.b)
+	for i := range n {
+		ref, receipt := numberedWrite(r.stored + i)
+		findsReceipt(r.b, r.store, ref, receipt)
+	}
+	return used()
+}
+
+// compareWithNew reports the costs of r and of a new store. They take turns, because the speed of a
+// shared machine varies. The writes span several checkpoints.
+func (r *receiptBench) compareWithNew(name string) {
+	const turns = 20
+	operations := *benchReceipts / 10 / turns
+	value := string(make([]byte, 1<<10))
+	fresh := newReceiptBench(r.b)
+	defer mustClose(r.b, fresh.store)
+	var writes, newWrites, lookups, newLookups time.Duration
+	for range turns {
+		writes += r.write(operations, value)
+		newWrites += fresh.write(operations, value)
+		lookups += r.lookUp(operations)
+		newLookups += fresh.lookUp(operations)
+	}
+	r.b.ReportMetric(float64(writes)/float64(turns*operations), name+"-write-ns")
+	r.b.ReportMetric(float64(writes)/float64(newWrites), name+"-write-ratio")
+	r.b.ReportMetric(float64(lookups)/float64(turns*operations), name+"-lookup-ns")
+	r.b.ReportMetric(float64(lookups)/float64(newLookups), name+"-lookup-ratio")
 }
 
 // awaitBackgroundWork waits until no rebuild of a filter, flush or compaction is running.
