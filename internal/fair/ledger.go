@@ -91,9 +91,9 @@ func (a *account) charge(d, now time.Duration) {
 	}
 }
 
-// rivals returns the accounts by which two users are compared: their own within a group, and otherwise those
-// of their groups.
-func rivals(a, b *account) (*account, *account) {
+// siblingAccounts returns the accounts by which two users are compared: their own within a group, and otherwise
+// those of their groups.
+func siblingAccounts(a, b *account) (*account, *account) {
 	if a.parent == b.parent {
 		return a, b
 	}

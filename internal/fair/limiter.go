@@ -21,14 +21,14 @@ var (
 )
 
 // Options configure a Limiter. Amounts have the caller's unit, such as slots or bytes. The total that is held
-// never exceeds the sum of Capacity, Burst and Reserve.
+// never exceeds the sum of Capacity, Burst, and one Reserve for each group of kind Admin.
 type Options struct {
 	// Capacity is the amount that a lone user can hold.
 	Capacity int64
 	// Burst is an additional amount for users that hold less than their share. With 0, such a user has to wait
 	// until a heavier one releases something.
 	Burst int64
-	// Reserve is the amount that users of kind Admin can hold, whatever the others hold.
+	// Reserve is the amount that a group of kind Admin can hold, whatever the others hold.
 	Reserve int64
 	// MaxWaiting is the number of callers that may wait.
 	MaxWaiting int
@@ -61,7 +61,7 @@ type Limiter struct {
 type waiter struct {
 	account *account
 	amount  int64
-	// lateAt is when half of the time until the caller's deadline has passed.
+	// lateAt is the time from which newer waiters go first; see LateAfter.
 	lateAt time.Duration
 	// finished and err are set, under the limiter's lock, before done is closed.
 	finished bool
@@ -160,7 +160,7 @@ func (l *Limiter) admitsLocked(a *account, n int64, now time.Duration) bool {
 	if l.mu.total.waiting == 0 {
 		return true
 	}
-	own, next := rivals(a, l.nextLocked(now).account)
+	own, next := siblingAccounts(a, l.nextLocked(now).account)
 	return l.compareClaims(own, next, now) < 0
 }
 
@@ -222,7 +222,7 @@ func (l *Limiter) enqueueLocked(ctx context.Context, a *account, n int64, now ti
 	}
 	w := &waiter{account: a, amount: n, lateAt: math.MaxInt64, done: make(chan struct{})}
 	if deadline, ok := ctx.Deadline(); ok {
-		w.lateAt = now + time.Until(deadline)/2
+		w.lateAt = now + LateAfter(time.Until(deadline))
 	}
 	a.waiters = append(a.waiters, w)
 	a.add(0, 1)

@@ -133,7 +133,7 @@ func (p *Pool[T]) victimLocked(a *account) place[T] {
 }
 
 func (c candidate[T]) givesWayTo(a *account) bool {
-	owner, newcomer := rivals(c.owner, a)
+	owner, newcomer := siblingAccounts(c.owner, a)
 	if c.leaked {
 		return owner.held > newcomer.held
 	}
@@ -146,6 +146,6 @@ func (c candidate[T]) goesBefore(other candidate[T]) bool {
 	if c.leaked != other.leaked {
 		return c.leaked
 	}
-	owner, otherOwner := rivals(c.owner, other.owner)
+	owner, otherOwner := siblingAccounts(c.owner, other.owner)
 	return cmp.Or(cmp.Compare(owner.held, otherOwner.held), cmp.Compare(c.idle, other.idle)) > 0
 }

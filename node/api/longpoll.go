@@ -7,6 +7,7 @@ import (
 
 	"dynamo/node/api/door"
 	"dynamo/node/api/httptext"
+	"dynamo/internal/fair"
 	"dynamo/node/coordinator"
 )
 
@@ -102,7 +103,7 @@ func (p *longPoll) read() (coordinator.Response, error) {
 	ctx := p.c.newContext(timeout)
 	defer ctx.end()
 	var response coordinator.Response
-	err = p.request.Memory.Run(ctx, patience(ctx), func() error {
+	err = p.request.Memory.Run(ctx, fair.MaxWait(ctx), func() error {
 		slot, err := s.slots.requests.Acquire(ctx, p.c.user, 1)
 		if err != nil {
 			return overloaded()

@@ -8,9 +8,7 @@ package api
 // cut off from a whole one.
 
 import (
-	"context"
 	"errors"
-	"time"
 
 	"github.com/valyala/fasthttp"
 
@@ -76,7 +74,7 @@ func (c *request) handleOnce() error {
 // gives up its slot while it waits, so that small requests can go on.
 func (c *request) repeatUntilItFits(attempt func() error) error {
 	hasSlot := true
-	return c.memory.response.Run(c.context, patience(c.context), func() error {
+	return c.memory.response.Run(c.context, fair.MaxWait(c.context), func() error {
 		if !hasSlot {
 			if err := c.acquireSlot(); err != nil {
 				return err
@@ -89,12 +87,6 @@ func (c *request) repeatUntilItFits(attempt func() error) error {
 		}
 		return err
 	})
-}
-
-// patience returns how long a request may wait for memory. The other half of its time is left for the work.
-func patience(ctx context.Context) time.Duration {
-	deadline, _ := ctx.Deadline()
-	return time.Until(deadline) / 2
 }
 
 // resizeResponse sets the memory of the response. It never fails for a request that may have changed something,

@@ -36,12 +36,11 @@ func (w *write) admitToQueue() error {
 // would try another node.
 func (w *write) checkMergeBacklog() error {
 	_, isFromClient := w.ctx.(QueueAdmitter)
-	deadline, hasDeadline := w.ctx.Deadline()
-	if !w.Operation || !isFromClient || !hasDeadline {
+	if !w.Operation || !isFromClient {
 		return nil
 	}
 	wait := w.c.settings.Merger.ExpectedWait(w.ctx, w.p.policy)
-	if wait > 0 && wait > time.Until(deadline)/2 {
+	if wait > 0 && wait > fair.MaxWait(w.ctx) {
 		return notAdmitted("too many operations are waiting for their resolver; retry later")
 	}
 	return nil
@@ -57,14 +56,14 @@ func (e *queueEntry) withUser(ctx context.Context) context.Context {
 	return &fair.Context{Context: ctx, User: fair.UserOf(e.ctx, e.p.keyspace.Name)}
 }
 
-// lateAt returns when half of the time until the deadline of ctx will have passed, or else the zero time.
+// lateAt returns when a write that enters its queue now will be late. It returns the zero time if ctx has no deadline.
 func lateAt(ctx context.Context) time.Time {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return time.Time{}
 	}
 	now := timerNow()
-	return now.Add(deadline.Sub(now) / 2)
+	return now.Add(fair.LateAfter(deadline.Sub(now)))
 }
 
 // lateWritesLast reorders the entries of a queue in place, and fails the writes whose clients have left.

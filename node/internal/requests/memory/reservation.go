@@ -99,16 +99,16 @@ func (r *Reservation) resizeLocked(n int, force bool) error {
 
 // Run calls attempt, which reserves memory in r as it learns how much it needs. If that fails with
 // [ErrExhausted], the attempt must drop what it has read. Run then clears r, waits for the memory, and
-// calls attempt again. It gives up when patience has passed since the first failure, or when ctx ends.
+// calls attempt again. It gives up when maxWait has passed since the first failure, or when ctx ends.
 //
 // The size of a value is known only after it has been read. Waiting with the value in hand would use the
 // very memory that is missing, so it is read twice instead.
-func (r *Reservation) Run(ctx context.Context, patience time.Duration, attempt func() error) error {
+func (r *Reservation) Run(ctx context.Context, maxWait time.Duration, attempt func() error) error {
 	err := attempt()
 	if r == nil || !errors.Is(err, ErrExhausted) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	defer r.dropPrepaid()
 	for wanted := 0; errors.Is(err, ErrExhausted); err = attempt() {
@@ -121,14 +121,14 @@ func (r *Reservation) Run(ctx context.Context, patience time.Duration, attempt f
 	return err
 }
 
-// Await is like Reserve, but waits for the bytes until patience has passed or ctx ends. It must not be called
+// Await is like Reserve, but waits for the bytes until maxWait has passed or ctx ends. It must not be called
 // during Run.
-func (r *Reservation) Await(ctx context.Context, patience time.Duration, n int) error {
+func (r *Reservation) Await(ctx context.Context, maxWait time.Duration, n int) error {
 	err := r.Reserve(n)
 	if err == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	if r.account.await(ctx, n) != nil {
 		return err
