@@ -11,6 +11,7 @@
 package logrepeat
 
 import (
+	"cmp"
 	"context"
 	"hash/fnv"
 	"log/slog"
@@ -27,7 +28,7 @@ const Period = time.Minute
 
 const (
 	// maxGroups is the number of groups that one message can have. Its further records share one more group.
-	// The limit is per message, so that a flood of one message cannot hide another.
+	// The limit is per message and level, so that a flood of one cannot hide another.
 	maxGroups = 64
 	// maxMessages bounds the memory if messages are not fixed text. Further messages are not limited.
 	maxMessages = 256
@@ -50,8 +51,18 @@ type table struct {
 	mu struct {
 		sync.Mutex
 		// groups has the current groups by message and key. It is nil after Close.
-		groups map[string]map[uint64]*group
+		groups map[message]map[uint64]*group
 	}
+}
+
+// message is the part of a record that its caller fixes.
+type message struct {
+	level slog.Level
+	text  string
+}
+
+func compareMessages(a, b message) int {
+	return cmp.Or(cmp.Compare(a.text, b.text), cmp.Compare(a.level, b.level))
 }
 
 // group counts the similar records since its last line.
@@ -67,7 +78,7 @@ type group struct {
 // NewHandler returns a handler that writes to next. The caller must close it.
 func NewHandler(next slog.Handler) *Handler {
 	t := &table{}
-	t.mu.groups = make(map[string]map[uint64]*group)
+	t.mu.groups = make(map[message]map[uint64]*group)
 	return &Handler{next: next, table: t}
 }
 
@@ -141,8 +152,8 @@ func (h *Handler) Close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	// Sort, so that the log of a simulation is reproducible.
-	for _, message := range slices.Sorted(maps.Keys(t.mu.groups)) {
-		groups := t.mu.groups[message]
+	for _, m := range slices.SortedFunc(maps.Keys(t.mu.groups), compareMessages) {
+		groups := t.mu.groups[m]
 		for _, key := range slices.Sorted(maps.Keys(groups)) {
 			groups[key].timer.Stop()
 			groups[key].writeCount()
@@ -155,7 +166,6 @@ func (h *Handler) Close() {
 func (h *Handler) keyOf(r slog.Record) uint64 {
 	hash := fnv.New64a()
 	add := func(text string) { _, _ = hash.Write([]byte(text + "\x00")) } // never fails
-	add(r.Level.String())
 	add(h.scope)
 	if !h.hasKey {
 		for a := range r.Attrs {
@@ -189,22 +199,22 @@ func identity(a slog.Attr) string {
 func (t *table) countRepeat(key uint64, r slog.Record, handler slog.Handler) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	groups := t.mu.groups[r.Message]
+	m := message{r.Level, r.Message}
+	groups := t.mu.groups[m]
 	if groups == nil {
 		isClosed := t.mu.groups == nil
 		if isClosed || len(t.mu.groups) >= maxMessages {
 			return false
 		}
 		groups = make(map[uint64]*group)
-		t.mu.groups[r.Message] = groups
+		t.mu.groups[m] = groups
 	}
 	if groups[key] == nil && len(groups) >= maxGroups {
 		key = overflowKey
 	}
 	g := groups[key]
 	if g == nil {
-		message := r.Message
-		groups[key] = &group{timer: time.AfterFunc(Period, func() { t.endPeriod(message, key) })}
+		groups[key] = &group{timer: time.AfterFunc(Period, func() { t.endPeriod(m, key) })}
 		return false
 	}
 	if g.count == 0 {
@@ -219,10 +229,10 @@ func (t *table) countRepeat(key uint64, r slog.Record, handler slog.Handler) boo
 }
 
 // endPeriod writes the count of a group, or removes the group if it has none.
-func (t *table) endPeriod(message string, key uint64) {
+func (t *table) endPeriod(m message, key uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	groups := t.mu.groups[message]
+	groups := t.mu.groups[m]
 	g := groups[key]
 	switch {
 	case g == nil: // Close has written it
@@ -232,7 +242,7 @@ func (t *table) endPeriod(message string, key uint64) {
 	case len(groups) > 1:
 		delete(groups, key)
 	default:
-		delete(t.mu.groups, message)
+		delete(t.mu.groups, m)
 	}
 }
 

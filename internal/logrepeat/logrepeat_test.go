@@ -196,9 +196,24 @@ func checkLimits(t *rapid.T, table *table) {
 	if len(table.mu.groups) > maxMessages {
 		t.Fatalf("the table has %d messages", len(table.mu.groups))
 	}
-	for message, groups := range table.mu.groups {
+	for m, groups := range table.mu.groups {
 		if len(groups) > maxGroups+1 {
-			t.Fatalf("message %s has %d groups", message, len(groups))
+			t.Fatalf("message %v has %d groups", m, len(groups))
 		}
 	}
+}
+
+func TestFloodDoesNotHideAnotherLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, h, out := newLogger(slog.LevelInfo)
+		defer h.Close()
+		for i := range 2 * maxGroups {
+			By(log, fmt.Sprint(i)).Info("request")
+		}
+		out.take()
+		log.Warn("request")
+		if got := out.take(); len(got) != 1 {
+			t.Errorf("got %+v, want the warning", got)
+		}
+	})
 }

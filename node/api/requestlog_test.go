@@ -31,14 +31,41 @@ func TestRepeatedFailuresAreCounted(t *testing.T) {
 	if got := strings.Count(text, "audit=true"); got != requests {
 		t.Errorf("got %d audit records, want %d:\n%s", got, requests, text)
 	}
-	// A slow machine may take several periods, and write a line for each.
-	lines := regexp.MustCompile(`(?m)method=GET .*?(?: count=(\d+) .*)?$`).FindAllStringSubmatch(text, -1)
-	failures := 0
-	for _, line := range lines {
-		count, _ := strconv.Atoi(line[1]) // 0 without a count
-		failures += max(count, 1)
+	lines, failures := countRecords(text, "method=GET")
+	if failures != requests || lines > requests/2 {
+		t.Errorf("%d lines account for %d of %d failed reads:\n%s", lines, failures, requests, text)
 	}
-	if failures != requests || len(lines) > requests/2 {
-		t.Errorf("%d lines account for %d of %d failed reads:\n%s", len(lines), failures, requests, text)
+}
+
+func TestAuditRecordsWithoutValidTokenAreCounted(t *testing.T) {
+	var log logBuffer
+	repeats := logrepeat.NewHandler(slog.NewTextHandler(&log, nil))
+	h := start(t, withAdminToken, func(o *Options) { o.Logger = slog.New(repeats) })
+	const requests = 20
+	for i := range requests {
+		h.do(t, "DELETE", fmt.Sprint("/v1/keyspaces/ks", i), "").want(t, 401)
+		h.do(t, "POST", "/v1/cluster/remove", "", fmt.Sprint("Authorization: Bearer wrong", i)).want(t, 401)
+		h.do(t, "POST", "/v1/cluster/remove", "{", "Authorization: Bearer ops-secret").want(t, 400)
 	}
+	repeats.Close()
+
+	text := log.String()
+	if lines, _ := countRecords(text, "token=ops audit=true"); lines != requests {
+		t.Errorf("got %d lines for the valid token, want %d:\n%s", lines, requests, text)
+	}
+	lines, records := countRecords(text, "status=401 .* audit=true")
+	if records != 2*requests || lines > requests/2 {
+		t.Errorf("%d lines account for %d of %d rejected requests:\n%s", lines, records, 2*requests, text)
+	}
+}
+
+// countRecords returns the number of lines of a log that match a pattern, and the number of records that they stand
+// for. A slow machine may take several periods, and write a line for each.
+func countRecords(log, pattern string) (lines, records int) {
+	matches := regexp.MustCompile(`(?m)`+pattern+` .*?(?: count=(\d+) .*)?$`).FindAllStringSubmatch(log, -1)
+	for _, match := range matches {
+		count, _ := strconv.Atoi(match[1]) // 0 without a count
+		records += max(count, 1)
+	}
+	return len(matches), records
 }
