@@ -10,8 +10,8 @@ package coordinator
 //
 //   - It runs only for a write with an idempotency key. If another node completes the proposal and then replaces
 //     its version, the receipt still shows that it has taken effect.
-//   - It gives way if the promises show a proposal or a write of another node. So it never replaces a version whose
-//     proposer is still looking for it.
+//   - It gives way if the promises show a proposal or a write of another node. A proposer that it has outbid therefore
+//     completes its own proposal, and knows the outcome even without a receipt.
 //   - It runs only if the client waits long enough for two proposers to outbid each other many times.
 //   - It is not repeated. The write is forwarded instead, and once another node has written the key, so are all its
 //     later writes.
@@ -53,7 +53,8 @@ func (w *write) mayRunLocalRound() bool {
 		return false
 	}
 	hostsQueue := len(c.queueHosts(p.primaries())) == 0
-	if hostsQueue || time.Until(c.deadline(w.ctx)) < minRoundTripsLeft*c.proposer.roundTripTime(p) {
+	isShortOfTime := time.Until(c.deadline(w.ctx)) < minRoundTripsLeft*c.proposer.roundTripTime(p)
+	if hostsQueue || isShortOfTime {
 		return false
 	}
 	o, err := c.settings.Local.Read(p.target, false)

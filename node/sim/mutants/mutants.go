@@ -112,6 +112,8 @@ func Drills() map[string]string {
 		"dot-proves-write":         "earlier-proposal-has-dot",
 		"new-actor-proves-nothing": "replaced-write-is-acknowledged",
 		"receipt-proves-nothing":   "replaced-write-is-acknowledged",
+		"receipt-proves-any-round": "earlier-attempt-has-receipt",
+		"chosen-proves-nothing":    "chosen-write-is-acknowledged",
 
 		"reverts-merge":            "revert-is-overtaken",
 		"redos-merge":              "redo-is-overtaken",
