@@ -21,4 +21,7 @@ func MaxWait(ctx context.Context) time.Duration {
 }
 
 // LateAfter returns how long a request with the given timeout can wait in a queue before newer ones go first.
-func LateAfter(timeout time.Duration) time.Duration { return MaxWaitFor(timeout) }
+//
+// It must be well above MaxWaitFor. Under overload, a caller that admits requests by that limit keeps the wait close
+// to it. If those requests counted as late, newer ones would pass them until they time out.
+func LateAfter(timeout time.Duration) time.Duration { return timeout / 4 * 3 }

@@ -12,8 +12,6 @@ const (
 	minSweep = 1024
 	// usageHalfLife is the time after which past usage counts half.
 	usageHalfLife = 5 * time.Second
-	// holdSmoothing is roughly the number of leases over which account.typicalHold is averaged.
-	holdSmoothing = 8
 )
 
 // account is a node in a tree of three levels: the total, the groups, and their users. The amounts of an
@@ -32,12 +30,12 @@ type account struct {
 	waitingChildren []*account
 	// waiters are in order of arrival. Only the account of a user has them.
 	waiters []*waiter
+	// rate is valid while there are waiters.
+	rate serviceRate
 
 	// usage is the time for which leases were held, as of the half-life with the number usagePeriod.
 	usage       time.Duration
 	usagePeriod int64
-	// typicalHold is a moving average of the duration of a lease.
-	typicalHold time.Duration
 }
 
 func (a *account) isActive() bool { return a.held > 0 || a.waiting > 0 }
@@ -84,7 +82,6 @@ func (a *account) recentUsage(now time.Duration) time.Duration {
 
 // charge adds d to the usage of a user and its group.
 func (a *account) charge(d, now time.Duration) {
-	a.typicalHold += (d - a.typicalHold) / holdSmoothing
 	for ; a.parent != nil; a = a.parent {
 		a.usage = a.recentUsage(now) + d
 		a.usagePeriod = int64(now / usageHalfLife)

@@ -132,17 +132,16 @@ func (l *Limiter) Full(u User, n int64) bool {
 	return !l.admitsLocked(a, n, l.now()) && l.displacedByLocked(a) == nil
 }
 
-// ExpectedWait estimates how long it takes to serve the current waiters of u, if each lease is one slot. A caller
-// can use it to refuse a request before it does any work for it.
+// ExpectedWait estimates how long it takes to serve the current waiters of u. A caller can use it to refuse a
+// request before it does any work for it. It is 0 until u has had waiters for half a second without a break.
 func (l *Limiter) ExpectedWait(u User) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.total.waiting == 0 {
+	a := l.mu.users[u]
+	if a == nil || a.waiting == 0 {
 		return 0
 	}
-	a := l.mu.account(u)
-	competitors := len(l.mu.total.waitingChildren) * len(a.parent.waitingChildren)
-	return a.typicalHold * time.Duration(a.waiting*competitors) / time.Duration(l.opts.Capacity)
+	return a.rate.timeToServe(a.waiting, l.now())
 }
 
 // Load returns the amount that is held, and the number of waiters.
@@ -224,6 +223,9 @@ func (l *Limiter) enqueueLocked(ctx context.Context, a *account, n int64, now ti
 	if deadline, ok := ctx.Deadline(); ok {
 		w.lateAt = now + LateAfter(time.Until(deadline))
 	}
+	if a.waiting == 0 {
+		a.rate = serviceRate{start: now}
+	}
 	a.waiters = append(a.waiters, w)
 	a.add(0, 1)
 	l.dispatchLocked(now)
@@ -261,6 +263,7 @@ func (l *Limiter) dispatchLocked(now time.Duration) {
 			return
 		}
 		w.account.add(w.amount, 0)
+		w.account.rate.count(now)
 		w.finish(nil)
 		// Users with equal claims take turns.
 		for a := w.account; a.parent != nil; a = a.parent {

@@ -190,20 +190,69 @@ func TestLightUsersBesideAFlood(t *testing.T) {
 
 func TestExpectedWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := NewLimiter(Options{Capacity: 2, MaxWaiting: 20, Now: time.Now})
-		for range 10 * holdSmoothing {
-			c := startCall(l, token("a"), 1)
-			time.Sleep(100 * time.Millisecond)
-			c.end()
+		l := NewLimiter(Options{Capacity: 1, MaxWaiting: 100, Now: time.Now})
+		var calls []*call
+		for range 41 {
+			calls = append(calls, startCall(l, token("a"), 1))
 		}
-		for range 12 {
-			defer startCall(l, token("a"), 1).end()
+		serve := func(n int, hold time.Duration) {
+			for _, c := range calls[:n] {
+				time.Sleep(hold)
+				c.end()
+			}
+			calls = calls[n:]
 		}
-		if got := l.ExpectedWait(token("a")).Round(10 * time.Millisecond); got != 500*time.Millisecond {
-			t.Errorf("10 waiters for 2 slots: got %v, want 500ms", got)
+		want := func(situation string, u User, low, high time.Duration) {
+			t.Helper()
+			if got := l.ExpectedWait(u); got < low || got > high {
+				t.Errorf("%s: got %v, want %v to %v", situation, got, low, high)
+			}
 		}
-		if got := l.ExpectedWait(token("b")); got != 0 {
-			t.Errorf("a user without waiters: got %v, want 0", got)
+
+		serve(1, 300*time.Millisecond)
+		want("one slow lease", token("a"), 0, 0)
+		serve(19, 100*time.Millisecond)
+		want("20 waiters at 100ms each", token("a"), 1600*time.Millisecond, 2*time.Second)
+		want("a user without waiters", token("b"), 0, 0)
+
+		serve(20, 100*time.Millisecond)
+		for range 20 {
+			calls = append(calls, startCall(l, token("a"), 1))
+		}
+		want("a new backlog", token("a"), 0, 0)
+		serve(len(calls), 0)
+	})
+}
+
+// A caller that refuses requests by ExpectedWait keeps the queue at about MaxWait. The others must then be served
+// in time, and the slot must not be idle.
+func TestAdmittedRequestsDoNotTimeOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const work, timeout, requests = 10 * time.Millisecond, 2 * time.Second, 6000
+		l := NewLimiter(Options{Capacity: 1, MaxWaiting: requests, Now: time.Now})
+		var served, timedOut atomic.Int64
+		var wg sync.WaitGroup
+		for i := range requests {
+			wg.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				if l.ExpectedWait(token("a")) > MaxWait(ctx) {
+					return
+				}
+				lease, err := l.Acquire(ctx, token("a"), 1)
+				if err != nil {
+					timedOut.Add(1)
+					return
+				}
+				time.Sleep(work + time.Duration(i%7-3)*work/10) // varies by 30 %
+				lease.Release()
+				served.Add(1)
+			})
+			time.Sleep(work / 3)
+		}
+		wg.Wait()
+		if timedOut.Load() > 0 || served.Load() < requests/3*95/100 {
+			t.Errorf("%d requests were served and %d timed out; want %d and 0", served.Load(), timedOut.Load(), requests/3)
 		}
 	})
 }
@@ -317,7 +366,7 @@ func checkLimiter(t *rapid.T, l *Limiter, calls []*call) {
 	}
 	next := l.nextLocked(l.now()).account
 	for _, a := range l.mu.users {
-		own, other := rivals(next, a)
+		own, other := siblingAccounts(next, a)
 		if a.waiting > 0 && l.heldBeyondReserve(other) < l.heldBeyondReserve(own) {
 			t.Fatalf("%v is next, although %v holds less", next.user, a.user)
 		}

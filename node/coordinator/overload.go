@@ -31,7 +31,7 @@ func (w *write) admitToQueue() error {
 	return notAdmitted("too many writes are waiting for busy keys (max_inflight_requests); retry later")
 }
 
-// checkMergeBacklog refuses an operation that would spend half of its time waiting for a merge slot. It would
+// checkMergeBacklog refuses an operation that would spend half of its time waiting for merge slots. It would
 // probably time out, after its key has been read in vain. A forwarded operation is not refused, because its sender
 // would try another node.
 func (w *write) checkMergeBacklog() error {
@@ -40,7 +40,12 @@ func (w *write) checkMergeBacklog() error {
 		return nil
 	}
 	wait := w.c.settings.Merger.ExpectedWait(w.ctx, w.p.policy)
-	if wait > 0 && wait > fair.MaxWait(w.ctx) {
+	if wait == 0 {
+		return nil
+	}
+	// The operations of a key wait for a merge slot one after the other.
+	ahead := w.c.queues.length(w.p.queueID(w.hintFor))
+	if wait*time.Duration(ahead+1) > fair.MaxWait(w.ctx) {
 		return notAdmitted("too many operations are waiting for their resolver; retry later")
 	}
 	return nil

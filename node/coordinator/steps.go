@@ -35,7 +35,7 @@ func anyCanRunInStep(entries []*queueEntry) bool {
 func (qs *keyQueues) hasEntryForStep(id queueID) bool {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	return anyCanRunInStep(qs.mu.waiting[id])
+	return anyCanRunInStep(qs.mu.queues[id].waiting)
 }
 
 // nextStep returns an entry that only continues a long merge, in the queue and with the plan of previous.
