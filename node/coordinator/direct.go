@@ -22,12 +22,15 @@ type localWrite struct {
 }
 
 // storeDirectly applies the write to this node's copy and replicates it. It fails with
-// replica.ErrContended if the key is busy. Nothing is stored then.
+// replica.ErrContended if the key is busy, and with replica.ErrHasReceipt if another attempt of the write has
+// been stored since the lookup. Nothing is stored then.
 func (w *write) storeDirectly() (outcome, error) {
 	local, err := w.planLocal()
 	if err != nil {
 		return outcome{}, err
 	}
+	// Exact merges count the attempts of a write once, by its id.
+	local.RefuseRetry = !w.exact
 	written, localQuorum, err := w.c.storeAndReplicate(w.ctx, &w.p, local.Write)
 	if errors.Is(err, replica.ErrFutureTimestamp) {
 		written, localQuorum, err = w.c.storeAndReplicate(w.ctx, &w.p, w.futureTimestampRetry(local.Write))

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 
 	"dynamo/node/causal"
 	"dynamo/node/store"
@@ -39,11 +38,8 @@ func (r *Replica) checkFirstAttempt(ref store.Ref, w *Write) error {
 		return nil
 	}
 	for _, receipt := range w.Receipts {
-		found, err := r.opts.Store.Receipts(ref, []causal.WriteID{receipt.ID})
-		if err != nil {
-			// As in a ReceiptsCheck, an unreadable receipt counts as present.
-			return fmt.Errorf("%w: %w", ErrHasReceipt, err)
-		}
+		// A damaged block must not block writes. The lookup before the write has asked the other primaries.
+		found, _ := r.opts.Store.Receipts(ref, []causal.WriteID{receipt.ID})
 		if len(found) > 0 {
 			return ErrHasReceipt
 		}

@@ -29,6 +29,7 @@ func batchDrills() []Drill {
 		drill("batch-is-retried-at-stale-node", 3, batchIsRetriedAtStaleNode),
 		drill("batch-stops-halfway", 5, batchStopsHalfway),
 		drill("batch-is-overtaken", 3, batchIsOvertaken),
+		drill("write-is-overtaken", 3, writeIsOvertaken),
 	}
 }
 
@@ -238,4 +239,52 @@ func batchIsOvertaken(b *keyedBatch) {
 	close(overtaken)
 	firstAttempt.Wait()
 	b.expectAll("later")
+}
+
+// writeIsOvertaken is like batchIsOvertaken, for a put and a delete that run as separate requests. The context
+// that the first attempt returns must not cover the later write.
+func writeIsOvertaken(b *keyedBatch) {
+	for i, value := range []string{"first", ""} {
+		req := b.requests(value)[i]
+		req.W = coordinator.QuorumAll
+		lookedUp, overtaken := make(chan struct{}, len(b.IDs)), make(chan struct{})
+		b.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+			reply, err := r.Send()
+			if r.From == "n1" && r.Message.Kind() == wire.KindReceipts {
+				select {
+				case lookedUp <- struct{}{}:
+					<-overtaken
+				case <-overtaken:
+				}
+			}
+			return reply, err
+		})
+		var first coordinator.Result
+		var firstAttempt sync.WaitGroup
+		firstAttempt.Go(func() { first.Answer, first.Err = b.TryWrite("n1", req) })
+		<-lookedUp
+		<-lookedUp
+
+		key := sim.Call{Via: "n3", Keyspace: b.keyspace, Key: b.keys[i], Value: "later"}
+		retry, retryErr := b.TryWrite("n2", req)
+		later := b.requests(key.Value)[i]
+		later.IdempotencyKey = ""
+		later.Token = retry.Token
+		later.W = coordinator.QuorumAll
+		_, laterErr := b.TryWrite("n3", later)
+		close(overtaken)
+		firstAttempt.Wait()
+
+		b.Must(errors.Join(retryErr, laterErr))
+		if first.Err != nil || !first.Answer.Replayed {
+			b.Errorf("late attempt of %s: got replayed=%t, %v; want a replay", key.Key, first.Answer.Replayed, first.Err)
+		}
+		b.ExpectNow(key, "later")
+		if b.keyspace == notes {
+			key.Token = first.Answer.Token
+			key.Value = "next"
+			b.Put(key)
+			b.ExpectNow(key, "later", "next")
+		}
+	}
 }

@@ -57,6 +57,8 @@ func Drills() map[string]string {
 		"batch-lookup-ends-at-quorum":  "batch-stops-halfway",
 		"batch-retry-at-any-node":      "batch-stops-halfway",
 		"batch-checks-once":            "batch-is-overtaken",
+		"write-checks-once":            "write-is-overtaken",
+		"late-delete-keeps-context":    "write-is-overtaken",
 		"batch-keeps-receipts":         "batch-is-retried-at-stale-node",
 		"mint-keeps-receipts":          "batch-of-deletes-is-retried",
 		"mint-computes-ids":            "batch-of-deletes-is-retried",
