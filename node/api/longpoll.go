@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"dynamo/internal/fair"
 	"dynamo/node/api/door"
 	"dynamo/node/api/httptext"
-	"dynamo/internal/fair"
 	"dynamo/node/coordinator"
 )
 
