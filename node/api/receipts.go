@@ -2,8 +2,8 @@ package api
 
 import "dynamo/node/problem"
 
-// paramRequireReceipts marks a batch that must not run unless the cluster recognizes retries. Releases
-// before 0.5 reject it as unknown, so a client can repeat a batch without knowing the release of the node.
+// paramRequireReceipts marks a batch as a retry, which must not run unless the cluster recognizes retries.
+// Releases before 0.5 reject it as unknown, so a client can repeat a batch without knowing the release of the node.
 const paramRequireReceipts = "require_receipts"
 
 // receiptKV is a KV that can recognize the retry of a write by its idempotency key.
@@ -11,12 +11,8 @@ type receiptKV interface {
 	KeepsReceipts() bool
 }
 
-// checkReceipts fails if the request requires receipts and the cluster does not keep them.
+// checkReceipts fails if the cluster does not keep receipts.
 func (c *request) checkReceipts() error {
-	required, err := c.query.boolean(paramRequireReceipts, false)
-	if err != nil || !required {
-		return err
-	}
 	if kv, ok := c.server.opts.KV.(receiptKV); ok && kv.KeepsReceipts() {
 		return nil
 	}

@@ -14,6 +14,8 @@ package coordinator
 //
 // A batch that fails halfway can leave a receipt on a single primary, which a quorum may miss. So the lookup
 // briefly waits for the other primaries too, and such a retry runs on the primary that has the receipt.
+// If the client has declared the batch a retry, the lookup waits for them for half of its time, and asks
+// suspects too. The first attempt has often failed because that very primary was paused.
 //
 // Example: n4 has n1 apply a write, and crashes before it replicates the object. The client repeats the batch
 // through n2. The replies of n2 and n3 are a quorum, but that of n1 follows, and has the receipt. n2 forwards
@@ -27,11 +29,12 @@ import (
 
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
+	"dynamo/node/problem"
 	"dynamo/node/wire"
 )
 
 // lookupGrace is how long the lookup of a batch waits for further primaries once it has its quorums. It is
-// the most that one slow replica adds to a batch.
+// the most that one slow replica adds to a batch that is not a declared retry.
 const lookupGrace = 50 * time.Millisecond
 
 // batchLookup is the search for the receipt of one write of a batch.
@@ -105,15 +108,18 @@ func (b batchWriter) withoutRetries(writes []*batchWrite) []*batchWrite {
 	return slices.DeleteFunc(writes, func(w *batchWrite) bool { return w.mayBeRetry })
 }
 
-// forwardToHolder has a primary with the receipt coordinate the write. If none accepts it, the write is left
-// to Write.
+// forwardToHolder has a primary with the receipt coordinate the write. If none accepts it, the write fails,
+// because Write could miss the receipt and store it again.
 func (l *batchLookup) forwardToHolder() {
 	w := l.w
 	claimID := w.c.claims.begin()
 	defer w.c.claims.end(claimID)
 	out, err := w.forward(l.holders, claimID, true)
 	if _, noneAccepted := errors.AsType[*forwardError](err); noneAccepted {
-		return
+		err = &problem.Error{
+			Code: problem.QuorumUnmet, Detail: "an earlier attempt of the write is only on a node that is unavailable; retry later",
+			Retryable: true, MaybeStored: true,
+		}
 	}
 	if err != nil {
 		w.fail(err)
@@ -122,8 +128,9 @@ func (l *batchLookup) forwardToHolder() {
 	w.succeed(w.response(out))
 }
 
-// lookUp asks the reachable primaries, and adds their replies to lookups.
+// lookUp asks the primaries, and adds their replies to lookups.
 func (b batchWriter) lookUp(lookups []*batchLookup) {
+	isRepeated := slices.ContainsFunc(lookups, func(l *batchLookup) bool { return l.w.Repeated })
 	byNode := make(map[string][]*batchLookup)
 	for _, l := range lookups {
 		for _, node := range l.w.p.primaries() {
@@ -134,7 +141,8 @@ func (b batchWriter) lookUp(lookups []*batchLookup) {
 	replies := make(chan peer.Result[*wire.ReceiptsCheckReply], len(byNode))
 	var awaited []string
 	for node, asked := range byNode {
-		if b.c.settings.Members.Reachable(node) && sender.checkReceipts(node, asked, replies) {
+		shouldAsk := isRepeated || b.c.settings.Members.Reachable(node)
+		if shouldAsk && sender.checkReceipts(node, asked, replies) {
 			awaited = append(awaited, node)
 		}
 	}
@@ -157,7 +165,9 @@ func (b batchWriter) lookUp(lookups []*batchLookup) {
 		}
 		if !hasQuorums && len(awaited) > 0 && !slices.ContainsFunc(lookups, undecided) {
 			hasQuorums = true
-			timeout.Reset(min(lookupGrace, sender.minDelay/2))
+			if !isRepeated {
+				timeout.Reset(min(lookupGrace, sender.minDelay/2))
+			}
 		}
 		if hasQuorums && !slices.ContainsFunc(awaited, deservesGrace) {
 			return
@@ -165,14 +175,14 @@ func (b batchWriter) lookUp(lookups []*batchLookup) {
 	}
 }
 
-// waitsFor reports whether the lookup gives a primary lookupGrace to answer. A distant one could not answer
-// in time, and a write with w=local waits for no other zone.
+// waitsFor reports whether the lookup waits for a primary beyond its quorum. A distant one could not answer
+// within lookupGrace, and a write with w=local waits for no other zone.
 func (w *batchWrite) waitsFor(node string) bool {
 	members := w.c.settings.Members
 	if w.p.localW && members.Farness(node) > 0 {
 		return false
 	}
-	return members.Distance(node) < lookupGrace
+	return w.Repeated || members.Distance(node) < lookupGrace
 }
 
 // addStates adds a node's reply to the lookups about which it was asked. A failure adds nothing.

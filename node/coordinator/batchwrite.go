@@ -83,12 +83,16 @@ func (c *Coordinator) WriteMany(ctx context.Context, reqs []WriteRequest) []Resu
 		w.write, err = c.accept(ctx, generation, reqs[i])
 		if err != nil {
 			w.fail(err)
-		} else if w.fitsBatch() {
+			continue
+		}
+		// Even if a declared retry must run alone, only the batch's lookup finds a receipt on a suspect.
+		if w.fitsBatch() && (w.Repeated || !w.needsHint()) {
 			batched = append(batched, w)
 		}
 	}
 	writer := batchWriter{c: c, ctx: ctx}
 	batched = writer.withoutRetries(batched)
+	batched = slices.DeleteFunc(batched, (*batchWrite).needsHint)
 	batched = writer.readDeleteContexts(batched)
 	for _, chunk := range writer.split(batched) {
 		writer.store(chunk)
@@ -115,7 +119,7 @@ func (w *batchWrite) wait() Result {
 	return result
 }
 
-// fitsBatch reports whether the write may be stored together with others.
+// fitsBatch reports whether the write may be stored together with others, unless it needs a hint.
 func (w *write) fitsBatch() bool {
 	if w.kind != kindDirect || w.ReturnValue {
 		return false
@@ -126,9 +130,13 @@ func (w *write) fitsBatch() bool {
 	if !w.keyed && w.deletesCurrent() && w.IdempotencyKey != "" {
 		return false // before format 4, only readBeforeWrite can find the first attempt
 	}
-	// Hints cannot be batched. A write that needs one runs as a separate request, so that the client
-	// cannot submit writes faster than their hints are sent.
-	return len(w.p.fallbacks()) == 0 || !slices.ContainsFunc(w.p.primaries(), w.c.peers.unreachable)
+	return true
+}
+
+// needsHint reports whether a fallback would get the write. Hints cannot be batched. Such a write runs as a
+// separate request, so that the client cannot submit writes faster than their hints are sent.
+func (w *write) needsHint() bool {
+	return len(w.p.fallbacks()) > 0 && slices.ContainsFunc(w.p.primaries(), w.c.peers.unreachable)
 }
 
 // readDeleteContexts runs a quorum read for each delete that has no context, and gives the delete

@@ -48,7 +48,7 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 		updates = append(updates, local.Write)
 		planned = append(planned, local.planned)
 	}
-	if len(accepted) == 0 || b.ctx.Err() != nil {
+	if len(accepted) == 0 || checkDeadline(b.ctx) != nil {
 		return
 	}
 	if onSync == nil {

@@ -14,7 +14,7 @@ import (
 // The object is sent while this node still syncs it. That is safe because a node that loses the write
 // in a crash continues as a new actor, so the dot never names another value.
 func (c *Coordinator) storeAndReplicate(ctx context.Context, p *plan, update replica.Write) (_ replica.Written, localQuorum bool, _ error) {
-	if err := ctx.Err(); err != nil {
+	if err := checkDeadline(ctx); err != nil {
 		return replica.Written{}, false, err
 	}
 	replication := c.newQuorumWrite(ctx, p, nil)

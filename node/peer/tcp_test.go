@@ -485,6 +485,32 @@ func TestTooLargeMessages(t *testing.T) {
 	}
 }
 
+func TestRequestsAfterAPause(t *testing.T) {
+	f := &tcpFabric{}
+	paused := f.options(nodeSpec{id: "n1", handler: func(context.Context, string, wire.Message) (wire.Message, error) {
+		return nil, &problem.Error{Code: problem.NotFound}
+	}})
+	paused.RecentPause = func(time.Duration) time.Duration { return time.Hour }
+	f.listen(t, paused)
+	n2 := f.listen(t, f.options(nodeSpec{id: "n2", handler: echo}))
+	for _, tc := range []struct {
+		message    wire.Message
+		wantServed bool
+	}{
+		{&wire.Apply{}, false},
+		{&wire.Ping{}, true},
+		{&wire.Receipts{}, true},
+		{&wire.ReceiptsCheck{}, true},
+	} {
+		_, err := n2.Call(timeoutContext(t, time.Minute), "n1", tc.message)
+		pe, ok := errors.AsType[*problem.Error](err)
+		wasRejected := ok && pe.Code == problem.Overloaded
+		if wasRejected == tc.wantServed {
+			t.Errorf("%T: got %v, want served = %t", tc.message, err, tc.wantServed)
+		}
+	}
+}
+
 func TestRejectedRequestLeavesInflightBytes(t *testing.T) {
 	s := &serverConn{framedConn: &framedConn{t: &TCP{opts: Options{MaxInflight: 1, MaxInflightBytes: 100}}}}
 	if !s.begin(wire.KindApply, 10) || s.begin(wire.KindApply, 20) {

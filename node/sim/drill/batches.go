@@ -28,6 +28,8 @@ func batchDrills() []Drill {
 		drill("batch-of-deletes-is-retried", 5, batchOfDeletesIsRetried),
 		drill("batch-is-retried-at-stale-node", 3, batchIsRetriedAtStaleNode),
 		drill("batch-stops-halfway", 5, batchStopsHalfway),
+		drill("batch-stops-at-slow-node", 3, batchStopsAtSlowNode),
+		drill("batch-stops-at-suspect", 5, batchStopsAtSuspect),
 		drill("batch-is-overtaken", 3, batchIsOvertaken),
 		drill("write-is-overtaken", 3, writeIsOvertaken),
 	}
@@ -48,6 +50,8 @@ type keyedBatch struct {
 	*stage
 	keyspace string
 	keys     []string
+	// repeated declares the requests as retries.
+	repeated bool
 }
 
 func (s *stage) newKeyedBatch() *keyedBatch {
@@ -64,7 +68,7 @@ func (s *stage) newKeyedBatch() *keyedBatch {
 func (b *keyedBatch) requests(value string) (reqs []coordinator.WriteRequest) {
 	for i, key := range b.keys {
 		reqs = append(reqs, coordinator.WriteRequest{
-			Keyspace: b.keyspace, Key: []byte(key), IdempotencyKey: fmt.Sprint("batch/", i),
+			Keyspace: b.keyspace, Key: []byte(key), IdempotencyKey: fmt.Sprint("batch/", i), Repeated: b.repeated,
 			Value: causal.Value{Bytes: []byte(value), Deleted: value == ""},
 		})
 	}
@@ -197,7 +201,17 @@ func batchIsRetriedAtStaleNode(b *keyedBatch) {
 
 // batchStopsHalfway replicates nothing of the first attempt, so each receipt is on one primary. That primary
 // is the last to answer any lookup of the retry.
-func batchStopsHalfway(b *keyedBatch) {
+func batchStopsHalfway(b *keyedBatch) { b.retryUnreplicated(20 * time.Millisecond) }
+
+// batchStopsAtSlowNode is like batchStopsHalfway, but the primary is as slow as one that has just been paused.
+// Only a declared retry waits that long.
+func batchStopsAtSlowNode(b *keyedBatch) {
+	b.repeated = true
+	b.retryUnreplicated(500 * time.Millisecond)
+}
+
+// retryUnreplicated retries a batch of which nothing was replicated. Replies that have a receipt are delayed.
+func (b *keyedBatch) retryUnreplicated(delay time.Duration) {
 	b.lose(wire.KindObjectsPut, wire.KindApply)
 	if !slices.ContainsFunc(b.send("n1", "first"), func(r coordinator.Result) bool { return r.Err != nil }) {
 		b.Fatalf("the first attempt has succeeded without replication")
@@ -207,10 +221,36 @@ func batchStopsHalfway(b *keyedBatch) {
 		single, isSingle := reply.(*wire.ReceiptsReply)
 		check, isCheck := reply.(*wire.ReceiptsCheckReply)
 		if (isSingle && len(single.Receipts) > 0) || (isCheck && slices.Contains(check.States, wire.ReceiptPresent)) {
-			b.Wait(20 * time.Millisecond)
+			b.Wait(delay)
 		}
 		return reply, err
 	})
+	b.expectReplayed("n2", b.send("n2", "first"))
+	b.expectAll("first")
+}
+
+// batchStopsAtSuspect retries a batch right after the only node that has stored it was paused. That node is still a
+// suspect, and serves only lookups. A write that it has must fail rather than be stored again.
+func batchStopsAtSuspect(b *keyedBatch) {
+	b.lose(wire.KindObjectsPut, wire.KindApply)
+	b.send("n1", "first")
+	b.Cut([]string{"n1"}, b.IDs[1:])
+	b.Wait(detectionDelay)
+	b.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if r.To == "n1" && r.From != r.To && r.Message.Kind() != wire.KindReceiptsCheck {
+			return nil, &problem.Error{Code: problem.Overloaded, Detail: "drill: the node was paused", Retryable: true}
+		}
+		return r.Send()
+	})
+	b.Heal()
+	b.repeated = true
+	for i, r := range b.send("n2", "first") {
+		if r.Err == nil && !r.Answer.Replayed {
+			b.Errorf("the retry of %s was stored again", b.keys[i])
+		}
+	}
+	b.Intercept(nil)
+	b.Wait(detectionDelay)
 	b.expectReplayed("n2", b.send("n2", "first"))
 	b.expectAll("first")
 }
