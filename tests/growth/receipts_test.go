@@ -20,7 +20,7 @@ var storedReceipts = flag.Int("growth.receipts", 0, "`number` of receipts to sto
 const receiptKeyspace = "orders"
 
 // TestReceipts compares the CPU time of writes with idempotency keys on a node that has many receipts, and on a
-// new one. It does so again after a kill -9.
+// new one. It does so again after a kill -9, and reports the one-time cost of that start separately.
 func TestReceipts(t *testing.T) {
 	if *storedReceipts <= 0 {
 		t.Skip("run with make growth-receipts")
@@ -40,8 +40,11 @@ func TestReceipts(t *testing.T) {
 	full.cluster.Node("n1").Kill()
 	full.cluster.Start()
 	full.cluster.WaitReady()
-	fmt.Fprintf(&table, "| from a restart on | %s |\n", full.compareWithNew(binary))
+	full.waitUntilIdle()
+	startCPU := clusterCPU(t, full.cluster)
+	fmt.Fprintf(&table, "| after a restart | %s |\n", full.compareWithNew(binary))
 	fmt.Print(table.String())
+	fmt.Printf("The restart took %.1f s of CPU time, including the work in the background.\n", startCPU.Seconds())
 
 	retry := client.BatchItem{Op: client.BatchPut, Key: "0", Value: []byte("v"), IdempotencyKey: oldKey}
 	results, err := full.client.Batch(t.Context(), receiptKeyspace, []client.BatchItem{retry}, client.BatchOptions{})
@@ -64,6 +67,17 @@ func startKeyedWriter(t *testing.T, binary string) keyedWriter {
 	c.Start()
 	c.WaitReady()
 	return keyedWriter{t: t, cluster: c, client: c.Client()}
+}
+
+// waitUntilIdle waits for the node's background work, such as building the filters of its receipts.
+func (w keyedWriter) waitUntilIdle() {
+	const maxIdleCores = 0.05
+	testcluster.Eventually(w.t, "wait for background work", func() error {
+		if cores := idleLoad(w.t, w.cluster); cores > maxIdleCores {
+			return fmt.Errorf("the node uses %.2f cores", cores)
+		}
+		return nil
+	})
 }
 
 // compareWithNew returns the cells of a table row. The nodes take turns, because the speed of a shared machine
