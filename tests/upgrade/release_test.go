@@ -39,6 +39,9 @@ func TestMain(m *testing.M) {
 
 // releaseBinary returns the binary of an earlier release. It builds each release once.
 func releaseBinary(t *testing.T, commit string) string {
+	if testing.Short() {
+		t.Skip("skipped in short mode: builds an earlier release")
+	}
 	if commit == release04 && *previousFlag != "" {
 		return *previousFlag
 	}
