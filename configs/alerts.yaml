@@ -89,7 +89,7 @@ groups:
           summary: "{{ $labels.instance }} has quarantined the resolver of {{ $labels.keyspace }}: clients get siblings"
           runbook: docs/troubleshooting.md#resolver-quarantined
       - alert: DynamoMergesInexact
-        expr: increase(dynamo_inexact_merges_total{reason!="condition"}[15m]) > 0
+        expr: increase(dynamo_inexact_merges_total{reason!~"condition|partial"}[15m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

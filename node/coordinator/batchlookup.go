@@ -3,8 +3,8 @@ package coordinator
 // A batch stores a write with an idempotency key only if it is a first attempt. Any other takes the path of a
 // single write, which answers retries and refuses reused keys (retry.go). Two checks tell them apart:
 //
-//  1. One message to each primary looks for the receipts of all writes. A write needs the same quorum as a
-//     single one (lookup.go).
+//  1. One message to each primary looks for the receipts of all writes. It waits by the same rule as that of a
+//     single write (lookup.go).
 //  2. The primary that applies a write looks for its receipt again, under the key's lock; see mintLocally.
 //     That primary may not have answered in time, and another attempt may have reached it since.
 //
@@ -12,10 +12,9 @@ package coordinator
 // messages, so they are used only if storage format 5 is available. They do not activate it, because the
 // stored receipts are those of format 4.
 //
-// A batch that fails halfway can leave a receipt on a single primary, which a quorum may miss. So the lookup
-// briefly waits for the other primaries too, and such a retry runs on the primary that has the receipt.
-// If the client has declared the batch a retry, the lookup waits for them for half of its time, and asks
-// suspects too. The first attempt has often failed because that very primary was paused.
+// A batch whose coordinator crashes can leave a receipt on a single primary, and its retry then runs on that
+// primary. If the client has declared the batch a retry, the lookup waits for all primaries for half of its time,
+// and asks suspects too. The first attempt has often failed because that very primary was paused.
 //
 // Example: n4 has n1 apply a write, and crashes before it replicates the object. The client repeats the batch
 // through n2. The replies of n2 and n3 are a quorum, but that of n1 follows, and has the receipt. n2 forwards
@@ -25,49 +24,32 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
 )
 
-// lookupGrace is how long the lookup of a batch waits for further primaries once it has its quorums. It is
-// the most that one slow replica adds to a batch that is not a declared retry.
-const lookupGrace = 50 * time.Millisecond
-
 // batchLookup is the search for the receipt of one write of a batch.
 type batchLookup struct {
 	w *batchWrite
-	// holders are the primaries that have the receipt, and sure those that have never stored the write.
-	holders, sure []string
-	// answers counts the primaries that have replied.
-	answers int
+	// holders are the primaries that have the receipt.
+	holders  []string
+	coverage coverage
 }
 
 func (l *batchLookup) add(node string, state wire.ReceiptState) {
-	l.answers++
-	switch state {
-	case wire.ReceiptAbsent:
-		l.sure = append(l.sure, node)
-	case wire.ReceiptPresent:
+	l.coverage = append(l.coverage, coveringNode{node, state == wire.ReceiptUnsure})
+	if state == wire.ReceiptPresent {
 		l.holders = append(l.holders, node)
 	}
 }
 
 func (l *batchLookup) found() bool { return len(l.holders) > 0 }
 
-// hasQuorum reports whether enough primaries have denied that they have the receipt.
-func (l *batchLookup) hasQuorum() bool {
-	// Recovering primaries can prevent a quorum. A sloppy write goes on once all of them have answered,
-	// as it does by itself.
-	if l.w.p.sloppy && l.answers == l.w.p.owners {
-		return true
-	}
-	single := receiptLookup{p: l.w.p, sure: l.sure}
-	return single.hasQuorum()
-}
+func (l *batchLookup) hasQuorum() bool { return l.coverage.suffices(&l.w.p) }
 
 // needsHolder reports whether Write could miss the receipt that the lookup has found. It asks its own node
 // and a majority.
@@ -89,7 +71,7 @@ func (b batchWriter) withoutRetries(writes []*batchWrite) []*batchWrite {
 	var lookups []*batchLookup
 	for _, w := range writes {
 		if w.needsLookup() {
-			lookups = append(lookups, &batchLookup{w: w})
+			lookups = append(lookups, &batchLookup{w: w, coverage: make(coverage, 0, w.p.owners)})
 		}
 	}
 	if len(lookups) == 0 {
@@ -138,51 +120,21 @@ func (b batchWriter) lookUp(lookups []*batchLookup) {
 		}
 	}
 	sender := b.c.newBatchSender(b.ctx)
-	replies := make(chan peer.Result[*wire.ReceiptsCheckReply], len(byNode))
-	var awaited []string
+	wait := &lookupWait[*wire.ReceiptsCheckReply]{c: b.c, p: &lookups[0].w.p, sent: timerNow(), repeated: isRepeated}
+	wait.replies = make(chan peer.Result[*wire.ReceiptsCheckReply], len(byNode))
 	for node, asked := range byNode {
 		shouldAsk := isRepeated || b.c.settings.Members.Reachable(node)
-		if shouldAsk && sender.checkReceipts(node, asked, replies) {
-			awaited = append(awaited, node)
+		if shouldAsk && sender.checkReceipts(node, asked, wait.deliver) {
+			wait.awaited = append(wait.awaited, node)
 		}
 	}
 
 	// A lookup that hangs must leave time for the other writes.
-	timeout := time.NewTimer(sender.minDelay)
-	defer timeout.Stop()
-	undecided := func(l *batchLookup) bool { return !l.found() && !l.hasQuorum() }
-	deservesGrace := func(node string) bool { return byNode[node][0].w.waitsFor(node) }
-	hasQuorums := false
-	for len(awaited) > 0 {
-		select {
-		case r := <-replies:
-			awaited = without(awaited, r.Node)
-			addStates(byNode[r.Node], r)
-		case <-timeout.C:
-			return
-		case <-b.ctx.Done():
-			return
-		}
-		if !hasQuorums && len(awaited) > 0 && !slices.ContainsFunc(lookups, undecided) {
-			hasQuorums = true
-			if !isRepeated {
-				timeout.Reset(min(lookupGrace, sender.minDelay/2))
-			}
-		}
-		if hasQuorums && !slices.ContainsFunc(awaited, deservesGrace) {
-			return
-		}
-	}
-}
-
-// waitsFor reports whether the lookup waits for a primary beyond its quorum. A distant one could not answer
-// within lookupGrace, and a write with w=local waits for no other zone.
-func (w *batchWrite) waitsFor(node string) bool {
-	members := w.c.settings.Members
-	if w.p.localW && members.Farness(node) > 0 {
-		return false
-	}
-	return w.Repeated || members.Distance(node) < lookupGrace
+	ctx, cancel := context.WithTimeout(b.ctx, sender.minDelay)
+	defer cancel()
+	add := func(r peer.Result[*wire.ReceiptsCheckReply]) { addStates(byNode[r.Node], r) }
+	isDecided := func(l *batchLookup) bool { return l.found() || l.hasQuorum() }
+	wait.run(ctx, add, func() bool { return slicesx.All(lookups, isDecided) })
 }
 
 // addStates adds a node's reply to the lookups about which it was asked. A failure adds nothing.
@@ -195,9 +147,9 @@ func addStates(asked []*batchLookup, r peer.Result[*wire.ReceiptsCheckReply]) {
 	}
 }
 
-// checkReceipts asks a node in the background, and sends the result to replies. It reports false, and
+// checkReceipts asks a node in the background, and passes the result to deliver. It reports false, and
 // sends nothing, if this node is stopping.
-func (s *batchSender) checkReceipts(node string, lookups []*batchLookup, replies chan<- peer.Result[*wire.ReceiptsCheckReply]) bool {
+func (s *batchSender) checkReceipts(node string, lookups []*batchLookup, deliver func(node string, reply wire.Message, err error)) bool {
 	m := &wire.ReceiptsCheck{Writes: make([]wire.KeyedWrite, len(lookups))}
 	for i, l := range lookups {
 		m.Writes[i] = wire.KeyedWrite{Target: l.w.p.target, ID: l.w.id}
@@ -205,7 +157,7 @@ func (s *batchSender) checkReceipts(node string, lookups []*batchLookup, replies
 	return s.work.spawn(func() {
 		ctx, cancel := context.WithDeadline(s.work.ctx, s.deadline)
 		defer cancel()
-		reply, err := peer.As[*wire.ReceiptsCheckReply](s.call(ctx, node, m))
-		replies <- peer.Result[*wire.ReceiptsCheckReply]{Node: node, Reply: reply, Err: err}
+		reply, err := s.call(ctx, node, m)
+		deliver(node, reply, err)
 	})
 }

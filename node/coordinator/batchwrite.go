@@ -121,7 +121,7 @@ func (w *batchWrite) wait() Result {
 
 // fitsBatch reports whether the write may be stored together with others, unless it needs a hint.
 func (w *write) fitsBatch() bool {
-	if w.kind != kindDirect || w.ReturnValue {
+	if w.kind != kindDirect || w.ReturnValue || w.partial {
 		return false
 	}
 	if w.keyed && !w.c.settings.Format5.Available() {
@@ -153,8 +153,11 @@ func (b batchWriter) readDeleteContexts(writes []*batchWrite) []*batchWrite {
 	// A read that hangs must leave time for the other writes.
 	ctx, cancel := context.WithTimeout(b.ctx, time.Until(c.deadline(b.ctx))/2)
 	defer cancel()
-	c.readMany(ctx, plans, nil, func(i int, r *quorumRead) {
+	c.readMany(ctx, plans, readOptions{forWrite: true}, func(i int, r *quorumRead) {
 		w, o := writes[i], r.result
+		if r.isPartial(&w.p) {
+			return // Write marks the response
+		}
 		// The version log may show an earlier attempt whose receipt the lookup has missed.
 		if w.keyed && w.exact && w.replayWrite().IsRetry(w.p.visible(o), &clusterLog{c: c, ctx: ctx, p: w.p}) {
 			return

@@ -59,6 +59,12 @@ type commitGroup struct {
 	snapshot causal.Object
 	// readErr is the error of the quorum read. The snapshot may then lack acknowledged writes.
 	readErr error
+	// coverage has the nodes that have answered that read. partial means that they, or those that have
+	// looked for the receipts, are too few.
+	coverage coverage
+	partial  bool
+	// isLost means that the key had a value, of which no intact copy is left.
+	isLost bool
 	// receipts are those of earlier attempts, and of the group's own writes.
 	receipts receiptsByID
 
@@ -161,9 +167,10 @@ func (g *commitGroup) begin(entries []*queueEntry) error {
 		KeepStale:   p.keyspace.KeepStaleWrites,
 		MaxSiblings: c.settings.Limits.MaxSiblings,
 		// A write with a vote is never deferred, because the next condition would not see it.
-		DeferWrites: mergesExactly && !p.voted && c.settings.Format4.Available(),
-		CheckRoom:   func(siblings []causal.Version) error { return c.settings.Local.CheckRoom(p.policy, siblings) },
-		Pause:       g.stepTimer(entries),
+		DeferWrites:    mergesExactly && !p.voted && c.settings.Format4.Available(),
+		KeepsFragments: !p.voted,
+		CheckRoom:      func(siblings []causal.Version) error { return c.settings.Local.CheckRoom(p.policy, siblings) },
+		Pause:          g.stepTimer(entries),
 	})
 	return nil
 }
@@ -257,6 +264,8 @@ func (g *commitGroup) add(e *queueEntry) (err error) {
 	case e.replayed && (e.Operation || e.hasStoredAttempt()):
 		// A retry adds nothing. If the first attempt of a put is in this group, the retry goes on to the
 		// planner instead, which recognizes it and gives it the same draft.
+	case g.isLost && (e.Operation || e.conditional()):
+		return valueLost()
 	case e.Operation:
 		e.planned, err = g.update(e)
 	case e.kind == kindConditional:
@@ -435,9 +444,16 @@ func (g *commitGroup) outcomeOf(e *queueEntry, written replica.Written) (out out
 		out = g.c.exactOutcome(g.p, e.planned, written)
 	}
 	out.replayed = out.replayed || e.replayed
+	if e.Operation && out.replayed {
+		e.partial = hasMinorityAttempt(e, written)
+	}
+	out = e.markPartial(out)
 	// A forwarding node of release 0.3 cannot decode an outcome with ownVersionOnly.
 	if e.Operation && g.c.settings.Format4.Available() {
 		g.narrowToOwnVersion(&out, e, written)
+		if !g.knowsValue() {
+			out.withholdValue()
+		}
 	}
 	return out
 }
@@ -457,14 +473,9 @@ func (g *commitGroup) narrowToOwnVersion(out *outcome, e *queueEntry, written re
 	out.ownVersionOnly = true
 	out.deferred = g.planner.Deferred()
 
-	// The version is usually new. That of a retry may be a sibling or a past version in the object.
-	for _, o := range []causal.Object{{Versions: written.Minted}, written.Object} {
-		for v := range o.All() {
-			if v.Change().ID == id {
-				out.object = objectWithOnly(*v, written.Object)
-				return
-			}
-		}
+	if v := findVersion(written, id); v != nil {
+		out.object = objectWithOnly(*v, written.Object)
+		return
 	}
 
 	// The first attempt has left the object. If its receipt has the dot, the version log may still have it.
@@ -479,4 +490,17 @@ func (g *commitGroup) narrowToOwnVersion(out *outcome, e *queueEntry, written re
 			return objectWithOnly(found[0], written.Object)
 		}
 	}
+}
+
+// findVersion returns the version of a write, or nil. It is usually new. That of a retry may be a sibling or a
+// past version in the object.
+func findVersion(written replica.Written, id causal.WriteID) *causal.Version {
+	for _, o := range []causal.Object{{Versions: written.Minted}, written.Object} {
+		for v := range o.All() {
+			if v.Change().ID == id {
+				return v
+			}
+		}
+	}
+	return nil
 }

@@ -65,7 +65,7 @@ func (w *write) planLocal() (localWrite, error) {
 // planExact adds the version of an exact write to update. It plans on a snapshot of this node's copy and
 // holds no lock, because it may have to run the resolver or ask other nodes for logged versions.
 func (w *write) planExact(update replica.Write) (localWrite, error) {
-	snapshot, err := w.readLocalCopy()
+	snapshot, _, err := w.readLocalCopy()
 	if err != nil {
 		return localWrite{}, err
 	}
@@ -102,12 +102,12 @@ func (w *write) planExact(update replica.Write) (localWrite, error) {
 
 // readLocalCopy returns this node's replica of the key, or its hints if it is a fallback. It is not an
 // error if all copies of the value are lost, because writing the key again is the remedy for that.
-func (w *write) readLocalCopy() (causal.Object, error) {
-	o, err := w.c.settings.Local.Read(w.p.target, w.hintFor != "")
+func (w *write) readLocalCopy() (o causal.Object, isLost bool, err error) {
+	o, err = w.c.settings.Local.Read(w.p.target, w.hintFor != "")
 	if errors.Is(err, record.ErrLost) {
-		return o, nil
+		return o, true, nil
 	}
-	return o, err
+	return o, false, err
 }
 
 // needsQueue reports whether the key is busy: whether o, this node's copy, is such that the exact write

@@ -8,6 +8,7 @@ import (
 
 	"dynamo/node/internal/model/quorum"
 	"dynamo/node/problem"
+	"dynamo/node/record"
 	"dynamo/node/replica"
 	"dynamo/node/store"
 )
@@ -86,6 +87,11 @@ func quorumUnmet(request string, have, need int, failures []quorum.Failure) *pro
 		separator = ", "
 	}
 	return &problem.Error{Code: problem.QuorumUnmet, Detail: b.String(), Retryable: true}
+}
+
+// valueLost is the error for a write that depends on a value of which no copy is intact.
+func valueLost() error {
+	return &problem.Error{Code: problem.QuorumUnmet, Detail: record.ErrLost.Error(), Retryable: true, Err: record.ErrLost}
 }
 
 // coordinatorLost is the error for a forwarded write with an unknown outcome.

@@ -106,7 +106,9 @@ func (f *fanout) init(ctx context.Context, c *Coordinator, p protocol, q quorum.
 // in Settings.Flights.
 func (f *fanout) startAndUnlock(generation uint64, firstCheck time.Duration) {
 	if !f.c.work.addBackground() {
-		f.setResult(&problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true, MaybeStored: true})
+		err := stopping()
+		_, err.MaybeStored = f.protocol.(*quorumWrite) // this node has applied a write before it replicates it
+		f.setResult(err)
 		f.mu.Unlock()
 		return
 	}

@@ -33,7 +33,7 @@ func TestSkippedNodeHasNotAnswered(t *testing.T) {
 
 		g := &commitGroup{c: c, ctx: t.Context(), p: *readPlan(2, "n1", "n2", "n3", "n4")}
 		g.p.owners = 3
-		allAnswered := g.readQuorum(s.objects["n3"].Live())
+		allAnswered := g.readQuorum(nil, s.objects["n3"].Live())
 		if allAnswered && g.snapshot.IsZero() {
 			t.Errorf("all nodes count as having answered, after the requests %v", s.messages)
 		}

@@ -43,7 +43,7 @@ func (w *write) keepAttributes() error {
 func (w *write) readReplaced() (o causal.Object, complete bool, err error) {
 	c, seen := w.c, w.clientContext.Seen
 	if seen.IsZero() {
-		o, err = c.read(w.ctx, w.p)
+		o, err = w.readForWrite()
 		return o, true, err
 	}
 	if o, covers := w.localCopyCoversContext(); covers {

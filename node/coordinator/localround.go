@@ -57,8 +57,8 @@ func (w *write) mayRunLocalRound() bool {
 	if hostsQueue || isShortOfTime {
 		return false
 	}
-	o, err := c.settings.Local.Read(p.target, false)
-	if err != nil {
+	o, isLost, err := w.readLocalCopy()
+	if err != nil || isLost {
 		return false
 	}
 	if o.IsZero() {

@@ -1,54 +1,143 @@
 package coordinator
 
 // The first attempt of a request may have run on any node, so its retry must ask others for the receipt
-// (retry.go). An acknowledged attempt has usually left it on a majority of the primaries, which any other
-// majority overlaps. Writes must stay available, so a sloppy request goes on with fewer replies after two
-// hedge delays. It may then miss the receipt, and store the write again.
+// (retry.go). That attempt has left it on a majority of the primaries, which any other majority overlaps, or has
+// left hints for them (receipthint.go).
+//
+// The exception is an attempt whose coordinator has crashed halfway, or whose hints are still on their way. So a
+// lookup also takes the replies of the remaining primaries, as far as that costs next to nothing.
+//
+// Writes must stay available, so a sloppy request goes on without a majority. It may then miss the receipt and
+// store the write again, and its response is marked (coverage.go).
 
 import (
 	"bytes"
 	"context"
 	"slices"
+	"time"
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
-	"dynamo/node/internal/model/quorum"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
 )
 
+const (
+	// lookupGrace is the longest that a lookup waits for further nodes once it has a majority.
+	lookupGrace = 50 * time.Millisecond
+	// maxLookupLag is how much later than the majority a node may usually answer, and still be waited for.
+	maxLookupLag = 5 * time.Millisecond
+)
+
+// lookupWait decides when a lookup of receipts ends, for single writes and for batches.
+type lookupWait[R wire.Message] struct {
+	c *Coordinator
+	// p has the quorums of the request.
+	p    *plan
+	sent time.Time
+	// awaited are the nodes that have not answered yet.
+	awaited []string
+	replies chan peer.Result[R]
+	// repeated means that the client has declared a retry, which is worth waiting for every node.
+	repeated bool
+}
+
+// run passes replies to add, until isDecided is true and the nodes that usually answer promptly have done so.
+func (l *lookupWait[R]) run(ctx context.Context, add func(peer.Result[R]), isDecided func() bool) {
+	receive := func(timeout <-chan time.Time) (received bool) {
+		select {
+		case r := <-l.replies:
+			l.awaited = slices.DeleteFunc(l.awaited, func(node string) bool { return node == r.Node })
+			add(r)
+			return true
+		case <-timeout:
+		case <-ctx.Done():
+		}
+		return false
+	}
+	timer := time.NewTimer(2*l.c.peers.hedgeDelay(l.awaited...) - timerNow().Sub(l.sent))
+	defer timer.Stop()
+	for len(l.awaited) > 0 && (len(l.replies) > 0 || !isDecided()) {
+		if receive(timer.C) {
+			continue
+		}
+		givesUp := len(l.replies) == 0 && !l.insists()
+		if givesUp || ctx.Err() != nil {
+			return
+		}
+		timer.Reset(checkInterval)
+	}
+
+	timer.Reset(lookupGrace)
+	if l.repeated {
+		timer.Stop()
+	}
+	promptLimit := timerNow().Sub(l.sent) + maxLookupLag
+	isWorthWaiting := func(node string) bool { return l.waitsFor(node, promptLimit) }
+	for slices.ContainsFunc(l.awaited, isWorthWaiting) {
+		if !receive(timer.C) {
+			for _, node := range l.awaited {
+				l.c.peers.statsOf(node).recordLookup(timerNow().Sub(l.sent))
+			}
+			return
+		}
+	}
+}
+
+// insists reports whether a lookup that is late and has no majority keeps waiting. It does if the write would
+// wait for the same nodes anyway.
+func (l *lookupWait[R]) insists() bool {
+	writesMajority := l.p.w >= majority(l.p.keyspace.N)
+	return !l.p.sloppy || l.repeated || (writesMajority && slices.ContainsFunc(l.awaited, l.c.settings.Members.Reachable))
+}
+
+// waitsFor reports whether the lookup waits for a node beyond its majority. A slow or distant node must not
+// slow down all keyed writes, and a write with w=local waits for no other zone.
+func (l *lookupWait[R]) waitsFor(node string, promptLimit time.Duration) bool {
+	members := l.c.settings.Members
+	if l.p.localW && members.Farness(node) > 0 {
+		return false
+	}
+	usual := max(members.Distance(node), time.Duration(l.c.peers.statsOf(node).lookupTime.Load()))
+	return l.repeated || (usual <= promptLimit && members.Reachable(node))
+}
+
+// deliver passes a node's reply to run. It may be called concurrently, and after run has returned.
+func (l *lookupWait[R]) deliver(node string, m wire.Message, err error) {
+	reply, err := peer.As[R](m, err)
+	if err == nil {
+		l.c.peers.statsOf(node).recordLookup(timerNow().Sub(l.sent))
+	}
+	l.replies <- peer.Result[R]{Node: node, Reply: reply, Err: err}
+}
+
 // receiptLookup is a search for the receipts of some writes of one key.
 type receiptLookup struct {
-	c       *Coordinator
-	p       plan
-	request *wire.Receipts
-	// asked are the other nodes that were asked.
-	asked   []string
-	replies chan peer.Result[*wire.ReceiptsReply]
-	// sure are the nodes that have answered, and have not lost any receipts.
-	sure []string
+	lookupWait[*wire.ReceiptsReply]
+	request  *wire.Receipts
+	coverage coverage
 }
 
 // lookUpReceipts asks the nodes to which a write would go now. The caller may do other work before it
 // calls wait.
 func (c *Coordinator) lookUpReceipts(p plan, ids []causal.WriteID) *receiptLookup {
 	nodes := p.primaries()
-	if p.sloppy {
-		nodes = c.peers.reachable(p.list)
-		nodes = nodes[:min(len(nodes), p.owners)]
+	// With fewer than W reachable nodes, the write succeeds only if the failure detector is wrong.
+	if up := c.peers.reachable(p.list); p.sloppy && len(up) >= p.w {
+		nodes = up[:min(len(up), p.owners)]
 	}
-	l := &receiptLookup{c: c, p: p, request: &wire.Receipts{Target: p.target, IDs: ids}, asked: without(nodes, c.settings.Self)}
+	l := &receiptLookup{request: &wire.Receipts{Target: p.target, IDs: ids}, coverage: make(coverage, 0, len(nodes))}
+	l.lookupWait = lookupWait[*wire.ReceiptsReply]{c: c, p: &p, sent: timerNow(), awaited: without(nodes, c.settings.Self)}
 	l.request.Key = bytes.Clone(p.target.Key) // slow calls outlive the request
-	l.replies = make(chan peer.Result[*wire.ReceiptsReply], len(l.asked))
-	c.peers.callEach(l.asked, l.request, c.settings.Limits.RequestTimeout, func(r peer.Result[wire.Message]) {
-		reply, err := peer.As[*wire.ReceiptsReply](r.Reply, r.Err)
-		l.replies <- peer.Result[*wire.ReceiptsReply]{Node: r.Node, Reply: reply, Err: err}
+	l.replies = make(chan peer.Result[*wire.ReceiptsReply], len(l.awaited))
+	c.peers.callEach(l.awaited, l.request, c.settings.Limits.RequestTimeout, func(r peer.Result[wire.Message]) {
+		l.deliver(r.Node, r.Reply, r.Err)
 	})
 	return l
 }
 
-// wait adds the receipts that a majority has to found, and returns o joined with their versions.
+// wait adds the receipts that the nodes have to found, and returns o joined with their versions.
 // Without a majority, it fails only if the request has sloppy=false.
 func (l *receiptLookup) wait(ctx context.Context, o causal.Object, found receiptsByID) (causal.Object, error) {
 	c := l.c
@@ -62,42 +151,27 @@ func (l *receiptLookup) wait(ctx context.Context, o causal.Object, found receipt
 		if other, err := causal.DecodeObject(r.Reply.Object); err == nil {
 			o = o.JoinTraced(other)
 		}
-		if !r.Reply.Unsure {
-			l.sure = append(l.sure, r.Node)
-		}
+		l.coverage = append(l.coverage, coveringNode{r.Node, r.Reply.Unsure})
 	}
 	reply, err := c.settings.Local.Receipts(l.request)
 	add(peer.Result[*wire.ReceiptsReply]{Node: c.settings.Self, Reply: reply, Err: err})
-	waitCtx := ctx
-	if l.p.sloppy {
-		var cancel context.CancelFunc
-		waitCtx, cancel = context.WithTimeout(ctx, 2*c.peers.hedgeDelay(l.asked...))
-		defer cancel()
+	if !l.mayStopAt(found) {
+		l.run(ctx, add, func() bool { return l.isConclusive(found) })
 	}
-	for n := len(l.asked); n > 0 && !l.hasQuorum() && waitCtx.Err() == nil; n-- {
-		select {
-		case r := <-l.replies:
-			add(r)
-		case <-waitCtx.Done():
-		}
-	}
-	if !l.p.sloppy && !l.hasQuorum() {
+	if !l.p.sloppy && !l.isConclusive(found) {
 		return o, &problem.Error{Code: problem.QuorumUnmet, Detail: "too few primaries could look up the idempotency key, and sloppy=false", Retryable: true}
 	}
-	return c.fetchVersionsOf(ctx, l.p, o, found), nil
+	return c.fetchVersionsOf(ctx, *l.p, o, found), nil
 }
 
-// hasQuorum reports whether the replies overlap the quorum of every acknowledged earlier attempt. That
-// attempt had the same W, so a request with w=local does not wait for other zones.
-func (l *receiptLookup) hasQuorum() bool {
-	isSure := func(node string) bool { return slices.Contains(l.sure, node) }
-	if l.p.voters().Majority(isSure) {
-		return true
-	}
-	if !l.p.localW {
-		return false
-	}
-	return slicesx.All(l.p.localSets(majority), func(s quorum.Set) bool { return len(slicesx.Filter(s.Nodes, isSure)) >= s.Need })
+// isConclusive reports whether a write that has no receipt in found is a first attempt.
+func (l *receiptLookup) isConclusive(found receiptsByID) bool {
+	return l.mayStopAt(found) || l.coverage.suffices(l.p)
+}
+
+// mayStopAt reports whether a sloppy request has all its receipts, and so needs no further reply.
+func (l *receiptLookup) mayStopAt(found receiptsByID) bool {
+	return l.p.sloppy && slicesx.All(l.request.IDs, func(id causal.WriteID) bool { return found[id].ID == id })
 }
 
 // fetchVersionsOf returns o with the versions of the receipts, if other nodes have them. A fallback

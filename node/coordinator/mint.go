@@ -187,7 +187,7 @@ func (b batchWriter) acceptMint(generation uint64, m *wire.Mint, writes []batchW
 		if hasID {
 			w.id = m.IDs[i]
 		}
-		o, err := c.settings.Local.Read(w.p.target, false)
+		o, _, err := w.readLocalCopy()
 		size += causal.SizeOf(o)
 		if size > maxMintBytes {
 			break

@@ -19,6 +19,8 @@ type replicaStats struct {
 	inflight atomic.Int64
 	// latency is a moving average in nanoseconds, or 0 before the first reply.
 	latency atomic.Int64
+	// lookupTime is how long a lookup of receipts usually takes, in nanoseconds.
+	lookupTime atomic.Int64
 	// wholeUntil has, for each group of keys, the Unix time in nanoseconds until which the node
 	// is sent whole objects.
 	wholeUntil [keyGroups]atomic.Int64
@@ -35,6 +37,13 @@ func (s *replicaStats) record(sample time.Duration) {
 	default:
 		s.latency.Store(average + (int64(sample)-average)/16)
 	}
+}
+
+// recordLookup adds a sample to lookupTime. One prompt reply resets it, because a node that has just
+// returned is the most likely to have receipts that others lack.
+func (s *replicaStats) recordLookup(sample time.Duration) {
+	usual := time.Duration(s.lookupTime.Load())
+	s.lookupTime.Store(int64(min(sample, usual+(sample-usual)/8)))
 }
 
 func (ps *peerCalls) statsOf(node string) *replicaStats {

@@ -41,6 +41,8 @@ type quorumWrite struct {
 	partial *partialWrite
 	// onResult, if not nil, is called with each replica's result, under the fanout's lock.
 	onResult func(node string, err error)
+	// hinted is nil unless the receipts need hints, and is closed when those are stored; see receipthint.go.
+	hinted chan struct{}
 }
 
 // newQuorumWrite returns a replication that sends nothing until start is called. batch may be nil.
@@ -94,6 +96,7 @@ func (w *quorumWrite) onReply(node string, _ wire.Message, err error) {
 }
 
 func (w *quorumWrite) decide() (bool, error) {
+	w.hintReceiptsIfNeeded()
 	if w.tracker.Met() {
 		return true, nil
 	}
@@ -106,5 +109,5 @@ func (w *quorumWrite) decide() (bool, error) {
 	return true, e
 }
 
-func (w *quorumWrite) onOverdue() {}
-func (w *quorumWrite) finish()    {}
+func (w *quorumWrite) onOverdue() { w.hintReceiptsIfNeeded() }
+func (w *quorumWrite) finish()    { w.hintReceiptsIfNeeded() }

@@ -33,7 +33,7 @@ type mergeCounters struct {
 	stale, expired, unreachable, unmerged         atomic.Uint64
 	historyMissing, queued, checkpoints           atomic.Uint64
 	deferredWrites, deferredReads, replaySteps    atomic.Uint64
-	unvoted                                       atomic.Uint64
+	unvoted, partial                              atomic.Uint64
 	merging                                       atomic.Int64
 }
 
@@ -47,6 +47,7 @@ func (c *Coordinator) MergeStats() MergeStats {
 			replay.InexactLegacy:    s.legacy.Load(),
 			replay.InexactResolved:  s.resolved.Load(),
 			inexactCondition:        s.unvoted.Load(),
+			inexactPartial:          s.partial.Load(),
 		},
 		Refused: map[problem.Code]uint64{
 			problem.StaleContext:       s.stale.Load(),
@@ -72,6 +73,8 @@ func (s *mergeCounters) countInexact(reason string) {
 		s.resolved.Add(1)
 	case inexactCondition:
 		s.unvoted.Add(1)
+	case inexactPartial:
+		s.partial.Add(1)
 	}
 }
 

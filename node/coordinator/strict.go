@@ -55,8 +55,15 @@ func (w *write) needsAbsence() bool {
 
 // checkAbsence refuses a write of kindCreate if the key has a value, unless that is from its own first attempt.
 func (g *commitGroup) checkAbsence(e *queueEntry) error {
-	if e.kind != kindCreate || !g.planner.HasValue() {
+	if e.kind != kindCreate {
 		return nil
+	}
+	if !g.planner.HasValue() {
+		if g.isLost {
+			return nil // no read can succeed, and writing the key again is the remedy
+		}
+		e.partial = e.partial || g.partial
+		return g.checkRead(e.change)
 	}
 	if e.replayed || e.plannerInput.IsRetry(g.p.visible(g.snapshot), g.versionLog()) {
 		return nil

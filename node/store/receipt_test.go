@@ -135,3 +135,29 @@ func TestReceiptOfRelease04IsFound(t *testing.T) {
 		t.Error("the receipt was not found")
 	}
 }
+
+// Handoff must not send all receipts of a busy key, unless the hint is from a release that did not tell them apart.
+func TestReceiptsOfHint(t *testing.T) {
+	s := mustOpen(t, testOptions(vfs.NewMem(), 1))
+	replica := own(0, 1, "k")
+	hint := replica
+	hint.HintFor = "n2"
+	expect := func(n byte) {
+		t.Helper()
+		var got []causal.Receipt
+		assert.OK(t, s.ScanReceipts(hint, func(r causal.Receipt) bool {
+			got = append(got, r)
+			return true
+		}))
+		if len(got) != 1 || got[0] != testReceipt(n) {
+			t.Errorf("got %v, want receipt %d", got, n)
+		}
+	}
+	storeReceipt(t, s, replica, 1)
+	expect(1)
+	storeReceipt(t, s, hint, 2)
+	expect(2)
+	if !hasReceipt(t, s, replica, 2) {
+		t.Error("a lookup misses the receipt of the hint")
+	}
+}

@@ -233,6 +233,7 @@ func (s *stage) receiptCount(id string) int {
 // wipeWithOnlyReceipt has a receipt that no background job copies.
 func wipeWithOnlyReceipt(c *counter) {
 	c.send(0, incrementRequest("before the partition"), http.StatusNoContent)
+	c.loseOwnHints()
 	c.isolate(0)
 	c.send(0, incrementRequest("during the partition"), http.StatusNoContent)
 	c.heal()

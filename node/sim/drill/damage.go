@@ -25,10 +25,15 @@ func damageDrills() []Drill {
 		withBaskets(o)
 		o.Fatal = func(string, error) {} // see restartForRepair
 	}
+	strict := func(o *sim.Options) {
+		configure(o)
+		o.Config.Keyspaces[len(o.Config.Keyspaces)-1].Strict = true
+	}
 	return []Drill{
 		{"bad-blocks-on-all-disks", history.NotLost, 3, badBlocksOnAllDisks, configure},
 		{"tables-are-lost", history.NotLost, 3, tablesAreLost, configure},
 		{"all-copies-are-damaged", history.NotLost, 3, allCopiesAreDamaged, configure},
+		{"lost-keys-are-written", history.NotLost, 3, lostKeysAreWritten, strict},
 		{"lost-keys-move", history.NotLost, 2, lostKeysMove, withLostKeys},
 	}
 }

@@ -80,6 +80,8 @@ func All() []Drill {
 		exactMerges(),
 		partitionDrills(),
 		oldKeyDrills(),
+		minorityDrills(),
+		receiptDrills(),
 		healDrills(),
 		undoDrills(),
 		historyDrills(),

@@ -32,7 +32,7 @@ func writesDuringReplay(c *counter) {
 		maxDelay = time.Second
 	)
 	c.put(0, c.get(0, 0), 1)
-	c.split()
+	c.splitWithoutMajority()
 	for via := range 2 {
 		for i := range shared {
 			c.send(via, incrementRequest(fmt.Sprint("a/", i)), http.StatusNoContent)

@@ -1,11 +1,15 @@
 package drill
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/coordinator"
+	"dynamo/node/problem"
 	"dynamo/node/sim"
 )
 
@@ -63,4 +67,33 @@ func (s *stage) expectLostKey(via string) {
 	if err != nil || len(page.Entries) != damageKeys {
 		s.Errorf("%s lists %d of %d keys: %v", via, len(page.Entries), damageKeys, err)
 	}
+}
+
+// lostKeysAreWritten loses all copies of two keys of a strict keyspace. Writes that need the value must name the
+// cause, and a put and a delete must take its place.
+func lostKeysAreWritten(s *stage) {
+	s.fillTables(baskets)
+	for _, id := range s.IDs {
+		s.damageKey(id, 0, flipBit)
+		s.damageKey(id, 1, flipBit)
+	}
+	s.restartForRepair(s.IDs...)
+	for _, req := range []coordinator.WriteRequest{
+		{Operation: true, Value: causal.Value{Bytes: []byte(`{"insert":["new"]}`)}},
+		{IfNoneMatch: true, Value: causal.Value{Bytes: []byte(`["new"]`)}},
+	} {
+		req.Keyspace = baskets
+		req.Key = []byte("0")
+		_, err := s.TryWrite(s.IDs[1], req)
+		if e, ok := errors.AsType[*problem.Error](err); !ok || !strings.Contains(e.Detail, "write the key again") {
+			s.Errorf("%s on a lost key: got %v, want the cause", req.Value.Bytes, err)
+		}
+	}
+	for key, value := range []string{`["new"]`, ""} {
+		if _, err := s.TryPut(sim.Call{Via: s.IDs[1], Keyspace: baskets, Key: fmt.Sprint(key), Value: value}); err != nil {
+			s.Errorf("write of %q to a lost key: %v", value, err)
+		}
+	}
+	s.Expect(baskets, "0", `["new"]`)
+	s.Expect(baskets, "1")
 }

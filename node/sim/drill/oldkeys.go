@@ -32,7 +32,7 @@ func (c *counter) beside() *counter {
 }
 
 // oldKeysWithoutPrimaries lets an idle and a busy key outlive the log. Two fallbacks then take operations
-// on both, of which one is a retry, and issue a context that is used after the partition.
+// on both, of which one is a retry.
 func oldKeysWithoutPrimaries(idle *counter) {
 	const fallback = 3
 	busy := idle.beside()
@@ -55,11 +55,10 @@ func oldKeysWithoutPrimaries(idle *counter) {
 
 	idle.Cut(idle.nodes[:fallback], idle.nodes[fallback:])
 	idle.Wait(detectionDelay)
-	tokens := map[*counter]string{}
 	for _, c := range both {
 		c.query = ""
 		sell(c, fallback)
-		tokens[c] = c.get(fallback, 1)
+		c.send(fallback, oracle.Request{Method: http.MethodGet}, http.StatusServiceUnavailable)
 	}
 	busy.send(fallback, last, http.StatusNoContent)
 	sell(busy, 0)
@@ -70,7 +69,6 @@ func oldKeysWithoutPrimaries(idle *counter) {
 		if r := c.read(fallback, counts[c]); r.Inexact != "" {
 			c.Errorf("%s is marked %s", c.path, r.Inexact)
 		}
-		c.put(0, tokens[c], 2)
-		c.expectHealed(counts[c] + 1)
+		c.expectHealed(counts[c])
 	}
 }

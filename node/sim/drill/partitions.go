@@ -139,7 +139,7 @@ func deferredWriteIsWatched(c *counter) {
 func crashDuringReplay(c *counter) {
 	const shared = 900
 	c.put(0, c.get(0, 0), 1)
-	c.split()
+	c.splitWithoutMajority()
 	for via := range 2 {
 		for i := range shared {
 			c.send(via, incrementRequest(fmt.Sprint("a/", i)), http.StatusNoContent)

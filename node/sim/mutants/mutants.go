@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), limits(), batches())
+	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), minorities(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), limits(), batches())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -51,6 +51,27 @@ func Drills() map[string]string {
 		"wipe-ignores-receipts":       "wipe-with-only-receipt",
 		"wipe-ignores-modules":        "wipe-with-only-module",
 		"wipe-check-is-shared":        "wipe-checks-overlap",
+
+		"failed-read-is-discarded":   "removal-at-recovering-node",
+		"operation-trusts-detector":  "removal-before-detection",
+		"operation-reads-only-r":     "removal-with-small-quorum",
+		"removal-from-nothing":       "operations-without-primaries",
+		"addition-hides-removal":     "operations-without-primaries",
+		"hint-is-no-value":           "fallback-has-the-value",
+		"fragment-is-returned":       "operations-without-primaries",
+		"fragment-is-read":           "operations-without-primaries",
+		"fragment-sets-deadline":     "fragment-keeps-attributes-with-ttl",
+		"fragment-clears-metadata":   "fragment-keeps-attributes",
+		"fragment-outlives-value":    "fragment-expires-with-value",
+		"minority-attempt-wins":      "removal-is-retried-at-majority",
+		"partial-is-unmarked":        "minority-writes-are-marked",
+		"partial-replay-is-unmarked": "operations-without-primaries",
+		"deferred-put-is-unmarked":   "deferred-put-is-marked",
+		"receipts-get-no-hints":      "receipt-holder-is-down",
+		"receipt-hints-come-last":    "receipt-holder-has-crashed",
+		"lookup-ends-at-majority":    "receipt-holder-has-no-hints",
+		"lookup-waits-for-slow-node": "slow-replica-delays-no-lookup",
+		"lost-key-refuses-writes":    "lost-keys-are-written",
 
 		"batch-skips-lookup":            "batch-is-retried-at-stale-node",
 		"batch-lookup-without-quorum":   "batch-is-retried-at-stale-node",

@@ -37,7 +37,7 @@ func partitions() []Mutant {
 		guarded("erased-before-renewal", "a replica erases an expired value although it may have missed a renewal", oracle.ExactlyOnce,
 			after("node.Node.expiryGrace", "StoredByID", "return 0")),
 		guarded("isolated-operation-stored", "a node without a quorum stores the operation that it refuses", oracle.Available,
-			never("node/coordinator.commitGroup.update", "reachable")),
+			before("node/coordinator.commitGroup.checkRead", "", "return nil")),
 		guarded("no-deferred-writes", "a busy key refuses writes from the other side of a partition", oracle.Available,
 			always("node/internal/merging/replay.Planner.shouldDefer", "DeferWrites")),
 		guarded("no-bundles", "deferred writes fill the key", oracle.Available,

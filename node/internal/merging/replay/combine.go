@@ -25,6 +25,8 @@ type branch struct {
 	// copies are the dots of the writes that the other side has as retries, or enough of them to show
 	// that there are too many for an ancestor.
 	copies []causal.Dot
+	// minorityCopies counts the copies that have run without a majority; see minority.go.
+	minorityCopies int
 	// count is the number of all writes, and own that of the writes which are not copies.
 	count, own int
 	// resolutions counts the own writes by which a client has replaced siblings that it was shown.
@@ -57,6 +59,9 @@ func (b *branch) add(s causal.Summary, isCopy bool) {
 	}
 	if isCopy {
 		b.copies = appendForReplay(b.copies, s.Dot)
+	}
+	if isCopy && s.Dot.Actor.InMinority() {
+		b.minorityCopies++
 	}
 	if !isCopy || s.Kind == causal.KindNoContext { // equal values need not be retries
 		b.own++
@@ -133,11 +138,16 @@ func (r *Replayer) compare(a, oldA, b, oldB causal.Dots) (onlyA, onlyB branch, e
 //	b: 9 → 10 → ... → 2,010     one id, so the ancestor is 10, and the result 4,010.
 func (r *Replayer) combine(a State, b version) (causal.Value, error) {
 	onlyA, onlyB, err := r.branches(a.Seen, b.seen)
-	switch {
-	case err != nil || onlyB.own == 0:
-		// If all writes of one side are retries of the other's, the other side is the result.
+	if err != nil {
 		return a.Value, err
-	case onlyA.own == 0:
+	}
+	keepsCopiesOfA := onlyA.minorityCopies < onlyB.minorityCopies
+	keepsCopiesOfB := onlyB.minorityCopies < onlyA.minorityCopies
+	switch {
+	case onlyB.own == 0 && !keepsCopiesOfB:
+		// If all writes of one side are retries of the other's, the other side is the result.
+		return a.Value, nil
+	case onlyA.own == 0 && !keepsCopiesOfA:
 		return b.Value, nil
 	case onlyA.resolutions > 0 && onlyB.resolutions > 0:
 		// A resolution has no base, so it cannot be replayed. With one on each side, neither side can.
@@ -152,6 +162,9 @@ func (r *Replayer) combine(a State, b version) (causal.Value, error) {
 	}
 	// Two attempts of a write can have different histories, so either side's copies may fit the ancestor.
 	shortcuts := []strategy{threeWay(onlyA.copies), threeWay(onlyB.copies)}
+	if keepsCopiesOfA {
+		slices.Reverse(shortcuts) // the copies in the ancestor cancel those of their side
+	}
 	if onlyA.deletes > 0 && onlyB.deletes > 0 {
 		// Both sides would subtract the ancestor's value; see deletes.go.
 		shortcuts = []strategy{func() (causal.Value, error) { return r.mergeRecreated(a, b, onlyA.copies) }}
@@ -172,6 +185,10 @@ func (r *Replayer) combine(a State, b version) (causal.Value, error) {
 		return r.tryStrategies(append(shortcuts, replayA))
 	case onlyB.blind > 0:
 		return r.tryStrategies(slices.Concat([]strategy{replayB}, shortcuts, []strategy{replayA}))
+	case keepsCopiesOfA:
+		return r.tryStrategies(slices.Concat(shortcuts[:1], []strategy{replayB}, shortcuts[1:], []strategy{replayA}))
+	case keepsCopiesOfB:
+		return r.tryStrategies(slices.Concat(shortcuts[:1], []strategy{replayA}, shortcuts[1:], []strategy{replayB}))
 	}
 	_, commonWrites, err := r.common(a, b)
 	switch {

@@ -72,8 +72,10 @@ func (r *Replayer) unmergeable() (labels causal.Dots) {
 	rank := func(v version) int {
 		switch {
 		case v.IsBundle():
-			return 2
+			return 3
 		case v.Deferred():
+			return 2
+		case v.IsFragment(): // alone, it would pass for the whole value
 			return 1
 		}
 		return 0
@@ -141,6 +143,7 @@ func (p *Planner) putDeferred(w Write, seen causal.Dots, planned Planned) (Plann
 	case causal.TokenSiblings:
 		change.Kind = causal.KindResolution
 	}
+	planned.awaitsHistory = true
 	planned.dot = p.addDeferred(p.draft(w.Value, change, seen))
 	return planned, nil
 }

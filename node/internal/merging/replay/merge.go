@@ -169,7 +169,7 @@ func (r *Replayer) add(s State, v version) (causal.Value, error) {
 		return causal.Value{}, errUntraced
 	}
 	isChange := v.kind() != causal.KindCheckpoint && v.kind() != causal.KindResolution
-	if isChange && v.seen.Minus(v.Label).SubsetOf(s.Seen) {
+	if isChange && v.seen.Minus(v.Label).SubsetOf(s.Seen) && !r.hasMinorityAttempt(s, v) {
 		// Only v itself is new. If its base is lost, the other side may still be replayed on it.
 		if value, err := r.apply(s, v); !errors.Is(err, errNoBase) || r.Unreachable(err) {
 			return value, err

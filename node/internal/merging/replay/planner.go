@@ -45,6 +45,8 @@ type Options struct {
 	// DeferWrites allows deferred writes, which need storage format 4. Without them, a contended key
 	// refuses writes whose history is unreachable.
 	DeferWrites bool
+	// KeepsFragments lets a checkpoint use a minority actor. The actor of a vote has none.
+	KeepsFragments bool
 	// Pause, if not nil, reports whether a long replay should store its progress.
 	Pause func() bool
 	// MaxSiblings is the number of siblings from which a key counts as contended.
@@ -172,9 +174,17 @@ func (p *Planner) Changed() bool {
 // Finish returns the versions to store.
 func (p *Planner) Finish() causal.Batch {
 	if p.needsCheckpoint && p.opts.Checkpoints {
-		p.replaceCurrent(p.draft(p.current.Value, causal.Change{Kind: causal.KindCheckpoint}, p.current.Seen), nil)
+		p.addCheckpoint(p.current.Value, p.current.Seen)
 	}
 	return p.plan
+}
+
+// addCheckpoint adds the merged value of the history seen. The merge of fragments is a fragment too.
+func (p *Planner) addCheckpoint(value causal.Value, seen causal.Dots) {
+	p.replaceCurrent(p.draft(value, causal.Change{Kind: causal.KindCheckpoint}, seen), nil)
+	if p.isFragment(seen) && p.opts.KeepsFragments {
+		p.setInMinority()
+	}
 }
 
 // draft returns the next version of the plan, without adding it.

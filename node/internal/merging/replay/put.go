@@ -103,6 +103,7 @@ func (p *Planner) putConcurrent(w Write, seen, covered causal.Dots, planned Plan
 		p.needsCheckpoint = true
 		planned.Inexact = cmp.Or(planned.Inexact, p.replayer.Inexact, p.currentInexact)
 	}
+	planned.awaitsHistory = p.Unreachable(mergeErr)
 	p.supersede(covered.Minus(seen))
 	planned.dot = p.add(v, w.Token.Seen.Context)
 	return planned, nil
@@ -202,6 +203,9 @@ func (p *Planner) mergeIn(v version, hasCopy bool) (State, error) {
 		p.replayer.added = append(p.replayer.added, v)
 		value, err = p.replayer.combine(s, v)
 		p.replayer.forget(added)
+	}
+	if p.isFragment(s.Seen) && !s.Value.OwnTTL && !v.Deleted {
+		s.Value.ExpiresMs = v.ExpiresMs // the operations have neither set a deadline nor read one
 	}
 	return s.with(v, value.WithAttributesOf(causal.Version{Value: s.Value}, *v.Version)), err
 }

@@ -28,8 +28,7 @@ func (p *Planner) beginStep(s State) {
 	p.siblings = slices.DeleteFunc(p.siblings, func(v causal.Version) bool { return v.Label.SubsetOf(r.Deferred) })
 	p.seen = s.Seen
 	p.isStep = true
-	value := s.Value.WithAttributesOf(r.object.Versions...)
-	p.replaceCurrent(p.draft(value, causal.Change{Kind: causal.KindCheckpoint}, s.Seen), nil)
+	p.addCheckpoint(s.Value.WithAttributesOf(r.object.Versions...), s.Seen)
 }
 
 // isBeyondStep reports whether a client with the history seen has read versions that the step

@@ -25,6 +25,8 @@ type Operation struct {
 	NoReceipt bool
 	// Always stores a version even if the value does not change.
 	Always bool
+	// InMinority means that the current value may lack writes that a majority has acknowledged.
+	InMinority bool
 	// After is a context that the current value must include.
 	After  causal.Token
 	TimeMs uint64
@@ -80,6 +82,9 @@ func (p *Planner) Update(op Operation) (Planned, error) {
 	planned.Result = op.Key.WriteID()
 	value.TimeMs = resultTimeMs(op.TimeMs, s.Value.TimeMs)
 	p.replaceCurrent(p.draft(value, causal.ChangeFrom(op.Key.WriteID(), s.Value, value), s.Seen), nil)
+	if op.InMinority {
+		p.setInMinority()
+	}
 	return planned, nil
 }
 

@@ -54,6 +54,35 @@ func (t *Tracker) Authoritative() bool {
 	return t.count(t.allPrimaries(), isAcked) > 0
 }
 
+// ExpectsMajority reports whether a majority of the primaries will get a write, directly or by a hint, if all
+// nodes that seem to be up acknowledge it.
+func (t *Tracker) ExpectsMajority() bool {
+	isExpected := func(r *replica) bool { return isAcked(r) || (r.outstanding() && t.plan.Detector.Reachable(r.Node)) }
+	expected := t.count(t.allPrimaries(), func(primary *replica) bool { return t.isServed(primary.Node, isExpected) })
+	// While a key is moving, the missing primaries may all be in one set.
+	smallest := len(t.plan.Primaries)
+	for _, s := range t.plan.Sets {
+		smallest = min(smallest, len(s.Nodes))
+	}
+	missing := len(t.plan.Primaries) - expected
+	return 2*missing < smallest
+}
+
+// Unacknowledged returns the primaries for which neither they nor a fallback have acknowledged a write.
+func (t *Tracker) Unacknowledged() []string {
+	return slices.DeleteFunc(slices.Clone(t.plan.Primaries), func(node string) bool { return t.isServed(node, isAcked) })
+}
+
+// isServed reports whether a primary or one of its fallbacks matches.
+func (t *Tracker) isServed(primary string, match func(*replica) bool) bool {
+	for i := range t.replicas {
+		if r := &t.replicas[i]; (r.Node == primary || r.HintFor == primary) && match(r) {
+			return true
+		}
+	}
+	return false
+}
+
 // weakest implements Progress for the given sets. A fallback takes the place of a failed or
 // unreachable primary, but never of one that may still reply, however long that takes:
 //

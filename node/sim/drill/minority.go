@@ -1,0 +1,346 @@
+package drill
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/problem"
+	"dynamo/node/sim"
+	"dynamo/node/sim/oracle"
+	"dynamo/node/wire"
+)
+
+// minorityDrills lists the drills on writes that depend on a value which their coordinator may lack.
+func minorityDrills() []Drill {
+	configure := func(o *sim.Options) {
+		o.Interceptable = true
+		o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter = time.Hour, 2*time.Hour
+	}
+	drill := func(name string, nodes int, options string, play func(*account)) Drill {
+		return Drill{name, oracle.ExactlyOnce, nodes, func(s *stage) { play(s.newAccount(options)) }, configure}
+	}
+	const withTTL, strict = `{"ancestors":true,"ttl":"1h"}`, `{"ancestors":true,"strict":true}`
+	return []Drill{
+		drill("removal-at-recovering-node", 3, withAncestors, removalAtRecoveringNode),
+		drill("removal-before-detection", 3, withAncestors, removalBeforeDetection),
+		drill("removal-with-small-quorum", 3, withAncestors, removalWithSmallQuorum),
+		drill("removal-is-retried-at-majority", 3, withAncestors, removalIsRetriedAtMajority),
+		drill("operations-without-primaries", 5, withAncestors, operationsWithoutPrimaries),
+		drill("fallback-has-the-value", 5, withAncestors, fallbackHasTheValue),
+		drill("fragment-keeps-attributes", 5, withAncestors, fragmentKeepsAttributes),
+		drill("fragment-keeps-attributes-with-ttl", 5, withTTL, fragmentKeepsAttributes),
+		drill("fragment-expires-with-value", 5, withAncestors, fragmentExpiresWithValue),
+		drill("minority-writes-are-marked", 5, strict, minorityWritesAreMarked),
+		drill("deferred-put-is-marked", 3, withAncestors, deferredPutIsMarked),
+	}
+}
+
+const (
+	partialMark = "partial"
+	// atFallback is the position of the first node that is not a primary.
+	atFallback = 3
+)
+
+// account is a key with a sum, count, and a set, items. Nodes are named by their position in its preference list.
+type account struct {
+	*stage
+	key   string
+	nodes []string
+	// options are the quorums of the next requests.
+	options  coordinator.Options
+	requests int
+}
+
+func (s *stage) newAccount(options string) *account {
+	s.Must(oracle.Setup(s.Ctx, s.Cluster, s.IDs, options))
+	s.awaitRecovery(s.IDs...)
+	key, nodes := s.pickKey(oracle.Keyspace, 0)
+	return &account{stage: s, key: key, nodes: nodes}
+}
+
+// put returns a put with a new idempotency key, or a delete if body is empty.
+func (a *account) put(body string) coordinator.WriteRequest {
+	a.requests++
+	return coordinator.WriteRequest{
+		Keyspace: oracle.Keyspace, Key: []byte(a.key), IdempotencyKey: fmt.Sprint("request-", a.requests), Options: a.options,
+		Value: causal.Value{Bytes: []byte(body), ContentType: "application/json", Deleted: body == ""},
+	}
+}
+
+func (a *account) operation(body string) coordinator.WriteRequest {
+	req := a.put(body)
+	req.Operation = true
+	req.ReturnValue = true
+	return req
+}
+
+// write sends a request that must succeed with the given mark.
+func (a *account) write(via int, req coordinator.WriteRequest, mark string) coordinator.Response {
+	resp, err := a.TryWrite(a.nodes[via], req)
+	if err != nil || resp.Inexact != mark {
+		a.Errorf("%s via %s: got mark %q, %v; want mark %q", req.Value.Bytes, a.nodes[via], resp.Inexact, err, mark)
+	}
+	return resp
+}
+
+// create stores a value on all primaries.
+func (a *account) create(body string) {
+	a.write(0, a.put(body), "")
+	a.Wait(deliveryTime)
+}
+
+// expectRefusal sends a request that must get 503 and store nothing.
+func (a *account) expectRefusal(via int, req coordinator.WriteRequest) {
+	_, err := a.TryWrite(a.nodes[via], req)
+	if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.QuorumUnmet || e.MaybeStored {
+		a.Errorf("%s via %s: got %v, want quorum_unmet with nothing stored", req.Value.Bytes, a.nodes[via], err)
+	}
+}
+
+func (a *account) via(position int) sim.Call {
+	return sim.Call{Via: a.nodes[position], Keyspace: oracle.Keyspace, Key: a.key, Options: a.options}
+}
+
+// cutOff separates the nodes at the given positions from the others, and waits until that is detected.
+func (a *account) cutOff(positions ...int) {
+	var side, others []string
+	for i, node := range a.nodes {
+		if slices.Contains(positions, i) {
+			side = append(side, node)
+		} else {
+			others = append(others, node)
+		}
+	}
+	a.Heal()
+	a.Cut(side, others)
+	a.Wait(detectionDelay)
+}
+
+// expect heals the network and checks the value.
+func (a *account) expect(want ...string) {
+	a.Converge()
+	a.Wait(detectionDelay)
+	a.Expect(oracle.Keyspace, a.key, want...)
+}
+
+// removalAtRecoveringNode runs a removal on a node that has missed the element and does not count for reads. The
+// only other running node has the element.
+func removalAtRecoveringNode(a *account) {
+	a.create(`{"items":["a"]}`)
+	a.PowerCut(a.nodes[0])
+	a.write(1, a.operation(`{"insert":{"items":["b"]}}`), "")
+	a.Stop(a.nodes[2])
+	a.loseRepairs()
+	a.Boot(a.nodes[0])
+	removal := a.operation(`{"remove":{"items":["b"]}}`)
+	a.Until(sim.ConvergeTimeout, "the removal succeeds", func() bool {
+		_, err := a.TryWrite(a.nodes[0], removal)
+		return err == nil
+	})
+	a.Intercept(nil)
+	a.expect(`{"items":["a"]}`)
+}
+
+// removalBeforeDetection sends a removal to a stale node whose reads fail, although its peers seem to be up.
+func removalBeforeDetection(a *account) {
+	a.makeFirstPrimaryStale()
+	a.refuseReads()
+	removal := a.operation(`{"remove":{"items":["b"]}}`)
+	a.expectRefusal(0, removal)
+	a.Intercept(nil)
+	a.write(0, removal, "")
+	a.expect(`{"items":["a"]}`)
+}
+
+// removalWithSmallQuorum checks that r=1 does not make an operation ignore the primaries that are up.
+func removalWithSmallQuorum(a *account) {
+	a.makeFirstPrimaryStale()
+	a.options.R = 1
+	a.write(0, a.operation(`{"remove":{"items":["b"]}}`), "")
+	a.Intercept(nil)
+	a.expect(`{"items":["a"]}`)
+}
+
+// makeFirstPrimaryStale stores the items a and b, of which that node has only a.
+func (a *account) makeFirstPrimaryStale() {
+	a.create(`{"items":["a"]}`)
+	a.cutOff(0)
+	a.write(1, a.operation(`{"insert":{"items":["b"]}}`), "")
+	a.Wait(a.limits.MaxTimeout)
+	a.loseRepairs()
+	a.Heal()
+	a.Wait(detectionDelay)
+}
+
+// removalIsRetriedAtMajority loses the response to a removal that found nothing to remove on a stale node. The
+// retry has no mark, so it must have its effect, whichever side has more writes.
+func removalIsRetriedAtMajority(a *account) {
+	a.create(`{"count":0,"items":["a"]}`)
+	count := 0
+	for _, sales := range [][2]int{{0, 0}, {5, 0}, {0, 5}, {1, 1}} {
+		a.options = coordinator.Options{}
+		a.cutOff(0)
+		a.write(1, a.operation(`{"insert":{"items":["b"]}}`), "")
+		a.options.W = 1
+		removal := a.operation(`{"remove":{"items":["b"]}}`)
+		for side, mark := range []string{partialMark, ""} {
+			for range sales[side] {
+				a.write(side, a.operation(`{"add":{"count":1}}`), mark)
+				count++
+			}
+			a.write(side, removal, mark)
+		}
+		a.expect(fmt.Sprintf(`{"count":%d,"items":["a"]}`, count))
+	}
+}
+
+// operationsWithoutPrimaries sends every kind of operation to a side that has no copy of the key, before and after
+// it has taken additions.
+func operationsWithoutPrimaries(a *account) {
+	a.create(`{"count":62,"items":["a","b"],"public":true}`)
+	a.cutOff(atFallback, atFallback+1)
+	patch := a.operation(`{"public":false}`)
+	patch.Value.ContentType = "application/merge-patch+json"
+	document := a.operation(`{"count":50}`)
+	document.Base = &causal.Value{Bytes: []byte(`{"count":62}`), ContentType: "application/json"}
+	var addition coordinator.WriteRequest
+	for range 2 {
+		for _, req := range []coordinator.WriteRequest{
+			patch, document, a.put(""),
+			a.operation(`{"remove":{"items":["a"]}}`),
+			a.operation(`{"add":{"count":1},"remove":{"items":["b"]}}`),
+			a.operation(`{"add":{"public":1}}`),
+		} {
+			a.expectRefusal(atFallback, req)
+		}
+		for i, body := range []string{`{"add":{"count":1}}`, `{"insert":{"items":["a","c"]}}`} {
+			addition = a.operation(body)
+			if resp := a.write(atFallback+i, addition, partialMark); resp.Found() || !resp.Withheld {
+				a.Errorf("%s returns %q, want no value", body, sim.Values(resp))
+			}
+		}
+		if resp, err := a.TryGet(a.via(atFallback)); err == nil {
+			a.Errorf("a read without primaries shows %q", sim.Values(resp))
+		}
+	}
+	a.expect(`{"count":64,"items":["a","b","c"],"public":true}`)
+	if resp := a.write(0, addition, partialMark); !resp.Replayed || resp.Found() {
+		a.Errorf("the retry has replayed=%t and the value %q, want a replay without a value", resp.Replayed, sim.Values(resp))
+	}
+}
+
+// fallbackHasTheValue checks that a hint from a primary keeps the key readable and takes removals.
+func fallbackHasTheValue(a *account) {
+	a.Stop(a.nodes[2])
+	a.Wait(detectionDelay)
+	creation := a.put(`{"items":["a","b"]}`)
+	creation.IfNoneMatch = a.opts.Seed%2 == 0 // its dot is not from the actor of a disk
+	a.write(0, creation, "")
+	a.Wait(deliveryTime)
+	a.cutOff(atFallback, atFallback+1)
+	a.write(atFallback, a.operation(`{"remove":{"items":["b"]}}`), partialMark)
+	a.ExpectNow(a.via(atFallback), `{"items":["a"]}`)
+	a.expect(`{"items":["a"]}`)
+}
+
+// addWithoutPrimaries stores a count of 1 with a deadline and metadata, and then has fallbacks add 2.
+func (a *account) addWithoutPrimaries(ttl time.Duration) (before causal.Value) {
+	creation := a.put(`{"count":1}`)
+	creation.TTL = &ttl
+	creation.Value.Metadata = []causal.Field{{Name: "device", Value: "phone"}}
+	a.write(0, creation, "")
+	before = a.Get(a.via(0)).Newest()
+	a.cutOff(atFallback, atFallback+1)
+	for range 2 {
+		a.write(atFallback, a.operation(`{"add":{"count":1}}`), partialMark)
+	}
+	return before
+}
+
+func fragmentKeepsAttributes(a *account) {
+	before := a.addWithoutPrimaries(10 * time.Minute)
+	a.expect(`{"count":3}`)
+	for _, resp := range []coordinator.Response{a.Get(a.via(1)), a.write(1, a.operation(`{"add":{"count":1}}`), "")} {
+		got := cmp.Or(resp.Value, &causal.Value{})
+		if resp.ExpiresMs != before.ExpiresMs || !slices.Equal(got.Metadata, before.Metadata) {
+			a.Errorf("got deadline %d and metadata %v, want %d and %v", resp.ExpiresMs, got.Metadata, before.ExpiresMs, before.Metadata)
+		}
+	}
+}
+
+// fragmentExpiresWithValue ends the partition after the deadline.
+func fragmentExpiresWithValue(a *account) {
+	const ttl = 20 * time.Second
+	a.addWithoutPrimaries(ttl)
+	a.Wait(ttl)
+	a.expect()
+}
+
+// minorityWritesAreMarked sends puts and deletes that depend on the value or on receipts to a side with one primary.
+func minorityWritesAreMarked(a *account) {
+	a.cutOff(0, atFallback)
+	unkeyed := func(req coordinator.WriteRequest) coordinator.WriteRequest {
+		req.IdempotencyKey = ""
+		return req
+	}
+	for _, via := range []int{0, atFallback} {
+		a.write(via, unkeyed(a.put(`{"count":1}`)), partialMark)
+		a.write(via, unkeyed(a.put("")), partialMark)
+	}
+	a.write(1, a.put(`{"count":2}`), "")
+
+	a.key, a.nodes = a.pickKey(notes, 0)
+	a.cutOff(0, atFallback)
+	plain := func(body string) coordinator.WriteRequest {
+		req := a.put(body)
+		req.Keyspace = notes
+		return req
+	}
+	for _, via := range []int{0, atFallback} {
+		a.write(via, plain("keyed"), partialMark)
+		a.write(via, unkeyed(plain("not keyed")), "")
+		a.write(via, unkeyed(plain("")), partialMark)
+	}
+	a.write(1, plain("at the majority"), "")
+}
+
+// deferredPutIsMarked reads on one side of a partition and writes on the other.
+func deferredPutIsMarked(a *account) {
+	a.create(`{"count":1}`)
+	a.cutOff(0)
+	token := a.write(1, a.operation(`{"add":{"count":1}}`), "").Token
+	a.options.W = 1
+	put := a.put(`{"count":5}`)
+	put.Token = token
+	for attempt := range 2 {
+		if resp := a.write(0, put, ""); resp.Deferred.Empty() {
+			a.Errorf("attempt %d of the put is not marked as deferred", attempt+1)
+		}
+	}
+	a.expect(`{"count":5}`)
+	if resp := a.write(0, put, ""); !resp.Deferred.Empty() {
+		a.Errorf("the put is still marked as deferred after the partition")
+	}
+}
+
+// loseRepairs stops anti-entropy, until the next call of Intercept.
+func (a *account) loseRepairs() { a.refuse(wire.KindObjectsPut, wire.KindObjectsGet) }
+
+// refuseReads is like loseRepairs, and also fails all reads from other nodes.
+func (a *account) refuseReads() { a.refuse(wire.KindObjectsPut, wire.KindObjectsGet, wire.KindRead) }
+
+// refuse is like lose, but the receiver answers, and so does not seem to be down.
+func (a *account) refuse(kinds ...wire.Kind) {
+	a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if r.From != r.To && slices.Contains(kinds, r.Message.Kind()) {
+			return nil, &problem.Error{Code: problem.QuorumUnmet, Detail: "drill: refused", Retryable: true}
+		}
+		return r.Send()
+	})
+}

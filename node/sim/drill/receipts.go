@@ -1,0 +1,163 @@
+package drill
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/sim"
+	"dynamo/node/sim/oracle"
+	"dynamo/node/wire"
+)
+
+// receiptDrills lists the drills on retries whose first attempt has reached only one node, the holder.
+func receiptDrills() []Drill {
+	drill := func(name string, play func(*retries)) Drill {
+		return Drill{name, oracle.ExactlyOnce, 3, func(s *stage) { play(s.newRetries()) }, withBatchKeyspaces}
+	}
+	return []Drill{
+		drill("receipt-holder-is-slow", receiptHolderIsSlow),
+		drill("receipt-holder-is-down", receiptHolderIsDown),
+		drill("receipt-holder-has-crashed", receiptHolderHasCrashed),
+		drill("receipt-holder-has-no-hints", receiptHolderHasNoHints),
+		drill("slow-replica-delays-no-lookup", slowReplicaDelaysNoLookup),
+	}
+}
+
+// retries sends the same keyed writes several times: a put, a delete, a batch and an operation.
+type retries struct {
+	*account
+	batch  *keyedBatch
+	holder string
+	// singles are the writes that run as separate requests.
+	singles []coordinator.WriteRequest
+}
+
+func (s *stage) newRetries() *retries {
+	r := &retries{account: s.newAccount(withAncestors), batch: s.newKeyedBatch()}
+	r.holder = r.nodes[2]
+	r.options = coordinator.Options{R: 1, W: 1}
+	r.singles = append(r.singles, r.operation(`{"add":{"count":1}}`))
+	for _, body := range []string{"first", ""} {
+		req := r.put(body)
+		req.Keyspace = r.batch.keyspace
+		req.Key = []byte("single-" + body)
+		r.singles = append(r.singles, req)
+	}
+	r.options = coordinator.Options{}
+	r.batch.keys = r.batch.keys[:3]
+	return r
+}
+
+// storeOnHolder cuts the holder off and sends it the writes. The batch has the default W, and so gets 503.
+func (r *retries) storeOnHolder() {
+	r.cutOff(2)
+	r.batch.send(r.holder, "first")
+	for _, req := range r.singles {
+		r.Write(r.holder, req)
+	}
+}
+
+// overwrite heals the network, replaces the values, and makes the counter forget the key of its operation.
+func (r *retries) overwrite() {
+	r.Converge()
+	r.Wait(detectionDelay)
+	r.batch.replaceAll(r.nodes[0], "later")
+	for _, req := range r.singles[1:] {
+		q := sim.Call{Via: r.nodes[0], Keyspace: req.Keyspace, Key: string(req.Key), Value: "later"}
+		q.Token = r.Get(q).Token
+		r.Put(q)
+	}
+	for range causal.MaxClients {
+		r.Write(r.nodes[0], r.operation(`{"add":{"count":1}}`))
+	}
+}
+
+// expectReplays repeats all writes through another node.
+func (r *retries) expectReplays() {
+	via := r.nodes[0]
+	r.batch.expectReplayed(via, r.batch.send(via, "first"))
+	for _, req := range r.singles {
+		if resp, err := r.TryWrite(via, req); err != nil || !resp.Replayed {
+			r.Errorf("retry of %s: got replayed=%t, %v; want a replay", req.Key, resp.Replayed, err)
+		}
+	}
+	r.batch.expectAll("later")
+	for _, req := range r.singles[1:] {
+		r.Expect(req.Keyspace, string(req.Key), "later")
+	}
+	r.expect(fmt.Sprintf(`{"count":%d}`, causal.MaxClients+1))
+}
+
+// delayLookups makes the holder answer lookups of receipts late.
+func (r *retries) delayLookups(delay time.Duration) {
+	r.Intercept(func(_ context.Context, q sim.Request) (wire.Message, error) {
+		isLookup := q.Message.Kind() == wire.KindReceipts || q.Message.Kind() == wire.KindReceiptsCheck
+		if isLookup && q.To == r.holder {
+			r.Wait(delay)
+		}
+		return q.Send()
+	})
+}
+
+func receiptHolderIsSlow(r *retries) {
+	r.storeOnHolder()
+	r.overwrite()
+	r.delayLookups(time.Second)
+	r.expectReplays()
+}
+
+func receiptHolderIsDown(r *retries) {
+	r.storeOnHolder()
+	r.overwrite()
+	r.PowerCut(r.holder)
+	r.expectReplays()
+}
+
+// receiptHolderHasCrashed cuts the holder's power right after its last response.
+func receiptHolderHasCrashed(r *retries) {
+	r.storeOnHolder()
+	r.PowerCut(r.holder)
+	r.overwrite()
+	r.PowerCut(r.holder)
+	r.expectReplays()
+}
+
+// receiptHolderHasNoHints is like a crash between a write and its hints. The holder is up, but answers last.
+func receiptHolderHasNoHints(r *retries) {
+	r.loseOwnHints()
+	r.storeOnHolder()
+	r.overwrite()
+	r.delayLookups(3 * time.Millisecond)
+	r.expectReplays()
+}
+
+// loseOwnHints keeps coordinators from storing hints for their receipts, until the next call of Intercept.
+func (s *stage) loseOwnHints() {
+	s.Intercept(func(_ context.Context, q sim.Request) (wire.Message, error) {
+		if m, ok := q.Message.(*wire.Apply); ok && m.HintFor != "" && q.From == q.To {
+			return nil, errLost()
+		}
+		return q.Send()
+	})
+}
+
+func slowReplicaDelaysNoLookup(r *retries) {
+	const writes, delay = 100, 30 * time.Millisecond
+	measure := func() time.Duration {
+		began := r.opts.Now()
+		for range writes {
+			req := r.put("value")
+			req.Keyspace = newest
+			r.Write(r.nodes[0], req)
+		}
+		return r.opts.Now().Sub(began)
+	}
+	usual := measure()
+	r.delayLookups(delay)
+	if slow := measure(); slow > usual+writes*delay/10 {
+		r.Errorf("%d keyed writes take %v beside a slow replica, and %v without", writes, slow, usual)
+	}
+}
