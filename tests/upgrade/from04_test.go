@@ -8,7 +8,7 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-func TestRollingUpgrade(t *testing.T) {
+func TestRollingUpgradeFrom04(t *testing.T) {
 	current, previous := builder.Binary(t), releaseBinary(t, release04)
 	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 3)})}
 	c.Start()
