@@ -52,9 +52,11 @@ func (b *Builder) build() (err error) {
 	if b.dir, err = os.MkdirTemp("", "dynamo-test-"); err != nil {
 		return err
 	}
-	args := slices.Concat([]string{"build", "-ldflags=-s -w", "-o", b.dir}, b.Flags, []string{mainPackage})
+	// Unlike "go build", "go run" keeps the linked program in the build cache, so the tests of all packages
+	// share one link. With -exec, it passes the program to cp instead of running it.
+	args := slices.Concat([]string{"run", "-ldflags=-s -w", "-exec", "cp"}, b.Flags, []string{mainPackage, filepath.Join(b.dir, "dynamo")})
 	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
+		return fmt.Errorf("build %s: %w\n%s", mainPackage, err, out)
 	}
 	return statSources()
 }
