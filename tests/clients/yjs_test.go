@@ -14,6 +14,11 @@ func TestYjsProvider(t *testing.T) {
 	if *jsFlag == "" {
 		t.Skip("needs the TypeScript client: run make clients")
 	}
+	testYjsProvider(t, "../../client/js")
+}
+
+// testYjsProvider runs the tests in an npm project, with the versions of the client and of Yjs that it has.
+func testYjsProvider(t *testing.T, dir string) {
 	var builder testcluster.Builder
 	t.Cleanup(builder.Remove)
 	c := testcluster.New(t, testcluster.Config{
@@ -39,7 +44,8 @@ tokens:
 		})
 		endpoints = append(endpoints, c.Node(id).URL())
 	}
-	cmd := exec.CommandContext(t.Context(), "node", "--test", "../../client/js/test/cluster/yjs.test.js", "../../client/js/test/cluster/awareness.test.js")
+	cmd := exec.CommandContext(t.Context(), "node", "--test", "test/cluster/yjs.test.js", "test/cluster/awareness.test.js")
+	cmd.Dir = dir
 	cmd.Env = append(cmd.Environ(), "DYNAMO_ENDPOINTS="+strings.Join(endpoints, ","))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
