@@ -1,14 +1,14 @@
 #!/bin/sh
-# Fails if a public Go package has changed incompatibly since the last release.
-# "make apidiff" runs it.
+# Fails if an importable Go package has lost an export or changed one incompatibly since the last
+# release. "make apidiff" runs it.
 set -eu
 cd "$(dirname "$0")/.."
 apidiff=$PWD/bin/linters/apidiff
 
 # The release is identified by its commit, because a clone may have no tags.
-version=0.4
-commit=d20be2e85333
-packages='client node node/config node/schema plugins resolver resolver/laws'
+version=0.5
+commit=fd55dd2eae13
+public='client|node|node/config|node/schema|plugins|resolver|resolver/laws|resolver/guest[a-z/]*'
 
 if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
 	echo "SKIPPED: API compatibility is NOT CHECKED: the git history lacks release $version ($commit)"
@@ -19,31 +19,34 @@ trap 'rm -rf "$work"' EXIT
 old=$work/release
 mkdir "$old"
 git archive "$commit" | tar -x -C "$old"
-status=0
 
-# compare PACKAGE [VARIABLE=VALUE...] compares a package with its released version.
+# compare PREFIX prints the incompatible changes of the packages below an import path, except internal
+# ones. A line looks like "- ./node/repair.Gaps: removed".
 compare() {
-	package=$1
-	shift
-	(cd "$old" && env "$@" "$apidiff" -w "$work/api" "dynamo/$package")
-	changes=$(env "$@" "$apidiff" -incompatible "$work/api" "dynamo/$package")
-	# LatestFormat is defined as the format of the current release, so its value grows.
-	changes=$(echo "$changes" | sed '/^- LatestFormat: value changed/d')
-	# The type that Node.Feed returns has moved between internal packages, which no other module can name.
-	changes=$(echo "$changes" | sed '\|^- (\*Node)\.Feed: changed from .* to func() \*dynamo/node/internal/requests/feed\.Feed$|d')
-	if [ -n "$changes" ]; then
-		printf '%s is incompatible with release %s:\n%s\n' "$package" "$version" "$changes"
-		status=1
-	fi
+	(cd "$old" && "$apidiff" -m -w "$work/api" "$1")
+	"$apidiff" -m -incompatible "$work/api" "$1" 2>"$work/errors" || {
+		cat "$work/errors" >&2 # on success, it only lists the internal packages
+		exit 1
+	}
 }
 
-for name in $packages; do
-	compare "$name"
-done
-guests=$(cd "$old" && "${GO:-go}" list ./resolver/guest/...)
-for name in $guests; do
-	compare "${name#dynamo/}"
-	compare "${name#dynamo/}" GOOS=wasip1 GOARCH=wasm
-done
-[ $status = 0 ] || exit 1
-echo "the public packages are compatible with release $version"
+compare dynamo >"$work/changes"
+(
+	export GOOS=wasip1 GOARCH=wasm
+	compare dynamo/resolver/guest
+) >>"$work/changes"
+
+programs=$(cd "$old" && "${GO:-go}" list -f '{{if eq .Name "main"}}{{.ImportPath}}{{end}}' ./...)
+programs=$(echo "$programs" | sed 's|^dynamo/||' | paste -s -d '|' -)
+changes=$(awk -v programs="$programs" -v public="$public" '
+	function within(packages) { return $0 ~ "^- (package dynamo|[(*]*[.])/(" packages ")[.:]" }
+	within(programs) { next }                     # a program cannot be imported
+	/: value changed/ && !within(public) { next } # limits and counts of the implementation may change
+	/[.]LatestFormat: value changed/ { next }     # it is defined as the format of the current release
+	{ print }
+' "$work/changes")
+if [ -n "$changes" ]; then
+	printf 'incompatible with release %s; keep the old form in deprecated.go:\n%s\n' "$version" "$changes"
+	exit 1
+fi
+echo "all importable packages are compatible with release $version"

@@ -6,6 +6,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/schema"
+	"dynamo/node/wire"
 )
 
 // PartitionCopy is the type that Node.Partitions returned in release 0.1.
@@ -46,4 +47,28 @@ func (s *Snapshot) Correct(ctx context.Context, current Response, v causal.Value
 // Deprecated: Use [Coordinator.ReadChangedSince].
 func (c *Coordinator) ReadChanged(ctx context.Context, keyspace string, key []byte, reporter string, hash causal.Hash) (KeyState, error) {
 	return c.ReadChangedSince(ctx, keyspace, key, reporter, hash, nil)
+}
+
+// MissedHistory calls found for each version among dots that another node has and this one lacks. It
+// returns the dots that may be on a node that did not answer.
+//
+// Deprecated: Package repair fetches missed versions itself.
+func (c *Coordinator) MissedHistory(ctx context.Context, t wire.Target, dots causal.Dots, found func(causal.Version)) (unreachable causal.Dots) {
+	p, err := c.plan(0, t.Keyspace, t.Key, Options{})
+	if err != nil || p.target.KeyspaceID != t.KeyspaceID {
+		return nil // the keyspace is gone
+	}
+	l := &clusterLog{c: c, ctx: ctx, p: p}
+	missed := l.fetchFrom(c.settings.Self, dots, wire.History{}, func(causal.Dot, []byte) error { return nil })
+	l.fetch(missed, wire.History{Values: true}, func(_ causal.Dot, entry []byte) error {
+		v, err := causal.DecodeLogEntry(entry)
+		if err == nil {
+			found(v)
+		}
+		return err
+	})
+	if !l.incomplete {
+		return nil
+	}
+	return l.absent
 }

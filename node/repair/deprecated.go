@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"context"
 	"time"
 
 	"dynamo/node/causal"
@@ -59,3 +60,8 @@ func (r *Repairer) Foreground(d time.Duration) { r.ObserveClientLatency(d) }
 //
 // Deprecated: Use [Throttle.AdjustBytes].
 func (t *Throttle) Correct(n int) { t.AdjustBytes(n) }
+
+// HistorySource finds versions in the logs of other nodes.
+//
+// Deprecated: A Repairer asks the other nodes itself, and takes no HistorySource.
+type HistorySource func(ctx context.Context, t wire.Target, dots causal.Dots, found func(causal.Version)) (unreachable causal.Dots)

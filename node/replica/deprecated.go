@@ -2,8 +2,10 @@ package replica
 
 import (
 	"context"
+	"fmt"
 
 	"dynamo/node/causal"
+	"dynamo/node/store"
 	"dynamo/node/wire"
 )
 
@@ -61,4 +63,22 @@ func (r *Replica) Handle(ctx context.Context, from string, m wire.Message) (repl
 	}
 	reply, err = mux.Handle(ctx, from, m)
 	return reply, true, err
+}
+
+// FillGap appends versions of a key to the version log, and waits for the sync.
+//
+// Deprecated: Use [Replica.FillGaps].
+func (r *Replica) FillGap(ctx context.Context, t wire.Target, versions []causal.Version) error {
+	fill := Fill{Ref: Ref(r.opts.View(), t, ""), Versions: versions}
+	if err := r.FillGaps(ctx, []Fill{fill}); err != nil {
+		return fmt.Errorf("fill a gap in the version log: %w", err)
+	}
+	return r.opts.Store.Flush(ctx)
+}
+
+// reportGap calls the deprecated Options.OnGap if an update has missed versions.
+func (r *Replica) reportGap(ref store.Ref, missed causal.Dots) {
+	if r.opts.OnGap != nil && !missed.Empty() {
+		r.opts.OnGap(ref.Keyspace, ref.Key, missed)
+	}
 }
