@@ -78,7 +78,7 @@ type BatchOptions struct {
 
 // BatchResult is the outcome of one BatchItem.
 type BatchResult struct {
-	// Value is the result of a BatchGet. A write sets only Context, ETag, Inexact and Expires.
+	// Value is the result of a BatchGet. A write sets only Context, ETag, Inexact, Deferred and Expires.
 	Value Value
 	// Replayed is true if an earlier attempt of the write had been stored.
 	Replayed bool
@@ -221,9 +221,8 @@ func (b *batch) lineKey(i int) string {
 // isIdentifiedByContext reports whether the item is a put or delete with a context of exact merges and no
 // idempotency key. Nodes recognize its retries by that context, also across calls. A key would hide those.
 func (item BatchItem) isIdentifiedByContext() bool {
-	const exactPrefix = "Ag" // version 2 in base64
 	isPlainWrite := item.Op == BatchPut || item.Op == BatchDelete
-	return isPlainWrite && item.IdempotencyKey == "" && strings.HasPrefix(item.Context, exactPrefix)
+	return isPlainWrite && item.IdempotencyKey == "" && isExactContext(item.Context)
 }
 
 // releaseOperationKey allows the reuse of the operations' name, unless one of them is undecided.
@@ -283,10 +282,7 @@ func errorFor(err error, items ...BatchItem) error {
 }
 
 func (o BatchOptions) query() url.Values {
-	q := CallOptions{R: o.R, W: o.W, Timeout: o.Timeout, Raw: o.Raw}.query()
-	if o.Strict {
-		q.Set("sloppy", "false")
-	}
+	q := CallOptions{R: o.R, W: o.W, Timeout: o.Timeout, Raw: o.Raw, Strict: o.Strict}.query()
 	if o.SharedContext {
 		q.Set("shared_context", "true")
 	}

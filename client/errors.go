@@ -25,6 +25,9 @@ type Error struct {
 	Retryable bool   `json:"retryable"`
 	// MaybeStored is true if a write may have taken effect, in any of the call's attempts.
 	MaybeStored bool `json:"maybe_stored"`
+
+	// isVoted marks a 412 that a majority of the key's primaries has decided.
+	isVoted bool
 }
 
 // Error implements error.
@@ -46,7 +49,7 @@ func (e *Error) unavailable() bool {
 }
 
 // UndecidedError reports that the client stopped retrying a write that may have taken effect. Call
-// Retry to resend the write safely. For any method other than Update, repeating the call with the
+// Retry to resend the write safely. Except for Update and a Put with Replace, repeating the call with the
 // same arguments and this IdempotencyKey is equivalent.
 type UndecidedError struct {
 	IdempotencyKey string

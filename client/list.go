@@ -38,8 +38,9 @@ type ScanOptions struct {
 	Values bool
 	// PageSize is the number of keys per request, up to 1,000. The default is 100.
 	PageSize int
-	// R and Timeout have the same meaning as in CallOptions. They apply to each page separately.
+	// R, Strict and Timeout have the same meaning as in CallOptions. They apply to each page separately.
 	R       string
+	Strict  bool
 	Timeout time.Duration
 }
 
@@ -92,7 +93,7 @@ type listResponse struct {
 }
 
 func (c *Client) listPage(ctx context.Context, keyspace, after string, o ScanOptions) (page listResponse, err error) {
-	q := CallOptions{R: o.R, Timeout: o.Timeout}.query()
+	q := CallOptions{R: o.R, Strict: o.Strict, Timeout: o.Timeout}.query()
 	if o.Prefix != "" {
 		q.Set("prefix", o.Prefix)
 	}
@@ -130,12 +131,16 @@ func valueFromJSON(a schema.Answer) Value {
 		ResolverError: a.ResolverError, ResolverMessage: a.ResolverMessage, Inexact: a.Inexact, Deferred: a.Deferred,
 		Expires: a.Expires.Truncate(time.Second), Meta: a.Meta,
 	}
+	if !v.Found && v.ETag == "" {
+		v.ETag = ETagNoValue
+	}
 	if a.Value != nil {
 		v.Bytes = *a.Value
 	}
 	for _, s := range a.Siblings {
 		v.Siblings = append(v.Siblings, Sibling{
 			Value: s.Value, ContentType: s.ContentType, Time: s.Time, Deleted: s.Deleted, Expires: s.Expires, Meta: s.Meta,
+			Inexact: s.Inexact,
 		})
 	}
 	return v

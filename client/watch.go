@@ -76,7 +76,7 @@ type Event struct {
 	// Cursor is the latest cursor, for WatchOptions.Since. It is empty until a snapshot is complete.
 	Cursor string
 	Key    string
-	// Value is the state of Key. Without WatchOptions.Values, only Found, ETag and Count are set.
+	// Value is the state of Key. Without WatchOptions.Values, only Found, ETag, Count and Inexact are set.
 	Value Value
 	// Data is the event's JSON object.
 	Data json.RawMessage
@@ -338,6 +338,6 @@ func decodeChange(data []byte) (key string, v Value, delta []byte, err error) {
 	}
 	e.Answer.Siblings = e.SiblingValues
 	v = valueFromJSON(*e.Answer)
-	v.Found, v.ETag, v.Count = !e.Deleted, e.ETag, e.Siblings
+	v.Found, v.ETag, v.Count = !e.Deleted, cmp.Or(e.ETag, ETagNoValue), e.Siblings
 	return key, v, e.Delta, nil
 }

@@ -17,18 +17,22 @@ type Result struct {
 	// Context is the causal context to pass to the next write. The context returned by an operation,
 	// such as Apply, is valid only for another operation, unless CallOptions.ReturnValue was set.
 	Context string
-	// Inexact is set if concurrent versions were merged without their common ancestor, so that changes
-	// may have been overridden. It holds the reason, such as "no-context".
+	// Inexact is the reason why the write may not have its exact effect, such as "no-context" or "partial",
+	// or empty. The write is stored, so do not repeat it. Later releases may add reasons.
 	Inexact string
+	// Deferred is the number of siblings that reads leave out until unreachable nodes return. This write
+	// may be one of them.
+	Deferred int
 	// Quorum is the kind of quorum that was used, "local" or "global". It is set only if the request
 	// asked for a local quorum.
 	Quorum string
 	// Expires is when the value expires, rounded down to a second, or zero if it never does.
 	Expires time.Time
-	// Value is the key after the write if CallOptions.ReturnValue was set. It is nil otherwise, and
-	// for a replay whose first result the cluster no longer has.
+	// Value is the key after the write if CallOptions.ReturnValue was set. It is nil otherwise, for
+	// a replay whose first result is gone, and after an operation on a value that was unreachable.
 	Value *Value
-	// ETag identifies the state that the write has left, for the next CompareAndSet.
+	// ETag identifies the state that the write has left, for the next CompareAndSet. It is ETagNoValue
+	// if the response names no value, as after a delete.
 	ETag string
 	// Replayed is true if an earlier attempt with the same idempotency key had stored the write.
 	Replayed bool
@@ -63,7 +67,7 @@ func (c *Client) Create(ctx context.Context, keyspace, key string, value []byte,
 }
 
 // CompareAndSet replaces a value only if the key still has the ETag of an earlier read or write.
-// Otherwise IsPreconditionFailed is true for the error. The empty ETag of a missing key requires that
+// Otherwise IsPreconditionFailed is true for the error. ETagNoValue, or an empty ETag, requires that
 // the key has no value. It retries as Create does.
 func (c *Client) CompareAndSet(ctx context.Context, keyspace, key, etag string, value []byte, o CallOptions) (Result, error) {
 	o.IfMatch, o.IfNoneMatch = etag, etag == ""
@@ -135,7 +139,14 @@ func (c *Client) operate(ctx context.Context, method, path string, body []byte, 
 func (c *Client) write(ctx context.Context, method, path string, body []byte, o CallOptions) (Result, error) {
 	ctx, cancel := withCallTimeout(ctx, o.Timeout)
 	defer cancel()
-	r := Request{Method: method, Path: path, Query: o.query(), Header: o.header(), Body: body, isTyped: true}
+	if o.IfMatch == ETagNoValue {
+		o.IfMatch = ""
+		o.IfNoneMatch = true
+	}
+	r := Request{
+		Method: method, Path: path, Query: o.query(), Header: o.header(), Body: body,
+		isTyped: true, inherited: o.inherited, hasAlternative: o.hasAlternative,
+	}
 	o.setAttributes(r.Header)
 	if o.ReturnValue {
 		r.Query.Set("return", "value")
@@ -173,8 +184,11 @@ func decodeResult(r Request, resp *Response, err error) (Result, error) {
 		return Result{}, &Error{Status: resp.Status}
 	}
 	f := resp.fields
-	return Result{
+	result := Result{
 		Context: f.get(HeaderContext), Inexact: f.get(HeaderInexact), Quorum: f.get(HeaderQuorum), Expires: expiresOf(f),
-		Value: value, ETag: f.get(headerETag), Replayed: f.get(HeaderReplayed) == "true",
-	}, nil
+		Value: value, ETag: cmp.Or(f.get(headerETag), ETagNoValue), Replayed: f.get(HeaderReplayed) == "true",
+		Deferred: f.getInt(HeaderDeferred),
+	}
+	result.inherit(r.inherited)
+	return result, nil
 }

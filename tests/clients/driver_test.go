@@ -32,6 +32,10 @@ type command struct {
 	IdempotencyKey                 string
 	// Context sends the context of the last get.
 	Context bool
+	// IfMatch makes a put or delete conditional on the ETag of the last get.
+	IfMatch bool
+	// Strict sends sloppy=false. The proxy refuses the command's requests without it.
+	Strict bool
 	// Merge makes an update start from the greatest sibling.
 	Merge bool
 	// Times runs the command that many times concurrently.
@@ -155,6 +159,10 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) error {
 	o := client.CallOptions{
 		ContentType: cmd.Type, TTL: time.Duration(cmd.TTL * float64(time.Second)), Meta: cmd.Meta,
 		IfNoneMatch: cmd.IfAbsent, Replace: cmd.Replace, ReturnValue: cmd.Op != "put", IdempotencyKey: cmd.IdempotencyKey,
+		Strict: cmd.Strict,
+	}
+	if cmd.IfMatch {
+		o.IfMatch = d.etag
 	}
 	if cmd.Context {
 		o.Context = d.context
@@ -174,7 +182,7 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) error {
 	case "cas":
 		written, err = c.CompareAndSet(ctx, cmd.KS, cmd.Key, d.etag, value, o)
 	case "delete":
-		_, err = c.Delete(ctx, cmd.KS, cmd.Key, o)
+		written, err = c.DeleteWithResult(ctx, cmd.KS, cmd.Key, o)
 	case "apply":
 		written, err = c.Apply(ctx, cmd.KS, cmd.Key, value, o)
 	case "patch":
@@ -182,16 +190,16 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) error {
 	case "change":
 		written, err = c.ApplyChange(ctx, cmd.KS, cmd.Key, []byte(cmd.Base), value, o)
 	case "retry":
-		_, err = d.undecided.Retry(ctx)
+		written, err = d.undecided.Retry(ctx)
 	case "update":
-		options := client.UpdateOptions{ContentType: o.ContentType, TTL: o.TTL}
+		options := client.UpdateOptions{ContentType: o.ContentType, TTL: o.TTL, Strict: o.Strict}
 		if cmd.Merge {
 			options.Merge = func(s []client.Sibling) ([]byte, error) { return []byte(slices.Max(texts(s))), nil }
 		}
-		_, err = c.UpdateWithOptions(ctx, cmd.KS, cmd.Key, d.increment, options)
+		written, err = c.UpdateWithOptions(ctx, cmd.KS, cmd.Key, d.increment, options)
 	case "scan":
 		var entries []string
-		for e, err := range c.Scan(ctx, cmd.KS, client.ScanOptions{Values: true, PageSize: 2}) {
+		for e, err := range c.Scan(ctx, cmd.KS, client.ScanOptions{Values: true, PageSize: 2, Strict: o.Strict}) {
 			if err != nil {
 				return err
 			}
@@ -206,6 +214,10 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) error {
 		return d.runAdmin(ctx, c, cmd, r)
 	}
 	r["replayed"] = written.Replayed
+	r["deferred"] = written.Deferred
+	if written.Inexact != "" {
+		r["inexact"] = written.Inexact
+	}
 	if written.Value != nil {
 		describe(*written.Value, r)
 	}
@@ -252,7 +264,7 @@ func (d *goDriver) watch(ctx context.Context, cmd command) (resets int, _ error)
 func describe(v client.Value, r result) {
 	maps.Copy(r, result{
 		"found": v.Found, "value": string(v.Bytes), "siblings": texts(v.Siblings), "type": v.ContentType,
-		"meta": v.Meta, "hoursLeft": math.Round(time.Until(v.Expires).Hours()),
+		"etag": v.ETag, "meta": v.Meta, "hoursLeft": math.Round(time.Until(v.Expires).Hours()),
 	})
 }
 

@@ -31,12 +31,14 @@ type proxy struct {
 	killing   atomic.Bool // keeps retries from succeeding before the kill
 	killed    atomic.Bool
 	awaitKill func()
+	// needsStrict refuses the requests without sloppy=false.
+	needsStrict atomic.Bool
 	// expired has the tokens that get 401. The drivers' token functions append "#" and a number.
 	expired sync.Map
 }
 
 func startProxy(t *testing.T, c *testcluster.Cluster, awaitKill func()) *proxy {
-	p := &proxy{faults: make(chan string, 8), awaitKill: awaitKill}
+	p := &proxy{faults: make(chan string, 16), awaitKill: awaitKill}
 	for _, n := range c.Nodes {
 		node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.HTTP})
 		node.ErrorLog = log.New(io.Discard, "", 0)
@@ -52,6 +54,10 @@ func startProxy(t *testing.T, c *testcluster.Cluster, awaitKill func()) *proxy {
 			}
 			if _, expired := p.expired.Load(r.Header.Get("Authorization")); expired {
 				refuse(w, http.StatusUnauthorized, "unauthorized")
+				return
+			}
+			if p.needsStrict.Load() && r.URL.Query().Get("sloppy") != "false" {
+				refuse(w, http.StatusBadRequest, "bad_request")
 				return
 			}
 			p.inject(p.nextFault(r), node, w, r)
@@ -143,6 +149,31 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		w.Header().Set("X-Dynamo-Node", "n1")
 		fmt.Fprintln(w, `{"status":503,"code":"quorum_unmet","detail":"","maybe_stored":true}`)
 		fmt.Fprintln(w, `{"status":503,"code":"not_ready","detail":"","maybe_stored":false}`)
+	case "marked-read":
+		w.Header().Set("X-Dynamo-Inexact", "future-reason")
+		w.Header().Set("X-Dynamo-Deferred", "2")
+		node.ServeHTTP(w, r)
+	case "marked-write": // also the response to an operation whose value is unknown
+		w.Header().Set("X-Dynamo-Node", "n1")
+		w.Header().Set("X-Dynamo-Inexact", "partial")
+		w.Header().Set("X-Dynamo-Deferred", "1")
+		w.WriteHeader(http.StatusNoContent)
+	case "quorum_unmet", "overloaded":
+		refuse(w, http.StatusServiceUnavailable, fault)
+	case "disk_full":
+		refuse(w, http.StatusInsufficientStorage, fault)
+	case "changed": // another client changes the key first
+		other := httptest.NewRequestWithContext(r.Context(), http.MethodPost, r.RequestURI, strings.NewReader(`{"add":{"n":7}}`))
+		other.Host = r.Host
+		other.Header.Set("Authorization", authorization)
+		node.ServeHTTP(httptest.NewRecorder(), other)
+		node.ServeHTTP(w, r)
+	case "needs-context": // before storage format 4, a condition does not make up for a context
+		if r.Header.Get("X-Dynamo-Context") == "" {
+			refuse(w, http.StatusPreconditionRequired, "context_required")
+			return
+		}
+		node.ServeHTTP(w, r)
 	case "stale":
 		refuse(w, http.StatusConflict, "stale_context")
 	case "old-412": // as from release 0.3, where an earlier attempt may be the cause

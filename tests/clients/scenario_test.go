@@ -105,6 +105,49 @@ var scenario = []step{
 	{"", `{"op":"get","ks":"exact","key":"r"}`, `{"value":"{\"n\":1}"}`},
 	{"", `{"op":"delete","ks":"exact","key":"r"}`, `{}`},
 
+	// Concurrent replacements do not add up, whether or not the key has a value.
+	{"", replaceWith(1000, `,"times":12`), `{"inexact":null}`},
+	{"", getReplaced, `{"value":"{\"n\":1000}"}`},
+	{"", replaceWith(100, `,"times":12`), `{"inexact":null}`},
+	{"", getReplaced, `{"value":"{\"n\":100}"}`},
+	{"changed changed", replaceWith(2, `,"ttl":3600,"meta":{"a":"b"},"idempotencyKey":"job"`), `{"inexact":null}`},
+	{"", getReplaced, `{"value":"{\"n\":2}","hoursLeft":1,"meta":{"a":"b"}}`},
+	{"old-412 needs-context", replaceWith(3, ""), `{"inexact":null}`},
+
+	// A replacement drops its condition only if that cannot be checked, and no attempt may be stored.
+	{"quorum_unmet needs-context", replaceWith(4, ""), `{"inexact":"partial"}`},
+	{"", getReplaced, `{"value":"{\"n\":4}"}`},
+	{"disk_full", replaceWith(5, ""), `{"inexact":"partial"}`},
+	{strings.Repeat("old-412 ", 10), replaceWith(6, ""), `{"inexact":"partial"}`},
+	{"quorum_unmet", replaceWith(7, `,"strict":true`), `{"inexact":null}`},
+	{"lose quorum_unmet", replaceWith(8, ""), `{"inexact":null,"replayed":true}`},
+	{"", getReplaced, `{"value":"{\"n\":8}"}`},
+
+	// Marks.
+	{"marked-read", `{"op":"update","ks":"exact","key":"r"}`, `{"inexact":"future-reason","deferred":2}`},
+	{"marked-read marked-write", `{"op":"update","ks":"exact","key":"r"}`, `{"inexact":"partial","deferred":2}`},
+	{"marked-read stale", `{"op":"update","ks":"exact","key":"r"}`, `{"inexact":null,"deferred":0}`},
+	{"marked-read lose stale", `{"op":"update","ks":"exact","key":"r"}`, `{"error":"undecided"}`},
+	{"", `{"op":"retry"}`, `{"inexact":"future-reason","deferred":2}`},
+	{"marked-read", replaceWith(1, ""), `{"inexact":null,"deferred":2}`},
+	{"marked-write", `{"op":"delete","ks":"exact","key":"r"}`, `{"inexact":"partial","deferred":1}`},
+	{"marked-write", `{"op":"apply","ks":"exact","key":"r","value":"{}"}`, `{"inexact":"partial","replayed":false,"found":null}`},
+
+	// Every call with a quorum can send sloppy=false.
+	{"", `{"op":"get","ks":"exact","key":"r","strict":true}`, `{}`},
+	{"", `{"op":"update","ks":"exact","key":"r","strict":true}`, `{}`},
+	{"", `{"op":"apply","ks":"exact","key":"r","value":"{\"add\":{\"n\":1}}","strict":true}`, `{}`},
+	{"", `{"op":"scan","ks":"exact","strict":true}`, `{}`},
+	{"", batchWith(`"ks":"exact","strict":true`, get("r")), `{"failed":false}`},
+	{"", `{"op":"delete","ks":"exact","key":"r","strict":true}`, `{}`},
+
+	// The ETag of a missing key is a condition too.
+	{"", plainBatch(get("job")), `{"etag":"\"no-value\""}`},
+	{"", `{"op":"get","ks":"plain","key":"job"}`, `{"etag":"\"no-value\""}`},
+	{"", `{"op":"put","ks":"plain","key":"job","value":"first","ifMatch":true}`, `{}`},
+	{"", `{"op":"put","ks":"plain","key":"job","value":"second","ifMatch":true}`, `{"error":"precondition_failed"}`},
+	{"", `{"op":"delete","ks":"plain","key":"job","ifMatch":true}`, `{"error":"precondition_failed"}`},
+
 	// Keyspaces.
 	{"", `{"op":"keyspace","ks":"own"}`, `{"error":"keyspace_unknown"}`},
 	{"", `{"op":"updateKeyspace","ks":"own","options":{"w":3}}`, `{"error":"precondition_failed"}`},
@@ -231,6 +274,9 @@ var scenario = []step{
 	{"", `{"op":"update","ks":"exact","key":"c","times":12}`, `{}`},
 	{"", `{"op":"get","ks":"exact","key":"c"}`, `{"value":"{\"n\":100}"}`},
 	{"502", `{"op":"batch","ks":"exact","items":[{"op":"get","key":"c"}]}`, `{"results":["={\"n\":100}"]}`},
+	// An overload does not drop the condition of a replacement. This needs a second node that is ready.
+	{"overloaded", replaceWith(1, ""), `{"inexact":null}`},
+	{"", `{"op":"delete","ks":"exact","key":"r"}`, `{}`},
 	{"", `{"op":"patch","ks":"exact","key":"d","value":"{\"name\":\"y\"}","ttl":0.5}`, `{}`},
 	// With exact merges, an expiry has no event while a node is down.
 	{"", `{"op":"delete","ks":"exact","key":"d"}`, `{}`},
@@ -243,6 +289,13 @@ const (
 	addOne     = `{"op":"apply","key":"n","value":"{\"add\":{\"n\":1}}"}`
 	addOneOnce = `{"op":"apply","key":"n","value":"{\"add\":{\"n\":1}}","idempotencyKey":"once"}`
 )
+
+// getReplaced reads the key of replaceWith.
+const getReplaced = `{"op":"get","ks":"exact","key":"r"}`
+
+func replaceWith(n int, moreFields string) string {
+	return `{"op":"put","ks":"exact","key":"r","replace":true,"value":"{\"n\":` + strconv.Itoa(n) + `}"` + moreFields + `}`
+}
 
 func put(key string) string { return `{"op":"put","key":"` + key + `","value":"` + key + `"}` }
 

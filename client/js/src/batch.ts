@@ -116,8 +116,9 @@ function decodeItem(wire: WireResult, writes: boolean): BatchResult {
     return { error: writes ? allowingForResend(error) : error };
   }
   const value = new Value(wire);
-  const { context, inexact, expires, etag } = value;
-  return { context, inexact, expires, etag, replayed: wire.replayed ?? false, value: writes ? undefined : value };
+  const { context, inexact, deferred, expires, etag } = value;
+  const replayed = wire.replayed ?? false;
+  return { context, inexact, deferred, expires, etag, replayed, value: writes ? undefined : value };
 }
 
 function decodeResults(body: Uint8Array, writes: boolean[]): BatchResult[] {
@@ -379,9 +380,9 @@ class Batch {
    * whose writes may be `stored` has a parameter that such a cluster refuses.
    */
   async #request(part: Entry[], stored: boolean, deadline: number): Promise<BatchResult[]> {
-    const { r, w, signal } = this.#options;
+    const { r, w, sloppy, signal } = this.#options;
     const readOnly = !part.some(isPendingWrite);
-    const query = { r, w, require_receipts: stored && !readOnly ? 'true' : undefined };
+    const query = { r, w, sloppy, require_receipts: stored && !readOnly ? 'true' : undefined };
     const partKey = this.#sent === 0 ? this.#key : `${this.#key}:${this.#sent}`;
     const reply = await this.#transport.call('POST', withQuery(`/v1/kv/${percentEncode(this.#keyspace)}`, query), {
       headers: {

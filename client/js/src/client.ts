@@ -23,20 +23,21 @@ import type {
   UpdateOptions,
   WriteOptions,
 } from './options.js';
+import { type InternalOptions, MAX_UPDATE_ATTEMPTS, replace } from './replace.js';
 import { type ClientOptions, Transport } from './transport.js';
 import {
   decodeKey,
   decodeResult,
   decodeValue,
+  ETAG_NO_VALUE,
   META_PREFIX,
+  marksOf,
   type Reply,
   Value,
   type WireValue,
   type WriteResult,
 } from './value.js';
 import { type WatchEvent, type WatchOptions, watch } from './watch.js';
-
-const MAX_UPDATE_ATTEMPTS = 10;
 
 /** A client of one cluster. Share one instance within a program. */
 export class Client extends AdminCalls {
@@ -59,7 +60,7 @@ export class Client extends AdminCalls {
     return decodeValue(await this.#read(keyTarget(keyspace, key, { r, sloppy }), signal));
   }
 
-  /** Like `get`, but returns undefined if the key still has the ETag of an earlier read. */
+  /** Like `get`, but returns undefined if the key still has the value with the ETag of an earlier read. */
   async getIfChanged(
     keyspace: string,
     key: Key,
@@ -74,18 +75,11 @@ export class Client extends AdminCalls {
   /** Writes a value. Without `replace`, a context or a condition, it is concurrent with any existing value. */
   async put(keyspace: string, key: Key, value: Body, options: PutOptions = {}): Promise<WriteResult> {
     if (!options.replace) return this.#put(keyspace, key, value, options);
-    if (options.context || options.ifMatch || options.ifAbsent) {
-      throw new TypeError('replace cannot be combined with a context or a condition');
-    }
-    for (let attempt = 1; ; attempt++) {
-      const { context } = await this.get(keyspace, key, options);
-      const idempotencyKey = options.idempotencyKey ?? randomKey();
-      try {
-        return await this.#put(keyspace, key, value, { ...options, context, idempotencyKey });
-      } catch (error) {
-        if (!shouldReadAgain(error, attempt)) throw error;
-      }
-    }
+    return replace(
+      () => this.get(keyspace, key, options),
+      (write, internal) => this.#put(keyspace, key, value, write, internal),
+      options,
+    );
   }
 
   /** Writes a value only if the key has none. Otherwise it fails with precondition_failed. */
@@ -95,7 +89,7 @@ export class Client extends AdminCalls {
 
   /**
    * Replaces a value only if the key still has the ETag of an earlier read or write. Otherwise it
-   * fails with precondition_failed. The undefined ETag of a missing key requires that it has no value.
+   * fails with precondition_failed. ETAG_NO_VALUE, or an undefined ETag, requires that it has no value.
    */
   async compareAndSet(
     keyspace: string,
@@ -117,6 +111,7 @@ export class Client extends AdminCalls {
    * that the value was given with a TTL stay; a deadline from the keyspace's ttl is renewed.
    * `change` runs again only if the write was refused and cannot have been stored. This is not a
    * lock: the keyspace's conflict policy decides between concurrent updates.
+   * The result has the marks of the read, `inexact` and `deferred`, unless the write has its own.
    */
   async update(
     keyspace: string,
@@ -125,13 +120,15 @@ export class Client extends AdminCalls {
     options: UpdateOptions = {},
   ): Promise<WriteResult> {
     for (let attempt = 1; ; attempt++) {
-      const current = await mergeSiblings(await this.get(keyspace, key, options), options);
+      const read = await this.get(keyspace, key, options);
+      const current = await mergeSiblings(read, options);
       const value = await change(current);
       const contentType = options.contentType ?? current.contentType;
       const meta = options.meta ?? current.meta;
       const write = { ...options, contentType, meta, context: current.context, idempotencyKey: randomKey() };
+      const internal = { keep: attributesToKeep(current, options), inherited: marksOf(read) };
       try {
-        return await this.#put(keyspace, key, value, write, attributesToKeep(current, options));
+        return await this.#put(keyspace, key, value, write, internal);
       } catch (error) {
         if (!shouldReadAgain(error, attempt)) throw error;
       }
@@ -178,10 +175,10 @@ export class Client extends AdminCalls {
 
   /** Iterates over the live keys in byte order. It is not a snapshot. */
   async *scan(keyspace: string, options: ScanOptions = {}): AsyncGenerator<{ key: Key; value?: Value }> {
-    const { prefix, values, pageSize: limit, r, signal } = options;
+    const { prefix, values, pageSize: limit, r, sloppy, signal } = options;
     let after: string | undefined;
     do {
-      const target = withQuery(`/v1/kv/${percentEncode(keyspace)}`, { prefix, values, limit, r, after });
+      const target = withQuery(`/v1/kv/${percentEncode(keyspace)}`, { prefix, values, limit, r, sloppy, after });
       const { body } = await this.#read(target, signal);
       const page: { keys: WireValue[]; next: string | null } = JSON.parse(toText(body));
       for (const entry of page.keys) yield { key: decodeKey(entry), value: values ? new Value(entry) : undefined };
@@ -204,8 +201,14 @@ export class Client extends AdminCalls {
     });
   }
 
-  async #put(keyspace: string, key: Key, value: Body, options: WriteOptions, keep?: string): Promise<WriteResult> {
-    const result = await this.#write('PUT', keyspace, key, toBytes(value), options, keep);
+  async #put(
+    keyspace: string,
+    key: Key,
+    value: Body,
+    options: WriteOptions,
+    internal?: InternalOptions,
+  ): Promise<WriteResult> {
+    const result = await this.#write('PUT', keyspace, key, toBytes(value), options, internal);
     if (options.ttlSeconds && !options.returnValue && !result.expires) {
       throw new DynamoError('ttl_ignored', 'stored without a deadline; the node may be older than 0.3', 204, true);
     }
@@ -232,17 +235,18 @@ export class Client extends AdminCalls {
     key: Key,
     body: Uint8Array<ArrayBuffer> | undefined,
     options: WriteOptions,
-    keep?: string,
+    { keep, inherited, hasAlternative }: InternalOptions = {},
   ): Promise<WriteResult> {
-    const { r, w, context, ttlSeconds, keepalive, signal } = options;
+    const { r, w, sloppy, context, ttlSeconds, keepalive, signal } = options;
     const conditional = Boolean(options.ifMatch || options.ifAbsent);
+    const matchesNoValue = options.ifMatch === ETAG_NO_VALUE;
     const needsKey = conditional || (context && !isExactContext(context));
-    const target = keyTarget(keyspace, key, { r, w, return: options.returnValue ? 'value' : undefined });
+    const target = keyTarget(keyspace, key, { r, w, sloppy, return: options.returnValue ? 'value' : undefined });
     const headers = this.#transport.headers({
       'content-type': options.contentType,
       'idempotency-key': options.idempotencyKey ?? (needsKey ? randomKey() : undefined),
-      'if-match': options.ifMatch,
-      'if-none-match': options.ifAbsent ? '*' : undefined,
+      'if-match': matchesNoValue ? undefined : options.ifMatch,
+      'if-none-match': options.ifAbsent || matchesNoValue ? '*' : undefined,
       'x-dynamo-context': context,
       'x-dynamo-keep': keep,
       'x-dynamo-ttl': ttlSeconds == null ? undefined : `${ttlSeconds}s`,
@@ -251,7 +255,8 @@ export class Client extends AdminCalls {
       headers.append(META_PREFIX + name, toByteString(text));
     // Without a context or a condition, a retry that no node recognizes could replace later writes.
     const idempotent = method === 'POST' || method === 'PATCH' || Boolean(context) || conditional;
-    return decodeResult(await this.#transport.send({ method, target, headers, body, idempotent, keepalive, signal }));
+    const request = { method, target, headers, body, idempotent, keepalive, signal, inherited, hasAlternative };
+    return decodeResult(await this.#transport.send(request), inherited);
   }
 }
 
@@ -284,7 +289,8 @@ async function mergeSiblings(value: Value, { merge }: UpdateOptions): Promise<Va
   if (!merge) throw new ConflictError(value);
   const [newest] = value.siblings.filter((s) => !s.deleted).sort((a, b) => b.time.getTime() - a.time.getTime());
   const merged = toBytes(await merge(value.siblings));
-  const { context, deferred } = value;
+  const { context, etag, inexact, deferred } = value;
   const expires = value.expires?.toISOString();
-  return new Value({ context, deferred, expires, content_type: newest?.contentType, meta: newest?.meta }, merged);
+  const attributes = { expires, content_type: newest?.contentType, meta: newest?.meta };
+  return new Value({ context, etag, inexact, deferred, ...attributes }, merged);
 }

@@ -11,4 +11,5 @@ export type { TokenFunction } from './token.js';
 export type { ClientOptions } from './transport.js';
 export type { CheckMode, Upload } from './upload.js';
 export type { Metadata, Sibling, Value, WriteResult } from './value.js';
+export { ETAG_NO_VALUE } from './value.js';
 export type { WatchEvent, WatchOptions } from './watch.js';

@@ -10,6 +10,8 @@ export interface Abortable {
 export interface CallOptions extends Abortable {
   r?: Quorum;
   w?: Quorum;
+  /** With false, only primaries count toward the quorums. */
+  sloppy?: boolean;
 }
 
 export interface BatchOptions extends CallOptions {
@@ -26,10 +28,7 @@ export interface BatchOptions extends CallOptions {
   noRetry?: boolean;
 }
 
-export interface GetOptions extends CallOptions {
-  /** With false, only primaries count toward the quorum. */
-  sloppy?: boolean;
-}
+export type GetOptions = CallOptions;
 
 export interface DeleteOptions extends CallOptions {
   /** The context of the read or write that this write is based on. */
@@ -58,8 +57,8 @@ export interface WriteOptions extends DeleteOptions, ValueOptions {
 
 export interface PutOptions extends WriteOptions {
   /**
-   * Reads the key first and writes with that context, so that the value replaces the current one or its
-   * siblings. A concurrent write is still merged. It cannot be combined with a context or a condition.
+   * Replaces the value or its siblings. With exact merges, concurrent replacements do not add up unless the result
+   * is `inexact`; with `sloppy: false`, the call fails instead. It cannot be combined with a context or a condition.
    */
   replace?: boolean;
 }

@@ -1,7 +1,7 @@
 import { type Body, toBytes, toText } from './encoding.js';
 import { DynamoError, UndecidedError } from './errors.js';
 import { type TokenFunction, TokenSource } from './token.js';
-import { decodeResult, type Reply } from './value.js';
+import { decodeResult, type Marks, type Reply } from './value.js';
 
 export interface ClientOptions {
   /** Base URLs of nodes, such as "http://127.0.0.1:7101". */
@@ -32,6 +32,10 @@ export interface Request {
   signal?: AbortSignal;
   /** The time, as of `performance.now()`, that replaces the end of `retryTimeoutMs`. */
   deadline?: number;
+  /** The marks that the result of a write takes over from an earlier request. */
+  inherited?: Marks;
+  /** Marks a conditional write that the caller can also send without its condition. */
+  hasAlternative?: boolean;
 }
 
 /** The optional parts of a batch or an administrative request. */
@@ -63,8 +67,17 @@ function failedToConnect({ code = '', syscall, errors }: NetworkError = {}): boo
   return errors?.length ? errors.every(failedToConnect) : syscall === 'connect' || CONNECT_ERRORS.test(code);
 }
 
-/** A 412 that also holds for all earlier attempts with the same idempotency key. */
-class FinalRefusal extends DynamoError {}
+/** A 412 that a vote has decided. It also holds for all earlier attempts with the same idempotency key. */
+export class FinalRefusal extends DynamoError {}
+
+/**
+ * Reports whether a conditional write has stored nothing, for a reason that need not stop a plain write.
+ * An overload would stop both.
+ */
+export function isConditionUnavailable({ code, status, maybeStored }: DynamoError): boolean {
+  const isUnavailable = status === 503 && code !== 'overloaded';
+  return !maybeStored && (isUnavailable || code === 'disk_full');
+}
 
 export function isTransient(error: DynamoError): boolean {
   return ['unreachable', 'token_unavailable'].includes(error.code) || [502, 503, 504].includes(error.status);
@@ -215,10 +228,9 @@ export class Transport {
   /** Sends a request with failover and retries. `maybeStored` is true if an earlier call may have stored it. */
   async send(request: Request, maybeStored = false, timeoutMs = this.timeoutMs): Promise<Reply> {
     const deadline = request.deadline ?? performance.now() + this.retryTimeoutMs;
-    const fail = (error: Error) =>
-      maybeStored
-        ? new UndecidedError(error, (signal) => this.send({ ...request, signal }, true).then(decodeResult))
-        : error;
+    const resend = async (signal?: AbortSignal) =>
+      decodeResult(await this.send({ ...request, signal }, true), request.inherited);
+    const fail = (error: Error) => (maybeStored ? new UndecidedError(error, resend) : error);
     const exchange = (attempt: Attempt) => {
       const reply = attempt.open().then((response) => attempt.read(response));
       return attempt.wait(reply, timeoutMs).finally(() => attempt.close());
@@ -235,6 +247,8 @@ export class Transport {
           if (error instanceof FinalRefusal) throw error;
           maybeStored ||= error.maybeStored;
           if (!isTransient(error)) throw fail(error);
+          // Another endpoint could leave the write undecided, which would rule out the alternative.
+          if (request.hasAlternative && !maybeStored && isConditionUnavailable(error)) throw error;
           if (error.code === 'token_unavailable') throw fail(request.signal?.aborted ? request.signal.reason : error);
           this.#preferred = (this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length;
           if (request.signal?.aborted) throw fail(request.signal.reason);

@@ -6,6 +6,15 @@ export type Metadata = Record<string, string>;
 
 export const META_PREFIX = 'x-dynamo-meta-';
 
+/**
+ * The ETag of a key without a value. As the condition of a write, it requires that the key still has none.
+ * Nodes send no ETag for such a key, and a missing one would make the write unconditional.
+ */
+export const ETAG_NO_VALUE = '"no-value"';
+
+/** The reasons why a value may be wrong. */
+export type Marks = Pick<WriteResult, 'inexact' | 'deferred'>;
+
 /** One of several concurrent values. */
 export interface Sibling {
   bytes: Uint8Array;
@@ -14,15 +23,19 @@ export interface Sibling {
   deleted: boolean;
   expires?: Date;
   meta: Metadata;
+  /** "bundle" if the sibling is an inexact merge of several writes. */
+  inexact?: string;
 }
 
 export interface WriteResult {
   /** The context for the next write. After an operation, `put` accepts it only with `returnValue`. */
   context?: string;
-  /** The reason why versions were merged without their ancestor. */
+  /** The reason why the write may not have its exact effect. It is stored, so do not repeat it. */
   inexact?: string;
+  /** The number of siblings that reads leave out until unreachable nodes return. This write may be one of them. */
+  deferred?: number;
   expires?: Date;
-  /** The key after the write, with `returnValue`. A replay lacks it if the cluster no longer has the first result. */
+  /** The key after the write, with `returnValue`. It is missing if it is unreachable, or gone for a replay. */
   value?: Value;
   /** Identifies the state that the write has left, for the next `compareAndSet`. */
   etag?: string;
@@ -64,10 +77,11 @@ export class Value {
   /** Empty unless there is a conflict that no resolver merged. */
   readonly siblings: Sibling[];
   readonly contentType?: string;
+  /** ETAG_NO_VALUE if the key was not found. */
   readonly etag?: string;
   readonly expires?: Date;
   readonly meta: Metadata;
-  /** The reason why versions were merged without their ancestor. */
+  /** The reason why the value may be wrong. Later releases may add reasons. */
   readonly inexact?: string;
   /** The number of siblings that are left out until unreachable nodes return. */
   readonly deferred: number;
@@ -84,11 +98,12 @@ export class Value {
       deleted: sibling.deleted,
       expires: decodeDate(sibling.expires),
       meta: sibling.meta ?? {},
+      inexact: sibling.inexact,
     }));
     this.found = bytes !== undefined || this.siblings.length > 0;
     this.context = wire.context;
     this.contentType = wire.content_type;
-    this.etag = wire.etag;
+    this.etag = wire.etag || (this.found ? undefined : ETAG_NO_VALUE);
     this.expires = decodeDate(wire.expires);
     this.meta = wire.meta ?? {};
     this.inexact = wire.inexact;
@@ -134,9 +149,17 @@ export function decodeValue({ status, headers, body }: Reply): Value {
   return new Value(status === 300 ? { ...wire, ...JSON.parse(toText(body)) } : wire);
 }
 
-export function decodeResult(reply: Reply): WriteResult {
+/** Returns the marks of a value and of its siblings. */
+export function marksOf({ inexact, deferred, siblings }: Value): Marks {
+  return { inexact: inexact ?? siblings.find((sibling) => sibling.inexact)?.inexact, deferred };
+}
+
+/** `inherited` has the marks of the read that the write was based on. The write's own reason takes precedence. */
+export function decodeResult(reply: Reply, inherited: Marks = {}): WriteResult {
   const value = decodeValue(reply);
-  const { context, inexact, expires, etag } = value;
+  const { context, expires, etag } = value;
+  const inexact = value.inexact ?? inherited.inexact;
+  const deferred = Math.max(value.deferred, inherited.deferred ?? 0);
   const replayed = reply.headers.get('idempotent-replayed') === 'true';
-  return { context, inexact, expires, etag, replayed, value: reply.status === 204 ? undefined : value };
+  return { context, inexact, deferred, expires, etag, replayed, value: reply.status === 204 ? undefined : value };
 }

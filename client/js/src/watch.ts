@@ -2,7 +2,7 @@ import { Sources } from './delta.js';
 import { fromByteString, type Key, percentEncode, type Query, toByteString, withQuery } from './encoding.js';
 import { DynamoError } from './errors.js';
 import { type Attempt, backoff, isTransient, type Transport } from './transport.js';
-import { decodeKey, Value, type WireValue } from './value.js';
+import { decodeKey, ETAG_NO_VALUE, Value, type WireValue } from './value.js';
 
 /** A stream counts as broken after three missed heartbeats. */
 const IDLE_TIMEOUT_MS = 45000;
@@ -31,7 +31,7 @@ export interface WatchOptions {
  */
 export type WatchEvent =
   | { type: 'ready' | 'progress' | 'reset'; cursor?: string }
-  | { type: 'change'; cursor?: string; key: Key; deleted: boolean; etag: string; value?: Value };
+  | { type: 'change'; cursor?: string; key: Key; deleted: boolean; etag: string; inexact?: string; value?: Value };
 
 /** The fields of a change event that describe the value. */
 interface WireChange extends WireValue {
@@ -164,7 +164,8 @@ export async function* watch(
             cursor = nextCursor; // only now, because it must not pass a change that cannot be decoded
             if (watched && !watched.has(keyBytes)) continue;
             sawChange = true;
-            yield { type, cursor, key, deleted: data.deleted, etag: data.etag, value };
+            const etag = data.etag || ETAG_NO_VALUE;
+            yield { type, cursor, key, deleted: data.deleted, etag, inexact: data.inexact, value };
             continue;
           }
           cursor = nextCursor;

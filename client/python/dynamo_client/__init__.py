@@ -23,10 +23,11 @@ from ._documents import (
 )
 from ._errors import ConflictError, DynamoError, UndecidedError
 from ._grant import Grant, sign_token
-from ._value import Entry, Sibling, Value, WriteResult
+from ._value import ETAG_NO_VALUE, Entry, Sibling, Value, WriteResult
 from ._watch import Event
 
 __all__ = [
+    "ETAG_NO_VALUE",
     "AsyncClient",
     "BatchApply",
     "BatchDelete",

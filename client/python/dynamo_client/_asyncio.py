@@ -171,9 +171,10 @@ class AsyncClient(Calls):
         values: bool = False,
         page_size: int | None = None,
         r: Quorum | None = None,
+        sloppy: bool | None = None,
     ) -> AsyncIterator[Entry]:
         """Iterates over the live keys in byte order. It is not a snapshot."""
-        scan = Scan(self._transport, keyspace, prefix, values, page_size, r)
+        scan = Scan(self._transport, keyspace, prefix, values, page_size, r, sloppy)
         while not scan.done:
             for entry in await scan.next_page():
                 yield entry

@@ -424,7 +424,9 @@ def _decode_item(wire: dict[str, Any], is_write: bool) -> BatchResult:
         return _failed(DynamoError(wire["code"], detail, status, maybe_stored))
     value = value_from_json(wire)
     returned, replayed = None if is_write else value, wire.get("replayed", False)
-    return BatchResult(value.context, value.inexact, value.expires, returned, value.etag, replayed)
+    return BatchResult(
+        value.context, value.inexact, value.expires, returned, value.etag, replayed, deferred=value.deferred
+    )
 
 
 def _failed(error: DynamoError) -> BatchResult:

@@ -167,9 +167,10 @@ class Client:
         values: bool = False,
         page_size: int | None = None,
         r: Quorum | None = None,
+        sloppy: bool | None = None,
     ) -> Iterator[Entry]:
         """Iterates over the live keys in byte order. It is not a snapshot."""
-        scan = Scan(self._transport, keyspace, prefix, values, page_size, r)
+        scan = Scan(self._transport, keyspace, prefix, values, page_size, r, sloppy)
         while not scan.done:
             yield from _run(scan.next_page())
 

@@ -5,17 +5,28 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Literal, TypedDict, cast
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict, cast
 
 from ._admin import AdminCalls
 from ._batch import BatchItem, BatchResult, send_batch
 from ._encoding import Body, Key, check_metadata, encode_operation, encode_ttl, to_base64, to_bytes
-from ._endpoint import Request
+from ._endpoint import FinalRefusalError, Request
 from ._errors import ConflictError, DynamoError
 from ._idempotency import OperationKeys, is_exact_context, random_key
 from ._network import resolved
-from ._transport import Transport
-from ._value import META_PREFIX, Sibling, Value, WriteResult, decode_result, decode_value
+from ._transport import Transport, is_condition_unavailable
+from ._value import (
+    ETAG_NO_VALUE,
+    META_PREFIX,
+    NO_MARKS,
+    Marks,
+    Sibling,
+    Value,
+    WriteResult,
+    decode_result,
+    decode_value,
+    marks_of,
+)
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -29,6 +40,8 @@ Merge = Callable[[list[Sibling]], Body | Awaitable[Body]]
 class UpdateOptions(TypedDict, total=False):
     r: Quorum | None
     w: Quorum | None
+    sloppy: bool | None
+    """With False, only primaries count toward the quorums."""
     content_type: str | None
     ttl: float | timedelta | None
     """The value's lifetime in seconds, or 0 for no expiry. By default, a put gets the keyspace's ttl."""
@@ -48,9 +61,29 @@ class WriteOptions(UpdateOptions, total=False):
 
 class PutOptions(WriteOptions, total=False):
     replace: bool
-    """Reads the key first and writes with that context, so that the value replaces the current one or
-    its siblings. A concurrent write is still merged. It cannot be combined with a context or a condition.
+    """Replaces the value or its siblings. With exact merges, concurrent replacements do not add up unless
+    the result is inexact; with sloppy=False, the call fails instead. It cannot be combined with a context or
+    a condition.
     """
+
+
+class _InternalOptions(NamedTuple):
+    """The parts of a write that only the client itself sets. See Request."""
+
+    keep: str | None = None  # the value of X-Dynamo-Keep
+    inherited: Marks = NO_MARKS
+    has_alternative: bool = False
+
+
+_NO_INTERNAL_OPTIONS = _InternalOptions()
+
+
+class _ReplaceAttempt(NamedTuple):
+    """What a replacement knows when it writes."""
+
+    current: Value
+    has_votes: bool  # a vote has refused an earlier attempt
+    is_last: bool
 
 
 class Calls(AdminCalls):
@@ -58,9 +91,12 @@ class Calls(AdminCalls):
         super().__init__(transport)
         self._operation_keys = OperationKeys()
 
-    async def get(self, keyspace: str, key: Key, *, r: Quorum | None = None) -> Value:
+    async def get(
+        self, keyspace: str, key: Key, *, r: Quorum | None = None, sloppy: bool | None = None
+    ) -> Value:
         """Reads a key. A missing key is not an error: found is false."""
-        return decode_value(await self._transport.send(Request("GET", ["kv", keyspace, key], {"r": r})))
+        request = Request("GET", ["kv", keyspace, key], {"r": r, "sloppy": sloppy})
+        return decode_value(await self._transport.send(request))
 
     async def put(self, keyspace: str, key: Key, value: Body, **options: Unpack[PutOptions]) -> WriteResult:
         """Writes a value.
@@ -82,8 +118,7 @@ class Calls(AdminCalls):
     ) -> WriteResult:
         """Replaces a value only if the key still has the ETag of an earlier read or write.
 
-        Otherwise it fails with precondition_failed. The ETag None of a missing key requires that the key
-        has no value.
+        Otherwise it fails with precondition_failed. ETAG_NO_VALUE or None requires that the key has no value.
         """
         return await self._put(
             keyspace, key, value, {**options, "if_match": etag or None, "if_absent": not etag}
@@ -99,9 +134,12 @@ class Calls(AdminCalls):
         idempotency_key: str | None = None,
         r: Quorum | None = None,
         w: Quorum | None = None,
+        sloppy: bool | None = None,
     ) -> WriteResult:
         """Deletes the versions that the context has seen, or without one those that a quorum holds now."""
-        options = WriteOptions(context=context, if_match=if_match, idempotency_key=idempotency_key, r=r, w=w)
+        options = WriteOptions(
+            context=context, if_match=if_match, idempotency_key=idempotency_key, r=r, w=w, sloppy=sloppy
+        )
         return await self._write("DELETE", keyspace, key, None, options)
 
     async def update(
@@ -121,12 +159,15 @@ class Calls(AdminCalls):
         merge combines siblings, which may include deletes. Without it, they raise ConflictError.
         change runs again only if the write was refused and cannot have been stored. This is not a
         lock: the keyspace's conflict policy decides between concurrent updates.
+
+        The result has the marks of the read, inexact and deferred, unless the write has its own.
         """
         _check_options(options, UpdateOptions.__optional_keys__)
         attempts = 0
         while True:
             attempts += 1
-            current = await _merge_siblings(await self.get(keyspace, key, r=options.get("r")), merge)
+            read = await self.get(keyspace, key, r=options.get("r"), sloppy=options.get("sloppy"))
+            current = await _merge_siblings(read, merge)
             value: Body = await resolved(change(current))
             write = cast(
                 WriteOptions, {**options, "context": current.context, "idempotency_key": random_key()}
@@ -134,8 +175,9 @@ class Calls(AdminCalls):
             write["content_type"] = options.get("content_type") or current.content_type
             if options.get("meta") is None:
                 write["meta"] = current.meta
+            internal = _InternalOptions(keep=_attributes_to_keep(current, options), inherited=marks_of(read))
             try:
-                return await self._put(keyspace, key, value, write, _attributes_to_keep(current, options))
+                return await self._put(keyspace, key, value, write, internal)
             except DynamoError as error:
                 if error.code != "stale_context" or attempts == MAX_UPDATE_ATTEMPTS:
                     raise
@@ -173,6 +215,7 @@ class Calls(AdminCalls):
         *,
         r: Quorum | None = None,
         w: Quorum | None = None,
+        sloppy: bool | None = None,
         idempotency_key: str | None = None,
         no_retry: bool = False,
     ) -> list[BatchResult]:
@@ -186,32 +229,66 @@ class Calls(AdminCalls):
         idempotency keys, which saves the nodes a receipt for each write, and repeats only the gets that did
         not fit into a response.
         """
-        query = {"r": r, "w": w}
+        query = {"r": r, "w": w, "sloppy": sloppy}
         keys = self._operation_keys
         return await send_batch(
             self._transport, keys, keyspace, list(items), query, idempotency_key, no_retry
         )
 
     async def _replace(self, keyspace: str, key: Key, value: Body, options: WriteOptions) -> WriteResult:
+        """client/replace.go explains the steps."""
         if options.get("context") or options.get("if_match") or options.get("if_absent"):
             raise TypeError("replace cannot be combined with a context or a condition")
         attempts = 0
+        has_votes = False
         while True:
             attempts += 1
-            current = await self.get(keyspace, key, r=options.get("r"))
-            write = options.copy()
-            write["context"] = current.context
-            write["idempotency_key"] = options.get("idempotency_key") or random_key()
+            current = await self.get(keyspace, key, r=options.get("r"), sloppy=options.get("sloppy"))
+            attempt = _ReplaceAttempt(current, has_votes, is_last=attempts == MAX_UPDATE_ATTEMPTS)
             try:
-                return await self._put(keyspace, key, value, write)
+                return await self._replace_once(keyspace, key, value, options, attempt)
             except DynamoError as error:
-                if error.code != "stale_context" or attempts == MAX_UPDATE_ATTEMPTS:
+                if attempt.is_last or error.code not in ("stale_context", "precondition_failed"):
                     raise
+                has_votes |= isinstance(error, FinalRefusalError)
+
+    async def _replace_once(
+        self, keyspace: str, key: Key, value: Body, options: WriteOptions, attempt: _ReplaceAttempt
+    ) -> WriteResult:
+        current = attempt.current
+        plain = options.copy()
+        plain["context"] = current.context
+        plain["idempotency_key"] = options.get("idempotency_key") or random_key()
+        if not is_exact_context(current.context or ""):
+            return await self._put(keyspace, key, value, plain)
+
+        conditional = plain.copy()
+        conditional["if_match"] = current.etag
+        if attempt.has_votes and current.found:
+            conditional["if_match"] = "*"
+            conditional["context"] = None
+        has_alternative = options.get("sloppy") is not False
+        # A deferred sibling outlives the replacement, but an inexact value does not.
+        internal = _InternalOptions(inherited=Marks(None, current.deferred), has_alternative=has_alternative)
+        try:
+            return await self._put(keyspace, key, value, conditional, internal)
+        except DynamoError as error:
+            is_exhausted = attempt.is_last and error.code == "precondition_failed"
+            needs_plain_put = is_condition_unavailable(error) or is_exhausted
+            if not has_alternative or not needs_plain_put:
+                raise
+        internal = _InternalOptions(inherited=Marks("partial", current.deferred))
+        return await self._put(keyspace, key, value, plain, internal)
 
     async def _put(
-        self, keyspace: str, key: Key, value: Body, options: WriteOptions, keep: str | None = None
+        self,
+        keyspace: str,
+        key: Key,
+        value: Body,
+        options: WriteOptions,
+        internal: _InternalOptions = _NO_INTERNAL_OPTIONS,
     ) -> WriteResult:
-        result = await self._write("PUT", keyspace, key, to_bytes(value), options, keep)
+        result = await self._write("PUT", keyspace, key, to_bytes(value), options, internal)
         if options.get("ttl") and not options.get("return_value") and not result.expires:
             raise DynamoError(
                 "ttl_ignored", "stored without a deadline; the node may be older than 0.3", 204, True
@@ -236,9 +313,11 @@ class Calls(AdminCalls):
         key: Key,
         body: bytes | None,
         options: WriteOptions,
-        keep: str | None = None,
+        internal: _InternalOptions = _NO_INTERNAL_OPTIONS,
     ) -> WriteResult:
         _check_options(options, WriteOptions.__optional_keys__)
+        if options.get("if_match") == ETAG_NO_VALUE:
+            options = {**options, "if_match": None, "if_absent": True}
         context, idempotency_key = options.get("context"), options.get("idempotency_key")
         conditional = bool(options.get("if_match") or options.get("if_absent"))
         if idempotency_key is None and (conditional or (context and not is_exact_context(context))):
@@ -249,19 +328,29 @@ class Calls(AdminCalls):
             "if-match": options.get("if_match"),
             "if-none-match": "*" if options.get("if_absent") else None,
             "x-dynamo-context": context,
-            "x-dynamo-keep": keep,
+            "x-dynamo-keep": internal.keep,
             "x-dynamo-ttl": encode_ttl(options.get("ttl")),
             **{META_PREFIX + name: text for name, text in (options.get("meta") or {}).items()},
         }
         query = {
             "r": options.get("r"),
             "w": options.get("w"),
+            "sloppy": options.get("sloppy"),
             "return": "value" if options.get("return_value") else None,
         }
         # Without a context or a condition, a retry that no node recognizes could replace later writes.
         idempotent = method in ("POST", "PATCH") or bool(context) or conditional
-        request = Request(method, ["kv", keyspace, key], query, headers, body, idempotent)
-        return decode_result(await self._transport.send(request))
+        request = Request(
+            method,
+            ["kv", keyspace, key],
+            query,
+            headers,
+            body,
+            idempotent,
+            inherited=internal.inherited,
+            has_alternative=internal.has_alternative,
+        )
+        return decode_result(await self._transport.send(request), request.inherited)
 
 
 def _check_options(options: UpdateOptions, known: frozenset[str]) -> None:

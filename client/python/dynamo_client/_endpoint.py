@@ -13,7 +13,7 @@ from urllib.parse import quote, urlencode, urlsplit
 from ._errors import DynamoError
 from ._http import Response, encode_request
 from ._network import Network, Socket
-from ._value import Reply
+from ._value import NO_MARKS, Marks, Reply
 
 # Distinguishes the 404 for a wrong path from that for a missing key.
 UNKNOWN_PATH = "there is nothing at this path"
@@ -34,6 +34,8 @@ class Request:
     idempotent: bool = True  # allows another attempt after one that may have been stored
     read_only: bool = False  # changes nothing, although it is not a GET
     long: bool = False  # the node may work on it for its max_timeout
+    inherited: Marks = NO_MARKS  # what the result of a write takes over from an earlier request
+    has_alternative: bool = False  # the caller can also send this write without its condition
 
     @property
     def is_write(self) -> bool:
@@ -62,7 +64,7 @@ class Settings:
 
 
 class FinalRefusalError(DynamoError):
-    """A 412 that also holds for all earlier attempts with the same idempotency key."""
+    """A 412 that a vote has decided. It also holds for all earlier attempts with the same idempotency key."""
 
 
 class Attempt:

@@ -19,6 +19,7 @@ class Scan:
     values: bool
     page_size: int | None
     r: int | str | None
+    sloppy: bool | None
     after: str | None = None
     done: bool = False
 
@@ -28,6 +29,7 @@ class Scan:
             "values": self.values,
             "limit": self.page_size,
             "r": self.r,
+            "sloppy": self.sloppy,
             "after": self.after,
         }
         page = json.loads((await self.transport.send(Request("GET", ["kv", self.keyspace], query))).body)

@@ -21,6 +21,15 @@ def is_transient(error: DynamoError) -> bool:
     return error.code == "unreachable" or error.status in (502, 503, 504)
 
 
+def is_condition_unavailable(error: DynamoError) -> bool:
+    """Reports whether a conditional write has stored nothing, for a reason that need not stop a plain write.
+
+    An overload would stop both.
+    """
+    is_unavailable = error.status == 503 and error.code != "overloaded"
+    return not error.maybe_stored and (is_unavailable or error.code == "disk_full")
+
+
 class Transport:
     """Uses one endpoint until it fails, because a context merges best on the node that issued it."""
 
@@ -104,7 +113,7 @@ class Transport:
         raise outcome
 
     async def _resend(self, request: Request) -> WriteResult:
-        return decode_result(await self.send(request, True))
+        return decode_result(await self.send(request, True), request.inherited)
 
     async def _try_endpoints(
         self, request: Request, maybe_stored: bool, deadline: float | None = None
@@ -129,6 +138,9 @@ class Transport:
                         maybe_stored |= error.maybe_stored
                         if not is_transient(error):
                             return error, maybe_stored
+                        # Another endpoint could leave the write undecided, which rules out the alternative.
+                        if request.has_alternative and not maybe_stored and is_condition_unavailable(error):
+                            return error, False
                         self._preferred = (self._endpoints.index(endpoint) + 1) % len(self._endpoints)
                         if error.maybe_stored and not request.idempotent:
                             return error, True

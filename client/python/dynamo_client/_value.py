@@ -2,7 +2,7 @@
 
 import json
 from base64 import b64decode
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, NamedTuple
@@ -10,6 +10,22 @@ from typing import Any, NamedTuple
 from ._errors import ConflictError, DynamoError
 
 META_PREFIX = "x-dynamo-meta-"
+
+ETAG_NO_VALUE = '"no-value"'
+"""The ETag of a key without a value. As the condition of a write, it requires that the key still has none.
+
+Nodes send no ETag for such a key, and None would make the write unconditional.
+"""
+
+
+class Marks(NamedTuple):
+    """The reasons why a value may be wrong."""
+
+    inexact: str | None = None
+    deferred: int = 0
+
+
+NO_MARKS = Marks()
 
 
 @dataclass(frozen=True)
@@ -22,6 +38,8 @@ class Sibling:
     deleted: bool
     expires: datetime | None
     meta: dict[str, str]
+    inexact: str | None = None
+    """Is "bundle" if the sibling is an inexact merge of several writes."""
 
 
 @dataclass(frozen=True)
@@ -35,10 +53,11 @@ class Value:
     """Empty unless there is a conflict that no resolver merged."""
     content_type: str | None
     etag: str | None
+    """ETAG_NO_VALUE if the key was not found."""
     expires: datetime | None
     meta: dict[str, str]
     inexact: str | None
-    """The reason why versions were merged without their ancestor."""
+    """The reason why the value may be wrong. Later releases may add reasons."""
     resolver_error: str | None
     resolver_message: str | None
     deferred: int = 0
@@ -70,13 +89,16 @@ class WriteResult:
     context: str | None
     """For the next write. After an operation, put accepts it only with return_value."""
     inexact: str | None
+    """The reason why the write may not have its exact effect. It is stored, so do not repeat it."""
     expires: datetime | None
     value: Value | None
-    """A replay lacks it if the cluster no longer has the first result."""
+    """None also if the value is unreachable, or for a replay whose first result is gone."""
     etag: str | None = None
     """Identifies the state that the write has left, for the next compare_and_set."""
     replayed: bool = False
     """True if an earlier attempt had stored the write."""
+    deferred: int = field(default=0, kw_only=True)
+    """The number of siblings that reads leave out until unreachable nodes return, possibly this write."""
 
 
 class Entry(NamedTuple):
@@ -109,6 +131,7 @@ def _sibling_from_json(wire: dict[str, Any]) -> Sibling:
         wire["deleted"],
         value.expires,
         value.meta,
+        value.inexact,
     )
 
 
@@ -118,7 +141,7 @@ def value_from_json(wire: dict[str, Any]) -> Value:
         context=wire.get("context"),
         siblings=[_sibling_from_json(sibling) for sibling in wire.get("siblings", [])],
         content_type=wire.get("content_type"),
-        etag=wire.get("etag"),
+        etag=wire.get("etag") or ETAG_NO_VALUE,
         expires=_parse_time(wire["expires"]) if "expires" in wire else None,
         meta=wire.get("meta", {}),
         inexact=wire.get("inexact"),
@@ -136,7 +159,7 @@ def decode_value(reply: Reply) -> Value:
         _data=body if status == 200 else None,
         content_type=headers.get("content-type") if status == 200 else None,
         context=headers.get("x-dynamo-context"),
-        etag=headers.get("etag"),
+        etag=headers.get("etag") or ETAG_NO_VALUE,
         expires=parsedate_to_datetime(expires) if expires else None,
         inexact=headers.get("x-dynamo-inexact"),
         deferred=int(headers.get("x-dynamo-deferred", 0)),
@@ -148,8 +171,19 @@ def decode_value(reply: Reply) -> Value:
     )
 
 
-def decode_result(reply: Reply) -> WriteResult:
+def marks_of(value: Value) -> Marks:
+    """Returns the marks of a value and of its siblings."""
+    of_sibling = next((sibling.inexact for sibling in value.siblings if sibling.inexact), None)
+    return Marks(value.inexact or of_sibling, value.deferred)
+
+
+def decode_result(reply: Reply, inherited: Marks) -> WriteResult:
+    """inherited has the marks of the read that the write was based on. Its own reason takes precedence."""
     value = decode_value(reply)
     returned = None if reply.status == 204 else value
     replayed = reply.headers.get("idempotent-replayed") == "true"
-    return WriteResult(value.context, value.inexact, value.expires, returned, value.etag, replayed)
+    inexact = value.inexact or inherited.inexact
+    deferred = max(value.deferred, inherited.deferred)
+    return WriteResult(
+        value.context, inexact, value.expires, returned, value.etag, replayed, deferred=deferred
+    )

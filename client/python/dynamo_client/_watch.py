@@ -15,7 +15,7 @@ from ._errors import DynamoError
 from ._http import MAX_BODY_BYTES, Reader
 from ._network import resolved
 from ._transport import Transport, is_transient
-from ._value import Value, key_from_json, value_from_json
+from ._value import ETAG_NO_VALUE, Value, key_from_json, value_from_json
 
 # A stream counts as broken after three missed heartbeats.
 IDLE_TIMEOUT_SECONDS = 45
@@ -35,6 +35,7 @@ class Event:
     deleted: bool = False
     etag: str = ""
     value: Value | None = None
+    inexact: str | None = None
 
 
 class _Stream:
@@ -203,4 +204,5 @@ class Watch:
                 value = replace(value, _data=sources.apply(key, b64decode(data["delta_base64"])))
             if sources:
                 sources.put(key, value.data if value.found and not value.siblings else b"")
-        return Event("change", cursor, key, data["deleted"], data["etag"], value)
+        etag = data["etag"] or ETAG_NO_VALUE
+        return Event("change", cursor, key, data["deleted"], etag, value, data.get("inexact"))

@@ -21,12 +21,13 @@ function describe(value) {
     value: value.found && value.siblings.length === 0 ? value.text() : null,
     siblings: texts(value.siblings),
     type: value.contentType,
+    etag: value.etag,
     meta: value.meta,
     hoursLeft: Math.round((value.expires - Date.now()) / 3600000),
   };
 }
 
-const describeWrite = ({ replayed, value }) => ({ replayed, ...(value && describe(value)) });
+const describeWrite = ({ value, ...result }) => ({ ...result, ...(value && describe(value)) });
 
 function increment(value) {
   calls++;
@@ -63,9 +64,9 @@ function batchItem({ op, key, value, type, ttl, rawContext, ...fields }) {
   return item;
 }
 
-async function batch(client, { ks, items, idempotencyKey, noRetry }) {
+async function batch(client, { ks, items, idempotencyKey, noRetry }, sloppy) {
   const outcome = { failed: false, maybeStored: false };
-  const results = await client.batch(ks, items.map(batchItem), { idempotencyKey, noRetry }).catch((error) => {
+  const results = await client.batch(ks, items.map(batchItem), { idempotencyKey, noRetry, sloppy }).catch((error) => {
     if (!(error instanceof BatchError)) throw error;
     Object.assign(outcome, { failed: true, maybeStored: error.maybeStored });
     return error.results;
@@ -121,7 +122,10 @@ function clientFor({ via }) {
 async function run(command) {
   const client = clientFor(command);
   const { op, ks, key, value, meta, ifAbsent, idempotencyKey } = command;
+  const sloppy = command.strict ? false : undefined;
   const options = {
+    sloppy,
+    ifMatch: command.ifMatch && etag,
     contentType: command.type,
     ttlSeconds: command.ttl,
     meta,
@@ -132,7 +136,7 @@ async function run(command) {
   const returning = { ...options, returnValue: true };
   switch (op) {
     case 'get': {
-      const read = await client.get(ks, key);
+      const read = await client.get(ks, key, { sloppy });
       ({ context, etag } = read);
       return describe(read);
     }
@@ -155,13 +159,14 @@ async function run(command) {
       return client.update(ks, key, increment, { ...options, merge: command.merge && ((s) => texts(s).at(-1)) });
     case 'scan': {
       const entries = [];
-      for await (const e of client.scan(ks, { values: true, pageSize: 2 })) entries.push(`${e.key}=${e.value.text()}`);
+      for await (const e of client.scan(ks, { values: true, pageSize: 2, sloppy }))
+        entries.push(`${e.key}=${e.value.text()}`);
       return { entries };
     }
     case 'watch':
       return watch(command);
     case 'batch':
-      return batch(client, command);
+      return batch(client, command, sloppy);
     default:
       return runAdmin(client, command);
   }

@@ -54,13 +54,15 @@ def describe(value):
         "value": value.text() if value.found and not value.siblings else None,
         "siblings": texts(value.siblings),
         "type": value.content_type,
+        "etag": value.etag,
         "meta": value.meta,
         "hoursLeft": value.expires and round((value.expires.timestamp() - time.time()) / 3600),
     }
 
 
 def describe_write(result):
-    return {"replayed": result.replayed, **(describe(result.value) if result.value else {})}
+    marks = {"inexact": result.inexact, "deferred": result.deferred}
+    return {"replayed": result.replayed, **marks, **(describe(result.value) if result.value else {})}
 
 
 def error_code(error):
@@ -85,11 +87,11 @@ def batch_item(item):
             return BatchApply(key, json.loads(item["value"]), **write, **attributes(item))
 
 
-async def batch(client, keyspace, command):
+async def batch(client, keyspace, command, sloppy):
     options = {"idempotency_key": command.get("idempotencyKey"), "no_retry": command.get("noRetry", False)}
     outcome = {"results": [], "failed": False, "maybeStored": False}
     try:
-        results = await client.batch(keyspace, map(batch_item, command["items"]), **options)
+        results = await client.batch(keyspace, map(batch_item, command["items"]), sloppy=sloppy, **options)
     except BatchError as error:
         results = error.results
         outcome |= {"failed": True, "maybeStored": error.maybe_stored}
@@ -164,22 +166,25 @@ class Driver:
     async def run_with(self, client, command):
         ks, key, value = map(command.get, ("ks", "key", "value"))
         context = command.get("context") and self.context
-        options = attributes(command)
+        if_match = command.get("ifMatch") and self.etag
+        sloppy = False if command.get("strict") else None
+        options = {**attributes(command), "sloppy": sloppy}
         match command["op"]:
             case "get":
-                read = await client.get(ks, key)
+                read = await client.get(ks, key, sloppy=sloppy)
                 self.context, self.etag = read.context, read.etag
                 return describe(read)
             case "put":
                 options |= {"context": context, "idempotency_key": command.get("idempotencyKey")}
                 options["replace"] = "replace" in command
+                options["if_match"] = if_match
                 result = await client.put(ks, key, value, if_absent="ifAbsent" in command, **options)
             case "create":
                 result = await client.create(ks, key, value)
             case "cas":
                 result = await client.compare_and_set(ks, key, self.etag, value)
             case "delete":
-                result = await client.delete(ks, key, context=context)
+                result = await client.delete(ks, key, context=context, if_match=if_match, sloppy=sloppy)
             case "apply" | "patch" as op:
                 result = await getattr(client, op)(ks, key, json.loads(value), return_value=True, **options)
             case "change":
@@ -193,12 +198,12 @@ class Driver:
                 change = self.increment if self.blocking else self.increment_later
                 result = await client.update(ks, key, change, merge=merge, **options)
             case "scan":
-                entries = client.scan(ks, values=True, page_size=2)
+                entries = client.scan(ks, values=True, page_size=2, sloppy=sloppy)
                 return {"entries": [f"{k}={v.text()}" async for k, v in entries]}
             case "watch":
                 return await self.watch(ks, command)
             case "batch":
-                return await batch(client, ks, command)
+                return await batch(client, ks, command, sloppy)
             case _:
                 return await self.run_admin(client, command) or {}
         return describe_write(result)

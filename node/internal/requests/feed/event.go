@@ -20,6 +20,8 @@ type Event struct {
 	// ETag is empty and Siblings is 0 if the key has no value.
 	ETag     string
 	Siblings int
+	// Inexact is the mark that a read of the key has, if any.
+	Inexact string
 	// State is nil unless the watcher has asked for values.
 	State *coordinator.KeyState
 	// Delta, if not nil, turns the value of the stream's previous event for Key into that of State.
@@ -30,7 +32,7 @@ type Event struct {
 }
 
 func newEvent(key []byte, state *coordinator.KeyState, withValue bool) *Event {
-	e := &Event{Key: key}
+	e := &Event{Key: key, Inexact: state.Inexact}
 	if state.Found() {
 		e.ETag, e.Siblings = state.ETag, max(state.Count, len(state.Siblings), 1)
 	}

@@ -1,0 +1,101 @@
+package client
+
+// This file implements CallOptions.Replace. The TypeScript and Python clients follow the same steps.
+//
+// Without exact merges, a put with the context of a read replaces the value. With them, it is a relative
+// change: under the rule sum, two clients that read 1000 and write 100 each subtract 900. So the put also
+// gets a condition, which orders it among other replacements:
+//
+//  1. It first requires the ETag of the read, and has its context. That replaces the value on any release.
+//  2. A busy key may change between every read and its write. So after a 412, the put has "If-Match: *" and
+//     no context, and replaces whatever the key has. This needs a 412 that a vote has decided, because before
+//     storage format 4, which has no votes, such a put would be merged with the value.
+//  3. If the node cannot check the condition, or the attempts are used up, the put is sent without one. That
+//     keeps the key writable in a network partition. The result is marked as partial.
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"dynamo/node/problem"
+)
+
+func (c *Client) replace(ctx context.Context, keyspace, key string, value []byte, o CallOptions) (Result, error) {
+	if o.Context != "" || o.conditional() {
+		return Result{}, fmt.Errorf("%w: Replace cannot be combined with a context or a condition", errNotSent)
+	}
+	ctx, cancel := withCallTimeout(ctx, o.Timeout)
+	defer cancel()
+	o.Replace = false
+	hasVotes := false
+	for attempt := 1; ; attempt++ {
+		pinned := c.pinnedForUpdate(keyspace, key, o.R, o.W)
+		current, err := pinned.Get(ctx, keyspace, key, CallOptions{R: o.R, Strict: o.Strict, Timeout: o.Timeout})
+		if err != nil {
+			return Result{}, notWrittenError{err}
+		}
+		isLast := attempt == maxUpdateAttempts
+		r, err := pinned.replaceOnce(ctx, keyspace, key, value, o, replaceAttempt{current, hasVotes, isLast})
+		keyHasChanged := IsStaleContext(err) || IsPreconditionFailed(err)
+		if isLast || !keyHasChanged {
+			return r, err
+		}
+		if e, ok := errors.AsType[*Error](err); ok && e.isVoted {
+			hasVotes = true
+		}
+	}
+}
+
+// replaceAttempt is what a replacement knows when it writes.
+type replaceAttempt struct {
+	current Value
+	// hasVotes is true if a vote has refused an earlier attempt.
+	hasVotes bool
+	isLast   bool
+}
+
+func (c *Client) replaceOnce(ctx context.Context, keyspace, key string, value []byte, o CallOptions, a replaceAttempt) (Result, error) {
+	o.Context = a.current.Context
+	o.IdempotencyKey = cmp.Or(o.IdempotencyKey, rand.Text())
+	if !isExactContext(o.Context) {
+		return c.PutWithResult(ctx, keyspace, key, value, o)
+	}
+
+	// A deferred sibling outlives the replacement, but an inexact value does not.
+	o.inherited = marks{deferred: a.current.Deferred}
+	conditional := o
+	conditional.IfMatch = a.current.ETag
+	conditional.hasAlternative = !o.Strict
+	if a.hasVotes && a.current.Found {
+		conditional.IfMatch = "*"
+		conditional.Context = ""
+	}
+	r, err := c.PutWithResult(ctx, keyspace, key, value, conditional)
+	needsPlainPut := isConditionUnavailable(err) || (a.isLast && IsPreconditionFailed(err))
+	if o.Strict || !needsPlainPut {
+		return r, err
+	}
+	o.inherited.inexact = inexactPartial
+	return c.PutWithResult(ctx, keyspace, key, value, o)
+}
+
+// isExactContext reports whether a context was issued for exact merges.
+func isExactContext(context string) bool {
+	return strings.HasPrefix(context, "Ag") // version 2 in base64
+}
+
+// isConditionUnavailable reports whether a conditional write has stored nothing, for a reason that need not
+// stop a plain write. An overload would stop both.
+func isConditionUnavailable(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	if !ok || MaybeStored(err) {
+		return false
+	}
+	isUnavailable := e.Status == http.StatusServiceUnavailable && e.Code != string(problem.Overloaded)
+	return isUnavailable || e.Code == string(problem.DiskFull)
+}
