@@ -86,6 +86,7 @@ and the PUT of a read-modify-write are measured together, as one request.
 	f.BoolVar(&route, "route", false, "send each request to a node that stores its key")
 	f.StringVar(&zone, "zone", "", "zone whose nodes --route prefers")
 	f.StringVar(&l.Call.R, "r", "", "replicas that must answer: a number, one, quorum, all or local")
+	registerSloppy(c, &l.Call.Strict)
 	f.StringVar(&l.Call.W, "w", "", "replicas that must have a write on disk: a number, one, quorum, all or local")
 	return c
 }

@@ -60,7 +60,11 @@ request, with one line for each unmerged sibling.
 			if r.output == outputJSON {
 				return printJSON(c, e.Summary)
 			}
-			fmt.Fprintf(c.OutOrStdout(), "exported %d keys, %d with siblings\n", e.Summary.Keys, e.Summary.Conflicts)
+			summary := fmt.Sprintf("exported %d keys, %d with siblings", e.Summary.Keys, e.Summary.Conflicts)
+			if e.Summary.Inexact > 0 {
+				summary += fmt.Sprintf(", %d inexact", e.Summary.Inexact)
+			}
+			fmt.Fprintln(c.OutOrStdout(), summary)
 			return nil
 		},
 	}

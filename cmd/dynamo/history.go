@@ -43,11 +43,15 @@ func (p *pastTime) Set(s string) (err error) {
 // Type implements pflag.Value.
 func (p *pastTime) Type() string { return "time" }
 
-// historyQuorums holds --r and --w of the history commands.
-type historyQuorums struct{ r, w string }
+// historyQuorums holds --r, --w and --sloppy of the history commands.
+type historyQuorums struct {
+	r, w   string
+	strict bool
+}
 
 func (q *historyQuorums) register(c *cobra.Command, write bool) {
 	c.Flags().StringVar(&q.r, "r", "", "replicas that must answer (default: all primaries)")
+	registerSloppy(c, &q.strict)
 	if write {
 		c.Flags().StringVar(&q.w, "w", "", "replicas that must have the write on disk: a number, one, quorum or all")
 	}
@@ -59,6 +63,9 @@ func (q historyQuorums) query() url.Values {
 		if value != "" {
 			query.Set(name, value)
 		}
+	}
+	if q.strict {
+		query.Set("sloppy", "false")
 	}
 	return query
 }

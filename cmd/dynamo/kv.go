@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/marks"
 )
 
 func newKV() *cobra.Command {
@@ -71,7 +73,20 @@ func (f *callFlags) register(c *cobra.Command, write bool) {
 		c.Flags().Func("if-none-match", "with `*`, write only if the key has no value", f.setIfNoneMatch)
 	}
 	c.Flags().StringVar(&f.R, "r", "", "replicas that must answer: a number, one, quorum, all or local")
+	registerSloppy(c, &f.Strict)
 	c.Flags().DurationVar(&f.Timeout, "timeout", 0, "deadline at the node, like 500ms (default: the cluster's, 2s)")
+}
+
+// registerSloppy adds --sloppy, which sets strict to the opposite of its value.
+func registerSloppy(c *cobra.Command, strict *bool) {
+	c.Flags().BoolFunc("sloppy", "with --sloppy=false, only primaries count toward the quorums", func(text string) error {
+		sloppy, err := strconv.ParseBool(text)
+		if err != nil {
+			return errors.New("must be true or false")
+		}
+		*strict = !sloppy
+		return nil
+	})
 }
 
 // setIfMatch accepts an ETag also without its quotes, which a shell removes.
@@ -109,45 +124,39 @@ func readValue(in io.Reader, arg string) ([]byte, error) {
 
 // printResult prints the context of a write.
 func printResult(c *cobra.Command, o output, r client.Result) error {
-	warnInexact(c, r.Inexact)
+	printWarnings(c, marks.OfWrite(r))
+	if r.ETag == client.ETagNoValue {
+		r.ETag = "" // the output of a delete has no etag
+	}
 	if o == outputJSON {
 		return printJSON(c, struct {
-			Context string    `json:"context"`
-			ETag    string    `json:"etag,omitempty"`
-			Inexact string    `json:"inexact,omitempty"`
-			Expires time.Time `json:"expires,omitzero"`
-		}{r.Context, r.ETag, r.Inexact, r.Expires})
+			Context  string    `json:"context"`
+			ETag     string    `json:"etag,omitempty"`
+			Inexact  string    `json:"inexact,omitempty"`
+			Deferred int       `json:"deferred,omitempty"`
+			Expires  time.Time `json:"expires,omitzero"`
+		}{r.Context, r.ETag, r.Inexact, r.Deferred, r.Expires})
 	}
 	_, err := fmt.Fprintln(c.OutOrStdout(), r.Context)
 	return err
 }
 
-// inexactNoContext is the reason of an inexact merge that involves a put without a context.
-const inexactNoContext = "no-context"
+func printWarnings(c *cobra.Command, warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: %s\n", warning)
+	}
+}
 
-func warnInexact(c *cobra.Command, reason string) {
-	switch reason {
-	case "":
-	case inexactNoContext:
-		fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: inexact merge (no-context): a put without a context was merged with the stored value "+
-			"and did not replace it; "+replaceAdvice)
-	case "condition":
-		fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: no majority has checked the condition, so a concurrent write with the same condition may have succeeded too")
-	default:
-		fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: inexact merge (%s): changes may be overridden\n", reason)
+// warnOfMarkedKey explains the marks of one of the many keys that a command prints.
+func warnOfMarkedKey(c *cobra.Command, key string, v client.Value) {
+	for _, warning := range marks.OfValue(v) {
+		fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: key %.100q: %s\n", key, warning)
 	}
 }
 
 // showValue prints the result of a read.
 func showValue(c *cobra.Command, o output, v client.Value) error {
-	if v.Inexact == inexactNoContext {
-		fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: inexact merge (no-context): this value includes a put that had no context")
-	} else {
-		warnInexact(c, v.Inexact)
-	}
-	if v.Deferred > 0 {
-		fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: %d deferred sibling(s) are left out until unreachable nodes return\n", v.Deferred)
-	}
+	printWarnings(c, marks.OfValue(v))
 	switch {
 	case o == outputJSON:
 		return printValue(c, v)
@@ -255,7 +264,7 @@ func newDelete() *cobra.Command {
 		Long:  "  dynamo kv delete default hello\n  dynamo kv delete carts alice --context TOKEN\n  dynamo kv delete default lock --if-match ETAG",
 		Args:  usageArgs(cobra.ExactArgs(2)),
 		RunE: f.withKeyRequest(&r, func(ctx context.Context, c *cobra.Command, req keyRequest) error {
-			// This is no error, because a script may pass on the context of a 404, which can be empty.
+			// This is no error, because a script may pass on the context of a 404, which can be empty before 0.6.
 			if c.Flags().Changed("context") && f.Context == "" {
 				fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: --context is empty, so all versions of the key are deleted")
 			}

@@ -32,6 +32,7 @@ func TestPutRequests(t *testing.T) {
 		{`put ks k v --if-match abc`, "If-Match", `"abc"`, ""},
 		{`put ks k v --if-match W/"abc"`, "If-Match", `"abc"`, ""},
 		{`put ks k v --if-none-match *`, "If-None-Match", "*", ""},
+		{`put ks k v --if-match no-value`, "If-None-Match", "*", ""},
 		{`delete ks k --if-match *`, "If-Match", "*", ""},
 		{`delete ks k --context=`, "X-Dynamo-Context", "", "--context is empty"},
 		{`put ks two v --replace`, "X-Dynamo-Context", "tok", ""},

@@ -50,6 +50,9 @@ If --limit has left keys out, pass "next" as --after to get them.
 				if err != nil {
 					return err
 				}
+				for _, e := range entries {
+					warnOfMarkedKey(c, e.Key, e.Value)
+				}
 				if err := out.page(entries); err != nil {
 					return err
 				}
@@ -65,6 +68,7 @@ If --limit has left keys out, pass "next" as --after to get them.
 	c.Flags().StringVar(&after, "after", "", "only keys after this one")
 	c.Flags().IntVar(&limit, "limit", 0, "maximum number of keys to print (default: all)")
 	c.Flags().BoolVar(&o.Values, "values", false, "also print the value of each key")
+	registerSloppy(c, &o.Strict)
 	return c
 }
 

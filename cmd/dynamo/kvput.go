@@ -11,11 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/marks"
 	"dynamo/node/problem"
 )
-
-// replaceAdvice is the next step after a put that has not replaced the key's value.
-const replaceAdvice = "to replace the value, use --replace, or the --context of a read"
 
 func newPut() *cobra.Command {
 	var r remote
@@ -45,7 +43,7 @@ with it or kept beside it as a sibling, unless the keyspace has the policy lww, 
 			}
 			result, err := req.client.PutWithResult(ctx, req.keyspace, req.key, req.body, f.CallOptions)
 			if hasCode(err, problem.ContextRequired) {
-				return fmt.Errorf("%s (428): keyspace %s is strict, and the key has a value; %s", problem.ContextRequired, req.keyspace, replaceAdvice)
+				return fmt.Errorf("%s (428): keyspace %s is strict, and the key has a value; %s", problem.ContextRequired, req.keyspace, marks.ReplaceAdvice)
 			}
 			if err != nil {
 				return err
@@ -53,7 +51,7 @@ with it or kept beside it as a sibling, unless the keyspace has the policy lww, 
 			warnInvalidJSON(c, req.body, f.ContentType)
 			isBlind := !f.Replace && !f.namesVersions()
 			if isBlind && result.Inexact == "" && hasSiblings(ctx, req.client, req.keyspace, req.key) {
-				fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: the write did not replace the key's value, and is kept beside it as a sibling; %s\n", replaceAdvice)
+				fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: the write did not replace the key's value, and is kept beside it as a sibling; %s\n", marks.ReplaceAdvice)
 			}
 			return printResult(c, r.output, result)
 		}),
@@ -62,7 +60,7 @@ with it or kept beside it as a sibling, unless the keyspace has the policy lww, 
 	f.register(c, true)
 	f.registerAttributes(c)
 	c.Flags().StringVar(&f.ContentType, "content-type", "", "content type to store with the value")
-	c.Flags().BoolVar(&f.Replace, "replace", false, "read the key first, and replace its value or siblings")
+	c.Flags().BoolVar(&f.Replace, "replace", false, "replace the key's value or siblings instead of merging with them")
 	return c
 }
 

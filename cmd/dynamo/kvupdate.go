@@ -6,6 +6,9 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+
+	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/marks"
 )
 
 func newKVUpdate() *cobra.Command {
@@ -41,7 +44,7 @@ takes effect once. If its outcome is still unknown then, the error names the
 				return err
 			}
 			if result.Value == nil && f.ReturnValue {
-				fmt.Fprintln(c.ErrOrStderr(), "dynamo: warning: an earlier attempt applied the operation, and its result is no longer stored")
+				printWarnings(c, append(marks.OfWrite(result), whyNoValue(result)))
 				return nil
 			}
 			if result.Value == nil {
@@ -66,4 +69,12 @@ takes effect once. If its outcome is still unknown then, the error names the
 	flags.BoolVar(&f.ReturnValue, "return-value", false, "print the new value instead of the context")
 	flags.StringVar(&f.ContentType, "content-type", "", "media type of the operation (default application/json)")
 	return c
+}
+
+// whyNoValue explains an operation that has succeeded without returning the requested value.
+func whyNoValue(r client.Result) string {
+	if r.Replayed {
+		return "an earlier attempt applied the operation, and its result is unreachable or no longer stored"
+	}
+	return "the operation was applied, but the value is unknown until a primary of the key is reachable"
 }

@@ -19,8 +19,11 @@ func TestKVUpdate(t *testing.T) {
 		"POST /v1/kv/ks/k":    echo,
 		"PATCH /v1/kv/ks/p":   echo,
 		"POST /v1/kv/ks/gone": respondWithProblem(404, "not_found"),
-		"POST /v1/kv/ks/old":  func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) },
-		"POST /v1/kv/ks/bad":  respondWithProblem(422, "operation_refused"),
+		"POST /v1/kv/ks/old": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Idempotent-Replayed", "true")
+			w.WriteHeader(http.StatusNoContent)
+		},
+		"POST /v1/kv/ks/bad": respondWithProblem(422, "operation_refused"),
 	})
 	for _, tc := range []struct {
 		args            string

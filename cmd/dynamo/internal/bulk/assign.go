@@ -1,6 +1,7 @@
 package bulk
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -38,6 +39,16 @@ type assignment struct {
 	overlapped bool
 	// failure is the transient error of the current attempt, and refusal a permanent one.
 	failure, refusal error
+	// inexact and deferred are the marks of the stored writes.
+	inexact  string
+	deferred int
+}
+
+// confirm records a stored write with its marks.
+func (a *assignment) confirm(inexact string, deferred int) {
+	a.sent = true
+	a.inexact = cmp.Or(a.inexact, inexact)
+	a.deferred = max(a.deferred, deferred)
 }
 
 // writeRule reports whether a key with the given versions must be written.
@@ -78,6 +89,7 @@ func (w *Writer) writeBatch(ctx context.Context, records []Record) error {
 			w.refuseRecord(a.Record, a.refusal.Error())
 		case a.sent:
 			w.increment(&w.mu.counts.Written)
+			w.reportMarks(a)
 		default:
 			w.increment(&w.mu.counts.Unchanged)
 		}
@@ -214,7 +226,7 @@ func (w *Writer) write(ctx context.Context, s *sender, pending []*assignment) er
 		for _, r := range results[:len(a.items)] {
 			switch {
 			case r.Err == nil:
-				a.sent = true
+				a.confirm(r.Value.Inexact, r.Value.Deferred)
 				a.overlapped = a.overlapped || (a.resent && !r.Replayed)
 			case !isTransient(r.Err):
 				a.refusal = r.Err

@@ -168,7 +168,7 @@ func TestExportResumes(t *testing.T) {
 			c.Must(os.WriteFile(name+".partial", []byte(whole.String()[:cut]), 0o600))
 			e := exporter(c, "")
 			c.Must(e.ExportFile(t.Context(), name, true))
-			if got, _ := os.ReadFile(name); string(got) != whole.String() || e.Summary != (ExportSummary{3, 3}) {
+			if got, _ := os.ReadFile(name); string(got) != whole.String() || e.Summary != (ExportSummary{Keys: 3, Conflicts: 3}) {
 				t.Fatalf("resumed at byte %d: %+v\n%s", cut, e.Summary, got)
 			}
 		}

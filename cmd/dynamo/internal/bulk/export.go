@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/marks"
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/node/api/httptext"
 	"dynamo/node/conflict"
@@ -38,6 +39,8 @@ type ExportSummary struct {
 	Keys int64 `json:"keys"`
 	// Conflicts counts the keys with unmerged siblings.
 	Conflicts int64 `json:"conflicts"`
+	// Inexact counts the keys whose value has a mark. A resumed export counts only those that it has read itself.
+	Inexact int64 `json:"inexact,omitempty"`
 }
 
 // Export writes to out.
@@ -85,8 +88,10 @@ func (e *Exporter) writeArray(ctx context.Context, w *bufio.Writer) error {
 type listedKey struct {
 	jsonKey
 	Value
-	Siblings      []schema.Sibling `json:"siblings"`
+	Siblings      []client.Sibling `json:"siblings"`
 	ResolverError string           `json:"resolver_error"`
+	Inexact       string           `json:"inexact"`
+	Deferred      int              `json:"deferred"`
 }
 
 // values returns the key's values, oldest first.
@@ -94,7 +99,7 @@ func (k listedKey) values() (values []Value) {
 	if k.Bytes != nil {
 		return []Value{k.Value}
 	}
-	slices.SortStableFunc(k.Siblings, func(a, b schema.Sibling) int { return a.Time.Compare(b.Time) })
+	slices.SortStableFunc(k.Siblings, func(a, b client.Sibling) int { return a.Time.Compare(b.Time) })
 	for _, s := range k.Siblings {
 		if !s.Deleted {
 			values = append(values, Value{Bytes: s.Value, ContentType: s.ContentType, Expires: s.Expires, Meta: s.Meta})
@@ -122,6 +127,7 @@ func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
 			if len(k.Siblings) > 0 {
 				e.Summary.Conflicts++
 			}
+			e.reportMarks(k)
 			for _, v := range k.values() {
 				if keyspace.TTL > 0 && v.Expires.IsZero() {
 					v.TTL = json.RawMessage("0") // or an import would apply the default
@@ -136,6 +142,15 @@ func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
 		if next == "" {
 			return nil
 		}
+	}
+}
+
+// reportMarks counts and prints the marks of a key. The file cannot have them, because it must be a valid batch.
+func (e *Exporter) reportMarks(k listedKey) {
+	warnings := marks.OfValue(client.Value{Inexact: k.Inexact, Deferred: k.Deferred, Siblings: k.Siblings})
+	if len(warnings) > 0 {
+		e.Summary.Inexact++
+		printMarks(e.Meter, e.Summary.Inexact, k.key(), warnings)
 	}
 }
 

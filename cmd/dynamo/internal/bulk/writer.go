@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/marks"
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/internal/slicesx"
 	"dynamo/node/schema"
@@ -19,6 +21,8 @@ const (
 	batchBytes   = 1 << 20
 	// maxPrintedRefusals bounds the refusals that are printed. The rest are only counted.
 	maxPrintedRefusals = 100
+	// maxPrintedMarks does the same for the keys with marks.
+	maxPrintedMarks = 100
 )
 
 // Counts are the outcomes of records.
@@ -29,6 +33,8 @@ type Counts struct {
 	Unchanged int64 `json:"unchanged"`
 	Expired   int64 `json:"expired"`
 	Refused   int64 `json:"refused"`
+	// Inexact counts the written keys whose write has a mark.
+	Inexact int64 `json:"inexact,omitempty"`
 }
 
 // String returns the counts for a summary line.
@@ -36,6 +42,9 @@ func (c Counts) String() string {
 	s := fmt.Sprintf("%d written, %d unchanged, %d refused", c.Written, c.Unchanged, c.Refused)
 	if c.Expired > 0 {
 		s += fmt.Sprintf(", %d expired", c.Expired)
+	}
+	if c.Inexact > 0 {
+		s += fmt.Sprintf(", %d inexact", c.Inexact)
 	}
 	return s
 }
@@ -133,6 +142,21 @@ func printRefusal(meter *progress.Meter, number int64, err error) {
 		meter.Printf("refused: %v", err)
 	} else if number == maxPrintedRefusals+1 {
 		meter.Printf("further refusals are only counted")
+	}
+}
+
+// reportMarks counts and prints the marks of a key's write.
+func (w *Writer) reportMarks(a *assignment) {
+	if warnings := marks.OfWrite(client.Result{Inexact: a.inexact, Deferred: a.deferred}); len(warnings) > 0 {
+		printMarks(w.meter, w.increment(&w.mu.counts.Inexact), a.Key, warnings)
+	}
+}
+
+func printMarks(meter *progress.Meter, number int64, key string, warnings []string) {
+	if number <= maxPrintedMarks {
+		meter.Warnf("key %.100q: %s", key, strings.Join(warnings, "; "))
+	} else if number == maxPrintedMarks+1 {
+		meter.Printf("further inexact keys are only counted")
 	}
 }
 

@@ -1,0 +1,67 @@
+// Package marks explains X-Dynamo-Inexact and X-Dynamo-Deferred to the user of a command.
+package marks
+
+import (
+	"fmt"
+
+	"dynamo/client"
+)
+
+// ReplaceAdvice is the next step after a put that has not replaced the key's value.
+const ReplaceAdvice = "to replace the value, use --replace, or the --context of a read"
+
+const noContext = "no-context"
+
+// OfValue returns a warning for each mark of a value and of its siblings.
+func OfValue(v client.Value) (warnings []string) {
+	if v.Inexact != "" {
+		warnings = append(warnings, explain(v.Inexact))
+	}
+	for _, s := range v.Siblings {
+		if s.Inexact != "" {
+			warnings = append(warnings, explain(s.Inexact))
+		}
+	}
+	if v.Deferred > 0 {
+		warnings = append(warnings, explainDeferred(v.Deferred))
+	}
+	return warnings
+}
+
+// OfWrite returns a warning for each mark of a write.
+func OfWrite(r client.Result) (warnings []string) {
+	if r.Inexact == noContext {
+		warnings = append(warnings, "inexact merge (no-context): a put without a context was merged with the stored value "+
+			"and did not replace it; "+ReplaceAdvice)
+	} else if r.Inexact != "" {
+		warnings = append(warnings, explain(r.Inexact))
+	}
+	if r.Deferred > 0 {
+		warnings = append(warnings, explainDeferred(r.Deferred)+"; the write is stored, so do not repeat it if reads lack it")
+	}
+	return warnings
+}
+
+func explain(reason string) string {
+	consequence := "changes may be overridden" // also for the reasons of later releases
+	switch reason {
+	case "condition":
+		return "no majority has checked the condition, so a concurrent write with the same condition may have succeeded too"
+	case "partial":
+		return "inexact write (partial): it was stored without a majority of the key's primaries; " +
+			"check the value when they are reachable, and do not repeat the write"
+	case noContext:
+		consequence = "this value includes a put that had no context"
+	case "concurrent-delete":
+		consequence = "a value has won over a concurrent delete"
+	case "resolved":
+		consequence = "a client's value has replaced siblings that had no exact merge"
+	case "bundle":
+		consequence = "one sibling stands for many writes, and its counters may be too low"
+	}
+	return fmt.Sprintf("inexact merge (%s): %s", reason, consequence)
+}
+
+func explainDeferred(count int) string {
+	return fmt.Sprintf("%d deferred sibling(s) are left out until unreachable nodes return", count)
+}

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestCommandsExplainMarks(t *testing.T) {
+	marked := func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Dynamo-Inexact", "partial")
+		w.Header().Set("X-Dynamo-Deferred", "1")
+		w.WriteHeader(http.StatusNoContent)
+	}
+	n := newFakeNode(t, map[string]http.HandlerFunc{
+		"PUT /v1/kv/ks/k":      marked,
+		"POST /v1/kv/ks/k":     marked,
+		"DELETE /v1/kv/ks/k":   marked,
+		"GET /v1/keyspaces/ks": respondWith(`{"name":"ks"}`),
+		"GET /v1/kv/ks": respondWith(`{"keys":[{"key":"a","value_base64":"","inexact":"future"},{"key":"b","value_base64":""},
+			{"key":"c","siblings":[{"value_base64":""},{"value_base64":"","inexact":"bundle"}]}]}`),
+		"GET /v1/watch/ks": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "text/event-stream")
+			fmt.Fprint(w, "event: change\n", `data: {"key":"a","etag":"x","inexact":"legacy"}`, "\n\nevent: reset\ndata: {}\n\n")
+		},
+	})
+	for _, test := range []struct{ line, out, errs string }{
+		{"kv put ks k v -o json", `"deferred": 1`, "inexact write (partial)"},
+		{"kv delete ks k", "", "the write is stored, so do not repeat it"},
+		{"kv update ks k {} --return-value", "", "inexact write (partial)"},
+		{"kv update ks k {} --return-value", "", "applied, but the value is unknown"},
+		{"kv list ks --values", "a\t\n", `key "a": inexact merge (future)`},
+		{"export ks", `{"op":"put","key":"a","value_base64":""}`, `key "c": inexact merge (bundle)`},
+		{"export ks --format csv", "", "exported 3 keys, 1 with siblings, 2 inexact"},
+		{"watch ks", "put\ta\n", `key "a": inexact merge (legacy)`},
+	} {
+		_, out, errs := n.cli(t, strings.Fields(test.line)...)
+		if !strings.Contains(out, test.out) || !strings.Contains(errs, test.errs) {
+			t.Errorf("%s: stdout %q, stderr %q; want %q and %q", test.line, out, errs, test.out, test.errs)
+		}
+	}
+}
+
+func TestSloppyFlag(t *testing.T) {
+	n := newFakeNode(t, nil)
+	for _, line := range []string{
+		"get ks k", "put ks k v", "put ks k v --replace", "update ks k {}", "delete ks k", "list ks",
+		"history ks k", "revert ks k --at -1m", "purge ks k --yes",
+	} {
+		for flag, want := range map[string]bool{"--sloppy=false": true, "--sloppy": false, "": false} {
+			n.request = ""
+			_, _, errs := n.cli(t, strings.Fields("kv "+line+" "+flag)...)
+			if n.request == "" || strings.Contains(n.request, "sloppy=false") != want {
+				t.Errorf("%s %s: sent %q, stderr %q", line, flag, n.request, errs)
+			}
+		}
+	}
+}
