@@ -42,6 +42,8 @@ type assignment struct {
 	// inexact and deferred are the marks of the stored writes.
 	inexact  string
 	deferred int
+	// merged is true if the key had another value after its write.
+	merged bool
 }
 
 // confirm records a stored write with its marks.
@@ -77,6 +79,11 @@ func (w *Writer) writeBatch(ctx context.Context, records []Record) error {
 	}
 	if w.keyspace.Conflict != "lww" {
 		if err := w.removeDuplicates(ctx, s, all); err != nil {
+			return err
+		}
+	}
+	if w.mergesChanges() {
+		if err := w.findMerged(ctx, s, all); err != nil {
 			return err
 		}
 	}
@@ -141,8 +148,8 @@ func (w *Writer) assign(ctx context.Context, s *sender, pending []*assignment, r
 	return nil
 }
 
-// plan reads the keys and sets their items.
-func (w *Writer) plan(ctx context.Context, s *sender, pending []*assignment, rule writeRule) error {
+// read reads the keys from a majority of their primaries.
+func (w *Writer) read(ctx context.Context, s *sender, pending []*assignment) ([]client.BatchResult, error) {
 	reads := make([]client.BatchItem, len(pending))
 	for i, a := range pending {
 		reads[i] = client.BatchItem{Op: client.BatchGet, Key: a.Key}
@@ -150,7 +157,12 @@ func (w *Writer) plan(ctx context.Context, s *sender, pending []*assignment, rul
 	// The read may miss the same write by an interrupted or concurrent import. With a shared context,
 	// exact merges treat our write as a retry of the other instead of applying the change twice.
 	o := client.BatchOptions{R: strconv.Itoa(max(w.keyspace.R, w.keyspace.N/2+1)), Strict: true, SharedContext: w.mergesChanges()}
-	results, err := s.sendIdempotent(ctx, reads, o)
+	return s.sendIdempotent(ctx, reads, o)
+}
+
+// plan reads the keys and sets their items.
+func (w *Writer) plan(ctx context.Context, s *sender, pending []*assignment, rule writeRule) error {
+	results, err := w.read(ctx, s, pending)
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ type Counts struct {
 	Unchanged int64 `json:"unchanged"`
 	Expired   int64 `json:"expired"`
 	Refused   int64 `json:"refused"`
-	// Inexact counts the written keys whose write has a mark.
+	// Inexact counts the written keys whose write has a mark, or was merged with another one.
 	Inexact int64 `json:"inexact,omitempty"`
 }
 
@@ -147,7 +147,11 @@ func printRefusal(meter *progress.Meter, number int64, err error) {
 
 // reportMarks counts and prints the marks of a key's write.
 func (w *Writer) reportMarks(a *assignment) {
-	if warnings := marks.OfWrite(client.Result{Inexact: a.inexact, Deferred: a.deferred}); len(warnings) > 0 {
+	warnings := marks.OfWrite(client.Result{Inexact: a.inexact, Deferred: a.deferred})
+	if a.merged {
+		warnings = append(warnings, mergedWarning)
+	}
+	if len(warnings) > 0 {
 		printMarks(w.meter, w.increment(&w.mu.counts.Inexact), a.Key, warnings)
 	}
 }
