@@ -94,6 +94,8 @@ func parseEvent(customer, sku, amount string) (event, error) {
 type task struct {
 	event
 	readVia, writeVia int
+	// turn is nil without --removals.
+	turn *turn
 }
 
 // assignNodes picks the nodes for each event, deterministically for a seed. The items of a purchase

@@ -27,6 +27,8 @@ type faultSchedule struct {
 	current atomic.Value
 	// isolated is the name of the node that the first partition cuts off, while it lasts.
 	isolated atomic.Value
+	// keepsQuorums turns off the lower quorums for that node.
+	keepsQuorums bool
 }
 
 // faultStep starts or ends a fault when a share of the events has been handed to the clients.
@@ -67,6 +69,17 @@ func newFaultSchedule(l *localCluster, maxDuration time.Duration) *faultSchedule
 	return f
 }
 
+// newCrashSchedule is like newFaultSchedule, but keeps the default quorums and ends with a crash of all nodes.
+// The second node is still down then, so it restarts with stale carts while the others are not ready.
+func newCrashSchedule(l *localCluster, maxDuration time.Duration) *faultSchedule {
+	f := newFaultSchedule(l, maxDuration)
+	f.keepsQuorums = true
+	last := &f.steps[len(f.steps)-1]
+	last.description = "kill -9 and restart all nodes"
+	last.run = func(context.Context) error { return l.crash() }
+	return f
+}
+
 // due reports whether the next step must run before the event with the given index.
 func (f *faultSchedule) due(index, events int) bool {
 	return len(f.steps) > 0 && index >= events*f.steps[0].percent/100
@@ -103,7 +116,7 @@ func (f *faultSchedule) active() string {
 // callOptions lowers the quorums for half of the requests to the isolated node, so that both sides of
 // the partition acknowledge writes. The other half fail there, and are retried through any node.
 func (f *faultSchedule) callOptions(n node) client.CallOptions {
-	if f.isolated.Load() == n.name && rand.IntN(2) == 0 {
+	if !f.keepsQuorums && f.isolated.Load() == n.name && rand.IntN(2) == 0 {
 		return client.CallOptions{R: "1", W: "1"}
 	}
 	return client.CallOptions{}

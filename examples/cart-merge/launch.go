@@ -125,6 +125,22 @@ func (l *localCluster) start(id string) error {
 	return nil
 }
 
+// crash kills all nodes at once, and starts them again without waiting until they are ready.
+func (l *localCluster) crash() error {
+	for _, p := range l.processes {
+		if err := p.signal(syscall.SIGKILL); err != nil {
+			return err
+		}
+	}
+	for _, n := range l.nodes {
+		l.processes[n.name].waiter.Wait()
+		if err := l.start(n.name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (l *localCluster) awaitReady(ctx context.Context) error {
 	token, err := adminToken(l.cluster)
 	if err != nil {

@@ -10,15 +10,21 @@ import (
 type lineItem struct{ customer, sku string }
 
 // ledger holds the expected contents of the carts, computed independently of the cluster. It starts
-// from their contents before the replay, and adds each acknowledged event.
+// from their contents before the replay, and adds each acknowledged event. With --removals, it has the
+// carts of the plan instead.
 type ledger struct {
 	carts map[string]cart
 	// undecided items have a change of unknown outcome, so their quantity cannot be checked.
 	undecided map[lineItem]bool
+	// checksPresence distinguishes a missing SKU from one with the quantity 0.
+	checksPresence bool
 }
 
-// check describes each quantity of got that differs from the ledger. A missing SKU counts as 0.
+// check describes each quantity of got that differs from the ledger.
 func (l *ledger) check(customer string, got cart) []string {
+	if l.checksPresence {
+		return differences(got, l.carts[customer])
+	}
 	want, all := l.carts[customer], cart{}
 	maps.Copy(all, want)
 	maps.Copy(all, got)
@@ -28,6 +34,22 @@ func (l *ledger) check(customer string, got cart) []string {
 			wrong = append(wrong, fmt.Sprintf("%s is %d, want %d", sku, got[sku], want[sku]))
 		}
 	}
+	return wrong
+}
+
+// differences describes each line in which got differs from want, whose quantities are positive.
+func differences(got, want cart) (wrong []string) {
+	for sku, quantity := range want {
+		if got[sku] != quantity {
+			wrong = append(wrong, fmt.Sprintf("%s is %d, want %d", sku, got[sku], quantity))
+		}
+	}
+	for sku, quantity := range got {
+		if _, isWanted := want[sku]; !isWanted {
+			wrong = append(wrong, fmt.Sprintf("%s is %d, want no such line", sku, quantity))
+		}
+	}
+	slices.Sort(wrong)
 	return wrong
 }
 

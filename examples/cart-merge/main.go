@@ -46,7 +46,7 @@ func main() {
 const usage = `usage:
   cart-merge demo   [--dynamo FILE] [--config FILE] [--resolver FILE]
   cart-merge replay [--endpoints URL,URL,...] --file FILE.csv[.gz] [--clients N] [--keyspace NAME] [--limit N]
-                    [--exact] [--operations] [--faults | --aged] [--dynamo FILE] [--config FILE]
+                    [--exact] [--operations] [--faults | --aged | --removals] [--dynamo FILE] [--config FILE]
 "cart-merge demo -h" and "cart-merge replay -h" explain the flags.
 `
 
@@ -104,8 +104,9 @@ func replayFlags(args []string, errs io.Writer) (replayOptions, error) {
 	f.BoolVar(&o.operations, "operations", false, "send operations instead of reading and writing carts; implies --exact")
 	f.BoolVar(&o.faults, "faults", false, "start a temporary cluster, partition it twice and kill a node during the replay; implies --exact")
 	f.BoolVar(&o.aged, "aged", false, "like --faults, but let the carts age halfway, replace every disk, and send the rest during a partition; the default --config is "+agedConfig)
-	f.StringVar(&o.dynamo, "dynamo", "bin/dynamo", "with --faults or --aged: the dynamo binary")
-	f.StringVar(&o.config, "config", "configs/local.yaml", "with --faults or --aged: a cluster file with at least three nodes; its data directories are not touched")
+	f.BoolVar(&o.removals, "removals", false, "like --faults, but upload --resolver, also remove lines and empty carts, and crash all nodes")
+	f.StringVar(&o.dynamo, "dynamo", "bin/dynamo", "with --faults, --aged or --removals: the dynamo binary")
+	f.StringVar(&o.config, "config", "configs/local.yaml", "with --faults, --aged or --removals: a cluster file with at least three nodes; its data directories are not touched")
 	if err := parseFlags(f, args); err != nil {
 		return o, err
 	}
@@ -114,12 +115,12 @@ func replayFlags(args []string, errs io.Writer) (replayOptions, error) {
 	if o.aged && !given["config"] {
 		o.config = agedConfig
 	}
-	o.faults = o.faults || o.aged
+	o.faults = o.faults || o.aged || o.removals
 	o.exact = o.exact || o.operations || o.faults
 	if o.exact && !given["keyspace"] {
 		o.keyspace = exactKeyspace
 	}
-	if o.exact && !given["resolver"] {
+	if o.exact && !o.removals && !given["resolver"] {
 		o.module = ""
 	}
 	o.endpoints = strings.Split(endpoints, ",")
@@ -131,10 +132,12 @@ func replayFlags(args []string, errs io.Writer) (replayOptions, error) {
 		wrong = fmt.Sprintf("--clients must be from 1 to %d", maxClients)
 	case o.aged && given["faults"]:
 		wrong = "--aged has its own faults and cannot be combined with --faults"
+	case o.aged && o.removals:
+		wrong = "--aged and --removals cannot be combined"
 	case o.faults && given["endpoints"]:
-		wrong = "--faults and --aged start their own cluster and cannot be combined with --endpoints"
+		wrong = "--faults, --aged and --removals start their own cluster and cannot be combined with --endpoints"
 	case !o.faults && (given["dynamo"] || given["config"]):
-		wrong = "--dynamo and --config need --faults or --aged"
+		wrong = "--dynamo and --config need --faults, --aged or --removals"
 	case o.limit < 0:
 		wrong = "--limit must not be negative"
 	case o.retryTimeout <= 0:

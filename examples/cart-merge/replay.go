@@ -39,6 +39,8 @@ type replayOptions struct {
 	seed                   uint64
 	retryTimeout           time.Duration
 	exact, operations      bool
+	// removals selects the edits of plan.go.
+	removals bool
 	// If faults is set, the replay starts its own cluster. dynamo and config are the paths of the
 	// binary and the cluster file for it. aged selects the faults of agedReplay.
 	faults, aged   bool
@@ -94,6 +96,14 @@ type tally struct {
 	// rereads counts the changes that started over after stale_context.
 	rereads int
 
+	// With --removals, edits counts the acknowledged edits, and marked those whose response had a mark.
+	edits  map[editKind]int
+	marked int
+	// compared counts the reads and returned values that were compared with the plan. wrongResponses describes
+	// those that differed.
+	compared       int
+	wrongResponses []string
+
 	// attempts covers the requests of the events, and attemptsDuring divides them by fault.
 	attempts       attempts
 	attemptsDuring map[string]attempts
@@ -107,8 +117,8 @@ func newReplayer(o replayOptions, nodes []node) *replayer {
 	r := &replayer{opts: o, nodes: nodes, faults: &faultSchedule{}}
 	r.mu.tally = tally{
 		merged: map[string]bool{}, added: map[string]map[string]bool{}, running: map[string]int{},
-		attemptsDuring: map[string]attempts{},
-		ledger:         ledger{carts: map[string]cart{}, undecided: map[lineItem]bool{}},
+		attemptsDuring: map[string]attempts{}, edits: map[editKind]int{},
+		ledger: ledger{carts: map[string]cart{}, undecided: map[lineItem]bool{}},
 	}
 	return r
 }
@@ -134,10 +144,13 @@ func replay(ctx context.Context, o replayOptions, out, errs io.Writer) error {
 	}
 	if err == nil {
 		r := newReplayer(o, l.nodes)
-		if o.aged {
+		switch {
+		case o.aged:
 			r.aged = newAgedReplay(l, o, events)
 			r.faults = r.aged.schedule
-		} else {
+		case o.removals:
+			r.faults = newCrashSchedule(l, o.retryTimeout/2)
+		default:
 			r.faults = newFaultSchedule(l, o.retryTimeout/2)
 		}
 		err = r.run(ctx, events, out, errs)
@@ -150,13 +163,16 @@ func (r *replayer) run(ctx context.Context, events []event, out, progress io.Wri
 	if err := prepare(ctx, r.nodes, r.opts, out); err != nil {
 		return err
 	}
-	if r.opts.exact {
+	tasks := assignNodes(events, len(r.nodes), r.opts.seed)
+	if r.opts.removals {
+		tasks = r.planTurns(events)
+	} else if r.opts.exact {
 		if err := r.openLedger(ctx, events); err != nil {
 			return err
 		}
 	}
 	began := time.Now()
-	err := r.work(ctx, assignNodes(events, len(r.nodes), r.opts.seed), progress)
+	err := r.work(ctx, tasks, progress)
 	took := time.Since(began)
 	if ctx.Err() != nil {
 		return errors.New("interrupted; nothing was verified")
@@ -169,7 +185,7 @@ func (r *replayer) run(ctx context.Context, events []event, out, progress io.Wri
 		return errors.New("interrupted; not everything was verified")
 	}
 	r.report(out, events, took, v)
-	return r.judge(len(events), v)
+	return r.judge(len(tasks), v)
 }
 
 // openLedger reads the initial contents of the carts, which an earlier replay may have filled.
@@ -194,18 +210,26 @@ func (r *replayer) openLedger(ctx context.Context, events []event) error {
 
 // prepare creates the keyspace and uploads the resolver, if they are missing.
 func prepare(ctx context.Context, nodes []node, o replayOptions, out io.Writer) error {
-	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(setupTimeout, o.retryTimeout))
 	defer cancel()
 	n := nodes[0]
 	sha, err := n.activeResolver(ctx, o.keyspace)
 	if isCode(err, "keyspace_unknown") {
-		_, err = n.c.Do(ctx, client.Request{Method: "PUT", Path: client.Path("keyspaces", o.keyspace), Body: []byte("{}")})
+		options := "{}"
+		if o.removals {
+			options = fmt.Sprintf(`{"n":%d,"r":2,"w":2,"ancestors":true}`, replicas)
+		}
+		_, err = n.c.Do(ctx, client.Request{Method: "PUT", Path: client.Path("keyspaces", o.keyspace), Body: []byte(options)})
 	}
 	if err != nil {
 		return fmt.Errorf("keyspace %s: %w", o.keyspace, err)
 	}
 	if sha == "" {
 		up, err := n.uploadResolver(ctx, o.keyspace, o.module)
+		for isCode(err, "not_ready") && ctx.Err() == nil { // on a busy machine, the nodes are still compiling it
+			time.Sleep(pollInterval)
+			up, err = n.uploadResolver(ctx, o.keyspace, o.module)
+		}
 		if err != nil {
 			return err
 		}
@@ -269,9 +293,12 @@ func (r *replayer) apply(ctx context.Context, t task, idempotencyKey string) int
 		}
 	})
 	var err error
-	if r.opts.operations {
+	switch {
+	case r.opts.removals:
+		err = r.takeTurn(ctx, t, idempotencyKey)
+	case r.opts.operations:
 		err = r.changeByOperation(ctx, t, idempotencyKey)
-	} else {
+	default:
 		err = r.changeByPut(ctx, t)
 	}
 	r.mu.Lock()
@@ -283,9 +310,11 @@ func (r *replayer) apply(ctx context.Context, t task, idempotencyKey string) int
 		if t.quantity < 0 {
 			r.mu.returns++
 		}
-		if r.opts.exact {
+		switch {
+		case r.opts.removals: // the ledger already has the result of the plan
+		case r.opts.exact:
 			r.mu.ledger.carts[t.customer][t.sku] += t.quantity
-		} else if t.quantity > 0 {
+		case t.quantity > 0:
 			r.mu.add(t.customer, t.sku)
 		}
 	case errors.Is(err, errUndecided):

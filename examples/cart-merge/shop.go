@@ -147,8 +147,7 @@ func (n node) uploadResolver(ctx context.Context, keyspace, file string) (up upl
 			return up, fmt.Errorf("the resolver: %w", err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*callTimeout) // it is compiled and checked
-	defer cancel()
+	// The node compiles and checks the module, which can take longer than callTimeout.
 	err = n.c.JSON(ctx, client.Request{
 		Method: "PUT", Path: client.Path("keyspaces", keyspace, "resolver"), Body: module,
 		Header: map[string][]string{"Content-Type": {contentType}},

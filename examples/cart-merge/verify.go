@@ -171,14 +171,21 @@ func (r *replayer) report(out io.Writer, events []event, took time.Duration, v v
 	line("events", "%d", len(events))
 	line("customers", "%d", len(customers))
 	line("acknowledged", "%d", t.acknowledged)
-	line("contended", "%d", t.contended)
-	line("returns", "%d (%d removed the SKU)", t.returns, t.removals)
+	if r.opts.removals {
+		line("returns", "%d", t.returns)
+		line("removed lines", "%d", t.edits[editRemove])
+		line("emptied carts", "%d (%d by DELETE)", t.edits[editEmpty]+t.edits[editDelete], t.edits[editDelete])
+		line("marked writes", "%d", t.marked)
+	} else {
+		line("contended", "%d", t.contended)
+		line("returns", "%d (%d removed the SKU)", t.returns, t.removals)
+	}
 	for _, step := range r.faults.log {
 		line("fault", "%s", step)
 	}
 	if r.aged != nil {
 		line("without primary", "%d", t.withoutPrimary)
-	} else if len(r.faults.log) > 0 {
+	} else if len(r.faults.log) > 0 && !r.faults.keepsQuorums {
 		line("isolated writes", "%d", t.isolated)
 	}
 	line("decided later", "%d", t.decided)
@@ -199,6 +206,10 @@ func (r *replayer) report(out io.Writer, events []event, took time.Duration, v v
 	line("merged carts", "%d while writing, %d at the end", len(t.merged), v.merged)
 	line("duration", "%.1f s", took.Seconds())
 	line("writes/s", "%.0f", float64(t.acknowledged)/max(took.Seconds(), 1e-9))
+	if r.opts.removals {
+		line("compared", "%d responses while writing", t.compared)
+		printProblems(out, "wrong response", t.wrongResponses)
+	}
 	line("verified", "%d SKUs in %d carts via each of %d nodes", v.skus, v.carts, len(r.nodes))
 	if r.opts.exact {
 		printProblems(out, "wrong quantity", v.wrong)
@@ -231,6 +242,9 @@ func (r *replayer) judge(events int, v verdict) error {
 	}
 	if n := len(v.wrong); n > 0 {
 		wrong = append(wrong, fmt.Sprintf("%d quantities differ from the ledger", n))
+	}
+	if n := len(t.wrongResponses); n > 0 {
+		wrong = append(wrong, fmt.Sprintf("%d responses differ from the plan", n))
 	}
 	if r.opts.exact && t.unknown+t.refused > 0 {
 		wrong = append(wrong, fmt.Sprintf("%d events have an unknown outcome and %d were refused", t.unknown, t.refused))

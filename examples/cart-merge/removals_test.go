@@ -1,0 +1,129 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/client"
+	resolver "dynamo/examples/cart-merge/cart"
+	"dynamo/internal/assert"
+	"dynamo/tests/memnet"
+	"dynamo/tests/testcluster"
+)
+
+func TestPlanEdits(t *testing.T) {
+	edits, carts := planEdits([]event{
+		{"ann", "tea", 5}, {"ann", "tea", -2}, {"ann", "mug", 1}, {"ann", "mug", -4}, {"ann", "mug", 2}, {"ann", "jam", -1},
+		{"bob", "tea", 1}, // the seventh event is followed by a removal
+	}, 1)
+	if want := (map[string]cart{"ann": {"tea": 3, "mug": 2}, "bob": {}}); !reflect.DeepEqual(carts, want) {
+		t.Errorf("got the carts %v, want %v", carts, want)
+	}
+	kinds := map[string][]editKind{}
+	for _, e := range edits {
+		kinds[e.customer] = append(kinds[e.customer], e.kind)
+	}
+	want := map[string][]editKind{"ann": {editAdd, editTake, editAdd, editRemove, editAdd, editRemove}, "bob": {editAdd, editRemove}}
+	if !reflect.DeepEqual(kinds, want) {
+		t.Errorf("got the edits %v, want %v", kinds, want)
+	}
+}
+
+// recurringEvents returns events with few SKUs, so that lines come, go and come back.
+func recurringEvents(count, customers int) (events []event) {
+	for i := range count {
+		events = append(events, event{fmt.Sprint("c", i%customers), fmt.Sprint("sku", i%13), int64(i%5*2 - 1)})
+	}
+	return events
+}
+
+// lossyStore runs operations on one cart. It acknowledges and drops the first effective write whose method
+// or body contains lose.
+type lossyStore struct {
+	mu    sync.Mutex
+	value string
+	lose  string
+}
+
+func (s *lossyStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if strings.HasSuffix(r.URL.Path, "/resolver") {
+		fmt.Fprint(w, `{"active":{"sha256":"abc"}}`)
+		return
+	}
+	body, _ := io.ReadAll(r.Body)
+	next := s.value
+	switch r.Method {
+	case http.MethodGet:
+		fmt.Fprint(w, s.value)
+		return
+	case http.MethodDelete:
+		next = resolver.Empty
+	case http.MethodPost:
+		updated, _ := resolver.Update([]byte(s.value), body) // an error leaves no cart, which fails the replay
+		next = string(updated)
+	}
+	if s.lose != "" && next != s.value && strings.Contains(r.Method+string(body), s.lose) {
+		s.lose = ""
+	} else {
+		s.value = next
+	}
+	fmt.Fprint(w, s.value)
+}
+
+func TestRemovalReplayFindsOneLostWrite(t *testing.T) {
+	for _, lose := range []string{"", "add", "take", "remove", "DELETE"} {
+		synctest.Test(t, func(t *testing.T) {
+			store := &lossyStore{value: resolver.Empty, lose: lose}
+			var network memnet.Network
+			c, err := client.New(client.Options{Endpoints: []string{network.Serve(t, store.ServeHTTP)}, HTTP: network.HTTPClient()})
+			assert.OK(t, err)
+			o := replayOptions{keyspace: "carts", exact: true, operations: true, removals: true, clients: 4, retryTimeout: time.Second}
+			var out strings.Builder
+			err = newReplayer(o, []node{{"n1", c}}).run(t.Context(), recurringEvents(130, 1), &out, io.Discard)
+			wantsFailure := lose != ""
+			hasWrongResponse := reportValue(t, out.String(), "wrong response") > 0
+			if (err != nil) != wantsFailure || hasWrongResponse != wantsFailure {
+				t.Errorf("losing %q: %v\n%s", lose, err, &out)
+			}
+		})
+	}
+}
+
+// TestReplayWithRemovals runs the command against real nodes.
+func TestReplayWithRemovals(t *testing.T) {
+	var builder testcluster.Builder
+	t.Cleanup(builder.Remove)
+	binary := builder.Binary(t)
+	// This module merges as cart.wasm does, and is much quicker to compile.
+	const module = "../../plugins/wasm/cart.wasm"
+	text := []byte("customer,sku,quantity\n")
+	for _, e := range recurringEvents(360, 7) {
+		text = fmt.Appendf(text, "%s,%s,%d\n", e.customer, e.sku, e.quantity)
+	}
+	file := filepath.Join(t.TempDir(), "events.csv")
+	assert.OK(t, os.WriteFile(file, text, 0o600))
+	for _, mode := range []string{"--exact", "--operations"} {
+		t.Run(mode, func(t *testing.T) {
+			c := testcluster.New(t, testcluster.Config{Nodes: testcluster.Nodes(t, 3), Limits: map[string]string{"request_timeout": "2s"}})
+			var out strings.Builder
+			err := run(t.Context(), []string{
+				"replay", mode, "--removals", "--file", file, "--resolver", module, "--dynamo", binary, "--config", c.File, "--patience", "3m",
+			}, &out, io.Discard)
+			report := out.String()
+			if err != nil || !strings.Contains(report, "restart all nodes") || reportValue(t, report, "emptied carts") != 6 {
+				t.Errorf("%v\n%s", err, report)
+			}
+		})
+	}
+}
