@@ -201,8 +201,15 @@ func newKVPurge() *cobra.Command {
 				}
 			}
 			req := client.Request{Method: http.MethodDelete, Path: client.Path("history", args[0], args[1]), Query: quorums.query(), Sequential: true}
-			if _, err := cl.DoIdempotent(c.Context(), req); err != nil || r.output != outputJSON {
+			resp, err := cl.DoIdempotent(c.Context(), req)
+			if err != nil {
 				return err
+			}
+			if members := resp.Header.Get("X-Dynamo-Unreachable"); members != "" {
+				fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: unreachable members may still have a copy: %s; purge the key again when they are back\n", printable(members))
+			}
+			if r.output != outputJSON {
+				return nil
 			}
 			return passJSON(c, nil)
 		}),

@@ -22,6 +22,10 @@ func TestHistoryCommands(t *testing.T) {
 			}
 			respondWith(`{"versions":[{"time":"`+at+`","kind":"put","size":3,"preview":"\"new\""}],"complete":true}`)(w, r)
 		},
+		"DELETE /v1/history/ks/split": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Dynamo-Unreachable", "n4, n5")
+			w.WriteHeader(http.StatusNoContent)
+		},
 		"GET /v1/history/ks/gap":                  respondWith(`{"versions":[],"complete":false}`),
 		"POST /v1/history/ks/tea":                 respondWith(changed),
 		"POST /v1/history/ks/gap":                 respondWithProblem(410, "history_missing"),
@@ -49,6 +53,7 @@ func TestHistoryCommands(t *testing.T) {
 		{"kv revert other --prefix a --at -1m", 1, "", "keyspace_unknown"},
 		{"kv purge ks tea", 2, "", "--yes"},
 		{"kv purge ks tea --yes", 0, "", ""},
+		{"kv purge ks split --yes", 0, "", "may still have a copy: n4, n5"},
 		{"resolver redo ks guess --since-version 2", 1, "unknown_bases: 2", "may be wrong"},
 		{"resolver redo ks --since-version 2", 1, "each redo changes the key again", ""},
 		{"resolver redo ks --since-version 9", 1, "", "no resolver version 9"},

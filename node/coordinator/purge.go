@@ -15,7 +15,8 @@ import (
 const maxPurges = 4
 
 // Purge deletes a key and erases its earlier values, by turning all its versions into expiry markers.
-// Joins spread the markers, and each replica then drops the key's log.
+// Joins spread the markers, and each replica then drops the key's log and rewrites the files that had
+// its values. With exact merges, a tombstone follows the markers, and writes with an earlier context are refused.
 func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 	p, err := c.open(req.Keyspace, req.Key, req.Options)
 	if err != nil {
@@ -38,7 +39,7 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 		}
 	}
 	// A concurrent write has the old value as its base, and keeps the log from being dropped. So erase the
-	// key until a read finds only markers.
+	// key until a read finds no value and no base.
 	for purges := 0; ; purges++ {
 		o, err := c.read(ctx, p)
 		switch {
@@ -58,9 +59,31 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 		if err := w.wait(); err != nil {
 			return AsError(err)
 		}
+		if err := c.deleteErased(ctx, p, req, o); err != nil {
+			return err
+		}
 	}
 }
 
+// deleteErased writes a tombstone over the markers of o. Markers are not siblings, so without it an earlier
+// context would cover the whole key, and any replica would store its write unchecked.
+func (c *Coordinator) deleteErased(ctx context.Context, p plan, req ReadRequest, o causal.Object) error {
+	if !c.settings.Merger.Exact(p.policy) {
+		// No write is refused for its context here. Under lww, a tombstone would also replace the marker
+		// before a replica that is down has received it.
+		return nil
+	}
+	_, err := c.Write(ctx, WriteRequest{
+		Keyspace: req.Keyspace, Key: req.Key, Options: req.Options,
+		Token: c.encodeToken(p, exactToken(o, Response{}), o),
+		Value: causal.Value{Deleted: true},
+	})
+	return err
+}
+
+// isErased reports whether o has only markers, and tombstones that store no base.
 func isErased(o causal.Object) bool {
-	return slicesx.All(slices.Concat(o.Versions, o.DecodePast().Past), func(v causal.Version) bool { return v.Expired })
+	return slicesx.All(slices.Concat(o.Versions, o.DecodePast().Past), func(v causal.Version) bool {
+		return v.Expired || (v.Deleted && v.Change().Kind == causal.KindFromNothing)
+	})
 }

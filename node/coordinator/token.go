@@ -35,8 +35,6 @@ func (c *Coordinator) encodeToken(p plan, t causal.Token, o causal.Object) strin
 		binary.BigEndian.PutUint64(t.Nonce[:], c.settings.RandN(math.MaxUint64))
 		binary.BigEndian.PutUint32(t.Nonce[8:], uint32(c.sequence.Add(1)))
 		t.Activated = c.settings.Format.Active()
-	} else if t.Seen.IsZero() {
-		return ""
 	}
 	// A context that is too large loses actors, but keeps those of the current siblings. A write
 	// with it may then leave a sibling that it could have replaced, but never replaces too much.

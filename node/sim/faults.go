@@ -81,6 +81,9 @@ func (c *Cluster) Snapshot(id string) *vfs.MemFS {
 	return c.disks[id].CrashClone(vfs.CrashCloneCfg{})
 }
 
+// LiveDisk returns a node's files as it sees them, including changes that are not synced.
+func (c *Cluster) LiveDisk(id string) *Disk { return c.disks[id].MemFS }
+
 // CopyDisk returns an independent copy of a snapshot.
 func CopyDisk(d *Disk) *Disk { return d.CrashClone(vfs.CrashCloneCfg{}) }
 

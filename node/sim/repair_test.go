@@ -122,7 +122,7 @@ func TestDeletesStayDeleted(t *testing.T) {
 		within(t, 10*time.Minute, "the tombstone is still there", func() bool { return countCopies(h, "notes") == 3 })
 		// No trace of the key remains, and it can be written again.
 		for _, n := range h.opts.Config.Nodes {
-			if a := h.Get(Call{Via: n.ID, Keyspace: "notes", Key: "k", Options: coordinator.Options{R: 3}}); a.Token != "" {
+			if a := h.Get(Call{Via: n.ID, Keyspace: "notes", Key: "k", Options: coordinator.Options{R: 3}}); a.Deleted {
 				t.Fatalf("%s: got %+v, want no context", n.ID, a)
 			}
 		}

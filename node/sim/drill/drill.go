@@ -84,6 +84,8 @@ func All() []Drill {
 		receiptDrills(),
 		healDrills(),
 		undoDrills(),
+		purgeDrills(),
+		contextDrills(),
 		historyDrills(),
 		correctionDrills(),
 		expiryDrills(),

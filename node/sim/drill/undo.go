@@ -362,7 +362,10 @@ func revertAndPurge(c *counter) {
 	c.Wait(sweepDelay)
 	for via := range c.nodes {
 		h := c.versions(via, "")
-		if h.Complete || slices.ContainsFunc(h.Versions, func(v schema.HistoryVersion) bool { return v.Kind != schema.VersionErased || v.Preview != "" }) {
+		showsValue := func(v schema.HistoryVersion) bool {
+			return (v.Kind != schema.VersionErased && v.Kind != schema.VersionDelete) || v.Preview != "" || len(v.Diff) > 0
+		}
+		if h.Complete || slices.ContainsFunc(h.Versions, showsValue) {
 			c.Errorf("after the purge, %s lists %+v", c.nodes[via], h)
 		}
 	}

@@ -17,7 +17,7 @@ func deltas() []Mutant {
 		guarded("chain-ends-outside-log", "the source of a logged delta is not looked up in the object", exact,
 			before("node/replica.Replica.newChainReader", "", "copies = nil")),
 		guarded("purge-keeps-deltas", "a purge or an expiry leaves deltas in the version log", exact,
-			before("node/store.sweeper.dropLogs", "", "return nil")),
+			before("node/store.Store.dropLog", "", "return nil")),
 		guarded("journal-delta-is-skipped", "a replay of the journal ignores the records that are deltas", exact,
 			before("node/store.Store.loadEntry", "Get", "return b.SetRepr(bytes.Clone(batch))")),
 	}

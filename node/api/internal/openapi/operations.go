@@ -112,7 +112,9 @@ func (ops operations) addHistory(s schemas) {
 		object{"200": with(found, "headers", valueHeaders()), "300": with(siblings, "headers", valueHeaders())})
 	ops.add("POST"+path, "correctKey", "Revert a key, or redo its merges", nil, returns(s.output(schema.Correction{})))
 	s.properties("Correction")["outcome"] = enum(schema.CorrectionChanged, schema.CorrectionWouldChange, schema.CorrectionUnchanged, schema.CorrectionAlreadyReverted)
-	ops.add("DELETE"+path, "purgeKey", "Delete a key and erase its earlier values", nil, noContent())
+	unreachable := object{"description": "The members that are unreachable, and may still have a copy.", "schema": typed("string")}
+	purged := object{"description": "Success.", "headers": object{"X-Dynamo-Unreachable": unreachable}}
+	ops.add("DELETE"+path, "purgeKey", "Delete a key and erase its earlier values", nil, object{"204": purged})
 	ops.add("GET /v1/history/{keyspace}", "listChangedKeys", "List the keys that may have changed since a time", nil, returns(s.output(schema.ChangedKeys{})))
 }
 

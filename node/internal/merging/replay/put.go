@@ -13,6 +13,7 @@ import (
 //
 // What happens depends on what the client had seen, in this order:
 //
+//	a value that has been purged since           refused; see purge.go
 //	more than a long merge has merged so far     deferred, or ErrLong; see step.go
 //	versions across a network partition          deferred, where shouldDefer says so; see deferred.go
 //	all siblings                                 replaces them, without a merge
@@ -27,6 +28,12 @@ func (p *Planner) Put(w Write) (Planned, error) {
 	covered := r.coveredBy(w.Token, seen)
 	// An old token can name actors that garbage collection has pruned. They must not come back.
 	w.Token.Seen.Context = slicesx.Filter(w.Token.Seen.Context, func(s causal.Seen) bool { return hasActor(covered, s.Actor) })
+	if r.precedesPurge(seen, covered) {
+		if dot, isRetry := r.findLapsedDuplicate(w); isRetry {
+			return Planned{token: w.Token, deferred: r.Deferred}.asRetryOf(dot), nil
+		}
+		return Planned{}, errPurged
+	}
 	if p.isBeyondStep(seen) {
 		return p.putBeyondStep(w, seen)
 	}
