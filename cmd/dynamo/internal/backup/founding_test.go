@@ -54,6 +54,11 @@ func TestChosenIDDoesNotContinueLostCluster(t *testing.T) {
 			rebuilt.expectLog("of another cluster with the same cluster_id")
 			_, err := rebuilt.job().Restore(t.Context(), RestoreOptions{})
 			f.expectError(err, "--at "+lost.ID+"  30 keys")
+			_, err = rebuilt.job().Restore(t.Context(), RestoreOptions{At: time.Now().Add(time.Hour).Format(time.RFC3339)})
+			f.expectError(err, "--at "+lost.ID+"  30 keys")
+			if p, err := findPoint(rebuilt.job().Archive.Points(), lost.Time.Format(time.RFC3339Nano), nil); err != nil || p.ID != lost.ID {
+				t.Errorf("a time before the rebuild selects %v, %v; want %s", p, err, lost.ID)
+			}
 
 			rebuilt.restore(RestoreOptions{At: lost.ID})
 			rebuilt.Expect("ks", f.Dump("ks"))

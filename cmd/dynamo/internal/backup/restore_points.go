@@ -38,20 +38,21 @@ func findPoint(points []*archive.Point, at string, keyspaces []string) (*archive
 		return points[i], nil
 	}
 	limit, err := time.Parse(time.RFC3339, at)
-	switch {
-	case at == "":
-		if err := checkOneCluster(points, keyspaces); err != nil {
-			return nil, err
-		}
-	case err != nil:
+	if at != "" && err != nil {
 		return nil, fmt.Errorf(`--at %q is neither a restore point (see "dynamo backup list") nor a time such as 2027-01-31T18:00:00Z`, at)
+	}
+	if at != "" {
+		points = slicesx.Without(points, func(p *archive.Point) bool { return p.Manifest != nil && p.Manifest.Time.After(limit) })
+	}
+	if err := checkOneCluster(points, keyspaces); err != nil {
+		return nil, err
 	}
 	for _, p := range slices.Backward(points) {
 		switch m := p.Manifest; {
 		case !p.Finished:
 		case m == nil:
 			return nil, fmt.Errorf("%w; select an earlier point with --at", p.Err)
-		case isCandidate(m, keyspaces) && (at == "" || !m.Time.After(limit)):
+		case isCandidate(m, keyspaces):
 			return p, nil
 		}
 	}
@@ -124,9 +125,6 @@ func (r *restoreRun) pointFor(selected *archive.Point, name string) *archive.Poi
 
 // warnAbout prints what the user may not expect of the selected point.
 func (r *restoreRun) warnAbout(point *archive.Point) {
-	if r.opts.At != point.ID && len(r.Archive.Clusters()) > 1 {
-		r.Meter.Warnf("the location has backups of several clusters; restore point %s is of cluster %s and has %d keys", point.ID, point.Cluster, point.Manifest.Keys())
-	}
 	for _, p := range r.Archive.Points() {
 		if r.opts.At == "" && p.ID > point.ID && p.Final && !p.Finished {
 			r.Meter.Warnf("the later point %s has no manifest, but can be restored with --at", p.ID)
