@@ -284,9 +284,7 @@ func (g *commitGroup) put(e *queueEntry) (err error) {
 	if err := g.checkAbsence(e); err != nil {
 		return err
 	}
-	if err := g.checkPutQuota(e); err != nil {
-		return err
-	}
+	e.plannerInput.GrowthErr = g.checkPutQuota(e)
 	e.planned, err = g.planner.Put(e.plannerInput)
 	if err != nil {
 		return g.refusal(e.change, err)
@@ -297,7 +295,7 @@ func (g *commitGroup) put(e *queueEntry) (err error) {
 // refusal is the answer to a put or delete that could be neither merged nor kept as a sibling.
 func (g *commitGroup) refusal(ch change, err error) error {
 	switch {
-	case errors.Is(err, replica.ErrTooManySiblings), errors.Is(err, replay.ErrLong):
+	case errors.Is(err, replica.ErrTooManySiblings), errors.Is(err, replay.ErrLong), isOverQuota(err):
 		return err
 	case isTransient(err):
 		return resolverNotReady(err)

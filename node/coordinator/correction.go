@@ -153,13 +153,14 @@ func (g *commitGroup) mergeCorrection(e *queueEntry) (merged bool, err error) {
 	err = replay.ErrUnmerged // the result without exact merges
 	if ch.exact && g.c.settings.Merger.Exact(g.p.policy) {
 		mayMerge := !ch.correction.Revert || !g.hasVotedWriteSince(ch.clientContext)
+		e.plannerInput.GrowthErr = g.checkPutQuota(e)
 		e.planned, err = g.planner.PutCorrection(e.plannerInput, redosOf(g.p), mayMerge)
 	}
 	switch {
 	case err == nil:
 		g.closed = true
 		return true, nil
-	case isTransient(err) || g.planner.Unreachable(err):
+	case isTransient(err) || g.planner.Unreachable(err) || isOverQuota(err):
 		return false, g.refusal(ch, err)
 	case ch.correction.Revert && !errors.Is(err, replay.ErrCorrected):
 		return false, nil

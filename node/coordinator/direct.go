@@ -53,7 +53,7 @@ func (w *write) planLocal() (localWrite, error) {
 	if w.exact {
 		return w.planExact(update)
 	}
-	if err := w.c.checkQuota(&w.p, &w.WriteRequest); err != nil {
+	if err := w.checkPlainQuota(w.fetched); err != nil {
 		return localWrite{}, err
 	}
 	update.Seen = w.clientContext.Seen
@@ -86,10 +86,9 @@ func (w *write) planExact(update replica.Write) (localWrite, error) {
 		// missing versions, and only it may refuse a write.
 		return localWrite{}, replica.ErrContended
 	}
-	if !planned.Retry {
-		if err := w.c.checkQuota(&w.p, &w.WriteRequest); err != nil {
-			return localWrite{}, err
-		}
+	if w.c.checkQuota(&w.p, &w.WriteRequest) != nil {
+		// Only the queue merges the write, and so learns whether it makes the value larger.
+		return localWrite{}, replica.ErrContended
 	}
 	update.Batch = new(planner.Finish())
 	update.Batch.Snapshot = snapshot // without the expiry markers of visible, which must not be stored

@@ -1,6 +1,18 @@
 package coordinator
 
-// A node checks a keyspace's max_bytes when it is about to create a new version for a client: in planLocal
+import (
+	"errors"
+
+	"dynamo/node/causal"
+	"dynamo/node/config"
+	"dynamo/node/internal/merging/replay"
+	"dynamo/node/problem"
+)
+
+// Beyond a keyspace's max_bytes, a write must not make its key's value larger. For an exact write that is
+// decided on the merged value, in the key's queue.
+//
+// A node checks max_bytes when it is about to create a new version for a client: in planLocal
 // and in the commit group. That is after the search for an earlier attempt, because a refusal would tell the
 // client that its stored write was not stored.
 //
@@ -10,7 +22,8 @@ package coordinator
 // quotaFormat is the storage format of the option max_bytes. Release 0.4 would ignore the option.
 const quotaFormat = 5
 
-// checkQuota refuses a write other than a delete if this node holds more than the keyspace's max_bytes.
+// checkQuota returns the error for a write in case it makes its value larger. That is nil for a delete, and
+// while this node holds at most the keyspace's max_bytes.
 func (c *Coordinator) checkQuota(p *plan, req *WriteRequest) error {
 	isDelete := req.Value.Deleted && !req.Operation
 	if p.keyspace.MaxBytes == 0 || isDelete {
@@ -30,4 +43,41 @@ func (g *commitGroup) checkPutQuota(e *queueEntry) error {
 		return nil
 	}
 	return err
+}
+
+// checkResultQuota checks an operation that turns current into result.
+func (g *commitGroup) checkResultQuota(req *WriteRequest, current, result causal.Value) error {
+	if replay.Size(result) <= replay.Size(current) {
+		return nil
+	}
+	return g.c.checkQuota(&g.p, req)
+}
+
+// checkPlainQuota checks a put that is not exact. It must be no larger than the siblings that it replaces,
+// among those of this node's copy and of fetched.
+func (w *write) checkPlainQuota(fetched causal.Object) error {
+	quotaErr := w.c.checkQuota(&w.p, &w.WriteRequest)
+	if quotaErr == nil {
+		return nil
+	}
+	o, _, err := w.readLocalCopy()
+	if err != nil {
+		return err
+	}
+	seen := w.clientContext.Seen.All()
+	replacedBytes := 0
+	for _, v := range w.p.visible(o.Join(fetched)).Versions {
+		if w.p.policy.Conflict == config.PolicyLWW || v.Live.SubsetOf(seen) {
+			replacedBytes += replay.Size(v.Value)
+		}
+	}
+	if replay.Size(w.Value) > replacedBytes {
+		return quotaErr
+	}
+	return nil
+}
+
+func isOverQuota(err error) bool {
+	e, ok := errors.AsType[*problem.Error](err)
+	return ok && e.Code == problem.QuotaExceeded
 }

@@ -123,7 +123,7 @@ func TestDeletesStayDeleted(t *testing.T) {
 		// No trace of the key remains, and it can be written again.
 		for _, n := range h.opts.Config.Nodes {
 			if a := h.Get(Call{Via: n.ID, Keyspace: "notes", Key: "k", Options: coordinator.Options{R: 3}}); a.Deleted {
-				t.Fatalf("%s: got %+v, want no context", n.ID, a)
+				t.Fatalf("%s: got %+v, want no tombstone", n.ID, a)
 			}
 		}
 		h.Put(Call{Via: down, Keyspace: "notes", Key: "k", Value: "again"})

@@ -2,8 +2,10 @@ package drill
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"net/http"
+	"path"
 	"strings"
 	"time"
 
@@ -23,6 +25,9 @@ func limitDrills() []Drill {
 		{"round-trip-rises", history.Adapts, 3, roundTripRises, nil},
 		{"quota", history.Quota, 5, quotaIsEnforced, nil},
 		{"quota-with-exact-merges", history.Quota, 3, onCounter(withAncestors, quotaWithExactMerges), nil},
+		{"quota-takes-smaller-values", history.Quota, 3, onCounter(withAncestors, quotaTakesSmallerChanges), withLongContexts},
+		{"quota-takes-smaller-values-lww", history.Quota, 3, onCounter(withAncestors, inKeyspace("lww", quotaTakesSmallerValues)), withLongContexts},
+		{"quota-takes-smaller-values-siblings", history.Quota, 3, onCounter(withAncestors, inKeyspace("siblings", quotaTakesSmallerValues)), withLongContexts},
 	}
 }
 
@@ -89,7 +94,7 @@ func quotaIsEnforced(s *stage) {
 	expect("below the limit", nodes[0], fill, http.StatusNoContent)
 	expectRefusals("beyond the limit")
 	expect("retry", nodes[1], fill, http.StatusNoContent)
-	expect("condition", nodes[0], oracle.Request{Method: http.MethodPut, Body: put.Body, IfMatch: "*"}, http.StatusInsufficientStorage)
+	expect("condition", nodes[0], oracle.Request{Method: http.MethodPut, Body: []byte(large + "x"), IfMatch: "*"}, http.StatusInsufficientStorage)
 	for _, via := range []string{nodes[0], nodes[4]} {
 		request := coordinator.WriteRequest{Keyspace: notes, Key: []byte(key), Value: causal.Value{Bytes: put.Body}}
 		if r := s.Node(via).Requests().WriteMany(s.Ctx, []coordinator.WriteRequest{request})[0]; !r.Alone && r.Err == nil {
@@ -139,7 +144,7 @@ func quotaWithExactMerges(c *counter) {
 		c.send(via, incrementRequest("client/1"), http.StatusNoContent)
 		c.send(via, putRequest(c.get(via, 4), 10), refused)
 		c.send(via, putRequest(second, 10), refused)
-		c.send(via, incrementRequest(fmt.Sprint("other/", via+1)), refused)
+		c.send(via, oracle.Request{Method: http.MethodPost, Body: []byte(`{"add":{"count":10}}`)}, refused)
 		conditional := putRequest("", 10)
 		conditional.IfMatch = "*"
 		c.send(via, conditional, refused)
@@ -155,7 +160,50 @@ func quotaWithExactMerges(c *counter) {
 		c.send(0, q, http.StatusNoContent)
 	}
 	c.setMaxBytes(c.nodes[0], oracle.Keyspace, 1)
-	c.send(0, putRequest(shared, 10), refused)
+	c.send(0, putRequest(shared, 100), refused)
 	c.send(0, oracle.Request{Method: http.MethodDelete, Context: c.get(0, 4+writers)}, http.StatusNoContent)
 	c.get(1, 0)
+}
+
+// quotaTakesSmallerValues sends puts, conditions, batch lines and reverts beyond the limit. The size of a
+// counter is its number of digits. It ends at 500.
+func quotaTakesSmallerValues(c *counter) {
+	const refused = http.StatusInsufficientStorage
+	keyspace := path.Base(path.Dir(c.path))
+	c.Wait(10 * time.Second) // new disks vote after their first anti-entropy pass
+	token := c.put(0, c.get(0, 0), 500)
+	small := c.mark()
+	c.put(0, token, 1_000_000)
+	large := c.mark()
+	c.setMaxBytes(c.nodes[0], keyspace, 1)
+
+	c.request(0, http.MethodPut, c.path+"-new", "", refused)
+	c.send(0, putRequest(c.get(0, 1_000_000), 10_000_000), refused)
+	c.put(1, c.get(1, 1_000_000), 2_000_000)
+	c.put(2, c.get(2, 2_000_000), 100_000)
+	conditional := putRequest("", 10_000)
+	conditional.IfMatch = "*"
+	c.send(1, conditional, http.StatusNoContent)
+
+	for _, count := range []int{100_000, 1000} { // the first line is refused
+		line := fmt.Sprintf(`{"op":"put","key":%q,"context":%q,"content_type":"application/json","value_base64":%q}`,
+			path.Base(c.path), c.get(0, 10_000), base64.StdEncoding.EncodeToString(putRequest("", count).Body))
+		batch := oracle.Request{Method: http.MethodPost, Path: path.Dir(c.path) + c.query, ContentType: "application/x-ndjson", Body: []byte(line)}
+		batch.Send(c.Ctx, c.Cluster, c.nodes[0])
+	}
+	c.get(0, 1000)
+
+	c.request(0, http.MethodPost, c.historyPath()+"?revert_to="+large, "", refused)
+	c.correct(0, "w=all&revert_to="+small, schema.CorrectionChanged)
+	c.get(1, 500)
+}
+
+// quotaTakesSmallerChanges adds operations and concurrent puts, which are judged by their merged result.
+func quotaTakesSmallerChanges(c *counter) {
+	quotaTakesSmallerValues(c)
+	first, second := c.get(0, 500), c.get(1, 500)
+	c.send(0, incrementRequest("client/1"), http.StatusNoContent)
+	c.put(1, first, 900)
+	c.send(2, putRequest(second, 900), http.StatusInsufficientStorage) // would make 1301
+	c.get(0, 901)
 }

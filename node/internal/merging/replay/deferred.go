@@ -130,6 +130,9 @@ func (p *Planner) shouldDefer(t causal.Token) bool {
 // putDeferred stores a write without merging it and without searching for an earlier attempt. The
 // merge finds its base, and skips it if it is a copy.
 func (p *Planner) putDeferred(w Write, seen causal.Dots, planned Planned) (Planned, error) {
+	if w.GrowthErr != nil {
+		return Planned{}, w.GrowthErr
+	}
 	if len(p.waiting) >= p.opts.MaxSiblings || p.checkRoom(p.waiting) != nil {
 		p.bundle()
 	}

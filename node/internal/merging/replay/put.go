@@ -62,7 +62,10 @@ func (p *Planner) Put(w Write) (Planned, error) {
 		return p.putConcurrent(w, seen, covered, planned)
 	}
 
-	// The client has seen everything, so no earlier attempt can exist, and the write is never refused.
+	// The client has seen everything, so no earlier attempt can exist, and no merge can fail.
+	if err := p.checkGrowth(w, w.Value); err != nil {
+		return Planned{}, err
+	}
 	var change causal.Change
 	if w.Token.Kind == causal.TokenVersion {
 		change = r.changeOfSuccessor(w)
@@ -105,7 +108,13 @@ func (p *Planner) putConcurrent(w Write, seen, covered causal.Dots, planned Plan
 			return Planned{}, err
 		}
 	}
+	if mergeErr != nil && w.GrowthErr != nil {
+		return Planned{}, w.GrowthErr
+	}
 	if mergeErr == nil {
+		if err := p.checkGrowth(w, merged.Value); err != nil {
+			return Planned{}, err
+		}
 		p.current = &merged
 		p.needsCheckpoint = true
 		planned.Inexact = cmp.Or(planned.Inexact, p.replayer.Inexact, p.currentInexact)

@@ -11,6 +11,8 @@ type Write struct {
 	Value causal.Value
 	// Keyed is true if ID comes from an idempotency key.
 	Keyed bool
+	// GrowthErr, if not nil, refuses the write unless it is known not to make the value larger.
+	GrowthErr error
 	// searched are dots that are known to have no copy of the write.
 	searched causal.Dots
 }
