@@ -64,20 +64,63 @@ func (s *keySet) current() []key {
 	return nil
 }
 
-// refresh loads the keys if the rate limit allows it, and waits briefly for the result.
-func (s *keySet) refresh() {
+// match reports whether verify accepts the keys. If it rejects the cached ones, match waits up to
+// maxFetchWait for newer ones. hasKeys is false if there were no keys to try.
+func (s *keySet) match(verify func([]key) bool) (matched, hasKeys bool) {
+	var tried *[]key
+	tryNewKeys := func() bool {
+		keys := s.keys.Load()
+		if keys == tried {
+			return false
+		}
+		tried = keys
+		return verify(*keys)
+	}
+	if tryNewKeys() {
+		return true, true
+	}
+
+	ctx, cancel := context.WithTimeout(s.verifier.ctx, maxFetchWait)
+	defer cancel()
+	s.awaitLoad(ctx)
+	if tryNewKeys() {
+		return true, true
+	}
+
+	// A load that was already running may have read the key set before the provider added the key.
+	s.refresh(tried)
+	s.awaitLoad(ctx)
+	matched = tryNewKeys()
+	return matched, tried != nil
+}
+
+// refresh starts a load if the keys are still those that were tried, and the rate limit allows it.
+func (s *keySet) refresh(tried *[]key) {
 	now := s.verifier.opts.Now()
 	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.keys.Load() != tried {
+		return
+	}
 	if s.mu.loading == nil && s.takeBudgetLocked(now) {
 		s.startLoadLocked()
 	} else if soon := now.Add(fetchInterval); soon.Before(s.mu.due) {
 		// The token may be the only one with a new key that this node sees before the provider goes down.
 		s.mu.due = soon
 	}
+}
+
+// awaitLoad waits for the running load, if there is one.
+func (s *keySet) awaitLoad(ctx context.Context) {
+	s.mu.Lock()
 	loading := s.mu.loading
 	s.mu.Unlock()
-	if loading != nil {
-		<-loading.Done()
+	if loading == nil {
+		return
+	}
+	select {
+	case <-loading.Done():
+	case <-ctx.Done():
 	}
 }
 

@@ -223,21 +223,17 @@ func (v *Verifier) verify(text string) (*Token, error) {
 }
 
 func (i *issuer) checkSignature(signed *jose.JSONWebSignature) error {
-	keys := i.shared
-	if i.set != nil {
-		keys = i.set.current()
+	verify := func(keys []key) bool { return verifySignature(signed, keys) }
+	var matched, hasKeys bool
+	if i.set == nil {
+		matched, hasKeys = verify(i.shared), true
+	} else {
+		matched, hasKeys = i.set.match(verify)
 	}
-	if verifySignature(signed, keys) {
+	if matched {
 		return nil
 	}
-	if i.set != nil {
-		i.set.refresh()
-		keys = i.set.current()
-		if verifySignature(signed, keys) {
-			return nil
-		}
-	}
-	if i.set != nil && keys == nil {
+	if !hasKeys {
 		// The token may be valid, and a node that was running when the provider went down would accept it.
 		detail := fmt.Sprintf("this node has not been able to load the keys of issuer %s; retry later or use another node", i.Name)
 		return &problem.Error{Code: problem.NotReady, Detail: detail, Retryable: true}
