@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -18,6 +17,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/tests/memnet"
+	"dynamo/tests/ports"
 )
 
 // serve starts a server with handler h and returns a client for it.
@@ -35,13 +35,11 @@ func newClient(t *testing.T, endpoints ...string) *Client {
 	return c
 }
 
-// closedEndpoint returns an endpoint that refuses connections.
+// closedEndpoint returns an endpoint that refuses connections. Its port is reserved, because the next
+// server of any test could get an ephemeral port that was just closed.
 func closedEndpoint(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	assert.OK(t, err)
-	defer l.Close()
-	return "http://" + l.Addr().String()
+	return "http://" + ports.Free(t, 1)[0]
 }
 
 // disconnectingEndpoint starts a server that counts each request and closes its connection.

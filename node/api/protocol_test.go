@@ -14,6 +14,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/node/internal/requests/memory"
 	"dynamo/node/problem"
+	"dynamo/tests/ports"
 )
 
 func TestKeysStayDistinct(t *testing.T) {
@@ -413,7 +414,10 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 }
 
 func TestCloseDrains(t *testing.T) {
-	h := start(t)
+	// The port is reserved, so that no other test listens on it after Close.
+	l, err := net.Listen("tcp", ports.Free(t, 1)[0])
+	assert.OK(t, err)
+	h := startOn(t, l)
 	entered, release := make(chan struct{}), make(chan struct{})
 	h.kv.setBefore(func(context.Context, []byte) error {
 		entered <- struct{}{}
