@@ -5,14 +5,13 @@ import (
 	"log"
 	"log/slog"
 	"net/http"
-	"os"
-	"path/filepath"
 	"time"
 
 	"dynamo/client"
 	"dynamo/node/schema"
 	"dynamo/node/sim"
 	"dynamo/plugins"
+	"dynamo/tests/testenv"
 )
 
 // connect starts a node in memory for one example. It returns a client, and a function that stops the node.
@@ -21,7 +20,7 @@ func connect() (c *client.Client, stop func()) {
 	file.Limits.RequestTimeout, file.Limits.ResolverTimeout = file.Limits.MaxTimeout, time.Minute // for busy machines
 	cluster := sim.New(sim.Options{
 		Config: file, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Builtins: plugins.Module, LawRounds: 1,
-		ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"),
+		ModuleCache: testenv.ModuleCache(),
 	})
 	if err := cluster.StartAll(context.Background()); err != nil {
 		log.Fatal(err)

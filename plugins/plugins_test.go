@@ -17,6 +17,7 @@ import (
 	"dynamo/plugins"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
+	"dynamo/tests/testenv"
 )
 
 // load compiles a plugin.
@@ -40,7 +41,7 @@ func newRuntime(t testing.TB) *resolver.Runtime {
 	t.Helper()
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour // only fuel stops a merge
-	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
+	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: testenv.ModuleCache()})
 	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := r.Close(context.Background()); err != nil {

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"maps"
 	"math/big"
-	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -21,6 +19,7 @@ import (
 	"dynamo/plugins"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
+	"dynamo/tests/testenv"
 )
 
 // loadRules compiles the module that runs merge rules.
@@ -35,7 +34,7 @@ func cachedRuntime(t testing.TB) *resolver.Runtime {
 	t.Helper()
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour // only fuel stops a merge
-	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
+	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: testenv.ModuleCache()})
 	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := r.Close(t.Context()); err != nil {

@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"dynamo/internal/assert"
 	"dynamo/resolver/frame"
+	"dynamo/tests/testenv"
 )
 
 func cartModule(t testing.TB) []byte {
@@ -21,7 +21,7 @@ func cartModule(t testing.TB) []byte {
 }
 
 // sharedCacheDir caches the cart module's machine code across tests. Compiling it takes seconds.
-func sharedCacheDir() string { return filepath.Join(os.TempDir(), "dynamo-test-modules") }
+func sharedCacheDir() string { return testenv.ModuleCache() }
 
 func cartRequest(values ...string) Request {
 	r := Request{Keyspace: "carts", Key: []byte("alice")}

@@ -2,8 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +9,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/plugins"
 	"dynamo/resolver"
+	"dynamo/tests/testenv"
 )
 
 func loadBuiltin(t testing.TB, r *resolver.Runtime) *resolver.Module {
@@ -82,7 +81,7 @@ func compareWithBuiltin(t *testing.T, example, builtin *resolver.Module) {
 func BenchmarkModules(b *testing.B) {
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour
-	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
+	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: testenv.ModuleCache()})
 	assert.OK(b, err)
 	defer func() {
 		if err := r.Close(b.Context()); err != nil {

@@ -13,6 +13,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
+	"dynamo/tests/testenv"
 )
 
 // buildModule compiles the guest and embeds its samples as `make examples` does, and returns the module.
@@ -50,7 +51,7 @@ func TestModules(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour // only fuel stops a merge
 	r, err := resolver.New(resolver.Options{
-		Limits: limits, Logger: slog.New(slog.DiscardHandler), CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules"),
+		Limits: limits, Logger: slog.New(slog.DiscardHandler), CacheDir: testenv.ModuleCache(),
 	})
 	assert.OK(t, err)
 	defer func() {

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,6 +15,7 @@ import (
 	"dynamo/plugins"
 	"dynamo/plugins/js"
 	"dynamo/resolver"
+	"dynamo/tests/testenv"
 )
 
 // implementation is one way of merging the benchmark carts.
@@ -60,7 +59,7 @@ func nativeJSON(values [][]byte) ([]byte, error) {
 // overhead: encoding, fuel metering, the timeout, the calls, decoding and resetting the instance.
 func implementations(t testing.TB) []implementation {
 	t.Helper()
-	r, err := resolver.New(resolver.Options{Logger: slog.New(slog.DiscardHandler), CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
+	r, err := resolver.New(resolver.Options{Logger: slog.New(slog.DiscardHandler), CacheDir: testenv.ModuleCache()})
 	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := r.Close(context.WithoutCancel(t.Context())); err != nil {

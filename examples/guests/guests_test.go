@@ -22,6 +22,7 @@ import (
 	"dynamo/examples/cart-merge/cart"
 	"dynamo/internal/assert"
 	"dynamo/resolver"
+	"dynamo/tests/testenv"
 )
 
 type vector struct {
@@ -120,7 +121,7 @@ func loadModules(t testing.TB) map[string]*resolver.Module {
 		limits.Fuel, limits.Timeout = 1<<40, time.Minute // a Go guest takes a few hundred million for 5000 SKUs
 		r, err := resolver.New(resolver.Options{
 			Limits: limits,
-			Logger: slog.New(slog.DiscardHandler), CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules"),
+			Logger: slog.New(slog.DiscardHandler), CacheDir: testenv.ModuleCache(),
 		})
 		assert.OK(t, err)
 		t.Cleanup(func() {

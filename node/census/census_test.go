@@ -1,7 +1,6 @@
 package census
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"dynamo/node/merkle"
 	"dynamo/node/schema"
 	"dynamo/node/store"
+	"dynamo/tests/testenv"
 )
 
 // countingStore counts index scans and can make them fail.
@@ -27,7 +27,7 @@ func (s *countingStore) Entries(id store.TreeID, from, to merkle.Position, after
 }
 
 func TestCount(t *testing.T) {
-	disk, err := store.Open(store.Options{Dir: t.TempDir(), Rand: rand.Reader, Now: time.Now})
+	disk, err := store.Open(store.Options{Dir: t.TempDir(), Rand: testenv.Rand(), Now: time.Now})
 	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := disk.Close(); err != nil {

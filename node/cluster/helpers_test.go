@@ -14,6 +14,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/internal/logrepeat"
 	"dynamo/node/config"
+	"dynamo/tests/testenv"
 )
 
 // clusterFile returns a configuration with n nodes (n1, n2, ...) and 16 partitions.
@@ -198,7 +199,7 @@ func (h *hub) open(t *testing.T, id string, f *config.Cluster, d *disk, l *logs)
 func (h *hub) options(id string, f *config.Cluster, d *disk, l *logs) Options {
 	return Options{
 		Self: id, File: f, Load: d.load, Save: d.save, Gossip: &fakeGossip{hub: h, id: id}, Exchange: h.exchange(id),
-		Now: time.Now, Logger: l.logger(),
+		Now: time.Now, Rand: testenv.Rand(id), Logger: l.logger(),
 	}
 }
 
@@ -217,7 +218,7 @@ func openIsolatedAs(t *testing.T, f *config.Cluster, id string) *State {
 func open(t *testing.T, f *config.Cluster, id string, d *disk) *State {
 	t.Helper()
 	l := &logs{}
-	s, err := Open(Options{Self: id, File: f, Load: d.load, Save: d.save, Now: time.Now, Logger: l.logger()})
+	s, err := Open(Options{Self: id, File: f, Load: d.load, Save: d.save, Now: time.Now, Rand: testenv.Rand(id), Logger: l.logger()})
 	assert.OK(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	return s

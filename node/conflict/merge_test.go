@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/resolver"
+	"dynamo/tests/testenv"
 )
 
 // fixture is a merger over the cart example's module.
@@ -54,7 +54,7 @@ func newFixtureOf(t testing.TB, module []byte, limits resolver.Limits) *fixture 
 	if limits.Timeout == resolver.DefaultLimits().Timeout {
 		limits.Timeout = time.Hour // tests of the timeout set their own
 	}
-	rt, err := resolver.New(resolver.Options{Limits: limits, Logger: log, Now: now, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
+	rt, err := resolver.New(resolver.Options{Limits: limits, Logger: log, Now: now, CacheDir: testenv.ModuleCache()})
 	assert.OK(t, err)
 	f.Merger = New(Options{
 		Runtime: rt, ViewBytes: 1 << 20, Logger: log, Now: now,

@@ -3,10 +3,10 @@ package replica
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -20,6 +20,7 @@ import (
 	"dynamo/node/conflict"
 	"dynamo/node/store"
 	"dynamo/node/wire"
+	"dynamo/tests/testenv"
 	"dynamo/tests/teststate"
 )
 
@@ -47,7 +48,9 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	s, err := store.Open(store.Options{Dir: t.TempDir(), Logger: log, Rand: rand.Reader, Now: time.Now, OnFatal: func(err error) { t.Error(err) }, DeltasAvailable: func() bool { return true }})
+	dir := t.TempDir()
+	random := testenv.Rand(filepath.Base(dir)) // the directories of a test are numbered
+	s, err := store.Open(store.Options{Dir: dir, Logger: log, Rand: random, Now: time.Now, OnFatal: func(err error) { t.Error(err) }, DeltasAvailable: func() bool { return true }})
 	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {

@@ -13,7 +13,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -23,6 +22,7 @@ import (
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
 	"dynamo/plugins"
+	"dynamo/tests/testenv"
 )
 
 // fullLawCheck is the value of Options.LawRounds that selects the rounds of a real node.
@@ -38,7 +38,7 @@ func newOptions(nodes int, seed uint64, keyspaces ...config.Keyspace) Options {
 		Seed:        seed,
 		Logger:      slog.New(slog.DiscardHandler),
 		Now:         time.Now,
-		ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"),
+		ModuleCache: testenv.ModuleCache(),
 		Builtins:    plugins.Module,
 		LawRounds:   1,
 		MaxFormat:   map[string]int{},

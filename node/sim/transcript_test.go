@@ -28,6 +28,7 @@ import (
 	"dynamo/node/peer"
 	"dynamo/node/schema"
 	"dynamo/node/wire"
+	"dynamo/tests/testenv"
 )
 
 var rewrite = flag.Bool("rewrite", false, "regenerate the golden files of TestTranscripts")
@@ -63,7 +64,7 @@ func (s scenario) run(t *testing.T) {
 	p := &recorder{t: t, ctx: ctx, known: make(map[causal.Hash]string), begun: make(map[string]uint64)}
 	o := Options{
 		Config: Config(s.nodes, 16, keyspace("notes", config.PolicySiblings)), Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
-		ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"), OnMessage: p.onMessage, Rand: newFixedRand,
+		ModuleCache: testenv.ModuleCache(), OnMessage: p.onMessage, Rand: newFixedRand,
 	}
 	if s.configure != nil {
 		s.configure(&o)

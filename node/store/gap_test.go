@@ -1,7 +1,6 @@
 package store
 
 import (
-	"crypto/rand"
 	"testing"
 	"time"
 
@@ -17,20 +16,27 @@ type gapDisk struct {
 	*Store
 	t  *testing.T
 	fs *vfs.MemFS
+	// seed is different for each start.
+	seed byte
 }
 
 func openGapDisk(t *testing.T, fs *vfs.MemFS) gapDisk {
 	t.Helper()
-	s, err := Open(Options{Dir: "data", FS: fs, Rand: rand.Reader, Now: time.Now, OnFatal: func(err error) { t.Error(err) }})
+	return openSeededGapDisk(t, fs, 1)
+}
+
+func openSeededGapDisk(t *testing.T, fs *vfs.MemFS, seed byte) gapDisk {
+	t.Helper()
+	s, err := Open(Options{Dir: "data", FS: fs, Rand: seeded(seed), Now: time.Now, OnFatal: func(err error) { t.Error(err) }})
 	assert.OK(t, err)
-	d := gapDisk{s, t, fs}
+	d := gapDisk{s, t, fs, seed}
 	t.Cleanup(func() { assert.OK(d.t, s.Close()) })
 	return d
 }
 
 func (d gapDisk) afterPowerCut() gapDisk {
 	assert.OK(d.t, d.Flush(d.t.Context()))
-	return openGapDisk(d.t, d.fs.CrashClone(vfs.CrashCloneCfg{}))
+	return openSeededGapDisk(d.t, d.fs.CrashClone(vfs.CrashCloneCfg{}), d.seed+1)
 }
 
 func gapRef(key string) Ref { return Ref{Partition: 3, Keyspace: 7, Key: []byte(key)} }

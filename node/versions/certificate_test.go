@@ -1,7 +1,6 @@
 package versions
 
 import (
-	"crypto/rand"
 	"encoding/json"
 	"log/slog"
 	"strings"
@@ -11,11 +10,12 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/node/store"
 	"dynamo/resolver/laws"
+	"dynamo/tests/testenv"
 )
 
 // The evidence of a check is stored, truncated to its size limit.
 func TestCertificateKeepsEvidence(t *testing.T) {
-	s, err := store.Open(store.Options{Dir: t.TempDir(), Rand: rand.Reader, Now: time.Now})
+	s, err := store.Open(store.Options{Dir: t.TempDir(), Rand: testenv.Rand(), Now: time.Now})
 	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {

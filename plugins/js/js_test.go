@@ -12,6 +12,7 @@ import (
 	"dynamo/plugins/js"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
+	"dynamo/tests/testenv"
 )
 
 // testLimits has no effective timeout, so that results do not depend on the machine's speed.
@@ -29,7 +30,7 @@ func runtimeWith(t testing.TB, limits resolver.Limits) *resolver.Runtime {
 	if _, err := js.Engine(); errors.Is(err, js.ErrMissing) {
 		t.Skip("SKIPPED: ", err)
 	}
-	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
+	r, err := resolver.New(resolver.Options{Limits: limits, CacheDir: testenv.ModuleCache()})
 	assert.OK(t, err)
 	t.Cleanup(func() {
 		if err := r.Close(t.Context()); err != nil {

@@ -17,6 +17,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/resolver/fuel"
+	"dynamo/tests/testenv"
 )
 
 // testHost is a wazero runtime with WASI and the host function for fuel metering.
@@ -191,7 +192,7 @@ func cartModule(t testing.TB) []byte {
 }
 
 // sharedCacheDir caches the machine code of large guests, which take seconds to compile.
-func sharedCacheDir() string { return filepath.Join(os.TempDir(), "dynamo-test-fuel") }
+func sharedCacheDir() string { return filepath.Join(testenv.ModuleCache(), "fuel") }
 
 func mustRewrite(t testing.TB, module []byte, o fuel.Options) fuel.Result {
 	t.Helper()

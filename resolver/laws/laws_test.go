@@ -9,7 +9,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +18,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/resolver"
+	"dynamo/tests/testenv"
 )
 
 // listMerge adapts a function on comma-separated lists to a Merge.
@@ -611,7 +611,7 @@ func TestCartModule(t *testing.T) {
 	}
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour // only fuel stops a merge
-	rt, err := resolver.New(resolver.Options{Limits: limits, Now: time.Now, CacheDir: filepath.Join(os.TempDir(), "dynamo-test-modules")})
+	rt, err := resolver.New(resolver.Options{Limits: limits, Now: time.Now, CacheDir: testenv.ModuleCache()})
 	assert.OK(t, err)
 	m, err := rt.Load(t.Context(), b, nil)
 	assert.OK(t, err)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/sim"
 	"dynamo/plugins"
+	"dynamo/tests/testenv"
 )
 
 var (
@@ -78,7 +78,7 @@ func TestFailedStepStopsClients(t *testing.T) {
 	})
 }
 
-func moduleCache() string { return filepath.Join(os.TempDir(), "dynamo-test-modules") }
+func moduleCache() string { return testenv.ModuleCache() }
 
 // sample returns every fifth drill, so that it has some of each group.
 func sample(drills []Drill) (some []Drill) {

@@ -12,7 +12,6 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -28,6 +27,7 @@ import (
 	"dynamo/node/sim/plan"
 	"dynamo/node/sim/storm"
 	"dynamo/plugins"
+	"dynamo/tests/testenv"
 )
 
 var (
@@ -195,7 +195,7 @@ func runChild(t *testing.T, name string) {
 
 // run plays one drill, or a storm if none is named.
 func run(t *testing.T, seed uint64, drillName string) (f finding) {
-	modules := filepath.Join(os.TempDir(), "dynamo-test-modules")
+	modules := testenv.ModuleCache()
 	if p, ok := mistakes.Scripts()[drillName]; ok {
 		p.Seed = seed
 		synctest.Test(t, func(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 
 	"dynamo/node/sim/plan"
 	"dynamo/plugins"
+	"dynamo/tests/testenv"
 )
 
 var (
@@ -146,7 +146,7 @@ func runRequest(t *testing.T, q Request) (out Report) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{
 			Request: q, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
-			Builtins: plugins.Module, ModuleCache: filepath.Join(os.TempDir(), "dynamo-test-modules"),
+			Builtins: plugins.Module, ModuleCache: testenv.ModuleCache(),
 		}
 		if *trace {
 			o.Logger = slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelDebug}))

@@ -4,8 +4,6 @@ package clustertest
 import (
 	"log/slog"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +13,7 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/sim"
 	"dynamo/plugins"
+	"dynamo/tests/testenv"
 )
 
 // Cluster is a running simulated cluster. Its methods use node n1 and fail the test on errors.
@@ -35,7 +34,7 @@ func StartWith(t *testing.T, o sim.Options) *Cluster {
 	t.Helper()
 	o.Config.Limits.ResolverTimeout = time.Minute
 	o.Logger, o.Now = slog.New(slog.DiscardHandler), time.Now
-	o.ModuleCache, o.LawRounds, o.Builtins = filepath.Join(os.TempDir(), "dynamo-test-modules"), 1, plugins.Module
+	o.ModuleCache, o.LawRounds, o.Builtins = testenv.ModuleCache(), 1, plugins.Module
 	h := sim.NewHarness(t.Context(), t, sim.New(o))
 	t.Cleanup(h.Close)
 	h.StartAll()

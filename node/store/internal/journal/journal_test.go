@@ -25,9 +25,12 @@ import (
 	"dynamo/node/disk"
 )
 
+// salts gives each Open a new salt. The tests of this package do not run in parallel.
+var salts = rand.New(rand.NewPCG(1, 3))
+
 func testOptions(fs vfs.FS, dir string, start Position) Options {
 	return Options{
-		FS: fs, Dir: dir, Logger: slog.New(slog.DiscardHandler), Start: start, Salt: rand.Uint64(), SyncInterval: time.Hour,
+		FS: fs, Dir: dir, Logger: slog.New(slog.DiscardHandler), Start: start, Salt: salts.Uint64(), SyncInterval: time.Hour,
 		Preamble: func(salt uint64) []byte { return fmt.Appendf(nil, "preamble %016x", salt) },
 		Watch:    &disk.SyncWatch{}, Now: time.Now, OnError: func(err error) error { return err },
 	}
