@@ -91,12 +91,14 @@ const (
 
 // TestRealCluster runs three processes through merges, siblings, a network partition and kill -9.
 // It does not run in parallel with other tests, because each node must compile a large module within
-// the compile timeout.
+// the compile timeout. Under -short, the nodes use a small built-in module instead.
 func TestRealCluster(t *testing.T) {
-	module, err := filepath.Abs("../../examples/cart-merge/cart.wasm")
-	assert.OK(t, err)
 	p := newProcessesOf(t, builder.Build(t), 3) // also under -short
-	p.editClusterFile("builtin:cart", module)
+	if !testing.Short() {
+		module, err := filepath.Abs("../../examples/cart-merge/cart.wasm")
+		assert.OK(t, err)
+		p.editClusterFile("builtin:cart", module)
+	}
 	p.Start()
 	p.WaitReady()
 	t.Run("concurrent writes are merged on every node", p.testMerge)

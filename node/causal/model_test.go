@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"dynamo/tests/testenv"
 )
 
 // schedules runs n seeds starting at first, and fails on any violation that is not in allowed. It
@@ -29,7 +31,7 @@ func schedules(t *testing.T, first, n uint64, r rules, allowed ...string) (acked
 // With all rules enabled, no write is lost or resurrected, replicas converge, dots are unique and
 // the join laws hold.
 func TestRandomSchedules(t *testing.T) {
-	for _, first := range []uint64{0, 1 << 32} {
+	for _, first := range []uint64{0, 1<<32 + testenv.FirstSeed(t)} {
 		t.Run(fmt.Sprintf("seeds from %d", first), func(t *testing.T) {
 			t.Parallel()
 			n := uint64(scale(10_000))

@@ -14,6 +14,7 @@ import (
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
 	"dynamo/node/schema"
+	"dynamo/tests/testenv"
 )
 
 // seeds can be raised for a longer run.
@@ -153,7 +154,11 @@ func (f *faultRun) compare(key string, e schema.Explanation) {
 // delayed, lost or duplicated messages. At the end, all replicas must be equal, and every
 // acknowledged write must be present or replaced by a write that had read it.
 func TestRandomFaults(t *testing.T) {
-	for seed := range *seeds {
+	first, count := testenv.FirstSeed(t), *seeds
+	if testing.Short() {
+		count = 3 // one for each cluster size
+	}
+	for seed := first; seed < first+count; seed++ {
 		nodes := 3 + int(seed%3)
 		t.Run(fmt.Sprintf("seed %d, %d nodes", seed, nodes), func(t *testing.T) {
 			simulate(t, newOptions(nodes, seed, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {

@@ -1,4 +1,4 @@
-// Package testenv keeps tests independent of the other users of a machine, and of its random source.
+// Package testenv gives tests their seeds, random sources and module cache.
 package testenv
 
 import (
@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strconv"
+	"testing"
 )
 
 // ModuleCache returns the directory in which tests share the machine code of resolver modules. Each user
@@ -19,4 +21,24 @@ func ModuleCache() string {
 // must get different labels. The source is not safe for concurrent use.
 func Rand(labels ...any) *rand.ChaCha8 {
 	return rand.NewChaCha8(sha256.Sum256(fmt.Appendln(nil, labels...)))
+}
+
+// FirstSeed returns the first of the consecutive seeds that a randomized test runs. It is $TEST_SEED if
+// that is set. Otherwise it is 0 under -short, so that the quick tests always get the same inputs, and
+// new in each long run.
+func FirstSeed(t testing.TB) uint64 {
+	t.Helper()
+	var seed uint64
+	switch text := os.Getenv("TEST_SEED"); {
+	case text != "":
+		var err error
+		seed, err = strconv.ParseUint(text, 10, 63)
+		if err != nil {
+			t.Fatalf("TEST_SEED: %v", err)
+		}
+	case !testing.Short():
+		seed = uint64(rand.Uint32())
+	}
+	t.Logf("TEST_SEED=%d repeats these seeds", seed)
+	return seed
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"dynamo/node/causal"
+	"dynamo/tests/testenv"
 )
 
 var seeds = flag.Uint64("replay.seeds", 3, "number of random histories for each configuration")
@@ -17,6 +18,10 @@ var seeds = flag.Uint64("replay.seeds", 3, "number of random histories for each 
 // in its history and 0 for all others, however batches, retries and exchanges interleave. With
 // expiry it must show 1 for the changes that an unexpired sibling contains.
 func TestRandomHistories(t *testing.T) {
+	first, count := testenv.FirstSeed(t), *seeds
+	if testing.Short() {
+		count = 1
+	}
 	for name, config := range map[string]struct{ checkpoints, keep, loseLog, dependent, expiry bool }{
 		"default":                {checkpoints: true},
 		"dependent":              {checkpoints: true, dependent: true},
@@ -27,7 +32,7 @@ func TestRandomHistories(t *testing.T) {
 		"expiry, no checkpoints": {expiry: true},
 		"expiry, lost log, keep": {checkpoints: true, expiry: true, loseLog: true, keep: true},
 	} {
-		for seed := range *seeds {
+		for seed := first; seed < first+count; seed++ {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
 				r := randomRun{testCluster: newCluster(t), rand: rand.New(rand.NewPCG(seed, 1)), counterOf: map[causal.WriteID]int{}, counterAt: map[causal.Dot]int{}}
 				r.options.Checkpoints, r.options.KeepStale, r.lossy = config.checkpoints, config.keep, config.loseLog
