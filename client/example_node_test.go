@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/testenv"
 	"dynamo/node/schema"
 	"dynamo/node/sim"
 	"dynamo/plugins"
-	"dynamo/tests/testenv"
 )
 
 // connect starts a node in memory for one example. It returns a client, and a function that stops the node.

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/plugins"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
-	"dynamo/tests/testenv"
 )
 
 // load compiles a plugin.

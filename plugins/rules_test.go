@@ -16,10 +16,10 @@ import (
 	"pgregory.net/rapid"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/plugins"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
-	"dynamo/tests/testenv"
 )
 
 // loadRules compiles the module that runs merge rules.

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/resolver/frame"
-	"dynamo/tests/testenv"
 )
 
 func cartModule(t testing.TB) []byte {

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/plugins"
 	"dynamo/resolver"
-	"dynamo/tests/testenv"
 )
 
 func loadBuiltin(t testing.TB, r *resolver.Runtime) *resolver.Module {

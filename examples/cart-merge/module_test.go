@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
-	"dynamo/tests/testenv"
 )
 
 // buildModule compiles the guest and embeds its samples as `make examples` does, and returns the module.

@@ -12,10 +12,10 @@ import (
 
 	"dynamo/examples/guests/parse"
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/plugins"
 	"dynamo/plugins/js"
 	"dynamo/resolver"
-	"dynamo/tests/testenv"
 )
 
 // implementation is one way of merging the benchmark carts.

@@ -21,8 +21,8 @@ import (
 
 	"dynamo/examples/cart-merge/cart"
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/resolver"
-	"dynamo/tests/testenv"
 )
 
 type vector struct {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"dynamo/tests/testenv"
+	"dynamo/internal/testenv"
 )
 
 // schedules runs n seeds starting at first, and fails on any violation that is not in allowed. It

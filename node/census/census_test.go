@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
 	"dynamo/node/schema"
 	"dynamo/node/store"
-	"dynamo/tests/testenv"
 )
 
 // countingStore counts index scans and can make them fail.

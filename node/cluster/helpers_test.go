@@ -13,8 +13,8 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/logrepeat"
+	"dynamo/internal/testenv"
 	"dynamo/node/config"
-	"dynamo/tests/testenv"
 )
 
 // clusterFile returns a configuration with n nodes (n1, n2, ...) and 16 partitions.

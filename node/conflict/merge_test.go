@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/resolver"
-	"dynamo/tests/testenv"
 )
 
 // fixture is a merger over the cart example's module.

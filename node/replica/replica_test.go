@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/causal"
 	"dynamo/node/clock"
 	"dynamo/node/cluster"
@@ -20,7 +21,6 @@ import (
 	"dynamo/node/conflict"
 	"dynamo/node/store"
 	"dynamo/node/wire"
-	"dynamo/tests/testenv"
 	"dynamo/tests/teststate"
 )
 

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
 	"dynamo/node/schema"
-	"dynamo/tests/testenv"
 )
 
 // seeds can be raised for a longer run.

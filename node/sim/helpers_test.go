@@ -18,11 +18,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/testenv"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
 	"dynamo/plugins"
-	"dynamo/tests/testenv"
 )
 
 // fullLawCheck is the value of Options.LawRounds that selects the rounds of a real node.

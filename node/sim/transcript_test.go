@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
@@ -28,7 +29,6 @@ import (
 	"dynamo/node/peer"
 	"dynamo/node/schema"
 	"dynamo/node/wire"
-	"dynamo/tests/testenv"
 )
 
 var rewrite = flag.Bool("rewrite", false, "regenerate the golden files of TestTranscripts")

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/store"
 	"dynamo/resolver/laws"
-	"dynamo/tests/testenv"
 )
 
 // The evidence of a check is stored, truncated to its size limit.

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/plugins/js"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
-	"dynamo/tests/testenv"
 )
 
 // testLimits has no effective timeout, so that results do not depend on the machine's speed.

@@ -16,8 +16,8 @@ import (
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/resolver/fuel"
-	"dynamo/tests/testenv"
 )
 
 // testHost is a wazero runtime with WASI and the host function for fuel metering.

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/resolver"
-	"dynamo/tests/testenv"
 )
 
 // listMerge adapts a function on comma-separated lists to a Merge.

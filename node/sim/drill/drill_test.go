@@ -12,10 +12,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/testenv"
 	"dynamo/node/problem"
 	"dynamo/node/sim"
 	"dynamo/plugins"
-	"dynamo/tests/testenv"
 )
 
 var (

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/sim/drill"
 	"dynamo/node/sim/mistakes"
 	"dynamo/node/sim/mutants"
@@ -27,7 +28,6 @@ import (
 	"dynamo/node/sim/plan"
 	"dynamo/node/sim/storm"
 	"dynamo/plugins"
-	"dynamo/tests/testenv"
 )
 
 var (

@@ -13,9 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/testenv"
 	"dynamo/node/sim/plan"
 	"dynamo/plugins"
-	"dynamo/tests/testenv"
 )
 
 var (

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/testenv"
 	"dynamo/node/config"
 	"dynamo/node/sim"
 	"dynamo/plugins"
-	"dynamo/tests/testenv"
 )
 
 // Cluster is a running simulated cluster. Its methods use node n1 and fail the test on errors.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/testenv"
 	"dynamo/node/causal"
-	"dynamo/tests/testenv"
 )
 
 var seeds = flag.Uint64("replay.seeds", 3, "number of random histories for each configuration")
