@@ -22,7 +22,12 @@ import (
 
 func TestPlanEdits(t *testing.T) {
 	edits, carts := planEdits([]event{
-		{"ann", "tea", 5}, {"ann", "tea", -2}, {"ann", "mug", 1}, {"ann", "mug", -4}, {"ann", "mug", 2}, {"ann", "jam", -1},
+		{"ann", "tea", 5},
+		{"ann", "tea", -2},
+		{"ann", "mug", 1},
+		{"ann", "mug", -4},
+		{"ann", "mug", 2},
+		{"ann", "jam", -1},
 		{"bob", "tea", 1}, // the seventh event is followed by a removal
 	}, 1)
 	if want := (map[string]cart{"ann": {"tea": 3, "mug": 2}, "bob": {}}); !reflect.DeepEqual(carts, want) {
