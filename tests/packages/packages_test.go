@@ -21,7 +21,7 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-var enabled = flag.Bool("packages", false, "build and test the packages for this platform")
+var enabled = flag.Bool("packages", false, "build and test the packages")
 
 func TestPackages(t *testing.T) {
 	if !*enabled {
@@ -29,13 +29,25 @@ func TestPackages(t *testing.T) {
 	}
 	checkout, err := filepath.Abs("../..")
 	assert.OK(t, err)
+	dist := buildPackages(t, checkout, runtime.GOOS+"/"+runtime.GOARCH)
+	archive := globOne(t, dist, "*.tar.gz")
+	deb := globOne(t, dist, "*.deb")
+	t.Run("archive", func(t *testing.T) { testArchive(t, archive) })
+	t.Run("debian", func(t *testing.T) { testDebian(t, deb, checkout) })
+	t.Run("image", func(t *testing.T) { testImage(t, archive, checkout) })
+	t.Run("systemd", func(t *testing.T) { testSystemd(t, deb, checkout) })
+	t.Run("arm64", func(t *testing.T) { testARM64(t, checkout) })
+}
+
+// buildPackages returns a directory with the packages for one platform.
+func buildPackages(t *testing.T, checkout, platform string) string {
+	t.Helper()
 	dist := t.TempDir()
-	build := exec.Command("go", "-C", filepath.Join(checkout, "tools", "package"), "run", ".", "-out", dist, "-platforms", runtime.GOOS+"/"+runtime.GOARCH, "-version", "test")
+	build := exec.Command("go", "-C", filepath.Join(checkout, "tools", "package"), "run", ".", "-out", dist, "-platforms", platform, "-version", "test")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("package: %v\n%s", err, out)
 	}
-	t.Run("archive", func(t *testing.T) { testArchive(t, globOne(t, dist, "*.tar.gz")) })
-	t.Run("debian", func(t *testing.T) { testDebian(t, globOne(t, dist, "*.deb"), checkout) })
+	return dist
 }
 
 // globOne returns the single file that matches pattern, or "" if there is none.
