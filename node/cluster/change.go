@@ -157,8 +157,7 @@ func (s *State) Certify(ctx context.Context, b Binding) error {
 	return s.certify(ctx, b, false)
 }
 
-// CertifyWithAncestors is Certify, and also switches ancestors on if the option was never set. Both
-// are one change, because a lawful resolver is not checked again.
+// CertifyWithAncestors is Certify, and also switches ancestors on if the option was never set.
 func (s *State) CertifyWithAncestors(ctx context.Context, b Binding) error {
 	return s.certify(ctx, b, true)
 }
@@ -178,6 +177,9 @@ func (s *State) certify(ctx context.Context, b Binding, ancestors bool) error {
 			}
 		}
 		if now.Lawful { // already certified by another node
+			return nil
+		}
+		if !b.Lawful && b.Outcome == now.Outcome { // rewriting it could overwrite a concurrent verdict
 			return nil
 		}
 		now.Lawful, now.Outcome = b.Lawful, b.Outcome

@@ -26,7 +26,7 @@ type Keyspace struct {
 	// Remembers means that Ancestors is in effect. It is set once every member can read objects
 	// with ancestors. Releases that cannot read them ignore this field.
 	Remembers bool `json:"remembers,omitempty"`
-	// AutoAncestors means that the option was never set, so the first resolver may switch it on.
+	// AutoAncestors means that the option was never set, so the resolver may switch it on.
 	AutoAncestors bool `json:"auto_ancestors,omitempty"`
 	// LocalR and LocalW make a quorum in the coordinator's zone the default for reads and writes. R
 	// or W is then a majority of N, and applies when a local quorum cannot be used.

@@ -23,7 +23,7 @@ type Keyspace struct {
 	MaxValueBytes int
 	// Ancestors keeps the versions that siblings diverged from, for three-way merges.
 	Ancestors bool
-	// AutoAncestors lets the first resolver switch Ancestors on. It is true for a keyspace that does not
+	// AutoAncestors lets the resolver switch Ancestors on. It is true for a keyspace that does not
 	// set the option.
 	AutoAncestors bool
 	// LocalR and LocalW make a quorum in the coordinator's zone the default for reads and writes. R

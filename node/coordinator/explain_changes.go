@@ -105,8 +105,7 @@ func explainValue(v causal.Value, label causal.Dots, base *causal.Value) schema.
 	return out
 }
 
-// inexactReason returns why a merge is inexact, or "". Unlike a read, it also reports writes without
-// a context.
+// inexactReason returns why a merge is inexact, or "". Any step without an ancestor counts.
 func inexactReason(res conflict.Result) string {
 	twoWay := slices.ContainsFunc(res.Steps, func(s conflict.Step) bool { return !s.Base.Known })
 	if twoWay && res.Code == "" {
@@ -122,6 +121,8 @@ func inexactDetail(reason string) string {
 		return "a write had no context, so its base is unknown and it can override other changes"
 	case replay.InexactDelete:
 		return "the resolver does not merge deletes, so a concurrent value won over a delete"
+	case replay.InexactUnverified:
+		return "the resolver has not passed the law check, so it may lose changes"
 	case replay.InexactLegacy:
 		return "a version was written before the keyspace had exact merges, and its base is unknown"
 	}

@@ -33,7 +33,7 @@ type mergeCounters struct {
 	stale, expired, unreachable, unmerged         atomic.Uint64
 	historyMissing, queued, checkpoints           atomic.Uint64
 	deferredWrites, deferredReads, replaySteps    atomic.Uint64
-	unvoted, partial                              atomic.Uint64
+	unvoted, partial, unverified                  atomic.Uint64
 	merging                                       atomic.Int64
 }
 
@@ -42,12 +42,13 @@ func (c *Coordinator) MergeStats() MergeStats {
 	s := &c.stats
 	return MergeStats{
 		Inexact: map[string]uint64{
-			replay.InexactNoContext: s.noContext.Load(),
-			replay.InexactDelete:    s.concurrentDelete.Load(),
-			replay.InexactLegacy:    s.legacy.Load(),
-			replay.InexactResolved:  s.resolved.Load(),
-			inexactCondition:        s.unvoted.Load(),
-			inexactPartial:          s.partial.Load(),
+			replay.InexactNoContext:  s.noContext.Load(),
+			replay.InexactDelete:     s.concurrentDelete.Load(),
+			replay.InexactLegacy:     s.legacy.Load(),
+			replay.InexactResolved:   s.resolved.Load(),
+			replay.InexactUnverified: s.unverified.Load(),
+			inexactCondition:         s.unvoted.Load(),
+			inexactPartial:           s.partial.Load(),
 		},
 		Refused: map[problem.Code]uint64{
 			problem.StaleContext:       s.stale.Load(),
@@ -71,6 +72,8 @@ func (s *mergeCounters) countInexact(reason string) {
 		s.legacy.Add(1)
 	case replay.InexactResolved:
 		s.resolved.Add(1)
+	case replay.InexactUnverified:
+		s.unverified.Add(1)
 	case inexactCondition:
 		s.unvoted.Add(1)
 	case inexactPartial:

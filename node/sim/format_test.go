@@ -159,7 +159,7 @@ func TestNodeDowngradedDuringActivationStopsServing(t *testing.T) {
 	})
 }
 
-func TestFirstResolverSwitchesAncestorsOn(t *testing.T) {
+func TestResolverSwitchesAncestorsOn(t *testing.T) {
 	simulateUnstarted(t, formatOptions(), func(t *testing.T, h *Harness) {
 		runWithFormat(h, 3, "n1", "n2", "n3")
 		for i, test := range []struct {
@@ -172,14 +172,14 @@ func TestFirstResolverSwitchesAncestorsOn(t *testing.T) {
 			want    bool
 			reason  string
 		}{
-			{builtin: "cart", want: true, reason: "switched on"},
-			{builtin: "cart", promote: true, want: true, reason: "switched on"},
+			{builtin: "cart", want: true, reason: "is on"},
+			{builtin: "cart", promote: true, want: true, reason: "is on"},
 			{builtin: "cart", option: new(true), want: true, reason: "option ancestors is on"},
 			{builtin: "cart", option: new(false), reason: "set to false"},
-			{builtin: "cart", check: schema.CheckOff, reason: "not tested"},
-			{builtin: "cart", earlier: "max", reason: "not the keyspace's first"},
+			{builtin: "cart", check: schema.CheckOff, want: true, reason: "is on"},
+			{builtin: "cart", earlier: "max", want: true, reason: "is on"},
 			{builtin: "max", reason: "does not use ancestors"},
-			{builtin: "yjs", want: true, reason: "switched on, because the operations"},
+			{builtin: "yjs", want: true, reason: "is on"},
 			{builtin: "yjs", option: new(false), reason: "set to false"},
 			{builtin: "cart", blocked: true, reason: "n3 runs with --max-format 2"},
 		} {
@@ -196,7 +196,7 @@ func TestFirstResolverSwitchesAncestorsOn(t *testing.T) {
 			}
 			up, err := resolvers.Upload(h.Ctx, name, schema.Upload{Builtin: test.builtin, Check: cmp.Or(test.check, schema.CheckStrict), Inactive: test.promote})
 			assert.OK(t, err)
-			if test.promote { // without a check of its own, so the candidate's check decides
+			if test.promote {
 				up, err = resolvers.Promote(h.Ctx, name, up.SHA256, schema.CheckOff)
 				assert.OK(t, err)
 			}

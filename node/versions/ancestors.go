@@ -8,74 +8,101 @@ import (
 	"slices"
 
 	"dynamo/node/cluster"
+	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 	"dynamo/resolver"
-	"dynamo/resolver/laws"
 )
 
-// bind activates a module and records the result in up. It also enables the keyspace's ancestors
-// option if the module needs it and ancestorsObstacle finds no reason against it.
+// Unless the user has set the option ancestors, a keyspace gets it as soon as its resolver is known to need it.
+// An upload decides that in bind, and a rollback or restore in enableAncestors. Retest covers the versions
+// that still need a law check, and those that an earlier release has left without ancestors.
+
+// bind activates a module, switches ancestors on if it needs them, and records the result in up.
 func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Module, up *schema.ResolverUpload) error {
-	v := r.settings.Catalog.View()
-	before, _ := v.Keyspace(b.Keyspace)
-	// Operations need the option. A module that never gets an ancestor need not pass the three-way laws.
-	check, forOperations := up.Check, m.IgnoresAncestor() && m.WantsOperations()
-	check.ThreeWay = check.ThreeWay || forOperations
-	obstacle := r.ancestorsObstacle(v, before, b.SHA256, check)
-	b, err := r.settings.Bindings.Install(ctx, b, obstacle == "" && (!m.IgnoresAncestor() || forOperations))
+	needed := r.needsAncestors(b, m, up.Check)
+	formatErr := r.settings.CheckFormat()
+	b, err := r.settings.Bindings.Install(ctx, b, needed && formatErr == nil)
 	if err != nil {
 		return coordinator.MetadataError(err)
 	}
 	up.Version = b.Version
-	switch ks, _ := r.settings.Catalog.View().Keyspace(b.Keyspace); {
-	case m.IgnoresAncestor() && !forOperations:
+	ks, _ := r.settings.Catalog.View().Keyspace(b.Keyspace)
+	command := fmt.Sprintf(`"dynamo keyspace update %s --ancestors"`, b.Keyspace)
+	switch {
+	case !needed && r.ignoresAncestor(b):
 		up.AncestorsReason = "the resolver does not use ancestors"
-	case ks.Remembers && !before.Ancestors && forOperations:
-		up.Ancestors, up.AncestorsReason = true, "switched on, because the operations of the keyspace's first resolver need them"
-	case ks.Remembers && !before.Ancestors:
-		up.Ancestors, up.AncestorsReason = true, "switched on, because the keyspace's first resolver passes the three-way laws"
 	case ks.Remembers:
-		up.Ancestors, up.AncestorsReason = true, "the keyspace option ancestors is on"
-	case ks.Ancestors:
-		up.AncestorsReason = "the keyspace option ancestors is on, but it takes effect only when all members run release 0.2 or later"
-	case obstacle == "":
-		up.AncestorsReason = "the keyspace was changed during the upload"
-	case obstacle == untestedThreeWay && needsVerdict(b):
-		up.AncestorsReason = fmt.Sprintf(`%s; they are switched on once the resolver passes on stored values, and concurrent changes `+
-			`can be lost until then. Upload it with samples, or run "dynamo keyspace update %s --ancestors"`, obstacle, b.Keyspace)
+		up.Ancestors = true
+		up.AncestorsReason = "the keyspace option ancestors is on"
+	case !ks.AutoAncestors && !ks.Ancestors:
+		up.AncestorsReason = "the option was set to false, or the keyspace is from an older release; " + command + " switches them on"
+	case ks.Ancestors || needed:
+		up.AncestorsReason = "they take effect when all members support them"
+		if e, ok := errors.AsType[*problem.Error](formatErr); ok {
+			up.AncestorsReason += ": " + e.Detail
+		}
 	default:
-		up.AncestorsReason = fmt.Sprintf(`%s; "dynamo keyspace update %s --ancestors" switches them on`, obstacle, b.Keyspace)
+		up.AncestorsReason = "they are switched on once the resolver passes the three-way laws, and concurrent changes can be lost " +
+			"until then. Upload it with samples, or run " + command
 	}
 	return nil
 }
 
-// untestedThreeWay is the only result of ancestorsObstacle that a later Retest can change.
-const untestedThreeWay = "the three-way laws were not tested"
+// needsAncestors reports whether a version is known to merge three ways, or has operations that need
+// ancestors. check is its latest law check, or zero. Rules and built-in resolvers need none.
+func (r *Resolvers) needsAncestors(b cluster.Binding, m *resolver.Module, check schema.ResolverCheck) bool {
+	if r.ignoresAncestor(b) {
+		return m.WantsOperations()
+	}
+	if kind := r.kind(b); kind == schema.KindRules || kind == schema.KindBuiltin {
+		return true
+	}
+	if check.Outcome == schema.OutcomeUntested {
+		return passedAsCandidate(r.settings.Catalog.View(), b.Keyspace, b.SHA256)
+	}
+	return check.ThreeWay
+}
 
-// ancestorsObstacle returns the reason why module id does not switch ancestors on, or "" if it does.
-func (r *Resolvers) ancestorsObstacle(v *cluster.View, ks cluster.Keyspace, id [32]byte, check schema.ResolverCheck) string {
-	if !ks.AutoAncestors {
-		return "the option was set to false, or the keyspace is from an older release"
+// ignoresAncestor reports whether a loaded version is declared to merge two ways. Unlike the module, the
+// merger also knows that of the built-in resolvers of early releases.
+func (r *Resolvers) ignoresAncestor(b cluster.Binding) bool {
+	return !r.settings.Merger.Exact(conflict.Policy{Module: b.SHA256, Remembers: true})
+}
+
+// mayEnableAncestors reports whether the option is left to the resolver, and all members support it.
+func (r *Resolvers) mayEnableAncestors(keyspace string) bool {
+	ks, _ := r.settings.Catalog.View().Keyspace(keyspace)
+	return ks.AutoAncestors && r.settings.CheckFormat() == nil
+}
+
+// enableAncestors switches ancestors on if the active version b needs them. check is as for needsAncestors.
+func (r *Resolvers) enableAncestors(ctx context.Context, b cluster.Binding, check schema.ResolverCheck) {
+	if !r.mayEnableAncestors(b.Keyspace) {
+		return
 	}
-	// The same module may be bound already: every node binds the resolver of the cluster file.
-	if slices.ContainsFunc(v.Bindings(ks.Name), func(b cluster.Binding) bool { return b.SHA256 != id }) {
-		return "this is not the keyspace's first resolver"
+	m, err := r.settings.Merger.Load(ctx, b.SHA256)
+	if err != nil {
+		return // the next Retest tries again
 	}
-	if !check.ThreeWay && (check.Outcome != schema.OutcomeUntested || !passedAsCandidate(v, ks.Name, id)) {
-		switch check.Outcome {
-		case string(laws.Unlawful):
-			return "the resolver breaks a merge law"
-		case schema.OutcomeUntested:
-			return untestedThreeWay
+	if !r.needsAncestors(b, m, check) {
+		if check.Sound() || check.Outcome == schema.OutcomeUnlawful || r.ignoresAncestor(b) {
+			r.twoWay.Store(b.Keyspace, b.SHA256)
 		}
-		return "the law check did not show that the resolver uses the ancestor"
+		return
 	}
-	if e, ok := errors.AsType[*problem.Error](r.settings.CheckFormat()); ok {
-		return e.Detail
+	if err := r.settings.Bindings.CertifyWithAncestors(ctx, b); err != nil {
+		r.settings.Logger.Warn("failed to switch ancestors on", "keyspace", b.Keyspace, "err", err)
+		return
 	}
-	return ""
+	r.settings.Logger.Info("ancestors switched on", "keyspace", b.Keyspace, "version", b.Version)
+}
+
+// needsThreeWayCheck reports whether a law check of the active version b could still switch ancestors on.
+func (r *Resolvers) needsThreeWayCheck(b cluster.Binding) bool {
+	checked, _ := r.twoWay.Load(b.Keyspace)
+	return checked != b.SHA256 && b.Outcome != schema.OutcomeUnlawful && r.mayEnableAncestors(b.Keyspace)
 }
 
 // passedAsCandidate reports whether a module passed the three-way laws when it was uploaded as a

@@ -5,11 +5,12 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/coordinator"
+	"dynamo/node/schema"
 	"dynamo/node/wire"
 	"dynamo/resolver"
 )
 
-// Restore activates a resolver from a backup. Unlike Upload, it leaves the keyspace's options alone
+// Restore activates a resolver from a backup. Unlike Upload, it leaves the conflict policy alone
 // and keeps the verdict in b, because the samples of the original law check are not available.
 func (r *Resolvers) Restore(ctx context.Context, b cluster.Binding, module, config []byte) error {
 	b.SHA256, b.Size = resolver.Identity(module, config), len(module)
@@ -18,8 +19,12 @@ func (r *Resolvers) Restore(ctx context.Context, b cluster.Binding, module, conf
 		return err
 	}
 	b.ABI = string(m.Info().ABI)
-	_, err = r.settings.Bindings.Bind(ctx, b)
-	return coordinator.MetadataError(err)
+	b, err = r.settings.Bindings.Bind(ctx, b)
+	if err != nil {
+		return coordinator.MetadataError(err)
+	}
+	r.enableAncestors(ctx, b, schema.ResolverCheck{})
+	return nil
 }
 
 // Install stores and compiles a resolver from a backup on all reachable members.

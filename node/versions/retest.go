@@ -61,17 +61,24 @@ func (t *retestSchedule) postpone(b cluster.Binding, now time.Time) {
 // Retest repeats the law check of a keyspace's active version if it has no verdict yet. A resolver
 // is usually uploaded before there is data to test it on, and only a lawful one may collapse
 // siblings. The outcome is recorded for the whole cluster. A version that breaks a law is not
-// retested, and is quarantined unless its upload waived the check. A version that passes the three-way laws switches ancestors on,
-// under the same conditions as an upload.
+// retested, and is quarantined unless its upload waived the check.
+//
+// It also switches ancestors on, under the same conditions as an upload. For that purpose alone, it may
+// check a version that needs no verdict.
 func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
 	b, bound := v.Active(keyspace)
-	if !ok || !bound || !needsVerdict(b) {
+	if !ok || !bound || b.Violation() != "" {
 		return
 	}
 	inUse := replica.PolicyOf(v, ks).Module == b.SHA256 && r.settings.Merger.Loaded(b.SHA256)
-	if !inUse || !r.retestSchedule.due(b, r.settings.Now()) {
+	if !inUse {
+		return
+	}
+	r.enableAncestors(ctx, b, schema.ResolverCheck{})
+	needsCheck := needsVerdict(b) || r.needsThreeWayCheck(b)
+	if !needsCheck || !r.retestSchedule.due(b, r.settings.Now()) {
 		return
 	}
 	check, err := r.Check(ctx, keyspace, "", nil)
@@ -82,21 +89,20 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	if check.Tested+check.Failed > 0 {
 		r.retestSchedule.postpone(b, r.settings.Now())
 	}
+	r.enableAncestors(ctx, b, check)
+	if !needsVerdict(b) {
+		return
+	}
 	if check.Outcome == schema.OutcomeUnlawful && !b.Waived {
 		r.quarantineAfterRetest(ctx, replica.PolicyOf(v, ks), check)
 		return
 	}
-	ancestors := check.ThreeWay && r.ancestorsObstacle(v, ks, b.SHA256, check) == ""
 	nothingNew := check.Outcome == b.Outcome || check.Outcome == schema.OutcomeUntested
-	if !ancestors && !check.Sound() && nothingNew {
+	if !check.Sound() && nothingNew {
 		return
 	}
 	b.Outcome, b.Lawful = check.Outcome, check.Sound()
-	certify := r.settings.Bindings.Certify
-	if ancestors {
-		certify = r.settings.Bindings.CertifyWithAncestors
-	}
-	if err := certify(ctx, b); err != nil {
+	if err := r.settings.Bindings.Certify(ctx, b); err != nil {
 		if !errors.Is(err, cluster.ErrUnknown) { // another version is active by now
 			r.settings.Logger.Warn("failed to record the law check of a resolver", "keyspace", keyspace, "err", err)
 		}

@@ -15,5 +15,7 @@ func limits() []Mutant {
 			before("node/coordinator.commitGroup.checkPutQuota", "", "return nil")),
 		guarded("restart-lifts-quota", "data from before a restart does not count toward max_bytes", history.Quota,
 			before("node/store.Store.CountBytes", "", "return nil")),
+		guarded("quota-refuses-smaller", "a smaller value is refused beyond max_bytes", history.Quota,
+			before("node/internal/merging/replay.Planner.checkGrowth", "", "return w.GrowthErr")),
 	}
 }

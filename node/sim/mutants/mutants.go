@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), minorities(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), limits(), batches())
+	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), minorities(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), contexts(), limits(), batches())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -86,6 +86,16 @@ func Drills() map[string]string {
 		"mint-keeps-receipts":           "batch-of-deletes-is-retried",
 		"mint-computes-ids":             "batch-of-deletes-is-retried",
 		"absent-key-leaves-no-receipt":  "batch-of-deletes-is-retried",
+
+		"purge-without-tombstone":    "write-after-purge",
+		"purge-is-an-expiry":         "kept-write-after-purge",
+		"purge-keeps-tables":         "purge-rewrites-files",
+		"purge-does-not-warn":        "purge-rewrites-files",
+		"missing-key-has-no-context": "context-of-missing-key",
+		"quota-refuses-smaller":      "quota-takes-smaller-values",
+		"rules-need-a-check":         "unchecked-second-resolver",
+		"unverified-unmarked":        "unchecked-second-resolver",
+		"blind-merge-unmarked":       "put-without-context-is-marked",
 
 		"late-probes-ignored":   "round-trip-rises",
 		"quota-refuses-deletes": "quota",

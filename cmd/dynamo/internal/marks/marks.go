@@ -56,6 +56,8 @@ func explain(reason string) string {
 		consequence = "a value has won over a concurrent delete"
 	case "resolved":
 		consequence = "a client's value has replaced siblings that had no exact merge"
+	case "unverified":
+		consequence = "the resolver has not passed the law check, so it may have lost changes"
 	case "bundle":
 		consequence = "one sibling stands for many writes, and its counters may be too low"
 	}

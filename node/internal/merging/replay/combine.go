@@ -154,7 +154,7 @@ func (r *Replayer) combine(a State, b version) (causal.Value, error) {
 		return causal.Value{}, errResolutions
 	case onlyA.blind == onlyA.count && onlyB.blind == onlyB.count:
 		// No writer has read anything, so there are no changes to add up.
-		return r.mergeTwoWay(a, b)
+		return r.mergeBlind(a, b)
 	}
 
 	threeWay := func(copies []causal.Dot) strategy {

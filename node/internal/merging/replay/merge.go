@@ -27,6 +27,8 @@ const (
 	InexactResolved = "resolved"
 	// InexactLegacy: a version from before format 3 was merged without its ancestor.
 	InexactLegacy = "legacy"
+	// InexactUnverified: the resolver has not passed the law check.
+	InexactUnverified = "unverified"
 )
 
 // Resolver is the keyspace's merge function and its abilities.
@@ -37,6 +39,8 @@ type Resolver struct {
 	WantsDeleted, MergesDeletes bool
 	// IgnoresAncestor means that the resolver only does two-way merges, which need no history.
 	IgnoresAncestor bool
+	// Unverified means that the resolver is not known to be lawful.
+	Unverified bool
 	// Replaced, if not nil, returns the resolvers that were active before this one, latest first. They
 	// only recompute values that clients read at that time.
 	Replaced func() []Resolver
@@ -286,5 +290,8 @@ func (r *Replayer) mergeTwoWay(a State, b version) (causal.Value, error) {
 }
 
 func (r *Replayer) call(base causal.Ancestor, a State, b version) (causal.Value, error) {
+	if r.resolver.Unverified {
+		r.Inexact = cmp.Or(r.Inexact, InexactUnverified)
+	}
 	return r.resolver.Merge(base, causal.Version{Value: a.Value, Label: a.label}, causal.Version{Value: b.Value, Label: b.Label})
 }

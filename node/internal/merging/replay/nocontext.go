@@ -121,13 +121,13 @@ func (r *Replayer) applyBlind(s State, w version) (causal.Value, error) {
 	if _, found := r.findBlindDuplicate(w.History.ID, s.Seen); found {
 		return s.Value, nil
 	}
-	// Report the inexact merge to readers. The writer got no such warning if its coordinator had no
-	// value for the key.
-	overridable := func(v version) bool {
-		return v.kind() != causal.KindNoContext && !v.Deleted && v.Label.SubsetOf(s.label)
-	}
-	r.decodePast(s.label)
-	if _, found := r.find(overridable); found && !s.Value.Deleted {
+	return r.mergeBlind(s, w)
+}
+
+// mergeBlind merges without an ancestor, because w has no context, and reports that to readers. The writer
+// got no such warning if its coordinator had no value for the key.
+func (r *Replayer) mergeBlind(s State, w version) (causal.Value, error) {
+	if !s.Value.Deleted {
 		r.Inexact = cmp.Or(r.Inexact, InexactNoContext)
 	}
 	return r.mergeTwoWay(s, w)

@@ -164,7 +164,9 @@ func (r *restore) options() (o schema.KeyspaceChange, err error) {
 	if o.TTL == nil {
 		o.TTL = new(schema.TTL) // clear any TTL that the target keyspace has
 	}
-	if k.AutoAncestors && (!r.exists || r.ks.AutoAncestors) {
+	// If the backup never set the option, false would be taken for the user's choice, and its resolver
+	// could no longer get ancestors.
+	if k.AutoAncestors && (!r.exists || r.ks.AutoAncestors || k.Resolver != nil) {
 		o.Ancestors = nil
 	}
 	if n := r.view.NumStayingOwners(); *o.N > n {
