@@ -11,6 +11,7 @@ import (
 func contextDrills() []Drill {
 	return []Drill{
 		{"context-of-missing-key", history.NotLost, 3, onCounter(withAncestors, inKeyspace("siblings", contextOfMissingKey)), nil},
+		counterDrill("context-of-lost-versions", contextOfLostVersions, withLongContexts),
 		counterDrill("unchecked-second-resolver", uncheckedSecondResolver, nil),
 		counterDrill("put-without-context-is-marked", putWithoutContextIsMarked, nil),
 	}
@@ -59,4 +60,22 @@ func putWithoutContextIsMarked(c *counter) {
 	again.IdempotencyKey = "new"
 	c.send(0, again, http.StatusNoContent)
 	c.expectMark(c.read(1, 90), "no-context")
+}
+
+// contextOfLostVersions writes with contexts whose versions no node has any more, as after a restore.
+func contextOfLostVersions(c *counter) {
+	c.put(0, c.get(0, 0), 5)
+	c.split()
+	changed := c.put(0, c.get(0, 5), 999)
+	c.send(0, oracle.Request{Method: http.MethodDelete, Context: changed}, http.StatusNoContent)
+	deleted := c.get(0, 0)
+	c.Stop(c.nodes[0])
+	c.Wipe(c.nodes[0])
+	c.heal()
+	c.Wait(detectionDelay)
+	for via := range c.nodes {
+		c.send(via, putRequest(changed, 1000), http.StatusConflict)
+		c.send(via, putRequest(deleted, 1), http.StatusConflict)
+	}
+	c.expectHealed(5)
 }

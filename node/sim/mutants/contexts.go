@@ -24,5 +24,7 @@ func contexts() []Mutant {
 			before("node/conflict.Merger.Merge", "", "p.Lawful = true")),
 		guarded("blind-merge-unmarked", "reads that merge puts without a context are not marked", oracle.ExactlyOnce,
 			before("node/internal/merging/replay.Replayer.mergeBlind", "", "return r.mergeTwoWay(s, w)")),
+		guarded("lost-context-replaces", "a context whose versions no node has replaces the value", oracle.ExactlyOnce,
+			before("node/internal/merging/replay.Planner.checkHeadsExist", "", "return nil")),
 	}
 }

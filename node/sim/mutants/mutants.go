@@ -96,6 +96,7 @@ func Drills() map[string]string {
 		"rules-need-a-check":         "unchecked-second-resolver",
 		"unverified-unmarked":        "unchecked-second-resolver",
 		"blind-merge-unmarked":       "put-without-context-is-marked",
+		"lost-context-replaces":      "context-of-lost-versions",
 
 		"late-probes-ignored":   "round-trip-rises",
 		"quota-refuses-deletes": "quota",

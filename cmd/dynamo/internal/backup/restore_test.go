@@ -53,6 +53,20 @@ func TestOldTokenSparesNewWrite(t *testing.T) {
 	})
 }
 
+func TestLaterContextDoesNotUndoRestore(t *testing.T) {
+	withFixture(t, "sum", func(t *testing.T, f *fixture) {
+		f.Set("ks", "k", `{"n":1}`)
+		f.backup()
+		f.Set("ks", "k", `{"n":999}`)
+		later := f.Get("ks", "k").Context
+		f.Do("DELETE", "/v1/keyspaces/ks", "")
+		f.restore(RestoreOptions{})
+		_, err := f.Client("n1").Put(t.Context(), "ks", "k", []byte(`{"n":1000}`), client.CallOptions{Context: later})
+		f.expectError(err, "stale_context")
+		f.Expect("ks", values{"k": `{"n":1}`})
+	})
+}
+
 func TestRestoreAfterMassDelete(t *testing.T) {
 	withFixture(t, "siblings", func(t *testing.T, f *fixture) {
 		f.fill(20)

@@ -29,7 +29,7 @@ func NeedsQueue(o causal.Object, w Write, maxSiblings int) bool {
 		return true
 	}
 	if t.Seen.Covers(o.WithoutMarkers()) {
-		needsHeads := t.Kind == causal.TokenMerged || t.Partial || t.Operations
+		needsHeads := t.Kind == causal.TokenMerged || t.Partial || t.Operations || o.HasValue() // see Planner.checkHeadsExist
 		return needsHeads && !t.Heads.SeenBy(o.Context)
 	}
 	if (causal.Object{Versions: append(slices.Clip(o.Versions), causal.Version{Value: w.Value})}).ExpiresApart() {

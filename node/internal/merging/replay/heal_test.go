@@ -87,7 +87,9 @@ func TestBaseIsRebuilt(t *testing.T) {
 		merged, logged := c.read(node), c.log.versions
 		c.objects[2], c.log.versions = behind, map[causal.Dot]causal.Version{}
 		c.actors[2].Incarnation++
+		c.log.incomplete = true // the nodes with the versions are unreachable
 		c.put(2, merged, 4)
+		c.log.incomplete = false
 		c.log.versions = logged
 		c.join(node, 2)
 		for i := range causal.MaxMerges + 10 {

@@ -55,6 +55,11 @@ func (p *Planner) Put(w Write) (Planned, error) {
 		return planned.asRetryOf(dot), nil
 	}
 
+	if !headsArrived && coversAll {
+		if err := p.checkHeadsExist(w.Token); err != nil {
+			return Planned{}, err
+		}
+	}
 	if !headsArrived {
 		p.plan.Renewed = p.plan.Renewed.Union(seen)
 	}
@@ -75,6 +80,19 @@ func (p *Planner) Put(w Write) (Planned, error) {
 	p.supersede(covered.Minus(seen))
 	planned.dot = p.replaceCurrent(p.draft(w.Value, change, seen), w.Token.Seen.Context)
 	return planned, nil
+}
+
+// checkHeadsExist refuses to replace a value on behalf of a client that has read versions which no node
+// has. After a restore, a context from after the backup covers the restored value, and would undo the restore.
+func (p *Planner) checkHeadsExist(t causal.Token) error {
+	r := p.replayer
+	if !p.opts.Merge || !p.HasValue() || r.log.Incomplete() {
+		return nil
+	}
+	if _, err := r.versions(t.Heads.Minus(r.all())); !r.Unreachable(err) {
+		return err
+	}
+	return nil
 }
 
 // putConcurrent adds a write whose client has not seen all siblings. It merges the write into the current
