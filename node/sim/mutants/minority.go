@@ -14,7 +14,7 @@ func minorities() []Mutant {
 		guarded("operation-trusts-detector", "an operation runs on the local copy while its peers seem to be up", once,
 			before(group+"checkRead", "", "if len(g.c.peers.reachable(g.p.list)) >= g.p.w { return nil }")),
 		guarded("operation-reads-only-r", "an operation with r=1 asks no other primary", once,
-			after(group+"readQuorum", "kindOperation", "gr.wantsMajority = false")),
+			after(group+"readQuorum", "wantsMajority#1", "gr.wantsMajority = false")),
 		guarded("removal-from-nothing", "any operation runs without the key's value", once,
 			before(group+"isAddition", "", "return true")),
 		guarded("addition-hides-removal", "an operation that both adds and removes counts as an addition", once,
