@@ -35,7 +35,7 @@ func (p *processes) mountSmallDisk(id, size string) (dir string, ok bool) {
 	p.t.Helper()
 	dir = p.Node(id).DataDir
 	assert.OK(p.t, os.MkdirAll(dir, 0o755))
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
+	if err := mountTmpfs(dir, size); err != nil {
 		p.t.Logf("cannot mount a tmpfs for the node: %v", err)
 		return dir, false
 	}
@@ -52,14 +52,14 @@ func freeBytes(t *testing.T, dir string) int64 {
 	t.Helper()
 	var st syscall.Statfs_t
 	assert.OK(t, syscall.Statfs(dir, &st))
-	return int64(st.Bavail) * st.Bsize
+	return int64(st.Bavail) * int64(st.Bsize)
 }
 
 func totalBytes(t *testing.T, dir string) int64 {
 	t.Helper()
 	var st syscall.Statfs_t
 	assert.OK(t, syscall.Statfs(dir, &st))
-	return int64(st.Blocks) * st.Bsize
+	return int64(st.Blocks) * int64(st.Bsize)
 }
 
 // fillDisk fills the file system until leave bytes are free.
@@ -71,7 +71,7 @@ func fillDisk(t *testing.T, dir string, leave int64) (remove func()) {
 	remove = func() { _ = os.Remove(path) } // removed already, in some tests
 	t.Cleanup(remove)
 	for n := freeBytes(t, dir) - leave; n > 0; n = freeBytes(t, dir) - leave {
-		err := syscall.Fallocate(int(f.Fd()), 0, 0, n)
+		err := allocateFile(f, n)
 		if err == nil {
 			break
 		}
