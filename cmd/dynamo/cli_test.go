@@ -44,7 +44,7 @@ func TestCommandLine(t *testing.T) {
 		code int
 		want string // in stdout or stderr
 	}{
-		{nil, 0, "Read and write data:\n  explain "},
+		{[]string{}, 0, "Read and write data:\n  explain "}, // for nil, cobra would parse the arguments of the test binary
 		{[]string{"help"}, 0, "Run a cluster:"},
 		{[]string{"help", "kv", "put"}, 0, "dynamo kv put default hello world"},
 		{[]string{"help", "nonsense"}, 2, "nonsense"},
