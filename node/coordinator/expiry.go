@@ -18,6 +18,12 @@ type ExpiryClock interface {
 // trusts its clock.
 func (p *plan) visible(o causal.Object) causal.Object { return p.policy.Visible(o, p.nowMs) }
 
+// hasExpired reports whether a merged value has reached its deadline. Its siblings can still be visible, because
+// only the merge finds out that the one with the latest deadline is outdated.
+func (p *plan) hasExpired(merged causal.Value) bool {
+	return merged.ExpiresMs != 0 && merged.ExpiresMs <= p.nowMs
+}
+
 // setDeadline converts the TTL of a client's write into an expiry deadline, which no other node changes.
 func (w *write) setDeadline() {
 	if w.hasDeadline {

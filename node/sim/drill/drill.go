@@ -81,6 +81,7 @@ func All() []Drill {
 		partitionDrills(),
 		oldKeyDrills(),
 		minorityDrills(),
+		attributeDrills(),
 		receiptDrills(),
 		healDrills(),
 		undoDrills(),

@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), minorities(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), contexts(), limits(), batches())
+	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), contexts(), limits(), batches())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
@@ -72,6 +72,13 @@ func Drills() map[string]string {
 		"lookup-ends-at-majority":    "receipt-holder-has-no-hints",
 		"lookup-waits-for-slow-node": "slow-replica-delays-no-lookup",
 		"lost-key-refuses-writes":    "lost-keys-are-written",
+
+		"parent-sets-deadline":         "deferred-put-sets-deadline",
+		"first-attempt-sets-deadline":  "first-attempt-sets-no-deadline",
+		"replaced-value-sets-deadline": "put-beside-tombstone-sets-deadline",
+		"expired-merge-is-read":        "first-attempt-expires-for-read",
+		"expired-merge-is-updated":     "first-attempt-expires-for-operation",
+		"put-after-expiry-is-deferred": "put-after-expiry-at-stale-node",
 
 		"batch-skips-lookup":            "batch-is-retried-at-stale-node",
 		"batch-lookup-without-quorum":   "batch-is-retried-at-stale-node",

@@ -123,6 +123,11 @@ func (p *Planner) shouldDefer(t causal.Token) bool {
 	if !p.opts.DeferWrites || t.Kind == causal.TokenNone || t.Kind == causal.TokenDetached || t.Expired {
 		return false
 	}
+	if !t.Lapsed.Intersect(p.seen).Empty() {
+		// This replica has a value whose successors have expired. A deferred write could neither supersede it
+		// nor name it in its history, so a merge would bring that value back.
+		return false
+	}
 	return p.replayer.lacksOperations(t) || !p.replayer.Deferred.Empty() || len(p.waiting) > 0 ||
 		contended(p.replayer.whole, t, p.opts.MaxSiblings) || p.checkRoom(p.siblings) != nil
 }

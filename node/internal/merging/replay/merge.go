@@ -95,7 +95,9 @@ func (r *Replayer) Merge() (State, error) {
 	if errors.Is(err, ErrHistory) {
 		r.MissingAncestor = r.missingReason(err)
 	}
-	s.Value = s.Value.WithAttributesOf(r.object.Versions...)
+	if err == nil {
+		s.Value = r.withAttributes(s.Value, r.siblings())
+	}
 	s.Seen = r.seen
 	return s, err
 }

@@ -241,7 +241,13 @@ func (p *Planner) mergeIn(v version, hasCopy bool) (State, error) {
 	if p.isFragment(s.Seen) && !s.Value.OwnTTL && !v.Deleted {
 		s.Value.ExpiresMs = v.ExpiresMs // the operations have neither set a deadline nor read one
 	}
-	return s.with(v, value.WithAttributesOf(causal.Version{Value: s.Value}, *v.Version)), err
+	if err != nil {
+		return State{}, err
+	}
+	if !blind && p.isOutdatedBy(s, v) {
+		return s.with(v, value.WithAttributesOf(*v.Version)), nil
+	}
+	return s.with(v, value.WithAttributesOf(causal.Version{Value: s.Value}, *v.Version)), nil
 }
 
 // checkSibling returns an error if a write may not stay as a sibling. cause is the reason why it

@@ -456,9 +456,5 @@ func (r *Replayer) mergeThen(heads, writes []version) (causal.Value, error) {
 		}
 		s = s.with(w, value)
 	}
-	var siblings []causal.Version
-	for _, v := range slices.Concat(heads, writes) {
-		siblings = append(siblings, *v.Version)
-	}
-	return s.Value.WithAttributesOf(siblings...), nil
+	return r.withAttributes(s.Value, slices.Concat(heads, writes)), nil
 }

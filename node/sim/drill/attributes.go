@@ -1,0 +1,121 @@
+package drill
+
+import (
+	"slices"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/sim"
+	"dynamo/node/sim/oracle"
+)
+
+// attributeDrills lists the drills on the deadline and metadata of a key whose only writer leaves siblings.
+func attributeDrills() []Drill {
+	configure := func(o *sim.Options) {
+		o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter = time.Hour, 2*time.Hour
+	}
+	drill := func(name string, play func(*account)) Drill {
+		return Drill{name, oracle.ExactlyOnce, 3, func(s *stage) { play(s.newAccount(withAncestors)) }, configure}
+	}
+	return []Drill{
+		drill("deferred-put-sets-deadline", deferredPutSetsDeadline),
+		drill("first-attempt-sets-no-deadline", firstAttemptSetsNoDeadline),
+		drill("first-attempt-expires-for-read", firstAttemptExpiresForRead),
+		drill("first-attempt-expires-for-operation", firstAttemptExpiresForOperation),
+		drill("put-beside-tombstone-sets-deadline", putBesideTombstoneSetsDeadline),
+		drill("put-after-expiry-at-stale-node", putAfterExpiryAtStaleNode),
+	}
+}
+
+// putWithTTL replaces the value of a context, and returns the attributes that the key must then have.
+func (a *account) putWithTTL(via int, token string, ttl time.Duration) causal.Value {
+	put := a.put(`{"count":9}`)
+	put.Token = token
+	put.Value.ExpiresMs = uint64(a.opts.Now().Add(ttl).UnixMilli())
+	put.Value.Metadata = []causal.Field{{Name: "device", Value: "phone"}}
+	a.write(via, put, "")
+	return put.Value
+}
+
+// expectAttributes heals the network, and checks a read of the siblings and then their stored merge.
+func (a *account) expectAttributes(want causal.Value) {
+	a.Converge()
+	for _, resp := range []coordinator.Response{a.Get(a.via(1)), a.write(1, a.operation(`{"add":{"count":1}}`), "")} {
+		if resp.Value == nil || resp.ExpiresMs != want.ExpiresMs || !slices.Equal(resp.Value.Metadata, want.Metadata) {
+			a.Errorf("got %+v, want deadline %d and metadata %v", resp.Value, want.ExpiresMs, want.Metadata)
+		}
+	}
+}
+
+// deferredPutSetsDeadline gives a permanent value a TTL by a deferred put, which leaves that value as a sibling.
+func deferredPutSetsDeadline(a *account) {
+	a.create(`{"count":1}`)
+	a.cutOff(0)
+	token := a.write(1, a.operation(`{"add":{"count":1}}`), "").Token
+	a.options.W = 1
+	want := a.putWithTTL(0, token, time.Hour)
+	a.options.W = 0
+	a.expectAttributes(want)
+}
+
+// leaveFirstAttempt stores a permanent value on an isolated node, and repeats that put on the others. It returns
+// the context of the retry.
+func (a *account) leaveFirstAttempt() string {
+	a.create(`{"count":1}`)
+	put := a.put(`{"count":2}`)
+	put.Token = a.Get(a.via(0)).Token
+	put.W = 1
+	a.cutOff(0)
+	a.write(0, put, "")
+	return a.write(1, put, "").Token
+}
+
+func firstAttemptSetsNoDeadline(a *account) {
+	a.expectAttributes(a.putWithTTL(1, a.leaveFirstAttempt(), time.Hour))
+}
+
+// expireBesideFirstAttempt ends the partition after the client's last value has expired.
+func (a *account) expireBesideFirstAttempt() {
+	a.putWithTTL(1, a.leaveFirstAttempt(), time.Second)
+	a.Wait(2 * time.Second)
+	a.Converge()
+}
+
+func firstAttemptExpiresForRead(a *account) {
+	a.expireBesideFirstAttempt()
+	a.ExpectNow(a.via(1))
+	a.expect()
+}
+
+func firstAttemptExpiresForOperation(a *account) {
+	a.expireBesideFirstAttempt()
+	a.write(1, a.operation(`{"add":{"count":1}}`), "")
+	a.expect(`{"count":1}`)
+}
+
+// putBesideTombstoneSetsDeadline creates a deleted key again without a context. The context of that put does not
+// cover the tombstone, so the next put is merged although it has seen the whole value.
+func putBesideTombstoneSetsDeadline(a *account) {
+	a.create(`{"count":1}`)
+	a.create("")
+	token := a.write(0, a.put(`{"count":2}`), "").Token
+	a.expectAttributes(a.putWithTTL(0, token, time.Hour))
+}
+
+// putAfterExpiryAtStaleNode sends the first put after an expiry to a node that has an earlier, permanent value.
+func putAfterExpiryAtStaleNode(a *account) {
+	a.create(`{"items":["old"]}`)
+	a.cutOff(0)
+	a.putWithTTL(1, a.write(1, a.operation(`{"add":{"count":1}}`), "").Token, time.Second)
+	a.Wait(2 * time.Second)
+	put := a.put(`{"items":["new"]}`)
+	put.Token = a.Get(a.via(1)).Token
+	for range 2 {
+		if _, err := a.TryWrite(a.nodes[0], put); err == nil {
+			a.Errorf("an isolated node has acknowledged a put")
+		}
+	}
+	a.write(1, put, "")
+	a.expect(`{"items":["new"]}`)
+}

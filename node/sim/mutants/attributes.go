@@ -1,0 +1,25 @@
+package mutants
+
+import "dynamo/node/sim/oracle"
+
+// attributes returns a mutant for each rule on the deadline of a key whose only writer leaves siblings.
+func attributes() []Mutant {
+	const (
+		once   = oracle.ExactlyOnce
+		replay = "node/internal/merging/replay."
+	)
+	return []Mutant{
+		guarded("parent-sets-deadline", "the value that a deferred put has replaced extends the deadline", once,
+			never(replay+"Replayer.withAttributes", "attributesDiffer")),
+		guarded("first-attempt-sets-deadline", "the first attempt of a replaced write extends the deadline", once,
+			always(replay+"Replayer.hasWritesOf", "IgnoresAncestor")),
+		guarded("replaced-value-sets-deadline", "a put that is merged with a tombstone cannot shorten the deadline", once,
+			before(replay+"Planner.isOutdatedBy", "", "return false")),
+		guarded("expired-merge-is-read", "a read shows a merged value after its deadline", once,
+			never("node/coordinator.Coordinator.visibleState", "hasExpired")),
+		guarded("expired-merge-is-updated", "an operation runs on a merged value after its deadline", once,
+			never("node/coordinator.commitGroup.apply", "hasExpired")),
+		guarded("put-after-expiry-is-deferred", "a stale replica merges its value into the first put after an expiry", once,
+			never(replay+"Planner.shouldDefer", "Lapsed")),
+	}
+}
