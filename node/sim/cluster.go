@@ -49,6 +49,8 @@ type Options struct {
 	Builtins func(name string) ([]byte, bool)
 	// Engine runs resolver modules. By default they run in this process.
 	Engine resolver.Engine
+	// JavaScript returns the JavaScript engine. If it is nil, the nodes refuse scripts.
+	JavaScript func() ([]byte, error)
 	// LawRounds is node.Options.LawRounds.
 	LawRounds int
 	// MemoryBytes is node.Options.MemoryBytes. A small value makes checkpoints of the store frequent.
@@ -173,6 +175,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 		ResetUnusable: reset,
 		Fatal:         fatal,
 		Builtins:      c.opts.Builtins,
+		JavaScript:    c.opts.JavaScript,
 		LawRounds:     c.opts.LawRounds,
 		MemoryBytes:   c.opts.MemoryBytes,
 		MinReceiptAge: c.opts.MinReceiptAge,

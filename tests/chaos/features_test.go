@@ -32,6 +32,7 @@ func newFeatures(r *run) []feature {
 	return []feature{
 		newHistories(r),
 		newBusyKey(r),
+		newVariables(r),
 		newConditions(r),
 		newSessions(r),
 		newWatchers(r),

@@ -20,6 +20,8 @@ type nemesis struct {
 	held   time.Duration // total time that clients were paused for convergence
 	// convergedAt is when the replicas last converged.
 	convergedAt time.Duration
+	// endFault holds the functions that end the active faults for package variable, by their description.
+	endFault map[string]func()
 }
 
 // maxDisturbance is the time after which the replicas must converge before another fault begins. Faults
@@ -88,6 +90,7 @@ func (n *nemesis) mustConverge() bool { return n.run.since()-n.convergedAt > max
 
 func (n *nemesis) begin(ctx context.Context, f fault) error {
 	n.counts[f.kind]++
+	n.endFault[f.String()] = n.run.variables.BeginFault(f.kind)
 	n.logf("%s", f)
 	s := n.c.server(f.nodes[0])
 	switch f.kind {
@@ -124,6 +127,7 @@ func (n *nemesis) begin(ctx context.Context, f fault) error {
 func (n *nemesis) end(ctx context.Context, f fault) error {
 	s := n.c.server(f.nodes[0])
 	defer n.logf("ended: %s", f)
+	defer n.endFault[f.String()]()
 	switch f.kind {
 	case faultJoin, faultReplace:
 		return nil

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/variable"
 	"dynamo/node/sim/oracle"
 	"dynamo/tests/testcluster"
 )
@@ -44,6 +45,7 @@ type run struct {
 	n            *nemesis
 	features     []feature
 	oldKeys      *oracle.OldKeys
+	variables    *variable.Workload
 	// keyspaces are compared with their restored backup, and watched are mirrored by a watcher. A watched
 	// keyspace must have exact merges, and its feature's check must write each key once more, because
 	// no event corrects an unacknowledged write that a crash has lost.
@@ -89,7 +91,7 @@ func storm(t *testing.T, binary string, seed uint64, length time.Duration) {
 	c.servers[5].outside.Store(true)
 	c.WriteFile(c.IDs()[:5]...)
 	r := &run{t: t, c: c, seed: seed, began: time.Now(), operationLog: newOperationLog()}
-	r.n = &nemesis{run: r, c: c, counts: map[string]int{}}
+	r.n = &nemesis{run: r, c: c, counts: map[string]int{}, endFault: map[string]func(){}}
 	assert.OK(t, c.startAll(t.Context()))
 	r.features = newFeatures(r)
 	defer r.report(filepath.Join(dir, "violations.txt")) // also if a check ends the test
@@ -136,6 +138,7 @@ func (r *run) runFaults(ctx context.Context, length time.Duration) {
 		r.violation("start all: %v", err)
 	}
 	r.n.logf("all faults are healed")
+	r.variables.Drain()
 }
 
 // waitConverged waits until the members are settled, all replicas are equal, and no hints and no gaps in

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/internal/variable"
 	"dynamo/node/sim/host"
 	"dynamo/node/sim/plan"
 	"dynamo/node/sim/storm"
@@ -97,7 +98,8 @@ type runner struct {
 }
 
 // Run runs all seeds and prints the results, which do not depend on the machine or the time of day.
-// An error means that the simulator failed; violations are reported in the summary.
+// An error means that the simulator failed, or has not tried each kind of write under each of its faults.
+// Violations are reported in the summary.
 func Run(ctx context.Context, o Options, out io.Writer) (Summary, error) {
 	total := Summary{FaultsByKind: map[plan.Kind]int{}, ViolatedSeeds: []uint64{}}
 	cache := host.CacheDir()
@@ -122,6 +124,7 @@ func Run(ctx context.Context, o Options, out io.Writer) (Summary, error) {
 		defer close(started)
 		c.start(ctx, &wg, started)
 	})
+	coverage := variable.Coverage{}
 	for r := range started {
 		select {
 		case <-r.done:
@@ -132,6 +135,7 @@ func Run(ctx context.Context, o Options, out io.Writer) (Summary, error) {
 			return total, fmt.Errorf("seed %d: %w", r.plan.Seed, r.err)
 		}
 		total.add(r.report)
+		coverage.Add(r.report.Coverage)
 		o.Progress(total)
 		if o.Trace || len(r.report.Violations) > 0 || o.Seeds == 1 {
 			o.Clear()
@@ -142,7 +146,13 @@ func Run(ctx context.Context, o Options, out io.Writer) (Summary, error) {
 	if err := ctx.Err(); err != nil {
 		return total, err
 	}
-	return total, json.NewEncoder(out).Encode(total)
+	if err := json.NewEncoder(out).Encode(total); err != nil {
+		return total, err
+	}
+	if total.Seeds >= storm.CoverageSeeds && total.Violations == 0 {
+		return total, coverage.Check()
+	}
+	return total, nil
 }
 
 // backlogPerWorker limits the finished runs that wait to be printed behind a slow one. A finished

@@ -30,6 +30,10 @@ type Request struct {
 	TTL string
 	// IfMatch and IfNoneMatch, if set, are sent as the headers of those names.
 	IfMatch, IfNoneMatch string
+	// IfUnmodifiedSince and Keep, if set, are sent as If-Unmodified-Since and X-Dynamo-Keep.
+	IfUnmodifiedSince, Keep string
+	// Meta is the value's metadata.
+	Meta map[string]string
 }
 
 // Response is an HTTP response or a line of a batch response. It is declared here from the
@@ -53,6 +57,9 @@ type Response struct {
 	MaybeStored bool   `json:"maybe_stored"`
 	ETag        string `json:"etag"`
 	Replayed    bool   `json:"replayed"`
+	// Expires is zero if the value has no deadline. The names in Meta are in lower case.
+	Expires time.Time         `json:"expires"`
+	Meta    map[string]string `json:"meta"`
 }
 
 // String returns the status and the error, if any.
@@ -96,11 +103,14 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 	}
 	for name, value := range map[string]string{
 		"X-Dynamo-Context": q.Context, "Idempotency-Key": q.IdempotencyKey, "X-Dynamo-TTL": q.TTL,
-		"If-Match": q.IfMatch, "If-None-Match": q.IfNoneMatch,
+		"If-Match": q.IfMatch, "If-None-Match": q.IfNoneMatch, "If-Unmodified-Since": q.IfUnmodifiedSince, "X-Dynamo-Keep": q.Keep,
 	} {
 		if value != "" {
 			req.Header.Set(name, value)
 		}
+	}
+	for name, value := range q.Meta {
+		req.Header.Set(metaPrefix+name, value)
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
@@ -118,6 +128,9 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 			return Response{Code: "malformed", Detail: "X-Dynamo-Deferred: " + count, MaybeStored: true}
 		}
 	}
+	if err := r.readAttributes(resp.Header); err != nil {
+		return Response{Code: "malformed", Detail: err.Error(), MaybeStored: true}
+	}
 	if r.Body, err = io.ReadAll(resp.Body); err != nil {
 		return Response{Code: noResponse, Detail: err.Error(), MaybeStored: true}
 	}
@@ -125,6 +138,22 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 		return decodeResponse(r.Body, r)
 	}
 	return r
+}
+
+const metaPrefix = "X-Dynamo-Meta-"
+
+// readAttributes sets the deadline and the metadata.
+func (r *Response) readAttributes(h http.Header) (err error) {
+	r.Meta = map[string]string{}
+	for header := range h {
+		if name, ok := strings.CutPrefix(header, metaPrefix); ok {
+			r.Meta[strings.ToLower(name)] = h.Get(header)
+		}
+	}
+	if date := h.Get("X-Dynamo-Expires"); date != "" {
+		r.Expires, err = http.ParseTime(date)
+	}
+	return err
 }
 
 // noResponse is the Code of a request whose connection failed.
@@ -143,8 +172,14 @@ func (w *Workload) send(ctx context.Context, host, key string, q Request, batch 
 		q.Path = "/v1/kv/" + Keyspace + "/" + key
 		return q.Send(ctx, w.opts.Transport, host)
 	}
+	q.Path = "/v1/kv/" + Keyspace
+	return q.SendInBatch(ctx, w.opts.Transport, host, key)
+}
+
+// SendInBatch is like Send, but sends the request for a key as a line of a batch. Path is that of the batch.
+func (q Request) SendInBatch(ctx context.Context, transport http.RoundTripper, host, key string) Response {
 	line := map[string]any{"op": strings.ToLower(q.Method), "key": key}
-	if q.Method == http.MethodPost {
+	if q.Method == http.MethodPost || q.Method == http.MethodPatch {
 		line["op"] = "update"
 	}
 	if q.Body != nil {
@@ -159,12 +194,15 @@ func (w *Workload) send(ctx context.Context, host, key string, q Request, batch 
 	if q.TTL != "" {
 		line["ttl"] = q.TTL
 	}
+	if len(q.Meta) > 0 {
+		line["meta"] = q.Meta
+	}
 	// A node runs a lone line as a single request. A second write makes it take the path of batches. That write
 	// is refused for its context, before it has any effect.
 	refused := map[string]any{"op": "delete", "key": key + "-refused", "context": "invalid"}
 	body := slices.Concat(encode(line), []byte("\n"), encode(refused))
-	q = Request{Method: http.MethodPost, Path: "/v1/kv/" + Keyspace, ContentType: "application/x-ndjson", Body: body}
-	r := q.Send(ctx, w.opts.Transport, host)
+	q = Request{Method: http.MethodPost, Path: q.Path, ContentType: "application/x-ndjson", Body: body}
+	r := q.Send(ctx, transport, host)
 	if r.Status != http.StatusOK {
 		return r
 	}

@@ -89,7 +89,7 @@ func (r *run) runAgedStep(ctx context.Context, i int) error {
 	}
 	r.logf("begin %s", f)
 	defer r.logf("end %s", f)
-	r.report.Faults[f.Kind]++
+	r.countFault(i)
 	if f.Kind == plan.Age {
 		return r.age(ctx, r.limits.SettleAfter*time.Duration(f.Percent)/100+jobInterval)
 	}
@@ -129,13 +129,15 @@ const (
 func (r *run) slowDown() (resume func()) {
 	r.slow.Store(true)
 	resumeOrders := r.orders.SlowDown(stepSlowdown)
+	resumeVariables := r.slowDownVariables(stepSlowdown)
 	return func() {
+		resumeVariables()
 		r.slow.Store(false)
 		resumeOrders()
 	}
 }
 
-// age lets time pass. Only the clients of package oracle go on, at a low rate, so that their keys stay
+// age lets time pass. Only the clients of the packages oracle and variable go on, at a low rate, so that their keys stay
 // busy while all others become idle.
 func (r *run) age(ctx context.Context, length time.Duration) error {
 	r.pauseClients()
@@ -144,6 +146,7 @@ func (r *run) age(ctx context.Context, length time.Duration) error {
 		defer r.conditions.Pause()()
 	}
 	defer r.orders.SlowDown(agingSlowdown)()
+	defer r.slowDownVariables(agingSlowdown)()
 	for end := r.elapsed() + length; r.elapsed() < end; {
 		if err := r.sleepUntil(ctx, min(r.elapsed()+busyInterval, end)); err != nil {
 			return err
@@ -167,7 +170,7 @@ func (r *run) cutOffPrimaries(ctx context.Context, i int) error {
 	}
 	r.noteFault(f)
 	r.logf("begin %s: %v", f, primaries)
-	r.report.Faults[f.Kind]++
+	r.countFault(i)
 	r.nemesis.active[i], r.nemesis.primaries = true, primaries
 	r.applyFaults()
 	if err := r.sleep(ctx, detectionDelay); err != nil {

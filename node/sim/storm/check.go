@@ -36,6 +36,9 @@ func (r *run) check(ctx context.Context) error {
 	if err := r.fixResolvers(ctx); err != nil {
 		return err
 	}
+	if err := r.finishVariableWrites(ctx); err != nil {
+		return err
+	}
 	if r.dropped.begun > 0 {
 		r.recreateFleeting(ctx, rand.New(rand.NewPCG(r.plan.Seed, 1)), 0)
 	}
@@ -68,6 +71,9 @@ func (r *run) check(ctx context.Context) error {
 				r.violation("garbage collection changes no value", k.String(), "reads returned %s before and %s after", before[k].shown, after[k].shown)
 			}
 		}
+	}
+	if err := r.verifyVariables(ctx); err != nil {
+		return err
 	}
 	if r.plan.MajorityClocksCorrect() { // otherwise the cluster time may be unstable and expire contexts at once
 		r.checkPreconditions(ctx)

@@ -51,6 +51,11 @@ func (r *run) prepareKeyspaces(ctx context.Context) error {
 	if r.hasKeyspace(baskets) {
 		r.awaitAncestors(ctx)
 	}
+	if drawsVariables(r.plan) {
+		if err := r.prepareVariables(ctx); err != nil {
+			return err
+		}
+	}
 	if r.hasKeyspace(orders) {
 		if err := r.prepareOrders(ctx); err != nil {
 			return err
@@ -167,6 +172,9 @@ func (r *run) resize(ctx context.Context, n int) {
 	}
 	if r.conditions != nil {
 		keyspaces = append(keyspaces, drawConditions(r.plan))
+	}
+	if r.variables != nil {
+		keyspaces = append(keyspaces, r.variables.Keyspaces()...)
 	}
 	r.members.requests.Go(func() {
 		for _, keyspace := range keyspaces {

@@ -107,7 +107,7 @@ func (r *run) beginMemberChange(ctx context.Context, i int) error {
 		return nil
 	}
 	r.logf("begin %s", f)
-	r.report.Faults[f.Kind]++
+	r.countFault(i)
 	r.members.changes = append(r.members.changes, c)
 	if c.joining != "" {
 		if err := r.bootOne(ctx, c.joining); err != nil {

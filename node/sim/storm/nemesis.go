@@ -30,6 +30,8 @@ type faultEvent struct {
 type nemesis struct {
 	// active holds the plan indexes of the faults in progress.
 	active map[int]bool
+	// counted holds the functions that end faults for package variable, by plan index.
+	counted map[int]func()
 	// backups holds disk snapshots by the index of the fault that restores them.
 	backups map[int]backup
 	// damaged are nodes whose database may be unusable.
@@ -40,7 +42,7 @@ type nemesis struct {
 
 // initNemesis must be called before the nodes boot.
 func (r *run) initNemesis() {
-	r.nemesis = nemesis{active: map[int]bool{}, backups: map[int]backup{}, damaged: map[string]bool{}}
+	r.nemesis = nemesis{active: map[int]bool{}, counted: map[int]func(){}, backups: map[int]backup{}, damaged: map[string]bool{}}
 	if r.plan.Has(plan.DiskFull, plan.NoSpace) {
 		for _, n := range r.cluster.Nodes {
 			r.c.SetFree(n.ID, ampleBytes)
@@ -72,6 +74,7 @@ func (r *run) injectFaults(ctx context.Context) error {
 		if err := m.act(ctx, m.fault); err != nil {
 			return fmt.Errorf("%v: %w", r.plan.Faults[m.fault], err)
 		}
+		r.endCountedFaults()
 	}
 	return r.sleepUntilPlanTime(ctx, r.plan.Length)
 }
@@ -116,7 +119,7 @@ func (r *run) beginFault(ctx context.Context, i int) error {
 		return r.beginMemberChange(ctx, i)
 	}
 	r.logf("begin %s", f)
-	r.report.Faults[f.Kind]++
+	r.countFault(i)
 	r.nemesis.active[i] = true
 	r.applyFaults()
 	switch f.Kind {

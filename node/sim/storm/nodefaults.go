@@ -260,7 +260,7 @@ func (r *run) loseReplica(ctx context.Context, f plan.Fault, i int) error {
 		return nil
 	}
 	r.logf("begin %s", f)
-	r.report.Faults[f.Kind]++
+	r.countFault(i)
 	r.nemesis.active[i] = true
 	id := f.Nodes[0]
 	if f.Kind == plan.FlipLogs && f.Percent%2 == 0 {

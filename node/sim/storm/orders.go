@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"dynamo/internal/variable"
 	"dynamo/node/causal"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/sim/plan"
@@ -87,8 +88,11 @@ func (r *run) markUnmergedOrders(ctx context.Context) {
 
 // resolverConfig returns the configuration of the workload's resolver module.
 func (w workload) resolverConfig() []byte {
-	if w.keyspace == orders {
+	switch w.keyspace {
+	case orders:
 		return []byte(oracle.Rules)
+	case variable.Rules:
+		return []byte(variable.MergeRules)
 	}
 	return nil
 }

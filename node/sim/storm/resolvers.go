@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/internal/variable"
 	"dynamo/node"
 	"dynamo/node/schema"
 	"dynamo/node/sim/admin"
@@ -61,11 +62,19 @@ func (r *run) startResolverFix(i int) {
 	r.resolvers.wg.Go(func() { a.FixResolver(r.resolvers.ctx) })
 }
 
+// resolverTargets returns the workloads, and the merge rules of package variable as another one.
+func (r *run) resolverTargets() []workload {
+	if r.variables == nil {
+		return r.workloads
+	}
+	return append(slices.Clone(r.workloads), workload{keyspace: variable.Rules, resolver: "json-merge"})
+}
+
 // newAdmin returns the administrator for resolver fault i.
 func (r *run) newAdmin(i int) *admin.Admin {
 	f := r.plan.Faults[i]
 	var of []workload
-	for _, w := range r.workloads {
+	for _, w := range r.resolverTargets() {
 		if w.resolver != "" && w.keyspace != user && (f.Kind == plan.Unlawful) == (w.keyspace == lawless) {
 			of = append(of, w)
 		}
@@ -89,7 +98,7 @@ func (r *run) newAdmin(i int) *admin.Admin {
 // fixResolvers activates a correct version in each broken keyspace and waits until all nodes use
 // it. All other faults must have ended.
 func (r *run) fixResolvers(ctx context.Context) error {
-	for i, w := range r.workloads {
+	for i, w := range r.resolverTargets() {
 		if !r.resolvers.broken[w.keyspace] {
 			continue
 		}

@@ -12,10 +12,12 @@ import (
 	"hash"
 	"log/slog"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"dynamo/internal/variable"
 	"dynamo/node"
 	"dynamo/node/config"
 	"dynamo/node/sim"
@@ -51,6 +53,8 @@ type Options struct {
 	// Builtins looks up a built-in resolver module.
 	Builtins    func(name string) ([]byte, bool)
 	ModuleCache string
+	// JavaScript, if set, returns the JavaScript engine. Some runs then have a script as a resolver.
+	JavaScript func() ([]byte, error)
 	// Engine runs resolver modules. By default they run in this process.
 	Engine resolver.Engine
 	// Line, if set, is called with each line of the run's log.
@@ -104,6 +108,8 @@ type Report struct {
 	Watched InvariantStats
 	// Faults counts the injected faults by kind.
 	Faults map[plan.Kind]int
+	// Coverage counts the writes to keys with one writer, by kind of fault and then by kind of write.
+	Coverage map[string]map[string]int
 	// EarlierValues counts the values that were checked through the history API.
 	EarlierValues int
 	// SetAside counts databases that were unusable after damage.
@@ -133,6 +139,8 @@ type run struct {
 	planClock planClock
 	// conditions is nil unless the run checks conditional writes.
 	conditions *linear.Workload
+	// variables is nil unless the run has keys with one writer.
+	variables *variable.Workload
 	// distant is set if the zones are far apart.
 	distant bool
 	// mirror is nil unless the run watches a keyspace.
@@ -190,7 +198,8 @@ func (r *run) emitLocked(line string) {
 
 func (r *run) violation(promise, key, format string, args ...any) {
 	v := Violation{Promise: promise, Key: key, Detail: fmt.Sprintf(format, args...)}
-	r.logf("VIOLATION of %s: %s %s", promise, key, v.Detail)
+	summary, _, _ := strings.Cut(v.Detail, "\n") // The timelines of all keys repeat this line.
+	r.logf("VIOLATION of %s: %s %s", promise, key, summary)
 	r.log.Lock()
 	defer r.log.Unlock()
 	if len(r.report.Violations) < maxViolations {
@@ -231,6 +240,11 @@ func (r *run) newWatcher() *watch.Watcher {
 	}
 	if keyspace := drawConditions(r.plan); keyspace != "" {
 		o.Keyspaces = append(o.Keyspaces, watch.Keyspace{Name: keyspace, LWW: keyspace == linear.LWW, Merged: keyspace == linear.Exact})
+	}
+	for _, keyspace := range []string{variable.Rules, variable.Functions, variable.LWW, variable.Siblings} {
+		o.Keyspaces = append(o.Keyspaces, watch.Keyspace{
+			Name: keyspace, LWW: keyspace == variable.LWW, Purged: keyspace != variable.Siblings, KeepsExpired: r.plan.Skewed(),
+		})
 	}
 	o.Now = r.opts.Now
 	return watch.New(o)
@@ -310,6 +324,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 		ModuleCache:      o.ModuleCache,
 		Engine:           o.Engine,
 		Builtins:         r.builtins,
+		JavaScript:       o.JavaScript,
 		Fatal:            r.onFatal,
 		PauseNetworkOnly: runtime.GOARCH != "wasm",
 		LawRounds:        lawRounds,
@@ -342,6 +357,9 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	wg.Wait()
 	if err == nil {
 		err = r.check(ctx)
+	}
+	if r.variables != nil {
+		r.variables.Drain() // An error may have skipped the checks.
 	}
 	stopMirror()
 	r.watcher.End()
@@ -381,7 +399,7 @@ func (r *run) resumeClients() {
 	}
 }
 
-// endFaultsAndPauseClients ends all faults and pauses all clients, also those of the packages oracle and linear.
+// endFaultsAndPauseClients ends all faults and pauses all clients, also those of the packages oracle, linear and variable.
 //
 // A client pauses only when its request is finished. If the faults ended later, a partition would last
 // until the client stops retrying, which can be much longer than the plan says.
@@ -389,19 +407,28 @@ func (r *run) endFaultsAndPauseClients(ctx context.Context) (resume func(), err 
 	if err := r.endFaults(ctx); err != nil {
 		return nil, err
 	}
+	r.endCountedFaults()
+	var resumes []func()
+	resume = func() {
+		for _, resume := range resumes {
+			resume()
+		}
+	}
+	if r.variables != nil {
+		if err := r.whileRestarting(ctx, func() { resumes = append(resumes, r.variables.Pause(ctx)) }); err != nil {
+			resume()
+			return nil, err
+		}
+	}
 	r.pauseClients()
-	resumes := []func(){r.resumeClients}
+	resumes = append(resumes, r.resumeClients)
 	if r.orders != nil {
 		resumes = append(resumes, r.orders.Pause())
 	}
 	if r.conditions != nil {
 		resumes = append(resumes, r.conditions.Pause())
 	}
-	return func() {
-		for _, resume := range resumes {
-			resume()
-		}
-	}, nil
+	return resume, nil
 }
 
 func (r *run) onFatal(id string, err error) {
@@ -441,6 +468,14 @@ func (r *run) countOperations() {
 		r.report.Workloads[drawConditions(r.plan)] = Counts{
 			Keys: s.Keys, Reads: s.Reads, Acked: s.Acknowledged, Unknown: s.Undecided, Refused: s.Rejected + s.Failed, Verified: s.Acknowledged,
 		}
+	}
+	if r.variables != nil {
+		s := r.variables.Stats()
+		r.logf("keys with one writer: %+v", s)
+		r.report.Workloads[variable.Rules] = Counts{
+			Keys: s.Writers, Reads: s.Reads, Acked: s.Acknowledged, Unknown: s.Unknown, Refused: s.Refused, Verified: s.Compared,
+		}
+		r.report.Coverage = r.variables.Coverage()
 	}
 	for _, w := range r.report.Workloads {
 		r.report.Counts = r.report.plus(w)

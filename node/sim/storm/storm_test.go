@@ -14,8 +14,10 @@ import (
 	"time"
 
 	"dynamo/internal/testenv"
+	"dynamo/internal/variable"
 	"dynamo/node/sim/plan"
 	"dynamo/plugins"
+	"dynamo/plugins/js"
 )
 
 var (
@@ -26,6 +28,7 @@ var (
 	only        = flag.String("storm.only", "", "restrict TestStorm to these comma-separated kinds of fault")
 	busy        = flag.Bool("storm.busy", false, "skip the seeds of TestStorm that have no busy key")
 	conditional = flag.Bool("storm.conditions", false, "skip the seeds of TestStorm that do not check conditional writes")
+	variables   = flag.Bool("storm.variables", false, "skip the seeds of TestStorm that have no keys with one writer")
 	aged        = flag.Bool("storm.aged", false, "skip the seeds of TestStorm that do not age the cluster")
 	trace       = flag.Bool("storm.trace", false, "print every line of the runs' logs")
 )
@@ -43,14 +46,17 @@ func TestStorm(t *testing.T) {
 			kinds = append(kinds, plan.Kind(k))
 		}
 	}
-	idle := 0
+	idle, runs, coverage := 0, 0, variable.Coverage{}
 	for seed := *first; seed < *first+count; seed++ {
 		p := plan.DrawOf(seed, 0, *length, kinds)
-		if (*busy && !drawsOrders(p)) || (*conditional && drawConditions(p) == "") || (*aged && !p.Aged()) {
+		if (*busy && !drawsOrders(p)) || (*conditional && drawConditions(p) == "") || (*aged && !p.Aged()) || (*variables && !drawsVariables(p)) {
 			continue
 		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			if r := checkPlan(t, p); r.Acked == 0 || r.Verified == 0 {
+			r := checkPlan(t, p)
+			runs++
+			coverage.Add(r.Coverage)
+			if r.Acked == 0 || r.Verified == 0 {
 				t.Log("nothing was acknowledged: the run tests nothing")
 				idle++
 			}
@@ -58,6 +64,12 @@ func TestStorm(t *testing.T) {
 	}
 	if idle > int(count)/10 {
 		t.Errorf("%d of %d runs test nothing", idle, count)
+	}
+	if testing.Verbose() {
+		t.Logf("writes by fault:\n%v", coverage)
+	}
+	if err := coverage.Check(); err != nil && runs >= CoverageSeeds {
+		t.Error(err)
 	}
 }
 
@@ -147,6 +159,9 @@ func runRequest(t *testing.T, q Request) (out Report) {
 		o := Options{
 			Request: q, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
 			Builtins: plugins.Module, ModuleCache: testenv.ModuleCache(),
+		}
+		if _, err := js.Engine(); err == nil {
+			o.JavaScript = js.Engine
 		}
 		if *trace {
 			o.Logger = slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelDebug}))

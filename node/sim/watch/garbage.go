@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
@@ -44,10 +45,16 @@ func (w *Watcher) FindGarbage() (key, reason string) {
 func (w *Watcher) MarkUnmergeable(keyspace, key string) { w.unmergeable[keyspace+"/"+key] = true }
 
 func (w *Watcher) describeGarbage(k keyID, o causal.Object, own []causal.Actor) string {
+	if w.keyspaces[k.keyspace].KeepsExpired && (o.HasMarker() || o.Deadlines().NextMs != 0) {
+		return ""
+	}
 	if !o.IsZero() && onlyTombstones(o) {
 		return "a tombstone"
 	}
-	if o.HasMarker() || o.Deadlines().NextMs != 0 {
+	// A deadline is either within the run, or at least a day after it.
+	deadlineMs := int64(o.Deadlines().NextMs)
+	expiresInRun := deadlineMs != 0 && time.UnixMilli(deadlineMs).Sub(w.opts.Now()) < 24*time.Hour
+	if o.HasMarker() || expiresInRun {
 		return "an expired version"
 	}
 	if w.keyspaces[k.keyspace].Merged && len(o.Versions) > 1 && !w.unmergeable[w.name(k)] {

@@ -55,6 +55,10 @@ type Keyspace struct {
 	// LWW means that a replica may drop older versions at any time. Merged means that a lawful
 	// resolver eventually collapses siblings. Fleeting means that the keyspace may be dropped.
 	LWW, Merged, Fleeting bool
+	// Purged means that clients purge keys, which turns versions into expiry markers under the same context.
+	Purged bool
+	// KeepsExpired means that values expire in a run with wrong clocks, after which nodes keep them for an hour.
+	KeepsExpired bool
 }
 
 // Stats holds the statistics of a Watcher.
@@ -463,6 +467,9 @@ func (w *Watcher) checkObject(id string, k keyID, o causal.Object) {
 	if w.keyspaces[k.keyspace].LWW {
 		return // a replica may drop older versions at any time
 	}
+	if w.keyspaces[k.keyspace].Purged && (o.HasMarker() || o.Deadlines().NextMs != 0) {
+		return // A collapse can also give a tombstone the deadline of its sibling.
+	}
 	all := w.states[k]
 	if all == nil {
 		all = map[string]uint64{}
@@ -489,6 +496,9 @@ func dotBytes(dots causal.Dots) (b []byte) {
 // checkVersion checks that a dot or label is never reused for another key or value.
 func (w *Watcher) checkVersion(id string, k keyID, v causal.Version) {
 	if v.Expired {
+		if w.keyspaces[k.keyspace].Purged {
+			return // The marker of a purge has the time of one node's clock.
+		}
 		if early := time.UnixMilli(int64(v.ExpiresMs)).Sub(w.opts.Now()); early > clockSlack/2 {
 			w.opts.Violation(history.Expires, w.name(k), "%s has dropped %v %v before its deadline", id, v.Label, early)
 		}
