@@ -21,6 +21,7 @@ func attributeDrills() []Drill {
 	return []Drill{
 		drill("deferred-put-sets-deadline", deferredPutSetsDeadline),
 		drill("first-attempt-sets-no-deadline", firstAttemptSetsNoDeadline),
+		drill("merged-attempts-set-no-deadline", mergedAttemptsSetNoDeadline),
 		drill("first-attempt-expires-for-read", firstAttemptExpiresForRead),
 		drill("first-attempt-expires-for-operation", firstAttemptExpiresForOperation),
 		drill("put-beside-tombstone-sets-deadline", putBesideTombstoneSetsDeadline),
@@ -73,6 +74,13 @@ func (a *account) leaveFirstAttempt() string {
 
 func firstAttemptSetsNoDeadline(a *account) {
 	a.expectAttributes(a.putWithTTL(1, a.leaveFirstAttempt(), time.Hour))
+}
+
+// mergedAttemptsSetNoDeadline sends the next put after both attempts have met.
+func mergedAttemptsSetNoDeadline(a *account) {
+	token := a.leaveFirstAttempt()
+	a.expect(`{"count":2}`)
+	a.expectAttributes(a.putWithTTL(1, token, time.Hour))
 }
 
 // expireBesideFirstAttempt ends the partition after the client's last value has expired.

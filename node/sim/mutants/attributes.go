@@ -13,6 +13,8 @@ func attributes() []Mutant {
 			never(replay+"Replayer.withAttributes", "attributesDiffer")),
 		guarded("first-attempt-sets-deadline", "the first attempt of a replaced write extends the deadline", once,
 			always(replay+"Replayer.hasWritesOf", "IgnoresAncestor")),
+		guarded("merged-attempt-sets-deadline", "a first attempt extends the deadline once it has met its retry", once,
+			before(replay+"Replayer.hasWritesOf", "findDuplicate", "before = v")),
 		guarded("replaced-value-sets-deadline", "a put that is merged with a tombstone cannot shorten the deadline", once,
 			before(replay+"Planner.isOutdatedBy", "", "return false")),
 		guarded("expired-merge-is-read", "a read shows a merged value after its deadline", once,

@@ -75,6 +75,7 @@ func Drills() map[string]string {
 
 		"parent-sets-deadline":         "deferred-put-sets-deadline",
 		"first-attempt-sets-deadline":  "first-attempt-sets-no-deadline",
+		"merged-attempt-sets-deadline": "merged-attempts-set-no-deadline",
 		"replaced-value-sets-deadline": "put-beside-tombstone-sets-deadline",
 		"expired-merge-is-read":        "first-attempt-expires-for-read",
 		"expired-merge-is-updated":     "first-attempt-expires-for-operation",

@@ -37,7 +37,7 @@ func (r *Replayer) withAttributes(merged causal.Value, siblings []version) causa
 // hasWritesOf reports whether the history w has an attempt of each write in the history v. An attempt from a
 // minority does not stand for one from a majority, because it may have kept stale attributes.
 func (r *Replayer) hasWritesOf(w, v causal.Dots) bool {
-	onlyV, onlyW := v.Minus(w), w.Minus(v)
+	onlyV := v.Minus(w)
 	if onlyV.Empty() {
 		return true
 	}
@@ -54,7 +54,13 @@ func (r *Replayer) hasWritesOf(w, v causal.Dots) bool {
 		if s.ID == (causal.WriteID{}) || s.Kind == causal.KindNoContext {
 			return false
 		}
-		dot, found, _ := r.findDuplicate(s.ID, onlyW, r.startOf(onlyV)) // the merge reports missing versions
+		// If v has merged both attempts, the other one is in both histories. Only that of s itself cannot have it.
+		before := v
+		r.fetch(causal.DotsOf(s.Dot))
+		if attempt, ok := r.lookup(s.Dot); ok {
+			before = r.complete(attempt.seen)
+		}
+		dot, found, _ := r.findDuplicate(s.ID, w.Minus(before), r.startOf(onlyV)) // the merge reports missing versions
 		if !found || (dot.Actor.InMinority() && !s.Dot.Actor.InMinority()) {
 			return false
 		}
