@@ -149,6 +149,7 @@ func (c *writer) checkMarks(q request, a answer) {
 	case a.Deferred > 0 && !mayDefer:
 		c.violation(hasCause, "%s has deferred siblings", q.label)
 	case a.Inexact == "":
+	case a.Inexact == "unverified" && c.w.opts.MayConflict(c.keyspace): // A failing resolver has not passed the law check.
 	case a.Inexact == partial && mayLackPrimaries:
 	case a.Inexact == "no-context" && isBlindPut && (a.Replayed || a.disturbed):
 		// A receipt does not say whether the key had a value, and a replica may have missed its deletion.

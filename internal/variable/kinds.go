@@ -89,11 +89,13 @@ func allKinds() []kind {
 
 func (c *writer) canMake(k kind) bool {
 	fails := func(n needs, holds bool) bool { return k.needs&n != 0 && !holds }
+	// Exact merges order a PUT without a context and a delete by their times.
+	followsDelete := mergesExactly(c.keyspace) && !c.current().exists && c.w.opts.ClockError == 0
 	switch {
 	case fails(needsMajority, c.mode == usesMajorities),
 		fails(needsOwnKey, !c.isShared()),
 		fails(needsContext, c.mode == usesMajorities || !c.basis.onlyOperations),
-		fails(needsNoMerge, c.keyspace == LWW || len(c.states) == 1 || (mergesExactly(c.keyspace) && !c.current().exists)),
+		fails(needsNoMerge, c.keyspace == LWW || len(c.states) == 1 || followsDelete),
 		fails(needsRules, c.keyspace == Rules),
 		fails(needsFunction, c.keyspace == Functions),
 		fails(needsExact, mergesExactly(c.keyspace)),

@@ -273,7 +273,11 @@ func (c *writer) mayRefuse(q request, a answer) bool {
 		return mayHaveExpired || o.ClockError > 0
 	case "stale_context":
 		return mayHaveExpired || o.MayConflict(c.keyspace)
-	case "conflict", "operation_refused", "too_many_siblings":
+	case "operation_refused":
+		// A check inside an operation holds only where it runs, which may be a stale replica.
+		mayBeStale := q.Context == "" && q.quorums == defaultQuorums && !o.NoFallbacks && a.disturbed
+		return mayBeStale || o.MayConflict(c.keyspace)
+	case "conflict", "too_many_siblings":
 		return o.MayConflict(c.keyspace)
 	case "history_missing":
 		return o.MayConflict(c.keyspace) || o.ClockError > 0 || c.w.since(a.sent) > o.Retention/2
