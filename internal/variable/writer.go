@@ -214,7 +214,7 @@ func (c *writer) write(ctx context.Context, wr write) answer {
 	switch {
 	case ranOnPart && wr.Context == "" && wr.isOperation():
 		c.excuse(knowsAttributes)
-	case a.Deferred > 0 && wr.Context == "":
+	case wr.Context == "" && (a.Deferred > 0 || a.Inexact == "no-context"):
 		c.excuse(knowsNothing)
 	case a.Deferred > 0 && hasValue:
 		// The value and its context may leave out this write.
