@@ -84,11 +84,9 @@ func (c *writer) shows(a answer, s state) bool {
 // showsAmongSiblings reports whether one sibling is s, and all others have a cause. Without exact merges, both
 // attempts of a write can be stored, and the next write replaces only the one whose context it has.
 func (c *writer) showsAmongSiblings(a answer, s state) bool {
-	found := false
+	found := !s.exists // A read leaves out a tombstone that has other siblings.
 	for _, sibling := range a.Siblings {
-		matches := func(s state) bool {
-			return sibling.Deleted != s.exists && (sibling.Deleted || c.hasDocument(sibling.Value, s.document))
-		}
+		matches := func(s state) bool { return s.exists && c.hasDocument(sibling.Value, s.document) }
 		if matches(s) {
 			found = true
 		} else if !slices.ContainsFunc(c.states, func(s state) bool { return s.mayBeDuplicate && matches(s) }) {
@@ -120,6 +118,11 @@ func (c *writer) compare(a answer, states ...state) bool {
 	c.w.count(func(s *Stats) { s.Compared++ })
 	if slices.ContainsFunc(states, func(s state) bool { return c.shows(a, s) }) {
 		return true
+	}
+	isDuplicate := func(s state) bool { return s.mayBeDuplicate && c.shows(a, s) }
+	if c.keyspace == Siblings && !c.current().exists && slices.ContainsFunc(c.states, isDuplicate) {
+		c.retired = true // The second copy of a write has outlived the delete.
+		return false
 	}
 	c.violation(isVariable, "%s got %s, but the copy is %v", c.name, describe(a), c.current())
 	return false
