@@ -22,7 +22,7 @@ const scriptOdds, lateRetryOdds = 32, 6
 // drawsVariables reports whether a run has keys with one writer. Exact merges and receipts cannot be activated
 // until every member has started once.
 func drawsVariables(p plan.Plan) bool {
-	return rand.New(rand.NewPCG(p.Seed, 0x6f776f)).IntN(3) > 0 && !p.Has(plan.LateBoot)
+	return rand.New(rand.NewPCG(p.Seed, 0x6f776f)).IntN(2) == 0 && !p.Has(plan.LateBoot)
 }
 
 // slowDownVariables lowers the rate of their writes until resume is called.
