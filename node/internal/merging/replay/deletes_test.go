@@ -2,7 +2,11 @@ package replay
 
 import (
 	"fmt"
+	"maps"
 	"testing"
+
+	"dynamo/internal/assert"
+	"dynamo/node/causal"
 )
 
 func TestConcurrentDeletesOverlap(t *testing.T) {
@@ -58,4 +62,43 @@ func TestRetryBetweenDeletesOfBothSides(t *testing.T) {
 		c.heal()
 		c.want(0, want)
 	}
+}
+
+// An isolated replica has the first attempt of a put, and two attempts of a delete whose client has read the put's
+// retry. The checkpoint of the two tombstones must not make that retry look too old to matter.
+func TestMergedDeletesHideNoRetry(t *testing.T) {
+	c := newCluster(t)
+	c.clock = 2 * retryWindowMs
+	c.resolver.MergesDeletes = true
+	c.options.DeferWrites = true
+	c.put(0, c.read(0), 1)
+	c.heal()
+	before := c.read(0)
+	c.put(0, before, 4)
+	c.put(1, before, 4)
+	c.sell(1, 1)
+	latest := c.read(1)
+
+	otherSide := maps.Clone(c.log.versions)
+	maps.DeleteFunc(c.log.versions, func(d causal.Dot, _ causal.Version) bool { return d.Actor == c.actors[1] })
+	c.log.incomplete = true
+	for range 2 {
+		p := NewPlanner(c.replayer(0), c.options)
+		p.Begin()
+		_, err := p.Put(c.write(latest, nil))
+		assert.OK(t, err)
+		c.commit(0, p)
+	}
+	c.checkpoint(0)
+	c.checkpoint(0) // must go on leaving out the put
+	for _, v := range c.log.versions {
+		if v.TimeMs < 2*retryWindowMs {
+			t.Errorf("the %v %v has the time %d", v.Change().Kind, v.Label, v.TimeMs)
+		}
+	}
+
+	maps.Copy(c.log.versions, otherSide)
+	c.log.incomplete = false
+	c.heal()
+	c.want(0)
 }

@@ -98,6 +98,10 @@ func (r *Replayer) Merge() (State, error) {
 	if err == nil {
 		s.Value = r.withAttributes(s.Value, r.siblings())
 	}
+	if s.Value.Deleted && len(r.heads) > 1 {
+		// A checkpoint of this tombstone bounds the age of its writes by its time; see old.go.
+		s.Value.TimeMs = slices.MaxFunc(r.heads, compareTimes).TimeMs
+	}
 	s.Seen = r.seen
 	return s, err
 }

@@ -98,7 +98,11 @@ func (h *history) oldAmong(dots causal.Dots, sinceMs uint64) (old causal.Dots) {
 		return nil
 	}
 	windowMs := uint64(h.log.RetryWindow().Milliseconds())
-	isOld := func(v version) bool { return hasNoID(v) || v.TimeMs+windowMs < sinceMs }
+	isOld := func(v version) bool {
+		// Releases before 0.6 have stored the merge of tombstones without a time.
+		hasTime := v.TimeMs != 0 || v.kind() != causal.KindCheckpoint
+		return hasNoID(v) || (hasTime && v.TimeMs+windowMs < sinceMs)
+	}
 
 	defer h.release(len(h.added))
 	h.decodePast(dots)
