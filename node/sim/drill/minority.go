@@ -37,6 +37,7 @@ func minorityDrills() []Drill {
 		drill("fragment-keeps-attributes-with-ttl", 5, withTTL, fragmentKeepsAttributes),
 		drill("fragment-expires-with-value", 5, withAncestors, fragmentExpiresWithValue),
 		drill("minority-writes-are-marked", 5, strict, minorityWritesAreMarked),
+		drill("delete-has-seen-retry", 3, withAncestors, deleteHasSeenRetry),
 		drill("deferred-put-is-marked", 3, withAncestors, deferredPutIsMarked),
 	}
 }
@@ -183,18 +184,33 @@ func (a *account) makeFirstPrimaryStale() {
 func removalIsRetriedAtMajority(a *account) {
 	a.create(`{"count":0,"items":["a"]}`)
 	count := 0
-	for _, sales := range [][2]int{{0, 0}, {5, 0}, {0, 5}, {1, 1}} {
+	for _, round := range []struct {
+		// sales are the operations of each side, and retried those that run on both.
+		sales   [2]int
+		retried int
+	}{
+		{},
+		{sales: [2]int{5, 0}},
+		{sales: [2]int{0, 5}},
+		{sales: [2]int{5, 0}, retried: causal.MaxMerges}, // too many for an ancestor, so one side is replayed
+	} {
 		a.options = coordinator.Options{}
 		a.cutOff(0)
 		a.write(1, a.operation(`{"insert":{"items":["b"]}}`), "")
 		a.options.W = 1
 		removal := a.operation(`{"remove":{"items":["b"]}}`)
 		for side, mark := range []string{partialMark, ""} {
-			for range sales[side] {
+			for range round.sales[side] {
 				a.write(side, a.operation(`{"add":{"count":1}}`), mark)
 				count++
 			}
 			a.write(side, removal, mark)
+		}
+		for range round.retried {
+			sale := a.operation(`{"add":{"count":1}}`)
+			a.write(0, sale, partialMark)
+			a.write(1, sale, "")
+			count++
 		}
 		a.expect(fmt.Sprintf(`{"count":%d,"items":["a"]}`, count))
 	}
@@ -327,6 +343,32 @@ func deferredPutIsMarked(a *account) {
 	if resp := a.write(0, put, ""); !resp.Deferred.Empty() {
 		a.Errorf("the put is still marked as deferred after the partition")
 	}
+}
+
+// deleteHasSeenRetry leaves the first attempt of a put on an isolated node. That node then merges several attempts
+// of a delete, whose client has read the put's retry.
+func deleteHasSeenRetry(a *account) {
+	a.create(`{"count":1}`)
+	a.options = coordinator.Options{R: 1, W: 1}
+	change := func(body string) coordinator.WriteRequest {
+		req := a.put(body)
+		req.IdempotencyKey = ""
+		req.Token = a.Get(a.via(1)).Token
+		return req
+	}
+	put := change(`{"count":4}`)
+	// With this write in its history, the delete is the sibling that the isolated node goes on with.
+	a.write(0, change(`{"count":2}`), "")
+	a.Wait(deliveryTime)
+	a.cutOff(0)
+	a.write(0, put, "")
+	a.write(1, put, "")
+	a.write(1, change(`{"count":9}`), "")
+	deletion := change("")
+	for range 5 {
+		a.write(0, deletion, "")
+	}
+	a.expect()
 }
 
 // loseRepairs stops anti-entropy, until the next call of Intercept.

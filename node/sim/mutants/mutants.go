@@ -67,6 +67,7 @@ func Drills() map[string]string {
 		"partial-is-unmarked":        "minority-writes-are-marked",
 		"partial-replay-is-unmarked": "operations-without-primaries",
 		"deferred-put-is-unmarked":   "deferred-put-is-marked",
+		"merged-deletes-look-old":    "delete-has-seen-retry",
 		"receipts-get-no-hints":      "receipt-holder-is-down",
 		"receipt-hints-come-last":    "receipt-holder-has-crashed",
 		"lookup-ends-at-majority":    "receipt-holder-has-no-hints",
