@@ -105,11 +105,19 @@ func (c *writer) mayHaveStoredTwice() bool {
 	return slices.ContainsFunc(c.states, func(s state) bool { return s.mayBeDuplicate })
 }
 
+// mayShowExpired reports whether an answer is marked because the second copy of a write may have outlived an expiry.
+func (c *writer) mayShowExpired(a answer) bool {
+	return a.Inexact == "expired" && c.hasExpired && c.mayHaveStoredTwice()
+}
+
 // compare checks that an answer shows one of the states, and reports whether it does.
 func (c *writer) compare(a answer, states ...state) bool {
 	switch {
 	case !showsValue(a.Response):
 		c.violation(hasCause, "a read got %v", a)
+		return false
+	case c.mayShowExpired(a):
+		c.excuse(knowsNothing)
 		return false
 	case a.Status == http.StatusMultipleChoices && a.ResolverError != "" && c.w.opts.MayConflict(c.keyspace):
 		c.retired = true // Only the application could merge these siblings.
@@ -153,6 +161,8 @@ func (c *writer) checkMarks(q request, a answer) {
 		c.violation(hasCause, "%s has deferred siblings", q.label)
 	case a.Inexact == "":
 	case a.Inexact == "unverified" && c.w.opts.MayConflict(c.keyspace): // A failing resolver has not passed the law check.
+	case c.mayShowExpired(a):
+		c.excuse(knowsNothing)
 	case a.Inexact == partial && mayLackPrimaries:
 	case a.Inexact == "no-context" && isBlindPut && (a.Replayed || a.disturbed):
 		// A receipt does not say whether the key had a value, and a replica may have missed its deletion.

@@ -305,11 +305,7 @@ func (c *writer) putExpiring(ctx context.Context) {
 		c.restsUntil = c.current().deadline.latest
 		c.states = append(c.states, state{since: c.restsUntil})
 		c.basis, c.historyFrom = basis{}, len(c.states)
-		// A write after the expiry starts a new history, in which a merge cannot recognize the second copy of an
-		// earlier write. That copy would count as a concurrent renewal.
-		if mergesExactly(c.keyspace) && c.mayHaveStoredTwice() {
-			c.retired = true
-		}
+		c.hasExpired = true
 	}
 }
 

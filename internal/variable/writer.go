@@ -45,6 +45,8 @@ type writer struct {
 	replacedETag string
 	// restsUntil is when a value with a short TTL has expired on all nodes.
 	restsUntil time.Time
+	// hasExpired is set once the writer has let a value expire.
+	hasExpired bool
 	// retired is set once the conditions of the mode would not hold for another write.
 	retired   bool
 	certainty certainty

@@ -123,6 +123,8 @@ func inexactDetail(reason string) string {
 		return "the resolver does not merge deletes, so a concurrent value won over a delete"
 	case replay.InexactUnverified:
 		return "the resolver has not passed the law check, so it may lose changes"
+	case replay.InexactExpired:
+		return "a sibling that may have expired was merged with a value that started the key anew"
 	case replay.InexactLegacy:
 		return "a version was written before the keyspace had exact merges, and its base is unknown"
 	}

@@ -29,12 +29,12 @@ type MergeStats struct {
 }
 
 type mergeCounters struct {
-	noContext, concurrentDelete, legacy, resolved atomic.Uint64
-	stale, expired, unreachable, unmerged         atomic.Uint64
-	historyMissing, queued, checkpoints           atomic.Uint64
-	deferredWrites, deferredReads, replaySteps    atomic.Uint64
-	unvoted, partial, unverified                  atomic.Uint64
-	merging                                       atomic.Int64
+	noContext, concurrentDelete, expiredAttempt, legacy, resolved atomic.Uint64
+	stale, expired, unreachable, unmerged                         atomic.Uint64
+	historyMissing, queued, checkpoints                           atomic.Uint64
+	deferredWrites, deferredReads, replaySteps                    atomic.Uint64
+	unvoted, partial, unverified                                  atomic.Uint64
+	merging                                                       atomic.Int64
 }
 
 // MergeStats returns the current counts.
@@ -44,6 +44,7 @@ func (c *Coordinator) MergeStats() MergeStats {
 		Inexact: map[string]uint64{
 			replay.InexactNoContext:  s.noContext.Load(),
 			replay.InexactDelete:     s.concurrentDelete.Load(),
+			replay.InexactExpired:    s.expiredAttempt.Load(),
 			replay.InexactLegacy:     s.legacy.Load(),
 			replay.InexactResolved:   s.resolved.Load(),
 			replay.InexactUnverified: s.unverified.Load(),
@@ -68,6 +69,8 @@ func (s *mergeCounters) countInexact(reason string) {
 		s.noContext.Add(1)
 	case replay.InexactDelete:
 		s.concurrentDelete.Add(1)
+	case replay.InexactExpired:
+		s.expiredAttempt.Add(1)
 	case replay.InexactLegacy:
 		s.legacy.Add(1)
 	case replay.InexactResolved:

@@ -26,6 +26,9 @@ func attributeDrills() []Drill {
 		drill("first-attempt-expires-for-operation", firstAttemptExpiresForOperation),
 		drill("put-beside-tombstone-sets-deadline", putBesideTombstoneSetsDeadline),
 		drill("put-after-expiry-at-stale-node", putAfterExpiryAtStaleNode),
+		drill("first-attempt-meets-new-value", firstAttemptMeetsNewValue),
+		drill("first-attempt-precedes-new-value", firstAttemptPrecedesNewValue),
+		drill("first-attempt-outlasts-past", firstAttemptOutlastsPast),
 	}
 }
 
@@ -126,4 +129,49 @@ func putAfterExpiryAtStaleNode(a *account) {
 	}
 	a.write(1, put, "")
 	a.expect(`{"items":["new"]}`)
+}
+
+// expireWithoutFirstAttempt lets the key expire during the partition, and returns the context of a 404.
+func (a *account) expireWithoutFirstAttempt() string {
+	a.putWithTTL(1, a.leaveFirstAttempt(), time.Second)
+	a.Wait(2 * time.Second)
+	return a.Get(a.via(1)).Token
+}
+
+// firstAttemptMeetsNewValue starts the key anew before the partition ends.
+func firstAttemptMeetsNewValue(a *account) {
+	want := a.putWithTTL(1, a.expireWithoutFirstAttempt(), time.Hour)
+	a.expect(`{"count":9}`)
+	a.expectAttributes(want)
+	for range writesBeyondPast {
+		a.write(1, a.operation(`{"add":{"count":1}}`), "")
+	}
+	a.expect(`{"count":50}`)
+}
+
+// firstAttemptPrecedesNewValue ends the partition between the client's 404 and its put.
+func firstAttemptPrecedesNewValue(a *account) {
+	token := a.expireWithoutFirstAttempt()
+	a.Converge()
+	want := a.putWithTTL(1, token, time.Hour)
+	a.expect(`{"count":9}`)
+	a.expectAttributes(want)
+}
+
+// writesBeyondPast is more than the number of past versions that an object keeps.
+const writesBeyondPast = 40
+
+// firstAttemptOutlastsPast ends the partition when the object no longer has the retry.
+func firstAttemptOutlastsPast(a *account) {
+	a.putWithTTL(1, a.expireWithoutFirstAttempt(), time.Hour)
+	for range writesBeyondPast {
+		a.write(1, a.operation(`{"add":{"count":1}}`), "")
+	}
+	a.Converge()
+	for via := range 3 {
+		if resp := a.Get(a.via(via)); resp.Inexact != "expired" {
+			a.Errorf("got %+v with mark %q, want mark expired", resp.Value, resp.Inexact)
+		}
+		a.Wait(5 * time.Second) // time for a checkpoint
+	}
 }

@@ -23,5 +23,9 @@ func attributes() []Mutant {
 			never("node/coordinator.commitGroup.apply", "hasExpired")),
 		guarded("put-after-expiry-is-deferred", "a stale replica merges its value into the first put after an expiry", once,
 			never(replay+"Planner.shouldDefer", "Lapsed")),
+		guarded("expired-attempt-is-merged", "a first attempt is merged into a new value after its retry has expired", once,
+			before(replay+"history.isExpiredAttempt", "", "return false")),
+		guarded("expired-attempt-is-unmarked", "a merge with a sibling that may have expired has no mark", once,
+			never(replay+"Replayer.Merge", "mayBeExpiredAttempt")),
 	}
 }

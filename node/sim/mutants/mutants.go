@@ -81,6 +81,8 @@ func Drills() map[string]string {
 		"expired-merge-is-read":        "first-attempt-expires-for-read",
 		"expired-merge-is-updated":     "first-attempt-expires-for-operation",
 		"put-after-expiry-is-deferred": "put-after-expiry-at-stale-node",
+		"expired-attempt-is-merged":    "first-attempt-meets-new-value",
+		"expired-attempt-is-unmarked":  "first-attempt-outlasts-past",
 
 		"batch-skips-lookup":            "batch-is-retried-at-stale-node",
 		"batch-lookup-without-quorum":   "batch-is-retried-at-stale-node",

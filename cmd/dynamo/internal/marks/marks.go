@@ -54,6 +54,8 @@ func explain(reason string) string {
 		consequence = "this value includes a put that had no context"
 	case "concurrent-delete":
 		consequence = "a value has won over a concurrent delete"
+	case "expired":
+		consequence = "this value may include one that has expired"
 	case "resolved":
 		consequence = "a client's value has replaced siblings that had no exact merge"
 	case "unverified":

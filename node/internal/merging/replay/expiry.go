@@ -52,7 +52,7 @@ func (h *history) coveredBy(t causal.Token, seen causal.Dots) causal.Dots {
 	if t.Lapsed.Empty() {
 		return seen
 	}
-	return seen.Union(withoutPrunedFrom(h.all(), t.Seen.All(), t.Heads))
+	return seen.Union(withoutPrunedFrom(h.all(), t.Seen.All(), t.Heads)).Union(h.attemptsOfLapsed(t, seen))
 }
 
 // findLapsedDuplicate recognizes the retry of a write that has expired since. It searches only the

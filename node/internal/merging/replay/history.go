@@ -95,6 +95,8 @@ type history struct {
 	seen  causal.Dots
 	// lapsed are the dots that only expired siblings had seen; see expiry.go.
 	lapsed causal.Dots
+	// expiredAttempts are the lapsed dots of siblings whose retries have expired; see restart.go.
+	expiredAttempts causal.Dots
 	// stored are the siblings and the decoded past of source, and added the versions from the log and the
 	// drafts. A search among both must first call decodePast for the dots that it is about.
 	source        causal.Object
@@ -130,6 +132,7 @@ func newHistory(o causal.Object, log Log) history {
 		}
 	}
 	h.lapsed = all.Minus(h.seen)
+	h.dropExpiredAttempts()
 	return h
 }
 

@@ -27,6 +27,8 @@ const (
 	InexactResolved = "resolved"
 	// InexactLegacy: a version from before format 3 was merged without its ancestor.
 	InexactLegacy = "legacy"
+	// InexactExpired: a sibling that may have expired was merged with a value that started the key anew.
+	InexactExpired = "expired"
 	// InexactUnverified: the resolver has not passed the law check.
 	InexactUnverified = "unverified"
 )
@@ -97,6 +99,9 @@ func (r *Replayer) Merge() (State, error) {
 	}
 	if err == nil {
 		s.Value = r.withAttributes(s.Value, r.siblings())
+		if r.Inexact == "" && slices.ContainsFunc(r.heads, r.mayBeExpiredAttempt) {
+			r.Inexact = InexactExpired
+		}
 	}
 	if s.Value.Deleted && len(r.heads) > 1 {
 		// A checkpoint of this tombstone bounds the age of its writes by its time; see old.go.

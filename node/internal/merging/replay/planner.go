@@ -83,13 +83,15 @@ type Planner struct {
 
 // NewPlanner returns an empty planner on the object of r.
 func NewPlanner(r *Replayer, o Options) *Planner {
-	return &Planner{
+	p := &Planner{
 		replayer: r,
 		opts:     o,
 		siblings: slices.Clone(r.object.WithoutMarkers().Versions),
 		seen:     r.seen,
 		plan:     causal.Batch{Snapshot: r.object, Operations: r.object.Operations()},
 	}
+	p.supersede(r.expiredAttempts)
+	return p
 }
 
 // Begin prepares the planner for a key's queue, and must be called before any write is added. It leaves
@@ -121,13 +123,15 @@ func (p *Planner) Begin() (finished bool) {
 		p.current = &merged
 		p.currentErr = err
 		p.currentInexact = r.Inexact
-		// A checkpoint would hide the mark of a legacy merge from later readers. NeedsLog is asked again
+		// A checkpoint would hide these marks from later readers. NeedsLog is asked again
 		// because the merge may have left siblings out.
-		p.needsCheckpoint = err == nil && r.Inexact != InexactLegacy && NeedsLog(r.object)
+		keepsMark := r.Inexact == InexactLegacy || r.Inexact == InexactExpired
+		p.needsCheckpoint = err == nil && !keepsMark && NeedsLog(r.object)
 	}
 
 	// From here on, the planner sees the object without the siblings that are left out.
 	p.siblings = slices.Clone(r.object.WithoutMarkers().Versions)
+	p.supersede(r.expiredAttempts)
 	p.seen = r.seen
 	if step != nil {
 		p.beginStep(step.State)
