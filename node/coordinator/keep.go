@@ -18,6 +18,11 @@ func (w *write) keepAttributes() error {
 	}
 	old, found := replacedAttributes(w.p.visible(o), w.clientContext.Seen)
 	known := found && complete
+	// Without the value, only the attributes that the client has sent along can be kept.
+	mayLose := (w.Keep.TTL && w.Keep.ExpiresMs == 0) || (w.Keep.Metadata && len(w.Value.Metadata) == 0)
+	if !complete && mayLose && !w.p.isMajority(w.c.settings.Members.Reachable) {
+		w.partial = true
+	}
 	if w.Keep.Metadata && known && !old.Deleted {
 		w.Value.Metadata = old.Metadata
 	}

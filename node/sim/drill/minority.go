@@ -37,6 +37,8 @@ func minorityDrills() []Drill {
 		drill("fragment-keeps-attributes-with-ttl", 5, withTTL, fragmentKeepsAttributes),
 		drill("fragment-expires-with-value", 5, withAncestors, fragmentExpiresWithValue),
 		drill("minority-writes-are-marked", 5, strict, minorityWritesAreMarked),
+		drill("attributes-are-unreachable", 5, withAncestors, attributesAreUnreachable),
+		drill("late-put-after-restart", 3, withAncestors, latePutAfterRestart),
 		drill("delete-has-seen-retry", 3, withAncestors, deleteHasSeenRetry),
 		drill("deferred-put-is-marked", 3, withAncestors, deferredPutIsMarked),
 	}
@@ -225,10 +227,12 @@ func operationsWithoutPrimaries(a *account) {
 	patch.Value.ContentType = "application/merge-patch+json"
 	document := a.operation(`{"count":50}`)
 	document.Base = &causal.Value{Bytes: []byte(`{"count":62}`), ContentType: "application/json"}
+	replacement := a.put(`{"count":7}`)
+	replacement.IfMatch = "*"
 	var addition coordinator.WriteRequest
 	for range 2 {
 		for _, req := range []coordinator.WriteRequest{
-			patch, document, a.put(""),
+			patch, document, replacement, a.put(""),
 			a.operation(`{"remove":{"items":["a"]}}`),
 			a.operation(`{"add":{"count":1},"remove":{"items":["b"]}}`),
 			a.operation(`{"add":{"public":1}}`),
@@ -324,6 +328,32 @@ func minorityWritesAreMarked(a *account) {
 		a.write(via, unkeyed(plain("")), partialMark)
 	}
 	a.write(1, plain("at the majority"), "")
+}
+
+// attributesAreUnreachable sends a put that keeps the deadline to a side that cannot know it.
+func attributesAreUnreachable(a *account) {
+	a.create(`{"count":1}`)
+	put := a.put(`{"count":2}`)
+	put.Token = a.Get(a.via(0)).Token
+	put.Keep.TTL = true
+	a.cutOff(atFallback, atFallback+1)
+	a.write(atFallback, put, partialMark)
+	a.expect(`{"count":2}`)
+}
+
+// latePutAfterRestart writes with the context of a value that has just expired, after the key has got a new one.
+func latePutAfterRestart(a *account) {
+	creation := a.put(`{"count":10}`)
+	creation.TTL = new(time.Second)
+	late := a.put(`{"count":11}`)
+	late.Token = a.write(0, creation, "").Token
+	a.Wait(2 * time.Second)
+	a.write(0, a.operation(`{"add":{"count":2}}`), "")
+	_, err := a.TryWrite(a.nodes[0], late)
+	if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.StaleContext {
+		a.Errorf("the late put: got %v, want stale_context", err)
+	}
+	a.expect(`{"count":2}`)
 }
 
 // deferredPutIsMarked reads on one side of a partition and writes on the other.

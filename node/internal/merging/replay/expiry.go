@@ -70,6 +70,19 @@ func (h *history) findLapsedDuplicate(w Write) (causal.Dot, bool) {
 	return causal.Dot{}, false
 }
 
+// checkNotRestarted fails if the value that a client has read has expired, and the key has a new one. The write
+// would add the whole expired value to it. seen is the client's history.
+func (p *Planner) checkNotRestarted(t causal.Token, seen causal.Dots) error {
+	r := p.replayer
+	sawValue := t.Kind == causal.TokenVersion || t.Kind == causal.TokenMerged
+	hasExpired := !seen.Empty() && seen.SubsetOf(r.lapsed) && seen.Intersect(p.seen).Empty()
+	// While siblings are left out, the lapsed dots may include those of the other side of a partition.
+	if sawValue && hasExpired && r.Deferred.Empty() && p.HasValue() {
+		return errValueExpired
+	}
+	return nil
+}
+
 // changeOfSuccessor returns the Change for a write whose client read a single version. That parent
 // version is the write's base, so the base normally need not be stored. It is stored if the parent
 // has a deadline: a replica that misses the write turns the parent into an expiry marker, and joins

@@ -164,3 +164,20 @@ func TestDetachedContextDoesNotReviveExpiredValue(t *testing.T) {
 		t.Fatalf("a write with the context of a late retry: %v", err)
 	}
 }
+
+// The answer must not depend on whether the expired value has been swept yet.
+func TestLateWriteAfterRestartIsRefused(t *testing.T) {
+	for _, swept := range []bool{false, true} {
+		c := expiringCluster(t)
+		late := c.read(0)
+		c.nowMs = 100
+		if swept {
+			c.sweep(0)
+		}
+		c.sell(0, 2)
+		if _, err := c.tryPut(0, late, 6); !errors.Is(err, errValueExpired) {
+			t.Errorf("swept=%t: got %v, want a refusal", swept, err)
+		}
+		c.want(0, 2)
+	}
+}

@@ -111,7 +111,7 @@ func (p *Planner) putConcurrent(w Write, seen, covered causal.Dots, planned Plan
 
 	v := p.draft(w.Value, change, seen)
 	var merged State
-	mergeErr := cmp.Or(searchErr, baseErr)
+	mergeErr := cmp.Or(searchErr, baseErr, p.checkNotRestarted(w.Token, seen))
 	if mergeErr == nil {
 		merged, mergeErr = p.mergeIn(v, isRetry)
 	}
