@@ -44,6 +44,9 @@ func TestRandomSchedules(t *testing.T) {
 	}
 }
 
+// In this schedule, a fallback passes on a version of a spent actor between the two rounds.
+func TestSpentActorIsRelayed(t *testing.T) { schedules(t, 7827068515, 1, rules{}) }
+
 // If resolvers that disagree collapse at any time, replicas still converge and lose nothing.
 // Removed content may reappear, which is the cost of the sibling limit.
 func TestUnlawfulResolver(t *testing.T) {

@@ -150,6 +150,11 @@ func (w *world) pruneSpent() {
 		return
 	}
 	w.log("prune spent actors: %v of %v stay", pruned.Context, o.Context)
+	// The second round has a fence too. An old message may have reached a fallback after the first round, and
+	// a later write of that fallback may be carrying its versions.
+	if !w.rules.spentUnfenced && !w.rules.spentAtOnce {
+		w.inFlight = nil
+	}
 	for _, wr := range w.writes {
 		wr.settled = wr.settled || (o.Context.Contains(wr.dot) && !pruned.Context.Contains(wr.dot))
 	}
