@@ -21,6 +21,9 @@ func (w *write) keepAttributes() error {
 	// Without the value, only the attributes that the client has sent along can be kept.
 	mayLose := (w.Keep.TTL && w.Keep.ExpiresMs == 0) || (w.Keep.Metadata && len(w.Value.Metadata) == 0)
 	if !complete && mayLose && !w.p.isMajority(w.c.settings.Members.Reachable) {
+		if !w.p.sloppy {
+			return historyUnreachable()
+		}
 		w.partial = true
 	}
 	if w.Keep.Metadata && known && !old.Deleted {

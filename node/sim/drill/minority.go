@@ -337,6 +337,12 @@ func attributesAreUnreachable(a *account) {
 	put.Token = a.Get(a.via(0)).Token
 	put.Keep.TTL = true
 	a.cutOff(atFallback, atFallback+1)
+	strict := put
+	strict.PrimariesOnly = true
+	_, err := a.TryWrite(a.nodes[atFallback], strict)
+	if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.HistoryUnreachable {
+		a.Errorf("with sloppy=false: got %v, want history_unreachable", err)
+	}
 	a.write(atFallback, put, partialMark)
 	a.expect(`{"count":2}`)
 }
