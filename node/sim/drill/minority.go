@@ -31,6 +31,7 @@ func minorityDrills() []Drill {
 		drill("removal-before-detection", 3, withAncestors, removalBeforeDetection),
 		drill("removal-with-small-quorum", 3, withAncestors, removalWithSmallQuorum),
 		drill("removal-is-retried-at-majority", 3, withAncestors, removalIsRetriedAtMajority),
+		drill("deadline-after-retry-in-minority", 3, withAncestors, deadlineAfterRetryInMinority),
 		drill("operations-without-primaries", 5, withAncestors, operationsWithoutPrimaries),
 		drill("fallback-has-the-value", 5, withAncestors, fallbackHasTheValue),
 		drill("fragment-keeps-attributes", 5, withAncestors, fragmentKeepsAttributes),
@@ -215,6 +216,24 @@ func removalIsRetriedAtMajority(a *account) {
 			count++
 		}
 		a.expect(fmt.Sprintf(`{"count":%d,"items":["a"]}`, count))
+	}
+}
+
+// deadlineAfterRetryInMinority loses the response to an operation that had a majority. Its client repeats it on an
+// isolated node that has the same input, and then sets a deadline there. The first attempt must not lift that.
+func deadlineAfterRetryInMinority(a *account) {
+	a.create(`{"count":1}`)
+	a.cutOff(0)
+	a.options.W = 1
+	sale := a.operation(`{"add":{"count":1}}`)
+	a.write(1, sale, "")
+	a.write(0, sale, partialMark)
+	last := a.operation(`{"add":{"count":1}}`)
+	last.TTL = new(time.Hour)
+	want := a.write(0, last, partialMark).ExpiresMs
+	a.expect(`{"count":3}`)
+	if got := a.Get(a.via(1)).ExpiresMs; got != want || got == 0 {
+		a.Errorf("got deadline %d, want %d", got, want)
 	}
 }
 

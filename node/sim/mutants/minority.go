@@ -48,6 +48,8 @@ func minorities() []Mutant {
 			before("node/internal/merging/replay.Planner.checkNotRestarted", "", "return nil")),
 		guarded("unclaimed-write-is-undecided", "a conditional write that has reached no primary may be stored", oracle.Available,
 			after("node/coordinator.unclaimedError", "MaybeStored", "e.MaybeStored = true")),
+		guarded("minority-retry-is-always-stale", "a first attempt keeps its deadline beside any retry from a minority", once,
+			before("node/internal/merging/replay.Replayer.hasSeen", "", "return false")),
 		guarded("receipts-get-no-hints", "the receipt of a write without a majority stays on its coordinator", once,
 			before("node/coordinator.quorumWrite.hintReceiptsIfNeeded", "", "return")),
 		guarded("receipt-hints-come-last", "the hints for a receipt are stored only when all replicas have timed out", once,

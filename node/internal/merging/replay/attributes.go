@@ -35,7 +35,7 @@ func (r *Replayer) withAttributes(merged causal.Value, siblings []version) causa
 }
 
 // hasWritesOf reports whether the history w has an attempt of each write in the history v. An attempt from a
-// minority does not stand for one from a majority, because it may have kept stale attributes.
+// minority does not stand for one from a majority that has seen more, because it may have kept stale attributes.
 func (r *Replayer) hasWritesOf(w, v causal.Dots) bool {
 	onlyV := v.Minus(w)
 	if onlyV.Empty() {
@@ -61,11 +61,18 @@ func (r *Replayer) hasWritesOf(w, v causal.Dots) bool {
 			before = r.complete(attempt.seen)
 		}
 		dot, found, _ := r.findDuplicate(s.ID, w.Minus(before), r.startOf(onlyV)) // the merge reports missing versions
-		if !found || (dot.Actor.InMinority() && !s.Dot.Actor.InMinority()) {
+		mayBeStale := dot.Actor.InMinority() && !s.Dot.Actor.InMinority()
+		if !found || (mayBeStale && !r.hasSeen(dot, before.Minus(causal.DotsOf(s.Dot)))) {
 			return false
 		}
 	}
 	return true
+}
+
+// hasSeen reports whether the version with a dot is known to have all of dots in its history.
+func (r *Replayer) hasSeen(dot causal.Dot, dots causal.Dots) bool {
+	found, err := r.versions(causal.DotsOf(dot))
+	return err == nil && dots.SubsetOf(found[0].seen)
 }
 
 // siblings returns the heads, and the expiry markers beside them.
