@@ -5,7 +5,7 @@ package coordinator
 //   - An operation or a condition must see every acknowledged write, which takes a quorum.
 //   - A write can be merged only with the versions that its client has read, and this node may lack them.
 //
-// The snapshot is the join of all replies. What an operation may do with it depends on who has answered:
+// The snapshot is the join of all replies. The nodes that have answered determine which operations can run:
 //
 //	a majority of the primaries                    any operation
 //	fewer, but some reply has a primary's value    any operation, marked as partial (coverage.go)
@@ -111,7 +111,7 @@ func (gr *groupRead) accepts(o causal.Object, answered coverage) bool {
 	return gr.missing.SeenBy(o.Context) && (!gr.wantsMajority || answered.suffices(gr.p))
 }
 
-// waits reports whether the outstanding requests are worth waiting for.
+// waits reports whether the read should wait for its outstanding requests.
 func (gr *groupRead) waits(t *quorum.Tracker, answered coverage) bool {
 	if gr.isLate() {
 		return t.Expecting() && len(slicesx.Filter(gr.p.primaries(), answered.has)) < gr.required
@@ -143,9 +143,10 @@ func (g *commitGroup) readQuorum(entries []*queueEntry, missing causal.Dots) (al
 	g.join(o)
 	g.readErr = err
 	g.coverage = read.coverage
-	g.partial = !p.voted && read.isPartial(p)
 	if gr.wantsMajority {
 		g.partial = !read.coverage.suffices(p)
+	} else {
+		g.partial = !p.voted && read.isPartial(p)
 	}
 	readSucceeded := err == nil && !read.missedReplica && !gr.isLate()
 	return readSucceeded && !skipsNode && !slices.ContainsFunc(p.list, c.peers.unreachable)

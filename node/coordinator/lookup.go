@@ -39,7 +39,7 @@ type lookupWait[R wire.Message] struct {
 	// awaited are the nodes that have not answered yet.
 	awaited []string
 	replies chan peer.Result[R]
-	// repeated means that the client has declared a retry, which is worth waiting for every node.
+	// repeated means that the client has declared a retry, so the lookup waits for every node.
 	repeated bool
 }
 
