@@ -11,7 +11,8 @@ import {
 import { BatchError, DynamoError } from './errors.js';
 import { isExactContext, type OperationKeys, randomKey } from './idempotency.js';
 import type { BatchOptions } from './options.js';
-import { backoff, FETCH_MAY_RESEND, isTransient, type Transport } from './transport.js';
+import type { Retries } from './retry.js';
+import { FETCH_MAY_RESEND, isTransient, type Transport } from './transport.js';
 import { type Metadata, Value, type WireValue, type WriteResult } from './value.js';
 
 interface BatchWrite {
@@ -305,20 +306,29 @@ class Batch {
 
   /** Sets the results of a part. Returns an error if they come from the failure of a whole request. */
   async #send(part: Entry[]): Promise<DynamoError | undefined> {
-    const deadline = performance.now() + this.#transport.retryTimeoutMs;
-    const failure = await this.#sendItems(part, deadline);
-    if (!failure) await this.#repeatGets(part, deadline);
+    const retries = this.#transport.retries();
+    const failure = await this.#sendItems(part, retries);
+    if (!failure) await this.#repeatGets(part, retries);
+    if (!part.some(isUnavailable)) retries.served();
     return failure;
   }
 
+  /** Pauses before the pending items are sent again, and reports whether to send them. */
+  #wait(part: Entry[], retries: Retries): Promise<boolean> {
+    for (const { pending, result } of part) {
+      if (pending) retries.failed(result?.error);
+    }
+    return retries.wait(this.#options.signal);
+  }
+
   /** Makes attempts until one gets results and leaves no write to repeat, or it has to give up. */
-  async #sendItems(part: Entry[], deadline: number): Promise<DynamoError | undefined> {
+  async #sendItems(part: Entry[], retries: Retries): Promise<DynamoError | undefined> {
     let failure: DynamoError | undefined;
     const mayRetry = !this.#options.noRetry && part.some(isWrite);
-    for (let pass = 1; ; pass++) {
+    for (;;) {
       const stored = part.some(mayBeStored);
       try {
-        recordResults(part, await this.#request(part, stored, deadline), stored);
+        recordResults(part, await this.#request(part, stored, retries.deadline), stored);
         this.#answered = true;
         failure = undefined;
       } catch (thrown) {
@@ -330,10 +340,11 @@ class Batch {
         }
         // The transport has already repeated a request that stored nothing.
         if (!error.maybeStored || !isTransient(error)) return failure;
+        retries.failed(error);
       }
-      if (!mayRetry || !selectRetries(part) || performance.now() >= deadline) return failure;
+      if (!mayRetry || !selectRetries(part)) return failure;
       if (!failure && !part.some(isPendingWrite)) return undefined;
-      await backoff(pass);
+      if (!(await this.#wait(part, retries))) return failure;
     }
   }
 
@@ -342,10 +353,9 @@ class Batch {
    * no deadline, as long as each request leaves fewer gets. If a request fails as a whole, only its gets fail,
    * because the other items already have their results.
    */
-  async #repeatGets(part: Entry[], deadline: number): Promise<void> {
+  async #repeatGets(part: Entry[], retries: Retries): Promise<void> {
     const mayRetry = !this.#options.noRetry;
     let previous = part.length;
-    let pass = 0;
     for (;;) {
       for (const entry of part) {
         entry.pending = !isWrite(entry) && (isTooLarge(entry) || (mayRetry && isUnavailable(entry)));
@@ -354,11 +364,10 @@ class Batch {
       const gets = part.filter((entry) => entry.pending);
       const continuesAtOnce = gets.some(isTooLarge) && gets.length < previous;
       if (!continuesAtOnce) {
-        if (!gets.some(isUnavailable) || performance.now() >= deadline) return;
-        await backoff(++pass);
+        if (!gets.some(isUnavailable) || !(await this.#wait(part, retries))) return;
       }
       previous = gets.length;
-      const requestDeadline = continuesAtOnce ? performance.now() + this.#transport.retryTimeoutMs : deadline;
+      const requestDeadline = continuesAtOnce ? performance.now() + this.#transport.retryTimeoutMs : retries.deadline;
       try {
         recordResults(part, await this.#request(part, false, requestDeadline), false);
       } catch (thrown) {

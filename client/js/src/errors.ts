@@ -4,6 +4,8 @@ import type { Value, WriteResult } from './value.js';
 /** A failed call. A write has stored nothing unless `maybeStored` is true. */
 export class DynamoError extends Error {
   override name = 'DynamoError';
+  /** The pause that the response has asked for with Retry-After, or 0. */
+  retryAfterMs = 0;
 
   constructor(
     /** An error code of the HTTP API or of this client, such as "unreachable". */

@@ -1,6 +1,11 @@
 import { DynamoError } from './errors.js';
 
-/** Returns a new bearer token, for example from the application's server. */
+/** A token is reused for this long, so that the client soon acts for the next user after a sign-out. */
+const MAX_TOKEN_AGE_MS = 1000;
+/** A 403 renews the token at most this often, because a new token rarely has more grants. */
+const FORBIDDEN_RENEWAL_INTERVAL_MS = 1000;
+
+/** Returns the current user's bearer token. It is called up to once a second, so it should have a cache. */
 export type TokenFunction = () => string | Promise<string>;
 
 function unavailable(cause: unknown): DynamoError {
@@ -19,11 +24,19 @@ function untilAborted(token: Promise<string>, signal?: AbortSignal): Promise<str
   });
 }
 
-/** Keeps the latest result of a token function. */
+/** Uses the wall clock, because `performance.now()` can stand still while a device sleeps. */
+function isWithin(ms: number, since: number): boolean {
+  return Math.abs(Date.now() - since) < ms;
+}
+
+/** Shares the latest result of a token function between requests. */
 export class TokenSource {
   readonly #fetchToken: TokenFunction;
   readonly #timeoutMs: number;
   #current?: Promise<string>;
+  /** When `#current` was fulfilled. It is undefined until then. */
+  #receivedAt?: number;
+  #renewedAfterForbiddenAt = -Infinity;
 
   constructor(fetchToken: TokenFunction, timeoutMs: number) {
     this.#fetchToken = fetchToken;
@@ -31,25 +44,42 @@ export class TokenSource {
   }
 
   /**
-   * Calls `send` with the current token, and after a 401 once more with a new one. That is safe for any
-   * request, because a node checks the token first. Requests with the same refused token share the new one.
+   * Calls `send` with the current token, and after a 401 or 403 once more with a new one. That is safe for
+   * any request, because a node checks the token first. Requests with the same refused token share the new one.
    */
   async use<T>(send: (token: string) => Promise<T>, signal?: AbortSignal): Promise<T> {
     const token = this.#get();
     try {
       return await send(await untilAborted(token, signal));
     } catch (error) {
-      if (!(error instanceof DynamoError) || error.status !== 401) throw error;
+      if (!(error instanceof DynamoError) || !this.#shouldRenew(error, token)) throw error;
     }
     if (this.#current === token) this.#current = undefined;
     return send(await untilAborted(this.#get(), signal));
   }
 
+  #shouldRenew({ status }: DynamoError, refused: Promise<string>): boolean {
+    if (status !== 403) return status === 401;
+    if (this.#current !== refused) return true;
+    if (isWithin(FORBIDDEN_RENEWAL_INTERVAL_MS, this.#renewedAfterForbiddenAt)) return false;
+    this.#renewedAfterForbiddenAt = Date.now();
+    return true;
+  }
+
   #get(): Promise<string> {
-    this.#current ??= this.#fetch().catch((error) => {
-      this.#current = undefined;
-      throw unavailable(error);
-    });
+    const isFresh = this.#receivedAt === undefined || isWithin(MAX_TOKEN_AGE_MS, this.#receivedAt);
+    if (this.#current && isFresh) return this.#current;
+    this.#receivedAt = undefined;
+    this.#current = this.#fetch().then(
+      (token) => {
+        this.#receivedAt = Date.now();
+        return token;
+      },
+      (error) => {
+        this.#current = undefined;
+        throw unavailable(error);
+      },
+    );
     return this.#current;
   }
 

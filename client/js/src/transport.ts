@@ -1,5 +1,6 @@
 import { type Body, toBytes, toText } from './encoding.js';
 import { DynamoError, UndecidedError } from './errors.js';
+import { parseRetryAfter, Retries, RetryBudget } from './retry.js';
 import { type TokenFunction, TokenSource } from './token.js';
 import { decodeResult, type Marks, type Reply } from './value.js';
 
@@ -7,13 +8,13 @@ export interface ClientOptions {
   /** Base URLs of nodes, such as "http://127.0.0.1:7101". */
   endpoints: string[];
   /**
-   * The bearer token, or a function that returns a new one. The client calls it for its first request,
-   * and again after a 401, and then repeats the request.
+   * The bearer token, or a function that returns the current user's. The client reuses its result for at most
+   * a second. After a 401 or 403, it calls the function again and repeats the request.
    */
   token?: string | TokenFunction;
-  /** Limits one attempt; default 5,000. Keep it above the cluster's request_timeout. */
+  /** Limits the time without progress in an attempt; default 5,000. Keep it above the cluster's request_timeout. */
   timeoutMs?: number;
-  /** Replaces `timeoutMs`, if that is shorter, for batches and administrative changes; default 60,000. */
+  /** Limits a whole attempt, and replaces a shorter `timeoutMs` for batches and administrative changes; default 60,000. */
   longTimeoutMs?: number;
   /** The time after which a request starts no further pass over the endpoints; default 10,000. */
   retryTimeoutMs?: number;
@@ -54,6 +55,8 @@ const UNKNOWN_PATH = 'there is nothing at this path';
 export const FETCH_MAY_RESEND = 'document' in globalThis || !('process' in globalThis);
 /** setTimeout fires immediately for a longer delay. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
+/** fetch does not report the progress of an upload, so a body gets the time that it needs at this rate. */
+const MIN_UPLOAD_BYTES_PER_MS = 4;
 
 /** The cause of a failed fetch in Node.js. `errors` has one entry for each address of the host. */
 interface NetworkError {
@@ -83,9 +86,14 @@ export function isTransient(error: DynamoError): boolean {
   return ['unreachable', 'token_unavailable'].includes(error.code) || [502, 503, 504].includes(error.status);
 }
 
-/** Pauses after a failed pass over the endpoints, for at most a second. */
-export function backoff(pass: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, Math.min(10 * 2 ** pass, 500) * (1 + Math.random())));
+function concat(chunks: Uint8Array[]): Uint8Array<ArrayBuffer> {
+  const bytes = new Uint8Array(chunks.reduce((length, chunk) => length + chunk.length, 0));
+  let offset = 0;
+  for (const chunk of chunks) {
+    bytes.set(chunk, offset);
+    offset += chunk.length;
+  }
+  return bytes;
 }
 
 /** One request to one endpoint. The caller must close it. */
@@ -134,21 +142,38 @@ export class Attempt {
     }
   }
 
+  /** Reads a body for as long as it is never silent for `timeoutMs`. */
+  async #readBody(response: Response, timeoutMs: number): Promise<Uint8Array<ArrayBuffer>> {
+    // Some runtimes, such as React Native, have no streams.
+    if (!response.body) return new Uint8Array(await response.arrayBuffer());
+    const reader = response.body.getReader();
+    const chunks: Uint8Array[] = [];
+    for (;;) {
+      const { done, value } = await this.wait(reader.read(), timeoutMs);
+      if (done) return concat(chunks);
+      chunks.push(value);
+    }
+  }
+
   /** Reads a whole response. Throws unless a node reports success, siblings or a missing key. */
-  async read(response: Response): Promise<Reply> {
+  async read(response: Response, timeoutMs: number): Promise<Reply> {
     const { status, headers } = response;
-    const reply = { status, headers, body: new Uint8Array(await response.arrayBuffer()) };
+    const reply = { status, headers, body: await this.#readBody(response, timeoutMs) };
+    const withRetryAfter = (error: DynamoError) =>
+      Object.assign(error, { retryAfterMs: parseRetryAfter(headers.get('retry-after')) });
     const isAnswer = (status >= 200 && status <= 300) || (status === 304 && this.request.headers.has('if-none-match'));
     if (isAnswer && headers.has('x-dynamo-node')) return reply;
     const isProblem = headers.get('content-type')?.startsWith('application/problem+json');
     const { code, detail, maybe_stored } = isProblem ? JSON.parse(toText(reply.body)) : Object.create(null);
     if (!code) {
       const maybeStored = isWrite(this.request) && (status >= 500 || response.ok);
-      throw new DynamoError('bad_response', `${this.endpoint}: HTTP ${status} is not from a node`, status, maybeStored);
+      const message = `${this.endpoint}: HTTP ${status} is not from a node`;
+      throw withRetryAfter(new DynamoError('bad_response', message, status, maybeStored));
     }
     if (code === 'not_found' && detail !== UNKNOWN_PATH) return reply;
     if (status === 412 && maybe_stored === false) throw new FinalRefusal(code, detail, status);
-    throw new DynamoError(code, detail, status, maybe_stored || (FETCH_MAY_RESEND && code === 'stale_context'));
+    const maybeStored = maybe_stored || (FETCH_MAY_RESEND && code === 'stale_context');
+    throw withRetryAfter(new DynamoError(code, detail, status, maybeStored));
   }
 }
 
@@ -159,6 +184,7 @@ export class Transport {
   readonly #longTimeoutMs: number;
   readonly #token?: string | TokenSource;
   readonly #endpoints: string[];
+  readonly #budget = new RetryBudget();
   #preferred: number;
 
   constructor({ endpoints, token, timeoutMs = 5000, longTimeoutMs = 60000, retryTimeoutMs = 10000 }: ClientOptions) {
@@ -191,7 +217,7 @@ export class Transport {
 
   /**
    * Starts an attempt and returns the result of `run`, which owns the attempt. With a
-   * token function, a 401 leads to a second attempt with a new token.
+   * token function, a 401 or 403 leads to a second attempt with a new token.
    */
   attempt<T>(endpoint: string, request: Request, run: (attempt: Attempt) => Promise<T>): Promise<T> {
     if (!(this.#token instanceof TokenSource)) return run(new Attempt(endpoint, request));
@@ -200,6 +226,11 @@ export class Transport {
       headers.set('authorization', `Bearer ${token}`);
       return run(new Attempt(endpoint, { ...request, headers }));
     }, request.signal);
+  }
+
+  /** Returns the retry state for a new call. */
+  retries(deadline = performance.now() + this.retryTimeoutMs): Retries {
+    return new Retries(this.#budget, deadline);
   }
 
   /** Returns all endpoints, the preferred one first. */
@@ -225,25 +256,31 @@ export class Transport {
     return reply.body;
   }
 
+  /** Makes one attempt, which ends after `timeoutMs` without progress, or after the long timeout. */
+  #exchange(attempt: Attempt, timeoutMs: number): Promise<Reply> {
+    const uploadMs = Math.floor((attempt.request.body?.length ?? 0) / MIN_UPLOAD_BYTES_PER_MS);
+    const head = attempt.wait(attempt.open(), Math.min(timeoutMs + uploadMs, this.#longTimeoutMs));
+    const reply = head.then((response) => attempt.read(response, timeoutMs));
+    return attempt.wait(reply, this.#longTimeoutMs).finally(() => attempt.close());
+  }
+
   /** Sends a request with failover and retries. `maybeStored` is true if an earlier call may have stored it. */
   async send(request: Request, maybeStored = false, timeoutMs = this.timeoutMs): Promise<Reply> {
-    const deadline = request.deadline ?? performance.now() + this.retryTimeoutMs;
+    const retries = this.retries(request.deadline);
     const resend = async (signal?: AbortSignal) =>
       decodeResult(await this.send({ ...request, signal }, true), request.inherited);
     const fail = (error: Error) => (maybeStored ? new UndecidedError(error, resend) : error);
-    const exchange = (attempt: Attempt) => {
-      const reply = attempt.open().then((response) => attempt.read(response));
-      return attempt.wait(reply, timeoutMs).finally(() => attempt.close());
-    };
     let failure: DynamoError | undefined;
-    for (let pass = 0; !failure || performance.now() < deadline; pass++) {
-      if (pass > 0) await backoff(pass);
+    do {
       for (const endpoint of this.order()) {
         if (request.signal?.aborted) throw fail(request.signal.reason);
         try {
-          return await this.attempt(endpoint, request, exchange);
+          const reply = await this.attempt(endpoint, request, (attempt) => this.#exchange(attempt, timeoutMs));
+          retries.served();
+          return reply;
         } catch (thrown) {
           const error = thrown as DynamoError;
+          if (!isTransient(error)) retries.served();
           if (error instanceof FinalRefusal) throw error;
           maybeStored ||= error.maybeStored;
           if (!isTransient(error)) throw fail(error);
@@ -254,9 +291,11 @@ export class Transport {
           if (request.signal?.aborted) throw fail(request.signal.reason);
           if (error.maybeStored && !request.idempotent) throw fail(error);
           if (error.status || !failure?.status) failure = error; // a response says more than a network error
+          retries.failed(error);
+          if (!retries.mayFailOver()) break;
         }
       }
-    }
-    throw fail(failure);
+    } while (await retries.wait(request.signal));
+    throw fail(failure as DynamoError);
   }
 }

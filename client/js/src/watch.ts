@@ -1,7 +1,8 @@
 import { Sources } from './delta.js';
 import { fromByteString, type Key, percentEncode, type Query, toByteString, withQuery } from './encoding.js';
 import { DynamoError } from './errors.js';
-import { type Attempt, backoff, isTransient, type Transport } from './transport.js';
+import { Backoff, PASS_PAUSES } from './retry.js';
+import { type Attempt, isTransient, type Transport } from './transport.js';
 import { decodeKey, ETAG_NO_VALUE, Value, type WireValue } from './value.js';
 
 /** A stream counts as broken after three missed heartbeats. */
@@ -62,7 +63,7 @@ function openStream(
       if (response.ok && response.body && response.headers.get('content-type')?.startsWith('text/event-stream')) {
         return { attempt, body: response.body, sources: query.deltas ? new Sources() : undefined };
       }
-      await attempt.wait(attempt.read(response), transport.timeoutMs);
+      await attempt.wait(attempt.read(response, transport.timeoutMs), transport.timeoutMs);
       throw new DynamoError('bad_response', `${endpoint} did not send an event stream`, response.status);
     } catch (error) {
       attempt.close();
@@ -144,11 +145,13 @@ export async function* watch(
     });
   };
 
+  const backoff = new Backoff(PASS_PAUSES);
   for (let pass = 0; ; pass++) {
     for (const endpoint of transport.order()) {
       signal?.throwIfAborted();
       let stream: Stream | undefined;
       let sawChange = false;
+      const started = performance.now();
       try {
         stream = await connect(endpoint);
         deltaFailed = false;
@@ -183,6 +186,8 @@ export async function* watch(
         if (!reconnect) throw error;
         if (!connected && pass > 0 && performance.now() > connectDeadline) throw error;
         deltaFailed ||= error.code === 'bad_delta';
+        if (stream && performance.now() - started > PASS_PAUSES.maxMs) backoff.reset();
+        backoff.failed(error);
         options.onRetry?.(error);
         // A new snapshot would not report the deletion of a key that an interrupted one has listed.
         if (reset || (sawChange && !cursor)) {
@@ -195,6 +200,6 @@ export async function* watch(
         stream?.attempt.close();
       }
     }
-    await backoff(pass);
+    await backoff.wait(signal);
   }
 }

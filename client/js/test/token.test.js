@@ -68,3 +68,17 @@ test('only reads bypass the cache, because that also bypasses the cache of prefl
 test('an empty list of keys does not watch the whole keyspace', async () => {
   await assert.rejects(new Client({ endpoints }).watch('ks', { keys: [] }).next(), TypeError);
 });
+
+test('a token is reused for at most a second', async (t) => {
+  const fetch = mockNode(t);
+  t.mock.timers.enable({ apis: ['Date'] });
+  let user = 'ann';
+  const client = new Client({ endpoints, token: () => user });
+  await client.get('ks', 'k');
+  user = 'bob';
+  await client.get('ks', 'k');
+  t.mock.timers.tick(1000);
+  await client.get('ks', 'k');
+  const sent = fetch.mock.calls.map((call) => call.arguments[1].headers.get('authorization'));
+  assert.deepEqual(sent, ['Bearer ann', 'Bearer ann', 'Bearer bob']);
+});

@@ -8,6 +8,10 @@ const mainClient = new Client({ endpoints, token: newToken, timeoutMs: 120000, r
 let context, etag, lastError, events, calls, uploaded, failToken, mirror;
 let tokens = 0;
 
+// This client also renews a token by age. The wall clock stands still, so that the scenario can count renewals.
+const started = Date.now();
+Date.now = () => started;
+
 async function newToken() {
   if (failToken) throw new Error('the login service is down');
   return `${token}#${++tokens}`;

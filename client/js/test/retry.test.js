@@ -1,0 +1,114 @@
+// The retry policy and the timeouts, on virtual time.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Client } from 'dynamo-client';
+import { Backoff, parseRetryAfter } from '../dist/retry.js';
+
+const endpoints = [1, 2, 3].map((port) => `http://127.0.0.1:${port}`);
+const TICK_MS = 50;
+
+/** Runs a call on virtual time, which starts at 0. */
+async function onVirtualTime(t, call) {
+  t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
+  t.mock.method(performance, 'now', () => Date.now());
+  let ended = false;
+  const result = call().finally(() => {
+    ended = true;
+  });
+  result.catch(() => {}); // it is returned below
+  while (!ended) {
+    await new Promise(setImmediate);
+    t.mock.timers.tick(TICK_MS);
+  }
+  return result;
+}
+
+const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+const success = (body = null) => new Response(body, { headers: { 'x-dynamo-node': 'n1' } });
+
+function refusal(code, status = 503, retryAfter = '1') {
+  const headers = { 'content-type': 'application/problem+json', 'retry-after': retryAfter };
+  return new Response(JSON.stringify({ code, detail: '' }), { status, headers });
+}
+
+/** Replaces fetch, and returns the times of its calls. */
+function serve(t, respond) {
+  const times = [];
+  t.mock.method(globalThis, 'fetch', async (url, init) => {
+    times.push(Date.now());
+    return respond(url, init);
+  });
+  return times;
+}
+
+/** Runs concurrent operations on a new client, and returns how many have failed. */
+async function countFailures(t, count, urls = endpoints) {
+  const results = await onVirtualTime(t, () => {
+    const client = new Client({ endpoints: urls });
+    return Promise.allSettled(Array.from({ length: count }, () => client.apply('ks', 'k', {})));
+  });
+  return results.filter(({ status }) => status === 'rejected').length;
+}
+
+test('a call waits for Retry-After, and longer with each overload', async (t) => {
+  const times = serve(t, () => refusal('overloaded'));
+  assert.equal(await countFailures(t, 1), 1);
+  assert.ok(times.length >= 9 && times.length <= 15, `attempts at ${times}`);
+  assert.ok(times[3] >= 1000 && times[6] - times[5] >= 2000, `attempts at ${times}`);
+});
+
+test('a call ends if Retry-After is beyond its retry timeout', async (t) => {
+  const times = serve(t, () => refusal('not_ready', 503, '30'));
+  assert.equal(await countFailures(t, 1), 1);
+  assert.equal(times.length, endpoints.length);
+});
+
+test('the budget limits the retries in an overload', async (t) => {
+  const times = serve(t, () => refusal('overloaded'));
+  assert.equal(await countFailures(t, 500), 500);
+  assert.ok(times.length < 800, `${times.length} attempts`);
+});
+
+test('successes refill the budget, so a backlog drains after an overload', async (t) => {
+  serve(t, () => (Date.now() < 2000 ? refusal('overloaded') : success()));
+  assert.equal(await countFailures(t, 200), 0);
+});
+
+test('many calls outlast a restart of the only endpoint', async (t) => {
+  serve(t, () => {
+    if (Date.now() < 3000) throw new TypeError('fetch failed', { cause: { code: 'ECONNREFUSED' } });
+    return Date.now() < 6000 ? refusal('not_ready') : success();
+  });
+  assert.equal(await countFailures(t, 200, endpoints.slice(0, 1)), 0);
+});
+
+test('the pauses of a loop grow up to a limit, until they are reset', () => {
+  const backoff = new Backoff();
+  const pauses = Array.from({ length: 20 }, () => backoff.nextMs());
+  assert.ok(pauses[0] <= 1000 && pauses[19] >= 7500 && pauses[19] <= 15000, `${pauses}`);
+  backoff.reset();
+  assert.ok(backoff.nextMs() <= 1000);
+});
+
+test('Retry-After has seconds or a date', (t) => {
+  t.mock.method(Date, 'now', () => 0);
+  const headers = ['2', 'Thu, 01 Jan 1970 00:00:03 GMT', '9'.repeat(400), 'soon', null];
+  assert.deepEqual(headers.map(parseRetryAfter), [2000, 3000, 60000, 0, 0]);
+});
+
+test('a slow transfer outlasts the timeout', async (t) => {
+  const times = serve(t, async (_, { signal }) => {
+    await pause(20000);
+    let chunks = 10;
+    const pull = async (stream) => {
+      await pause(3000);
+      signal.throwIfAborted();
+      if (chunks-- > 0) stream.enqueue(Buffer.from('x'));
+      else stream.close();
+    };
+    return success(new ReadableStream({ pull }));
+  });
+  const put = () => new Client({ endpoints }).put('ks', 'k', new Uint8Array(300000), { returnValue: true });
+  assert.equal((await onVirtualTime(t, put)).value.text(), 'x'.repeat(10));
+  assert.equal(times.length, 1);
+});
