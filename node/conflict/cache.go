@@ -28,8 +28,8 @@ type mergeResult struct {
 }
 
 // Failures are cached with exponential backoff, because the same siblings usually fail again and
-// each attempt may use all its fuel. Timeouts are cached for less time, because a busy machine may
-// have caused them.
+// each attempt may use all its fuel. Timeouts are cached for less time, because they depend on the
+// speed of the machine.
 const (
 	minFailureTTL, maxFailureTTL = 5 * time.Second, 5 * time.Minute
 	minTimeoutTTL, maxTimeoutTTL = 500 * time.Millisecond, 5 * time.Second

@@ -73,7 +73,7 @@ func TestTimeoutDoesNotQuarantine(t *testing.T) {
 	f.opts.ThreadTime = func() (time.Duration, bool) { return 0, true } // the thread got no CPU time
 	p := f.policy(config.PolicyResolver)
 	for i := range maxConsecutiveFailures + 5 {
-		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != string(resolver.CodeTimeout) || len(res.Siblings) != 2 {
+		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); !(&Failure{Code: res.Code}).Transient() || len(res.Siblings) != 2 {
 			t.Fatalf("unexpected result: %+v", res)
 		}
 	}
@@ -81,15 +81,9 @@ func TestTimeoutDoesNotQuarantine(t *testing.T) {
 		t.Fatal("quarantined because the machine was busy")
 	}
 	calls := f.Module(f.sha).Calls
-	read := func() { f.Merge(t.Context(), PathRead, p, []byte{0}, blindWrites(apples, pears)) }
-	read()
-	if got := f.Module(f.sha).Calls; got != calls {
-		t.Errorf("got %d calls before the backoff ended, want 0", got-calls)
-	}
-	f.now = f.now.Add(minTimeoutTTL + time.Millisecond)
-	read()
+	f.Merge(t.Context(), PathRead, p, []byte{0}, blindWrites(apples, pears))
 	if got := f.Module(f.sha).Calls; got != calls+1 {
-		t.Errorf("got %d calls after the backoff, want 1", got-calls)
+		t.Errorf("got %d calls for the retry, want 1", got-calls)
 	}
 	if st := f.Module(f.sha); st.Errors[string(resolver.CodeTimeout)] != st.Failures {
 		t.Errorf("unexpected result: %+v", st)

@@ -30,10 +30,8 @@ func (s *Merger) CheckValue(ctx context.Context, p Policy, key []byte, v causal.
 		return nil
 	case code == resolver.CodeGuestError:
 		return &Failure{string(code), refusalOf(m, v, string(resp.Payload))}
-	case code == resolver.CodeTimeout: // the machine may have been busy
-		return &Failure{CodePending, err.Error()}
 	}
-	return &Failure{codeOf(err), err.Error()}
+	return failureOf(err)
 }
 
 // refusalOf turns a resolver's message about a value into one for the client that sent the value.

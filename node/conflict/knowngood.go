@@ -3,7 +3,6 @@ package conflict
 import (
 	"bytes"
 	"context"
-	"runtime"
 	"slices"
 
 	"dynamo/node/causal"
@@ -60,20 +59,6 @@ func (w *breakers) knownGood(p Policy) []Conflicted {
 	return nil
 }
 
-// timed runs a merge. cpuBound reports that it used the CPU for most of its time limit. CPU time is
-// only measured after a merge by the same resolver version has timed out.
-func (s *Merger) timed(p Policy, merge func() mergeResult) (v mergeResult, cpuBound bool) {
-	if !s.breakers.hasTimedOut(p) || s.opts.Timeout <= 0 {
-		return merge(), false
-	}
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	before, ok := s.opts.ThreadTime()
-	v = merge()
-	after, still := s.opts.ThreadTime()
-	return v, ok && still && after-before >= s.opts.Timeout*3/4
-}
-
 // retestKnownGood reruns a frequently failing resolver on conflicts that it merged recently or, if
 // there are none, on its embedded samples. If one succeeds, the verdict is good: the values caused
 // the failures, and only their keys stay unmerged. failed is the input of the last failure.
@@ -87,8 +72,8 @@ func (s *Merger) retestKnownGood(ctx context.Context, p Policy, m *resolver.Modu
 	}
 	out := bad
 	for _, c := range known {
-		v, cpuBound := s.timed(p, func() mergeResult { return s.run(ctx, p, m, c.Key, siblings{c.Versions, c.Ancestor}) })
-		switch got := classify(v.code, cpuBound); {
+		v := s.timed(p, func() mergeResult { return s.run(ctx, p, m, c.Key, siblings{c.Versions, c.Ancestor}) })
+		switch got := classify(v.code); {
 		case got == good, v.code == string(resolver.CodeGuestError), v.code == string(resolver.CodeKeep):
 			return good // a deliberate rejection also shows that the module works
 		case got != bad:
@@ -138,7 +123,7 @@ func (s *Merger) Regression(ctx context.Context, p Policy, candidate [32]byte, c
 	for _, c := range slices.Concat(s.breakers.knownGood(p), conflicts) {
 		all := siblings{canonical(c.Versions), c.Ancestor}
 		res, called := s.dryRun(ctx, candidate, p, c.Key, all)
-		if !called || classify(res.Code, false) != bad {
+		if !called || classify(res.Code) != bad || res.Code == string(resolver.CodeTimeout) {
 			continue
 		}
 		if now, _ := s.dryRun(ctx, p.Module, p, c.Key, all); now.Code == "" {

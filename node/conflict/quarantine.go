@@ -225,14 +225,6 @@ func (w *breakers) localQuarantine(p Policy) *Quarantine {
 	return nil
 }
 
-// hasTimedOut reports whether a merge by p's version has timed out.
-func (w *breakers) hasTimedOut(p Policy) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	d := w.getLocked(p)
-	return d != nil && d.timedOut
-}
-
 // verdict classifies a merge for the breaker.
 type verdict int
 
@@ -242,20 +234,13 @@ const (
 	neutral verdict = iota
 	good
 	bad
-	// slow is a timeout that either the module or the machine may have caused.
-	slow
 )
 
-// classify returns the verdict for a merge's error code. See Merger.timed for cpuBound.
-func classify(code string, cpuBound bool) verdict {
+// classify returns the verdict for a merge's error code.
+func classify(code string) verdict {
 	switch resolver.Code(code) {
 	case "":
 		return good
-	case resolver.CodeTimeout:
-		if cpuBound {
-			return bad
-		}
-		return slow
 	case resolver.CodeGuestError, resolver.CodeKeep, resolver.CodeCanceled, resolver.CodeClosed, resolver.CodeUnavailable, CodePending:
 		return neutral
 	}
@@ -264,8 +249,8 @@ func classify(code string, cpuBound bool) verdict {
 
 // report records the outcome of a merge. If that crosses a failure threshold, retest decides
 // whether the version is quarantined.
-func (w *breakers) report(p Policy, key []byte, v mergeResult, cpuBound bool, retest func() verdict) {
-	verdict := classify(v.code, cpuBound)
+func (w *breakers) report(p Policy, key []byte, v mergeResult, retest func() verdict) {
+	verdict := classify(v.code)
 	if verdict == neutral {
 		return
 	}
@@ -313,9 +298,6 @@ func (w *breakers) count(p Policy, key uint64, v mergeResult, verdict verdict) *
 	d := w.getLocked(p)
 	switch {
 	case d == nil || d.quarantine != nil || d.retesting:
-		return nil
-	case verdict == slow:
-		d.timedOut = true
 		return nil
 	case verdict == good:
 		d.failedKeys, d.costly = d.failedKeys[:0], d.costly[:0]

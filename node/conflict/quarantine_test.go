@@ -42,10 +42,9 @@ func failingRetest() verdict { return bad }
 func TestQuarantineRules(t *testing.T) {
 	p := Policy{Keyspace: "carts", Module: [32]byte{1}, Epoch: 3}
 	type run struct {
-		n        int
-		code     string
-		same     bool // the same key each time
-		cpuBound bool
+		n    int
+		code string
+		same bool // the same key each time
 	}
 	for _, c := range []struct {
 		name string
@@ -64,10 +63,9 @@ func TestQuarantineRules(t *testing.T) {
 		{"refusals", []run{{n: 300, code: "guest_error"}, {n: 300, code: "keep"}}, false},
 		{"refusals do not hide failures", []run{{n: 10, code: "trap"}, {n: 50, code: "guest_error"}, {n: 10, code: "trap"}}, true},
 		{"callers gave up", []run{{n: 300, code: "canceled"}, {n: 300, code: "pending"}}, false},
-		{"the machine is overloaded", []run{{n: 300, code: "timeout"}}, false},
-		{"4 CPU-bound timeouts", []run{{n: 4, code: "timeout", cpuBound: true}}, false},
-		{"5 CPU-bound timeouts", []run{{n: 5, code: "timeout", cpuBound: true}}, true},
-		{"CPU-bound timeouts of one key", []run{{n: 50, code: "timeout", cpuBound: true, same: true}}, false},
+		{"4 CPU-bound timeouts", []run{{n: 4, code: "timeout"}}, false},
+		{"5 CPU-bound timeouts", []run{{n: 5, code: "timeout"}}, true},
+		{"CPU-bound timeouts of one key", []run{{n: 50, code: "timeout", same: true}}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w, key := newTestBreakers(&memQuarantineStore{kept: map[string][]byte{}}), 0
@@ -76,7 +74,7 @@ func TestQuarantineRules(t *testing.T) {
 					if !r.same {
 						key++
 					}
-					w.report(p, fmt.Append(nil, key), mergeResult{code: r.code, detail: "why"}, r.cpuBound, failingRetest)
+					w.report(p, fmt.Append(nil, key), mergeResult{code: r.code, detail: "why"}, failingRetest)
 				}
 			}
 			if got := w.quarantine(p) != nil; got != c.want {
@@ -88,7 +86,7 @@ func TestQuarantineRules(t *testing.T) {
 
 func trip(w *breakers, p Policy) {
 	for i := range maxConsecutiveFailures {
-		w.report(p, []byte{byte(i)}, mergeResult{code: "trap", detail: strings.Repeat("ä", 400)}, false, failingRetest)
+		w.report(p, []byte{byte(i)}, mergeResult{code: "trap", detail: strings.Repeat("ä", 400)}, failingRetest)
 	}
 }
 
@@ -383,11 +381,15 @@ func TestTimeoutsCountByCPUTime(t *testing.T) {
 				return used, c.ok
 			}
 			p := f.policy(config.PolicyResolver)
-			for i := range 1 + maxConsecutiveCostly {
+			wantCode := resolver.CodeCanceled
+			if c.want {
+				wantCode = resolver.CodeTimeout
+			}
+			for i := range maxConsecutiveCostly {
 				if f.Quarantined(p) != nil {
 					t.Fatalf("quarantined after %d", i)
 				}
-				if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != string(resolver.CodeTimeout) {
+				if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != string(wantCode) {
 					t.Fatalf("unexpected result: %+v", res)
 				}
 			}

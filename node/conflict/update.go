@@ -26,7 +26,7 @@ func (s *Merger) Update(ctx context.Context, p Policy, key []byte, value, operat
 	case resolver.CodeOf(err) == resolver.CodeGuestError:
 		return causal.Value{}, &Failure{codeOf(err), string(resp.Payload)}
 	case err != nil:
-		return causal.Value{}, &Failure{codeOf(err), err.Error()}
+		return causal.Value{}, failureOf(err)
 	case resp.Status == resolver.StatusKeep:
 		return value, nil
 	case resp.Status == resolver.StatusDeleted:
