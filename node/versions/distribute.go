@@ -7,18 +7,29 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
+	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
 	"dynamo/resolver"
 )
 
-// distributeTimeout bounds how long an upload waits for the other members to compile a module.
-const distributeTimeout = 20 * time.Second
+const (
+	// distributeTimeout bounds how long an upload waits for the other members to compile a module.
+	distributeTimeout = 20 * time.Second
+	// reachabilityInterval is how often an upload checks that a member for which it waits is still reachable.
+	reachabilityInterval = 100 * time.Millisecond
+)
+
+// StillCompiling is in the detail of each error after which a request should be repeated, because a node
+// has not finished compiling its module. The request has changed nothing, and the compilation continues.
+const StillCompiling = "the module is still being compiled"
 
 // storeAndCompile stores a version locally and loads it into the Merger. If retry is true, an
 // earlier compilation failure is forgotten first.
@@ -50,7 +61,7 @@ func (r *Resolvers) storeAndCompile(ctx context.Context, id [32]byte, module, co
 	}
 	m, err := r.settings.Merger.Load(ctx, id)
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		const detail = "the module is still being compiled, and nothing was activated: repeat the request, which waits for the same compilation"
+		const detail = StillCompiling + ", and nothing was activated: repeat the request, which waits for the same compilation"
 		return nil, &problem.Error{Code: problem.NotReady, Detail: detail, Retryable: true}
 	}
 	return m, err
@@ -58,7 +69,11 @@ func (r *Resolvers) storeAndCompile(ctx context.Context, id [32]byte, module, co
 
 // modulePutError converts a load error to the response for the peer that sent the module.
 func modulePutError(err error) error {
+	e, isProblem := errors.AsType[*problem.Error](err)
 	switch code := resolver.CodeOf(err); {
+	case isProblem && e.Code == problem.NotReady:
+		// The sender would take not_ready for a node that is starting, and activate the module without this one.
+		return &problem.Error{Code: problem.Overloaded, Detail: e.Detail, Retryable: true}
 	case code == "":
 		return err
 	case isTransient(code):
@@ -78,7 +93,7 @@ func (r *Resolvers) distribute(ctx context.Context, m *wire.ModulePut) error {
 	})
 	var cause *problem.Error
 	var details []string
-	for _, res := range peer.Broadcast[*wire.Ack](ctx, r.settings.Transport, members, m) {
+	for _, res := range peer.Broadcast[*wire.Ack](ctx, peer.TransportFunc(r.callWhileReachable), members, m) {
 		if res.Err == nil {
 			continue
 		}
@@ -96,6 +111,28 @@ func (r *Resolvers) distribute(ctx context.Context, m *wire.ModulePut) error {
 	}
 	slices.Sort(details)
 	return &problem.Error{Code: cause.Code, Retryable: cause.Retryable, Detail: "nothing was activated: " + strings.Join(details, "; ")}
+}
+
+// callWhileReachable is like Transport.Call, but gives up as soon as the member is known to be down.
+func (r *Resolvers) callWhileReachable(ctx context.Context, member string, m wire.Message) (wire.Message, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel()
+	var isDown atomic.Bool
+	watcher.Go(func() {
+		for jobs.Pause(ctx, reachabilityInterval) {
+			if !r.settings.Members.Reachable(member) {
+				isDown.Store(true)
+				cancel()
+			}
+		}
+	})
+	reply, err := r.settings.Transport.Call(ctx, member, m)
+	if err != nil && isDown.Load() {
+		return nil, peer.ErrUnreachable
+	}
+	return reply, err
 }
 
 // prepareVersion compiles a previously uploaded version on this node and all reachable members.
@@ -124,5 +161,9 @@ func (r *Resolvers) distributeError(member string, err error) error {
 		r.settings.Logger.Warn("failed to send a resolver module; the member will fetch it later", "member", member, "err", err)
 		return nil
 	}
-	return &problem.Error{Code: problem.NotReady, Detail: "has not compiled the module yet: " + err.Error(), Retryable: true, Err: err}
+	detail := "has not compiled the module yet: " + err.Error()
+	if errors.Is(err, context.DeadlineExceeded) {
+		detail = StillCompiling
+	}
+	return &problem.Error{Code: problem.NotReady, Detail: detail, Retryable: true, Err: err}
 }

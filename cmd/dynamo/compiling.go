@@ -1,0 +1,39 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dynamo/client"
+	"dynamo/node/jobs"
+	"dynamo/node/problem"
+	"dynamo/node/versions"
+)
+
+const (
+	// maxCompileWait is how long a command waits for nodes to compile a module.
+	maxCompileWait = 5 * time.Minute
+	// compilePause is short, because the node has already waited for as long as one request may.
+	compilePause = 200 * time.Millisecond
+)
+
+// doWhenCompiled sends a request, and repeats it while it fails only because a node is still compiling its module.
+func doWhenCompiled(c *cobra.Command, cl *client.Client, req client.Request) (*client.Response, error) {
+	deadline := time.Now().Add(maxCompileWait)
+	for {
+		resp, err := cl.Do(c.Context(), req)
+		e, responded := errors.AsType[*client.Error](err)
+		isCompiling := responded && e.Code == string(problem.NotReady) && strings.Contains(e.Detail, versions.StillCompiling)
+		if !isCompiling || time.Now().After(deadline) {
+			return resp, err
+		}
+		fmt.Fprintln(c.ErrOrStderr(), "waiting for the nodes to compile the module")
+		if !jobs.Pause(c.Context(), compilePause) {
+			return resp, err
+		}
+	}
+}
