@@ -85,6 +85,9 @@ func (n *Node) GCEpochs() (current, oldest uint64) {
 // Partitions returns the same data as GET /v1/debug/partitions.
 func (n *Node) Partitions() []schema.PartitionCopy { return n.newFaultInjector().Partitions() }
 
+// StoreStats returns the statistics of the node's store.
+func (n *Node) StoreStats() store.Stats { return n.store.Stats() }
+
 // HistoryStats returns the statistics of the node's version log.
 func (n *Node) HistoryStats() store.HistoryStats { return n.store.HistoryStats() }
 

@@ -72,6 +72,8 @@ type Options struct {
 	Interceptable bool
 	// Rand, if set, wraps or replaces a node's source of randomness r.
 	Rand func(id string, r io.Reader) io.Reader
+	// ReplaceSeams, if set, may change a node's dependencies before each boot. Faults do not apply to a replacement.
+	ReplaceSeams func(*node.Seams)
 }
 
 // Cluster is a simulated cluster. Only Node and RoundTrip are safe for concurrent use. The nodes
@@ -168,7 +170,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 	if c.opts.Configure != nil {
 		name, file = c.opts.Configure(id)
 	}
-	n, err := node.Open(ctx, node.Options{
+	o := node.Options{
 		Cluster:       file,
 		ID:            name,
 		Logger:        c.opts.Logger,
@@ -199,7 +201,11 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 			},
 			Gossip: func(cluster.GossipOptions) cluster.Gossip { return c.gossip.newEndpoint(id) },
 		},
-	})
+	}
+	if c.opts.ReplaceSeams != nil {
+		c.opts.ReplaceSeams(&o.Seams)
+	}
+	n, err := node.Open(ctx, o)
 	if err != nil {
 		if failed.Load() {
 			c.abandon(id)

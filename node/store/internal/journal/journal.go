@@ -84,6 +84,7 @@ type Journal struct {
 		synced, taken, last uint64
 		waiters             []waiter
 		waits               uint64
+		appendedBytes       uint64
 		// onSealed, if set, asks the writer to end the active segment after the next group.
 		onSealed chan<- error
 		// lastSealed is the last entry of the latest group after which the writer was to end its segment.
@@ -135,6 +136,7 @@ func (j *Journal) appendLocked(entry []byte) uint64 {
 	}
 	j.mu.buffer = appendEntry(b, entry)
 	j.mu.last++
+	j.mu.appendedBytes += uint64(len(entry))
 	if len(j.mu.buffer) >= eagerWriteBytes {
 		j.wakeWriter()
 	} else if j.mu.timer == nil && j.mu.err == nil {
@@ -244,6 +246,8 @@ type Stats struct {
 	DiskBytes int64
 	// Waits counts the callers that have waited for a successful sync.
 	Waits uint64
+	// AppendedBytes is the size of all entries since Open.
+	AppendedBytes uint64
 }
 
 // Stats returns the current figures.
@@ -258,6 +262,7 @@ func (j *Journal) Stats() Stats {
 		ActiveBytes:   buffered + active.usedBytes,
 		DiskBytes:     active.fileBytes + j.mu.spare.fileBytes,
 		Waits:         j.mu.waits,
+		AppendedBytes: j.mu.appendedBytes,
 	}
 	for _, s := range j.mu.sealed {
 		st.EntryBytes += s.entryBytes
