@@ -56,8 +56,9 @@ export class Client extends AdminCalls {
   }
 
   /** Reads a key. A missing key is not an error: `found` is false. */
-  async get(keyspace: string, key: Key, { r, sloppy, signal }: GetOptions = {}): Promise<Value> {
-    return decodeValue(await this.#read(keyTarget(keyspace, key, { r, sloppy }), signal));
+  async get(keyspace: string, key: Key, options: GetOptions = {}): Promise<Value> {
+    const { r, sloppy } = options;
+    return decodeValue(await this.#read(keyTarget(keyspace, key, { r, sloppy }), options));
   }
 
   /** Like `get`, but returns undefined if the key still has the value with the ETag of an earlier read. */
@@ -67,8 +68,8 @@ export class Client extends AdminCalls {
     etag: string | undefined,
     options: GetOptions = {},
   ): Promise<Value | undefined> {
-    const { r, sloppy, signal } = options;
-    const reply = await this.#read(keyTarget(keyspace, key, { r, sloppy }), signal, etag || undefined);
+    const { r, sloppy } = options;
+    const reply = await this.#read(keyTarget(keyspace, key, { r, sloppy }), options, etag || undefined);
     return reply.status === 304 ? undefined : decodeValue(reply);
   }
 
@@ -179,7 +180,7 @@ export class Client extends AdminCalls {
     let after: string | undefined;
     do {
       const target = withQuery(`/v1/kv/${percentEncode(keyspace)}`, { prefix, values, limit, r, sloppy, after });
-      const { body } = await this.#read(target, signal);
+      const { body } = await this.#read(target, { signal });
       const page: { keys: WireValue[]; next: string | null } = JSON.parse(toText(body));
       for (const entry of page.keys) yield { key: decodeKey(entry), value: values ? new Value(entry) : undefined };
       after = page.next ?? undefined;
@@ -191,13 +192,14 @@ export class Client extends AdminCalls {
     return watch(this.#transport, keyspace, options);
   }
 
-  #read(target: string, signal?: AbortSignal, ifNoneMatch?: string): Promise<Reply> {
+  #read(target: string, options: GetOptions, ifNoneMatch?: string): Promise<Reply> {
     return this.#transport.send({
       method: 'GET',
       target,
       headers: this.#transport.headers({ 'if-none-match': ifNoneMatch }),
       idempotent: true,
-      signal,
+      signal: options.signal,
+      deadline: deadlineOf(options),
     });
   }
 
@@ -256,8 +258,12 @@ export class Client extends AdminCalls {
     // Without a context or a condition, a retry that no node recognizes could replace later writes.
     const idempotent = method === 'POST' || method === 'PATCH' || Boolean(context) || conditional;
     const request = { method, target, headers, body, idempotent, keepalive, signal, inherited, hasAlternative };
-    return decodeResult(await this.#transport.send(request), inherited);
+    return decodeResult(await this.#transport.send({ ...request, deadline: deadlineOf(options) }), inherited);
   }
+}
+
+function deadlineOf({ retryTimeoutMs }: GetOptions): number | undefined {
+  return retryTimeoutMs === undefined ? undefined : performance.now() + retryTimeoutMs;
 }
 
 /** Reports whether a write that followed a read was refused, and may succeed after another read. */

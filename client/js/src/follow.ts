@@ -5,13 +5,13 @@
 import type { Client } from './client.js';
 import type { Key } from './encoding.js';
 import { DynamoError } from './errors.js';
+import { Backoff } from './retry.js';
 import { sleep } from './sleep.js';
 import type { Value } from './value.js';
 
 const DEFAULT_MAX_WATCHES = 4;
 const VISIBLE_POLL_INTERVAL_MS = 1000;
 const HIDDEN_POLL_INTERVAL_MS = 5000;
-const RETRY_DELAY_MS = 1000;
 
 export type FollowOptions = ({ key: Key } | { prefix: Key }) & {
   /** Ends the iteration, which then throws the signal's reason. */
@@ -37,6 +37,7 @@ export async function* follow(client: Client, keyspace: string, options: FollowO
   const page: Document | undefined = globalThis.document;
   /** The result of the last poll of a key, while no watch has run since. */
   let polled: Value | undefined;
+  const backoff = new Backoff();
   for (;;) {
     signal.throwIfAborted();
     // Each round decides again between watching and polling. It ends early if the tab is hidden or shown.
@@ -46,26 +47,31 @@ export async function* follow(client: Client, keyspace: string, options: FollowO
     try {
       if (!page?.hidden && (await holdWatchLock(maxWatches, round.signal))) {
         polled = undefined;
-        yield* watch(client, keyspace, { ...options, signal: round.signal });
+        for await (const event of watch(client, keyspace, { ...options, signal: round.signal })) {
+          if (event.type === 'ready') backoff.reset();
+          yield event;
+        }
       } else {
         if ('key' in options) polled = yield* pollKey(client, keyspace, options.key, polled, round.signal);
         else yield* pollPrefix(client, keyspace, options.prefix, round.signal);
+        backoff.reset();
         await sleep(page?.hidden ? HIDDEN_POLL_INTERVAL_MS : VISIBLE_POLL_INTERVAL_MS, round.signal);
       }
     } catch (error) {
       if (round.signal.aborted) continue;
       if (!isRetryable(client, error)) throw error;
       options.onRetry?.(error);
-      await sleep(RETRY_DELAY_MS, signal);
+      await backoff.wait(signal, error);
     } finally {
       round.abort();
     }
   }
 }
 
-/** Reports whether an error may go away by itself. */
+/** Reports whether an error may go away by itself. Only the answer of a node can be final. */
 export function isRetryable(client: Client, error: unknown): error is DynamoError {
   if (!(error instanceof DynamoError)) return false;
+  if (error.code === 'bad_response') return true; // a proxy without a route, or the login page of a network
   if (error.status === 401) return client.hasTokenFunction; // the next token may be valid
   return error.status === 0 || error.status >= 500 || [408, 409, 429].includes(error.status);
 }
@@ -126,7 +132,7 @@ async function* pollKey(
 ): AsyncGenerator<FollowEvent, Value | undefined> {
   // As in a watch, only primaries count. A fallback node may not have the key at all.
   const value = await inTurn(
-    () => client.getIfChanged(keyspace, key, previous?.etag, { sloppy: false, signal }),
+    () => client.getIfChanged(keyspace, key, previous?.etag, { sloppy: false, retryTimeoutMs: 0, signal }),
     signal,
   );
   if (!value) {

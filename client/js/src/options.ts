@@ -28,9 +28,12 @@ export interface BatchOptions extends CallOptions {
   noRetry?: boolean;
 }
 
-export type GetOptions = CallOptions;
+export interface GetOptions extends CallOptions {
+  /** Replaces the client's `retryTimeoutMs`. With 0, each endpoint is tried once. */
+  retryTimeoutMs?: number;
+}
 
-export interface DeleteOptions extends CallOptions {
+export interface DeleteOptions extends GetOptions {
   /** The context of the read or write that this write is based on. */
   context?: string;
   /** Fails with precondition_failed unless the key has this ETag, or with "*" any value. */

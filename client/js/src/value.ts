@@ -48,6 +48,7 @@ export interface WireValue {
   key?: string;
   key_base64?: string;
   value_base64?: string;
+  deleted?: boolean;
   content_type?: string;
   context?: string;
   etag?: string;
@@ -66,12 +67,17 @@ export interface Reply {
   body: Uint8Array;
 }
 
+/** The details of a 404 for a key that has a tombstone. */
+const TOMBSTONE_DETAILS = ['the key was deleted', 'the value has expired'];
+
 const decodeBase64 = (text?: string) => (text === undefined ? undefined : fromBase64(text));
 const decodeDate = (text?: string) => (text === undefined ? undefined : new Date(text));
 
 /** The state of a key. `bytes`, `text` and `json` throw if it has siblings or no value. */
 export class Value {
   readonly found: boolean;
+  /** Set by `get` and by watches while the key has a tombstone: its value was deleted or has expired. */
+  readonly deleted: boolean;
   /** Pass it to the next write, also if the key was not found. */
   readonly context?: string;
   /** Empty unless there is a conflict that no resolver merged. */
@@ -101,6 +107,7 @@ export class Value {
       inexact: sibling.inexact,
     }));
     this.found = bytes !== undefined || this.siblings.length > 0;
+    this.deleted = wire.deleted ?? false;
     this.context = wire.context;
     this.contentType = wire.content_type;
     this.etag = wire.etag || (this.found ? undefined : ETAG_NO_VALUE);
@@ -146,6 +153,8 @@ export function decodeValue({ status, headers, body }: Reply): Value {
     meta: Object.fromEntries(meta),
   };
   if (status === 200) return new Value({ ...wire, content_type: header('content-type') }, body);
+  if (status === 404)
+    return new Value({ ...wire, deleted: TOMBSTONE_DETAILS.includes(JSON.parse(toText(body)).detail) });
   return new Value(status === 300 ? { ...wire, ...JSON.parse(toText(body)) } : wire);
 }
 

@@ -5,7 +5,8 @@ import type { Key } from './encoding.js';
 import { Awareness, type AwarenessLike } from './yjs/awareness.js';
 import { AwarenessSync } from './yjs/awareness-sync.js';
 import { DocumentSync, type SyncState, type YjsStatus } from './yjs/document-sync.js';
-import { Emitter } from './yjs/emitter.js';
+import { Emitter, logExceptions } from './yjs/emitter.js';
+import { DocumentDeleted } from './yjs/stored-key.js';
 
 export type { AwarenessChanges, AwarenessLike, AwarenessState } from './yjs/awareness.js';
 export type { Awareness, YjsStatus };
@@ -21,8 +22,19 @@ export interface YjsOptions<A extends AwarenessLike = Awareness> {
   awareness?: A;
   /** The number of watches that the tabs of an origin may hold together; default 4. The others poll. */
   maxWatches?: number;
-  /** Called when the status or the error changes. */
+  /**
+   * Called with the first status, and when the status or the error changes. If there is no other option than
+   * `connect`, "refused" is followed by "disconnected", for pages that know only the latter.
+   */
   onStatus?: (status: YjsStatus, error?: Error) => void;
+}
+
+/**
+ * Reports whether a page may have been written for release 0.4, which had only two options. Such a page knows
+ * neither "refused" nor `recreate`: it warns on "disconnected", and restores a document with `connect`.
+ */
+function hasOnlyEarlyOptions(options: YjsOptions<AwarenessLike>): boolean {
+  return !['readOnly', 'awarenessKeyspace', 'awareness', 'maxWatches'].some((name) => name in options);
 }
 
 /** The state of the connection, in the terms of y-websocket. */
@@ -51,7 +63,10 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
   #documentSync?: DocumentSync;
   #awarenessSync?: AwarenessSync;
   #state: SyncState = { status: 'disconnected', following: false };
-  #onStatus: YjsOptions['onStatus'];
+  /** True while `onStatus` gets "disconnected" in place of "refused". */
+  #hidesRefusal = false;
+  /** True from the report of a delete until the next edit or connection. */
+  #connectRestores = false;
   #destroyed = false;
 
   constructor(
@@ -67,12 +82,12 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
     this.awareness = options.awareness ?? (new Awareness(doc) as AwarenessLike as A);
     if (!options.awarenessKeyspace && !options.awareness) this.awareness.on('change', this.#warnOfLocalAwareness);
     doc.on('destroy', this.#onDocDestroy);
+    doc.on('update', this.#onDocUpdate);
     if (options.connect ?? true) this.connect();
-    this.#onStatus = options.onStatus; // set last, so that it is not called for the first status
   }
 
   get status(): YjsStatus {
-    return this.#state.status;
+    return this.#hidesRefusal && this.#state.status === 'refused' ? 'disconnected' : this.#state.status;
   }
 
   /** The cause of the status "retrying", "refused" or "disconnected", if any. */
@@ -99,11 +114,12 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
 
   /**
    * Loads the stored document, sends the edits that it lacks, and follows changes from then on.
-   * With the status "refused", it sends the refused edits again.
+   * With the status "refused", it sends the refused edits again. If the provider has no other options than
+   * `connect` and `onStatus`, it restores a document that was not edited since the error not_found.
    */
   connect(): void {
     if (this.#documentSync) this.#documentSync.retryRefused();
-    else this.#open(false);
+    else this.#open(this.#connectRestores);
   }
 
   /** Like `connect`, but stores the document even if its key was deleted. */
@@ -112,7 +128,7 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
     this.#open(true);
   }
 
-  /** Ends all requests. Unsent edits stay in the document. */
+  /** Stops reading, and sends the unsent edits once. If that fails, `onStatus` gets the error. */
   disconnect(): void {
     this.#documentSync?.close();
   }
@@ -122,6 +138,7 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
     this.#destroyed = true;
     this.disconnect();
     this.doc.off('destroy', this.#onDocDestroy);
+    this.doc.off('update', this.#onDocUpdate);
     queueMicrotask(() => super.destroy()); // after the events of the disconnect
   }
 
@@ -142,6 +159,11 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
 
   readonly #onDocDestroy = () => this.destroy();
 
+  /** A page that lets its user type on has not acted on the delete, so its next `connect` is no decision to restore. */
+  readonly #onDocUpdate = () => {
+    this.#connectRestores = false;
+  };
+
   readonly #warnOfLocalAwareness = () => {
     if (!this.awareness.getLocalState()) return;
     this.awareness.off('change', this.#warnOfLocalAwareness);
@@ -154,7 +176,11 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
     const { awarenessKeyspace, maxWatches } = this.#options;
     const common = { client, key, maxWatches, origin: this };
     const onState = (state: SyncState) => this.#setState(state);
-    this.#documentSync = new DocumentSync({ ...common, keyspace, doc, readOnly, recreate, onState });
+    const onUnsent = (error: Error) => {
+      // A later connection sends the same edits, and reports its own errors.
+      if (!this.#documentSync) this.#setState({ status: 'disconnected', error, following: false });
+    };
+    this.#documentSync = new DocumentSync({ ...common, keyspace, doc, readOnly, recreate, onState, onUnsent });
     this.#setState({ status: 'connecting', following: false });
     if (!awarenessKeyspace) return;
     this.#awarenessSync = new AwarenessSync({ ...common, keyspace: awarenessKeyspace, awareness });
@@ -163,17 +189,27 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
   #setState(state: SyncState): void {
     const previous = this.#state;
     this.#state = state;
+    this.#connectRestores = state.error instanceof DocumentDeleted && hasOnlyEarlyOptions(this.#options);
     for (const check of this.#waiting) check();
     // Callbacks may throw or call the provider, so they must not run in the middle of a step.
-    const onStatus = this.#onStatus;
     const changed = state.status !== previous.status || state.error !== previous.error;
-    if (onStatus && changed) queueMicrotask(() => onStatus(state.status, state.error));
+    if (changed) queueMicrotask(() => this.#callOnStatus(state));
     queueMicrotask(() => this.#emitEvents(previous, state));
     if (state.status !== 'disconnected') return;
     const awarenessSync = this.#awarenessSync;
     this.#documentSync = undefined;
     this.#awarenessSync = undefined;
     awarenessSync?.close();
+  }
+
+  #callOnStatus({ status, error }: SyncState): void {
+    const { onStatus } = this.#options;
+    logExceptions('onStatus', () => onStatus?.(status, error));
+    if (status !== 'refused' || !hasOnlyEarlyOptions(this.#options)) return;
+    // "disconnected" comes last, because pages of all releases must show it.
+    this.#hidesRefusal = true;
+    logExceptions('onStatus', () => onStatus?.('disconnected', error));
+    this.#hidesRefusal = false;
   }
 
   #emitEvents(previous: SyncState, state: SyncState): void {

@@ -1,6 +1,9 @@
+import type * as Y from 'yjs';
 import type { Client } from '../client.js';
 import { fromByteString, type Key, toByteString, toText } from '../encoding.js';
 import { follow, isRetryable } from '../follow.js';
+import type { WriteOptions } from '../options.js';
+import { Backoff } from '../retry.js';
 import { sleep } from '../sleep.js';
 import type { Value } from '../value.js';
 import { type AwarenessChanges, type AwarenessLike, type AwarenessState, setState } from './awareness.js';
@@ -11,9 +14,14 @@ const LIFETIME_SECONDS = 30;
 const RENEW_INTERVAL_MS = 10000;
 /** The pause after each write. Of the states that are set meanwhile, only the last is sent. */
 const SEND_INTERVAL_MS = 100;
-const RETRY_DELAY_MS = 1000;
 /** Limits the last write, which would otherwise keep a Node.js process alive while the cluster is down. */
 const LEAVE_TIMEOUT_MS = 2000;
+
+/**
+ * The clock with which each document has left. Its next provider has the same client ID and must count on from
+ * there, because the others may not have seen it leave.
+ */
+const lastClocks = new WeakMap<Y.Doc, number>();
 
 /** The JSON value of the key DOCUMENT/CLIENTID. A state of null says that the client has left. */
 interface Entry {
@@ -50,6 +58,9 @@ export class AwarenessSync {
   constructor(options: AwarenessSyncOptions) {
     this.#options = options;
     this.#prefix = `${toByteString(options.key)}/`;
+    const { meta, clientID, doc } = options.awareness;
+    const own = meta.get(clientID);
+    if (own) own.clock = Math.max(own.clock, lastClocks.get(doc) ?? 0);
     options.awareness.on('update', this.#onUpdate);
     const { signal } = this.#controller;
     globalThis.addEventListener?.('pagehide', () => this.#leave(), { signal });
@@ -65,6 +76,7 @@ export class AwarenessSync {
     clearInterval(this.#renewTimer);
     awareness.off('update', this.#onUpdate);
     this.#leave();
+    lastClocks.set(awareness.doc, awareness.meta.get(awareness.clientID)?.clock ?? 0);
     for (const [clientID, { clock }] of [...awareness.meta]) {
       if (clientID === awareness.clientID) continue;
       this.#setState(clientID, { clock, state: null });
@@ -98,14 +110,16 @@ export class AwarenessSync {
     const { signal } = this.#controller;
     this.#sending = true;
     await Promise.resolve(); // collect the other fields that this task sets
+    const backoff = new Backoff();
     while (this.#unsent) {
       this.#unsent = false;
       try {
-        await this.#put(awareness.getLocalState(), { signal });
+        await this.#put(awareness.getLocalState(), { signal, retryTimeoutMs: 0 });
+        backoff.reset();
       } catch (error) {
         if (!isRetryable(client, error)) throw error;
         this.#unsent = true;
-        await sleep(RETRY_DELAY_MS, signal);
+        await backoff.wait(signal, error);
       }
       await sleep(SEND_INTERVAL_MS, signal);
     }
@@ -118,7 +132,7 @@ export class AwarenessSync {
     this.#put(null, { signal: AbortSignal.timeout(LEAVE_TIMEOUT_MS), keepalive: true }).catch(() => {});
   }
 
-  async #put(state: AwarenessState | null, options: { signal: AbortSignal; keepalive?: boolean }): Promise<void> {
+  async #put(state: AwarenessState | null, options: WriteOptions): Promise<void> {
     const { client, keyspace, awareness } = this.#options;
     const entry: Entry = { clock: awareness.meta.get(awareness.clientID)?.clock ?? 0, state };
     await client.put(keyspace, fromByteString(this.#prefix + awareness.clientID), JSON.stringify(entry), {
@@ -147,7 +161,9 @@ export class AwarenessSync {
     // Events can repeat or be stale. A client that leaves keeps the clock of its last state.
     const knownClock = awareness.meta.get(clientID)?.clock ?? -1;
     const hasLeft = entry.clock === knownClock && entry.state === null;
-    if (entry.clock > knownClock || hasLeft) this.#setState(clientID, entry);
+    // A client of release 0.5 returns with a clock that starts again.
+    const hasReturned = entry.clock < knownClock && !awareness.states.has(clientID);
+    if (entry.clock > knownClock || hasLeft || hasReturned) this.#setState(clientID, entry);
   }
 
   #setState(clientID: number, { clock, state }: Entry): void {

@@ -1,11 +1,13 @@
 import * as Y from 'yjs';
 import type { Client } from '../client.js';
 import type { Key } from '../encoding.js';
-import { DynamoError } from '../errors.js';
+import { DynamoError, UndecidedError } from '../errors.js';
 import { follow, isRetryable } from '../follow.js';
+import { Backoff } from '../retry.js';
 import { sleep } from '../sleep.js';
 import type { Value } from '../value.js';
 import { logExceptions } from './emitter.js';
+import { DocumentDeleted, StoredKey } from './stored-key.js';
 import { changesSince, StoredMark, subtract, updateOf } from './updates.js';
 
 /** Unsent updates beyond these limits are dropped, and recomputed from the document. */
@@ -13,7 +15,6 @@ const MAX_QUEUED_UPDATES = 100;
 const MAX_QUEUED_BYTES = 64 * 1024;
 /** How far events may lag behind before an edit counts as lost, or the key as deleted. */
 const REPAIR_DELAY_MS = 2000;
-const RETRY_DELAY_MS = 1000;
 /** Heartbeats come every 15 s. After a longer silence, as after a laptop's sleep, a delete may have been missed. */
 const MAX_SILENCE_MS = 20000;
 
@@ -46,6 +47,8 @@ export interface DocumentSyncOptions {
   recreate: boolean;
   maxWatches?: number;
   onState: (state: SyncState) => void;
+  /** Called after `close` if the edits that were unsent then could not be stored. */
+  onUnsent: (error: Error) => void;
 }
 
 /** The unsent updates, or "unknown" if they must be computed from a new read. */
@@ -57,6 +60,11 @@ function append(queue: Queue, update: Uint8Array): Queue {
   return bytes > MAX_QUEUED_BYTES ? 'unknown' : [...queue, update];
 }
 
+/** Repeating an update is harmless, so it does not matter whether a failed write was applied. */
+function causeOf(error: unknown): unknown {
+  return error instanceof UndecidedError ? error.cause : error;
+}
+
 /**
  * Exchanges the edits of a document until it is closed. Normally it sends each update as Yjs emits it.
  * Whenever it is unclear what the cluster has, it reads the key, and sends what that value lacks.
@@ -64,9 +72,16 @@ function append(queue: Queue, update: Uint8Array): Queue {
 export class DocumentSync {
   readonly #controller = new AbortController();
   readonly #options: DocumentSyncOptions;
+  /** Each request makes one pass over the endpoints, so that the page learns of a failure at once. */
+  readonly #call = { signal: this.#controller.signal, retryTimeoutMs: 0 };
+  readonly #key: StoredKey;
   readonly #mark: StoredMark;
   /** The latest value of the key, or undefined if it has none. */
   #stored?: Uint8Array;
+  /** The ETag of #stored, if it is known. */
+  #etag?: string;
+  /** True if a read has found neither a value nor a tombstone. Snapshots do not tell these cases apart. */
+  #isNewKey = false;
   /** The value of #stored that #repair has examined last. */
   #checked?: Uint8Array;
   /** The time of the last sign that #stored is current, or 0 after an error. */
@@ -74,10 +89,16 @@ export class DocumentSync {
   #loaded = false;
   /** False until the stored document has arrived, or the first attempt to follow it has failed. */
   #acceptsEdits = false;
-  #recreating: boolean;
   #queue: Queue = [];
+  /** The update of the running write. */
+  #inFlight?: Uint8Array;
+  /** The number of local updates so far. */
+  #edits = 0;
   #sending = false;
+  /** Ends the pause after a failed write early. */
+  #pause?: AbortController;
   #repairing = false;
+  #seekingTombstone = false;
   #followError?: Error;
   #sendError?: Error;
   /** The error of the last write, if repeating the same write would not help. */
@@ -86,16 +107,19 @@ export class DocumentSync {
   constructor(options: DocumentSyncOptions) {
     this.#options = options;
     this.#mark = new StoredMark(options.keyspace, options.key);
-    this.#recreating = options.recreate;
+    this.#key = new StoredKey(options.client, options.keyspace, options.key, options.recreate);
     options.doc.on('update', this.#onUpdate);
+    // The page may return from the browser's cache, and then the normal writes go on.
+    const onPageHide = () => this.#flush().catch(() => {});
+    globalThis.addEventListener?.('pagehide', onPageHide, { signal: this.#controller.signal });
     this.#start(this.#follow());
   }
 
-  close(error?: Error): void {
+  /** Stops reading, and sends the unsent edits once. */
+  close(): void {
     if (this.#controller.signal.aborted) return;
-    this.#controller.abort();
-    this.#options.doc.off('update', this.#onUpdate);
-    this.#options.onState({ status: 'disconnected', error, following: false });
+    this.#flush().catch((error) => this.#options.onUnsent(causeOf(error) as Error));
+    this.#stop();
   }
 
   /** Tries again to store edits that the cluster has refused. */
@@ -104,7 +128,15 @@ export class DocumentSync {
   }
 
   #start(task: Promise<void>): void {
-    task.catch((error) => this.close(error));
+    task.catch((error) => this.#stop(error));
+  }
+
+  #stop(error?: Error): void {
+    if (this.#controller.signal.aborted) return;
+    this.#controller.abort();
+    this.#pause?.abort();
+    this.#options.doc.off('update', this.#onUpdate);
+    this.#options.onState({ status: 'disconnected', error, following: false });
   }
 
   #report(): void {
@@ -122,7 +154,17 @@ export class DocumentSync {
 
   /** Reports whether the key had a value once, and has none as far as this client knows. */
   #seemsDeleted(): boolean {
-    return !this.#stored && !this.#recreating && this.#mark.isIn(this.#options.doc);
+    return !this.#stored && !this.#key.recreating && this.#mark.isIn(this.#options.doc);
+  }
+
+  /** An operation creates a key that has no value, so one must be sent only if the key was not deleted. */
+  #mayBeDeleted(): boolean {
+    const isCurrent = Date.now() - this.#confirmedAt <= MAX_SILENCE_MS;
+    return !isCurrent || this.#seemsDeleted() || this.#mayHaveTombstone();
+  }
+
+  #mayHaveTombstone(): boolean {
+    return !this.#stored && !this.#isNewKey && !this.#key.recreating;
   }
 
   async #follow(): Promise<void> {
@@ -131,6 +173,7 @@ export class DocumentSync {
     const onRetry = (error: Error) => {
       this.#followError = error;
       this.#confirmedAt = 0;
+      this.#isNewKey = false;
       // A watch needs the key's primaries, but a write does not, so edits must not wait for it.
       if (!this.#acceptsEdits) this.#enqueue('unknown');
       this.#acceptsEdits = true;
@@ -146,24 +189,42 @@ export class DocumentSync {
       else if (awaitingState) this.#receive(undefined);
       else this.#confirmedAt = Date.now();
       awaitingState = false;
+      if (this.#followError) this.#pause?.abort(); // the cluster is reachable again
       this.#followError = undefined;
       if (!this.#loaded) this.#onLoaded();
+      if (this.#mayHaveTombstone()) this.#start(this.#seekTombstone());
       this.#startRepair();
       this.#report();
     }
   }
 
+  /** Tells a visitor without a local copy that the document was deleted, before they type. */
+  async #seekTombstone(): Promise<void> {
+    if (this.#seekingTombstone || this.#sending) return; // #send reads the key by itself
+    this.#seekingTombstone = true;
+    try {
+      const value = await this.#key.read(undefined, false, this.#call);
+      this.#isNewKey = !value?.found;
+    } catch (error) {
+      if (error instanceof DocumentDeleted) throw error;
+      // The next event or edit reads again.
+    }
+    this.#seekingTombstone = false;
+  }
+
   /** Applies the state of the key. `value` is undefined if a snapshot did not list the key. */
   #receive(value: Value | undefined): void {
     this.#stored = value && updateOf(value);
+    this.#etag = this.#stored && value?.etag;
     this.#confirmedAt = Date.now();
+    if (value?.deleted) this.#isNewKey = false;
     if (!this.#stored) return;
     this.#apply(this.#stored);
     this.#markAsStored();
   }
 
   #markAsStored(): void {
-    this.#recreating = false;
+    this.#key.recreating = false;
     if (!this.#mark.isIn(this.#options.doc)) this.#apply(this.#mark.update);
   }
 
@@ -189,6 +250,7 @@ export class DocumentSync {
 
   readonly #onUpdate = (update: Uint8Array, origin: unknown) => {
     if (origin === this.#options.origin || !this.#acceptsEdits) return;
+    this.#edits++;
     if (this.#seemsDeleted())
       this.#enqueue('unknown'); // the update may be a local copy that has loaded late
     else if (!this.#options.readOnly) this.#enqueue(append(this.#queue, update));
@@ -204,21 +266,31 @@ export class DocumentSync {
   /** Sends one operation at a time. Edits that are made meanwhile go into the next one. */
   async #send(): Promise<void> {
     const { client } = this.#options;
-    const { signal } = this.#controller;
+    const backoff = new Backoff();
     this.#sending = true;
     await Promise.resolve(); // collect the other updates of this task
     while (!this.#refusal && (this.#queue === 'unknown' || this.#queue.length > 0)) {
+      this.#controller.signal.throwIfAborted();
+      const editsBefore = this.#edits;
       try {
         await this.#sendNext();
+        backoff.reset();
         this.#sendError = undefined;
         this.#report();
-      } catch (error) {
-        if (!(error instanceof DynamoError) || error.code === 'not_found') throw error;
+      } catch (thrown) {
+        this.#controller.signal.throwIfAborted();
+        const error = causeOf(thrown);
+        if (!(error instanceof DynamoError) || error instanceof DocumentDeleted) throw error;
+        this.#inFlight = undefined;
         this.#queue = 'unknown';
         this.#sendError = isRetryable(client, error) ? error : undefined;
         this.#refusal = this.#sendError ? undefined : error;
         this.#report();
-        await sleep(RETRY_DELAY_MS, signal); // an edit during this pause clears the refusal
+        if (this.#refusal) backoff.reset(); // only an edit leads to another attempt, and the user waits for its result
+        this.#pause = new AbortController();
+        await backoff.wait(this.#pause.signal, error).catch(() => {});
+        // A later edit may have removed the cause, as the undo of a large paste does.
+        if (this.#edits !== editsBefore) this.#refusal = undefined;
       }
     }
     this.#sending = false;
@@ -226,11 +298,7 @@ export class DocumentSync {
   }
 
   async #sendNext(): Promise<void> {
-    const { client, keyspace, key } = this.#options;
-    const { signal } = this.#controller;
-    // An operation creates a key that has no value, so one must be sent only if the key was not deleted.
-    const mayBeDeleted = this.#seemsDeleted() || Date.now() - this.#confirmedAt > MAX_SILENCE_MS;
-    if (this.#queue === 'unknown' || mayBeDeleted) {
+    if (this.#queue === 'unknown' || this.#mayBeDeleted()) {
       await this.#read();
       const missing = this.#missingEdits();
       this.#queue = missing ? [missing] : [];
@@ -239,23 +307,47 @@ export class DocumentSync {
     const update = Y.mergeUpdates(this.#queue);
     this.#queue = [];
     const createsKey = !this.#stored;
-    await client.apply(keyspace, key, update, { contentType: 'application/octet-stream', signal });
-    if (!createsKey) return;
+    this.#inFlight = update;
+    await this.#key.write(update, this.#call);
+    this.#inFlight = undefined;
+    if (!createsKey || this.#controller.signal.aborted) return;
     this.#stored ??= update; // its event may not have arrived yet
     this.#markAsStored();
     this.#startRepair();
   }
 
-  /** Reads and applies the key. It throws not_found if the document was deleted. */
+  /** Reads and applies the key, unless it is unchanged. It throws if the document was deleted. */
   async #read(): Promise<void> {
-    const { client, keyspace, key, doc } = this.#options;
-    const { signal } = this.#controller;
-    // The first read also works while primaries are down, but only they can confirm a delete.
-    let value = await client.get(keyspace, key, { signal });
-    if (!value.found && this.#mark.isIn(doc)) value = await client.get(keyspace, key, { sloppy: false, signal });
-    signal.throwIfAborted();
-    this.#receive(value);
-    if (this.#seemsDeleted()) throw new DynamoError('not_found', 'the document was deleted or has expired', 404);
+    do {
+      const value = await this.#key.read(this.#etag, this.#mark.isIn(this.#options.doc), this.#call);
+      this.#controller.signal.throwIfAborted();
+      if (value) this.#receive(value);
+      else this.#confirmedAt = Date.now();
+    } while (this.#seemsDeleted()); // a local copy has loaded during the read
+    this.#isNewKey = !this.#stored;
+  }
+
+  /**
+   * Sends all edits that the cluster has not acknowledged, in one write that can outlive the page. It does not
+   * use the document after it has returned its promise, because that may be destroyed or edited offline.
+   */
+  async #flush(): Promise<void> {
+    let update = this.#unacknowledged();
+    if (!update) return;
+    const mayBeDeleted = this.#mayBeDeleted();
+    // A page that is being closed gets no response, so a condition replaces the read where it can.
+    const ifMatch = mayBeDeleted && this.#stored ? '*' : undefined;
+    if (mayBeDeleted && !ifMatch) {
+      const value = await this.#key.read(undefined, this.#mark.isIn(this.#options.doc), {});
+      update = subtract(update, [value && updateOf(value), this.#mark.update]);
+    }
+    if (update) await this.#key.write(update, { ifMatch, keepalive: true });
+  }
+
+  #unacknowledged(): Uint8Array | undefined {
+    if (this.#queue === 'unknown' || !this.#acceptsEdits) return this.#missingEdits();
+    const updates = this.#inFlight ? [this.#inFlight, ...this.#queue] : this.#queue;
+    return updates.length > 0 ? Y.mergeUpdates(updates) : undefined;
   }
 
   #startRepair(): void {

@@ -46,6 +46,29 @@ describe('awareness', { concurrency: true, timeout: 180000 }, () => {
     });
   }
 
+  test('shows the next provider of a document, also if the first was not seen to leave', async (t) => {
+    const [first, bob] = [join(t, 'remounted', 'Ann'), join(t, 'remounted', 'Bob', { maxWatches: 0 })];
+    for (let i = 0; i < 1000; i++) first.awareness.setLocalStateField('cursor', i);
+    await sees(t, bob, 'Ann', 'Bob');
+    first.client.put = () => new Promise(() => {});
+    first.destroy();
+    const second = join(t, 'remounted', 'Anna', { doc: first.doc });
+    assert.ok(second.awareness.meta.get(first.doc.clientID).clock > 1000);
+    await sees(t, bob, 'Anna', 'Bob');
+  });
+
+  test('shows a client that has left and returns with a lower clock', async (t) => {
+    const ann = join(t, 'returned', 'Ann');
+    for (const [entry, ...names] of [
+      [{ clock: 200, state: { name: 'Bob' } }, 'Ann', 'Bob'],
+      [{ clock: 200, state: null }, 'Ann'],
+      [{ clock: 1, state: { name: 'Rob' } }, 'Ann', 'Rob'],
+    ]) {
+      await admin.put('cursors', 'returned/1', JSON.stringify(entry));
+      await sees(t, ann, ...names);
+    }
+  });
+
   test('works with the class and the functions of y-protocols', async (t) => {
     const doc = new Y.Doc();
     const ann = join(t, 'protocols', 'Ann', { doc, awareness: new Awareness(doc) });

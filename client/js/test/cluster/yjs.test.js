@@ -127,6 +127,85 @@ describe('YjsProvider', { concurrency: true, timeout: 180000 }, () => {
     assert.equal(await storedText('copy-of-purged'), 'draft');
   });
 
+  test('believes a tombstone without a local copy', async (t) => {
+    (await create(t, 'old-link', 'draft')).provider.destroy();
+    await admin.delete('docs', 'old-link');
+    const errors = [];
+    const reader = open(t, 'old-link');
+    const writer = open(t, 'old-link', { maxWatches: 0 });
+    const leaver = open(t, 'old-link', { onStatus: (_, error) => errors.push(error?.code) });
+    writer.text.insert(0, '?');
+    leaver.text.insert(0, '?');
+    leaver.provider.destroy();
+    for (const { provider } of [reader, writer]) await eventually(t, () => provider.error?.code === 'not_found');
+    await eventually(t, () => errors.includes('not_found'));
+    assert.deepEqual([...writer.sent, ...leaver.sent], []);
+    writer.provider.recreate();
+    await writer.provider.whenSynced();
+    assert.equal(await storedText('old-link'), '?');
+  });
+
+  test('restores a deleted document on connect only for a page that may not know recreate', async (t) => {
+    const early = await create(t, 'restored', 'draft');
+    const late = open(t, 'restored', { readOnly: false });
+    await late.provider.whenSynced();
+    await admin.delete('docs', 'restored');
+    for (const { provider } of [early, late]) await eventually(t, () => provider.error?.code === 'not_found');
+    late.provider.connect();
+    await assert.rejects(late.provider.whenSynced(), { code: 'not_found' });
+    early.provider.connect();
+    await early.provider.whenSynced();
+    assert.equal(await storedText('restored'), 'draft');
+  });
+
+  test('reports the first status, and a refusal in terms that the page knows', async (t) => {
+    for (const [options, last] of [
+      [{}, ['refused', 'disconnected']],
+      [{ readOnly: false }, ['refused']],
+    ]) {
+      const statuses = [];
+      const onStatus = (status, error) => statuses.push(error ? provider.status : status);
+      const { provider, text } = open(t, 'unwritable', { ...options, token: VIEWER, onStatus });
+      text.insert(0, 'mine');
+      await eventually(t, () => provider.status === 'refused');
+      assert.deepEqual([statuses[0], ...statuses.slice(-last.length)], ['connecting', ...last]);
+    }
+  });
+
+  test('stores the last edits when it is closed', async (t) => {
+    const ann = await create(t, 'closed', '1');
+    ann.faults.push(() => new Promise(() => {}));
+    ann.text.insert(1, '2');
+    await eventually(t, () => ann.faults.length === 0);
+    ann.text.insert(2, '5');
+    ann.doc.destroy();
+    await eventually(t, async () => (await storedText('closed')) === '125');
+  });
+
+  for (const deleted of [false, true]) {
+    test(`is closed after a lost connection, ${deleted ? 'with' : 'without'} a delete`, async (t) => {
+      const key = `closed-late-${deleted}`;
+      (await create(t, key, 'draft')).provider.destroy();
+      const ann = open(t, key, { connect: false });
+      ann.provider.client.watch = async function* (keyspace, options) {
+        for await (const event of admin.watch(keyspace, options)) {
+          yield event;
+          if (event.type === 'ready') break;
+        }
+        options.onRetry(new DynamoError('unreachable', 'lost'));
+        await new Promise(() => {});
+      };
+      ann.provider.connect();
+      await eventually(t, () => ann.provider.status === 'retrying');
+      if (deleted) await admin.delete('docs', key);
+      ann.text.insert(0, 'my ');
+      ann.provider.destroy();
+      if (deleted) await eventually(t, () => ann.provider.error?.code === 'not_found');
+      else await eventually(t, async () => (await storedText(key)) === 'my draft');
+      assert.equal((await admin.get('docs', key)).found, !deleted);
+    });
+  }
+
   test('does not retry an edit if the document was deleted meanwhile', async (t) => {
     const ann = await create(t, 'deleted-in-outage', 'draft');
     ann.faults.push(async () => {
@@ -192,6 +271,16 @@ describe('YjsProvider', { concurrency: true, timeout: 180000 }, () => {
     ann.text.insert(4, '!');
     await ann.provider.whenSynced();
     assert.equal(await storedText('pasted'), 'text!');
+  });
+
+  test('saves again if the edit is undone before it is refused', async (t) => {
+    const ann = await create(t, 'undone', 'text');
+    ann.faults.push((send) => {
+      ann.text.delete(0, 2 ** 20 + 1);
+      return send();
+    });
+    ann.text.insert(0, 'x'.repeat(2 ** 20));
+    await eventually(t, async () => (await storedText('undone')) === 'ext');
   });
 
   test('logs the exceptions of observers and listeners, and stays connected', async (t) => {
