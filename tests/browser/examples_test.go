@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
 
@@ -130,9 +131,12 @@ func fetchStatus(p *tab, method, url, body string) int {
 }
 
 func setDisconnected(p *tab, offline bool) {
-	params := network.EmulateNetworkConditionsByRuleParams{MatchedNetworkConditions: []*network.Conditions{
-		{Offline: offline, DownloadThroughput: -1, UploadThroughput: -1},
-	}}
-	_, err := chromedp.Call(p.ctx, network.EmulateNetworkConditionsByRule, params)
+	// Chromium 148 requires "offline" beside the rules, and later versions read it from each rule.
+	params := map[string]any{
+		"offline":                  offline,
+		"matchedNetworkConditions": []*network.Conditions{{Offline: offline, DownloadThroughput: -1, UploadThroughput: -1}},
+	}
+	emulate := cdp.Command[map[string]any, network.EmulateNetworkConditionsByRuleResult]{Method: network.CommandEmulateNetworkConditionsByRule}
+	_, err := chromedp.Call(p.ctx, emulate, params)
 	assert.OK(p.t, err)
 }

@@ -1,6 +1,7 @@
 package browser
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -27,6 +28,7 @@ type editorSuite struct {
 	login      *login
 	pageServer *testcluster.Process
 	url        string
+	browser    context.Context
 	// ann and bob have separate browser profiles.
 	ann, bob *tab
 }
@@ -37,6 +39,9 @@ func TestTextEditor(t *testing.T) {
 	t.Run("Shared", s.testShared)
 	t.Run("Viewer", s.testViewer)
 	t.Run("Deleted", s.testDeleted)
+	t.Run("NextUser", s.testNextUser)
+	t.Run("LastEdits", s.testLastEdits)
+	t.Run("BadLink", s.testBadLink)
 	t.Run("TenTabs", s.testTenTabs)
 	t.Run("ExpiryAndKilledNodes", s.testExpiryAndKilledNodes)
 	t.Run("RotationAndOutage", s.testRotationAndOutage)
@@ -164,7 +169,7 @@ func (s *editorSuite) testDeleted(t *testing.T) {
 	bob.waitForText("This document was deleted")
 	shows(bob, "Draft|Ann:|Bob: late")
 	openDocument(ann, key)
-	ann.waitForText("There is no such document")
+	ann.waitForText("This document was deleted")
 	if s.get(t, "docs", key).Found {
 		t.Error("the document is stored again")
 	}
@@ -178,7 +183,7 @@ func (s *editorSuite) testTenTabs(t *testing.T) {
 	var tabs []*tab
 	for _, key := range keys {
 		p := ann.openTab("about:blank")
-		useOnlyNode(p, s.Nodes[0])
+		useOnlyEndpoint(p, s.Nodes[0].URL())
 		p.visit(s.link(key))
 		p.waitForText("Saved")
 		tabs = append(tabs, p)
@@ -323,8 +328,8 @@ func startTextEditor(t *testing.T) *editorSuite {
 	waitForOperations(t, c)
 	s.cluster = &cluster{c, c.Client()}
 	s.pageServer = startExample(t, "text-editor", "", c.File, page)
-	browser := startBrowser(t, *chromiumFlag)
-	s.ann, s.bob = open(t, browser, page), open(t, browser, page)
+	s.browser = startBrowser(t, *chromiumFlag)
+	s.ann, s.bob = open(t, s.browser, page), open(t, s.browser, page)
 	signIn(s.ann, "ann")
 	signIn(s.bob, "bob")
 	return s
@@ -439,8 +444,8 @@ func waitForLocalCopy(p *tab) {
 	}`, "written")
 }
 
-// useOnlyNode makes the pages that a tab loads from now on send all requests to one node.
-func useOnlyNode(p *tab, n *testcluster.Node) {
+// useOnlyEndpoint makes the pages that a tab loads from now on send all requests to one node or proxy.
+func useOnlyEndpoint(p *tab, endpoint string) {
 	p.t.Helper()
 	p.runBeforePages(fmt.Sprintf(`{
 		const send = fetch;
@@ -448,5 +453,5 @@ func useOnlyNode(p *tab, n *testcluster.Node) {
 			const response = await send(url, options);
 			return url === 'config.json' ? Response.json({...(await response.json()), endpoints: [%q]}) : response;
 		};
-	}`, n.URL()))
+	}`, endpoint))
 }

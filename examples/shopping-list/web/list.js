@@ -5,7 +5,14 @@ import { follow } from 'dynamo-client';
 
 const KEYSPACE = 'lists';
 const EMPTY = '{"items":[]}';
-const RETRY_MS = 1000;
+const FIRST_PAUSE_MS = 1000;
+const MAX_PAUSE_MS = 15000;
+
+/** Waits after a number of failures in a row, twice as long after each. @param {number} failures */
+function pause(failures) {
+  const ms = Math.min(FIRST_PAUSE_MS * 2 ** (failures - 1), MAX_PAUSE_MS);
+  return new Promise((resolve) => setTimeout(resolve, ms));
+}
 
 /** A local copy of the list, and the edits that the cluster has not acknowledged. */
 export class SharedList {
@@ -18,12 +25,13 @@ export class SharedList {
   #name = crypto.randomUUID();
   #edits = 0;
 
-  /** @param {Client} client @param {string} key @param {() => void} onChange */
-  constructor(client, key, onChange) {
+  /** @param {Client} client @param {string} key @param {() => void} onChange @param {(error: unknown) => void} onError */
+  constructor(client, key, onChange, onError) {
     this.state = JSON.parse(sessionStorage.getItem(key) ?? 'null') ?? { json: EMPTY, outbox: [], offline: false };
     this.client = client;
     this.key = key;
     this.onChange = onChange;
+    this.onError = onError;
   }
 
   /** @returns {Item[]} */
@@ -47,14 +55,15 @@ export class SharedList {
   }
 
   /** Synchronizes now, and after every change in the cluster. */
-  async follow() {
+  async follow(failures = 0) {
     this.#sync();
     try {
-      for await (const event of follow(this.client, KEYSPACE, { key: this.key })) {
+      for await (const event of follow(this.client, KEYSPACE, { key: this.key, onRetry: this.onError })) {
         if (event.type === 'change' || event.type === 'ready') this.#sync();
       }
     } catch {
-      setTimeout(() => this.follow(), RETRY_MS); // #sync reports the error
+      await pause(failures + 1);
+      this.follow(failures + 1); // #sync reports the error
     }
   }
 
@@ -63,14 +72,17 @@ export class SharedList {
     this.syncing = this.#needsRead = true;
     this.#save();
     if (running) return;
+    let failures = 0;
     while (this.#needsRead && !this.state.offline) {
       try {
         await this.#sendOrRead();
         this.error = '';
+        failures = 0;
       } catch (error) {
         this.error = String(error);
         this.#needsRead = true;
-        await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+        this.onError(error);
+        await pause(++failures);
       }
       this.#save();
     }

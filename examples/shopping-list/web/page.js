@@ -5,8 +5,8 @@ import { SharedList } from './list.js';
 const nameInput = /** @type {HTMLInputElement} */ (element('name'));
 const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
 
-const { client, user } = await startSession();
-const list = new SharedList(client, user ? `${user}/shopping` : 'shopping', render);
+const { client, user, noteError } = await startSession();
+const list = new SharedList(client, user ? `${user}/shopping` : 'shopping', render, noteError);
 let renderedItems = '';
 
 /** @param {string} name */

@@ -8,9 +8,10 @@ import { YjsProvider } from 'dynamo-client/yjs';
 import { IndexeddbPersistence } from 'y-indexeddb';
 import * as Y from 'yjs';
 import { element } from '../../internal/web/session.js';
-import { contentOf, KEYSPACE } from './library.js';
+import { contentOf, KEYSPACE, titleOf } from './library.js';
 
 const CURSOR_KEYSPACE = 'cursors';
+const SAVE_TIMEOUT_MS = 5000;
 const COLOURS = ['#b91c1c', '#1d4ed8', '#047857', '#7e22ce', '#b45309', '#0e7490'];
 const LABELS = {
   connecting: 'Connecting',
@@ -31,14 +32,18 @@ export class OpenDocument {
   #editor;
 
   /** @param {Session} session @param {string} user @param {string} key @param {boolean} readOnly */
-  constructor({ client, keyspaces }, user, key, readOnly) {
+  constructor({ client, keyspaces, noteError }, user, key, readOnly) {
     this.key = key;
     this.#user = user;
     this.#localCopy = new IndexeddbPersistence(`${user}:${key}`, this.#doc);
     this.#provider = new YjsProvider(client, KEYSPACE, key, this.#doc, {
       readOnly,
       awarenessKeyspace: keyspaces.includes(CURSOR_KEYSPACE) ? CURSOR_KEYSPACE : undefined,
-      onStatus: () => this.#render(),
+      onStatus: (_, error) => {
+        noteError(error);
+        if (error && this.#doc.isDestroyed) this.#showUnsent(error);
+        this.#render();
+      },
     });
     this.#provider.awareness.on('change', () => this.#render());
     this.#doc.on('update', () => queueMicrotask(() => this.#render()));
@@ -51,9 +56,15 @@ export class OpenDocument {
     else this.#provider.connect();
   }
 
+  /** Waits a short time for the edits to be stored. Those that are not stay in the local copy. */
+  async save() {
+    const timeout = new Promise((resolve) => setTimeout(resolve, SAVE_TIMEOUT_MS));
+    await Promise.race([this.#provider.whenSynced().catch(() => {}), timeout]);
+  }
+
   close() {
     this.#editor?.destroy();
-    this.#doc.destroy(); // this also ends the provider and the local copy
+    this.#doc.destroy(); // this also ends the local copy and the provider, which sends the last edits
   }
 
   /** Deletes the document from the cluster and from this browser. */
@@ -62,11 +73,16 @@ export class OpenDocument {
     await this.#localCopy.clearData();
   }
 
+  /** @param {Error} error */
+  #showUnsent(error) {
+    element('error').textContent = `Open "${titleOf(this.key)}" again to save its last edits (${error.message})`;
+  }
+
   #render() {
     if (this.#doc.isDestroyed) return;
     const { status, error, awareness } = this.#provider;
     const isDeleted = error instanceof DynamoError && error.code === 'not_found';
-    // A document has at least its title. Typing into an empty editor would create the key of a stale link again.
+    // A document has at least its title. An empty editor would let a mistyped link create a key.
     const hasContent = contentOf(this.#doc).length > 0;
     if (hasContent && !this.#editor) this.#startEditor();
     if (isDeleted && this.#editor?.isEditable) this.#editor.setEditable(false);

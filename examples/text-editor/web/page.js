@@ -8,12 +8,13 @@ const titleInput = /** @type {HTMLInputElement} */ (element('title'));
 const folderInput = /** @type {HTMLSelectElement} */ (element('folder'));
 const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
 
-navigator.serviceWorker?.register('offline.js');
-const session = await startSession();
-const user = session.user ?? 'guest';
-const library = new Library(session.client, user);
 /** @type {OpenDocument | undefined} */
 let current;
+
+navigator.serviceWorker?.register('offline.js');
+const session = await startSession(() => current?.save());
+const user = session.user ?? 'guest';
+const library = new Library(session.client, user);
 let renderedList = '';
 
 /**
@@ -48,7 +49,7 @@ function renderList() {
 
 async function refreshList() {
   if (document.hidden) return;
-  await library.refresh().catch(() => {}); // while offline, the last list stays
+  await library.refresh().catch(session.noteError); // while offline, the last list stays
   renderList();
 }
 
@@ -71,6 +72,7 @@ async function change(action) {
   try {
     await action();
   } catch (error) {
+    session.noteError(error);
     element('error').textContent = String(error);
   }
   await refreshList();
