@@ -1,0 +1,47 @@
+#!/bin/sh
+# Usage: released.sh [VERSION...]
+#
+# Runs the client tests of earlier releases against the clients and nodes of the working tree: the conformance
+# scenario, and the TypeScript, Yjs and Python tests. The unit tests of the Go client use its unexported names,
+# and are left out. released/VERSION.patch adapts the tests to the intended changes in docs/upgrade.md.
+set -eu
+cd "$(dirname "$0")/../.."
+PATH=$PWD/bin/python-tools/bin:$PATH
+tests='tests/clients client/js/test client/python/tests'
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+# test_release VERSION COMMIT replaces the tests in a copy of the working tree, and runs them.
+test_release() {
+	if ! git cat-file -e "$2^{commit}" 2>/dev/null; then
+		echo "SKIPPED: the client tests of release $1 are NOT run: the git history lacks $2"
+		return
+	fi
+	echo "--- the client tests of release $1"
+	tree=$work/$1
+	mkdir "$tree"
+	{
+		git ls-files --cached --others --exclude-standard
+		printf '%s\n' plugins/js/module/engine.wasm.gz client/js/node_modules client/js/dist
+	} | while read -r path; do
+		if [ -e "$path" ]; then echo "$path"; fi
+	done | tar -c -T - | tar -x -C "$tree"
+	for directory in $tests; do
+		rm -r "${tree:?}/$directory"
+		git archive "$2" "$directory" | tar -x -C "$tree"
+	done
+	changes=$PWD/tools/clients/released/$1.patch
+	if [ -f "$changes" ]; then
+		git -C "$tree" apply --unidiff-zero "$changes"
+	fi
+	"$tree/tools/clients/test.sh"
+}
+
+[ $# != 0 ] || set -- 0.4 0.5
+for version; do
+	case $version in
+	0.4) test_release 0.4 d20be2e8 ;;
+	0.5) test_release 0.5 fd55dd2e ;;
+	*) echo "unknown release $version" >&2 && exit 2 ;;
+	esac
+done
