@@ -11,7 +11,8 @@ import (
 )
 
 // CheckValue returns a *Failure if the resolver cannot read a value, which it tests by merging the value
-// with itself. Failures do not count toward a quarantine, because any client can send such a value.
+// with itself. Both copies have the time 0, by which merge rules know that they must test every field.
+// Failures do not count toward a quarantine, because any client can send such a value.
 //
 // It accepts all values if there is no resolver, or while the resolver is quarantined: a broken resolver
 // must not stop writes.
@@ -23,6 +24,7 @@ func (s *Merger) CheckValue(ctx context.Context, p Policy, key []byte, v causal.
 		}
 		return &Failure{CodePending, failure.Detail} // the module is not loaded, which says nothing about the value
 	}
+	v.TimeMs = 0
 	twice := siblings{versions: []causal.Version{{Value: v}, {Value: v}}}
 	resp, _, err := m.Merge(ctx, request(p.Keyspace, key, twice), p.MaxValueBytes)
 	switch code := resolver.CodeOf(err); {

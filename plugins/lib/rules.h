@@ -1,5 +1,6 @@
 // rules.h is a complete plugin. It merges values of the kind ROOT by the rule RULE, and refuses
 // other values with the message ROOT_ERROR.
+#include "check.h"
 #include "operations.h"
 
 static struct scope root_scope = {.rule = RULE};
@@ -24,10 +25,16 @@ static void mark_newest(struct node *v, u8 is_newest) {
   for (struct node *c = is_container(v) ? v->child : NULL; c; c = c->next) mark_newest(c, is_newest);
 }
 
+// is_value_check reports whether a node is testing a value before it stores it. No write has the time 0.
+static int is_value_check(const struct sibling *s, u32 n) {
+  return n == 2 && !ancestor && !is_new_key && !s[0].time_ms && !s[1].time_ms && compare(s[0].value, s[0].len, s[1].value, s[1].len) == 0;
+}
+
 static u64 merge(struct sibling *s, u32 n) {
   u64 response = select_changed(s, n);
   if (response) return response;
   int is_plain = merges_plain_text();
+  int is_check = has_rules && is_value_check(s, n); // parsing overwrites the values
   u64 newest_ms = 0;
   for (u32 i = 0; i < n; i++) {
     if (s[i].flags & DELETED) continue;
@@ -44,6 +51,8 @@ static u64 merge(struct sibling *s, u32 n) {
     tail = &value->next;
   }
   if (!first) return respond(NULL);
+  if (is_check) check_value(first, &root_scope);
+  if (is_check && error) return 0;
 
   struct node *o = NULL, *merged;
   if (ancestor && n == 2) o = is_plain ? new_key(ancestor->value, ancestor->len) : parse_ancestor(root_kind);
@@ -69,5 +78,10 @@ static struct node *update(struct sibling *stored, const struct operation *op) {
   overwrites = 1;
   time_order = -1;
   struct node *value = stored ? parse(stored, root_kind, ROOT_ERROR) : NULL;
-  return error ? NULL : apply_operation(value, root_kind, op, &root_scope);
+  if (error) return NULL;
+  // A stored value that does not fit, such as one from before the rules, must not block all operations.
+  int must_fit = has_rules && fits_rules(value, &root_scope);
+  struct node *result = apply_operation(value, root_kind, op, &root_scope);
+  if (must_fit && !error) check_value(result, &root_scope);
+  return result;
 }

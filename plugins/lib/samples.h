@@ -149,6 +149,11 @@ static u32 open_objects(const struct scope *s, int is_patch) {
 // encode_operation returns an operation in the format of the section dynamo.operations.
 static struct node *encode_operation(const struct sample_operation *op, const struct scope *s) {
   struct node record = {.kind = OBJECT};
+  if (is_list(s)) {
+    // A new entry must have the fields by which "latest by" compares entries.
+    struct scope entry = child_scope(s, &sample_names[0]);
+    for (const struct field *f = has_time_field(&entry) ? entry.by : NULL; f; f = f->next) add_field_sample(&record, f, sample_leaf(MAX, 0));
+  }
   for (const struct field *f = op->by ? s->by : NULL; f; f = f->next)
     add_field_sample(&record, f, clone(&(struct node){.kind = RAW, .text = (u8 *)op->by, .len = text_length(op->by)}));
   const char *type = op->verb ? JSON : MERGE_PATCH;
