@@ -1,11 +1,10 @@
 // A cart in which concurrent changes add up. To remove an item, leave it out.
 export function merge(carts, { ancestor, isNew }) {
-  const sides = carts.map(cart => new Map(Object.entries(cart.items)))
-  const before = new Map(Object.entries(ancestor?.items ?? {}))
+  const sides = carts.map(itemsOf)
+  const before = itemsOf(ancestor ?? empty)
   const items = new Map()
   for (const sku of new Set(sides.flatMap(side => [...side.keys()]))) {
     const counts = sides.map(side => side.get(sku) ?? 0)
-    if (!counts.every(isCount)) throw new Error(`invalid quantity of ${sku}`)
     const n = ancestor || isNew ? counts[0] - (before.get(sku) ?? 0) + counts[1] : Math.max(...counts)
     const removed = before.has(sku) && sides.some(side => !side.has(sku))
     if (n > 0 || !removed) items.set(sku, Math.max(n, 0))
@@ -13,17 +12,28 @@ export function merge(carts, { ancestor, isNew }) {
   return mergeFields(carts, ancestor, { items })
 }
 
+// Clients can send any JSON. Throwing refuses a value that is not a cart.
+function itemsOf(cart) {
+  if (!isObject(cart?.items)) throw new Error('items must be an object')
+  const items = new Map(Object.entries(cart.items))
+  for (const [sku, n] of items)
+    if (!isCount(n)) throw new Error(`invalid quantity of ${sku}`)
+  return items
+}
+
+const isObject = v => typeof v === 'object' && v !== null && !Array.isArray(v)
 const isCount = n => Number.isSafeInteger(n) && n >= 0
 
 // A delete merges like an empty cart.
 export const empty = { items: {} }
 
 export function update(cart = empty, op) {
-  if (!op.add) throw new Error('expected {"add":{SKU:quantity}}')
-  const items = new Map(Object.entries(cart.items))
+  if (!isObject(op?.add)) throw new Error('expected {"add":{SKU:quantity}}')
+  const items = itemsOf(cart)
   for (const [sku, n] of Object.entries(op.add)) {
-    if (!isCount(n)) throw new Error(`invalid quantity of ${sku}`)
-    items.set(sku, (items.get(sku) ?? 0) + n)
+    const sum = (items.get(sku) ?? 0) + n
+    if (!isCount(n) || !isCount(sum)) throw new Error(`invalid quantity of ${sku}`)
+    items.set(sku, sum)
   }
   return { ...cart, items }
 }

@@ -84,6 +84,15 @@ func TestExamplesAreLawful(t *testing.T) {
 		if got := laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, samples, laws.Options{Budget: time.Hour, Rounds: 30}); got.Outcome != laws.Lawful {
 			t.Errorf("%s: %s %s", file, got.Outcome, got.Summary())
 		}
+		// People copy the examples, so each must refuse the values that it is not written for.
+		for _, odd := range []string{
+			`null`, `5`, `"text"`, `[1]`, `[["a"]]`, `{"likes":"5"}`, `{"likes":0.1}`, `{"items":[1]}`, `{"items":{"tea":"3"}}`, `{"items":{"tea":-1}}`,
+			`{"a":null}`, `{"a":["x","y"]}`, `{"a":{"at":"5","in":true}}`,
+		} {
+			if got, err := merge(t, m, "application/json", "", odd, odd); resolver.CodeOf(err) != resolver.CodeGuestError {
+				t.Errorf("%s: merge of %s: got %s, %v; want a refusal", file, odd, got, err)
+			}
+		}
 	}
 }
 
