@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dynamo/node/config"
 	"dynamo/resolver"
 )
 
@@ -71,7 +70,7 @@ func TestTimeoutDoesNotQuarantine(t *testing.T) {
 	})
 	f.opts.Timeout = 10 * time.Millisecond
 	f.opts.ThreadTime = func() (time.Duration, bool) { return 0, true } // the thread got no CPU time
-	p := f.policy(config.PolicyResolver)
+	p := f.uncheckedPolicy()
 	for i := range maxConsecutiveFailures + 5 {
 		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); !(&Failure{Code: res.Code}).Transient() || len(res.Siblings) != 2 {
 			t.Fatalf("unexpected result: %+v", res)
@@ -95,7 +94,7 @@ func TestExhaustedFuelLeadsToQuarantine(t *testing.T) {
 	limits := resolver.DefaultLimits()
 	limits.Fuel = 100_000
 	f := newFixtureOf(t, loopingModule(), limits)
-	p := f.policy(config.PolicyResolver)
+	p := f.uncheckedPolicy()
 	for i := range maxConsecutiveCostly + 2 {
 		want := string(resolver.CodeFuel)
 		if i >= maxConsecutiveCostly {

@@ -67,6 +67,9 @@ func (s *Merger) retestKnownGood(ctx context.Context, p Policy, m *resolver.Modu
 	if len(known) == 0 {
 		known = s.samples(ctx, p, m)
 	}
+	if len(known) == 0 && p.Lawful {
+		return good // it has merged the samples of its upload, which the node does not keep
+	}
 	if len(known) == 0 && sizeOf(failed.versions) > maxKnownGoodBytes {
 		return neutral // it may only have been given large values
 	}

@@ -87,6 +87,13 @@ func (f *fixture) policy(p config.Policy) Policy {
 	return Policy{Keyspace: "carts", Conflict: p, MaxValueBytes: 1 << 20, Module: f.sha, Epoch: 1, Lawful: true}
 }
 
+// uncheckedPolicy is the policy of a module that has not passed a law check, as one that always fails cannot.
+func (f *fixture) uncheckedPolicy() Policy {
+	p := f.policy(config.PolicyResolver)
+	p.Lawful = false
+	return p
+}
+
 func actor(n byte) causal.Actor {
 	return causal.Actor{Node: causal.NodeID{n}, Incarnation: 1, Seq: 1}
 }

@@ -20,7 +20,8 @@ import (
 // broke a merge law.
 const CodeQuarantined = "quarantined"
 
-// CodeUnlawful is the Quarantine.Code of a version that broke a merge law.
+// CodeUnlawful is the code of a merge on whose values the resolver breaks a merge law, and the
+// Quarantine.Code of a version that is not known to keep the laws on any values.
 const CodeUnlawful = string(problem.ResolverUnlawful)
 
 // A resolver version is retested (see [Merger.retestKnownGood]), and quarantined if that fails too,
@@ -120,6 +121,8 @@ type breaker struct {
 	fuelBackoff map[uint64]fuelBackoff
 	// timedOut is set by the first timeout, and enables the measurement of CPU time.
 	timedOut bool
+	// violations holds the keys on which the version broke a law.
+	violations keyViolations
 	// quarantine is nil unless the version is quarantined.
 	quarantine *Quarantine
 }

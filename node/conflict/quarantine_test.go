@@ -262,7 +262,7 @@ func TestQuarantinedVersionIsNotCalled(t *testing.T) {
 // This is an end-to-end test with a module that traps.
 func TestTrapsLeadToQuarantine(t *testing.T) {
 	f := newFixtureOf(t, trappingModule(), resolver.DefaultLimits())
-	p := f.policy(config.PolicyResolver)
+	p := f.uncheckedPolicy()
 	for i := range maxConsecutiveFailures + 5 {
 		want := string(resolver.CodeTrap)
 		if i >= maxConsecutiveFailures {
@@ -282,7 +282,7 @@ func TestDiagnosticMergesDoNotQuarantine(t *testing.T) {
 	for path, want := range map[Path]bool{PathRead: true, PathCollapse: true, PathExplain: false, PathConflicts: false} {
 		t.Run(path.String(), func(t *testing.T) {
 			f := newFixtureOf(t, trappingModule(), resolver.DefaultLimits())
-			p := f.policy(config.PolicyResolver)
+			p := f.uncheckedPolicy()
 			for i := range maxConsecutiveFailures {
 				if res := f.Merge(t.Context(), path, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != string(resolver.CodeTrap) {
 					t.Fatalf("conflict %d: %+v", i, res)
@@ -380,7 +380,7 @@ func TestTimeoutsCountByCPUTime(t *testing.T) {
 				used += c.cpu
 				return used, c.ok
 			}
-			p := f.policy(config.PolicyResolver)
+			p := f.uncheckedPolicy()
 			wantCode := resolver.CodeCanceled
 			if c.want {
 				wantCode = resolver.CodeTimeout
@@ -415,5 +415,16 @@ func TestUnlawfulVersionIsQuarantined(t *testing.T) {
 	}
 	if res := f.Merge(t.Context(), PathRead, p, []byte("k"), blindWrites(apples, pears)); res.Kind != Single {
 		t.Fatalf("after the release: %+v", res)
+	}
+}
+
+// After a restart, a node may see only the keys of one user, and have no samples to retest the module on.
+func TestFailingKeysDoNotQuarantineLawfulVersion(t *testing.T) {
+	f := newFixtureOf(t, trappingModule(), resolver.DefaultLimits())
+	p := f.policy(config.PolicyResolver)
+	for i := range 2 * maxConsecutiveFailures {
+		if res := f.Merge(t.Context(), PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Code != string(resolver.CodeTrap) {
+			t.Fatalf("conflict %d: got the code %q, want trap", i, res.Code)
+		}
 	}
 }

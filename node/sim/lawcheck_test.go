@@ -193,8 +193,8 @@ func TestViolationOnGeneratedValuesIsInconclusive(t *testing.T) {
 		for i := range 8 {
 			h.Put(Call{Via: "n1", Keyspace: "notes", Key: "same", Value: fmt.Sprint("x", i), Options: all})
 		}
-		if a := h.Get(Call{Via: "n1", Keyspace: "notes", Key: "same"}); len(a.Siblings) != 8 || a.ResolverError != conflict.CodeQuarantined {
-			t.Errorf("merge that breaks a law: got %+v, want 8 siblings and a quarantine", a)
+		if a := h.Get(Call{Via: "n1", Keyspace: "notes", Key: "same"}); len(a.Siblings) != 8 || a.ResolverError != conflict.CodeUnlawful {
+			t.Errorf("merge that breaks a law: got %+v, want 8 siblings and the code resolver_unlawful", a)
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
+	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -95,5 +96,73 @@ func TestUnlawfulResolverStopsOnAllNodes(t *testing.T) {
 
 		h.MustDo(h.Node("n2").Resolvers().Rollback(h.Ctx, "retested", 1))
 		expectMerge("after a rollback to the quarantined version", "n3", "retested", false)
+	})
+}
+
+// The module is lawful unless two values start with the same byte, as those of the key "odd" do.
+func TestViolationOnOneKeyFailsOnlyThatKey(t *testing.T) {
+	o := newOptions(3, 47, keyspace("sampled", config.PolicySiblings), keyspace("untested", config.PolicySiblings))
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		for _, keyspace := range []string{"sampled", "untested"} {
+			u := schema.Upload{Module: maxFirstByteModule(t), Check: schema.CheckSamples}
+			if keyspace == "sampled" {
+				u.Samples = [][]byte{[]byte("ann"), []byte("bob"), []byte("cid")}
+			}
+			write := func(key string, values ...string) {
+				for _, v := range values {
+					h.Put(Call{Via: "n1", Keyspace: keyspace, Key: key, Value: v, Options: coordinator.Options{W: coordinator.QuorumAll}})
+				}
+			}
+			expect := func(step, key, code string) {
+				t.Helper()
+				for _, id := range []string{"n1", "n2", "n3"} {
+					a := h.Get(Call{Via: id, Keyspace: keyspace, Key: key})
+					if a.ResolverError != code || (a.Value != nil) != (code == "") {
+						t.Errorf("%s: %s/%s via %s: got %+v, want the resolver error %q", step, keyspace, key, id, a, code)
+					}
+				}
+			}
+			h.MustDo(h.Node("n1").Resolvers().Upload(h.Ctx, keyspace, u))
+			write("first", "d", "e")
+			write("second", "f", "g")
+			write("third", "h", "i")
+			expect("at the start", "first", "")
+
+			write("odd", "x1", "x2")
+			h.Get(Call{Via: "n1", Keyspace: keyspace, Key: "odd"})
+			time.Sleep(3 * time.Minute)
+			expect("after the periodic checks", "odd", conflict.CodeUnlawful)
+			expect("after the periodic checks", "second", "")
+
+			write("next", "y1", "y2")
+			expect("before the next periodic check", "next", conflict.CodeUnlawful)
+
+			up, err := h.Node("n1").Resolvers().Upload(h.Ctx, keyspace, u)
+			if err != nil || !strings.Contains(strings.Join(up.Warnings, "\n"), `"odd"`) {
+				t.Errorf("%s: second upload: got %q, %v; want a warning that names the key", keyspace, up.Warnings, err)
+			}
+
+			siblings := h.Get(Call{Via: "n1", Keyspace: keyspace, Key: "odd"})
+			h.Put(Call{Via: "n1", Keyspace: keyspace, Key: "odd", Value: "x1", Token: siblings.Token})
+			write("odd", "z")
+			expect("after a write with the context", "odd", "")
+		}
+	})
+}
+
+// A resolver that passes on its samples, but not on most stored keys, is at fault itself.
+func TestViolationOnMostKeysRefusesUpload(t *testing.T) {
+	o := newOptions(3, 48, keyspace("notes", config.PolicySiblings))
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		for _, key := range []string{"k1", "k2", "k3"} {
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: key, Value: "x1"})
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: key, Value: "x2"})
+		}
+		u := schema.Upload{Module: maxFirstByteModule(t), Check: schema.CheckSamples, Samples: [][]byte{[]byte("ann"), []byte("bob")}}
+		if _, err := h.Node("n1").Resolvers().Upload(h.Ctx, "notes", u); !isCode(err, problem.ResolverUnlawful) {
+			t.Errorf("got %v, want resolver_unlawful", err)
+		}
 	})
 }

@@ -25,10 +25,11 @@ func (c LawCheckingMerger) Collapse(ctx context.Context, p conflict.Policy, key 
 	return to, true
 }
 
-// Verify reports whether the two-way laws hold on these siblings. A violation quarantines the version.
+// Verify reports whether the two-way laws hold on these siblings. A violation fails the key, or
+// quarantines the version.
 func (c LawCheckingMerger) Verify(ctx context.Context, p conflict.Policy, key []byte, versions []causal.Version) bool {
 	m, err := c.Load(ctx, p.Module)
-	if err != nil {
+	if err != nil || c.BrokenLaw(p, key, versions) != "" {
 		return false
 	}
 	merge := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
@@ -42,7 +43,7 @@ func (c LawCheckingMerger) Verify(ctx context.Context, p conflict.Policy, key []
 	}
 	broken, err := laws.Agree(ctx, merge, siblings, m.WantsDeleted())
 	if broken != nil {
-		c.Laws.quarantine(p, m, laws.Report{Outcome: laws.Unlawful, Violation: broken})
+		c.Laws.handleViolation(ctx, p, m, keyValues{key, values}, laws.Report{Outcome: laws.Unlawful, Violation: broken})
 	}
 	return broken == nil && err == nil
 }

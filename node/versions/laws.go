@@ -60,9 +60,6 @@ const startupBudget = 2 * time.Second
 // does not use ancestors.
 const minThreeWayTests = 8
 
-// liveSamples bounds how many values of the keyspace a law check takes from this node's disk.
-const liveSamples = 64
-
 // Samples are the inputs that a request adds to a law check.
 type Samples struct {
 	Values     [][]byte
@@ -72,13 +69,16 @@ type Samples struct {
 // Check tests the merge laws of a resolver in two steps. It first tests the unmodified siblings of
 // local conflicts, key by key. It then tests the samples embedded in the module, the additional
 // samples given by the caller, stored values of the keyspace, and mutations of all these.
+//
+// Any client can store a value on which a law breaks. If the check fails only because of a few keys, it
+// is repeated without them, and a warning names them.
 func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) schema.ResolverCheck {
 	samples, err := laws.SamplesOf(module, m)
 	if err != nil {
 		return schema.ResolverCheck{Outcome: string(laws.Untested), Detail: err.Error()}
 	}
 	samples = append(samples, more.Values...)
-	o := laws.Options{Budget: laws.DefaultBudget - monitorBudget, ContentTypes: make([]string, len(samples))}
+	o := laws.Options{Budget: laws.DefaultBudget - monitorBudget}
 	if !l.settings.Ready() {
 		o.Budget = startupBudget
 	}
@@ -86,11 +86,18 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 	for _, op := range more.Operations {
 		o.Operations = append(o.Operations, laws.Operation(op))
 	}
-	live, types := l.liveValues(ks)
-	samples, o.ContentTypes = append(samples, live...), append(o.ContentTypes, types...)
-	r := l.checkConflicts(ctx, ks, m, l.liveConflicts(l.settings.View(), ks))
-	if r.Outcome != laws.Unlawful {
-		r = laws.CheckModule(ctx, m, ks.Name, nil, ks.MaxValueBytes, samples, o).And(r)
+	p := conflict.Policy{Keyspace: ks.Name, MaxValueBytes: ks.MaxValueBytes}
+	stored := storedValues{conflicts: valuesOfConflicts(l.Conflicts(l.settings.View(), ks)), values: l.liveValues(ks)}
+	r := l.checkAll(ctx, p, m, samples, stored, o)
+	var warning string
+	if r.Outcome == laws.Unlawful {
+		if rest, odd := l.withoutOddKeys(ctx, p, m, samples, stored, o); len(odd) > 0 {
+			if again := l.checkAll(ctx, p, m, samples, rest, o); passed(again) {
+				warning = oddKeysWarning(odd, r.Violation.Law)
+				l.settings.Logger.Warn("law check passed without some stored keys", "keyspace", ks.Name, "reason", warning)
+				r, stored = again, rest
+			}
+		}
 	}
 	// On a slow machine, the short check at startup may run too few tests to show that the resolver
 	// uses ancestors. Repeat it with the full budget, so that the speed of the machine does not
@@ -98,10 +105,23 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 	undecided := r.Outcome != laws.Unlawful && !r.ThreeWay() && r.Laws[laws.OneSided] < minThreeWayTests
 	if undecided && o.Budget == startupBudget && ks.AutoAncestors && !m.IgnoresAncestor() {
 		o.Budget = laws.DefaultBudget
-		r = laws.CheckModule(ctx, m, ks.Name, nil, ks.MaxValueBytes, samples, o)
+		r = checkValues(ctx, m, p, pooled(samples, stored.values...), o)
 	}
 	l.storeCertificate(m.SHA256(), r, false)
-	return checkResult(r)
+	result := checkResult(r)
+	result.Warning = warning
+	return result
+}
+
+// checkAll runs both steps of Check, and stops at the first violation.
+func (l *Laws) checkAll(ctx context.Context, p conflict.Policy, m *resolver.Module, samples [][]byte, stored storedValues, o laws.Options) laws.Report {
+	r := laws.Report{Outcome: laws.Untested}
+	for _, c := range stored.conflicts {
+		if r = r.And(l.checkConflict(ctx, p, m, c)); r.Outcome == laws.Unlawful {
+			return r
+		}
+	}
+	return checkValues(ctx, m, p, pooled(samples, stored.values...), o).And(r)
 }
 
 // checkResult converts a report to its API representation.
@@ -128,31 +148,4 @@ func checkResult(r laws.Report) schema.ResolverCheck {
 		}
 	}
 	return out
-}
-
-// Values returns a sample of the values of a keyspace on this node.
-func (l *Laws) Values(ks cluster.Keyspace) [][]byte {
-	values, _ := l.liveValues(ks)
-	return values
-}
-
-// liveValues returns some values of a keyspace that this node holds, with their content types.
-func (l *Laws) liveValues(ks cluster.Keyspace) (out [][]byte, types []string) {
-	for p := range l.settings.View().Ring.Q() {
-		err := l.settings.Disk.Scan(ring.Partition(p), ks.ID(), nil, nil, func(_ []byte, r store.Record) bool {
-			for _, v := range r.Object.Versions {
-				if !v.Deleted {
-					out, types = append(out, v.Bytes), append(types, v.ContentType)
-				}
-			}
-			return len(out) < liveSamples
-		})
-		if err != nil {
-			l.settings.Logger.Warn("failed to read values for the law check", "keyspace", ks.Name, "err", err)
-		}
-		if len(out) >= liveSamples {
-			return out[:liveSamples], types[:liveSamples]
-		}
-	}
-	return out, types
 }

@@ -2,6 +2,7 @@ package versions
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"dynamo/node/cluster"
@@ -65,11 +66,12 @@ func (l *Laws) monitorAll(ctx context.Context) {
 	}
 }
 
-// monitorKeyspace checks the active version on local conflicts and quarantines it if it breaks a
-// law.
+// monitorKeyspace checks the active version on the local conflicts that have not failed yet.
 func (l *Laws) monitorKeyspace(ctx context.Context, v *cluster.View, ks cluster.Keyspace) {
 	p := replica.PolicyOf(v, ks)
-	conflicts := l.liveConflicts(v, ks)
+	conflicts := valuesOfConflicts(slices.DeleteFunc(l.Conflicts(v, ks), func(c conflict.Conflicted) bool {
+		return l.settings.Merger.BrokenLaw(p, c.Key, c.Versions) != ""
+	}))
 	if len(conflicts) == 0 || !l.settings.Merger.Loaded(p.Module) {
 		return
 	}
@@ -79,48 +81,20 @@ func (l *Laws) monitorKeyspace(ctx context.Context, v *cluster.View, ks cluster.
 	if err != nil {
 		return // merges report this error
 	}
-	if r := l.checkConflicts(ctx, ks, m, conflicts); r.Outcome == laws.Unlawful {
-		l.quarantine(p, m, r)
-	}
-}
-
-// checkConflicts tests a module on each key's unmodified siblings and stops at the first violation.
-func (l *Laws) checkConflicts(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, conflicts []conflicted) laws.Report {
-	out := laws.Report{Outcome: laws.Untested}
 	for _, c := range conflicts {
-		o := laws.Options{Budget: monitorBudget / monitorKeys, Rounds: monitorRounds, Seed: l.settings.Draw(1 << 63), Verbatim: true, Quick: true, ContentTypes: c.types}
-		if l.settings.Rounds > 0 {
-			o.Rounds = l.settings.Rounds
-		}
-		out = out.And(laws.CheckModule(ctx, m, ks.Name, c.key, ks.MaxValueBytes, c.values, o))
-		if out.Outcome == laws.Unlawful {
-			break
+		if r := l.checkConflict(ctx, p, m, c); r.Outcome == laws.Unlawful {
+			l.handleViolation(ctx, p, m, c, r)
 		}
 	}
-	return out
 }
 
-// conflicted is a key, and the values of its siblings with their content types.
-type conflicted struct {
-	key    []byte
-	values [][]byte
-	types  []string
-}
-
-// liveConflicts returns the values of a few keys with siblings that this node holds.
-func (l *Laws) liveConflicts(v *cluster.View, ks cluster.Keyspace) (out []conflicted) {
-	for _, held := range l.Conflicts(v, ks) {
-		c := conflicted{key: held.Key}
-		for _, version := range held.Versions {
-			if !version.Deleted {
-				c.values, c.types = append(c.values, version.Bytes), append(c.types, version.ContentType)
-			}
-		}
-		if len(c.values) > 1 {
-			out = append(out, c)
-		}
+// checkConflict tests a module on the unmodified siblings of a key.
+func (l *Laws) checkConflict(ctx context.Context, p conflict.Policy, m *resolver.Module, c keyValues) laws.Report {
+	o := laws.Options{Budget: monitorBudget / monitorKeys, Rounds: monitorRounds, Seed: l.settings.Draw(1 << 63), Verbatim: true, Quick: true}
+	if l.settings.Rounds > 0 {
+		o.Rounds = l.settings.Rounds
 	}
-	return out
+	return checkValues(ctx, m, p, c, o)
 }
 
 // Conflicts returns a few local keys that have siblings, starting at a random partition.

@@ -1,6 +1,7 @@
 package versions
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -8,15 +9,18 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/internal/logrepeat"
 	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
 	"dynamo/node/replica"
+	"dynamo/node/schema"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
 )
 
-// A node that sees a resolver break a law first quarantines it on its own disk, which needs no other node.
+// A law that breaks on the values of one key fails that key, if the resolver keeps the laws on other values.
+// Otherwise the resolver is at fault. The node first quarantines it on its own disk, which needs no other node.
 // Watch then records the violation in the cluster metadata, and repeats that if a concurrent change of the
 // binding overwrites it.
 
@@ -26,10 +30,11 @@ const (
 	vetBudget = time.Second
 )
 
-// Vet tests the merge laws on the inputs of one merge, and quarantines the version if it breaks one. It
-// implements conflict.Options.Vet.
+// Vet tests the merge laws on the inputs of one merge, and acts on a violation. It implements
+// conflict.Options.Vet.
 func (l *Laws) Vet(ctx context.Context, p conflict.Policy, m *resolver.Module, key []byte, inputs []causal.Value, result causal.Value) (lawful bool) {
-	inputs = slicesx.Without(inputs, func(v causal.Value) bool { return v.Deleted })
+	written := inputs
+	inputs = slicesx.Without(slices.Clone(inputs), func(v causal.Value) bool { return v.Deleted })
 	differs := func(v causal.Value) bool { return !v.SameContent(&inputs[0]) }
 	if !slices.ContainsFunc(inputs, differs) && !result.Deleted {
 		inputs = append(inputs, result) // the check needs two different values
@@ -39,18 +44,42 @@ func (l *Laws) Vet(ctx context.Context, p conflict.Policy, m *resolver.Module, k
 		// A module that is too slow for the check must still be able to answer.
 		o.Budget = min(vetBudget, time.Until(deadline)/2)
 	}
-	var values [][]byte
-	for _, v := range inputs {
-		values = append(values, v.Bytes)
-		o.ContentTypes = append(o.ContentTypes, v.ContentType)
-	}
-	report := laws.CheckModule(ctx, m, p.Keyspace, key, p.MaxValueBytes, values, o)
+	report := checkValues(ctx, m, p, keyValues{key, inputs}, o)
 	if report.Outcome != laws.Unlawful {
 		return true
 	}
-	l.quarantine(p, m, report)
+	l.handleViolation(ctx, p, m, keyValues{key, written}, report)
 	return false
 }
+
+// handleViolation fails the key on whose values a law broke, or else quarantines the version.
+func (l *Laws) handleViolation(ctx context.Context, p conflict.Policy, m *resolver.Module, at keyValues, r laws.Report) {
+	if !l.keepsLawsElsewhere(ctx, p, m, at.key) {
+		l.quarantine(p, m, r)
+		return
+	}
+	l.settings.Merger.FailKey(p, at.key, at.values, r.Violation.Law)
+	logrepeat.By(l.settings.Logger, p.Keyspace).Warn("resolver breaks a law on the values of a key, siblings kept", "keyspace", p.Keyspace,
+		"key", string(at.key), "resolver", hex.EncodeToString(p.Module[:8]), "violation", r.Violation.String())
+}
+
+// keepsLawsElsewhere reports whether a version has passed tests of the laws on other values than those of key.
+// It also reports true if ctx ends before that is known, because a quarantine needs evidence.
+func (l *Laws) keepsLawsElsewhere(ctx context.Context, p conflict.Policy, m *resolver.Module, key []byte) bool {
+	if p.Lawful || p.Outcome == schema.OutcomeInconclusive {
+		return true
+	}
+	o := laws.Options{Budget: vetBudget, Rounds: vetRounds, Verbatim: true, Quick: true}
+	for _, other := range valuesOfConflicts(l.settings.Merger.RecentMerges(p)) {
+		if !bytes.Equal(other.key, key) && passed(checkValues(ctx, m, p, other, o)) {
+			return true
+		}
+	}
+	return ctx.Err() != nil
+}
+
+// passed reports whether a check has tested laws, and found no violation.
+func passed(r laws.Report) bool { return r.Outcome == laws.Lawful || r.Outcome == laws.Inconclusive }
 
 // quarantine disables a version that broke a law on stored values, and saves the evidence.
 func (l *Laws) quarantine(p conflict.Policy, m *resolver.Module, r laws.Report) {
