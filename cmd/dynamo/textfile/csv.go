@@ -385,7 +385,7 @@ func (t *Table) readCell(at Position, room int) (cell Cell, end rune, err error)
 			return cell, c, err
 		case c == '"' && inQuotes:
 			inQuotes = false
-		case c == '"' && cell.Quoted && previous == '"' && t.dialect == CSV:
+		case c == '"' && cell.Quoted && previous == '"' && t.dialect.IsCSV():
 			inQuotes, t.buf = true, append(t.buf, '"')
 		case c == '"' && blank:
 			inQuotes, cell.Quoted, t.buf = true, true, t.buf[:0]

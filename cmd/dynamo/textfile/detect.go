@@ -31,8 +31,8 @@ func DetectDialect(open func() (*Reader, error), layout Layout, required ...stri
 	switch {
 	case err != nil:
 		return Detection{}, err
-	case layout.Dialect == Plain && t.dialect == Plain && !t.displayed:
-		return d.checkPlain(t), nil
+	case !layout.Dialect.hasQuotes() && !t.displayed && !t.inDump:
+		return d.checkUnquoted(t), nil
 	case t.dialect != CSV: // set by the caller, or by the start of the file
 		return certain(t.dialect, ""), nil
 	case t.Delimiter == '\t' || t.Delimiter == '|':
@@ -65,19 +65,20 @@ func (d detector) table(dialect Dialect) (*Table, error) {
 	return NewTable(in, d.layout, d.required...)
 }
 
-// checkPlain keeps the dialect Plain that the caller has set, but reports CSV as an alternative if all quotes
-// are where CSV would put them. The same sqlite3 command writes either one, depending on its version.
-func (d detector) checkPlain(t *Table) Detection {
+// checkUnquoted keeps the dialect without quotes that the caller has set, but reports CSV as an alternative if
+// all quotes are where CSV would put them. The same sqlite3 command writes either one, depending on its version.
+func (d detector) checkUnquoted(t *Table) Detection {
 	if !t.in.skipTo(`"`) {
-		return certain(Plain, "")
+		return certain(t.dialect, "")
 	}
 	csv, csvErr := d.survey(CSV)
-	plain, plainErr := d.survey(Plain)
-	fitsCSV := csvErr == nil && plainErr == nil && !csv.malformed && csv.strayQuote == "" && csv.misfits <= plain.misfits
-	if !fitsCSV {
-		return certain(Plain, "")
+	unquoted, unquotedErr := d.survey(t.dialect)
+	fitsCSV := csvErr == nil && unquotedErr == nil && !csv.malformed && csv.strayQuote == "" && csv.misfits <= unquoted.misfits
+	swallowsRows := t.dialect == Postgres && csv.multiline != ""
+	if !fitsCSV || swallowsRows {
+		return certain(t.dialect, "")
 	}
-	return Detection{Plain, plain.leadingQuote, CSV}
+	return Detection{t.dialect, unquoted.leadingQuote, CSV}
 }
 
 // plainOrCSV decides for the delimiters that databases use without quotes.
@@ -111,6 +112,8 @@ func (d detector) plainOrCSV(quotedHeader bool) (Detection, error) {
 	fitsPostgres := plain.backslash != "" && plain.notPostgres == ""
 	quotesSuggestCSV := unquoted == "" && plain.leadingQuote != ""
 	switch {
+	case fitsPostgres && plain.null != "" && plain.path == "" && quotesSuggestCSV:
+		return Detection{Postgres, plain.leadingQuote, CSV}, nil
 	case fitsPostgres && plain.null != "" && plain.path == "":
 		return certain(Postgres, plain.null), nil
 	case fitsPostgres && (plain.null != "" || (plain.path == "" && !quotesSuggestCSV)):
@@ -160,6 +163,7 @@ type survey struct {
 	escapedQuote  string // a \"b\"
 	needlessQuote string // "a"
 	multiline     string
+	hasQuoted     bool
 	unquotedText  bool // an unquoted cell has letters, so the writer does not quote all text
 	fitsSQLite    bool // the quoted cells are exactly those that sqlite3 -tabs quotes since 3.52
 
@@ -169,12 +173,16 @@ type survey struct {
 	escapedOnce               string // a cell that cannot be cassandraTwice
 }
 
-// asCSV decides for CSV, in which \N is text.
+// asCSV decides for CSV. It suggests Postgres only for a file without quoted cells, whose quotes that
+// dialect would keep.
 func (s *survey) asCSV() Detection {
-	if s.null != "" {
-		return Detection{CSV, s.null, Postgres}
+	switch {
+	case s.null == "":
+		return Detection{}
+	case s.hasQuoted:
+		return Detection{csvWithNull, s.null, CSV}
 	}
-	return Detection{}
+	return Detection{CSV, s.null, Postgres}
 }
 
 func (s *survey) cassandraVariant() Dialect {
@@ -234,6 +242,7 @@ func (s *survey) add(c Cell, at Position, t *Table, p escapePatterns) {
 		quotes -= strings.Count(c.Text, `\"`)
 	}
 	if c.Quoted {
+		s.hasQuoted = true
 		note(&s.doubledQuote, quotes > 0)
 		note(&s.multiline, strings.ContainsAny(c.Text, "\r\n"))
 		// Spreadsheets also quote commas and semicolons in tab-separated text.
@@ -241,7 +250,7 @@ func (s *survey) add(c Cell, at Position, t *Table, p escapePatterns) {
 	} else {
 		note(&s.leadingQuote, quotes > 0 && strings.HasPrefix(strings.TrimLeft(c.Text, " "), `"`))
 		note(&s.strayQuote, quotes > 0)
-		s.unquotedText = s.unquotedText || (c.filled() && !isNumber(c.Text))
+		s.unquotedText = s.unquotedText || (c.filled() && !isNumber(c.Text) && c.Text != `\N`)
 	}
 	if c.Text != "" && c.Quoted != strings.ContainsFunc(c.Text, sqliteQuotes) {
 		s.fitsSQLite = false
@@ -250,7 +259,7 @@ func (s *survey) add(c Cell, at Position, t *Table, p escapePatterns) {
 		return
 	}
 	note(&s.backslash, true)
-	note(&s.null, c.Text == `\N`)
+	note(&s.null, c.Text == `\N` && !c.Quoted)
 	note(&s.path, p.path.MatchString(c.Text))
 	note(&s.notPostgres, c.Text != `\N` && c.Text != endOfData && !p.postgres.MatchString(c.Text))
 	note(&s.notCassandra, !p.cassandra.MatchString(c.Text))

@@ -23,6 +23,8 @@ const (
 	// cassandraTwice is the CSV of cqlsh under Python 3.10 and later, whose CSV writer escapes the
 	// backslashes of the escapes once more.
 	cassandraTwice
+	// csvWithNull is CSV in which \N without quotes stands for null, as MySQL writes it.
+	csvWithNull
 )
 
 // String describes how a file is read, to follow "reading the file".
@@ -30,6 +32,8 @@ func (d Dialect) String() string {
 	switch d {
 	case CSV:
 		return "as CSV"
+	case csvWithNull:
+		return `as CSV with \N for null`
 	case Plain:
 		return "without quotes or escapes"
 	case Postgres:
@@ -38,11 +42,17 @@ func (d Dialect) String() string {
 	return "with the escapes of cqlsh"
 }
 
+// IsCSV reports whether the dialect quotes cells as RFC 4180 does.
+func (d Dialect) IsCSV() bool { return d == CSV || d == csvWithNull }
+
 func (d Dialect) hasQuotes() bool  { return d != Plain && d != Postgres }
-func (d Dialect) hasEscapes() bool { return d != CSV && d != Plain }
+func (d Dialect) hasEscapes() bool { return !d.IsCSV() && d != Plain }
 
 // decode replaces the escapes in a cell.
 func (d Dialect) decode(c Cell) (Cell, error) {
+	if d == csvWithNull && c.Text == `\N` && !c.Quoted {
+		return Cell{Null: true}, nil
+	}
 	if !d.hasEscapes() {
 		return c, nil
 	}

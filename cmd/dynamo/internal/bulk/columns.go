@@ -52,7 +52,7 @@ func inferColumns(t *textfile.Table, dialect textfile.Dialect, o SourceOptions, 
 		last = row
 		for i, c := range row.Cells {
 			stats[i].add(strings.TrimSpace(c.Text), cellPosition(row, i))
-			hasQuotedEmpty = hasQuotedEmpty || (dialect == textfile.CSV && c.Quoted && c.Text == "")
+			hasQuotedEmpty = hasQuotedEmpty || (dialect.IsCSV() && c.Quoted && c.Text == "")
 		}
 	}
 	if last.Cells != nil && slices.Contains([]string{"total", "totals", "grand total", "sum"}, strings.ToLower(last.Cells[0].Trimmed())) {
