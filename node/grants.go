@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os"
 
+	"dynamo/internal/logrepeat"
 	"dynamo/node/config"
 	"dynamo/node/internal/requests/grants"
 )
@@ -22,13 +24,38 @@ func (n *Node) openGrants() error {
 		n.grants.Close()
 		return nil
 	})
-	return n.setIssuers(n.opts.Cluster.Issuers)
+	return n.grants.SetIssuers(n.opts.Cluster.Issuers)
 }
 
+// setIssuers applies the issuers of a reloaded cluster file.
 func (n *Node) setIssuers(issuers []config.Issuer) error {
+	if err := n.grants.SetIssuers(issuers); err != nil {
+		return err
+	}
+	n.logIssuerWarnings()
+	return nil
+}
+
+// logIssuerWarnings logs the unsafe settings of the issuers. It needs the cluster metadata.
+func (n *Node) logIssuerWarnings() {
 	// A node on loopback needs no secret, but users may still reach it through a proxy.
-	if len(issuers) > 0 && !n.opts.Cluster.HasSecret() {
+	if len(n.grants.Issuers()) > 0 && !n.opts.Cluster.HasSecret() {
 		n.log.Warn("the cluster has issuers but no secret: users can forge causal contexts, and so drop the writes of others to shared keys")
 	}
-	return n.grants.SetIssuers(issuers)
+	for _, warning := range n.issuerWarnings() {
+		logrepeat.Always(n.log).Warn("issuer needs attention", "reason", warning)
+	}
+}
+
+// issuerWarnings describes the issuers whose settings are unsafe, or whose tokens cannot work.
+func (n *Node) issuerWarnings() []string {
+	view := n.state.View()
+	out := config.IssuerWarnings(n.grants.Issuers(), func(name string) bool {
+		_, ok := view.Keyspace(name)
+		return ok
+	})
+	for _, name := range n.grants.MissingKeys() {
+		out = append(out, fmt.Sprintf("node %s has no keys of issuer %s, and accepts none of its tokens: check jwks; the node's log has the reason", n.opts.ID, name))
+	}
+	return out
 }

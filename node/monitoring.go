@@ -47,8 +47,10 @@ func (n *Node) openStatus() error {
 		RequestCounts:     n.requestCounts,
 		AdmissionWarnings: n.admission.Warnings,
 		IgnoredSettings:   n.reloader.IgnoredSettings,
+		IssuerWarnings:    n.issuerWarnings,
 		Logger:            n.log,
 	}
+	n.logIssuerWarnings()
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -25,6 +26,7 @@ func newConfig() *cobra.Command {
 		Long: `Reports each error with its file, line, column and key, and suggests corrections for
 misspelt keys. Also reports missing resolvers, and nodes that other machines could reach
 without authentication. Loads and tests scripts and merge rules as an upload does.
+Warns of issuers whose tokens may get more access than intended, or none.
 Prints a summary if the file is valid.
 
   dynamo config check configs/local.yaml`,
@@ -40,6 +42,7 @@ Prints a summary if the file is valid.
 			if err := checkResolverSources(c.Context(), c.ErrOrStderr(), cfg); err != nil {
 				return err
 			}
+			warn(c.ErrOrStderr(), issuerWarnings(cfg))
 			if format == outputJSON {
 				return printJSON(c, summaryOf(cfg))
 			}
@@ -126,6 +129,12 @@ func summaryOf(cfg *config.Cluster) summary {
 		s.Keyspaces = append(s.Keyspaces, summaryKeyspace{k.Name, k.N, k.R, k.W, k.LocalR, k.LocalW, string(k.Conflict), k.Resolver, string(k.Durability)})
 	}
 	return s
+}
+
+func issuerWarnings(cfg *config.Cluster) []string {
+	return config.IssuerWarnings(cfg.Issuers, func(name string) bool {
+		return slices.ContainsFunc(cfg.BootstrapKeyspaces(), func(k config.Keyspace) bool { return k.Name == name })
+	})
 }
 
 // checkEnvironment checks the secret files and resolvers that cfg refers to, and that no node is

@@ -20,7 +20,7 @@ type Issuer struct {
 	Name string
 	// Issuer is the claim iss of its tokens, or empty.
 	Issuer string
-	// Audience, if not empty, must be in the claim aud.
+	// Audience, if not empty, must be in the claim aud. A token without that claim must have it as azp or client_id.
 	Audience string
 	// Keys are the HS256 keys. All are accepted, and "dynamo token create" signs with the first.
 	Keys []string
@@ -76,7 +76,7 @@ func (g Grant) Expand(claim func(name string) string) (Grant, error) {
 		}
 		value := claim(name)
 		if value == "" || strings.Contains(value, "/") {
-			return Grant{}, fmt.Errorf(`the claim %q must be a string that is not empty and has no "/"`, name)
+			return Grant{}, fmt.Errorf(`the claim %q must be a top-level string that is not empty and has no "/"`, name)
 		}
 		key.WriteString(value)
 		rest = tail

@@ -39,31 +39,50 @@ func Shared(secret string) Key {
 }
 
 // RSA returns a new key for RS256.
-func RSA(id string, bits int) Key {
-	private := must(rsa.GenerateKey(rand.Reader, bits))
+func RSA(id string, bits int) Key { return RSAWith(id, bits, "RS256") }
+
+// RSAWith returns a new key for an algorithm such as RS512 or PS256.
+func RSAWith(id string, bits int, algorithm string) Key {
+	private, hash := must(rsa.GenerateKey(rand.Reader, bits)), hashOf(algorithm)
 	return Key{
-		Header: Object{"alg": "RS256", "kid": id},
+		Header: Object{"alg": algorithm, "kid": id},
 		Public: Object{"kty": "RSA", "kid": id, "n": encode(private.N.Bytes()), "e": encode(big.NewInt(int64(private.E)).Bytes())},
 		sign: func(message []byte) []byte {
-			digest := sha256.Sum256(message)
-			return must(rsa.SignPKCS1v15(nil, private, crypto.SHA256, digest[:]))
+			if algorithm[0] == 'P' {
+				return must(rsa.SignPSS(rand.Reader, private, hash, digest(hash, message), &rsa.PSSOptions{SaltLength: rsa.PSSSaltLengthEqualsHash}))
+			}
+			return must(rsa.SignPKCS1v15(nil, private, hash, digest(hash, message)))
 		},
 	}
 }
 
 // ECDSA returns a new key for ES256.
-func ECDSA(id string) Key {
-	private := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
-	point := must(private.PublicKey.Bytes())
+func ECDSA(id string) Key { return ECDSAWith(id, "ES256") }
+
+// ECDSAWith returns a new key for ES256, ES384 or ES512.
+func ECDSAWith(id, algorithm string) Key {
+	curve := map[string]elliptic.Curve{"ES256": elliptic.P256(), "ES384": elliptic.P384(), "ES512": elliptic.P521()}[algorithm]
+	private := must(ecdsa.GenerateKey(curve, rand.Reader))
+	point := must(private.PublicKey.Bytes())[1:]
+	size := len(point) / 2
 	return Key{
-		Header: Object{"alg": "ES256", "kid": id},
-		Public: Object{"kty": "EC", "kid": id, "crv": "P-256", "x": encode(point[1:33]), "y": encode(point[33:])},
+		Header: Object{"alg": algorithm, "kid": id},
+		Public: Object{"kty": "EC", "kid": id, "crv": curve.Params().Name, "x": encode(point[:size]), "y": encode(point[size:])},
 		sign: func(message []byte) []byte {
-			digest := sha256.Sum256(message)
-			r, s, err := ecdsa.Sign(rand.Reader, private, digest[:])
-			return append(must(r, err).FillBytes(make([]byte, 32)), s.FillBytes(make([]byte, 32))...)
+			r, s, err := ecdsa.Sign(rand.Reader, private, digest(hashOf(algorithm), message))
+			return append(must(r, err).FillBytes(make([]byte, size)), s.FillBytes(make([]byte, size))...)
 		},
 	}
+}
+
+func hashOf(algorithm string) crypto.Hash {
+	return map[string]crypto.Hash{"256": crypto.SHA256, "384": crypto.SHA384, "512": crypto.SHA512}[algorithm[2:]]
+}
+
+func digest(hash crypto.Hash, message []byte) []byte {
+	h := hash.New()
+	h.Write(message)
+	return h.Sum(nil)
 }
 
 // Ed25519 returns a new key for EdDSA.

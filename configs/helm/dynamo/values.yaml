@@ -64,7 +64,7 @@ auth:
   #    issuer: https://login.example.com
   #    audience: shop
   #    jwks: https://login.example.com/keys
-  #    grants: [{keyspace: carts, prefix: "{sub}/", role: write}]
+  #    grants: [{keyspace: carts, prefix: "users/{sub}/", role: write}]
 
 tls:
   enabled: false

@@ -52,8 +52,13 @@ func (c claims) time(name string) (time.Time, error) {
 	return time.UnixMilli(int64(seconds * 1000)).UTC(), nil
 }
 
-// hasAudience reports whether aud, a string or a list of strings, has the given value.
+// hasAudience reports whether aud, a string or a list of strings, has the given value. Some providers
+// send no aud, and name the application in azp or client_id. Those do not count beside an aud, which says
+// that the application has asked for the token in order to call another service.
 func (c claims) hasAudience(audience string) bool {
+	if c["aud"] == nil {
+		return c.text("azp") == audience || c.text("client_id") == audience
+	}
 	list, ok := c["aud"].([]any)
 	if !ok {
 		list = []any{c["aud"]}
@@ -82,7 +87,7 @@ func (c claims) token(issuer config.Issuer, now time.Time) (*Token, error) {
 		}
 	}
 	if issuer.Audience != "" && !c.hasAudience(issuer.Audience) {
-		return nil, unauthorized("the token's claim aud must include %q", issuer.Audience)
+		return nil, unauthorized("the token's claim aud must include %q; without aud, azp or client_id must have that value", issuer.Audience)
 	}
 
 	t.userID = userID(issuer.ID(), t.Subject)

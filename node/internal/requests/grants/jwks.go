@@ -2,6 +2,7 @@ package grants
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,8 +66,9 @@ func (s *keySet) current() []key {
 }
 
 // match reports whether verify accepts the keys. If it rejects the cached ones, match waits up to
-// maxFetchWait for newer ones. hasKeys is false if there were no keys to try.
-func (s *keySet) match(verify func([]key) bool) (matched, hasKeys bool) {
+// maxFetchWait for newer ones. isCurrent is false if the provider may have keys that this node lacks, because
+// the last load has failed or is still running.
+func (s *keySet) match(verify func([]key) bool) (matched, isCurrent bool) {
 	var tried *[]key
 	tryNewKeys := func() bool {
 		keys := s.keys.Load()
@@ -90,8 +92,17 @@ func (s *keySet) match(verify func([]key) bool) (matched, hasKeys bool) {
 	// A load that was already running may have read the key set before the provider added the key.
 	s.refresh(tried)
 	s.awaitLoad(ctx)
-	matched = tryNewKeys()
-	return matched, tried != nil
+	// A load stores its keys before it ends, so the keys that are tried after this are at least as new.
+	isCurrent = ctx.Err() == nil && s.isCurrent()
+	return tryNewKeys(), isCurrent
+}
+
+// isCurrent reports whether the last load has succeeded, and no later one is overdue.
+func (s *keySet) isCurrent() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	isOverdue := s.mu.loading != nil && s.mu.loading.Err() != nil
+	return s.keys.Load() != nil && s.mu.lastError == "" && !isOverdue
 }
 
 // refresh starts a load if the keys are still those that were tried, and the rate limit allows it.
@@ -173,13 +184,17 @@ func (s *keySet) load() error {
 	if s.mu.document != nil && bytes.Equal(document, s.mu.document) {
 		return nil
 	}
-	keys, err := parseKeySet(bytes.TrimPrefix(document, []byte("\ufeff")))
+	keys, skipped, err := parseKeySet(bytes.TrimPrefix(document, []byte("\ufeff")))
 	if err != nil {
 		return err
 	}
 	s.mu.document = document
 	s.keys.Store(&keys)
 	s.verifier.generation.Add(1)
+	if len(keys) == 0 {
+		s.verifier.opts.Logger.Warn("issuer has no usable keys; all its tokens are refused", "issuer", s.location.issuer, "reason", cmp.Or(skipped, "the key set is empty"))
+		return nil
+	}
 	s.verifier.opts.Logger.Info("keys of an issuer loaded", "issuer", s.location.issuer, "keys", len(keys))
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/go-jose/go-jose/v4"
 )
@@ -20,23 +21,27 @@ const (
 	maxKeys    = 64
 )
 
-// key verifies signatures of one algorithm. The algorithm follows from the key's type, so a token cannot
-// choose to have a public key used as an HMAC secret.
+// key verifies signatures. Its algorithms follow from its type, so a token cannot choose to have a public
+// key used as an HMAC secret.
 type key struct {
 	// id is the kid, or empty.
-	id        string
-	algorithm jose.SignatureAlgorithm
-	material  any
+	id         string
+	algorithms []jose.SignatureAlgorithm
+	material   any
+}
+
+func rsaAlgorithms() []jose.SignatureAlgorithm {
+	return []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512}
 }
 
 func algorithms() []jose.SignatureAlgorithm {
-	return []jose.SignatureAlgorithm{jose.HS256, jose.RS256, jose.ES256, jose.EdDSA}
+	return append(rsaAlgorithms(), jose.ES256, jose.ES384, jose.ES512, jose.EdDSA, jose.HS256)
 }
 
 func sharedKeys(secrets []string) []key {
 	keys := make([]key, len(secrets))
 	for i, s := range secrets {
-		keys[i] = key{algorithm: jose.HS256, material: []byte(s)}
+		keys[i] = key{algorithms: []jose.SignatureAlgorithm{jose.HS256}, material: []byte(s)}
 	}
 	return keys
 }
@@ -46,7 +51,7 @@ func verifySignature(signed *jose.JSONWebSignature, keys []key) bool {
 	header := signed.Signatures[0].Header
 	for _, k := range keys {
 		hasOtherID := k.id != "" && header.KeyID != "" && k.id != header.KeyID
-		if hasOtherID || header.Algorithm != string(k.algorithm) {
+		if hasOtherID || !slices.Contains(k.algorithms, jose.SignatureAlgorithm(header.Algorithm)) {
 			continue
 		}
 		if _, err := signed.Verify(k.material); err == nil {
@@ -56,34 +61,31 @@ func verifySignature(signed *jose.JSONWebSignature, keys []key) bool {
 	return false
 }
 
-var errNoKeys = errors.New("the key set has no key for RS256, ES256 or EdDSA")
-
-// parseKeySet returns the usable keys of a JSON Web Key Set. It skips the others, because providers also
-// list keys for encryption and for other algorithms.
-func parseKeySet(document []byte) ([]key, error) {
+// parseKeySet returns the usable keys of a JSON Web Key Set, which may be none: that is how an issuer withdraws
+// its last key. It skips the others, because providers also list keys for encryption. skipped describes the
+// first of those.
+func parseKeySet(document []byte) (keys []key, skipped string, err error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
 	if err := json.Unmarshal(document, &set); err != nil {
-		return nil, fmt.Errorf("not a JSON Web Key Set: %w", err)
+		return nil, "", fmt.Errorf("not a JSON Web Key Set: %w", err)
 	}
-	var keys []key
-	var firstErr error
+	if set.Keys == nil {
+		return nil, "", errors.New(`not a JSON Web Key Set: the array "keys" is missing`)
+	}
 	for i, raw := range set.Keys {
 		k, err := parsePublicKey(raw)
 		if err != nil {
-			firstErr = cmp.Or(firstErr, fmt.Errorf("%w; keys[%d]: %w", errNoKeys, i, err))
+			skipped = cmp.Or(skipped, fmt.Sprintf("keys[%d]: %v", i, err))
 			continue
 		}
 		keys = append(keys, k)
 	}
-	switch {
-	case len(keys) == 0:
-		return nil, cmp.Or(firstErr, errNoKeys)
-	case len(keys) > maxKeys:
-		return nil, fmt.Errorf("the key set has %d keys; the limit is %d", len(keys), maxKeys)
+	if len(keys) > maxKeys {
+		return nil, "", fmt.Errorf("the key set has %d keys; the limit is %d", len(keys), maxKeys)
 	}
-	return keys, nil
+	return keys, skipped, nil
 }
 
 func parsePublicKey(raw []byte) (key, error) {
@@ -101,19 +103,20 @@ func parsePublicKey(raw []byte) (key, error) {
 		if bits := public.N.BitLen(); bits < minRSABits || bits > maxRSABits {
 			return key{}, fmt.Errorf("an RSA key must have %d to %d bits, not %d", minRSABits, maxRSABits, bits)
 		}
-		k.algorithm = jose.RS256
+		k.algorithms = rsaAlgorithms()
 	case *ecdsa.PublicKey:
-		if public.Curve != elliptic.P256() {
-			return key{}, errors.New("its curve is not P-256")
-		}
-		k.algorithm = jose.ES256
+		byCurve := map[elliptic.Curve]jose.SignatureAlgorithm{elliptic.P256(): jose.ES256, elliptic.P384(): jose.ES384, elliptic.P521(): jose.ES512}
+		k.algorithms = []jose.SignatureAlgorithm{byCurve[public.Curve]} // the decoder accepts no other curve
 	case ed25519.PublicKey:
-		k.algorithm = jose.EdDSA
+		k.algorithms = []jose.SignatureAlgorithm{jose.EdDSA}
 	default:
-		return key{}, errors.New("it is not a public RSA, P-256 or Ed25519 key")
+		return key{}, errors.New("it is not a public RSA, ECDSA or Ed25519 key")
 	}
-	if jwk.Algorithm != "" && jwk.Algorithm != string(k.algorithm) {
-		return key{}, fmt.Errorf("its algorithm is %.16q", jwk.Algorithm)
+	if declared := jose.SignatureAlgorithm(jwk.Algorithm); declared != "" {
+		if !slices.Contains(k.algorithms, declared) {
+			return key{}, fmt.Errorf("its algorithm is %.16q", declared)
+		}
+		k.algorithms = []jose.SignatureAlgorithm{declared}
 	}
 	return k, nil
 }

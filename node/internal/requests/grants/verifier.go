@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net/http"
 	"reflect"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -163,6 +164,27 @@ func (v *Verifier) Status() []IssuerStatus {
 	return all
 }
 
+// Issuers returns the argument of the last successful call of SetIssuers.
+func (v *Verifier) Issuers() []config.Issuer {
+	v.configuring.Lock()
+	defer v.configuring.Unlock()
+	return v.configured
+}
+
+// MissingKeys returns the names of the issuers that have no keys after an attempt to load them, sorted.
+func (v *Verifier) MissingKeys() (names []string) {
+	for _, i := range *v.issuers.Load() {
+		if i.set == nil || len(i.set.current()) > 0 {
+			continue
+		}
+		if i.set.keys.Load() != nil || i.set.failing() {
+			names = append(names, i.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 // Verify returns the token with the given text and digest. It may wait up to maxFetchWait for a provider.
 // The error is ErrNotSigned or a *problem.Error.
 func (v *Verifier) Verify(text string, digest Digest) (*Token, error) {
@@ -201,7 +223,7 @@ func (v *Verifier) verify(text string) (*Token, error) {
 	}
 	signed, err := jose.ParseSignedCompact(text, algorithms())
 	if unexpected, ok := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); ok {
-		return nil, unauthorized("the token's algorithm must be HS256, RS256, ES256 or EdDSA, not %.16q", unexpected.Got)
+		return nil, unauthorized("the token's algorithm must be one of %s, not %.16q", algorithms(), unexpected.Got)
 	}
 	if err != nil {
 		return nil, ErrNotSigned
@@ -224,17 +246,19 @@ func (v *Verifier) verify(text string) (*Token, error) {
 
 func (i *issuer) checkSignature(signed *jose.JSONWebSignature) error {
 	verify := func(keys []key) bool { return verifySignature(signed, keys) }
-	var matched, hasKeys bool
+	var matched, isCurrent bool
 	if i.set == nil {
-		matched, hasKeys = verify(i.shared), true
+		matched, isCurrent = verify(i.shared), true
 	} else {
-		matched, hasKeys = i.set.match(verify)
+		matched, isCurrent = i.set.match(verify)
 	}
 	if matched {
 		return nil
 	}
-	if !hasKeys {
-		// The token may be valid, and a node that was running when the provider went down would accept it.
+	id := signed.Signatures[0].Header.KeyID
+	namesKnownKey := func(k key) bool { return id != "" && k.id == id }
+	if !isCurrent && !slices.ContainsFunc(i.set.current(), namesKnownKey) {
+		// The token may have a new key, which another node may have loaded.
 		detail := fmt.Sprintf("this node has not been able to load the keys of issuer %s; retry later or use another node", i.Name)
 		return &problem.Error{Code: problem.NotReady, Detail: detail, Retryable: true}
 	}

@@ -145,6 +145,8 @@ func TestVerify(t *testing.T) {
 			{"EdDSA", edKey.Sign(loginClaims()), ""},
 			{"no kid", withHeader(ecKey, "kid", nil).Sign(loginClaims()), ""},
 			{"audience in a list", ecKey.Sign(with(loginClaims(), "aud", []any{object{}, "shop"})), ""},
+			{"azp without aud", ecKey.Sign(with(with(loginClaims(), "aud", nil), "azp", "shop")), ""},
+			{"client_id without aud", ecKey.Sign(with(with(loginClaims(), "aud", nil), "client_id", "shop")), ""},
 			{"audience that is not configured", app.Sign(with(appClaims(), "aud", "any")), ""},
 			{"exp within the tolerance", app.Sign(with(appClaims(), "exp", now-59)), ""},
 			{"exp with a fraction", app.Sign(with(appClaims(), "exp", float64(now)+0.5)), ""},
@@ -164,6 +166,8 @@ func TestVerify(t *testing.T) {
 			{"list as payload", app.SignPayload(`[]`), "JSON object"},
 			{"null as payload", app.SignPayload(`null`), "matches no issuer"},
 			{"no audience", ecKey.Sign(with(loginClaims(), "aud", nil)), "claim aud"},
+			{"azp beside another aud", ecKey.Sign(with(with(loginClaims(), "aud", "bank"), "azp", "shop")), "claim aud"},
+			{"other azp", ecKey.Sign(with(with(loginClaims(), "aud", nil), "azp", "bank")), "claim aud"},
 			{"other audience", ecKey.Sign(with(loginClaims(), "aud", []string{"shops"})), "claim aud"},
 			{"name in place of issuer", ecKey.Sign(with(loginClaims(), "iss", "login")), "matches no issuer"},
 
@@ -340,7 +344,7 @@ func TestProviderFailures(t *testing.T) {
 		"status 500": func(*http.Request) (*http.Response, error) { return response(500, testissuer.KeySet(foreign)), nil },
 		"HTML":       func(*http.Request) (*http.Response, error) { return response(200, "<html>"), nil },
 		"empty body": func(*http.Request) (*http.Response, error) { return response(200, ""), nil },
-		"no keys":    func(*http.Request) (*http.Response, error) { return response(200, `{"keys":[]}`), nil },
+		"other JSON": func(*http.Request) (*http.Response, error) { return response(200, `{"k1":"-----BEGIN"}`), nil },
 		"too large": func(*http.Request) (*http.Response, error) {
 			return response(200, testissuer.KeySet(foreign)+strings.Repeat(" ", maxKeySetBytes)), nil
 		},
@@ -363,6 +367,11 @@ func TestProviderFailures(t *testing.T) {
 				v := newVerifier(t, p, loginIssuer())
 				expect(t, v, "before the first load", key.Sign(loginClaims()), problem.NotReady)
 
+				time.Sleep(fetchTimeout)
+				if got := v.MissingKeys(); len(got) != 1 {
+					t.Errorf("issuers without keys = %q, want login", got)
+				}
+
 				p.publish(key)
 				time.Sleep(fetchTimeout + fetchInterval + 2*fileInterval)
 				p.serve("", respond)
@@ -376,10 +385,11 @@ func TestProviderFailures(t *testing.T) {
 				if waited := time.Since(start); waited != 0 {
 					t.Errorf("a token with a cached key waited %s", waited)
 				}
-				expect(t, v, "unknown key", foreign.Sign(loginClaims()), problem.Unauthorized)
+				expect(t, v, "unknown key", foreign.Sign(loginClaims()), problem.NotReady)
 				if waited := time.Since(start); waited > maxFetchWait {
 					t.Errorf("a token with an unknown key waited %s", waited)
 				}
+				expect(t, v, "wrong signature of a known key", testissuer.Ed25519("k").Sign(loginClaims()), problem.Unauthorized)
 				if got, want := v.Status()[0], (IssuerStatus{Name: "login", Keys: 1, Failing: true}); got != want {
 					t.Errorf("status = %+v, want %+v", got, want)
 				}
@@ -438,8 +448,8 @@ func FuzzParseKeySet(f *testing.F) {
 	f.Add([]byte(testissuer.KeySet(testissuer.ECDSA("c"), testissuer.Ed25519("d"))))
 	f.Add([]byte(`{"keys":[{"kty":"RSA","n":"AQAB","e":"AQAB"},null]}`))
 	f.Fuzz(func(t *testing.T, document []byte) {
-		keys, err := parseKeySet(document)
-		if (err == nil) != (len(keys) > 0) {
+		keys, _, err := parseKeySet(document)
+		if len(keys) > maxKeys || (err != nil && len(keys) > 0) {
 			t.Errorf("got %d keys and the error %v", len(keys), err)
 		}
 	})

@@ -43,6 +43,7 @@ type Reporter struct {
 	RequestCounts     func() (schema.RequestCounts, error)
 	AdmissionWarnings func() []string
 	IgnoredSettings   func() []string
+	IssuerWarnings    func() []string
 	Logger            *slog.Logger
 
 	syncedRounds singleflight.Group
