@@ -27,6 +27,8 @@ const diskAdvice = "check the kernel log, and replace the disk if the error pers
 //
 // A repair gives up the contents of such blocks. So an error counts only if it repeats while the rest
 // of the disk works.
+//
+// It also verifies the checksums of large blocks; see checksum.go.
 type badBlockFS struct{ FS }
 
 func (b badBlockFS) Unwrap() FS { return b.FS }
@@ -58,10 +60,13 @@ type badBlockFile struct {
 
 func (f *badBlockFile) ReadAt(p []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(p, offset)
-	if !disk.IOError(err) {
+	if disk.IOError(err) {
+		n, err = f.retry(p, offset, err)
+	}
+	if err != nil {
 		return n, err
 	}
-	return f.retry(p, offset, err)
+	return n, verifyLargeBlock(p, offset)
 }
 
 // retry is separate from ReadAt, whose results would otherwise escape to the heap.
