@@ -1,0 +1,41 @@
+package store
+
+import (
+	"sync/atomic"
+
+	"github.com/klauspost/compress/s2"
+)
+
+const (
+	// A compressionSampler examines up to sampleBytes of one record in each sampleIntervalBytes.
+	sampleBytes         = 4 << 10
+	sampleIntervalBytes = 256 << 10
+)
+
+// compressionSampler estimates the size of records in a table. Compressing each one would slow down writes, so it
+// assumes that they compress like the latest sample. It is safe for concurrent use.
+type compressionSampler struct {
+	seenBytes atomic.Int64
+	// savedPercent is the share of the latest sample that compression has removed.
+	savedPercent atomic.Int64
+}
+
+// compressedBytes returns the estimate for a record.
+func (c *compressionSampler) compressedBytes(raw []byte) int64 {
+	size := int64(len(raw))
+	seen := c.seenBytes.Add(size)
+	if seen/sampleIntervalBytes != (seen-size)/sampleIntervalBytes {
+		c.savedPercent.Store(savedPercent(raw))
+	}
+	return size - size*c.savedPercent.Load()/100
+}
+
+// savedPercent samples the middle of a record, where its value is. S2 is close to Snappy, which the tables use.
+func savedPercent(raw []byte) int64 {
+	size := min(len(raw), sampleBytes)
+	compressed := s2.EstimateBlockSize(raw[(len(raw)-size)/2:][:size])
+	if compressed < 0 { // incompressible
+		return 0
+	}
+	return int64(100 * (size - compressed) / size)
+}
