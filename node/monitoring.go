@@ -78,6 +78,7 @@ func (n *Node) metricSources() metrics.Sources {
 		Usage:           n.usage.Local,
 		Forks:           n.repairer.Forks,
 		ClockOffsets:    n.clock.Offsets,
+		DroppedLogLines: n.opts.DroppedLogLines,
 		Started:         n.isReady,
 		Readiness:       n.Readiness,
 		Jobs: func() []map[string]jobs.State {

@@ -35,6 +35,8 @@ type Options struct {
 	// ID is this node's id in the cluster file.
 	ID     string
 	Logger *slog.Logger
+	// DroppedLogLines, if set, returns the number of lines that Logger has lost, for the metrics.
+	DroppedLogLines func() uint64
 	// Zone, if set, replaces the node's zone in the cluster file, for a file that cannot know where the
 	// node runs. The node joins with this zone or moves to it, so it requires Cluster.AutoJoin.
 	Zone string

@@ -21,6 +21,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dynamo/cmd/dynamo/internal/logqueue"
 	"dynamo/node"
 	"dynamo/node/store"
 )
@@ -49,7 +50,10 @@ func main() {
 	if code == exitRestart {
 		code = 1
 		if ctx.Err() == nil { // unless a signal asked it to stop
-			fmt.Fprintln(os.Stderr, "dynamo: failed to restart:", restart())
+			err := restart()
+			log := logqueue.New(os.Stderr, nil)
+			fmt.Fprintln(log, "dynamo: failed to restart:", err)
+			log.Close()
 		}
 	}
 	os.Exit(code)
@@ -83,6 +87,10 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 	root.SetOut(out)
 	root.SetErr(errs)
 	c, err := root.ExecuteContextC(ctx)
+	if queue, ok := c.ErrOrStderr().(*logqueue.Writer); ok { // see logFlags.open
+		defer queue.Close()
+		errs = queue
+	}
 	if err == nil {
 		return 0
 	}

@@ -3,7 +3,6 @@ package launcher
 import (
 	"bufio"
 	"fmt"
-	"io"
 	"os/exec"
 	"strings"
 	"sync"
@@ -55,7 +54,7 @@ func (l *launcher) start(self, id string, wg *sync.WaitGroup) (*child, error) {
 		for {
 			line, err := in.ReadString('\n')
 			if line = strings.TrimRight(line, "\n"); line != "" {
-				l.logs.line(id, line)
+				l.log(id, line)
 				if isExitMessage(line) {
 					c.exitMessage = strings.TrimPrefix(line, "dynamo: ")
 				}
@@ -70,17 +69,8 @@ func (l *launcher) start(self, id string, wg *sync.WaitGroup) (*child, error) {
 	return c, nil
 }
 
-// lineWriter keeps the output lines of the children from interleaving.
-type lineWriter struct {
-	mu sync.Mutex
-	w  io.Writer
-}
-
-func (lw *lineWriter) line(id, text string) {
-	lw.mu.Lock()
-	defer lw.mu.Unlock()
-	fmt.Fprintf(lw.w, "%s | %s\n", id, text)
-}
+// log writes one line about a node.
+func (l *launcher) log(id, text string) { fmt.Fprintf(l.Logs, "%s | %s\n", id, text) }
 
 // firstDead returns a child that has exited, or nil.
 func firstDead(children []*child) *child {

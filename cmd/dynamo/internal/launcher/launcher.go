@@ -36,7 +36,8 @@ type Options struct {
 	ServeFlags []string
 	// StopTimeout is the time that a node may take to stop gracefully. It is killed a second later.
 	StopTimeout time.Duration
-	// Out receives the summary of the ready cluster, and Logs the log lines of the nodes.
+	// Out receives the summary of the ready cluster, and Logs the log lines of the nodes. Neither may
+	// block, and Logs must be safe for concurrent use.
 	Out, Logs io.Writer
 }
 
@@ -46,7 +47,7 @@ func Run(ctx context.Context, o Options) error {
 	if err := checkFree(o.Cluster); err != nil {
 		return err
 	}
-	l := &launcher{Options: o, logs: &lineWriter{w: o.Logs}}
+	l := &launcher{Options: o}
 	return l.run(ctx)
 }
 
@@ -74,7 +75,6 @@ func checkFree(cfg *config.Cluster) error {
 // launcher is the state of Run.
 type launcher struct {
 	Options
-	logs    *lineWriter
 	clients map[string]*client.Client // by URL
 	// ready has the URLs of the ready nodes, in file order. inactive maps the nodes that are not full
 	// members to their status, or to "" if the cluster does not know them.
@@ -251,7 +251,7 @@ func (l *launcher) watch(ctx context.Context, children []*child) error {
 			return nil
 		case c := <-died:
 			alive--
-			l.logs.line(c.id, fmt.Sprintf("node exited: %s; %d of %d nodes are left", c.exitReason(), alive, len(children)))
+			l.log(c.id, fmt.Sprintf("node exited: %s; %d of %d nodes are left", c.exitReason(), alive, len(children)))
 		}
 	}
 	return errors.New("all nodes have exited")

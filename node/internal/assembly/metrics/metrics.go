@@ -21,7 +21,7 @@ import (
 	"dynamo/node/store"
 )
 
-// Sources are the components that a scrape reads. All fields but Certificates are required.
+// Sources are the components that a scrape reads. All fields but Certificates and DroppedLogLines are required.
 type Sources struct {
 	Self         string
 	Store        Store
@@ -42,6 +42,8 @@ type Sources struct {
 	Jobs func() []map[string]jobs.State
 	// ClockOffsets returns how far each member's clock is ahead of the cluster's time.
 	ClockOffsets func() map[string]time.Duration
+	// DroppedLogLines returns the number of lines that the log has lost.
+	DroppedLogLines func() uint64
 	// Started reports whether startup has finished.
 	Started func() bool
 	// Readiness returns the error that /readyz reports, or nil.
@@ -104,6 +106,15 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	c.backups(m)
 	c.conflicts(m)
 	c.keyspaces(m)
+	c.log(m)
+}
+
+func (c collector) log(m sink) {
+	var dropped uint64
+	if c.DroppedLogLines != nil {
+		dropped = c.DroppedLogLines()
+	}
+	m.counter("log_dropped_lines_total", "Log lines that were lost because standard error was blocked or failed.", dropped)
 }
 
 type sink chan<- prometheus.Metric
