@@ -64,3 +64,22 @@ func (c etcdClient) PutIfRevision(ctx context.Context, key string, value []byte,
 	}
 	return response.Header.Revision, nil
 }
+
+func (c etcdClient) List(ctx context.Context, prefix string, limit int64) error {
+	_, err := c.Client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithLimit(limit), clientv3.WithKeysOnly())
+	return err
+}
+
+func (c etcdClient) OpenWatch(ctx context.Context, key string) error {
+	snapshot, err := c.Client.Get(ctx, key)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	response := <-c.Watch(ctx, key, clientv3.WithRev(snapshot.Header.Revision+1), clientv3.WithCreatedNotify())
+	if !response.Created {
+		return errors.Join(errors.New("the watch was not created"), response.Err())
+	}
+	return nil
+}

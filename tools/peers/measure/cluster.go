@@ -35,22 +35,70 @@ type process struct {
 // run starts a process that writes its log to a file in dir.
 func (c *cluster) run(dir, binary string, args ...string) error {
 	log := filepath.Join(dir, fmt.Sprintf("log%d", len(c.processes)))
-	f, err := os.Create(log)
+	p, err := c.launch(dir, log, binary, args)
+	if err == nil {
+		c.processes = append(c.processes, p)
+	}
+	return err
+}
+
+func (c *cluster) launch(dir, log, binary string, args []string) (*process, error) {
+	f, err := os.OpenFile(log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o666)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = f.Close() }() // the child has its own descriptor
 	p := &process{cmd: exec.Command(binary, args...), log: log, done: make(chan struct{})}
 	p.cmd.Dir, p.cmd.Stdout, p.cmd.Stderr, p.cmd.SysProcAttr = dir, f, f, attributes()
 	p.cmd.Env = append(withoutGoTuning(p.cmd.Environ()), c.env...)
 	if err := p.cmd.Start(); err != nil {
-		return err
+		return nil, err
 	}
-	c.processes = append(c.processes, p)
 	c.waiting.Go(func() {
 		defer close(p.done)
 		_ = p.cmd.Wait() // checkRunning reports the exit status
 	})
+	return p, nil
+}
+
+// nodes implements incidentStore for the stores that embed a cluster.
+func (c *cluster) nodes() *cluster { return c }
+
+// signal sends a signal to the processes with the given indexes.
+func (c *cluster) signal(signal syscall.Signal, indexes []int) (err error) {
+	for _, i := range indexes {
+		err = errors.Join(err, c.processes[i].cmd.Process.Signal(signal))
+	}
+	return err
+}
+
+// end is like signal, and waits until the processes have exited.
+func (c *cluster) end(ctx context.Context, signal syscall.Signal, indexes []int) error {
+	if err := c.signal(signal, indexes); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	for _, i := range indexes {
+		select {
+		case <-c.processes[i].done:
+		case <-ctx.Done():
+			return fmt.Errorf("process %d did not exit: %w", i, ctx.Err())
+		}
+	}
+	return nil
+}
+
+// restart runs the commands of processes that have exited again.
+func (c *cluster) restart(indexes []int) error {
+	for _, i := range indexes {
+		old := c.processes[i]
+		p, err := c.launch(old.cmd.Dir, old.log, old.cmd.Path, old.cmd.Args[1:])
+		if err != nil {
+			return err
+		}
+		c.processes[i] = p
+	}
 	return nil
 }
 
@@ -79,7 +127,11 @@ func (c *cluster) checkRunning() error {
 // ready retries f until it succeeds. It fails if a process has exited, since the response could then
 // come from another program on the same port.
 func (c *cluster) ready(ctx context.Context, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	return c.readyWithin(ctx, startTimeout, f)
+}
+
+func (c *cluster) readyWithin(ctx context.Context, timeout time.Duration, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		if err := c.checkRunning(); err != nil {

@@ -2,8 +2,12 @@ package measure
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -28,6 +32,32 @@ func TestStopKillsChildProcesses(t *testing.T) {
 	for deadline := time.Now().Add(time.Minute); os.Remove(written) == nil; time.Sleep(200 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the store's child process is still writing")
+		}
+	}
+}
+
+func TestRestartRunsTheSameCommand(t *testing.T) {
+	dir := t.TempDir()
+	var c cluster
+	defer c.stop()
+	if err := c.run(dir, "sh", "-c", "echo started; exec sleep 600"); err != nil {
+		t.Fatal(err)
+	}
+	for starts := 1; starts <= 2; starts++ {
+		err := c.ready(t.Context(), func(context.Context) error {
+			if log, _ := os.ReadFile(c.processes[0].log); strings.Count(string(log), "started") < starts {
+				return fmt.Errorf("the log is %q", log)
+			}
+			return nil
+		})
+		if err := errors.Join(err, c.end(t.Context(), syscall.SIGTERM, []int{0})); err != nil {
+			t.Fatal(err)
+		}
+		if c.checkRunning() == nil {
+			t.Fatal("the process is still running")
+		}
+		if err := c.restart([]int{0}); err != nil {
+			t.Fatal(err)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	dynamo "dynamo/client"
 	"dynamo/node/schema"
@@ -20,6 +21,8 @@ type dynamoStore struct {
 	binary, durability string
 	memory             string // of each node; empty for the node's default
 	http               []string
+	// exactContext is the context of the latest exact PUT of probe.
+	exactContext atomic.Pointer[string]
 }
 
 // plainKeyspace is the keyspace of the cluster file, in which the last write wins.

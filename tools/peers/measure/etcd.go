@@ -33,6 +33,10 @@ type EtcdClient interface {
 	// PutIfRevision writes a value if the key still has that revision. It returns the new revision, or 0
 	// if the key has another one.
 	PutIfRevision(ctx context.Context, key string, value []byte, revision int64) (int64, error)
+	// List reads up to limit keys with a prefix.
+	List(ctx context.Context, prefix string, limit int64) error
+	// OpenWatch reads a key, and returns once a watch of its later changes has been created.
+	OpenWatch(ctx context.Context, key string) error
 	Close() error
 }
 

@@ -27,7 +27,11 @@ func Main(args []string, etcd DialEtcd) int {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	err := run(ctx, args, etcd, os.Stdout, os.Stderr)
+	command := run
+	if len(args) > 0 && args[0] == incidentsCommand {
+		command, args = runIncidents, args[1:]
+	}
+	err := command(ctx, args, etcd, os.Stdout, os.Stderr)
 	switch {
 	case err == nil || errors.Is(err, flag.ErrHelp):
 		return 0
@@ -47,6 +51,7 @@ func (e usageError) Unwrap() error { return e.error }
 // options holds the parsed flags.
 type options struct {
 	settings
+	dynamo string
 	builds []build
 	stores []string
 	modes  []string
@@ -59,15 +64,43 @@ type options struct {
 	ports  string
 }
 
-func parse(args []string, stderr io.Writer) (options, error) {
-	o := options{settings: settings{Reads: 0.5}}
+// registerSetup adds the flags that setUp needs.
+func (o *options) registerSetup(f *flag.FlagSet) {
 	home, err := os.UserCacheDir()
 	if err != nil {
 		home = os.TempDir()
 	}
+	f.StringVar(&o.dynamo, "dynamo", "bin/dynamo", "the dynamo `binary`, or several builds to compare: old=PATH,new=PATH")
+	f.StringVar(&o.cache, "cache", filepath.Join(home, "dynamo-peers"), "`directory` in which the other stores are installed")
+	f.StringVar(&o.data, "data", "", "`directory` for temporary data, on the disk to measure (default: the one of -cache)")
+	f.StringVar(&o.ports, "ports", "10000-32000", "`range` of ports to choose free ones from")
+}
+
+// parseSetup parses all flags, and completes those of registerSetup.
+func (o *options) parseSetup(f *flag.FlagSet, args []string) (err error) {
+	if err := f.Parse(args); err != nil {
+		if errors.Is(err, flag.ErrHelp) {
+			return err
+		}
+		return usageError{err}
+	}
+	if f.NArg() > 0 {
+		return usageError{fmt.Errorf("unexpected argument %q", f.Arg(0))}
+	}
+	if o.data == "" {
+		o.data = o.cache
+	}
+	if o.builds, err = parseBuilds(o.dynamo); err != nil {
+		return usageError{err}
+	}
+	return nil
+}
+
+func parse(args []string, stderr io.Writer) (options, error) {
+	o := options{settings: settings{Reads: 0.5}}
 	f := flag.NewFlagSet("peers", flag.ContinueOnError)
 	f.SetOutput(stderr)
-	dynamo := f.String("dynamo", "bin/dynamo", "the dynamo `binary`, or several builds to compare: old=PATH,new=PATH")
+	o.registerSetup(f)
 	stores := f.String("stores", "", "comma-separated `names` of the stores to measure (default all): "+strings.Join(storeNames(), ", "))
 	modes := f.String("modes", "mixed", "comma-separated `names` of the measurements: "+strings.Join(modeNames(), ", ")+" or all")
 	f.IntVar(&o.Rounds, "rounds", 3, "number of rounds; each measures every store once")
@@ -85,20 +118,9 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	from := f.String("from", "", "measure nothing, and read the results from these comma-separated `files` of -o json")
 	f.StringVar(&o.chart, "chart", "", "also draw the results into this SVG `file`")
 	f.StringVar(&o.page, "page", "", "also replace the generated tables in this Markdown `file`")
-	f.StringVar(&o.cache, "cache", filepath.Join(home, "dynamo-peers"), "`directory` in which the other stores are installed")
-	f.StringVar(&o.data, "data", "", "`directory` for temporary data, on the disk to measure (default: the one of -cache)")
-	f.StringVar(&o.ports, "ports", "10000-32000", "`range` of ports to choose free ones from")
-	if err := f.Parse(args); err != nil {
-		if errors.Is(err, flag.ErrHelp) {
-			return o, err
-		}
-		return o, usageError{err}
-	}
-	if f.NArg() > 0 {
-		return o, usageError{fmt.Errorf("unexpected argument %q", f.Arg(0))}
-	}
-	if o.data == "" {
-		o.data = o.cache
+	err := o.parseSetup(f, args)
+	if err != nil {
+		return o, err
 	}
 	if !slices.Contains([]string{"table", "json", "markdown"}, o.output) {
 		return o, usageError{fmt.Errorf("-o must be table, json or markdown, not %q", o.output)}
@@ -107,9 +129,6 @@ func parse(args []string, stderr io.Writer) (options, error) {
 		o.from = strings.Split(*from, ",")
 	}
 	if err := o.check(); err != nil {
-		return o, usageError{err}
-	}
-	if o.builds, err = parseBuilds(*dynamo); err != nil {
 		return o, usageError{err}
 	}
 	if *modes == "all" {
@@ -183,17 +202,18 @@ func run(ctx context.Context, args []string, etcd DialEtcd, stdout, stderr io.Wr
 	return nil
 }
 
-func measure(ctx context.Context, o options, etcd DialEtcd, stderr io.Writer) (report, error) {
+// setUp installs the chosen stores. It returns them, and a report without results.
+func setUp(ctx context.Context, o options, etcd DialEtcd, stderr io.Writer) ([]contender, report, error) {
 	if runtime.GOOS != "linux" {
-		return report{}, errors.New("server CPU and memory are read from /proc, which only Linux has")
+		return nil, report{}, errors.New("server CPU and memory are read from /proc, which only Linux has")
 	}
 	ports, err := parsePorts(o.ports, os.Getpid())
 	if err != nil {
-		return report{}, usageError{err}
+		return nil, report{}, usageError{err}
 	}
 	for _, dir := range []string{o.cache, o.data} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return report{}, err
+			return nil, report{}, err
 		}
 	}
 	if inMemory(o.data) {
@@ -202,12 +222,19 @@ func measure(ctx context.Context, o options, etcd DialEtcd, stderr io.Writer) (r
 	i := newInstaller(o.cache, stderr)
 	rows, missing, err := i.contenders(ctx, o.stores, o.builds, o.Memory, ports, etcd)
 	if err != nil {
-		return report{}, err
+		return nil, report{}, err
 	}
 	for _, m := range missing {
 		fmt.Fprintf(stderr, "MISSING: %s is left out: %s\n", m.Store, m.Reason)
 	}
-	r := report{Machine: describeMachine(), Settings: o.settings, Versions: i.versions, Missing: missing}
+	return rows, report{Machine: describeMachine(), Settings: o.settings, Versions: i.versions, Missing: missing}, nil
+}
+
+func measure(ctx context.Context, o options, etcd DialEtcd, stderr io.Writer) (report, error) {
+	rows, r, err := setUp(ctx, o, etcd, stderr)
+	if err != nil {
+		return report{}, err
+	}
 	b := bench{settings: o.settings, data: o.data, progress: stderr}
 	b.measure(ctx, o.chosenModes(), rows)
 	r.Results, r.Failures = b.results, b.failures
