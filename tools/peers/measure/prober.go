@@ -49,10 +49,13 @@ type prober struct {
 	}
 }
 
-// outcomes are the times at which the requests of a kind have ended, in order.
+// outcomes are the results of the requests of a kind.
 type outcomes struct {
-	successes, failures []time.Time
-	lastErr             error
+	// successes are the times at which requests have succeeded, in order.
+	successes []time.Time
+	// failures are the times at which the failed requests were sent. One may time out during the next incident.
+	failures []time.Time
+	lastErr  error
 }
 
 // startProber returns a prober that sends nothing until sendTo. The caller must stop it.
@@ -67,7 +70,8 @@ func startProber(ctx context.Context, probe probeFunc) *prober {
 					p.requests.Go(func() {
 						ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 						defer cancel()
-						p.record(kind, probe(ctx, node, kind, number))
+						sent := time.Now()
+						p.record(kind, sent, probe(ctx, node, kind, number))
 					})
 				}
 			}
@@ -98,14 +102,14 @@ func (p *prober) nodeFor(number int) (node int, ok bool) {
 	return p.mu.nodes[number%len(p.mu.nodes)], true
 }
 
-func (p *prober) record(kind requestKind, err error) {
+func (p *prober) record(kind requestKind, sent time.Time, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	o := p.mu.outcomes[kind]
 	if err == nil {
 		o.successes = append(o.successes, time.Now())
 	} else {
-		o.failures, o.lastErr = append(o.failures, time.Now()), err
+		o.failures, o.lastErr = append(o.failures, sent), err
 	}
 	p.mu.outcomes[kind] = o
 }
@@ -151,7 +155,7 @@ type kindOutage struct {
 	hasListening                bool
 	// unfinished means that the requests still failed at the end.
 	unfinished bool
-	// failures counts the requests that have failed since the fault began.
+	// failures counts the failed requests among those sent since the fault began.
 	failures int
 }
 
@@ -163,12 +167,15 @@ func (p *prober) outage(began, returned, listening time.Time) outage {
 	result := outage{}
 	for _, kind := range requestKinds() {
 		o := p.mu.outcomes[kind]
-		earlierFailures, _ := slices.BinarySearchFunc(o.failures, began, time.Time.Compare)
 		k := kindOutage{
 			sinceReturn:  o.withoutSuccess(returned, now),
 			hasListening: !listening.IsZero(),
 			unfinished:   o.withoutSuccess(now.Add(-maxGap), now) >= maxGap,
-			failures:     len(o.failures) - earlierFailures,
+		}
+		for _, sent := range o.failures {
+			if !sent.Before(began) {
+				k.failures++
+			}
 		}
 		if k.hasListening {
 			k.sinceListening = o.withoutSuccess(listening, now)
