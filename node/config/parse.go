@@ -374,6 +374,9 @@ func (d *decoder) keyspaces(top *fields, c *Cluster, nodes int) {
 			}
 		}
 		k.Resolver = f.file("resolver")
+		if k.Resolver != "" && f.value["conflict"] == nil && !f.broken["conflict"] {
+			k.Conflict = PolicyResolver
+		}
 		if !strings.HasPrefix(k.Resolver, BuiltinPrefix) {
 			k.Resolver = d.absolute(k.Resolver)
 		}

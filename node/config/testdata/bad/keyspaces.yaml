@@ -9,7 +9,7 @@ keyspaces:
   - {name: a, n: 4}
   - {name: a, n: 2, r: 3}
   - {name: b, conflict: resolver}
-  - {name: c, resolver: ../x.wasm}
+  - {name: c, resolver: ../x.wasm, conflict: siblings}
   - {name: d, conflict: resolvr, resolver: x}
   - {name: e, conflict: resolver, resolver: "builtin:"}
   - {name: f, durability: fsync, ancestors: maybe}
