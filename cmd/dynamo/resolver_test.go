@@ -1,10 +1,12 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"dynamo/internal/assert"
@@ -55,5 +57,30 @@ func TestResolverCommands(t *testing.T) {
 		if code != c.code || n.request != c.request || !strings.Contains(n.body, c.body) || !strings.Contains(out, c.out) {
 			t.Errorf("%s: exit %d, request %q %q\n%s%s", c.args, code, n.request, n.body, out, errs)
 		}
+	}
+}
+
+func TestUploadCreatesKeyspace(t *testing.T) {
+	var created atomic.Bool
+	n := newFakeNode(t, map[string]http.HandlerFunc{
+		"PUT /v1/keyspaces/ks": func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("If-None-Match") == "*" && created.Swap(true) {
+				w.Header().Set("Content-Type", "application/problem+json")
+				w.WriteHeader(http.StatusPreconditionFailed)
+				fmt.Fprint(w, `{"status":412,"code":"precondition_failed"}`)
+				return
+			}
+			respondWith(`{}`)(w, r)
+		},
+		"PUT /v1/keyspaces/ks/resolver": respondWith(`{"sha256":"feed","version":1}`),
+	})
+	for _, isNew := range []bool{true, false} {
+		code, out, errs := n.cli(t, "resolver", "upload", "ks", "builtin:cart", "--create")
+		if code != 0 || !strings.Contains(out, "feed") || strings.Contains(errs, "created") != isNew {
+			t.Errorf("new keyspace: %t: exit %d\n%s%s", isNew, code, out, errs)
+		}
+	}
+	if code, _, errs := n.cli(t, "resolver", "upload", "typo", "builtin:cart"); code == 0 || !strings.Contains(errs, "--create") {
+		t.Errorf("unknown keyspace: exit %d, want an error that names --create\n%s", code, errs)
 	}
 }
