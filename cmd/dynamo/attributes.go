@@ -15,7 +15,7 @@ import (
 // registerTTL adds the flag --ttl, which calls set if it is given.
 func registerTTL(c *cobra.Command, usage string, set func(schema.TTL)) {
 	c.Flags().Func("ttl", usage, func(text string) error {
-		ttl, err := schema.ParseTTL(daysAsHours(text))
+		ttl, err := schema.ParseTTL(text)
 		if err == nil {
 			set(ttl)
 		}

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -15,6 +13,7 @@ import (
 
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/node/schema"
 )
 
 // pointInfo is a restore point as the commands print it.
@@ -212,15 +211,9 @@ func checkDropCluster(clusters []string, drop string) error {
 	return nil
 }
 
-// parseLongDuration is like time.ParseDuration, but also accepts days, such as "30d", and rejects
-// negative durations.
+// parseLongDuration parses a duration that is not negative.
 func parseLongDuration(s string) (time.Duration, error) {
-	const day = 24 * time.Hour
-	if number, ok := strings.CutSuffix(s, "d"); ok {
-		if days, err := strconv.ParseUint(number, 10, 32); err == nil && days <= uint64(math.MaxInt64/day) {
-			return time.Duration(days) * day, nil
-		}
-	} else if d, err := time.ParseDuration(s); err == nil && d >= 0 {
+	if d, err := schema.ParseDuration(s); err == nil && d >= 0 {
 		return d, nil
 	}
 	return 0, errors.New("not a duration such as 90m, 36h or 30d")

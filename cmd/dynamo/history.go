@@ -33,10 +33,10 @@ func (p *pastTime) String() string {
 
 // Set implements pflag.Value.
 func (p *pastTime) Set(s string) (err error) {
-	if d, err := time.ParseDuration(daysAsHours(s)); err == nil && d > 0 {
+	if d, err := schema.ParseDuration(s); err == nil && d > 0 {
 		return fmt.Errorf("%s is in the future; did you mean -%s?", s, strings.TrimPrefix(s, "+"))
 	}
-	p.Time, err = schema.ParseTime(daysAsHours(s), time.Now())
+	p.Time, err = schema.ParseTime(s, time.Now())
 	return err
 }
 

@@ -110,9 +110,6 @@ func (f optionFlag) Set(text string) error {
 		}
 		return nil
 	}
-	if o.Type == config.OptionTTL {
-		text = daysAsHours(text)
-	}
 	var k config.Keyspace
 	if e, ok := errors.AsType[*config.FieldError](o.Set(&k, text)); ok {
 		return errors.New(e.Message)

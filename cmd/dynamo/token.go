@@ -59,7 +59,7 @@ func (f *tokenFlags) claims() (client.Claims, error) {
 	if f.file == "" || f.issuer == "" || f.subject == "" {
 		return client.Claims{}, errors.New("token create needs -f FILE, --issuer NAME and --subject USER")
 	}
-	ttl, err := schema.ParseTTL(daysAsHours(f.ttl))
+	ttl, err := schema.ParseTTL(f.ttl)
 	if err != nil || ttl == 0 {
 		return client.Claims{}, fmt.Errorf("--ttl %q must be a positive duration of at most 100 years, such as 15m", f.ttl)
 	}

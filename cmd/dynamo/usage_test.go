@@ -63,14 +63,3 @@ func TestEndpointWithoutScheme(t *testing.T) {
 		t.Errorf("with a CA: got %s, want https", got)
 	}
 }
-
-func TestDaysAsHours(t *testing.T) {
-	for text, want := range map[string]string{
-		"7d": "168h", "2w": "336h", "1.5d": "36h", "-1d12h": "-24h12h", "0d": "0h",
-		"30m": "30m", "7days": "7days", "d": "d", "2027-01-31T18:00:00Z": "2027-01-31T18:00:00Z",
-	} {
-		if got := daysAsHours(text); got != want {
-			t.Errorf("%s: got %s, want %s", text, got, want)
-		}
-	}
-}

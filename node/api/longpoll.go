@@ -9,6 +9,7 @@ import (
 	"dynamo/node/api/door"
 	"dynamo/node/api/httptext"
 	"dynamo/node/coordinator"
+	"dynamo/node/schema"
 )
 
 const (
@@ -23,7 +24,7 @@ func (c *request) readOrWait(r coordinator.ReadRequest) (coordinator.Response, e
 	if !ok {
 		return c.server.opts.KV.Get(c.context, r)
 	}
-	wait, err := time.ParseDuration(text)
+	wait, err := schema.ParseDuration(text)
 	if err != nil || wait < 0 || wait > maxWait {
 		return coordinator.Response{}, badRequest("wait=%q must be a duration of at most 5m, such as 30s", text)
 	}

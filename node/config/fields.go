@@ -6,10 +6,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
+
+	"dynamo/node/schema"
 )
 
 // decoder converts YAML nodes to values and collects errors.
@@ -320,7 +321,7 @@ func (f *fields) duration(key string, fallback int64) int64 {
 	if !ok {
 		return fallback
 	}
-	v, err := time.ParseDuration(s)
+	v, err := schema.ParseDuration(s)
 	if err != nil {
 		f.fail(key, "write 500ms, 30s or 24h", "expected a duration, got %s", f.raw(key))
 		return fallback

@@ -24,10 +24,10 @@ func ParseTTL(s string) (TTL, error) {
 	if strings.Trim(text, "0123456789") == "" {
 		text += "s"
 	}
-	d, err := time.ParseDuration(text)
+	d, err := ParseDuration(text)
 	roundedToZero := d == 0 && strings.ContainsAny(text, "123456789")
 	if err != nil || strings.ContainsAny(text, "+-") || TTL(d) > MaxTTL || roundedToZero {
-		return 0, fmt.Errorf("%.64q is not a valid TTL: use whole seconds or a duration such as 30m or 168h, up to 100 years, or 0 for no expiry", s)
+		return 0, fmt.Errorf("%.64q is not a valid TTL: use whole seconds or a duration such as 30m or 7d, up to 100 years, or 0 for no expiry", s)
 	}
 	return TTL(d), nil
 }

@@ -203,7 +203,7 @@ func TestBatchAttributes(t *testing.T) {
 			u.wantBody("POST", "/v1/kv/ks", line("c", fields), `"status":400`, cause)
 		}
 		u.wantBody("POST", "/v1/kv/ks", `{"op":"delete","key":"a","ttl":5}`, "takes no ttl")
-		u.wantBody("PUT", "/v1/keyspaces/ks", `{"ttl":"7d"}`, `"status":400`, "not a valid TTL")
+		u.wantBody("PUT", "/v1/keyspaces/ks", `{"ttl":"7y"}`, `"status":400`, "not a valid TTL")
 	})
 }
 
