@@ -183,7 +183,18 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
     this.#documentSync = new DocumentSync({ ...common, keyspace, doc, readOnly, recreate, onState, onUnsent });
     this.#setState({ status: 'connecting', following: false });
     if (!awarenessKeyspace) return;
-    this.#awarenessSync = new AwarenessSync({ ...common, keyspace: awarenessKeyspace, awareness });
+    const warn = (message: string) => this.#warnOnceLoaded(message);
+    this.#awarenessSync = new AwarenessSync({ ...common, keyspace: awarenessKeyspace, awareness, warn });
+  }
+
+  /** Holds a warning about cursors until the document is loaded. If that is forbidden too, its error says enough. */
+  #warnOnceLoaded(message: string): void {
+    const check = () => {
+      if (this.synced) console.warn(`dynamo-client/yjs: ${message}`);
+      if (this.synced || !this.shouldConnect) this.#waiting.delete(check);
+    };
+    this.#waiting.add(check);
+    check();
   }
 
   #setState(state: SyncState): void {

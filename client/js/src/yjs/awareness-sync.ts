@@ -39,6 +39,8 @@ export interface AwarenessSyncOptions {
   /** The origin of the awareness events for the states of other clients. */
   origin: unknown;
   maxWatches?: number;
+  /** Called if cursors cannot be sent or received. */
+  warn: (message: string) => void;
 }
 
 /**
@@ -172,7 +174,7 @@ export class AwarenessSync {
   }
 
   #warn(effect: string, error: unknown): void {
-    if (!this.#controller.signal.aborted) console.warn(`dynamo-client/yjs: ${effect}: ${error}`);
+    if (!this.#controller.signal.aborted) this.#options.warn(`${effect}: ${error}`);
   }
 }
 

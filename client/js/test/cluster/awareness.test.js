@@ -1,6 +1,8 @@
 // These tests need the cluster of TestYjsProvider in tests/clients.
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
+import { DynamoError } from 'dynamo-client';
 import { Awareness, applyAwarenessUpdate, encodeAwarenessUpdate } from 'y-protocols/awareness';
 import * as Y from 'yjs';
 import { admin, eventually, open, VIEWER } from './providers.js';
@@ -105,5 +107,15 @@ describe('awareness', { concurrency: true, timeout: 180000 }, () => {
     await join(t, 'warned', 'Bob', { awarenessKeyspace: 'missing' }).whenSynced();
     await eventually(t, () => warnings().includes('keyspace_unknown'));
     assert.match(warnings(), /set the option awarenessKeyspace/);
+
+    // The cursors of a document that cannot be read need no warning, even if they fail first.
+    const provider = join(t, 'warned', 'Eve', { awarenessKeyspace: 'early', connect: false });
+    provider.client.watch = async function* (keyspace) {
+      if (keyspace === 'docs') yield await setTimeout(100, { type: 'progress' });
+      throw new DynamoError('forbidden', keyspace, 403);
+    };
+    provider.connect();
+    await assert.rejects(provider.whenSynced(), { code: 'forbidden' });
+    assert.doesNotMatch(warnings(), /early/);
   });
 });
