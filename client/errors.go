@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"dynamo/node/problem"
 	"dynamo/node/schema"
@@ -25,6 +26,8 @@ type Error struct {
 	Retryable bool   `json:"retryable"`
 	// MaybeStored is true if a write may have taken effect, in any of the call's attempts.
 	MaybeStored bool `json:"maybe_stored"`
+	// RetryAfter is the pause that the response has asked for, up to a minute, or zero.
+	RetryAfter time.Duration `json:"-"`
 
 	// isVoted marks a 412 that a majority of the key's primaries has decided.
 	isVoted bool

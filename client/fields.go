@@ -22,7 +22,7 @@ type headerField struct{ name, value string }
 // isReadByClient reports whether this package uses the response header with the given canonical name.
 func isReadByClient(name string) bool {
 	switch name {
-	case "Content-Type", "Location", headerETag, HeaderReplayed:
+	case "Content-Type", "Location", headerRetryAfter, headerETag, HeaderReplayed:
 		return true
 	}
 	return strings.HasPrefix(name, "X-Dynamo-")

@@ -1,16 +1,10 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
-	"time"
 )
-
-// minBackoff and maxBackoff bound the pause between two attempts.
-const minBackoff, maxBackoff = 20 * time.Millisecond, time.Second
 
 // DoIdempotent is like Do for a request that is safe to repeat, whatever its method. It fails over as
 // a read does, and starts again until Options.RetryTimeout has passed since the first pass failed.
@@ -18,8 +12,8 @@ const minBackoff, maxBackoff = 20 * time.Millisecond, time.Second
 // Refused connections are retried only if an endpoint has responded to this Client before. Until then,
 // the endpoints are probably wrong.
 func (c *Client) DoIdempotent(ctx context.Context, r Request) (*Response, error) {
-	f := failover{client: c, request: r, idempotent: true, awaitsRestart: true}
-	return f.repeat(ctx, c.Backoff())
+	f := failover{client: c, request: r, idempotent: true, backoff: c.Backoff()}
+	return f.repeat(ctx)
 }
 
 // JSONIdempotent calls DoIdempotent with in as the JSON body, and decodes the response into out. Both
@@ -38,33 +32,4 @@ func (c *Client) JSONIdempotent(ctx context.Context, r Request, in, out any) (er
 		return fmt.Errorf("decode the response to %s %s: %w", r.Method, r.Path, err)
 	}
 	return nil
-}
-
-// Backoff paces the attempts of one task, such as the failed items of a batch. It is not safe for
-// concurrent use.
-type Backoff struct {
-	timeout, pause time.Duration
-	deadline       time.Time
-}
-
-// Backoff returns a Backoff that ends Options.RetryTimeout after its first Wait.
-func (c *Client) Backoff() *Backoff { return &Backoff{timeout: c.opts.RetryTimeout} }
-
-func (b *Backoff) start() { b.deadline = time.Now().Add(b.timeout) }
-
-// Wait pauses after a failure, and reports whether to try again.
-func (b *Backoff) Wait(ctx context.Context) bool {
-	if b.deadline.IsZero() {
-		b.start()
-	}
-	if !time.Now().Before(b.deadline) {
-		return false
-	}
-	b.pause = min(cmp.Or(2*b.pause, minBackoff), maxBackoff)
-	select {
-	case <-time.After(b.pause/2 + rand.N(b.pause/2)):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"slices"
@@ -122,7 +121,8 @@ func (w *watch) run(ctx context.Context) error {
 	for _, key := range w.opts.Keys {
 		w.keys[key] = true
 	}
-	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	var pauses pauses
+	for {
 		var failures transportErrors
 		for _, e := range w.client.endpoints.order() {
 			started := time.Now()
@@ -138,8 +138,9 @@ func (w *watch) run(ctx context.Context) error {
 			}
 			failures = append(failures, err)
 			if time.Since(started) > maxBackoff {
-				backoff = minBackoff
+				pauses.reset()
 			}
+			pauses.failed(err)
 			if errors.Is(err, ErrTokenUnavailable) {
 				break // another endpoint would not help
 			}
@@ -147,9 +148,7 @@ func (w *watch) run(ctx context.Context) error {
 		if !w.reached {
 			return failures
 		}
-		select {
-		case <-time.After(backoff/2 + rand.N(backoff/2)):
-		case <-ctx.Done():
+		if !sleep(ctx, pauses.next()) {
 			return ctx.Err()
 		}
 	}

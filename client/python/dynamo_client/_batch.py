@@ -10,6 +10,7 @@ from ._encoding import Body, Key, check_metadata, encode_operation, encode_ttl, 
 from ._endpoint import Query, Request
 from ._errors import DynamoError
 from ._idempotency import OperationKeys, is_exact_context, random_key
+from ._retry import Retries
 from ._transport import Transport, is_transient
 from ._value import WriteResult, value_from_json
 
@@ -214,23 +215,23 @@ class _Batch:
 
     async def _send_part(self, part: list[_Entry]) -> DynamoError | None:
         """Sets the results of a part. Returns an error if they come from the failure of a whole request."""
-        deadline = self._transport.network.now() + self._transport.retry_timeout
-        failure = await self._send_items(part, deadline)
+        retries = self._transport.retries()
+        failure = await self._send_items(part, retries)
         if not failure:
-            await self._repeat_gets(part, deadline)
+            await self._repeat_gets(part, retries)
+        if not any(entry.is_unavailable for entry in part):
+            retries.served()
         return failure
 
-    async def _send_items(self, part: list[_Entry], deadline: float) -> DynamoError | None:
+    async def _send_items(self, part: list[_Entry], retries: Retries) -> DynamoError | None:
         """Makes attempts until one gets results and leaves no write to repeat, or it has to give up."""
-        now = self._transport.network.now
         writes = [entry.is_write for entry in part]
         failure: DynamoError | None = None
         may_retry = any(writes) and not self._no_retry
-        passes = 0
         while True:
             stored = any(entry.may_be_stored for entry in part)
             try:
-                body = await self._transport.call(self._request(part, stored), deadline)
+                body = await self._transport.call(self._request(part, stored), retries.deadline)
                 _record_results(part, _decode_results(body, writes), stored)
                 self.answered = True
                 failure = None
@@ -242,23 +243,22 @@ class _Batch:
                 # The transport has already repeated a request that stored nothing.
                 if not error.maybe_stored or not is_transient(error):
                     return failure
-            if not may_retry or not _select_retries(part) or now() >= deadline:
+                retries.failed(error)
+            if not may_retry or not _select_retries(part):
                 return failure
             if not failure and not _has_pending_write(part):
                 return None
-            passes += 1
-            await self._transport.backoff(passes)
+            if not await _wait(part, retries):
+                return failure
 
-    async def _repeat_gets(self, part: list[_Entry], deadline: float) -> None:
+    async def _repeat_gets(self, part: list[_Entry], retries: Retries) -> None:
         """Sends the gets again that did not fit into a response or were unavailable.
 
         The former need no backoff and no deadline, as long as each request leaves fewer gets. If a request
         fails as a whole, only its gets fail, because the other items already have their results.
         """
-        now = self._transport.network.now
         writes = [entry.is_write for entry in part]
         previous = len(part)
-        passes = 0
         while True:
             for entry in part:
                 is_repeatable = entry.is_too_large or (entry.is_unavailable and not self._no_retry)
@@ -267,13 +267,11 @@ class _Batch:
                 return
             gets = [entry for entry in part if entry.pending]
             continues_at_once = any(entry.is_too_large for entry in gets) and len(gets) < previous
-            if not continues_at_once:
-                if not any(entry.is_unavailable for entry in gets) or now() >= deadline:
-                    return
-                passes += 1
-                await self._transport.backoff(passes)
+            may_be_cured = any(entry.is_unavailable for entry in gets)
+            if not continues_at_once and not (may_be_cured and await _wait(part, retries)):
+                return
             previous = len(gets)
-            request_deadline = now() + self._transport.retry_timeout if continues_at_once else deadline
+            request_deadline = None if continues_at_once else retries.deadline
             try:
                 body = await self._transport.call(self._request(part, stored=False), request_deadline)
                 _record_results(part, _decode_results(body, writes), is_retry=False)
@@ -290,6 +288,14 @@ class _Batch:
         query = {**self._query, "require_receipts": "true" if stored and not read_only else None}
         body = b"".join(entry.line if entry.pending else _SKIPPED_LINE for entry in part)
         return Request("POST", ["kv", self._keyspace], query, headers, body, read_only=read_only)
+
+
+async def _wait(part: list[_Entry], retries: Retries) -> bool:
+    """Pauses before the pending items are sent again, and reports whether to send them."""
+    for entry in part:
+        if entry.pending and entry.result and entry.result.error:
+            retries.failed(entry.result.error)
+    return await retries.wait()
 
 
 def _has_pending_write(part: list[_Entry]) -> bool:

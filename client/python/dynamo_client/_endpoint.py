@@ -5,9 +5,11 @@ import math
 import os
 import re
 import ssl
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from email.utils import mktime_tz, parsedate_tz
 from urllib.parse import quote, urlencode, urlsplit
 
 from ._errors import DynamoError
@@ -19,6 +21,8 @@ from ._value import NO_MARKS, Marks, Reply
 UNKNOWN_PATH = "there is nothing at this path"
 # Sockets reject an infinite timeout.
 MAX_WAIT_SECONDS = 10**6
+# A longer Retry-After is shortened to this, so that one response cannot stop a watch for hours.
+MAX_RETRY_AFTER_SECONDS = 60.0
 
 # A list repeats its parameter.
 Query = Mapping[str, str | bytes | int | list[bytes] | None]
@@ -65,6 +69,22 @@ class Settings:
 
 class FinalRefusalError(DynamoError):
     """A 412 that a vote has decided. It also holds for all earlier attempts with the same idempotency key."""
+
+
+def parse_retry_after(header: str) -> float:
+    """Converts a Retry-After header, which has seconds or a date. Returns 0 for an invalid one."""
+    seconds = 0.0
+    if re.fullmatch("[0-9]+", header):
+        seconds = float(header)
+    elif date := parsedate_tz(header):
+        with suppress(ValueError, OverflowError):
+            seconds = mktime_tz(date) - time.time()
+    return min(max(seconds, 0.0), MAX_RETRY_AFTER_SECONDS)
+
+
+def _with_retry_after(error: DynamoError, response: Response) -> DynamoError:
+    error.retry_after = parse_retry_after(response.headers.get("retry-after", ""))
+    return error
 
 
 class Attempt:
@@ -158,13 +178,12 @@ class Endpoint:
                     return reply
                 if status == 412 and problem.get("maybe_stored") is False:
                     raise FinalRefusalError(problem["code"], problem["detail"], status)
-                raise DynamoError(
-                    problem["code"], problem["detail"], status, problem.get("maybe_stored", False)
-                )
+                maybe_stored = problem.get("maybe_stored", False)
+                error = DynamoError(problem["code"], problem["detail"], status, maybe_stored)
+                raise _with_retry_after(error, response)
         maybe_stored = request.is_write and not 300 < status < 500
-        raise DynamoError(
-            "bad_response", f"{self.url}: HTTP {status} is not from a node", status, maybe_stored
-        )
+        detail = f"{self.url}: HTTP {status} is not from a node"
+        raise _with_retry_after(DynamoError("bad_response", detail, status, maybe_stored), response)
 
     @contextmanager
     def closing_on_error(self, attempt: Attempt, request: Request) -> Iterator[None]:

@@ -11,8 +11,11 @@ class DynamoError(Exception):
     """A failed call. A write has stored nothing unless maybe_stored is true.
 
     code is an error code of the HTTP API or of this client, such as "unreachable". status is the
-    HTTP status, or 0 if there was no response.
+    HTTP status, or 0 if there was no response. retry_after is the pause in seconds that the response
+    has asked for, or 0.
     """
+
+    retry_after = 0.0
 
     def __init__(self, code: str, detail: str, status: int = 0, maybe_stored: bool = False) -> None:
         super().__init__(f"{code}: {detail}")

@@ -11,6 +11,7 @@ from typing import TypeVar
 from ._endpoint import Endpoint, FinalRefusalError, Request, Settings
 from ._errors import DynamoError, UndecidedError
 from ._network import Network
+from ._retry import Retries, RetryBudget
 from ._token import TokenFunction, TokenSource
 from ._value import Reply, WriteResult, decode_result
 
@@ -59,6 +60,9 @@ class Transport:
         urls = [endpoints] if isinstance(endpoints, str) else endpoints
         self._endpoints = [Endpoint(url, settings) for url in urls]
         self._preferred = random.randrange(len(urls))
+        self._budget = RetryBudget(network.now())
+        # When a node last served a call, and when an attempt last failed.
+        self._served_at = self._failed_at = -math.inf
 
     def close(self) -> None:
         for endpoint in self._endpoints:
@@ -69,9 +73,15 @@ class Transport:
         first = self._preferred
         return self._endpoints[first:] + self._endpoints[:first]
 
-    async def backoff(self, passes: int) -> None:
-        """Pauses after a failed pass over the endpoints, for at most a second."""
-        await self.network.sleep(random.uniform(0.5, 1) / 2 ** max(6 - passes, 0))
+    def retries(self, deadline: float | None = None) -> Retries:
+        """Returns the retry state for a new call. deadline replaces the end of retry_timeout."""
+        if deadline is None:
+            deadline = self.network.now() + self.retry_timeout
+        return Retries(self.network.now, self.backoff, self._budget, deadline)
+
+    async def backoff(self, seconds: float) -> None:
+        """Pauses after a failed pass over the endpoints."""
+        await self.network.sleep(seconds)
 
     async def authorized(self, send: Callable[[Request], Awaitable[T]], request: Request) -> T:
         """Calls send. With a token function, a 401 leads to a second call with a new token.
@@ -119,25 +129,27 @@ class Transport:
         self, request: Request, maybe_stored: bool, deadline: float | None = None
     ) -> tuple[Reply | DynamoError, bool]:
         """Returns the reply or the most informative error, and whether a failed attempt may be stored."""
-        if deadline is None:
-            deadline = self.network.now() + self.retry_timeout
+        retries = self.retries(deadline)
         failure: DynamoError | None = None
-        passes = 0
-        while failure is None or self.network.now() < deadline:
-            if passes:
-                await self.backoff(passes)
-            passes += 1
+        while True:
+            queued_at = self.network.now()
             # The order is taken after the wait for a slot, in which an endpoint may have failed.
             async with self._slots:
+                if failure is None and self._served_at > queued_at:
+                    # A queue that moves is no outage, so the wait in it does not count.
+                    retries.deadline += self._served_at - queued_at
+                if self._has_waited_out(queued_at, retries.deadline):
+                    detail = "not sent: no endpoint answered while the call waited for a connection"
+                    return failure or DynamoError("unreachable", detail), maybe_stored
                 for endpoint in self.order():
                     try:
-                        return await self.authorized(endpoint.send, request), maybe_stored
-                    except FinalRefusalError as error:
-                        return error, False
+                        reply = await self.authorized(endpoint.send, request)
                     except DynamoError as error:
                         maybe_stored |= error.maybe_stored
                         if not is_transient(error):
-                            return error, maybe_stored
+                            self._served(retries)
+                            return error, maybe_stored and not isinstance(error, FinalRefusalError)
+                        self._failed_at = self.network.now()
                         # Another endpoint could leave the write undecided, which rules out the alternative.
                         if request.has_alternative and not maybe_stored and is_condition_unavailable(error):
                             return error, False
@@ -146,4 +158,19 @@ class Transport:
                             return error, True
                         if error.status or failure is None or not failure.status:
                             failure = error  # a response says more than a network error
-        return failure, maybe_stored
+                        retries.failed(error)
+                        if not retries.may_fail_over():
+                            break
+                    else:
+                        self._served(retries)
+                        return reply, maybe_stored
+            if failure and not await retries.wait():
+                return failure, maybe_stored
+
+    def _served(self, retries: Retries) -> None:
+        self._served_at = self.network.now()
+        retries.served()
+
+    def _has_waited_out(self, queued_at: float, deadline: float) -> bool:
+        """Reports whether a call has passed its deadline in the queue, behind calls that are failing."""
+        return self._failed_at > max(queued_at, self._served_at) and self.network.now() >= deadline

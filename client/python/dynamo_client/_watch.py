@@ -14,6 +14,7 @@ from ._endpoint import Attempt, Endpoint, Request
 from ._errors import DynamoError
 from ._http import MAX_BODY_BYTES, Reader
 from ._network import resolved
+from ._retry import MAX_PAUSE_SECONDS, Backoff
 from ._transport import Transport, is_transient
 from ._value import ETAG_NO_VALUE, Value, key_from_json, value_from_json
 
@@ -90,6 +91,8 @@ class Watch:
     stream: _Stream | None = None
     untried: list[Endpoint] = field(default_factory=list)  # in this pass over the endpoints
     passes: int = 0
+    backoff: Backoff = field(default_factory=Backoff)
+    opened_at: float = 0.0  # of the stream
     connected: bool = False
     ready: bool = False
     in_snapshot: bool = False
@@ -112,6 +115,9 @@ class Watch:
                 if event := self._decode(await self.stream.next_fields(), self.stream.sources):
                     return event
             except DynamoError as error:
+                if self.stream and self.transport.network.now() - self.opened_at > MAX_PAUSE_SECONDS:
+                    self.backoff.reset()
+                self.backoff.failed(error)
                 self.close()
                 if not self._can_reconnect(error):
                     raise
@@ -133,7 +139,7 @@ class Watch:
     async def _connect(self) -> _Stream:
         if not self.untried:
             if self.passes:
-                await self.transport.backoff(self.passes)
+                await self.transport.backoff(self.backoff.next_pause())
             self.untried, self.passes = self.transport.order(), self.passes + 1
         open_stream = partial(_Stream.open, self.untried.pop(0))
         query = {
@@ -159,6 +165,7 @@ class Watch:
                 query["prefix"] = os.path.commonprefix(list(self._keys))
             stream = await self.transport.authorized(open_stream, replace(request, query=query))
         self.delta_failed = False
+        self.opened_at = self.transport.network.now()
         return stream
 
     def _can_reconnect(self, error: DynamoError) -> bool:

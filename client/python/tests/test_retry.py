@@ -1,0 +1,117 @@
+"""The retry policy and the queue for connections, on virtual time."""
+
+import asyncio
+import selectors
+import unittest
+from collections.abc import Awaitable, Callable
+from unittest import mock
+
+from dynamo_client import AsyncClient, DynamoError
+from dynamo_client._asyncio import _Network
+from dynamo_client._endpoint import Endpoint, parse_retry_after
+from dynamo_client._http import Response
+from dynamo_client._value import Reply
+
+ENDPOINTS = [f"http://127.0.0.1:{port}" for port in (1, 2, 3)]
+SUCCESS = b"HTTP/1.1 200 OK\r\nx-dynamo-node: n1\r\n\r\n"
+
+# Returns the response to a request that arrives at the given time.
+Node = Callable[[float], Awaitable[bytes]]
+
+
+class VirtualSelector(selectors.DefaultSelector):
+    """Advances a clock instead of waiting."""
+
+    now = 0.0
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        self.now += timeout or 0
+        return []
+
+
+def refusal(code: str, retry_after: int = 1) -> bytes:
+    head = f"HTTP/1.1 503 x\r\ncontent-type: application/problem+json\r\nretry-after: {retry_after}\r\n\r\n"
+    return f'{head}{{"code":"{code}","detail":""}}'.encode()
+
+
+class RetryTest(unittest.TestCase):
+    def run_calls(self, count: int, node: Node, endpoints: list[str] = ENDPOINTS, **options: float) -> None:
+        """Runs concurrent operations. Sets errors, the times of all attempts, and the time that they took."""
+        clock = VirtualSelector()
+        self.attempts: list[float] = []
+
+        async def send(endpoint: Endpoint, request: mock.Mock) -> Reply:
+            self.attempts.append(clock.now)
+            response = Response(mock.AsyncMock(side_effect=[await node(clock.now), b""]))
+            await response.read_head()
+            return await endpoint.read(request, response)
+
+        async def gather() -> list[object]:
+            client = AsyncClient(endpoints, **options)
+            calls = (client.apply("ks", "k", {}) for _ in range(count))
+            return await asyncio.gather(*calls, return_exceptions=True)
+
+        loop = asyncio.SelectorEventLoop(clock)
+        self.addCleanup(loop.close)
+        with (
+            mock.patch.object(loop, "time", lambda: clock.now),
+            mock.patch.object(_Network, "now", lambda _: clock.now),
+            mock.patch.object(Endpoint, "send", send),
+        ):
+            results = loop.run_until_complete(gather())
+        self.errors = [result for result in results if isinstance(result, Exception)]
+        self.assertEqual([error for error in self.errors if not isinstance(error, DynamoError)], [])
+        self.seconds = clock.now
+
+    def test_call_waits_for_retry_after_and_longer_with_each_overload(self) -> None:
+        self.run_calls(1, mock.AsyncMock(return_value=refusal("overloaded")))
+        self.assertIn(len(self.attempts), range(9, 16))
+        self.assertGreaterEqual(self.attempts[3], 1)
+        self.assertGreaterEqual(self.attempts[6] - self.attempts[5], 2)
+
+    def test_call_ends_if_retry_after_is_beyond_its_retry_timeout(self) -> None:
+        self.run_calls(1, mock.AsyncMock(return_value=refusal("not_ready", 30)))
+        self.assertEqual((len(self.errors), self.attempts), (1, [0, 0, 0]))
+
+    def test_budget_limits_the_retries_in_an_overload(self) -> None:
+        self.run_calls(500, mock.AsyncMock(return_value=refusal("overloaded")))
+        self.assertEqual(len(self.errors), 500)
+        self.assertLess(len(self.attempts), 800)
+
+    def test_backlog_drains_after_an_overload(self) -> None:
+        async def node(now: float) -> bytes:
+            return refusal("overloaded") if now < 2 else SUCCESS
+
+        self.run_calls(200, node)
+        self.assertEqual(self.errors, [])
+
+    def test_many_calls_outlast_a_restart_of_the_only_endpoint(self) -> None:
+        async def node(now: float) -> bytes:
+            if now < 3:
+                raise DynamoError("unreachable", "connection refused")
+            return refusal("not_ready") if now < 6 else SUCCESS
+
+        self.run_calls(200, node, ENDPOINTS[:1])
+        self.assertEqual(self.errors, [])
+
+    def test_queue_behind_a_silent_node_fails_as_not_sent(self) -> None:
+        async def node(_: float) -> bytes:
+            await asyncio.sleep(2)
+            raise DynamoError("unreachable", "timed out", 0, True)
+
+        self.run_calls(900, node, ENDPOINTS[:1], retry_timeout=1)
+        self.assertEqual((len(self.errors), len(self.attempts), self.seconds), (900, 64, 2))
+        self.assertEqual(sum(error.maybe_stored for error in self.errors), 64)
+
+    def test_long_queue_on_a_healthy_cluster_outlasts_a_restart(self) -> None:
+        async def node(now: float) -> bytes:
+            await asyncio.sleep(0.5)
+            return refusal("not_ready") if 20 < now < 22 else SUCCESS
+
+        self.run_calls(100, node, ENDPOINTS[:1], max_connections=2)
+        self.assertEqual(self.errors, [])
+
+    def test_retry_after_has_seconds_or_a_date(self) -> None:
+        headers = ["2", "Thu, 01 Jan 1970 00:00:03 GMT", "9" * 400, "soon", ""]
+        with mock.patch("time.time", return_value=0):
+            self.assertEqual([parse_retry_after(header) for header in headers], [2, 3, 60, 0, 0])
