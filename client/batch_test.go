@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
@@ -62,7 +61,7 @@ func TestBatchRetries(t *testing.T) {
 type batchRecorder struct{ requests []string }
 
 func (b *batchRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
-	w := httptest.NewRecorder()
+	w := newNodeRecorder()
 	keys := []string{cmp.Or(r.Header[strings.ToLower(HeaderIdempotencyKey)]...)}
 	for decoder := json.NewDecoder(r.Body); decoder.More(); {
 		var line struct {
@@ -174,7 +173,7 @@ type limitedNode struct {
 }
 
 func (n *limitedNode) RoundTrip(r *http.Request) (*http.Response, error) {
-	w := httptest.NewRecorder()
+	w := newNodeRecorder()
 	var keys []string
 	room := 2
 	for decoder := json.NewDecoder(r.Body); decoder.More(); {

@@ -23,9 +23,24 @@ import (
 // serve starts a server with handler h and returns a client for it.
 func serve(t *testing.T, h http.HandlerFunc) *Client {
 	t.Helper()
-	s := httptest.NewServer(h)
+	s := httptest.NewServer(asNode(h))
 	t.Cleanup(s.Close)
 	return newClient(t, s.URL)
+}
+
+// asNode adds the header by which a client recognizes a node.
+func asNode(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(HeaderNode, "n1")
+		h(w, r)
+	}
+}
+
+// newNodeRecorder returns a recorder whose response comes from a node.
+func newNodeRecorder() *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	w.Header().Set(HeaderNode, "n1")
+	return w
 }
 
 func newClient(t *testing.T, endpoints ...string) *Client {
@@ -46,7 +61,7 @@ func closedEndpoint(t *testing.T) string {
 func disconnectingEndpoint(t *testing.T) (endpoint string, requests *atomic.Int32) {
 	t.Helper()
 	requests = new(atomic.Int32)
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	s := httptest.NewServer(asNode(func(w http.ResponseWriter, _ *http.Request) {
 		requests.Add(1)
 		conn, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {
@@ -66,7 +81,7 @@ func newPausedClient(t *testing.T) (c *Client, paused, healthy *atomic.Int32) {
 	paused, healthy = new(atomic.Int32), new(atomic.Int32)
 	var network memnet.Network
 	c, err := New(Options{HTTP: network.HTTPClient(), Endpoints: []string{
-		network.Serve(t, func(http.ResponseWriter, *http.Request) { healthy.Add(1) }),
+		network.Serve(t, asNode(func(http.ResponseWriter, *http.Request) { healthy.Add(1) })),
 		network.Serve(t, func(http.ResponseWriter, *http.Request) {
 			paused.Add(1)
 			<-t.Context().Done()
@@ -136,7 +151,7 @@ func TestNewRejectsInvalidEndpoints(t *testing.T) {
 }
 
 func TestTokenAndEndpointAreTrimmed(t *testing.T) {
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := httptest.NewServer(asNode(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, r.URL.Path+" "+r.Header.Get("Authorization"))
 	}))
 	defer s.Close()
@@ -316,7 +331,7 @@ func TestListDecodesKeys(t *testing.T) {
 // After a refused connection, even a write that is not idempotent goes to the next endpoint.
 func TestUnsentRequestFailsOver(t *testing.T) {
 	var requests atomic.Int32
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	s := httptest.NewServer(asNode(func(w http.ResponseWriter, _ *http.Request) {
 		requests.Add(1)
 		w.WriteHeader(http.StatusNoContent)
 	}))
@@ -358,7 +373,7 @@ func TestConflictDoesNotFailOver(t *testing.T) {
 		requests.Add(1)
 		writeProblem(w, http.StatusConflict, Error{Code: "conflict", Status: 409})
 	})
-	a, b := httptest.NewServer(h), httptest.NewServer(h)
+	a, b := httptest.NewServer(asNode(h)), httptest.NewServer(asNode(h))
 	t.Cleanup(a.Close)
 	t.Cleanup(b.Close)
 	_, err := newClient(t, a.URL, b.URL).Get(t.Context(), "ks", "k", CallOptions{})

@@ -3,7 +3,6 @@ package client
 import (
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"strconv"
 	"syscall"
 	"testing"
@@ -19,7 +18,7 @@ func (h *hostRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	}
 	h.last = r.URL.Host
-	return httptest.NewRecorder().Result(), nil
+	return newNodeRecorder().Result(), nil
 }
 
 func TestConditionalWritesOfAKeyGoToOneNode(t *testing.T) {

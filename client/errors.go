@@ -55,6 +55,7 @@ func (e *Error) unavailable() bool {
 // Retry to resend the write safely. Except for Update and a Put with Replace, repeating the call with the
 // same arguments and this IdempotencyKey is equivalent.
 type UndecidedError struct {
+	// IdempotencyKey is empty if the write's context identifies its retries, as with exact merges.
 	IdempotencyKey string
 	// Err is the error of the last attempt. Even if a node refused that attempt, an earlier one may
 	// have been stored.
@@ -76,6 +77,9 @@ func (e *UndecidedError) Retry(ctx context.Context) (Result, error) {
 
 // Error implements error.
 func (e *UndecidedError) Error() string {
+	if e.IdempotencyKey == "" {
+		return fmt.Sprintf("%v; the write may have been applied: repeat it with the same context and value", e.Err)
+	}
 	return fmt.Sprintf("%v; the write may have been applied: repeat it with the idempotency key %s", e.Err, e.IdempotencyKey)
 }
 

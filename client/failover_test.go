@@ -61,7 +61,7 @@ func memoryClient(t *testing.T, endpoints int, h http.HandlerFunc) *Client {
 	var network memnet.Network
 	o := Options{HTTP: network.HTTPClient()}
 	for range endpoints {
-		o.Endpoints = append(o.Endpoints, network.Serve(t, h))
+		o.Endpoints = append(o.Endpoints, network.Serve(t, asNode(h)))
 	}
 	c, err := New(o)
 	assert.OK(t, err)
@@ -102,6 +102,9 @@ func TestFailover(t *testing.T) {
 		{"put", "proxy", "maybe stored"},
 		{"put", "not_ready disconnect", "maybe stored"},
 		{"put", "not_ready proxy", "maybe stored"},
+		{"put with context", "disconnect quorum_unmet ok", "ok"},
+		{"put with exact context", "disconnect quorum_unmet ok", "ok"},
+		{"put with exact context", "disconnect stale_context", "undecided"},
 		{"keyed put", "disconnect quorum_unmet ok", "ok"},
 		{"keyed put", "stale_context", "stale"},
 		{"keyed put", "disconnect stale_context", "undecided"},
@@ -125,7 +128,11 @@ func TestFailover(t *testing.T) {
 				case "get":
 					_, err = c.Get(t.Context(), "ks", "k", CallOptions{})
 				case "put":
+					_, err = c.Put(t.Context(), "ks", "k", nil, CallOptions{})
+				case "put with context":
 					_, err = c.Put(t.Context(), "ks", "k", nil, CallOptions{Context: "c"})
+				case "put with exact context":
+					_, err = c.Put(t.Context(), "ks", "k", nil, CallOptions{Context: "Ag"})
 				case "keyed put":
 					_, err = c.Put(t.Context(), "ks", "k", nil, CallOptions{Context: "c", IdempotencyKey: "i"})
 				case "keyed delete without context":
@@ -142,8 +149,9 @@ func TestFailover(t *testing.T) {
 				if len(steps) > 1 && s.hosts[0] == s.hosts[1] {
 					t.Error("the second attempt went to the same endpoint")
 				}
+				isKeyless := tc.call == "get" || tc.call == "put" || tc.call == "put with exact context"
 				for _, key := range s.keys {
-					if key != s.keys[0] || (key == "") != (tc.call == "get" || tc.call == "put") {
+					if key != s.keys[0] || (key == "") != isKeyless {
 						t.Errorf("idempotency keys: %q", s.keys)
 					}
 				}
@@ -213,20 +221,23 @@ func TestGetRejectsResponsesWithoutValue(t *testing.T) {
 	}
 }
 
-func TestWebPageIsNotASuccess(t *testing.T) {
-	c := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/v1/kv/ks/stored" {
-			w.Header().Set(HeaderContext, "context")
+func TestOnlyANodeReportsSuccess(t *testing.T) {
+	for _, status := range []int{http.StatusOK, http.StatusNoContent, http.StatusMultipleChoices} {
+		c := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/v1/kv/ks/stored" {
+				w.Header().Del(HeaderNode)
+			}
+			w.WriteHeader(status)
+			fmt.Fprint(w, `{"ok":true}`)
+		})
+		if v, err := c.Get(t.Context(), "ks", "k", CallOptions{}); err == nil {
+			t.Errorf("%d: Get returned %q", status, v.Bytes)
 		}
-		fmt.Fprint(w, "<!doctype html><title>Sign in</title>")
-	})
-	if v, err := c.Get(t.Context(), "ks", "k", CallOptions{}); err == nil {
-		t.Errorf("Get returned %q", v.Bytes)
-	}
-	if _, err := c.Put(t.Context(), "ks", "k", nil, CallOptions{}); err == nil {
-		t.Error("Put succeeded")
-	}
-	if _, err := c.Get(t.Context(), "ks", "stored", CallOptions{}); err != nil {
-		t.Errorf("Get of a stored page: %v", err)
+		if _, err := c.Put(t.Context(), "ks", "k", nil, CallOptions{}); !MaybeStored(err) {
+			t.Errorf("%d: Put returned %v", status, err)
+		}
+		if _, err := c.Get(t.Context(), "ks", "stored", CallOptions{}); err != nil {
+			t.Errorf("%d from a node: %v", status, err)
+		}
 	}
 }

@@ -27,7 +27,7 @@ func (o *outage) RoundTrip(r *http.Request) (*http.Response, error) {
 	if time.Now().Before(o.until) || (o.until.IsZero() && first) {
 		return o.fail(r)
 	}
-	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
+	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{HeaderNode: {"n1"}}, Body: http.NoBody}, nil
 }
 
 func TestDoIdempotent(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"sync/atomic"
+	"time"
 )
 
 // ErrTokenUnavailable reports that Options.TokenFunc has failed. errors.Is also matches its error.
@@ -22,12 +23,17 @@ func (e tokenError) Is(target error) bool {
 	return target == ErrTokenUnavailable || target == errNotSent || errors.Is(e.cause, target)
 }
 
+// forbiddenRenewalInterval limits how often a 403 renews the token, because a new token rarely has more grants.
+const forbiddenRenewalInterval = time.Second
+
 // tokenSource keeps the latest result of Options.TokenFunc.
 type tokenSource struct {
 	fetch func(context.Context) (string, error)
 	// fetching is a lock that is held during fetch. A wait for it can be canceled.
 	fetching chan struct{}
 	current  atomic.Pointer[string]
+	// lastForbidden is when a 403 last caused a renewal, or nil.
+	lastForbidden atomic.Pointer[time.Time]
 }
 
 func newTokenSource(fetch func(context.Context) (string, error)) *tokenSource {
@@ -66,9 +72,25 @@ func (s *tokenSource) get(ctx context.Context, limit *attemptLimit, refused *str
 	return &token, nil
 }
 
+// shouldRenew reports whether a request whose token got a response with this status is sent again with a new one.
+func (s *tokenSource) shouldRenew(status int, token *string) bool {
+	if status != http.StatusForbidden {
+		return status == http.StatusUnauthorized
+	}
+	isFetching := len(s.fetching) > 0
+	if isFetching || s.current.Load() != token {
+		return true
+	}
+	if last := s.lastForbidden.Load(); last != nil && time.Since(*last) < forbiddenRenewalInterval {
+		return false
+	}
+	s.lastForbidden.Store(new(time.Now()))
+	return true
+}
+
 // open sends a request and returns the response with its body unread. If the token comes from
-// Options.TokenFunc and gets a 401, it sends the request once more with a new one. That is safe for any
-// request, because a node checks the token first. The limit also applies to the body.
+// Options.TokenFunc and gets a 401 or 403, it sends the request once more with a new one. That is safe for
+// any request, because a node checks the token first. The limit also applies to the body.
 func (c *Client) open(ctx context.Context, limit *attemptLimit, endpoint string, r Request) (*http.Response, error) {
 	if c.tokens == nil {
 		return c.openWithToken(ctx, limit, endpoint, r, c.opts.Token)
@@ -78,7 +100,7 @@ func (c *Client) open(ctx context.Context, limit *attemptLimit, endpoint string,
 		return nil, err
 	}
 	resp, err := c.openWithToken(ctx, limit, endpoint, r, *token)
-	if err != nil || resp.StatusCode != http.StatusUnauthorized {
+	if err != nil || !c.tokens.shouldRenew(resp.StatusCode, token) {
 		return resp, err
 	}
 	_ = resp.Body.Close() // the status is all that matters

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"dynamo/internal/assert"
 	"dynamo/node/problem"
@@ -34,4 +36,35 @@ func TestTokenFuncFails(t *testing.T) {
 			t.Errorf("two requests caused %d calls", calls)
 		}
 	}
+}
+
+// forbidding is a transport that answers 403.
+type forbidding struct{}
+
+func (forbidding) RoundTrip(*http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: http.StatusForbidden, Body: http.NoBody}, nil
+}
+
+func TestForbiddenRenewsTheTokenOnceASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		calls := 0
+		c, err := New(Options{
+			Endpoints: []string{"http://a"}, HTTP: &http.Client{Transport: forbidding{}},
+			TokenFunc: func(context.Context) (string, error) {
+				calls++
+				return "token", nil
+			},
+		})
+		assert.OK(t, err)
+		for range 30 {
+			_, err := c.Get(t.Context(), "ks", "k", CallOptions{})
+			if e, ok := errors.AsType[*Error](err); !ok || e.Status != http.StatusForbidden {
+				t.Fatalf("got %v", err)
+			}
+			<-time.After(100 * time.Millisecond)
+		}
+		if calls != 4 {
+			t.Errorf("got %d calls in 3 s, want the first and three renewals", calls)
+		}
+	})
 }

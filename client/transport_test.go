@@ -26,7 +26,7 @@ import (
 	"dynamo/node/problem"
 )
 
-const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+const okResponse = "HTTP/1.1 200 OK\r\nX-Dynamo-Node: n1\r\nContent-Length: 2\r\n\r\nok"
 
 // eachTransport runs a test with the client's own connections and with those of net/http.
 func eachTransport(t *testing.T, test func(t *testing.T, connect func(Options) *Client)) {
@@ -91,15 +91,15 @@ func gzipped(t *testing.T, text string) string {
 }
 
 func TestResponseFraming(t *testing.T) {
-	const head = "HTTP/1.1 200 OK\r\n"
+	const head = "HTTP/1.1 200 OK\r\nX-Dynamo-Node: n1\r\n"
 	long, compressed := strings.Repeat("x", 3*readBufferBytes), gzipped(t, "value")
 	for name, tc := range map[string]struct{ response, want string }{
 		"length":            {head + "Content-Length: 5\r\n\r\nvalue", "value"},
 		"long body":         {fmt.Sprint(head, "Content-Length: ", len(long), "\r\n\r\n", long), long},
 		"long header":       {head + "A: " + long + "\r\nContent-Length: 5\r\n\r\nvalue", "value"},
 		"chunked":           {head + "Transfer-Encoding: chunked\r\n\r\n2\r\nva\r\n3\r\nlue\r\n0\r\n\r\n", "value"},
-		"until closed":      {"HTTP/1.0 200 OK\r\n\r\nvalue", "value"},
-		"bare line feeds":   {"HTTP/1.1 200 OK\ncontent-length: 5\n\nvalue", "value"},
+		"until closed":      {"HTTP/1.0 200 OK\r\nX-Dynamo-Node: n1\r\n\r\nvalue", "value"},
+		"bare line feeds":   {"HTTP/1.1 200 OK\nX-Dynamo-Node: n1\ncontent-length: 5\n\nvalue", "value"},
 		"informational":     {"HTTP/1.1 103 Early Hints\r\n\r\n" + okResponse, "ok"},
 		"gzip":              {fmt.Sprint(head, "Content-Encoding: gzip\r\nContent-Length: ", len(compressed), "\r\n\r\n", compressed), "value"},
 		"cut-off gzip":      {head + "Content-Encoding: gzip\r\n\r\n" + compressed[:len(compressed)-4], "error"},
@@ -135,7 +135,7 @@ func TestResponseFraming(t *testing.T) {
 
 func TestEndlessHeadersAreRefused(t *testing.T) {
 	line := "A: " + strings.Repeat("x", 64<<10) + "\r\n"
-	for start, repeated := range map[string]string{"HTTP/1.1 200 OK\r\n": line, "": "HTTP/1.1 103 Early Hints\r\n" + line + "\r\n"} {
+	for start, repeated := range map[string]string{"HTTP/1.1 200 OK\r\nX-Dynamo-Node: n1\r\n": line, "": "HTTP/1.1 103 Early Hints\r\n" + line + "\r\n"} {
 		o, _, _ := rawServer(t, func(_ int32, conn net.Conn) bool {
 			_, err := io.WriteString(conn, start)
 			for err == nil {
@@ -153,10 +153,10 @@ func TestEndlessHeadersAreRefused(t *testing.T) {
 func TestConnectionIsReused(t *testing.T) {
 	responses := []string{
 		okResponse,
-		"HTTP/1.1 204 No Content\r\n\r\n",
-		"HTTP/1.1 204 No Content\r\nConnection: keep-alive\r\n\r\n",
-		"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
-		"HTTP/1.1 200 OK\r\nConnection: keep-alive\r\nContent-Length: 2\r\n\r\nok",
+		"HTTP/1.1 204 No Content\r\nX-Dynamo-Node: n1\r\n\r\n",
+		"HTTP/1.1 204 No Content\r\nX-Dynamo-Node: n1\r\nConnection: keep-alive\r\n\r\n",
+		"HTTP/1.1 200 OK\r\nX-Dynamo-Node: n1\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
+		"HTTP/1.1 200 OK\r\nX-Dynamo-Node: n1\r\nConnection: keep-alive\r\nContent-Length: 2\r\n\r\nok",
 		okResponse,
 	}
 	o, _, conns := rawServer(t, func(n int32, conn net.Conn) bool {
@@ -187,7 +187,7 @@ func idleConn(t *testing.T, c *Client) *conn {
 func TestWriteAvoidsConnectionThatTheServerHasClosed(t *testing.T) {
 	for _, newServer := range []func(http.Handler) *httptest.Server{httptest.NewServer, httptest.NewTLSServer} {
 		var requests atomic.Int32
-		s := newServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
+		s := newServer(asNode(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
 		defer s.Close()
 		c, err := New(Options{Endpoints: []string{s.URL}, TLS: s.Client().Transport.(*http.Transport).TLSClientConfig})
 		assert.OK(t, err)
@@ -209,7 +209,7 @@ func TestWriteAvoidsConnectionThatTheServerHasClosed(t *testing.T) {
 
 func TestExtraResponseIsNotTakenForTheNext(t *testing.T) {
 	o, _, _ := rawServer(t, func(_ int32, conn net.Conn) bool {
-		fmt.Fprint(conn, okResponse+"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nwrong")
+		fmt.Fprint(conn, okResponse+"HTTP/1.1 200 OK\r\nX-Dynamo-Node: n1\r\nContent-Length: 5\r\n\r\nwrong")
 		return true
 	})
 	c := newClient(t, o.Endpoints...)
@@ -230,7 +230,7 @@ func TestBytesOnIdleConnectionAreNotTakenForTheResponse(t *testing.T) {
 		})
 		c, r := newClient(t, o.Endpoints...), Request{Method: method, Path: "/v1/x", isTyped: true}
 		assert.OK(t, errorOf(c.Do(t.Context(), r)))
-		fmt.Fprint(<-serverConns, "xHTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nwrong")
+		fmt.Fprint(<-serverConns, "xHTTP/1.1 200 OK\r\nX-Dynamo-Node: n1\r\nContent-Length: 5\r\n\r\nwrong")
 		// Read the x, to wait until the rest has arrived.
 		assert.OK(t, errorOf(idleConn(t, c).socket.Read(make([]byte, 1))))
 
@@ -352,7 +352,7 @@ func TestHedgedReadEndsTheFirstAttempt(t *testing.T) {
 }
 
 func TestBothTransportsSendTheSameRequests(t *testing.T) {
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := httptest.NewServer(asNode(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		fmt.Fprintf(w, "%s %s %s %v %q", r.Method, r.Host, r.RequestURI, r.Header, body)
 	}))
@@ -397,7 +397,7 @@ func TestRedirectDoesNotRepeatTheFirstRequest(t *testing.T) {
 }
 
 func TestProxyIsUsed(t *testing.T) {
-	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.RequestURI) }))
+	proxy := httptest.NewServer(asNode(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.RequestURI) }))
 	defer proxy.Close()
 	endpoint := closedEndpoint(t)
 	c := newClient(t, endpoint)

@@ -40,6 +40,7 @@ type Result struct {
 
 // Put writes a value and returns the new context. Without o.Replace, a context or a condition, it is
 // concurrent with any existing value, and does not replace it unless the keyspace has the policy lww.
+// With a context, it retries as Create does.
 func (c *Client) Put(ctx context.Context, keyspace, key string, value []byte, o CallOptions) (string, error) {
 	r, err := c.PutWithResult(ctx, keyspace, key, value, o)
 	return r.Context, err
@@ -75,7 +76,7 @@ func (c *Client) CompareAndSet(ctx context.Context, keyspace, key, etag string, 
 }
 
 // Delete deletes the versions that o.Context has seen, or without a context those that a quorum
-// holds now. It returns the new context.
+// holds now. It returns the new context. With a context, it retries as Create does.
 func (c *Client) Delete(ctx context.Context, keyspace, key string, o CallOptions) (string, error) {
 	r, err := c.DeleteWithResult(ctx, keyspace, key, o)
 	return r.Context, err
@@ -152,17 +153,23 @@ func (c *Client) write(ctx context.Context, method, path string, body []byte, o 
 		r.Query.Set("return", "value")
 		r.acceptsJSON = true
 	}
-	if o.IdempotencyKey == "" && o.conditional() {
+	// A client without retries generates no key for a context, which saves the nodes a receipt.
+	retriesWithContext := o.Context != "" && (o.IdempotencyKey != "" || c.opts.RetryTimeout > 0)
+	// A context of exact merges is unique and identifies the retries of its write, also if the caller repeats
+	// the call. A random key would hide those.
+	needsKey := o.conditional() || (retriesWithContext && !isExactContext(o.Context))
+	if o.IdempotencyKey == "" && needsKey {
 		o.IdempotencyKey = rand.Text()
 	}
 	if o.IdempotencyKey != "" {
 		r.Header.Set(HeaderIdempotencyKey, o.IdempotencyKey)
-		// A PUT or DELETE also needs a context or a condition. Otherwise a retry that no node recognizes
-		// could replace later writes.
-		if method == http.MethodPost || method == http.MethodPatch || o.Context != "" || o.conditional() {
-			resp, err := c.retry(ctx, r, false)
-			return decodeResult(r, resp, err)
-		}
+	}
+	// A PUT or DELETE needs a context or a condition. Otherwise a retry that no node recognizes could replace
+	// later writes.
+	isOperation := method == http.MethodPost || method == http.MethodPatch
+	if isOperation || retriesWithContext || o.conditional() {
+		resp, err := c.retry(ctx, r, false)
+		return decodeResult(r, resp, err)
 	}
 	resp, err := c.Do(ctx, r)
 	return decodeResult(r, resp, err)

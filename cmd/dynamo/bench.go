@@ -60,7 +60,11 @@ and the PUT of a read-modify-write are measured together, as one request.
 			if err := checkBenchFlags(l, route, zone); err != nil {
 				return err
 			}
-			cl, err := r.clientWith(client.Options{RouteByKey: route, Zone: zone})
+			o := client.Options{RouteByKey: route, Zone: zone}
+			if l.Writes != bench.WritesOperation {
+				o.RetryTimeout = -1 // measure plain PUTs, without the receipts that retries need
+			}
+			cl, err := r.clientWith(o)
 			if err != nil {
 				return err
 			}

@@ -16,7 +16,7 @@ import (
 // The load follows the flags, and the result counts every request.
 func TestBench(t *testing.T) {
 	var gets, puts, withContext atomic.Int64
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := httptest.NewServer(asNode(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Dynamo-Context", "tok")
 		switch {
 		case r.URL.Path == "/v1/keyspaces/load":
@@ -95,7 +95,7 @@ func TestBenchCounters(t *testing.T) {
 
 func TestBenchRoute(t *testing.T) {
 	serve := func(h http.HandlerFunc) *httptest.Server {
-		s := httptest.NewServer(h)
+		s := httptest.NewServer(asNode(h))
 		t.Cleanup(s.Close)
 		return s
 	}

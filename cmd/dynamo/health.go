@@ -115,6 +115,8 @@ func (r *remote) checkHealth(ctx context.Context, endpoint string, timeout time.
 	switch {
 	case answered && synced && problem.Status == http.StatusBadRequest && strings.Contains(problem.Detail, `"synced"`):
 		return "", fmt.Errorf("%s: --synced needs a node of release 0.4 or later", endpoint)
+	case answered && problem.Status < http.StatusMultipleChoices:
+		return "", fmt.Errorf("%s: the server there is not a dynamo node", endpoint)
 	case answered && problem.Detail != "":
 		return "", fmt.Errorf("%s: not ready: %s", endpoint, problem.Detail)
 	case limited.Err() != nil && ctx.Err() == nil:
@@ -122,9 +124,5 @@ func (r *remote) checkHealth(ctx context.Context, endpoint string, timeout time.
 	case err != nil:
 		return "", fmt.Errorf("%s: not ready: %v", endpoint, withTLSHint(err))
 	}
-	node := resp.Header.Get(client.HeaderNode)
-	if node == "" {
-		return "", fmt.Errorf("%s: the server there is not a dynamo node", endpoint)
-	}
-	return node, nil
+	return resp.Header.Get(client.HeaderNode), nil
 }

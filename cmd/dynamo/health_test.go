@@ -15,7 +15,10 @@ func TestHealth(t *testing.T) {
 		w.Header().Set("X-Dynamo-Node", "n1")
 	}})
 	starting := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": respondWithProblem(503, "not_ready")})
-	other := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": respondWith("welcome")})
+	other := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Del("X-Dynamo-Node")
+		fmt.Fprint(w, "welcome")
+	}})
 	silent := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }})
 	unsynced := newFakeNode(t, map[string]http.HandlerFunc{"GET /readyz": func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Dynamo-Node", "n1")

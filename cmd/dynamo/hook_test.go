@@ -59,7 +59,7 @@ func TestCheckHook(t *testing.T) {
 }
 
 func TestHookSwitchesToHTTPS(t *testing.T) {
-	server := httptest.NewUnstartedServer(respondWith(threeMembers))
+	server := httptest.NewUnstartedServer(asNode(respondWith(threeMembers)))
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
 	server.StartTLS()
 	defer server.Close()

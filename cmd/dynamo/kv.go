@@ -68,7 +68,7 @@ func (f *callFlags) register(c *cobra.Command, write bool) {
 	if write {
 		c.Flags().StringVar(&f.W, "w", "", "replicas that must have the write on disk: a number, one, quorum, all or local")
 		c.Flags().StringVar(&f.Context, "context", "", "causal context this write supersedes, from a read")
-		c.Flags().StringVar(&f.IdempotencyKey, "idempotency-key", "", "writes with the same key and context take effect once; with --context, also retry the write")
+		c.Flags().StringVar(&f.IdempotencyKey, "idempotency-key", "", "writes with the same key and context take effect once")
 		c.Flags().Func("if-match", "write only if the key has this `ETAG` from -o json, or with * any value", f.setIfMatch)
 		c.Flags().Func("if-none-match", "with `*`, write only if the key has no value", f.setIfNoneMatch)
 	}

@@ -15,10 +15,18 @@ type fakeNode struct {
 	url, request, body string
 }
 
+// asNode adds the header by which a client recognizes a node.
+func asNode(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Dynamo-Node", "n1")
+		h(w, r)
+	}
+}
+
 func newFakeNode(t *testing.T, handlers map[string]http.HandlerFunc) *fakeNode {
 	t.Helper()
 	n := &fakeNode{}
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := httptest.NewServer(asNode(func(w http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(r.Body)
 		if err != nil {
 			t.Error(err)

@@ -29,6 +29,7 @@ type sumStore struct {
 }
 
 func (s *sumStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set(client.HeaderNode, "n1")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if strings.HasSuffix(r.URL.Path, "/resolver") {

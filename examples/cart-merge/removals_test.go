@@ -60,6 +60,7 @@ type lossyStore struct {
 }
 
 func (s *lossyStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set(client.HeaderNode, "n1")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if strings.HasSuffix(r.URL.Path, "/resolver") {

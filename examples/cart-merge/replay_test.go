@@ -57,6 +57,7 @@ func writeProblem(w http.ResponseWriter, status int, code string, maybeStored bo
 }
 
 func (f *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set(client.HeaderNode, "n1")
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	key, isValue := strings.CutPrefix(r.URL.Path, "/v1/kv/carts/")

@@ -126,7 +126,7 @@ func (u *user) call(k keyName, o history.Operation, f func(context.Context, *cli
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	o.Client, o.Node, o.At = u.id, s.ID, u.run.since()
-	token, values, err := f(ctx, s.client)
+	token, values, err := f(ctx, s.once)
 	o.Took = u.run.since() - o.At
 	if token != "" {
 		o.Context = token[max(0, len(token)-8):]

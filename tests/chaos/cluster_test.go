@@ -65,6 +65,8 @@ const checkTimeout = 20 * time.Second
 type server struct {
 	*testcluster.Node
 	client *client.Client
+	// once makes one attempt for each call, as the history of a storm assumes.
+	once   *client.Client
 	paused bool
 	// outside is set while the node is not a member.
 	outside atomic.Bool
@@ -119,6 +121,9 @@ keyspaces:
 	}
 	for _, s := range c.servers {
 		s.client = c.Client(s.ID)
+		once, err := client.New(client.Options{Endpoints: []string{s.URL()}, Token: c.Token, TLS: c.TLS, RetryTimeout: -1})
+		assert.OK(t, err)
+		s.once = once
 	}
 }
 

@@ -189,6 +189,13 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		refuse(w, http.StatusInternalServerError, "internal")
 	case "login-page":
 		fmt.Fprint(w, "<!doctype html><title>Sign in</title>")
+	case "foreign-json": // as from a proxy's maintenance route
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"ok":true}`)
+	case "foreign-204":
+		w.WriteHeader(http.StatusNoContent)
+	case "forbidden":
+		refuse(w, http.StatusForbidden, fault)
 	case "404":
 		http.NotFound(w, r)
 	case "wrong-path":

@@ -55,6 +55,12 @@ var scenario = []step{
 
 	// Responses of proxies.
 	{"login-page", `{"op":"get","ks":"plain","key":"t"}`, `{"error":"bad_response"}`},
+	{"foreign-json", `{"op":"get","ks":"plain","key":"t"}`, `{"error":"bad_response"}`},
+	{"foreign-json", `{"op":"scan","ks":"plain"}`, `{"error":"bad_response"}`},
+	{"foreign-json", `{"op":"keyspace","ks":"plain"}`, `{"error":"bad_response"}`},
+	{"foreign-json", `{"op":"put","ks":"plain","key":"t","value":"x"}`, `{"error":"undecided"}`},
+	{"foreign-json", `{"op":"apply","ks":"exact","key":"t","value":"{}"}`, `{"error":"undecided"}`},
+	{"foreign-204", `{"op":"delete","ks":"plain","key":"t"}`, `{"error":"undecided"}`},
 	{"404", `{"op":"get","ks":"plain","key":"t"}`, `{"error":"bad_response"}`},
 	{"wrong-path", `{"op":"get","ks":"plain","key":"t"}`, `{"error":"not_found"}`},
 	{"redirect", `{"op":"put","ks":"plain","key":"t","value":"x"}`, `{"error":"bad_response"}`},
@@ -76,9 +82,13 @@ var scenario = []step{
 	{"", `{"op":"get","ks":"plain","key":"t"}`, `{"value":"{\"n\":3}"}`},
 	{"", `{"op":"put","ks":"plain","key":"i","value":"x","idempotencyKey":"1"}`, `{"replayed":false}`},
 	{"", `{"op":"put","ks":"plain","key":"i","value":"y","idempotencyKey":"1"}`, `{"error":"idempotency_key_reused"}`},
+	{"", `{"op":"get","ks":"plain","key":"i"}`, `{"value":"x"}`},
+	{"lose", `{"op":"put","ks":"plain","key":"i","value":"z","context":true}`, `{"replayed":true}`},
+	{"", `{"op":"get","ks":"plain","key":"i"}`, `{"value":"z"}`},
+	{"lose", `{"op":"delete","ks":"plain","key":"i","context":true}`, `{}`},
 	{"", `{"op":"get","ks":"exact","key":"e"}`, `{"found":false}`},
 	{"", `{"op":"put","ks":"exact","key":"e","value":"{\"n\":1}","context":true}`, `{}`},
-	{"", `{"op":"put","ks":"exact","key":"e","value":"{\"n\":1}","context":true}`, `{}`},
+	{"lose 502", `{"op":"put","ks":"exact","key":"e","value":"{\"n\":1}","context":true}`, `{}`},
 	{"", `{"op":"get","ks":"exact","key":"e"}`, `{"value":"{\"n\":1}"}`},
 	{"", `{"op":"delete","ks":"exact","key":"e"}`, `{}`},
 	{"replay", `{"op":"apply","ks":"exact","key":"e","value":"{}"}`, `{"replayed":true,"found":null}`},
@@ -251,6 +261,8 @@ var scenario = []step{
 	{"expired", `{"op":"get","ks":"plain","key":"renewed","times":8}`, `{"value":"{\"n\":1}","tokens":1}`},
 	{"expired", `{"op":"put","ks":"plain","key":"renewed","value":"4","failToken":true}`, `{"error":"token_unavailable"}`},
 	{"", `{"op":"get","ks":"plain","key":"renewed"}`, `{"value":"{\"n\":1}","tokens":1}`},
+	// A new token may have more grants.
+	{"forbidden", `{"op":"put","ks":"plain","key":"shared","value":"1"}`, `{"tokens":1}`},
 
 	// Watches of keys, and deltas.
 	{"", putLarge("w/a", "1"), `{}`},

@@ -82,3 +82,13 @@ test('a token is reused for at most a second', async (t) => {
   const sent = fetch.mock.calls.map((call) => call.arguments[1].headers.get('authorization'));
   assert.deepEqual(sent, ['Bearer ann', 'Bearer ann', 'Bearer bob']);
 });
+
+test('a 403 renews the token at most once a second', async (t) => {
+  const headers = { 'content-type': 'application/problem+json' };
+  t.mock.method(globalThis, 'fetch', async () => new Response('{"code":"forbidden"}', { status: 403, headers }));
+  t.mock.timers.enable({ apis: ['Date'] });
+  const token = t.mock.fn(() => 'ann');
+  const client = new Client({ endpoints, token });
+  for (let i = 0; i < 10; i++) await assert.rejects(client.get('ks', 'k'), { code: 'forbidden' });
+  assert.equal(token.mock.callCount(), 2);
+});

@@ -84,7 +84,7 @@ class Transport:
         await self.network.sleep(seconds)
 
     async def authorized(self, send: Callable[[Request], Awaitable[T]], request: Request) -> T:
-        """Calls send. With a token function, a 401 leads to a second call with a new token.
+        """Calls send. With a token function, a 401 or 403 leads to a second call with a new token.
 
         That is safe for any request, because a node checks the token first.
         """
@@ -94,7 +94,7 @@ class Transport:
         try:
             return await send(replace(request, headers={**request.headers, "authorization": token.header}))
         except DynamoError as error:
-            if error.status != 401:
+            if not self._tokens.should_renew(error.status, token):
                 raise
         token = await self._tokens.get(refused=token)
         return await send(replace(request, headers={**request.headers, "authorization": token.header}))

@@ -1,6 +1,7 @@
 """The retry policy and the queue for connections, on virtual time."""
 
 import asyncio
+import math
 import selectors
 import unittest
 from collections.abc import Awaitable, Callable
@@ -35,7 +36,7 @@ def refusal(code: str, retry_after: int = 1) -> bytes:
 
 
 class RetryTest(unittest.TestCase):
-    def run_calls(self, count: int, node: Node, endpoints: list[str] = ENDPOINTS, **options: float) -> None:
+    def run_calls(self, count: int, node: Node, endpoints: list[str] = ENDPOINTS, **options: object) -> None:
         """Runs concurrent operations. Sets errors, the times of all attempts, and the time that they took."""
         clock = VirtualSelector()
         self.attempts: list[float] = []
@@ -110,6 +111,16 @@ class RetryTest(unittest.TestCase):
 
         self.run_calls(100, node, ENDPOINTS[:1], max_connections=2)
         self.assertEqual(self.errors, [])
+
+    def test_403_renews_the_token_at_most_once_a_second(self) -> None:
+        async def node(_: float) -> bytes:
+            await asyncio.sleep(0.1)
+            return refusal("forbidden").replace(b"503", b"403")
+
+        token = mock.Mock(return_value="ann")
+        self.run_calls(25, node, token=token, max_connections=1)
+        self.assertEqual({error.code for error in self.errors}, {"forbidden"})
+        self.assertEqual(token.call_count, 1 + math.ceil(self.seconds))
 
     def test_retry_after_has_seconds_or_a_date(self) -> None:
         headers = ["2", "Thu, 01 Jan 1970 00:00:03 GMT", "9" * 400, "soon", ""]

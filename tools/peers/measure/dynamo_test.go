@@ -26,6 +26,7 @@ func TestCheapAnswersOfDynamoAreWrong(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set(dynamo.HeaderNode, "n1")
 				if r.Method == test.inexact {
 					w.Header().Set(dynamo.HeaderInexact, "no-context")
 				}

@@ -268,7 +268,8 @@ func TestExportAndImportKeepEveryKey(t *testing.T) {
 		body, _ := json.Marshal(page)
 		cl, _ := client.New(client.Options{Endpoints: []string{"http://n1"}, HTTP: &http.Client{
 			Transport: clustertest.Interceptor(func(*http.Request) (*http.Response, error) {
-				return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(bytes.NewReader(body))}, nil
+				header := http.Header{client.HeaderNode: {"n1"}}
+				return &http.Response{StatusCode: http.StatusOK, Header: header, Body: io.NopCloser(bytes.NewReader(body))}, nil
 			}),
 		}})
 		for _, format := range []string{FormatCSV, FormatNDJSON, FormatJSON} {
