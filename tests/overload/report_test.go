@@ -2,140 +2,104 @@ package overload
 
 import (
 	"fmt"
-	"io"
-	"math"
-	"slices"
+	"strings"
 	"testing"
 	"time"
 )
 
-// summary describes the requests of one user in one phase.
-type summary struct {
-	// offered is the rate at which requests really left. goodput is the rate at which successes arrived in time.
-	offered, goodput float64
-	// The other fields describe the requests that were due in the phase.
-	requests int
-	outcomes map[outcome]int
-	// latencies has those of successful requests, and delays has how late the generator was. Both are sorted.
-	latencies, delays []time.Duration
+const (
+	// deadline is how long a result is of use. It is the default of request_timeout.
+	deadline = 2 * time.Second
+	// recoveredShare is the share of the calls that must succeed in time after a recovery.
+	recoveredShare = 0.9
+	// recoveryResolution is the resolution of recoveryTime.
+	recoveryResolution = 250 * time.Millisecond
+)
+
+// sample is the result of one call.
+type sample struct {
+	// due is the time in the schedule. The latency counts from then, so a slow client cannot flatter the nodes.
+	due, latency time.Duration
+	failed       bool
 }
 
-func summarize(samples []sample, p phase) summary {
-	out := summary{outcomes: map[outcome]int{}}
+// period is a part of the schedule.
+type period struct{ start, end time.Duration }
+
+func (p period) contains(at time.Duration) bool { return at >= p.start && at < p.end }
+
+// summary counts the calls that were due in a period, by their outcome.
+type summary struct{ inTime, late, failed int }
+
+func (s summary) calls() int { return s.inTime + s.late + s.failed }
+
+func (s summary) share(count int) float64 { return float64(count) / float64(s.calls()) }
+
+func summarize(samples []sample, p period) summary {
+	var out summary
 	for _, s := range samples {
-		if s.outcome != notSent && p.contains(s.started) {
-			out.offered++
-		}
-		// Count by arrival, so that a phase gets no credit for a backlog that the node works off later.
-		if s.outcome == succeeded && p.contains(s.ended) {
-			out.goodput++
-		}
-		if !p.contains(s.due) {
-			continue
-		}
-		out.requests++
-		out.outcomes[s.outcome]++
-		out.delays = append(out.delays, s.started.Sub(s.due))
-		if s.outcome == succeeded {
-			out.latencies = append(out.latencies, s.latency())
+		switch {
+		case !p.contains(s.due):
+		case s.failed:
+			out.failed++
+		case s.latency > deadline:
+			out.late++
+		default:
+			out.inTime++
 		}
 	}
-	seconds := p.end.Sub(p.start).Seconds()
-	out.offered /= seconds
-	out.goodput /= seconds
-	slices.Sort(out.latencies)
-	slices.Sort(out.delays)
 	return out
 }
 
-// quantile returns a quantile of sorted durations, or 0 if there are none.
-func quantile(sorted []time.Duration, q float64) time.Duration {
-	if len(sorted) == 0 {
-		return 0
+// table returns the results in Markdown.
+func table(samples []sample, spike period, end time.Duration) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "| calls that start | offered/s | goodput/s | succeed within %g s | succeed later | fail |\n", deadline.Seconds())
+	b.WriteString("| --- | --- | --- | --- | --- | --- |\n")
+	row := func(name string, p period) {
+		s, seconds := summarize(samples, p), (p.end - p.start).Seconds()
+		fmt.Fprintf(&b, "| %s | %.0f | %.0f | %.0f %% | %.0f %% | %.0f %% |\n", name,
+			float64(s.calls())/seconds, float64(s.inTime)/seconds, 100*s.share(s.inTime), 100*s.share(s.late), 100*s.share(s.failed))
 	}
-	return sorted[int(math.Ceil(q*float64(len(sorted))))-1]
+	row("before the spike", period{0, spike.start})
+	row("during the spike", spike)
+	from := time.Duration(0)
+	for _, to := range []time.Duration{time.Second, 2 * time.Second, 3 * time.Second, 5 * time.Second, 10 * time.Second, end - spike.end} {
+		row(fmt.Sprintf("%g to %g s after it", from.Seconds(), to.Seconds()), period{spike.end + from, spike.end + to})
+		from = to
+	}
+	return b.String()
 }
 
-func milliseconds(d time.Duration) string {
-	if d == 0 {
-		return "–"
-	}
-	return fmt.Sprintf("%.1f ms", 1000*d.Seconds())
-}
-
-// printFlood prints the results of the user who causes the overload.
-func printFlood(w io.Writer, samples []sample, phases []phase) {
-	peak := 0.0
-	for _, p := range phases {
-		peak = max(peak, summarize(samples, p).goodput)
-	}
-	printf(w, "| load | planned/s | offered/s | goodput/s | of peak | p50 | p99 | 503 | timed out | other errors | not sent | generator's delay, p99 |\n")
-	printf(w, "| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |\n")
-	for _, p := range phases {
-		if p.rate == 0 {
-			continue
+// recoveryTime returns the time from the start of p after which recoveredShare of the calls in every second
+// succeeded in time.
+func recoveryTime(samples []sample, p period) (took time.Duration, ok bool) {
+	for start := p.end - time.Second; start >= p.start; start -= recoveryResolution {
+		s := summarize(samples, period{start, start + time.Second})
+		if s.share(s.inTime) < recoveredShare {
+			break
 		}
-		s := summarize(samples, p)
-		printf(w, "| %s | %.0f | %.0f | %.0f | %.0f %% | %s | %s | %d | %d | %d | %d | %s |\n",
-			p.name, p.rate, s.offered, s.goodput, 100*s.goodput/peak,
-			milliseconds(quantile(s.latencies, 0.5)), milliseconds(quantile(s.latencies, 0.99)),
-			s.outcomes[rejected], s.outcomes[timedOut], s.outcomes[failed], s.outcomes[notSent], milliseconds(quantile(s.delays, 0.99)))
+		took, ok = start-p.start, true
 	}
-}
-
-// printLight prints the results of the light user. In the first phase, it is alone.
-func printLight(w io.Writer, samples []sample, phases []phase) {
-	usual := quantile(summarize(samples, phases[0]).latencies, 0.99)
-	printf(w, "| the other user's load | requests | succeeded | p50 | p99 | p99, times the usual |\n")
-	printf(w, "| --- | --- | --- | --- | --- | --- |\n")
-	for _, p := range phases {
-		s := summarize(samples, p)
-		p99 := quantile(s.latencies, 0.99)
-		printf(w, "| %s | %d | %d (%.1f %%) | %s | %s | %.1f |\n",
-			p.name, s.requests, s.outcomes[succeeded], 100*float64(s.outcomes[succeeded])/float64(s.requests),
-			milliseconds(quantile(s.latencies, 0.5)), milliseconds(p99), float64(p99)/float64(usual))
-	}
-}
-
-func printf(w io.Writer, format string, args ...any) {
-	_, _ = fmt.Fprintf(w, format, args...) // there is nowhere else to report to
-}
-
-// recoveryWindow is the resolution of recoveryTime.
-const recoveryWindow = 250 * time.Millisecond
-
-// recoveryTime returns how long after the start of p the node had recovered: no later request failed, and the
-// requests of one window had a median latency of at most twice the usual one.
-func recoveryTime(samples []sample, p phase, usual time.Duration) (took time.Duration, ok bool) {
-	for start := p.start; start.Before(p.end); start = start.Add(recoveryWindow) {
-		window := summarize(samples, phase{start: start, end: start.Add(recoveryWindow)})
-		rest := summarize(samples, phase{start: start, end: p.end})
-		isFast := len(window.latencies) > 0 && quantile(window.latencies, 0.5) <= 2*usual
-		if isFast && rest.outcomes[succeeded] == rest.requests {
-			return start.Sub(p.start), true
-		}
-	}
-	return 0, false
+	return took, ok
 }
 
 func TestSummaries(t *testing.T) {
-	at := func(ms int64) time.Time { return time.UnixMilli(ms) }
-	p := phase{start: at(0), end: at(1000)}
-	samples := []sample{
-		{at(0), at(0), at(400), succeeded},
-		{at(300), at(300), at(301), rejected},
-		{at(400), at(400), at(400), notSent},
-		{at(500), at(500), at(510), succeeded},
-		{at(990), at(1005), at(1010), succeeded}, // leaves and arrives after the phase
+	var samples []sample
+	for due := time.Duration(0); due < 5*time.Second; due += recoveryResolution {
+		samples = append(samples, sample{due: due})
 	}
-	s := summarize(samples, p)
-	if s.offered != 3 || s.goodput != 2 || s.requests != 5 || quantile(s.latencies, 0.5) != 20*time.Millisecond {
-		t.Errorf("got %+v, want 3 offered, 2 good and 5 due requests, with a median of 20ms", s)
+	samples[1].failed = true
+	samples[7].latency = 2 * deadline
+	all := period{0, 5 * time.Second}
+	if got, want := summarize(samples, all), (summary{inTime: 18, late: 1, failed: 1}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if took, ok := recoveryTime(samples, p, 5*time.Millisecond); !ok || took != 2*recoveryWindow {
-		t.Errorf("got a recovery after %v (%t), want %v", took, ok, 2*recoveryWindow)
+	if took, ok := recoveryTime(samples, all); !ok || took != 2*time.Second {
+		t.Errorf("got a recovery after %v (%t), want 2s", took, ok)
 	}
-	if _, ok := recoveryTime(samples, p, time.Millisecond); ok {
-		t.Error("a node that stays slow counts as recovered")
+	samples[19].failed = true
+	if _, ok := recoveryTime(samples, all); ok {
+		t.Error("a cluster that fails again counts as recovered")
 	}
 }
