@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"math/bits"
+	"slices"
 )
 
 const (
@@ -12,6 +13,8 @@ const (
 	blockBytes = 32
 	// maxSkipBytes limits how far the search jumps ahead where nothing matches.
 	maxSkipBytes = 1 << 10
+	// typicalDeltaBytes is the space that Append reserves for its result.
+	typicalDeltaBytes = 256
 )
 
 // Append appends to dst a delta from source to target. It returns dst and false if a delta does not
@@ -22,7 +25,7 @@ func Append(dst, source, target []byte) ([]byte, bool) {
 		return dst, false
 	}
 	limit := len(dst) + len(target)/2
-	out := binary.AppendUvarint(dst, uint64(len(target)))
+	out := binary.AppendUvarint(slices.Grow(dst, typicalDeltaBytes), uint64(len(target)))
 	checksumAt := len(out)
 	out = binary.BigEndian.AppendUint32(out, 0) // set below, once the delta is known to pay
 
@@ -115,10 +118,14 @@ func hashBlock(b []byte) uint64 {
 
 func commonPrefix(a, b []byte) int {
 	const chunkBytes = 256 // bytes.Equal uses vector instructions
+	const wordBytes = 8
 	end := min(len(a), len(b))
 	n := 0
 	for n+chunkBytes <= end && bytes.Equal(a[n:n+chunkBytes], b[n:n+chunkBytes]) {
 		n += chunkBytes
+	}
+	for n+wordBytes <= end && [wordBytes]byte(a[n:]) == [wordBytes]byte(b[n:]) {
+		n += wordBytes
 	}
 	for n < end && a[n] == b[n] {
 		n++
