@@ -149,6 +149,8 @@ func AppendPackedEntry(dst []byte, v Version, from Source) ([]byte, bool) {
 	if !ok {
 		return dst, false
 	}
+	const typicalOverheadBytes = 192
+	dst = slices.Grow(dst, len(difference)+typicalOverheadBytes)
 	dst = appendDot(append(appendSummary(dst, v.Summary()), packedTag), from.Dot)
 	dst = appendBytes(binary.AppendUvarint(dst, uint64(len(v.Bytes))), difference)
 	outline := v.Outline()
