@@ -40,8 +40,11 @@ func DecodeVoteKey(b []byte) (Ref, error) {
 
 // EncodeVote returns the value to store under key.
 func EncodeVote(key []byte, v Vote) []byte {
-	head := binary.AppendUvarint(binary.AppendUvarint(nil, v.Ballot), uint64(len(v.Owners)))
-	return AppendBlob(nil, key, slices.Concat(head, []byte(v.Owners), v.Proposal))
+	b := make([]byte, 0, 1+2*binary.MaxVarintLen64+len(v.Owners)+len(v.Proposal)+ChecksumBytes)
+	b = binary.AppendUvarint(append(b, blobV1), v.Ballot)
+	b = append(binary.AppendUvarint(b, uint64(len(v.Owners))), v.Owners...)
+	b = append(b, v.Proposal...)
+	return binary.BigEndian.AppendUint32(b, Checksum(key, b))
 }
 
 var errVote = errors.New("malformed vote")
