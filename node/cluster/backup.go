@@ -3,7 +3,7 @@ package cluster
 import (
 	"context"
 	"encoding/json"
-	"fmt"
+	"strconv"
 	"time"
 )
 
@@ -48,14 +48,20 @@ type RestoreProgress struct {
 }
 
 func generationKey(kind string, k Keyspace) string {
-	return fmt.Sprintf("%s/%s/%d", kind, k.Name, k.Generation)
+	return kind + "/" + k.Name + "/" + strconv.FormatUint(k.Generation, 10)
 }
 
 // generationRecord decodes the record of the given kind for k's generation. It returns the zero
 // value if the record is absent or unreadable.
-func generationRecord[T any](v *View, kind string, k Keyspace) (body T) {
-	if r, ok := v.doc.records[generationKey(kind, k)]; ok && json.Unmarshal(r.body, &body) != nil {
-		return *new(T)
+func generationRecord[T any](v *View, kind string, k Keyspace) T {
+	var zero T
+	r, ok := v.doc.records[generationKey(kind, k)]
+	if !ok {
+		return zero
+	}
+	var body T
+	if json.Unmarshal(r.body, &body) != nil {
+		return zero
 	}
 	return body
 }
