@@ -112,6 +112,10 @@ type cartLine struct {
 	SKU   int    `json:"sku"`
 }
 
+func newCartLine(sku int) cartLine {
+	return cartLine{Cents: 499 + 150*sku, Name: fmt.Sprintf("Loose leaf tea, blend %d, 250 g", sku), Qty: 1, SKU: sku}
+}
+
 // cartDocument is a shopping cart. An increment adds one item, and a line if the product is new.
 func cartDocument(prefix string) document {
 	return document{
@@ -125,7 +129,7 @@ func cartDocument(prefix string) document {
 			if i := slices.IndexFunc(c.Lines, func(l cartLine) bool { return l.SKU == sku }); i >= 0 {
 				c.Lines[i].Qty++
 			} else {
-				c.Lines = append(c.Lines, cartLine{Cents: 499 + 150*sku, Name: fmt.Sprintf("Loose leaf tea, blend %d, 250 g", sku), Qty: 1, SKU: sku})
+				c.Lines = append(c.Lines, newCartLine(sku))
 			}
 			return json.Marshal(c)
 		},

@@ -229,9 +229,13 @@ func (c *dynamoConn) tryUpdate(ctx context.Context, key string, apply change) (m
 }
 
 func (c *dynamoConn) increment(ctx context.Context, key string) error {
+	return c.apply(ctx, key, []byte(`{"add":1}`))
+}
+
+func (c *dynamoConn) apply(ctx context.Context, key string, operation []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	r, err := c.client.Apply(ctx, c.keyspace.name, key, []byte(`{"add":1}`), dynamo.CallOptions{})
+	r, err := c.client.Apply(ctx, c.keyspace.name, key, operation, dynamo.CallOptions{})
 	if err != nil {
 		return err
 	}

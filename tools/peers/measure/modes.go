@@ -120,6 +120,15 @@ func modes() []mode {
 			}}},
 		},
 		{
+			name: "cart-op",
+			title: func(s settings) string {
+				return fmt.Sprintf("cart-op: %d clients add items to %d carts, by operations in dynamo and compare-and-set loops elsewhere", s.Clients, s.Clients*cartsPerClient)
+			},
+			run:      cartsByOperation,
+			supports: isDatabase,
+			tables:   []table{rates(attempts, p50, p99)},
+		},
+		{
 			name: "counter",
 			title: func(s settings) string {
 				return fmt.Sprintf("counter: %d clients increment one key, by compare-and-set loops in etcd and on the server elsewhere", s.Clients)

@@ -103,7 +103,7 @@ func runModes(t *testing.T, m *memoryStore, names string) *bench {
 func TestModesShareAStoreAndItsKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &memoryStore{}
-		b := runModes(t, m, "mixed,paced,ycsb-a,ycsb-c,read-one,cas,cart,counter,large")
+		b := runModes(t, m, "mixed,paced,ycsb-a,ycsb-c,read-one,cas,cart,cart-op,counter,large")
 		if len(b.failures) > 0 || m.starts != 2 || m.batches != 1+2 {
 			t.Errorf("%d starts and %d batches, want 2 and 3; failures: %v", m.starts, m.batches, b.failures)
 		}
@@ -114,7 +114,7 @@ func TestModesShareAStoreAndItsKeys(t *testing.T) {
 }
 
 func TestWrongResultsFailTheRound(t *testing.T) {
-	for _, name := range []string{"ycsb-f", "update", "cas", "cart", "counter"} {
+	for _, name := range []string{"ycsb-f", "update", "cas", "cart", "cart-op", "counter"} {
 		for fault, m := range map[string]*memoryStore{"none": {}, "lost": {ignoresConditions: true}, "doubled": {repeatsWrites: true}} {
 			if name == "cas" && fault == "doubled" {
 				continue // it does not repeat a write

@@ -34,6 +34,7 @@ func rateLines(s settings) []line {
 		{label: "updates of own keys", mode: "update", metric: opsPerSecond},
 		{label: "compare-and-set, own keys", mode: "cas", metric: opsPerSecond},
 		{label: "updates of carts", mode: "cart", metric: opsPerSecond},
+		{label: "updates of carts, by operations in dynamo", mode: "cart-op", metric: opsPerSecond},
 		{label: "increments of one counter", mode: "counter", metric: opsPerSecond},
 	})
 }

@@ -2,6 +2,7 @@ package measure
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -137,32 +138,73 @@ const (
 	sharedCarts = 0.25
 )
 
+// anyCart returns the number of the cart for the client's next update.
+func (c *client) anyCart(count int) int {
+	if c.rnd.Float64() < sharedCarts {
+		return c.rnd.IntN(count)
+	}
+	return c.number*cartsPerClient + c.rnd.IntN(cartsPerClient)
+}
+
+// prepareCarts returns the ledger for new carts. In dynamo, it gives each of them a history.
+func prepareCarts(ctx context.Context, s *session, name string) (*ledger, error) {
+	if err := s.use(ctx, keyspace{name: name + "s", rules: cartRules}); err != nil {
+		return nil, err
+	}
+	count := len(s.clients) * cartsPerClient
+	l := newLedger(cartDocument(name), count)
+	if _, merges := s.store.(*dynamoStore); !merges {
+		return l, nil // the other stores' writes do not depend on a key's history
+	}
+	err := forEach(s.clients, count, func(c *client, n int) (err error) {
+		for i := 0; i < s.CartHistory && err == nil; i++ {
+			err = l.update(ctx, c, n)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("failed to write the histories: %w", err)
+	}
+	return l, nil
+}
+
+// cartsByOperation is like carts, but dynamo adds each item on the server. The other stores cannot, and get updates.
+func cartsByOperation(ctx context.Context, s *session) (figures, error) {
+	l, err := prepareCarts(ctx, s, "cart-op")
+	if err != nil {
+		return nil, err
+	}
+	return l.measure(ctx, s, func(ctx context.Context, c *client) (bool, error) {
+		n := c.anyCart(len(s.clients) * cartsPerClient)
+		conn, ok := c.conn.(*dynamoConn)
+		if !ok {
+			return false, l.update(ctx, c, n)
+		}
+		sku := c.rnd.IntN(cartProducts)
+		// Inserting a line that exists adds to its quantity.
+		operation, err := json.Marshal(map[string]cart{"insert": {Lines: []cartLine{newCartLine(sku)}}})
+		if err != nil {
+			return false, err
+		}
+		l.updates.Add(1)
+		l.attempts.Add(1)
+		return false, l.record(n, sku, conn.apply(ctx, l.key(n), operation))
+	})
+}
+
 // carts has clients add items to shopping carts. dynamo then repeats the load without merges.
 func carts(ctx context.Context, s *session) (figures, error) {
 	count := len(s.clients) * cartsPerClient
 	shop := func(l *ledger) step {
 		return func(ctx context.Context, c *client) (bool, error) {
-			if c.rnd.Float64() < sharedCarts {
-				return false, l.update(ctx, c, c.rnd.IntN(count))
-			}
-			return false, l.update(ctx, c, c.number*cartsPerClient+c.rnd.IntN(cartsPerClient))
+			return false, l.update(ctx, c, c.anyCart(count))
 		}
 	}
-	if err := s.use(ctx, keyspace{name: "carts", rules: cartRules}); err != nil {
+	l, err := prepareCarts(ctx, s, "cart")
+	if err != nil {
 		return nil, err
 	}
-	l := newLedger(cartDocument("cart"), count)
 	_, merges := s.store.(*dynamoStore)
-	if merges { // the other stores' writes do not depend on a key's history
-		if err := forEach(s.clients, count, func(c *client, n int) (err error) {
-			for i := 0; i < s.CartHistory && err == nil; i++ {
-				err = l.update(ctx, c, n)
-			}
-			return err
-		}); err != nil {
-			return nil, fmt.Errorf("failed to write the histories: %w", err)
-		}
-	}
 	f, err := l.measure(ctx, s, shop(l))
 	if err != nil || !merges {
 		return f, err
