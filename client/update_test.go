@@ -124,8 +124,8 @@ func TestUpdateReadsAndWritesThroughOneNode(t *testing.T) {
 		if h := s.hosts; h[0] != h[1] || h[2] != h[3] || h[5] != h[6] {
 			t.Errorf("a write did not follow its read: %q", h)
 		}
-		if s.hosts[0] == s.hosts[2] {
-			t.Errorf("updates do not rotate over the endpoints: %q", s.hosts)
+		if s.hosts[0] != s.hosts[2] {
+			t.Errorf("the updates of a key went to different endpoints: %q", s.hosts)
 		}
 	})
 }

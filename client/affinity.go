@@ -1,0 +1,67 @@
+package client
+
+// The writes of a key cost least if they all go to one node. The key's context then has one actor, its
+// replicas get the writes in order, and a primary can decide conditions by itself. Clients agree on that node by
+// hashing the key. If it forwards a write, its response names the node that took it, and the key's next writes
+// go there directly.
+//
+// This only orders the configured endpoints. Any node serves any request, so a wrong guess costs a hop.
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dynamo/node/ring"
+)
+
+const (
+	// headerCoordinator names the node to which a write was forwarded.
+	headerCoordinator = "X-Dynamo-Coordinator"
+	// coordinatorSlots bounds the keys whose coordinator a client remembers. Keys with the same slot replace each other.
+	coordinatorSlots = 1024
+)
+
+// coordinators remembers the nodes to which the writes of some keys were forwarded. It is safe for concurrent use.
+type coordinators [coordinatorSlots]atomic.Pointer[coordinatorOfKey]
+
+type coordinatorOfKey struct {
+	keyHash uint64
+	node    string
+}
+
+func hashOfKey(r Request) (uint64, bool) {
+	keyspace, key, ok := keyOf(r.Path)
+	return ring.Hash(keyspace, []byte(key)), ok
+}
+
+// observe records the coordinator that a response names, if any.
+func (cs *coordinators) observe(r Request, resp *Response) {
+	if resp == nil {
+		return
+	}
+	node := resp.fields.get(headerCoordinator)
+	if node == "" {
+		return
+	}
+	if keyHash, ok := hashOfKey(r); ok {
+		cs[keyHash%coordinatorSlots].Store(&coordinatorOfKey{keyHash, node})
+	}
+}
+
+// prefer moves the endpoint of the key's coordinator to the front, unless it has recently failed. If that
+// endpoint is not known, it takes one that has never responded, to learn its node.
+func (cs *coordinators) prefer(keyHash uint64, order []*endpoint) []*endpoint {
+	known := cs[keyHash%coordinatorSlots].Load()
+	if known == nil || known.keyHash != keyHash {
+		return order
+	}
+	i := slices.IndexFunc(order, func(e *endpoint) bool { return e.hasRespondedAs(known.node) })
+	if i < 0 {
+		i = slices.IndexFunc(order, func(e *endpoint) bool { return e.responder.Load() == nil })
+	}
+	if i <= 0 || order[i].avoided.Load() > time.Now().UnixNano() {
+		return order
+	}
+	return slices.Concat(order[i:i+1], order[:i], order[i+1:])
+}
