@@ -22,6 +22,8 @@ const (
 	maxOverloadBackoff = 8 * time.Second
 	// maxRetryAfter shortens a longer Retry-After, so that one response cannot stop a watch for hours.
 	maxRetryAfter = time.Minute
+	// slowPass is the time after which quorum_unmet counts as an overload: the replicas were too slow, not down.
+	slowPass = time.Second
 
 	budgetTokens          = 32
 	budgetTokensPerSecond = 5
@@ -126,15 +128,26 @@ type Backoff struct {
 	budget *retryBudget
 	// hasToken is true if the current pass over the endpoints has taken a token.
 	hasToken bool
+	// passStart is when the current pass has started.
+	passStart time.Time
 }
 
 // Backoff returns a Backoff that ends Options.RetryTimeout after its first Wait.
-func (c *Client) Backoff() *Backoff { return &Backoff{timeout: c.opts.RetryTimeout, budget: c.budget} }
+func (c *Client) Backoff() *Backoff {
+	return &Backoff{timeout: c.opts.RetryTimeout, budget: c.budget, passStart: time.Now()}
+}
 
 func (b *Backoff) start() { b.deadline = time.Now().Add(b.timeout) }
 
 // failed records a failure that another attempt may cure.
-func (b *Backoff) failed(err error) { b.pauses.failed(err) }
+func (b *Backoff) failed(err error) {
+	b.pauses.failed(err)
+	e, responded := errors.AsType[*Error](err)
+	if responded && e.Code == string(problem.QuorumUnmet) && time.Since(b.passStart) > slowPass {
+		b.pauses.isOverloaded = true
+		b.pauses.step = max(b.pauses.step, maxBackoff)
+	}
+}
 
 // served records that a node has served the task, even if its answer is a refusal.
 func (b *Backoff) served() {
@@ -166,6 +179,7 @@ func (b *Backoff) Wait(ctx context.Context) bool {
 		if remaining <= retryAfter || !sleep(ctx, min(pause, remaining)) {
 			return false
 		}
+		b.passStart = time.Now()
 		if !isOverloaded {
 			return true
 		}

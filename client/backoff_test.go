@@ -120,6 +120,19 @@ func TestBudgetLimitsRetriesInAnOverload(t *testing.T) {
 	})
 }
 
+func TestBudgetLimitsRetriesAtSlowReplicas(t *testing.T) {
+	forEachRepeatedCall(t, func(t *testing.T, call func(*Client) error) {
+		n := &timedNode{problem: func(time.Duration) string {
+			<-time.After(2 * time.Second)
+			return "quorum_unmet"
+		}}
+		c := n.connect(t, "http://a", "http://b", "http://c")
+		if failures := countFailures(500, func() error { return call(c) }); failures != 500 || len(n.attempts) > 800 {
+			t.Errorf("%d calls failed after %d attempts", failures, len(n.attempts))
+		}
+	})
+}
+
 func TestBacklogDrainsAfterAnOverload(t *testing.T) {
 	forEachRepeatedCall(t, func(t *testing.T, call func(*Client) error) {
 		n := &timedNode{retryAfter: "1", problem: func(elapsed time.Duration) string {

@@ -16,6 +16,8 @@ const LOOP_PAUSES: PauseLimits = { firstMs: 1000, maxMs: 15000 };
 const MAX_OVERLOAD_PAUSE_MS = 8000;
 /** A longer Retry-After is shortened to this, so that one response cannot stop a watch for hours. */
 const MAX_RETRY_AFTER_MS = 60000;
+/** After this time in a pass, quorum_unmet counts as an overload: the replicas were too slow, not down. */
+const SLOW_PASS_MS = 1000;
 
 const BUDGET_TOKENS = 32;
 const BUDGET_TOKENS_PER_SECOND = 5;
@@ -42,6 +44,12 @@ export class Backoff {
     if (!(error instanceof DynamoError)) return;
     this.retryAfterMs = Math.max(this.retryAfterMs, error.retryAfterMs);
     this.isOverloaded ||= error.code === 'overloaded';
+  }
+
+  /** Records an overload that no node has reported. */
+  overloaded(): void {
+    this.isOverloaded = true;
+    this.#stepMs = Math.max(this.#stepMs, this.limits.maxMs);
   }
 
   /** Starts again with the first pause. Call it after a success. */
@@ -100,6 +108,7 @@ export class Retries {
   readonly #budget: RetryBudget;
   /** True if the current pass over the endpoints has taken a token. */
   #hasToken = false;
+  #passStart = performance.now();
 
   constructor(
     budget: RetryBudget,
@@ -112,6 +121,8 @@ export class Retries {
   /** Records a failure that another attempt may cure. */
   failed(error: unknown): void {
     this.#backoff.failed(error);
+    const isSlow = performance.now() - this.#passStart > SLOW_PASS_MS;
+    if (isSlow && error instanceof DynamoError && error.code === 'quorum_unmet') this.#backoff.overloaded();
   }
 
   /** Records that a node has served the call, even if its answer is a refusal. */
@@ -136,6 +147,7 @@ export class Retries {
       const remainingMs = this.deadline - performance.now();
       if (!(remainingMs > retryAfterMs)) return false;
       await sleep(Math.min(pauseMs, remainingMs), signal).catch(() => {}); // the caller checks the signal
+      this.#passStart = performance.now();
       if (!isOverloaded || signal?.aborted) return true;
       this.#hasToken = this.#budget.take();
       if (this.#hasToken) return true;

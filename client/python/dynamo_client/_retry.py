@@ -10,6 +10,8 @@ _FIRST_PAUSE_SECONDS = 0.02
 MAX_PAUSE_SECONDS = 1.0
 # Replaces MAX_PAUSE_SECONDS while nodes are overloaded.
 _MAX_OVERLOAD_PAUSE_SECONDS = 8.0
+# After this time in a pass, quorum_unmet counts as an overload: the replicas were too slow, not down.
+_SLOW_PASS_SECONDS = 1.0
 
 _BUDGET_TOKENS = 32
 _BUDGET_TOKENS_PER_SECOND = 5
@@ -27,6 +29,11 @@ class Backoff:
         """Records a failure, which can lengthen the next pause."""
         self.retry_after = max(self.retry_after, error.retry_after)
         self.is_overloaded |= error.code == "overloaded"
+
+    def overloaded(self) -> None:
+        """Records an overload that no node has reported."""
+        self.is_overloaded = True
+        self._step = max(self._step, MAX_PAUSE_SECONDS)
 
     def reset(self) -> None:
         """Starts again with the first pause."""
@@ -87,10 +94,13 @@ class Retries:
         self._budget = budget
         self._backoff = Backoff()
         self._has_token = False  # the current pass over the endpoints has taken one
+        self._pass_start = now()
 
     def failed(self, error: DynamoError) -> None:
         """Records a failure that another attempt may cure."""
         self._backoff.failed(error)
+        if error.code == "quorum_unmet" and self._now() - self._pass_start > _SLOW_PASS_SECONDS:
+            self._backoff.overloaded()
 
     def served(self) -> None:
         """Records that a node has served the call, even if its answer is a refusal."""
@@ -112,6 +122,7 @@ class Retries:
         self._has_token = False
         while (remaining := self.deadline - self._now()) > retry_after:
             await self._sleep(min(pause, remaining))
+            self._pass_start = self._now()
             if not is_overloaded:
                 return True
             self._has_token = self._budget.take(self._now())
