@@ -94,7 +94,7 @@ func (s *editorSuite) testBadLink(t *testing.T) {
 	link.CloseClientConnections()
 	typeText(p, "one")
 	p.waitForText("Retrying", "HTTP 404")
-	time.Sleep(3 * time.Second)
+	<-time.After(3 * time.Second) // the length of the outage
 	link.hasNoRoute.Store(false)
 	allShow("Report|one", p)
 
@@ -153,7 +153,7 @@ func startFaultyProxy(t *testing.T, n *testcluster.Node, origin string) *faultyP
 		}
 		if p.isSlow.Load() {
 			const bytesPerSecond = 15_000
-			time.Sleep(time.Duration(r.ContentLength) * time.Second / bytesPerSecond)
+			<-time.After(time.Duration(r.ContentLength) * time.Second / bytesPerSecond)
 		}
 		forward.ServeHTTP(w, r)
 	}))

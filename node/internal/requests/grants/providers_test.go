@@ -84,7 +84,7 @@ func TestDocumentedProviders(t *testing.T) {
 				return mock.key.Sign(claims)
 			}
 			for deadline := time.Now().Add(time.Minute); v.Status()[0].Keys == 0 && time.Now().Before(deadline); {
-				time.Sleep(time.Millisecond)
+				<-time.After(time.Millisecond)
 			}
 			token, err := verify(v, sign("shop"))
 			assert.OK(t, err)
