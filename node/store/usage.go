@@ -12,19 +12,35 @@ import (
 )
 
 // The live bytes of a keyspace are the keys and records of its replicas that have a value, before
-// compression. Every write updates the total. It is not stored, so after Open it lacks the existing
-// replicas until CountBytes has read them.
+// compression. Its tombstone bytes are those of the other replicas. Every write updates the totals. They are
+// not stored, so after Open they lack the existing replicas until CountBytes has read them.
+
+// replicaBytes is the size of a set of replicas, or a change of that size.
+type replicaBytes struct{ live, tombstones int64 }
+
+func (b replicaBytes) plus(c replicaBytes) replicaBytes {
+	return replicaBytes{live: b.live + c.live, tombstones: b.tombstones + c.tombstones}
+}
+
+func (b replicaBytes) minus(c replicaBytes) replicaBytes {
+	return replicaBytes{live: b.live - c.live, tombstones: b.tombstones - c.tombstones}
+}
 
 // keyspaceUsage is the sum of the sizes of a keyspace's trees.
 type keyspaceUsage struct {
-	liveBytes atomic.Int64
+	liveBytes, tombstoneBytes atomic.Int64
 	// uncountedTrees is the number of trees whose size is uncounted.
 	uncountedTrees atomic.Int64
 }
 
-// treeSize is the live bytes of one tree. The zero value describes an empty tree.
+func (u *keyspaceUsage) add(growth replicaBytes) {
+	u.liveBytes.Add(growth.live)
+	u.tombstoneBytes.Add(growth.tombstones)
+}
+
+// treeSize is the size of the replicas of one tree. The zero value describes an empty tree.
 type treeSize struct {
-	bytes int64
+	bytes replicaBytes
 	// uncounted means that bytes is off by an unknown amount. The difference between two readings of one
 	// epoch is still right.
 	uncounted bool
@@ -32,10 +48,10 @@ type treeSize struct {
 }
 
 // resetSize replaces the size of a tree. The caller holds t.mu, unless the store is being opened.
-func (t *tree) resetSize(bytes int64, counted bool) {
+func (t *tree) resetSize(bytes replicaBytes, counted bool) {
 	old := t.mu.size
 	t.mu.size = treeSize{bytes: bytes, uncounted: !counted, epoch: old.epoch + 1}
-	t.usage.liveBytes.Add(bytes - old.bytes)
+	t.usage.add(bytes.minus(old.bytes))
 	switch {
 	case old.uncounted && counted:
 		t.usage.uncountedTrees.Add(-1)
@@ -50,27 +66,30 @@ func (t *tree) countSize(c *change) {
 		t.resetSize(t.mu.size.bytes, false) // the size of the old record is unknown
 		return
 	}
-	if growth := liveBytes(c.key, c.to.raw, c.to.flags) - liveBytes(c.key, c.from.raw, c.from.flags); growth != 0 {
-		t.mu.size.bytes += growth
-		t.usage.liveBytes.Add(growth)
+	growth := sizeOfReplica(c.key, c.to.raw, c.to.flags).minus(sizeOfReplica(c.key, c.from.raw, c.from.flags))
+	if growth != (replicaBytes{}) {
+		t.mu.size.bytes = t.mu.size.bytes.plus(growth)
+		t.usage.add(growth)
 	}
 }
 
-// liveBytes returns what a replica adds to the live bytes. A tombstone adds nothing, even if it keeps the
-// deleted value as an ancestor. Otherwise deletes could not make room before garbage collection.
-func liveBytes(key, raw []byte, flags record.EntryFlags) int64 {
-	if flags&EntryDeleted != 0 {
-		return 0
+// sizeOfReplica returns what a replica adds to the totals. raw is empty if there is no replica.
+func sizeOfReplica(key, raw []byte, flags record.EntryFlags) replicaBytes {
+	size := int64(len(key) + len(raw))
+	switch {
+	case len(raw) == 0:
+		return replicaBytes{}
+	case flags&EntryDeleted != 0:
+		return replicaBytes{tombstones: size}
+	default:
+		return replicaBytes{live: size}
 	}
-	return int64(len(key) + len(raw))
 }
 
 // LiveBytes returns the live bytes of a keyspace in constant time. If counted is false, the result lacks
 // replicas that CountBytes has yet to read.
 func (s *Store) LiveBytes(keyspace uint64) (bytes int64, counted bool) {
-	s.trees.mu.RLock()
-	usage := s.trees.mu.usage[keyspace]
-	s.trees.mu.RUnlock()
+	usage := s.trees.usageOf(keyspace)
 	if usage == nil {
 		return 0, true
 	}
@@ -78,6 +97,19 @@ func (s *Store) LiveBytes(keyspace uint64) (bytes int64, counted bool) {
 	counted = usage.uncountedTrees.Load() == 0
 	return max(usage.liveBytes.Load(), 0), counted
 }
+
+// TombstoneBytes returns the size of a keyspace's tombstones, with the deleted values that they keep as
+// ancestors. It takes constant time, and lacks the same replicas as LiveBytes.
+func (s *Store) TombstoneBytes(keyspace uint64) int64 {
+	usage := s.trees.usageOf(keyspace)
+	if usage == nil {
+		return 0
+	}
+	return max(usage.tombstoneBytes.Load(), 0)
+}
+
+// MaxHistoryBytes returns Options.HistoryBytes, or its default for this disk.
+func (s *Store) MaxHistoryBytes() int64 { return s.history.maxBytes }
 
 // KeyspaceBytes is the data that this disk stores for a keyspace, not counting tombstones and hints.
 type KeyspaceBytes struct {
@@ -142,12 +174,12 @@ func (s *Store) countTreeBytes(ctx context.Context, t *tree) error {
 	if err != nil {
 		return s.readError(Ref{}, "replicas", err)
 	}
-	var bytes int64
+	var bytes replicaBytes
 	for ok := it.First(); ok && ctx.Err() == nil; ok = it.Next() {
 		// A corrupt record counts as empty. Its repair makes the tree uncounted again.
 		raw := it.Value()
 		if r, err := record.Decode(it.Key(), raw); err == nil {
-			bytes += liveBytes(it.Key(), raw, record.FlagsOf(r.Object))
+			bytes = bytes.plus(sizeOfReplica(it.Key(), raw, record.FlagsOf(r.Object)))
 		}
 	}
 	if err := it.Close(); err != nil {
@@ -160,7 +192,7 @@ func (s *Store) countTreeBytes(ctx context.Context, t *tree) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if now := t.mu.size; now.epoch == before.size.epoch {
-		t.resetSize(bytes+now.bytes-before.size.bytes, true)
+		t.resetSize(bytes.plus(now.bytes).minus(before.size.bytes), true)
 	}
 	return nil
 }
@@ -169,6 +201,13 @@ func (s *Store) countTreeBytes(ctx context.Context, t *tree) error {
 func (t *tree) replicaRange() (lower, upper []byte) {
 	lower = record.AppendScope([]byte{record.FamilyOwn}, t.id.Partition, t.id.Keyspace)
 	return lower, record.Successor(lower)
+}
+
+// usageOf returns nil for a keyspace without trees.
+func (t *trees) usageOf(keyspace uint64) *keyspaceUsage {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.mu.usage[keyspace]
 }
 
 // ofKeyspace returns the trees of a keyspace, ordered by partition.

@@ -44,6 +44,9 @@ func TestLiveBytes(t *testing.T) {
 		if got, counted := s.LiveBytes(1); !counted || got < step.wantBytes || got > step.wantBytes+2*overheadBytes {
 			t.Errorf("%s: got %d bytes, counted = %v; want about %d", step.name, got, counted, step.wantBytes)
 		}
+		if got, wantSome := s.TombstoneBytes(1), step.name == "delete"; (got > 0) != wantSome {
+			t.Errorf("%s: got %d bytes of tombstones", step.name, got)
+		}
 	}
 	assert.OK(t, s.DropKeyspaces([]uint64{1}))
 	if got := s.KeyspaceBytes(1); got != (KeyspaceBytes{}) {
@@ -82,5 +85,8 @@ func TestCountBytesDuringWrites(t *testing.T) {
 	assert.OK(t, countErr)
 	if got, want := restarted.KeyspaceBytes(1), reference.KeyspaceBytes(1); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
+	}
+	if got, want := restarted.TombstoneBytes(1), reference.TombstoneBytes(1); got != want || got == 0 {
+		t.Errorf("got %d bytes of tombstones, want %d", got, want)
 	}
 }

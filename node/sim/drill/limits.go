@@ -25,6 +25,7 @@ func limitDrills() []Drill {
 		{"round-trip-rises", history.Adapts, 3, roundTripRises, nil},
 		{"quota", history.Quota, 5, quotaIsEnforced, nil},
 		{"quota-with-exact-merges", history.Quota, 3, onCounter(withAncestors, quotaWithExactMerges), nil},
+		{"quota-counts-deleted-values", history.Quota, 3, onCounter(withAncestors, quotaCountsDeletedValues), withTinyLog},
 		{"quota-takes-smaller-values", history.Quota, 3, onCounter(withAncestors, quotaTakesSmallerChanges), withLongContexts},
 		{"quota-takes-smaller-values-lww", history.Quota, 3, onCounter(withAncestors, inKeyspace("lww", quotaTakesSmallerValues)), withLongContexts},
 		{"quota-takes-smaller-values-siblings", history.Quota, 3, onCounter(withAncestors, inKeyspace("siblings", quotaTakesSmallerValues)), withLongContexts},
@@ -163,6 +164,46 @@ func quotaWithExactMerges(c *counter) {
 	c.send(0, putRequest(shared, 100), refused)
 	c.send(0, oracle.Request{Method: http.MethodDelete, Context: c.get(0, 4+writers)}, http.StatusNoContent)
 	c.get(1, 0)
+}
+
+func withTinyLog(o *sim.Options) {
+	withLongContexts(o)
+	o.Config.Limits.HistoryBytes = 1
+}
+
+// quotaCountsDeletedValues stores and deletes values, which their tombstones keep as ancestors. Deletes make
+// room until the tombstones have used up their allowance, which is max_bytes here.
+func quotaCountsDeletedValues(c *counter) {
+	const (
+		accepted = http.StatusNoContent
+		refused  = http.StatusInsufficientStorage
+	)
+	large := fmt.Sprintf(`{"count":1,"text":%q}`, strings.Repeat("x", 11_000))
+	key := func(i int) *counter { return &counter{c.stage, c.nodes, fmt.Sprint(c.path, "-", i), c.query} }
+	put := func(i, status int) {
+		key(i).send(0, oracle.Request{Method: http.MethodPut, Body: []byte(large)}, status)
+	}
+	remove := func(i int) {
+		key(i).send(0, oracle.Request{Method: http.MethodDelete, Context: key(i).get(0, 1)}, accepted)
+	}
+	c.Wait(10 * time.Second) // new disks vote after their first anti-entropy pass
+	c.setMaxBytes(c.nodes[0], oracle.Keyspace, 10_000)
+
+	put(1, accepted)
+	put(2, refused)
+	remove(1)
+	put(2, accepted)
+	remove(2)
+	put(3, refused)
+
+	c.Stop(c.nodes...)
+	c.Start(c.nodes...)
+	c.Wait(detectionDelay)
+	put(3, refused)
+
+	key(1).purge("", "")
+	c.Converge()
+	put(3, accepted)
 }
 
 // quotaTakesSmallerValues sends puts, conditions, batch lines and reverts beyond the limit. The size of a

@@ -25,7 +25,9 @@ const (
 // Store knows the size of each keyspace on this node. Package store describes the methods.
 type Store interface {
 	LiveBytes(keyspace uint64) (bytes int64, counted bool)
+	TombstoneBytes(keyspace uint64) int64
 	CountBytes(ctx context.Context, keyspace uint64) error
+	MaxHistoryBytes() int64
 }
 
 // Checker compares keyspaces with their limits. It has the store count a keyspace when that is first
@@ -63,6 +65,9 @@ func (c *Checker) Close() {
 
 // Check returns a *problem.Error if this node holds more of the keyspace than its max_bytes. It may block
 // for up to countWait.
+//
+// Tombstones count only beyond an allowance. With ancestors they keep the deleted values until garbage
+// collection, so if all counted, deletes would make no room, and if none did, they could fill the disk.
 func (c *Checker) Check(ks cluster.Keyspace) error {
 	if ks.MaxBytes <= 0 {
 		return nil
@@ -72,13 +77,20 @@ func (c *Checker) Check(ks cluster.Keyspace) error {
 		<-c.startCount(ks.ID(), ks.Name)
 		bytes, _ = c.store.LiveBytes(ks.ID())
 	}
-	if bytes <= ks.MaxBytes {
+	// The allowance is at least max_bytes, so that a full keyspace can be emptied and filled again.
+	allowance := max(c.store.MaxHistoryBytes(), ks.MaxBytes)
+	excess := max(c.store.TombstoneBytes(ks.ID())-allowance, 0)
+	if bytes+excess <= ks.MaxBytes {
 		return nil
+	}
+	remedy := "delete keys"
+	if excess > 0 {
+		remedy = fmt.Sprintf("deleted keys account for %d bytes of that until settle_after has passed, so wait, purge keys", excess)
 	}
 	return &problem.Error{
 		Code: problem.QuotaExceeded,
-		Detail: fmt.Sprintf("keyspace %s holds %d bytes on node %s, and its max_bytes is %d; delete keys, or raise the limit with \"dynamo keyspace update\"",
-			ks.Name, bytes, c.self, ks.MaxBytes),
+		Detail: fmt.Sprintf("keyspace %s holds %d bytes on node %s, and its max_bytes is %d; %s, or raise the limit with \"dynamo keyspace update\"",
+			ks.Name, bytes+excess, c.self, ks.MaxBytes, remedy),
 	}
 }
 

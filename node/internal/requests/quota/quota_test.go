@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,13 +15,19 @@ import (
 	"dynamo/node/problem"
 )
 
-// slowStore holds 100 bytes, which it knows only after a count.
+// slowStore holds 100 live bytes, which it knows only after a count.
 type slowStore struct {
 	countTime time.Duration
 	countErr  error
 	counts    atomic.Int32
 	counted   atomic.Bool
+
+	tombstoneBytes, historyBytes int64
 }
+
+func (s *slowStore) TombstoneBytes(uint64) int64 { return s.tombstoneBytes }
+
+func (s *slowStore) MaxHistoryBytes() int64 { return s.historyBytes }
 
 func (s *slowStore) LiveBytes(uint64) (int64, bool) {
 	if s.counted.Load() {
@@ -36,6 +43,31 @@ func (s *slowStore) CountBytes(ctx context.Context, _ uint64) error {
 	}
 	s.counted.Store(s.countErr == nil)
 	return s.countErr
+}
+
+func TestTombstonesCountBeyondAllowance(t *testing.T) {
+	for _, c := range []struct {
+		name                                   string
+		maxBytes, historyBytes, tombstoneBytes int64
+		wantRemedy                             string // empty if the write is accepted
+	}{
+		{"history_bytes and the free quota", 150, 1000, 1050, ""},
+		{"beyond history_bytes and the free quota", 150, 1000, 1051, "purge keys"},
+		{"max_bytes and the free quota", 150, 1, 200, ""},
+		{"beyond max_bytes and the free quota", 150, 1, 201, "purge keys"},
+		{"values cannot use the allowance", 99, 1000, 0, "delete keys"},
+		{"no limit", 0, 1, 1000, ""},
+	} {
+		s := &slowStore{tombstoneBytes: c.tombstoneBytes, historyBytes: c.historyBytes}
+		s.counted.Store(true)
+		checker := New("n1", s, slog.New(slog.DiscardHandler))
+		err := checker.Check(cluster.Keyspace{Name: "ks", Generation: 1, MaxBytes: c.maxBytes})
+		checker.Close()
+		e, refused := errors.AsType[*problem.Error](err)
+		if refused != (c.wantRemedy != "") || (refused && !strings.Contains(e.Detail, c.wantRemedy)) {
+			t.Errorf("%s: got %v, want the remedy %q", c.name, err, c.wantRemedy)
+		}
+	}
 }
 
 func TestCheck(t *testing.T) {
