@@ -62,10 +62,10 @@ func (n *Node) Keys() uint64 { return uint64(n.store.Stats().Keys) }
 // Hints returns the number of hints that this node holds for other nodes.
 func (n *Node) Hints() int64 { return n.store.Stats().Hints }
 
-// Recovering reports whether the node is recovering: it may have lost writes or a disk, and its reads
-// do not count toward R until anti-entropy has run.
+// Recovering reports whether the node is catching up after an unclean shutdown, or is filling a new disk.
 func (n *Node) Recovering() bool {
-	return n.repairer.Recovering() || n.repairer.Refilling() || n.repairer.CopyingVotes()
+	lacks := n.repairer.Backlog()
+	return lacks.Recovering() || lacks.Refilling() || lacks.CopyingVotes(n.state.Responding)
 }
 
 // Misplaced reports whether id names a partition of a stored keyspace that this node does not own.

@@ -11,9 +11,9 @@ import (
 const (
 	// placementInterval is the pause between checks whether a joining node has partitions.
 	placementInterval = 250 * time.Millisecond
-	// recoveryTimeout limits how long recovery delays readiness.
-	recoveryTimeout      = 2 * time.Second
-	recoveryPollInterval = 20 * time.Millisecond
+	// refillTimeout limits how long a refill delays readiness.
+	refillTimeout      = 2 * time.Second
+	refillPollInterval = 20 * time.Millisecond
 )
 
 // becomeReady runs the startup steps that must finish before this node coordinates writes, and then
@@ -32,7 +32,7 @@ func (n *Node) becomeReady() {
 	n.loadingResolvers.Store(true)
 	n.resolvers.LoadActive(n.ctx, true)
 	n.loadingResolvers.Store(false)
-	n.awaitRecovery()
+	n.awaitRefill()
 	n.awaitClocks()
 	for n.admission.CheckServing() != nil && n.ctx.Err() == nil {
 		jobs.Pause(n.ctx, placementInterval)
@@ -62,14 +62,12 @@ func (n *Node) awaitClocks() {
 	}
 }
 
-// awaitRecovery gives anti-entropy time to run after an unclean shutdown or on an empty disk. Until
-// it has run, this node does not count toward R, so reads fail if all nodes are recovering. It also waits
-// for the copy of votes, so that a rolling restart keeps a majority of voters.
-func (n *Node) awaitRecovery() {
+// awaitRefill gives anti-entropy a moment to fill an empty disk, so that a rolling replacement keeps a majority.
+func (n *Node) awaitRefill() {
 	began := n.opts.Now()
-	t := time.NewTicker(recoveryPollInterval)
+	t := time.NewTicker(refillPollInterval)
 	defer t.Stop()
-	for (n.repairer.Recovering() || n.repairer.CopyingVotes()) && n.opts.Now().Sub(began) < recoveryTimeout {
+	for n.repairer.Backlog().DelaysReadiness(n.state.Responding) && n.opts.Now().Sub(began) < refillTimeout {
 		select {
 		case <-n.ctx.Done():
 			return

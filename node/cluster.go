@@ -116,6 +116,7 @@ func (n *Node) pollClocks(*jobs.Job) {
 		Clock:     n.clock,
 		View:      n.state.View,
 		Transport: n.transport,
+		Reachable: n.state.Reachable,
 		Now:       n.opts.Now,
 		Logger:    n.log,
 	}.Run(n.ctx, n.clocksRead)

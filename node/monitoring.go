@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dynamo/node/internal/assembly/metrics"
+	"dynamo/node/internal/model/backlog"
 	"dynamo/node/internal/requests/quota"
 	"dynamo/node/internal/requests/status"
 	"dynamo/node/internal/requests/usage"
@@ -35,7 +36,6 @@ func (n *Node) openStatus() error {
 		Members:           n.state,
 		Store:             n.store,
 		Merger:            n.merger,
-		Repair:            n.repairer,
 		Locator:           n.coordinator,
 		Transport:         n.transport,
 		Clock:             n.clock,
@@ -43,7 +43,8 @@ func (n *Node) openStatus() error {
 		Readiness:         n.Readiness,
 		Format:            n.format.Info,
 		CorruptionStats:   n.corruptionRepairer.Stats,
-		ModuleBacklog:     n.resolvers.ModuleBacklog,
+		Backlog:           n.backlog,
+		StartRepair:       n.repairer.TriggerAntiEntropy,
 		RequestCounts:     n.requestCounts,
 		AdmissionWarnings: n.admission.Warnings,
 		IgnoredSettings:   n.reloader.IgnoredSettings,
@@ -52,6 +53,16 @@ func (n *Node) openStatus() error {
 	}
 	n.logIssuerWarnings()
 	return nil
+}
+
+// backlog returns all that this node lacks.
+func (n *Node) backlog() backlog.Backlog {
+	lacks := n.repairer.Backlog() // first, because the last objects of a refill may open gaps
+	history, modules := n.repairer.HistoryBacklog(), n.resolvers.ModuleBacklog()
+	return append(lacks,
+		backlog.Item{Kind: backlog.Versions, From: history.WaitsFor, Count: history.Gaps, Unsearched: history.Behind},
+		backlog.Item{Kind: backlog.Modules, From: modules.WaitsFor, Count: modules.Missing, Unsearched: modules.Behind},
+	)
 }
 
 func (n *Node) requestCounts() (schema.RequestCounts, error) {

@@ -22,7 +22,6 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/internal/cluster/formatgate"
-	"dynamo/node/internal/storage/witness"
 	"dynamo/node/peer"
 	"dynamo/node/replica"
 	"dynamo/node/store"
@@ -93,9 +92,7 @@ type Seams struct {
 	Rand io.Reader
 	// FS holds the data directory.
 	FS store.FS
-	// Witness proves after a restart that the data directory is not a snapshot. The default is a file in
-	// /dev/shm, or none if FS is set. Without a proof, the node votes on conditional writes only after it has
-	// copied from all other owners.
+	// Deprecated: Witness is not used, because a node trusts an intact disk.
 	Witness replica.Witness
 	// ModuleCache overrides the directory of compiled resolver modules. The default is below the
 	// data directory, or no cache if FS is set.
@@ -147,9 +144,6 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.Rand == nil {
 		o.Rand = rand.Reader
-	}
-	if o.Witness == nil && o.FS == nil {
-		o.Witness = witness.Default()
 	}
 	if o.Lookup == nil {
 		o.Lookup = net.DefaultResolver.LookupHost

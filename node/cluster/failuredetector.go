@@ -54,6 +54,8 @@ type failureDetector struct {
 type memberHealth struct {
 	// down is set by gossip, and suspect by failed requests.
 	down, suspect bool
+	// failed means that the latest request or probe has ended with an error, and not with a timeout.
+	failed bool
 	// strikes counts failed or overdue requests since the last response.
 	strikes                    int
 	suspectSince, lastResponse time.Time
@@ -86,6 +88,12 @@ func (h *failureDetector) reachable(id string) bool {
 	}
 	respondedRecently := !v.lastResponse.IsZero() && now.Sub(v.lastResponse) < responseTrustPeriod
 	return !v.down || (v.strikes == 0 && respondedRecently)
+}
+
+func (h *failureDetector) hasFailed(id string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mu.members[id].failed
 }
 
 func (h *failureDetector) update(id string, f func(*memberHealth)) {
@@ -164,7 +172,7 @@ func (h *failureDetector) recordResponse(id string) {
 	if !v.suspect && v.strikes == 0 && justRecorded {
 		return
 	}
-	h.update(id, func(v *memberHealth) { v.suspect, v.strikes, v.lastResponse = false, 0, now })
+	h.update(id, func(v *memberHealth) { v.suspect, v.failed, v.strikes, v.lastResponse = false, false, 0, now })
 }
 
 // recordOverdue records that a response is overdue.
@@ -186,6 +194,7 @@ func (h *failureDetector) recordConnError(id string) {
 	now := h.now()
 	h.update(id, func(v *memberHealth) {
 		v.strikes++
+		v.failed = true
 		v.markSuspect(now)
 	})
 }
@@ -241,6 +250,7 @@ func (h *failureDetector) recordProbe(id string, err error) {
 	now := h.now()
 	h.update(id, func(v *memberHealth) {
 		v.probing = false
+		v.failed = err != nil && !errors.Is(err, context.DeadlineExceeded)
 		v.backoff = backoff.Policy{Min: minProbeBackoff, Max: maxProbeBackoff}.Next(v.backoff)
 		v.nextProbe = now.Add(v.backoff)
 		if err == nil {

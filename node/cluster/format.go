@@ -9,18 +9,23 @@ import (
 
 // A process announces the highest storage format that it accepts in its nonce:
 //
-//	nonce := 9 random bytes  "format"  u8 highest format
+//	nonce := 5 random bytes  "v0.6"  "format"  u8 highest format
 //
 // Releases 0.1 and 0.2 reject a handshake with additional fields, but they copy the nonce into the
 // identity record of the boot. A boot and its format therefore reach every member together, through
 // nodes of any release, and a downgrade replaces the announcement with a nonce that is all random.
+//
+// "v0.6" says that the process decodes the replies of release 0.6. Earlier releases have random bytes there.
 const (
-	formatMarker       = "format"
-	formatMarkerOffset = 9
+	repliesMarker       = "v0.6"
+	repliesMarkerOffset = 5
+	formatMarker        = "format"
+	formatMarkerOffset  = 9
 )
 
-// AnnounceFormat returns nonce with its last bytes replaced by the marker and maxFormat.
+// AnnounceFormat returns nonce with its last bytes replaced by the markers and maxFormat.
 func AnnounceFormat(nonce [16]byte, maxFormat int) [16]byte {
+	copy(nonce[repliesMarkerOffset:], repliesMarker)
 	copy(nonce[formatMarkerOffset:], formatMarker)
 	nonce[len(nonce)-1] = byte(maxFormat)
 	return nonce
@@ -32,6 +37,11 @@ func AnnouncedFormat(nonce [16]byte) int {
 		return 0
 	}
 	return int(nonce[len(nonce)-1])
+}
+
+// AcceptsCatchingUp reports whether the process with this nonce decodes the replies of a node that is catching up.
+func AcceptsCatchingUp(nonce [16]byte) bool {
+	return strings.HasPrefix(string(nonce[repliesMarkerOffset:]), repliesMarker+formatMarker)
 }
 
 func retiredKey(disk [16]byte) string { return kindRetired + "/" + hex.EncodeToString(disk[:]) }

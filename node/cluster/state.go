@@ -343,6 +343,13 @@ func (s *State) Responding(id string) bool {
 	return id == s.opts.Self || (s.Reachable(id) && !s.health.lastAnswer(id).IsZero())
 }
 
+// Silent reports whether a member is unreachable only because it does not answer. It may be paused, or its
+// messages may be delayed. That is not so if its connection has failed.
+func (s *State) Silent(id string) bool {
+	_, isMember := s.View().Member(id)
+	return isMember && !s.Reachable(id) && !s.health.hasFailed(id)
+}
+
 // AnsweredWithin reports whether a member has answered any message during the last d.
 func (s *State) AnsweredWithin(id string, d time.Duration) bool {
 	last := s.health.lastAnswer(id)
@@ -362,6 +369,12 @@ func (s *State) Observe(id string, err error) {
 	default:
 		s.health.recordConnError(id)
 	}
+}
+
+// Suspect makes a member unreachable until it answers, after the caller has given up waiting for it.
+func (s *State) Suspect(id string) {
+	now := s.health.now()
+	s.health.update(id, func(v *memberHealth) { v.markSuspect(now) })
 }
 
 // RecordRTT records a member's response time for a message of any kind.

@@ -132,7 +132,10 @@ func (b batchWriter) lookUp(lookups []*batchLookup) {
 	// A lookup that hangs must leave time for the other writes.
 	ctx, cancel := context.WithTimeout(b.ctx, sender.minDelay)
 	defer cancel()
-	add := func(r peer.Result[*wire.ReceiptsCheckReply]) { addStates(byNode[r.Node], r) }
+	add := func(r peer.Result[*wire.ReceiptsCheckReply]) {
+		addStates(byNode[r.Node], r)
+		wait.catchingUp = wait.catchingUp || (r.Err == nil && slices.Contains(r.Reply.States, wire.ReceiptCatchingUp))
+	}
 	isDecided := func(l *batchLookup) bool { return l.found() || l.hasQuorum() }
 	wait.run(ctx, add, func() bool { return slicesx.All(lookups, isDecided) })
 }

@@ -32,6 +32,7 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/internal/fair"
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
 	"dynamo/node/internal/merging/replay"
@@ -57,6 +58,8 @@ type commitGroup struct {
 
 	// snapshot is the key's state on which the entries are planned.
 	snapshot causal.Object
+	// memory is the group's share of keyQueues.memory.
+	memory fair.Lease
 	// readErr is the error of the quorum read. The snapshot may then lack acknowledged writes.
 	readErr error
 	// coverage has the nodes that have answered that read. partial means that they, or those that have
@@ -116,6 +119,11 @@ func (qs *keyQueues) runGroup(entries []*queueEntry) remainder {
 		return remainder{}
 	}
 	g := &commitGroup{c: c, ctx: first.withUser(ctx), p: p, hintFor: first.hintFor, receipts: receiptsByID{}}
+	if err := g.admit(qs.memory); err != nil {
+		failAll(entries, err)
+		return remainder{}
+	}
+	defer g.memory.Release()
 	if p.voted {
 		g.round = c.proposer.beginRound(ctx, p, g.timeout(entries))
 		defer g.round.end()

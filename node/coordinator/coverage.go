@@ -27,7 +27,7 @@ type coverage []coveringNode
 
 type coveringNode struct {
 	node string
-	// recovering means that the node may lack writes that it has acknowledged.
+	// recovering means that the node's disk lacks writes that it has acknowledged.
 	recovering bool
 }
 

@@ -30,6 +30,7 @@ func (g *commitGroup) takeSnapshot(entries []*queueEntry) (incomplete bool, err 
 	if err != nil {
 		return false, err
 	}
+	g.releaseUnusedMemory()
 
 	// The other kinds of writes have looked for their receipts before they entered the queue.
 	var receiptIDs []causal.WriteID

@@ -41,6 +41,8 @@ type lookupWait[R wire.Message] struct {
 	replies chan peer.Result[R]
 	// repeated means that the client has declared a retry, so the lookup waits for every node.
 	repeated bool
+	// catchingUp means that some reply counts only beside those of all other reachable nodes.
+	catchingUp bool
 }
 
 // run passes replies to add, until isDecided is true and the nodes that usually answer promptly have done so.
@@ -58,11 +60,14 @@ func (l *lookupWait[R]) run(ctx context.Context, add func(peer.Result[R]), isDec
 	}
 	timer := time.NewTimer(2*l.c.peers.hedgeDelay(l.awaited...) - timerNow().Sub(l.sent))
 	defer timer.Stop()
-	for len(l.awaited) > 0 && (len(l.replies) > 0 || !isDecided()) {
+	for len(l.awaited) > 0 && (len(l.replies) > 0 || !isDecided() || l.awaitsCatchUp()) {
 		if receive(timer.C) {
+			if l.catchingUp {
+				timer.Reset(checkInterval) // to notice when the awaited nodes become unreachable
+			}
 			continue
 		}
-		givesUp := len(l.replies) == 0 && !l.insists()
+		givesUp := len(l.replies) == 0 && !l.insists() && !l.awaitsCatchUp()
 		if givesUp || ctx.Err() != nil {
 			return
 		}
@@ -83,6 +88,10 @@ func (l *lookupWait[R]) run(ctx context.Context, add func(peer.Result[R]), isDec
 			return
 		}
 	}
+}
+
+func (l *lookupWait[R]) awaitsCatchUp() bool {
+	return l.catchingUp && slices.ContainsFunc(l.awaited, l.c.settings.Members.Reachable)
 }
 
 // insists reports whether a lookup that is late and has no majority keeps waiting. It does if the write would
@@ -152,6 +161,7 @@ func (l *receiptLookup) wait(ctx context.Context, o causal.Object, found receipt
 			o = o.JoinTraced(other)
 		}
 		l.coverage = append(l.coverage, coveringNode{r.Node, r.Reply.Unsure})
+		l.catchingUp = l.catchingUp || r.Reply.CatchingUp
 	}
 	reply, err := c.settings.Local.Receipts(l.request)
 	add(peer.Result[*wire.ReceiptsReply]{Node: c.settings.Self, Reply: reply, Err: err})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dynamo/internal/fair"
+	"dynamo/node/causal"
 	"dynamo/node/problem"
 )
 
@@ -49,6 +50,28 @@ func (w *write) checkMergeBacklog() error {
 		return notAdmitted("too many operations are waiting for their resolver; retry later")
 	}
 	return nil
+}
+
+// snapshotCopies is how often a commit group has its key's value in memory: as stored, as decoded, as the
+// resolver's result, and encoded for the journal and the other replicas.
+const snapshotCopies = 6
+
+// admit waits until there is memory for the group's snapshot. Its size is unknown before it is read, so the group
+// asks for the keyspace's largest value. Otherwise many small operations on large documents would each hold their
+// document while they wait for a merge slot.
+func (g *commitGroup) admit(memory *fair.Limiter) (err error) {
+	bytes := min(snapshotCopies*int64(g.p.keyspace.MaxValueBytes), g.c.settings.Limits.MaxInflightBytes)
+	g.memory, err = memory.Acquire(g.ctx, fair.UserOf(g.ctx, g.p.keyspace.Name), bytes)
+	if err != nil {
+		return notAdmitted("too many large values are being changed (max_inflight_bytes); retry later")
+	}
+	return nil
+}
+
+// releaseUnusedMemory keeps only the memory that the snapshot needs.
+func (g *commitGroup) releaseUnusedMemory() {
+	needed := snapshotCopies * int64(causal.SizeOf(g.snapshot))
+	g.memory.Shrink(max(g.memory.Size()-needed, 0))
 }
 
 func notAdmitted(detail string) error {

@@ -28,7 +28,7 @@ func TestQueueServesLateWritesLast(t *testing.T) {
 		inTime = append(inTime, entry(t.Context(), taskWrite, time.Hour))
 	}
 
-	qs := newKeyQueues(nil)
+	qs := newKeyQueues(&Coordinator{})
 	if group := qs.take(queueID{}, append([]*queueEntry{abandoned, late}, inTime...)); !slices.Equal(group, inTime) {
 		t.Error("the first group must have the entries that are in time, in order")
 	}

@@ -32,7 +32,7 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 	// The proposal of an undecided conditional write has the key's values, and could bring them back.
 	// A round completes or cancels it. Only with all primaries does that remove every copy.
 	if c.settings.Format4.Active() {
-		err := c.proposer.requestCompletion(ctx, replica.Ref(p.view, p.target, ""))
+		err := c.completeBeforePurge(ctx, p)
 		if err != nil && p.w >= min(p.keyspace.N, p.owners) {
 			detail := "a purge needs all primaries of the key, unless r and w are lower: " + err.Error()
 			return &problem.Error{Code: problem.QuorumUnmet, Detail: detail, Retryable: true}
@@ -60,6 +60,20 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 			return AsError(err)
 		}
 		if err := c.deleteErased(ctx, p, req, o); err != nil {
+			return err
+		}
+	}
+}
+
+// completeBeforePurge asks for a round without a write. It repeats one that has been outbid, or that a primary
+// has refused for the moment.
+func (c *Coordinator) completeBeforePurge(ctx context.Context, p plan) error {
+	deadline := c.deadline(ctx)
+	backoffLimit := firstBackoff
+	for {
+		err := c.proposer.requestCompletion(ctx, replica.Ref(p.view, p.target, ""))
+		mayRepeat := err != nil && slicesx.All(p.primaries(), c.settings.Members.Reachable)
+		if !mayRepeat || !c.proposer.backOff(ctx, deadline, &backoffLimit) {
 			return err
 		}
 	}

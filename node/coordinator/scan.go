@@ -21,6 +21,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
@@ -40,7 +41,7 @@ type scanRequest struct {
 	limit int
 	// siblings asks for keys with several versions, deleted ones among them.
 	siblings bool
-	// all waits for every member, not only until enough have answered.
+	// all waits for every reachable member, not only until enough have answered.
 	all bool
 }
 
@@ -136,9 +137,12 @@ func (sc *keyScanner) placements(p plan) []placement {
 // scanReplies has the reply of each member that has answered.
 type scanReplies map[string]*memberKeys
 
-// counts reports whether a member's reply counts toward R. As in a read, that of a recovering replica
+// counts reports whether a member's reply counts toward R. As in a read, that of an unfilled disk
 // does not: it may have lost keys that no other reply lists.
 func (r scanReplies) counts(node string) bool { return r[node] != nil && !r[node].recovering }
+
+// isComplete reports whether a member's reply counts by itself.
+func (r scanReplies) isComplete(node string) bool { return r.counts(node) && !r[node].catchingUp }
 
 // check returns an error unless R replicas of every owner set have replied.
 func (r scanReplies) check(all []placement, failures []quorum.Failure) error {
@@ -155,9 +159,10 @@ type memberKeys struct {
 	node string
 	keys []wire.ListedKey
 	// end is the last key that the reply covers, or nil if no keys follow.
-	end        []byte
-	recovering bool
-	err        error
+	end []byte
+	// recovering and catchingUp are Unsure and CatchingUp of wire.KeysReply.
+	recovering, catchingUp bool
+	err                    error
 }
 
 // scan asks every member for its next keys, and returns the range that all replies cover. It
@@ -176,11 +181,19 @@ func (sc *keyScanner) scan(ctx context.Context, p plan, s scanRequest) (scanResu
 	all := sc.placements(p)
 	answered := make(scanReplies)
 	var failures []quorum.Failure
-	covered := false
+	outstanding := slices.Clone(p.list)
+	covered, waitsForAll := false, s.all
+	needsMore := func() bool {
+		return !covered || (waitsForAll && slices.ContainsFunc(outstanding, sc.peers.members.Reachable))
+	}
+	tick := time.NewTicker(checkInterval) // needsMore also changes without a reply, when a member goes down
+	defer tick.Stop()
 wait:
-	for outstanding := len(p.list); outstanding > 0 && (s.all || !covered); outstanding-- {
+	for len(outstanding) > 0 && needsMore() {
 		select {
+		case <-tick.C:
 		case member := <-replies:
+			outstanding = without(outstanding, member.node)
 			if member.err != nil {
 				failures = append(failures, quorum.Failure{Node: member.node, Err: member.err})
 				continue
@@ -189,6 +202,7 @@ wait:
 				failures = append(failures, quorum.Failure{Node: member.node, Err: errRecovering})
 			}
 			answered[member.node] = member
+			waitsForAll = waitsForAll || member.catchingUp
 			covered = answered.check(all, nil) == nil
 		case <-ctx.Done():
 			failures = append(failures, quorum.Failure{Node: "deadline", Err: ctx.Err()})
@@ -227,6 +241,7 @@ func (sc *keyScanner) keysOf(ctx context.Context, node string, m *wire.Keys) *me
 	}
 	out.keys = reply.Keys
 	out.recovering = reply.Unsure
+	out.catchingUp = reply.CatchingUp
 	if reply.More {
 		out.end = reply.Keys[len(reply.Keys)-1].Key
 	}
@@ -238,7 +253,8 @@ const minLegacyListLimit = 250
 
 // legacyKeysOf asks a member that has no key index, or is still building it.
 func (sc *keyScanner) legacyKeysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
-	out := &memberKeys{node: node}
+	// A ListReply cannot say whether the member is catching up.
+	out := &memberKeys{node: node, catchingUp: true}
 	reply, err := peer.As[*wire.ListReply](sc.peers.call(ctx, node, &wire.List{
 		Keyspace: m.Keyspace, KeyspaceID: m.KeyspaceID, Prefix: m.Prefix, After: m.After, Limit: max(m.Limit, minLegacyListLimit), Conflicts: m.Siblings,
 	}))
@@ -320,8 +336,8 @@ func mergeScans(p plan, answered scanReplies) scanResult {
 //	n1 holds a, and a tombstone that has seen b; n2 holds b, and a tombstone that has seen a.
 //	Both have a value, and together there is none.
 func (k *scannedKey) classify(answered scanReplies, single bool) {
-	_, has := quorum.Covered(k.place.sets, func(id string) bool { return answered.counts(id) && slices.Contains(k.holders, id) })
-	_, lacks := quorum.Covered(k.place.sets, func(id string) bool { return answered.counts(id) && !slices.Contains(k.holders, id) })
+	_, has := quorum.Covered(k.place.sets, func(id string) bool { return answered.isComplete(id) && slices.Contains(k.holders, id) })
+	_, lacks := quorum.Covered(k.place.sets, func(id string) bool { return answered.isComplete(id) && !slices.Contains(k.holders, id) })
 	same := k.hash != causal.Hash{}
 	switch {
 	case has && !lacks && (single || same):

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/internal/model/paxos"
 	"dynamo/node/internal/model/quorum"
@@ -86,9 +87,20 @@ func (call *voteCall) seemsDown(node string) bool {
 	return call.peers.unreachable(node) && timerNow().Sub(call.started) > call.peers.hedgeDelay(node)
 }
 
+func (call *voteCall) hasVoted(node string) bool { return call.votes[node] != nil }
+
+// withSources returns a condition that holds for a node if matches holds for it, and for the nodes that it is
+// behind according to its vote.
+func (call *voteCall) withSources(matches func(node string) bool) func(node string) bool {
+	return func(node string) bool {
+		vote := call.votes[node]
+		return matches(node) && (vote == nil || slicesx.All(vote.Behind, matches))
+	}
+}
+
 // mayVote reports whether a node has voted or may still do so.
 func (call *voteCall) mayVote(node string) bool {
-	if call.votes[node] != nil {
+	if call.hasVoted(node) {
 		return true
 	}
 	return slices.Contains(call.outstanding, node) && !call.seemsDown(node)

@@ -16,7 +16,7 @@ func TestWaitsFor(t *testing.T) {
 		{&report{Ready: true}, nil, ""},
 		{nil, &report{Ready: true, Unreachable: []string{"n1"}}, ""},
 		{&report{Reason: "starting"}, nil, "it is not ready: starting"},
-		{&report{Ready: true, Recovering: true}, nil, "it is recovering, and does not count for reads yet"},
+		{&report{Ready: true, Recovering: true}, nil, "it is catching up with the other members"},
 		{&report{Ready: true, Recovering: true, FillingFrom: []string{"n2", "n3"}}, nil, "it is being filled from n2, n3"},
 		{&report{Ready: true}, &report{Ready: true, Unreachable: []string{"n1"}}, "n2 cannot reach it"},
 		{&report{Ready: true}, &report{Unreachable: []string{"n1"}}, ""},

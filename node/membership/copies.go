@@ -65,7 +65,7 @@ func (s survey) copiesLeft(v *cluster.View, ks cluster.Keyspace) (c schema.Copie
 }
 
 // complete counts the owners of a partition that have a complete, reachable copy. A node whose disk
-// was replaced counts once it has fetched the data from all other owners, or from an owner whose
+// was replaced or damaged counts once it has fetched the data from all other owners, or from an owner whose
 // copy is complete.
 func (s survey) complete(v *cluster.View, owners []string) int {
 	var full, refilled []string
@@ -75,7 +75,7 @@ func (s survey) complete(v *cluster.View, owners []string) int {
 			continue
 		}
 		unfetched := func(other string) bool { return slices.Contains(r.Unfetched, other) }
-		if v.ChangedDisk(id) && slices.ContainsFunc(owners, unfetched) {
+		if slices.ContainsFunc(owners, unfetched) {
 			refilled = append(refilled, id)
 		} else {
 			full = append(full, id)

@@ -313,7 +313,7 @@ func (cr *CorruptionRepairer) read(node string, r *wire.Read) (causal.Object, er
 	if err != nil {
 		return causal.Object{}, err
 	}
-	if len(rr.Object) == 0 && rr.Unsure {
+	if len(rr.Object) == 0 && (rr.Unsure || rr.CatchingUp) {
 		return causal.Object{}, errAbsenceUnconfirmed
 	}
 	if len(rr.Object) == 0 {

@@ -1,43 +1,169 @@
 package repair
 
 import (
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
+	"dynamo/node/jobs"
 )
 
-// recovery tracks whether this node may have lost acknowledged writes. After an unclean shutdown,
-// the tail of the log can be missing without an error (cockroachdb/pebble#4560). The node's reads
-// do not count toward R until it has synchronized with every reachable replica.
+// A node recovers after an unclean shutdown, and whenever a refill begins: sweeps exchange votes and objects with
+// every member that is running. Package backlog says what holds until then.
+//
+// Quorums include the running members with which the node has not caught up, so it must notice within a second
+// that one has stopped. The failure detector would not, because it learns from this node's own requests and from
+// gossip. So the node probes these members.
+
+// recoveryProbeInterval is the pause between two probes of a member.
+const recoveryProbeInterval = 100 * time.Millisecond
+
+// recovery is the progress of a recovery. It is safe for concurrent use.
 type recovery struct {
 	active atomic.Bool
-	// since is when the recovery began, and synced has the members with which a sweep has exchanged votes and
-	// objects since. Both are owned by the anti-entropy goroutine.
-	since  time.Time
-	synced map[string]bool
+	mu     struct {
+		sync.Mutex
+		since time.Time
+		// comparedVotes means that a copy of the running members' votes has finished.
+		comparedVotes bool
+		// synced has the members with which a sweep has exchanged votes and objects.
+		synced map[string]bool
+		// answered has the result of the latest probe of each member, and probing the probes in progress.
+		answered, probing map[string]bool
+	}
+}
+
+// begin starts a recovery, or starts it over.
+func (c *recovery) begin(now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.since = now
+	c.mu.comparedVotes = false
+	c.mu.synced = make(map[string]bool)
+	c.mu.answered = make(map[string]bool)
+	if c.mu.probing == nil {
+		c.mu.probing = make(map[string]bool)
+	}
+	c.active.Store(true)
+}
+
+func (c *recovery) noteComparedVotes() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.comparedVotes = true
+}
+
+func (c *recovery) noteSynced(id string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.active.Load() {
+		c.mu.synced[id] = true
+	}
+}
+
+// awaits reports whether a recovery is in progress, and has not caught up with a member.
+func (c *recovery) awaits(id string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.active.Load() && !c.mu.synced[id]
+}
+
+// progress returns those of the members that may be running, and with which the node has not caught up.
+func (c *recovery) progress(members []string) (behind []string, comparedVotes bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	behind = slicesx.Filter(members, func(id string) bool { return !c.mu.synced[id] && !c.isSilentLocked(id) })
+	return behind, c.mu.comparedVotes
+}
+
+// isSilent reports whether a recovery is in progress, and the member has not answered its latest probe.
+func (c *recovery) isSilent(id string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.active.Load() && c.isSilentLocked(id)
+}
+
+func (c *recovery) isSilentLocked(id string) bool {
+	answered, probed := c.mu.answered[id]
+	return probed && !answered
+}
+
+// awaitsProbes reports whether a sweep should wait for the first probes. It would otherwise spend seconds on a
+// member whose machine is off.
+func (r *Repairer) awaitsProbes(v *cluster.View) bool {
+	c := &r.recovery
+	if !c.active.Load() || r.opts.Probe == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(r.otherHolders(v), func(id string) bool {
+		_, probed := c.mu.answered[id]
+		return !probed && !c.mu.synced[id]
+	})
+}
+
+// runRecoveryProbes probes the members during each recovery. One that does not answer delays no other.
+func (r *Repairer) runRecoveryProbes(*jobs.Job) {
+	c := &r.recovery
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	for {
+		if !c.active.Load() {
+			select {
+			case <-r.recoveryTrigger:
+			case <-r.ctx.Done():
+				return
+			}
+		}
+		for _, id := range c.takeDueProbes(r.otherHolders(r.opts.View())) {
+			probes.Go(func() { c.noteProbe(id, r.opts.Probe(r.ctx, id) == nil) })
+		}
+		if !jobs.Pause(r.ctx, recoveryProbeInterval) {
+			return
+		}
+	}
+}
+
+// takeDueProbes returns the members to probe now. The caller must call noteProbe for each.
+func (c *recovery) takeDueProbes(members []string) (due []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, id := range members {
+		if c.active.Load() && !c.mu.synced[id] && !c.mu.probing[id] {
+			c.mu.probing[id] = true
+			due = append(due, id)
+		}
+	}
+	return due
+}
+
+func (c *recovery) noteProbe(id string, answered bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.mu.probing, id)
+	c.mu.answered[id] = answered
 }
 
 // finishRecoveryIfDone ends recovery once every member has been synchronized or has timed out.
 func (r *Repairer) finishRecoveryIfDone(v *cluster.View) {
-	state := &r.recovery
-	if !state.active.Load() {
+	c := &r.recovery
+	if !c.active.Load() {
 		return
 	}
-	waited := r.opts.Now().Sub(state.since)
-	for _, m := range v.Holders() {
-		if m.ID == r.opts.Self || state.synced[m.ID] {
-			continue
-		}
-		// A member that is up may not have answered yet just after the start.
-		mayBeUp := waited < unreachableTimeout || r.opts.Members.Responding(m.ID)
-		if mayBeUp && waited < recoveryTimeout {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	waited := r.opts.Now().Sub(c.mu.since)
+	for _, id := range r.otherHolders(v) {
+		// After a power loss, the other machines may take a little longer to start.
+		mayBeUp := waited < unreachableTimeout || (r.opts.Members.Responding(id) && !c.isSilentLocked(id))
+		if !c.mu.synced[id] && mayBeUp && waited < recoveryTimeout {
 			return
 		}
 	}
-	state.active.Store(false)
-	r.opts.Logger.Info("recovery finished: synchronized with the other replicas", "met", len(state.synced), "took", waited)
+	c.active.Store(false)
+	r.opts.Logger.Info("recovery finished: synchronized with the other replicas", "met", len(c.mu.synced), "took", waited)
 }
-
-// Recovering reports whether this node is recovering and may lack writes that it acknowledged.
-func (r *Repairer) Recovering() bool { return r.refill.pending() || r.recovery.active.Load() }

@@ -9,7 +9,6 @@ import (
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
-	"dynamo/node/ring"
 	"dynamo/node/store"
 )
 
@@ -19,7 +18,7 @@ import (
 // Invariants:
 //
 //   - A replica on a replaced disk does not count toward a read quorum until the node has fetched from all other
-//     owners of its partition; see MissingSources.
+//     owners of its partition; see package backlog.
 //   - The progress is durable, so a restart does not end the refill.
 //
 // Example: with N=3 and R=W=2, n1 and n2 acknowledge a write while n3 is cut off. n1 then gets an empty disk. If
@@ -41,7 +40,7 @@ const (
 type refillProgress struct {
 	Version int `json:"version"`
 	// Active means that some members have not been fetched from yet. It is also true on a node's first disk,
-	// which has lost nothing; see Repairer.Refilling.
+	// which has lost nothing; see Repairer.refillCause.
 	Active bool `json:"active"`
 	// Damaged means that the disk is not new, but has lost keys whose names are unknown.
 	Damaged bool `json:"damaged,omitempty"`
@@ -70,9 +69,6 @@ type refill struct {
 
 // pending reports whether Recover has been called, and anti-entropy has not restarted the recovery yet.
 func (f *refill) pending() bool { return f.requested.Load() > f.begun.Load() }
-
-// lacks reports whether the refill has yet to fetch the data of a member.
-func (f *refill) lacks(id string) bool { return f.progress.Load().lacks(id) }
 
 // loadRefill resumes the refill of the previous run, or starts one on an empty or damaged disk.
 func (r *Repairer) loadRefill() {
@@ -121,7 +117,8 @@ func (r *Repairer) advanceRefill(fetched []string) {
 		return
 	}
 	v := r.opts.View()
-	replaced := r.Refilling()
+	lacks := r.Backlog()
+	replaced := lacks.Refilling()
 	after := &refillProgress{
 		Active:    true,
 		Damaged:   before.Damaged,
@@ -138,7 +135,8 @@ func (r *Repairer) advanceRefill(fetched []string) {
 			after.Fetched = append(after.Fetched, id)
 		}
 	}
-	after.Active = slices.ContainsFunc(r.Unfetched(), after.lacks) || r.lacksVotes(v)
+	lacksVotes := !lacks.MayVote(r.otherOwners(v))
+	after.Active = slices.ContainsFunc(lacks.Unfetched(), after.lacks) || lacksVotes
 	unchanged := len(after.Fetched) == len(before.Fetched) && maps.EqualFunc(after.Unfilled, before.Unfilled, slices.Equal)
 	if after.Active && unchanged {
 		return
@@ -162,47 +160,10 @@ func (r *Repairer) advanceRefill(fetched []string) {
 	}
 }
 
-// Unfetched lists the owners whose data this node has not fetched since it started empty.
-func (r *Repairer) Unfetched() []string {
-	v := r.opts.View()
-	var ids []string
-	for _, m := range v.Members {
-		if m.ID != r.opts.Self && v.Placed(m.ID) && r.refill.lacks(m.ID) {
-			ids = append(ids, m.ID)
-		}
-	}
-	return ids
-}
-
 // awaitsDiskRecord reports whether a refill must wait until the metadata names this node's disk. Before
 // that, a disk that replaces another looks like the node's first, which needs no receipts or votes.
 func (r *Repairer) awaitsDiskRecord(v *cluster.View) bool {
 	return r.refill.progress.Load().Active && v.OwnerOf(r.opts.Disk()) == ""
-}
-
-// Refilling reports whether this node's disk has replaced another one or has lost keys, and is not
-// filled yet. It is false for a node's intact first disk, which has all writes that it acknowledged.
-func (r *Repairer) Refilling() bool {
-	p := r.refill.progress.Load()
-	return p.Active && (p.Damaged || r.opts.View().ChangedDisk(r.opts.Self))
-}
-
-// MissingSources lists the owners from which this node must still fetch a tree before its replicas
-// count toward a read quorum.
-func (r *Repairer) MissingSources(id store.TreeID) []string {
-	if !r.Refilling() {
-		return nil
-	}
-	v := r.opts.View()
-	ks, ok := v.StoredByID(id.Keyspace)
-	if !ok || uint64(id.Partition) >= uint64(v.Ring.Q()) {
-		return nil
-	}
-	owners := v.Owners(id.Partition, ks)
-	if !slices.Contains(owners, r.opts.Self) {
-		return nil
-	}
-	return slices.DeleteFunc(sourcesAmong(v, r.opts.Self, owners), func(owner string) bool { return !r.refill.lacks(owner) })
 }
 
 // sourcesAmong returns the owners of a partition from which self can fetch it.
@@ -211,30 +172,6 @@ func sourcesAmong(v *cluster.View, self string, owners []string) []string {
 		_, member := v.Member(owner)
 		return member && owner != self
 	})
-}
-
-// RefillBlockers lists the unreachable members from which this node still has to fetch data to fill
-// its new disk.
-func (r *Repairer) RefillBlockers() []string {
-	if !r.Refilling() {
-		return nil
-	}
-	v := r.opts.View()
-	return slices.DeleteFunc(r.Unfetched(), func(id string) bool {
-		mayNotBeAskedYet := r.Recovering() && r.opts.Members.Reachable(id)
-		return mayNotBeAskedYet || r.opts.Members.Responding(id) || !sharePartition(v, r.opts.Self, id)
-	})
-}
-
-func sharePartition(v *cluster.View, a, b string) bool {
-	for _, ks := range v.Stored() {
-		for p := range ring.Partition(v.Ring.Q()) {
-			if owners := v.Owners(p, ks); slices.Contains(owners, a) && slices.Contains(owners, b) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // Recover restarts recovery and the refill. It is for a node that turns out to lack data, or whose
@@ -261,9 +198,8 @@ func (r *Repairer) recoverIfRequested() {
 	if requested == r.refill.begun.Load() {
 		return
 	}
-	r.recovery.since = r.opts.Now()
-	clear(r.recovery.synced)
 	r.votes.forgetCopies()
-	r.recovery.active.Store(true)
+	r.recovery.begin(r.opts.Now())
+	r.recoveryTrigger.Notify()
 	r.refill.begun.Store(requested)
 }

@@ -19,7 +19,7 @@ func TestRefillWaitsForDiskRecord(t *testing.T) {
 	})
 	t.Cleanup(r.Close)
 	r.refill.progress.Store(&refillProgress{Active: true})
-	r.recovery.since = time.Now().Add(-2 * recoveryTimeout)
+	r.recovery.mu.since = time.Now().Add(-2 * recoveryTimeout)
 	r.antiEntropyPass()
 	if !r.Recovering() {
 		t.Error("the recovery has ended although the metadata lacks this disk")

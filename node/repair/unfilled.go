@@ -30,10 +30,7 @@ func (r *Repairer) surveySources(v *cluster.View, p *refillProgress, fetched []s
 		case err != nil:
 			continue
 		case !v.ChangedDisk(id) && reply.Recovering:
-			continue // it may have a new disk that this node's metadata does not show yet
-		case !v.ChangedDisk(id):
-			// A node's first disk has all writes that it has acknowledged, even if it has not fetched from everyone.
-			delete(p.Unfilled, id)
+			continue // it may not know yet whether its disk is its first
 		case p.Unfilled[id] == nil:
 			p.Unfilled[id] = reply.Unfetched
 		default:

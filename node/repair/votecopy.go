@@ -30,7 +30,7 @@ import (
 //     drops a proposal once it has been stored. In the other order, a write could move from the record to the
 //     replica between the two reads, and this node would get neither.
 
-// voteCopier copies votes from other nodes, and remembers from which. Only hasCopiedFrom is safe for
+// voteCopier copies votes from other nodes, and remembers from which. Only copies is safe for
 // concurrent use; the other methods belong to the anti-entropy goroutine.
 type voteCopier struct {
 	ctx      context.Context
@@ -43,8 +43,6 @@ type voteCopier struct {
 	restored atomic.Pointer[restoredVotes]
 	// movedRings are the active rings for which copyForMove has finished.
 	movedRings string
-	// stamped is the state at the last successful call of stamp.
-	stamped stampedState
 }
 
 // voteCopierOptions are the fields of Options that a voteCopier uses.
@@ -84,12 +82,6 @@ type restoredVotes struct {
 	groups [][]string
 }
 
-// stampedState is what a stamp depends on besides the votes.
-type stampedState struct {
-	clusterID, rings string
-	unproven         bool
-}
-
 // barrierReplies has the replies to a wire.VoteBarrier by node. Nodes that have not answered are absent.
 type barrierReplies map[string]*wire.VoteBarrierReply
 
@@ -97,17 +89,13 @@ func containsAll(set, ids []string) bool {
 	return slicesx.All(ids, func(id string) bool { return slices.Contains(set, id) })
 }
 
-// hasCopiedFrom reports whether one copy under the rings of v has restored the votes and objects of all
-// these members.
-func (c *voteCopier) hasCopiedFrom(v *cluster.View, members []string) bool {
-	if len(members) == 0 {
-		return true
-	}
+// copies returns the groups of members whose votes and objects were restored under the rings of v.
+func (c *voteCopier) copies(v *cluster.View) [][]string {
 	restored := c.restored.Load()
 	if restored == nil || restored.rings != v.Rings() {
-		return false
+		return nil
 	}
-	return slices.ContainsFunc(restored.groups, func(group []string) bool { return containsAll(group, members) })
+	return restored.groups
 }
 
 // forgetCopies discards the results of copyForRecovery, so that the next call starts over.
@@ -116,22 +104,21 @@ func (c *voteCopier) forgetCopies() {
 	c.restored.Store(nil)
 }
 
-// copyForRecovery copies the votes of the wanted trees from peers, and returns those that have taken part. It
-// returns nil after a failure. lost means that the disk is new or may be a snapshot; otherwise the node has
-// only crashed.
+// copyForRecovery copies the votes of the wanted trees from peers, and returns those that have taken part.
+// lost means that the disk is new or outdated; otherwise the node has only crashed.
 //
 // Every sweep calls it until the node has recovered, so it repeats a copy only if that would add a source.
-func (c *voteCopier) copyForRecovery(v *cluster.View, peers []string, lost bool, wanted func(store.TreeID) bool) []string {
+func (c *voteCopier) copyForRecovery(v *cluster.View, peers []string, lost bool, wanted func(store.TreeID) bool) (sources []string, ok bool) {
 	last := c.last
 	sameRings := last != nil && last.rings == v.Rings()
 	// A copy after a loss also serves a recovery from a crash, but not the other way round.
 	if sameRings && (last.lost || !lost) && containsAll(last.sources, peers) {
-		return last.sources
+		return last.sources, true
 	}
 
 	c.last = nil
 	replies := c.barrier(peers)
-	var sources, trusted []string
+	var trusted []string
 	for _, id := range peers {
 		reply := replies[id]
 		// A member with other rings may have other owners in mind. That does not matter if it has never voted.
@@ -139,7 +126,7 @@ func (c *voteCopier) copyForRecovery(v *cluster.View, peers []string, lost bool,
 			continue
 		}
 		sources = append(sources, id)
-		// A source that has lost votes may be a snapshot, whose records have been overruled. A node that has
+		// A source that has lost votes may be an outdated disk, whose records have been overruled. A node that has
 		// only crashed does without them. One that has lost votes too takes them as doubtful; see copyVotes.
 		if lost || !reply.Lost {
 			trusted = append(trusted, id)
@@ -148,12 +135,12 @@ func (c *voteCopier) copyForRecovery(v *cluster.View, peers []string, lost bool,
 	if sameRings && last.lost == lost && containsAll(last.sources, sources) {
 		// The peers that were missing from the last copy cannot take part this time either.
 		c.last = last
-		return last.sources
+		return last.sources, true
 	}
 
 	target, err := c.opts.Votes.BeginCopy(v, wanted)
 	if err == nil {
-		err = c.copyVotes(v, target, trusted, replies)
+		err = c.copyVotes(v, target, trusted, replies, lost)
 	}
 	if err == nil && lost {
 		err = c.copyReceipts(target, sources, replies)
@@ -162,10 +149,10 @@ func (c *voteCopier) copyForRecovery(v *cluster.View, peers []string, lost bool,
 		err = target.DropUnshared(trusted)
 	}
 	if !c.finish(target, err) {
-		return nil
+		return nil, false
 	}
 	c.last = &finishedCopy{rings: v.Rings(), lost: lost, sources: sources}
-	return sources
+	return sources, true
 }
 
 // noteFetched records the members whose objects a sweep has fetched after copyForRecovery. That is the last
@@ -230,7 +217,7 @@ func (c *voteCopier) copyForMove(v *cluster.View, peers []string) (done bool) {
 	}
 	target, err := c.opts.Votes.BeginCopy(v, isMoving)
 	if err == nil {
-		err = c.copyVotes(v, target, peers, replies)
+		err = c.copyVotes(v, target, peers, replies, false)
 	}
 	if err == nil {
 		err = c.copyReceipts(target, peers, replies)
@@ -241,21 +228,6 @@ func (c *voteCopier) copyForMove(v *cluster.View, peers []string) (done bool) {
 	if !mustRepeat {
 		c.movedRings = v.Rings()
 	}
-	return true
-}
-
-// stamp makes a new vote stamp unless the last one is still accurate. It returns false if that has failed.
-func (c *voteCopier) stamp(v *cluster.View) (ok bool) {
-	state := stampedState{clusterID: v.ClusterID(), rings: v.Rings(), unproven: c.opts.Votes.Unproven()}
-	// During a move, every sweep needs a stamp: a snapshot from before it may lack the objects of a new partition.
-	if state == c.stamped && !v.Moving() {
-		return true
-	}
-	if err := c.opts.Votes.Stamp(c.ctx); err != nil {
-		c.opts.Logger.Debug("failed to stamp the votes", "err", err)
-		return false
-	}
-	c.stamped = state
 	return true
 }
 
@@ -276,11 +248,14 @@ func (c *voteCopier) barrier(nodes []string) barrierReplies {
 	return replies
 }
 
-// copyVotes fetches the promises and records of the sources that have ever voted.
-func (c *voteCopier) copyVotes(v *cluster.View, target *replica.VoteCopy, sources []string, replies barrierReplies) error {
+// copyVotes fetches the promises and records of the sources that have ever voted. lost means that this node has
+// lost its own.
+func (c *voteCopier) copyVotes(v *cluster.View, target *replica.VoteCopy, sources []string, replies barrierReplies, lost bool) error {
 	for _, id := range sources {
 		add := target.Add
-		if replies[id].Lost {
+		// A source that has just restarted may be a snapshot. But after a loss, it may also have the only record
+		// of a proposal that the previous disk has accepted.
+		if replies[id].Lost || (replies[id].Recovering && !lost) {
 			add = target.AddDoubtful
 		}
 		request := &wire.VotesGet{Rings: v.Rings()}
@@ -313,6 +288,17 @@ func (c *voteCopier) copyReceipts(target *replica.VoteCopy, sources []string, re
 		}
 	}
 	return nil
+}
+
+// copyReceiptsOf fetches a source's receipts of the wanted trees, and reports whether that has succeeded.
+func (c *voteCopier) copyReceiptsOf(v *cluster.View, source string, wanted func(store.TreeID) bool) (ok bool) {
+	target, err := c.opts.Votes.BeginCopy(v, wanted)
+	if err == nil {
+		err = concurrent.TryEach(target.Partitions(source), concurrentTrees, func(p ring.Partition) error {
+			return c.copyPartitionReceipts(target, source, p)
+		})
+	}
+	return peer.Unsupported(err) || c.finish(target, err)
 }
 
 func (c *voteCopier) copyPartitionReceipts(target *replica.VoteCopy, source string, p ring.Partition) error {

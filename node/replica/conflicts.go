@@ -15,8 +15,8 @@ import (
 // their objects. It reads only the hash tree index. That index is not sorted by key, so each call
 // scans all of the keyspace's entries.
 func (r *Replica) Conflicts(ctx context.Context, l *wire.List) (*wire.ListReply, error) {
-	if err := r.keyspaceCompleteness(l.KeyspaceID).Err(); err != nil {
-		return nil, err
+	if state := r.keyspaceCompleteness(l.KeyspaceID); !state.Counts() {
+		return nil, state.Err()
 	}
 	var h keyHeap
 	more := false

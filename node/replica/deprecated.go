@@ -21,7 +21,7 @@ func NewFlights(first uint64) *InflightTracker { return NewInflightTracker(first
 
 // Unsure is the former name of Recovering.
 //
-// Deprecated: Use Recovering.
+// Deprecated: Use [Replica.Completeness].
 func (r *Replica) Unsure() bool { return r.Recovering() }
 
 // FormerLives is the former name of OldIncarnations.
@@ -82,3 +82,54 @@ func (r *Replica) reportGap(ref store.Ref, missed causal.Dots) {
 		r.opts.OnGap(ref.Keyspace, ref.Key, missed)
 	}
 }
+
+// Refill reports the progress of filling a replaced disk.
+//
+// Deprecated: Use Options.Backlog.
+type Refill interface {
+	Refilling() bool
+	MissingSources(id store.TreeID) []string
+}
+
+// Recovering reports whether this node is comparing its replicas with the other members.
+//
+// Deprecated: Use [Replica.Completeness].
+func (r *Replica) Recovering() bool {
+	return r.backlog().Recovering() || (r.opts.Unsure != nil && r.opts.Unsure())
+}
+
+// hasDeprecatedState reports whether the deprecated options say that some replica is incomplete.
+func (r *Replica) hasDeprecatedState() bool {
+	return (r.opts.Unsure != nil && r.opts.Unsure()) || (r.opts.Refill != nil && r.opts.Refill().Refilling())
+}
+
+func (r *Replica) deprecatedCompleteness(id store.TreeID) Completeness {
+	c := Completeness{Recovering: r.Recovering()}
+	if r.opts.Refill != nil {
+		c.MissingSources = r.opts.Refill().MissingSources(id)
+	}
+	return c
+}
+
+// Witness keeps values outside the data directory.
+//
+// Deprecated: A node trusts an intact disk, and uses no witness.
+type Witness interface {
+	Load(name string) []byte
+	Save(name string, value []byte) error
+}
+
+// Unproven reports false.
+//
+// Deprecated: A node trusts an intact disk.
+func (v *Voter) Unproven() bool { return false }
+
+// MarkComplete does nothing.
+//
+// Deprecated: A node trusts an intact disk.
+func (v *Voter) MarkComplete() {}
+
+// Stamp syncs all earlier writes.
+//
+// Deprecated: Use [store.Store.Flush].
+func (v *Voter) Stamp(ctx context.Context) error { return v.opts.Store.Flush(ctx) }

@@ -31,7 +31,8 @@ func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, erro
 	if m.Siblings {
 		list = record.ListSiblings
 	}
-	out := &wire.KeysReply{Unsure: !r.keyspaceCompleteness(m.KeyspaceID).Complete()}
+	state := r.keyspaceCompleteness(m.KeyspaceID)
+	out := &wire.KeysReply{Unsure: !state.Counts(), CatchingUp: state.CatchingUp()}
 	limit := min(max(m.Limit, 1), maxKeys)
 	nowMs := r.opts.Clock.ExpiryMs()
 	var failed error

@@ -26,9 +26,9 @@ func (r *Replica) List(l *wire.List) (*wire.ListReply, error) {
 	if slices.Contains(v.DroppedIDs(), l.KeyspaceID) {
 		return nil, ErrDropped
 	}
-	// A ListReply cannot say that the replica is incomplete, so the request fails instead.
-	if err := r.keyspaceCompleteness(l.KeyspaceID).Err(); err != nil {
-		return nil, err
+	// A ListReply cannot say that the replica does not count, so the request fails instead.
+	if state := r.keyspaceCompleteness(l.KeyspaceID); !state.Counts() {
+		return nil, state.Err()
 	}
 	for p := range v.Ring.Q() {
 		err := r.opts.Store.Scan(ring.Partition(p), l.KeyspaceID, l.Prefix, l.After, func(key []byte, rec store.Record) bool {

@@ -18,14 +18,16 @@ func (r *Replica) serveReceiptsCheck(m *wire.ReceiptsCheck) (*wire.ReceiptsCheck
 	ids := make([]causal.WriteID, 1)
 	for i, w := range m.Writes {
 		// Check this first. A node that became complete after the lookup may have got the receipt meanwhile.
-		complete := r.KeyCompleteness(w.Target).Complete()
+		state := r.KeyCompleteness(w.Target)
 		ids[0] = w.ID
 		found, err := r.opts.Store.Receipts(Ref(view, w.Target, ""), ids)
 		switch {
 		case err != nil || len(found) > 0:
 			states[i] = wire.ReceiptPresent
-		case !complete:
+		case !state.Counts():
 			states[i] = wire.ReceiptUnsure
+		case state.CatchingUp():
+			states[i] = wire.ReceiptCatchingUp
 		}
 	}
 	return &wire.ReceiptsCheckReply{States: states}, nil

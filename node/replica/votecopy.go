@@ -54,7 +54,7 @@ func (v *Voter) barrier(ctx context.Context, from string) (*wire.VoteBarrierRepl
 	mark, err := v.loadNumber(metaMarkOf + from)
 	return &wire.VoteBarrierReply{
 		Active:     active,
-		Recovering: v.r.Recovering(),
+		Recovering: v.r.backlog().Recovering(),
 		Lost:       v.opts.LostVotes(),
 		Rings:      rings,
 		Mark:       mark,
@@ -115,9 +115,9 @@ type VoteCopy struct {
 
 // BeginCopy starts to copy the votes of the wanted trees, under the rings of view.
 //
-// No round of those trees may delete its records until the copy is finished, or the copy could bring back
+// This node must not delete records of those trees until the copy is finished, or the copy could bring back
 // a proposal that the round has overruled. A round does that only if it is unanimous, and outside a move.
-// So the trees must be moving, or this node must not vote on them.
+// So the trees must be moving, or this node must be recovering or not vote on them; see Voter.release.
 func (v *Voter) BeginCopy(view *cluster.View, wanted func(store.TreeID) bool) (*VoteCopy, error) {
 	// Once a tree has come back to this node, its old votes can no longer be recognized as obsolete.
 	refs, err := v.dropObsolete(v.openRefs(anyTime))
@@ -219,7 +219,7 @@ func (c *VoteCopy) AddReceipts(p ring.Partition, page *wire.ReceiptsPage) error 
 
 // DropUnshared removes this node's proposals for keys of which no other owner has a record, provided that
 // all of them are among the sources. Such a proposal was never chosen, or it is from a disk snapshot
-// and a unanimous round has replaced it since. It is only for trees on which this node does not vote.
+// and a unanimous round has replaced it since.
 func (c *VoteCopy) DropUnshared(sources []string) error {
 	self := c.v.r.opts.Self
 	for id := range c.unshared {
@@ -231,7 +231,9 @@ func (c *VoteCopy) DropUnshared(sources []string) error {
 		if !slicesx.All(c.view.Owners(id.tree.Partition, ks), answered) {
 			continue // the missing owner may have a record
 		}
-		if err := c.update(id.ref(), paxos.Record{}, func(paxos.Record) bool { return true }); err != nil {
+		// A proposal that this process has accepted may still be on its way to the other owners.
+		isOld := func(paxos.Record) bool { return !c.v.opts.MayVote(id.tree) || c.v.hasInheritedProposal(id.ref()) }
+		if err := c.update(id.ref(), paxos.Record{}, isOld); err != nil {
 			return err
 		}
 	}
@@ -243,7 +245,7 @@ func (c *VoteCopy) Finish(ctx context.Context) error {
 	if err := c.adoptShared(); err != nil {
 		return err
 	}
-	return c.v.Stamp(ctx)
+	return c.v.opts.Store.Flush(ctx)
 }
 
 // update stores r as a key's record if replaces returns true for the present one. A corrupt record counts

@@ -2,9 +2,9 @@ package replica
 
 import "dynamo/node/wire"
 
-// A node of release 0.4 has no witness (see votestamp.go). It raises a number on its disk after it has
-// voted, and sends this mark to the other members. If they know a higher mark than its disk has, it takes
-// the disk for a snapshot. This release only keeps the marks of such nodes.
+// A node of release 0.4 raises a number on its disk after it has voted, and sends this mark to the other
+// members. If they know a higher mark than its disk has, it takes the disk for a snapshot. This release only
+// keeps the marks of such nodes.
 
 // metaMarkOf, followed by the ID of another node, is the name of that node's mark in the metadata.
 const metaMarkOf = "vote-mark/"

@@ -85,8 +85,6 @@ type Cluster struct {
 	gossip  *fakeGossip
 	disks   map[string]*drive
 	clocks  map[string]*clock
-	// witnesses has the memory of each machine.
-	witnesses map[string]*witness
 	// mu guards the running nodes, which clients look up concurrently.
 	mu struct {
 		sync.RWMutex
@@ -114,12 +112,11 @@ func New(o Options) *Cluster {
 	c := &Cluster{
 		opts: o, rng: rng, gossip: newFakeGossip(),
 		Network: peer.NewNetwork(peer.NetworkOptions{Rand: fork(rng), Logger: o.Logger, Now: o.Now, Way: o.Way, OnMessage: o.OnMessage}),
-		disks:   make(map[string]*drive), clocks: make(map[string]*clock), witnesses: make(map[string]*witness),
+		disks:   make(map[string]*drive), clocks: make(map[string]*clock),
 	}
 	c.mu.nodes, c.mu.servers = make(map[string]*node.Node), make(map[string]*httpServer)
 	for _, n := range o.Config.Nodes {
 		c.disks[n.ID], c.clocks[n.ID] = newDrive(vfs.NewCrashableMem()), newClock(o.Now)
-		c.witnesses[n.ID] = &witness{}
 	}
 	return c
 }
@@ -186,7 +183,6 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 			Now:         c.clocks[id].now,
 			Rand:        c.opts.Rand(id, &lockedReader{r: fork(c.rng)}),
 			FS:          disk,
-			Witness:     c.witnesses[id],
 			ModuleCache: c.opts.ModuleCache,
 			Engine:      c.opts.Engine,
 			Listen:      func(string) (net.Listener, error) { return nil, nil },
@@ -270,15 +266,10 @@ func (c *Cluster) Node(id string) *node.Node {
 }
 
 // Crash simulates a power loss in which a random unsyncedPercent of the node's unsynced data
-// survives. With 100, only the process is killed, and the machine keeps its memory. Crash also ends a
-// pause. Use Start to restart the node.
+// survives. With 100, only the process is killed. Crash also ends a pause. Use Start to restart the node.
 func (c *Cluster) Crash(ctx context.Context, id string, unsyncedPercent int) error {
 	before := c.disks[id]
 	c.Network.Kill(id) // first, so that the node cannot acknowledge writes that the clone lacks
-	c.witnesses[id] = c.witnesses[id].copy()
-	if unsyncedPercent < 100 {
-		c.Reboot(id)
-	}
 	after := before.withContent(before.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsyncedPercent, RNG: c.newRand()}))
 	err := c.stop(ctx, id)
 	before.die()

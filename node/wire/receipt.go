@@ -38,10 +38,10 @@ func (d *Decoder) receiptsRequest() *Receipts {
 
 // ReceiptsReply answers Receipts.
 //
-//	receiptsReply := u8 flags (1 unsure)  bytes object  uvarint count  count * receipt
+//	receiptsReply := u8 flags (1 unsure, 2 catching up)  bytes object  uvarint count  count * receipt
 type ReceiptsReply struct {
-	// Unsure means that the node may have lost receipts, as in ReadReply.
-	Unsure bool
+	// Unsure and CatchingUp are as in ReadReply.
+	Unsure, CatchingUp bool
 	// Object is the node's copy of the key, with its hints. It is empty unless there are receipts.
 	Object   []byte
 	Receipts []causal.Receipt
@@ -49,9 +49,10 @@ type ReceiptsReply struct {
 
 // AppendTo implements Message.
 func (m *ReceiptsReply) AppendTo(dst []byte) []byte {
-	return appendReceipts(AppendBytes(AppendFlags(dst, m.Unsure), m.Object), m.Receipts)
+	return appendReceipts(AppendBytes(AppendFlags(dst, m.Unsure, m.CatchingUp), m.Object), m.Receipts)
 }
 
 func (d *Decoder) receiptsReply() *ReceiptsReply {
-	return &ReceiptsReply{d.Flags(1) != 0, d.Blob(), d.receipts()}
+	f := d.Flags(2)
+	return &ReceiptsReply{f&1 != 0, f&2 != 0, d.Blob(), d.receipts()}
 }

@@ -60,6 +60,8 @@ const (
 	ReceiptUnsure
 	// ReceiptPresent means that the node has a receipt, or has failed to look for it.
 	ReceiptPresent
+	// ReceiptCatchingUp is like ReceiptAbsent, from a node that is catching up; see ReceiptsReply.CatchingUp.
+	ReceiptCatchingUp
 )
 
 // ReceiptsCheckReply has one state for each write of a ReceiptsCheck.
@@ -79,7 +81,7 @@ func (m *ReceiptsCheckReply) AppendTo(dst []byte) []byte {
 func (d *Decoder) receiptsCheckReply() *ReceiptsCheckReply {
 	m := &ReceiptsCheckReply{}
 	for _, state := range d.Take(uint64(d.Count(1))) {
-		if ReceiptState(state) > ReceiptPresent {
+		if ReceiptState(state) > ReceiptCatchingUp {
 			d.Fail("unknown receipt state")
 		}
 		m.States = append(m.States, ReceiptState(state))

@@ -16,7 +16,8 @@ type SurveyReply struct {
 	Reached bool
 	// Recovering means that the member's answers do not count toward read quorums yet.
 	Recovering bool
-	// Unfetched lists the nodes whose data the member has not fetched since it started empty.
+	// Unfetched lists the nodes whose data the member must fetch before its replicas count. Releases before 0.6
+	// also list them on a first disk.
 	Unfetched []string
 }
 

@@ -30,7 +30,7 @@ type VoteBarrierReply struct {
 	// Active means that the node has activated storage format 4. Otherwise it has never voted.
 	Active bool
 	// Recovering and Lost mean that the node's votes may be outdated, after an unclean shutdown, or
-	// incomplete, because its disk is new or may be a snapshot.
+	// incomplete, because its disk is new.
 	Recovering, Lost bool
 	// Rings are the rings that were active on the node before the barrier.
 	Rings string

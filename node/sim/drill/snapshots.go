@@ -1,21 +1,24 @@
 package drill
 
 import (
+	"time"
+
 	"dynamo/node/sim"
 	"dynamo/node/sim/linear"
 	"dynamo/node/wire"
 )
 
-// snapshotDrills check that a restored snapshot does not vote, and that a node which has only restarted does.
+// snapshotDrills check that a snapshot which is restored while the other nodes are up makes no second winner,
+// and that a node which has only restarted votes at once.
 func snapshotDrills() []Drill {
 	return []Drill{
 		scripted("restored-disk-is-asked", linear.OneWinner, restoredDiskIsAsked),
-		scripted("snapshot-lacks-last-vote", linear.OneWinner, snapshotLacksLastVote),
 		scripted("snapshot-of-stopped-node", linear.OneWinner, snapshotOfStoppedNode),
 		scripted("snapshot-starts-twice", linear.OneWinner, snapshotStartsTwice),
 		scripted("snapshot-has-loser", linear.OneWinner, snapshotHasLoser),
 		scripted("restart-beside-failure", linear.Available, restartBesideFailure),
-		scripted("all-primaries-reboot", linear.Available, allPrimariesReboot),
+		scripted("two-primaries-return", linear.Available, twoPrimariesReturn),
+		scripted("majority-pauses", linear.Available, majorityPauses),
 	}
 }
 
@@ -29,88 +32,47 @@ func (x *script) restore(node rune, snapshot *sim.Disk) {
 	x.awaitRecovery(x.id(node))
 }
 
-func (x *script) isolate(nodes string) {
-	var ids []string
-	rest := x.IDs
-	for _, node := range nodes {
-		ids, rest = append(ids, x.id(node)), without(rest, x.id(node))
-	}
-	x.Heal()
-	x.Cut(ids, rest)
-}
-
-// decideWithoutC has a write chosen by a and b, of which no other node learns anything. a is then cut off,
-// and b is killed.
+// decideWithoutC has a write chosen by a and b, of which no other node learns anything. b is then killed.
 func decideWithoutC(x *script) {
 	x.block(copiesData)
 	x.must(linear.Acknowledged, x.create(), 'a', among("ab"))
 	x.kill('b')
-	x.isolate("a")
+}
+
+// askWithoutA starts b, and asks it and c for a second winner before b can catch up. a is up, but gets no message
+// of that round.
+func askWithoutA(x *script) {
+	x.Start(x.id('b'))
+	x.Wait(time.Second)
+	x.try(x.create(), 'c', among("bc"))
 	x.block(nil)
 }
 
-// askRestoredDisk starts b from a snapshot, and asks it and c for a second winner.
-func askRestoredDisk(x *script, snapshot *sim.Disk) {
-	x.Restore(x.id('b'), snapshot)
-	askAfterStart(x)
-}
-
-func askAfterStart(x *script) {
-	x.awaitRecovery(x.id('b'))
-	x.Wait(detectionDelay)
-	x.try(x.create(), 'c', among("abc"))
-}
-
-// restoredDiskIsAsked restores b on a machine that has rebooted, and so has no witness.
 func restoredDiskIsAsked(x *script) {
 	snapshot := x.Snapshot(x.id('b'))
 	decideWithoutC(x)
-	x.Reboot(x.id('b'))
-	askRestoredDisk(x, snapshot)
+	x.Restore(x.id('b'), snapshot)
+	askWithoutA(x)
 }
 
-// snapshotLacksLastVote takes the snapshot between the promise of b and its last vote.
-func snapshotLacksLastVote(x *script) {
-	x.block(copiesData)
-	accept := x.hold('a', wire.KindAccept, 'b')
-	answer := x.start(x.create(), 'a', among("ab"))
-	x.await(accept)
-	snapshot := x.Snapshot(x.id('b'))
-	x.deliver(accept)
-	if got := answer().outcome; got != linear.Acknowledged {
-		x.Fatalf("the first write is %v", got)
-	}
-	x.kill('b')
-	x.isolate("a")
-	x.block(nil)
-	askRestoredDisk(x, snapshot)
-}
-
-// snapshotOfStoppedNode takes the snapshot after a graceful shutdown. Only a sees b run again, so the other
-// nodes know nothing that is newer than the snapshot.
+// snapshotOfStoppedNode takes the snapshot after a graceful shutdown. The other nodes have seen b run since.
 func snapshotOfStoppedNode(x *script) {
-	for range 10 { // the first process makes more stamps than the second
-		x.try(x.key.Outdated(), 'a', among("ab"))
-	}
 	x.Stop(x.id('b'))
 	snapshot := x.Snapshot(x.id('b'))
-	x.isolate("ab")
 	x.Start(x.id('b'))
 	decideWithoutC(x)
 	x.Restore(x.id('b'), snapshot)
-	x.Start(x.id('b'))
-	x.Wait(recoveryTimeout)
-	x.try(x.create(), 'c', among("abc"))
+	askWithoutA(x)
 }
 
-// snapshotStartsTwice kills b again before it has copied from a. Its disk then agrees with the witness.
+// snapshotStartsTwice stops b gracefully before it has caught up with a.
 func snapshotStartsTwice(x *script) {
 	snapshot := x.Snapshot(x.id('b'))
 	decideWithoutC(x)
 	x.Restore(x.id('b'), snapshot)
-	x.awaitRecovery(x.id('b'))
-	x.kill('b')
-	askAfterStart(x)
+	x.Start(x.id('b'))
+	x.Stop(x.id('b'))
+	askWithoutA(x)
 }
 
 // snapshotHasLoser restores a proposal that a round of all primaries has overruled, so that they have no
@@ -125,6 +87,7 @@ func snapshotHasLoser(x *script) {
 	x.Start(x.id('a'))
 	x.Crash(x.id('b'), 0)
 	x.awaitRecovery(x.id('b'))
+	x.try(x.create(), 'b', among("abc")) // must not complete the proposal
 	x.block(nil)
 	x.awaitRecovery(x.id('a'))
 	x.complete('b', "abc")
@@ -136,24 +99,37 @@ func restartBesideFailure(x *script) {
 	x.Crash(x.id('a'), 0)
 	for _, end := range []func(){func() { x.kill('b') }, func() { x.Stop(x.id('b')) }} {
 		end()
-		x.Start(x.id('b'))
-		x.Wait(recoveryTimeout + detectionDelay)
+		x.Boot(x.id('b'))
+		x.Wait(time.Second)
 		v = x.expectDecided(x.key.Put(v), 'c', "bc")
 	}
 }
 
-// allPrimariesReboot takes every witness away. Once the primaries have met, two of them suffice again, even
-// if one is then killed.
-func allPrimariesReboot(x *script) {
+// twoPrimariesReturn cuts the power of all primaries. Two of them start again, and decide before they have caught
+// up with each other.
+func twoPrimariesReturn(x *script) {
 	v := x.must(linear.Acknowledged, x.create(), 'a', among("ab"))
-	x.PowerCut(x.nodes[:3]...)
-	x.awaitRecovery(x.nodes[:3]...)
-	x.Wait(detectionDelay)
-	x.Crash(x.id('a'), 0)
-	x.kill('b')
-	x.awaitRecovery(x.id('b'))
-	x.Wait(detectionDelay)
+	x.block(copiesData)
+	for _, node := range "abc" {
+		x.Crash(x.id(node), 0)
+	}
+	x.Boot(x.id('b'))
+	x.Boot(x.id('c'))
+	x.Wait(time.Second)
 	x.expectDecided(x.key.Put(v), 'c', "bc")
+	x.block(nil)
+}
+
+// majorityPauses pauses b and c for longer than a round waits, but not as long as the client does.
+func majorityPauses(x *script) {
+	v := x.must(linear.Acknowledged, x.create(), 'a', among("abc"))
+	x.Pause(x.id('b'), x.id('c'))
+	answer := x.start(x.key.Put(v), 'a', among("abc"))
+	x.Wait(2 * time.Second)
+	x.Resume(x.id('b'), x.id('c'))
+	if got := answer().outcome; got != linear.Acknowledged {
+		x.Errorf("%s: a write that outlasts a pause is %v", linear.Available, got)
+	}
 }
 
 func (x *script) expectDecided(w *linear.Write, via rune, nodes string) linear.Version {

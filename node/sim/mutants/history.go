@@ -26,7 +26,7 @@ func replicatedHistory() []Mutant {
 		guarded("lost-log-stays-empty", "a lost version log opens no gaps", kept,
 			before("node/repair.Repairer.reopenTree", "", "return nil")),
 		guarded("synced-before-receipts", "a node is synced while it copies receipts", kept,
-			before("node/repair.Repairer.ReceiptSources", "", "return nil")),
+			before("node/internal/model/backlog.Backlog.FillingFrom", "", "return nil")),
 		guarded("only-active-modules", "a new disk fetches only the active resolver versions", kept,
 			before("node/versions.Resolvers.missingVersions", "", "return nil")),
 		guarded("synced-before-modules", "a node is synced while it fetches resolver versions", kept,

@@ -15,7 +15,7 @@ func membershipCommands() []Mutant {
 		guarded("new-owners-counted", "replicas that are being filled count as copies", lost,
 			before("node/membership.survey.copiesLeft", "complete", "q.Owners = v.Owners(p, ks)")),
 		guarded("empty-disk-counted", "a new disk counts as a copy before it is filled", lost,
-			never("node/membership.survey.complete", "ChangedDisk")),
+			never("node/membership.survey.complete", "ContainsFunc#1")),
 		guarded("half-cancelled", "the old node still leaves after its replacement was cancelled", reversible,
 			never("node/cluster.change.cancelJoin", "Leaving#1")),
 		guarded("cancel-toggles", "a second cancel resumes the join", reversible,

@@ -339,7 +339,7 @@ func TestBusyKeyKeepsExactValue(t *testing.T) {
 	})
 }
 
-func TestRecoveringReplicaDoesNotCount(t *testing.T) {
+func TestRestartedReplicaCounts(t *testing.T) {
 	withFixture(t, "lww", func(t *testing.T, f *fixture) {
 		catalog, err := f.job().catalog(t.Context())
 		f.Must(err)
@@ -349,7 +349,7 @@ func TestRecoveringReplicaDoesNotCount(t *testing.T) {
 		time.Sleep(time.Second)
 		k := catalog.Keyspaces[0]
 		_, err = f.Node("n1").Backups().Read(t.Context(), k.Name, &wire.BackupRead{Tree: wire.Tree{KeyspaceID: k.ID}})
-		f.expectError(err, "n2: not_ready: recovering")
+		f.Must(err)
 	})
 }
 
@@ -400,7 +400,7 @@ func TestListingDoesNotCountRecoveringReplica(t *testing.T) {
 		f.hideWrite()
 		time.Sleep(3 * time.Second)
 		_, err := f.Node("n1").Requests().List(t.Context(), coordinator.ListRequest{Keyspace: "ks", Limit: 100})
-		f.expectError(err, "n2: recovering")
+		f.expectError(err, "n2: its new disk")
 	})
 }
 

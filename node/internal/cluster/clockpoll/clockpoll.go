@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/clock"
 	"dynamo/node/cluster"
 	"dynamo/node/jobs"
@@ -31,6 +32,8 @@ type Poller struct {
 	Clock     *clock.Clock
 	View      func() *cluster.View
 	Transport peer.Transport
+	// Reachable reports whether a member seems to be up.
+	Reachable func(id string) bool
 	// Now is this node's wall clock.
 	Now    func() time.Time
 	Logger *slog.Logger
@@ -41,12 +44,12 @@ type Poller struct {
 func (p Poller) Run(ctx context.Context, initialized chan<- struct{}) {
 	startup, cancel := context.WithTimeout(ctx, startupTimeout)
 	defer cancel()
-	for startup.Err() == nil && !p.readClocks(ctx) {
+	for startup.Err() == nil && !p.readClocks(ctx, p.Reachable) { // the node does not serve yet, so it waits for no suspect
 		jobs.Pause(ctx, retryInterval)
 	}
 	close(initialized)
 	for ctx.Err() == nil {
-		if p.readClocks(ctx) {
+		if p.readClocks(ctx, func(string) bool { return true }) {
 			jobs.Pause(ctx, pollInterval)
 		} else {
 			jobs.Pause(ctx, retryInterval)
@@ -54,8 +57,8 @@ func (p Poller) Run(ctx context.Context, initialized chan<- struct{}) {
 	}
 }
 
-// readClocks reads the other members' clocks, and reports whether a majority replied.
-func (p Poller) readClocks(ctx context.Context) bool {
+// readClocks reads the clocks of the other members that are worth asking, and reports whether a majority replied.
+func (p Poller) readClocks(ctx context.Context, isWorthAsking func(id string) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	var others []string
@@ -65,7 +68,7 @@ func (p Poller) readClocks(ctx context.Context) bool {
 		}
 	}
 	answered := 0
-	for _, r := range peer.Broadcast[*wire.ClockReply](ctx, peer.TransportFunc(p.readClock), others, &wire.Clock{}) {
+	for _, r := range peer.Broadcast[*wire.ClockReply](ctx, peer.TransportFunc(p.readClock), slicesx.Filter(others, isWorthAsking), &wire.Clock{}) {
 		// An older release that does not support the message counts as a reply.
 		if r.Err == nil || peer.Unsupported(r.Err) {
 			answered++

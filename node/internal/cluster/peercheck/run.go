@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
@@ -21,6 +22,8 @@ const (
 	// connectTimeout is how long an admitted node waits for peers that are still starting.
 	connectTimeout = 2 * time.Second
 	probeTimeout   = time.Second
+	// surveyGrace is how long a restarted node waits for the other members once a majority has answered.
+	surveyGrace = 400 * time.Millisecond
 	// Rounds of probes are roundInterval apart, or startInterval while the node looks for a cluster.
 	roundInterval = time.Second
 	startInterval = 250 * time.Millisecond
@@ -101,16 +104,31 @@ func (c *Controller) probe(ctx context.Context, nodes []string) map[string]error
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+	// A member whose machine is off must not delay the start of a node that has a majority without it.
+	grace := time.AfterFunc(probeTimeout, cancel)
+	grace.Stop()
+	defer grace.Stop()
+	members := cluster.IDs(c.opts.State.View().Members)
+	missing := len(members) / 2
 	var wg sync.WaitGroup
 	for _, node := range nodes {
 		wg.Go(func() {
 			err := c.opts.Probe(ctx, node)
+			if errors.Is(err, context.Canceled) {
+				c.opts.State.Suspect(node) // so that the next steps of the start do not wait for it either
+			}
 			if _, refused := errors.AsType[*peer.Refused](err); err == nil || refused {
 				c.opts.State.Observe(node, err) // gossip reports a refused node as reachable
 			}
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			results[node] = err
+			if err == nil && slices.Contains(members, node) {
+				missing--
+				if missing == 0 && c.mu.surveying && !c.mu.empty {
+					grace.Reset(surveyGrace + 4*c.opts.State.Distance(node))
+				}
+			}
 			if (errors.Is(err, peer.ErrUnreachable) && !errors.Is(err, peer.ErrStarting)) || errors.Is(err, context.DeadlineExceeded) {
 				c.mu.dialFailures[node]++
 			}

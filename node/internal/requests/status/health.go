@@ -44,8 +44,7 @@ func (s *Reporter) healthReport() schema.HealthReport {
 	if err := s.Readiness(); err != nil {
 		r.Ready, r.Reason = false, err.Error()
 	}
-	r.Recovering, r.FillingFrom = s.Repair.Recovering(), s.fillingFrom()
-	s.reportBacklogs(&r) // after the refill, whose last objects may open gaps
+	s.reportBacklog(&r)
 	r.Unreachable = slices.DeleteFunc(cluster.IDs(s.Members.View().Members), s.Members.Reachable)
 	r.Disk.Stalled = s.stallReason()
 	if sp := s.Store.Space(); sp.Guarded {

@@ -14,11 +14,11 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
+	"dynamo/node/internal/model/backlog"
 	"dynamo/node/peer"
 	"dynamo/node/repair"
 	"dynamo/node/schema"
 	"dynamo/node/store"
-	"dynamo/node/versions"
 )
 
 // Reporter implements api.Cluster. All exported fields but UnreachableReason are required.
@@ -28,7 +28,6 @@ type Reporter struct {
 	Members   Members
 	Store     Store
 	Merger    Merger
-	Repair    Repair
 	Locator   Locator
 	Transport peer.Transport
 	Clock     *clock.Clock
@@ -39,7 +38,8 @@ type Reporter struct {
 	Readiness         func() error
 	Format            func() schema.FormatInfo
 	CorruptionStats   func() repair.CorruptionStats
-	ModuleBacklog     func() versions.ModuleBacklog
+	Backlog           func() backlog.Backlog
+	StartRepair       func()
 	RequestCounts     func() (schema.RequestCounts, error)
 	AdmissionWarnings func() []string
 	IgnoredSettings   func() []string
@@ -58,17 +58,6 @@ type Members interface {
 	Distance(id string) time.Duration
 	Observe(id string, err error)
 	AcceptLoss(ctx context.Context) error
-}
-
-// Repair provides the progress of recovery and refill.
-type Repair interface {
-	Recovering() bool
-	Unfetched() []string
-	RefillBlockers() []string
-	VoteBlockers() []string
-	ReceiptSources() []string
-	HistoryBacklog() repair.HistoryBacklog
-	TriggerAntiEntropy()
 }
 
 // Store provides the condition of the local database.

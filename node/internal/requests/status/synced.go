@@ -11,6 +11,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/health"
+	"dynamo/node/internal/model/backlog"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
@@ -46,7 +47,7 @@ func (s *Reporter) checkSynced(ctx context.Context) error {
 
 	own := s.healthReport()
 	if len(own.FillingFrom) > 0 {
-		s.Repair.TriggerAntiEntropy() // the next pass may be seconds away
+		s.StartRepair() // the next pass may be seconds away
 	}
 	waits := health.WaitsFor(schema.NodeHealth{ID: s.Self, HealthReport: &own}, reports)
 	for _, o := range obstacles {
@@ -93,19 +94,13 @@ func isDown(err error) bool {
 	return errors.Is(err, peer.ErrUnreachable) || (ok && e.Code == problem.NotReady)
 }
 
-// fillingFrom lists the running members whose data, receipts or votes this node has yet to fetch.
-func (s *Reporter) fillingFrom() []string {
-	sources := slices.Concat(s.Repair.Unfetched(), s.Repair.ReceiptSources())
-	slices.Sort(sources)
-	return slices.DeleteFunc(slices.Compact(sources), func(id string) bool { return !s.isRunningSource(id) })
-}
-
-// reportBacklogs adds the history and resolver versions that this node has yet to fetch.
-func (s *Reporter) reportBacklogs(r *schema.HealthReport) {
-	history, modules := s.Repair.HistoryBacklog(), s.ModuleBacklog()
-	r.HistoryGaps, r.MissingModules = history.Gaps, modules.Missing
-	r.FetchingHistory = history.Behind || slices.ContainsFunc(history.WaitsFor, s.isRunningSource)
-	r.FetchingModules = modules.Behind || slices.ContainsFunc(modules.WaitsFor, s.isRunningSource)
+// reportBacklog adds what this node has yet to fetch from the running members.
+func (s *Reporter) reportBacklog(r *schema.HealthReport) {
+	lacks := s.Backlog()
+	r.Recovering = lacks.Recovering()
+	r.FillingFrom = lacks.FillingFrom(s.isRunningSource)
+	r.HistoryGaps, r.FetchingHistory = lacks.Fetching(backlog.Versions, s.isRunningSource)
+	r.MissingModules, r.FetchingModules = lacks.Fetching(backlog.Modules, s.isRunningSource)
 }
 
 // isRunningSource reports whether it is worth waiting for data from a member.

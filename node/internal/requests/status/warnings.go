@@ -12,6 +12,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/problem"
+	"dynamo/node/ring"
 	"dynamo/node/store"
 )
 
@@ -30,12 +31,7 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 	out = append(out, s.damageWarnings(v)...)
 	out = append(out, unfilledWarnings(v)...)
 	out = append(out, s.resolverWarnings(v)...)
-	for _, id := range s.Repair.RefillBlockers() {
-		out = append(out, fmt.Sprintf("the new disk of node %s has not been filled from %s, and does not count for reads of their shared partitions: start, replace or remove %[2]s", s.Self, id))
-	}
-	for _, id := range s.Repair.VoteBlockers() {
-		out = append(out, fmt.Sprintf("node %s has not copied the votes of %s since it started, and does not vote on conditional writes of their shared partitions: start, replace or remove %[2]s", s.Self, id))
-	}
+	out = append(out, s.backlogWarnings(v)...)
 	out = append(out, s.clockWarnings()...)
 	for _, t := range v.Held() {
 		out = append(out, fmt.Sprintf("keyspace %s was created and deleted concurrently, and is held in the trash: purge it, or run \"dynamo keyspace undelete %[1]s --generation %d\"", t.Name, t.Generation))
@@ -61,6 +57,26 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 		}
 	}
 	return out
+}
+
+// backlogWarnings names the members that are down, and that keep this node's replicas from counting.
+func (s *Reporter) backlogWarnings(v *cluster.View) []string {
+	lacks := s.Backlog()
+	return lacks.Warnings(s.Self, func(id string) bool {
+		mayNotBeAskedYet := lacks.Recovering() && s.Members.Reachable(id)
+		return !mayNotBeAskedYet && !s.Members.Responding(id) && sharePartition(v, s.Self, id)
+	})
+}
+
+func sharePartition(v *cluster.View, a, b string) bool {
+	for _, ks := range v.Stored() {
+		for p := range ring.Partition(v.Ring.Q()) {
+			if owners := v.Owners(p, ks); slices.Contains(owners, a) && slices.Contains(owners, b) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // unfilledWarnings describes the partitions that were refilled without a complete copy.

@@ -8,6 +8,7 @@ import (
 	"dynamo/node/clock"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
+	"dynamo/node/internal/model/backlog"
 	"dynamo/node/store"
 	"dynamo/tests/teststate"
 )
@@ -15,7 +16,6 @@ import (
 // fakeNode is the store, the repairer and the failure detector of a Reporter.
 type fakeNode struct {
 	Store
-	Repair
 	Members
 	view           *cluster.View
 	stall          error
@@ -28,18 +28,20 @@ func (n *fakeNode) View() *cluster.View           { return n.view }
 func (n *fakeNode) Stalled() error                { return n.stall }
 func (n *fakeNode) Repaired() bool                { return n.repaired }
 func (n *fakeNode) CountLost(uint64) (int, error) { return n.lost, nil }
-func (n *fakeNode) VoteBlockers() []string        { return nil }
-func (n *fakeNode) RefillBlockers() []string      { return n.blockers }
+
+func (n *fakeNode) backlog() backlog.Backlog {
+	return backlog.Backlog{{Kind: backlog.Objects, Cause: backlog.NewDisk, From: n.blockers}}
+}
 
 func (n *fakeNode) Responding(id string) bool {
-	return !strings.Contains(strings.Join(n.down, " "), id)
+	return !strings.Contains(strings.Join(append(n.down, n.blockers...), " "), id)
 }
 
 func (n *fakeNode) reporter(t *testing.T, r config.Replication) *Reporter {
 	file := config.Builtin(t.TempDir())
 	file.Replication = r
 	n.view = teststate.Open(t, file, time.Now).View()
-	return &Reporter{Self: "n1", Members: n, Store: n, Repair: n, Clock: clock.New(time.Now)}
+	return &Reporter{Self: "n1", Members: n, Store: n, Backlog: n.backlog, Clock: clock.New(time.Now)}
 }
 
 func TestWarnings(t *testing.T) {
