@@ -25,7 +25,7 @@ func (r *run) prepareConditions(ctx context.Context, keyspace string) error {
 		Seed: r.plan.Seed, Keyspaces: []string{keyspace}, Clients: 4, Think: 800 * time.Millisecond, RetryFor: r.limits.SettleAfter / 3,
 		WrongClocks:  r.plan.Skewed(),
 		DamagedDisks: r.plan.Has(plan.FlipTables, plan.ReadError),
-		Transport:    r.c,
+		Transport:    r,
 		Hosts:        r.memberIDs,
 		// Between distant zones, a write that waits for several others can time out.
 		Stable:    func() bool { return !r.faulty.Load() && !r.distant },

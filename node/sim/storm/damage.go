@@ -108,6 +108,7 @@ func (r *run) noteBrokenResolver(keyspace string) {
 }
 
 func (r *run) noteConverged() {
+	r.noteFilledDisks()
 	r.damage.Lock()
 	defer r.damage.Unlock()
 	if r.damage.rebuilding {

@@ -35,7 +35,7 @@ func measureUsage() usage {
 // checkLeaks compares the usage after closing the cluster with the usage before the run.
 func (r *run) checkLeaks(ctx context.Context, before usage) {
 	r.c, r.watcher, r.recorder, r.orders, r.conditions, r.mirror = nil, nil, nil, nil, nil, nil
-	r.variables, r.nemesis.counted = nil, nil
+	r.variables, r.nemesis.counted, r.uptime = nil, nil, nil
 	after := measureUsage()
 	for range 50 { // some goroutines exit shortly after Close
 		if after.goroutines <= before.goroutines {

@@ -33,6 +33,7 @@ func (r *run) replaceDisks(ctx context.Context, f plan.Fault) error {
 		if err := r.stop(ctx, []string{id}); err != nil {
 			return err
 		}
+		r.noteReplacedDisk(id)
 		r.c.Wipe(id)
 		if err := r.bootOne(ctx, id); err != nil {
 			return err

@@ -31,7 +31,11 @@ func (r *run) startMirror(ctx context.Context) (stop func()) {
 		for jobs.Pause(ctx, time.Duration(1+rng.IntN(800))*time.Millisecond) {
 			ids := r.memberIDs()
 			connected, disconnect := context.WithTimeout(ctx, time.Duration(rng.IntN(6000))*time.Millisecond)
-			_ = r.mirror.Follow(connected, r.c.Node(ids[rng.IntN(len(ids))])) // every end leads to a reconnect
+			via, began := ids[rng.IntN(len(ids))], r.elapsed()
+			err := r.mirror.Follow(connected, r.c.Node(via)) // every end leads to a reconnect
+			if connected.Err() == nil {
+				r.checkError(via, keyName{keyspace: keyspace}, began, err)
+			}
 			disconnect()
 		}
 	})

@@ -169,6 +169,7 @@ func (r *run) endFault(ctx context.Context, i int) error {
 // stop shuts nodes down gracefully.
 func (r *run) stop(ctx context.Context, ids []string) error {
 	for _, id := range ids {
+		r.noteStop()
 		if err := r.c.Stop(ctx, id); errors.Is(err, store.ErrFailed) {
 			r.logf("failed to shut down %s gracefully: %v", id, err)
 		} else if err != nil {
@@ -233,7 +234,7 @@ func (r *run) applyClock(id string) {
 
 // applyPartitions replaces the network partitions with those of the active faults.
 func (r *run) applyPartitions() {
-	r.c.Heal()
+	var cut []sim.Link
 	for i, f := range r.plan.Faults {
 		isPartition := slices.Contains([]plan.Kind{plan.Cut, plan.ZoneCut, plan.OneWay, plan.PrimaryCut}, f.Kind)
 		if !r.nemesis.active[i] || !isPartition {
@@ -247,13 +248,16 @@ func (r *run) applyPartitions() {
 				if slices.Contains(f.Nodes, b) {
 					continue
 				}
-				r.c.CutLinks(sim.Link{From: a, To: b})
+				cut = append(cut, sim.Link{From: a, To: b})
 				if f.Kind != plan.OneWay {
-					r.c.CutLinks(sim.Link{From: b, To: a})
+					cut = append(cut, sim.Link{From: b, To: a})
 				}
 			}
 		}
 	}
+	r.c.Heal()
+	r.c.CutLinks(cut...)
+	r.noteBrokenLinks(cut)
 }
 
 // convergeTimeout is how long replicas may take to converge after all faults have ended.

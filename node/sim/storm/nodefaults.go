@@ -33,6 +33,7 @@ func (r *run) crash(ctx context.Context, percent int, ids ...string) error {
 		if r.c.Node(id) == nil {
 			continue
 		}
+		r.noteStop()
 		if err := r.c.Crash(ctx, id, percent); err != nil {
 			r.logf("failed to close %s after its crash: %v", id, err)
 		}
@@ -116,6 +117,7 @@ func (r *run) bootOne(ctx context.Context, id string) error {
 		err = r.c.BootReset(ctx, id)
 	}
 	if err == nil {
+		r.noteBoot(id)
 		r.applyFaults() // stopping the node has cleared any pause
 	}
 	return err
@@ -263,6 +265,7 @@ func (r *run) loseReplica(ctx context.Context, f plan.Fault, i int) error {
 	r.countFault(i)
 	r.nemesis.active[i] = true
 	id := f.Nodes[0]
+	r.noteReplacedDisk(id)
 	if f.Kind == plan.FlipLogs && f.Percent%2 == 0 {
 		if err := r.c.Stop(ctx, id); err != nil {
 			return err

@@ -150,6 +150,7 @@ type run struct {
 	// slow is set while the clients leave out most of their steps.
 	slow   atomic.Bool
 	damage damage
+	uptime *uptime
 	// ancestorsIncomplete is set if some node did not keep ancestors from the start.
 	ancestorsIncomplete bool
 	limits              config.Limits
@@ -288,6 +289,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	before := measureUsage()
 	defer time.AfterFunc(o.Plan.Length+hangTimeout, panicWithStacks).Stop()
 	r.log.digest = sha256.New()
+	r.uptime = newUptime()
 	r.workloads = r.drawWorkloads()
 	if len(o.Resolver) > 0 {
 		var err error

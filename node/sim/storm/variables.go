@@ -45,7 +45,7 @@ func (r *run) prepareVariables(ctx context.Context) error {
 		ClockError:   clockError(r.plan),
 		NoFallbacks:  r.plan.Nodes == 3 && !r.plan.Has(plan.Join, plan.Leave, plan.Replace, plan.Remove, plan.ReplaceNodes, plan.Resize),
 		DamagedDisks: r.plan.Has(plan.FlipTables, plan.ReadError),
-		Transport:    r.c,
+		Transport:    r,
 		Hosts:        r.memberIDs,
 		Disturbed:    r.isDisturbed,
 		MayConflict:  r.mayConflict,
@@ -65,8 +65,7 @@ func (r *run) prepareVariables(ctx context.Context) error {
 	return r.variables.Setup(ctx)
 }
 
-// isDisturbed reports whether a fault is active or just over, or a member is still recovering from one. Such a
-// member neither votes nor counts for reads.
+// isDisturbed reports whether a fault is active or just over, or a member is still recovering from one.
 func (r *run) isDisturbed() bool {
 	return r.network() != oracle.Connected || slices.ContainsFunc(r.memberIDs(), func(id string) bool {
 		n := r.c.Node(id)

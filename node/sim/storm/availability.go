@@ -1,0 +1,281 @@
+package storm
+
+// A request must not get a 503 if a majority of its key's primaries has been running on intact disks, and
+// connected with the coordinator, from a second before the request until its answer. The checker takes that
+// from the injected faults, and never from what the nodes report about themselves.
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dynamo/internal/slicesx"
+	"dynamo/node"
+	"dynamo/node/coordinator"
+	"dynamo/node/jobs"
+	"dynamo/node/problem"
+	"dynamo/node/sim"
+	"dynamo/node/sim/plan"
+)
+
+// QuorumIsEnough names the guarantee that this file checks.
+const QuorumIsEnough = "a quorum is enough"
+
+const (
+	// quorumAge is how long a quorum must have been up before a request.
+	quorumAge = time.Second
+	// distantStartTime is how long a node may take to start between distant zones.
+	distantStartTime = 4 * time.Second
+	// listingInterval is the pause between the listings of listPeriodically.
+	listingInterval = 400 * time.Millisecond
+)
+
+// refusal is a request that has ended with a 503.
+type refusal struct {
+	via string
+	// name has no key for a listing or a watch, which need a quorum of every partition.
+	name  keyName
+	began time.Duration
+	// needsAll means that the client has asked for all replicas.
+	needsAll bool
+	// maybeStored is the field of the error, and err its text.
+	maybeStored bool
+	err         string
+}
+
+// quorumState is what the checker knows about the cluster during a refused request.
+type quorumState struct {
+	// allUp means that every member is usable, and not only a majority of the primaries.
+	allUp bool
+	// movingFromLost means that partitions are changing their owners, and that a present or former member is not usable.
+	movingFromLost bool
+	// interrupted means that a node or a link has failed during the request, or that a node delays its messages.
+	interrupted bool
+	// isStartingFarAway means that the zones are distant, and that the coordinator has started only just before.
+	isStartingFarAway bool
+}
+
+// exception returns why a refusal is permitted although a quorum is up, or "". This is the whole list.
+func (f refusal) exception(s quorumState) string {
+	switch {
+	case f.needsAll && !s.allUp:
+		return "the client has asked for more than a majority"
+	case f.maybeStored && s.interrupted:
+		return "the node that had claimed the write has not answered, and no other can know the outcome"
+	case s.isStartingFarAway:
+		return "a start takes a dozen round trips, which between distant zones is more than a second"
+	case s.movingFromLost:
+		return "a moving partition needs a majority of both its old and its new owners"
+	case strings.Contains(f.err, string(problem.HistoryUnreachable)) && !s.allUp:
+		return "the versions that an exact merge needs are only on a node that is down"
+	}
+	return ""
+}
+
+// uptime records since when nodes and links have been working. It is safe for concurrent use.
+type uptime struct {
+	sync.Mutex
+	// processes has the latest process of each node.
+	processes map[string]*node.Node
+	// broken has the links that do not work now, and fixedAt the time at which each other link last began to.
+	// The link from a node to itself stands for the node.
+	broken  map[sim.Link]bool
+	fixedAt map[sim.Link]time.Duration
+	// failedAt is when a node or a link last stopped working, and delays whether some node's messages are late now.
+	failedAt time.Duration
+	delays   bool
+	// movingUntil is a second after partitions were last seen moving. A move may end during a request.
+	movingUntil time.Duration
+	// replaced has the nodes whose disk has lost data, until the cluster has converged.
+	replaced map[string]bool
+}
+
+func newUptime() *uptime {
+	return &uptime{processes: map[string]*node.Node{}, fixedAt: map[sim.Link]time.Duration{}, replaced: map[string]bool{}}
+}
+
+// noteBoot records that a node has started.
+func (r *run) noteBoot(id string) {
+	r.uptime.Lock()
+	defer r.uptime.Unlock()
+	r.uptime.processes[id] = r.c.Node(id)
+	r.uptime.fixedAt[sim.Link{From: id, To: id}] = r.elapsed()
+}
+
+// noteMoving records whether a node sees partitions moving.
+func (r *run) noteMoving(moving bool) {
+	r.uptime.Lock()
+	defer r.uptime.Unlock()
+	if moving {
+		r.uptime.movingUntil = r.elapsed() + quorumAge
+	}
+}
+
+// noteStop records that a node is about to stop.
+func (r *run) noteStop() {
+	r.uptime.Lock()
+	defer r.uptime.Unlock()
+	r.uptime.failedAt = r.elapsed()
+}
+
+// noteReplacedDisk records that a node's disk is no longer intact.
+func (r *run) noteReplacedDisk(id string) {
+	r.uptime.Lock()
+	defer r.uptime.Unlock()
+	r.uptime.replaced[id] = true
+}
+
+// noteFilledDisks records that all disks are intact again.
+func (r *run) noteFilledDisks() {
+	r.uptime.Lock()
+	defer r.uptime.Unlock()
+	for id := range r.uptime.replaced {
+		r.uptime.fixedAt[sim.Link{From: id, To: id}] = r.elapsed()
+	}
+	clear(r.uptime.replaced)
+}
+
+// noteBrokenLinks records which links are cut, and which nodes the active faults keep from working.
+func (r *run) noteBrokenLinks(cut []sim.Link) {
+	broken := make(map[sim.Link]bool)
+	for _, link := range cut {
+		broken[link] = true
+	}
+	losesMessages, delays := false, false
+	for i := range r.nemesis.active {
+		losesMessages = losesMessages || r.plan.Faults[i].Kind == plan.LossyNetwork
+	}
+	for _, id := range r.existingNodes() {
+		hasBadDisk := r.nemesis.damaged[id] || r.hasFault(id, plan.SyncError, plan.ReadError, plan.DiskFull, plan.NoSpace)
+		// The delays of a slow node can add up to more than the timeout of a request.
+		isLate := r.hasFault(id, plan.Pause, plan.Slow, plan.Reorder)
+		delays = delays || r.hasFault(id, plan.Slow, plan.Reorder)
+		if losesMessages || hasBadDisk || isLate {
+			broken[sim.Link{From: id, To: id}] = true
+		}
+	}
+	r.uptime.Lock()
+	defer r.uptime.Unlock()
+	for link := range r.uptime.broken {
+		if !broken[link] {
+			r.uptime.fixedAt[link] = r.elapsed()
+		}
+	}
+	for link := range broken {
+		if !r.uptime.broken[link] {
+			r.uptime.failedAt = r.elapsed()
+		}
+	}
+	r.uptime.broken, r.uptime.delays = broken, delays
+}
+
+// wasUsable reports whether a node has been running on an intact disk, and connected with via, since a given time.
+func (r *run) wasUsable(id, via string, since time.Duration) bool {
+	u := r.uptime
+	u.Lock()
+	defer u.Unlock()
+	works := func(link sim.Link) bool { return !u.broken[link] && u.fixedAt[link] <= since }
+	isRunning := u.processes[id] != nil && u.processes[id] == r.c.Node(id)
+	return isRunning && !u.replaced[id] && slicesx.All([]sim.Link{{From: id, To: id}, {From: id, To: via}, {From: via, To: id}}, works)
+}
+
+// checkRefusal reports a violation if a quorum was up during the request, and no exception applies.
+func (r *run) checkRefusal(f refusal) {
+	usable := func(id string) bool { return r.wasUsable(id, f.via, f.began-quorumAge) }
+	n := r.c.Node(f.via)
+	if n == nil || !usable(f.via) {
+		return
+	}
+	info := n.Cluster().Info()
+	r.noteMoving(info.Moving)
+	var members []string
+	for _, m := range info.Members {
+		if m.Status != "removed" {
+			members = append(members, m.ID)
+		}
+	}
+	ks, err := n.Keyspaces().Keyspace(f.name.keyspace)
+	if err != nil || !slices.Contains(members, f.via) {
+		return // the keyspace was dropped, or the node has left
+	}
+	// Any of the members may be the primaries of a listing. The same goes for a key that the node refuses to locate.
+	primaries := members
+	if at, err := n.Requests().Locate(f.name.keyspace, []byte(f.name.key)); err == nil {
+		primaries = at.PreferenceList[:min(at.N, len(at.PreferenceList))]
+	}
+	unusable := len(slicesx.Without(primaries, usable))
+	if 2*unusable >= ks.N {
+		return
+	}
+	r.uptime.Lock()
+	wasMoving := f.began < r.uptime.movingUntil
+	everStarted := slices.Collect(maps.Keys(r.uptime.processes))
+	state := quorumState{
+		interrupted:       r.uptime.failedAt >= f.began || r.uptime.delays,
+		isStartingFarAway: r.distant && f.began-r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}] < distantStartTime && strings.Contains(f.err, "is starting"),
+	}
+	r.uptime.Unlock()
+	state.allUp = slicesx.All(members, usable)
+	state.movingFromLost = wasMoving && !slicesx.All(everStarted, usable)
+	if f.exception(state) == "" {
+		r.violation(QuorumIsEnough, f.name.String(), "a request via %s at %.3fs got: %s", f.via, f.began.Seconds(), f.err)
+	}
+}
+
+// checkError calls checkRefusal if the HTTP API would answer err with a 503.
+func (r *run) checkError(via string, name keyName, began time.Duration, err error) {
+	unavailable := []problem.Code{problem.QuorumUnmet, problem.NotReady, problem.Overloaded, problem.HistoryUnreachable}
+	if e, ok := errors.AsType[*problem.Error](err); ok && slices.Contains(unavailable, e.Code) {
+		r.checkRefusal(refusal{via: via, name: name, began: began, maybeStored: e.MaybeStored, err: e.Error()})
+	}
+}
+
+// RoundTrip implements http.RoundTripper for the workloads that use HTTP. It checks their refusals.
+func (r *run) RoundTrip(req *http.Request) (*http.Response, error) {
+	began := r.elapsed()
+	resp, err := r.c.RoundTrip(req)
+	if err != nil || resp.StatusCode != http.StatusServiceUnavailable {
+		return resp, err
+	}
+	body, err := io.ReadAll(resp.Body)
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+
+	// The path is /v1/ROUTE/KEYSPACE, or /v1/ROUTE/KEYSPACE/KEY.
+	_, path, _ := strings.Cut(strings.TrimPrefix(req.URL.Path, "/v1/"), "/")
+	keyspace, key, _ := strings.Cut(path, "/")
+	query := req.URL.Query()
+	isPurge := req.Method == http.MethodDelete && strings.HasPrefix(req.URL.Path, "/v1/history/")
+	r.checkRefusal(refusal{
+		via: req.URL.Host, name: keyName{keyspace, key}, began: began,
+		needsAll:    isPurge || query.Get("r") == "all" || query.Get("w") == "all",
+		maybeStored: bytes.Contains(body, []byte(`"maybe_stored":true`)),
+		err:         req.Method + " " + req.URL.String() + ": " + strings.TrimSpace(string(body)),
+	})
+	return resp, err
+}
+
+// listPeriodically lists a keyspace through one member after the other, until ctx is done. The prefix matches no
+// key, so that the listings repair nothing.
+func (r *run) listPeriodically(ctx context.Context, keyspace string) {
+	for turn := 0; jobs.Pause(ctx, listingInterval); turn++ {
+		ids := r.memberIDs()
+		via := ids[turn%len(ids)]
+		n := r.c.Node(via)
+		if n == nil {
+			continue
+		}
+		r.noteMoving(n.Cluster().Info().Moving)
+		began := r.elapsed()
+		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.limits.RequestTimeout)
+		_, err := n.Requests().List(request, coordinator.ListRequest{Keyspace: keyspace, Prefix: []byte("absent"), Limit: 1})
+		cancel()
+		r.checkError(via, keyName{keyspace: keyspace}, began, err)
+	}
+}
