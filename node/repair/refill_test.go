@@ -3,6 +3,7 @@ package repair
 import (
 	"testing"
 
+	"dynamo/node/causal"
 	"dynamo/node/store"
 )
 
@@ -31,6 +32,7 @@ func TestLoadRefill(t *testing.T) {
 		for start := range 2 { // the second start finds what the first has stored
 			r, g := newCollectingRepairer(t, 1, 0)
 			r.opts.Meta = tt.meta
+			r.opts.Disk = func() causal.NodeID { return causal.NodeID{7} }
 			r.loadRefill()
 			if r.Refilling() != tt.refilling || len(r.MissingSources(g.id)) != tt.unfetched || len(tt.meta[store.MetaIncomplete]) > 0 {
 				t.Errorf("%s, start %d: refilling %v from %v, metadata %q", name, start, r.Refilling(), r.MissingSources(g.id), tt.meta)

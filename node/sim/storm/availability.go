@@ -60,6 +60,8 @@ type quorumState struct {
 	interrupted bool
 	// isStartingFarAway means that the zones are distant, and that the coordinator has started only just before.
 	isStartingFarAway bool
+	// ownsNothing means that the coordinator is joining or leaving, and has refused the request for that reason.
+	ownsNothing bool
 }
 
 // exception returns why a refusal is permitted although a quorum is up, or "". This is the whole list.
@@ -71,6 +73,8 @@ func (f refusal) exception(s quorumState) string {
 		return "the node that had claimed the write has not answered, and no other can know the outcome"
 	case s.isStartingFarAway:
 		return "a start takes a dozen round trips, which between distant zones is more than a second"
+	case s.ownsNothing:
+		return "a coordinator that is joining or leaving has no partitions, and is not ready"
 	case s.movingFromLost:
 		return "a moving partition needs a majority of both its old and its new owners"
 	case strings.Contains(f.err, string(problem.HistoryUnreachable)) && !s.allUp:
@@ -222,6 +226,7 @@ func (r *run) checkRefusal(f refusal) {
 		isStartingFarAway: r.distant && f.began-r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}] < distantStartTime && strings.Contains(f.err, "is starting"),
 	}
 	r.uptime.Unlock()
+	state.ownsNothing = strings.Contains(f.err, "has no partitions yet") || strings.Contains(f.err, "is leaving the cluster")
 	state.allUp = slicesx.All(members, usable)
 	state.movingFromLost = wasMoving && !slicesx.All(everStarted, usable)
 	if f.exception(state) == "" {
