@@ -44,7 +44,8 @@ type refusal struct {
 	name  keyName
 	began time.Duration
 	// needsAll means that the client has asked for all replicas.
-	needsAll bool
+	needsAll      bool
+	isConditional bool
 	// maybeStored is the field of the error, and err its text.
 	maybeStored bool
 	err         string
@@ -60,6 +61,8 @@ type quorumState struct {
 	interrupted bool
 	// isStartingFarAway means that the zones are distant, and that the coordinator has started only just before.
 	isStartingFarAway bool
+	// timedOutFarAway means that the zones are distant, and that the request has used up its timeout.
+	timedOutFarAway bool
 	// ownsNothing means that the coordinator is joining or leaving, and has refused the request for that reason.
 	ownsNothing bool
 }
@@ -73,6 +76,8 @@ func (f refusal) exception(s quorumState) string {
 		return "the node that had claimed the write has not answered, and no other can know the outcome"
 	case s.isStartingFarAway:
 		return "a start takes a dozen round trips, which between distant zones is more than a second"
+	case f.isConditional && s.timedOutFarAway:
+		return "the conditional writes of a key take turns, and between distant zones a few of them exceed the timeout"
 	case s.ownsNothing:
 		return "a coordinator that is joining or leaving has no partitions, and is not ready"
 	case s.movingFromLost:
@@ -227,6 +232,7 @@ func (r *run) checkRefusal(f refusal) {
 	}
 	r.uptime.Unlock()
 	state.ownsNothing = strings.Contains(f.err, "has no partitions yet") || strings.Contains(f.err, "is leaving the cluster")
+	state.timedOutFarAway = r.distant && r.elapsed()-f.began >= r.limits.RequestTimeout
 	state.allUp = slicesx.All(members, usable)
 	state.movingFromLost = wasMoving && !slicesx.All(everStarted, usable)
 	if f.exception(state) == "" {
@@ -259,9 +265,10 @@ func (r *run) RoundTrip(req *http.Request) (*http.Response, error) {
 	isPurge := req.Method == http.MethodDelete && strings.HasPrefix(req.URL.Path, "/v1/history/")
 	r.checkRefusal(refusal{
 		via: req.URL.Host, name: keyName{keyspace, key}, began: began,
-		needsAll:    isPurge || query.Get("r") == "all" || query.Get("w") == "all",
-		maybeStored: bytes.Contains(body, []byte(`"maybe_stored":true`)),
-		err:         req.Method + " " + req.URL.String() + ": " + strings.TrimSpace(string(body)),
+		needsAll:      isPurge || query.Get("r") == "all" || query.Get("w") == "all",
+		isConditional: req.Header.Get("If-Match")+req.Header.Get("If-None-Match")+req.Header.Get("If-Unmodified-Since") != "",
+		maybeStored:   bytes.Contains(body, []byte(`"maybe_stored":true`)),
+		err:           req.Method + " " + req.URL.String() + ": " + strings.TrimSpace(string(body)),
 	})
 	return resp, err
 }
