@@ -31,6 +31,7 @@ func TestRun(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				own := func() time.Time { return time.Now().Add(time.Hour) }
 				p := Poller{Self: "n1", Clock: clock.New(own), View: teststate.Open(t, nil, own).View, Now: own, Logger: slog.New(slog.DiscardHandler)}
+				p.Reachable = func(string) bool { return true }
 				p.Transport = peer.TransportFunc(func(_ context.Context, node string, _ wire.Message) (wire.Message, error) {
 					return &wire.ClockReply{UnixMs: uint64(time.Now().UnixMilli())}, map[string]error{"n2": tc.n2, "n3": tc.n3}[node]
 				})

@@ -23,7 +23,7 @@ const (
 	connectTimeout = 2 * time.Second
 	probeTimeout   = time.Second
 	// surveyGrace is how long a restarted node waits for the other members once a majority has answered.
-	surveyGrace = 400 * time.Millisecond
+	surveyGrace = 300 * time.Millisecond
 	// Rounds of probes are roundInterval apart, or startInterval while the node looks for a cluster.
 	roundInterval = time.Second
 	startInterval = 250 * time.Millisecond
@@ -114,7 +114,7 @@ func (c *Controller) probe(ctx context.Context, nodes []string) map[string]error
 	for _, node := range nodes {
 		wg.Go(func() {
 			err := c.opts.Probe(ctx, node)
-			if errors.Is(err, context.Canceled) {
+			if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 				c.opts.State.Suspect(node) // so that the next steps of the start do not wait for it either
 			}
 			if _, refused := errors.AsType[*peer.Refused](err); err == nil || refused {
@@ -123,7 +123,8 @@ func (c *Controller) probe(ctx context.Context, nodes []string) map[string]error
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			results[node] = err
-			if err == nil && slices.Contains(members, node) {
+			hasAnswered := err == nil || errors.Is(err, peer.ErrStarting)
+			if hasAnswered && slices.Contains(members, node) {
 				missing--
 				if missing == 0 && c.mu.surveying && !c.mu.empty {
 					grace.Reset(surveyGrace + 4*c.opts.State.Distance(node))
