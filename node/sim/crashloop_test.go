@@ -48,7 +48,8 @@ func TestCrashLoop(t *testing.T) {
 		if n := len(longestContext(h, crashing)); n > 5 {
 			t.Errorf("after 30 crashes: got %d actors in the context, want at most 5", n)
 		}
-		// The node still accepts writes when it is isolated.
+		// The node still accepts writes when it is isolated. It first gets the write that the last crash may have lost.
+		h.Converge()
 		h.Cut([]string{crashing}, otherNodes(h, crashing))
 		time.Sleep(5 * time.Second)
 		h.Put(Call{Via: crashing, Keyspace: "notes", Key: "k", Value: "alone", Token: h.Get(Call{Via: crashing, Keyspace: "notes", Key: "k", Options: coordinator.Options{R: 1}}).Token, Options: coordinator.Options{W: 1}})

@@ -31,8 +31,8 @@ const QuorumIsEnough = "a quorum is enough"
 const (
 	// quorumAge is how long a quorum must have been up before a request.
 	quorumAge = time.Second
-	// distantStartTime is how long a node may take to start between distant zones.
-	distantStartTime = 4 * time.Second
+	// slowStartTime is how long a node may take to start beside a distant or slow member.
+	slowStartTime = 4 * time.Second
 	// listingInterval is the pause between the listings of listPeriodically.
 	listingInterval = 400 * time.Millisecond
 )
@@ -59,8 +59,8 @@ type quorumState struct {
 	movingFromLost bool
 	// interrupted means that a node or a link has failed during the request, or that a node delays its messages.
 	interrupted bool
-	// isStartingFarAway means that the zones are distant, and that the coordinator has started only just before.
-	isStartingFarAway bool
+	// isStartingSlowly means that the coordinator has started just before, and that some member is distant or slow.
+	isStartingSlowly bool
 	// timedOutFarAway means that the zones are distant, and that the request has used up its timeout.
 	timedOutFarAway bool
 	// ownsNothing means that the coordinator is joining or leaving, and has refused the request for that reason.
@@ -74,8 +74,8 @@ func (f refusal) exception(s quorumState) string {
 		return "the client has asked for more than a majority"
 	case f.maybeStored && s.interrupted:
 		return "the node that had claimed the write has not answered, and no other can know the outcome"
-	case s.isStartingFarAway:
-		return "a start takes a dozen round trips, which between distant zones is more than a second"
+	case s.isStartingSlowly:
+		return "a start takes a dozen round trips, which with a distant or slow member is more than a second"
 	case f.isConditional && s.timedOutFarAway:
 		return "the conditional writes of a key take turns, and between distant zones a few of them exceed the timeout"
 	case s.ownsNothing:
@@ -211,7 +211,8 @@ func (r *run) checkRefusal(f refusal) {
 		}
 	}
 	ks, err := n.Keyspaces().Keyspace(f.name.keyspace)
-	if err != nil || !slices.Contains(members, f.via) {
+	isDropped := err != nil || strings.Contains(f.err, string(problem.KeyspaceUnknown))
+	if isDropped || !slices.Contains(members, f.via) {
 		return // the keyspace was dropped, or the node has left
 	}
 	// Any of the members may be the primaries of a listing. The same goes for a key that the node refuses to locate.
@@ -226,10 +227,10 @@ func (r *run) checkRefusal(f refusal) {
 	r.uptime.Lock()
 	wasMoving := f.began < r.uptime.movingUntil
 	everStarted := slices.Collect(maps.Keys(r.uptime.processes))
-	state := quorumState{
-		interrupted:       r.uptime.failedAt >= f.began || r.uptime.delays,
-		isStartingFarAway: r.distant && f.began-r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}] < distantStartTime && strings.Contains(f.err, "is starting"),
-	}
+	startedAt := r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}]
+	isStarting := f.began-startedAt < slowStartTime && strings.Contains(f.err, "is starting")
+	hasSlowMember := r.distant || r.uptime.delays || r.uptime.failedAt > startedAt
+	state := quorumState{interrupted: r.uptime.failedAt >= f.began || r.uptime.delays, isStartingSlowly: isStarting && hasSlowMember}
 	r.uptime.Unlock()
 	state.ownsNothing = strings.Contains(f.err, "has no partitions yet") || strings.Contains(f.err, "is leaving the cluster")
 	state.timedOutFarAway = r.distant && r.elapsed()-f.began >= r.limits.RequestTimeout
