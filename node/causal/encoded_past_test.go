@@ -38,34 +38,16 @@ func decodeBothWays(t interface{ Fatal(...any) }, o Object) (stored, whole Objec
 }
 
 func TestWriteLeavesThePastEncoded(t *testing.T) {
-	before, whole := decodeBothWays(t, afterWrites(6*evictionGroup)) // the next write evicts a group
+	before, whole := decodeBothWays(t, afterWrites(50))
 	written := successor(before, writer(1))
 	partial, _ := written.Partial(before.Context)
 	for name, after := range map[string]Object{"coordinator": written, "replica": before.Join(partial)} {
 		if len(before.Past) != 0 || len(after.Past) != 1 || !after.Equal(successor(whole, writer(1))) {
 			t.Errorf("%s: %d versions were decoded before the write, and %d after it; result %+v", name, len(before.Past), len(after.Past), after)
 		}
-		if got, want := before.NotIn(after), whole.Past[len(whole.Past)-evictionGroup:]; !slices.EqualFunc(got, want, sameWrite) {
+		if got, want := before.NotIn(after), whole.Past[len(whole.Past)-1:]; !slices.EqualFunc(got, want, sameWrite) {
 			t.Errorf("%s: evicted %+v, want %+v", name, got, want)
 		}
-	}
-}
-
-func TestPastIsEvictedInGroups(t *testing.T) {
-	const writes = 10 * evictionGroup
-	o, evictions := afterWrites(3*evictionGroup), 0
-	for i := range writes {
-		next := successor(o, writer(1+i%3))
-		if n := len(next.Past); n <= evictionGroup || n > 2*evictionGroup {
-			t.Fatalf("the past has %d versions after write %d", n, i)
-		}
-		if len(o.NotIn(next)) > 0 {
-			evictions++
-		}
-		o = next
-	}
-	if evictions != writes/evictionGroup {
-		t.Errorf("%d of %d writes have evicted versions, want one in %d", evictions, writes, evictionGroup)
 	}
 }
 
