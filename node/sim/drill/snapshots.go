@@ -123,6 +123,7 @@ func twoPrimariesReturn(x *script) {
 // majorityPauses pauses b and c for longer than a round waits, but not as long as the client does.
 func majorityPauses(x *script) {
 	v := x.must(linear.Acknowledged, x.create(), 'a', among("abc"))
+	x.Wait(time.Second) // a recent reply would keep b and c from becoming suspect
 	x.Pause(x.id('b'), x.id('c'))
 	answer := x.start(x.key.Put(v), 'a', among("abc"))
 	x.Wait(2 * time.Second)

@@ -128,9 +128,10 @@ func (r *run) noteMoving(moving bool) {
 }
 
 // noteStop records that a node is about to stop.
-func (r *run) noteStop() {
+func (r *run) noteStop(id string) {
 	r.uptime.Lock()
 	defer r.uptime.Unlock()
+	r.uptime.processes[id] = nil // a crash closes the transport while the cluster still lists the node
 	r.uptime.failedAt = r.elapsed()
 }
 

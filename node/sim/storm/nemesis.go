@@ -169,7 +169,9 @@ func (r *run) endFault(ctx context.Context, i int) error {
 // stop shuts nodes down gracefully.
 func (r *run) stop(ctx context.Context, ids []string) error {
 	for _, id := range ids {
-		r.noteStop()
+		if r.c.Node(id) != nil {
+			r.noteStop(id)
+		}
 		if err := r.c.Stop(ctx, id); errors.Is(err, store.ErrFailed) {
 			r.logf("failed to shut down %s gracefully: %v", id, err)
 		} else if err != nil {

@@ -33,7 +33,7 @@ func (r *run) crash(ctx context.Context, percent int, ids ...string) error {
 		if r.c.Node(id) == nil {
 			continue
 		}
-		r.noteStop()
+		r.noteStop(id)
 		if err := r.c.Crash(ctx, id, percent); err != nil {
 			r.logf("failed to close %s after its crash: %v", id, err)
 		}
