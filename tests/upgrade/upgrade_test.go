@@ -112,6 +112,8 @@ type cluster struct {
 	t *testing.T
 	// writes counts the acknowledged writes of the load.
 	writes atomic.Int64
+	// clients caches the results of Client by their endpoints.
+	clients sync.Map
 	// balancer lists the nodes that get the load. Requests hold the read lock.
 	balancer struct {
 		sync.RWMutex
@@ -358,4 +360,24 @@ func TestDowngradeAfterAKill(t *testing.T) {
 	startAndIncrement(previous)
 	n.Kill()
 	startAndIncrement(current)
+}
+
+// Client returns a client that repeats no write, so that every failed request shows. It also generates no
+// idempotency key for a write with a context, which would activate storage format 4.
+func (c *cluster) Client(ids ...string) *client.Client {
+	if len(ids) == 0 {
+		ids = c.IDs()
+	}
+	var endpoints []string
+	for _, id := range ids {
+		endpoints = append(endpoints, c.Node(id).URL())
+	}
+	name := fmt.Sprint(endpoints)
+	if cached, ok := c.clients.Load(name); ok {
+		return cached.(*client.Client)
+	}
+	created, err := client.New(client.Options{Endpoints: endpoints, Token: c.Token, TLS: c.TLS, RetryTimeout: -1})
+	assert.OK(c.t, err)
+	c.clients.Store(name, created)
+	return created
 }
