@@ -22,7 +22,7 @@ import (
 
 var backupKeys = flag.Int("backup.keys", 0, "number of keys for TestBackupSpeed")
 
-// TestBackupSpeed prints the figures of docs/benchmarks.md.
+// TestBackupSpeed prints the figures of docs/reference/benchmarks.md.
 func TestBackupSpeed(t *testing.T) {
 	keys := *backupKeys
 	if keys == 0 {

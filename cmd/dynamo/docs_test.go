@@ -13,9 +13,9 @@ import (
 	"dynamo/internal/assert"
 )
 
-// TestCommandsInDocs compares the tables in docs/cli.md with the actual commands and flags.
+// TestCommandsInDocs compares the tables in docs/reference/commands.md with the actual commands and flags.
 func TestCommandsInDocs(t *testing.T) {
-	page, err := os.ReadFile("../../docs/cli.md")
+	page, err := os.ReadFile("../../docs/reference/commands.md")
 	assert.OK(t, err)
 	commands, flags, _ := strings.Cut(string(page), "\n## Common flags\n")
 	flag := regexp.MustCompile("`--([a-z0-9-]+)`")
@@ -48,20 +48,20 @@ func TestCommandsInDocs(t *testing.T) {
 		want, exists := lines[usage]
 		got := strings.Join(names(row[2]), " ")
 		if !exists {
-			t.Errorf("docs/cli.md has %q, and there is no such command", usage)
+			t.Errorf("docs/reference/commands.md has %q, and there is no such command", usage)
 		} else if got != want {
-			t.Errorf("docs/cli.md: the flags of %q are %q, not %q", usage, want, got)
+			t.Errorf("docs/reference/commands.md: the flags of %q are %q, not %q", usage, want, got)
 		}
 		delete(lines, usage)
 	}
 	for usage := range lines {
-		t.Errorf("docs/cli.md lacks the command %q", usage)
+		t.Errorf("docs/reference/commands.md lacks the command %q", usage)
 	}
 	var explained strings.Builder
 	for _, row := range regexp.MustCompile(`(?m)^\| ([^|]*) \|`).FindAllStringSubmatch(flags, -1) {
 		explained.WriteString(row[1])
 	}
 	if got := names(explained.String()); !slices.Equal(got, common) {
-		t.Errorf("docs/cli.md explains the common flags %q, want %q", got, common)
+		t.Errorf("docs/reference/commands.md explains the common flags %q, want %q", got, common)
 	}
 }

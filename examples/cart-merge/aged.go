@@ -107,7 +107,7 @@ func (a *agedReplay) addPartition() {
 	a.schedule.steps = append(a.schedule.steps, cut, heal)
 }
 
-// replaceDisk restarts a node with an empty data directory, after the check that docs/recovery.md asks for.
+// replaceDisk restarts a node with an empty data directory, after the check that docs/reference/recovery.md asks for.
 func (a *agedReplay) replaceDisk(ctx context.Context, n config.Node) error {
 	token, err := adminToken(a.cluster.cluster)
 	if err != nil {

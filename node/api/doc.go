@@ -1,4 +1,4 @@
-// Package api implements a node's HTTP API, which docs/api.md and docs/admin-api.md document. It
+// Package api implements a node's HTTP API, which docs/reference/api.md and docs/reference/admin-api.md document. It
 // parses and authorizes requests, calls the coordinator and writes the responses.
 //
 // [Serve] starts a [Server]. Start reading at handle.go, which has the steps that all requests

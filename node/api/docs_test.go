@@ -9,11 +9,11 @@ import (
 	"dynamo/internal/assert"
 )
 
-// docs/api.md and docs/admin-api.md together must list exactly the routes that exist.
+// docs/reference/api.md and docs/reference/admin-api.md together must list exactly the routes that exist.
 func TestRoutesInDocs(t *testing.T) {
 	var pages []byte
 	for _, name := range []string{"api.md", "admin-api.md"} {
-		page, err := os.ReadFile("../../docs/" + name)
+		page, err := os.ReadFile("../../docs/reference/" + name)
 		assert.OK(t, err)
 		pages = append(pages, page...)
 	}
@@ -27,12 +27,12 @@ func TestRoutesInDocs(t *testing.T) {
 		for _, e := range r.endpoints {
 			route := e.method + " " + r.pattern
 			if !documented[route] {
-				t.Errorf("docs/api.md and docs/admin-api.md lack %s", route)
+				t.Errorf("docs/reference/api.md and docs/reference/admin-api.md lack %s", route)
 			}
 			delete(documented, route)
 		}
 	}
 	for route := range documented {
-		t.Errorf("docs/api.md or docs/admin-api.md lists the unknown route %s", route)
+		t.Errorf("docs/reference/api.md or docs/reference/admin-api.md lists the unknown route %s", route)
 	}
 }

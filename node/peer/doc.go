@@ -10,7 +10,7 @@
 //
 // Integers are big-endian. length excludes itself. timeoutMs is the time until the caller's
 // deadline, or 0 for none. See handshake.go for the handshake and
-// docs/decisions/0002-peer-protocol.md for the rationale.
+// docs/internals/decisions/0002-peer-protocol.md for the rationale.
 //
 // The handshake proves that both nodes know the cluster's secret. With Options.TLS, it and all
 // frames travel inside mutual TLS. Otherwise frames are neither encrypted nor authenticated.

@@ -76,10 +76,10 @@ func (s *suite) testWatch(t *testing.T) {
 	waitForWatchers(t, s.addresses(), 1)
 }
 
-// testEventSourceExample runs the code in docs/watch.md through an error status, an interrupted
+// testEventSourceExample runs the code in docs/reference/watch.md through an error status, an interrupted
 // snapshot and a reset.
 func (s *suite) testEventSourceExample(t *testing.T) {
-	manual, err := os.ReadFile(root + "/docs/watch.md")
+	manual, err := os.ReadFile(root + "/docs/reference/watch.md")
 	assert.OK(t, err)
 	example := regexp.MustCompile("(?s)```js\n(.*?)```").FindSubmatch(manual)[1]
 	s.createKeyspace(t, "mirror", `{"conflict":"lww"}`)

@@ -17,7 +17,7 @@ import (
 
 var installFlag = flag.Bool("install", false, "install the clients from a clone of the last commit; needs the npm registry")
 
-// TestInstallFromGit installs each client as docs/clients.md describes, and merges a cart with it.
+// TestInstallFromGit installs each client as docs/reference/clients.md describes, and merges a cart with it.
 func TestInstallFromGit(t *testing.T) {
 	if !*installFlag {
 		t.Skip("needs -install: run make clients-install")

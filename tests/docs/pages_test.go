@@ -99,11 +99,11 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestLimitsInDocs compares the table of limits in docs/configuration.md with the actual defaults
+// TestLimitsInDocs compares the table of limits in docs/reference/configuration.md with the actual defaults
 // and ranges. It parses each documented default as part of a cluster file.
 func TestLimitsInDocs(t *testing.T) {
 	rows := make(map[string][]string)
-	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z_]+)` \\| (\\S+) \\| (\\S+) to (\\S+) \\|").FindAllStringSubmatch(read(t, "docs/configuration.md"), -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z_]+)` \\| (\\S+) \\| (\\S+) to (\\S+) \\|").FindAllStringSubmatch(read(t, "docs/reference/configuration.md"), -1) {
 		rows[m[1]] = m[2:]
 	}
 	outOfRange := regexp.MustCompile(`^(\w+): .* is out of the range (\S+) to (\S+)$`)
@@ -118,30 +118,30 @@ func TestLimitsInDocs(t *testing.T) {
 		row := rows[m[1]]
 		delete(rows, m[1])
 		if row == nil {
-			t.Errorf("docs/configuration.md lacks the limit %s", m[1])
+			t.Errorf("docs/reference/configuration.md lacks the limit %s", m[1])
 			continue
 		}
 		value := reflect.ValueOf(defaults).Field(i)
 		if got := parseLimit(t, m[1], row[0]); !got.IsValid() || got.Int() != value.Int() {
-			t.Errorf("docs/configuration.md: the default of %s is %v, not %s", m[1], value, row[0])
+			t.Errorf("docs/reference/configuration.md: the default of %s is %v, not %s", m[1], value, row[0])
 		}
 		if normalizeDuration(row[1]) != normalizeDuration(m[2]) || normalizeDuration(row[2]) != normalizeDuration(m[3]) {
-			t.Errorf("docs/configuration.md: the range of %s is %s to %s", m[1], m[2], m[3])
+			t.Errorf("docs/reference/configuration.md: the range of %s is %s to %s", m[1], m[2], m[3])
 		}
 	}
 	for key := range rows {
-		t.Errorf("docs/configuration.md lists the unknown limit %s", key)
+		t.Errorf("docs/reference/configuration.md lists the unknown limit %s", key)
 	}
 }
 
 // TestKeysInDocs checks that every key of the cluster file is documented.
 func TestKeysInDocs(t *testing.T) {
-	page, keys := read(t, "docs/configuration.md"), 0
+	page, keys := read(t, "docs/reference/configuration.md"), 0
 	for _, known := range regexp.MustCompile(`d\.mapping\([^{}]*\[\]string\{([^}]*)\}`).FindAllStringSubmatch(read(t, "node/config/parse.go"), -1) {
 		for _, key := range regexp.MustCompile(`\w+`).FindAllString(known[1], -1) {
 			keys++
 			if !regexp.MustCompile("(?m)^\\| [^|]*`" + key + "`").MatchString(page) {
-				t.Errorf("docs/configuration.md lacks the key %s", key)
+				t.Errorf("docs/reference/configuration.md lacks the key %s", key)
 			}
 		}
 	}
@@ -198,7 +198,7 @@ func TestMetricsInDocs(t *testing.T) {
 			t.Errorf("docs/monitoring.md lacks %s", name)
 		}
 	}
-	for _, page := range []string{"docs/monitoring.md", "docs/troubleshooting.md", "docs/recovery.md"} {
+	for _, page := range []string{"docs/monitoring.md", "docs/troubleshooting.md", "docs/reference/recovery.md"} {
 		for _, name := range named.FindAllString(read(t, page), -1) {
 			if !slices.Contains(exposed, name) {
 				t.Errorf("%s names %s, which no node exposes", page, name)

@@ -3,7 +3,7 @@
 #
 # Runs the client tests of earlier releases against the clients and nodes of the working tree: the conformance
 # scenario, and the TypeScript, Yjs and Python tests. The unit tests of the Go client use its unexported names,
-# and are left out. released/VERSION.patch adapts the tests to the intended changes in docs/upgrade.md.
+# and are left out. released/VERSION.patch adapts the tests to the intended changes in docs/reference/compatibility.md.
 set -eu
 cd "$(dirname "$0")/../.."
 PATH=$PWD/bin/python-tools/bin:$PATH

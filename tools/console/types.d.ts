@@ -1,6 +1,6 @@
 // Types that only the type checker needs: the API documents that the console reads, and the elements that h() builds.
 
-/** Documents of the HTTP API, as docs/api.md and docs/admin-api.md describe them. A field with ? can be absent. */
+/** Documents of the HTTP API, as docs/reference/api.md and docs/reference/admin-api.md describe them. A field with ? can be absent. */
 declare namespace Api {
   interface Member {
     id: string;

@@ -2,7 +2,7 @@
 // runs the same load on every store, so the ratios hold even if the machine's speed varies.
 // "peers incidents" measures how soon dynamo and etcd are back after crashes and pauses.
 //
-// Every store runs as three processes on loopback. docs/benchmarks.md compares their durability.
+// Every store runs as three processes on loopback. docs/reference/benchmarks.md compares their durability.
 package main
 
 import (

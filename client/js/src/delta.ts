@@ -34,7 +34,7 @@ function slice(bytes: Uint8Array, offset: number, length: number): Uint8Array {
   return bytes.subarray(offset, offset + length);
 }
 
-/** Returns the value that a delta describes, or throws. docs/watch.md has the format. */
+/** Returns the value that a delta describes, or throws. docs/reference/watch.md has the format. */
 export function applyDelta(source: Uint8Array, delta: Uint8Array): Uint8Array {
   let position = 0;
   const readBytes = (length: number) => {

@@ -1,4 +1,4 @@
-"""The deltas of watches. docs/watch.md has the format."""
+"""The deltas of watches. docs/reference/watch.md has the format."""
 
 import zlib
 from collections import OrderedDict

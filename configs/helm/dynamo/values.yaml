@@ -19,7 +19,7 @@ clusterDomain: cluster.local
 # Labels for all objects.
 commonLabels: {}
 
-# Settings of the cluster file; see docs/configuration.md. Name, ID and partitions are fixed at the first start.
+# Settings of the cluster file; see docs/reference/configuration.md. Name, ID and partitions are fixed at the first start.
 cluster:
   # The default is the name of the StatefulSet.
   name: ""

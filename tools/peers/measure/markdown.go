@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// markdown returns the tables of docs/benchmarks.md.
+// markdown returns the tables of docs/reference/benchmarks.md.
 func markdown(reports []report) string {
 	rates := collect(reports, rateLines)
 	var parts []string

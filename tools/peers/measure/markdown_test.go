@@ -121,7 +121,7 @@ func TestBadSavedRunsAndPages(t *testing.T) {
 }
 
 func TestBenchmarksPageHasItsMarks(t *testing.T) {
-	if _, err := replaceTables(readFile(t, "../../../docs/benchmarks.md"), ""); err != nil {
+	if _, err := replaceTables(readFile(t, "../../../docs/reference/benchmarks.md"), ""); err != nil {
 		t.Error(err)
 	}
 }

@@ -14,6 +14,6 @@
 // There is no log: the replicas are the state, and a key at rest has no record. Clocks only help
 // ballots to grow. Safety needs neither them nor a single proposer.
 //
-// docs/decisions/0018-conditional-writes.md has the reasons, and the rules for membership changes and
+// docs/internals/decisions/0018-conditional-writes.md has the reasons, and the rules for membership changes and
 // lost disks.
 package paxos
