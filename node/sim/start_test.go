@@ -5,17 +5,26 @@ import (
 	"time"
 )
 
-// A machine that is off does not refuse connections. It must not delay the start of the others.
+// A machine that is off does not refuse connections, nor does one whose replies are lost. It must not delay the
+// start of the others.
 func TestStartBesideSilentMember(t *testing.T) {
-	simulate(t, newOptions(3, 1, locks()), func(t *testing.T, h *Harness) {
-		etag := mustVote(h, "n1", "k", "first", "")
-		h.Crash("n1", 0)
-		h.Cut([]string{"n1", "n2"}, []string{"n3"})
-		began := time.Now()
-		h.Start("n1")
-		mustVote(h, "n1", "k", "second", etag)
-		if took := time.Since(began); took > time.Second {
-			t.Errorf("the first conditional write succeeded after %v", took)
-		}
-	})
+	for name, silence := range map[string]func(h *Harness){
+		"off":     func(h *Harness) { h.Cut([]string{"n1", "n2"}, []string{"n3"}) },
+		"one-way": func(h *Harness) { h.CutLinks(Link{From: "n3", To: "n1"}, Link{From: "n3", To: "n2"}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, newOptions(3, 1, locks()), func(t *testing.T, h *Harness) {
+				etag := mustVote(h, "n1", "k", "first", "")
+				h.PowerCut("n1", "n2", "n3")
+				silence(h)
+				began := time.Now()
+				h.Boot("n3")
+				h.Start("n1", "n2")
+				mustVote(h, "n1", "k", "second", etag)
+				if took := time.Since(began); took > time.Second {
+					t.Errorf("the first conditional write succeeded after %v", took)
+				}
+			})
+		})
+	}
 }

@@ -126,7 +126,7 @@ func (c *Controller) probe(ctx context.Context, nodes []string) map[string]error
 			hasAnswered := err == nil || errors.Is(err, peer.ErrStarting)
 			if hasAnswered && slices.Contains(members, node) {
 				missing--
-				if missing == 0 && c.mu.surveying && !c.mu.empty {
+				if missing == 0 && !c.hasJoined() && !c.mu.empty {
 					grace.Reset(surveyGrace + 4*c.opts.State.Distance(node))
 				}
 			}
@@ -143,9 +143,18 @@ func (c *Controller) probe(ctx context.Context, nodes []string) map[string]error
 	return results
 }
 
+func (c *Controller) hasJoined() bool {
+	select {
+	case <-c.joined:
+		return true
+	default:
+		return false
+	}
+}
+
 // connect opens connections to the members that are running and fetches their metadata.
 func (c *Controller) connect(ctx context.Context) {
-	waiting, cancel := context.WithTimeout(ctx, connectTimeout)
+	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.mu.Lock()
 	var nodes []string
@@ -154,12 +163,31 @@ func (c *Controller) connect(ctx context.Context) {
 			nodes = append(nodes, m.ID)
 		}
 	}
+	isRestart := !c.mu.empty
 	c.mu.Unlock()
+	// A member that cannot finish its start must not delay a node that has a majority without it.
+	grace := time.AfterFunc(connectTimeout, cancel)
+	defer grace.Stop()
+	missing := len(c.opts.State.View().Members) / 2
 	for pause := retryInterval; ; pause = min(2*pause, startInterval) {
 		results := c.probe(waiting, nodes)
+		for id, err := range results {
+			if err != nil {
+				continue
+			}
+			missing--
+			if missing == 0 && isRestart {
+				grace.Reset(surveyGrace + 4*c.opts.State.Distance(id))
+			}
+		}
 		nodes = slices.DeleteFunc(nodes, func(id string) bool { return !errors.Is(results[id], peer.ErrStarting) })
 		if len(nodes) == 0 || c.Refusal() != nil || !jobs.Pause(waiting, pause) {
 			break
+		}
+	}
+	if waiting.Err() != nil {
+		for _, id := range nodes {
+			c.opts.State.Suspect(id)
 		}
 	}
 	c.opts.State.SyncReachable(ctx)
