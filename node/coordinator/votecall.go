@@ -11,6 +11,7 @@ import (
 	"dynamo/node/internal/model/paxos"
 	"dynamo/node/internal/model/quorum"
 	"dynamo/node/peer"
+	"dynamo/node/replica"
 	"dynamo/node/wire"
 )
 
@@ -90,12 +91,17 @@ func (call *voteCall) seemsDown(node string) bool {
 func (call *voteCall) hasVoted(node string) bool { return call.votes[node] != nil }
 
 // withSources returns a condition that holds for a node if matches holds for it, and for the nodes that it is
-// behind according to its vote.
+// behind according to its vote. A source that has lost its own votes has nothing to add.
 func (call *voteCall) withSources(matches func(node string) bool) func(node string) bool {
+	sourceMatches := func(source string) bool { return matches(source) || call.hasLostVotes(source) }
 	return func(node string) bool {
 		vote := call.votes[node]
-		return matches(node) && (vote == nil || slicesx.All(vote.Behind, matches))
+		return matches(node) && (vote == nil || slicesx.All(vote.Behind, sourceMatches))
 	}
+}
+
+func (call *voteCall) hasLostVotes(node string) bool {
+	return slices.ContainsFunc(call.failures, func(f quorum.Failure) bool { return f.Node == node && replica.HasLostVotes(f.Err) })
 }
 
 // mayVote reports whether a node has voted or may still do so.

@@ -17,6 +17,7 @@ func snapshotDrills() []Drill {
 		scripted("snapshot-starts-twice", linear.OneWinner, snapshotStartsTwice),
 		scripted("snapshot-has-loser", linear.OneWinner, snapshotHasLoser),
 		scripted("restart-beside-failure", linear.Available, restartBesideFailure),
+		scripted("restart-beside-new-disk", linear.Available, restartBesideNewDisk),
 		scripted("two-primaries-return", linear.Available, twoPrimariesReturn),
 		scripted("majority-pauses", linear.Available, majorityPauses),
 	}
@@ -103,6 +104,20 @@ func restartBesideFailure(x *script) {
 		x.Wait(time.Second)
 		v = x.expectDecided(x.key.Put(v), 'c', "bc")
 	}
+}
+
+// restartBesideNewDisk restarts b while a is filling a new disk. b is behind a, which cannot vote.
+func restartBesideNewDisk(x *script) {
+	v := x.must(linear.Acknowledged, x.create(), 'a', among("abc"))
+	x.block(copiesData)
+	x.Crash(x.id('a'), 0)
+	x.Wipe(x.id('a'))
+	x.Start(x.id('a'))
+	x.kill('b')
+	x.Boot(x.id('b'))
+	x.Wait(time.Second)
+	x.expectDecided(x.key.Put(v), 'c', "abc")
+	x.block(nil)
 }
 
 // twoPrimariesReturn cuts the power of all primaries. Two of them start again, and decide before they have caught
