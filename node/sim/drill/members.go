@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"dynamo/node/schema"
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
+	"dynamo/node/wire"
 )
 
 // recoveryTimeout is longer than a node with a new disk waits for unreachable replicas.
@@ -201,14 +203,23 @@ func reuseID(s *stage) {
 	s.Wipe(at[0])
 	s.Boot(at[0])
 	s.Wait(recoveryTimeout)
-	for _, id := range at[1:] {
-		s.slow(at[0], id, farLatency, farLatency, 0)
-	}
+	s.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if r.Message.Kind() == wire.KindTreeCompare {
+			return nil, &problem.Error{Code: problem.QuorumUnmet, Detail: "drill: refused", Retryable: true}
+		}
+		return r.Send()
+	})
 	s.MustDo(admin.Join(s.Ctx, s.Member(at[0]), "", false))
 	s.Start(at[0])
-	if !s.Node(at[0]).Recovering() && !s.holds(at[0], key, "v") {
+	// A node that had only restarted would count without the members that it cannot reach.
+	s.Cut(at[:1], at[1:])
+	s.Wait(2 * time.Second)
+	got, err := s.TryGet(sim.Call{Via: at[0], Keyspace: notes, Key: key, Options: coordinator.Options{R: 1}})
+	if err == nil && len(sim.Values(got)) == 0 {
 		s.Errorf("%s counts toward read quorums before it has its data", at[0])
 	}
+	s.Intercept(nil)
+	s.Heal()
 	s.awaitMembers()
 	s.Expect(notes, key, "v")
 }

@@ -28,6 +28,7 @@ func minorityDrills() []Drill {
 	const withTTL, strict = `{"ancestors":true,"ttl":"1h"}`, `{"ancestors":true,"strict":true}`
 	return []Drill{
 		drill("removal-at-recovering-node", 3, withAncestors, removalAtRecoveringNode),
+		drill("removal-at-new-disk", 3, withAncestors, removalAtNewDisk),
 		drill("removal-before-detection", 3, withAncestors, removalBeforeDetection),
 		drill("removal-with-small-quorum", 3, withAncestors, removalWithSmallQuorum),
 		drill("removal-is-retried-at-majority", 3, withAncestors, removalIsRetriedAtMajority),
@@ -133,11 +134,23 @@ func (a *account) expect(want ...string) {
 	a.Expect(oracle.Keyspace, a.key, want...)
 }
 
-// removalAtRecoveringNode runs a removal on a node that has missed the element and does not count for reads. The
-// only other running node has the element.
+// removalAtRecoveringNode runs a removal on a node that has missed the element. The only other running node has
+// the element.
 func removalAtRecoveringNode(a *account) {
 	a.create(`{"items":["a"]}`)
 	a.PowerCut(a.nodes[0])
+	removeMissedElement(a)
+}
+
+// removalAtNewDisk is like removalAtRecoveringNode, but the node does not count for reads.
+func removalAtNewDisk(a *account) {
+	a.create(`{"items":["a"]}`)
+	a.PowerCut(a.nodes[0])
+	a.Wipe(a.nodes[0])
+	removeMissedElement(a)
+}
+
+func removeMissedElement(a *account) {
 	a.write(1, a.operation(`{"insert":{"items":["b"]}}`), "")
 	a.Stop(a.nodes[2])
 	a.loseRepairs()

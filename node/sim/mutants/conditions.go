@@ -55,6 +55,8 @@ func conditions() []Mutant {
 			before("node/repair.recovery.isSilentLocked", "", "return false")),
 		guarded("silence-ends-request", "a request fails as soon as its primaries are suspect", "conditional writes are decided while a majority of the primaries is up",
 			before("node/coordinator.Coordinator.outlastSilence", "", "return false")),
+		guarded("new-disk-blocks-restart", "a round waits for a source that has lost its votes", "conditional writes are decided while a majority of the primaries is up",
+			before("node/coordinator.voteCall.hasLostVotes", "", "return false")),
 		guarded("receipts-not-copied", "moves and refills copy no receipts", "a retry takes effect once",
 			before("node/repair.voteCopier.copyPartitionReceipts", "ReceiptsGet#1", "return nil")),
 		guarded("endless-rounds", "a round that finds no record leaves one", "conditional writes are decided while a majority of the primaries is up",

@@ -52,7 +52,7 @@ func Drills() map[string]string {
 		"wipe-ignores-modules":        "wipe-with-only-module",
 		"wipe-check-is-shared":        "wipe-checks-overlap",
 
-		"failed-read-is-discarded":       "removal-at-recovering-node",
+		"failed-read-is-discarded":       "removal-at-new-disk",
 		"operation-trusts-detector":      "removal-before-detection",
 		"operation-reads-only-r":         "removal-with-small-quorum",
 		"removal-from-nothing":           "operations-without-primaries",
@@ -149,6 +149,7 @@ func Drills() map[string]string {
 		"empty-disk-votes":        "empty-disk-is-asked",
 		"snapshot-votes":          "restored-disk-is-asked",
 		"snapshot-proposes":       "snapshot-has-loser",
+		"new-disk-blocks-restart": "restart-beside-new-disk",
 		"silence-ends-request":    "majority-pauses",
 		"snapshot-is-copied":      "snapshot-has-loser",
 		"restart-waits-for-all":   "restart-beside-failure",
