@@ -57,10 +57,15 @@ type quorumState struct {
 	allUp bool
 	// movingFromLost means that partitions are changing their owners, and that a present or former member is not usable.
 	movingFromLost bool
-	// interrupted means that a node or a link has failed during the request, or that a node delays its messages.
+	// interrupted means that a node or a link has failed during the request, or that a node has delayed its messages.
 	interrupted bool
-	// isStartingSlowly means that the coordinator has started just before, and that some member is distant or slow.
+	// lostPartition means that a move has ended during a round, and that the proposer is no longer a primary.
+	lostPartition bool
+	// isStartingSlowly means that a node has started just before, and that some member is distant or slow.
 	isStartingSlowly bool
+	// isBehindNonVoter means that a primary is catching up after a restart, while another one runs on an intact
+	// disk but cannot vote.
+	isBehindNonVoter bool
 	// timedOutFarAway means that the zones are distant, and that the request has used up its timeout.
 	timedOutFarAway bool
 	// ownsNothing means that the coordinator is joining or leaving, and has refused the request for that reason.
@@ -72,8 +77,10 @@ func (f refusal) exception(s quorumState) string {
 	switch {
 	case f.needsAll && !s.allUp:
 		return "the client has asked for more than a majority"
-	case f.maybeStored && s.interrupted:
-		return "the node that had claimed the write has not answered, and no other can know the outcome"
+	case f.maybeStored && (s.interrupted || s.lostPartition):
+		return "the node that had claimed the write cannot finish it, and no other can know the outcome"
+	case f.isConditional && s.isBehindNonVoter:
+		return "a restarted node may be a restored snapshot, so its vote counts only beside those of the running primaries"
 	case s.isStartingSlowly:
 		return "a start takes a dozen round trips, which with a distant or slow member is more than a second"
 	case f.isConditional && s.timedOutFarAway:
@@ -97,9 +104,11 @@ type uptime struct {
 	// The link from a node to itself stands for the node.
 	broken  map[sim.Link]bool
 	fixedAt map[sim.Link]time.Duration
-	// failedAt is when a node or a link last stopped working, and delays whether some node's messages are late now.
-	failedAt time.Duration
-	delays   bool
+	// bootedAt is when a node last started, and failedAt when a node or a link last stopped working.
+	bootedAt, failedAt time.Duration
+	// delays is whether some node's messages are late now, and delayedUntil when they last were.
+	delays       bool
+	delayedUntil time.Duration
 	// movingUntil is a second after partitions were last seen moving. A move may end during a request.
 	movingUntil time.Duration
 	// replaced has the nodes whose disk has lost data, until the cluster has converged.
@@ -115,6 +124,7 @@ func (r *run) noteBoot(id string) {
 	r.uptime.Lock()
 	defer r.uptime.Unlock()
 	r.uptime.processes[id] = r.c.Node(id)
+	r.uptime.bootedAt = r.elapsed()
 	r.uptime.fixedAt[sim.Link{From: id, To: id}] = r.elapsed()
 }
 
@@ -183,6 +193,9 @@ func (r *run) noteBrokenLinks(cut []sim.Link) {
 			r.uptime.failedAt = r.elapsed()
 		}
 	}
+	if r.uptime.delays {
+		r.uptime.delayedUntil = r.elapsed()
+	}
 	r.uptime.broken, r.uptime.delays = broken, delays
 }
 
@@ -225,20 +238,37 @@ func (r *run) checkRefusal(f refusal) {
 	if 2*unusable >= ks.N {
 		return
 	}
+	if f.exception(r.describeQuorum(f, members, primaries, usable)) == "" {
+		r.violation(QuorumIsEnough, f.name.String(), "a request via %s at %.3fs got: %s", f.via, f.began.Seconds(), f.err)
+	}
+}
+
+// describeQuorum returns the state of the cluster during a refused request.
+func (r *run) describeQuorum(f refusal, members, primaries []string, usable func(id string) bool) quorumState {
 	r.uptime.Lock()
 	wasMoving := f.began < r.uptime.movingUntil
 	everStarted := slices.Collect(maps.Keys(r.uptime.processes))
-	startedAt := r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}]
-	isStarting := f.began-startedAt < slowStartTime && strings.Contains(f.err, "is starting")
-	hasSlowMember := r.distant || r.uptime.delays || r.uptime.failedAt > startedAt
-	state := quorumState{interrupted: r.uptime.failedAt >= f.began || r.uptime.delays, isStartingSlowly: isStarting && hasSlowMember}
+	replaced := maps.Clone(r.uptime.replaced)
+	followsBoot := f.began-r.uptime.bootedAt < slowStartTime
+	wasDelayed := r.uptime.delays || r.uptime.delayedUntil > f.began-quorumAge
+	hasSlowMember := r.distant || wasDelayed || r.uptime.failedAt > r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}]
+	interrupted := wasDelayed || r.uptime.failedAt >= f.began
 	r.uptime.Unlock()
-	state.ownsNothing = strings.Contains(f.err, "has no partitions yet") || strings.Contains(f.err, "is leaving the cluster")
-	state.timedOutFarAway = r.distant && r.elapsed()-f.began >= r.limits.RequestTimeout
-	state.allUp = slicesx.All(members, usable)
-	state.movingFromLost = wasMoving && !slicesx.All(everStarted, usable)
-	if f.exception(state) == "" {
-		r.violation(QuorumIsEnough, f.name.String(), "a request via %s at %.3fs got: %s", f.via, f.began.Seconds(), f.err)
+
+	isCatchingUp := func(id string) bool {
+		n := r.c.Node(id)
+		return n != nil && usable(id) && (followsBoot || n.Recovering())
+	}
+	isNonVoter := func(id string) bool { return r.c.Node(id) != nil && !replaced[id] && !usable(id) }
+	return quorumState{
+		allUp:            slicesx.All(members, usable),
+		movingFromLost:   wasMoving && !slicesx.All(everStarted, usable),
+		interrupted:      interrupted,
+		lostPartition:    wasMoving && strings.Contains(f.err, "only a primary of the key"),
+		isStartingSlowly: followsBoot && hasSlowMember && strings.Contains(f.err, "is starting"),
+		isBehindNonVoter: slices.ContainsFunc(primaries, isCatchingUp) && slices.ContainsFunc(primaries, isNonVoter),
+		timedOutFarAway:  r.distant && r.elapsed()-f.began >= r.limits.RequestTimeout,
+		ownsNothing:      strings.Contains(f.err, "has no partitions yet") || strings.Contains(f.err, "is leaving the cluster"),
 	}
 }
 
@@ -246,7 +276,8 @@ func (r *run) checkRefusal(f refusal) {
 func (r *run) checkError(via string, name keyName, began time.Duration, err error) {
 	unavailable := []problem.Code{problem.QuorumUnmet, problem.NotReady, problem.Overloaded, problem.HistoryUnreachable}
 	if e, ok := errors.AsType[*problem.Error](err); ok && slices.Contains(unavailable, e.Code) {
-		r.checkRefusal(refusal{via: via, name: name, began: began, maybeStored: e.MaybeStored, err: e.Error()})
+		isConditional := strings.Contains(e.Detail, "conditional write")
+		r.checkRefusal(refusal{via: via, name: name, began: began, isConditional: isConditional, maybeStored: e.MaybeStored, err: e.Error()})
 	}
 }
 
