@@ -120,10 +120,14 @@ func (s *State) bindResolver(ctx context.Context, b Binding, setOptions func(*ch
 		}
 		if now, ok := c.old.Active(b.Keyspace); ok {
 			b.Version, b.Epoch, b.Time = now.Version, now.Epoch, now.Time
+			// A law check reads only some keys, so it may have missed those of an earlier violation.
+			if now.HasKeyViolation() && now.SHA256 == b.SHA256 && !b.Waived && b.Violation() == "" {
+				b = b.WithViolation(KeyViolation)
+			}
 			same := now
 			same.Outcome = b.Outcome
 			sameQuarantine := (now.Violation() == "") == (b.Violation() == "")
-			if b == same && sameQuarantine {
+			if b == same && sameQuarantine && now.HasKeyViolation() == b.HasKeyViolation() {
 				return nil
 			}
 		}
@@ -151,8 +155,8 @@ func (s *State) bind(c *change, b *Binding) error {
 }
 
 // Certify stores the result of a later law check (b.Lawful and b.Outcome) in the active binding
-// without changing its version or epoch. All releases honor Lawful. Errors wrap ErrUnknown if b is
-// no longer active.
+// without changing its version or epoch. A violation stays. All releases honor Lawful. Errors wrap
+// ErrUnknown if b is no longer active.
 func (s *State) Certify(ctx context.Context, b Binding) error {
 	return s.certify(ctx, b, false)
 }
@@ -178,6 +182,9 @@ func (s *State) certify(ctx context.Context, b Binding, ancestors bool) error {
 		}
 		if now.Lawful { // already certified by another node
 			return nil
+		}
+		if now.HasKeyViolation() {
+			b = b.WithViolation(KeyViolation)
 		}
 		if !b.Lawful && b.Outcome == now.Outcome { // rewriting it could overwrite a concurrent verdict
 			return nil

@@ -113,6 +113,9 @@ func (b Binding) Verdict() string {
 	if b.Violation() != "" {
 		return outcomeUnlawful
 	}
+	if b.HasKeyViolation() {
+		return "inconclusive"
+	}
 	return b.Outcome
 }
 

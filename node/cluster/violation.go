@@ -15,7 +15,15 @@ const (
 	violationPrefix = outcomeUnlawful + ": "
 )
 
-// WithViolation returns b with the outcome that quarantines it on all nodes.
+// KeyViolation is the reason for a version that breaks a law on the values of some keys, and keeps the laws on
+// others. It is not quarantined; nodes check each of its merges instead. Release 0.5 cannot do that, and
+// quarantines it as for any other reason. The text is stored, so it must not change.
+const KeyViolation = "it broke a merge law on the values of some keys"
+
+// HasKeyViolation reports whether the version has a violation with the reason KeyViolation.
+func (b Binding) HasKeyViolation() bool { return b.Outcome == violationPrefix+KeyViolation }
+
+// WithViolation returns b with the outcome that quarantines it on all nodes, or with a [KeyViolation].
 func (b Binding) WithViolation(reason string) Binding {
 	b.Outcome = violationPrefix + reason
 	return b
@@ -24,7 +32,7 @@ func (b Binding) WithViolation(reason string) Binding {
 // Violation returns the reason why the version is quarantined on all nodes, or "" if it is not.
 func (b Binding) Violation() string {
 	reason, found := strings.CutPrefix(b.Outcome, violationPrefix)
-	if !found {
+	if !found || b.HasKeyViolation() {
 		return ""
 	}
 	return reason
@@ -39,8 +47,8 @@ func (b Binding) withOldViolation(r record) Binding {
 	return b
 }
 
-// RecordViolation quarantines the active version b on all nodes. releases is [View.Releases] at the time
-// of the violation. It does nothing if the version has been replaced or released since.
+// RecordViolation applies [Binding.WithViolation] to the active version b. releases is [View.Releases] at the
+// time of the violation. It does nothing if the version has been replaced or released since.
 func (s *State) RecordViolation(ctx context.Context, b Binding, releases uint64, reason string) error {
 	err := s.applyIfNeeded(ctx, func(c *change) error {
 		now, ok := c.old.Active(b.Keyspace)
@@ -48,7 +56,11 @@ func (s *State) RecordViolation(ctx context.Context, b Binding, releases uint64,
 		if replaced || c.old.Releases(b.Keyspace) != releases || now.Violation() != "" {
 			return nil
 		}
-		return c.put(bindingKey(now), now.WithViolation(reason).body())
+		next := now.WithViolation(reason)
+		if next == now {
+			return nil
+		}
+		return c.put(bindingKey(next), next.body())
 	})
 	if err != nil {
 		return fmt.Errorf("record the violation of a merge law: %w", err)
@@ -58,7 +70,7 @@ func (s *State) RecordViolation(ctx context.Context, b Binding, releases uint64,
 
 // clearViolation gives a version the outcome that it had before its violation, so that it is tested again.
 func (c *change) clearViolation(b Binding) error {
-	if b.Violation() == "" {
+	if b.Violation() == "" && !b.HasKeyViolation() {
 		return nil
 	}
 	b.Outcome = "untested"

@@ -52,7 +52,8 @@ const entryOverhead = 256
 
 type mergeID [32]byte
 
-// mergeKey hashes all inputs of a merge: module, keyspace, key, ordered siblings and ancestor.
+// mergeKey hashes all inputs of a merge: module, keyspace, key, ordered siblings and ancestor, and whether
+// the merge is checked.
 func mergeKey(p Policy, key []byte, in siblings) mergeID {
 	h := sha256.New()
 	var n [8]byte
@@ -66,6 +67,7 @@ func mergeKey(p Policy, key []byte, in siblings) mergeID {
 	h.Write(n[:])
 	field([]byte(p.Keyspace))
 	field(key)
+	field(strconv.AppendBool(nil, p.KeyViolation))
 	switch o := in.ancestor; {
 	case o.Value != nil:
 		field([]byte("ancestor"))

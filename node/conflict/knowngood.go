@@ -59,6 +59,9 @@ func (w *breakers) knownGood(p Policy) []Conflicted {
 	return nil
 }
 
+// RecentMerges returns the inputs of a few merges by p's version on this node.
+func (s *Merger) RecentMerges(p Policy) []Conflicted { return s.breakers.knownGood(p) }
+
 // retestKnownGood reruns a frequently failing resolver on conflicts that it merged recently or, if
 // there are none, on its embedded samples. If one succeeds, the verdict is good: the values caused
 // the failures, and only their keys stay unmerged. failed is the input of the last failure.

@@ -1,6 +1,7 @@
 package conflict
 
 import (
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -121,8 +122,8 @@ type breaker struct {
 	fuelBackoff map[uint64]fuelBackoff
 	// timedOut is set by the first timeout, and enables the measurement of CPU time.
 	timedOut bool
-	// violations holds the keys on which the version broke a law.
-	violations keyViolations
+	// keyViolation is nil unless this node has recorded one. It does not stop calls of the version.
+	keyViolation *Quarantine
 	// quarantine is nil unless the version is quarantined.
 	quarantine *Quarantine
 }
@@ -167,7 +168,11 @@ func (w *breakers) getLocked(p Policy) *breaker {
 	}
 	next := &breaker{module: p.Module, epoch: p.Epoch}
 	if q := w.load(p.Keyspace); q != nil && q.SHA256 == p.Module && q.Epoch == p.Epoch {
-		next.quarantine = q
+		if q.Reason == keyViolationReason {
+			next.keyViolation = q
+		} else {
+			next.quarantine = q
+		}
 	}
 	w.mu.byKeyspace[p.Keyspace] = next
 	return next
@@ -354,7 +359,7 @@ func (w *breakers) save(keyspace string) error {
 	w.mu.Lock()
 	var q *Quarantine
 	if d := w.mu.byKeyspace[keyspace]; d != nil {
-		q = d.quarantine
+		q = cmp.Or(d.quarantine, d.keyViolation)
 	}
 	w.mu.Unlock()
 	var b []byte

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -142,12 +143,88 @@ func TestViolationOnOneKeyFailsOnlyThatKey(t *testing.T) {
 			if err != nil || !strings.Contains(strings.Join(up.Warnings, "\n"), `"odd"`) {
 				t.Errorf("%s: second upload: got %q, %v; want a warning that names the key", keyspace, up.Warnings, err)
 			}
+			expect("after the second upload", "odd", conflict.CodeUnlawful)
 
 			siblings := h.Get(Call{Via: "n1", Keyspace: keyspace, Key: "odd"})
 			h.Put(Call{Via: "n1", Keyspace: keyspace, Key: "odd", Value: "x1", Token: siblings.Token})
 			write("odd", "z")
 			expect("after a write with the context", "odd", "")
 		}
+	})
+}
+
+// Once the cluster knows that a version breaks a law, no node returns a result on which it does.
+func TestViolationOnOneKeyIsKnownToAllNodes(t *testing.T) {
+	o := newOptions(3, 49, keyspace("monitored", config.PolicySiblings), keyspace("uploaded", config.PolicySiblings),
+		keyspace("retested", config.PolicySiblings), keyspace("waived", config.PolicySiblings))
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		nodes := []string{"n1", "n2", "n3"}
+		samples := [][]byte{[]byte("ann"), []byte("bob"), []byte("cid")}
+		upload := func(keyspace string) {
+			u := schema.Upload{Module: maxFirstByteModule(t), Check: schema.CheckSamples, Samples: samples}
+			h.MustDo(h.Node("n1").Resolvers().Upload(h.Ctx, keyspace, u))
+		}
+		write := func(keyspace, key string, values ...string) {
+			for _, v := range values {
+				h.Put(Call{Via: "n1", Keyspace: keyspace, Key: key, Value: v, Options: coordinator.Options{W: coordinator.QuorumAll}})
+			}
+		}
+		expect := func(step, keyspace, key, code string) {
+			t.Helper()
+			for _, id := range nodes {
+				if a := h.Get(Call{Via: id, Keyspace: keyspace, Key: key}); a.ResolverError != code {
+					t.Errorf("%s: %s/%s via %s: got %+v, want the resolver error %q", step, keyspace, key, id, a, code)
+				}
+			}
+		}
+
+		write("uploaded", "odd", "x1", "x2")
+		upload("uploaded")
+		expect("after an upload with a warning", "uploaded", "odd", conflict.CodeUnlawful)
+
+		h.MustDo(h.Node("n2").Resolvers().Upload(h.Ctx, "uploaded", schema.Upload{Module: selectModule(0), Check: schema.CheckOff}))
+		h.MustDo(h.Node("n2").Resolvers().Rollback(h.Ctx, "uploaded", 1))
+		expect("after a rollback", "uploaded", "odd", conflict.CodeUnlawful)
+
+		write("waived", "odd", "x1", "x2")
+		u := schema.Upload{Module: maxFirstByteModule(t), Check: schema.CheckWarn, Samples: samples}
+		h.MustDo(h.Node("n1").Resolvers().Upload(h.Ctx, "waived", u))
+
+		// Nobody reads these keys, so only a retest can find the violation.
+		h.MustDo(h.Node("n1").Resolvers().Upload(h.Ctx, "retested", schema.Upload{Module: maxFirstByteModule(t)}))
+		write("retested", "odd", "x1", "x2")
+		write("retested", "first", "d", "e")
+		write("retested", "second", "f", "g")
+		time.Sleep(20 * time.Second)
+		expect("after a retest", "retested", "odd", conflict.CodeUnlawful)
+		expect("after a retest", "retested", "first", "")
+
+		upload("monitored")
+		write("monitored", "odd", "x1", "x2")
+		expect("before the periodic check", "monitored", "odd", "") // the merge caches now have the result
+		time.Sleep(3 * time.Minute)
+		expect("after the periodic check", "monitored", "odd", conflict.CodeUnlawful)
+		if a := h.Get(Call{Via: "n1", Keyspace: "waived", Key: "odd"}); a.Value == nil || a.Inexact != "unverified" {
+			t.Errorf("after an upload with check=warn: got %+v, want a value that is marked as unverified", a)
+		}
+		for _, id := range nodes {
+			h.Stop(id)
+			if id == "n3" {
+				h.Wipe(id)
+			}
+			h.Start(id)
+		}
+		time.Sleep(20 * time.Second)
+		expect("after a restart", "monitored", "odd", conflict.CodeUnlawful)
+
+		for i := range 110 {
+			key := fmt.Sprint("good", i)
+			write("monitored", key, "a", "b")
+			expect("beside the odd key", "monitored", key, "")
+		}
+		write("monitored", "later", "y1", "y2")
+		expect("after many merges", "monitored", "later", conflict.CodeUnlawful)
 	})
 }
 

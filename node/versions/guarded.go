@@ -25,11 +25,11 @@ func (c LawCheckingMerger) Collapse(ctx context.Context, p conflict.Policy, key 
 	return to, true
 }
 
-// Verify reports whether the two-way laws hold on these siblings. A violation fails the key, or
-// quarantines the version.
+// Verify reports whether the two-way laws hold on these siblings. Otherwise it records a key violation,
+// or quarantines the version.
 func (c LawCheckingMerger) Verify(ctx context.Context, p conflict.Policy, key []byte, versions []causal.Version) bool {
 	m, err := c.Load(ctx, p.Module)
-	if err != nil || c.BrokenLaw(p, key, versions) != "" {
+	if err != nil {
 		return false
 	}
 	merge := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
@@ -43,7 +43,7 @@ func (c LawCheckingMerger) Verify(ctx context.Context, p conflict.Policy, key []
 	}
 	broken, err := laws.Agree(ctx, merge, siblings, m.WantsDeleted())
 	if broken != nil {
-		c.Laws.handleViolation(ctx, p, m, keyValues{key, values}, laws.Report{Outcome: laws.Unlawful, Violation: broken})
+		c.Laws.handleViolation(ctx, p, m, key, laws.Report{Outcome: laws.Unlawful, Violation: broken})
 	}
 	return broken == nil && err == nil
 }

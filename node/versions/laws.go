@@ -45,12 +45,12 @@ type LawSettings struct {
 // Laws checks the merge laws of resolvers, using the data on this node.
 type Laws struct {
 	settings LawSettings
-	// quarantined wakes [Resolvers.Watch] after a violation.
-	quarantined concurrent.Signal
+	// violated wakes [Resolvers.Watch] after a violation.
+	violated concurrent.Signal
 }
 
 // NewLaws returns a law checker for a node.
-func NewLaws(s LawSettings) *Laws { return &Laws{settings: s, quarantined: concurrent.NewSignal()} }
+func NewLaws(s LawSettings) *Laws { return &Laws{settings: s, violated: concurrent.NewSignal()} }
 
 // startupBudget limits the check of a resolver from the cluster file. Every node runs that check
 // before it becomes ready.

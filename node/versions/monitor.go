@@ -2,7 +2,6 @@ package versions
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"dynamo/node/cluster"
@@ -44,7 +43,7 @@ func (r *Resolvers) Watch(ctx context.Context, l *Laws, j *jobs.Job) {
 				}
 			})
 			continue
-		case <-l.quarantined:
+		case <-l.violated:
 			j.Work(func() {
 				for _, ks := range l.settings.View().Keyspaces() {
 					r.publishViolation(ctx, ks.Name)
@@ -60,18 +59,18 @@ func (r *Resolvers) Watch(ctx context.Context, l *Laws, j *jobs.Job) {
 func (l *Laws) monitorAll(ctx context.Context) {
 	v := l.settings.View()
 	for _, ks := range v.Keyspaces() {
-		if p := replica.PolicyOf(v, ks); p.Lawful && l.settings.Merger.Quarantined(p) == nil {
+		p := replica.PolicyOf(v, ks)
+		// After a key violation, each merge is checked anyway.
+		if p.Lawful && l.settings.Merger.Quarantined(p) == nil && !l.settings.Merger.HasKeyViolation(p) {
 			l.monitorKeyspace(ctx, v, ks)
 		}
 	}
 }
 
-// monitorKeyspace checks the active version on the local conflicts that have not failed yet.
+// monitorKeyspace checks the active version on local conflicts, and stops at the first violation.
 func (l *Laws) monitorKeyspace(ctx context.Context, v *cluster.View, ks cluster.Keyspace) {
 	p := replica.PolicyOf(v, ks)
-	conflicts := valuesOfConflicts(slices.DeleteFunc(l.Conflicts(v, ks), func(c conflict.Conflicted) bool {
-		return l.settings.Merger.BrokenLaw(p, c.Key, c.Versions) != ""
-	}))
+	conflicts := valuesOfConflicts(l.Conflicts(v, ks))
 	if len(conflicts) == 0 || !l.settings.Merger.Loaded(p.Module) {
 		return
 	}
@@ -83,7 +82,8 @@ func (l *Laws) monitorKeyspace(ctx context.Context, v *cluster.View, ks cluster.
 	}
 	for _, c := range conflicts {
 		if r := l.checkConflict(ctx, p, m, c); r.Outcome == laws.Unlawful {
-			l.handleViolation(ctx, p, m, c, r)
+			l.handleViolation(ctx, p, m, c.key, r)
+			return
 		}
 	}
 }

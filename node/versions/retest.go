@@ -93,11 +93,18 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	if !needsVerdict(b) {
 		return
 	}
+	if check.Warning != "" && b.Waived {
+		check = withOddKeys(check)
+	}
+	if check.Warning != "" {
+		recordKeyViolation(r.settings.Merger, r.settings.Logger, replica.PolicyOf(v, ks))
+		r.publishViolation(ctx, keyspace)
+	}
 	if check.Outcome == schema.OutcomeUnlawful && !b.Waived {
 		r.quarantineAfterRetest(ctx, replica.PolicyOf(v, ks), check)
 		return
 	}
-	nothingNew := check.Outcome == b.Outcome || check.Outcome == schema.OutcomeUntested
+	nothingNew := check.Outcome == b.Verdict() || check.Outcome == schema.OutcomeUntested
 	if !check.Sound() && nothingNew {
 		return
 	}
@@ -130,6 +137,7 @@ func (r *Resolvers) quarantineAfterRetest(ctx context.Context, p conflict.Policy
 
 // needsVerdict reports whether a version is still untested or inconclusive.
 func needsVerdict(b cluster.Binding) bool {
-	undecided := b.Outcome == "" || b.Outcome == schema.OutcomeUntested || b.Outcome == schema.OutcomeInconclusive
+	verdict := b.Verdict()
+	undecided := verdict == "" || verdict == schema.OutcomeUntested || verdict == schema.OutcomeInconclusive
 	return !b.Lawful && undecided
 }

@@ -11,6 +11,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
 	"dynamo/node/ring"
+	"dynamo/node/schema"
 	"dynamo/node/store"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
@@ -143,6 +144,12 @@ func (l *Laws) withoutOddKeys(ctx context.Context, p conflict.Policy, m *resolve
 		return storedValues{}, nil
 	}
 	return rest, odd
+}
+
+// withOddKeys returns the result that a check has if the keys that it has left out count. They count for a version
+// whose upload waived the check: it merges those keys too, so its results must be marked as unverified.
+func withOddKeys(c schema.ResolverCheck) schema.ResolverCheck {
+	return schema.ResolverCheck{Outcome: schema.OutcomeUnlawful, Detail: c.Warning, Tested: c.Tested, Failed: c.Failed, ThreeWay: c.ThreeWay}
 }
 
 // distinctKeys returns the first entry of each key.

@@ -5,13 +5,13 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"log/slog"
 	"regexp"
-	"slices"
 	"time"
 
 	"dynamo/internal/logrepeat"
-	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
+	"dynamo/node/cluster"
 	"dynamo/node/conflict"
 	"dynamo/node/replica"
 	"dynamo/node/schema"
@@ -19,48 +19,45 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// A law that breaks on the values of one key fails that key, if the resolver keeps the laws on other values.
-// Otherwise the resolver is at fault. The node first quarantines it on its own disk, which needs no other node.
-// Watch then records the violation in the cluster metadata, and repeats that if a concurrent change of the
-// binding overwrites it.
+// A law that breaks on the values of one key is a key violation, if the resolver keeps the laws on other values.
+// Otherwise the resolver is at fault, and is quarantined. The node first records either on its own disk, which
+// needs no other node. Watch then records it in the cluster metadata, and repeats that if a concurrent change
+// of the binding overwrites it.
 
 const (
-	// vetRounds and vetBudget limit the law check of one merge, for which a client is waiting.
-	vetRounds = 4
-	vetBudget = time.Second
+	// otherKeyRounds and otherKeyBudget limit each check by keepsLawsElsewhere, for which a client may be waiting.
+	otherKeyRounds = 4
+	otherKeyBudget = time.Second
 )
 
 // Vet tests the merge laws on the inputs of one merge, and acts on a violation. It implements
 // conflict.Options.Vet.
 func (l *Laws) Vet(ctx context.Context, p conflict.Policy, m *resolver.Module, key []byte, inputs []causal.Value, result causal.Value) (lawful bool) {
-	written := inputs
-	inputs = slicesx.Without(slices.Clone(inputs), func(v causal.Value) bool { return v.Deleted })
-	differs := func(v causal.Value) bool { return !v.SameContent(&inputs[0]) }
-	if !slices.ContainsFunc(inputs, differs) && !result.Deleted {
-		inputs = append(inputs, result) // the check needs two different values
-	}
-	o := laws.Options{Budget: vetBudget, Rounds: vetRounds, Verbatim: true, Quick: true}
-	if deadline, ok := ctx.Deadline(); ok {
-		// A module that is too slow for the check must still be able to answer.
-		o.Budget = min(vetBudget, time.Until(deadline)/2)
-	}
-	report := checkValues(ctx, m, p, keyValues{key, inputs}, o)
+	// The check need not finish, because the results of an untested version are marked as unverified.
+	report, _ := conflict.CheckMerge(ctx, p, m, key, inputs, result)
 	if report.Outcome != laws.Unlawful {
 		return true
 	}
-	l.handleViolation(ctx, p, m, keyValues{key, written}, report)
+	l.handleViolation(ctx, p, m, key, report)
 	return false
 }
 
-// handleViolation fails the key on whose values a law broke, or else quarantines the version.
-func (l *Laws) handleViolation(ctx context.Context, p conflict.Policy, m *resolver.Module, at keyValues, r laws.Report) {
-	if !l.keepsLawsElsewhere(ctx, p, m, at.key) {
+// handleViolation records a key violation, or else quarantines the version.
+func (l *Laws) handleViolation(ctx context.Context, p conflict.Policy, m *resolver.Module, key []byte, r laws.Report) {
+	if !l.keepsLawsElsewhere(ctx, p, m, key) {
 		l.quarantine(p, m, r)
 		return
 	}
-	l.settings.Merger.FailKey(p, at.key, at.values, r.Violation.Law)
-	logrepeat.By(l.settings.Logger, p.Keyspace).Warn("resolver breaks a law on the values of a key, siblings kept", "keyspace", p.Keyspace,
-		"key", string(at.key), "resolver", hex.EncodeToString(p.Module[:8]), "violation", r.Violation.String())
+	logrepeat.By(l.settings.Logger, p.Keyspace).Warn("resolver breaks a law on the values of a key, each merge is now checked", "keyspace", p.Keyspace,
+		"key", string(key), "resolver", hex.EncodeToString(p.Module[:8]), "violation", r.Violation.String())
+	recordKeyViolation(l.settings.Merger, l.settings.Logger, p)
+	l.violated.Notify()
+}
+
+func recordKeyViolation(merger *conflict.Merger, logger *slog.Logger, p conflict.Policy) {
+	if err := merger.RecordKeyViolation(p); err != nil {
+		logger.Error("failed to persist the violation of a merge law", "keyspace", p.Keyspace, "err", err)
+	}
 }
 
 // keepsLawsElsewhere reports whether a version has passed tests of the laws on other values than those of key.
@@ -69,7 +66,7 @@ func (l *Laws) keepsLawsElsewhere(ctx context.Context, p conflict.Policy, m *res
 	if p.Lawful || p.Outcome == schema.OutcomeInconclusive {
 		return true
 	}
-	o := laws.Options{Budget: vetBudget, Rounds: vetRounds, Verbatim: true, Quick: true}
+	o := laws.Options{Budget: otherKeyBudget, Rounds: otherKeyRounds, Verbatim: true, Quick: true}
 	for _, other := range valuesOfConflicts(l.settings.Merger.RecentMerges(p)) {
 		if !bytes.Equal(other.key, key) && passed(checkValues(ctx, m, p, other, o)) {
 			return true
@@ -89,7 +86,7 @@ func (l *Laws) quarantine(p conflict.Policy, m *resolver.Module, r laws.Report) 
 	if err := l.settings.Merger.ForceQuarantine(p, conflict.CodeUnlawful, violationReason(r.Violation.Law, m)); err != nil {
 		l.settings.Logger.Error("failed to persist resolver quarantine", "keyspace", p.Keyspace, "err", err)
 	}
-	l.quarantined.Notify()
+	l.violated.Notify()
 }
 
 // violationReason explains a quarantine. It names no values, because tokens of other keyspaces see it too.
@@ -97,18 +94,26 @@ func violationReason(law string, m *resolver.Module) string {
 	return WithAdvice(fmt.Sprintf("it is unlawful (it broke the merge law %q)", law), m)
 }
 
-// publishViolation records this node's quarantine of an unlawful version in the cluster metadata.
+// publishViolation records this node's key violation, or its quarantine of an unlawful version, in the cluster metadata.
 func (r *Resolvers) publishViolation(ctx context.Context, keyspace string) {
 	v := r.settings.Catalog.View()
 	ks, _ := v.Keyspace(keyspace)
 	b, bound := v.Active(keyspace)
 	p := replica.PolicyOf(v, ks)
-	q := r.settings.Merger.Quarantined(p)
-	if !bound || q == nil || q.Code != conflict.CodeUnlawful || b.Waived {
+	if !bound || b.Waived {
 		return
 	}
-	if err := r.settings.Bindings.RecordViolation(ctx, b, p.Releases, q.Reason); err != nil {
-		r.settings.Logger.Warn("failed to quarantine the resolver on the other members", "keyspace", keyspace, "err", err)
+	var reason string
+	switch q := r.settings.Merger.Quarantined(p); {
+	case q != nil && q.Code == conflict.CodeUnlawful:
+		reason = q.Reason
+	case r.settings.Merger.HasKeyViolation(p):
+		reason = cluster.KeyViolation
+	default:
+		return
+	}
+	if err := r.settings.Bindings.RecordViolation(ctx, b, p.Releases, reason); err != nil {
+		r.settings.Logger.Warn("failed to record the violation of a merge law in the cluster metadata", "keyspace", keyspace, "err", err)
 	}
 }
 

@@ -47,7 +47,8 @@ func newValueReader(ctx context.Context, k schema.BackupKeyspace, module *schema
 	blobs := make(map[[32]byte][]byte)
 	if module != nil {
 		r.policy.Module, r.policy.Builtin = resolver.Identity(module.Code, module.Config), k.Resolver.Builtin
-		r.policy.Violation = cluster.Binding{Outcome: k.Resolver.Outcome}.Violation()
+		binding := cluster.Binding{Outcome: k.Resolver.Outcome}
+		r.policy.Violation, r.policy.KeyViolation = binding.Violation(), binding.HasKeyViolation()
 		limits.Fuel, limits.MemoryBytes, limits.CallDepth = k.Resolver.Fuel, k.Resolver.MemoryBytes, k.Resolver.CallDepth
 		limits.ModuleBytes = max(limits.ModuleBytes, len(module.Code), len(module.Config))
 		for _, b := range [][]byte{module.Code, module.Config, resolver.Manifest(module.Code, module.Config)} {
