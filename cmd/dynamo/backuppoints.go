@@ -13,7 +13,6 @@ import (
 
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/node/schema"
 )
 
 // pointInfo is a restore point as the commands print it.
@@ -107,7 +106,7 @@ func archiveCommand(c *cobra.Command, run func(*archive.Archive, output) error) 
 	var location archiveFlags
 	var format output
 	location.register(c)
-	c.Flags().DurationVar(&location.RetryFor, "retry-for", 20*time.Second, "how long to retry a request while the S3 server is unavailable")
+	durationVar(c.Flags(), &location.RetryFor, "retry-for", 20*time.Second, "how long to retry a request while the S3 server is unavailable")
 	format.register(c)
 	c.Args = usageArgs(cobra.ExactArgs(1))
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -170,7 +169,7 @@ for each cluster and keyspace, and the newest complete one of each always stays.
 	f := c.Flags()
 	f.IntVar(&keep.Last, "keep-last", 0, "number of complete points to keep for each cluster and keyspace")
 	f.Func("keep-within", "keep the points that are younger than this `duration`, such as 36h or 30d", func(s string) (err error) {
-		keep.Within, err = parseLongDuration(s)
+		keep.Within, err = parseNonNegativeDuration(s)
 		return err
 	})
 	f.StringVar(&keep.DropCluster, "drop-cluster", "", "delete all points of this cluster, as named by backup list")
@@ -209,12 +208,4 @@ func checkDropCluster(clusters []string, drop string) error {
 		return errors.New("--drop-cluster would delete all restore points, because the location has no other cluster")
 	}
 	return nil
-}
-
-// parseLongDuration parses a duration that is not negative.
-func parseLongDuration(s string) (time.Duration, error) {
-	if d, err := schema.ParseDuration(s); err == nil && d >= 0 {
-		return d, nil
-	}
-	return 0, errors.New("not a duration such as 90m, 36h or 30d")
 }

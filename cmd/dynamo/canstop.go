@@ -56,6 +56,6 @@ can be erased. That reads all its data, and needs all members to be up.
 	}
 	r.register(c)
 	c.Flags().BoolVar(&wipe, "wipe", false, "also require that the other members have all data of the node")
-	c.Flags().DurationVar(&retryFor, "retry-for", 0, "repeat failed checks for this long")
+	durationVar(c.Flags(), &retryFor, "retry-for", 0, "repeat failed checks for this long")
 	return c
 }

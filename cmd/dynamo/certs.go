@@ -33,11 +33,11 @@ changed files without a restart.
 			return certdir.Write(c.OutOrStdout(), args[0], o)
 		},
 	}
-	c.Flags().StringVarP(&o.File, "file", "f", "", "cluster file")
+	c.Flags().StringVarP(&o.File, "file", "f", "", "cluster file whose nodes get certificates")
 	c.Flags().StringArrayVar(&o.Nodes, "node", nil, "issue a certificate only for this node, repeatable")
 	c.Flags().StringArrayVar(&o.Hosts, "host", nil, "additional DNS name or IP address, such as that of a load balancer, repeatable")
 	c.Flags().StringArrayVar(&o.RemoveHosts, "remove-host", nil, "DNS name or IP address of the previous certificates to leave out, repeatable")
-	c.Flags().IntVar(&o.Days, "days", 365, "lifetime of the node certificates")
+	c.Flags().IntVar(&o.Days, "days", 365, "lifetime of the node certificates, in days")
 	return c
 }
 

@@ -79,7 +79,7 @@ An update function is tested on the module's sample operations and on the files 
 	format.register(c)
 	o.register(c)
 	c.Flags().StringVar(&dir, "samples", "", samplesUsage)
-	c.Flags().StringVar(&check, "check", schema.CheckStrict, "strict, or samples to test without invented values")
+	c.Flags().StringVar(&check, "check", schema.CheckStrict, "level of the law check: strict, or samples to test without invented values")
 	return c
 }
 

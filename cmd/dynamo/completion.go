@@ -23,6 +23,7 @@ func newCompletion() *cobra.Command {
 		Short: "Print the completion script of a shell",
 		Long: `Completes commands, flags and files, and, if a cluster runs at --endpoint or $DYNAMO_ENDPOINT,
 keyspaces, keys and members. The packages and "make install" install these scripts.
+The script for bash needs the package bash-completion.
 
   source <(dynamo completion bash)
   dynamo completion zsh > "${fpath[1]}/_dynamo"

@@ -81,8 +81,8 @@ To find out whether a node may stop, use "dynamo cluster can-stop".
 		},
 	}
 	r.register(c)
-	c.Flags().DurationVar(&timeout, "timeout", healthTimeout, "time limit for the answer of each node")
-	c.Flags().DurationVar(&retryFor, "retry-for", 0, "repeat failed checks for this long")
+	durationVar(c.Flags(), &timeout, "timeout", healthTimeout, "time limit for the answer of each node")
+	durationVar(c.Flags(), &retryFor, "retry-for", 0, "repeat failed checks for this long")
 	c.Flags().BoolVar(&synced, "synced", false, "also require that the node has caught up with the members that it reaches")
 	return c
 }

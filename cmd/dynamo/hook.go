@@ -96,7 +96,7 @@ func newCheckHook() *cobra.Command {
 	}
 	h.register(c)
 	c.Flags().BoolVar(&quorums, "quorums", true, "if false, require only that all members are healthy")
-	c.Flags().DurationVar(&retryFor, "retry-for", 0, "repeat failed checks for this long")
+	durationVar(c.Flags(), &retryFor, "retry-for", 0, "repeat failed checks for this long")
 	return c
 }
 

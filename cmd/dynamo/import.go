@@ -27,7 +27,7 @@ type retryingRemote struct {
 
 func (r *retryingRemote) register(c *cobra.Command) {
 	r.remote.register(c)
-	c.Flags().DurationVar(&r.retryFor, "retry-for", 20*time.Second, "how long to retry a request while the cluster is unavailable")
+	durationVar(c.Flags(), &r.retryFor, "retry-for", 20*time.Second, "how long to retry a request while the cluster is unavailable")
 }
 
 func (r *retryingRemote) connect() (*client.Client, error) {

@@ -56,7 +56,7 @@ that the file omits get their defaults. Other keyspaces are not changed, and non
 		},
 	}
 	r.register(c)
-	c.Flags().StringVarP(&file, "file", "f", "", "cluster file")
+	c.Flags().StringVarP(&file, "file", "f", "", "cluster file that lists the keyspaces")
 	return c
 }
 

@@ -67,14 +67,14 @@ func (f *callFlags) withKeyRequest(r *remote, send func(ctx context.Context, c *
 func (f *callFlags) register(c *cobra.Command, write bool) {
 	if write {
 		c.Flags().StringVar(&f.W, "w", "", "replicas that must have the write on disk: a number, one, quorum, all or local")
-		c.Flags().StringVar(&f.Context, "context", "", "causal context this write supersedes, from a read")
+		c.Flags().StringVar(&f.Context, "context", "", "causal context from a read; the write supersedes the versions that it covers")
 		c.Flags().StringVar(&f.IdempotencyKey, "idempotency-key", "", "writes with the same key and context take effect once")
 		c.Flags().Func("if-match", "write only if the key has this `ETAG` from -o json, or with * any value", f.setIfMatch)
 		c.Flags().Func("if-none-match", "with `*`, write only if the key has no value", f.setIfNoneMatch)
 	}
 	c.Flags().StringVar(&f.R, "r", "", "replicas that must answer: a number, one, quorum, all or local")
 	registerSloppy(c, &f.Strict)
-	c.Flags().DurationVar(&f.Timeout, "timeout", 0, "deadline at the node, like 500ms (default: the cluster's, 2s)")
+	durationVar(c.Flags(), &f.Timeout, "timeout", 0, "time limit of the request on the node, such as 500ms (default: the cluster's request_timeout)")
 }
 
 // registerSloppy adds --sloppy, which sets strict to the opposite of its value.

@@ -17,8 +17,8 @@ import (
 type logFlags struct{ level, format string }
 
 func (l *logFlags) register(c *cobra.Command, level string) {
-	c.Flags().StringVar(&l.level, "log-level", level, "debug, info, warn or error")
-	c.Flags().StringVar(&l.format, "log-format", "text", "text or json")
+	c.Flags().StringVar(&l.level, "log-level", level, "lowest level to log: debug, info, warn or error")
+	c.Flags().StringVar(&l.format, "log-format", "text", "format of log lines: text or json")
 }
 
 // open returns the logger of a command that runs nodes. From then on, no state of the command's output stops or

@@ -114,9 +114,9 @@ func (n *nodeFlags) register(c *cobra.Command) {
 	f.StringVarP(&n.file, "file", "f", "", "cluster file that describes the node")
 	f.StringVar(&n.node.Zone, "zone", config.DefaultZone, "zone of the node, if -f is not used")
 	f.IntVar(&n.node.Weight, "weight", 1, "the node's relative share of the partitions")
-	f.StringVar(&n.node.HTTP, "http", "", "host:port for clients")
-	f.StringVar(&n.node.Peer, "peer", "", "host:port for the other nodes")
-	f.StringVar(&n.node.Gossip, "gossip", "", "host:port for gossip")
+	f.StringVar(&n.node.HTTP, "http", "", "the node's HOST:PORT for clients, if -f is not used")
+	f.StringVar(&n.node.Peer, "peer", "", "the node's HOST:PORT for the other nodes, if -f is not used")
+	f.StringVar(&n.node.Gossip, "gossip", "", "the node's HOST:PORT for gossip, if -f is not used")
 }
 
 // describe returns the node's description for the request body.

@@ -63,7 +63,7 @@ the intact keys are restored, the others are listed, and the exit code is 1.
 		if strings.Trim(s, "0123456789") == "" {
 			s += "s"
 		}
-		ttl, err := parseLongDuration(s)
+		ttl, err := parseNonNegativeDuration(s)
 		o.TTL = &ttl
 		return err
 	})

@@ -134,10 +134,10 @@ type remote struct {
 
 func (r *remote) register(c *cobra.Command) {
 	f := c.Flags()
-	f.StringArrayVar(&r.endpoints, "endpoint", nil, "URL or HOST:PORT of a node, repeatable (default $DYNAMO_ENDPOINT, else "+defaultEndpoint+")")
+	f.StringArrayVar(&r.endpoints, "endpoint", nil, "URL or HOST:PORT of a node; repeat it, or use commas, to fail over to others (default $DYNAMO_ENDPOINT, else "+defaultEndpoint+")")
 	f.StringVar(&r.token, "token", "", "bearer token (default $DYNAMO_TOKEN)")
 	f.StringVar(&r.tokenFile, "token-file", "", "file whose first line is the bearer token (default $DYNAMO_TOKEN_FILE)")
-	f.StringVar(&r.ca, "ca", "", "PEM file with the CAs to trust for https (default $DYNAMO_CA, else those of the system)")
+	f.StringVar(&r.ca, "ca", "", "PEM file with the CAs to trust; makes https the default scheme (default $DYNAMO_CA, else those of the system)")
 	r.output.register(c)
 }
 

@@ -67,10 +67,11 @@ The exit code is 1 after a violation. The last line is a JSON summary.
 	f.IntVar(&o.Nodes, "nodes", 0, "nodes of each cluster, 3 to 9; 0 lets the seed choose")
 	f.Uint64Var(&o.Seed, "seed", 1, "the first seed")
 	f.IntVar(&o.Seeds, "seeds", 1, "number of consecutive seeds to run")
-	f.DurationVar(&o.For, "for", 0, "keep starting new seeds for this duration, such as 10m")
+	durationVar(f, &o.For, "for", 0, "keep starting new seeds for this duration, such as 10m")
 	f.Float64Var(&seconds, "seconds", 30, "simulated seconds of load and faults per seed")
 	f.BoolVar(&o.Trace, "trace", false, "print what clients, faults and nodes did")
-	f.IntVar(&o.Parallel, "parallel", runtime.GOMAXPROCS(0), "seeds that run at the same time; each takes a few hundred MB")
+	f.IntVar(&o.Parallel, "parallel", runtime.GOMAXPROCS(0), "seeds that run at the same time; each takes a few hundred MB (default: one for each processor)")
+	f.Lookup("parallel").DefValue = "0" // keeps the number of this machine out of the manual
 	return c
 }
 

@@ -46,11 +46,11 @@ on all keys with that prefix. The token also has the issuer's own grants.
 			return err
 		},
 	}
-	create.Flags().StringVarP(&f.file, "file", "f", "", "cluster file")
+	create.Flags().StringVarP(&f.file, "file", "f", "", "cluster file that has the issuer")
 	create.Flags().StringVar(&f.issuer, "issuer", "", "name of an issuer with key_file or key in the cluster file")
 	create.Flags().StringVar(&f.subject, "subject", "", "name or ID of the user")
-	create.Flags().StringArrayVar(&f.grants, "grant", nil, "KEYSPACE:ROLE:KEY, or KEYSPACE:ROLE:PREFIX*, repeatable")
-	create.Flags().StringVar(&f.ttl, "ttl", "15m", "time until the token expires, in seconds or as a duration such as 1h or 7d")
+	create.Flags().StringArrayVar(&f.grants, "grant", nil, "access to give: KEYSPACE:ROLE:KEY or KEYSPACE:ROLE:PREFIX*, repeatable")
+	create.Flags().StringVar(&f.ttl, "ttl", "15m", "time until the token expires, in seconds or as a `duration` such as 1h or 7d")
 	return group("token", "Sign tokens for users", create)
 }
 

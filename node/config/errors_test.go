@@ -14,7 +14,7 @@ import (
 	"dynamo/tests/cputime"
 )
 
-var rewrite = flag.Bool("rewrite", false, "rewrite the expected errors in testdata")
+var rewrite = flag.Bool("rewrite", false, "rewrite the expected errors in testdata, and the pages of TestReference")
 
 // Each file in testdata/bad has its expected errors in an .errors file.
 func TestBadFiles(t *testing.T) {

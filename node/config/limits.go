@@ -15,100 +15,111 @@ const wasmPageBytes = 64 << 10
 // Limits holds the resource limits of a node. [DefaultLimits] returns the defaults and
 // [Limits.Check] validates them. In the cluster file they appear under "limits" in snake_case, such
 // as max_key_bytes. Sizes are integers (bytes) or strings such as 64KiB. Durations are strings such
-// as 30s or 24h.
+// as 30s or 7d.
+//
+// "make reference" copies the comments of the fields to docs/reference/limits.md.
 type Limits struct {
-	// MaxKeyBytes is the maximum length of a key. Longer keys get bad_key.
+	// MaxKeyBytes is the maximum length of a key. A longer key gets 400 bad_key.
 	MaxKeyBytes int
-	// MaxValueBytes is the default maximum size of a value, at most HardMaxValueBytes. Larger
-	// values get too_large.
+	// MaxValueBytes is the maximum size of a value in keyspaces without a limit of their own. A larger
+	// value gets 413 too_large.
 	MaxValueBytes int
-	// MaxSiblings is the number of siblings above which they are collapsed, that is, replaced on
-	// disk by their merged value. This requires a resolver that has passed the law check. Too
-	// small: collapses are frequent, and they are the only merges after which superseded data can
-	// reappear.
+	// MaxSiblings is the number of siblings above which they are collapsed, that is, replaced on disk
+	// by their merged value. This requires a resolver that has passed the law check. Too small:
+	// collapses are frequent, and they are the only merges after which superseded data can reappear.
 	MaxSiblings int
-	// SiblingRefusal is the number of siblings at which a key refuses writes whose causal context
-	// does not cover those siblings. Too small: short bursts of concurrent writers without a
-	// resolver get too_many_siblings.
+	// SiblingRefusal is the number of siblings beyond which a write without their causal context gets
+	// 409 too_many_siblings. It must be at least MaxSiblings. Too small: short bursts of concurrent
+	// writes fail in keyspaces without a resolver.
 	SiblingRefusal int
-	// ContextLifetime is how long a context token is accepted after its issue. Too small: clients that hold a context
-	// for longer get bad_context and must read again.
+	// ContextLifetime is how long a causal context is valid. A write with an older one gets 400
+	// bad_context, and the client must read again. A keyspace with exact merges accepts an older
+	// context as long as it has that context's history. Too small: clients that work offline cannot
+	// write.
 	ContextLifetime time.Duration
-	// SettleAfter is how long a key must be idle before garbage collection removes its tombstones
+	// SettleAfter is how long a key must be unchanged before garbage collection removes its tombstones
 	// and collapses its siblings. It must be at least ContextLifetime plus MaxTimeout, or an old
-	// token could restore deleted data. Too large: deleted keys occupy disk space for longer.
+	// context could restore deleted data. Too large: deleted keys occupy disk space for longer.
 	SettleAfter time.Duration
-	// BatchLines is the maximum number of operations in a batch request.
+	// BatchLines is the maximum number of operations in a batch request. A longer batch gets 413
+	// too_large.
 	BatchLines int
-	// MaxHeaderBytes limits the request line and headers, which include the context token. Too
+	// MaxHeaderBytes limits the request line and headers together, which include the causal context. A
+	// larger request gets status 431. It must be at least three times MaxKeyBytes plus 1 KiB. Too
 	// small: writes with long keys or large contexts are rejected.
 	MaxHeaderBytes int
-	// ClientTimeout is how long a client may take to send a request or to read an answer. Too small: slow networks
-	// cannot move large values. Too large: idle attackers hold connections.
+	// ClientTimeout is how long a client may take to send a request or to read a response. Too small:
+	// slow networks cannot move large values. Too large: stalled clients hold connections.
 	ClientTimeout time.Duration
-	// IdleTimeout is how long a connection may stay open without a request. Too small: load
-	// balancers, which keep connections for up to ten minutes, send requests on closing
-	// connections. Too large: abandoned connections count toward max_connections.
+	// IdleTimeout is how long a connection may stay open without a request. Too small: load balancers,
+	// which keep connections for up to ten minutes, send requests on closing connections. Too large:
+	// abandoned connections count toward MaxConnections.
 	IdleTimeout time.Duration
-	// MaxConnections limits the client connections of a node; further ones get 503. Too large: the
-	// process runs out of file descriptors, which also stops the store.
+	// MaxConnections limits the client connections of a node. Further ones get 503 overloaded. A node
+	// lowers it at startup to fit the open-file limit (ulimit -n), of which the node itself needs up
+	// to 1450 files.
 	MaxConnections int
-	// Writes are rejected when free disk space falls below the smaller of MinFreeBytes and
-	// MinFreePercent of the disk. Too small: the write-ahead log fills the disk and the process
-	// exits.
-	MinFreeBytes   int64
+	// MinFreeBytes is the free disk space below which a node rejects writes. The smaller of
+	// MinFreeBytes and MinFreePercent counts, and 0 turns the check off. Too small: the journal fills
+	// the disk and the process exits.
+	MinFreeBytes int64
+	// MinFreePercent is the same limit as MinFreeBytes, in percent of the disk.
 	MinFreePercent int
-	// RequestTimeout is the default timeout of a request, at most MaxTimeout. Too small: any disk
-	// or GC pause fails requests with quorum_unmet.
+	// RequestTimeout is the timeout of a request that does not set one. It must be at most MaxTimeout.
+	// Too small: any pause of a disk or a process fails requests with 503 quorum_unmet.
 	RequestTimeout time.Duration
 	// MaxTimeout is the longest timeout that a client may request.
 	MaxTimeout time.Duration
-	// ResolverFuel is the instruction budget for a merge of small siblings. It grows with their
-	// size, by up to 20 times. Fuel is deterministic, so all nodes stop at the same point. Too
-	// small: merges of large values fail and readers get siblings.
+	// ResolverFuel is the instruction budget for a merge of small siblings. It grows with their size,
+	// by up to 20 times. Fuel is deterministic, so all nodes stop at the same point. Too small: merges
+	// of large values fail, and readers get the siblings.
 	ResolverFuel int64
-	// ResolverMemoryBytes is the linear memory of one merge, in bytes, a multiple of 64 KiB; it must hold the siblings,
-	// the result and the module's own data. Too small: as with ResolverFuel, or modules cannot start at all.
+	// ResolverMemoryBytes is the memory of one merge, a multiple of 64 KiB. It must hold the siblings,
+	// the result and the module's own data. Too small: merges of large values fail, or modules cannot
+	// start at all.
 	ResolverMemoryBytes int64
-	// ResolverModuleBytes is the size of the largest module, in bytes. Too small: modules with a language runtime
-	// (Go, Python) cannot be uploaded.
+	// ResolverModuleBytes is the maximum size of a resolver module. Too small: modules with a language
+	// runtime, such as those of Go and Python, cannot be uploaded.
 	ResolverModuleBytes int
-	// ResolverCallDepth is the number of nested calls in a module. Too small: recursive merges of deep documents fail.
+	// ResolverCallDepth is the maximum number of nested calls in a resolver module. Too small:
+	// recursive merges of deep documents fail.
 	ResolverCallDepth int
-	// ResolverTimeout is the wall-clock limit of a merge, a backstop for work that fuel does not
-	// count. Too small: merges fail on busy machines only, so responses differ between nodes.
+	// ResolverTimeout is the wall-clock limit of a merge. It bounds work that fuel does not count. Too
+	// small: merges fail on busy machines only, so responses differ between nodes.
 	ResolverTimeout time.Duration
-	// ViewCacheBytes is the size of the cache of merge results; 0 disables it. Too small: a key
-	// with siblings is merged again on every read.
+	// ViewCacheBytes is the size of the cache of merge results; 0 disables it. Too small: a key with
+	// siblings is merged again on every read.
 	ViewCacheBytes int64
-	// MaxInflightRequests limits the requests that a node runs concurrently; further ones are
-	// queued. Too small: one slow replica causes unrelated requests to be rejected. Too large: all
-	// requests are slow under overload.
+	// MaxInflightRequests limits the requests that a node runs concurrently. Further ones wait. Too
+	// small: one slow replica causes unrelated requests to be rejected. Too large: all requests are
+	// slow under overload.
 	MaxInflightRequests int
-	// MaxQueuedRequests limits the requests that wait for a slot, for up to half a second; further
-	// ones get 503. Too small: short bursts are rejected. Too large: rejections are slow under
-	// overload.
+	// MaxQueuedRequests limits the requests that wait for a slot, each for up to half a second.
+	// Further ones get 503 overloaded. Too small: short bursts are rejected. Too large: rejections are
+	// slow under overload.
 	MaxQueuedRequests int
-	// MaxInflightBytes limits the memory for all request bodies and responses on a node; a request
-	// that does not fit waits or gets 503. It must be at least max_value_bytes. Too small:
-	// concurrent large requests are rejected. Too large: the node runs out of memory under
+	// MaxInflightBytes limits the memory for all request bodies and responses on a node. A request
+	// that does not fit waits or gets 503 overloaded. The limit must be at least MaxValueBytes. A node
+	// with less than 1 GiB lowers the value 256MiB to a quarter of its memory, but not below 32MiB.
+	// Too small: concurrent large requests are rejected. Too large: the node runs out of memory under
 	// overload.
 	MaxInflightBytes int64
-	// HintMaxBytes limits the disk space for hints on a node. Too small: during a long outage the
-	// node stops acting as a fallback, which reduces write availability.
+	// HintMaxBytes limits the disk space for hints on a node. Beyond it, other fallback nodes take the
+	// writes. Too small: a long outage reduces write availability.
 	HintMaxBytes int64
-	// HintMaxAge is how long a node tries to deliver a hint before leaving the repair to
-	// anti-entropy. Too small: nodes need more repair after short outages.
+	// HintMaxAge is how long a node tries to deliver a hint before it gives the hint to the other
+	// primaries, and leaves the repair to anti-entropy. Too small: nodes need more repair after short
+	// outages.
 	HintMaxAge time.Duration
-	// HistoryBytes is the disk space for superseded versions that exact merges need, in bytes; 0 means
-	// 10 % of the disk. Too small: writes with an old context get stale_context.
+	// HistoryBytes is the disk space on each node for superseded versions in keyspaces with ancestors;
+	// 0 means 10 % of the disk. Too small: writes with an old context get 409 stale_context.
 	HistoryBytes int64
-	// TrashRetention is how long a dropped keyspace can be undeleted. Each node counts only the
-	// time during which it is running. 0 makes drops final. Too small: the data is gone before the
-	// mistake is noticed.
+	// TrashRetention is how long a deleted keyspace stays in the trash, from which it can be restored.
+	// Each node counts only the time during which it is running. 0s makes deleting permanent. Too
+	// small: the data is gone before the mistake is noticed.
 	TrashRetention time.Duration
-	// MaxWatchers is the number of open watches and long polls of one node; 0 means half of
-	// MaxConnections. Further ones get 503. Too large: they leave no connections for other requests.
+	// MaxWatchers limits the open watches and long polls of a node; 0 means half of MaxConnections.
+	// Further ones get 503 overloaded. Too large: they leave no connections for other requests.
 	MaxWatchers int
 }
 

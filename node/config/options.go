@@ -59,7 +59,8 @@ const (
 // cluster metadata all handle options through this description, with values as text.
 type KeyspaceOption struct {
 	// Name is the key in YAML and JSON.
-	Name   string
+	Name string
+	// Help is the text of the flag, and of the row in docs/reference/keyspace-options.md.
 	Help   string
 	Type   OptionType
 	Values []string
@@ -76,7 +77,7 @@ type KeyspaceOption struct {
 func KeyspaceOptions() []KeyspaceOption {
 	return []KeyspaceOption{
 		{
-			Name: "n", Help: "replicas of each key", Type: OptionInteger,
+			Name: "n", Help: "number of replicas of each key", Type: OptionInteger,
 			get: func(k Keyspace) string { return strconv.Itoa(k.N) },
 			set: func(k *Keyspace, s string) error {
 				n, err := strconv.Atoi(s)
@@ -88,29 +89,31 @@ func KeyspaceOptions() []KeyspaceOption {
 			},
 		},
 		{
-			Name: "r", Help: "replicas that must answer a read: a number or local", Type: OptionQuorum,
+			Name: "r", Help: "replicas that must answer a read: a number, or local for a quorum in one zone", Type: OptionQuorum,
 			get:          func(k Keyspace) string { return FormatQuorum(k.R, k.LocalR) },
 			set:          func(k *Keyspace, s string) (err error) { k.R, k.LocalR, err = parseQuorum(s, k.N); return err },
 			needsFormat3: func(k Keyspace) bool { return k.LocalR },
 		},
 		{
-			Name: "w", Help: "replicas that must have a write on disk: a number or local", Type: OptionQuorum,
+			Name: "w", Help: "replicas that must store a write: a number, or local for a quorum in one zone", Type: OptionQuorum,
 			get:          func(k Keyspace) string { return FormatQuorum(k.W, k.LocalW) },
 			set:          func(k *Keyspace, s string) (err error) { k.W, k.LocalW, err = parseQuorum(s, k.N); return err },
 			needsFormat3: func(k Keyspace) bool { return k.LocalW },
 		},
 		{
-			Name: "conflict", Help: "siblings, lww or resolver", Type: OptionEnum, Values: policies(),
+			Name: "conflict", Help: "policy for concurrent writes: siblings returns all, lww keeps the latest, and resolver merges them",
+			Type: OptionEnum, Values: policies(),
 			get: func(k Keyspace) string { return string(k.Conflict) },
 			set: func(k *Keyspace, s string) error { k.Conflict = Policy(s); return nil },
 		},
 		{
-			Name: "durability", Help: "sync or buffered", Type: OptionEnum, Values: durabilities(),
+			Name: "durability", Help: "durability of acknowledged writes: sync is on the disks of W replicas, and buffered in their memory",
+			Type: OptionEnum, Values: durabilities(),
 			get: func(k Keyspace) string { return string(k.Durability) },
 			set: func(k *Keyspace, s string) error { k.Durability = Durability(s); return nil },
 		},
 		{
-			Name: "max_value_bytes", Help: "largest value, in bytes or with a unit such as 4MiB", Type: OptionSize,
+			Name: "max_value_bytes", Help: "maximum size of a value, such as 65536 or 4MiB; at most 16MiB", Type: OptionSize,
 			get: func(k Keyspace) string { return strconv.Itoa(k.MaxValueBytes) },
 			set: func(k *Keyspace, s string) error {
 				n, err := parseBytes(s)
@@ -119,7 +122,7 @@ func KeyspaceOptions() []KeyspaceOption {
 			},
 		},
 		{
-			Name: "ttl", Help: "expire values that are written without a TTL after this `duration`; 0 means never", Type: OptionTTL,
+			Name: "ttl", Help: "expire values that are written without a TTL after this `duration`, such as 90 (seconds), 30m or 7d; 0 means never", Type: OptionTTL,
 			get: func(k Keyspace) string { return schema.TTL(k.TTL).String() },
 			set: func(k *Keyspace, s string) error {
 				ttl, err := schema.ParseTTL(s)
@@ -129,7 +132,7 @@ func KeyspaceOptions() []KeyspaceOption {
 			needsFormat3: func(k Keyspace) bool { return k.TTL > 0 },
 		},
 		{
-			Name: "ancestors", Help: "keep the common ancestors of siblings, so that resolvers can detect removals", Type: OptionBoolean,
+			Name: "ancestors", Help: "keep earlier versions, which exact merges, operations and undo need", Type: OptionBoolean,
 			get: func(k Keyspace) string { return strconv.FormatBool(k.Ancestors) },
 			set: func(k *Keyspace, s string) (err error) {
 				k.AutoAncestors = false
@@ -139,7 +142,7 @@ func KeyspaceOptions() []KeyspaceOption {
 			automatic: func(k Keyspace) bool { return k.AutoAncestors },
 		},
 		{
-			Name: "stale_writes", Help: "refuse a write that cannot be merged exactly, or keep it as a sibling: refuse or keep",
+			Name: "stale_writes", Help: "policy for a write that can no longer be merged exactly: refuse it, or keep it as a sibling",
 			Type: OptionEnum, Values: []string{StaleWritesRefuse, StaleWritesKeep},
 			get:          Keyspace.StaleWrites,
 			set:          func(k *Keyspace, s string) error { k.KeepStaleWrites = s == StaleWritesKeep; return nil },
@@ -154,7 +157,7 @@ func KeyspaceOptions() []KeyspaceOption {
 			},
 		},
 		{
-			Name: "max_bytes", Help: "refuse writes beyond this much data on a node, in bytes or with a unit such as 10GiB; 0 means no limit", Type: OptionSize,
+			Name: "max_bytes", Help: "storage quota of the keyspace on each node, such as 10GiB; 0 means no limit", Type: OptionSize,
 			get: func(k Keyspace) string { return strconv.FormatInt(k.MaxBytes, 10) },
 			set: func(k *Keyspace, s string) (err error) {
 				k.MaxBytes, err = parseBytes(s)

@@ -75,8 +75,14 @@ func writeFlag(b *strings.Builder, f *pflag.Flag) {
 	if f.Hidden {
 		return
 	}
+	name, usage := Flag(f)
+	fmt.Fprintf(b, ".TP\n.B %s\n%s\n", escapeRoff(name), escapeRoff(usage))
+}
+
+// Flag returns the syntax of a flag, such as "-f, --file string", and its help with the default, as plain text.
+func Flag(f *pflag.Flag) (name, usage string) {
 	value, usage := pflag.UnquoteUsage(f)
-	name := "--" + f.Name
+	name = "--" + f.Name
 	if f.Shorthand != "" {
 		name = "-" + f.Shorthand + ", " + name
 	}
@@ -86,7 +92,7 @@ func writeFlag(b *strings.Builder, f *pflag.Flag) {
 	if d := f.DefValue; d != "" && d != "0" && d != "0s" && d != "false" && d != "[]" {
 		usage += " (default " + d + ")"
 	}
-	fmt.Fprintf(b, ".TP\n.B %s\n%s\n", escapeRoff(name), escapeRoff(usage))
+	return name, usage
 }
 
 func writeSeeAlso(b *strings.Builder, c *cobra.Command) {

@@ -3,38 +3,40 @@ package metrics
 func (c collector) members(m sink) {
 	v := c.Members.View()
 	for _, mem := range v.Members {
-		m.gauge("member_reachable", "Whether a member has answered this node and can still be reached.", boolValue(c.Members.Responding(mem.ID)), "member", mem.ID)
-		m.gauge("member_partitions", "Partitions whose token a member holds.", float64(v.Ring.Tokens(mem.ID)), "member", mem.ID)
+		m.gauge("member_reachable", "1 if the member has answered this node and is still reachable.", boolValue(c.Members.Responding(mem.ID)), "member", mem.ID)
+		m.gauge("member_partitions", "Partitions for which the member is the first primary.", float64(v.Ring.Tokens(mem.ID)), "member", mem.ID)
 	}
-	m.gauge("clock_offset_seconds", "Offset of this node's clock from the majority; positive means ahead.", c.ClockOffsets()[c.Self].Seconds())
-	m.gauge("metadata_version", "Version of the cluster metadata.", float64(v.Version))
-	m.gauge("ready", "Whether /readyz answers 200.", boolValue(c.Readiness() == nil))
+	m.gauge("clock_offset_seconds", "Offset of this node's clock from the median; positive if it is ahead.", c.ClockOffsets()[c.Self].Seconds())
+	m.gauge("metadata_version", "Version of the cluster metadata. It is equal on all nodes after a moment.", float64(v.Version))
+	m.gauge("ready", "1 if /readyz answers 200.", boolValue(c.Readiness() == nil))
 }
 
 func (c collector) peers(m sink) {
 	st := c.PeerStats()
-	m.counter("peer_calls_total", "Calls of this node to others.", st.Calls)
-	m.counter("peer_call_failures_total", "Calls of this node that failed.", st.Failures)
-	m.counter("peer_requests_total", "Requests of other nodes.", st.Requests)
-	m.counter("peer_overloaded_total", "Peer requests rejected because of overload.", st.Overloaded)
-	m.counter("peer_bytes_total", "Bytes of frames.", st.BytesIn, "direction", "in")
-	m.counter("peer_bytes_total", "Bytes of frames.", st.BytesOut, "direction", "out")
-	m.gauge("peer_connections", "Connections open.", float64(st.ConnectionsIn), "direction", "in")
-	m.gauge("peer_connections", "Connections open.", float64(st.ConnectionsOut), "direction", "out")
-	m.counter("peer_refused_total", "Handshakes that ended in a refusal.", st.Refused)
+	m.counter("peer_calls_total", "Requests sent to other nodes.", st.Calls)
+	m.counter("peer_call_failures_total", "Requests to other nodes that failed.", st.Failures)
+	m.counter("peer_requests_total", "Requests received from other nodes.", st.Requests)
+	m.counter("peer_overloaded_total", "Requests from other nodes that were rejected because of overload.", st.Overloaded)
+	const bytesHelp = "Bytes received from other nodes (in) and sent to them (out)."
+	m.counter("peer_bytes_total", bytesHelp, st.BytesIn, "direction", "in")
+	m.counter("peer_bytes_total", bytesHelp, st.BytesOut, "direction", "out")
+	const connectionsHelp = "Open connections with other nodes."
+	m.gauge("peer_connections", connectionsHelp, float64(st.ConnectionsIn), "direction", "in")
+	m.gauge("peer_connections", connectionsHelp, float64(st.ConnectionsOut), "direction", "out")
+	m.counter("peer_refused_total", "Connections that ended because one node rejected the other.", st.Refused)
 }
 
 func (c collector) certificates(m sink) {
 	for _, cert := range c.Certificates {
-		m.gauge("tls_certificate_expiry_timestamp_seconds", "When the certificate in use or its CA expires.", float64(cert.Expiry().Unix()), "certificate", cert.Name)
-		m.gauge("tls_reload_failing", "Whether the certificate files are unusable, so that their previous contents stay in use.", boolValue(cert.Failing()), "certificate", cert.Name)
+		m.gauge("tls_certificate_expiry_timestamp_seconds", "When a TLS certificate in use or its CA expires, by certificate: node, or http if there is a separate one.", float64(cert.Expiry().Unix()), "certificate", cert.Name)
+		m.gauge("tls_reload_failing", "1 while the TLS certificate files are unusable and their previous contents stay in use.", boolValue(cert.Failing()), "certificate", cert.Name)
 	}
 }
 
 func (c collector) issuers(m sink) {
 	for _, i := range c.Issuers() {
-		m.gauge("issuer_keys", "Keys with which this node verifies the tokens of an issuer.", float64(i.Keys), "issuer", i.Name)
-		m.gauge("issuer_reload_failing", "Whether the last load of an issuer's jwks has failed, so that its previous keys stay in use.", boolValue(i.Failing), "issuer", i.Name)
+		m.gauge("issuer_keys", "Keys with which this node verifies the tokens of an issuer. With 0, it answers 503 to the issuer's tokens.", float64(i.Keys), "issuer", i.Name)
+		m.gauge("issuer_reload_failing", "1 while an issuer's jwks cannot be loaded and its previous keys stay in use.", boolValue(i.Failing), "issuer", i.Name)
 	}
 }
 

@@ -1,5 +1,7 @@
 // Package metrics exports the statistics of a node's components to Prometheus. Start reading at
 // [NewRegistry]. Package api adds the metrics of HTTP requests to that registry.
+//
+// "make reference" copies the help texts of both packages to docs/reference/metrics.md.
 package metrics
 
 import (
@@ -114,7 +116,7 @@ func (c collector) log(m sink) {
 	if c.DroppedLogLines != nil {
 		dropped = c.DroppedLogLines()
 	}
-	m.counter("log_dropped_lines_total", "Log lines that were lost because standard error was blocked or failed.", dropped)
+	m.counter("log_dropped_lines_total", "Log lines that were dropped because standard error was blocked or failed.", dropped)
 }
 
 type sink chan<- prometheus.Metric
