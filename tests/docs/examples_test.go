@@ -20,8 +20,34 @@ func (e example) fails() bool {
 	return len(e.output) > 0 && strings.HasPrefix(e.output[len(e.output)-1], "dynamo: ")
 }
 
+// launchesCluster reports whether the command runs until it is interrupted.
+func (e example) launchesCluster() bool {
+	return strings.HasPrefix(strings.TrimPrefix(e.command, "bin/"), "dynamo up")
+}
+
 // savedFile matches a file that a page asks its reader to save: the name and the content.
 var savedFile = regexp.MustCompile("(?s)Save this as `([^`]+)`:\n\n```[a-z]+\n(.*?\n)```\n")
+
+// pagePart is a run of commands, and the file that the reader saves after them, if any.
+type pagePart struct {
+	examples      []example
+	file, content string
+}
+
+// splitAtFiles keeps the order of a page's commands and files, because a file may go into a directory
+// that a command has created.
+func splitAtFiles(page string) []pagePart {
+	var parts []pagePart
+	files := savedFile.FindAllStringSubmatch(page, -1)
+	for i, text := range savedFile.Split(page, -1) {
+		part := pagePart{examples: parseExamples(text)}
+		if i < len(files) {
+			part.file, part.content = files[i][1], files[i][2]
+		}
+		parts = append(parts, part)
+	}
+	return parts
+}
 
 // parseExamples returns the commands in a page's code blocks, which start with "$ ". Commands joined
 // by && become separate examples, and the output belongs to the last one.

@@ -24,11 +24,10 @@ func TestOtherModules(t *testing.T) {
 	terminal := &shell{t: t, ctx: t.Context(), page: "this test", dir: dir, env: os.Environ()}
 	interrupt := terminal.start(example{command: "./dynamo up -f '" + c.File + "'", output: []string{"Ctrl-C stops all nodes."}})
 
-	for imported, page := range map[string]string{"dynamo/client": "docs/reference/clients.md", "dynamo/resolver/guest": "docs/writing-resolvers.md"} {
+	for imported, page := range map[string]string{"dynamo/client": "docs/reference/clients.md", "dynamo/resolver/guest": "docs/resolvers.md"} {
 		t.Run(filepath.Base(imported), func(t *testing.T) {
 			program, examples := findProgram(t, page, imported)
-			s := &shell{t: t, ctx: t.Context(), page: page, dir: t.TempDir()}
-			s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+node.URL(), "PATH="+dir+":"+os.Getenv("PATH"))
+			s := newReader(t, page, c.Binary, node.URL())
 			s.save("main.go", program)
 			here := strings.NewReplacer("/path/to/dynamo", "'"+root+"'", "127.0.0.1:7101", node.HTTP)
 			for _, e := range examples {
@@ -38,28 +37,27 @@ func TestOtherModules(t *testing.T) {
 		})
 	}
 	t.Run("resolvers", func(t *testing.T) {
-		s := &shell{t: t, ctx: t.Context(), page: "docs/writing-resolvers.md", dir: t.TempDir()}
-		s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+node.URL(), "PATH="+dir+":"+os.Getenv("PATH"))
-		text, err := os.ReadFile(filepath.Join(root, s.page))
-		assert.OK(t, err)
-		guide, _, _ := strings.Cut(string(text), "\n```go\n") // that program ran above
+		const page = "docs/resolvers.md"
+		// The section with the Go program ran above.
+		text := withoutSection(t, read(t, page), "Any language")
 		if _, err := js.Engine(); err != nil {
-			t.Logf("SKIPPED the part about JavaScript: %v", err)
-			guide, _, _ = strings.Cut(guide, "\n## JavaScript\n")
+			t.Logf("SKIPPED the sections with JavaScript: %v", err)
+			text = withoutSection(t, withoutSection(t, text, "JavaScript"), "Check")
 		}
-		files := savedFile.FindAllStringSubmatch(guide, -1)
-		for _, f := range files {
-			s.save(f[1], f[2])
-		}
-		examples := parseExamples(guide)
-		if len(files) == 0 || len(examples) < 5 {
-			t.Fatalf("got %d files and %d commands, want at least 1 and 5", len(files), len(examples))
-		}
-		for _, e := range examples {
-			s.run(e, 5*time.Minute)
-		}
+		newReader(t, page, c.Binary, node.URL()).follow(text)
 	})
 	interrupt()
+}
+
+// withoutSection removes a section of the second level that is not the last one.
+func withoutSection(t *testing.T, page, title string) string {
+	t.Helper()
+	before, section, _ := strings.Cut(page, "\n## "+title+"\n")
+	_, after, found := strings.Cut(section, "\n## ")
+	if !found {
+		t.Fatalf("the page has no section %q", title)
+	}
+	return before + "\n## " + after
 }
 
 // findProgram returns the Go program of a page that imports a package, and the commands in the next

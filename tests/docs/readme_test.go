@@ -3,7 +3,6 @@
 package docs
 
 import (
-	"errors"
 	"flag"
 	"os"
 	"os/exec"
@@ -31,20 +30,6 @@ func TestReadme(t *testing.T) {
 			t.Errorf("README.md does not mention %q", needed)
 		}
 	}
-	examples := parseExamples(string(readme))
-	if len(examples) < 5 {
-		t.Fatalf("README.md has %d examples, want at least 5: %+v", len(examples), examples)
-	}
-	_, curlErr := exec.LookPath("curl")
-	_, jqErr := exec.LookPath("jq")
-	if err := errors.Join(curlErr, jqErr); err != nil {
-		t.Logf("the tutorial needs curl and jq; running only one put and one get with the CLI: %v", err)
-		examples = []example{
-			{command: "dynamo kv put default hello world"},
-			{command: "dynamo kv get default hello --endpoint http://127.0.0.1:7103", output: []string{"world"}},
-		}
-	}
-
 	javascript := "javascript included"
 	if _, err := exec.LookPath("npm"); err != nil {
 		javascript = "javascript missing"
@@ -63,10 +48,14 @@ func TestReadme(t *testing.T) {
 	// The cluster runs in one terminal, and the other commands are typed in a second one.
 	m.enterNetwork()
 	interrupt := m.start(example{command: "make run", output: []string{"Ctrl-C stops all nodes."}})
-	for _, e := range examples {
-		m.run(e, time.Minute)
-	}
+	m.run(example{command: "dynamo kv put default hello world"}, time.Minute)
+	m.run(example{command: "dynamo kv get default hello --endpoint http://127.0.0.1:7103", output: []string{"world"}}, time.Minute)
 	interrupt()
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Logf("SKIPPED the three steps, which need curl: %v", err)
+	} else {
+		m.follow(string(readme))
+	}
 	m.run(example{command: "make demo"}, 10*time.Minute)
 	expectParts("simulator included")
 

@@ -2,7 +2,6 @@ package docs
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -19,57 +18,99 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// TestRecipes follows the README's tutorial and each recipe as a reader would, and compares the
-// output. The pages share one cluster, so their keyspaces must have different names.
-func TestRecipes(t *testing.T) {
+// TestWalkthroughs follows the README and the tutorial, each on the cluster that it launches.
+func TestWalkthroughs(t *testing.T) {
 	var builder testcluster.Builder
 	t.Cleanup(builder.Remove)
-	c := testcluster.New(t, testcluster.Config{Binary: builder.Build(t), Nodes: testcluster.Nodes(t, 3), Partitions: 256})
-	c.Start()
-	c.WaitReady()
-	repository, err := filepath.Abs(root)
-	assert.OK(t, err)
-	for _, page := range recipePages(t) {
+	binary := builder.Build(t)
+	for _, page := range walkthroughs {
 		t.Run(path.Base(page), func(t *testing.T) {
-			if testing.Short() && page != "README.md" {
-				t.Skip("skipped in short mode, which follows only the tutorial")
-			}
 			skipWithoutPrograms(t, page)
-			text := strings.ReplaceAll(withFreePorts(t, read(t, page), c), "/path/to/dynamo", "'"+repository+"'")
-			s := &shell{t: t, ctx: t.Context(), page: page, dir: t.TempDir()}
-			s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+c.Nodes[0].URL(), "PATH="+filepath.Dir(c.Binary)+":"+os.Getenv("PATH"), "no_proxy=127.0.0.1")
-			for _, f := range savedFile.FindAllStringSubmatch(text, -1) {
-				name, content := f[1], f[2]
-				if strings.HasPrefix(content, "cluster: ") {
-					content += "limits: {request_timeout: 30s, resolver_timeout: 30s}\n" // for a busy machine
-				}
-				s.save(name, content)
-				installClient(t, s.dir, repository, name)
-			}
-			examples := parseExamples(text)
-			if len(examples) < 3 {
-				t.Fatalf("%s has %d commands, want at least 3", page, len(examples))
-			}
-			var interrupts []func()
-			for _, e := range examples {
-				e.exact = true
-				if strings.HasPrefix(e.command, "dynamo up") {
-					interrupts = append(interrupts, s.start(e))
-				} else {
-					s.run(e, 10*time.Minute)
+			text := read(t, page)
+			if testing.Short() {
+				// The rest compiles Go to WebAssembly, which takes a minute with an empty build cache.
+				var found bool
+				if text, _, found = strings.Cut(text, "\n## Your own resolver\n"); !found {
+					t.Skip("skipped in short mode, which follows only the README's three steps")
 				}
 			}
-			for _, interrupt := range interrupts {
-				interrupt()
-			}
+			addresses := addressMap{}
+			text = addresses.replace(t, text)
+			s := newReader(t, page, binary, "http://"+addresses["7101"])
+			// The README's commands run in the root of the repository.
+			assert.OK(t, os.Symlink(filepath.Dir(binary), filepath.Join(s.dir, "bin")))
+			const module = "examples/cart-merge/cart.wasm"
+			s.save(module, read(t, module))
+			s.follow(text)
 		})
 	}
 }
 
-// TestRecipePrograms skips the same recipes as TestRecipes, but runs none. "make test-long" prints its
-// messages, because go test shows skipped tests only with -v.
-func TestRecipePrograms(t *testing.T) {
+// walkthroughs are the pages that launch a cluster in place of the one of "dynamo up".
+var walkthroughs = []string{"README.md", "docs/tutorial.md"}
+
+// TestRecipes follows the guide's other pages for applications and each recipe. The pages share one
+// cluster, so their keyspaces must have different names.
+func TestRecipes(t *testing.T) {
+	var builder testcluster.Builder
+	t.Cleanup(builder.Remove)
+	c := testcluster.New(t, testcluster.Config{Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 3), Partitions: 256})
+	c.Start()
+	c.WaitReady()
 	for _, page := range recipePages(t) {
+		t.Run(path.Base(page), func(t *testing.T) {
+			skipWithoutPrograms(t, page)
+			addresses := addressMap{"7101": c.Nodes[0].HTTP, "7102": c.Nodes[1].HTTP, "7103": c.Nodes[2].HTTP}
+			newReader(t, page, c.Binary, c.Nodes[0].URL()).follow(addresses.replace(t, read(t, page)))
+		})
+	}
+}
+
+// newReader returns a shell in an empty directory, with binary on its PATH.
+func newReader(t *testing.T, page, binary, endpoint string) *shell {
+	s := &shell{t: t, ctx: t.Context(), page: page, dir: t.TempDir()}
+	s.env = append(os.Environ(), "DYNAMO_ENDPOINT="+endpoint, "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "no_proxy=127.0.0.1")
+	return s
+}
+
+// follow saves the files and runs the commands of a page in order, as a reader would, and compares the
+// output. A cluster that the page launches runs until the end.
+func (s *shell) follow(text string) {
+	s.t.Helper()
+	repository, err := filepath.Abs(root)
+	assert.OK(s.t, err)
+	text = strings.ReplaceAll(text, "/path/to/dynamo", "'"+repository+"'")
+	if n := len(parseExamples(text)); n < 3 {
+		s.t.Fatalf("%s has %d commands, want at least 3", s.page, n)
+	}
+	var interrupts []func()
+	for _, part := range splitAtFiles(text) {
+		for _, e := range part.examples {
+			e.exact = true
+			if e.launchesCluster() {
+				interrupts = append(interrupts, s.start(e))
+			} else {
+				s.run(e, 10*time.Minute)
+			}
+		}
+		if part.file == "" {
+			continue
+		}
+		if strings.HasPrefix(part.content, "cluster: ") {
+			part.content += "limits: {request_timeout: 30s, resolver_timeout: 30s}\n" // for a busy machine
+		}
+		s.save(part.file, part.content)
+		installClient(s.t, s.dir, repository, part.file)
+	}
+	for _, interrupt := range interrupts {
+		interrupt()
+	}
+}
+
+// TestRecipePrograms skips the same pages as TestWalkthroughs and TestRecipes, but runs none.
+// "make test-long" prints its messages, because go test shows skipped tests only with -v.
+func TestRecipePrograms(t *testing.T) {
+	for _, page := range slices.Concat(walkthroughs, recipePages(t)) {
 		t.Run(path.Base(page), func(t *testing.T) { skipWithoutPrograms(t, page) })
 	}
 }
@@ -77,12 +118,12 @@ func TestRecipePrograms(t *testing.T) {
 // recipeRow matches a row of the index's table, and captures the page that it links to.
 var recipeRow = regexp.MustCompile(`(?m)^\| \[[^\]]+\]\(([^)#]+\.md)\)`)
 
-// recipePages returns the README, the index of the recipes, which has a recipe too, and the pages in
-// its table. The table must list every page of docs/recipes.
+// recipePages returns the guide's pages that use the cluster of "dynamo up", and the pages in the table of
+// recipes. The table must list every page of docs/recipes.
 func recipePages(t *testing.T) []string {
 	t.Helper()
 	const index = "docs/recipes.md"
-	pages := []string{"README.md", index}
+	pages := []string{"docs/concepts.md", "docs/exact-merges.md", "docs/conditions.md"}
 	for _, row := range recipeRow.FindAllStringSubmatch(read(t, index), -1) {
 		pages = append(pages, path.Join("docs", row[1]))
 	}
@@ -121,20 +162,18 @@ func skipWithoutPrograms(t *testing.T, page string) {
 
 var loopbackAddress = regexp.MustCompile(`(?:localhost|127\.0\.0\.1):\d+`)
 
-// withFreePorts replaces the addresses of "dynamo up" in a page with those of c, and all other
-// loopback addresses with free ones.
-func withFreePorts(t *testing.T, text string, c *testcluster.Cluster) string {
+// addressMap maps the ports in a page to the addresses that a test uses instead.
+type addressMap map[string]string
+
+// replace replaces the loopback addresses in a page. It adds a free address for each unknown port.
+func (m addressMap) replace(t *testing.T, text string) string {
 	t.Helper()
-	byPort := make(map[string]string)
-	for i, n := range c.Nodes {
-		byPort[fmt.Sprint(7101+i)] = n.HTTP
-	}
 	return loopbackAddress.ReplaceAllStringFunc(text, func(address string) string {
 		_, port, _ := strings.Cut(address, ":")
-		if byPort[port] == "" {
-			byPort[port] = ports.Free(t, 1)[0]
+		if m[port] == "" {
+			m[port] = ports.Free(t, 1)[0]
 		}
-		return byPort[port]
+		return m[port]
 	})
 }
 

@@ -43,7 +43,9 @@ func (s *shell) command(ctx context.Context, line string) *exec.Cmd {
 // save writes a file into the working directory.
 func (s *shell) save(name, content string) {
 	s.t.Helper()
-	assert.OK(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600))
+	file := filepath.Join(s.dir, name)
+	assert.OK(s.t, os.MkdirAll(filepath.Dir(file), 0o700))
+	assert.OK(s.t, os.WriteFile(file, []byte(content), 0o600))
 }
 
 // run fails the test unless the command prints the documented output. It must succeed, or exit with 1
