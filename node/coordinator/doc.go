@@ -17,5 +17,5 @@
 //     steps.go.
 //   - Many keys at once: batch.go and batchwrite.go for batches, and scan.go and list.go for listings.
 //
-// docs/internals/architecture.md defines the terms.
+// docs/internals/source-map.md defines the terms.
 package coordinator

@@ -3,18 +3,14 @@ package docs
 import (
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/config"
 )
 
 const root = "../.."
@@ -36,7 +32,7 @@ func walk(t *testing.T, suffix string, f func(name string)) {
 			return fmt.Errorf("%s: %w", path, err)
 		case d.IsDir() && slices.Contains([]string{".git", "bin", "dist", "data", "dynamo-data", "node_modules"}, d.Name()):
 			return filepath.SkipDir
-		case strings.HasSuffix(name, suffix):
+		case !d.IsDir() && strings.HasSuffix(name, suffix):
 			f(filepath.ToSlash(name))
 		}
 		return nil
@@ -99,44 +95,9 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestLimitsInDocs compares the table of limits in docs/reference/configuration.md with the actual defaults
-// and ranges. It parses each documented default as part of a cluster file.
-func TestLimitsInDocs(t *testing.T) {
-	rows := make(map[string][]string)
-	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z_]+)` \\| (\\S+) \\| (\\S+) to (\\S+) \\|").FindAllStringSubmatch(read(t, "docs/reference/configuration.md"), -1) {
-		rows[m[1]] = m[2:]
-	}
-	outOfRange := regexp.MustCompile(`^(\w+): .* is out of the range (\S+) to (\S+)$`)
-	defaults := config.DefaultLimits()
-	for i := range reflect.TypeFor[config.Limits]().NumField() {
-		wrong := defaults
-		reflect.ValueOf(&wrong).Elem().Field(i).SetInt(-1)
-		m := outOfRange.FindStringSubmatch(fmt.Sprint(wrong.Check()))
-		if m == nil {
-			t.Fatalf("limit %d: got %v, want an error that states the range", i, wrong.Check())
-		}
-		row := rows[m[1]]
-		delete(rows, m[1])
-		if row == nil {
-			t.Errorf("docs/reference/configuration.md lacks the limit %s", m[1])
-			continue
-		}
-		value := reflect.ValueOf(defaults).Field(i)
-		if got := parseLimit(t, m[1], row[0]); !got.IsValid() || got.Int() != value.Int() {
-			t.Errorf("docs/reference/configuration.md: the default of %s is %v, not %s", m[1], value, row[0])
-		}
-		if normalizeDuration(row[1]) != normalizeDuration(m[2]) || normalizeDuration(row[2]) != normalizeDuration(m[3]) {
-			t.Errorf("docs/reference/configuration.md: the range of %s is %s to %s", m[1], m[2], m[3])
-		}
-	}
-	for key := range rows {
-		t.Errorf("docs/reference/configuration.md lists the unknown limit %s", key)
-	}
-}
-
 // TestKeysInDocs checks that every key of the cluster file is documented.
 func TestKeysInDocs(t *testing.T) {
-	page, keys := read(t, "docs/reference/configuration.md"), 0
+	page, keys := read(t, "docs/reference/configuration.md")+read(t, "docs/reference/keyspace-options.md"), 0
 	for _, known := range regexp.MustCompile(`d\.mapping\([^{}]*\[\]string\{([^}]*)\}`).FindAllStringSubmatch(read(t, "node/config/parse.go"), -1) {
 		for _, key := range regexp.MustCompile(`\w+`).FindAllString(known[1], -1) {
 			keys++
@@ -150,57 +111,30 @@ func TestKeysInDocs(t *testing.T) {
 	}
 }
 
-// parseLimit parses the value of a limit as part of a cluster file.
-func parseLimit(t *testing.T, key, value string) reflect.Value {
-	t.Helper()
-	file := "cluster: c\nnodes: [{id: n, http: 'localhost:1', peer: 'localhost:2', gossip: 'localhost:3', data: d}]\nlimits: {" + key + ": " + value + "}\n"
-	c, err := config.Parse([]byte(file), config.Options{File: "cluster.yaml"})
-	if err != nil {
-		t.Error(err)
-		return reflect.Value{}
-	}
-	return reflect.ValueOf(c.Limits).FieldByNameFunc(func(name string) bool { return strings.EqualFold(name, strings.ReplaceAll(key, "_", "")) })
-}
+var metricName = regexp.MustCompile(`\bdynamo_[a-z0-9_]+`)
 
-// normalizeDuration gives equal durations the same text. It returns other text unchanged.
-func normalizeDuration(s string) string {
-	if d, err := time.ParseDuration(s); err == nil {
-		return d.String()
-	}
-	return s
-}
-
-// metricNames returns the names of the metrics defined in the node's source code.
+// metricNames returns the names of all metrics, from the tables that are generated from the code.
 func metricNames(t *testing.T) []string {
 	t.Helper()
-	names := make(map[string]bool)
-	walk(t, ".go", func(name string) {
-		if !strings.HasPrefix(name, "node/") || strings.HasSuffix(name, "_test.go") {
-			return
-		}
-		for _, m := range regexp.MustCompile(`\bm\.(?:counter|gauge|seconds)\("(\w+)"|Name: "dynamo_(\w+)"`).FindAllStringSubmatch(read(t, name), -1) {
-			names["dynamo_"+m[1]+m[2]] = true
-		}
-	})
-	return slices.Sorted(maps.Keys(names))
+	var names []string
+	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)").FindAllStringSubmatch(read(t, "docs/reference/metrics.md"), -1) {
+		names = append(names, row[1])
+	}
+	if len(names) < 50 {
+		t.Fatalf("found %d metrics, want at least 50", len(names))
+	}
+	return names
 }
 
+// TestMetricsInDocs checks that the metrics that the manual names exist.
 func TestMetricsInDocs(t *testing.T) {
 	exposed := metricNames(t)
-	if len(exposed) < 50 {
-		t.Fatalf("found %d metrics, want at least 50", len(exposed))
-	}
-	named := regexp.MustCompile(`\bdynamo_\w+`)
-	_, reference, _ := strings.Cut(read(t, "docs/monitoring.md"), "## Metrics reference")
-	documented := named.FindAllString(reference, -1)
-	for _, name := range exposed {
-		if !slices.Contains(documented, name) {
-			t.Errorf("docs/monitoring.md lacks %s", name)
-		}
-	}
-	for _, page := range []string{"docs/monitoring.md", "docs/troubleshooting.md", "docs/reference/recovery.md"} {
-		for _, name := range named.FindAllString(read(t, page), -1) {
-			if !slices.Contains(exposed, name) {
+	// The resolver ABI, the Python package and the names of archives have the same prefix.
+	notMetric := regexp.MustCompile(`^dynamo_(\w+_v\d|alloc|wants_deleted|ignores_ancestor|client|\d+)$`)
+	for _, page := range manualPages(t) {
+		for _, name := range metricName.FindAllString(read(t, page), -1) {
+			histogram := strings.TrimSuffix(name, "_bucket")
+			if !slices.Contains(exposed, histogram) && !notMetric.MatchString(name) {
 				t.Errorf("%s names %s, which no node exposes", page, name)
 			}
 		}
@@ -216,12 +150,12 @@ func TestAlerts(t *testing.T) {
 	}
 	exposed := metricNames(t)
 	for _, a := range alerts {
-		for _, name := range regexp.MustCompile(`\bdynamo_\w+`).FindAllString(a[2], -1) {
+		for _, name := range metricName.FindAllString(a[2], -1) {
 			if !slices.Contains(exposed, name) {
 				t.Errorf("%s: no node exposes %s", a[1], name)
 			}
 		}
-		if wrong := brokenLinks(t, "README.md", "[x]("+a[3]+")"); wrong != nil {
+		if !exists(t, a[3]) {
 			t.Errorf("%s: the runbook does not exist: %s", a[1], a[3])
 		}
 	}

@@ -51,7 +51,7 @@ func need(t *testing.T, programs ...string) {
 	}
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
-			t.Skipf("SKIPPED: %s needs %s; see docs/internals/testing.md", t.Name(), p)
+			t.Skipf("SKIPPED: %s needs %s; see docs/internals/ci.md", t.Name(), p)
 		}
 	}
 }

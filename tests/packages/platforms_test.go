@@ -38,7 +38,7 @@ func need(t *testing.T, programs ...string) {
 	}
 	for _, program := range programs {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("SKIPPED: %s needs %s; see docs/internals/testing.md", t.Name(), program)
+			t.Skipf("SKIPPED: %s needs %s; see docs/internals/ci.md", t.Name(), program)
 		}
 	}
 	if os.Geteuid() != 0 || exec.Command("unshare", "--net", "--mount", "true").Run() != nil {

@@ -1,0 +1,179 @@
+package docs
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// These tests keep the three parts of the manual apart, and the links into it alive. CONTRIBUTING.md has
+// the rules.
+
+const (
+	indexPage         = "docs/README.md"
+	compatibilityPage = "docs/reference/compatibility.md"
+	// formerClusterFilePage only leads on to the reference.
+	formerClusterFilePage = "docs/configuration.md"
+)
+
+// manualPages returns README.md and all pages below docs.
+func manualPages(t *testing.T) []string {
+	t.Helper()
+	pages := []string{"README.md"}
+	walk(t, ".md", func(name string) {
+		if strings.HasPrefix(name, "docs/") {
+			pages = append(pages, name)
+		}
+	})
+	return pages
+}
+
+func isInternals(page string) bool { return strings.HasPrefix(page+"/", "docs/internals/") }
+
+func isGuide(page string) bool {
+	isForMaintainers := isInternals(page) || page == "docs/dependencies.md"
+	return !isForMaintainers && page != indexPage && !strings.HasPrefix(page, "docs/reference/")
+}
+
+// linkedFiles returns the files that a page links to, as paths from the root.
+func linkedFiles(t *testing.T, page string) []string {
+	t.Helper()
+	var files []string
+	for _, m := range target.FindAllStringSubmatch(read(t, page), -1) {
+		file, _, _ := strings.Cut(m[1]+m[2], "#")
+		files = append(files, path.Join(path.Dir(page), file))
+	}
+	return files
+}
+
+func TestGuideDoesNotLinkToInternals(t *testing.T) {
+	for _, page := range manualPages(t) {
+		if !isGuide(page) {
+			continue
+		}
+		for _, file := range linkedFiles(t, page) {
+			if isInternals(file) {
+				t.Errorf("%s links to %s: put what users need into the guide or the reference", page, file)
+			}
+		}
+	}
+}
+
+var (
+	// Yjs has update formats 1 and 2, so those numbers count only after "storage".
+	numberedFormat = regexp.MustCompile(`(?i)\b(?:storage[\s-]+formats?[\s-]+\d|formats?[\s-]+[3-9])\b`)
+	// A number is a release if one of these words precedes it, and no unit or further digit follows.
+	releaseNumber = regexp.MustCompile(`(?i)\b(?:releases?|versions?|dynamo|since|before|after|until|from|to|in|of|with|on|than)\s+v?(0\.\d)(?:\.0)?` +
+		`(\.?\d|\s?(?:%|×|(?:[mµ]?s|[KMG]i?B|cores?|times|seconds?)\b))?`)
+)
+
+// pastMentions returns the places where a text names a storage format, or a release before the current one.
+func pastMentions(text, current string) []string {
+	found := numberedFormat.FindAllString(text, -1)
+	for _, m := range releaseNumber.FindAllStringSubmatch(text, -1) {
+		if m[1] < current && m[2] == "" {
+			found = append(found, m[0])
+		}
+	}
+	return found
+}
+
+func TestOnlyCompatibilityNamesThePast(t *testing.T) {
+	version := regexp.MustCompile(`version = "(\d+\.\d+)`).FindStringSubmatch(read(t, "cmd/dynamo/main.go"))
+	if version == nil {
+		t.Fatal("cmd/dynamo/main.go has no version")
+	}
+	for _, page := range manualPages(t) {
+		if page == compatibilityPage || isInternals(page) {
+			continue
+		}
+		for _, mention := range pastMentions(read(t, page), version[1]) {
+			t.Errorf("%s says %q: only %s names earlier releases and storage formats", page, mention, compatibilityPage)
+		}
+	}
+}
+
+func TestPastMentions(t *testing.T) {
+	for text, want := range map[string]int{
+		"Release 0.4 did.": 1, "as in 0.5.": 1, "nodes of\n0.3 stop": 1, "since v0.2.0, and before 0.3": 2,
+		"storage format 5": 1, "[x](a.md#storage-format-5)": 1, "formats 3 to 5": 1,
+		"release 0.6": 0, "in 0.3 s": 0, "of 0.15 cores": 0, "than 0.5 %": 0, "on 0.0.0.0": 0, "--format csv": 0, "update format 1": 0,
+	} {
+		if got := pastMentions(text, "0.6"); len(got) != want {
+			t.Errorf("%q: got %q, want %d mentions", text, got, want)
+		}
+	}
+}
+
+// TestIndex checks that the index leads to every page. Recipes and decisions have their own lists.
+func TestIndex(t *testing.T) {
+	listed := append(linkedFiles(t, indexPage), linkedFiles(t, "docs/recipes.md")...)
+	listed = append(listed, linkedFiles(t, "docs/internals/decisions/README.md")...)
+	for _, page := range manualPages(t) {
+		if !slices.Contains(listed, page) && page != indexPage && page != formerClusterFilePage {
+			t.Errorf("%s does not lead to %s", indexPage, page)
+		}
+	}
+}
+
+// TestReleasedLinks checks the pages and headings that released alert rules, charts and help texts
+// name. Users keep copies of those, so never remove a line here.
+func TestReleasedLinks(t *testing.T) {
+	for _, link := range []string{
+		"docs/backup.md#schedule-and-monitor-backups",
+		formerClusterFilePage,
+		"docs/exact-merges.md#inexact-merges",
+		"docs/exact-merges.md#limits",
+		"docs/kubernetes.md",
+		"docs/monitoring.md#keys-that-stay-at-status-300",
+		"docs/reference/compatibility.md#downgrade",
+		"docs/security.md#accept-the-tokens-of-an-openid-connect-provider",
+		"docs/security.md#renew-certificates",
+		"docs/troubleshooting.md#client-errors",
+		"docs/troubleshooting.md#disk-failure",
+		"docs/troubleshooting.md#disk-full",
+		"docs/troubleshooting.md#disk-too-slow",
+		"docs/troubleshooting.md#hints-not-delivered",
+		"docs/troubleshooting.md#node-not-ready",
+		"docs/troubleshooting.md#resolver-quarantined",
+		"docs/troubleshooting.md#wrong-clock",
+	} {
+		if !exists(t, link) {
+			t.Errorf("%s does not exist, but a release links to it", link)
+		}
+	}
+}
+
+// TestPathsOfPages checks the paths of pages that are not Markdown links: those in messages, comments,
+// commands, the chart and the packages.
+func TestPathsOfPages(t *testing.T) {
+	pagePath := regexp.MustCompile(`\bdocs/[\w/-]+\.md(?:#[\w-]+)?`)
+	isText := regexp.MustCompile(`(\.(md|go|js|ts|py|sh|c|h|rs|html|json|yaml|toml|txt|tpl|mk|service)|Makefile|Containerfile)$`)
+	found := 0
+	walk(t, "", func(name string) {
+		if !isText.MatchString(name) || name == "tests/docs/layout_test.go" || strings.Contains(name, "/testdata/") {
+			return
+		}
+		text := read(t, name)
+		if strings.HasSuffix(name, ".md") {
+			text = target.ReplaceAllString(text, "") // TestLinks checks these
+		}
+		for _, link := range pagePath.FindAllString(text, -1) {
+			found++
+			if !exists(t, link) {
+				t.Errorf("%s names %s, which does not exist", name, link)
+			}
+		}
+	})
+	if found < 50 {
+		t.Errorf("found %d paths, want at least 50", found)
+	}
+}
+
+// exists reports whether a path from the root, with an optional anchor, leads to a page and its heading.
+func exists(t *testing.T, link string) bool {
+	t.Helper()
+	return brokenLinks(t, "README.md", "[x]("+link+")") == nil
+}
