@@ -49,15 +49,21 @@ func TestOtherModules(t *testing.T) {
 	interrupt()
 }
 
-// withoutSection removes a section of the second level that is not the last one.
-func withoutSection(t *testing.T, page, title string) string {
+// cutSection splits a page around a section of the second level that is not the last one.
+func cutSection(t *testing.T, page, title string) (before, section, after string) {
 	t.Helper()
-	before, section, _ := strings.Cut(page, "\n## "+title+"\n")
-	_, after, found := strings.Cut(section, "\n## ")
+	before, rest, _ := strings.Cut(page, "\n## "+title+"\n")
+	section, after, found := strings.Cut(rest, "\n## ")
 	if !found {
 		t.Fatalf("the page has no section %q", title)
 	}
-	return before + "\n## " + after
+	return before, section, "\n## " + after
+}
+
+func withoutSection(t *testing.T, page, title string) string {
+	t.Helper()
+	before, _, after := cutSection(t, page, title)
+	return before + after
 }
 
 // findProgram returns the Go program of a page that imports a package, and the commands in the next

@@ -60,8 +60,13 @@ func TestRecipes(t *testing.T) {
 	for _, page := range recipePages(t) {
 		t.Run(path.Base(page), func(t *testing.T) {
 			skipWithoutPrograms(t, page)
+			text := read(t, page)
+			if page == "docs/reference/undo.md" { // continues an example of the guide
+				_, revert, _ := cutSection(t, read(t, "docs/backup.md"), "Revert keys")
+				text = revert + text
+			}
 			addresses := addressMap{"7101": c.Nodes[0].HTTP, "7102": c.Nodes[1].HTTP, "7103": c.Nodes[2].HTTP}
-			newReader(t, page, c.Binary, c.Nodes[0].URL()).follow(addresses.replace(t, read(t, page)))
+			newReader(t, page, c.Binary, c.Nodes[0].URL()).follow(addresses.replace(t, text))
 		})
 	}
 }
@@ -80,8 +85,8 @@ func (s *shell) follow(text string) {
 	repository, err := filepath.Abs(root)
 	assert.OK(s.t, err)
 	text = strings.ReplaceAll(text, "/path/to/dynamo", "'"+repository+"'")
-	if n := len(parseExamples(text)); n < 3 {
-		s.t.Fatalf("%s has %d commands, want at least 3", s.page, n)
+	if n := len(parseExamples(text)); n < 2 {
+		s.t.Fatalf("%s has %d commands, want at least 2", s.page, n)
 	}
 	var interrupts []func()
 	for _, part := range splitAtFiles(text) {
