@@ -85,7 +85,7 @@ func (c *Checker) Check(ks cluster.Keyspace) error {
 	}
 	remedy := "delete keys"
 	if excess > 0 {
-		remedy = fmt.Sprintf("deleted keys account for %d bytes of that until settle_after has passed, so wait, purge keys", excess)
+		remedy = fmt.Sprintf("deleted keys account for %d bytes of that until settle_after has passed, so wait, purge deleted keys", excess)
 	}
 	return &problem.Error{
 		Code: problem.QuotaExceeded,

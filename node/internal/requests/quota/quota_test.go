@@ -52,9 +52,9 @@ func TestTombstonesCountBeyondAllowance(t *testing.T) {
 		wantRemedy                             string // empty if the write is accepted
 	}{
 		{"history_bytes and the free quota", 150, 1000, 1050, ""},
-		{"beyond history_bytes and the free quota", 150, 1000, 1051, "purge keys"},
+		{"beyond history_bytes and the free quota", 150, 1000, 1051, "purge deleted keys"},
 		{"max_bytes and the free quota", 150, 1, 200, ""},
-		{"beyond max_bytes and the free quota", 150, 1, 201, "purge keys"},
+		{"beyond max_bytes and the free quota", 150, 1, 201, "purge deleted keys"},
 		{"values cannot use the allowance", 99, 1000, 0, "delete keys"},
 		{"no limit", 0, 1, 1000, ""},
 	} {
