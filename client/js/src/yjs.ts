@@ -24,7 +24,8 @@ export interface YjsOptions<A extends AwarenessLike = Awareness> {
   maxWatches?: number;
   /**
    * Called with the first status, and when the status or the error changes. If there is no other option than
-   * `connect`, "refused" is followed by "disconnected", for pages that know only the latter.
+   * `connect`, "refused" is followed by "disconnected", for pages that know only the latter. The property `status`
+   * follows after a second.
    */
   onStatus?: (status: YjsStatus, error?: Error) => void;
 }
@@ -36,6 +37,12 @@ export interface YjsOptions<A extends AwarenessLike = Awareness> {
 function hasOnlyEarlyOptions(options: YjsOptions<AwarenessLike>): boolean {
   return !['readOnly', 'awarenessKeyspace', 'awareness', 'maxWatches'].some((name) => name in options);
 }
+
+/**
+ * How long the property `status` of such a provider is "refused" before it becomes "disconnected". The delay lets a
+ * page of release 0.5 read "refused" after `whenSynced` has failed, or when it polls.
+ */
+const REFUSED_STATUS_MS = 1000;
 
 /** The state of the connection, in the terms of y-websocket. */
 export type ConnectionStatus = 'connecting' | 'connected' | 'disconnected';
@@ -63,8 +70,9 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
   #documentSync?: DocumentSync;
   #awarenessSync?: AwarenessSync;
   #state: SyncState = { status: 'disconnected', following: false };
-  /** True while `onStatus` gets "disconnected" in place of "refused". */
+  /** True while the page gets "disconnected" in place of "refused". */
   #hidesRefusal = false;
+  #hideRefusalTimer?: ReturnType<typeof setTimeout>;
   /** True from the report of a delete until the next edit or connection. */
   #connectRestores = false;
   #destroyed = false;
@@ -109,7 +117,7 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
   }
 
   get shouldConnect(): boolean {
-    return this.status !== 'disconnected';
+    return this.#state.status !== 'disconnected';
   }
 
   /**
@@ -201,9 +209,10 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
     const previous = this.#state;
     this.#state = state;
     this.#connectRestores = state.error instanceof DocumentDeleted && hasOnlyEarlyOptions(this.#options);
+    const changed = state.status !== previous.status || state.error !== previous.error;
+    if (changed) this.#scheduleHidingRefusal(state);
     for (const check of this.#waiting) check();
     // Callbacks may throw or call the provider, so they must not run in the middle of a step.
-    const changed = state.status !== previous.status || state.error !== previous.error;
     if (changed) queueMicrotask(() => this.#callOnStatus(state));
     queueMicrotask(() => this.#emitEvents(previous, state));
     if (state.status !== 'disconnected') return;
@@ -211,6 +220,17 @@ export class YjsProvider<A extends AwarenessLike = Awareness> extends Emitter<Yj
     this.#documentSync = undefined;
     this.#awarenessSync = undefined;
     awarenessSync?.close();
+  }
+
+  /** Turns a lasting "refused" into "disconnected", for a page of release 0.4 that reads the property `status`. */
+  #scheduleHidingRefusal({ status, error }: SyncState): void {
+    clearTimeout(this.#hideRefusalTimer);
+    this.#hidesRefusal = false;
+    if (status !== 'refused' || !hasOnlyEarlyOptions(this.#options)) return;
+    this.#hideRefusalTimer = setTimeout(() => {
+      this.#hidesRefusal = true;
+      logExceptions('onStatus', () => this.#options.onStatus?.('disconnected', error));
+    }, REFUSED_STATUS_MS);
   }
 
   #callOnStatus({ status, error }: SyncState): void {

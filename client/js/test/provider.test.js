@@ -161,7 +161,7 @@ async function runSeed(t, seed) {
     check(wasTold, each, `has silently lost ${each.unstored()}`);
     check(severity !== 'none' || each.couldWarn, each, `has lost ${each.unstored()} without a fault`);
   }
-  if (tab.provider.status === 'refused') {
+  if (tab.provider.shouldConnect && ['refused', 'disconnected'].includes(tab.provider.status)) {
     check(severity === 'refusals' && tab.shown.error?.code === 'forbidden', tab, 'has given up');
     tab.connect();
     await world.clock.advance(RECOVERY_MS);
@@ -250,3 +250,29 @@ test('an open page stores a paste that takes longer than the timeout', async (t)
   await tab.world.clock.advance(10000);
   assert.deepEqual([tab.shown.status, tab.unstored()], ['synced', []]);
 });
+
+for (const [name, options, expected] of [
+  ['only the options of 0.4', {}, ['refused', 'disconnected']],
+  ['a later option', { readOnly: false }, ['refused']],
+]) {
+  test(`a page with ${name} that polls the status notices a refusal`, async (t) => {
+    const world = new World(t);
+    world.token = 'viewer';
+    const tab = new Tab(world, options);
+    await world.clock.advance(5000);
+    tab.type();
+    const polled = new Set();
+    for (let i = 0; i < 20; i++) {
+      await world.clock.advance(500);
+      if (tab.provider.error) polled.add(tab.provider.status);
+    }
+    assert.deepEqual([...polled], expected);
+    assert.deepEqual([tab.provider.status, tab.shown.status], [expected.at(-1), expected.at(-1)]);
+    assert.equal(tab.provider.shouldConnect, true);
+
+    world.token = 'writer';
+    tab.connect();
+    await world.clock.advance(5000);
+    assert.deepEqual([tab.provider.status, tab.unstored()], ['synced', []]);
+  });
+}

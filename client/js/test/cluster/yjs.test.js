@@ -167,8 +167,8 @@ describe('YjsProvider', { concurrency: true, timeout: 180000 }, () => {
       const onStatus = (status, error) => statuses.push(error ? provider.status : status);
       const { provider, text } = open(t, 'unwritable', { ...options, token: VIEWER, onStatus });
       text.insert(0, 'mine');
-      await eventually(t, () => provider.status === 'refused');
-      assert.deepEqual([statuses[0], ...statuses.slice(-last.length)], ['connecting', ...last]);
+      await eventually(t, () => statuses.includes('refused'));
+      assert.deepEqual([statuses[0], ...new Set(statuses.slice(statuses.indexOf('refused')))], ['connecting', ...last]);
     }
   });
 
