@@ -12,6 +12,7 @@ from typing import Any, cast
 
 from ._calls import Calls, Quorum
 from ._encoding import Key
+from ._endpoint import MAX_WAIT_SECONDS
 from ._errors import DynamoError
 from ._scan import Scan
 from ._token import TokenFunction
@@ -100,10 +101,24 @@ class _Semaphore:
             self._by_loop[loop] = asyncio.Semaphore(self._slots)
         return self._by_loop[loop]
 
-    async def __aenter__(self) -> None:
-        await self._current().acquire()
+    async def acquire(self, seconds_left: Callable[[], float]) -> bool:
+        semaphore = self._current()
+        if not semaphore.locked():
+            return await semaphore.acquire()
+        # A task of its own keeps the place in the queue when the time limit is extended.
+        waiter = asyncio.create_task(semaphore.acquire())
+        try:
+            while not waiter.done() and (seconds := seconds_left()) > 0:
+                await asyncio.wait([waiter], timeout=min(seconds, MAX_WAIT_SECONDS))
+            return waiter.done() and waiter.result()
+        except asyncio.CancelledError:
+            if waiter.done() and not waiter.cancelled():
+                semaphore.release()
+            raise
+        finally:
+            waiter.cancel()
 
-    async def __aexit__(self, *_: object) -> None:
+    def release(self) -> None:
         self._current().release()
 
 

@@ -14,6 +14,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from ._calls import Calls, Quorum
 from ._encoding import Key
+from ._endpoint import MAX_WAIT_SECONDS
 from ._errors import DynamoError
 from ._scan import Scan
 from ._token import TokenFunction
@@ -72,10 +73,14 @@ class _Semaphore:
         pid = os.getpid()
         return self._by_process.get(pid) or self._by_process.setdefault(pid, threading.Semaphore(self._slots))
 
-    async def __aenter__(self) -> None:
-        self._current().acquire()
+    async def acquire(self, seconds_left: Callable[[], float]) -> bool:
+        semaphore = self._current()
+        is_acquired = semaphore.acquire(blocking=False)
+        while not is_acquired and (seconds := seconds_left()) > 0:
+            is_acquired = semaphore.acquire(timeout=min(seconds, MAX_WAIT_SECONDS))
+        return is_acquired
 
-    async def __aexit__(self, *_: object) -> None:
+    def release(self) -> None:
         self._current().release()
 
 

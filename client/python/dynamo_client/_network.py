@@ -5,9 +5,9 @@ client they block instead, so each coroutine ends in its first step and needs no
 """
 
 import inspect
+import math
 import ssl
-from collections.abc import Awaitable, Coroutine
-from contextlib import AbstractAsyncContextManager
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Protocol, TypeVar, cast
 
 T = TypeVar("T")
@@ -27,13 +27,29 @@ class Socket(Protocol):
     def close(self) -> None: ...
 
 
+class Semaphore(Protocol):
+    """A number of slots that threads or tasks share."""
+
+    async def acquire(self, seconds_left: Callable[[], float]) -> bool:
+        """Waits for a slot, and reports whether it has taken one.
+
+        It calls seconds_left again whenever that time has passed, and gives up if none is left.
+        """
+
+    def release(self) -> None: ...
+
+
+def forever() -> float:
+    """The seconds_left of a wait without a time limit."""
+    return math.inf
+
+
 class Network(Protocol):
     async def connect(self, host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> Socket: ...
 
     async def sleep(self, seconds: float) -> None: ...
 
-    def semaphore(self, slots: int) -> AbstractAsyncContextManager[None]:
-        """Returns a context that at most this many threads or tasks are in at a time. Others wait."""
+    def semaphore(self, slots: int) -> Semaphore: ...
 
     def now(self) -> float:
         """Returns the seconds of a monotonic clock."""

@@ -96,6 +96,10 @@ class Retries:
         self._has_token = False  # the current pass over the endpoints has taken one
         self._pass_start = now()
 
+    def start_pass(self) -> None:
+        """Records the start of a pass. A wait for a connection before it is no sign of slow replicas."""
+        self._pass_start = self._now()
+
     def failed(self, error: DynamoError) -> None:
         """Records a failure that another attempt may cure."""
         self._backoff.failed(error)
@@ -122,7 +126,7 @@ class Retries:
         self._has_token = False
         while (remaining := self.deadline - self._now()) > retry_after:
             await self._sleep(min(pause, remaining))
-            self._pass_start = self._now()
+            self.start_pass()
             if not is_overloaded:
                 return True
             self._has_token = self._budget.take(self._now())

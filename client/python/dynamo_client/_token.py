@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from ._errors import DynamoError
-from ._network import Network, resolved
+from ._network import Network, forever, resolved
 
 TokenFunction = Callable[[], str | Awaitable[str]]
 
@@ -47,10 +47,13 @@ class TokenSource:
         """Returns the current token, or a new one if that is refused. Concurrent calls share the new one."""
         if self._current and self._current is not refused:
             return self._current
-        async with self._lock:
+        await self._lock.acquire(forever)
+        try:
             if not self._current or self._current is refused:
                 self._current = await self._new_token()
             return self._current
+        finally:
+            self._lock.release()
 
     async def _new_token(self) -> Token:
         self._is_fetching = True

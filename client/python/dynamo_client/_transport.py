@@ -55,6 +55,7 @@ class Transport:
         settings = Settings(network, fixed_token, math.inf if timeout is None else timeout, long_timeout, tls)
         if not (settings.timeout > 0 and long_timeout > 0):
             raise ValueError("timeout and long_timeout must be positive")
+        self._settings = settings
         self.network = network
         self.retry_timeout = retry_timeout
         urls = [endpoints] if isinstance(endpoints, str) else endpoints
@@ -132,15 +133,12 @@ class Transport:
         retries = self.retries(deadline)
         failure: DynamoError | None = None
         while True:
-            queued_at = self.network.now()
-            # The order is taken after the wait for a slot, in which an endpoint may have failed.
-            async with self._slots:
-                if failure is None and self._served_at > queued_at:
-                    # A queue that moves is no outage, so the wait in it does not count.
-                    retries.deadline += self._served_at - queued_at
-                if self._has_waited_out(queued_at, retries.deadline):
-                    detail = "not sent: no endpoint answered while the call waited for a connection"
-                    return failure or DynamoError("unreachable", detail), maybe_stored
+            if not await self._take_slot(request, retries, is_first_pass=failure is None):
+                detail = "not sent: no endpoint answered while the call waited for a connection"
+                return failure or DynamoError("unreachable", detail), maybe_stored
+            try:
+                retries.start_pass()
+                # The order is taken after the wait for a slot, in which an endpoint may have failed.
                 for endpoint in self.order():
                     try:
                         reply = await self.authorized(endpoint.send, request)
@@ -164,6 +162,8 @@ class Transport:
                     else:
                         self._served(retries)
                         return reply, maybe_stored
+            finally:
+                self._slots.release()
             if failure and not await retries.wait():
                 return failure, maybe_stored
 
@@ -171,6 +171,30 @@ class Transport:
         self._served_at = self.network.now()
         retries.served()
 
-    def _has_waited_out(self, queued_at: float, deadline: float) -> bool:
-        """Reports whether a call has passed its deadline in the queue, behind calls that are failing."""
-        return self._failed_at > max(queued_at, self._served_at) and self.network.now() >= deadline
+    async def _take_slot(self, request: Request, retries: Retries, is_first_pass: bool) -> bool:
+        """Waits for a slot. Reports False, and holds none, if the call's time has passed in an outage."""
+        queued_at = self.network.now()
+        # Nodes may be slow, or only some of them down. So the call waits for at least as long as its own
+        # pass over silent endpoints would take.
+        silence_limit = max(retries.deadline - queued_at, self._silent_pass_seconds(request))
+
+        def silent_since() -> float:
+            return max(queued_at, self._served_at)
+
+        if not await self._slots.acquire(lambda: silent_since() + silence_limit - self.network.now()):
+            return False
+        if is_first_pass:
+            # A queue that moves is no outage, so the wait in it does not count.
+            retries.deadline += silent_since() - queued_at
+        is_behind_failures = self._failed_at > silent_since()
+        if is_behind_failures and self.network.now() >= retries.deadline:
+            self._slots.release()
+            return False
+        return True
+
+    def _silent_pass_seconds(self, request: Request) -> float:
+        """Returns how long a pass takes if no endpoint answers."""
+        timeout = self._settings.timeout
+        if request.long:
+            timeout = max(timeout, self._settings.long_timeout)
+        return timeout * len(self._endpoints)

@@ -1,6 +1,5 @@
 """The default timeouts, on virtual time."""
 
-import contextlib
 import itertools
 import unittest
 from unittest import mock
@@ -35,7 +34,7 @@ class VirtualNetwork:
         self.time += seconds
 
     def semaphore(self, _):
-        return contextlib.nullcontext()
+        return mock.Mock(acquire=mock.AsyncMock(return_value=True))
 
     def now(self):
         return self.time
