@@ -133,6 +133,22 @@ func TestBudgetLimitsRetriesAtSlowReplicas(t *testing.T) {
 	})
 }
 
+func TestTooManyRequestsEndsTheCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var attempts atomic.Int64
+		c := memoryClient(t, 2, func(w http.ResponseWriter, _ *http.Request) {
+			attempts.Add(1)
+			w.Header().Set(headerRetryAfter, "2")
+			w.WriteHeader(http.StatusTooManyRequests)
+		})
+		_, err := c.Apply(t.Context(), "ks", "k", []byte("{}"), CallOptions{})
+		e, responded := errors.AsType[*Error](err)
+		if !responded || e.RetryAfter != 2*time.Second || MaybeStored(err) || attempts.Load() != 1 {
+			t.Errorf("got %v after %d attempts", err, attempts.Load())
+		}
+	})
+}
+
 func TestBacklogDrainsAfterAnOverload(t *testing.T) {
 	forEachRepeatedCall(t, func(t *testing.T, call func(*Client) error) {
 		n := &timedNode{retryAfter: "1", problem: func(elapsed time.Duration) string {

@@ -69,6 +69,24 @@ test('the budget limits the retries in an overload', async (t) => {
   assert.ok(times.length < 800, `${times.length} attempts`);
 });
 
+test('the budget limits the retries after a slow quorum_unmet', async (t) => {
+  const times = serve(t, () => pause(2000).then(() => refusal('quorum_unmet')));
+  assert.equal(await countFailures(t, 500), 500);
+  assert.ok(times.length < 800, `${times.length} attempts`);
+});
+
+test('a prompt quorum_unmet takes nothing from the budget', async (t) => {
+  serve(t, () => (Date.now() < 8000 ? refusal('quorum_unmet') : success()));
+  assert.equal(await countFailures(t, 200, endpoints.slice(0, 1)), 0);
+});
+
+test('the 429 of a proxy ends a call, and its error has the Retry-After', async (t) => {
+  const times = serve(t, () => new Response('slow down', { status: 429, headers: { 'retry-after': '2' } }));
+  const update = new Client({ endpoints }).update('ks', 'k', () => 'v');
+  await assert.rejects(update, { status: 429, maybeStored: false, retryAfterMs: 2000 });
+  assert.equal(times.length, 1);
+});
+
 test('successes refill the budget, so a backlog drains after an overload', async (t) => {
   serve(t, () => (Date.now() < 2000 ? refusal('overloaded') : success()));
   assert.equal(await countFailures(t, 200), 0);
