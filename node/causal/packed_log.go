@@ -68,9 +68,11 @@ func NewLogSources(stored Object, logged []Version) LogSources {
 	if !slices.ContainsFunc(logged, func(v Version) bool { return v.isSource() }) {
 		return s
 	}
+	oldest := stored.encoded.sourcesFor(logged)
+	s.candidates = make([]logCandidate, 0, len(logged)+len(stored.Past)+len(oldest)+len(stored.Versions))
 	s.add(logged)
 	s.add(stored.Past)
-	s.add(stored.encoded.sourcesFor(logged))
+	s.add(oldest)
 	// A sibling with a history but without a change may be collapsed, or expire beside another sibling. Its
 	// value would then be lost while its ancestors are still needed.
 	mayVanish := func(v Version) bool { return v.History != nil && !v.HasChange() }
@@ -148,7 +150,8 @@ func AppendPackedEntry(dst []byte, v Version, from Source) ([]byte, bool) {
 	if base := v.History.base; len(base) > 0 {
 		target = slices.Concat(v.Bytes, base)
 	}
-	difference, ok := delta.Append(nil, from.Bytes, target)
+	const typicalDeltaBytes = 256
+	difference, ok := delta.Append(make([]byte, 0, typicalDeltaBytes), from.Bytes, target)
 	if !ok {
 		return dst, false
 	}
