@@ -15,6 +15,8 @@ const (
 	maxSkipBytes = 1 << 10
 	// typicalDeltaBytes is the space that Append reserves for its result.
 	typicalDeltaBytes = 256
+	// stackSlots is the size of the largest index that needs no allocation. It serves sources below 4 KiB.
+	stackSlots = 128
 )
 
 // Append appends to dst a delta from source to target. It returns dst and false if a delta does not
@@ -29,7 +31,7 @@ func Append(dst, source, target []byte) ([]byte, bool) {
 	checksumAt := len(out)
 	out = binary.BigEndian.AppendUint32(out, 0) // set below, once the delta is known to pay
 
-	index := newIndex(source)
+	index := newIndex(make([]uint32, 0, stackSlots), source)
 	for rest := target; len(rest) > 0; {
 		m := index.nextMatch(rest)
 		if len(out)+m.start > limit {
@@ -71,10 +73,11 @@ type index struct {
 	shift   int
 }
 
-func newIndex(source []byte) index {
+// newIndex uses the capacity of buf, which must be empty, if that suffices.
+func newIndex(buf []uint32, source []byte) index {
 	blocks := len(source) / blockBytes
 	slotBits := bits.Len(uint(blocks))
-	x := index{source: source, offsets: make([]uint32, 1<<slotBits), shift: 64 - slotBits}
+	x := index{source: source, offsets: append(buf, make([]uint32, 1<<slotBits)...), shift: 64 - slotBits}
 	for offset := (blocks - 1) * blockBytes; offset >= 0; offset -= blockBytes {
 		x.offsets[hashBlock(source[offset:])>>x.shift] = uint32(offset)
 	}
