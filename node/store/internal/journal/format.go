@@ -45,8 +45,19 @@ const (
 // ErrCorrupt reports that synced entries are damaged or missing.
 var ErrCorrupt = errors.New("the journal is corrupt or incomplete")
 
-func appendEntry(group, entry []byte) []byte {
-	return append(binary.AppendUvarint(group, uint64(len(entry))), entry...)
+func appendEntry(group []byte, parts ...[]byte) []byte {
+	group = binary.AppendUvarint(group, uint64(totalBytes(parts)))
+	for _, part := range parts {
+		group = append(group, part...)
+	}
+	return group
+}
+
+func totalBytes(parts [][]byte) (n int) {
+	for _, part := range parts {
+		n += len(part)
+	}
+	return n
 }
 
 // finishGroup fills in the header and appends the padding, for which group must have the capacity.

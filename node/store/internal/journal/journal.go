@@ -119,24 +119,24 @@ func (j *Journal) Append(entry []byte) uint64 {
 }
 
 // AppendInSegmentOf is like Append for an entry that depends on the one with sequence number earlier. It
-// adds nothing and returns false if a Seal may separate the two.
-func (j *Journal) AppendInSegmentOf(earlier uint64, entry []byte) (seq uint64, ok bool) {
+// adds nothing and returns false if a Seal may separate the two. The entry is the concatenation of parts.
+func (j *Journal) AppendInSegmentOf(earlier uint64, parts ...[]byte) (seq uint64, ok bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if earlier <= j.mu.lastSealed {
 		return 0, false
 	}
-	return j.appendLocked(entry), true
+	return j.appendLocked(parts...), true
 }
 
-func (j *Journal) appendLocked(entry []byte) uint64 {
-	b := j.mu.buffer
-	if need := len(b) + binary.MaxVarintLen64 + len(entry); need > cap(b) {
+func (j *Journal) appendLocked(parts ...[]byte) uint64 {
+	b, size := j.mu.buffer, totalBytes(parts)
+	if need := len(b) + binary.MaxVarintLen64 + size; need > cap(b) {
 		b = append(alignedBuffer(max(need, 2*cap(b)))[:0], b...)
 	}
-	j.mu.buffer = appendEntry(b, entry)
+	j.mu.buffer = appendEntry(b, parts...)
 	j.mu.last++
-	j.mu.appendedBytes += uint64(len(entry))
+	j.mu.appendedBytes += uint64(size)
 	if len(j.mu.buffer) >= eagerWriteBytes {
 		j.wakeWriter()
 	} else if j.mu.timer == nil && j.mu.err == nil {
