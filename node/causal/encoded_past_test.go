@@ -51,6 +51,23 @@ func TestWriteLeavesThePastEncoded(t *testing.T) {
 	}
 }
 
+func TestDecodeWrittenReusesTheIndex(t *testing.T) {
+	o, _ := decodeBothWays(t, afterWrites(5))
+	for n := range 2 * maxPastVersions {
+		written := successor(o, writer(1+n%3))
+		var ok bool
+		if o, ok = DecodeWritten(AppendObject(nil, written), written); !ok {
+			t.Fatalf("write %d has no copied past", n)
+		}
+		if want, _ := decodeBothWays(t, written); !reflect.DeepEqual(o, want) {
+			t.Fatalf("write %d: got %+v, want %+v", n, o.encoded, want.encoded)
+		}
+	}
+	if _, ok := DecodeWritten(AppendObject(nil, successor(o, writer(1))), o); ok {
+		t.Error("the index of another object was accepted")
+	}
+}
+
 // drawStep draws a change of an object. states are those that clients and other replicas may hold.
 func drawStep(t *rapid.T, states []Object) func(Object) Object {
 	own := writer(rapid.IntRange(1, 4).Draw(t, "writer"))
@@ -120,8 +137,15 @@ func properties(before, after Object) map[string]any {
 func TestResultsDoNotDependOnDecoding(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		states := []Object{afterWrites(rapid.SampledFrom([]int{40, 5, 1}).Draw(t, "writes"))}
+		written := states[0]
 		for range rapid.IntRange(1, 12).Draw(t, "requests") {
 			stored, whole := decodeBothWays(t, states[0])
+			if o, ok := DecodeWritten(AppendObject(nil, written), written); ok && rapid.Bool().Draw(t, "cached") {
+				if !slices.Equal(o.encoded.entries, stored.encoded.all()) {
+					t.Fatalf("DecodeWritten has the index %v, want %v", o.encoded.entries, stored.encoded.all())
+				}
+				stored = o
+			}
 			for range rapid.IntRange(0, 2).Draw(t, "decoded") {
 				stored = stored.DecodeMorePast()
 			}
@@ -144,7 +168,7 @@ func TestResultsDoNotDependOnDecoding(t *testing.T) {
 					t.Fatalf("%+v was left encoded, with the dots %v", v, got.EncodedDots())
 				}
 			}
-			states = slices.Insert(states, 0, want)
+			states, written = slices.Insert(states, 0, want), got
 		}
 	})
 }

@@ -18,8 +18,8 @@ type cacheEntry struct {
 	decoded *decodedRecord
 }
 
-// decodedRecord is a record that is costly to decode. It is filled on first use, unless its past cannot
-// stay encoded: the values of a decoded past take many times the memory of the record.
+// decodedRecord is a record that is costly to decode. It is filled by the write or on first use, unless its
+// past cannot stay encoded: the values of a decoded past take many times the memory of the record.
 type decodedRecord struct {
 	// parts estimates the memory of rec; see partsOf.
 	parts int

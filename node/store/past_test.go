@@ -31,8 +31,11 @@ func TestPastStaysEncoded(t *testing.T) {
 			return Record{Object: withSuccessor(r.Object, n, 1024), Own: testActor(1)}, nil
 		})
 		want = withSuccessor(want, n, 1024)
+		if cached, _ := s.cache.get(mustKey(t, ref)); n > 3 && cached.decoded.get() == nil {
+			t.Fatalf("write %d has not cached the index of its past", n)
+		}
 		got, err := s.Get(ref)
-		if err != nil || !got.Object.Equal(want) {
+		if err != nil || !got.Object.Equal(want) || got.Own != testActor(1) {
 			t.Fatalf("write %d: got %+v, %v; want %+v", n, got, err, want)
 		}
 		if n > 3 && (len(written.Object.Past) != 1 || len(got.Object.Past) != 0) { // the first writes add actors
