@@ -11,6 +11,8 @@ import (
 const (
 	// blockBytes is the size of the blocks in which the source is indexed, and of the shortest copy.
 	blockBytes = 32
+	// wordBytes is the number of bytes that one instruction compares.
+	wordBytes = 8
 	// maxSkipBytes limits how far the search jumps ahead where nothing matches.
 	maxSkipBytes = 1 << 10
 	// typicalDeltaBytes is the space that Append reserves for its result.
@@ -96,7 +98,7 @@ func (x *index) nextMatch(target []byte) match {
 	misses := 0
 	for start := 0; start+blockBytes <= len(target); {
 		offset := int(x.offsets[hashBlock(target[start:])>>x.shift])
-		if [blockBytes]byte(x.source[offset:]) == [blockBytes]byte(target[start:]) {
+		if startsWithSameBlock(x.source[offset:], target[start:]) {
 			before := commonSuffix(x.source[:offset], target[:start])
 			after := commonPrefix(x.source[offset:], target[start:])
 			return match{start: start - before, offset: offset - before, length: before + after}
@@ -110,6 +112,12 @@ func (x *index) nextMatch(target []byte) match {
 	return match{start: len(target)}
 }
 
+// startsWithSameBlock compares the first blockBytes of a and b. Most candidates differ in their first word,
+// and comparing that needs no function call.
+func startsWithSameBlock(a, b []byte) bool {
+	return [wordBytes]byte(a) == [wordBytes]byte(b) && [blockBytes]byte(a) == [blockBytes]byte(b)
+}
+
 // hashBlock hashes the first blockBytes of b. The top bits of the result are the best ones.
 func hashBlock(b []byte) uint64 {
 	const multiplier = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
@@ -121,7 +129,6 @@ func hashBlock(b []byte) uint64 {
 
 func commonPrefix(a, b []byte) int {
 	const chunkBytes = 256 // bytes.Equal uses vector instructions
-	const wordBytes = 8
 	end := min(len(a), len(b))
 	n := 0
 	for n+chunkBytes <= end && bytes.Equal(a[n:n+chunkBytes], b[n:n+chunkBytes]) {
@@ -139,6 +146,9 @@ func commonPrefix(a, b []byte) int {
 func commonSuffix(a, b []byte) int {
 	end := min(len(a), len(b))
 	n := 0
+	for n+wordBytes <= end && [wordBytes]byte(a[len(a)-n-wordBytes:]) == [wordBytes]byte(b[len(b)-n-wordBytes:]) {
+		n += wordBytes
+	}
 	for n < end && a[len(a)-1-n] == b[len(b)-1-n] {
 		n++
 	}
