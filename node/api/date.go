@@ -47,5 +47,6 @@ func (c *request) httpDate(ms uint64) string {
 	if t.After(c.date) {
 		t = c.date
 	}
-	return string(fasthttp.AppendHTTPDate(nil, t))
+	var buf [len(time.RFC1123)]byte
+	return string(fasthttp.AppendHTTPDate(buf[:0], t))
 }
