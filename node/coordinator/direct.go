@@ -118,7 +118,13 @@ func (w *write) needsQueue(o causal.Object) bool {
 		return o.HasCheckpoint() || o.HasDeferred()
 	}
 	hasRoom := w.c.settings.Local.CheckRoom(w.p.policy, o.WithoutMarkers().Versions) == nil
-	return !hasRoom || replay.NeedsQueue(o, w.replayWrite(), w.c.settings.Limits.MaxSiblings)
+	return !hasRoom || w.mayHaveMissedPurge(o) || replay.NeedsQueue(o, w.replayWrite(), w.c.settings.Limits.MaxSiblings)
+}
+
+// mayHaveMissedPurge reports whether this node is a primary whose copy o lacks what the client has read, as a new
+// disk or a new owner does. The queue then reads the other primaries, which know whether that was purged.
+func (w *write) mayHaveMissedPurge(o causal.Object) bool {
+	return w.hintFor == "" && !w.clientContext.Heads.SeenBy(o.Context)
 }
 
 // versionLog returns the key's earlier versions, as far as any reachable node has logged them.

@@ -21,7 +21,12 @@ type Interceptor func(ctx context.Context, r Request) (wire.Message, error)
 
 // Intercept passes all later requests to f, or to the network again if f is nil. It needs
 // Options.Interceptable.
-func (c *Cluster) Intercept(f Interceptor) { c.interceptor.Store(&f) }
+func (c *Cluster) Intercept(f Interceptor) {
+	if f != nil && !c.opts.Interceptable {
+		panic("sim: Intercept needs Options.Interceptable") // the test would otherwise pass without its fault
+	}
+	c.interceptor.Store(&f)
+}
 
 // interceptedTransport is the transport of a node with Options.Interceptable. It is no peer.Sender,
 // so that every request goes through Call.

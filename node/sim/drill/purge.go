@@ -10,6 +10,7 @@ import (
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
 	"dynamo/node/sim/oracle"
+	"dynamo/node/wire"
 )
 
 const keepingStaleWrites = `{"ancestors":true,"stale_writes":"keep"}`
@@ -23,9 +24,14 @@ func withLongContexts(o *sim.Options) {
 // purgeDrills check that a purged value neither comes back nor stays on a disk.
 func purgeDrills() []Drill {
 	const promise = history.NoResurrection
+	interceptable := func(o *sim.Options) {
+		withLongContexts(o)
+		o.Interceptable = true
+	}
 	return []Drill{
 		{"write-after-purge", promise, 3, onCounter(withAncestors, writeAfterPurge), withLongContexts},
 		{"kept-write-after-purge", promise, 3, onCounter(keepingStaleWrites, writeAfterPurge), withLongContexts},
+		{"write-after-purge-on-empty-replica", promise, 3, onCounter(withAncestors, writeAfterPurgeOnEmptyReplica), interceptable},
 		{"purge-rewrites-files", promise, 3, onCounter(withAncestors, purgeRewritesFiles), withLongContexts},
 		{"purge-rewrites-files-lww", promise, 3, onCounter(withAncestors, inKeyspace("lww", purgeRewritesFiles)), withLongContexts},
 	}
@@ -74,6 +80,23 @@ func writeAfterPurge(c *counter) {
 	expectRefusals(writesToEvictPast)
 	c.heal()
 	c.expectHealed(writesToEvictPast)
+}
+
+// writeAfterPurgeOnEmptyReplica sends a context from before a purge to each primary in turn, while that primary has
+// not received the key. A new owner of the partition is in the same state.
+func writeAfterPurgeOnEmptyReplica(c *counter) {
+	c.put(0, c.get(0, 0), 1)
+	token := c.get(0, 1)
+	c.purge("", "")
+	for i, id := range c.nodes {
+		c.block(wire.KindTreeCompare, wire.KindObjectsGet, wire.KindObjectsPut)
+		c.wipe(id)
+		c.Wait(detectionDelay)
+		c.send(i, putRequest(token, 1000), http.StatusConflict)
+		c.block()
+		c.awaitSynced(id)
+	}
+	c.get(0, 0)
 }
 
 // purgeRewritesFiles searches the disks for a purged value. One replica is down during the purge, and another

@@ -12,6 +12,8 @@ func contexts() []Mutant {
 			before("node/coordinator.Coordinator.deleteErased", "", "return nil")),
 		guarded("purge-is-an-expiry", "a context from before a purge is not recognized", history.NoResurrection,
 			before("node/internal/merging/replay.Replayer.precedesPurge", "", "return false")),
+		guarded("purge-missed-by-new-disk", "a primary without the key stores a write unchecked", history.NoResurrection,
+			before("node/coordinator.write.mayHaveMissedPurge", "", "return false")),
 		guarded("purge-keeps-tables", "the tables of a purged key are not compacted", history.NoResurrection,
 			before("node/store.purgeEraser.compact", "", "return nil")),
 		guarded("purge-does-not-warn", "a purge names no unreachable members", history.NoResurrection,

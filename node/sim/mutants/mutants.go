@@ -104,6 +104,7 @@ func Drills() map[string]string {
 
 		"purge-without-tombstone":    "write-after-purge",
 		"purge-is-an-expiry":         "kept-write-after-purge",
+		"purge-missed-by-new-disk":   "write-after-purge-on-empty-replica",
 		"purge-keeps-tables":         "purge-rewrites-files",
 		"purge-does-not-warn":        "purge-rewrites-files",
 		"missing-key-has-no-context": "context-of-missing-key",
