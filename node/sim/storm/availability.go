@@ -53,7 +53,8 @@ type refusal struct {
 
 // quorumState is what the checker knows about the cluster during a refused request.
 type quorumState struct {
-	// allUp means that every member is usable, and not only a majority of the primaries.
+	// allUp means that every member and every primary is usable. A removed node is a primary until its
+	// partitions have moved.
 	allUp bool
 	// movingFromLost means that partitions are changing their owners, and that a present or former member is not usable.
 	movingFromLost bool
@@ -261,7 +262,7 @@ func (r *run) describeQuorum(f refusal, members, primaries []string, usable func
 	}
 	isNonVoter := func(id string) bool { return r.c.Node(id) != nil && !replaced[id] && !usable(id) }
 	return quorumState{
-		allUp:            slicesx.All(members, usable),
+		allUp:            slicesx.All(slices.Concat(members, primaries), usable),
 		movingFromLost:   wasMoving && !slicesx.All(everStarted, usable),
 		interrupted:      interrupted,
 		lostPartition:    wasMoving && strings.Contains(f.err, "only a primary of the key"),
