@@ -2,7 +2,6 @@ package store
 
 import (
 	"errors"
-	"runtime"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -61,22 +60,20 @@ func TestCacheCountsThePast(t *testing.T) {
 		var h recordCache
 		var e record.Encoder
 		h.setLimit(1 << 30)
-		for i := range 300 {
-			key := mustKey(t, own(0, 1, numberedKey(i)))
-			var entry cacheEntry
-			entry.raw, _ = e.Encode(key, Record{Object: full})
-			if _, err := entry.decode(key); err != nil {
-				t.Fatal(err)
+		fill := func() {
+			for i := range 300 {
+				key := mustKey(t, own(0, 1, numberedKey(i)))
+				var entry cacheEntry
+				entry.raw, _ = e.Encode(key, Record{Object: full})
+				if _, err := entry.decode(key); err != nil {
+					t.Fatal(err)
+				}
+				h.write(key, entry)
 			}
-			h.write(key, entry)
 		}
-		counted, _ := h.size()
-		before := heapBytes()
-		h.clear()
-		if used := before - heapBytes(); used < counted*4/10 || used > counted*11/10 {
+		if counted, used := measureCache(&h, fill); used < counted*4/10 || used > counted*11/10 {
 			t.Errorf("%+v: the cache counts %d bytes, and takes %d", c, counted, used)
 		}
-		runtime.KeepAlive(&h)
 	}
 }
 
