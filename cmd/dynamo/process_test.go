@@ -303,7 +303,7 @@ func TestPausedNode(t *testing.T) {
 	for i := range 100 {
 		p.putAndGet(i)
 	}
-	assert.OK(t, paused.Signal(syscall.SIGSTOP))
+	assert.OK(t, paused.Pause())
 	for i := range 300 {
 		p.putAndGet(i)
 	}
@@ -336,7 +336,7 @@ func BenchmarkPausedNode(b *testing.B) {
 	for i := range 100 {
 		p.putAndGet(i)
 	}
-	assert.OK(b, p.Node("n5").Signal(syscall.SIGSTOP))
+	assert.OK(b, p.Node("n5").Pause())
 	var worst time.Duration
 	for i := 0; b.Loop(); i++ {
 		start := time.Now()

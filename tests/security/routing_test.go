@@ -84,7 +84,7 @@ keyspaces: [{name: counters, conflict: lww}]
 	waitForRoutes(4)
 	c.Start("n1")
 	waitForRoutes(5)
-	assert.OK(c.t, c.Node("n2").Signal(syscall.SIGSTOP))
+	assert.OK(c.t, c.Node("n2").Pause())
 	waitForRoutes(4)
 	assert.OK(c.t, c.Node("n2").Signal(syscall.SIGCONT))
 

@@ -88,6 +88,22 @@ func (p *Process) Output() string {
 // Signal sends a signal without waiting for its effect.
 func (p *Process) Signal(signal os.Signal) error { return p.cmd.Process.Signal(signal) }
 
+// Pause sends SIGSTOP and waits until the process has stopped. On a busy machine, its threads run on for some
+// milliseconds after the signal was sent.
+func (p *Process) Pause() error {
+	if err := p.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	var status syscall.WaitStatus
+	if _, err := syscall.Wait4(p.cmd.Process.Pid, &status, syscall.WUNTRACED, nil); err != nil {
+		return fmt.Errorf("waiting for %s to stop: %w", p.cmd, err)
+	}
+	if !status.Stopped() {
+		return fmt.Errorf("%s has exited instead of stopping", p.cmd)
+	}
+	return nil
+}
+
 // Wait returns the result of exec.Cmd.Wait. It kills a process that does not exit within Timeout.
 func (p *Process) Wait() error {
 	p.exitExpected.Store(true)
