@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
@@ -118,6 +119,26 @@ func TestJoinWithHighLatency(t *testing.T) {
 		t.Logf("up after %v with %d copies", time.Since(began), h.Node("n7").Keys())
 		if took := time.Since(began); took > bound {
 			t.Fatalf("the join took %v, want at most %v", took, bound)
+		}
+	})
+}
+
+// A search for a version that no log has must not ask one distant node after the other.
+func TestSearchForMissingVersionIsConcurrent(t *testing.T) {
+	simulate(t, newOptions(9, 52, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+		const roundTrip = 100 * time.Millisecond
+		for _, n := range h.opts.Config.Nodes[1:] {
+			h.Network.SetLink("n1", n.ID, peer.Faults{MinDelay: roundTrip, MaxDelay: roundTrip})
+		}
+		log := h.Node("n1").Requests().History(h.Ctx, "notes", []byte("k"))
+		missing := causal.DotsOf(causal.Dot{Counter: 1})
+
+		start := time.Now()
+		if found := log.Versions(missing); len(found) > 0 || log.Incomplete() {
+			t.Errorf("found %v, incomplete: %t; want nothing from all nodes", found, log.Incomplete())
+		}
+		if took := time.Since(start); took >= 3*roundTrip {
+			t.Errorf("the search took %v, want two round trips of %v", took, roundTrip)
 		}
 	})
 }
