@@ -28,7 +28,10 @@ func membershipCommands() []Drill {
 		{"remove-beside-new-disks", history.NotLost, 6, removeBesideNewDisks, nil},
 		{"cancel-replace", history.NotLost, 5, cancelReplace, withLastAsSpare},
 		{"cancel-leave", history.Strict, 5, cancelLeave, nil},
-		{"reuse-id", history.Strict, 4, reuseID, withLastAsSpare},
+		{"reuse-id", history.Strict, 4, reuseID, func(o *sim.Options) {
+			withLastAsSpare(o)
+			o.Interceptable = true
+		}},
 	}
 }
 
@@ -214,7 +217,8 @@ func reuseID(s *stage) {
 	// A node that had only restarted would count without the members that it cannot reach.
 	s.Cut(at[:1], at[1:])
 	s.Wait(2 * time.Second)
-	got, err := s.TryGet(sim.Call{Via: at[0], Keyspace: notes, Key: key, Options: coordinator.Options{R: 1}})
+	strict := coordinator.Options{R: 1, PrimariesOnly: true} // a sloppy read of one replica may miss writes anyway
+	got, err := s.TryGet(sim.Call{Via: at[0], Keyspace: notes, Key: key, Options: strict})
 	if err == nil && len(sim.Values(got)) == 0 {
 		s.Errorf("%s counts toward read quorums before it has its data", at[0])
 	}
