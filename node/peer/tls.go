@@ -20,15 +20,18 @@ const (
 )
 
 // errNoTLS reports that the dialled node does not appear to use TLS.
-var errNoTLS = errors.New("the peer did not answer with TLS; set tls on all nodes, or tls.peers: accept while moving to TLS")
+var errNoTLS = errors.New("the peer did not answer with TLS")
 
 // dialTLS starts TLS on an outgoing connection.
 func (t *TCP) dialTLS(h *handshake) error {
 	err := h.startTLS(tls.Client(h.conn.Conn, t.opts.TLS.PeerConfig()))
 	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
-	// Release 0.2 closes the connection without a response.
-	if plaintext || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
-		return fmt.Errorf("%w (%v)", errNoTLS, err)
+	if plaintext {
+		return fmt.Errorf("%w; set tls on all nodes, or tls.peers: accept while moving to TLS (%v)", errNoTLS, err)
+	}
+	// Release 0.2 closes the connection without a response, and so does a node that is killed.
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return fmt.Errorf("%w but closed the connection, as it does when it stops (%v)", errNoTLS, err)
 	}
 	return err
 }
