@@ -66,11 +66,15 @@ func (c *claims) take(id uint64, node string) bool {
 	return true
 }
 
-// holder returns the node that may apply the forwarded write id, or "" if none has claimed it.
+// holder returns the node that may apply the forwarded write id, or "" if none has claimed it or the request
+// has ended.
 func (c *claims) holder(id uint64) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.open[id].holder
+	if state := c.mu.open[id]; state != nil {
+		return state.holder
+	}
+	return ""
 }
 
 // release lets another node claim the write. The caller must know that node has stored nothing.

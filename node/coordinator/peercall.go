@@ -25,6 +25,8 @@ type peerCall struct {
 	hedgeDelay time.Duration
 	// async is nil for a blocking call.
 	async *asyncRequest
+	// isWorking, if not nil, reports whether the node is known to work on the request. It is then not overdue.
+	isWorking func() bool
 	// slot belongs to the scheduler.
 	slot schedulerSlot
 
@@ -49,9 +51,14 @@ func (ps *peerCalls) call(ctx context.Context, node string, m wire.Message) (wir
 
 // callWithDelay is like call, but the caller chooses the delay after which the node counts as slow.
 func (ps *peerCalls) callWithDelay(ctx context.Context, node string, m wire.Message, hedgeDelay time.Duration) (wire.Message, error) {
-	call := ps.startCall(node, hedgeDelay, nil)
-	reply, err := ps.transport.Call(ctx, node, m)
-	call.OnReply(node, reply, err)
+	return ps.run(ctx, &peerCall{node: node, hedgeDelay: hedgeDelay}, m)
+}
+
+// run makes a blocking call.
+func (ps *peerCalls) run(ctx context.Context, call *peerCall, m wire.Message) (wire.Message, error) {
+	ps.start(call)
+	reply, err := ps.transport.Call(ctx, call.node, m)
+	call.OnReply(call.node, reply, err)
 	return reply, err
 }
 
@@ -64,7 +71,8 @@ func (ps *peerCalls) callEach(nodes []string, m wire.Message, timeout time.Durat
 			onResult(peer.Result[wire.Message]{Node: node, Err: stopping()})
 			continue
 		}
-		call := ps.startCall(node, ps.hedgeDelay(node), request)
+		call := &peerCall{node: node, hedgeDelay: ps.hedgeDelay(node), async: request}
+		ps.start(call)
 		pending := ps.sender.Send(node, m, timeout, call) // may call OnReply at once
 		call.mu.Lock()
 		call.mu.pending = pending
@@ -75,17 +83,17 @@ func (ps *peerCalls) callEach(nodes []string, m wire.Message, timeout time.Durat
 	}
 }
 
-// startCall starts the clock of a request that the caller is about to send.
-func (ps *peerCalls) startCall(node string, hedgeDelay time.Duration, async *asyncRequest) *peerCall {
-	call := &peerCall{peers: ps, node: node, sent: timerNow(), hedgeDelay: hedgeDelay, async: async}
+// start starts the clock of a request that the caller is about to send.
+func (ps *peerCalls) start(call *peerCall) {
+	call.peers = ps
+	call.sent = timerNow()
 	call.slot.owner = call
-	firstCheck := call.sent.Add(strikeInterval(hedgeDelay))
-	if async != nil {
+	firstCheck := call.sent.Add(strikeInterval(call.hedgeDelay))
+	if call.async != nil {
 		// An asynchronous call is checked at the same times as a write's fanout.
-		firstCheck = earlier(call.sent.Add(strikeInterval(baseHedgeDelay)), async.deadline)
+		firstCheck = earlier(call.sent.Add(strikeInterval(baseHedgeDelay)), call.async.deadline)
 	}
 	ps.scheduler.add(&call.slot, firstCheck)
-	return call
 }
 
 // OnReply implements peer.ReplyHandler.
@@ -122,7 +130,9 @@ func (call *peerCall) check() {
 	}
 	if call.mu.strikes < maxStrikes && !now.Before(call.nextStrikeLocked()) {
 		call.mu.strikes++
-		ps.observe(call.node, cluster.ErrOverdue)
+		if call.isWorking == nil || !call.isWorking() {
+			ps.observe(call.node, cluster.ErrOverdue)
+		}
 	}
 	switch {
 	case call.async != nil:

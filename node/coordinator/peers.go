@@ -9,7 +9,8 @@ package coordinator
 //	4/5 of the hedge delay      second strike: the node is suspect, unless it has answered anyone
 //	the hedge delay             the request asks another node as well
 //
-// So when a request must decide whether a fallback may count in the node's place, the verdict is known.
+// So when a request must decide whether a fallback may count in the node's place, the verdict is known. A forwarded
+// write gets no strikes once the node has claimed it.
 //
 // A fanout (fanout.go) does this for the reads and writes of a key, and a peerCall (peercall.go) for any
 // other request to a replica. Both are driven by one scheduler. Claim, Checkpoint, Complete and the messages

@@ -142,3 +142,43 @@ func TestSearchForMissingVersionIsConcurrent(t *testing.T) {
 		}
 	})
 }
+
+// An operation takes several round trips. The node that has forwarded it must not suspect the key's queue
+// meanwhile, because later operations would then start a second queue, whose result needs a long merge.
+func TestDistantQueueIsNotSuspected(t *testing.T) {
+	simulate(t, newOptions(5, 53, builtinKeyspace("cart", true)), func(t *testing.T, h *Harness) {
+		const delay = 100 * time.Millisecond
+		for _, a := range h.IDs {
+			for _, b := range h.IDs {
+				if a != b {
+					h.Network.SetLink(a, b, peer.Faults{MinDelay: delay, MaxDelay: delay})
+				}
+			}
+		}
+		// The nodes learn their distances from requests, and need time to forget the earlier ones.
+		for range 10 {
+			time.Sleep(15 * time.Second)
+			for _, id := range h.IDs {
+				_, _ = h.TryGet(Call{Via: id, Keyspace: "ks", Key: "k", Options: coordinator.Options{R: coordinator.QuorumAll}})
+			}
+		}
+		time.Sleep(time.Second)
+
+		var clients sync.WaitGroup
+		for i := range 40 {
+			clients.Go(func() {
+				time.Sleep(time.Duration(i) * 10 * time.Millisecond)
+				add := coordinator.WriteRequest{Operation: true, Value: causal.Value{Bytes: []byte(`{"add":{"tea":1}}`)}}
+				if err := send(h, h.IDs[i%len(h.IDs)], add); err != nil {
+					t.Errorf("operation %d: %v", i, err)
+				}
+			})
+		}
+		clients.Wait()
+		key, err := h.Node("n1").Requests().ReadSnapshot(h.Ctx, coordinator.ReadRequest{Keyspace: "ks", Key: []byte("k")})
+		h.Must(err)
+		if len(key.Object.Context) != 1 {
+			t.Errorf("the key has the writers %v, want one", key.Object.Context)
+		}
+	})
+}
