@@ -15,9 +15,21 @@ import (
 	"time"
 
 	"dynamo/internal/slicesx"
+	"dynamo/node/causal"
 	"dynamo/node/jobs"
 	"dynamo/node/problem"
 )
+
+// readThroughSilence reads a key for a client, and repeats the read when a silent primary is back.
+func (c *Coordinator) readThroughSilence(ctx context.Context, p *plan, options readOptions) (*quorumRead, causal.Object, error) {
+	r := c.startRead(ctx, p, options)
+	o, err := r.wait()
+	for deadline := r.deadline; c.outlastSilence(ctx, deadline, p, err); {
+		r = c.startRead(ctx, p, options)
+		o, err = r.wait()
+	}
+	return r, o, err
+}
 
 // outlastSilence reports whether a request should be repeated after an attempt has ended with err. It first waits
 // for a silent primary, at most until shortly before the deadline. The client then still gets err, which says more

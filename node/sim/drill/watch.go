@@ -40,6 +40,7 @@ func watchDrills() []Drill {
 		{"watch-recreated-keyspace", mirror.Promise, 3, watching(recreatedKeyspaceResets), noReset},
 		{"watch-reaped-delete", mirror.Promise, 3, watching(reapedDeleteResets), nil},
 		{"watch-without-primaries", mirror.Promise, 5, watching(watchWithoutPrimaries), nil},
+		{"watch-during-pause", mirror.Promise, 3, watching(snapshotOutlastsPause), nil},
 		{"watch-write-during-subscribe", mirror.Promise, 3, watching(writeDuringSubscribeWakesPoll), oneCopy},
 		{"watch-deltas", mirror.Promise, 3, watching(deltasFollowEachConnection), noReset},
 	}
@@ -289,6 +290,23 @@ func watchWithoutPrimaries(w *watcher) {
 	w.put(w.at[0], "v", 0)
 	w.Wait(2 * contextLifetime)
 	w.expectReset()
+}
+
+// snapshotOutlastsPause opens watches of a key and of a prefix while a majority is paused, and already suspect.
+func snapshotOutlastsPause(w *watcher) {
+	for _, keys := range [][][]byte{{[]byte(w.key)}, nil} {
+		w.Pause(w.at[1:]...)
+		w.Wait(detectionDelay)
+		resume := time.AfterFunc(500*time.Millisecond, func() { w.Resume(w.at[1:]...) })
+		_, err := w.Node(w.at[0]).Feed().Open(w.Ctx, feed.Request{Keyspace: notes, Keys: keys, Snapshot: true})
+		if err != nil {
+			w.Errorf("a watch of the keys %q has not waited for the paused nodes: %v", keys, err)
+		}
+		if resume.Stop() {
+			w.Resume(w.at[1:]...)
+		}
+		w.Wait(detectionDelay)
+	}
 }
 
 // writeDuringSubscribeWakesPoll writes after a long poll's read, but before the first poll reaches
