@@ -19,7 +19,7 @@ func exactMerges() []Mutant {
 		guarded("no-version-log", "versions that have left the object are not found", oracle.Available,
 			before("node/coordinator.clusterLog.fetch", "Minus", "return")),
 		guarded("own-log-only", "missing versions are not fetched from other nodes", oracle.Available,
-			before("node/coordinator.clusterLog.fetch", "sources", "return")),
+			before("node/coordinator.clusterLog.fetch", "sources#1", "return")),
 		guarded("gaps-stay", "a replica does not fetch the versions that it has missed", oracle.ExactlyOnce,
 			before("node/replica.openGap", "", "return")),
 		guarded("no-shared-ids", "a write that reached both sides of a fork is not added to their ancestor", oracle.ExactlyOnce,
