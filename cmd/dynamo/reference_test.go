@@ -124,10 +124,11 @@ func renderLong(long string) []string {
 }
 
 func renderFlags(flags []*pflag.Flag) string {
-	table := refpage.Header("flag", "meaning")
+	var table strings.Builder
+	table.WriteString(refpage.Header("flag", "meaning"))
 	for _, f := range flags {
 		name, usage := manpage.Flag(f)
-		table += refpage.Row("`"+name+"`", refpage.Text(usage))
+		table.WriteString(refpage.Row("`"+name+"`", refpage.Text(usage)))
 	}
-	return table
+	return table.String()
 }

@@ -80,7 +80,8 @@ func renderKeyspaceOptions() string {
 		"conflict":        "`siblings`; `lww` for the keyspace `default`",
 	}
 	k := Builtin("data").NewKeyspace("new")
-	table := refpage.Header("option", "meaning", "default")
+	var table strings.Builder
+	table.WriteString(refpage.Header("option", "meaning", "default"))
 	for _, o := range KeyspaceOptions() {
 		value := "`" + o.Get(k) + "`"
 		if o.Automatic(k) {
@@ -93,7 +94,7 @@ func renderKeyspaceOptions() string {
 		for _, v := range o.Values {
 			help = regexp.MustCompile(`\b`+v+`\b`).ReplaceAllString(help, "`$0`")
 		}
-		table += refpage.Row("`"+o.Name+"`", help, value)
+		table.WriteString(refpage.Row("`"+o.Name+"`", help, value))
 	}
-	return table
+	return table.String()
 }
