@@ -24,19 +24,15 @@ import (
 // canStopDrills lists a drill for each thing that "dynamo cluster can-stop" must check.
 func canStopDrills() []Drill {
 	const safe = "a node that can-stop calls safe may stop, or lose its disk"
-	configure := func(o *sim.Options) {
-		o.Interceptable = true
-		o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter = time.Hour, 2*time.Hour
-	}
 	counterOn := func(name string, nodes int, play func(*counter)) Drill {
-		return Drill{name, safe, nodes, onCounter(withAncestors, play), configure}
+		return Drill{name, safe, nodes, onCounter(withAncestors, play), withInterceptionAndLongContexts}
 	}
 	return []Drill{
 		{"stop-beside-full-disk", safe, 3, stopBesideFullDisk, nil},
 		{"stop-beside-down-member", safe, 5, stopBesideDownMember, nil},
-		{"stop-beside-new-disk", safe, 5, stopBesideNewDisk, configure},
+		{"stop-beside-new-disk", safe, 5, stopBesideNewDisk, withInterceptionAndLongContexts},
 		{"wipe-with-only-copy-in-trash", safe, 3, wipeWithOnlyCopyInTrash, nil},
-		{"wipe-with-only-metadata", safe, 3, wipeWithOnlyMetadata, configure},
+		{"wipe-with-only-metadata", safe, 3, wipeWithOnlyMetadata, withInterceptionAndLongContexts},
 		counterOn("wipe-with-only-object", 3, wipeWithOnlyObject),
 		counterOn("wipe-with-only-versions", 3, func(c *counter) { wipeWithOnlyVersions(c, 0) }),
 		counterOn("wipe-of-fallback", 4, func(c *counter) { wipeWithOnlyVersions(c, 3) }),

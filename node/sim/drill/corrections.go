@@ -20,25 +20,22 @@ import (
 
 // correctionDrills run reverts and redos beside each other, and beside other writes.
 func correctionDrills() []Drill {
-	long := func(o *sim.Options) {
-		o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter, o.Interceptable = time.Hour, 2*time.Hour, true
-	}
 	return []Drill{
-		counterDrill("reverts-at-once", revertsAtOnce, long),
-		counterDrill("reverts-at-once-siblings", inKeyspace("siblings", revertsAtOnce), long),
-		counterDrill("reverts-at-once-lww", inKeyspace("lww", revertsAtOnce), long),
-		{"reverts-through-fallbacks", oracle.ExactlyOnce, 5, onCounter(withAncestors, revertsAtOnce), long},
-		counterDrill("revert-is-overtaken", revertIsOvertaken, long),
-		counterDrill("revert-beside-writes", revertBesideWrites, long),
-		counterDrill("revert-after-condition", revertAfterCondition, long),
-		counterDrill("revert-of-unmerged-key", revertOfUnmergedKey, long),
-		counterDrill("revert-beside-conditions", withOptions(`{"conflict":"siblings","ancestors":true}`, revertBesideConditions), long),
-		counterDrill("revert-beside-unvoted-conditions", withOptions(`{"conflict":"siblings","ancestors":true,"n":2}`, revertBesideConditions), long),
-		counterDrill("corrections-in-partition", correctionsInPartition, long),
-		counterDrill("redos-at-once", redosAtOnce, long),
-		counterDrill("redo-is-overtaken", redoIsOvertaken, long),
-		counterDrill("redo-after-revert", redoAfterRevert, long),
-		counterDrill("corrections-beside-writers", correctionsBesideWriters, long),
+		counterDrill("reverts-at-once", revertsAtOnce, withInterceptionAndLongContexts),
+		counterDrill("reverts-at-once-siblings", inKeyspace("siblings", revertsAtOnce), withInterceptionAndLongContexts),
+		counterDrill("reverts-at-once-lww", inKeyspace("lww", revertsAtOnce), withInterceptionAndLongContexts),
+		{"reverts-through-fallbacks", oracle.ExactlyOnce, 5, onCounter(withAncestors, revertsAtOnce), withInterceptionAndLongContexts},
+		counterDrill("revert-is-overtaken", revertIsOvertaken, withInterceptionAndLongContexts),
+		counterDrill("revert-beside-writes", revertBesideWrites, withInterceptionAndLongContexts),
+		counterDrill("revert-after-condition", revertAfterCondition, withInterceptionAndLongContexts),
+		counterDrill("revert-of-unmerged-key", revertOfUnmergedKey, withInterceptionAndLongContexts),
+		counterDrill("revert-beside-conditions", withOptions(`{"conflict":"siblings","ancestors":true}`, revertBesideConditions), withInterceptionAndLongContexts),
+		counterDrill("revert-beside-unvoted-conditions", withOptions(`{"conflict":"siblings","ancestors":true,"n":2}`, revertBesideConditions), withInterceptionAndLongContexts),
+		counterDrill("corrections-in-partition", correctionsInPartition, withInterceptionAndLongContexts),
+		counterDrill("redos-at-once", redosAtOnce, withInterceptionAndLongContexts),
+		counterDrill("redo-is-overtaken", redoIsOvertaken, withInterceptionAndLongContexts),
+		counterDrill("redo-after-revert", redoAfterRevert, withInterceptionAndLongContexts),
+		counterDrill("corrections-beside-writers", correctionsBesideWriters, withInterceptionAndLongContexts),
 	}
 }
 

@@ -23,17 +23,13 @@ const paddingBytes = 5 << 10
 // deltaDrills check values that are stored and sent as deltas. They also repeat those of the other drills
 // that depend on the version log, with such values.
 func deltaDrills(others []Drill) []Drill {
-	configure := func(o *sim.Options) {
-		o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter = time.Hour, 2*time.Hour
-		o.Interceptable = true
-	}
 	drills := []Drill{
-		{"changes-are-sent-as-deltas", oracle.ExactlyOnce, 4, onCounter(withAncestors, changesAreSentAsDeltas), configure},
-		{"hints-are-sent-as-deltas", oracle.ExactlyOnce, 4, onCounter(withAncestors, hintsAreSentAsDeltas), configure},
-		counterDrill("replica-lacks-source", replicaLacksSource, configure),
-		counterDrill("brief-reply-has-etag", briefReplyHasETag, configure),
-		counterDrill("chain-is-damaged", chainIsDamaged, configure),
-		counterDrill("purge-erases-deltas", purgeErasesDeltas, configure),
+		{"changes-are-sent-as-deltas", oracle.ExactlyOnce, 4, onCounter(withAncestors, changesAreSentAsDeltas), withInterceptionAndLongContexts},
+		{"hints-are-sent-as-deltas", oracle.ExactlyOnce, 4, onCounter(withAncestors, hintsAreSentAsDeltas), withInterceptionAndLongContexts},
+		counterDrill("replica-lacks-source", replicaLacksSource, withInterceptionAndLongContexts),
+		counterDrill("brief-reply-has-etag", briefReplyHasETag, withInterceptionAndLongContexts),
+		counterDrill("chain-is-damaged", chainIsDamaged, withInterceptionAndLongContexts),
+		counterDrill("purge-erases-deltas", purgeErasesDeltas, withInterceptionAndLongContexts),
 	}
 	repeated := []string{
 		"retry-across-partition", "renewal-across-partition", "partition-outlasts-log", "redo-of-deferred-writes",

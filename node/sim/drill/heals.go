@@ -16,10 +16,7 @@ import (
 // healDrills lists the drills on what clients may do while a key heals, or just before a crash.
 func healDrills() []Drill {
 	return []Drill{
-		counterDrill("writes-during-replay", writesDuringReplay, func(o *sim.Options) {
-			o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter = time.Hour, 2*time.Hour
-			o.Interceptable = true
-		}),
+		counterDrill("writes-during-replay", writesDuringReplay, withInterceptionAndLongContexts),
 		counterDrill("read-version-is-lost", readVersionIsLost, nil),
 	}
 }

@@ -18,11 +18,7 @@ import (
 // historyDrills check that new disks and membership changes keep history, receipts and resolver versions.
 func historyDrills() []Drill {
 	drill := func(name string, nodes int, play func(*counter)) Drill {
-		configure := func(o *sim.Options) {
-			o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter = time.Hour, 2*time.Hour
-			o.Interceptable = true
-		}
-		return Drill{name, oracle.ExactlyOnce, nodes, onCounter(withAncestors, play), configure}
+		return Drill{name, oracle.ExactlyOnce, nodes, onCounter(withAncestors, play), withInterceptionAndLongContexts}
 	}
 	return []Drill{
 		drill("history-outlives-disks", 3, historyOutlivesDisks),

@@ -18,12 +18,8 @@ import (
 
 // minorityDrills lists the drills on writes that depend on a value which their coordinator may lack.
 func minorityDrills() []Drill {
-	configure := func(o *sim.Options) {
-		o.Interceptable = true
-		o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter = time.Hour, 2*time.Hour
-	}
 	drill := func(name string, nodes int, options string, play func(*account)) Drill {
-		return Drill{name, oracle.ExactlyOnce, nodes, func(s *stage) { play(s.newAccount(options)) }, configure}
+		return Drill{name, oracle.ExactlyOnce, nodes, func(s *stage) { play(s.newAccount(options)) }, withInterceptionAndLongContexts}
 	}
 	const withTTL, strict = `{"ancestors":true,"ttl":"1h"}`, `{"ancestors":true,"strict":true}`
 	return []Drill{

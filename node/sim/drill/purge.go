@@ -21,17 +21,19 @@ func withLongContexts(o *sim.Options) {
 	o.Config.Limits.SettleAfter = 2 * time.Hour
 }
 
+// withInterceptionAndLongContexts also lets the drill delay or drop messages.
+func withInterceptionAndLongContexts(o *sim.Options) {
+	withLongContexts(o)
+	o.Interceptable = true
+}
+
 // purgeDrills check that a purged value neither comes back nor stays on a disk.
 func purgeDrills() []Drill {
 	const promise = history.NoResurrection
-	interceptable := func(o *sim.Options) {
-		withLongContexts(o)
-		o.Interceptable = true
-	}
 	return []Drill{
 		{"write-after-purge", promise, 3, onCounter(withAncestors, writeAfterPurge), withLongContexts},
 		{"kept-write-after-purge", promise, 3, onCounter(keepingStaleWrites, writeAfterPurge), withLongContexts},
-		{"write-after-purge-on-empty-replica", promise, 3, onCounter(withAncestors, writeAfterPurgeOnEmptyReplica), interceptable},
+		{"write-after-purge-on-empty-replica", promise, 3, onCounter(withAncestors, writeAfterPurgeOnEmptyReplica), withInterceptionAndLongContexts},
 		{"purge-rewrites-files", promise, 3, onCounter(withAncestors, purgeRewritesFiles), withLongContexts},
 		{"purge-rewrites-files-lww", promise, 3, onCounter(withAncestors, inKeyspace("lww", purgeRewritesFiles)), withLongContexts},
 	}
