@@ -15,6 +15,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 type options struct {
@@ -23,6 +25,7 @@ type options struct {
 	budget    time.Duration
 	maxRuns   int
 	busyLoops int
+	parallel  int
 	seed      uint64
 }
 
@@ -32,6 +35,7 @@ func main() {
 	flag.DurationVar(&o.budget, "budget", 5*time.Second, "time to spend on each test; a slower test still runs twice")
 	flag.IntVar(&o.maxRuns, "runs", 300, "maximum number of runs of each test, rounded up to an even number")
 	flag.IntVar(&o.busyLoops, "busy", runtime.NumCPU(), "number of busy loops")
+	flag.IntVar(&o.parallel, "parallel", 2*runtime.NumCPU(), "number of packages to search at a time")
 	flag.Uint64Var(&o.seed, "seed", uint64(time.Now().Unix()), "seed of the orders and of the tests' random inputs")
 	flag.Parse()
 	o.packages = flag.Args()
@@ -45,26 +49,41 @@ func main() {
 	}
 }
 
-// run searches one package after the other, and continues after a failure.
+// run searches the packages, and continues after a failure.
 func run(ctx context.Context, o options, out io.Writer) error {
-	if o.maxRuns < 1 {
-		return errors.New("-runs must be at least 1")
+	if o.maxRuns < 1 || o.parallel < 1 {
+		return errors.New("-runs and -parallel must be at least 1")
 	}
 	packages, err := listPackages(ctx, o.packages)
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "seed %d, %d busy loops\n", o.seed, o.busyLoops)
+	stop := startBusyLoops(o.busyLoops)
+	defer stop()
+
+	var mu sync.Mutex // guards out and failed
 	var failed []string
+	var searches errgroup.Group
+	searches.SetLimit(o.parallel)
 	for _, p := range packages {
-		err := searchPackage(ctx, o, p, out)
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if err != nil {
-			fmt.Fprintf(out, "FAIL %s: %v\n", p.path, err)
-			failed = append(failed, p.path)
-		}
+		searches.Go(func() error {
+			found, err := searchPackage(ctx, o, p)
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			found.print(out, p)
+			if err != nil {
+				fmt.Fprintf(out, "FAIL %s: %v\n", p.path, err)
+				failed = append(failed, p.path)
+			}
+			return nil
+		})
+	}
+	if err := searches.Wait(); err != nil {
+		return err
 	}
 	if len(failed) > 0 {
 		return fmt.Errorf("failures in %v", failed)

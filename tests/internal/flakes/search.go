@@ -17,18 +17,16 @@ import (
 
 // searchPackage builds the tests of a package once, and runs them in rounds. Each round doubles the number
 // of runs so far, and leaves out the tests that have failed or would exceed the budget.
-func searchPackage(ctx context.Context, o options, p testPackage, out io.Writer) error {
+func searchPackage(ctx context.Context, o options, p testPackage) (results, error) {
 	dir, err := os.MkdirTemp("", "flakes-")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer os.RemoveAll(dir)
 	binary := filepath.Join(dir, filepath.Base(p.path)+".test")
 	if _, err := goTool(ctx, "test", "-c", "-o", binary, p.path); err != nil {
-		return err
+		return nil, err
 	}
-	stop := startBusyLoops(o.busyLoops)
-	defer stop()
 
 	seeds := rand.New(rand.NewPCG(o.seed, 0))
 	all := results{}
@@ -40,7 +38,7 @@ func searchPackage(ctx context.Context, o options, p testPackage, out io.Writer)
 			b := batch{pattern: pattern, count: count, threads: threads, seed: 1 + seeds.Int32N(math.MaxInt32)}
 			output, err := b.run(ctx, binary, p.dir)
 			if ctx.Err() != nil {
-				return ctx.Err()
+				return nil, ctx.Err()
 			}
 			all.add(output)
 			if err != nil {
@@ -51,8 +49,7 @@ func searchPackage(ctx context.Context, o options, p testPackage, out io.Writer)
 		count = min(runs, o.maxRuns-runs+1) / 2
 		pattern = all.patternWithin(o.budget / time.Duration(runs+2*count))
 	}
-	all.print(out, p)
-	return errors.Join(failures...)
+	return all, errors.Join(failures...)
 }
 
 // saveFailure writes the command and the output of a failed batch to a file, which the returned error names.

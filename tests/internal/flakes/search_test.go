@@ -13,7 +13,7 @@ import (
 func TestFindsRareFailure(t *testing.T) {
 	tmp := t.TempDir()
 	t.Setenv("TMPDIR", tmp)
-	o := options{packages: []string{"./testdata/flaky"}, pattern: ".", budget: time.Hour, maxRuns: 50, busyLoops: 1}
+	o := options{packages: []string{"./testdata/flaky"}, pattern: ".", budget: time.Hour, maxRuns: 50, busyLoops: 1, parallel: 1}
 	var out strings.Builder
 	if err := run(t.Context(), o, &out); err == nil {
 		t.Error("the search has passed")
