@@ -10,6 +10,7 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"os/exec"
 	"slices"
@@ -35,7 +36,7 @@ var (
 	seeds        = flag.Int("mutants.seeds", 256, "how many runs a mutant may survive")
 	first        = flag.Uint64("mutants.first", 1, "the first seed")
 	baselineRuns = flag.Int("mutants.whole", 64, "number of runs that the unchanged node must pass")
-	parallel     = flag.Int("mutants.parallel", 2, "number of mutants to test in parallel")
+	parallel     = flag.Int("mutants.parallel", 2, "number of child processes at a time")
 	drillName    = flag.String("mutants.drill", "", "drill that a child process runs; chaos tests if empty")
 	table        = flag.String("mutants.table", "", "file to write the results to, as a Markdown table")
 )
@@ -63,46 +64,19 @@ func TestMutants(t *testing.T) {
 		runChild(t, name)
 		return
 	}
-	found := map[string]finding{}
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, *parallel)
-	try := func(name string, n int) {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			f := runInSubprocess(t.Context(), name, drillFor(name), n)
-			mu.Lock()
-			defer mu.Unlock()
-			found[name] = f
-			t.Logf("%-26s runs %2d, seed %2d: %s %s", name, f.Runs, f.Seed, strings.Join(f.Promises, ", "), f.Detail)
-		})
-	}
 	selected := slices.DeleteFunc(mutants.All(), func(m mutants.Mutant) bool {
 		return *only != "" && !slices.Contains(strings.Split(*only, ","), m.Name)
 	})
-	// A finding only counts if the unchanged node passes the same drill or storms.
-	checked := map[string]bool{}
-	for _, m := range selected {
-		name, runs := drillFor(m.Name), *baselineRuns
-		if checked[name] {
-			continue
-		}
-		checked[name] = true
-		if mutants.Scripts()[m.Name] != "" {
-			runs = min(runs, 8)
-		}
-		if slices.ContainsFunc(drill.Scenarios(), func(d drill.Drill) bool { return d.Name == name }) {
-			runs = min(runs, 2) // Each takes seconds.
-		}
-		if f := runInSubprocess(t.Context(), "", name, runs); f.Runs > 0 {
-			t.Errorf("the unchanged node fails at seed %d of %q: %s: %s", f.Seed, name, strings.Join(f.Promises, ", "), f.Detail)
-		}
-	}
-	for _, m := range selected {
-		try(m.Name, *seeds)
-	}
-	wg.Wait()
+	checkBaseline(t, selected)
+	found := map[string]finding{}
+	var mu sync.Mutex
+	inParallel(selected, func(m mutants.Mutant) {
+		f := runInSubprocess(t.Context(), m.Name, drillFor(m.Name), *seeds)
+		mu.Lock()
+		defer mu.Unlock()
+		found[m.Name] = f
+		t.Logf("%-26s runs %2d, seed %2d: %s %s", m.Name, f.Runs, f.Seed, strings.Join(f.Promises, ", "), f.Detail)
+	})
 	var b strings.Builder
 	fmt.Fprintln(&b, "| Mutant | Rule that it breaks | Violated guarantee | Found by | Runs |\n|---|---|---|---|---|")
 	for _, m := range mutants.All() {
@@ -126,6 +100,41 @@ func TestMutants(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// checkBaseline runs the drills and storms of the mutants with the unchanged node. A finding only counts
+// if that passes.
+func checkBaseline(t *testing.T, selected []mutants.Mutant) {
+	runsByDrill := map[string]int{}
+	for _, m := range selected {
+		name, runs := drillFor(m.Name), *baselineRuns
+		if mutants.Scripts()[m.Name] != "" {
+			runs = min(runs, 8)
+		}
+		if slices.ContainsFunc(drill.Scenarios(), func(d drill.Drill) bool { return d.Name == name }) {
+			runs = min(runs, 2) // Each takes seconds.
+		}
+		runsByDrill[name] = runs
+	}
+	inParallel(slices.Sorted(maps.Keys(runsByDrill)), func(name string) {
+		if f := runInSubprocess(t.Context(), "", name, runsByDrill[name]); f.Runs > 0 {
+			t.Errorf("the unchanged node fails at seed %d of %q: %s: %s", f.Seed, name, strings.Join(f.Promises, ", "), f.Detail)
+		}
+	})
+}
+
+// inParallel calls f for each item, with as many calls at a time as -mutants.parallel allows.
+func inParallel[T any](items []T, f func(T)) {
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, *parallel)
+	for _, item := range items {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			f(item)
+		})
+	}
+	wg.Wait()
 }
 
 // drillFor returns the drill or script that catches a mutant, or "" if storms do.
