@@ -33,6 +33,9 @@ type recovery struct {
 		synced map[string]bool
 		// answered has the result of the latest probe of each member, and probing the probes in progress.
 		answered, probing map[string]bool
+		// watched and notify are the arguments of onSilence.
+		watched []string
+		notify  func()
 	}
 }
 
@@ -91,6 +94,22 @@ func (c *recovery) isSilentLocked(id string) bool {
 	return probed && !answered
 }
 
+// onSilence calls notify if one of the members is silent, or falls silent before stop is called. It serves one
+// caller at a time.
+func (c *recovery) onSilence(members []string, notify func()) (stop func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.watched, c.mu.notify = members, notify
+	if slices.ContainsFunc(members, c.isSilentLocked) {
+		notify()
+	}
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.mu.watched, c.mu.notify = nil, nil
+	}
+}
+
 // awaitsProbes reports whether a sweep should wait for the first probes. It would otherwise spend seconds on a
 // member whose machine is off.
 func (r *Repairer) awaitsProbes(v *cluster.View) bool {
@@ -146,6 +165,9 @@ func (c *recovery) noteProbe(id string, answered bool) {
 	defer c.mu.Unlock()
 	delete(c.mu.probing, id)
 	c.mu.answered[id] = answered
+	if !answered && slices.Contains(c.mu.watched, id) {
+		c.mu.notify()
+	}
 }
 
 // finishRecoveryIfDone ends recovery once every member has been synchronized or has timed out.

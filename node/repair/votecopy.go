@@ -108,16 +108,19 @@ func (c *voteCopier) forgetCopies() {
 // lost means that the disk is new or outdated; otherwise the node has only crashed.
 //
 // Every sweep calls it until the node has recovered, so it repeats a copy only if that would add a source.
-func (c *voteCopier) copyForRecovery(v *cluster.View, peers []string, lost bool, wanted func(store.TreeID) bool) (sources []string, ok bool) {
+func (c *voteCopier) copyForRecovery(ctx context.Context, v *cluster.View, peers []string, lost bool, wanted func(store.TreeID) bool) (sources []string, err error) {
 	last := c.last
 	sameRings := last != nil && last.rings == v.Rings()
 	// A copy after a loss also serves a recovery from a crash, but not the other way round.
 	if sameRings && (last.lost || !lost) && containsAll(last.sources, peers) {
-		return last.sources, true
+		return last.sources, nil
 	}
 
 	c.last = nil
-	replies := c.barrier(peers)
+	replies := c.barrier(ctx, peers)
+	if err := ctx.Err(); err != nil {
+		return nil, err // the replies of running members may be missing too
+	}
 	var trusted []string
 	for _, id := range peers {
 		reply := replies[id]
@@ -135,12 +138,12 @@ func (c *voteCopier) copyForRecovery(v *cluster.View, peers []string, lost bool,
 	if sameRings && last.lost == lost && containsAll(last.sources, sources) {
 		// The peers that were missing from the last copy cannot take part this time either.
 		c.last = last
-		return last.sources, true
+		return last.sources, nil
 	}
 
 	target, err := c.opts.Votes.BeginCopy(v, wanted)
 	if err == nil {
-		err = c.copyVotes(v, target, trusted, replies, lost)
+		err = c.copyVotes(ctx, v, target, trusted, replies, lost)
 	}
 	if err == nil && lost {
 		err = c.copyReceipts(target, sources, replies)
@@ -148,11 +151,11 @@ func (c *voteCopier) copyForRecovery(v *cluster.View, peers []string, lost bool,
 	if err == nil {
 		err = target.DropUnshared(trusted)
 	}
-	if !c.finish(target, err) {
-		return nil, false
+	if err := c.finish(target, err); err != nil {
+		return nil, err
 	}
 	c.last = &finishedCopy{rings: v.Rings(), lost: lost, sources: sources}
-	return sources, true
+	return sources, nil
 }
 
 // noteFetched records the members whose objects a sweep has fetched after copyForRecovery. That is the last
@@ -196,7 +199,7 @@ func (c *voteCopier) copyForMove(v *cluster.View, peers []string) (done bool) {
 		return false
 	}
 	members := append(slices.Clone(peers), c.opts.Self)
-	replies := c.barrier(members)
+	replies := c.barrier(c.ctx, members)
 	mustRepeat := false
 	for _, id := range members {
 		switch reply := replies[id]; {
@@ -217,12 +220,12 @@ func (c *voteCopier) copyForMove(v *cluster.View, peers []string) (done bool) {
 	}
 	target, err := c.opts.Votes.BeginCopy(v, isMoving)
 	if err == nil {
-		err = c.copyVotes(v, target, peers, replies, false)
+		err = c.copyVotes(c.ctx, v, target, peers, replies, false)
 	}
 	if err == nil {
 		err = c.copyReceipts(target, peers, replies)
 	}
-	if !c.finish(target, err) {
+	if c.finish(target, err) != nil {
 		return false
 	}
 	if !mustRepeat {
@@ -233,8 +236,8 @@ func (c *voteCopier) copyForMove(v *cluster.View, peers []string) (done bool) {
 
 // barrier waits until the nodes have finished the rounds that they are running. A node whose release has no
 // votes counts as one that has never voted.
-func (c *voteCopier) barrier(nodes []string) barrierReplies {
-	ctx, cancel := context.WithTimeout(c.ctx, 2*c.opts.CallTimeout)
+func (c *voteCopier) barrier(ctx context.Context, nodes []string) barrierReplies {
+	ctx, cancel := context.WithTimeout(ctx, 2*c.opts.CallTimeout)
 	defer cancel()
 	replies := make(barrierReplies)
 	for _, res := range peer.Broadcast[*wire.VoteBarrierReply](ctx, c.opts.Transport, nodes, &wire.VoteBarrier{}) {
@@ -250,7 +253,7 @@ func (c *voteCopier) barrier(nodes []string) barrierReplies {
 
 // copyVotes fetches the promises and records of the sources that have ever voted. lost means that this node has
 // lost its own.
-func (c *voteCopier) copyVotes(v *cluster.View, target *replica.VoteCopy, sources []string, replies barrierReplies, lost bool) error {
+func (c *voteCopier) copyVotes(ctx context.Context, v *cluster.View, target *replica.VoteCopy, sources []string, replies barrierReplies, lost bool) error {
 	for _, id := range sources {
 		add := target.Add
 		// A source that has just restarted may be a snapshot. But after a loss, it may also have the only record
@@ -260,9 +263,9 @@ func (c *voteCopier) copyVotes(v *cluster.View, target *replica.VoteCopy, source
 		}
 		request := &wire.VotesGet{Rings: v.Rings()}
 		for more := replies[id].Active; more; {
-			page, err := callPeer[*wire.VotesReply](c.ctx, c.opts.Transport, id, request)
+			page, err := callPeer[*wire.VotesReply](ctx, c.opts.Transport, id, request)
 			if err == nil {
-				err = add(c.ctx, page)
+				err = add(ctx, page)
 			}
 			if err != nil {
 				return fmt.Errorf("node %s: %w", id, err)
@@ -298,7 +301,7 @@ func (c *voteCopier) copyReceiptsOf(v *cluster.View, source string, wanted func(
 			return c.copyPartitionReceipts(target, source, p)
 		})
 	}
-	return peer.Unsupported(err) || c.finish(target, err)
+	return peer.Unsupported(err) || c.finish(target, err) == nil
 }
 
 func (c *voteCopier) copyPartitionReceipts(target *replica.VoteCopy, source string, p ring.Partition) error {
@@ -317,14 +320,14 @@ func (c *voteCopier) copyPartitionReceipts(target *replica.VoteCopy, source stri
 	}
 }
 
-// finish makes a copy durable, unless an earlier step has failed with err. It logs a failure, and reports
-// whether the copy has succeeded.
-func (c *voteCopier) finish(target *replica.VoteCopy, err error) (ok bool) {
+// finish makes a copy durable, unless an earlier step has failed with err. It logs and returns the error
+// of the copy.
+func (c *voteCopier) finish(target *replica.VoteCopy, err error) error {
 	if err == nil {
 		err = target.Finish(c.ctx)
 	}
 	if err != nil && c.ctx.Err() == nil {
 		c.opts.Logger.Debug("failed to copy votes", "err", err)
 	}
-	return err == nil
+	return err
 }

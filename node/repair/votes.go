@@ -2,9 +2,11 @@ package repair
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"dynamo/node/cluster"
+	"dynamo/node/peer"
 	"dynamo/node/replica"
 	"dynamo/node/store"
 )
@@ -49,19 +51,31 @@ func (r *Repairer) otherHolders(v *cluster.View) []string {
 
 // recoverVotes runs at the start of a sweep. It copies votes from the reachable peers if this node may have
 // lost some, and returns the peers whose votes it no longer needs.
-func (r *Repairer) recoverVotes(v *cluster.View, peers []string) (done []string) {
+//
+// A node that has only restarted does not vote on the keys of its proposals until a copy has finished. So it
+// does not wait for a peer that fails meanwhile: interrupted tells the caller to start over without that peer.
+func (r *Repairer) recoverVotes(v *cluster.View, peers []string) (done []string, interrupted bool) {
 	lost := r.Backlog().LostVotes()
 	needsCopy := lost || r.recovery.active.Load()
 	if r.opts.Votes == nil || !needsCopy {
-		return peers
+		return peers, false
+	}
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	delaysVotes := !lost && r.Backlog().DoubtsProposals()
+	if delaysVotes {
+		stop := r.recovery.onSilence(peers, cancel)
+		defer stop()
 	}
 	// After a loss, the trees on which this node votes again must be left out; see replica.Voter.BeginCopy.
 	wanted := func(id store.TreeID) bool { return !lost || !r.MayVote(id) }
-	done, ok := r.votes.copyForRecovery(v, peers, lost, wanted)
-	if ok {
-		r.recovery.noteComparedVotes()
+	done, err := r.votes.copyForRecovery(ctx, v, peers, lost, wanted)
+	if err != nil {
+		peerHasFailed := ctx.Err() != nil || errors.Is(err, peer.ErrUnreachable)
+		return nil, delaysVotes && peerHasFailed
 	}
-	return done
+	r.recovery.noteComparedVotes()
+	return done, false
 }
 
 // recoverReceipts runs after a sweep has exchanged all objects with a peer, and reports whether it has succeeded.

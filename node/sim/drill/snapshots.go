@@ -17,6 +17,7 @@ func snapshotDrills() []Drill {
 		scripted("snapshot-starts-twice", linear.OneWinner, snapshotStartsTwice),
 		scripted("snapshot-has-loser", linear.OneWinner, snapshotHasLoser),
 		scripted("restart-beside-failure", linear.Available, restartBesideFailure),
+		scripted("failure-during-restart", linear.Available, failureDuringRestart),
 		scripted("restart-beside-new-disk", linear.Available, restartBesideNewDisk),
 		scripted("two-primaries-return", linear.Available, twoPrimariesReturn),
 		scripted("majority-pauses", linear.Available, majorityPauses),
@@ -103,6 +104,28 @@ func restartBesideFailure(x *script) {
 		x.Boot(x.id('b'))
 		x.Wait(time.Second)
 		v = x.expectDecided(x.key.Put(v), 'c', "bc")
+	}
+}
+
+// failureDuringRestart restarts b with a proposal on its disk. a falls silent while b copies its votes, in each
+// step of the copy. b and c must go on deciding.
+func failureDuringRestart(x *script) {
+	var v linear.Version
+	for _, step := range []wire.Kind{wire.KindVoteBarrier, wire.KindVotesGet} {
+		v = x.must(linear.Acknowledged, x.key.Put(v), 'c', route{prepare: "abc", accept: "abc", apply: "abc"})
+		x.kill('b')
+		unanswered := x.hold('b', step, 'a')
+		x.Boot(x.id('b'))
+		x.await(unanswered)
+		x.Pause(x.id('a'))
+		x.Wait(time.Second)
+		began := x.opts.Now()
+		v = x.expectDecided(x.key.Put(v), 'c', "bc")
+		if waited := x.opts.Now().Sub(began); waited > time.Second {
+			x.Errorf("%s: a write has waited %v for an unanswered %v", linear.Available, waited, step)
+		}
+		x.Resume(x.id('a'))
+		x.Converge()
 	}
 }
 

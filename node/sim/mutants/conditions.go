@@ -53,6 +53,8 @@ func conditions() []Mutant {
 			before("node/replica.VoteCopy.AddDoubtful", "", "return c.Add(ctx, page)")),
 		guarded("restart-waits-for-all", "a restarted node waits for primaries that are down", "conditional writes are decided while a majority of the primaries is up",
 			before("node/repair.recovery.isSilentLocked", "", "return false")),
+		guarded("restart-waits-for-copy", "a restarted node waits for a primary that fails while its votes are copied", "conditional writes are decided while a majority of the primaries is up",
+			never("node/repair.recovery.noteProbe", "watched")),
 		guarded("silence-ends-request", "a request fails as soon as its primaries are suspect", "conditional writes are decided while a majority of the primaries is up",
 			before("node/coordinator.Coordinator.outlastSilence", "", "return false")),
 		guarded("new-disk-blocks-restart", "a round waits for a source that has lost its votes", "conditional writes are decided while a majority of the primaries is up",

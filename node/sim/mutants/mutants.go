@@ -154,6 +154,7 @@ func Drills() map[string]string {
 		"silence-ends-request":    "majority-pauses",
 		"snapshot-is-copied":      "snapshot-has-loser",
 		"restart-waits-for-all":   "restart-beside-failure",
+		"restart-waits-for-copy":  "failure-during-restart",
 		"receipts-not-copied":     "receipt-moves",
 		"endless-rounds":          "distant-rounds-end",
 		"round-searches-history":  "old-key-is-replaced",
