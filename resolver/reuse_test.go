@@ -104,16 +104,18 @@ func TestReusedInstancesAreReset(t *testing.T) {
 			t.Fatalf("tables %v: restorable %v", tables, reused.restorable)
 		}
 		fresh.restorable = false // use a new instance for every merge
-		distinct := map[string]bool{}
 		rapid.Check(t, func(t *rapid.T) {
 			for _, key := range rapid.SliceOfN(rapid.ByteRange(0, 63), 1, 20).Draw(t, "keys") {
 				got, want := mergeKey(reused, key), mergeKey(fresh, key)
 				if !reflect.DeepEqual(got, want) {
 					t.Fatalf("key %b: got %+v, want %+v", key, got, want)
 				}
-				distinct[string(want.resp.Payload)] = true
 			}
 		})
+		distinct := map[string]bool{}
+		for key := range byte(64) {
+			distinct[string(mergeKey(fresh, key).resp.Payload)] = true
+		}
 		if minDistinct := map[bool]int{false: 8, true: 16}[tables]; len(distinct) < minDistinct {
 			t.Errorf("tables %v: only %d distinct responses: the module does not change enough state", tables, len(distinct))
 		}
