@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
+	"dynamo/node/wire"
 )
 
 // distantOptions describes six nodes in three zones, and one spare.
@@ -179,6 +181,42 @@ func TestDistantQueueIsNotSuspected(t *testing.T) {
 		h.Must(err)
 		if len(key.Object.Context) != 1 {
 			t.Errorf("the key has the writers %v, want one", key.Object.Context)
+		}
+	})
+}
+
+// A search that has found its versions must not wait for the answers of more distant nodes.
+func TestSearchEndsWithFirstHolder(t *testing.T) {
+	notes := keyspace("notes", config.PolicySiblings)
+	notes.Ancestors = true
+	o := newOptions(9, 53, notes)
+	o.Interceptable = true
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		const roundTrip = 100 * time.Millisecond
+		at, err := h.Node("n1").Requests().Locate("notes", []byte("k"))
+		h.Must(err)
+		primary, holder, via := at.PreferenceList[0], at.PreferenceList[5], at.PreferenceList[6]
+		for _, value := range []string{"a", "b"} {
+			h.Put(Call{Via: primary, Keyspace: "notes", Key: "k", Value: value})
+		}
+		dots := h.Get(Call{Via: primary, Keyspace: "notes", Key: "k"}).Dots[0]
+		h.Intercept(func(_ context.Context, r Request) (wire.Message, error) {
+			switch {
+			case r.Message.Kind() != wire.KindHistory:
+				return r.Send()
+			case r.To == holder:
+				return h.Node(primary).Handle(h.Ctx, r.From, r.Message)
+			}
+			time.Sleep(roundTrip)
+			return &wire.HistoryReply{}, nil
+		})
+
+		start := time.Now()
+		if found := h.Node(via).Requests().History(h.Ctx, "notes", []byte("k")).Versions(dots); len(found) != 1 {
+			t.Errorf("found %v, want one version", found)
+		}
+		if took := time.Since(start); took >= 2*roundTrip {
+			t.Errorf("the search took %v, want one round trip of %v to the nearest primary", took, roundTrip)
 		}
 	})
 }
