@@ -29,6 +29,7 @@ func attributeDrills() []Drill {
 		drill("first-attempt-meets-new-value", firstAttemptMeetsNewValue),
 		drill("first-attempt-precedes-new-value", firstAttemptPrecedesNewValue),
 		drill("first-attempt-outlasts-past", firstAttemptOutlastsPast),
+		drill("late-retry-meets-new-value", lateRetryMeetsNewValue),
 	}
 }
 
@@ -154,6 +155,23 @@ func firstAttemptPrecedesNewValue(a *account) {
 	token := a.expireWithoutFirstAttempt()
 	a.Converge()
 	want := a.putWithTTL(1, token, time.Hour)
+	a.expect(`{"count":9}`)
+	a.expectAttributes(want)
+}
+
+// lateRetryMeetsNewValue sends the retry of an expired put to an isolated node, after the others have started the
+// key anew.
+func lateRetryMeetsNewValue(a *account) {
+	a.create(`{"count":1}`)
+	put := a.put(`{"count":2}`)
+	put.Token = a.Get(a.via(0)).Token
+	put.W = 1
+	a.cutOff(0)
+	a.putWithTTL(1, a.write(1, put, "").Token, time.Second)
+	a.Wait(2 * time.Second)
+	want := a.putWithTTL(1, a.Get(a.via(1)).Token, time.Hour)
+	a.Wait(time.Second)
+	a.write(0, put, "")
 	a.expect(`{"count":9}`)
 	a.expectAttributes(want)
 }

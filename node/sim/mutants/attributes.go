@@ -25,6 +25,8 @@ func attributes() []Mutant {
 			never(replay+"Planner.shouldDefer", "Lapsed")),
 		guarded("expired-attempt-is-merged", "a first attempt is merged into a new value after its retry has expired", once,
 			before(replay+"history.isExpiredAttempt", "", "return false")),
+		guarded("expired-retry-is-merged", "a retry is merged into a new value after its first attempt has expired", once,
+			before(replay+"history.isExpiredAttempt", "", "if h.latestUnrelatedMs(v) <= v.TimeMs { return false }")),
 		guarded("expired-attempt-is-unmarked", "a merge with a sibling that may have expired has no mark", once,
 			never(replay+"Replayer.Merge", "mayBeExpiredAttempt")),
 	}

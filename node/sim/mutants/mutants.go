@@ -86,6 +86,7 @@ func Drills() map[string]string {
 		"expired-merge-is-updated":     "first-attempt-expires-for-operation",
 		"put-after-expiry-is-deferred": "put-after-expiry-at-stale-node",
 		"expired-attempt-is-merged":    "first-attempt-meets-new-value",
+		"expired-retry-is-merged":      "late-retry-meets-new-value",
 		"expired-attempt-is-unmarked":  "first-attempt-outlasts-past",
 
 		"batch-skips-lookup":            "batch-is-retried-at-stale-node",

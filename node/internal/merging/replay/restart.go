@@ -18,6 +18,9 @@ import (
 // neither the merged value nor its history, and the next write supersedes it. Tokens must agree with merges
 // on that, and have no log, so only the object decides. If its past no longer has the proof, b:1 is merged, and
 // the result is marked.
+//
+// b:1 may also be the retry, and arrive at the isolated node after a:4 was written. It counts as lapsed too. But
+// without the proof, nothing tells it from a write that is concurrent with a:4, so that result is not marked.
 
 // dropExpiredAttempts removes the heads whose writes have all expired before another head was written.
 func (h *history) dropExpiredAttempts() {
@@ -25,6 +28,10 @@ func (h *history) dropExpiredAttempts() {
 		return
 	}
 	kept := slicesx.Without(h.heads, h.isExpiredAttempt)
+	if len(kept) == 0 {
+		// The key has expired twice, and each head is an attempt from one of its lives.
+		kept = []version{slices.MaxFunc(h.heads, compareTimes)}
+	}
 	if len(kept) == len(h.heads) || slices.ContainsFunc(kept, func(v version) bool { return v.History == nil }) {
 		return
 	}
@@ -37,7 +44,7 @@ func (h *history) dropExpiredAttempts() {
 
 func (h *history) isExpiredAttempt(v version) bool {
 	restartMs := h.latestUnrelatedMs(v)
-	return v.HasChange() && restartMs > v.TimeMs && h.objectHasAttempts(h.expiredBy(restartMs), v)
+	return v.HasChange() && restartMs > 0 && h.objectHasAttempts(h.expiredBy(restartMs), v)
 }
 
 // latestUnrelatedMs returns the time of the newest head that has no history in common with v, or 0.
