@@ -219,10 +219,13 @@ func (r *run) checkRefusal(f refusal) {
 	}
 	info := n.Cluster().Info()
 	r.noteMoving(info.Moving)
-	var members []string
+	// A removed node stays on the ring until the leader has added one without it.
+	var members, removedOwners []string
 	for _, m := range info.Members {
 		if m.Status != "removed" {
 			members = append(members, m.ID)
+		} else if m.Replicas > 0 {
+			removedOwners = append(removedOwners, m.ID)
 		}
 	}
 	ks, err := n.Keyspaces().Keyspace(f.name.keyspace)
@@ -230,8 +233,8 @@ func (r *run) checkRefusal(f refusal) {
 	if isDropped || !slices.Contains(members, f.via) {
 		return // the keyspace was dropped, or the node has left
 	}
-	// Any of the members may be the primaries of a listing. The same goes for a key that the node refuses to locate.
-	primaries := members
+	// Any of these nodes may be the primaries of a listing. The same goes for a key that the node refuses to locate.
+	primaries := slices.Concat(members, removedOwners)
 	if at, err := n.Requests().Locate(f.name.keyspace, []byte(f.name.key)); err == nil {
 		primaries = at.PreferenceList[:min(at.N, len(at.PreferenceList))]
 	}
