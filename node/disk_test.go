@@ -20,8 +20,11 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/node"
 	"dynamo/node/causal"
+	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
+	"dynamo/node/problem"
+	"dynamo/node/wire"
 	"dynamo/tests/ports"
 )
 
@@ -100,6 +103,12 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 	}
 	if !strings.Contains(log.String(), "the disk failed: the node must stop") {
 		t.Errorf("the failure is missing in the log: %s", log.String())
+	}
+	// The sender of a forwarded write tries another node only if this one has certainly stored nothing.
+	target := wire.Target{Keyspace: "notes", KeyspaceID: cluster.KeyspaceID("notes", 1), Key: []byte("forwarded")}
+	_, err := n.Handle(t.Context(), "n1", &wire.Write{Target: target, Value: causal.Value{Bytes: []byte("v")}})
+	if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.NotReady || e.MaybeStored {
+		t.Errorf("a forwarded write got %+v, want not_ready with nothing stored", err)
 	}
 	closed := make(chan error, 1)
 	go func() { closed <- n.Close(t.Context()) }()
