@@ -153,8 +153,10 @@ const partial = "partial"
 // checkMarks checks that X-Dynamo-Inexact and X-Dynamo-Deferred have a cause.
 func (c *writer) checkMarks(q request, a answer) {
 	mayLackPrimaries := a.disturbed && q.quorums != majorityQuorums
-	// A PUT or DELETE with a context needs no value, so it can be deferred with any quorums.
-	mayDefer := mayLackPrimaries || (a.disturbed && q.Context != "" && !q.isOperation())
+	// A PUT or DELETE with a context needs no value, so it can be deferred with any quorums. A DELETE without one
+	// gets the context of a read.
+	hasContext := q.Context != "" || (q.Method == http.MethodDelete && !q.isConditional())
+	mayDefer := mayLackPrimaries || (a.disturbed && hasContext && !q.isOperation())
 	isBlindPut := q.Method == http.MethodPut && q.Context == "" && !q.isConditional()
 	switch {
 	case a.Deferred > 0 && !mayDefer:
