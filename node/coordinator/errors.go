@@ -64,6 +64,12 @@ func refusalCode(err error) problem.Code {
 	return ""
 }
 
+// lacksQuorum reports whether an attempt has failed because too few replicas answered, and has stored nothing.
+func lacksQuorum(err error) bool {
+	e, ok := errors.AsType[*problem.Error](err)
+	return ok && e.Code == problem.QuorumUnmet && !e.MaybeStored
+}
+
 // commonRefusal returns the code with which all failed nodes have refused, or else QuorumUnmet.
 func commonRefusal(failures []quorum.Failure) problem.Code {
 	code := problem.QuorumUnmet

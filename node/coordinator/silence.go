@@ -10,14 +10,12 @@ package coordinator
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/jobs"
-	"dynamo/node/problem"
 )
 
 // readThroughSilence reads a key for a client, and repeats the read when a silent primary is back.
@@ -35,8 +33,7 @@ func (c *Coordinator) readThroughSilence(ctx context.Context, p *plan, options r
 // for a silent primary, at most until shortly before the deadline. The client then still gets err, which says more
 // than a timeout does.
 func (c *Coordinator) outlastSilence(ctx context.Context, deadline time.Time, p *plan, err error) bool {
-	e, ok := errors.AsType[*problem.Error](err)
-	if !ok || e.Code != problem.QuorumUnmet || e.MaybeStored || c.settings.Silent == nil {
+	if !lacksQuorum(err) || c.settings.Silent == nil {
 		return false
 	}
 	silent := slicesx.Filter(p.primaries(), c.settings.Silent)

@@ -2,12 +2,16 @@ package sim
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
+	"dynamo/node/coordinator"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
 )
@@ -61,5 +65,49 @@ func TestForwardedWriteNamesItsCoordinator(t *testing.T) {
 				t.Errorf("a write with a local quorum via %s names the coordinator %s", id, got)
 			}
 		}
+	})
+}
+
+// A node that reaches all primaries must not keep forwarding to one that is cut off from the other two.
+func TestForwardingAvoidsIsolatedPrimary(t *testing.T) {
+	simulateFilled(t, newOptions(4, 1, builtinKeyspace("json-merge", true)), func(t *testing.T, h *Harness) {
+		at, err := h.Node("n1").Requests().Locate("ks", []byte("k"))
+		h.Must(err)
+		primaries, via := at.PreferenceList[:3], at.PreferenceList[3]
+		h.Put(Call{Via: via, Keyspace: "ks", Key: "k", Value: "{}"})
+		h.Cut(primaries[:1], primaries[1:])
+		time.Sleep(time.Second)
+
+		put := causal.Value{Bytes: []byte(`{"a":1}`), ContentType: "application/json"}
+		patch := causal.Value{Bytes: []byte(`{"b":2}`), ContentType: "application/merge-patch+json"}
+		for _, req := range slices.Repeat([]coordinator.WriteRequest{
+			{Value: put, IfMatch: "*"},
+			{Value: patch, Operation: true, Options: coordinator.Options{PrimariesOnly: true}},
+		}, 3) {
+			req.Keyspace, req.Key = "ks", []byte("k")
+			began := time.Now()
+			resp, err := h.TryWrite(via, req)
+			if took := time.Since(began); err != nil || resp.Inexact != "" || took > time.Second {
+				t.Errorf("%s: got mark %q, %v after %v", req.Value.Bytes, resp.Inexact, err, took)
+			}
+		}
+		h.Expect("ks", "k", `{"a":1,"b":2}`)
+	})
+}
+
+// A primary without a quorum answers at once, so the node that has received the write must wait for the others.
+func TestForwardedWriteOutlastsPause(t *testing.T) {
+	simulateFilled(t, newOptions(4, 1, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+		at, err := h.Node("n1").Requests().Locate("notes", []byte("k"))
+		h.Must(err)
+		paused, via := at.PreferenceList[1:3], at.PreferenceList[3]
+		h.Put(Call{Via: via, Keyspace: "notes", Key: "k", Value: "a"})
+		for _, pause := range []time.Duration{400 * time.Millisecond, 900 * time.Millisecond, 1400 * time.Millisecond} {
+			time.Sleep(time.Second) // a recent reply would keep the paused nodes from becoming suspect
+			h.Pause(paused...)
+			time.AfterFunc(pause, func() { h.Resume(paused...) })
+			h.Write(via, coordinator.WriteRequest{Keyspace: "notes", Key: []byte("k"), Value: causal.Value{Bytes: []byte("b")}, IfMatch: "*"})
+		}
+		h.Expect("notes", "k", "b")
 	})
 }

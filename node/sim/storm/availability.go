@@ -146,6 +146,13 @@ func (r *run) noteStop(id string) {
 	r.uptime.failedAt = r.elapsed()
 }
 
+// noteFatalError records that a node has just stopped working. Its disk may have had the fault for a while.
+func (r *run) noteFatalError() {
+	r.uptime.Lock()
+	defer r.uptime.Unlock()
+	r.uptime.failedAt = r.elapsed()
+}
+
 // noteReplacedDisk records that a node's disk is no longer intact.
 func (r *run) noteReplacedDisk(id string) {
 	r.uptime.Lock()

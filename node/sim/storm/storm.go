@@ -436,6 +436,7 @@ func (r *run) endFaultsAndPauseClients(ctx context.Context) (resume func(), err 
 func (r *run) onFatal(id string, err error) {
 	r.fatalCount.Add(1)
 	r.logf("fatal error on %s: %v", id, err)
+	r.noteFatalError()
 	select {
 	case r.fatal <- id:
 	default: // the buffer has room for all nodes
