@@ -35,7 +35,7 @@ var (
 	only         = flag.String("mutants.only", "", "comma-separated mutants to test; all if empty")
 	seeds        = flag.Int("mutants.seeds", 256, "how many runs a mutant may survive")
 	first        = flag.Uint64("mutants.first", 1, "the first seed")
-	baselineRuns = flag.Int("mutants.whole", 64, "number of runs that the unchanged node must pass")
+	baselineRuns = flag.Int("mutants.whole", 2, "minimum number of runs of each drill that the unchanged node must pass")
 	parallel     = flag.Int("mutants.parallel", 2, "number of child processes at a time")
 	drillName    = flag.String("mutants.drill", "", "drill that a child process runs; chaos tests if empty")
 	table        = flag.String("mutants.table", "", "file to write the results to, as a Markdown table")
@@ -67,7 +67,6 @@ func TestMutants(t *testing.T) {
 	selected := slices.DeleteFunc(mutants.All(), func(m mutants.Mutant) bool {
 		return *only != "" && !slices.Contains(strings.Split(*only, ","), m.Name)
 	})
-	checkBaseline(t, selected)
 	found := map[string]finding{}
 	var mu sync.Mutex
 	inParallel(selected, func(m mutants.Mutant) {
@@ -77,6 +76,7 @@ func TestMutants(t *testing.T) {
 		found[m.Name] = f
 		t.Logf("%-26s runs %2d, seed %2d: %s %s", m.Name, f.Runs, f.Seed, strings.Join(f.Promises, ", "), f.Detail)
 	})
+	checkBaseline(t, found)
 	var b strings.Builder
 	fmt.Fprintln(&b, "| Mutant | Rule that it breaks | Violated guarantee | Found by | Runs |\n|---|---|---|---|---|")
 	for _, m := range mutants.All() {
@@ -102,19 +102,13 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// checkBaseline runs the drills and storms of the mutants with the unchanged node. A finding only counts
+// checkBaseline repeats the runs that have led to the findings, with the unchanged node. A finding only counts
 // if that passes.
-func checkBaseline(t *testing.T, selected []mutants.Mutant) {
+func checkBaseline(t *testing.T, found map[string]finding) {
 	runsByDrill := map[string]int{}
-	for _, m := range selected {
-		name, runs := drillFor(m.Name), *baselineRuns
-		if mutants.Scripts()[m.Name] != "" {
-			runs = min(runs, 8)
-		}
-		if slices.ContainsFunc(drill.Scenarios(), func(d drill.Drill) bool { return d.Name == name }) {
-			runs = min(runs, 2) // Each takes seconds.
-		}
-		runsByDrill[name] = runs
+	for name, f := range found {
+		drillName := drillFor(name)
+		runsByDrill[drillName] = max(runsByDrill[drillName], f.Runs, *baselineRuns)
 	}
 	inParallel(slices.Sorted(maps.Keys(runsByDrill)), func(name string) {
 		if f := runInSubprocess(t.Context(), "", name, runsByDrill[name]); f.Runs > 0 {
