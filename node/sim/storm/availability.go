@@ -64,6 +64,8 @@ type quorumState struct {
 	lostPartition bool
 	// isStartingSlowly means that a node has started just before, and that some member is distant or slow.
 	isStartingSlowly bool
+	// isStartingEmpty means that the coordinator has just started for the first time.
+	isStartingEmpty bool
 	// isBehindNonVoter means that a primary is catching up after a restart, while another one runs on an intact
 	// disk but cannot vote.
 	isBehindNonVoter bool
@@ -84,6 +86,8 @@ func (f refusal) exception(s quorumState) string {
 		return "a restarted node may be a restored snapshot, so its vote counts only beside those of the running primaries"
 	case s.isStartingSlowly:
 		return "a start takes a dozen round trips, which with a distant or slow member is more than a second"
+	case s.isStartingEmpty && !s.allUp:
+		return "an empty node waits for a silent member, which may know that the node has had another disk"
 	case f.isConditional && s.timedOutFarAway:
 		return "the conditional writes of a key take turns, and between distant zones a few of them exceed the timeout"
 	case s.ownsNothing:
@@ -107,6 +111,8 @@ type uptime struct {
 	fixedAt map[sim.Link]time.Duration
 	// bootedAt is when a node last started, and failedAt when a node or a link last stopped working.
 	bootedAt, failedAt time.Duration
+	// firstBootAt is when each node started with an empty disk.
+	firstBootAt map[string]time.Duration
 	// delays is whether some node's messages are late now, and delayedUntil when they last were.
 	delays       bool
 	delayedUntil time.Duration
@@ -117,7 +123,10 @@ type uptime struct {
 }
 
 func newUptime() *uptime {
-	return &uptime{processes: map[string]*node.Node{}, fixedAt: map[sim.Link]time.Duration{}, replaced: map[string]bool{}}
+	return &uptime{
+		processes: map[string]*node.Node{}, fixedAt: map[sim.Link]time.Duration{},
+		firstBootAt: map[string]time.Duration{}, replaced: map[string]bool{},
+	}
 }
 
 // noteBoot records that a node has started.
@@ -126,6 +135,9 @@ func (r *run) noteBoot(id string) {
 	defer r.uptime.Unlock()
 	r.uptime.processes[id] = r.c.Node(id)
 	r.uptime.bootedAt = r.elapsed()
+	if _, hasStarted := r.uptime.firstBootAt[id]; !hasStarted {
+		r.uptime.firstBootAt[id] = r.elapsed()
+	}
 	r.uptime.fixedAt[sim.Link{From: id, To: id}] = r.elapsed()
 }
 
@@ -261,6 +273,7 @@ func (r *run) describeQuorum(f refusal, members, primaries []string, usable func
 	everStarted := slices.Collect(maps.Keys(r.uptime.processes))
 	replaced := maps.Clone(r.uptime.replaced)
 	followsBoot := f.began-r.uptime.bootedAt < slowStartTime
+	followsFirstBoot := f.began-r.uptime.firstBootAt[f.via] < slowStartTime
 	wasDelayed := r.uptime.delays || r.uptime.delayedUntil > f.began-quorumAge
 	hasSlowMember := r.distant || wasDelayed || r.uptime.failedAt > r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}]
 	interrupted := wasDelayed || r.uptime.failedAt >= f.began
@@ -277,6 +290,7 @@ func (r *run) describeQuorum(f refusal, members, primaries []string, usable func
 		interrupted:      interrupted,
 		lostPartition:    wasMoving && strings.Contains(f.err, "only a primary of the key"),
 		isStartingSlowly: followsBoot && hasSlowMember && strings.Contains(f.err, "is starting"),
+		isStartingEmpty:  followsFirstBoot && strings.Contains(f.err, "is starting"),
 		isBehindNonVoter: slices.ContainsFunc(primaries, isCatchingUp) && slices.ContainsFunc(primaries, isNonVoter),
 		timedOutFarAway:  r.distant && r.elapsed()-f.began >= r.limits.RequestTimeout,
 		ownsNothing:      strings.Contains(f.err, "has no partitions yet") || strings.Contains(f.err, "is leaving the cluster"),
