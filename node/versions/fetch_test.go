@@ -35,6 +35,23 @@ func TestFetchSkipsUnresponsiveMember(t *testing.T) {
 	})
 }
 
+// Requests wait for the fetch of an active resolver, so it must not begin with a member that is known to be down.
+func TestFetchAsksReachableMembersFirst(t *testing.T) {
+	f := newFixture(t)
+	module := selectingModule(0)
+	f.others.down = []string{"n2"}
+	f.others.answers["n2"] = func(context.Context, wire.Message) (wire.Message, error) {
+		t.Error("the unreachable member was asked")
+		return nil, peer.ErrUnreachable
+	}
+	f.others.answers["n3"] = func(context.Context, wire.Message) (wire.Message, error) {
+		return &wire.ModuleReply{Found: true, Module: module}, nil
+	}
+	if got, err := f.Fetch(t.Context(), sha256.Sum256(module)); err != nil || !slices.Equal(got, module) {
+		t.Errorf("got %d bytes, %v; want the module", len(got), err)
+	}
+}
+
 // During bootstrap, a node may learn of a binding before it can reach the node that has the module.
 // It must retry before it becomes ready, or its readers would see siblings.
 func TestStartupRetriesFetch(t *testing.T) {
