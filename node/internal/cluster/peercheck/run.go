@@ -114,7 +114,8 @@ func (c *Controller) probe(ctx context.Context, nodes []string) map[string]error
 	for _, node := range nodes {
 		wg.Go(func() {
 			err := c.opts.Probe(ctx, node)
-			if err != nil && errors.Is(ctx.Err(), context.Canceled) {
+			wasAbandoned := errors.Is(ctx.Err(), context.Canceled) || (ctx.Err() != nil && !c.hasJoined())
+			if err != nil && wasAbandoned {
 				c.opts.State.Suspect(node) // so that the next steps of the start do not wait for it either
 			}
 			if _, refused := errors.AsType[*peer.Refused](err); err == nil || refused {
