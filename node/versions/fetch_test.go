@@ -35,21 +35,27 @@ func TestFetchSkipsUnresponsiveMember(t *testing.T) {
 	})
 }
 
-// Requests wait for the fetch of an active resolver, so it must not begin with a member that is known to be down.
-func TestFetchAsksReachableMembersFirst(t *testing.T) {
+// Requests wait for the fetch of an active resolver, so it must not wait for a member that has become suspect.
+func TestFetchLeavesSuspectMember(t *testing.T) {
 	f := newFixture(t)
 	module := selectingModule(0)
-	f.others.down = []string{"n2"}
-	f.others.answers["n2"] = func(context.Context, wire.Message) (wire.Message, error) {
-		t.Error("the unreachable member was asked")
-		return nil, peer.ErrUnreachable
+	f.others.answers["n2"] = func(ctx context.Context, _ wire.Message) (wire.Message, error) {
+		f.others.mu.Lock()
+		f.others.down = []string{"n2"}
+		f.others.mu.Unlock()
+		<-ctx.Done()
+		return nil, ctx.Err()
 	}
 	f.others.answers["n3"] = func(context.Context, wire.Message) (wire.Message, error) {
 		return &wire.ModuleReply{Found: true, Module: module}, nil
 	}
-	if got, err := f.Fetch(t.Context(), sha256.Sum256(module)); err != nil || !slices.Equal(got, module) {
-		t.Errorf("got %d bytes, %v; want the module", len(got), err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		got, err := f.Fetch(t.Context(), sha256.Sum256(module))
+		if err != nil || !slices.Equal(got, module) || time.Since(began) > reachabilityInterval {
+			t.Errorf("%d bytes, %v after %v", len(got), err, time.Since(began))
+		}
+	})
 }
 
 // During bootstrap, a node may learn of a binding before it can reach the node that has the module.
