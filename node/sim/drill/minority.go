@@ -39,6 +39,7 @@ func minorityDrills() []Drill {
 		drill("late-put-after-restart", 3, withAncestors, latePutAfterRestart),
 		drill("delete-has-seen-retry", 3, withAncestors, deleteHasSeenRetry),
 		drill("deferred-put-is-marked", 3, withAncestors, deferredPutIsMarked),
+		drill("blind-put-at-lagging-node", 3, withAncestors, blindPutAtLaggingNode),
 	}
 }
 
@@ -449,4 +450,23 @@ func (a *account) refuse(kinds ...wire.Kind) {
 		}
 		return r.Send()
 	})
+}
+
+// blindPutAtLaggingNode sends a put without a context to a node that has missed the key's value, and then to one
+// that has only the tombstone of an earlier value.
+func blindPutAtLaggingNode(a *account) {
+	for range 2 {
+		a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+			reachesLaggingNode := r.To == a.nodes[2] && r.From != r.To && r.Message.Kind() == wire.KindApply
+			if reachesLaggingNode || copiesData(r) {
+				return nil, errLost()
+			}
+			return r.Send()
+		})
+		a.create(`{"count":1}`)
+		a.write(2, a.put(`{"count":2}`), "no-context")
+		a.Intercept(nil)
+		a.expect(`{"count":2}`)
+		a.create("")
+	}
 }
