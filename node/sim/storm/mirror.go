@@ -30,10 +30,12 @@ func (r *run) startMirror(ctx context.Context) (stop func()) {
 	wg.Go(func() {
 		for jobs.Pause(ctx, time.Duration(1+rng.IntN(800))*time.Millisecond) {
 			ids := r.memberIDs()
-			connected, disconnect := context.WithTimeout(ctx, time.Duration(rng.IntN(6000))*time.Millisecond)
+			duration := time.Duration(rng.IntN(6000)) * time.Millisecond
+			connected, disconnect := context.WithTimeout(ctx, duration)
 			via, began := ids[rng.IntN(len(ids))], r.elapsed()
 			err := r.mirror.Follow(connected, r.c.Node(via)) // every end leads to a reconnect
-			if connected.Err() == nil {
+			// A read can notice the deadline before the context does.
+			if connected.Err() == nil && r.elapsed()-began < duration {
 				r.checkError(via, keyName{keyspace: keyspace}, began, err)
 			}
 			disconnect()
