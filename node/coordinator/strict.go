@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"dynamo/node/causal"
 	"dynamo/node/conflict"
 	"dynamo/node/problem"
 )
@@ -48,9 +47,8 @@ func (w *write) checkStrictValue() error {
 // key's queue, after a quorum read. This node's copy alone could lack a value that was just acknowledged,
 // or that another node is storing now.
 func (w *write) needsAbsence() bool {
-	isPut := !w.Operation && !w.Value.Deleted
-	isBlind := w.clientContext.Kind == causal.TokenNone && !w.conditional()
-	return w.p.keyspace.Strict && isPut && isBlind && w.c.settings.Merger.Exact(w.p.policy)
+	isBlindPut := w.isPutWithoutContext() && !w.conditional()
+	return w.p.keyspace.Strict && isBlindPut && w.c.settings.Merger.Exact(w.p.policy)
 }
 
 // checkAbsence refuses a write of kindCreate if the key has a value, unless that is from its own first attempt.
