@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
 
-// A fetch moves on if a member does not respond. The fetch of a bound resolver has no deadline, and
-// readers see siblings until it finishes.
+// Requests wait for the fetch of an active resolver, so it must soon ask another member if one does not respond.
 func TestFetchSkipsUnresponsiveMember(t *testing.T) {
 	f := newFixture(t)
 	module := selectingModule(0)
@@ -29,13 +29,33 @@ func TestFetchSkipsUnresponsiveMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		got, err := f.Fetch(context.WithoutCancel(t.Context()), sha256.Sum256(module))
-		if err != nil || !slices.Equal(got, module) || time.Since(began) > fetchTimeout {
+		if err != nil || !slices.Equal(got, module) || time.Since(began) > fetchHedgeDelay {
 			t.Errorf("%d bytes, %v after %v", len(got), err, time.Since(began))
 		}
 	})
 }
 
-// Requests wait for the fetch of an active resolver, so it must not wait for a member that has become suspect.
+// A slow download goes on while other members are asked, because they may not have the module.
+func TestFetchWaitsForSlowMember(t *testing.T) {
+	f := newFixture(t)
+	module := selectingModule(0)
+	f.others.answers["n2"] = func(ctx context.Context, _ wire.Message) (wire.Message, error) {
+		if !jobs.Pause(ctx, fetchTimeout/2) {
+			return nil, ctx.Err()
+		}
+		return &wire.ModuleReply{Found: true, Module: module}, nil
+	}
+	f.others.answers["n3"] = func(context.Context, wire.Message) (wire.Message, error) {
+		return &wire.ModuleReply{}, nil
+	}
+	synctest.Test(t, func(t *testing.T) {
+		if got, err := f.Fetch(t.Context(), sha256.Sum256(module)); err != nil || !slices.Equal(got, module) {
+			t.Errorf("got %d bytes, %v; want the module", len(got), err)
+		}
+	})
+}
+
+// A fetch does not wait for a member that has become suspect.
 func TestFetchLeavesSuspectMember(t *testing.T) {
 	f := newFixture(t)
 	module := selectingModule(0)
