@@ -305,7 +305,9 @@ func (c *Cluster) stop(ctx context.Context, id string) error {
 		return nil
 	}
 	disk := c.disks[id]
+	// The database syncs under a mutex when it closes, and a goroutine that waits for a mutex stops virtual time.
 	disk.release()
+	disk.setSyncDelay(0)
 	dead := disk.revive() // a database that survived a fatal error needs its disk in order to close
 	err := n.Close(ctx)
 	if dead {

@@ -38,11 +38,13 @@ type drive struct {
 	//
 	// stalled is non-nil while the drive is stalled, and is closed to resume it. reserved holds the
 	// sizes of preallocated files, which are subtracted from free. countdown is the number of disk
-	// operations left until clone is called to take the snapshot; see snapshotAfter.
+	// operations left until clone is called to take the snapshot; see snapshotAfter. delayEnds is
+	// closed when syncDelay changes.
 	mu struct {
 		sync.Mutex
 		stalled   chan struct{}
 		syncDelay time.Duration
+		delayEnds chan struct{}
 		fault     DiskFault
 		injected  int
 		dead      chan struct{}
@@ -58,6 +60,7 @@ type drive struct {
 func newDrive(m *vfs.MemFS) *drive {
 	d := &drive{MemFS: m}
 	d.mu.reserved = map[string]int64{}
+	d.mu.delayEnds = make(chan struct{})
 	return d
 }
 
@@ -131,19 +134,25 @@ func (d *drive) setFault(f DiskFault) {
 	}
 }
 
+// setSyncDelay sets the duration of later syncs, and finishes those in progress.
 func (d *drive) setSyncDelay(delay time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.syncDelay = delay
+	close(d.mu.delayEnds)
+	d.mu.delayEnds = make(chan struct{})
 }
 
 // delaySync sleeps for the duration of a sync. Only WALs are slow, for the reason given at hold.
 func (d *drive) delaySync(path string) {
 	d.mu.Lock()
-	delay := d.mu.syncDelay
+	delay, ends := d.mu.syncDelay, d.mu.delayEnds
 	d.mu.Unlock()
 	if delay > 0 && strings.HasSuffix(path, ".log") {
-		time.Sleep(delay)
+		select {
+		case <-time.After(delay):
+		case <-ends:
+		}
 	}
 }
 

@@ -225,6 +225,22 @@ func TestStopWithHealthyDatabase(t *testing.T) {
 	})
 }
 
+// Pebble syncs its WAL under a mutex when it closes. If that sync slept while another goroutine waited for the
+// mutex, virtual time would stop for good.
+func TestStopDoesNotWaitForSlowDisk(t *testing.T) {
+	simulate(t, newOptions(3, 44, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
+		const syncTime = 10 * time.Second
+		h.SlowDisk("n1", syncTime)
+		h.Put(Call{Via: "n2", Keyspace: "notes", Key: "k", Value: "v"})
+		h.Wait(time.Second) // n1 is now in the middle of a sync
+		began := time.Now()
+		h.PowerCut("n1")
+		if took := time.Since(began); took >= syncTime/2 {
+			t.Errorf("the stop took %v, so it has waited for a sync", took)
+		}
+	})
+}
+
 // A wiped node that has not finished anti-entropy is still recovering after a graceful restart.
 func TestRecoveringStateSurvivesRestart(t *testing.T) {
 	simulate(t, newOptions(3, 47, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {

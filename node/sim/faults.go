@@ -50,7 +50,7 @@ func (c *Cluster) ClearSlow() { c.Network.ClearLinks() }
 // FailDisk makes the disk of a node fail until it is made Healthy.
 func (c *Cluster) FailDisk(id string, f DiskFault) { c.disks[id].setFault(f) }
 
-// SlowDisk makes each sync of the WAL on a node's current disk take the given time.
+// SlowDisk makes each sync of the WAL on a node's current disk take the given time, until the node stops.
 func (c *Cluster) SlowDisk(id string, sync time.Duration) { c.disks[id].setSyncDelay(sync) }
 
 // DiskFailures returns the number of errors injected into a node's current disk.
