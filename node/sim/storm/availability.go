@@ -248,7 +248,9 @@ func (r *run) checkRefusal(f refusal) {
 		}
 	}
 	ks, err := n.Keyspaces().Keyspace(f.name.keyspace)
-	isDropped := err != nil || strings.Contains(f.err, string(problem.KeyspaceUnknown))
+	// The drop may reach a primary in the middle of a forwarded write, and before it reaches via.
+	metDrop := f.name.keyspace == fleeting && strings.Contains(f.err, "there is no keyspace")
+	isDropped := err != nil || metDrop || strings.Contains(f.err, string(problem.KeyspaceUnknown))
 	if isDropped || !slices.Contains(members, f.via) {
 		return // the keyspace was dropped, or the node has left
 	}
@@ -275,7 +277,9 @@ func (r *run) describeQuorum(f refusal, members, primaries []string, usable func
 	followsBoot := f.began-r.uptime.bootedAt < slowStartTime
 	followsFirstBoot := f.began-r.uptime.firstBootAt[f.via] < slowStartTime
 	wasDelayed := r.uptime.delays || r.uptime.delayedUntil > f.began-quorumAge
-	hasSlowMember := r.distant || wasDelayed || r.uptime.failedAt > r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}]
+	// A late message can cost a start a whole timeout, even if the delays end just after it was sent.
+	startWasDelayed := wasDelayed || r.uptime.delayedUntil > r.uptime.bootedAt
+	hasSlowMember := r.distant || startWasDelayed || r.uptime.failedAt > r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}]
 	interrupted := wasDelayed || r.uptime.failedAt >= f.began
 	r.uptime.Unlock()
 
