@@ -13,7 +13,7 @@ import (
 	"dynamo/resolver"
 )
 
-// moduleLoadTimeout limits how long a read waits for a module to be compiled.
+// moduleLoadTimeout limits how long a write, or a read that may return siblings, waits for a module to be compiled.
 const moduleLoadTimeout = 500 * time.Millisecond
 
 func (n *Node) openMerger() error {

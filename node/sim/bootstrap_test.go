@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/wire"
 )
 
 // startWith starts a node with its own copy of the cluster file, modified by edit.
@@ -106,6 +108,46 @@ func TestRestartedMemberDoesNotUseOldResolver(t *testing.T) {
 			}
 			return false
 		})
+	})
+}
+
+// With exact merges, a read cannot return siblings while its node loads the resolver. It waits instead.
+func TestExactReadWaitsForResolver(t *testing.T) {
+	o := newOptions(3, 54, builtinKeyspace("cart", true))
+	o.Interceptable = true
+	simulateFilled(t, o, func(t *testing.T, h *Harness) {
+		h.Stop("n3")
+		h.Wait(5 * time.Second)
+		cart, err := os.ReadFile("../../plugins/wasm/cart.wasm")
+		assert.OK(t, err)
+		customSection := []byte{0, 2, 1, 'x'} // gives the module another hash
+		up, err := h.Node("n1").Resolvers().Upload(h.Ctx, "ks", schema.Upload{Module: append(cart, customSection...), Check: schema.CheckOff})
+		assert.OK(t, err)
+
+		h.Cut([]string{"n1"}, []string{"n2"})
+		h.Put(Call{Via: "n1", Keyspace: "ks", Key: "k", Value: apples, Options: coordinator.Options{W: 1}})
+		h.Put(Call{Via: "n2", Keyspace: "ks", Key: "k", Value: pears, Options: coordinator.Options{W: 1}})
+
+		mayFetch := make(chan struct{})
+		h.Intercept(func(ctx context.Context, r Request) (wire.Message, error) {
+			if r.Message.Kind() == wire.KindModuleGet {
+				select {
+				case <-mayFetch:
+				case <-ctx.Done():
+				}
+			}
+			return r.Send()
+		})
+		h.Boot("n3")
+		within(t, 5*time.Second, "n3 does not serve the new version", func() bool {
+			st, err := h.Node("n3").Resolvers().Status("ks")
+			return err == nil && st.Active.SHA256 == up.SHA256 && h.Node("n3").Requests().CheckKeyspace("ks") == nil
+		})
+		time.AfterFunc(1500*time.Millisecond, func() { close(mayFetch) })
+		got := h.Get(Call{Via: "n3", Keyspace: "ks", Key: "k", Options: coordinator.Options{R: coordinator.QuorumAll}})
+		if got.Merged != up.SHA256 || string(got.Value.Bytes) != both {
+			t.Errorf("got %+v, want %s from the new version", got, both)
+		}
 	})
 }
 
