@@ -62,7 +62,7 @@ type quorumState struct {
 	interrupted bool
 	// lostPartition means that a move has ended during a round, and that the proposer is no longer a primary.
 	lostPartition bool
-	// isStartingSlowly means that a node has started just before, and that some member is distant or slow.
+	// isStartingSlowly means that a node has started just before, and that some member is distant, slow or has failed since.
 	isStartingSlowly bool
 	// isStartingEmpty means that the coordinator has just started for the first time.
 	isStartingEmpty bool
@@ -111,8 +111,8 @@ type uptime struct {
 	fixedAt map[sim.Link]time.Duration
 	// bootedAt is when a node last started, and failedAt when a node or a link last stopped working.
 	bootedAt, failedAt time.Duration
-	// firstBootAt is when each node started with an empty disk.
-	firstBootAt map[string]time.Duration
+	// firstBootAt is when each node started with an empty disk, and lastBootAt when it last started.
+	firstBootAt, lastBootAt map[string]time.Duration
 	// delays is whether some node's messages are late now, and delayedUntil when they last were.
 	delays       bool
 	delayedUntil time.Duration
@@ -125,7 +125,7 @@ type uptime struct {
 func newUptime() *uptime {
 	return &uptime{
 		processes: map[string]*node.Node{}, fixedAt: map[sim.Link]time.Duration{},
-		firstBootAt: map[string]time.Duration{}, replaced: map[string]bool{},
+		firstBootAt: map[string]time.Duration{}, lastBootAt: map[string]time.Duration{}, replaced: map[string]bool{},
 	}
 }
 
@@ -135,6 +135,7 @@ func (r *run) noteBoot(id string) {
 	defer r.uptime.Unlock()
 	r.uptime.processes[id] = r.c.Node(id)
 	r.uptime.bootedAt = r.elapsed()
+	r.uptime.lastBootAt[id] = r.elapsed()
 	if _, hasStarted := r.uptime.firstBootAt[id]; !hasStarted {
 		r.uptime.firstBootAt[id] = r.elapsed()
 	}
@@ -277,9 +278,9 @@ func (r *run) describeQuorum(f refusal, members, primaries []string, usable func
 	followsBoot := f.began-r.uptime.bootedAt < slowStartTime
 	followsFirstBoot := f.began-r.uptime.firstBootAt[f.via] < slowStartTime
 	wasDelayed := r.uptime.delays || r.uptime.delayedUntil > f.began-quorumAge
-	// A late message can cost a start a whole timeout, even if the delays end just after it was sent.
-	startWasDelayed := wasDelayed || r.uptime.delayedUntil > r.uptime.bootedAt
-	hasSlowMember := r.distant || startWasDelayed || r.uptime.failedAt > r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}]
+	// A late or lost message can cost a start a whole timeout, even if the fault ends just after it was sent.
+	lastFaultAt := max(r.uptime.delayedUntil, r.uptime.failedAt, r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}])
+	hasSlowMember := r.distant || wasDelayed || lastFaultAt > r.uptime.lastBootAt[f.via]
 	interrupted := wasDelayed || r.uptime.failedAt >= f.began
 	r.uptime.Unlock()
 
