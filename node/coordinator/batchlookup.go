@@ -58,19 +58,12 @@ func (l *batchLookup) needsHolder() bool {
 	return l.found() && !isHolder(l.w.c.settings.Self) && !l.w.p.voters().Majority(isHolder)
 }
 
-// needsLookup reports whether other nodes must be asked for the write's receipt. The version log reveals
-// the retries of an exact write with a context; see findUnloggedAttempt.
-func (w *write) needsLookup() bool {
-	hasExactContext := w.exact && w.clientContext.Exact()
-	return w.keyed && !hasExactContext
-}
-
 // withoutRetries returns the writes that the batch may store. It removes those that have a receipt, and
 // those for which too few primaries have answered.
 func (b batchWriter) withoutRetries(writes []*batchWrite) []*batchWrite {
 	var lookups []*batchLookup
 	for _, w := range writes {
-		if w.needsLookup() {
+		if w.keyed {
 			lookups = append(lookups, &batchLookup{w: w, coverage: make(coverage, 0, w.p.owners)})
 		}
 	}

@@ -82,6 +82,7 @@ func All() []Drill {
 		oldKeyDrills(),
 		minorityDrills(),
 		attributeDrills(),
+		lateRetryDrills(),
 		receiptDrills(),
 		healDrills(),
 		undoDrills(),

@@ -5,8 +5,9 @@ import "dynamo/node/sim/oracle"
 // attributes returns a mutant for each rule on the deadline of a key whose only writer leaves siblings.
 func attributes() []Mutant {
 	const (
-		once   = oracle.ExactlyOnce
-		replay = "node/internal/merging/replay."
+		once       = oracle.ExactlyOnce
+		replay     = "node/internal/merging/replay."
+		mayOutlive = "node/coordinator.write.mayOutliveFirstAttempt"
 	)
 	return []Mutant{
 		guarded("parent-sets-deadline", "the value that a deferred put has replaced extends the deadline", once,
@@ -29,5 +30,11 @@ func attributes() []Mutant {
 			before(replay+"history.isExpiredAttempt", "", "if h.latestUnrelatedMs(v) <= v.TimeMs { return false }")),
 		guarded("expired-attempt-is-unmarked", "a merge with a sibling that may have expired has no mark", once,
 			never(replay+"Replayer.Merge", "mayBeExpiredAttempt")),
+		guarded("retry-extends-deadline", "a put with a TTL asks no other node for its receipt", once,
+			never(mayOutlive, "ExpiresMs")),
+		guarded("retry-joins-new-value", "a put that creates a key asks no other node for its receipt", once,
+			never(mayOutlive, "TokenNothing")),
+		guarded("retry-revives-value", "a node without a value asks no other node for a receipt", once,
+			before(mayOutlive, "readLocalCopy", "return false")),
 	}
 }

@@ -88,6 +88,9 @@ func Drills() map[string]string {
 		"expired-attempt-is-merged":    "first-attempt-meets-new-value",
 		"expired-retry-is-merged":      "late-retry-meets-new-value",
 		"expired-attempt-is-unmarked":  "first-attempt-outlasts-past",
+		"retry-extends-deadline":       "retry-keeps-deadline-at-lagging-node",
+		"retry-joins-new-value":        "first-put-is-retried-in-new-value",
+		"retry-revives-value":          "old-put-is-retried-after-expiry",
 
 		"batch-skips-lookup":            "batch-is-retried-at-stale-node",
 		"batch-lookup-without-quorum":   "batch-is-retried-at-stale-node",

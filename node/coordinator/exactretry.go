@@ -1,0 +1,71 @@
+package coordinator
+
+// An exact put or delete with a context usually needs no lookup of its receipt, which saves a round trip. If its
+// coordinator has the first attempt, the version log reveals the retry. If not, both attempts are stored, and their
+// merge counts the write once.
+//
+// Expiry breaks this, because an expired attempt takes no part in merges:
+//
+//	a:1 = x, expired     The first attempt, on n1 and n2.
+//	b:1 = x              The retry through n3, which has a new disk. It brings x back.
+//
+// So a write that could outlive its first attempt also asks the other primaries. Without a majority it is stored all
+// the same. It is not marked then, because the mark would be on every such write of that side of a network partition.
+
+import (
+	"dynamo/node/causal"
+	"dynamo/node/wire"
+)
+
+func (ch change) hasExactContext() bool { return ch.exact && ch.clientContext.Exact() }
+
+// findExactAttempt adds the write's receipt to found, unless the write will be recognized as a retry when it is
+// planned. If it adds one, the result includes the first attempt.
+func (w *write) findExactAttempt(found receiptsByID) (causal.Object, error) {
+	if first, o, ok := w.findLocalAttempt(); ok {
+		if !w.replayWrite().IsRetry(w.p.visible(o), w.versionLog()) {
+			found[w.id] = first
+		}
+		return o, nil
+	}
+	if !w.mayOutliveFirstAttempt() {
+		return causal.Object{}, nil
+	}
+
+	p := w.p
+	if p.w < majority(p.keyspace.N) {
+		p.sloppy = true // the lookup must not need more nodes than the write
+	}
+	o, err := w.c.lookUpReceipts(p, []causal.WriteID{w.id}).wait(w.ctx, causal.Object{}, found)
+	if first, ok := found[w.id]; ok && !o.Context.Contains(first.Dot) {
+		delete(found, w.id) // no reachable node has that attempt, so only a new one can reach W replicas
+	}
+	return o, err
+}
+
+// findLocalAttempt returns this node's receipt of the write and its copy of the key, if that includes the attempt.
+func (w *write) findLocalAttempt() (first causal.Receipt, o causal.Object, ok bool) {
+	reply, err := w.c.settings.Local.Receipts(&wire.Receipts{Target: w.p.target, IDs: []causal.WriteID{w.id}})
+	if err != nil || len(reply.Receipts) == 0 {
+		return causal.Receipt{}, causal.Object{}, false
+	}
+	first = reply.Receipts[0]
+	o, err = causal.DecodeObject(reply.Object)
+	return first, o, err == nil && o.Context.Contains(first.Dot)
+}
+
+// mayOutliveFirstAttempt reports whether a second attempt of the write could extend the life of the value, or
+// bring back one that has expired.
+func (w *write) mayOutliveFirstAttempt() bool {
+	// Each attempt counts the TTL from its own arrival.
+	if w.Value.ExpiresMs != 0 {
+		return true
+	}
+	// A write that creates the key can be merged into any later value, also after an expiry.
+	if w.clientContext.Kind == causal.TokenNothing {
+		return true
+	}
+	// The client has read a value. If this node has none, the key may have expired since the first attempt.
+	own, _, err := w.readLocalCopy()
+	return err != nil || !w.p.visible(own).HasValue()
+}
