@@ -54,6 +54,19 @@ func (w *write) findLocalAttempt() (first causal.Receipt, o causal.Object, ok bo
 	return first, o, err == nil && o.Context.Contains(first.Dot)
 }
 
+// fetchMissedAttempt takes the place of findExactAttempt for a write without an idempotency key, which has no
+// receipt. It fetches a first attempt that only other nodes have, so that the write is planned as a retry.
+func (w *write) fetchMissedAttempt() {
+	if w.keyed || !w.hasExactContext() || !w.mayOutliveFirstAttempt() {
+		return
+	}
+	w.catchUpIf(func(o causal.Object) bool {
+		own, _, err := w.readLocalCopy()
+		isBehind := err == nil && !own.Context.Covers(o.Context)
+		return isBehind && w.replayWrite().IsRetry(o, w.versionLog())
+	})
+}
+
 // mayOutliveFirstAttempt reports whether a second attempt of the write could extend the life of the value, or
 // bring back one that has expired.
 func (w *write) mayOutliveFirstAttempt() bool {

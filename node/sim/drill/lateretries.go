@@ -21,6 +21,7 @@ func lateRetryDrills() []Drill {
 		drill("expired-put-is-retried-at-new-disk", expiredPutIsRetriedAtNewDisk),
 		drill("expired-put-is-retried-at-lagging-node", expiredPutIsRetriedAtLaggingNode),
 		drill("expired-put-is-retried-in-batch", expiredPutIsRetriedInBatch),
+		drill("expired-put-is-retried-without-key", expiredPutIsRetriedWithoutKey),
 		drill("retry-keeps-deadline-at-lagging-node", retryKeepsDeadlineAtLaggingNode),
 		drill("old-put-is-retried-after-expiry", oldPutIsRetriedAfterExpiry),
 		drill("first-put-is-retried-in-new-value", firstPutIsRetriedInNewValue),
@@ -98,6 +99,28 @@ func expiredPutIsRetriedInBatch(a *account) {
 	other.Key = []byte("other")
 	a.WriteBatch(a.nodes[atStaleNode], []coordinator.WriteRequest{put, other})
 	a.ExpectNow(a.via(1))
+}
+
+// expiredPutIsRetriedWithoutKey repeats puts that only their context and body identify, through a new disk and
+// through a lagging node.
+func expiredPutIsRetriedWithoutKey(a *account) {
+	expire := func() coordinator.WriteRequest {
+		put := a.put(`{"count":2}`)
+		put.IdempotencyKey = ""
+		put.Token = a.Get(a.via(1)).Token
+		put.TTL = new(time.Second)
+		a.write(1, put, "")
+		a.Wait(2 * time.Second)
+		return put
+	}
+	put := expire()
+	a.replaceStaleDisk()
+	a.retryAtStaleNode(put)
+
+	a.update(`{"count":1}`, 0)
+	a.Wait(deliveryTime)
+	a.keepStale()
+	a.retryAtStaleNode(expire())
 }
 
 func retryKeepsDeadlineAtLaggingNode(a *account) {

@@ -36,5 +36,7 @@ func attributes() []Mutant {
 			never(mayOutlive, "TokenNothing")),
 		guarded("retry-revives-value", "a node without a value asks no other node for a receipt", once,
 			before(mayOutlive, "readLocalCopy", "return false")),
+		guarded("unkeyed-retry-revives-value", "a put without an idempotency key looks for no first attempt on other nodes", once,
+			before("node/coordinator.write.fetchMissedAttempt", "", "return")),
 	}
 }

@@ -91,6 +91,7 @@ func Drills() map[string]string {
 		"retry-extends-deadline":       "retry-keeps-deadline-at-lagging-node",
 		"retry-joins-new-value":        "first-put-is-retried-in-new-value",
 		"retry-revives-value":          "old-put-is-retried-after-expiry",
+		"unkeyed-retry-revives-value":  "expired-put-is-retried-without-key",
 
 		"batch-skips-lookup":            "batch-is-retried-at-stale-node",
 		"batch-lookup-without-quorum":   "batch-is-retried-at-stale-node",
