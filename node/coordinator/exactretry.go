@@ -10,7 +10,7 @@ package coordinator
 //	b:1 = x              The retry through n3, which has a new disk. It brings x back.
 //
 // So a write that could outlive its first attempt also asks the other primaries. Without a majority it is stored all
-// the same. It is not marked then, because the mark would be on every such write of that side of a network partition.
+// the same, and is marked if a first attempt has had the time to expire.
 
 import (
 	"dynamo/node/causal"
@@ -19,11 +19,12 @@ import (
 
 func (ch change) hasExactContext() bool { return ch.exact && ch.clientContext.Exact() }
 
-// findExactAttempt adds the write's receipt to found, unless the write will be recognized as a retry when it is
+// findExactAttempt adds the write's receipt to found, unless the retry can be answered from the version log when it is
 // planned. If it adds one, the result includes the first attempt.
 func (w *write) findExactAttempt(found receiptsByID) (causal.Object, error) {
 	if first, o, ok := w.findLocalAttempt(); ok {
-		if !w.replayWrite().IsRetry(w.p.visible(o), w.versionLog()) {
+		// The response must have the first deadline, and the object may no longer show that.
+		if first.ExpiresMs != 0 || !w.replayWrite().IsRetry(w.p.visible(o), w.versionLog()) {
 			found[w.id] = first
 		}
 		return o, nil
@@ -36,11 +37,23 @@ func (w *write) findExactAttempt(found receiptsByID) (causal.Object, error) {
 	if p.w < majority(p.keyspace.N) {
 		p.sloppy = true // the lookup must not need more nodes than the write
 	}
-	o, err := w.c.lookUpReceipts(p, []causal.WriteID{w.id}).wait(w.ctx, causal.Object{}, found)
+	lookup := w.c.lookUpReceipts(p, []causal.WriteID{w.id})
+	o, err := lookup.wait(w.ctx, causal.Object{}, found)
 	if first, ok := found[w.id]; ok && !o.Context.Contains(first.Dot) {
 		delete(found, w.id) // no reachable node has that attempt, so only a new one can reach W replicas
 	}
+	if w.isContextOlderThanTTL() && !lookup.isConclusive(found) {
+		w.partial = true
+	}
 	return o, err
+}
+
+// isContextOlderThanTTL reports whether an earlier attempt can have reached its deadline. No attempt precedes the
+// read that has returned its context.
+func (ch change) isContextOlderThanTTL() bool {
+	ttlMs := int64(ch.Value.ExpiresMs) - int64(ch.Value.TimeMs)
+	ageMs := int64(ch.Value.TimeMs) - int64(ch.clientContext.IssuedMs)
+	return ch.Value.ExpiresMs != 0 && ageMs >= ttlMs
 }
 
 // findLocalAttempt returns this node's receipt of the write and its copy of the key, if that includes the attempt.

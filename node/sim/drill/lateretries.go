@@ -11,8 +11,8 @@ import (
 	"dynamo/node/wire"
 )
 
-// lateRetryDrills lists the drills in which an exact put is retried through a primary that does not have its first
-// attempt, although all nodes are up. The retry must not make the value live longer.
+// lateRetryDrills lists the drills in which an exact put is retried, usually through a primary that does not have its
+// first attempt. The retry must not make the value live longer.
 func lateRetryDrills() []Drill {
 	drill := func(name string, play func(*account)) Drill {
 		return Drill{name, oracle.ExactlyOnce, 3, func(s *stage) { play(s.newAccount(withAncestors)) }, withInterceptionAndLongContexts}
@@ -26,6 +26,8 @@ func lateRetryDrills() []Drill {
 		drill("old-put-is-retried-after-expiry", oldPutIsRetriedAfterExpiry),
 		drill("first-put-is-retried-in-new-value", firstPutIsRetriedInNewValue),
 		drill("expiring-put-needs-no-majority", expiringPutNeedsNoMajority),
+		drill("expired-put-is-retried-in-minority", expiredPutIsRetriedInMinority),
+		drill("expired-put-is-answered-again", expiredPutIsAnsweredAgain),
 	}
 }
 
@@ -167,5 +169,36 @@ func expiringPutNeedsNoMajority(a *account) {
 	a.cutOff(0)
 	a.options = coordinator.Options{W: 1, PrimariesOnly: true}
 	a.putWithTTL(0, token, time.Hour)
+	a.expect(`{"count":9}`)
+}
+
+// expiredPutIsRetriedInMinority checks the mark of a retry that cannot reach its first attempt, both where it is
+// stored directly and where it is queued.
+func expiredPutIsRetriedInMinority(a *account) {
+	a.create(`{"count":1}`)
+	a.cutOff(atStaleNode)
+	puts := []coordinator.WriteRequest{a.update(`{"count":2}`, time.Second)}
+	a.update(`{"count":3}`, time.Second)
+	puts = append(puts, a.update(`{"count":4}`, time.Second))
+	a.Wait(2 * time.Second)
+	for _, put := range puts {
+		put.W = 1
+		a.write(atStaleNode, put, partialMark)
+	}
+}
+
+// expiredPutIsAnsweredAgain checks the response to a retry after the expiry, and after the key was written anew.
+func expiredPutIsAnsweredAgain(a *account) {
+	put := a.put(`{"count":1}`)
+	put.Token = a.Get(a.via(1)).Token
+	put.TTL = new(time.Second)
+	want := a.write(1, put, "")
+	for range 2 {
+		a.Wait(2 * time.Second)
+		if got := a.write(1, put, ""); got.ExpiresMs != want.ExpiresMs || got.ETag != want.ETag {
+			a.Errorf("got deadline %d and ETag %s, want %d and %s", got.ExpiresMs, got.ETag, want.ExpiresMs, want.ETag)
+		}
+		a.update(`{"count":9}`, 0)
+	}
 	a.expect(`{"count":9}`)
 }

@@ -38,5 +38,7 @@ func attributes() []Mutant {
 			before(mayOutlive, "readLocalCopy", "return false")),
 		guarded("unkeyed-retry-revives-value", "a put without an idempotency key looks for no first attempt on other nodes", once,
 			before("node/coordinator.write.fetchMissedAttempt", "", "return")),
+		guarded("revived-value-is-unmarked", "a retry without a majority has no mark although its TTL has passed", once,
+			before("node/coordinator.change.isContextOlderThanTTL", "", "return false")),
 	}
 }

@@ -92,6 +92,7 @@ func Drills() map[string]string {
 		"retry-joins-new-value":        "first-put-is-retried-in-new-value",
 		"retry-revives-value":          "old-put-is-retried-after-expiry",
 		"unkeyed-retry-revives-value":  "expired-put-is-retried-without-key",
+		"revived-value-is-unmarked":    "expired-put-is-retried-in-minority",
 
 		"batch-skips-lookup":            "batch-is-retried-at-stale-node",
 		"batch-lookup-without-quorum":   "batch-is-retried-at-stale-node",
