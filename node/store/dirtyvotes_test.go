@@ -159,7 +159,10 @@ func TestDirtyVotesAndReceiptsOnAFullDisk(t *testing.T) {
 		f.disk.fill(false)
 		advance(time.Second)
 		for i := range 3 {
-			f.disk.fill(false) // also takes the space of the ballast
+			// The store has freed its ballast, and its journal too if a checkpoint was about to finish. It may then
+			// take writes until its next check.
+			f.disk.fill(false)
+			advance(spaceCheckInterval)
 			f.wantRefused()
 			verify()
 			// A full disk still releases proposals, and accepts small ones, such as that of a delete.
