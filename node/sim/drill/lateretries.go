@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"dynamo/node/coordinator"
-	"dynamo/node/problem"
 	"dynamo/node/sim"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/wire"
@@ -40,7 +39,7 @@ func (a *account) keepStale() {
 		kind := r.Message.Kind()
 		isWrite := kind == wire.KindApply || kind == wire.KindObjectsPut
 		if (isWrite && r.To == a.nodes[atStaleNode] && r.From != r.To) || copiesData(r) {
-			return nil, &problem.Error{Code: problem.QuorumUnmet, Detail: "drill: refused", Retryable: true}
+			return nil, errRefused()
 		}
 		return r.Send()
 	})

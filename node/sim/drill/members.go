@@ -208,7 +208,7 @@ func reuseID(s *stage) {
 	s.Wait(recoveryTimeout)
 	s.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
 		if r.Message.Kind() == wire.KindTreeCompare {
-			return nil, &problem.Error{Code: problem.QuorumUnmet, Detail: "drill: refused", Retryable: true}
+			return nil, errRefused()
 		}
 		return r.Send()
 	})

@@ -442,11 +442,16 @@ func (a *account) loseRepairs() { a.refuse(wire.KindObjectsPut, wire.KindObjects
 // refuseReads is like loseRepairs, and also fails all reads from other nodes.
 func (a *account) refuseReads() { a.refuse(wire.KindObjectsPut, wire.KindObjectsGet, wire.KindRead) }
 
+// errRefused is the answer of a node that is up, but does not serve a request.
+func errRefused() error {
+	return &problem.Error{Code: problem.QuorumUnmet, Detail: "drill: refused", Retryable: true}
+}
+
 // refuse is like lose, but the receiver answers, and so does not seem to be down.
 func (a *account) refuse(kinds ...wire.Kind) {
 	a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
 		if r.From != r.To && slices.Contains(kinds, r.Message.Kind()) {
-			return nil, &problem.Error{Code: problem.QuorumUnmet, Detail: "drill: refused", Retryable: true}
+			return nil, errRefused()
 		}
 		return r.Send()
 	})
