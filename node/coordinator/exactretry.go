@@ -9,8 +9,8 @@ package coordinator
 //	a:1 = x, expired     The first attempt, on n1 and n2.
 //	b:1 = x              The retry through n3, which has a new disk. It brings x back.
 //
-// So a write that could outlive its first attempt also asks the other primaries. Without a majority it is stored all
-// the same, and is marked if a first attempt has had the time to expire.
+// So a write that could outlive its first attempt also asks the other primaries. Without a majority, a sloppy write is
+// stored all the same. A keyed one is then marked if a first attempt has had the time to expire.
 
 import (
 	"dynamo/node/causal"
