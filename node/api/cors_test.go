@@ -19,6 +19,7 @@ func TestCORS(t *testing.T) {
 	expect(a.want(t, 204), "Access-Control-Allow-Headers", "authorization,x-dynamo-context")
 	// The browser reuses this preflight for writes with other headers.
 	expect(a, "Access-Control-Allow-Headers", headerIdempotencyKey)
+	expect(a, "Access-Control-Allow-Headers", headerRetryAge)
 	expect(a, "Access-Control-Allow-Headers", "*")
 	expect(a, "Access-Control-Max-Age", "7200")
 	a = h.do(t, "PUT", "/v1/kv/ks/k", "v", "Origin: "+origin, "Sec-Fetch-Site: cross-site", token)
