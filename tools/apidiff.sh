@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 apidiff=$PWD/bin/linters/apidiff
 
 # The release is identified by its commit, because a clone may have no tags.
-version=0.5
-commit=fd55dd2eae13
+version=0.6
+commit=18a6e278d687
 public='client|node|node/config|node/schema|plugins|resolver|resolver/laws|resolver/guest[a-z/]*'
 
 if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
