@@ -2,8 +2,6 @@ package main
 
 import (
 	"flag"
-	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -23,7 +21,7 @@ func TestReference(t *testing.T) {
 	common := &cobra.Command{}
 	new(remote).register(common)
 
-	var index, sections strings.Builder
+	var index strings.Builder
 	for _, g := range append(root.Groups(), &cobra.Group{Title: "Other commands:"}) {
 		index.WriteString("\n" + refpage.Header(strings.TrimSuffix(g.Title, ":"), "purpose"))
 		for _, top := range root.Commands() {
@@ -34,16 +32,14 @@ func TestReference(t *testing.T) {
 				if c.HasAvailableSubCommands() && c.Use == c.Name() {
 					continue // it only groups other commands
 				}
-				link := fmt.Sprintf("[`%s`](#%s)", strings.TrimPrefix(c.CommandPath(), "dynamo "), manpage.Name(c))
-				index.WriteString(refpage.Row(link, refpage.Text(c.Short)))
-				sections.WriteString(renderCommand(c, common))
+				usage := strings.TrimSuffix(strings.TrimPrefix(c.UseLine(), "dynamo "), " [flags]")
+				index.WriteString(refpage.Row("`"+usage+"`", refpage.Text(c.Short)))
 			}
 		}
 	}
 	assert.OK(t, refpage.Check("../../docs/reference/commands.md", map[string]string{
 		"index":        index.String(),
 		"common flags": renderFlags(visibleFlags(common)),
-		"commands":     sections.String(),
 	}, *rewrite))
 }
 
@@ -66,61 +62,6 @@ func visibleFlags(c *cobra.Command) []*pflag.Flag {
 		}
 	})
 	return flags
-}
-
-// renderCommand returns the section of a command. It does not explain the flags that common has too.
-func renderCommand(c, common *cobra.Command) string {
-	paragraphs := []string{
-		"### " + c.CommandPath(),
-		"`" + strings.TrimSuffix(c.UseLine(), " [flags]") + "`",
-		refpage.Text(c.Short) + ".",
-	}
-	if len(c.Aliases) > 0 {
-		paragraphs[2] += " Also named `" + strings.Join(c.Aliases, "` and `") + "`."
-	}
-	paragraphs = append(paragraphs, renderLong(c.Long)...)
-	var own []*pflag.Flag
-	var shared []string
-	for _, f := range visibleFlags(c) {
-		if other := common.Flags().Lookup(f.Name); other != nil && other.Usage == f.Usage {
-			shared = append(shared, "`--"+f.Name+"`")
-		} else {
-			own = append(own, f)
-		}
-	}
-	if len(own) > 0 {
-		paragraphs = append(paragraphs, strings.TrimSpace(renderFlags(own)))
-	}
-	switch {
-	case len(shared) == len(visibleFlags(common)):
-		paragraphs = append(paragraphs, "It takes the [common flags](#common-flags).")
-	case len(shared) > 0:
-		paragraphs = append(paragraphs, "Of the [common flags](#common-flags), it takes "+strings.Join(shared, ", ")+".")
-	}
-	return strings.Join(paragraphs, "\n\n") + "\n\n"
-}
-
-// renderLong returns the paragraphs of a long help text. Indented lines become code blocks.
-func renderLong(long string) []string {
-	var paragraphs []string
-	for paragraph := range strings.SplitSeq(strings.Trim(long, "\n"), "\n\n") {
-		lines := strings.Split(paragraph, "\n")
-		for len(lines) > 0 {
-			isCode := strings.HasPrefix(lines[0], "  ")
-			n := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, "  ") != isCode })
-			if n < 0 {
-				n = len(lines)
-			}
-			text := strings.Join(lines[:n], "\n")
-			if isCode {
-				paragraphs = append(paragraphs, "```"+strings.ReplaceAll("\n"+text, "\n  ", "\n")+"\n```")
-			} else if text != "" {
-				paragraphs = append(paragraphs, refpage.Text(text))
-			}
-			lines = lines[n:]
-		}
-	}
-	return paragraphs
 }
 
 func renderFlags(flags []*pflag.Flag) string {

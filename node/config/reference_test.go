@@ -1,7 +1,6 @@
 package config
 
 import (
-	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -25,25 +24,26 @@ func TestReference(t *testing.T) {
 	}
 }
 
-// renderLimits returns a table of defaults and ranges, and a section for each limit.
+// renderLimits returns the table of all limits.
 func renderLimits(t *testing.T) string {
 	defaults, comments := DefaultLimits(), limitComments(t)
-	var table, sections strings.Builder
-	table.WriteString(refpage.Header("limit", "default", "range"))
+	var table strings.Builder
+	table.WriteString(refpage.Header("limit", "default", "range", "meaning"))
 	for _, row := range defaults.table() {
 		format := row.format
 		if row.unit == duration {
 			format = func(v int64) string { return schema.TTL(v).String() }
 		}
-		comment := comments[row.key]
-		if comment == "" {
-			t.Errorf("the field of the limit %s has no comment", row.key)
+		name := "`" + row.key + "`"
+		meaning, found := strings.CutPrefix(comments[row.key], name+" ")
+		if !found {
+			t.Fatalf("the field of the limit %s needs a comment that starts with its name", row.key)
 		}
-		link := fmt.Sprintf("[`%s`](#%[1]s)", row.key)
-		table.WriteString(refpage.Row(link, format(row.value), format(row.lo)+" to "+format(row.hi)))
-		fmt.Fprintf(&sections, "\n### %s\n\n%s", row.key, comment)
+		meaning = strings.TrimPrefix(strings.Join(strings.Fields(meaning), " "), "is ")
+		meaning = strings.ToUpper(meaning[:1]) + meaning[1:]
+		table.WriteString(refpage.Row(name, format(row.value), format(row.lo)+" to "+format(row.hi), meaning))
 	}
-	return table.String() + sections.String()
+	return table.String()
 }
 
 // limitComments returns the comments of the fields of Limits as Markdown, by key. The names of fields in
