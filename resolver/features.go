@@ -33,6 +33,9 @@ const (
 	// FeatureCountsPerClient means that the value has one count for each client, of which a merge keeps
 	// the largest. A node then refuses to merge siblings if one client has counted in both.
 	FeatureCountsPerClient
+	// FeatureMerge3 means that the module is a three-way function behind the adapter of a guest library.
+	// The adapter keeps the merge laws, but without an ancestor it can only take the newest value.
+	FeatureMerge3
 )
 
 // Description is what a module declares about itself once it is configured.
@@ -61,6 +64,9 @@ func (m *Module) WantsOperations() bool {
 
 // IgnoresAncestor reports whether the module should always be called without an ancestor.
 func (m *Module) IgnoresAncestor() bool { return m.description.Features&FeatureIgnoresAncestor != 0 }
+
+// IsMerge3 reports whether the module has FeatureMerge3.
+func (m *Module) IsMerge3() bool { return m.description.Features&FeatureMerge3 != 0 }
 
 // MergesDeletes reports whether a merge with an ancestor accepts a deleted sibling. WantsDeleted
 // implies it.
@@ -99,6 +105,12 @@ func (m *Module) describe(ctx context.Context, module []byte) error {
 	}
 	if m.hasExport(exportIgnoresAncestor) {
 		d.Features |= FeatureIgnoresAncestor
+	}
+	if m.hasExport(exportMerge3) {
+		d.Features |= FeatureMerge3
+	}
+	if m.IsMerge3() && m.IgnoresAncestor() {
+		return failf(CodeMalformed, "a merge3 resolver needs the ancestor, but the module declares that it ignores it")
 	}
 	return nil
 }

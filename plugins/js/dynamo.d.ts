@@ -1,8 +1,8 @@
 // Types for resolver scripts. Copy this file into your project; it needs no import.
 //
-//   export const merge: Dynamo.Merge<Cart> = (carts, { ancestor }) => ...
+//   export const merge3: Dynamo.Merge3<Cart> = (base, older, newer) => ...
 
-/** Return this from merge or update to delete the key. */
+/** Return this from merge3, merge or update to delete the key. */
 declare const DELETE: unique symbol
 
 /** Returns the greatest value, or the one for which `by` is greatest. Only equal values tie. */
@@ -58,6 +58,9 @@ declare namespace Dynamo {
     /** The media type of the operation, in lower case and without parameters. */
     type: string
   }
+
+  /** The export `merge3`. `base` is undefined for a new key. If it throws, readers get all siblings. */
+  type Merge3<T> = (base: T | undefined, older: T, newer: T) => Result<T> | typeof DELETE
 
   /** The export `merge`. If it throws, readers get all siblings. */
   type Merge<T> = (values: T[], about: MergeInfo<T>) => Result<T> | typeof DELETE

@@ -1,5 +1,5 @@
 // Defines the web globals that libraries expect and QuickJS lacks. All of them are deterministic.
-// host.sh appends this file to prelude.js, as the argument of its function.
+// host.sh appends this file to prelude.js, as the first argument of its function.
 ((() => {
 	'use strict'
 

@@ -16,10 +16,11 @@ import (
 //go:embed all:module
 var built embed.FS
 
-//go:embed dynamo.d.ts
+//go:embed dynamo.d.ts helpers.js
 var types embed.FS
 
-// Types returns dynamo.d.ts, the TypeScript declarations for scripts.
+// Types returns dynamo.d.ts, the TypeScript declarations for scripts, and helpers.js, which defines the
+// declared globals for unit tests.
 func Types() fs.FS { return types }
 
 // ErrMissing is returned by Engine if the binary was built without the engine.

@@ -155,8 +155,8 @@ func TestLoadErrors(t *testing.T) {
 	r := newRuntime(t)
 	for script, want := range map[string]string{
 		"export function merge(a) {\n  const = 1\n}": "merge.js:2:9: SyntaxError",
-		"const merge = 1":                                                            `merge.js: there is no "export function merge(values)"`,
-		"module.exports = a => a[0]":                                                 `merge.js:1:1: ReferenceError: module is not defined: write "export function merge(values)"`,
+		"const merge = 1":                                                            `merge.js: there is no "export function merge3(base, older, newer)"`,
+		"module.exports = a => a[0]":                                                 `merge.js:1:1: ReferenceError: module is not defined: write "export function merge3(base, older, newer)"`,
 		"import fs from 'fs'\nexport const merge = a => a[0]":                        "a script cannot import others",
 		"export const merge = carts =>\n  crats[0]":                                  "merge.js:2:3: ReferenceError: crats is not defined",
 		"export const merge = a =>\n  a[0].b.c\nexport const samples = [{a: 1}, {}]": "merge.js:2:3: TypeError",

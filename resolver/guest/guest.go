@@ -1,5 +1,6 @@
 // Package guest turns a Go function that merges the siblings of a key into a WebAssembly resolver.
-// It depends only on the standard library.
+// It depends only on the standard library. Most resolvers are simpler with package merge3, which
+// builds on this one.
 //
 //	package main
 //
@@ -28,6 +29,8 @@
 //
 // Package features adds samples for the law check, operations, and deletes in three-way merges.
 package guest
+
+import "strconv"
 
 // Sibling is one of the concurrent versions of a key.
 type Sibling struct {
@@ -63,6 +66,26 @@ type Result struct {
 	contentType string
 	payload     []byte
 	index       int
+}
+
+// Value returns the arguments of the function Value. ok is false for any other result.
+func (r Result) Value() (contentType string, value []byte, ok bool) {
+	return r.contentType, r.payload, r.kind == kindValue
+}
+
+// String returns the call that creates r, for the messages of tests.
+func (r Result) String() string {
+	switch r.kind {
+	case kindValue:
+		return "Value(" + strconv.Quote(r.contentType) + ", " + strconv.Quote(string(r.payload)) + ")"
+	case kindDeleted:
+		return "Deleted()"
+	case kindKeep:
+		return "Keep()"
+	case kindSelect:
+		return "Select(" + strconv.Itoa(r.index) + ")"
+	}
+	return "Result{}"
 }
 
 // kind is the kind of a Result. It differs from the status in the frame.

@@ -1,4 +1,4 @@
-// Package features adds optional abilities to a resolver written with package guest: samples, an
+// Package features adds optional abilities to a resolver written with package merge3 or guest: samples, an
 // update function, deletes in three-way merges, or merges without ancestors.
 //
 //	var _ = guest.RequestResolver(merge)
@@ -23,6 +23,7 @@ import (
 type Options struct {
 	// Samples are up to 256 values on which every upload tests the merge laws. Without at least two,
 	// a new keyspace gets ancestors only after the nodes have tested the resolver on stored values.
+	// A resolver of package merge3 always gets them.
 	Samples []string
 	// Update applies an operation to a value. It returns guest.Value, guest.Deleted, or guest.Keep
 	// to leave the value unchanged. An error refuses the operation, and the client gets its text.

@@ -1,0 +1,112 @@
+// Defines the globals DELETE, greatest and mergeFields. This file is part of the store's JavaScript
+// engine, and a unit test in Node.js imports it to get the same globals.
+((() => {
+	'use strict'
+
+	globalThis.DELETE = Symbol('DELETE')
+
+	// plain converts the top level of an object as JSON.stringify does. In addition, a Set becomes a
+	// sorted array and a Map becomes an object. Data that JSON.stringify would drop is refused.
+	const plain = (v, key = '') => {
+		if (v instanceof Date && isNaN(v)) throw new TypeError('an invalid Date cannot be part of a value')
+		if (typeof v.toJSON === 'function') v = v.toJSON(String(key))
+		if (Array.isArray(v)) return [...v] // v may be a Proxy
+		if (v instanceof Set) return [...v].sort(compare).filter((e, i, all) => !i || compare(e, all[i - 1]))
+		if (v instanceof Map) {
+			const object = Object.fromEntries(v)
+			if (Reflect.ownKeys(object).length < v.size) throw new TypeError('two keys of a Map give the same field name')
+			return object
+		}
+		// Node.js 20 has no Iterator.
+		if (typeof Iterator === 'function' && v instanceof Iterator) throw new TypeError('an iterator cannot be part of a value: write [...iterator]')
+		if (v instanceof ArrayBuffer || v instanceof DataView) throw new TypeError('an ArrayBuffer or DataView cannot be part of a JSON value')
+		if (v instanceof Promise) throw new TypeError('a Promise cannot be part of a value')
+		return v instanceof Number || v instanceof String || v instanceof Boolean || v instanceof BigInt ? v.valueOf() : v
+	}
+
+	const unordered = v => { throw new TypeError(`cannot order ${String(v)}`) }
+	// comparable converts an object to the value by which it is ordered. Objects that do not keep
+	// their contents in properties, such as a RegExp, would all tie and are refused.
+	const comparable = v => {
+		if (v === null || Array.isArray(v) || v.constructor === Object && !v.toJSON) return v
+		if (v instanceof Uint8Array) return [...v]
+		if (v instanceof Date && isNaN(v)) unordered(v)
+		v = plain(v)
+		return typeof v !== 'object' || /Object|Array]|Null/.test(Object.prototype.toString.call(v)) ? v : unordered(v)
+	}
+	const rank = v => {
+		const type = typeof v
+		if (type === 'string') return 4
+		if (type === 'number' && v === v || type === 'bigint') return 3
+		if (v == null) return 0
+		if (type === 'object') return Array.isArray(v) ? 5 : 6
+		return type === 'boolean' ? 1 + v : unordered(v)
+	}
+	// compare is a total order: null, false, true, numbers and BigInts, strings, arrays, objects.
+	// Dates are ordered by time, and other objects by the JSON value that they become.
+	const compare = (a, b) => {
+		const type = typeof a
+		if (type === typeof b && (type === 'number' || type === 'string')) return a < b ? -1 : a > b ? 1 : a === b ? 0 : unordered(NaN)
+		if (type === 'object') {
+			if (Array.isArray(a) && Array.isArray(b)) return compareArrays(a, b)
+			if (a instanceof Date && b instanceof Date && a - b) return a - b
+			a = comparable(a)
+		}
+		if (typeof b === 'object') b = comparable(b)
+		const kind = rank(a), difference = kind - rank(b)
+		if (difference || kind < 3) return difference
+		if (kind < 5) return a < b ? -1 : a > b ? 1 : 0
+		return kind === 5 ? compareArrays(a, b) : compareArrays(sortedFields(a), sortedFields(b))
+	}
+	const sortedFields = o => Object.keys(o).sort().flatMap(k => [k, o[k]])
+	const compareArrays = (a, b) => {
+		for (let i = 0; i < a.length && i < b.length; i++) {
+			const c = compare(a[i], b[i])
+			if (c) return c
+		}
+		return a.length - b.length
+	}
+	const greater = (a, b) => compare(a, b) < 0 ? b : a
+	globalThis.greatest = (list, by) => list.reduce(by ? (a, b) => (compare(by(a), by(b)) || compare(a, b)) < 0 ? b : a : greater)
+
+	const isRecord = v => v != null && Object.getPrototypeOf(v) === Object.prototype
+	const fieldOf = (record, field) => record && Object.hasOwn(record, field) ? record[field] : undefined
+	const same = (a, b) => a === b || a !== undefined && b !== undefined && !compare(a, b)
+
+	const hasElements = v => Array.isArray(v) && v.length > 0
+
+	// arraysConflict reports whether one side wrote an array and another side a different value. null
+	// removes the elements that its writer saw, so it conflicts only if there were any and some remain.
+	const arraysConflict = (written, was) => {
+		const array = written.find(Array.isArray)
+		return array !== undefined && written.some(v => v === null ? hasElements(was) && hasElements(array) : !same(v, array))
+	}
+
+	// mergeField merges the values of one field. undefined stands for a missing field.
+	const mergeField = (field, values, was) => {
+		const changed = values.filter(v => !same(v, was)), present = changed.filter(v => v !== undefined)
+		if (!changed.length) return was
+		if (changed.every(v => same(v, changed[0]))) return changed[0]
+		if (arraysConflict(present, was)) throw new Error(`mergeFields cannot merge the arrays in ${JSON.stringify(field)}`)
+		if (!present.some(isRecord)) return greatest(present)
+		// Removing an object, or writing null in its place, removes the fields that the writer saw.
+		const merged = mergeFields(changed.map(v => v ?? {}).filter(isRecord), isRecord(was) ? was : undefined)
+		if (Object.keys(merged).length) return merged
+		return present.length < changed.length ? undefined : isRecord(was) && present.includes(null) ? null : merged
+	}
+
+	const mergeFields = globalThis.mergeFields = (records, ancestor, merged) => {
+		const result = { ...merged }
+		for (const record of records) {
+			if (!isRecord(record)) throw new TypeError('mergeFields needs objects')
+			for (const field in record) {
+				if (Object.hasOwn(result, field)) continue
+				const value = mergeField(field, records.map(r => fieldOf(r, field)), fieldOf(ancestor, field))
+				if (value !== undefined) result[field] = value
+			}
+		}
+		return result
+	}
+
+	return { plain, compare, isRecord }
+})())

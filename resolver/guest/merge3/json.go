@@ -1,0 +1,75 @@
+package merge3
+
+import (
+	"bytes"
+	"encoding/json"
+	"reflect"
+
+	"dynamo/resolver/guest"
+	"dynamo/resolver/guest/exact"
+)
+
+// JSON registers a merge of JSON values. Call it once, in the initializer of a package-level variable. It
+// decodes with [exact.Decode], so a value with a field that T lacks is refused.
+//
+// base is the zero T for a new key. With the option MergesDeletes of package features, so is a side that has
+// deleted the key. A result that has only zero fields and empty maps and slices then deletes the key.
+func JSON[T any](merge func(base, older, newer T) (T, error)) guest.Registered {
+	return Bytes(overJSON(merge))
+}
+
+func overJSON[T any](merge func(base, older, newer T) (T, error)) adapter {
+	// Each merge starts from the state after initialization, so fill the type cache of encoding/json now.
+	// An empty slice does that without calling a method of T.
+	_, _ = json.Marshal([]T{})
+
+	return func(base, older, newer []byte) ([]byte, error) {
+		var values [3]T
+		for i, encoded := range [][]byte{base, older, newer} {
+			if encoded == nil {
+				continue
+			}
+			if err := exact.Decode(bytes.TrimPrefix(encoded, []byte("\ufeff")), &values[i]); err != nil {
+				return nil, err
+			}
+		}
+		merged, err := merge(values[0], values[1], values[2])
+		if err != nil {
+			return nil, err
+		}
+		hasDelete := older == nil || newer == nil
+		if hasDelete && isEmpty(reflect.ValueOf(&merged)) {
+			return nil, nil
+		}
+		return encode(&merged)
+	}
+}
+
+// encode is json.Marshal without the escapes for HTML, which would alter the text that clients wrote.
+func encode(v any) ([]byte, error) {
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(v)
+	return bytes.TrimSuffix(out.Bytes(), []byte("\n")), err
+}
+
+// isEmpty is like v.IsZero, but also accepts empty maps and slices, and pointers to empty values.
+func isEmpty(v reflect.Value) bool {
+	switch v.Kind() {
+	case reflect.Map, reflect.Slice:
+		return v.Len() == 0
+	case reflect.Pointer, reflect.Interface:
+		return v.IsNil() || isEmpty(v.Elem())
+	case reflect.Struct:
+		// Projects compile this file with Go 1.24, which has no Value.Fields.
+		numFields := v.NumField()
+		for i := range numFields {
+			if !isEmpty(v.Field(i)) {
+				return false
+			}
+		}
+		return true
+	}
+	return v.IsZero()
+}

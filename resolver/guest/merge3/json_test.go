@@ -1,0 +1,65 @@
+package merge3
+
+import (
+	"maps"
+	"strings"
+	"testing"
+
+	"dynamo/resolver/guest"
+)
+
+// TestMerge3Libraries in cmd/dynamo tests the behavior that this package shares with the other languages.
+
+type cart struct {
+	ID    any            `json:"id,omitempty"`
+	Items map[string]int `json:"items"`
+}
+
+func mergeCarts(base, older, newer cart) (cart, error) {
+	items := map[string]int{}
+	for _, side := range []cart{older, newer} {
+		for name := range side.Items {
+			items[name] = older.Items[name] + newer.Items[name] - base.Items[name]
+		}
+	}
+	maps.DeleteFunc(items, func(_ string, n int) bool { return n <= 0 })
+	return cart{ID: newer.ID, Items: items}, nil
+}
+
+func TestJSON(t *testing.T) {
+	const none = "none"
+	sibling := func(value string, timeMs uint64) guest.Sibling {
+		if value == none {
+			return guest.Sibling{Deleted: true, TimeMs: timeMs}
+		}
+		return guest.Sibling{Value: []byte(value), TimeMs: timeMs}
+	}
+	tea := func(n string) string { return `{"items":{"tea":` + n + `}}` }
+	for name, c := range map[string]struct{ base, older, newer, want string }{
+		"both changed":                {tea("10"), tea("12"), tea("13"), tea("15")},
+		"new key":                     {none, tea("1"), tea("1"), tea("2")},
+		"byte order mark":             {none, "\ufeff" + tea("1"), tea("1"), tea("2")},
+		"large ID and markup":         {none, `{}`, `{"id":[9007199254740993,"<b>"]}`, `{"id":[9007199254740993,"<b>"],"items":{}}`},
+		"delete and addition":         {tea("2"), none, tea("3"), tea("1")},
+		"delete and removal":          {tea("2"), tea("1"), none, "Deleted()"},
+		"empty without a delete":      {tea("2"), tea("1"), tea("1"), `{"items":{}}`},
+		"unknown field":               {none, tea("1"), `{"note":1}`, `unknown field "note"`},
+		"empty value is not a delete": {tea("2"), tea("1"), "", "EOF"},
+	} {
+		r := guest.Request{New: c.base == none, Siblings: []guest.Sibling{sibling(c.newer, 2), sibling(c.older, 1)}}
+		if !r.New {
+			r.Ancestor = new(sibling(c.base, 0))
+		}
+		result, err := overJSON(mergeCarts).resolve(r)
+		got := result.String()
+		if _, value, ok := result.Value(); ok {
+			got = string(value)
+		}
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.HasSuffix(got, c.want) {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
