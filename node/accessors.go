@@ -25,6 +25,14 @@ func (n *Node) Resolvers() *versions.Resolvers { return n.resolvers }
 
 // Keyspaces returns the service that administers keyspaces.
 func (n *Node) Keyspaces() *coordinator.Keyspaces {
+	k := n.uncheckedKeyspaces()
+	k.CheckOptions = n.resolvers.CheckOptions
+	return k
+}
+
+// uncheckedKeyspaces is like Keyspaces, but does not check options against the active resolver. A restore
+// replaces both.
+func (n *Node) uncheckedKeyspaces() *coordinator.Keyspaces {
 	return coordinator.NewKeyspaces(catalog{n.state, n.mover}, n.opts.Cluster, formatgate.Checker{Gate: n.format, Transport: n.transport})
 }
 

@@ -180,13 +180,13 @@ func (s *State) certify(ctx context.Context, b Binding, ancestors bool) error {
 				return err
 			}
 		}
-		if now.Lawful { // already certified by another node
+		if now.Certified() { // by another node
 			return nil
 		}
 		if now.HasKeyViolation() {
 			b = b.WithViolation(KeyViolation)
 		}
-		if !b.Lawful && b.Outcome == now.Outcome { // rewriting it could overwrite a concurrent verdict
+		if b.Lawful == now.Lawful && b.Outcome == now.Outcome { // rewriting it could overwrite a concurrent verdict
 			return nil
 		}
 		now.Lawful, now.Outcome = b.Lawful, b.Outcome

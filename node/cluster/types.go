@@ -95,7 +95,7 @@ type Binding struct {
 	// Time is when the binding was created, in Unix milliseconds by the cluster's clock.
 	Time uint64
 	// Lawful means that the module passed a law check, at binding time or later. Violations found
-	// only with generated values do not count.
+	// only with generated values do not count. A merge3 resolver is lawful even while it is untested.
 	Lawful bool
 	// Outcome is the result of the last conclusive law check, "off" if checks are disabled, or ""
 	// if unknown. Older releases do not write it. It may include a reason; see [Binding.Violation].
@@ -104,6 +104,9 @@ type Binding struct {
 	// or check=off. Such a version keeps merging if it turns out to be unlawful.
 	Waived bool
 }
+
+// Certified reports whether the version is lawful and needs no further law check.
+func (b Binding) Certified() bool { return b.Lawful && b.Outcome != "untested" }
 
 // Verdict returns the law check outcome for display, or "" if it is unknown.
 func (b Binding) Verdict() string {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"dynamo/node/causal"
+	"dynamo/node/internal/merging/replay"
 )
 
 // Collapse limits the growth of an object by replacing its siblings with their merged value. The
@@ -59,8 +60,12 @@ func (s *Merger) collapsedValue(ctx context.Context, p Policy, key []byte, o cau
 		return vs[0].Value, true
 	}
 	res := s.Merge(ctx, PathCollapse, p, key, o)
+	withoutAncestor := res.Inexact == replay.InexactLegacy || res.Inexact == replay.InexactNoContext
 	switch {
 	case res.Code != "", res.Lack == causal.MissingUnreachable && !p.Quiet: // the missing ancestor may still arrive
+		return causal.Value{}, false
+	case p.Quiet && withoutAncestor && s.isMerge3(p):
+		// The older values and the mark would be lost, perhaps before any client has seen it.
 		return causal.Value{}, false
 	case res.Kind == Single:
 		return res.Value, true

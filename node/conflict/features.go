@@ -17,6 +17,8 @@ func (s *Merger) features(p Policy) resolver.Features {
 	return f | declared
 }
 
+func (s *Merger) isMerge3(p Policy) bool { return s.features(p)&resolver.FeatureMerge3 != 0 }
+
 // undeclaredFeatures returns the features of built-in modules that were released before a module could
 // declare them. Keyspaces keep such a module until their next upload.
 func undeclaredFeatures(module [32]byte) resolver.Features {

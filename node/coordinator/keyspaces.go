@@ -39,6 +39,9 @@ type Formats interface {
 
 // Keyspaces administers keyspaces (GET, PUT, DELETE /v1/keyspaces).
 type Keyspaces struct {
+	// CheckOptions, if not nil, can refuse a change of a keyspace's options.
+	CheckOptions func(ctx context.Context, was, next cluster.Keyspace) error
+
 	catalog Catalog
 	file    *config.Cluster
 	formats Formats
@@ -81,6 +84,11 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 	trial := was
 	if err := k.edit(v, &trial, given); err != nil {
 		return schema.KeyspaceInfo{}, false, err
+	}
+	if k.CheckOptions != nil {
+		if err := k.CheckOptions(ctx, was, trial); err != nil {
+			return schema.KeyspaceInfo{}, false, err
+		}
 	}
 	remembers := trial.Remembers
 	if trial.Ancestors && !remembers {

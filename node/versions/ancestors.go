@@ -36,7 +36,7 @@ func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Mod
 	case ks.Remembers:
 		up.Ancestors = true
 		up.AncestorsReason = "the keyspace option ancestors is on"
-	case !ks.AutoAncestors && !ks.Ancestors:
+	case ancestorsOff(ks):
 		up.AncestorsReason = "the option was set to false, or the keyspace is from an older release; " + command + " switches them on"
 	case ks.Ancestors || needed:
 		up.AncestorsReason = "they take effect when all members support them"
@@ -51,12 +51,12 @@ func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Mod
 }
 
 // needsAncestors reports whether a version is known to merge three ways, or has operations that need
-// ancestors. check is its latest law check, or zero. Rules and built-in resolvers need none.
+// ancestors. check is its latest law check, or zero. Rules, built-in resolvers and merge3 need none.
 func (r *Resolvers) needsAncestors(b cluster.Binding, m *resolver.Module, check schema.ResolverCheck) bool {
 	if r.ignoresAncestor(b) {
 		return m.WantsOperations()
 	}
-	if kind := r.kind(b); kind == schema.KindRules || kind == schema.KindBuiltin {
+	if kind := r.kind(b); kind == schema.KindRules || kind == schema.KindBuiltin || m.IsMerge3() {
 		return true
 	}
 	if check.Outcome == schema.OutcomeUntested {

@@ -136,7 +136,7 @@ func (r *Resolvers) callWhileReachable(ctx context.Context, member string, m wir
 }
 
 // prepareVersion compiles a previously uploaded version on this node and all reachable members.
-func (r *Resolvers) prepareVersion(ctx context.Context, id [32]byte) error {
+func (r *Resolvers) prepareVersion(ctx context.Context, ks cluster.Keyspace, id [32]byte) error {
 	module, config, err := conflict.Parts(ctx, r.Fetch, id)
 	if errors.Is(err, errModuleNotFound) {
 		return &problem.Error{Code: problem.NotFound, Detail: err.Error(), Err: err}
@@ -144,8 +144,12 @@ func (r *Resolvers) prepareVersion(ctx context.Context, id [32]byte) error {
 	if err != nil {
 		return &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true, Err: err}
 	}
-	if _, err := r.storeAndCompile(ctx, id, module, config, true); err != nil {
+	m, err := r.storeAndCompile(ctx, id, module, config, true)
+	if err != nil {
 		return resolverError(err)
+	}
+	if err := checkAncestorsFor(m, ks); err != nil {
+		return err
 	}
 	return r.distribute(ctx, &wire.ModulePut{Module: module, Config: config})
 }

@@ -108,7 +108,7 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	if !check.Sound() && nothingNew {
 		return
 	}
-	b.Outcome, b.Lawful = check.Outcome, check.Sound()
+	b.Outcome, b.Lawful = check.Outcome, b.Lawful || check.Sound()
 	if err := r.settings.Bindings.Certify(ctx, b); err != nil {
 		if !errors.Is(err, cluster.ErrUnknown) { // another version is active by now
 			r.settings.Logger.Warn("failed to record the law check of a resolver", "keyspace", keyspace, "err", err)
@@ -139,5 +139,5 @@ func (r *Resolvers) quarantineAfterRetest(ctx context.Context, p conflict.Policy
 func needsVerdict(b cluster.Binding) bool {
 	verdict := b.Verdict()
 	undecided := verdict == "" || verdict == schema.OutcomeUntested || verdict == schema.OutcomeInconclusive
-	return !b.Lawful && undecided
+	return !b.Certified() && undecided
 }

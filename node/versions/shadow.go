@@ -29,7 +29,8 @@ func (r *Resolvers) Shadow(ctx context.Context, keyspace, candidate string) (sch
 	if err != nil {
 		return schema.ShadowStart{}, err
 	}
-	if err := r.prepareVersion(ctx, id); err != nil {
+	ks, _ := r.settings.Catalog.View().Keyspace(keyspace)
+	if err := r.prepareVersion(ctx, ks, id); err != nil {
 		return schema.ShadowStart{}, err
 	}
 	if err := r.settings.Bindings.Shadow(ctx, keyspace, id); err != nil {

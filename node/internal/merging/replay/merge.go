@@ -41,6 +41,8 @@ type Resolver struct {
 	WantsDeleted, MergesDeletes bool
 	// IgnoresAncestor means that the resolver only does two-way merges, which need no history.
 	IgnoresAncestor bool
+	// Merge3 means that a merge without an ancestor keeps only the newest value.
+	Merge3 bool
 	// Unverified means that the resolver is not known to be lawful.
 	Unverified bool
 	// Replaced, if not nil, returns the resolvers that were active before this one, latest first. They

@@ -125,7 +125,8 @@ func (p *Planner) Begin() (finished bool) {
 		p.currentInexact = r.Inexact
 		// A checkpoint would hide these marks from later readers. NeedsLog is asked again
 		// because the merge may have left siblings out.
-		keepsMark := r.Inexact == InexactLegacy || r.Inexact == InexactExpired
+		lostValue := r.Inexact == InexactNoContext && r.resolver.Merge3
+		keepsMark := r.Inexact == InexactLegacy || r.Inexact == InexactExpired || lostValue
 		p.needsCheckpoint = err == nil && !keepsMark && NeedsLog(r.object)
 	}
 
