@@ -8,6 +8,14 @@
 //
 // [Workload.Run] goes through the kinds of write in turn (kinds.go), and gives each to an idle writer
 // (writer.go). A fault that blocks some writers therefore does not keep the other kinds from being tried.
+//
+// A mark needs a fault as its cause. Where the store promises less, less is checked:
+//   - A key is given up if a write stays undecided for about context_lifetime, or if, with exact merges, a
+//     PUT without a context is repeated or marked.
+//   - The siblings of a 300 are not compared after a fault that destroys history or breaks the resolver.
+//   - Under the policy siblings, a write that may have been stored twice may return as a sibling.
+//   - A value is no longer compared after the mark "expired", or after an expiry or a revert in a run with
+//     wrong clocks.
 package variable
 
 import (

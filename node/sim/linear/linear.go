@@ -9,6 +9,13 @@
 // Each write of a key has its own bit. A value is the sum of the bits of the writes that led to it
 // since the key was last absent, so no value occurs twice, and a write that is applied twice or
 // merged with a rival gives a value that the model cannot reach.
+//
+// The answers mean:
+//   - 2xx: the write took effect once, while its condition held, between its first attempt and this answer.
+//   - 412: the condition did not hold, and no earlier attempt had taken effect.
+//   - An error with maybe_stored, or no answer: the write takes effect at any later time, or never.
+//   - Any other error: the attempt has no effect.
+//   - The value of a GET may be outdated, but the key must have had it. A 300 is a violation.
 package linear
 
 import (
