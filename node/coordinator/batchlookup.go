@@ -26,6 +26,7 @@ import (
 	"slices"
 
 	"dynamo/internal/slicesx"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
@@ -113,7 +114,7 @@ func (b batchWriter) lookUp(lookups []*batchLookup) {
 		}
 	}
 	sender := b.c.newBatchSender(b.ctx)
-	wait := &lookupWait[*wire.ReceiptsCheckReply]{c: b.c, p: &lookups[0].w.p, sent: timerNow(), repeated: isRepeated}
+	wait := &lookupWait[*wire.ReceiptsCheckReply]{c: b.c, p: &lookups[0].w.p, sent: calls.Now(), repeated: isRepeated}
 	wait.replies = make(chan peer.Result[*wire.ReceiptsCheckReply], len(byNode))
 	for node, asked := range byNode {
 		shouldAsk := isRepeated || b.c.settings.Members.Reachable(node)
@@ -150,8 +151,8 @@ func (s *batchSender) checkReceipts(node string, lookups []*batchLookup, deliver
 	for i, l := range lookups {
 		m.Writes[i] = wire.KeyedWrite{Target: l.w.p.target, ID: l.w.id}
 	}
-	return s.work.spawn(func() {
-		ctx, cancel := context.WithDeadline(s.work.ctx, s.deadline)
+	return s.work.Spawn(func() {
+		ctx, cancel := context.WithDeadline(s.work.Context(), s.deadline)
 		defer cancel()
 		reply, err := s.call(ctx, node, m)
 		deliver(node, reply, err)

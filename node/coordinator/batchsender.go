@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
@@ -33,8 +34,8 @@ var errReadAlone = errors.New("the key must be read outside the batch")
 // batchSender is the peer.Sender for the fanouts of a batch. It queues their messages by destination,
 // and sends the reads in a queue as ReadMany and the writes as ObjectsPut.
 type batchSender struct {
-	peers    *peerCalls
-	work     *workGroup
+	peers    *calls.Peers
+	work     *calls.WorkGroup
 	deadline time.Time
 	// minDelay is the minimum time before a replica counts as slow. A combined message takes longer
 	// than a request for a single key.
@@ -61,7 +62,7 @@ func (c *Coordinator) newBatchSender(ctx context.Context) *batchSender {
 }
 
 func (s *batchSender) hedgeDelay(node string) time.Duration {
-	return max(s.minDelay, s.peers.hedgeDelay(node))
+	return max(s.minDelay, s.peers.HedgeDelay(node))
 }
 
 func (s *batchSender) full() bool { return s.readBytes.Load() >= maxBatchReadBytes }
@@ -73,7 +74,7 @@ func (s *batchSender) Send(node string, m wire.Message, _ time.Duration, h peer.
 	queue, draining := s.mu.queues[node]
 	s.mu.queues[node] = append(queue, batchCall{m, h})
 	if s.mu.started && !draining {
-		s.work.spawn(func() { s.drain(node) }) // after Close, the fanouts expire by themselves
+		s.work.Spawn(func() { s.drain(node) }) // after Close, the fanouts expire by themselves
 	}
 	return peer.PendingCall{}
 }
@@ -85,7 +86,7 @@ func (s *batchSender) start() {
 	if !s.mu.started {
 		s.mu.started = true
 		for node := range s.mu.queues {
-			s.work.spawn(func() { s.drain(node) })
+			s.work.Spawn(func() { s.drain(node) })
 		}
 	}
 }
@@ -103,7 +104,7 @@ func (s *batchSender) take(node string) []batchCall {
 }
 
 func (s *batchSender) drain(node string) {
-	ctx, cancel := context.WithDeadline(s.work.ctx, s.deadline)
+	ctx, cancel := context.WithDeadline(s.work.Context(), s.deadline)
 	defer cancel()
 	for calls := s.take(node); calls != nil; calls = s.take(node) {
 		groups := splitCalls(calls)
@@ -151,7 +152,7 @@ func combinable(a, b wire.Message) bool {
 }
 
 func (s *batchSender) call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
-	return s.peers.callWithDelay(ctx, node, m, s.hedgeDelay(node))
+	return s.peers.CallWithDelay(ctx, node, m, s.hedgeDelay(node), nil)
 }
 
 // sendWrites sends writes as one message. The reply covers all keys, so it bisects a rejected message

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/replica"
 	"dynamo/node/store"
 	"dynamo/node/wire"
@@ -136,7 +137,7 @@ func (w *write) fitsBatch() bool {
 // needsHint reports whether a fallback would get the write. Hints cannot be batched. Such a write runs as a
 // separate request, so that the client cannot submit writes faster than their hints are sent.
 func (w *write) needsHint() bool {
-	return len(w.p.fallbacks()) > 0 && slices.ContainsFunc(w.p.primaries(), w.c.peers.unreachable)
+	return len(w.p.fallbacks()) > 0 && slices.ContainsFunc(w.p.primaries(), w.c.peers.Unreachable)
 }
 
 // readDeleteContexts runs a quorum read for each delete that has no context, and gives the delete
@@ -207,8 +208,8 @@ func (b batchWriter) split(writes []*batchWrite) (chunks [][]*batchWrite) {
 func (b batchWriter) store(writes []*batchWrite) {
 	sender := b.c.newBatchSender(b.ctx)
 	// Hold back replication until all primaries have applied their writes, so that the messages can be
-	// combined. If a primary is slow, start sending after baseHedgeDelay.
-	defer time.AfterFunc(baseHedgeDelay, sender.start).Stop()
+	// combined. If a primary is slow, start sending after calls.BaseHedgeDelay.
+	defer time.AfterFunc(calls.BaseHedgeDelay, sender.start).Stop()
 	defer sender.start()
 	for _, w := range writes {
 		w.replication = b.c.newQuorumWrite(b.ctx, &w.p, sender)

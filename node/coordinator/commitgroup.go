@@ -35,6 +35,7 @@ import (
 	"dynamo/internal/fair"
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/internal/merging/replay"
 	"dynamo/node/problem"
 	"dynamo/node/replica"
@@ -111,7 +112,7 @@ func (qs *keyQueues) runGroup(entries []*queueEntry) remainder {
 	p.generation = c.settings.Flights.Extend(p.generation)
 	defer c.settings.Flights.End(p.generation)
 	// The same goes for their deadlines. A long merge still stores its checkpoint, for their retries.
-	ctx, cancel := context.WithTimeout(c.work.ctx, checkpointTimeout)
+	ctx, cancel := context.WithTimeout(c.work.Context(), checkpointTimeout)
 	defer cancel()
 
 	if first.task == taskCompleteRound {
@@ -381,18 +382,18 @@ func (g *commitGroup) storeInBackground(update replica.Write) (stored bool) {
 	c := g.c
 	visible, done := make(chan struct{}), make(chan struct{})
 	update.OnVisible = func() { close(visible) }
-	started := c.work.spawn(func() {
+	started := c.work.Spawn(func() {
 		defer close(done)
 		generation := c.settings.Flights.Extend(g.p.generation)
 		defer c.settings.Flights.End(generation)
-		ctx, cancel := context.WithTimeout(c.work.ctx, g.timeout(g.accepted))
+		ctx, cancel := context.WithTimeout(c.work.Context(), g.timeout(g.accepted))
 		defer cancel()
 		written, localQuorum, err := c.storeAndReplicate(ctx, &g.p, update)
 		c.stats.countMinted(written.Minted)
 		g.answer(written, localQuorum, err)
 	})
 	if !started {
-		failAll(g.accepted, stopping())
+		failAll(g.accepted, calls.Stopping())
 		return false
 	}
 

@@ -27,7 +27,7 @@ func (c *Coordinator) packWrite(written replica.Written, m wire.Apply) (wire.App
 		return wire.Apply{}, false
 	}
 	packed, ok := written.Packed(m)
-	return packed, ok && format.Activate(c.work.ctx) == nil
+	return packed, ok && format.Activate(c.work.Context()) == nil
 }
 
 // heldValues are the values of a reader, from which replies may be deltas. A nil pointer has none.

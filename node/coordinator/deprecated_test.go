@@ -49,7 +49,7 @@ func TestMissedHistory(t *testing.T) {
 	delete(logs.byNode, "n3")
 	c, _ := startInstantCluster(t)
 	c.settings.Local = logs
-	c.peers.transport = logs
+	c.peers.Transport = logs
 	p, err := c.plan(0, "notes", []byte("k"), Options{})
 	assert.OK(t, err)
 

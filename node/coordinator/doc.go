@@ -8,7 +8,7 @@
 //   - A PUT: write.go has the steps and the kinds of writes. forward.go passes a write to another node,
 //     direct.go and replicate.go store it, and outcome.go answers it. retry.go recognizes a repeated one.
 //   - A GET: read.go collects the replicas' objects, and show.go turns their join into a response.
-//   - Both start from a plan (plan.go) and run a fanout (fanout.go). peers.go explains when a node counts
+//   - Both start from a plan (plan.go) and run a fanout (fanout.go). Package calls explains when a node counts
 //     as slow or down.
 //   - An operation, or a write to a busy key: queue.go, then commitgroup.go.
 //   - A conditional write: the examples in write.go and condition.go, then round.go for the Paxos round

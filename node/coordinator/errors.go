@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"dynamo/node/internal/model/quorum"
+	"dynamo/node/internal/requests/keyspaces"
 	"dynamo/node/problem"
 	"dynamo/node/record"
 	"dynamo/node/replica"
@@ -33,14 +34,10 @@ func asProblem(err error) *problem.Error {
 }
 
 // UnknownKeyspace returns the error for a keyspace that does not exist.
-func UnknownKeyspace(name string) error {
-	const nextStep = `"dynamo keyspace list" shows the existing ones, and "dynamo keyspace create" adds one`
-	return &problem.Error{Code: problem.KeyspaceUnknown, Detail: fmt.Sprintf("there is no keyspace %q; %s", name, nextStep)}
-}
+func UnknownKeyspace(name string) error { return keyspaces.Unknown(name) }
 
-func stopping() *problem.Error {
-	return &problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true}
-}
+// MetadataError converts the error of a metadata change for the client. It returns nil for nil.
+func MetadataError(err error) error { return keyspaces.MetadataError(err) }
 
 // refusalCode returns the code of an error that means that a node is up but cannot serve requests now,
 // and "" for other errors. The node has stored nothing, so another one may take its place.

@@ -27,14 +27,12 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/internal/model/quorum"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
 )
-
-// checkInterval is how often a fanout with overdue replies looks for slow and unreachable replicas.
-const checkInterval = baseHedgeDelay / 5
 
 // protocol is the part of a fanout that differs between reads and writes. Its methods run with the
 // fanout's lock held.
@@ -60,9 +58,9 @@ type fanout struct {
 	batch      *batchSender
 	generation uint64
 	deadline   time.Time
-	// slot is the fanout's entry in the scheduler, which calls check to notice overdue replies and the
+	// slot is the fanout's entry in the scheduler, which calls Check to notice overdue replies and the
 	// deadline. After init, only the scheduler accesses its fields.
-	slot schedulerSlot
+	slot calls.Slot
 
 	// err and localQuorum are set before decided is closed. localQuorum means that the quorum was met in
 	// the client's zone.
@@ -95,7 +93,7 @@ func (f *fanout) init(ctx context.Context, c *Coordinator, p protocol, q quorum.
 	f.ctx = ctx
 	f.protocol = p
 	f.batch = batch
-	f.slot.owner = f
+	f.slot.Owner = f
 	f.deadline = c.deadline(ctx)
 	f.tracker = quorum.New(q)
 	f.calls = f.callsBuf[:0]
@@ -105,8 +103,8 @@ func (f *fanout) init(ctx context.Context, c *Coordinator, p protocol, q quorum.
 // startAndUnlock sends the first requests and releases f.mu. generation is the request's generation
 // in Settings.Flights.
 func (f *fanout) startAndUnlock(generation uint64, firstCheck time.Duration) {
-	if !f.c.work.addBackground() {
-		err := stopping()
+	if !f.c.work.AddBackground() {
+		err := calls.Stopping()
 		_, err.MaybeStored = f.protocol.(*quorumWrite) // this node has applied a write before it replicates it
 		f.setResult(err)
 		f.mu.Unlock()
@@ -119,7 +117,7 @@ func (f *fanout) startAndUnlock(generation uint64, firstCheck time.Duration) {
 }
 
 // wait returns the result, at the latest at the deadline. It does not select on ctx.Done, because
-// that would create a timer for every request; check notices a cancellation instead.
+// that would create a timer for every request; Check notices a cancellation instead.
 func (f *fanout) wait() error {
 	<-f.decided
 	return f.err
@@ -137,7 +135,7 @@ func (f *fanout) setResult(err error) {
 // OnReply implements peer.ReplyHandler.
 func (f *fanout) OnReply(node string, m wire.Message, err error) {
 	if f.batch == nil { // a batchSender reports once for all of its keys
-		f.c.peers.observeReply(node, err)
+		f.c.peers.ObserveReply(node, err)
 	}
 	f.mu.Lock()
 	switch call := f.openCall(node); {
@@ -179,7 +177,7 @@ func (f *fanout) advanceAndUnlock() {
 	}
 	if f.tracker.Done() {
 		f.finished = true
-		f.c.peers.scheduler.remove(&f.slot)
+		f.c.peers.Scheduler.Remove(&f.slot)
 		f.protocol.finish()
 		f.c.end(f.generation)
 		return
@@ -196,7 +194,7 @@ func (f *fanout) send(to quorum.Target) {
 		sender = f.batch
 	}
 	m := f.protocol.request(to)
-	now := timerNow()
+	now := calls.Now()
 	i := len(f.calls) // an index, because f.calls may grow while the lock is released
 	f.calls = append(f.calls, replicaCall{node: to.Node, open: true, sent: now})
 	f.mu.Unlock()
@@ -208,24 +206,24 @@ func (f *fanout) send(to quorum.Target) {
 	}
 }
 
-// scheduleCheck has the scheduler call check after a delay, or at the deadline if that is earlier.
+// scheduleCheck has the scheduler call Check after a delay, or at the deadline if that is earlier.
 func (f *fanout) scheduleCheck(delay time.Duration) {
 	if f.batch != nil {
-		delay = max(delay, baseHedgeDelay) // a combined message takes longer than one for a single key
+		delay = max(delay, calls.BaseHedgeDelay) // a combined message takes longer than one for a single key
 	}
-	f.c.peers.scheduler.add(&f.slot, earlier(timerNow().Add(delay), f.deadline))
+	f.c.peers.Scheduler.Add(&f.slot, calls.Earlier(calls.Now().Add(delay), f.deadline))
 }
 
-// check implements scheduled. It handles cancellation, the deadline, and replicas that do not reply.
-func (f *fanout) check() {
+// Check implements calls.Scheduled. It handles cancellation, the deadline, and replicas that do not reply.
+func (f *fanout) Check() {
 	f.mu.Lock()
 	defer f.advanceAndUnlock()
 	if !f.hasResult && errors.Is(f.ctx.Err(), context.Canceled) {
 		f.setResult(context.Canceled)
 	}
-	switch now := timerNow(); {
+	switch now := calls.Now(); {
 	case f.finished:
-	case f.c.work.ctx.Err() != nil:
+	case f.c.work.Context().Err() != nil:
 		f.expire(context.Canceled)
 	case !now.Before(f.deadline):
 		f.expire(context.DeadlineExceeded)
@@ -236,26 +234,26 @@ func (f *fanout) check() {
 				f.checkCall(call, now.Sub(call.sent))
 			}
 		}
-		f.scheduleCheck(checkInterval)
+		f.scheduleCheck(calls.CheckInterval)
 	}
 }
 
-// checkCall handles a call that is still unanswered. After every strikeInterval it reports the node
+// checkCall handles a call that is still unanswered. After every calls.StrikeInterval it reports the node
 // to the failure detector, and after every hedge delay it has the tracker ask a fallback.
 func (f *fanout) checkCall(call *replicaCall, waited time.Duration) {
 	peers := f.c.peers
-	delay := peers.hedgeDelay(call.node)
+	delay := peers.HedgeDelay(call.node)
 	hedgeDue := waited >= time.Duration(call.hedges+1)*delay
-	strikeDue := waited >= nextStrikeAfter(int(call.strikes), delay)
+	strikeDue := waited >= calls.NextStrikeAfter(int(call.strikes), delay)
 	// A batchSender reports once for all of its keys.
 	if f.batch == nil && (hedgeDue || strikeDue) {
 		call.strikes++
-		peers.observe(call.node, cluster.ErrOverdue)
+		peers.Observe(call.node, cluster.ErrOverdue)
 	}
 	// A node that is merely slow keeps its place in the quorum. A fallback counts instead of it only if it
 	// also seems to be down.
-	reachable := peers.members.Reachable(call.node)
-	if !reachable && waited >= baseHedgeDelay {
+	reachable := peers.Members.Reachable(call.node)
+	if !reachable && waited >= calls.BaseHedgeDelay {
 		f.tracker.Unreachable(call.node)
 	}
 	// A reachable replica that is slow with a batch is busy. Hints for all keys would only add load.

@@ -19,6 +19,7 @@ import (
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/internal/model/quorum"
 )
 
@@ -120,7 +121,7 @@ func (gr *groupRead) waits(t *quorum.Tracker, answered coverage) bool {
 	return t.Expecting() || !t.Met()
 }
 
-func (gr *groupRead) isLate() bool { return !timerNow().Before(gr.lateAt) }
+func (gr *groupRead) isLate() bool { return !calls.Now().Before(gr.lateAt) }
 
 // requiredAnswers returns how many nodes must answer before a write may depend on the key's value. With fewer
 // than W, the write would fail anyway, but its result would stay on this node and stand for the client's retry.
@@ -130,7 +131,7 @@ func (p *plan) requiredAnswers() int { return min(p.r, p.w) }
 // whether all nodes that could have them seem to be reachable.
 func (g *commitGroup) readQuorum(entries []*queueEntry, missing causal.Dots) (allAnswered bool) {
 	c, p := g.c, &g.p
-	gr := &groupRead{p: p, missing: missing, lateAt: timerNow().Add(2 * c.peers.hedgeDelay(p.primaries()...))}
+	gr := &groupRead{p: p, missing: missing, lateAt: calls.Now().Add(2 * c.peers.HedgeDelay(p.primaries()...))}
 	gr.wantsMajority = slices.ContainsFunc(entries, func(e *queueEntry) bool { return e.kind == kindOperation })
 	if g.needsQuorum(entries) {
 		gr.required = p.requiredAnswers()
@@ -138,7 +139,7 @@ func (g *commitGroup) readQuorum(entries []*queueEntry, missing causal.Dots) (al
 	ctx, cancel := context.WithTimeout(g.ctx, g.timeout(entries))
 	defer cancel()
 	// The read skips the nodes that are unreachable when it starts. They may be back before it ends.
-	skipsNode := slices.ContainsFunc(p.list, c.peers.unreachable)
+	skipsNode := slices.ContainsFunc(p.list, c.peers.Unreachable)
 	read := c.startRead(ctx, p, readOptions{minimal: true, forWrite: true, group: gr})
 	o, err := read.wait()
 	g.join(o)
@@ -150,7 +151,7 @@ func (g *commitGroup) readQuorum(entries []*queueEntry, missing causal.Dots) (al
 		g.partial = !p.voted && read.isPartial(p)
 	}
 	readSucceeded := err == nil && !read.missedReplica && !gr.isLate()
-	return readSucceeded && !skipsNode && !slices.ContainsFunc(p.list, c.peers.unreachable)
+	return readSucceeded && !skipsNode && !slices.ContainsFunc(p.list, c.peers.Unreachable)
 }
 
 // checkRead returns the error of the quorum read, unless a write that depends on the value may do without one.
@@ -191,7 +192,7 @@ func (g *commitGroup) readHints(entries []*queueEntry, missing causal.Dots) (all
 	if len(creators) == 0 {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(g.ctx, 2*c.peers.hedgeDelay(creators...))
+	ctx, cancel := context.WithTimeout(g.ctx, 2*c.peers.HedgeDelay(creators...))
 	defer cancel()
 	for _, node := range creators {
 		o, err := c.copyOf(ctx, node, p, causal.Hash{}, g.snapshot)

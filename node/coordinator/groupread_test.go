@@ -29,7 +29,7 @@ func TestSkippedNodeHasNotAnswered(t *testing.T) {
 		defer c.Close()
 		members := healingMembers{s, "n3", time.Now().Add(5 * time.Millisecond)}
 		c.settings.Members = members
-		c.peers.members = members
+		c.peers.Members = members
 
 		g := &commitGroup{c: c, ctx: t.Context(), p: *readPlan(2, "n1", "n2", "n3", "n4")}
 		g.p.owners = 3

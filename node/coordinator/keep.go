@@ -37,7 +37,7 @@ func (w *write) keepAttributes() error {
 	case !hasDefaultTTL && !known:
 		// Without a default, any deadline is the value's own, so the one that the client has read will do.
 		w.Value.ExpiresMs = w.Keep.ExpiresMs
-	case !complete && slices.ContainsFunc(w.p.list, w.c.peers.unreachable):
+	case !complete && slices.ContainsFunc(w.p.list, w.c.peers.Unreachable):
 		// With a default, only the stored version tells whether its deadline is to be kept.
 		return historyUnreachable()
 	case !hasDefaultTTL || old.OwnTTL:

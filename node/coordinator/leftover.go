@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/jobs"
 	"dynamo/node/problem"
@@ -50,12 +51,12 @@ func (c *Coordinator) CompleteRounds(ctx context.Context, j *jobs.Job) {
 // primaries vote. It stops after a while, so that abandoned proposals do not wait for a backlog.
 func (pr *proposer) removeReleased(ctx context.Context) error {
 	voter := pr.c.settings.Voter
-	deadline := timerNow().Add(abandonedAge)
+	deadline := calls.Now().Add(abandonedAge)
 	for _, id := range voter.ReleasedTrees() {
 		var after []byte
 		// The first page is a single record, which shows whether all primaries vote.
 		limit := 1
-		for ctx.Err() == nil && timerNow().Before(deadline) && !pr.mustKeepReleased(id) {
+		for ctx.Err() == nil && calls.Now().Before(deadline) && !pr.mustKeepReleased(id) {
 			refs, next, err := voter.Released(id, after, limit)
 			if err != nil {
 				return err
@@ -86,7 +87,7 @@ func (pr *proposer) mustKeepReleased(id store.TreeID) bool {
 	}
 	_, inUse := v.KeyspaceByID(id.Keyspace)
 	moving := v.Quorums(id.Partition, ks) != nil
-	return !inUse || moving || slices.ContainsFunc(owners, c.peers.unreachable)
+	return !inUse || moving || slices.ContainsFunc(owners, c.peers.Unreachable)
 }
 
 // completeAll asks for a round for each key, and reports whether all have succeeded.
@@ -151,7 +152,7 @@ func (pr *proposer) completeRound(ctx context.Context, p plan) error {
 	if err := r.promise(ctx, wire.Prepare{}); err != nil {
 		return err
 	}
-	r.promises.awaitRest(pr.c.peers.hedgeDelay(p.primaries()...))
+	r.promises.awaitRest(pr.c.peers.HedgeDelay(p.primaries()...))
 	proposal, found := r.state.Unfinished()
 	if !found && !r.state.MayRefuse() { // a round without all primaries would leave records again
 		return &problem.Error{Code: problem.NotReady, Detail: "a primary of the key does not vote", Retryable: true}

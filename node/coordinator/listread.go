@@ -116,7 +116,7 @@ func (r *listRead) fetch(ctx context.Context, node string, at []int) (left []int
 		m.Keys = append(m.Keys, r.keys[i].key)
 	}
 	for len(at) > 0 && !r.skip(at[0]) {
-		reply, err := peer.As[*wire.ObjectsReply](r.l.c.peers.call(ctx, node, m))
+		reply, err := peer.As[*wire.ObjectsReply](r.l.c.peers.Call(ctx, node, m))
 		if err != nil || len(reply.Entries) == 0 || len(reply.Entries) > len(at) {
 			break
 		}

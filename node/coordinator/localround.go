@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
 )
@@ -63,7 +64,7 @@ func (w *write) mayRunLocalRound() bool {
 	}
 	if o.IsZero() {
 		pauseEnd := c.proposer.localPauseEnd.Load()
-		return pauseEnd == nil || timerNow().After(*pauseEnd)
+		return pauseEnd == nil || calls.Now().After(*pauseEnd)
 	}
 	return c.isOnlyWriter(p.target, o)
 }
@@ -105,7 +106,7 @@ func (w *write) tryLocalRound() (out outcome, done bool, err error) {
 		return out, true, err
 	}
 	if e.Code == problem.QuorumUnmet {
-		w.c.proposer.localPauseEnd.Store(new(timerNow().Add(localRoundPause)))
+		w.c.proposer.localPauseEnd.Store(new(calls.Now().Add(localRoundPause)))
 		return out, false, err
 	}
 	return out, refusalCode(err) == "", err
@@ -114,7 +115,7 @@ func (w *write) tryLocalRound() (out outcome, done bool, err error) {
 // prepareLocal is round.prepare for a local round whose client waits until deadline. It completes no proposal.
 // It also gives up early, because the node with the queue may reach primaries that this node cannot.
 func (r *round) prepareLocal(m wire.Prepare, deadline time.Time) error {
-	timeout := min(r.c.peers.hedgeDelay(r.p.primaries()...), time.Until(deadline)/2)
+	timeout := min(r.c.peers.HedgeDelay(r.p.primaries()...), time.Until(deadline)/2)
 	ctx, cancel := context.WithTimeout(r.ctx, timeout)
 	defer cancel()
 	if err := r.promise(ctx, m); err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
@@ -58,12 +59,12 @@ func (l *lookupWait[R]) run(ctx context.Context, add func(peer.Result[R]), isDec
 		}
 		return false
 	}
-	timer := time.NewTimer(2*l.c.peers.hedgeDelay(l.awaited...) - timerNow().Sub(l.sent))
+	timer := time.NewTimer(2*l.c.peers.HedgeDelay(l.awaited...) - calls.Now().Sub(l.sent))
 	defer timer.Stop()
 	for len(l.awaited) > 0 && (len(l.replies) > 0 || !isDecided() || l.awaitsCatchUp()) {
 		if receive(timer.C) {
 			if l.catchingUp {
-				timer.Reset(checkInterval) // to notice when the awaited nodes become unreachable
+				timer.Reset(calls.CheckInterval) // to notice when the awaited nodes become unreachable
 			}
 			continue
 		}
@@ -71,19 +72,19 @@ func (l *lookupWait[R]) run(ctx context.Context, add func(peer.Result[R]), isDec
 		if givesUp || ctx.Err() != nil {
 			return
 		}
-		timer.Reset(checkInterval)
+		timer.Reset(calls.CheckInterval)
 	}
 
 	timer.Reset(lookupGrace)
 	if l.repeated {
 		timer.Stop()
 	}
-	promptLimit := timerNow().Sub(l.sent) + maxLookupLag
+	promptLimit := calls.Now().Sub(l.sent) + maxLookupLag
 	isWorthWaiting := func(node string) bool { return l.waitsFor(node, promptLimit) }
 	for slices.ContainsFunc(l.awaited, isWorthWaiting) {
 		if !receive(timer.C) {
 			for _, node := range l.awaited {
-				l.c.peers.statsOf(node).recordLookup(timerNow().Sub(l.sent))
+				l.c.peers.StatsOf(node).RecordLookup(calls.Now().Sub(l.sent))
 			}
 			return
 		}
@@ -108,7 +109,7 @@ func (l *lookupWait[R]) waitsFor(node string, promptLimit time.Duration) bool {
 	if l.p.localW && members.Farness(node) > 0 {
 		return false
 	}
-	usual := max(members.Distance(node), time.Duration(l.c.peers.statsOf(node).lookupTime.Load()))
+	usual := max(members.Distance(node), time.Duration(l.c.peers.StatsOf(node).LookupTime.Load()))
 	return l.repeated || (usual <= promptLimit && members.Reachable(node))
 }
 
@@ -116,7 +117,7 @@ func (l *lookupWait[R]) waitsFor(node string, promptLimit time.Duration) bool {
 func (l *lookupWait[R]) deliver(node string, m wire.Message, err error) {
 	reply, err := peer.As[R](m, err)
 	if err == nil {
-		l.c.peers.statsOf(node).recordLookup(timerNow().Sub(l.sent))
+		l.c.peers.StatsOf(node).RecordLookup(calls.Now().Sub(l.sent))
 	}
 	l.replies <- peer.Result[R]{Node: node, Reply: reply, Err: err}
 }
@@ -133,14 +134,14 @@ type receiptLookup struct {
 func (c *Coordinator) lookUpReceipts(p plan, ids []causal.WriteID) *receiptLookup {
 	nodes := p.primaries()
 	// With fewer than W reachable nodes, the write succeeds only if the failure detector is wrong.
-	if up := c.peers.reachable(p.list); p.sloppy && len(up) >= p.w {
+	if up := c.peers.Reachable(p.list); p.sloppy && len(up) >= p.w {
 		nodes = up[:min(len(up), p.owners)]
 	}
 	l := &receiptLookup{request: &wire.Receipts{Target: p.target, IDs: ids}, coverage: make(coverage, 0, len(nodes))}
-	l.lookupWait = lookupWait[*wire.ReceiptsReply]{c: c, p: &p, sent: timerNow(), awaited: without(nodes, c.settings.Self)}
+	l.lookupWait = lookupWait[*wire.ReceiptsReply]{c: c, p: &p, sent: calls.Now(), awaited: without(nodes, c.settings.Self)}
 	l.request.Key = bytes.Clone(p.target.Key) // slow calls outlive the request
 	l.replies = make(chan peer.Result[*wire.ReceiptsReply], len(l.awaited))
-	c.peers.callEach(l.awaited, l.request, c.settings.Limits.RequestTimeout, func(r peer.Result[wire.Message]) {
+	c.peers.CallEach(l.awaited, l.request, c.settings.Limits.RequestTimeout, func(r peer.Result[wire.Message]) {
 		l.deliver(r.Node, r.Reply, r.Err)
 	})
 	return l
@@ -194,7 +195,7 @@ func (c *Coordinator) fetchVersionsOf(ctx context.Context, p plan, o causal.Obje
 	if missing.Empty() {
 		return o
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.peers.hedgeDelay(p.primaries()...))
+	ctx, cancel := context.WithTimeout(ctx, c.peers.HedgeDelay(p.primaries()...))
 	defer cancel()
 	// The receipts hold even if this fails: the key may have been deleted and collected since.
 	other, _ := c.readAny(ctx, p, func(o causal.Object) bool { return missing.SeenBy(o.Context) })

@@ -47,7 +47,7 @@ func TestReadReservesMemory(t *testing.T) {
 				case !fits && !errors.Is(err, memory.ErrExhausted):
 					t.Errorf("%s: got %v, want ErrExhausted", primary, err)
 				}
-				if mem.Size() != reserved || s.messages["n9"] > 0 || c.peers.statsOf(primary).inflight.Load() != 0 {
+				if mem.Size() != reserved || s.messages["n9"] > 0 || c.peers.StatsOf(primary).Inflight.Load() != 0 {
 					t.Errorf("%s: %d bytes reserved and %d reported, messages %v", primary, mem.Size(), reserved, s.messages)
 				}
 			})

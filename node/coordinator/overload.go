@@ -7,6 +7,7 @@ import (
 
 	"dynamo/internal/fair"
 	"dynamo/node/causal"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/problem"
 )
 
@@ -90,7 +91,7 @@ func lateAt(ctx context.Context) time.Time {
 	if !ok {
 		return time.Time{}
 	}
-	now := timerNow()
+	now := calls.Now()
 	return now.Add(fair.LateAfter(deadline.Sub(now)))
 }
 
@@ -99,7 +100,7 @@ func lateAt(ctx context.Context) time.Time {
 // If writes keep arriving faster than they are stored, the oldest one is always about to time out. In order of
 // arrival, the queue would then store nothing but writes whose clients get an error.
 func lateWritesLast(entries []*queueEntry) []*queueEntry {
-	now := timerNow()
+	now := calls.Now()
 	inTime := entries[:0]
 	var late, abandoned []*queueEntry
 	for _, e := range entries {

@@ -11,6 +11,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/conflict"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/resolver"
 )
 
@@ -18,7 +19,7 @@ func TestQueueServesLateWritesLast(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	entry := func(ctx context.Context, task queueTask, lateIn time.Duration) *queueEntry {
-		return &queueEntry{task: task, write: write{ctx: ctx}, lateAt: timerNow().Add(lateIn), done: make(chan struct{})}
+		return &queueEntry{task: task, write: write{ctx: ctx}, lateAt: calls.Now().Add(lateIn), done: make(chan struct{})}
 	}
 	abandoned := entry(ended, taskWrite, -time.Hour)
 	late := entry(t.Context(), taskWrite, -time.Hour)

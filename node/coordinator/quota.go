@@ -19,9 +19,6 @@ import (
 // The refusal is final. If the write went on to the next node, fallbacks would take it as a hint, and the
 // limit would have no effect.
 
-// quotaFormat is the storage format of the option max_bytes. Release 0.4 would ignore the option.
-const quotaFormat = 5
-
 // checkQuota returns the error for a write in case it makes its value larger. That is nil for a delete, and
 // while this node holds at most the keyspace's max_bytes.
 func (c *Coordinator) checkQuota(p *plan, req *WriteRequest) error {

@@ -10,6 +10,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/problem"
 	"dynamo/node/replica"
 	"dynamo/node/wire"
@@ -127,7 +128,7 @@ func checkRead(t *testing.T, s *readCluster, p *plan, minimal bool) {
 		if node == "n1" || s.messages[node] > 0 {
 			asked[o.Hash()] = true
 		}
-		if n := c.peers.statsOf(node).inflight.Load(); n != 0 {
+		if n := c.peers.StatsOf(node).Inflight.Load(); n != 0 {
 			t.Fatalf("%d reads of %s remain in flight", n, node)
 		}
 	}
@@ -181,7 +182,7 @@ func TestReadsAvoidSlowReplica(t *testing.T) {
 		if n2, n3, _ := run(fast); min(n2, n3) < reads/2 || n2+n3 != reads+reads/fullReadInterval {
 			t.Errorf("healthy replicas got %d and %d of %d reads", n2, n3, reads)
 		}
-		if _, n3, longest := run(90 * time.Millisecond); n3 > reads/50 || longest > minOverdue+fast {
+		if _, n3, longest := run(90 * time.Millisecond); n3 > reads/50 || longest > calls.MinOverdue+fast {
 			t.Errorf("the slow replica got %d of %d reads, and one read took %v", n3, reads, longest)
 		}
 		if _, n3, _ := run(fast); n3 < reads/5 {
@@ -193,10 +194,10 @@ func TestReadsAvoidSlowReplica(t *testing.T) {
 func TestRankingPrefersIdleReplicas(t *testing.T) {
 	c := (&fakeCluster{}).coordinator()
 	defer c.Close()
-	c.peers.statsOf("n2").inflight.Add(2)
-	c.peers.statsOf("n3").inflight.Add(1)
+	c.peers.StatsOf("n2").Inflight.Add(2)
+	c.peers.StatsOf("n3").Inflight.Add(1)
 	for turn := range uint64(4) {
-		if got, _ := c.peers.rankForRead([]string{"n3", "n1", "n2", "n4"}, 2, turn); fmt.Sprint(got) != "[n4 n3 n2 n1]" {
+		if got, _ := c.peers.RankForRead([]string{"n3", "n1", "n2", "n4"}, 2, turn); fmt.Sprint(got) != "[n4 n3 n2 n1]" {
 			t.Errorf("turn %d: got %v", turn, got)
 		}
 	}

@@ -28,7 +28,7 @@ func (w *quorumWrite) hintReceiptsIfNeeded() {
 		c.settings.Flights.End(generation)
 		close(w.hinted)
 	}
-	started := c.work.spawn(func() {
+	started := c.work.Spawn(func() {
 		defer end()
 		var hints sync.WaitGroup // concurrent, so that they share a sync
 		for _, primary := range without(primaries, c.settings.Self) {
@@ -43,7 +43,7 @@ func (w *quorumWrite) hintReceiptsIfNeeded() {
 
 func (w *quorumWrite) storeHint(primary string, generation uint64) {
 	s := &w.c.settings
-	ctx, cancel := context.WithTimeout(w.c.work.ctx, s.Limits.RequestTimeout)
+	ctx, cancel := context.WithTimeout(w.c.work.Context(), s.Limits.RequestTimeout)
 	defer cancel()
 	m := w.message
 	m.HintFor = primary

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/internal/model/quorum"
 	"dynamo/node/replica"
 	"dynamo/node/wire"
@@ -56,7 +57,7 @@ func (c *Coordinator) newQuorumWrite(ctx context.Context, p *plan, batch *batchS
 // being sent a message. onLocalSync may be called before start.
 func (w *quorumWrite) expectLocalSync(hintFor string) {
 	w.tracker.Expect(quorum.Target{Node: w.c.settings.Self, HintFor: hintFor})
-	w.calls = append(w.calls, replicaCall{node: w.c.settings.Self, open: true, sent: timerNow()})
+	w.calls = append(w.calls, replicaCall{node: w.c.settings.Self, open: true, sent: calls.Now()})
 }
 
 func (w *quorumWrite) onLocalSync(err error) { w.OnReply(w.c.settings.Self, nil, err) }
@@ -66,7 +67,7 @@ func (w *quorumWrite) start(generation uint64, m wire.Apply) {
 	w.mu.Lock()
 	w.message = m
 	w.tracker.AskAll()
-	w.startAndUnlock(generation, strikeInterval(baseHedgeDelay))
+	w.startAndUnlock(generation, calls.StrikeInterval(calls.BaseHedgeDelay))
 }
 
 func (w *quorumWrite) request(to quorum.Target) wire.Message {

@@ -27,6 +27,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/internal/model/quorum"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
@@ -101,8 +102,8 @@ type placements struct {
 // keyScanner asks all members for their keys, for listings of keys and of conflicts. It is safe for
 // concurrent use.
 type keyScanner struct {
-	peers  *peerCalls
-	work   *workGroup
+	peers  *calls.Peers
+	work   *calls.WorkGroup
 	expiry ExpiryClock
 	// placementCache is for the keyspace of the latest scan.
 	placementCache atomic.Pointer[placements]
@@ -174,8 +175,8 @@ func (sc *keyScanner) scan(ctx context.Context, p plan, s scanRequest) (scanResu
 	}
 	replies := make(chan *memberKeys, len(p.list))
 	for _, id := range p.list {
-		if !sc.work.spawn(func() { replies <- sc.keysOf(ctx, id, m) }) {
-			return scanResult{}, stopping()
+		if !sc.work.Spawn(func() { replies <- sc.keysOf(ctx, id, m) }) {
+			return scanResult{}, calls.Stopping()
 		}
 	}
 	all := sc.placements(p)
@@ -184,9 +185,9 @@ func (sc *keyScanner) scan(ctx context.Context, p plan, s scanRequest) (scanResu
 	outstanding := slices.Clone(p.list)
 	covered, waitsForAll := false, s.all
 	needsMore := func() bool {
-		return !covered || (waitsForAll && slices.ContainsFunc(outstanding, sc.peers.members.Reachable))
+		return !covered || (waitsForAll && slices.ContainsFunc(outstanding, sc.peers.Members.Reachable))
 	}
-	tick := time.NewTicker(checkInterval) // needsMore also changes without a reply, when a member goes down
+	tick := time.NewTicker(calls.CheckInterval) // needsMore also changes without a reply, when a member goes down
 	defer tick.Stop()
 wait:
 	for len(outstanding) > 0 && needsMore() {
@@ -229,7 +230,7 @@ func keysPerMember(limit, n, members int) int {
 // keysOf asks one member for its next keys. It falls back to legacyKeysOf if the member cannot
 // answer wire.Keys.
 func (sc *keyScanner) keysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
-	reply, err := peer.As[*wire.KeysReply](sc.peers.call(ctx, node, m))
+	reply, err := peer.As[*wire.KeysReply](sc.peers.Call(ctx, node, m))
 	e, ok := errors.AsType[*problem.Error](err)
 	lacksIndex := ok && peer.Answered(err) && (peer.Unsupported(err) || e.Code == problem.NotReady)
 	if lacksIndex {
@@ -255,7 +256,7 @@ const minLegacyListLimit = 250
 func (sc *keyScanner) legacyKeysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
 	// A ListReply cannot say whether the member is catching up.
 	out := &memberKeys{node: node, catchingUp: true}
-	reply, err := peer.As[*wire.ListReply](sc.peers.call(ctx, node, &wire.List{
+	reply, err := peer.As[*wire.ListReply](sc.peers.Call(ctx, node, &wire.List{
 		Keyspace: m.Keyspace, KeyspaceID: m.KeyspaceID, Prefix: m.Prefix, After: m.After, Limit: max(m.Limit, minLegacyListLimit), Conflicts: m.Siblings,
 	}))
 	out.err = err

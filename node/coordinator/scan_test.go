@@ -89,7 +89,7 @@ func TestKeysOfEarlierReleases(t *testing.T) {
 	c := s.coordinator()
 	defer c.Close()
 	e := &legacyMember{fakeCluster: s}
-	c.peers.transport = e
+	c.peers.Transport = e
 	got := c.scanner.keysOf(t.Context(), "n2", &wire.Keys{Limit: 2})
 	want := []wire.ListedKey{{Key: []byte("alive")}, {Key: []byte("both"), Siblings: true}}
 	if got.err != nil || fmt.Sprint(got.keys) != fmt.Sprint(want) || string(got.end) != "deleted" || !slices.Equal(e.asked, []int{minLegacyListLimit}) {

@@ -15,6 +15,7 @@ import (
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/jobs"
 )
 
@@ -40,8 +41,8 @@ func (c *Coordinator) outlastSilence(ctx context.Context, deadline time.Time, p 
 	if len(silent) == 0 {
 		return false
 	}
-	lastAttempt := deadline.Add(-c.peers.hedgeDelay(p.list...))
-	for timerNow().Before(lastAttempt) && c.work.ctx.Err() == nil && jobs.Pause(ctx, checkInterval) {
+	lastAttempt := deadline.Add(-c.peers.HedgeDelay(p.list...))
+	for calls.Now().Before(lastAttempt) && c.work.Context().Err() == nil && jobs.Pause(ctx, calls.CheckInterval) {
 		if slices.ContainsFunc(silent, c.settings.Members.Reachable) {
 			return true
 		}

@@ -94,4 +94,6 @@ func (s *Snapshot) Show(ctx context.Context, o causal.Object, raw bool) (Respons
 
 // Go runs work that outlives its request. Close cancels the context and waits for f. Go reports false
 // after Close.
-func (c *Coordinator) Go(f func(context.Context)) bool { return c.work.spawn(func() { f(c.work.ctx) }) }
+func (c *Coordinator) Go(f func(context.Context)) bool {
+	return c.work.Spawn(func() { f(c.work.Context()) })
+}

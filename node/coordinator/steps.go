@@ -42,7 +42,7 @@ func (qs *keyQueues) hasEntryForStep(id queueID) bool {
 func (qs *keyQueues) nextStep(previous *queueEntry) *queueEntry {
 	return &queueEntry{
 		task:  taskMergeStep,
-		write: write{c: qs.c, ctx: qs.c.work.ctx, p: previous.p, hintFor: previous.hintFor},
+		write: write{c: qs.c, ctx: qs.c.work.Context(), p: previous.p, hintFor: previous.hintFor},
 		done:  make(chan struct{}),
 	}
 }

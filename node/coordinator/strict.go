@@ -11,9 +11,6 @@ import (
 // A strict keyspace refuses two kinds of puts that any other keyspace stores: a value that the resolver
 // cannot read, and a put without a context to a key that has a value.
 
-// strictFormat is the storage format of the option strict. Release 0.4 would ignore the option.
-const strictFormat = 5
-
 // checkStrictValue refuses a value that the resolver cannot read, if the keyspace or the request asks for that.
 func (w *write) checkStrictValue() error {
 	c, p := w.c, &w.p

@@ -23,10 +23,10 @@ func (w *write) futureTimestampRetry(update replica.Write) replica.Write {
 	// Otherwise it stays in the future.
 	update.Future = replica.FutureShift
 	primaries := p.primaries()
-	if slices.ContainsFunc(without(primaries, c.settings.Self), c.peers.unreachable) {
+	if slices.ContainsFunc(without(primaries, c.settings.Self), c.peers.Unreachable) {
 		return update
 	}
-	ctx, cancel := context.WithTimeout(w.ctx, c.peers.hedgeDelay(primaries...))
+	ctx, cancel := context.WithTimeout(w.ctx, c.peers.HedgeDelay(primaries...))
 	defer cancel()
 	p.setReadQuorum(len(primaries))
 	p.sloppy = false

@@ -8,6 +8,7 @@ import (
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/internal/model/paxos"
 	"dynamo/node/internal/model/quorum"
 	"dynamo/node/peer"
@@ -31,7 +32,7 @@ func (p *plan) voters() paxos.Voters {
 // it never asks a fallback, and takes replies only while its owner waits in awaitUntil or awaitRest. It is
 // not safe for concurrent use.
 type voteCall struct {
-	peers   *peerCalls
+	peers   *calls.Peers
 	voters  paxos.Voters
 	started time.Time
 	replies chan peer.Result[wire.Message]
@@ -50,14 +51,14 @@ var errOutbid = errors.New("another node is deciding a write of this key")
 func (pr *proposer) callVoters(p *plan, m wire.Message, timeout time.Duration) *voteCall {
 	peers := pr.c.peers
 	nodes := p.primaries()
-	if p.voters().Majority(peers.members.Reachable) {
-		nodes = peers.reachable(nodes)
+	if p.voters().Majority(peers.Members.Reachable) {
+		nodes = peers.Reachable(nodes)
 	}
 	call := &voteCall{
-		peers: peers, voters: p.voters(), started: timerNow(), outstanding: slices.Clone(nodes),
+		peers: peers, voters: p.voters(), started: calls.Now(), outstanding: slices.Clone(nodes),
 		replies: make(chan peer.Result[wire.Message], len(nodes)), votes: make(map[string]*wire.Vote),
 	}
-	peers.callEach(nodes, m, timeout, func(r peer.Result[wire.Message]) {
+	peers.CallEach(nodes, m, timeout, func(r peer.Result[wire.Message]) {
 		if v, ok := r.Reply.(*wire.Vote); ok && r.Err == nil && v.Refused != 0 {
 			// The node has promised a higher ballot. Raise this node's, so that its next round can win.
 			pr.nextBallot(v.Refused)
@@ -85,7 +86,7 @@ func (call *voteCall) add(r peer.Result[wire.Message]) {
 // seemsDown reports whether a reply of the node is not worth waiting for. Every node gets one hedge delay,
 // because the failure detector may be wrong.
 func (call *voteCall) seemsDown(node string) bool {
-	return call.peers.unreachable(node) && timerNow().Sub(call.started) > call.peers.hedgeDelay(node)
+	return call.peers.Unreachable(node) && calls.Now().Sub(call.started) > call.peers.HedgeDelay(node)
 }
 
 func (call *voteCall) hasVoted(node string) bool { return call.votes[node] != nil }
@@ -115,7 +116,7 @@ func (call *voteCall) mayVote(node string) bool {
 // awaitUntil takes replies until done is true, and runs the functions that arrive on events. It gives up and
 // reports false when ctx ends, or when the nodes that may still help are not a majority.
 func (call *voteCall) awaitUntil(ctx context.Context, done func() bool, mayHelp func(node string) bool, events <-chan func()) bool {
-	tick := time.NewTicker(checkInterval) // mayHelp also changes without a reply, when a node goes down
+	tick := time.NewTicker(calls.CheckInterval) // mayHelp also changes without a reply, when a node goes down
 	defer tick.Stop()
 	for !done() {
 		if !call.voters.Majority(mayHelp) {

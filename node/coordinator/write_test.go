@@ -14,6 +14,7 @@ import (
 	"dynamo/node/clock"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
+	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/replica"
@@ -173,7 +174,7 @@ func TestWriteQuorum(t *testing.T) {
 			w: 3, strict: true, localDelay: 5 * ms, answers: map[string]fakeReply{"n2": {after: 260 * ms}}, deadline: 2 * time.Second, earliest: 2 * time.Second, latest: 2 * time.Second, fails: true,
 		},
 		"a fallback replaces an unresponsive replica": {
-			w: 3, localDelay: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n4": {after: ms}}, earliest: baseHedgeDelay, latest: baseHedgeDelay * 3 / 2,
+			w: 3, localDelay: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n4": {after: ms}}, earliest: calls.BaseHedgeDelay, latest: calls.BaseHedgeDelay * 3 / 2,
 		},
 		"an answer long after the usual deadline": {
 			w: 3, strict: true, localDelay: 5 * ms, answers: map[string]fakeReply{"n2": {after: ms}, "n3": {after: 9 * time.Second}}, deadline: 20 * time.Second,
@@ -218,7 +219,7 @@ func TestWriteQuorum(t *testing.T) {
 						}
 					}
 				}
-				if n3, responds := c.answers["n3"]; c.owners == 0 && (!responds || n3.after > baseHedgeDelay) && c.deadline > baseHedgeDelay && s.timeouts["n3"] == 0 {
+				if n3, responds := c.answers["n3"]; c.owners == 0 && (!responds || n3.after > calls.BaseHedgeDelay) && c.deadline > calls.BaseHedgeDelay && s.timeouts["n3"] == 0 {
 					t.Error("n3 was not reported as unresponsive")
 				}
 			})

@@ -12,7 +12,7 @@ func minorities() []Mutant {
 		guarded("failed-read-is-discarded", "an operation ignores the replies of a read that has no quorum", once,
 			instead(group+"readQuorum", "join", "if err == nil { g.join(o) }")),
 		guarded("operation-trusts-detector", "an operation runs on the local copy while its peers seem to be up", once,
-			before(group+"checkRead", "", "if len(g.c.peers.reachable(g.p.list)) >= g.p.w { return nil }")),
+			before(group+"checkRead", "", "if len(g.c.peers.Reachable(g.p.list)) >= g.p.w { return nil }")),
 		guarded("operation-reads-only-r", "an operation with r=1 asks no other primary", once,
 			after(group+"readQuorum", "wantsMajority#1", "gr.wantsMajority = false")),
 		guarded("removal-from-nothing", "any operation runs without the key's value", once,
@@ -57,7 +57,7 @@ func minorities() []Mutant {
 		guarded("lookup-ends-at-majority", "a single write does not wait for the last primary's receipts", once,
 			before("node/coordinator.lookupWait.waitsFor", "", "return false")),
 		guarded("lookup-waits-for-slow-node", "every keyed write waits for a slow replica", oracle.Available,
-			before("node/coordinator.replicaStats.recordLookup", "", "return")),
+			before("node/coordinator/internal/calls.NodeStats.RecordLookup", "", "return")),
 		guarded("lost-key-refuses-writes", "a write fails if the local copy is lost", oracle.Available,
 			never("node/coordinator.write.readLocalCopy", "ErrLost")),
 	}

@@ -14,7 +14,7 @@ func trash() []Mutant {
 		guarded("drop-destroys-unseen-creation", "a drop also applies to a concurrent creation", lost,
 			before("node/cluster.View.hold", "held", "return")),
 		guarded("undelete-answers-404", "a keyspace is unknown until its undelete has finished", lost,
-			never("node/coordinator.missingKeyspace", "Restoring")),
+			never("node/internal/requests/keyspaces.Missing", "Restoring")),
 		guarded("undelete-ignores-losses", "an undelete ignores disks that were lost after the drop", lost,
 			never("node/cluster.View.checkUndelete", "copies")),
 		guarded("undelete-without-resolver", "an undelete does not restore the active resolver", lost,

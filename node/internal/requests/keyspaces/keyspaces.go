@@ -1,8 +1,8 @@
-package coordinator
+// Package keyspaces creates, changes, drops and undeletes keyspaces for the administration API.
+package keyspaces
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +12,12 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
+
+// strictFormat is the storage format of the option strict. Release 0.4 would ignore the option.
+const strictFormat = 5
+
+// quotaFormat is the storage format of the option max_bytes. Release 0.4 would ignore the option.
+const quotaFormat = 5
 
 // Catalog is the cluster's shared metadata.
 type Catalog interface {
@@ -47,8 +53,8 @@ type Keyspaces struct {
 	formats Formats
 }
 
-// NewKeyspaces returns a Keyspaces that takes its defaults and limits from the cluster file.
-func NewKeyspaces(c Catalog, file *config.Cluster, formats Formats) *Keyspaces {
+// New returns a Keyspaces that takes its defaults and limits from the cluster file.
+func New(c Catalog, file *config.Cluster, formats Formats) *Keyspaces {
 	return &Keyspaces{catalog: c, file: file, formats: formats}
 }
 
@@ -68,7 +74,7 @@ func (k *Keyspaces) Keyspace(name string) (schema.KeyspaceInfo, error) {
 	v := k.catalog.View()
 	ks, ok := v.Keyspace(name)
 	if !ok {
-		return schema.KeyspaceInfo{}, missingKeyspace(v, name)
+		return schema.KeyspaceInfo{}, Missing(v, name)
 	}
 	return v.Describe(ks), nil
 }
@@ -213,22 +219,4 @@ func (k *Keyspaces) EnableAncestors(ctx context.Context) error {
 		return err
 	}
 	return k.catalog.StartAncestors(ctx)
-}
-
-// MetadataError converts the error of a metadata change for the client. It returns nil for nil.
-func MetadataError(err error) error {
-	if e, ok := errors.AsType[*problem.Error](err); ok {
-		return e
-	}
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, cluster.ErrNotParticipating), errors.Is(err, cluster.ErrUnreachable):
-		return &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true, Err: err}
-	case errors.Is(err, cluster.ErrImmutable), errors.Is(err, cluster.ErrConflict):
-		return &problem.Error{Code: problem.Conflict, Detail: err.Error(), Err: err}
-	case errors.Is(err, cluster.ErrUnknown):
-		return &problem.Error{Code: problem.KeyspaceUnknown, Detail: err.Error(), Err: err}
-	}
-	return &problem.Error{Code: problem.Internal, Detail: "the cluster metadata could not be changed", Err: err}
 }

@@ -1,10 +1,9 @@
-package coordinator
+package keyspaces
 
 import (
 	"context"
 
 	"dynamo/node/cluster"
-	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -46,7 +45,7 @@ func (k *Keyspaces) trashDisabled() string {
 // DropKeyspace moves a keyspace to the trash, or purges it if the trash is disabled.
 func (k *Keyspaces) DropKeyspace(ctx context.Context, name string) error {
 	if _, ok := k.catalog.View().Keyspace(name); !ok {
-		return UnknownKeyspace(name)
+		return Unknown(name)
 	}
 	if k.trashDisabled() != "" {
 		return MetadataError(k.catalog.DropKeyspace(ctx, name))
@@ -74,13 +73,4 @@ func (k *Keyspaces) UndeleteKeyspace(ctx context.Context, name string, generatio
 	}
 	ks, _ := v.Keyspace(name)
 	return v.Describe(ks), nil
-}
-
-// missingKeyspace returns the error for a name that is not in use in v. During an undelete it is not
-// a 404, because another node may already have reported success.
-func missingKeyspace(v *cluster.View, name string) error {
-	if v.Restoring(name) {
-		return &problem.Error{Code: problem.NotReady, Detail: "keyspace " + name + " is being undeleted", Retryable: true}
-	}
-	return UnknownKeyspace(name)
 }

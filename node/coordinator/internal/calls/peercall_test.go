@@ -1,13 +1,15 @@
-package coordinator
+package calls
 
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/node/cluster"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
@@ -22,22 +24,49 @@ func (silentSender) Send(node string, _ wire.Message, _ time.Duration, h peer.Re
 	return peer.PendingCall{}
 }
 
+// slowNodes answers each blocking call after a delay, and counts the overdue reports of each node.
+type slowNodes struct {
+	Members
+	replyAfter time.Duration
+	mu         sync.Mutex
+	timeouts   map[string]int
+}
+
+func (s *slowNodes) peers() *Peers {
+	s.timeouts = map[string]int{}
+	return &Peers{Self: "n1", Members: s, Transport: s, Sender: silentSender{}, Work: NewWorkGroup()}
+}
+
+func (*slowNodes) Distance(string) time.Duration { return 0 }
+
+func (s *slowNodes) Observe(node string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if errors.Is(err, cluster.ErrOverdue) {
+		s.timeouts[node]++
+	}
+}
+
+func (s *slowNodes) Call(context.Context, string, wire.Message) (wire.Message, error) {
+	time.Sleep(s.replyAfter)
+	return &wire.Ack{}, nil
+}
+
 func TestCallEachEndsUnansweredCalls(t *testing.T) {
 	for name, tc := range map[string]struct {
 		timeout, latest time.Duration
 		want            error
 	}{
 		"timeout": {time.Second, time.Second, context.DeadlineExceeded},
-		"Close":   {time.Hour, drainTimeout + checkInterval, context.Canceled},
+		"Close":   {time.Hour, drainTimeout + CheckInterval, context.Canceled},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &fakeCluster{}
-				c := s.coordinator()
-				c.peers.sender = silentSender{}
+				s := &slowNodes{}
+				ps := s.peers()
 				results, began := make(chan peer.Result[wire.Message], 3), time.Now()
-				c.peers.callEach([]string{"n2", "n3"}, &wire.Ping{}, tc.timeout, func(r peer.Result[wire.Message]) { results <- r })
-				c.Close()
+				ps.CallEach([]string{"n2", "n3"}, &wire.Ping{}, tc.timeout, func(r peer.Result[wire.Message]) { results <- r })
+				ps.Work.Close()
 				if took := time.Since(began); len(results) != 2 || took > tc.latest {
 					t.Fatalf("got %d results after %v, want 2 within %v", len(results), took, tc.latest)
 				}
@@ -63,22 +92,22 @@ func TestCallReportsOverdueReplies(t *testing.T) {
 		hedgeDelay, replyAfter time.Duration
 		strikes                int
 	}{
-		{baseHedgeDelay, 99 * ms, 0},
-		{baseHedgeDelay, 101 * ms, 1},
-		{baseHedgeDelay, 199 * ms, 1},
-		{baseHedgeDelay, 201 * ms, 2},
-		{baseHedgeDelay, time.Minute, 2},
+		{BaseHedgeDelay, 99 * ms, 0},
+		{BaseHedgeDelay, 101 * ms, 1},
+		{BaseHedgeDelay, 199 * ms, 1},
+		{BaseHedgeDelay, 201 * ms, 2},
+		{BaseHedgeDelay, time.Minute, 2},
 		{1010 * ms, 403 * ms, 0},
 		{1010 * ms, 405 * ms, 1},
 		{1010 * ms, 809 * ms, 2},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &fakeCluster{answers: map[string]fakeReply{"n2": {after: tc.replyAfter}}}
-			c := s.coordinator()
-			_, err := c.peers.callWithDelay(t.Context(), "n2", &wire.Ping{}, tc.hedgeDelay)
+			s := &slowNodes{replyAfter: tc.replyAfter}
+			ps := s.peers()
+			_, err := ps.CallWithDelay(t.Context(), "n2", &wire.Ping{}, tc.hedgeDelay, nil)
 			assert.OK(t, err)
 			time.Sleep(time.Minute) // no strike may follow the reply
-			c.Close()
+			ps.Work.Close()
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if got := s.timeouts["n2"]; got != tc.strikes {

@@ -1,4 +1,4 @@
-package coordinator
+package calls
 
 import (
 	"context"
@@ -19,16 +19,16 @@ const maxStrikes = 2
 // A blocking call ends when Transport.Call returns. An asynchronous call has no goroutine and no context, so
 // the scheduler also ends it at its deadline or after Close.
 type peerCall struct {
-	peers      *peerCalls
+	peers      *Peers
 	node       string
 	sent       time.Time
 	hedgeDelay time.Duration
 	// async is nil for a blocking call.
 	async *asyncRequest
-	// isWorking, if not nil, reports whether the node is known to work on the request. It is then not overdue.
+	// isWorking may be nil; see CallWithDelay.
 	isWorking func() bool
 	// slot belongs to the scheduler.
-	slot schedulerSlot
+	slot Slot
 
 	mu struct {
 		sync.Mutex
@@ -38,42 +38,39 @@ type peerCall struct {
 	}
 }
 
-// asyncRequest is the state that the calls of one callEach share.
+// asyncRequest is the state that the calls of one CallEach share.
 type asyncRequest struct {
 	deadline time.Time
 	onResult func(peer.Result[wire.Message])
 }
 
-// call sends a request and waits for its reply.
-func (ps *peerCalls) call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
-	return ps.callWithDelay(ctx, node, m, ps.hedgeDelay(node))
+// Call sends a request and waits for its reply.
+func (ps *Peers) Call(ctx context.Context, node string, m wire.Message) (wire.Message, error) {
+	return ps.CallWithDelay(ctx, node, m, ps.HedgeDelay(node), nil)
 }
 
-// callWithDelay is like call, but the caller chooses the delay after which the node counts as slow.
-func (ps *peerCalls) callWithDelay(ctx context.Context, node string, m wire.Message, hedgeDelay time.Duration) (wire.Message, error) {
-	return ps.run(ctx, &peerCall{node: node, hedgeDelay: hedgeDelay}, m)
-}
-
-// run makes a blocking call.
-func (ps *peerCalls) run(ctx context.Context, call *peerCall, m wire.Message) (wire.Message, error) {
+// CallWithDelay is like Call, but the caller chooses the delay after which the node counts as slow. isWorking,
+// if not nil, reports whether the node is known to work on the request, which is then not overdue.
+func (ps *Peers) CallWithDelay(ctx context.Context, node string, m wire.Message, hedgeDelay time.Duration, isWorking func() bool) (wire.Message, error) {
+	call := &peerCall{node: node, hedgeDelay: hedgeDelay, isWorking: isWorking}
 	ps.start(call)
-	reply, err := ps.transport.Call(ctx, call.node, m)
+	reply, err := ps.Transport.Call(ctx, call.node, m)
 	call.OnReply(call.node, reply, err)
 	return reply, err
 }
 
-// callEach sends m to the nodes and does not wait. It calls onResult exactly once for each, at the latest
+// CallEach sends m to the nodes and does not wait. It calls onResult exactly once for each, at the latest
 // soon after the timeout or Close. onResult must not block, and may run concurrently.
-func (ps *peerCalls) callEach(nodes []string, m wire.Message, timeout time.Duration, onResult func(peer.Result[wire.Message])) {
-	request := &asyncRequest{deadline: timerNow().Add(timeout), onResult: onResult}
+func (ps *Peers) CallEach(nodes []string, m wire.Message, timeout time.Duration, onResult func(peer.Result[wire.Message])) {
+	request := &asyncRequest{deadline: Now().Add(timeout), onResult: onResult}
 	for _, node := range nodes {
-		if !ps.work.addBackground() {
-			onResult(peer.Result[wire.Message]{Node: node, Err: stopping()})
+		if !ps.Work.AddBackground() {
+			onResult(peer.Result[wire.Message]{Node: node, Err: Stopping()})
 			continue
 		}
-		call := &peerCall{node: node, hedgeDelay: ps.hedgeDelay(node), async: request}
+		call := &peerCall{node: node, hedgeDelay: ps.HedgeDelay(node), async: request}
 		ps.start(call)
-		pending := ps.sender.Send(node, m, timeout, call) // may call OnReply at once
+		pending := ps.Sender.Send(node, m, timeout, call) // may call OnReply at once
 		call.mu.Lock()
 		call.mu.pending = pending
 		if call.mu.ended {
@@ -84,16 +81,16 @@ func (ps *peerCalls) callEach(nodes []string, m wire.Message, timeout time.Durat
 }
 
 // start starts the clock of a request that the caller is about to send.
-func (ps *peerCalls) start(call *peerCall) {
+func (ps *Peers) start(call *peerCall) {
 	call.peers = ps
-	call.sent = timerNow()
-	call.slot.owner = call
-	firstCheck := call.sent.Add(strikeInterval(call.hedgeDelay))
+	call.sent = Now()
+	call.slot.Owner = call
+	firstCheck := call.sent.Add(StrikeInterval(call.hedgeDelay))
 	if call.async != nil {
 		// An asynchronous call is checked at the same times as a write's fanout.
-		firstCheck = earlier(call.sent.Add(strikeInterval(baseHedgeDelay)), call.async.deadline)
+		firstCheck = Earlier(call.sent.Add(StrikeInterval(BaseHedgeDelay)), call.async.deadline)
 	}
-	ps.scheduler.add(&call.slot, firstCheck)
+	ps.Scheduler.Add(&call.slot, firstCheck)
 }
 
 // OnReply implements peer.ReplyHandler.
@@ -107,22 +104,22 @@ func (call *peerCall) OnReply(_ string, m wire.Message, err error) {
 
 func (call *peerCall) endLocked(m wire.Message, err error) {
 	call.mu.ended = true
-	call.peers.scheduler.remove(&call.slot)
-	call.peers.observeReply(call.node, err)
+	call.peers.Scheduler.Remove(&call.slot)
+	call.peers.ObserveReply(call.node, err)
 	if call.async != nil {
 		call.async.onResult(peer.Result[wire.Message]{Node: call.node, Reply: m, Err: err})
-		call.peers.work.done()
+		call.peers.Work.Done()
 	}
 }
 
-// check implements scheduled.
-func (call *peerCall) check() {
+// Check implements Scheduled.
+func (call *peerCall) Check() {
 	call.mu.Lock()
 	defer call.mu.Unlock()
 	if call.mu.ended {
 		return
 	}
-	ps, now := call.peers, timerNow()
+	ps, now := call.peers, Now()
 	if err := call.expired(now); err != nil {
 		call.mu.pending.Cancel()
 		call.endLocked(nil, err)
@@ -131,20 +128,20 @@ func (call *peerCall) check() {
 	if call.mu.strikes < maxStrikes && !now.Before(call.nextStrikeLocked()) {
 		call.mu.strikes++
 		if call.isWorking == nil || !call.isWorking() {
-			ps.observe(call.node, cluster.ErrOverdue)
+			ps.Observe(call.node, cluster.ErrOverdue)
 		}
 	}
 	switch {
 	case call.async != nil:
 		// Nothing else tells the call about Close, so it polls.
-		ps.scheduler.add(&call.slot, earlier(now.Add(checkInterval), call.async.deadline))
+		ps.Scheduler.Add(&call.slot, Earlier(now.Add(CheckInterval), call.async.deadline))
 	case call.mu.strikes < maxStrikes:
-		ps.scheduler.add(&call.slot, call.nextStrikeLocked())
+		ps.Scheduler.Add(&call.slot, call.nextStrikeLocked())
 	}
 }
 
 func (call *peerCall) nextStrikeLocked() time.Time {
-	return call.sent.Add(nextStrikeAfter(call.mu.strikes, call.hedgeDelay))
+	return call.sent.Add(NextStrikeAfter(call.mu.strikes, call.hedgeDelay))
 }
 
 // expired returns the reason why an asynchronous call must end without a reply, or nil.
@@ -152,7 +149,7 @@ func (call *peerCall) expired(now time.Time) error {
 	if call.async == nil {
 		return nil
 	}
-	if err := call.peers.work.ctx.Err(); err != nil {
+	if err := call.peers.Work.ctx.Err(); err != nil {
 		return err
 	}
 	if !now.Before(call.async.deadline) {

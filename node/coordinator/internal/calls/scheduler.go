@@ -1,4 +1,4 @@
-package coordinator
+package calls
 
 import (
 	"container/heap"
@@ -7,28 +7,29 @@ import (
 	"time"
 )
 
-// timerNow reads the clock that timers and context deadlines use. Unlike Settings.Now, it cannot be
+// Now reads the clock that timers and context deadlines use. Unlike Settings.Now, it cannot be
 // replaced.
-func timerNow() time.Time { return time.Now() }
+func Now() time.Time { return time.Now() }
 
-func earlier(a, b time.Time) time.Time {
+// Earlier returns the earlier of two times.
+func Earlier(a, b time.Time) time.Time {
 	if b.Before(a) {
 		return b
 	}
 	return a
 }
 
-// scheduled is a fanout or a peerCall.
-type scheduled interface {
-	// check handles the passing of time. It must not block, and may still be called once after
-	// scheduler.remove.
-	check()
+// Scheduled is a fanout or a peerCall.
+type Scheduled interface {
+	// Check handles the passing of time. It must not block, and may still be called once after
+	// scheduler.Remove.
+	Check()
 }
 
-// scheduler checks unanswered requests when they are due. Most requests end before their first check, so
+// Scheduler checks unanswered requests when they are due. Most requests end before their first check, so
 // they share one timer instead of starting and stopping their own. The lock of a request is taken before
 // the scheduler's.
-type scheduler struct {
+type Scheduler struct {
 	mu struct {
 		sync.Mutex
 		queue slotHeap
@@ -38,17 +39,17 @@ type scheduler struct {
 	}
 }
 
-// schedulerSlot is the place of a request in the scheduler. It is a field of its owner, so that scheduling
+// Slot is the place of a request in the scheduler. It is a field of its owner, so that scheduling
 // does not allocate.
-type schedulerSlot struct {
-	owner  scheduled
+type Slot struct {
+	Owner  Scheduled
 	due    time.Time
 	index  int
 	queued bool
 }
 
-// add schedules one check for a slot that is not in the queue.
-func (s *scheduler) add(slot *schedulerSlot, due time.Time) {
+// Add schedules one check for a slot that is not in the queue.
+func (s *Scheduler) Add(slot *Slot, due time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	slot.due = due
@@ -58,8 +59,8 @@ func (s *scheduler) add(slot *schedulerSlot, due time.Time) {
 	}
 }
 
-// remove cancels the check of a slot, if one is scheduled.
-func (s *scheduler) remove(slot *schedulerSlot) {
+// Remove cancels the check of a slot, if one is scheduled.
+func (s *Scheduler) Remove(slot *Slot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if slot.queued {
@@ -67,14 +68,14 @@ func (s *scheduler) remove(slot *schedulerSlot) {
 	}
 	// Stop a timer that is about to fire with nothing to do. A read's first check is due within
 	// milliseconds, so a lightly loaded node would otherwise wake up after every read.
-	if len(s.mu.queue) == 0 && !s.mu.firesAt.IsZero() && time.Until(s.mu.firesAt) < checkInterval {
+	if len(s.mu.queue) == 0 && !s.mu.firesAt.IsZero() && time.Until(s.mu.firesAt) < CheckInterval {
 		s.mu.timer.Stop()
 		s.mu.firesAt = time.Time{}
 	}
 }
 
-// stop must be called after all requests have ended.
-func (s *scheduler) stop() {
+// Stop must be called after all requests have ended.
+func (s *Scheduler) Stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.timer != nil {
@@ -82,7 +83,7 @@ func (s *scheduler) stop() {
 	}
 }
 
-func (s *scheduler) setTimerLocked(at time.Time) {
+func (s *Scheduler) setTimerLocked(at time.Time) {
 	s.mu.firesAt = at
 	if s.mu.timer == nil {
 		s.mu.timer = time.AfterFunc(time.Until(at), s.fire)
@@ -91,12 +92,12 @@ func (s *scheduler) setTimerLocked(at time.Time) {
 	}
 }
 
-func (s *scheduler) fire() {
-	var due []scheduled
+func (s *Scheduler) fire() {
+	var due []Scheduled
 	s.mu.Lock()
-	now := timerNow()
+	now := Now()
 	for len(s.mu.queue) > 0 && !s.mu.queue[0].due.After(now) {
-		due = append(due, heap.Pop(&s.mu.queue).(*schedulerSlot).owner)
+		due = append(due, heap.Pop(&s.mu.queue).(*Slot).Owner)
 	}
 	s.mu.firesAt = time.Time{}
 	if len(s.mu.queue) > 0 {
@@ -105,12 +106,12 @@ func (s *scheduler) fire() {
 	s.mu.Unlock()
 	// The checks run without the lock, because they schedule the next ones.
 	for _, request := range due {
-		request.check()
+		request.Check()
 	}
 }
 
 // slotHeap implements heap.Interface, ordered by the time of the next check.
-type slotHeap []*schedulerSlot
+type slotHeap []*Slot
 
 func (h slotHeap) Len() int           { return len(h) }
 func (h slotHeap) Less(i, j int) bool { return h[i].due.Before(h[j].due) }
@@ -121,7 +122,7 @@ func (h slotHeap) Swap(i, j int) {
 }
 
 func (h *slotHeap) Push(x any) {
-	slot := x.(*schedulerSlot)
+	slot := x.(*Slot)
 	slot.index = len(*h)
 	slot.queued = true
 	*h = append(*h, slot)

@@ -1,4 +1,4 @@
-package coordinator
+package keyspaces
 
 import (
 	"context"
@@ -45,7 +45,7 @@ func TestQuorumsFollowN(t *testing.T) {
 		{schema.KeyspaceChange{N: num(3)}, schema.KeyspaceChange{N: num(2), W: num(3)}, "bad_request: w: 3 is out of the range 1 to n = 2"},
 	} {
 		s := teststate.Open(t, file, time.Now)
-		k := NewKeyspaces(noTransfers{s}, file, nil)
+		k := New(noTransfers{s}, file, nil)
 		if _, created, err := k.PutKeyspace(t.Context(), "notes", c.first); err != nil || !created {
 			t.Fatal(err)
 		}

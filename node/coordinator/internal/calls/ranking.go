@@ -1,4 +1,4 @@
-package coordinator
+package calls
 
 import (
 	"cmp"
@@ -9,26 +9,29 @@ import (
 
 const (
 	// A read is overdue after overdueFactor times the average latency of the fastest quorum, but not
-	// before minOverdue.
+	// before MinOverdue.
 	overdueFactor = 8
-	minOverdue    = 5 * time.Millisecond
+	MinOverdue    = 5 * time.Millisecond
 )
 
-// replicaStats describes how another node has been answering reads and partial writes.
-type replicaStats struct {
-	inflight atomic.Int64
+// KeyGroups is the number of groups into which keys are hashed, so that the memory of refusals is bounded.
+const KeyGroups = 1024
+
+// NodeStats describes how another node has been answering reads and partial writes.
+type NodeStats struct {
+	Inflight atomic.Int64
 	// latency is a moving average in nanoseconds, or 0 before the first reply.
 	latency atomic.Int64
-	// lookupTime is how long a lookup of receipts usually takes, in nanoseconds.
-	lookupTime atomic.Int64
-	// wholeUntil has, for each group of keys, the Unix time in nanoseconds until which the node
+	// LookupTime is how long a lookup of receipts usually takes, in nanoseconds.
+	LookupTime atomic.Int64
+	// WholeUntil has, for each group of keys, the Unix time in nanoseconds until which the node
 	// is sent whole objects.
-	wholeUntil [keyGroups]atomic.Int64
+	WholeUntil [KeyGroups]atomic.Int64
 }
 
-// record adds a sample. The average falls faster than it rises, because a slow node gets few reads
+// Record adds a sample. The average falls faster than it rises, because a slow node gets few reads
 // with which to show that it has recovered. Concurrent samples may overwrite each other.
-func (s *replicaStats) record(sample time.Duration) {
+func (s *NodeStats) Record(sample time.Duration) {
 	switch average := s.latency.Load(); {
 	case average == 0:
 		s.latency.Store(int64(sample))
@@ -39,28 +42,29 @@ func (s *replicaStats) record(sample time.Duration) {
 	}
 }
 
-// recordLookup adds a sample to lookupTime. One prompt reply resets it, because a node that has just
+// RecordLookup adds a sample to LookupTime. One prompt reply resets it, because a node that has just
 // returned is the most likely to have receipts that others lack.
-func (s *replicaStats) recordLookup(sample time.Duration) {
-	usual := time.Duration(s.lookupTime.Load())
-	s.lookupTime.Store(int64(min(sample, usual+(sample-usual)/8)))
+func (s *NodeStats) RecordLookup(sample time.Duration) {
+	usual := time.Duration(s.LookupTime.Load())
+	s.LookupTime.Store(int64(min(sample, usual+(sample-usual)/8)))
 }
 
-func (ps *peerCalls) statsOf(node string) *replicaStats {
+// StatsOf returns the statistics of a node.
+func (ps *Peers) StatsOf(node string) *NodeStats {
 	s, ok := ps.stats.Load(node)
 	if !ok {
-		s, _ = ps.stats.LoadOrStore(node, new(replicaStats))
+		s, _ = ps.stats.LoadOrStore(node, new(NodeStats))
 	}
-	return s.(*replicaStats)
+	return s.(*NodeStats)
 }
 
-// rankForRead returns the primaries in the order in which a read asks them, and the time after which
+// RankForRead returns the primaries in the order in which a read asks them, and the time after which
 // a read that needs the given number of replies is overdue.
 //
 // Nodes whose average reply would be overdue come last. The rest are ordered by proximity, then by
 // reads in flight, and ties rotate with turn. A slow node cannot raise the limit that it is measured
 // against, as long as a quorum exists without it.
-func (ps *peerCalls) rankForRead(primaries []string, need int, turn uint64) (ranked []string, overdue time.Duration) {
+func (ps *Peers) RankForRead(primaries []string, need int, turn uint64) (ranked []string, overdue time.Duration) {
 	type candidate struct {
 		node     string
 		latency  time.Duration
@@ -70,22 +74,22 @@ func (ps *peerCalls) rankForRead(primaries []string, need int, turn uint64) (ran
 	candidates := make([]candidate, 0, 8)
 	latencies := make([]time.Duration, 0, 8)
 	for _, node := range primaries {
-		if node == ps.self {
+		if node == ps.Self {
 			latencies = append(latencies, 0)
 			continue
 		}
-		s := ps.statsOf(node)
+		s := ps.StatsOf(node)
 		latency := time.Duration(s.latency.Load())
 		if latency == 0 {
-			latency = ps.members.Distance(node)
+			latency = ps.Members.Distance(node)
 		}
-		candidates = append(candidates, candidate{node, latency, ps.members.Farness(node), s.inflight.Load()})
+		candidates = append(candidates, candidate{node, latency, ps.Members.Farness(node), s.Inflight.Load()})
 		latencies = append(latencies, latency)
 	}
 	slices.Sort(latencies)
 	// The fastest possible quorum is as slow as its slowest node.
 	quorumSize := min(max(need, 1), len(latencies))
-	overdue = max(overdueFactor*latencies[quorumSize-1], minOverdue)
+	overdue = max(overdueFactor*latencies[quorumSize-1], MinOverdue)
 	if n := uint64(len(candidates)); n > 1 {
 		// Rotate the candidates. The sort is stable, so equal ones take turns.
 		candidates = append(candidates, candidates[:turn%n]...)[turn%n:]
@@ -102,10 +106,10 @@ func (ps *peerCalls) rankForRead(primaries []string, need int, turn uint64) (ran
 		ranked = append(ranked, r.node)
 	}
 	if len(ranked) < len(primaries) {
-		ranked = append(ranked, ps.self) // the read takes this copy directly, unless it is incomplete
+		ranked = append(ranked, ps.Self) // the read takes this copy directly, unless it is incomplete
 	}
-	if overdue > baseHedgeDelay {
-		overdue = min(overdue, ps.hedgeDelay(primaries...))
+	if overdue > BaseHedgeDelay {
+		overdue = min(overdue, ps.HedgeDelay(primaries...))
 	}
 	return ranked, overdue
 }

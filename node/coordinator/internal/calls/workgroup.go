@@ -1,27 +1,28 @@
-package coordinator
+package calls
 
 import (
 	"context"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"dynamo/node/problem"
 )
 
 const (
-	// drainTimeout is how long close waits for running requests.
+	// drainTimeout is how long Close waits for running requests.
 	drainTimeout = 3 * time.Second
-	// maxIdleWorkers is the maximum number of goroutines that spawn keeps for reuse.
+	// maxIdleWorkers is the maximum number of goroutines that Spawn keeps for reuse.
 	maxIdleWorkers = 256
 )
 
-// workGroup counts the requests of a Coordinator and the work that outlives them, so that Close can wait
+// WorkGroup counts the requests of a Coordinator and the work that outlives them, so that Close can wait
 // for both. Unlike a concurrent.Group, it closes in two phases. It is safe for concurrent use.
-type workGroup struct {
-	// ctx is the parent context of work that outlives its request. close cancels it.
+type WorkGroup struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	// No request begins once closing is set, and no background work once closed is set. In between,
+	// No request begins once closing is set, and no background work once Closed is set. In between,
 	// the running requests may still start the work that they need to finish.
 	mu struct {
 		sync.Mutex
@@ -35,14 +36,15 @@ type workGroup struct {
 	workers     sync.WaitGroup
 }
 
-func newWorkGroup() *workGroup {
-	g := &workGroup{jobs: make(chan func())}
+// NewWorkGroup returns a group that the caller must close.
+func NewWorkGroup() *WorkGroup {
+	g := &WorkGroup{jobs: make(chan func())}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	return g
 }
 
-// addRequest registers a request, which must call done. It reports false once close has been called.
-func (g *workGroup) addRequest() bool {
+// AddRequest registers a request, which must call Done. It reports false once Close has been called.
+func (g *WorkGroup) AddRequest() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.mu.closing {
@@ -52,9 +54,9 @@ func (g *workGroup) addRequest() bool {
 	return true
 }
 
-// addBackground registers background work, which must call done. It reports false once close has stopped
+// AddBackground registers background work, which must call Done. It reports false once Close has stopped
 // waiting for requests.
-func (g *workGroup) addBackground() bool {
+func (g *WorkGroup) AddBackground() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.mu.closed {
@@ -64,15 +66,16 @@ func (g *workGroup) addBackground() bool {
 	return true
 }
 
-func (g *workGroup) done() { g.running.Done() }
+// Done ends a request or background work.
+func (g *WorkGroup) Done() { g.running.Done() }
 
-// spawn runs f in the background. It reports false, and does not run f, if addBackground would.
-func (g *workGroup) spawn(f func()) bool {
-	if !g.addBackground() {
+// Spawn runs f in the background. It reports false, and does not run f, if AddBackground would.
+func (g *WorkGroup) Spawn(f func()) bool {
+	if !g.AddBackground() {
 		return false
 	}
 	job := func() {
-		defer g.done()
+		defer g.Done()
 		f()
 	}
 	select {
@@ -84,7 +87,7 @@ func (g *workGroup) spawn(f func()) bool {
 }
 
 // runWorker runs a job and waits for further ones. Reusing the goroutine saves growing a new stack.
-func (g *workGroup) runWorker(job func()) {
+func (g *WorkGroup) runWorker(job func()) {
 	for {
 		job()
 		if g.idleWorkers.Add(1) > maxIdleWorkers {
@@ -100,9 +103,9 @@ func (g *workGroup) runWorker(job func()) {
 	}
 }
 
-// close rejects new requests, and waits up to drainTimeout for all work to end. It then cancels the rest,
+// Close rejects new requests, and waits up to drainTimeout for all work to end. It then cancels the rest,
 // and waits for that too.
-func (g *workGroup) close() {
+func (g *WorkGroup) Close() {
 	g.mu.Lock()
 	g.mu.closing = true
 	g.mu.Unlock()
@@ -127,4 +130,12 @@ func (g *workGroup) close() {
 	waiter.Wait()
 	g.running.Wait() // work may have started between the end of the first wait and closed
 	g.workers.Wait()
+}
+
+// Context returns the parent context of work that outlives its request. Close cancels it.
+func (g *WorkGroup) Context() context.Context { return g.ctx }
+
+// Stopping returns the error for work that cannot start because of Close.
+func Stopping() *problem.Error {
+	return &problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true}
 }
