@@ -47,6 +47,7 @@ func (r *Resolvers) CheckOptions(ctx context.Context, was, next cluster.Keyspace
 
 // lawfulByConstruction reports whether a module counts as lawful although its check may have tested little or
 // nothing. The adapter of merge3 keeps the laws for any function, so only a counterexample speaks against it.
-func lawfulByConstruction(m *resolver.Module, check schema.ResolverCheck) bool {
-	return m.IsMerge3() && check.Outcome != schema.OutcomeUnlawful
+// With check=off, none would ever be looked for.
+func lawfulByConstruction(m *resolver.Module, outcome string) bool {
+	return m.IsMerge3() && outcome != schema.OutcomeUnlawful && outcome != schema.CheckOff
 }

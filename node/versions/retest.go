@@ -108,7 +108,8 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	if !check.Sound() && nothingNew {
 		return
 	}
-	b.Outcome, b.Lawful = check.Outcome, b.Lawful || check.Sound()
+	staysLawful := b.Lawful && check.Outcome != schema.OutcomeUnlawful // see lawfulByConstruction
+	b.Outcome, b.Lawful = check.Outcome, staysLawful || check.Sound()
 	if err := r.settings.Bindings.Certify(ctx, b); err != nil {
 		if !errors.Is(err, cluster.ErrUnknown) { // another version is active by now
 			r.settings.Logger.Warn("failed to record the law check of a resolver", "keyspace", keyspace, "err", err)
