@@ -13,7 +13,6 @@ import (
 
 	"dynamo/cmd/dynamo/internal/resolverfile"
 	"dynamo/node/sim/campaign"
-	"dynamo/node/versions"
 	"dynamo/resolver/laws"
 )
 
@@ -37,12 +36,12 @@ The exit code is 1 after a violation. The last line is a JSON summary.
   dynamo sim --resolver cart.wasm --nodes 7 --seed 42 --trace
   dynamo sim --resolver log.wasm --samples logs/`,
 		Args: usageArgs(cobra.NoArgs),
-		RunE: func(c *cobra.Command, _ []string) (err error) {
+		RunE: func(c *cobra.Command, _ []string) error {
 			if err := checkSim(o, seconds); err != nil {
 				return err
 			}
 			if file != "" {
-				if o.Resolver, o.ResolverConfig, err = simResolver(c, file, samples); err != nil {
+				if err := setSimResolver(c, &o, file, samples); err != nil {
 					return err
 				}
 			} else if samples != "" {
@@ -75,44 +74,23 @@ The exit code is 1 after a violation. The last line is a JSON summary.
 	return c
 }
 
-// simResolver returns a resolver's module and configuration. The module carries all samples,
-// including those that a script or rules produce when they are loaded.
-func simResolver(c *cobra.Command, file, samplesDir string) (module, configuration []byte, err error) {
-	if versions.MediaOf(file) == "" {
-		module, err = readModuleWithSamples(file, samplesDir)
-		return module, nil, err
-	}
+// setSimResolver sets the resolver of a campaign. The module gets all samples as a custom section, including
+// those that the resolver returns when it is loaded.
+func setSimResolver(c *cobra.Command, o *campaign.Options, file, samplesDir string) error {
 	more, err := resolverfile.ReadSamples(samplesDir)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	err = new(offline).with(c.Context(), c.ErrOrStderr(), file, func(m resolverfile.Loaded) error {
+	return new(offline).with(c.Context(), c.ErrOrStderr(), file, func(m resolverfile.Loaded) error {
 		samples, err := laws.SamplesOf(m.Code, m.Module)
 		if err != nil {
 			return err
 		}
-		configuration = m.Config
-		module, err = laws.WithSamples(m.Code, append(samples, more...))
+		o.ResolverConfig = m.Config
+		o.ResolverIsMerge3 = m.Module.IsMerge3()
+		o.Resolver, err = laws.WithSamples(m.Code, append(samples, more...))
 		return err
 	})
-	return module, configuration, err
-}
-
-// readModuleWithSamples reads a module and adds the files in dir to its samples.
-func readModuleWithSamples(file, dir string) ([]byte, error) {
-	module, err := resolverfile.ReadModule(file)
-	if err != nil || dir == "" {
-		return module, err
-	}
-	samples, err := laws.Samples(module)
-	if err != nil {
-		return nil, err
-	}
-	more, err := resolverfile.ReadSamples(dir)
-	if err != nil {
-		return nil, err
-	}
-	return laws.WithSamples(module, append(samples, more...))
 }
 
 // simCommand returns the command line that reproduces a run, without its seed.

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/node/sim/campaign"
 	"dynamo/resolver/laws"
 )
 
@@ -29,12 +30,13 @@ func TestSimCommand(t *testing.T) {
 // Sample files are added to the module's embedded samples.
 func TestSimSamples(t *testing.T) {
 	dir := filepath.Dir(writeFile(t, "a", "mine"))
-	module, err := readModuleWithSamples("builtin:lww", dir)
-	assert.OK(t, err)
-	before, err := readModuleWithSamples("builtin:lww", "")
-	assert.OK(t, err)
-	was, err1 := laws.Samples(before)
-	now, err2 := laws.Samples(module)
+	var plain, extended campaign.Options
+	c := newSim()
+	c.SetContext(t.Context())
+	assert.OK(t, setSimResolver(c, &plain, "builtin:lww", ""))
+	assert.OK(t, setSimResolver(c, &extended, "builtin:lww", dir))
+	was, err1 := laws.Samples(plain.Resolver)
+	now, err2 := laws.Samples(extended.Resolver)
 	if err1 != nil || err2 != nil || len(now) != len(was)+1 || string(now[len(was)]) != "mine" {
 		t.Errorf("%d samples, then %d (%v, %v)", len(was), len(now), err1, err2)
 	}

@@ -42,6 +42,8 @@ type Options struct {
 	Resolver []byte
 	// ResolverConfig is its configuration, such as a script or merge rules.
 	ResolverConfig []byte
+	// ResolverIsMerge3 is the result of its method IsMerge3.
+	ResolverIsMerge3 bool
 	// Progress is called with the totals after each seed. Clear is called before any output, to
 	// erase the progress line. Both are required.
 	Progress func(Summary)
@@ -199,7 +201,8 @@ func (c *runner) start(ctx context.Context, wg *sync.WaitGroup, started chan<- *
 
 // simulate runs one plan. A panic or hang of the simulated cluster is reported as a violation.
 func (c *runner) simulate(ctx context.Context, p plan.Plan, trace io.Writer) (storm.Report, error) {
-	r, err := c.machine.Run(ctx, storm.Request{Plan: p, Resolver: c.opts.Resolver, ResolverConfig: c.opts.ResolverConfig}, trace)
+	request := storm.Request{Plan: p, Resolver: c.opts.Resolver, ResolverConfig: c.opts.ResolverConfig, ResolverIsMerge3: c.opts.ResolverIsMerge3}
+	r, err := c.machine.Run(ctx, request, trace)
 	if err == nil || ctx.Err() != nil || errors.Is(err, storm.ErrRequest) {
 		return r, err
 	}

@@ -97,6 +97,7 @@ func (c *client) runSideKeys(ctx context.Context, kind sideKind) {
 // changeSideKey makes one write that is based on s.
 func (c *client) changeSideKey(ctx context.Context, k *sideKey, s *sideSnapshot) {
 	patches := c.mix.Operations > 0
+	blind := !c.mix.AlwaysContext
 	switch {
 	case s.resolved():
 		c.putEntry(ctx, k, s, forever)
@@ -106,7 +107,7 @@ func (c *client) changeSideKey(ctx context.Context, k *sideKey, s *sideSnapshot)
 			s.until = c.w.opts.Elapsed() + c.w.opts.TTL - expiryMargin
 			c.putEntry(ctx, k, s, c.w.opts.TTL)
 		}
-	case k.kind == saves || (k.kind == profile && c.chance(0.15)):
+	case blind && k.kind == saves, blind && k.kind == profile && c.chance(0.15):
 		c.putBlind(ctx, k)
 	case k.kind == profile && s.found && c.chance(0.1):
 		k.remove(s.numbers(), c.writeSideKey(ctx, k, "delete", s.basis, Request{Method: http.MethodDelete}))

@@ -20,6 +20,15 @@ func drawsOrders(p plan.Plan) bool {
 	return p.Aged() || (drawn && !p.Has(plan.LateBoot))
 }
 
+// Scripts are expensive, so only one in this many runs with the busy key merges it by oracle.Merge3Script.
+const merge3Odds = 8
+
+func drawsMerge3(p plan.Plan) bool {
+	return drawsOrders(p) && rand.New(rand.NewPCG(p.Seed, 0x6d7233)).IntN(merge3Odds) == 0
+}
+
+func (r *run) usesMerge3() bool { return drawsMerge3(r.plan) && r.opts.JavaScript != nil }
+
 // leaseTTL is the TTL of the expiring side keys of package oracle.
 const leaseTTL = 8 * time.Second
 
@@ -62,10 +71,16 @@ func (r *run) prepareOrders(ctx context.Context) error {
 	if rand.New(rand.NewPCG(r.plan.Seed, 0x706164)).IntN(3) == 0 { // a separate stream leaves other choices unchanged
 		o.PaddingBytes = paddingBytes
 	}
+	setup := oracle.Setup
+	if r.usesMerge3() {
+		setup = oracle.SetupMerge3
+		o.AlwaysContext = true
+		r.logf("%s has a merge3 script", orders)
+	}
 	r.orders = oracle.New(o)
 	options := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"refuse", "refuse", "keep"}[rng.IntN(3)])
 	r.logf("%s has %d clients, %d bytes of padding and the options %s", orders, clients, o.PaddingBytes, options)
-	if err := oracle.Setup(ctx, r.c, r.memberIDs(), options); err != nil {
+	if err := setup(ctx, r.c, r.memberIDs(), options); err != nil {
 		return err
 	}
 	if r.plan.Aged() {

@@ -75,7 +75,8 @@ func (r *run) newAdmin(i int) *admin.Admin {
 	f := r.plan.Faults[i]
 	var of []workload
 	for _, w := range r.resolverTargets() {
-		if w.resolver != "" && w.keyspace != user && (f.Kind == plan.Unlawful) == (w.keyspace == lawless) {
+		hasOwnResolver := w.keyspace == user || (w.keyspace == orders && r.usesMerge3())
+		if w.resolver != "" && !hasOwnResolver && (f.Kind == plan.Unlawful) == (w.keyspace == lawless) {
 			of = append(of, w)
 		}
 	}

@@ -37,6 +37,8 @@ type Request struct {
 	Resolver []byte `json:",omitempty"`
 	// ResolverConfig is its configuration, such as a script or merge rules.
 	ResolverConfig []byte `json:",omitempty"`
+	// ResolverIsMerge3 gives its keyspace ancestors, without which the nodes would refuse it.
+	ResolverIsMerge3 bool `json:",omitempty"`
 }
 
 // ErrRequest means that a Request is invalid.
@@ -265,7 +267,7 @@ func (r *run) config() *config.Cluster {
 		} else if w.resolver != "" {
 			k.Resolver = config.BuiltinPrefix + w.resolver
 		}
-		k.Ancestors = w.keyspace == baskets
+		k.Ancestors = r.hasAncestors(w.keyspace)
 		all = append(all, k)
 	}
 	c := sim.Config(r.plan.Nodes+r.plan.Spares(), 16, all...)

@@ -30,6 +30,7 @@ var (
 	conditional = flag.Bool("storm.conditions", false, "skip the seeds of TestStorm that do not check conditional writes")
 	variables   = flag.Bool("storm.variables", false, "skip the seeds of TestStorm that have no keys with one writer")
 	aged        = flag.Bool("storm.aged", false, "skip the seeds of TestStorm that do not age the cluster")
+	merge3      = flag.Bool("storm.merge3", false, "skip the seeds of TestStorm whose busy key has no merge3 script")
 	trace       = flag.Bool("storm.trace", false, "print every line of the runs' logs")
 )
 
@@ -50,6 +51,9 @@ func TestStorm(t *testing.T) {
 	for seed := *first; seed < *first+count; seed++ {
 		p := plan.DrawOf(seed, 0, *length, kinds)
 		if (*busy && !drawsOrders(p)) || (*conditional && drawConditions(p) == "") || (*aged && !p.Aged()) || (*variables && !drawsVariables(p)) {
+			continue
+		}
+		if *merge3 && !drawsMerge3(p) {
 			continue
 		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
 	"dynamo/node/schema"
 	"dynamo/resolver/laws"
@@ -60,6 +61,13 @@ func (r *run) uploadUserResolver(ctx context.Context) error {
 // and in reverse order, and that the merge laws hold for them. Nothing more can be assumed about a
 // user's module.
 func (r *run) checkMerge(ctx context.Context, k keyName, a coordinator.Response, via, other string) error {
+	if r.opts.ResolverIsMerge3 {
+		// The siblings alone do not determine the value. The caller compares the reads of all nodes.
+		if a.ResolverError == conflict.CodeHistoryMissing && !r.mayConflict(user) {
+			r.violation("clients see no conflict that the resolver can merge", k.String(), "%s shows %d siblings for %q", via, len(a.Siblings), a.ResolverError)
+		}
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	raw, err := r.c.Node(via).Requests().Get(ctx, coordinator.ReadRequest{Keyspace: k.keyspace, Key: []byte(k.key), Raw: true})

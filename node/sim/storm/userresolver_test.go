@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/node/sim/oracle"
 	"dynamo/node/sim/plan"
 	"dynamo/plugins"
+	"dynamo/plugins/js"
 	"dynamo/resolver/laws"
 )
 
@@ -78,5 +80,21 @@ func TestUserResolverWithLateNode(t *testing.T) {
 	r := runRequest(t, Request{Plan: p, Resolver: module, ResolverConfig: []byte(`{"tags":"set"}`)})
 	if r.Acked == 0 || len(r.Violations) > 0 {
 		t.Errorf("%d writes acknowledged, violations: %+v", r.Acked, r.Violations)
+	}
+}
+
+func TestUserMerge3(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: simulates a cluster run")
+	}
+	engine, err := js.Engine()
+	if err != nil {
+		t.Skip("SKIPPED: ", err)
+	}
+	module, err := laws.WithSamples(engine, [][]byte{[]byte(`{"count":1,"items":[1,2]}`), []byte(`{"count":5,"items":[3,4]}`), []byte(`{"note":7}`)})
+	assert.OK(t, err)
+	r := runRequest(t, Request{Plan: plan.Draw(*first, 3, 8*time.Second), Resolver: module, ResolverConfig: []byte(oracle.Merge3Script), ResolverIsMerge3: true})
+	if acked := r.Workloads[user].Acked; acked == 0 || len(r.Violations) > 0 {
+		t.Errorf("%d writes acknowledged, violations: %+v", acked, r.Violations)
 	}
 }

@@ -92,6 +92,11 @@ func (r *run) workload(keyspace string) workload {
 	return r.workloads[i]
 }
 
+// hasAncestors reports whether the cluster file gives a keyspace the option ancestors.
+func (r *run) hasAncestors(keyspace string) bool {
+	return keyspace == baskets || (keyspace == user && r.opts.ResolverIsMerge3)
+}
+
 // builtins is Options.Builtins extended by the user's module.
 func (r *run) builtins(name string) ([]byte, bool) {
 	if name == user && len(r.opts.Resolver) > 0 {
