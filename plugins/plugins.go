@@ -13,7 +13,7 @@ import (
 //go:embed wasm/*.wasm
 var modules embed.FS
 
-//go:embed lib/decimal.h lib/json.h lib/memory.h lib/plugin.h lib/update.h
+//go:embed lib/decimal.h lib/json.h lib/memory.h lib/merge3.h lib/plugin.h lib/update.h
 var headers embed.FS
 
 const (

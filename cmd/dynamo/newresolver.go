@@ -21,8 +21,8 @@ func newResolverNew() *cobra.Command {
 		Use:   "new " + strings.Join(languages, "|") + " DIR",
 		Short: "Create a resolver project with samples and a test",
 		Long: `Writes a working resolver into DIR, which must be new or empty. The project includes the guest
-library of its language, so it builds without a network. "make" builds it, and "make test"
-checks it.
+library of its language, so it builds without a network, except that ts installs its tools with npm.
+"make" builds it, and "make test" checks it.
 
   dynamo resolver new rules poll
   dynamo resolver new go poll`,

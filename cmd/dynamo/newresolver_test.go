@@ -1,6 +1,7 @@
 package main
 
 import (
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +12,8 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/plugins/js"
 )
+
+var useNPM = flag.Bool("npm", false, "run the tests that install packages from npm")
 
 // toolchain returns the environment in which a project builds without a network. It skips the test
 // if the compiler is missing.
@@ -29,7 +32,13 @@ func toolchain(t *testing.T, language string) []string {
 		if _, err := os.Stat(strings.TrimSpace(string(dir))); err != nil {
 			t.Skip("SKIPPED: needs Rust with the target wasm32-unknown-unknown")
 		}
-	case "js":
+	case "js", "ts":
+		if language == "ts" && !*useNPM {
+			t.Skip("needs the npm registry: run make bundles-check")
+		}
+		if _, err := exec.LookPath("node"); err != nil {
+			t.Skip("SKIPPED: needs Node.js")
+		}
 		if _, err := js.Engine(); err != nil {
 			t.Skip(err)
 		}
@@ -37,7 +46,20 @@ func toolchain(t *testing.T, language string) []string {
 	return env
 }
 
-// Each project builds, passes its own test, and has the samples that switch ancestors on.
+// buildProject builds the project in dir, and runs its unit test.
+func buildProject(t *testing.T, p scaffold.Project, dir string) {
+	t.Helper()
+	if len(p.Build) > 0 && testing.Short() {
+		t.Skip("skipped in short mode: runs a compiler")
+	}
+	build := exec.CommandContext(t.Context(), "sh", "-ec", strings.Join(append(p.Build, p.UnitTest), "\n"))
+	build.Dir, build.Env = dir, toolchain(t, p.Language)
+	if out, err := build.CombinedOutput(); err != nil || strings.Contains(string(out), "warning") {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+// Each project builds, and passes its own test and the law check.
 func TestNewResolverProjects(t *testing.T) {
 	for _, p := range scaffold.Projects() {
 		t.Run(p.Language, func(t *testing.T) {
@@ -45,14 +67,7 @@ func TestNewResolverProjects(t *testing.T) {
 			if code, _, errs := cli(t, "resolver", "new", p.Language, dir); code != 0 {
 				t.Fatal(errs)
 			}
-			if len(p.Build) > 0 && testing.Short() {
-				t.Skip("skipped in short mode: runs a compiler")
-			}
-			build := exec.CommandContext(t.Context(), "sh", "-ec", strings.Join(append(p.Build, p.UnitTest), "\n"))
-			build.Dir, build.Env = dir, toolchain(t, p.Language)
-			if out, err := build.CombinedOutput(); err != nil || strings.Contains(string(out), "warning") {
-				t.Fatalf("%v\n%s", err, out)
-			}
+			buildProject(t, p, dir)
 			t.Chdir(dir)
 			if code, out, errs := offlineCLI(t, "resolver", "check", p.Resolver, "-o", "json"); code != 0 || !strings.Contains(strings.ReplaceAll(out, " ", ""), `"three_way":true`) {
 				t.Errorf("check: exit code %d, %.300s%s", code, out, errs)
@@ -74,7 +89,7 @@ func TestNewResolverArguments(t *testing.T) {
 		code          int
 		want          string
 	}{
-		{"python", "a", 2, "use one of go, rust, c, js, rules"},
+		{"python", "a", 2, "use one of go, rust, c, js, ts, rules"},
 		{"go", "", 2, "DIR must not be empty"},
 		{"Rules", ".", 0, "dynamo resolver run rules.yaml"},
 		{"js", ".", 1, "is not empty"},

@@ -1,5 +1,5 @@
 // Package scaffold writes new resolver projects. A project contains the guest library of its
-// language, so it builds without a checkout of this repository and without a network.
+// language, so it builds without a checkout of this repository. Only TypeScript needs a network, for npm.
 package scaffold
 
 import (
@@ -21,8 +21,8 @@ import (
 	"dynamo/resolver"
 )
 
-// templates has a directory for each language, "common" for all of them, and "votes" with the
-// samples that several share. Files that end in templateSuffix are executed with the Project. Go
+// templates has a directory for each language, "common" for all of them, and "votes" and "nodetest" with
+// the files that several share. Files that end in templateSuffix are executed with the Project. Go
 // files have it too, which hides them from the go command.
 //
 //go:embed templates
@@ -77,7 +77,17 @@ func Projects() []Project {
 			},
 			Library: "dynamo/", library: plugins.Headers(), libraryDir: "dynamo", templates: []string{"votes"},
 		},
-		{Language: "js", Source: "merge.js", Resolver: "merge.js", Library: "dynamo.d.ts", library: js.Types(), templates: []string{"votes"}},
+		{
+			Language: "js", Source: "merge.js", Resolver: "merge.js",
+			UnitTest: "node --test",
+			Library:  "helpers.js", library: js.Types(), templates: []string{"votes", "nodetest"},
+		},
+		{
+			Language: "ts", Source: "merge.ts", Resolver: "merge.js", Needs: "Node.js 20 or later, and npm",
+			Build:    []string{"npm install --no-audit --no-fund", "npm run build"},
+			UnitTest: "node --test",
+			Library:  "helpers.js", library: js.Types(), templates: []string{"votes", "nodetest"},
+		},
 		{Language: "rules", Source: "rules.yaml", Resolver: "rules.yaml"},
 	}
 }

@@ -3,6 +3,7 @@
 // There is no C library. dynamo/plugin.h and the headers that it includes provide memory, JSON and
 // the interface to the store. After fail() or refuse(), nothing is lost: readers get all siblings.
 #include "dynamo/decimal.h"
+#include "dynamo/merge3.h"
 #include "dynamo/update.h"
 
 #define NOT_A_POLL "not a poll, {\"votes\":number}"
@@ -23,21 +24,11 @@ static struct node *poll_of(struct node *votes) {
   return &poll;
 }
 
-static u64 merge(struct sibling *siblings, u32 n) {
-  if (ancestor || is_new_key) { // there are two siblings
-    const struct node *before = ancestor ? read_votes(ancestor) : &zero;
-    const struct node *a = read_votes(&siblings[0]), *b = read_votes(&siblings[1]);
-    return error ? 0 : respond(poll_of(sum_changes(before, a, b)));
-  }
-  // Without an ancestor, the changes are unknown. The largest count is the same in any order, and
-  // also if a value is merged twice.
-  struct node *largest = NULL;
-  for (u32 i = 0; i < n; i++) {
-    struct node *votes = read_votes(&siblings[i]);
-    if (!votes) return 0;
-    if (!largest || compare_numbers(votes, largest) > 0) largest = votes;
-  }
-  return respond(poll_of(largest));
+// Two clients have read base, and have written older and newer. base is NULL for a new key.
+static u64 merge3(struct sibling *base, struct sibling *older, struct sibling *newer) {
+  const struct node *before = base ? read_votes(base) : &zero;
+  const struct node *a = read_votes(older), *b = read_votes(newer);
+  return error ? 0 : respond(poll_of(sum_changes(before, a, b)));
 }
 
 // update runs the body of a POST. stored is NULL if the key has no value.
@@ -49,7 +40,7 @@ static struct node *update(struct sibling *stored, const struct operation *op) {
   return error ? NULL : poll_of(sum_changes(&zero, votes, amount));
 }
 
-// --- Every upload tests the merge laws on these samples. ---
+// --- Every upload tests the resolver on these samples. ---
 
 // encode_list writes strings with their lengths, and returns the address and size of the result.
 static u64 encode_list(const char *const *strings) {

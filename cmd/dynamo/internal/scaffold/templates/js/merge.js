@@ -4,13 +4,13 @@
 
 /** @typedef {{ votes: number }} Poll */
 
-/** @type {Dynamo.Merge<Poll>} */
-export function merge(polls, { ancestor, isNew }) {
-  const counts = polls.map(votesOf)
-  // Without an ancestor, the changes are unknown. The largest count is the same in any order, and
-  // also if a value is merged twice.
-  const votes = ancestor || isNew ? counts[0] - (ancestor ? votesOf(ancestor) : 0) + counts[1] : Math.max(...counts)
-  return mergeFields(polls, ancestor, { votes }) // keeps all other fields
+/**
+ * Two clients have read base, and have written older and newer. base is undefined for a new key.
+ * @type {Dynamo.Merge3<Poll>}
+ */
+export function merge3(base = { votes: 0 }, older, newer) {
+  const votes = votesOf(older) + votesOf(newer) - votesOf(base)
+  return mergeFields([older, newer], base, { votes }) // merges all other fields
 }
 
 /**
@@ -24,11 +24,11 @@ export function update(poll = { votes: 0 }, operation) {
 
 /** @param {Poll} poll */
 function votesOf(poll) {
-  // If merge throws, nothing is lost: readers get all siblings.
+  // If merge3 throws, nothing is lost: readers get both polls.
   if (!Number.isSafeInteger(poll.votes)) throw new Error('votes must be an integer')
   return poll.votes
 }
 
-// Every upload tests the merge laws on these.
+// Every upload tests the resolver on these.
 export const samples = [{ votes: 5 }, { votes: 6 }, { votes: 7 }]
 export const operations = [{ add: 1 }, { add: -2 }]

@@ -10,6 +10,8 @@ pub struct Sibling<'a> {
     pub content_type: &'a [u8],
     /// The time of the write in milliseconds since 1970, by the writer's clock.
     pub time_ms: u64,
+    /// Marks a concurrent delete, which only `export_merge3!` with `empty` asks for.
+    pub deleted: bool,
 }
 
 /// The value that the writers of both siblings had read. Unless it is `Unknown`, there are exactly
@@ -63,6 +65,40 @@ impl Response {
     }
 }
 
+/// Exports a `fn(base: Option<&[u8]>, older: &[u8], newer: &[u8]) -> Result<Vec<u8>, impl Display>`.
+///
+/// Two optional arguments follow. Each upload tests the function on `samples`. `empty` is the value
+/// that stands for a side that has deleted the key, and a result equal to it then deletes the key.
+macro_rules! export_merge3 {
+    ($merge3:path $(, samples = [$($sample:expr),* $(,)?])? $(, empty = $empty:expr)? $(,)?) => {
+        const DYNAMO_EMPTY: &[&[u8]] = &[$($empty)?];
+
+        /// Tells the store that the module needs ancestors. It is never called.
+        #[no_mangle]
+        extern "C" fn dynamo_merge3() {}
+
+        #[no_mangle]
+        extern "C" fn dynamo_features_v1() -> u32 {
+            $crate::dynamo::features(DYNAMO_EMPTY.first().copied())
+        }
+
+        #[no_mangle]
+        unsafe extern "C" fn dynamo_resolve_v1(frame: *const u8, size: usize) -> u64 {
+            $crate::dynamo::resolve_merge3(
+                std::slice::from_raw_parts(frame, size),
+                DYNAMO_EMPTY.first().copied().unwrap_or_default(),
+                |base, older, newer| $merge3(base, older, newer).map_err(|e| e.to_string()),
+            )
+        }
+
+        #[no_mangle]
+        extern "C" fn dynamo_samples_v1() -> u64 {
+            $crate::dynamo::send(Vec::new(), &[$($($sample),*)?])
+        }
+    };
+}
+pub(crate) use export_merge3;
+
 /// Exports a `fn(&Request) -> Result<Response, String>`, and sample values for the law check.
 macro_rules! export_merge {
     ($merge:path, samples = [$($sample:expr),* $(,)?]) => {
@@ -103,6 +139,9 @@ const MAGIC: u32 = 0x314d_5944;
 const REQUEST_THREE_WAY: u32 = 2;
 const RECORD_DELETED: u32 = 1;
 const RECORD_ANCESTOR: u32 = 2;
+const FEATURE_UPDATE: u32 = 1;
+const FEATURE_MERGES_DELETES: u32 = 2;
+const STATUS_VALUE: u32 = 0;
 
 #[no_mangle]
 extern "C" fn dynamo_alloc(size: usize) -> *mut u8 {
@@ -139,7 +178,7 @@ impl<'a> Reader<'a> {
         let flags = self.u32()?;
         let time_ms = u64::from_le_bytes(self.take(8)?.try_into().ok()?);
         let content_type = self.bytes()?;
-        Some((flags, Sibling { value: self.bytes()?, content_type, time_ms }))
+        Some((flags, Sibling { value: self.bytes()?, content_type, time_ms, deleted: flags & RECORD_DELETED != 0 }))
     }
 }
 
@@ -162,15 +201,80 @@ pub fn decode_merge(frame: &[u8]) -> Option<Request<'_>> {
 pub fn decode_update(frame: &[u8]) -> Option<Update<'_>> {
     let mut reader = Reader(frame);
     let (_, keyspace, key, _) = reader.header()?;
-    let ((flags, value), (_, operation), (_, id)) = (reader.record()?, reader.record()?, reader.record()?);
-    let value = (flags & RECORD_DELETED == 0).then_some(value);
+    let ((_, value), (_, operation), (_, id)) = (reader.record()?, reader.record()?, reader.record()?);
+    let value = (!value.deleted).then_some(value);
     Some(Update { keyspace, key, value, operation, id: id.value })
+}
+
+/// The store ignores FEATURE_UPDATE in a module without `export_update!`.
+pub fn features(empty: Option<&[u8]>) -> u32 {
+    FEATURE_UPDATE | empty.map_or(0, |_| FEATURE_MERGES_DELETES)
+}
+
+type Merge3 = fn(Option<&[u8]>, &[u8], &[u8]) -> Result<Vec<u8>, String>;
+
+/// A content type and a value, or None for a delete.
+type Merged<'a> = Option<(&'a [u8], Vec<u8>)>;
+
+pub fn resolve_merge3(frame: &[u8], empty: &[u8], merge3: Merge3) -> u64 {
+    match decode_merge(frame).map(|request| adapt_merge3(request, empty, merge3)) {
+        Some(Ok(Some((content_type, value)))) => send(STATUS_VALUE.to_le_bytes().into(), &[content_type, &value]),
+        Some(Ok(None)) => respond(Some(Ok(Response::Deleted))),
+        Some(Err(message)) => respond(Some(Err(message))),
+        None => respond(None),
+    }
+}
+
+/// Makes a three-way function keep the merge laws.
+fn adapt_merge3<'a>(request: Request<'a>, empty: &[u8], merge3: Merge3) -> Result<Merged<'a>, String> {
+    let mut sides = request.siblings;
+    // This is a total order, so all nodes pass two siblings to the function in the same roles.
+    sides.sort_by_key(|s| (s.time_ms, !s.deleted, s.value, s.content_type));
+    let base = match request.ancestor {
+        Ancestor::Value(ancestor) => Some(ancestor.value),
+        Ancestor::NoValue => None,
+        Ancestor::Unknown => return take_newest(&sides, merge3),
+    };
+    let [older, newer] = &sides[..] else {
+        return Err("a merge with an ancestor needs two siblings".into());
+    };
+    let unchanged = |s: &Sibling| !s.deleted && Some(s.value) == base;
+    // The law check asks for the function's own result with three equal values that have no time.
+    let is_law_check = unchanged(older) && unchanged(newer) && newer.time_ms == 0;
+    if unchanged(older) && !is_law_check {
+        return Ok(take(newer));
+    }
+    if unchanged(newer) && !is_law_check {
+        return Ok(take(older));
+    }
+    let value_of = |s: &Sibling<'a>| if s.deleted { empty } else { s.value };
+    let merged = merge3(base, value_of(older), value_of(newer))?;
+    if (older.deleted || newer.deleted) && merged == empty {
+        return Ok(None);
+    }
+    let content_type = if newer.content_type.is_empty() { older.content_type } else { newer.content_type };
+    Ok(Some((content_type, merged)))
+}
+
+/// Merges sorted siblings whose changes are unknown. It calls the function only so that it can refuse
+/// a value, which is how a strict keyspace validates a write.
+fn take_newest<'a>(siblings: &[Sibling<'a>], merge3: Merge3) -> Result<Merged<'a>, String> {
+    let mut values: Vec<_> = siblings.iter().map(|s| s.value).collect();
+    values.dedup();
+    for value in values {
+        merge3(Some(value), value, value)?;
+    }
+    Ok(siblings.last().and_then(take))
+}
+
+fn take<'a>(sibling: &Sibling<'a>) -> Merged<'a> {
+    (!sibling.deleted).then(|| (sibling.content_type, sibling.value.to_vec()))
 }
 
 /// Encodes a result. None stands for a request that could not be decoded.
 pub fn respond(result: Option<Result<Response, String>>) -> u64 {
     let (status, content_type, payload): (u32, _, _) = match result {
-        Some(Ok(Response::Value { content_type, value })) => (0, content_type, value),
+        Some(Ok(Response::Value { content_type, value })) => (STATUS_VALUE, content_type, value),
         Some(Ok(Response::Deleted)) => (1, "", Vec::new()),
         Some(Ok(Response::Keep)) => (2, "", Vec::new()),
         Some(Err(message)) => (3, "", message.into()),

@@ -1,0 +1,11 @@
+mod dynamo;
+
+dynamo::export_merge3!(merge3, empty = b"-");
+
+fn merge3(base: Option<&[u8]>, older: &[u8], newer: &[u8]) -> Result<Vec<u8>, Box<dyn std::error::Error>> {
+    match older {
+        b"!" => Err("refused".into()),
+        b"0" => Ok("-".into()),
+        _ => Ok([base.unwrap_or(b"-"), older, newer].concat()),
+    }
+}
