@@ -301,7 +301,8 @@ func (c *client) workORSet(ctx context.Context) {
 func (c *client) workUserResolver(ctx context.Context) {
 	k := c.sharedKey(user)
 	body := c.samples[c.rng.IntN(len(c.samples))]
-	if c.rng.IntN(3) == 0 {
+	// Without a context, the library of merge3 would take the newest value instead of the function's result.
+	if c.rng.IntN(3) == 0 && !c.opts.ResolverIsMerge3 {
 		c.putBlind(ctx, k, digest(body), body)
 		return
 	}
