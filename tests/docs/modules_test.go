@@ -24,7 +24,7 @@ func TestOtherModules(t *testing.T) {
 	terminal := &shell{t: t, ctx: t.Context(), page: "this test", dir: dir, env: os.Environ()}
 	interrupt := terminal.start(example{command: "./dynamo up -f '" + c.File + "'", output: []string{"Ctrl-C stops all nodes."}})
 
-	for imported, page := range map[string]string{"dynamo/client": "docs/reference/clients.md", "dynamo/resolver/guest": "docs/resolvers.md"} {
+	for imported, page := range map[string]string{"dynamo/client": "docs/reference/clients.md", "dynamo/resolver/guest/merge3": "docs/resolvers.md"} {
 		t.Run(filepath.Base(imported), func(t *testing.T) {
 			program, examples := findProgram(t, page, imported)
 			s := newReader(t, page, c.Binary, node.URL())

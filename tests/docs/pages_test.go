@@ -130,7 +130,7 @@ func metricNames(t *testing.T) []string {
 func TestMetricsInDocs(t *testing.T) {
 	exposed := metricNames(t)
 	// The resolver ABI, the Python package and the names of archives have the same prefix.
-	notMetric := regexp.MustCompile(`^dynamo_(\w+_v\d|alloc|wants_deleted|ignores_ancestor|client|\d+)$`)
+	notMetric := regexp.MustCompile(`^dynamo_(\w+_v\d|alloc|merge3|wants_deleted|ignores_ancestor|client|\d+)$`)
 	for _, page := range manualPages(t) {
 		for _, name := range metricName.FindAllString(read(t, page), -1) {
 			histogram := strings.TrimSuffix(name, "_bucket")

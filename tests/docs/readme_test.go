@@ -25,7 +25,7 @@ func TestReadme(t *testing.T) {
 	m := newMachine(t)
 	readme, err := os.ReadFile(filepath.Join(m.dir, "README.md"))
 	assert.OK(t, err)
-	for _, needed := range []string{"make run", "make demo", "make test", "make build"} {
+	for _, needed := range []string{"make run", "make demo", "make test", "make binary"} {
 		if !strings.Contains(string(readme), needed) {
 			t.Errorf("README.md does not mention %q", needed)
 		}
