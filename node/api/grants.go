@@ -184,8 +184,12 @@ func (c *request) untilExpiry(ctx context.Context) (context.Context, context.Can
 }
 
 // describe is like Server.describe, but leaves out what the holder of a signed token must not learn.
+// It also sets c.isUnavailable.
 func (c *request) describe(err error, isWrite bool) schema.Problem {
 	p := c.server.describe(err, c.id, isWrite)
+	if p.Status == fasthttp.StatusServiceUnavailable && p.Code != string(problem.Overloaded) {
+		c.isUnavailable.Store(true)
+	}
 	if c.caller.signed == nil {
 		return p
 	}
