@@ -56,7 +56,7 @@ type pauses struct {
 func (p *pauses) failed(err error) {
 	if e, responded := errors.AsType[*Error](err); responded {
 		p.retryAfter = max(p.retryAfter, e.RetryAfter)
-		p.isOverloaded = p.isOverloaded || e.Code == string(problem.Overloaded)
+		p.isOverloaded = p.isOverloaded || e.overloaded()
 	}
 }
 

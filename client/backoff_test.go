@@ -74,6 +74,12 @@ func forEachRepeatedCall(t *testing.T, test func(t *testing.T, call func(*Client
 			_, err := c.Apply(t.Context(), "ks", "k", []byte("{}"), CallOptions{})
 			return err
 		},
+		"get": func(t *testing.T, c *Client) error {
+			return errorOf(c.Get(t.Context(), "ks", "k", CallOptions{}))
+		},
+		"put": func(t *testing.T, c *Client) error {
+			return errorOf(c.Put(t.Context(), "ks", "k", nil, CallOptions{}))
+		},
 		"batch": func(t *testing.T, c *Client) error {
 			_, err := c.Batch(t.Context(), "ks", []BatchItem{{Op: BatchPut, Key: "k"}}, BatchOptions{})
 			return err
@@ -133,17 +139,17 @@ func TestBudgetLimitsRetriesAtSlowReplicas(t *testing.T) {
 	})
 }
 
-func TestTooManyRequestsEndsTheCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+func TestTooManyRequestsCountsAsAnOverload(t *testing.T) {
+	forEachRepeatedCall(t, func(t *testing.T, call func(*Client) error) {
 		var attempts atomic.Int64
-		c := memoryClient(t, 2, func(w http.ResponseWriter, _ *http.Request) {
+		c := memoryClient(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 			attempts.Add(1)
 			w.Header().Set(headerRetryAfter, "2")
 			w.WriteHeader(http.StatusTooManyRequests)
 		})
-		_, err := c.Apply(t.Context(), "ks", "k", []byte("{}"), CallOptions{})
+		err := call(c)
 		e, responded := errors.AsType[*Error](err)
-		if !responded || e.RetryAfter != 2*time.Second || MaybeStored(err) || attempts.Load() != 1 {
+		if !responded || e.RetryAfter != 2*time.Second || MaybeStored(err) || attempts.Load() < 3 || attempts.Load() > 4 {
 			t.Errorf("got %v after %d attempts", err, attempts.Load())
 		}
 	})

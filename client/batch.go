@@ -71,6 +71,8 @@ type BatchOptions struct {
 	// IdempotencyKey lets you repeat the call with the same items in the same order: the writes that were
 	// stored are not stored again. It has up to 100 characters, and by default is random.
 	IdempotencyKey string
+	// FirstAttempt is when the call was first made, if you repeat it. It applies to all writes.
+	FirstAttempt time.Time
 	// NoRetry generates no idempotency keys and repeats only the gets that did not fit into a response. That
 	// saves the nodes a receipt for each write. Keys that the caller has set are still sent.
 	NoRetry bool

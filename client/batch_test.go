@@ -39,7 +39,7 @@ func TestBatchRetries(t *testing.T) {
 		options     BatchOptions
 		steps, want string
 	}{
-		{[]BatchItem{{Op: BatchGet}}, BatchOptions{}, "disconnect disconnect", "failed"},
+		{[]BatchItem{{Op: BatchGet}}, BatchOptions{}, "disconnect disconnect conflict", "failed"},
 		{put, BatchOptions{NoRetry: true}, "disconnect", "maybe stored"},
 		{put, BatchOptions{}, "not_ready not_ready not_ready conflict", "failed"},
 		{put, BatchOptions{}, "disconnect not_ready proxy conflict", "maybe stored"},

@@ -358,7 +358,7 @@ func TestWriteIsNotResentAfterDisconnect(t *testing.T) {
 	if n := one.Load() + two.Load(); n != 1 {
 		t.Errorf("the put was sent %d times", n)
 	}
-	_, err := c.Get(t.Context(), "ks", "k", CallOptions{})
+	_, err := c.Do(t.Context(), Request{Path: Path("kv", "ks", "k")})
 	if err == nil || strings.Contains(err.Error(), "\n") {
 		t.Errorf("get: %v", err)
 	}

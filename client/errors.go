@@ -31,6 +31,8 @@ type Error struct {
 
 	// isVoted marks a 412 that a majority of the key's primaries has decided.
 	isVoted bool
+	// closesConnection is true if the response has "Connection: close".
+	closesConnection bool
 }
 
 // Error implements error.
@@ -48,15 +50,28 @@ func (e *Error) Error() string {
 // unavailable reports whether the request may succeed later or through another endpoint.
 func (e *Error) unavailable() bool {
 	return e.Status == http.StatusBadGateway || e.Status == http.StatusServiceUnavailable ||
-		e.Status == http.StatusGatewayTimeout
+		e.Status == http.StatusGatewayTimeout || e.Status == http.StatusTooManyRequests
+}
+
+// overloaded reports whether a node or a proxy asks for fewer requests.
+func (e *Error) overloaded() bool {
+	return e.Code == string(problem.Overloaded) || e.Status == http.StatusTooManyRequests
+}
+
+// isSilence reports whether the client has given up waiting for a node, or for a connection to it.
+func isSilence(err error) bool {
+	e, ok := errors.AsType[*net.OpError](err)
+	return errors.Is(err, errSilent) || (ok && e.Op == "dial" && e.Timeout())
 }
 
 // UndecidedError reports that the client stopped retrying a write that may have taken effect. Call
 // Retry to resend the write safely. Except for Update and a Put with Replace, repeating the call with the
-// same arguments and this IdempotencyKey is equivalent.
+// same arguments, IdempotencyKey and FirstAttempt is equivalent.
 type UndecidedError struct {
 	// IdempotencyKey is empty if the write's context identifies its retries, as with exact merges.
 	IdempotencyKey string
+	// FirstAttempt is the time from which the age of a retry counts.
+	FirstAttempt time.Time
 	// Err is the error of the last attempt. Even if a node refused that attempt, an earlier one may
 	// have been stored.
 	Err error
@@ -66,7 +81,7 @@ type UndecidedError struct {
 }
 
 // Retry resends the same request, again for up to Options.RetryTimeout. If no node accepts it, the
-// error is another *UndecidedError.
+// error is another *UndecidedError, or a final one for which IsRetryTooLate or IsPreconditionFailed is true.
 func (e *UndecidedError) Retry(ctx context.Context) (Result, error) {
 	if e.request == nil {
 		return Result{}, e
@@ -77,10 +92,14 @@ func (e *UndecidedError) Retry(ctx context.Context) (Result, error) {
 
 // Error implements error.
 func (e *UndecidedError) Error() string {
-	if e.IdempotencyKey == "" {
-		return fmt.Sprintf("%v; the write may have been applied: repeat it with the same context and value", e.Err)
+	cause := fmt.Sprint(e.Err)
+	if !e.FirstAttempt.IsZero() {
+		cause += "; the first attempt was at " + e.FirstAttempt.UTC().Format(time.RFC3339)
 	}
-	return fmt.Sprintf("%v; the write may have been applied: repeat it with the idempotency key %s", e.Err, e.IdempotencyKey)
+	if e.IdempotencyKey == "" {
+		return cause + "; the write may have been applied: repeat it with the same context and value"
+	}
+	return cause + "; the write may have been applied: repeat it with the idempotency key " + e.IdempotencyKey
 }
 
 // Unwrap returns the last failure.

@@ -14,5 +14,5 @@ func (c *Client) GetAt(ctx context.Context, keyspace, key string, at time.Time, 
 	defer cancel()
 	query := o.query()
 	query.Set("at", at.UTC().Format(time.RFC3339Nano))
-	return decodeValue(c.Do(ctx, Request{Method: http.MethodGet, Path: Path("history", keyspace, key), Query: query, acceptsJSON: true}))
+	return decodeValue(c.doWithRetries(ctx, Request{Method: http.MethodGet, Path: Path("history", keyspace, key), Query: query, acceptsJSON: true}))
 }

@@ -50,7 +50,7 @@ func (c *Client) putKeyspace(ctx context.Context, name string, change schema.Key
 
 // DeleteKeyspace moves a keyspace to the trash.
 func (c *Client) DeleteKeyspace(ctx context.Context, name string) error {
-	return c.JSON(ctx, Request{Method: http.MethodDelete, Path: Path("keyspaces", name)}, nil)
+	return c.jsonWithRetries(ctx, Request{Method: http.MethodDelete, Path: Path("keyspaces", name)}, nil)
 }
 
 // PurgeKeyspace deletes a keyspace permanently, also if it is in the trash. A generation other than 0
@@ -58,7 +58,7 @@ func (c *Client) DeleteKeyspace(ctx context.Context, name string) error {
 func (c *Client) PurgeKeyspace(ctx context.Context, name string, generation uint64) error {
 	q := generationQuery(generation)
 	q.Set("purge", "true")
-	return c.JSON(ctx, Request{Method: http.MethodDelete, Path: Path("keyspaces", name), Query: q}, nil)
+	return c.jsonWithRetries(ctx, Request{Method: http.MethodDelete, Path: Path("keyspaces", name), Query: q}, nil)
 }
 
 // UndeleteOptions configure UndeleteKeyspace.
@@ -97,6 +97,6 @@ func call[T any](ctx context.Context, c *Client, r Request, in any) (out T, err 
 			return out, notWrittenError{err}
 		}
 	}
-	err = c.JSON(ctx, r, &out)
+	err = c.jsonWithRetries(ctx, r, &out)
 	return out, err
 }

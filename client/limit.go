@@ -2,7 +2,9 @@ package client
 
 import (
 	"context"
+	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -11,6 +13,8 @@ import (
 type attemptLimit struct {
 	// deadline is zero if there is none.
 	deadline time.Time
+	// hasReceived is set whenever a part of a large response arrives.
+	hasReceived atomic.Bool
 
 	mu struct {
 		sync.Mutex
@@ -69,4 +73,19 @@ func (l *attemptLimit) newContext(parent context.Context) (ctx context.Context, 
 		cancel()
 	}
 	return ctx, cancel
+}
+
+// progressReader reports the progress of a response body to its attempt.
+type progressReader struct {
+	io.Reader
+	limit *attemptLimit
+}
+
+// Read implements io.Reader.
+func (r progressReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if n > 0 {
+		r.limit.hasReceived.Store(true)
+	}
+	return n, err
 }

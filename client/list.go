@@ -108,7 +108,7 @@ func (c *Client) listPage(ctx context.Context, keyspace, after string, o ScanOpt
 	}
 	ctx, cancel := withCallTimeout(ctx, o.Timeout)
 	defer cancel()
-	err = c.JSON(ctx, Request{Method: http.MethodGet, Path: Path("kv", keyspace), Query: q}, &page)
+	err = c.jsonWithRetries(ctx, Request{Method: http.MethodGet, Path: Path("kv", keyspace), Query: q}, &page)
 	return page, err
 }
 

@@ -54,7 +54,7 @@ func (c *Client) RollbackResolver(ctx context.Context, keyspace string, version 
 
 // RemoveResolver deactivates the resolver, so that reads return siblings. The versions are kept.
 func (c *Client) RemoveResolver(ctx context.Context, keyspace string) error {
-	return c.JSON(ctx, resolverRequest(http.MethodDelete, keyspace), nil)
+	return c.jsonWithRetries(ctx, resolverRequest(http.MethodDelete, keyspace), nil)
 }
 
 // ReleaseResolver ends the quarantine of the active version on all members.
@@ -76,7 +76,7 @@ func (c *Client) ShadowStatus(ctx context.Context, keyspace string) (schema.Shad
 
 // StopShadow ends the shadow test.
 func (c *Client) StopShadow(ctx context.Context, keyspace string) error {
-	return c.JSON(ctx, resolverRequest(http.MethodDelete, keyspace, "shadow"), nil)
+	return c.jsonWithRetries(ctx, resolverRequest(http.MethodDelete, keyspace, "shadow"), nil)
 }
 
 // PromoteOptions configure PromoteResolver.

@@ -67,6 +67,18 @@ func (ps *pools) forRequest(ctx context.Context, endpoint string, r Request) *po
 	return p.(*pool)
 }
 
+// closeIdle closes all idle connections.
+func (ps *pools) closeIdle() {
+	if ps == nil {
+		return
+	}
+	for _, value := range ps.byEndpoint.Range {
+		if p := value.(*pool); p != nil {
+			p.closeIdle()
+		}
+	}
+}
+
 func (ps *pools) newPool(endpoint string) *pool {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.User != nil || !canCheckIdleConns {
@@ -282,6 +294,16 @@ func (p *pool) put(c *conn) {
 	if !p.mu.expiring {
 		p.mu.expiring = true
 		time.AfterFunc(surplusConnTimeout, p.closeExpired)
+	}
+}
+
+func (p *pool) closeIdle() {
+	p.mu.Lock()
+	idle := p.mu.idle
+	p.mu.idle = nil
+	p.mu.Unlock()
+	for _, c := range idle {
+		c.close()
 	}
 }
 

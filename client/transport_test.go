@@ -143,7 +143,7 @@ func TestEndlessHeadersAreRefused(t *testing.T) {
 			}
 			return false
 		})
-		_, err := newClient(t, o.Endpoints...).Get(t.Context(), "ks", "k", CallOptions{})
+		_, err := newClient(t, o.Endpoints...).Do(t.Context(), Request{Path: Path("kv", "ks", "k"), isTyped: true})
 		if !errors.Is(err, errHeaderTooLarge) {
 			t.Errorf("got %.200v", err)
 		}

@@ -18,7 +18,7 @@ func TestUpdateRedoesOnlyRefusedChanges(t *testing.T) {
 		calls       int
 	}{
 		{"read ok", "ok", 1},
-		{"disconnect", "failed", 0},
+		{"disconnect conflict", "failed", 0},
 		{"read stale_context read ok", "ok", 2},
 		{"read not_ready stale_context read ok", "ok", 2},
 		{"read disconnect quorum_unmet ok", "ok", 1},

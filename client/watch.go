@@ -122,9 +122,11 @@ func (w *watch) run(ctx context.Context) error {
 		w.keys[key] = true
 	}
 	var pauses pauses
-	for {
+	for pass := 0; ; pass++ {
 		var failures transportErrors
+		mayReachAnotherNode := false
 		for _, e := range w.client.endpoints.order() {
+			w.client.balancer.findConnection(ctx, &attemptLimit{}, w.request())
 			started := time.Now()
 			err := w.follow(ctx, e.url, w.request())
 			if isUnknownParameter(err) {
@@ -137,6 +139,7 @@ func (w *watch) run(ctx context.Context) error {
 				return fatal
 			}
 			failures = append(failures, err)
+			mayReachAnotherNode = w.client.balancer.failed(err)
 			if time.Since(started) > maxBackoff {
 				pauses.reset()
 			}
@@ -145,7 +148,7 @@ func (w *watch) run(ctx context.Context) error {
 				break // another endpoint would not help
 			}
 		}
-		if !w.reached {
+		if !w.reached && (pass > 0 || !mayReachAnotherNode) {
 			return failures
 		}
 		if !sleep(ctx, pauses.next()) {
@@ -236,7 +239,7 @@ func (w *watch) follow(ctx context.Context, endpoint string, r Request) error {
 	defer resp.Body.Close()
 	w.reached = true
 	if contentType := resp.Header.Get("Content-Type"); resp.StatusCode != http.StatusOK || !strings.HasPrefix(contentType, "text/event-stream") {
-		if _, err := readResponse(endpoint, http.MethodGet, resp); err != nil {
+		if _, err := readResponse(endpoint, http.MethodGet, resp, &attemptLimit{}); err != nil {
 			return err
 		}
 		return fmt.Errorf("%s: %w: HTTP %d with Content-Type %q", endpoint, errBadStream, resp.StatusCode, contentType)

@@ -146,7 +146,7 @@ func (c *Client) write(ctx context.Context, method, path string, body []byte, o 
 	}
 	r := Request{
 		Method: method, Path: path, Query: o.query(), Header: o.header(), Body: body,
-		isTyped: true, inherited: o.inherited, hasAlternative: o.hasAlternative,
+		isTyped: true, inherited: o.inherited, hasAlternative: o.hasAlternative, firstAttempt: o.FirstAttempt,
 	}
 	o.setAttributes(r.Header)
 	if o.ReturnValue {
@@ -171,7 +171,7 @@ func (c *Client) write(ctx context.Context, method, path string, body []byte, o 
 		resp, err := c.retry(ctx, r, false)
 		return decodeResult(r, resp, err)
 	}
-	resp, err := c.Do(ctx, r)
+	resp, err := c.doWithRetries(ctx, r)
 	return decodeResult(r, resp, err)
 }
 

@@ -129,7 +129,7 @@ func runBatch(ctx context.Context, c *client.Client, cmd command, r result) {
 		}
 		items = append(items, item)
 	}
-	results, err := c.Batch(ctx, cmd.KS, items, client.BatchOptions{IdempotencyKey: cmd.IdempotencyKey, NoRetry: cmd.NoRetry, Strict: cmd.Strict})
+	results, err := c.Batch(ctx, cmd.KS, items, client.BatchOptions{FirstAttempt: cmd.firstAttempt(), IdempotencyKey: cmd.IdempotencyKey, NoRetry: cmd.NoRetry, Strict: cmd.Strict})
 	outcomes := []string{}
 	for i, item := range results {
 		outcome := "ok"

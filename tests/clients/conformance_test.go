@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"os/exec"
 	"reflect"
 	"strings"
@@ -31,13 +32,23 @@ type result = map[string]any
 // driver runs one command of the scenario with a client.
 type driver func(command string) result
 
+func languages() []string { return []string{"go", "js", "python", "asyncio"} }
+
 func TestConformance(t *testing.T) {
 	var builder testcluster.Builder
 	t.Cleanup(builder.Remove)
-	c := testcluster.New(t, testcluster.Config{
-		Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 3), Token: token,
-		YAML: "tokens: [{name: test, role: admin, token: " + token + "}]\n",
+	c := startCluster(t, testcluster.Config{Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 3)})
+	withEachClient(t, c.Node("n1").Kill, func(t *testing.T, language string, awaitKill func()) {
+		p := startProxy(t, c, awaitKill)
+		runScenario(t, p, startDriver(t, language, p.endpoints), language+"-")
 	})
+}
+
+// startCluster returns a running cluster with the keyspaces of each client.
+func startCluster(t *testing.T, config testcluster.Config) *testcluster.Cluster {
+	config.Token = token
+	config.YAML = "tokens: [{name: test, role: admin, token: " + token + "}]\n"
+	c := testcluster.New(t, config)
 	c.Start()
 	c.WaitReady()
 	testcluster.Eventually(t, "the storage format of receipts and the trash", func() error {
@@ -47,29 +58,34 @@ func TestConformance(t *testing.T) {
 		}
 		return err
 	})
-	languages := []string{"go", "js", "python", "asyncio"}
-	for _, language := range languages {
+	for _, language := range languages() {
 		createKeyspaces(t, c, language+"-")
 	}
+	return c
+}
 
-	// n1 is killed when every client has reached the fault "kill", or has ended.
-	var running, beforeKill sync.WaitGroup
-	beforeKill.Add(len(languages))
-	killed := make(chan struct{})
-	for _, language := range languages {
+// withEachClient runs a test for all clients concurrently. It calls fail when each has called awaitFailure, or
+// has ended.
+func withEachClient(t *testing.T, fail func(), test func(t *testing.T, language string, awaitFailure func())) {
+	var running, beforeFailure sync.WaitGroup
+	defer running.Wait()
+	failed := make(chan struct{})
+	defer close(failed)
+	for _, language := range languages() {
+		beforeFailure.Add(1)
 		running.Go(func() {
-			readyForKill := sync.OnceFunc(beforeKill.Done)
-			defer readyForKill()
+			ready := sync.OnceFunc(beforeFailure.Done)
+			defer ready()
 			t.Run(language, func(t *testing.T) {
-				p := startProxy(t, c, func() { readyForKill(); <-killed })
-				runScenario(t, p, startDriver(t, language, p.endpoints), language+"-")
+				test(t, language, func() {
+					ready()
+					<-failed
+				})
 			})
 		})
 	}
-	beforeKill.Wait()
-	c.Node("n1").Kill()
-	close(killed)
-	running.Wait()
+	beforeFailure.Wait()
+	fail()
 }
 
 func createKeyspaces(t *testing.T, c *testcluster.Cluster, prefix string) {
@@ -99,16 +115,27 @@ func runScenario(t *testing.T, p *proxy, run driver, keyspacePrefix string) {
 			p.faults <- fault
 		}
 		got := run(strings.Replace(s.command, `"ks":"`, `"ks":"`+keyspacePrefix, 1))
-		want := result{"error": nil}
-		assert.OK(t, json.Unmarshal([]byte(s.want), &want))
-		for path := range want {
-			if !reflect.DeepEqual(field(got, path), want[path]) || len(p.faults) > 0 {
-				t.Fatalf("%.500s with faults %q (%d unused):\n got %v\nwant %v", s.command, s.faults, len(p.faults), got, want)
-			}
+		if err := checkResult(got, s.want); err != nil || len(p.faults) > 0 {
+			t.Fatalf("%.500s with faults %q (%d unused): %v", s.command, s.faults, len(p.faults), err)
 		}
 	}
 }
 
+// checkResult compares a result with the fields of step.want.
+func checkResult(got result, fields string) error {
+	want := result{"error": nil}
+	if err := json.Unmarshal([]byte(fields), &want); err != nil {
+		return err
+	}
+	for path := range want {
+		if !reflect.DeepEqual(field(got, path), want[path]) {
+			return fmt.Errorf("got %v, want %v", got, want)
+		}
+	}
+	return nil
+}
+
+// startDriver starts a client. With one endpoint, it has the default options and a fixed token.
 func startDriver(t *testing.T, language string, endpoints []string) driver {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testcluster.Timeout)
 	t.Cleanup(cancel)

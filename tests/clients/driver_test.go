@@ -30,6 +30,8 @@ type command struct {
 	Replace                        bool
 	IfAbsent                       bool
 	IdempotencyKey                 string
+	// Age is the number of seconds since the first attempt of an operation, a put or a batch.
+	Age int
 	// Context sends the context of the last get.
 	Context bool
 	// IfMatch makes a put or delete conditional on the ETag of the last get.
@@ -67,6 +69,13 @@ type command struct {
 	Version   int
 }
 
+func (cmd command) firstAttempt() time.Time {
+	if cmd.Age == 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(-time.Duration(cmd.Age) * time.Second)
+}
+
 type goDriver struct {
 	client    *client.Client
 	endpoints []string
@@ -93,7 +102,11 @@ func (d *goDriver) newToken(context.Context) (string, error) {
 func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
 	d := &goDriver{endpoints: endpoints, stopWatch: func() {}}
 	t.Cleanup(func() { d.stopWatch() })
-	c, err := client.New(client.Options{Endpoints: endpoints, TokenFunc: d.newToken, RetryTimeout: testcluster.Timeout})
+	o := client.Options{Endpoints: endpoints, TokenFunc: d.newToken, RetryTimeout: testcluster.Timeout}
+	if len(endpoints) == 1 {
+		o = client.Options{Endpoints: endpoints, Token: token}
+	}
+	c, err := client.New(o)
 	assert.OK(t, err)
 	d.client = c
 	return func(text string) result {
@@ -122,6 +135,10 @@ func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
 }
 
 func errorCode(err error) string {
+	_, offersRetry := errors.AsType[*client.UndecidedError](err)
+	if client.IsRetryTooLate(err) && client.MaybeStored(err) && !offersRetry {
+		return "retry_too_late"
+	}
 	if client.MaybeStored(err) {
 		return "undecided"
 	}
@@ -159,7 +176,7 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) error {
 	o := client.CallOptions{
 		ContentType: cmd.Type, TTL: time.Duration(cmd.TTL * float64(time.Second)), Meta: cmd.Meta,
 		IfNoneMatch: cmd.IfAbsent, Replace: cmd.Replace, ReturnValue: cmd.Op != "put", IdempotencyKey: cmd.IdempotencyKey,
-		Strict: cmd.Strict,
+		Strict: cmd.Strict, FirstAttempt: cmd.firstAttempt(),
 	}
 	if cmd.IfMatch {
 		o.IfMatch = d.etag
@@ -264,7 +281,7 @@ func (d *goDriver) watch(ctx context.Context, cmd command) (resets int, _ error)
 func describe(v client.Value, r result) {
 	maps.Copy(r, result{
 		"found": v.Found, "value": string(v.Bytes), "siblings": texts(v.Siblings), "type": v.ContentType,
-		"etag": v.ETag, "meta": v.Meta, "hoursLeft": math.Round(time.Until(v.Expires).Hours()),
+		"valueInexact": v.Inexact, "etag": v.ETag, "meta": v.Meta, "hoursLeft": math.Round(time.Until(v.Expires).Hours()),
 	})
 }
 

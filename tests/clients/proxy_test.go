@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -143,6 +144,26 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 			return
 		}
 		node.ServeHTTP(w, r)
+	case "first", "retry", "hour-old": // the request must have no age, a small one, or that of an hour
+		if got := describeAge(r); got != fault {
+			refuse(w, http.StatusBadRequest, "unexpected age: "+got)
+			return
+		}
+		node.ServeHTTP(w, r)
+	case "too-late":
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusConflict)
+		fmt.Fprint(w, `{"status":409,"code":"retry_too_late","detail":"","maybe_stored":true}`)
+	case "bad_context":
+		refuse(w, http.StatusBadRequest, fault)
+	case "429":
+		w.WriteHeader(http.StatusTooManyRequests)
+	case "partial-read":
+		w.Header().Set("X-Dynamo-Inexact", "partial")
+		node.ServeHTTP(w, r)
+	case "partial-line":
+		w.Header().Set("X-Dynamo-Node", "n1")
+		fmt.Fprintln(w, `{"status":404,"code":"not_found","detail":"","inexact":"partial"}`)
 	case "413":
 		refuse(w, http.StatusRequestEntityTooLarge, "too_large")
 	case "line-errors":
@@ -212,6 +233,20 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 	default:
 		injectIntoWatch(fault, node, w, r)
 	}
+}
+
+func describeAge(r *http.Request) string {
+	header := r.Header.Get("X-Dynamo-Retry-Age")
+	seconds, err := strconv.ParseUint(header, 10, 32)
+	switch {
+	case header == "":
+		return "first"
+	case err == nil && seconds < 600:
+		return "retry"
+	case err == nil && seconds >= 3600 && seconds < 4200:
+		return "hour-old"
+	}
+	return header
 }
 
 func refuse(w http.ResponseWriter, status int, code string) {

@@ -133,7 +133,31 @@ var scenario = []step{
 	{"lose quorum_unmet", replaceWith(8, ""), `{"inexact":null,"replayed":true}`},
 	{"", getReplaced, `{"value":"{\"n\":8}"}`},
 
+	// A write has an age once it may be stored. Every loop over "retry" ends.
+	{"429 first", updateLate, `{"calls":1}`},
+	{"lose retry", updateLate, `{"calls":1}`},
+	{"lose stale", updateLate, `{"error":"undecided"}`},
+	{"retry", `{"op":"retry"}`, `{}`},
+	{"lose stale", updateLate, `{"error":"undecided"}`},
+	{"too-late", `{"op":"retry"}`, `{"error":"retry_too_late"}`},
+	{"lose stale", updateLate, `{"error":"undecided"}`},
+	{"bad_context", `{"op":"retry"}`, `{"error":"retry_too_late"}`},
+	{"bad_context", updateLate, `{"error":"bad_context"}`},
+	{"hour-old", applyLate(3600), `{"value":"{\"n\":6}"}`},
+	{"retry", applyLate(-60), `{}`},
+	{"lose stale", applyLate(3600), `{"error":"undecided"}`},
+	{"404", `{"op":"retry"}`, `{"error":"undecided"}`},
+	{"stale", `{"op":"retry"}`, `{"error":"retry_too_late"}`},
+	{"429", `{"op":"get","ks":"exact","key":"late"}`, `{"value":"{\"n\":8}"}`},
+	{"", `{"op":"delete","ks":"exact","key":"late"}`, `{}`},
+	{"429 first", plainBatch(put("late")), `{"results":["ok"]}`},
+	{"lose retry", plainBatch(put("late")), `{"results":["replayed"]}`},
+	{"hour-old", batchWith(`"ks":"plain","age":3600`, put("late")), `{"results":["ok"]}`},
+
 	// Marks.
+	{"partial-read", getReplaced, `{"found":true,"valueInexact":"partial"}`},
+	{"partial-read", `{"op":"get","ks":"plain","key":"none"}`, `{"found":false,"valueInexact":"partial"}`},
+	{"partial-line", plainBatch(get("none")), `{"failed":false,"found":false,"valueInexact":"partial"}`},
 	{"marked-read", `{"op":"update","ks":"exact","key":"r"}`, `{"inexact":"future-reason","deferred":2}`},
 	{"marked-read marked-write", `{"op":"update","ks":"exact","key":"r"}`, `{"inexact":"partial","deferred":2}`},
 	{"marked-read stale", `{"op":"update","ks":"exact","key":"r"}`, `{"inexact":null,"deferred":0}`},
@@ -304,6 +328,12 @@ const (
 
 // getReplaced reads the key of replaceWith.
 const getReplaced = `{"op":"get","ks":"exact","key":"r"}`
+
+const updateLate = `{"op":"update","ks":"exact","key":"late"}`
+
+func applyLate(ageSeconds int) string {
+	return `{"op":"apply","ks":"exact","key":"late","value":"{\"add\":{\"n\":1}}","age":` + strconv.Itoa(ageSeconds) + `}`
+}
 
 func replaceWith(n int, moreFields string) string {
 	return `{"op":"put","ks":"exact","key":"r","replace":true,"value":"{\"n\":` + strconv.Itoa(n) + `}"` + moreFields + `}`

@@ -12,6 +12,7 @@ import { BatchError, DynamoError } from './errors.js';
 import { isExactContext, type OperationKeys, randomKey } from './idempotency.js';
 import type { BatchOptions } from './options.js';
 import type { Retries } from './retry.js';
+import { parseFirstAttempt } from './retry-age.js';
 import { FETCH_MAY_RESEND, isTransient, type Transport } from './transport.js';
 import { type Metadata, Value, type WireValue, type WriteResult } from './value.js';
 
@@ -325,10 +326,12 @@ class Batch {
   async #sendItems(part: Entry[], retries: Retries): Promise<DynamoError | undefined> {
     let failure: DynamoError | undefined;
     const mayRetry = !this.#options.noRetry && part.some(isWrite);
+    let firstAttempt = parseFirstAttempt(this.#options.firstAttempt);
     for (;;) {
+      const started = Date.now();
       const stored = part.some(mayBeStored);
       try {
-        recordResults(part, await this.#request(part, stored, retries.deadline), stored);
+        recordResults(part, await this.#request(part, stored, retries.deadline, firstAttempt), stored);
         this.#answered = true;
         failure = undefined;
       } catch (thrown) {
@@ -342,6 +345,7 @@ class Batch {
         if (!error.maybeStored || !isTransient(error)) return failure;
         retries.failed(error);
       }
+      if (part.some(mayBeStored)) firstAttempt ??= started;
       if (!mayRetry || !selectRetries(part)) return failure;
       if (!failure && !part.some(isPendingWrite)) return undefined;
       if (!(await this.#wait(part, retries))) return failure;
@@ -388,7 +392,7 @@ class Batch {
    * Makes one attempt. A cluster before storage format 4 would store a repeated write again, so a request
    * whose writes may be `stored` has a parameter that such a cluster refuses.
    */
-  async #request(part: Entry[], stored: boolean, deadline: number): Promise<BatchResult[]> {
+  async #request(part: Entry[], stored: boolean, deadline: number, firstAttempt?: number): Promise<BatchResult[]> {
     const { r, w, sloppy, signal } = this.#options;
     const readOnly = !part.some(isPendingWrite);
     const query = { r, w, sloppy, require_receipts: stored && !readOnly ? 'true' : undefined };
@@ -402,6 +406,7 @@ class Batch {
       readOnly,
       signal,
       deadline,
+      firstAttempt: readOnly ? undefined : firstAttempt,
     });
     return decodeResults(reply, part.map(isWrite));
   }

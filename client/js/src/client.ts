@@ -24,6 +24,7 @@ import type {
   WriteOptions,
 } from './options.js';
 import { type InternalOptions, MAX_UPDATE_ATTEMPTS, replace } from './replace.js';
+import { parseFirstAttempt } from './retry-age.js';
 import { type ClientOptions, Transport } from './transport.js';
 import {
   decodeKey,
@@ -258,7 +259,8 @@ export class Client extends AdminCalls {
     // Without a context or a condition, a retry that no node recognizes could replace later writes.
     const idempotent = method === 'POST' || method === 'PATCH' || Boolean(context) || conditional;
     const request = { method, target, headers, body, idempotent, keepalive, signal, inherited, hasAlternative };
-    return decodeResult(await this.#transport.send({ ...request, deadline: deadlineOf(options) }), inherited);
+    const times = { deadline: deadlineOf(options), firstAttempt: parseFirstAttempt(options.firstAttempt) };
+    return decodeResult(await this.#transport.send({ ...request, ...times }), inherited);
   }
 }
 

@@ -51,7 +51,10 @@ export class UndecidedError extends DynamoError {
 
   constructor(
     override readonly cause: Error,
-    /** Resends the same request. Throws another UndecidedError if no node accepts it. */
+    /**
+     * Resends the same request. Throws another UndecidedError if no node accepts it, or the final error
+     * retry_too_late if the cluster can no longer tell whether the write was stored.
+     */
     readonly retry: (signal?: AbortSignal) => Promise<WriteResult>,
   ) {
     super('undecided', `the write may have been applied; last error: ${cause?.message ?? cause}`, 0, true);

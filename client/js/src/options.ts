@@ -20,6 +20,8 @@ export interface BatchOptions extends CallOptions {
    * again. It has up to 100 characters, and by default is random.
    */
   idempotencyKey?: string;
+  /** When the call was first made, if you repeat it. It applies to all writes; see `DeleteOptions.firstAttempt`. */
+  firstAttempt?: Date | number;
   /**
    * Generates no idempotency keys and repeats only the gets that did not fit into a response. That saves the
    * nodes a receipt for each write. In a browser, which may resend a request by itself, the writes still
@@ -40,6 +42,12 @@ export interface DeleteOptions extends GetOptions {
   ifMatch?: string;
   /** Identifies the retries of a write. A write that the client may repeat gets one automatically. */
   idempotencyKey?: string;
+  /**
+   * When the write was first sent, or any earlier time, as a Date or a result of `Date.now()`. A job queue or an
+   * outbox stores it with the `idempotencyKey`. A repetition that nodes can no longer recognize then fails with
+   * retry_too_late instead of counting twice. A TTL counts from this time.
+   */
+  firstAttempt?: Date | number;
   /** Lets the request outlive the page, as with fetch. Browsers limit its body to 64 KiB. */
   keepalive?: boolean;
 }

@@ -43,7 +43,7 @@ export class Backoff {
   failed(error: unknown): void {
     if (!(error instanceof DynamoError)) return;
     this.retryAfterMs = Math.max(this.retryAfterMs, error.retryAfterMs);
-    this.isOverloaded ||= error.code === 'overloaded';
+    this.isOverloaded ||= error.code === 'overloaded' || error.status === 429;
   }
 
   /** Records an overload that no node has reported. */

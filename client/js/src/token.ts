@@ -1,11 +1,9 @@
 import { DynamoError } from './errors.js';
 
-/** A token is reused for this long, so that the client soon acts for the next user after a sign-out. */
-const MAX_TOKEN_AGE_MS = 1000;
 /** A 403 renews the token at most this often, because a new token rarely has more grants. */
 const FORBIDDEN_RENEWAL_INTERVAL_MS = 1000;
 
-/** Returns the current user's bearer token. It is called up to once a second, so it should have a cache. */
+/** Returns the current user's bearer token. By default it is called up to once a second, so give it a cache. */
 export type TokenFunction = () => string | Promise<string>;
 
 function unavailable(cause: unknown): DynamoError {
@@ -33,14 +31,16 @@ function isWithin(ms: number, since: number): boolean {
 export class TokenSource {
   readonly #fetchToken: TokenFunction;
   readonly #timeoutMs: number;
+  readonly #maxAgeMs: number;
   #current?: Promise<string>;
   /** When `#current` was fulfilled. It is undefined until then. */
   #receivedAt?: number;
   #renewedAfterForbiddenAt = -Infinity;
 
-  constructor(fetchToken: TokenFunction, timeoutMs: number) {
+  constructor(fetchToken: TokenFunction, timeoutMs: number, maxAgeMs: number) {
     this.#fetchToken = fetchToken;
     this.#timeoutMs = timeoutMs;
+    this.#maxAgeMs = maxAgeMs;
   }
 
   /**
@@ -67,7 +67,7 @@ export class TokenSource {
   }
 
   #get(): Promise<string> {
-    const isFresh = this.#receivedAt === undefined || isWithin(MAX_TOKEN_AGE_MS, this.#receivedAt);
+    const isFresh = this.#receivedAt === undefined || isWithin(this.#maxAgeMs, this.#receivedAt);
     if (this.#current && isFresh) return this.#current;
     this.#receivedAt = undefined;
     this.#current = this.#fetch().then(

@@ -1,6 +1,8 @@
+import { Balancer, NodeFailure } from './balancer.js';
 import { type Body, toBytes, toText } from './encoding.js';
 import { DynamoError, UndecidedError } from './errors.js';
 import { parseRetryAfter, Retries, RetryBudget } from './retry.js';
+import { asTooLate, withRetryAge } from './retry-age.js';
 import { type TokenFunction, TokenSource } from './token.js';
 import { decodeResult, type Marks, type Reply } from './value.js';
 
@@ -8,10 +10,15 @@ export interface ClientOptions {
   /** Base URLs of nodes, such as "http://127.0.0.1:7101". */
   endpoints: string[];
   /**
-   * The bearer token, or a function that returns the current user's. The client reuses its result for at most
-   * a second. After a 401 or 403, it calls the function again and repeats the request.
+   * The bearer token, or a function that returns the current user's. The client reuses its result for
+   * `tokenMaxAgeMs`. After a 401 or 403, it calls the function again and repeats the request.
    */
   token?: string | TokenFunction;
+  /**
+   * How long the result of a token function is reused; default 1,000, so that the client soon acts for the next
+   * user after a sign-out. A program with one identity can set Infinity, to keep a token until a node refuses it.
+   */
+  tokenMaxAgeMs?: number;
   /** Limits the time without progress in an attempt; default 5,000. Keep it above the cluster's request_timeout. */
   timeoutMs?: number;
   /** Limits a whole attempt, and replaces a shorter `timeoutMs` for batches and administrative changes; default 60,000. */
@@ -37,10 +44,12 @@ export interface Request {
   inherited?: Marks;
   /** Marks a conditional write that the caller can also send without its condition. */
   hasAlternative?: boolean;
+  /** The time, as of `Date.now()`, of the first attempt that may have been stored. */
+  firstAttempt?: number;
 }
 
 /** The optional parts of a batch or an administrative request. */
-export interface Call extends Pick<Request, 'readOnly' | 'signal' | 'deadline'> {
+export interface Call extends Pick<Request, 'readOnly' | 'signal' | 'deadline' | 'firstAttempt'> {
   headers?: Record<string, string | undefined>;
   body?: Body;
 }
@@ -57,6 +66,13 @@ export const FETCH_MAY_RESEND = 'document' in globalThis || !('process' in globa
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 /** fetch does not report the progress of an upload, so a body gets the time that it needs at this rate. */
 const MIN_UPLOAD_BYTES_PER_MS = 4;
+/** The share of `timeoutMs` after which a silent first attempt makes way for one on another connection. */
+const FIRST_ATTEMPT_SHARE = 0.6;
+/** Limit the overlapping copies of the attempt that follows. */
+const MAX_COPIES = 3;
+const COPY_DELAY_MS = 800;
+
+const uploadMs = (body?: Uint8Array) => Math.floor((body?.length ?? 0) / MIN_UPLOAD_BYTES_PER_MS);
 
 /** The cause of a failed fetch in Node.js. `errors` has one entry for each address of the host. */
 interface NetworkError {
@@ -83,7 +99,7 @@ export function isConditionUnavailable({ code, status, maybeStored }: DynamoErro
 }
 
 export function isTransient(error: DynamoError): boolean {
-  return ['unreachable', 'token_unavailable'].includes(error.code) || [502, 503, 504].includes(error.status);
+  return ['unreachable', 'token_unavailable'].includes(error.code) || [429, 502, 503, 504].includes(error.status);
 }
 
 function concat(chunks: Uint8Array[]): Uint8Array<ArrayBuffer> {
@@ -99,6 +115,8 @@ function concat(chunks: Uint8Array[]): Uint8Array<ArrayBuffer> {
 /** One request to one endpoint. The caller must close it. */
 export class Attempt {
   readonly #controller = new AbortController();
+  #hasTimedOut = false;
+  hasResponse = false;
 
   constructor(
     readonly endpoint: string,
@@ -113,7 +131,8 @@ export class Attempt {
   }
 
   open(): Promise<Response> {
-    const { method, target, headers, body, keepalive } = this.request;
+    const { method, target, body, keepalive, firstAttempt } = this.request;
+    const headers = withRetryAge(this.request.headers, firstAttempt);
     const { signal } = this.#controller;
     // A cache could give one context to two readers. It stores no responses to other methods, for which
     // "no-store" would only make Chromium send a preflight with every request.
@@ -124,19 +143,18 @@ export class Attempt {
 
   /** Waits for network I/O, and converts its failure to a DynamoError. */
   async wait<T>(io: Promise<T>, timeoutMs: number): Promise<T> {
-    const timer = setTimeout(() => this.#controller.abort(new Error(`no response in ${timeoutMs} ms`)), timeoutMs);
+    const timer = setTimeout(() => {
+      this.#hasTimedOut = true;
+      this.#controller.abort(new Error(`no response in ${timeoutMs} ms`));
+    }, timeoutMs);
     try {
       return await io;
     } catch (error) {
       if (error instanceof DynamoError) throw error;
       const { message, cause } = error as { message: string; cause?: NetworkError };
       const maybeStored = isWrite(this.request) && !failedToConnect(cause);
-      throw new DynamoError(
-        'unreachable',
-        `${this.endpoint}: ${cause?.message || cause?.code || message}`,
-        0,
-        maybeStored,
-      );
+      const Failure = this.#hasTimedOut ? NodeFailure : DynamoError;
+      throw new Failure('unreachable', `${this.endpoint}: ${cause?.message || cause?.code || message}`, 0, maybeStored);
     } finally {
       clearTimeout(timer);
     }
@@ -157,6 +175,7 @@ export class Attempt {
 
   /** Reads a whole response. Throws unless a node reports success, siblings or a missing key. */
   async read(response: Response, timeoutMs: number): Promise<Reply> {
+    this.hasResponse = true;
     const { status, headers } = response;
     const reply = { status, headers, body: await this.#readBody(response, timeoutMs) };
     const withRetryAfter = (error: DynamoError) =>
@@ -173,7 +192,9 @@ export class Attempt {
     if (code === 'not_found' && detail !== UNKNOWN_PATH) return reply;
     if (status === 412 && maybe_stored === false) throw new FinalRefusal(code, detail, status);
     const maybeStored = maybe_stored || (FETCH_MAY_RESEND && code === 'stale_context');
-    throw withRetryAfter(new DynamoError(code, detail, status, maybeStored));
+    const cannotServe = status === 503 && code !== 'overloaded' && headers.get('connection') === 'close';
+    const Failure = cannotServe ? NodeFailure : DynamoError;
+    throw withRetryAfter(new Failure(code, detail, status, maybeStored));
   }
 }
 
@@ -185,12 +206,22 @@ export class Transport {
   readonly #token?: string | TokenSource;
   readonly #endpoints: string[];
   readonly #budget = new RetryBudget();
+  /** Set if the client has one endpoint and makes retries. */
+  readonly #balancer?: Balancer;
   #preferred: number;
 
-  constructor({ endpoints, token, timeoutMs = 5000, longTimeoutMs = 60000, retryTimeoutMs = 10000 }: ClientOptions) {
+  constructor({
+    endpoints,
+    token,
+    tokenMaxAgeMs = 1000,
+    timeoutMs = 5000,
+    longTimeoutMs = 60000,
+    retryTimeoutMs = 10000,
+  }: ClientOptions) {
     if (!Array.isArray(endpoints) || endpoints.length === 0) throw new TypeError('endpoints must be a list of URLs');
     if (!(timeoutMs > 0)) throw new RangeError(`timeoutMs must be positive, not ${timeoutMs}`);
     if (!(longTimeoutMs > 0)) throw new RangeError(`longTimeoutMs must be positive, not ${longTimeoutMs}`);
+    if (!(tokenMaxAgeMs >= 0)) throw new RangeError(`tokenMaxAgeMs must be 0 or more, not ${tokenMaxAgeMs}`);
     this.#endpoints = endpoints.map((url) => {
       if (!/^https?:\/\/[^?#@]+$/i.test(url.trim())) throw new TypeError(`endpoint "${url}" is not http://host:port`);
       return new URL(url).href.replace(/\/+$/, '');
@@ -199,7 +230,8 @@ export class Transport {
     this.timeoutMs = Math.min(timeoutMs, MAX_TIMEOUT_MS);
     this.#longTimeoutMs = Math.min(Math.max(timeoutMs, longTimeoutMs), MAX_TIMEOUT_MS);
     this.retryTimeoutMs = retryTimeoutMs;
-    this.#token = typeof token === 'function' ? new TokenSource(token, this.#longTimeoutMs) : token;
+    this.#token = typeof token === 'function' ? new TokenSource(token, this.#longTimeoutMs, tokenMaxAgeMs) : token;
+    if (endpoints.length === 1 && retryTimeoutMs > 0) this.#balancer = new Balancer(this.#endpoints[0] as string);
   }
 
   get hasTokenFunction(): boolean {
@@ -220,12 +252,26 @@ export class Transport {
    * token function, a 401 or 403 leads to a second attempt with a new token.
    */
   attempt<T>(endpoint: string, request: Request, run: (attempt: Attempt) => Promise<T>): Promise<T> {
-    if (!(this.#token instanceof TokenSource)) return run(new Attempt(endpoint, request));
+    if (!(this.#token instanceof TokenSource)) return this.#start(endpoint, request, run);
     return this.#token.use((token) => {
       const headers = new Headers(request.headers);
       headers.set('authorization', `Bearer ${token}`);
-      return run(new Attempt(endpoint, { ...request, headers }));
+      return this.#start(endpoint, { ...request, headers }, run);
     }, request.signal);
+  }
+
+  async #start<T>(endpoint: string, request: Request, run: (attempt: Attempt) => Promise<T>): Promise<T> {
+    // A page that is closing has no time for a probe.
+    if (this.#balancer?.isProbing && !request.keepalive) {
+      await this.#balancer.findConnection(request.signal);
+      if (request.signal?.aborted) throw new DynamoError('unreachable', `${endpoint}: aborted before it was sent`);
+    }
+    try {
+      return await run(new Attempt(endpoint, request));
+    } catch (error) {
+      this.#balancer?.failed(error);
+      throw error;
+    }
   }
 
   /** Returns the retry state for a new call. */
@@ -243,12 +289,12 @@ export class Transport {
    * again if it may have changed something, and its error then offers no retry.
    */
   async call(method: string, target: string, call: Call): Promise<Uint8Array> {
-    const { headers, body, readOnly, signal, deadline } = call;
+    const { headers, body, readOnly, signal, deadline, firstAttempt } = call;
     const idempotent = method === 'GET' || readOnly === true;
     const request = { method, target, headers: this.headers(headers), idempotent, readOnly, signal, deadline };
     const bytes = body === undefined ? undefined : toBytes(body);
     const timeoutMs = method === 'GET' ? this.timeoutMs : this.#longTimeoutMs;
-    const reply = await this.send({ ...request, body: bytes }, false, timeoutMs).catch((error) => {
+    const reply = await this.send({ ...request, body: bytes, firstAttempt }, false, timeoutMs).catch((error) => {
       if (!(error instanceof UndecidedError)) throw error;
       throw error.cause instanceof DynamoError ? error.cause : new DynamoError('aborted', `${error.cause}`, 0, true);
     });
@@ -258,32 +304,83 @@ export class Transport {
 
   /** Makes one attempt, which ends after `timeoutMs` without progress, or after the long timeout. */
   #exchange(attempt: Attempt, timeoutMs: number): Promise<Reply> {
-    const uploadMs = Math.floor((attempt.request.body?.length ?? 0) / MIN_UPLOAD_BYTES_PER_MS);
-    const head = attempt.wait(attempt.open(), Math.min(timeoutMs + uploadMs, this.#longTimeoutMs));
+    const head = attempt.wait(
+      attempt.open(),
+      Math.min(timeoutMs + uploadMs(attempt.request.body), this.#longTimeoutMs),
+    );
     const reply = head.then((response) => attempt.read(response, timeoutMs));
     return attempt.wait(reply, this.#longTimeoutMs).finally(() => attempt.close());
   }
 
-  /** Sends a request with failover and retries. `maybeStored` is true if an earlier call may have stored it. */
-  async send(request: Request, maybeStored = false, timeoutMs = this.timeoutMs): Promise<Reply> {
+  /**
+   * Repeats an attempt that a node behind the balancer has left unanswered. All code in a process shares the
+   * connections of fetch, so another request can take the one that has passed the probe. If the repetition is
+   * silent too, copies of it follow soon, and the first outcome counts.
+   */
+  #exchangeWithCopies(endpoint: string, request: Request, timeoutMs: number): Promise<Reply> {
+    const controller = new AbortController();
+    const { signal } = controller;
+    request.signal?.addEventListener('abort', () => controller.abort(), { signal });
+    const attempts: Attempt[] = [];
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    return new Promise<Reply>((resolve, reject) => {
+      const sendCopy = () => this.attempt(endpoint, { ...request, signal }, exchange).then(resolve, reject);
+      const sendCopyIfSilent = () => {
+        const isSilent = !attempts.some((attempt) => attempt.hasResponse);
+        if (isSilent && attempts.length < MAX_COPIES && this.#balancer?.isProbing) sendCopy();
+      };
+      const exchange = (attempt: Attempt): Promise<Reply> => {
+        attempts.push(attempt);
+        timer = setTimeout(sendCopyIfSilent, COPY_DELAY_MS + uploadMs(request.body));
+        return this.#exchange(attempt, timeoutMs);
+      };
+      sendCopy();
+    }).finally(() => {
+      clearTimeout(timer);
+      controller.abort();
+    });
+  }
+
+  /** Returns the timeout of a call's first attempt. A node that is only slow gets the whole time in the second. */
+  #firstTimeoutMs({ idempotent, method, target, body }: Request, deadline: number, timeoutMs: number): number {
+    const expectsPromptResponse = method === 'GET' || target.startsWith('/v1/kv/');
+    const mayRepeat = idempotent && deadline - performance.now() > this.timeoutMs + uploadMs(body);
+    return this.#balancer && expectsPromptResponse && mayRepeat ? this.timeoutMs * FIRST_ATTEMPT_SHARE : timeoutMs;
+  }
+
+  /** Sends a request with failover and retries. `isUndecided` is true if an earlier call may have stored it. */
+  async send(request: Request, isUndecided = false, timeoutMs = this.timeoutMs): Promise<Reply> {
+    let maybeStored = isUndecided;
+    let { firstAttempt } = request;
     const retries = this.retries(request.deadline);
     const resend = async (signal?: AbortSignal) =>
-      decodeResult(await this.send({ ...request, signal }, true), request.inherited);
+      decodeResult(await this.send({ ...request, signal, firstAttempt }, true), request.inherited);
     const fail = (error: Error) => (maybeStored ? new UndecidedError(error, resend) : error);
     let failure: DynamoError | undefined;
+    let wasCutShort = false;
     do {
-      for (const endpoint of this.order()) {
+      // The second attempt at a balancer uses another connection.
+      const order = this.#balancer ? [...this.order(), ...this.order()] : this.order();
+      for (const endpoint of order) {
         if (request.signal?.aborted) throw fail(request.signal.reason);
+        const started = Date.now();
+        const limitMs = failure ? timeoutMs : this.#firstTimeoutMs(request, retries.deadline, timeoutMs);
+        const exchange = (attempt: Attempt) => this.#exchange(attempt, limitMs);
         try {
-          const reply = await this.attempt(endpoint, request, (attempt) => this.#exchange(attempt, timeoutMs));
+          const aged = { ...request, firstAttempt };
+          const reply = wasCutShort
+            ? await this.#exchangeWithCopies(endpoint, aged, limitMs)
+            : await this.attempt(endpoint, aged, exchange);
           retries.served();
           return reply;
         } catch (thrown) {
           const error = thrown as DynamoError;
+          wasCutShort = limitMs < timeoutMs && error instanceof NodeFailure && error.status === 0;
           if (!isTransient(error)) retries.served();
           if (error instanceof FinalRefusal) throw error;
           maybeStored ||= error.maybeStored;
-          if (!isTransient(error)) throw fail(error);
+          if (maybeStored) firstAttempt ??= started;
+          if (!isTransient(error)) throw asTooLate(error, firstAttempt, isUndecided) ?? fail(error);
           // Another endpoint could leave the write undecided, which would rule out the alternative.
           if (request.hasAlternative && !maybeStored && isConditionUnavailable(error)) throw error;
           if (error.code === 'token_unavailable') throw fail(request.signal?.aborted ? request.signal.reason : error);
@@ -292,6 +389,7 @@ export class Transport {
           if (error.maybeStored && !request.idempotent) throw fail(error);
           if (error.status || !failure?.status) failure = error; // a response says more than a network error
           retries.failed(error);
+          if (this.#balancer && !this.#balancer.mayReconnect(error, retries.deadline)) break;
           if (!retries.mayFailOver()) break;
         }
       }

@@ -80,11 +80,62 @@ test('a prompt quorum_unmet takes nothing from the budget', async (t) => {
   assert.equal(await countFailures(t, 200, endpoints.slice(0, 1)), 0);
 });
 
-test('the 429 of a proxy ends a call, and its error has the Retry-After', async (t) => {
+test('the 429 of a proxy counts as an overload', async (t) => {
   const times = serve(t, () => new Response('slow down', { status: 429, headers: { 'retry-after': '2' } }));
-  const update = new Client({ endpoints }).update('ks', 'k', () => 'v');
-  await assert.rejects(update, { status: 429, maybeStored: false, retryAfterMs: 2000 });
-  assert.equal(times.length, 1);
+  const update = () => new Client({ endpoints: endpoints.slice(0, 1) }).update('ks', 'k', () => 'v');
+  await assert.rejects(onVirtualTime(t, update), { status: 429, maybeStored: false, retryAfterMs: 2000 });
+  assert.ok(times.length >= 3 && times.length <= 4 && times[1] >= 2000, `attempts at ${times}`);
+});
+
+const nodeFailures = {
+  silent: (signal) => new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason))),
+  isolated() {
+    const response = refusal('quorum_unmet');
+    response.headers.set('connection', 'close');
+    return response;
+  },
+};
+for (const [name, fail] of Object.entries(nodeFailures)) {
+  test(`a call ends within 6 s if seven connections in a row reach a node that is ${name}`, async (t) => {
+    let writes = 0;
+    const times = serve(t, (_, { method, signal }) => {
+      if (method === 'POST') writes++;
+      return times.length <= 7 ? fail(signal) : success();
+    });
+    assert.equal(await countFailures(t, 1, endpoints.slice(0, 1)), 0);
+    assert.equal(writes, 2);
+    assert.ok(times.at(-1) < 6000, `attempts at ${times}`);
+  });
+}
+
+test('a call ends within 6 s if other requests take its probed connections', async (t) => {
+  let writes = 0;
+  const times = serve(t, (_, { method, signal }) =>
+    method === 'POST' && ++writes <= 3 ? nodeFailures.silent(signal) : success(),
+  );
+  assert.equal(await countFailures(t, 1, endpoints.slice(0, 1)), 0);
+  assert.ok(times.at(-1) < 6000, `attempts at ${times}`);
+});
+
+test('the only node may be slow, also for probes', async (t) => {
+  serve(t, (_, { signal }) => Promise.race([nodeFailures.silent(signal), pause(4500).then(() => success())]));
+  assert.equal(await countFailures(t, 1, endpoints.slice(0, 1)), 0);
+});
+
+test('the age of a retry includes the time in which the device slept', async (t) => {
+  let now = 1e12;
+  t.mock.method(Date, 'now', () => now);
+  const ages = [];
+  serve(t, (_, { headers }) => {
+    ages.push(headers.get('x-dynamo-retry-age'));
+    now += 3600900;
+    throw new TypeError('fetch failed');
+  });
+  const client = new Client({ endpoints: endpoints.slice(0, 1), retryTimeoutMs: 0 });
+  let error = await client.apply('ks', 'k', {}).catch((e) => e);
+  for (let i = 0; i < 2; i++) error = await error.retry().catch((e) => e);
+  await assert.rejects(client.apply('ks', 'k', {}, { firstAttempt: 'Friday' }), TypeError);
+  assert.deepEqual(ages, [null, '3600', '7201']);
 });
 
 test('successes refill the budget, so a backlog drains after an overload', async (t) => {

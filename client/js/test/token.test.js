@@ -69,6 +69,18 @@ test('an empty list of keys does not watch the whole keyspace', async () => {
   await assert.rejects(new Client({ endpoints }).watch('ks', { keys: [] }).next(), TypeError);
 });
 
+test('with an infinite tokenMaxAgeMs, a token outlasts an outage of the login', async (t) => {
+  mockNode(t);
+  t.mock.timers.enable({ apis: ['Date'] });
+  const token = t.mock.fn(() => 'valid');
+  const client = new Client({ endpoints, token, tokenMaxAgeMs: Infinity });
+  await client.put('ks', 'k', '1');
+  t.mock.timers.tick(86400000);
+  await client.put('ks', 'k', '2');
+  assert.equal(token.mock.callCount(), 1);
+  for (const tokenMaxAgeMs of [-1, NaN]) assert.throws(() => new Client({ endpoints, tokenMaxAgeMs }), RangeError);
+});
+
 test('a token is reused for at most a second', async (t) => {
   const fetch = mockNode(t);
   t.mock.timers.enable({ apis: ['Date'] });

@@ -1,6 +1,7 @@
 """Batches."""
 
 import json
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from datetime import timedelta
@@ -129,9 +130,10 @@ async def send_batch(
     query: Query,
     idempotency_key: str | None,
     no_retry: bool,
+    first_attempt: float | None,
 ) -> list[BatchResult]:
     name = operation_keys.take()
-    batch = _Batch(transport, keyspace, items, query, idempotency_key, no_retry, name.next_key)
+    batch = _Batch(transport, keyspace, items, query, idempotency_key, no_retry, first_attempt, name.next_key)
     failure = await batch.send()
     if not any(entry.is_undecided for entry in batch.entries):
         operation_keys.release(name)
@@ -159,6 +161,7 @@ class _Batch:
         query: Query,
         key: str | None,
         no_retry: bool,
+        first_attempt: float | None,
         next_operation_key: Callable[[], str],
     ) -> None:
         if key and not (len(key) <= _MAX_KEY_LENGTH and key.isascii() and key.isprintable()):
@@ -171,6 +174,7 @@ class _Batch:
         self._key_is_given = bool(key)
         self._key = key or random_key()
         self._no_retry = no_retry
+        self._first_attempt = first_attempt
         self._adds_keys = self._key_is_given or not no_retry
         # The header would also give a key to the writes that must have none.
         self._sends_header = self._adds_keys and not any(map(_is_identified_by_context, items))
@@ -228,10 +232,14 @@ class _Batch:
         writes = [entry.is_write for entry in part]
         failure: DynamoError | None = None
         may_retry = any(writes) and not self._no_retry
+        first_attempt = self._first_attempt
         while True:
+            started = time.time()
             stored = any(entry.may_be_stored for entry in part)
             try:
-                body = await self._transport.call(self._request(part, stored), retries.deadline)
+                body = await self._transport.call(
+                    self._request(part, stored, first_attempt), retries.deadline
+                )
                 _record_results(part, _decode_results(body, writes), stored)
                 self.answered = True
                 failure = None
@@ -244,6 +252,8 @@ class _Batch:
                 if not error.maybe_stored or not is_transient(error):
                     return failure
                 retries.failed(error)
+            if first_attempt is None and any(entry.may_be_stored for entry in part):
+                first_attempt = started
             if not may_retry or not _select_retries(part):
                 return failure
             if not failure and not _has_pending_write(part):
@@ -279,7 +289,7 @@ class _Batch:
                 _record_failure(part, error)
                 return
 
-    def _request(self, part: list[_Entry], stored: bool) -> Request:
+    def _request(self, part: list[_Entry], stored: bool, first_attempt: float | None = None) -> Request:
         read_only = not _has_pending_write(part)
         headers = {"content-type": "application/x-ndjson"}
         if self._sends_header and not read_only:
@@ -287,7 +297,15 @@ class _Batch:
         # A cluster before storage format 4 would store a repeated write again. It refuses this parameter.
         query = {**self._query, "require_receipts": "true" if stored and not read_only else None}
         body = b"".join(entry.line if entry.pending else _SKIPPED_LINE for entry in part)
-        return Request("POST", ["kv", self._keyspace], query, headers, body, read_only=read_only)
+        return Request(
+            "POST",
+            ["kv", self._keyspace],
+            query,
+            headers,
+            body,
+            read_only=read_only,
+            first_attempt=None if read_only else first_attempt,
+        )
 
 
 async def _wait(part: list[_Entry], retries: Retries) -> bool:

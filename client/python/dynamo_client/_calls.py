@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict, cast
 
 from ._admin import AdminCalls
@@ -14,6 +14,7 @@ from ._endpoint import FinalRefusalError, Request
 from ._errors import ConflictError, DynamoError
 from ._idempotency import OperationKeys, is_exact_context, random_key
 from ._network import resolved
+from ._retry_age import parse_first_attempt
 from ._transport import Transport, is_condition_unavailable
 from ._value import (
     ETAG_NO_VALUE,
@@ -57,6 +58,11 @@ class WriteOptions(UpdateOptions, total=False):
     if_absent: bool
     idempotency_key: str | None
     """Identifies the retries of a write. A write that the client may repeat gets one automatically."""
+    first_attempt: datetime | float | None
+    """When the write was first sent, or any earlier time, as a datetime or a result of time.time(). A job
+    queue or an outbox stores it with the idempotency_key. A repetition that nodes can no longer recognize
+    then fails with retry_too_late instead of counting twice. A TTL counts from this time.
+    """
 
 
 class PutOptions(WriteOptions, total=False):
@@ -132,13 +138,20 @@ class Calls(AdminCalls):
         context: str | None = None,
         if_match: str | None = None,
         idempotency_key: str | None = None,
+        first_attempt: datetime | float | None = None,
         r: Quorum | None = None,
         w: Quorum | None = None,
         sloppy: bool | None = None,
     ) -> WriteResult:
         """Deletes the versions that the context has seen, or without one those that a quorum holds now."""
         options = WriteOptions(
-            context=context, if_match=if_match, idempotency_key=idempotency_key, r=r, w=w, sloppy=sloppy
+            context=context,
+            if_match=if_match,
+            idempotency_key=idempotency_key,
+            first_attempt=first_attempt,
+            r=r,
+            w=w,
+            sloppy=sloppy,
         )
         return await self._write("DELETE", keyspace, key, None, options)
 
@@ -217,6 +230,7 @@ class Calls(AdminCalls):
         w: Quorum | None = None,
         sloppy: bool | None = None,
         idempotency_key: str | None = None,
+        first_attempt: datetime | float | None = None,
         no_retry: bool = False,
     ) -> list[BatchResult]:
         """Runs any number of items, in requests of up to 1,000 and 32 MiB, and returns a result for each.
@@ -225,14 +239,23 @@ class Calls(AdminCalls):
         repeated where that is safe. If any item fails, it raises a BatchError with all results.
 
         With an idempotency_key of up to 100 characters, you can repeat the call with the same items in the
-        same order: the writes that were stored are not stored again. With no_retry, the client generates no
-        idempotency keys, which saves the nodes a receipt for each write, and repeats only the gets that did
-        not fit into a response.
+        same order: the writes that were stored are not stored again. Also pass the time of the first call
+        as first_attempt, so that writes which nodes can no longer recognize fail with retry_too_late.
+
+        With no_retry, the client generates no idempotency keys, which saves the nodes a receipt for each
+        write, and repeats only the gets that did not fit into a response.
         """
         query = {"r": r, "w": w, "sloppy": sloppy}
         keys = self._operation_keys
         return await send_batch(
-            self._transport, keys, keyspace, list(items), query, idempotency_key, no_retry
+            self._transport,
+            keys,
+            keyspace,
+            list(items),
+            query,
+            idempotency_key,
+            no_retry,
+            parse_first_attempt(first_attempt),
         )
 
     async def _replace(self, keyspace: str, key: Key, value: Body, options: WriteOptions) -> WriteResult:
@@ -349,6 +372,7 @@ class Calls(AdminCalls):
             idempotent,
             inherited=internal.inherited,
             has_alternative=internal.has_alternative,
+            first_attempt=parse_first_attempt(options.get("first_attempt")),
         )
         return decode_result(await self._transport.send(request), request.inherited)
 

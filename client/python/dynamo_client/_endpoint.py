@@ -15,6 +15,7 @@ from urllib.parse import quote, urlencode, urlsplit
 from ._errors import DynamoError
 from ._http import Response, encode_request
 from ._network import Network, Socket
+from ._retry_age import encode_retry_age
 from ._value import NO_MARKS, Marks, Reply
 
 # Distinguishes the 404 for a wrong path from that for a missing key.
@@ -31,7 +32,7 @@ Query = Mapping[str, str | bytes | int | list[bytes] | None]
 @dataclass(frozen=True)
 class Request:
     method: str
-    path: Sequence[str | bytes]  # the segments after /v1
+    path: Sequence[str | bytes]  # the segments after root
     query: Query = field(default_factory=dict)
     headers: Mapping[str, str | None] = field(default_factory=dict)
     body: bytes | None = None
@@ -40,6 +41,9 @@ class Request:
     long: bool = False  # the node may work on it for its max_timeout
     inherited: Marks = NO_MARKS  # what the result of a write takes over from an earlier request
     has_alternative: bool = False  # the caller can also send this write without its condition
+    first_attempt: float | None = None  # the time.time() of the first attempt that may have been stored
+    timeout: float | None = None  # replaces the client's limit for silence
+    root: str = "/v1/"
 
     @property
     def is_write(self) -> bool:
@@ -47,7 +51,7 @@ class Request:
 
     def target(self) -> str:
         segments = (s.encode(errors="surrogateescape") if isinstance(s, str) else s for s in self.path)
-        path = "/v1/" + "/".join(quote(s, safe="").replace(".", "%2E") for s in segments)
+        path = self.root + "/".join(quote(s, safe="").replace(".", "%2E") for s in segments)
         query = {
             name: json.dumps(value) if isinstance(value, bool) else value
             for name, value in self.query.items()
@@ -69,6 +73,10 @@ class Settings:
 
 class FinalRefusalError(DynamoError):
     """A 412 that a vote has decided. It also holds for all earlier attempts with the same idempotency key."""
+
+
+class NodeFailureError(DynamoError):
+    """The node behind one connection is silent, or has closed it because it cannot serve."""
 
 
 def parse_retry_after(header: str) -> float:
@@ -154,13 +162,13 @@ class Endpoint:
 
     async def open(self, request: Request) -> Attempt:
         """Sends a request and reads the head of its response. The caller must close the socket."""
-        headers = {**self._headers, **request.headers}
+        retry_age = encode_retry_age(request.first_attempt)
+        headers = {**self._headers, **request.headers, "x-dynamo-retry-age": retry_age}
         message = encode_request(request.method, self._prefix + request.target(), headers, request.body)
         network, timeout = self._settings.network, self._settings.timeout
         total = max(timeout, self._settings.long_timeout)
-        attempt = Attempt(
-            network, await self._connect(), total if request.long else timeout, network.now() + total
-        )
+        silence = request.timeout or (total if request.long else timeout)
+        attempt = Attempt(network, await self._connect(min(silence, timeout)), silence, network.now() + total)
         with self.closing_on_error(attempt, request):
             await attempt.start(message)
         return attempt
@@ -179,7 +187,10 @@ class Endpoint:
                 if status == 412 and problem.get("maybe_stored") is False:
                     raise FinalRefusalError(problem["code"], problem["detail"], status)
                 maybe_stored = problem.get("maybe_stored", False)
-                error = DynamoError(problem["code"], problem["detail"], status, maybe_stored)
+                is_closing = headers.get("connection") == "close"
+                cannot_serve = status == 503 and is_closing and problem["code"] != "overloaded"
+                kind = NodeFailureError if cannot_serve else DynamoError
+                error = kind(problem["code"], problem["detail"], status, maybe_stored)
                 raise _with_retry_after(error, response)
         maybe_stored = request.is_write and not 300 < status < 500
         detail = f"{self.url}: HTTP {status} is not from a node"
@@ -193,10 +204,14 @@ class Endpoint:
         except BaseException as error:
             attempt.socket.close()
             if isinstance(error, OSError):
-                raise DynamoError("unreachable", f"{self.url}: {error}", 0, request.is_write) from error
+                raise self._unreachable(error, request.is_write) from error
             raise
 
-    async def _connect(self) -> Socket:
+    def _unreachable(self, cause: OSError, maybe_stored: bool) -> DynamoError:
+        kind = NodeFailureError if isinstance(cause, TimeoutError) else DynamoError
+        return kind("unreachable", f"{self.url}: {cause}", 0, maybe_stored)
+
+    async def _connect(self, timeout: float) -> Socket:
         with suppress(IndexError):  # pop is atomic, so threads need no lock
             while True:
                 pid, socket = self._idle.pop()
@@ -204,7 +219,7 @@ class Endpoint:
                     return socket
                 socket.close()
         try:
-            timeout = min(self._settings.timeout, MAX_WAIT_SECONDS)
+            timeout = min(timeout, MAX_WAIT_SECONDS)
             return await self._settings.network.connect(*self._address, self._tls, timeout)
         except OSError as error:
-            raise DynamoError("unreachable", f"{self.url}: {error}") from error
+            raise self._unreachable(error, maybe_stored=False) from error

@@ -42,7 +42,8 @@ class UndecidedError(DynamoError):
     """A write may have taken effect. Repeating the call could make the change twice.
 
     retry() resends the same request and returns its WriteResult, or raises another UndecidedError if no
-    node accepts it. With AsyncClient, await it.
+    node accepts it. It raises the final error retry_too_late if the cluster can no longer tell whether the
+    write was stored. With AsyncClient, await it.
     """
 
     def __init__(self, cause: DynamoError, retry: Callable[[], Any]) -> None:

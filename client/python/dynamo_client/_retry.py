@@ -28,7 +28,7 @@ class Backoff:
     def failed(self, error: DynamoError) -> None:
         """Records a failure, which can lengthen the next pause."""
         self.retry_after = max(self.retry_after, error.retry_after)
-        self.is_overloaded |= error.code == "overloaded"
+        self.is_overloaded |= error.code == "overloaded" or error.status == 429
 
     def overloaded(self) -> None:
         """Records an overload that no node has reported."""

@@ -4,22 +4,30 @@ import json
 import math
 import random
 import ssl
+import time
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TypeVar
 
+from ._balancer import Balancer
 from ._endpoint import Endpoint, FinalRefusalError, Request, Settings
 from ._errors import DynamoError, UndecidedError
 from ._network import Network
 from ._retry import Retries, RetryBudget
+from ._retry_age import as_too_late
 from ._token import TokenFunction, TokenSource
 from ._value import Reply, WriteResult, decode_result
 
 T = TypeVar("T")
 
+# The share of timeout after which a silent first attempt makes way for one on another connection.
+_FIRST_ATTEMPT_SHARE = 0.6
+# Gives a body the time to arrive. Socket buffers hide its real progress.
+_MIN_UPLOAD_BYTES_PER_SECOND = 32_000
+
 
 def is_transient(error: DynamoError) -> bool:
-    return error.code == "unreachable" or error.status in (502, 503, 504)
+    return error.code == "unreachable" or error.status in (429, 502, 503, 504)
 
 
 def is_condition_unavailable(error: DynamoError) -> bool:
@@ -29,6 +37,19 @@ def is_condition_unavailable(error: DynamoError) -> bool:
     """
     is_unavailable = error.status == 503 and error.code != "overloaded"
     return not error.maybe_stored and (is_unavailable or error.code == "disk_full")
+
+
+@dataclass
+class _Call:
+    """A request, and whether one of its failed attempts may have been stored."""
+
+    request: Request
+    maybe_stored: bool = False
+
+    def failed(self, error: DynamoError, started: float) -> None:
+        self.maybe_stored |= error.maybe_stored
+        if self.maybe_stored and self.request.first_attempt is None:
+            self.request = replace(self.request, first_attempt=started)
 
 
 class Transport:
@@ -61,6 +82,8 @@ class Transport:
         urls = [endpoints] if isinstance(endpoints, str) else endpoints
         self._endpoints = [Endpoint(url, settings) for url in urls]
         self._preferred = random.randrange(len(urls))
+        may_be_balanced = len(urls) == 1 and retry_timeout > 0
+        self._balancer = Balancer(self._endpoints[0], network.now) if may_be_balanced else None
         self._budget = RetryBudget(network.now())
         # When a node last served a call, and when an attempt last failed.
         self._served_at = self._failed_at = -math.inf
@@ -90,15 +113,29 @@ class Transport:
         That is safe for any request, because a node checks the token first.
         """
         if not self._tokens:
-            return await send(request)
+            return await self._attempt(send, request)
         token = await self._tokens.get()
         try:
-            return await send(replace(request, headers={**request.headers, "authorization": token.header}))
+            return await self._attempt(
+                send, replace(request, headers={**request.headers, "authorization": token.header})
+            )
         except DynamoError as error:
             if not self._tokens.should_renew(error.status, token):
                 raise
         token = await self._tokens.get(refused=token)
-        return await send(replace(request, headers={**request.headers, "authorization": token.header}))
+        return await self._attempt(
+            send, replace(request, headers={**request.headers, "authorization": token.header})
+        )
+
+    async def _attempt(self, send: Callable[[Request], Awaitable[T]], request: Request) -> T:
+        if not self._balancer:
+            return await send(request)
+        await self._balancer.find_connection()
+        try:
+            return await send(request)
+        except DynamoError as error:
+            self._balancer.failed(error)
+            raise
 
     async def call(self, request: Request, deadline: float | None = None) -> bytes:
         """Sends a batch or an administrative request, and returns the body of the response.
@@ -107,65 +144,87 @@ class Transport:
         deadline replaces the end of retry_timeout.
         """
         request = replace(request, idempotent=not request.is_write, long=request.method != "GET")
-        outcome, _ = await self._try_endpoints(request, False, deadline)
+        outcome = await self._try_endpoints(_Call(request), deadline)
         if isinstance(outcome, DynamoError):
             raise outcome
         if outcome.status == 404:
             raise DynamoError("not_found", json.loads(outcome.body)["detail"], 404)
         return outcome.body
 
-    async def send(self, request: Request, maybe_stored: bool = False) -> Reply:
-        """Sends a read, or a write of one key. maybe_stored is true if an earlier call may have stored it."""
-        outcome, maybe_stored = await self._try_endpoints(request, maybe_stored)
+    async def send(self, request: Request, is_undecided: bool = False) -> Reply:
+        """Sends a read, or a write of one key. is_undecided is true if an earlier call may have stored it."""
+        call = _Call(request, maybe_stored=is_undecided)
+        outcome = await self._try_endpoints(call)
         if isinstance(outcome, Reply):
             return outcome
-        if maybe_stored:
-            raise UndecidedError(outcome, lambda: self.network.call(self._resend(request))) from outcome
+        if isinstance(outcome, FinalRefusalError):
+            raise outcome
+        if too_late := as_too_late(outcome, call.request.first_attempt, is_undecided):
+            raise too_late
+        if call.maybe_stored:
+            raise UndecidedError(outcome, lambda: self.network.call(self._resend(call.request))) from outcome
         raise outcome
 
     async def _resend(self, request: Request) -> WriteResult:
         return decode_result(await self.send(request, True), request.inherited)
 
-    async def _try_endpoints(
-        self, request: Request, maybe_stored: bool, deadline: float | None = None
-    ) -> tuple[Reply | DynamoError, bool]:
-        """Returns the reply or the most informative error, and whether a failed attempt may be stored."""
+    async def _try_endpoints(self, call: _Call, deadline: float | None = None) -> Reply | DynamoError:
+        """Returns the reply or the most informative error."""
+        request = call.request
         retries = self.retries(deadline)
         failure: DynamoError | None = None
         while True:
             if not await self._take_slot(request, retries, is_first_pass=failure is None):
                 detail = "not sent: no endpoint answered while the call waited for a connection"
-                return failure or DynamoError("unreachable", detail), maybe_stored
+                return failure or DynamoError("unreachable", detail)
             try:
                 retries.start_pass()
                 # The order is taken after the wait for a slot, in which an endpoint may have failed.
-                for endpoint in self.order():
+                # The second attempt at a balancer uses another connection.
+                for endpoint in self.order() * (2 if self._balancer else 1):
+                    started = time.time()
+                    attempt = self._with_timeout(call.request, retries.deadline, is_first=failure is None)
                     try:
-                        reply = await self.authorized(endpoint.send, request)
+                        reply = await self.authorized(endpoint.send, attempt)
                     except DynamoError as error:
-                        maybe_stored |= error.maybe_stored
+                        call.failed(error, started)
                         if not is_transient(error):
                             self._served(retries)
-                            return error, maybe_stored and not isinstance(error, FinalRefusalError)
+                            return error
                         self._failed_at = self.network.now()
                         # Another endpoint could leave the write undecided, which rules out the alternative.
-                        if request.has_alternative and not maybe_stored and is_condition_unavailable(error):
-                            return error, False
+                        has_alternative = request.has_alternative and not call.maybe_stored
+                        if has_alternative and is_condition_unavailable(error):
+                            return error
                         self._preferred = (self._endpoints.index(endpoint) + 1) % len(self._endpoints)
                         if error.maybe_stored and not request.idempotent:
-                            return error, True
+                            return error
                         if error.status or failure is None or not failure.status:
                             failure = error  # a response says more than a network error
                         retries.failed(error)
+                        if self._balancer and not self._balancer.may_reconnect(error, retries.deadline):
+                            break
                         if not retries.may_fail_over():
                             break
                     else:
                         self._served(retries)
-                        return reply, maybe_stored
+                        return reply
             finally:
                 self._slots.release()
             if failure and not await retries.wait():
-                return failure, maybe_stored
+                return failure
+
+    def _with_timeout(self, request: Request, deadline: float, is_first: bool) -> Request:
+        """Sets the timeout of an attempt at a balancer. A slow node gets the whole time in the second."""
+        if not self._balancer:
+            return request
+        timeout = self._settings.timeout
+        upload = len(request.body or b"") / _MIN_UPLOAD_BYTES_PER_SECOND
+        expects_prompt_response = request.method == "GET" or request.path[0] == "kv"
+        may_repeat = request.idempotent and deadline - self.network.now() > timeout + upload
+        if is_first and expects_prompt_response and may_repeat:
+            return replace(request, timeout=timeout * _FIRST_ATTEMPT_SHARE + upload)
+        return request if request.long else replace(request, timeout=timeout + upload)
 
     def _served(self, retries: Retries) -> None:
         self._served_at = self.network.now()

@@ -28,6 +28,8 @@ class ClientTest(unittest.TestCase):
         self.assertFalse(raised.exception.maybe_stored)
 
     def test_invalid_arguments(self):
+        for time in ("Friday", float("nan"), 1.8e12):
+            self.assertRaises(ValueError, self.client.apply, "ks", "k", {}, first_attempt=time)
         self.assertRaises(TypeError, self.client.put, "ks", "k", None)
         self.assertRaises(TypeError, self.client.put, "ks", "k", "v", contxt="c")
         self.assertRaisesRegex(TypeError, "count", self.client.put, "ks", "k", "v", meta={"count": 1})

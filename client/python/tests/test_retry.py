@@ -107,15 +107,16 @@ class RetryTest(unittest.TestCase):
             self.run_calls(5, node, ENDPOINTS[:1], max_connections=1)
         self.assertEqual((self.errors, take.call_count), ([], 0))
 
-    def test_429_of_a_proxy_ends_a_call(self) -> None:
+    def test_429_of_a_proxy_counts_as_an_overload(self) -> None:
         async def update() -> None:
-            await AsyncClient(ENDPOINTS).update("ks", "k", lambda _: "v")
+            await AsyncClient(ENDPOINTS[:1]).update("ks", "k", lambda _: "v")
 
         with self.assertRaises(DynamoError) as caught:
             self.simulate(answers_after(0, b"HTTP/1.1 429 x\r\nretry-after: 2\r\n\r\n"), update())
         error = caught.exception
         self.assertEqual((error.status, error.maybe_stored, error.retry_after), (429, False, 2))
-        self.assertEqual(len(self.attempts), 1)
+        self.assertIn(len(self.attempts), (3, 4))
+        self.assertGreaterEqual(self.attempts[1], 2)
 
     def test_backlog_drains_after_an_overload(self) -> None:
         async def node(now: float) -> bytes:

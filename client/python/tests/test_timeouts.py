@@ -7,6 +7,7 @@ from unittest import mock
 from dynamo_client import BatchPut, Client, DynamoError
 
 HEAD = b"HTTP/1.1 200 OK\r\nx-dynamo-node: n1\r\n"
+EMPTY = HEAD + b"content-length: 0\r\n\r\n"
 
 
 class VirtualNetwork:
@@ -74,6 +75,25 @@ class TimeoutTest(unittest.TestCase):
                     call(client)
                 self.assertEqual(raised.exception.maybe_stored, maybe_stored)
                 self.assertLess(network.time, 125)
+
+    def test_call_ends_within_6_s_if_seven_connections_reach_a_failed_node(self) -> None:
+        closing = (
+            b"HTTP/1.1 503 x\r\ncontent-type: application/problem+json\r\nconnection: close\r\n"
+            b'retry-after: 1\r\n\r\n{"code":"not_ready","detail":""}'
+        )
+        for failure in ([], [(0, closing), (0, b"")]):
+            client, network = connect(mock.Mock(side_effect=[failure] * 7 + [[(0, EMPTY)]] * 2))
+            client.apply("ks", "k", {})
+            self.assertLess(network.time, 6)
+
+    def test_only_node_may_be_slow_also_for_probes(self) -> None:
+        client, _ = connect(lambda: [(4.5, EMPTY)])
+        self.assertTrue(client.get("ks", "k").found)
+
+    def test_slow_upload_is_sent_once(self) -> None:
+        client, network = connect(lambda: [(20, EMPTY)])
+        client.put("ks", "k", bytes(1 << 20), context="c")
+        self.assertEqual(network.connections, 1)
 
     def test_upload_may_take_the_nodes_max_timeout(self):
         client, _ = connect(lambda: [(30, HEAD + b'content-length: 13\r\n\r\n{"version":1}')])

@@ -4,13 +4,11 @@ import { isDeepStrictEqual } from 'node:util';
 import { BatchError, Client, DynamoError } from 'dynamo-client';
 
 const [token, ...endpoints] = process.argv.slice(2);
-const mainClient = new Client({ endpoints, token: newToken, timeoutMs: 120000, retryTimeoutMs: 120000 });
+// The scenario counts the renewals of tokens, so they must not be renewed by age.
+const scenarioOptions = { token: newToken, tokenMaxAgeMs: Infinity, timeoutMs: 120000, retryTimeoutMs: 120000 };
+const mainClient = new Client({ endpoints, ...(endpoints.length === 1 ? { token } : scenarioOptions) });
 let context, etag, lastError, events, calls, uploaded, failToken, mirror;
 let tokens = 0;
-
-// This client also renews a token by age. The wall clock stands still, so that the scenario can count renewals.
-const started = Date.now();
-Date.now = () => started;
 
 async function newToken() {
   if (failToken) throw new Error('the login service is down');
@@ -25,6 +23,7 @@ function describe(value) {
     value: value.found && value.siblings.length === 0 ? value.text() : null,
     siblings: texts(value.siblings),
     type: value.contentType,
+    valueInexact: value.inexact,
     etag: value.etag,
     meta: value.meta,
     hoursLeft: Math.round((value.expires - Date.now()) / 3600000),
@@ -58,7 +57,8 @@ async function watch({ ks, until, keys, new: isNew }) {
   }
 }
 
-const errorCode = (error) => (error.maybeStored ? 'undecided' : error.code);
+const errorCode = (error) => (error.maybeStored && error.code !== 'retry_too_late' ? 'undecided' : error.code);
+const secondsAgo = (age) => age && new Date(Date.now() - age * 1000);
 
 function batchItem({ op, key, value, type, ttl, rawContext, ...fields }) {
   const item = { ...fields, op, contentType: type, ttlSeconds: ttl, context: rawContext };
@@ -68,9 +68,10 @@ function batchItem({ op, key, value, type, ttl, rawContext, ...fields }) {
   return item;
 }
 
-async function batch(client, { ks, items, idempotencyKey, noRetry }, sloppy) {
+async function batch(client, { ks, items, idempotencyKey, noRetry, age }, sloppy) {
+  const options = { idempotencyKey, noRetry, sloppy, firstAttempt: secondsAgo(age) };
   const outcome = { failed: false, maybeStored: false };
-  const results = await client.batch(ks, items.map(batchItem), { idempotencyKey, noRetry, sloppy }).catch((error) => {
+  const results = await client.batch(ks, items.map(batchItem), options).catch((error) => {
     if (!(error instanceof BatchError)) throw error;
     Object.assign(outcome, { failed: true, maybeStored: error.maybeStored });
     return error.results;
@@ -135,6 +136,7 @@ async function run(command) {
     meta,
     ifAbsent,
     idempotencyKey,
+    firstAttempt: secondsAgo(command.age),
     context: command.context && context,
   };
   const returning = { ...options, returnValue: true };

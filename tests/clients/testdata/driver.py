@@ -54,6 +54,7 @@ def describe(value):
         "value": value.text() if value.found and not value.siblings else None,
         "siblings": texts(value.siblings),
         "type": value.content_type,
+        "valueInexact": value.inexact,
         "etag": value.etag,
         "meta": value.meta,
         "hoursLeft": value.expires and round((value.expires.timestamp() - time.time()) / 3600),
@@ -66,7 +67,11 @@ def describe_write(result):
 
 
 def error_code(error):
-    return "undecided" if error.maybe_stored else error.code
+    return "undecided" if error.maybe_stored and error.code != "retry_too_late" else error.code
+
+
+def first_attempt(command: dict) -> dict[str, float]:
+    return {"first_attempt": time.time() - command["age"]} if "age" in command else {}
 
 
 def attributes(command):
@@ -89,6 +94,7 @@ def batch_item(item):
 
 async def batch(client, keyspace, command, sloppy):
     options = {"idempotency_key": command.get("idempotencyKey"), "no_retry": command.get("noRetry", False)}
+    options |= first_attempt(command)
     outcome = {"results": [], "failed": False, "maybeStored": False}
     try:
         results = await client.batch(keyspace, map(batch_item, command["items"]), sloppy=sloppy, **options)
@@ -112,7 +118,10 @@ class Driver:
         self.new_client = Awaitable if self.blocking else AsyncClient
         self.tokens, self.fail_token = 0, False
         new_token = self.new_token if self.blocking else self.new_token_later
-        self.client = self.new_client(endpoints, token=new_token, timeout=120, retry_timeout=120)
+        if len(endpoints) == 1:
+            self.client = self.new_client(endpoints, token=token)
+        else:
+            self.client = self.new_client(endpoints, token=new_token, timeout=120, retry_timeout=120)
         self.context = self.etag = self.last_error = self.events = self.uploaded = None
         self.calls = 0
         self.mirror = {}
@@ -168,7 +177,7 @@ class Driver:
         context = command.get("context") and self.context
         if_match = command.get("ifMatch") and self.etag
         sloppy = False if command.get("strict") else None
-        options = {**attributes(command), "sloppy": sloppy}
+        options = {**attributes(command), **first_attempt(command), "sloppy": sloppy}
         match command["op"]:
             case "get":
                 read = await client.get(ks, key, sloppy=sloppy)

@@ -1,0 +1,75 @@
+// Finds working connections to a client's only endpoint. client/balancer.go explains why and how.
+import { DynamoError } from './errors.js';
+import { sleep } from './sleep.js';
+
+const MAX_PROBES = 8;
+const PROBE_TIMEOUT_MS = 300;
+/** Attempts begin with a probe for this long after a node has failed. */
+const PROBING_MS = 15000;
+/** The time without probes after none has passed. The endpoint is then probably one node, or far away. */
+const SUSPENSION_MS = 5000;
+
+/** The node behind one connection is silent, or has closed it because it cannot serve. */
+export class NodeFailure extends DynamoError {}
+
+/**
+ * Node.js takes the first free connection, and releases one only in a later turn of its event loop. Without
+ * this wait, a probe and its attempt would use different connections.
+ */
+async function connectionsReleased(): Promise<void> {
+  if ('process' in globalThis) await sleep(1);
+}
+
+export class Balancer {
+  #probeUntil = -Infinity;
+  #suspendedUntil = -Infinity;
+  #needsQuorum = false;
+
+  constructor(readonly endpoint: string) {}
+
+  get isProbing(): boolean {
+    return performance.now() < this.#probeUntil;
+  }
+
+  /** Records the failure of an attempt. */
+  failed(error: unknown): void {
+    if (!(error instanceof NodeFailure) || performance.now() < this.#suspendedUntil) return;
+    this.#probeUntil = performance.now() + PROBING_MS;
+    this.#needsQuorum = error.status !== 0;
+  }
+
+  /** Reports whether a call should try another connection at once after this error. */
+  mayReconnect(error: DynamoError, deadline: number): boolean {
+    return error instanceof NodeFailure && this.isProbing && performance.now() < deadline;
+  }
+
+  /** Prepares an attempt. An abort ends it early, and the caller checks the signal. */
+  async findConnection(signal?: AbortSignal): Promise<void> {
+    // Timers can be late, for example in a hidden tab.
+    const deadline = performance.now() + MAX_PROBES * PROBE_TIMEOUT_MS;
+    for (let probes = 0; probes < MAX_PROBES && performance.now() < deadline; probes++) {
+      await connectionsReleased();
+      if (signal?.aborted) return;
+      if (await this.#probe()) return connectionsReleased();
+    }
+    this.#probeUntil = -Infinity;
+    this.#suspendedUntil = performance.now() + SUSPENSION_MS;
+  }
+
+  /** Any status but 503 passes, because a proxy may not route the path. */
+  async #probe(): Promise<boolean> {
+    const url = `${this.endpoint}/readyz${this.#needsQuorum ? '?quorum=true' : ''}`;
+    const controller = new AbortController();
+    const { signal } = controller;
+    const timer = setTimeout(() => controller.abort(), PROBE_TIMEOUT_MS);
+    try {
+      const response = await fetch(url, { method: 'GET', signal, cache: 'no-store', redirect: 'manual' });
+      await response.arrayBuffer();
+      return response.status !== 503;
+    } catch {
+      return false;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+}
