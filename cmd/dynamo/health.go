@@ -32,7 +32,7 @@ func newHealth() *cobra.Command {
 		Short: "Check whether a node is ready",
 		Long: `Exits with 0 if the node at --endpoint is ready. Otherwise it prints the reason on one
 line and exits with 1. Use it as the health check in containers without a shell. With
-several endpoints, all must be ready.
+several endpoints, all must be ready, and each gets a line.
 
 With --synced, the node must also have been filled from the members that it reaches,
 have received their hints, and be reachable by them. Members that are down are ignored.
@@ -60,24 +60,24 @@ To find out whether a node may stop, use "dynamo cluster can-stop".
 				}
 				if err != nil {
 					failures = append(failures, err)
+					nodes = append(nodes, nodeHealth{Endpoint: endpoint, Error: err.Error()})
 					continue
 				}
 				nodes = append(nodes, nodeHealth{Endpoint: endpoint, Node: node, Ready: true, Synced: synced})
 			}
-			if len(failures) > 0 {
-				return errors.Join(failures...)
-			}
 			if r.output == outputJSON {
-				return printJSON(c, nodes)
+				return errors.Join(append(failures, printJSON(c, nodes))...)
 			}
 			state := "ready"
 			if synced {
 				state = "ready and synced"
 			}
 			for _, n := range nodes {
-				fmt.Fprintf(c.OutOrStdout(), "%s: node %s is %s\n", n.Endpoint, n.Node, state)
+				if n.Ready {
+					fmt.Fprintf(c.OutOrStdout(), "%s: node %s is %s\n", n.Endpoint, n.Node, state)
+				}
 			}
-			return nil
+			return errors.Join(failures...)
 		},
 	}
 	r.register(c)
@@ -87,12 +87,13 @@ To find out whether a node may stop, use "dynamo cluster can-stop".
 	return c
 }
 
-// nodeHealth is the JSON output for a ready node.
+// nodeHealth is the JSON output for one endpoint.
 type nodeHealth struct {
 	Endpoint string `json:"endpoint"`
-	Node     string `json:"node"`
+	Node     string `json:"node,omitempty"`
 	Ready    bool   `json:"ready"`
 	Synced   bool   `json:"synced,omitempty"`
+	Error    string `json:"error,omitempty"`
 }
 
 // checkHealth returns the ID of the node at endpoint if it is ready. It does not wrap dial errors:

@@ -38,6 +38,7 @@ func TestHealth(t *testing.T) {
 			respondWithProblem(503, "not_ready")(w, r)
 		}
 	}})
+	startingJSON := fmt.Sprintf("[\n  {\n    \"endpoint\": %q,\n    \"ready\": false,\n    \"error\": \"%[1]s: not ready: canned detail\"\n  }\n]\n", starting.url)
 	absent := "http://" + ports.Free(t, 1)[0]
 	for _, c := range []struct {
 		args      []string
@@ -56,7 +57,8 @@ func TestHealth(t *testing.T) {
 		{[]string{"--endpoint", silent.url, "--timeout", "50ms"}, 1, "", "no answer within 50ms", 1},
 		{[]string{"--endpoint", absent}, 1, "", "connection refused", 1},
 		{[]string{"--endpoint", "nowhere"}, 1, "", "is not http://host:port", 1},
-		{[]string{"--endpoint", ready.url, "--endpoint", starting.url, "--endpoint", absent}, 1, "", "canned detail", 2},
+		{[]string{"--endpoint", ready.url, "--endpoint", starting.url, "--endpoint", absent}, 1, ready.url + ": node n1 is ready\n", "canned detail", 2},
+		{[]string{"--endpoint", starting.url, "-o", "json"}, 1, startingJSON, "canned detail", 1},
 		{[]string{"--endpoint", late.url, "--retry-for", "1m"}, 0, late.url + ": node n1 is ready\n", "", 0},
 		{[]string{"--endpoint", absent, "--retry-for", "10ms"}, 1, "", "connection refused", 1},
 		{[]string{"--retry-for", "-1s"}, 2, "", "must be 0 or more", 3},

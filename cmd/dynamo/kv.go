@@ -69,6 +69,7 @@ func (f *callFlags) register(c *cobra.Command, write bool) {
 		c.Flags().StringVar(&f.W, "w", "", "replicas that must have the write on disk: a number, one, quorum, all or local")
 		c.Flags().StringVar(&f.Context, "context", "", "causal context from a read; the write supersedes the versions that it covers")
 		c.Flags().StringVar(&f.IdempotencyKey, "idempotency-key", "", "writes with the same key and context take effect once")
+		c.Flags().Func("first-attempt", "`TIME` at which a repeated write was first sent; it is refused if it could count twice", f.setFirstAttempt)
 		c.Flags().Func("if-match", "write only if the key has this `ETAG` from -o json, or with * any value", f.setIfMatch)
 		c.Flags().Func("if-none-match", "with `*`, write only if the key has no value", f.setIfNoneMatch)
 	}
@@ -87,6 +88,14 @@ func registerSloppy(c *cobra.Command, strict *bool) {
 		*strict = !sloppy
 		return nil
 	})
+}
+
+func (f *callFlags) setFirstAttempt(text string) (err error) {
+	f.FirstAttempt, err = time.Parse(time.RFC3339, text)
+	if err != nil {
+		return errors.New("must be a time with its zone, such as 2026-01-30T17:00:00Z")
+	}
+	return nil
 }
 
 // setIfMatch accepts an ETag also without its quotes, which a shell removes.

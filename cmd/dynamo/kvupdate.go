@@ -23,7 +23,7 @@ for the next operation, or with --return-value the new value.
 
 Failed attempts are retried through all endpoints for up to 10 seconds, and the operation
 takes effect once. If its outcome is still unknown then, the error names the
---idempotency-key with which to repeat the command.
+--idempotency-key and the --first-attempt with which to repeat the command.
 
   dynamo kv update carts alice '{"add":{"items.tea":1}}' --return-value
   dynamo kv update profiles ann '{"name":"Ann","note":null}' --patch`,

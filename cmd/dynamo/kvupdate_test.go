@@ -23,6 +23,11 @@ func TestKVUpdate(t *testing.T) {
 			w.Header().Set("Idempotent-Replayed", "true")
 			w.WriteHeader(http.StatusNoContent)
 		},
+		"POST /v1/kv/ks/late": func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("X-Dynamo-Retry-Age") != "" {
+				respondWithProblem(409, "retry_too_late")(w, r)
+			}
+		},
 		"POST /v1/kv/ks/bad": respondWithProblem(422, "operation_refused"),
 	})
 	for _, tc := range []struct {
@@ -36,6 +41,8 @@ func TestKVUpdate(t *testing.T) {
 		{"k {} --return-value --idempotency-key me/7 --context tok", 0, "{}", "me/7 tok", ""},
 		{"gone {} --return-value", 0, "{}", "", "the operation was applied"},
 		{"old {} --return-value", 0, "{}", "", "no longer stored"},
+		{"late {} --idempotency-key a --first-attempt 2020-01-03T17:00:00Z", 1, "{}", "", "retry_too_late"},
+		{"late {} --first-attempt Friday", 2, "", "", "must be a time"},
 		{"bad {}", 1, "{}", "", "operation_refused"},
 		{"p {} --patch --content-type a/b", 2, "", "", "cannot be combined"},
 	} {

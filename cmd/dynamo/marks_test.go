@@ -16,6 +16,7 @@ func TestCommandsExplainMarks(t *testing.T) {
 	n := newFakeNode(t, map[string]http.HandlerFunc{
 		"PUT /v1/kv/ks/k":      marked,
 		"POST /v1/kv/ks/k":     marked,
+		"GET /v1/kv/ks/k":      marked,
 		"DELETE /v1/kv/ks/k":   marked,
 		"GET /v1/keyspaces/ks": respondWith(`{"name":"ks"}`),
 		"GET /v1/kv/ks": respondWith(`{"keys":[{"key":"a","value_base64":"","inexact":"future"},{"key":"b","value_base64":""},
@@ -27,6 +28,7 @@ func TestCommandsExplainMarks(t *testing.T) {
 	})
 	for _, test := range []struct{ line, out, errs string }{
 		{"kv put ks k v -o json", `"deferred": 1`, "inexact write (partial)"},
+		{"kv get ks k -o json", `"inexact": "partial"`, "inexact value (partial)"},
 		{"kv delete ks k", "", "the write is stored, so do not repeat it"},
 		{"kv update ks k {} --return-value", "", "inexact write (partial)"},
 		{"kv update ks k {} --return-value", "", "applied, but the value is unknown"},

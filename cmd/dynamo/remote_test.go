@@ -80,12 +80,15 @@ func TestKVCommands(t *testing.T) {
 		w.WriteHeader(http.StatusNoContent)
 	}
 	n := newFakeNode(t, map[string]http.HandlerFunc{
-		"PUT /v1/kv/ks/k":      stored,
-		"DELETE /v1/kv/ks/k":   stored,
-		"GET /v1/kv/ks/k":      respondWith("value"),
-		"GET /v1/kv/ks/gone":   respondWithProblem(404, "not_found"),
-		"GET /v1/kv/ks/two":    respondWithSiblings,
-		"PUT /v1/kv/ks/slow":   respondWithProblem(503, "quorum_unmet"),
+		"PUT /v1/kv/ks/k":    stored,
+		"DELETE /v1/kv/ks/k": stored,
+		"GET /v1/kv/ks/k":    respondWith("value"),
+		"GET /v1/kv/ks/gone": respondWithProblem(404, "not_found"),
+		"GET /v1/kv/ks/two":  respondWithSiblings,
+		"PUT /v1/kv/ks/slow": func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Retry-After", "60") // beyond the retry timeout
+			respondWithProblem(503, "quorum_unmet")(w, r)
+		},
 		"GET /v1/kv/ks":        respondWith(`{"keys":[{"key":"a"},{"key_base64":"/w=="}],"next":null}`),
 		"GET /v1/kv/unlimited": respondWith(`{"keys":[],"next":null}`),
 	})

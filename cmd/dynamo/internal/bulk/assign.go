@@ -35,6 +35,8 @@ type assignment struct {
 	unconfirmed bool
 	// resent is true if items are those of an unconfirmed attempt, with the same idempotency keys.
 	resent bool
+	// firstAttempt is when items were first sent.
+	firstAttempt time.Time
 	// overlapped is true if the key may have been written beside an unconfirmed attempt.
 	overlapped bool
 	// failure is the transient error of the current attempt, and refusal a permanent one.
@@ -191,6 +193,7 @@ func (w *Writer) setItems(a *assignment, context, name string) {
 	if a.resent {
 		return
 	}
+	a.firstAttempt = time.Now()
 	a.items, a.refusal = w.items(a.Record, context)
 	if w.keyed {
 		for i := range a.items {
@@ -222,15 +225,20 @@ func (w *Writer) items(r Record, context string) (items []client.BatchItem, err 
 // write sends the planned items and records their outcomes.
 func (w *Writer) write(ctx context.Context, s *sender, pending []*assignment) error {
 	var items []client.BatchItem
+	var o client.BatchOptions
 	for _, a := range pending {
 		items = append(items, a.items...)
+		// A request has one age, which must be that of its oldest write.
+		if a.resent && (o.FirstAttempt.IsZero() || a.firstAttempt.Before(o.FirstAttempt)) {
+			o.FirstAttempt = a.firstAttempt
+		}
 	}
 	send := s.send
 	if w.mergesChanges() {
 		// The cluster recognizes a retry by its context. Reading again could make it a second change.
 		send = s.sendIdempotent
 	}
-	results, err := send(ctx, items, client.BatchOptions{})
+	results, err := send(ctx, items, o)
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,8 @@ const (
 	minWriteTimeout, maxWriteTimeout = 4 * time.Second, 40 * time.Second
 	// maxRequestBytes bounds the keys and values of a request, unless it has only one item.
 	maxRequestBytes = 2 * batchBytes
+	// statusTooManyRequests comes from the rate limit of a proxy.
+	statusTooManyRequests = 429
 )
 
 // errSlow marks an attempt that was given up early. It does not count toward --retry-for.
@@ -43,7 +45,8 @@ func isTransient(err error) bool {
 	if exceedsQuota(err) {
 		return false // it lasts until an operator acts
 	}
-	return e.Status >= 500 || e.Code == string(problem.KeyspaceUnknown) || (e.Code == string(problem.TooLarge) && e.Retryable)
+	return e.Status >= 500 || e.Status == statusTooManyRequests ||
+		e.Code == string(problem.KeyspaceUnknown) || (e.Code == string(problem.TooLarge) && e.Retryable)
 }
 
 func exceedsQuota(err error) bool {
@@ -63,6 +66,7 @@ func (s *sender) sendIdempotent(ctx context.Context, items []client.BatchItem, o
 		for n, i := range pending {
 			attempt[n] = items[i]
 		}
+		started := time.Now()
 		answers, err := s.send(ctx, attempt, o)
 		if err != nil {
 			return nil, err
@@ -70,6 +74,9 @@ func (s *sender) sendIdempotent(ctx context.Context, items []client.BatchItem, o
 		var failed []int
 		for n, i := range pending {
 			results[i] = answers[n]
+			if client.MaybeStored(results[i].Err) && o.FirstAttempt.IsZero() {
+				o.FirstAttempt = started
+			}
 			if isTransient(results[i].Err) {
 				failed, err = append(failed, i), fmt.Errorf("key %.100q: %w", items[i].Key, results[i].Err)
 			}
@@ -97,7 +104,7 @@ func (s *sender) send(ctx context.Context, items []client.BatchItem, o client.Ba
 		switch {
 		case ctx.Err() != nil:
 			return nil, cmp.Or(err, ctx.Err())
-		case responded && (e.Status < 502 || e.Status > 504):
+		case responded && (e.Status < 502 || e.Status > 504) && e.Status != statusTooManyRequests:
 			return nil, err
 		}
 		all, items = append(all, results...), items[n:]

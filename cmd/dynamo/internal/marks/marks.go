@@ -10,11 +10,16 @@ import (
 // ReplaceAdvice is the next step after a put that has not replaced the key's value.
 const ReplaceAdvice = "to replace the value, use --replace, or the --context of a read"
 
-const noContext = "no-context"
+const (
+	noContext = "no-context"
+	partial   = "partial"
+)
 
 // OfValue returns a warning for each mark of a value and of its siblings.
 func OfValue(v client.Value) (warnings []string) {
-	if v.Inexact != "" {
+	if v.Inexact == partial {
+		warnings = append(warnings, "inexact value (partial): too few of the key's primaries have answered, so it may be out of date")
+	} else if v.Inexact != "" {
 		warnings = append(warnings, explain(v.Inexact))
 	}
 	for _, s := range v.Siblings {
@@ -47,7 +52,7 @@ func explain(reason string) string {
 	switch reason {
 	case "condition":
 		return "no majority has checked the condition, so a concurrent write with the same condition may have succeeded too"
-	case "partial":
+	case partial:
 		return "inexact write (partial): it was stored without a majority of the key's primaries; " +
 			"check the value when they are reachable, and do not repeat the write"
 	case noContext:
