@@ -1,7 +1,7 @@
 /** @import { Client } from 'dynamo-client' */
 /** @typedef {{ name: string, quantity: number, bought: boolean }} Item */
-/** @typedef {{ base: string, value: string, idempotencyKey: string }} Change */
-import { follow } from 'dynamo-client';
+/** @typedef {{ base: string, value: string, idempotencyKey: string, firstAttempt?: number }} Change */
+import { DynamoError, follow } from 'dynamo-client';
 
 const KEYSPACE = 'lists';
 const EMPTY = '{"items":[]}';
@@ -16,7 +16,7 @@ function pause(failures) {
 
 /** A local copy of the list, and the edits that the cluster has not acknowledged. */
 export class SharedList {
-  /** @type {{ json: string, outbox: Change[], offline: boolean }} */
+  /** @type {{ json: string, outbox: Change[], offline: boolean, unconfirmed?: boolean }} */
   state;
   error = '';
   syncing = false;
@@ -52,6 +52,12 @@ export class SharedList {
   setOffline(offline) {
     this.state.offline = offline;
     this.#sync();
+  }
+
+  /** Records that the user has checked the list after an edit whose outcome is unknown. */
+  confirm() {
+    this.state.unconfirmed = false;
+    this.#save();
   }
 
   /** Synchronizes now, and after every change in the cluster. */
@@ -93,11 +99,7 @@ export class SharedList {
   async #sendOrRead() {
     const { outbox } = this.state;
     if (outbox.length > 0) {
-      const { base, value, idempotencyKey } = outbox[0];
-      await this.client.applyChange(KEYSPACE, this.key, base, value, {
-        idempotencyKey,
-        contentType: 'application/json',
-      });
+      await this.#send(outbox[0]);
       outbox.shift();
       return;
     }
@@ -105,6 +107,28 @@ export class SharedList {
     const value = await this.client.get(KEYSPACE, this.key);
     // The response lacks any edit that was made during the read.
     if (outbox.length === 0) this.state.json = value.found ? value.text() : EMPTY;
+  }
+
+  /** Returns when the edit needs no further attempt. @param {Change} change */
+  async #send(change) {
+    const { base, value, idempotencyKey, firstAttempt } = change;
+    // A browser does not tell whether a failed request was sent. So that an edit does not age while the device
+    // is offline, a read fails in its place.
+    if (globalThis.navigator?.onLine === false) await this.client.get(KEYSPACE, this.key);
+    // The time is saved first, because the page may be reloaded before the response arrives.
+    change.firstAttempt ??= Date.now();
+    this.#save();
+    try {
+      const options = { idempotencyKey, firstAttempt, contentType: 'application/json' };
+      await this.client.applyChange(KEYSPACE, this.key, base, value, options);
+    } catch (error) {
+      if (!(error instanceof DynamoError)) throw error;
+      // An edit that cannot have been stored does not age.
+      if (!error.maybeStored) change.firstAttempt = firstAttempt;
+      if (error.code !== 'retry_too_late') throw error;
+      // Only the user can tell whether the list has the edit.
+      this.state.unconfirmed = true;
+    }
   }
 
   #save() {

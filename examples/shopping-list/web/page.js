@@ -48,6 +48,7 @@ function render() {
   const status = offline ? 'Offline' : list.error ? 'Retrying' : list.syncing ? 'Syncing' : 'Up to date';
   element('status').textContent = outbox.length > 0 ? `${status}, ${outbox.length} unsent` : status;
   element('status').title = list.error;
+  element('unconfirmed').hidden = !list.state.unconfirmed;
   offlineInput.checked = offline;
 
   // An item that one window removed and another ticked remains with the quantity 0.
@@ -66,6 +67,7 @@ element('add').onsubmit = (event) => {
   if (name) add(name);
   nameInput.value = '';
 };
+element('confirm').onclick = () => list.confirm();
 offlineInput.onchange = () => list.setOffline(offlineInput.checked);
 element('app').hidden = false;
 list.follow();
