@@ -41,6 +41,8 @@ type Harness struct {
 	ContentType string
 	// ReadTimeout limits each read.
 	ReadTimeout time.Duration
+	// WritesInBatches makes TryWrite, and the steps that use it, send each write as the line of a batch.
+	WritesInBatches bool
 }
 
 // NewHarness returns a harness for c. It starts no nodes.
@@ -173,7 +175,13 @@ type Call struct {
 func (h *Harness) TryWrite(via string, req coordinator.WriteRequest) (coordinator.Response, error) {
 	ctx, cancel := context.WithTimeout(h.Ctx, writeTimeout)
 	defer cancel()
-	return h.Node(via).Requests().Write(ctx, req)
+	requests := h.Node(via).Requests()
+	if h.WritesInBatches {
+		if r := requests.WriteMany(ctx, []coordinator.WriteRequest{req})[0]; !r.Alone {
+			return r.Answer, r.Err
+		}
+	}
+	return requests.Write(ctx, req)
 }
 
 // TryPut writes or deletes a key.

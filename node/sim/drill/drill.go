@@ -83,6 +83,8 @@ func All() []Drill {
 		minorityDrills(),
 		attributeDrills(),
 		lateRetryDrills(),
+		laggingDrills(),
+		peerCallDrills(),
 		receiptDrills(),
 		healDrills(),
 		undoDrills(),
@@ -102,7 +104,7 @@ func All() []Drill {
 		limitDrills(),
 		batchDrills(),
 	)
-	return append(drills, deltaDrills(drills)...)
+	return slices.Concat(drills, deltaDrills(drills), inBatches(drills))
 }
 
 // Find returns the drill or scenario with a name.

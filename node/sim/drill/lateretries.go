@@ -6,16 +6,13 @@ import (
 
 	"dynamo/node/coordinator"
 	"dynamo/node/sim"
-	"dynamo/node/sim/oracle"
 	"dynamo/node/wire"
 )
 
 // lateRetryDrills lists the drills in which an exact put is retried, usually through a primary that does not have its
 // first attempt. The retry must not make the value live longer.
 func lateRetryDrills() []Drill {
-	drill := func(name string, play func(*account)) Drill {
-		return Drill{name, oracle.ExactlyOnce, 3, func(s *stage) { play(s.newAccount(withAncestors)) }, withInterceptionAndLongContexts}
-	}
+	drill := func(name string, play func(*account)) Drill { return accountDrill(name, 3, play) }
 	return []Drill{
 		drill("expired-put-is-retried-at-new-disk", expiredPutIsRetriedAtNewDisk),
 		drill("expired-put-is-retried-at-lagging-node", expiredPutIsRetriedAtLaggingNode),
@@ -105,23 +102,14 @@ func expiredPutIsRetriedInBatch(a *account) {
 // expiredPutIsRetriedWithoutKey repeats puts that only their context and body identify, through a new disk and
 // through a lagging node.
 func expiredPutIsRetriedWithoutKey(a *account) {
-	expire := func() coordinator.WriteRequest {
-		put := a.put(`{"count":2}`)
-		put.IdempotencyKey = ""
-		put.Token = a.Get(a.via(1)).Token
-		put.TTL = new(time.Second)
-		a.write(1, put, "")
-		a.Wait(2 * time.Second)
-		return put
-	}
-	put := expire()
+	put := a.expireUnkeyedPut()
 	a.replaceStaleDisk()
 	a.retryAtStaleNode(put)
 
 	a.update(`{"count":1}`, 0)
 	a.Wait(deliveryTime)
 	a.keepStale()
-	a.retryAtStaleNode(expire())
+	a.retryAtStaleNode(a.expireUnkeyedPut())
 }
 
 func retryKeepsDeadlineAtLaggingNode(a *account) {

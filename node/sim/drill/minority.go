@@ -334,10 +334,6 @@ func fragmentExpiresWithValue(a *account) {
 // minorityWritesAreMarked sends puts and deletes that depend on the value or on receipts to a side with one primary.
 func minorityWritesAreMarked(a *account) {
 	a.cutOff(0, atFallback)
-	unkeyed := func(req coordinator.WriteRequest) coordinator.WriteRequest {
-		req.IdempotencyKey = ""
-		return req
-	}
 	for _, via := range []int{0, atFallback} {
 		a.write(via, unkeyed(a.put(`{"count":1}`)), partialMark)
 		a.write(via, unkeyed(a.put("")), partialMark)

@@ -1,0 +1,136 @@
+package drill
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"dynamo/internal/slicesx"
+	"dynamo/node/coordinator"
+	"dynamo/node/sim"
+	"dynamo/node/sim/oracle"
+	"dynamo/node/wire"
+)
+
+// laggingDrills lists the drills on requests through a node that cannot know the key's value by itself.
+func laggingDrills() []Drill {
+	return []Drill{
+		accountDrill("unkeyed-blind-put-at-lagging-node", 3, unkeyedBlindPutAtLaggingNode),
+		accountDrill("unkeyed-retry-with-small-quorum", 3, unkeyedRetryWithSmallQuorum),
+		accountDrill("unkeyed-retry-beside-slow-replicas", 3, unkeyedRetryBesideSlowReplicas),
+		accountDrill("unkeyed-writes-in-minority", 3, unkeyedWritesInMinority),
+		accountDrill("read-with-fallbacks-is-marked", 5, readWithFallbacksIsMarked),
+	}
+}
+
+func accountDrill(name string, nodes int, play func(*account)) Drill {
+	return Drill{name, oracle.ExactlyOnce, nodes, func(s *stage) { play(s.newAccount(withAncestors)) }, withInterceptionAndLongContexts}
+}
+
+// inBatches repeats the drills of lagging and new replicas, with each write as the line of a batch. The answers
+// must be the same.
+func inBatches(all []Drill) []Drill {
+	drills := slices.Concat(laggingDrills(), minorityDrills(), lateRetryDrills(), attributeDrills(), contextDrills())
+	others := []string{
+		"wiped-disk-writes", "token-of-a-write", "lagging-node-replaces-a-write", "slow-clock-overwrites", "replica-lacks-past",
+		"ancestor-is-elsewhere", "receipt-holder-is-slow", "receipt-holder-is-down", "receipt-holder-has-no-hints",
+	}
+	drills = append(drills, slicesx.Filter(all, func(d Drill) bool { return slices.Contains(others, d.Name) })...)
+	for i, d := range drills {
+		drills[i].Name += "-as-batch"
+		drills[i].play = func(s *stage) {
+			s.WritesInBatches = true
+			d.play(s)
+		}
+	}
+	return drills
+}
+
+func unkeyed(req coordinator.WriteRequest) coordinator.WriteRequest {
+	req.IdempotencyKey = ""
+	return req
+}
+
+func unkeyedBlindPutAtLaggingNode(a *account) {
+	a.keepStale()
+	for i, options := range []coordinator.Options{{}, {R: 1, W: 1}, {PrimariesOnly: true}} {
+		a.key = fmt.Sprint("key-", i)
+		a.options = coordinator.Options{}
+		a.update(`{"count":60}`, 0)
+		a.Wait(deliveryTime)
+		a.options = options
+		a.write(atStaleNode, unkeyed(a.put(`{"count":30}`)), "no-context")
+	}
+}
+
+// expireUnkeyedPut stores a put that only its context and body identify, and waits until it has expired.
+func (a *account) expireUnkeyedPut() coordinator.WriteRequest {
+	put := unkeyed(a.put(`{"count":2}`))
+	put.Token = a.Get(a.via(1)).Token
+	put.TTL = new(time.Second)
+	a.write(1, put, "")
+	a.Wait(2 * time.Second)
+	return put
+}
+
+func unkeyedRetryWithSmallQuorum(a *account) {
+	a.create(`{"count":1}`)
+	a.keepStale()
+	put := a.expireUnkeyedPut()
+	put.Options = coordinator.Options{R: 1, W: 1}
+	a.retryAtStaleNode(put)
+}
+
+func unkeyedRetryBesideSlowReplicas(a *account) {
+	a.create(`{"count":1}`)
+	a.keepStale()
+	put := a.expireUnkeyedPut()
+	a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if copiesData(r) {
+			return nil, errRefused()
+		}
+		if m, ok := r.Message.(*wire.Read); ok && string(m.Key) == a.key {
+			a.Wait(700 * time.Millisecond)
+		}
+		return r.Send()
+	})
+	a.retryAtStaleNode(put)
+}
+
+// unkeyedWritesInMinority sends an isolated node the two puts that only a majority can answer rightly.
+func unkeyedWritesInMinority(a *account) {
+	a.create(`{"count":1}`)
+	a.cutOff(atStaleNode)
+	retry := a.expireUnkeyedPut()
+	a.key = "missed"
+	a.update(`{"count":60}`, 0)
+	for _, put := range []coordinator.WriteRequest{retry, unkeyed(a.put(`{"count":30}`))} {
+		put.Options = coordinator.Options{PrimariesOnly: true}
+		a.expectRefusal(atStaleNode, put)
+		put.Options = coordinator.Options{W: 1}
+		a.write(atStaleNode, put, partialMark)
+	}
+}
+
+// readWithFallbacksIsMarked reads an absent and an old value on a side with one primary.
+func readWithFallbacksIsMarked(a *account) {
+	for _, body := range []string{`{"count":1}`, `{"count":2}`} {
+		a.cutOff(0, atFallback)
+		a.update(body, 0)
+		for _, tc := range []struct {
+			via  int
+			r    coordinator.Quorum
+			mark string
+		}{{0, 2, partialMark}, {atFallback, 2, partialMark}, {0, 1, ""}, {1, 2, ""}, {atFallback + 1, 2, ""}, {1, 3, partialMark}} {
+			q := a.via(tc.via)
+			q.R = tc.r
+			lines := []coordinator.ReadRequest{{Keyspace: q.Keyspace, Key: []byte(q.Key), Options: q.Options}}
+			line := a.Node(q.Via).Requests().GetMany(a.Ctx, lines)[0].Answer
+			if got := a.Get(q); got.Inexact != tc.mark || line.Inexact != tc.mark {
+				a.Errorf("%+v: got the mark %q, and %q in a batch", tc, got.Inexact, line.Inexact)
+			}
+		}
+		a.expect(body)
+	}
+}
