@@ -75,13 +75,14 @@ func (b batchWriter) withoutRetries(writes []*batchWrite) []*batchWrite {
 
 	var partial []*batchLookup
 	for _, l := range lookups {
-		l.w.mayBeRetry = l.found() || !l.hasQuorum()
+		l.w.isLookedUp = true
+		l.w.runsAlone = l.found() || !l.hasQuorum()
 		if l.needsHolder() {
 			partial = append(partial, l)
 		}
 	}
 	concurrent.ForEach(len(partial), maxBatchCalls, func(i int) { partial[i].forwardToHolder() })
-	return slices.DeleteFunc(writes, func(w *batchWrite) bool { return w.mayBeRetry })
+	return slices.DeleteFunc(writes, func(w *batchWrite) bool { return w.runsAlone })
 }
 
 // forwardToHolder has a primary with the receipt coordinate the write. If none accepts it, the write fails,

@@ -20,6 +20,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/replica"
@@ -30,11 +31,8 @@ import (
 // batchWrite is the state of one put or delete of a batch.
 type batchWrite struct {
 	write
-	// mayBeRetry means that the batch must not apply the write, because an earlier attempt may have been stored.
-	mayBeRetry bool
-	// awaitsContext is set for a delete without a context, until a read has given it one. That context
-	// is empty if the key is absent.
-	awaitsContext bool
+	// runsAlone means that the batch must leave the write to Write, because it may be a retry or lacks something.
+	runsAlone bool
 	// hasResult is set once the write has been applied, has failed, or turns out to be a no-op.
 	hasResult bool
 	result    Result
@@ -129,7 +127,7 @@ func (w *write) fitsBatch() bool {
 		return false // some member may reject the messages of batchlookup.go
 	}
 	if !w.keyed && w.deletesCurrent() && w.IdempotencyKey != "" {
-		return false // before format 4, only readBeforeWrite can find the first attempt
+		return false // before format 4, only useCurrentValue can find the first attempt
 	}
 	return true
 }
@@ -144,26 +142,17 @@ func (w *write) needsHint() bool {
 // the context of that read. It returns the writes that are ready to be stored.
 func (b batchWriter) readDeleteContexts(writes []*batchWrite) []*batchWrite {
 	c := b.c
-	plans := make([]*plan, len(writes))
-	for i, w := range writes {
-		if w.deletesCurrent() {
-			plans[i] = &w.p
-			w.awaitsContext = true
+	needsOf := func(w *batchWrite) needs {
+		if !w.deletesCurrent() {
+			return needs{}
 		}
+		return w.needs(causal.Object{})
 	}
-	// A read that hangs must leave time for the other writes.
-	ctx, cancel := context.WithTimeout(b.ctx, time.Until(c.deadline(b.ctx))/2)
-	defer cancel()
-	c.readMany(ctx, plans, readOptions{forWrite: true}, func(i int, r *quorumRead) {
-		w, o := writes[i], r.result
-		if r.isPartial(&w.p) {
-			return // Write marks the response
-		}
+	return b.gather(writes, needsOf, func(ctx context.Context, w *batchWrite, o causal.Object) bool {
 		// The version log may show an earlier attempt whose receipt the lookup has missed.
 		if w.keyed && w.exact && w.replayWrite().IsRetry(w.p.visible(o), &clusterLog{c: c, ctx: ctx, p: w.p}) {
-			return
+			return false
 		}
-		w.awaitsContext = false
 		// A keyed delete is stored even if the key is absent. Without its receipt, a retry would delete a later value.
 		nothingToDelete := len(o.Versions) == 0 && !w.keyed
 		switch err := w.setDeleteContext(ctx, o); {
@@ -175,9 +164,45 @@ func (b batchWriter) readDeleteContexts(writes []*batchWrite) []*batchWrite {
 			// The write may be sent to a primary, so it needs the encoded context, as an exact one has.
 			w.Token = c.encodeToken(w.p, w.clientContext, o)
 		}
+		return !w.hasResult
 	})
-	// A delete whose read has failed still has no context, and is left to Write.
-	return slices.DeleteFunc(writes, func(w *batchWrite) bool { return w.hasResult || w.awaitsContext })
+}
+
+// gather is like Coordinator.gather, but reads many keys with one message to each node. It returns the writes
+// that need no read, and those for whose object isReady is true. Write repeats a read that has failed or was
+// partial, and answers accordingly.
+func (b batchWriter) gather(
+	writes []*batchWrite, needsOf func(*batchWrite) needs, isReady func(context.Context, *batchWrite, causal.Object) bool,
+) []*batchWrite {
+	c := b.c
+	patience := time.Until(c.deadline(b.ctx)) / 2 // a read that hangs must leave time for the other writes
+	var readers []*batchWrite
+	var plans []*plan
+	var reads []*writeRead
+	for _, w := range writes {
+		if n := needsOf(w); n.hasRead() {
+			w.runsAlone = true
+			readers = append(readers, w)
+			plans = append(plans, &w.p)
+			reads = append(reads, c.newWriteRead(&w.p, n, min(patience, c.patience(&w.p))))
+		}
+	}
+	if len(readers) == 0 {
+		return writes
+	}
+
+	ctx, cancel := context.WithTimeout(b.ctx, patience)
+	defer cancel()
+	options := func(i int) readOptions { return readOptions{forWrite: reads[i]} }
+	c.readMany(ctx, plans, options, func(i int, r *quorumRead) {
+		w, f := readers[i], r.findings()
+		isComplete := reads[i].accepts(f.object, f.coverage) && !reads[i].isPartial(&w.p, c.settings.Members, f, false)
+		w.runsAlone = !isComplete || !isReady(ctx, w, f.object)
+	})
+	for _, w := range writes {
+		w.hasFreshCopy = false
+	}
+	return slicesx.Without(writes, func(w *batchWrite) bool { return w.runsAlone })
 }
 
 // chunkBytes is the size of the values in one chunk of a batch.

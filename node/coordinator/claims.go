@@ -127,6 +127,7 @@ func (w *write) claim() error {
 		return err
 	}
 	w.unclaimed = forwardID{}
+	w.hasFreshCopy = false
 	return nil
 }
 

@@ -451,10 +451,11 @@ func (g *commitGroup) outcomeOf(e *queueEntry, written replica.Written) (out out
 		out = g.c.exactOutcome(g.p, e.planned, written)
 	}
 	out.replayed = out.replayed || e.replayed
+	partial := g.partial && e.kind.alwaysQueued()
 	if e.Operation && out.replayed {
-		e.partial = hasMinorityAttempt(e, written)
+		partial = hasMinorityAttempt(e, written)
 	}
-	out = e.markPartial(out)
+	out.inexact = markPartial(out.inexact, partial)
 	// A forwarding node of release 0.3 cannot decode an outcome with ownVersionOnly.
 	if e.Operation && g.c.settings.Format4.Available() {
 		g.narrowToOwnVersion(&out, e, written)

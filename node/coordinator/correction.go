@@ -134,7 +134,7 @@ func (s *Snapshot) Includes(ctx context.Context, correction Correction) (bool, e
 	}
 	defer s.c.end(p.generation)
 	found := receiptsByID{}
-	_, err = s.c.lookUpReceipts(p, correction.IDs()).wait(ctx, s.stored, found)
+	_, err = s.c.newLookup(&p, correction.IDs()).wait(ctx, s.stored, found)
 	for _, r := range found {
 		if s.stored.Context.Contains(r.Dot) {
 			return true, err

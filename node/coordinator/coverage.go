@@ -1,8 +1,6 @@
 package coordinator
 
-// Some writes depend on what other replicas have: an operation on the value, a delete without a context on
-// the versions, and a keyed write on the receipts. Writes must stay available, so they go on with the nodes
-// that answer. This file decides whether those were enough, and the response is marked if they were not.
+// This file decides whether enough replicas have answered a request. The response is marked if not.
 
 import (
 	"slices"
@@ -11,15 +9,16 @@ import (
 	"dynamo/node/internal/model/quorum"
 )
 
-// inexactPartial marks a write that depended on the key's value or receipts, and has had no majority for them.
+// inexactPartial marks a write that depended on the key's value or receipts, and has had no majority for them. It
+// also marks a read that has reached R only with fallbacks.
 const inexactPartial = "partial"
 
-// markPartial marks the outcome if w.partial is set. A response has room for only one reason.
-func (w *write) markPartial(out outcome) outcome {
-	if w.partial && out.inexact == "" {
-		out.inexact = inexactPartial
+// markPartial returns the mark of a response. There is room for only one, so an earlier one stays.
+func markPartial(mark string, partial bool) string {
+	if partial && mark == "" {
+		return inexactPartial
 	}
-	return out
+	return mark
 }
 
 // coverage records which nodes have answered a read or a lookup of receipts.
@@ -53,12 +52,22 @@ func (p *plan) isMajority(matches func(node string) bool) bool {
 	return p.localW && slicesx.All(p.localSets(majority), isMet)
 }
 
-// isPartial reports whether a write that depends on this read must be marked. The read must be decided.
-func (r *quorumRead) isPartial(p *plan) bool {
-	if r.coverage.suffices(p) {
+// isPartial reports whether a write may be wrong because too few nodes have answered. missesReceipts means that
+// its lookup was not conclusive.
+func (n needs) isPartial(p *plan, members Members, f findings, missesReceipts bool) bool {
+	switch {
+	case !n.essential:
 		return false
+	case missesReceipts:
+		return true
+	case !n.hasRead(), f.coverage.suffices(p):
+		return false
+	case n.majority:
+		return true
+	case n.quorum != quorumUnneeded:
+		// A client that reads from less than a majority has chosen to. It is told only if there is none.
+		readsMinority := p.localR || p.r < majority(min(p.keyspace.N, p.owners))
+		return !readsMinority || !p.isMajority(members.Reachable)
 	}
-	// A client that reads from less than a majority has chosen to. It is told only if there is none.
-	readsMinority := p.localR || p.r < majority(min(p.keyspace.N, p.owners))
-	return !readsMinority || !p.isMajority(r.c.settings.Members.Reachable)
+	return !n.versions.SeenBy(f.object.Context)
 }

@@ -53,11 +53,11 @@ func (w *write) planLocal() (localWrite, error) {
 	if w.exact {
 		return w.planExact(update)
 	}
-	if err := w.checkPlainQuota(w.fetched); err != nil {
+	if err := w.checkPlainQuota(w.known); err != nil {
 		return localWrite{}, err
 	}
 	update.Seen = w.clientContext.Seen
-	update.Fetched = w.fetched
+	update.Fetched = w.known
 	update.Value = w.Value
 	return localWrite{Write: update}, nil
 }
@@ -65,10 +65,10 @@ func (w *write) planLocal() (localWrite, error) {
 // planExact adds the version of an exact write to update. It plans on a snapshot of this node's copy and
 // holds no lock, because it may have to run the resolver or ask other nodes for logged versions.
 func (w *write) planExact(update replica.Write) (localWrite, error) {
-	snapshot, _, err := w.readLocalCopy()
-	if err != nil {
+	if err := w.refreshCopy(); err != nil {
 		return localWrite{}, err
 	}
+	snapshot := w.known
 	if w.needsQueue(snapshot) {
 		return localWrite{}, replica.ErrContended
 	}
@@ -99,6 +99,23 @@ func (w *write) planExact(update replica.Write) (localWrite, error) {
 	return localWrite{Write: update, planned: planned}, nil
 }
 
+// refreshCopy joins this node's copy into w.known, unless the write has not waited since it last did so.
+func (w *write) refreshCopy() error {
+	if w.hasFreshCopy {
+		return nil
+	}
+	o, _, err := w.readLocalCopy()
+	if err != nil {
+		return err
+	}
+	if !o.Context.Covers(w.known.Context) {
+		o = o.JoinTraced(w.known)
+	}
+	w.known = o
+	w.hasFreshCopy = true
+	return nil
+}
+
 // readLocalCopy returns this node's replica of the key, or its hints if it is a fallback. It is not an
 // error if all copies of the value are lost, because writing the key again is the remedy for that.
 func (w *write) readLocalCopy() (o causal.Object, isLost bool, err error) {
@@ -118,14 +135,9 @@ func (w *write) needsQueue(o causal.Object) bool {
 		return o.HasCheckpoint() || o.HasDeferred()
 	}
 	hasRoom := w.c.settings.Local.CheckRoom(w.p.policy, o.WithoutMarkers().Versions) == nil
-	return !hasRoom || w.mayHaveMissedPurge(o) || replay.NeedsQueue(o, w.replayWrite(), w.c.settings.Limits.MaxSiblings)
+	return !hasRoom || replay.NeedsQueue(o, w.replayWrite(), w.c.settings.Limits.MaxSiblings)
 }
 
-// mayHaveMissedPurge reports whether this node is a primary whose copy o lacks what the client has read, as a new
-// disk or a new owner does. The queue then reads the other primaries, which know whether that was purged.
-func (w *write) mayHaveMissedPurge(o causal.Object) bool {
-	return w.hintFor == "" && !w.clientContext.Heads.SeenBy(o.Context)
-}
 
 // versionLog returns the key's earlier versions, as far as any reachable node has logged them.
 func (w *write) versionLog() *clusterLog { return &clusterLog{c: w.c, ctx: w.ctx, p: w.p} }

@@ -6,7 +6,8 @@
 // Most of these files open with an overview, and many with an example.
 //
 //   - A PUT: write.go has the steps and the kinds of writes. forward.go passes a write to another node,
-//     direct.go and replicate.go store it, and outcome.go answers it. retry.go recognizes a repeated one.
+//     needs.go and gather.go ask other replicas, direct.go and replicate.go store it, and outcome.go answers it.
+//     retry.go recognizes a repeated one.
 //   - A GET: read.go collects the replicas' objects, and show.go turns their join into a response.
 //   - Both start from a plan (plan.go) and run a fanout (fanout.go). Package calls explains when a node counts
 //     as slow or down.

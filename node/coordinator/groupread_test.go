@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 )
 
@@ -33,8 +34,9 @@ func TestSkippedNodeHasNotAnswered(t *testing.T) {
 
 		g := &commitGroup{c: c, ctx: t.Context(), p: *readPlan(2, "n1", "n2", "n3", "n4")}
 		g.p.owners = 3
-		allAnswered := g.readQuorum(nil, s.objects["n3"].Live())
-		if allAnswered && g.snapshot.IsZero() {
+		f, err := g.gather(nil, needs{versions: s.objects["n3"].Live()})
+		assert.OK(t, err)
+		if f.allAnswered && g.snapshot.IsZero() {
 			t.Errorf("all nodes count as having answered, after the requests %v", s.messages)
 		}
 	})

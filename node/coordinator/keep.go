@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -12,20 +11,18 @@ import (
 // keepAttributes gives a put the attributes that w.Keep selects. It runs on the node that received
 // the request, so the write is an ordinary put for all others.
 func (w *write) keepAttributes() error {
-	o, complete, err := w.readReplaced()
-	if err != nil {
-		return AsError(err)
+	f := w.readReplaced()
+	if f.readErr != nil {
+		return AsError(f.readErr)
 	}
-	old, found := replacedAttributes(w.p.visible(o), w.clientContext.Seen)
+	seen := w.clientContext.Seen
+	complete := missingDots(f.object, seen).Empty()
+	if f.partial && !complete && !w.p.sloppy {
+		return historyUnreachable()
+	}
+	w.partial = f.partial
+	old, found := replacedAttributes(w.p.visible(f.object), seen)
 	known := found && complete
-	// Without the value, only the attributes that the client has sent along can be kept.
-	mayLose := (w.Keep.TTL && w.Keep.ExpiresMs == 0) || (w.Keep.Metadata && len(w.Value.Metadata) == 0)
-	if !complete && mayLose && !w.p.isMajority(w.c.settings.Members.Reachable) {
-		if !w.p.sloppy {
-			return historyUnreachable()
-		}
-		w.partial = true
-	}
 	if w.Keep.Metadata && known && !old.Deleted {
 		w.Value.Metadata = old.Metadata
 	}
@@ -37,7 +34,7 @@ func (w *write) keepAttributes() error {
 	case !hasDefaultTTL && !known:
 		// Without a default, any deadline is the value's own, so the one that the client has read will do.
 		w.Value.ExpiresMs = w.Keep.ExpiresMs
-	case !complete && slices.ContainsFunc(w.p.list, w.c.peers.Unreachable):
+	case !complete && !f.allAnswered:
 		// With a default, only the stored version tells whether its deadline is to be kept.
 		return historyUnreachable()
 	case !hasDefaultTTL || old.OwnTTL:
@@ -46,27 +43,27 @@ func (w *write) keepAttributes() error {
 	return nil
 }
 
-// readReplaced returns the key as it is before the put. complete reports whether it includes all that the
-// client has seen.
-func (w *write) readReplaced() (o causal.Object, complete bool, err error) {
-	c, seen := w.c, w.clientContext.Seen
-	if seen.IsZero() {
-		o, err = w.readForWrite()
-		return o, true, err
+// readReplaced returns the key as it is before the put.
+func (w *write) readReplaced() findings {
+	n := needs{quorum: quorumRequired, essential: true}
+	patience := time.Until(w.c.deadline(w.ctx))
+	if seen := w.clientContext.Seen; !seen.IsZero() {
+		_ = w.refreshCopy() // an unreadable copy counts as empty
+		// Without the value, only the attributes that the client has sent along can be kept.
+		mayLose := (w.Keep.TTL && w.Keep.ExpiresMs == 0) || (w.Keep.Metadata && len(w.Value.Metadata) == 0)
+		n = needs{versions: missingDots(w.known, seen), essential: mayLose}
+		patience /= 2 // a read that hangs must leave time for the write
 	}
-	if o, covers := w.localCopyCoversContext(); covers {
-		return o, true, nil
+	f := findings{object: w.known}
+	if n.hasRead() {
+		f, _ = w.c.gather(w.ctx, w.p, n, patience) // only a lookup fails
 	}
-	// A read that hangs must leave time for the write.
-	ctx, cancel := context.WithTimeout(w.ctx, time.Until(c.deadline(w.ctx))/2)
-	defer cancel()
-	o, err = c.readAny(ctx, w.p, func(o causal.Object) bool { return includes(o, seen) })
-	complete = includes(o, seen)
-	readFailed := err != nil || ctx.Err() != nil
-	if !complete && readFailed && w.p.keyspace.TTL > 0 {
-		return o, false, historyUnreachable()
+	// Only a primary that has not waited can store the write on the same copy.
+	if n.hasRead() || !w.p.isPrimary(w.c.settings.Self) {
+		w.known = causal.Object{}
+		w.hasFreshCopy = false
 	}
-	return o, complete, nil
+	return f
 }
 
 // replacedAttributes returns the attributes of the siblings that a client has seen or, if newer writes

@@ -148,7 +148,11 @@ func (c *Coordinator) HandleComplete(ctx context.Context, m *wire.Complete) (wir
 func (pr *proposer) completeRound(ctx context.Context, p plan) error {
 	r := pr.beginRound(ctx, p, pr.c.settings.Limits.RequestTimeout)
 	defer r.end()
+	r.releasesAtOnce = true
 	releasing := pr.releasingBallot(&p)
+	if releasing != 0 {
+		pr.c.work.Spawn(pr.sendReleases)
+	}
 	if err := r.promise(ctx, wire.Prepare{}); err != nil {
 		return err
 	}

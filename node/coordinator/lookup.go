@@ -14,6 +14,7 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"dynamo/internal/slicesx"
@@ -127,30 +128,78 @@ type receiptLookup struct {
 	lookupWait[*wire.ReceiptsReply]
 	request  *wire.Receipts
 	coverage coverage
+	mu struct {
+		sync.Mutex
+		// unasked are the awaited nodes that have not been sent a request.
+		unasked []string
+	}
 }
 
-// lookUpReceipts asks the nodes to which a write would go now. The caller may do other work before it
-// calls wait.
-func (c *Coordinator) lookUpReceipts(p plan, ids []causal.WriteID) *receiptLookup {
+// newLookup returns a lookup on the nodes to which a write would go now. It sends nothing yet, so that a read can
+// carry its requests.
+func (c *Coordinator) newLookup(p *plan, ids []causal.WriteID) *receiptLookup {
 	nodes := p.primaries()
 	// With fewer than W reachable nodes, the write succeeds only if the failure detector is wrong.
 	if up := c.peers.Reachable(p.list); p.sloppy && len(up) >= p.w {
 		nodes = up[:min(len(up), p.owners)]
 	}
 	l := &receiptLookup{request: &wire.Receipts{Target: p.target, IDs: ids}, coverage: make(coverage, 0, len(nodes))}
-	l.lookupWait = lookupWait[*wire.ReceiptsReply]{c: c, p: &p, sent: calls.Now(), awaited: without(nodes, c.settings.Self)}
+	l.lookupWait = lookupWait[*wire.ReceiptsReply]{c: c, p: p, sent: calls.Now(), awaited: without(nodes, c.settings.Self)}
 	l.request.Key = bytes.Clone(p.target.Key) // slow calls outlive the request
 	l.replies = make(chan peer.Result[*wire.ReceiptsReply], len(l.awaited))
-	c.peers.CallEach(l.awaited, l.request, c.settings.Limits.RequestTimeout, func(r peer.Result[wire.Message]) {
+	l.mu.unasked = slices.Clone(l.awaited)
+	return l
+}
+
+// attachTo adds the lookup to a read for a node, if that has yet to be asked. Its result must go to onReadReply.
+func (l *receiptLookup) attachTo(m *wire.Read, node string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.Index(l.mu.unasked, node); i >= 0 && !l.c.peers.RunsOlderRelease(node) {
+		l.mu.unasked = slices.Delete(l.mu.unasked, i, i+1)
+		m.Receipts = l.request.IDs
+	}
+}
+
+func (l *receiptLookup) onReadReply(node string, m *wire.ReadReply, err error) {
+	switch {
+	case err == nil:
+		reply := &wire.ReceiptsReply{Unsure: m.Unsure, CatchingUp: m.CatchingUp, Receipts: m.Receipts}
+		if len(m.Receipts) > 0 {
+			reply.Object = m.Object
+		}
+		l.deliver(node, reply, nil)
+	case peer.Answered(err):
+		// A node that refuses the read may still serve the lookup, as it does after a pause.
+		l.c.peers.ObserveRefusal(node, err)
+		l.ask([]string{node})
+	default:
+		l.deliver(node, nil, err)
+	}
+}
+
+// askRest asks the nodes to which no read has carried the lookup.
+func (l *receiptLookup) askRest() {
+	l.mu.Lock()
+	nodes := l.mu.unasked
+	l.mu.unasked = nil
+	l.mu.Unlock()
+	if len(nodes) > 0 {
+		l.ask(nodes)
+	}
+}
+
+func (l *receiptLookup) ask(nodes []string) {
+	l.c.peers.CallEach(nodes, l.request, l.c.settings.Limits.RequestTimeout, func(r peer.Result[wire.Message]) {
 		l.deliver(r.Node, r.Reply, r.Err)
 	})
-	return l
 }
 
 // wait adds the receipts that the nodes have to found, and returns o joined with their versions.
 // Without a majority, it fails only if the request has sloppy=false.
 func (l *receiptLookup) wait(ctx context.Context, o causal.Object, found receiptsByID) (causal.Object, error) {
 	c := l.c
+	l.askRest()
 	add := func(r peer.Result[*wire.ReceiptsReply]) {
 		if r.Err != nil {
 			return
@@ -195,9 +244,7 @@ func (c *Coordinator) fetchVersionsOf(ctx context.Context, p plan, o causal.Obje
 	if missing.Empty() {
 		return o
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.peers.HedgeDelay(p.primaries()...))
-	defer cancel()
 	// The receipts hold even if this fails: the key may have been deleted and collected since.
-	other, _ := c.readAny(ctx, p, func(o causal.Object) bool { return missing.SeenBy(o.Context) })
-	return o.JoinTraced(other)
+	found, _ := c.gather(ctx, p, needs{versions: missing}, c.peers.HedgeDelay(p.primaries()...))
+	return o.JoinTraced(found.object)
 }

@@ -29,8 +29,8 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 	accepted := make([]*batchWrite, 0, len(writes))
 	updates := make([]replica.Write, 0, len(writes))
 	planned := make([]replay.Planned, 0, len(writes))
-	for _, w := range writes {
-		if w.boundForQueue() || w.lacksContext() {
+	for _, w := range b.withCurrentCopies(writes) {
+		if w.boundForQueue() {
 			continue
 		}
 		local, err := w.planLocal()
@@ -72,6 +72,18 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 			w.fail(r.Err)
 		}
 	}
+}
+
+// withCurrentCopies returns the writes for which this node's copy has all that they need. Write catches up for
+// the others.
+func (b batchWriter) withCurrentCopies(writes []*batchWrite) []*batchWrite {
+	needsOf := func(w *batchWrite) needs {
+		w.hasFreshCopy = false // the batch has waited since it accepted the write
+		return w.localNeeds()
+	}
+	return b.gather(writes, needsOf, func(_ context.Context, w *batchWrite, o causal.Object) bool {
+		return w.known.Context.Covers(o.Context)
+	})
 }
 
 // mintRemotely is like mintLocally, but on another primary, without the sync. That node counts
@@ -186,6 +198,7 @@ func (b batchWriter) acceptMint(generation uint64, m *wire.Mint, writes []batchW
 		}
 		if hasID {
 			w.id = m.IDs[i]
+			w.isLookedUp = true
 		}
 		o, _, err := w.readLocalCopy()
 		size += causal.SizeOf(o)

@@ -221,7 +221,7 @@ func TestReadMany(t *testing.T) {
 			s := &readCluster{oldRelease: c.oldRelease, objects: map[string]causal.Object{c.node: o, "n9": overwritten(2)}}
 			co, p, found := s.coordinator(), readPlan(1, c.node), 0
 			p.list = append(p.list, "n9") // this fallback must not count for a healthy primary
-			co.readMany(t.Context(), slices.Repeat([]*plan{p}, keys), readOptions{}, func(int, *quorumRead) { found++ })
+			co.readMany(t.Context(), slices.Repeat([]*plan{p}, keys), func(int) readOptions { return readOptions{} }, func(int, *quorumRead) { found++ })
 			co.Close()
 			if found != c.found || s.messages[c.node] != c.messages {
 				t.Errorf("%s: read %d keys with %v messages, want %d with %d", name, found, s.messages, c.found, c.messages)

@@ -25,6 +25,7 @@ type Snapshot struct {
 	request ReadRequest
 	// stored is the object as the replicas have it, without the markers of Object.
 	stored causal.Object
+	usedFallbacks bool
 }
 
 // ReadSnapshot reads a key of a keyspace with ancestors. The result is valid until ctx ends.
@@ -40,12 +41,16 @@ func (c *Coordinator) ReadSnapshot(ctx context.Context, req ReadRequest) (*Snaps
 	}
 	readCtx, cancel := context.WithTimeout(ctx, c.settings.Limits.MaxTimeout)
 	defer cancel()
-	o, _, err := c.readWithin(readCtx, p, req.Memory)
+	read := c.startRead(readCtx, &p, readOptions{memory: req.Memory})
+	o, err := read.wait()
 	if err != nil {
 		return nil, AsError(err)
 	}
 	log := &clusterLog{c: c, ctx: ctx, p: p, memory: req.Memory}
-	return &Snapshot{Object: p.visible(o), NowMs: p.nowMs, Policy: p.policy, Log: log, c: c, p: p, request: req, stored: o}, nil
+	return &Snapshot{
+Object: p.visible(o), NowMs: p.nowMs, Policy: p.policy, Log: log,
+c: c, p: p, request: req, stored: o, usedFallbacks: read.usedFallbacks,
+}, nil
 }
 
 // HistoryKeyspace returns a keyspace and the view that has it. It fails if the keyspace keeps no history.
@@ -73,6 +78,7 @@ func (s *Snapshot) Bindings() []cluster.Binding { return s.p.view.Bindings(s.p.k
 func (s *Snapshot) Current(ctx context.Context) (Response, error) {
 	resp, o, err := s.c.show(ctx, conflict.PathConflicts, s.p, s.stored, false)
 	if err == nil {
+		resp.Inexact = markPartial(resp.Inexact, s.usedFallbacks)
 		s.stored = o
 		s.Object = s.p.visible(o).Without(resp.Deferred)
 	}
@@ -86,6 +92,7 @@ func (s *Snapshot) Show(ctx context.Context, o causal.Object, raw bool) (Respons
 	resp := s.c.visibleState(ctx, conflict.PathConflicts, p, o, raw)
 	resp.ETag = ""
 	resp.ExpiresInMs = 0
+	resp.Inexact = markPartial(resp.Inexact, s.usedFallbacks)
 	if resp.MergeInterrupted() {
 		return Response{}, stillMerging()
 	}

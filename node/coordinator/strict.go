@@ -57,7 +57,6 @@ func (g *commitGroup) checkAbsence(e *queueEntry) error {
 		if g.isLost {
 			return nil // no read can succeed, and writing the key again is the remedy
 		}
-		e.partial = e.partial || g.partial
 		return g.checkRead(e.change)
 	}
 	if e.replayed || e.plannerInput.IsRetry(g.p.visible(g.snapshot), g.versionLog()) {

@@ -47,13 +47,17 @@ type voteCall struct {
 
 var errOutbid = errors.New("another node is deciding a write of this key")
 
-// callVoters sends m to the primaries. It leaves out those that seem to be down, unless a majority needs them.
-func (pr *proposer) callVoters(p *plan, m wire.Message, timeout time.Duration) *voteCall {
-	peers := pr.c.peers
-	nodes := p.primaries()
-	if p.voters().Majority(peers.Members.Reachable) {
-		nodes = peers.Reachable(nodes)
+// votersToAsk returns the primaries. It leaves out those that seem to be down, unless a majority needs them.
+func (pr *proposer) votersToAsk(p *plan) []string {
+	if peers := pr.c.peers; p.voters().Majority(peers.Members.Reachable) {
+		return peers.Reachable(p.primaries())
 	}
+	return p.primaries()
+}
+
+// callVoters sends m to the primaries.
+func (pr *proposer) callVoters(p *plan, m wire.Message, timeout time.Duration) *voteCall {
+	peers, nodes := pr.c.peers, pr.votersToAsk(p)
 	call := &voteCall{
 		peers: peers, voters: p.voters(), started: calls.Now(), outstanding: slices.Clone(nodes),
 		replies: make(chan peer.Result[wire.Message], len(nodes)), votes: make(map[string]*wire.Vote),

@@ -20,20 +20,24 @@ type Receipts struct {
 
 // AppendTo implements Message.
 func (m *Receipts) AppendTo(dst []byte) []byte {
-	dst = binary.AppendUvarint(m.Target.appendTo(dst), uint64(len(m.IDs)))
-	for _, id := range m.IDs {
+	return appendWriteIDs(m.Target.appendTo(dst), m.IDs)
+}
+
+func (d *Decoder) receiptsRequest() *Receipts { return &Receipts{d.target(), d.writeIDs()} }
+
+func appendWriteIDs(dst []byte, ids []causal.WriteID) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(ids)))
+	for _, id := range ids {
 		dst = append(dst, id[:]...)
 	}
 	return dst
 }
 
-func (d *Decoder) receiptsRequest() *Receipts {
-	m := &Receipts{Target: d.target()}
-	m.IDs = make([]causal.WriteID, d.Count(len(causal.WriteID{})))
-	for i := range m.IDs {
-		copy(m.IDs[i][:], d.Take(uint64(len(m.IDs[i]))))
+func (d *Decoder) writeIDs() (ids []causal.WriteID) {
+	for range d.Count(len(causal.WriteID{})) {
+		ids = append(ids, causal.WriteID(d.hash()))
 	}
-	return m
+	return ids
 }
 
 // ReceiptsReply answers Receipts.

@@ -290,7 +290,7 @@ func writeIsOvertaken(b *keyedBatch) {
 		lookedUp, overtaken := make(chan struct{}, len(b.IDs)), make(chan struct{})
 		b.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
 			reply, err := r.Send()
-			if r.From == "n1" && r.Message.Kind() == wire.KindReceipts {
+			if r.From == "n1" && isLookup(r.Message) {
 				select {
 				case lookedUp <- struct{}{}:
 					<-overtaken

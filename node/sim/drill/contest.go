@@ -102,7 +102,7 @@ func (c *contest) setLoss(share float64) {
 	})
 	var mu sync.Mutex
 	rng := rand.New(rand.NewPCG(c.rng.Uint64(), 0))
-	disturbed := []wire.Kind{wire.KindPrepare, wire.KindAccept, wire.KindApply, wire.KindRelease, wire.KindSettleApply}
+	disturbed := []wire.Kind{wire.KindPrepare, wire.KindAccept, wire.KindApply, wire.KindRelease, wire.KindReleaseMany, wire.KindSettleApply}
 	c.Intercept(func(ctx context.Context, r sim.Request) (wire.Message, error) {
 		mu.Lock()
 		draw, delay := rng.Float64(), time.Duration(rng.Int64N(int64(100*time.Millisecond)))

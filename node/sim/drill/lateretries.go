@@ -47,7 +47,7 @@ func (a *account) replaceStaleDisk() {
 	node := a.nodes[atStaleNode]
 	a.Stop(node)
 	a.Wipe(node)
-	a.refuse(wire.KindTreeCompare, wire.KindObjectsPut, wire.KindObjectsGet, wire.KindReceiptsGet)
+	a.refuse(wire.KindTreeCompare, wire.KindObjectsGet, wire.KindReceiptsGet)
 	a.Start(node)
 }
 

@@ -91,11 +91,18 @@ func (r *retries) expectReplays() {
 	r.expect(fmt.Sprintf(`{"count":%d}`, causal.MaxClients+1))
 }
 
+// isLookup reports whether a message asks for receipts.
+func isLookup(m wire.Message) bool {
+	if read, ok := m.(*wire.Read); ok {
+		return len(read.Receipts) > 0
+	}
+	return m.Kind() == wire.KindReceipts || m.Kind() == wire.KindReceiptsCheck
+}
+
 // delayLookups makes the holder answer lookups of receipts late.
 func (r *retries) delayLookups(delay time.Duration) {
 	r.Intercept(func(_ context.Context, q sim.Request) (wire.Message, error) {
-		isLookup := q.Message.Kind() == wire.KindReceipts || q.Message.Kind() == wire.KindReceiptsCheck
-		if isLookup && q.To == r.holder {
+		if isLookup(q.Message) && q.To == r.holder {
 			r.Wait(delay)
 		}
 		return q.Send()

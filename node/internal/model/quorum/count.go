@@ -8,6 +8,19 @@ func (t *Tracker) Met() bool {
 	return have >= need
 }
 
+// MetByPrimaries reports whether a read has its quorum without fallbacks, and without the new owners that count
+// like them.
+func (t *Tracker) MetByPrimaries() bool {
+	if t.Local() {
+		return t.Met()
+	}
+	owners := t.allPrimaries()
+	if t.plan.Sets != nil {
+		owners = t.plan.Sets[0]
+	}
+	return t.count(owners, isAcked) >= owners.Need
+}
+
 // Progress returns the number of acknowledgements that count and the number required. If the
 // request needs a quorum in several sets, the numbers are for the set furthest from its quorum.
 func (t *Tracker) Progress() (have, need int) {
