@@ -147,7 +147,7 @@ func describe(a answer) string {
 	return fmt.Sprintf("%v %s", a, siblings)
 }
 
-// partial is the X-Dynamo-Inexact of a write that was accepted without a majority of the primaries.
+// partial is the X-Dynamo-Inexact of a request that was answered without a majority of the primaries.
 const partial = "partial"
 
 // checkMarks checks that X-Dynamo-Inexact and X-Dynamo-Deferred have a cause.

@@ -138,7 +138,6 @@ func (w *write) needsQueue(o causal.Object) bool {
 	return !hasRoom || replay.NeedsQueue(o, w.replayWrite(), w.c.settings.Limits.MaxSiblings)
 }
 
-
 // versionLog returns the key's earlier versions, as far as any reachable node has logged them.
 func (w *write) versionLog() *clusterLog { return &clusterLog{c: w.c, ctx: w.ctx, p: w.p} }
 

@@ -58,7 +58,9 @@ func (c *Coordinator) gather(ctx context.Context, p plan, n needs, patience time
 }
 
 // patience returns how long a write usually waits for answers that it can do without.
-func (c *Coordinator) patience(p *plan) time.Duration { return 2 * c.peers.HedgeDelay(p.primaries()...) }
+func (c *Coordinator) patience(p *plan) time.Duration {
+	return 2 * c.peers.HedgeDelay(p.primaries()...)
+}
 
 // writeRead decides when the read for a write ends. Its methods run under the lock of that read.
 type writeRead struct {

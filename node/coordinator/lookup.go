@@ -128,7 +128,7 @@ type receiptLookup struct {
 	lookupWait[*wire.ReceiptsReply]
 	request  *wire.Receipts
 	coverage coverage
-	mu struct {
+	mu       struct {
 		sync.Mutex
 		// unasked are the awaited nodes that have not been sent a request.
 		unasked []string

@@ -24,7 +24,7 @@ type Snapshot struct {
 	p       plan
 	request ReadRequest
 	// stored is the object as the replicas have it, without the markers of Object.
-	stored causal.Object
+	stored        causal.Object
 	usedFallbacks bool
 }
 
@@ -48,9 +48,9 @@ func (c *Coordinator) ReadSnapshot(ctx context.Context, req ReadRequest) (*Snaps
 	}
 	log := &clusterLog{c: c, ctx: ctx, p: p, memory: req.Memory}
 	return &Snapshot{
-Object: p.visible(o), NowMs: p.nowMs, Policy: p.policy, Log: log,
-c: c, p: p, request: req, stored: o, usedFallbacks: read.usedFallbacks,
-}, nil
+		Object: p.visible(o), NowMs: p.nowMs, Policy: p.policy, Log: log,
+		c: c, p: p, request: req, stored: o, usedFallbacks: read.usedFallbacks,
+	}, nil
 }
 
 // HistoryKeyspace returns a keyspace and the view that has it. It fails if the keyspace keeps no history.
@@ -78,7 +78,6 @@ func (s *Snapshot) Bindings() []cluster.Binding { return s.p.view.Bindings(s.p.k
 func (s *Snapshot) Current(ctx context.Context) (Response, error) {
 	resp, o, err := s.c.show(ctx, conflict.PathConflicts, s.p, s.stored, false)
 	if err == nil {
-		resp.Inexact = markPartial(resp.Inexact, s.usedFallbacks)
 		s.stored = o
 		s.Object = s.p.visible(o).Without(resp.Deferred)
 	}
@@ -92,11 +91,16 @@ func (s *Snapshot) Show(ctx context.Context, o causal.Object, raw bool) (Respons
 	resp := s.c.visibleState(ctx, conflict.PathConflicts, p, o, raw)
 	resp.ETag = ""
 	resp.ExpiresInMs = 0
-	resp.Inexact = markPartial(resp.Inexact, s.usedFallbacks)
 	if resp.MergeInterrupted() {
 		return Response{}, stillMerging()
 	}
 	return resp, nil
+}
+
+// Mark marks a response that was made from the snapshot as partial, if its read has needed fallbacks.
+func (s *Snapshot) Mark(resp Response) Response {
+	resp.Inexact = markPartial(resp.Inexact, s.usedFallbacks)
+	return resp
 }
 
 // Go runs work that outlives its request. Close cancels the context and waits for f. Go reports false

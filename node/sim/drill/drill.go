@@ -104,7 +104,8 @@ func All() []Drill {
 		limitDrills(),
 		batchDrills(),
 	)
-	return slices.Concat(drills, deltaDrills(drills), inBatches(drills))
+	drills = append(drills, deltaDrills(drills)...)
+	return append(drills, inBatches(drills)...)
 }
 
 // Find returns the drill or scenario with a name.

@@ -19,6 +19,7 @@ func laggingDrills() []Drill {
 		accountDrill("unkeyed-blind-put-at-lagging-node", 3, unkeyedBlindPutAtLaggingNode),
 		accountDrill("unkeyed-retry-with-small-quorum", 3, unkeyedRetryWithSmallQuorum),
 		accountDrill("unkeyed-retry-beside-slow-replicas", 3, unkeyedRetryBesideSlowReplicas),
+		accountDrill("delete-is-retried-at-lagging-node", 3, deleteIsRetriedAtLaggingNode),
 		accountDrill("unkeyed-writes-in-minority", 3, unkeyedWritesInMinority),
 		accountDrill("read-with-fallbacks-is-marked", 5, readWithFallbacksIsMarked),
 	}
@@ -35,6 +36,7 @@ func inBatches(all []Drill) []Drill {
 	others := []string{
 		"wiped-disk-writes", "token-of-a-write", "lagging-node-replaces-a-write", "slow-clock-overwrites", "replica-lacks-past",
 		"ancestor-is-elsewhere", "receipt-holder-is-slow", "receipt-holder-is-down", "receipt-holder-has-no-hints",
+		"write-after-purge-on-empty-replica", "put-after-expiry-at-stale-node", "replica-lacks-source",
 	}
 	drills = append(drills, slicesx.Filter(all, func(d Drill) bool { return slices.Contains(others, d.Name) })...)
 	for i, d := range drills {
@@ -96,6 +98,22 @@ func unkeyedRetryBesideSlowReplicas(a *account) {
 		return r.Send()
 	})
 	a.retryAtStaleNode(put)
+}
+
+// deleteIsRetriedAtLaggingNode leaves one other primary, so that the lookup of the receipt depends on the read.
+// Without exact merges, nothing else reveals the retry.
+func deleteIsRetriedAtLaggingNode(a *account) {
+	a.keepStale()
+	deletion := a.put("")
+	deletion.Keyspace = notes
+	a.write(1, deletion, "")
+	a.Put(sim.Call{Via: a.nodes[1], Keyspace: notes, Key: a.key, Value: "later"})
+	a.Stop(a.nodes[2])
+	a.Wait(detectionDelay)
+	a.refuse(wire.KindTreeCompare)
+	if !a.write(atStaleNode, deletion, "").Replayed {
+		a.Errorf("the retry was stored again")
+	}
 }
 
 // unkeyedWritesInMinority sends an isolated node the two puts that only a majority can answer rightly.

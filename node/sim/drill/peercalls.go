@@ -2,12 +2,15 @@ package drill
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dynamo/node/coordinator"
+	"dynamo/node/problem"
 	"dynamo/node/sim"
 	"dynamo/node/wire"
 )
@@ -16,6 +19,8 @@ import (
 func peerCallDrills() []Drill {
 	return []Drill{
 		accountDrill("write-asks-once", 3, writeAsksOnce),
+		accountDrill("releases-share-messages", 3, releasesShareMessages),
+		accountDrill("older-peers-get-old-messages", 3, olderPeersGetOldMessages),
 		accountDrill("voter-pauses-during-round", 3, voterPausesDuringRound),
 	}
 }
@@ -52,6 +57,61 @@ func writeAsksOnce(a *account) {
 	}
 }
 
+// createdKeys is the number of keys that createTogether creates.
+const createdKeys = 30
+
+// createTogether runs concurrent rounds on the first primary, and checks that they leave no proposal.
+func (a *account) createTogether() {
+	var writes sync.WaitGroup
+	for i := range createdKeys {
+		creation := a.put(`{"count":1}`)
+		creation.Key = fmt.Append(nil, "created-", i)
+		creation.IfNoneMatch = true
+		writes.Go(func() { a.write(0, creation, "") })
+	}
+	writes.Wait()
+	a.Wait(deliveryTime)
+	for _, id := range a.IDs {
+		if open := a.Node(id).Requests().VoteStats().Open; open > 0 {
+			a.Errorf("%s still has %d proposals", id, open)
+		}
+	}
+}
+
+func releasesShareMessages(a *account) {
+	got := a.countMessages(a.createTogether, wire.KindRelease, wire.KindReleaseMany)
+	if count := got[a.nodes[1]]; count == 0 || count > createdKeys/5 {
+		a.Errorf("%d rounds were released with the messages %v", createdKeys, got)
+	}
+}
+
+// olderPeersGetOldMessages has the peers reject the messages that release 0.6 does not know.
+func olderPeersGetOldMessages(a *account) {
+	deletion := a.missDeletion()
+	var rejectedReads atomic.Int64
+	a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		carriesLookup := r.Message.Kind() == wire.KindRead && isLookup(r.Message)
+		if carriesLookup {
+			rejectedReads.Add(1)
+		}
+		if carriesLookup || r.Message.Kind() == wire.KindReleaseMany {
+			return nil, &problem.Error{Code: problem.BadRequest, Detail: "drill: unknown message"}
+		}
+		return r.Send()
+	})
+	if !a.write(atStaleNode, deletion, "").Replayed {
+		a.Errorf("the retry was stored again")
+	}
+	for range 10 {
+		a.write(0, a.operation(`{"add":{"count":1}}`), "")
+	}
+	if got := rejectedReads.Load(); got != 2 {
+		a.Errorf("the peers have rejected %d reads, want one each", got)
+	}
+	a.createTogether()
+	a.expect(`{"count":12}`)
+}
+
 // voterPausesDuringRound silences the only other voter for a second, at each step of a round.
 func voterPausesDuringRound(a *account) {
 	a.create(`{"count":0}`)
@@ -80,4 +140,15 @@ func voterPausesDuringRound(a *account) {
 	}
 	a.Intercept(nil)
 	a.expect(`{"count":3}`)
+}
+
+// missDeletion deletes the key without a context and writes it anew, while the stale node gets neither write.
+func (a *account) missDeletion() coordinator.WriteRequest {
+	a.create(`{"count":1}`)
+	a.keepStale()
+	deletion := a.put("")
+	a.write(1, deletion, "")
+	a.update(`{"count":2}`, 0)
+	a.Wait(deliveryTime)
+	return deletion
 }

@@ -128,7 +128,7 @@ func (x *script) intercept(ctx context.Context, r sim.Request) (wire.Message, er
 
 	reaches, inRound := map[wire.Kind]string{
 		wire.KindPrepare: route.prepare, wire.KindAccept: route.accept, wire.KindApply: route.apply,
-wire.KindRelease: route.release, wire.KindReleaseMany: route.release,
+		wire.KindRelease: route.release, wire.KindReleaseMany: route.release,
 	}[kind]
 	switch {
 	case kind == wire.KindChange, kind == wire.KindWrite:

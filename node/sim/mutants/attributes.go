@@ -35,9 +35,9 @@ func attributes() []Mutant {
 		guarded("retry-joins-new-value", "a put that creates a key asks no other node for its receipt", once,
 			never(mayOutlive, "TokenNothing")),
 		guarded("retry-revives-value", "a node without a value asks no other node for a receipt", once,
-			before(mayOutlive, "readLocalCopy", "return false")),
+			before(mayOutlive, "HasValue", "return false")),
 		guarded("unkeyed-retry-revives-value", "a put without an idempotency key looks for no first attempt on other nodes", once,
-			before("node/coordinator.write.fetchMissedAttempt", "", "return")),
+			before("node/coordinator.write.needs", "isContextOlderThanTTL", "n.majority = false")),
 		guarded("revived-value-is-unmarked", "a retry without a majority has no mark although its TTL has passed", once,
 			before("node/coordinator.change.isContextOlderThanTTL", "", "return false")),
 	}

@@ -27,7 +27,7 @@ func batches() []Mutant {
 		guarded("write-checks-once", "the primary that applies a single write does not look for its receipt again", once,
 			after("node/coordinator.write.storeDirectly", "RefuseRetry", "local.RefuseRetry = false")),
 		guarded("late-delete-keeps-context", "the answer to an overtaken delete covers the versions that it has read", once,
-			before("node/coordinator.write.coordinate", "sentContext#2", "sentContext = w.clientContext")),
+			before("node/coordinator.write.store", "sentContext#2", "sentContext = w.clientContext")),
 		guarded("batch-keeps-receipts", "the objects of a batch are replicated without their receipts", once,
 			before("node/coordinator.receiptsOf", "", "return nil")),
 		guarded("mint-keeps-receipts", "the reply to Mint has no receipts", once,

@@ -52,6 +52,15 @@ func Drills() map[string]string {
 		"wipe-ignores-modules":        "wipe-with-only-module",
 		"wipe-check-is-shared":        "wipe-checks-overlap",
 
+		"blind-put-trusts-copy":       "unkeyed-blind-put-at-lagging-node",
+		"batch-trusts-copy":           "unkeyed-blind-put-at-lagging-node-as-batch",
+		"write-skips-slow-majority":   "unkeyed-retry-beside-slow-replicas",
+		"fallback-read-is-unmarked":   "read-with-fallbacks-is-marked",
+		"read-omits-receipts":         "delete-is-retried-at-lagging-node",
+		"older-peer-is-not-read":      "older-peers-get-old-messages",
+		"shared-releases-are-ignored": "releases-share-messages",
+		"round-gives-up-early":        "voter-pauses-during-round",
+
 		"failed-read-is-discarded":       "removal-at-new-disk",
 		"operation-trusts-detector":      "removal-before-detection",
 		"operation-reads-only-r":         "removal-with-small-quorum",

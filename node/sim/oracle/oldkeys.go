@@ -214,8 +214,9 @@ func (o *OldKeys) checkValueAt(ctx context.Context, e *earlierValue) {
 	}
 	o.w.count(func(s *Stats) { s.EarlierValues++ })
 	var got sideDocument
+	usedFallbacks := r.Inexact == "partial" && !o.w.opts.Healthy()
 	switch {
-	case r.Status != http.StatusOK || r.Inexact != "":
+	case r.Status != http.StatusOK || (r.Inexact != "" && !usedFallbacks):
 		o.w.violation(KeepsHistory, "%s %v ago: %v %s", k.name, o.opts.Now().Sub(e.at), r, r.Inexact)
 	case json.Unmarshal(r.Body, &got) != nil || got.Count != e.Count || !maps.Equal(got.Stock, e.Stock):
 		o.w.violation(KeepsHistory, "%s %v ago is %s, want %s", k.name, o.opts.Now().Sub(e.at), r.Body, encode(e.sideDocument))

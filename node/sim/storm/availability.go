@@ -3,9 +3,13 @@ package storm
 // A request must not get a 503 if a majority of its key's primaries has been running on intact disks, and
 // connected with the coordinator, from a second before the request until its answer. The checker takes that
 // from the injected faults, and never from what the nodes report about themselves.
+//
+// A pause is no definite failure, so it excuses only a request that has waited for most of its timeout. That also
+// holds for the requests that are in progress when the pause begins.
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -43,6 +47,8 @@ type refusal struct {
 	// name has no key for a listing or a watch, which need a quorum of every partition.
 	name  keyName
 	began time.Duration
+	// timeout is 0 for the default.
+	timeout time.Duration
 	// needsAll means that the client has asked for all replicas.
 	needsAll      bool
 	isConditional bool
@@ -109,6 +115,11 @@ type uptime struct {
 	// The link from a node to itself stands for the node.
 	broken  map[sim.Link]bool
 	fixedAt map[sim.Link]time.Duration
+	// paused has the nodes that are paused now, and resumedAt the end of each node's last pause.
+	paused    map[string]bool
+	resumedAt map[string]time.Duration
+	// pausedAt is when a pause last began.
+	pausedAt time.Duration
 	// bootedAt is when a node last started, and failedAt when a node or a link last stopped working.
 	bootedAt, failedAt time.Duration
 	// firstBootAt is when each node started with an empty disk, and lastBootAt when it last started.
@@ -124,7 +135,7 @@ type uptime struct {
 
 func newUptime() *uptime {
 	return &uptime{
-		processes: map[string]*node.Node{}, fixedAt: map[sim.Link]time.Duration{},
+		processes: map[string]*node.Node{}, fixedAt: map[sim.Link]time.Duration{}, resumedAt: map[string]time.Duration{},
 		firstBootAt: map[string]time.Duration{}, lastBootAt: map[string]time.Duration{}, replaced: map[string]bool{},
 	}
 }
@@ -189,6 +200,7 @@ func (r *run) noteBrokenLinks(cut []sim.Link) {
 	for _, link := range cut {
 		broken[link] = true
 	}
+	paused := make(map[string]bool)
 	losesMessages, delays := false, false
 	for i := range r.nemesis.active {
 		losesMessages = losesMessages || r.plan.Faults[i].Kind == plan.LossyNetwork
@@ -196,8 +208,9 @@ func (r *run) noteBrokenLinks(cut []sim.Link) {
 	for _, id := range r.existingNodes() {
 		hasBadDisk := r.nemesis.damaged[id] || r.hasFault(id, plan.SyncError, plan.ReadError, plan.DiskFull, plan.NoSpace)
 		// The delays of a slow node can add up to more than the timeout of a request.
-		isLate := r.hasFault(id, plan.Pause, plan.Slow, plan.Reorder)
-		delays = delays || r.hasFault(id, plan.Slow, plan.Reorder)
+		isLate := r.hasFault(id, plan.Slow, plan.Reorder)
+		delays = delays || isLate
+		paused[id] = r.hasFault(id, plan.Pause)
 		if losesMessages || hasBadDisk || isLate {
 			broken[sim.Link{From: id, To: id}] = true
 		}
@@ -214,14 +227,36 @@ func (r *run) noteBrokenLinks(cut []sim.Link) {
 			r.uptime.failedAt = r.elapsed()
 		}
 	}
+	for id, isPaused := range paused {
+		if r.uptime.paused[id] {
+			r.uptime.resumedAt[id] = r.elapsed()
+		} else if isPaused {
+			r.uptime.pausedAt = r.elapsed()
+		}
+	}
+	r.uptime.paused = paused
 	if r.uptime.delays {
 		r.uptime.delayedUntil = r.elapsed()
 	}
 	r.uptime.broken, r.uptime.delays = broken, delays
 }
 
-// wasUsable reports whether a node has been running on an intact disk, and connected with via, since a given time.
-func (r *run) wasUsable(id, via string, since time.Duration) bool {
+// wasPaused reports whether a node has been paused since a given time.
+func (r *run) wasPaused(id string, since time.Duration) bool {
+	r.uptime.Lock()
+	defer r.uptime.Unlock()
+	return r.uptime.paused[id] || r.uptime.resumedAt[id] > since
+}
+
+// hasEndedEarly reports whether a node has begun a request for a key, and has given up in the first half of its
+// timeout. A node that is starting begins none, so that clients turn to another.
+func (r *run) hasEndedEarly(f refusal) bool {
+	hasBegun := f.name.key != "" && !strings.Contains(f.err, "is starting")
+	return hasBegun && r.elapsed()-f.began < cmp.Or(f.timeout, r.limits.RequestTimeout)/2
+}
+
+// wasUp reports whether a node has been running on an intact disk, and connected with via, since a given time.
+func (r *run) wasUp(id, via string, since time.Duration) bool {
 	u := r.uptime
 	u.Lock()
 	defer u.Unlock()
@@ -232,7 +267,8 @@ func (r *run) wasUsable(id, via string, since time.Duration) bool {
 
 // checkRefusal reports a violation if a quorum was up during the request, and no exception applies.
 func (r *run) checkRefusal(f refusal) {
-	usable := func(id string) bool { return r.wasUsable(id, f.via, f.began-quorumAge) }
+	wasUp := func(id string) bool { return r.wasUp(id, f.via, f.began-quorumAge) }
+	usable := func(id string) bool { return wasUp(id) && !r.wasPaused(id, f.began-quorumAge) }
 	n := r.c.Node(f.via)
 	if n == nil || !usable(f.via) {
 		return
@@ -261,6 +297,9 @@ func (r *run) checkRefusal(f refusal) {
 		primaries = at.PreferenceList[:min(at.N, len(at.PreferenceList))]
 	}
 	unusable := len(slicesx.Without(primaries, usable))
+	if r.hasEndedEarly(f) {
+		unusable = len(slicesx.Without(primaries, wasUp))
+	}
 	if 2*unusable >= ks.N {
 		return
 	}
@@ -280,8 +319,10 @@ func (r *run) describeQuorum(f refusal, members, primaries []string, usable func
 	wasDelayed := r.uptime.delays || r.uptime.delayedUntil > f.began-quorumAge
 	// A late or lost message can cost a start a whole timeout, even if the fault ends just after it was sent.
 	lastFaultAt := max(r.uptime.delayedUntil, r.uptime.failedAt, r.uptime.fixedAt[sim.Link{From: f.via, To: f.via}])
+	lastFaultAt = max(lastFaultAt, r.uptime.pausedAt, r.uptime.resumedAt[f.via])
 	hasSlowMember := r.distant || wasDelayed || lastFaultAt > r.uptime.lastBootAt[f.via]
-	interrupted := wasDelayed || r.uptime.failedAt >= f.began
+	waitedForPause := r.uptime.pausedAt >= f.began && !r.hasEndedEarly(f)
+	interrupted := wasDelayed || waitedForPause || r.uptime.failedAt >= f.began
 	r.uptime.Unlock()
 
 	isCatchingUp := func(id string) bool {
@@ -326,8 +367,9 @@ func (r *run) RoundTrip(req *http.Request) (*http.Response, error) {
 	keyspace, key, _ := strings.Cut(path, "/")
 	query := req.URL.Query()
 	isPurge := req.Method == http.MethodDelete && strings.HasPrefix(req.URL.Path, "/v1/history/")
+	timeout, _ := time.ParseDuration(query.Get("timeout")) // 0 if there is none
 	r.checkRefusal(refusal{
-		via: req.URL.Host, name: keyName{keyspace, key}, began: began,
+		via: req.URL.Host, name: keyName{keyspace, key}, began: began, timeout: timeout,
 		needsAll:      isPurge || query.Get("r") == "all" || query.Get("w") == "all",
 		isConditional: req.Header.Get("If-Match")+req.Header.Get("If-None-Match")+req.Header.Get("If-Unmodified-Since") != "",
 		maybeStored:   bytes.Contains(body, []byte(`"maybe_stored":true`)),

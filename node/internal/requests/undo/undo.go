@@ -120,7 +120,8 @@ func (s *Service) ValueAt(ctx context.Context, req coordinator.ReadRequest, at t
 	if err != nil {
 		return coordinator.Response{}, err
 	}
-	return s.valueOf(ctx, k, t)
+	resp, err := s.valueOf(ctx, k, t)
+	return k.Mark(resp), err
 }
 
 func (s *Service) rewind(ctx context.Context, k *coordinator.Snapshot, key []byte, to time.Time) (_ *replay.Timeline, err error) {
