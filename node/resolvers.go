@@ -42,6 +42,7 @@ func (n *Node) openMerger() error {
 		Logger:    n.log,
 		Now:       n.opts.Now,
 		OnCall:    func(keyspace string, took time.Duration) { n.usage.CountMerge(keyspace, took) },
+		OnFailure: func(keyspace string) { n.usage.CountMergeFailure(keyspace) },
 		Fetch:     func(ctx context.Context, sha [32]byte) ([]byte, error) { return n.resolvers.Fetch(ctx, sha) },
 		Vet: func(ctx context.Context, p conflict.Policy, m *resolver.Module, key []byte, inputs []causal.Value, result causal.Value) bool {
 			return n.laws.Vet(ctx, p, m, key, inputs, result)

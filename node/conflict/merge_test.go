@@ -339,12 +339,17 @@ func TestModuleFetchIsRetried(t *testing.T) {
 
 func TestFailuresAreCountedByPath(t *testing.T) {
 	f := newFixture(t)
+	var reported []string
+	f.opts.OnFailure = func(keyspace string) { reported = append(reported, keyspace) }
 	p := f.policy(config.PolicyResolver)
 	f.Merge(t.Context(), PathRead, p, []byte("k"), blindWrites(apples, "no cart"))
 	for range 2 {
 		if _, err := f.Try(t.Context(), p, []byte("k"), causal.Ancestor{}, []causal.Value{{Bytes: []byte("no")}, {Bytes: []byte("cart")}}); err != nil {
 			t.Fatal(err)
 		}
+	}
+	if len(reported) != 1 || reported[0] != p.Keyspace {
+		t.Errorf("OnFailure got %q, want only the keyspace of the read", reported)
 	}
 	got := f.Totals()
 	if got.PathFailures["read"] != 1 || got.PathFailures["try"] != 2 || got.Failures != 3 || len(got.PathFailures) != len(got.Paths) {

@@ -66,6 +66,15 @@ func (s *Merger) reportCall(p Policy, out resolver.Outcome) {
 	}
 }
 
+// countFailure counts a failed merge, and passes it to Options.OnFailure if it affects clients.
+func (s *Merger) countFailure(path Path, p Policy) {
+	s.stats.failures[path].Add(1)
+	affectsClients := path == PathRead || path == PathWrite || path == PathCollapse
+	if affectsClients && s.opts.OnFailure != nil {
+		s.opts.OnFailure(p.Keyspace)
+	}
+}
+
 // Quarantines returns this node's quarantines by keyspace.
 func (s *Merger) Quarantines() map[string]Quarantine {
 	s.breakers.mu.Lock()

@@ -38,6 +38,8 @@ type KeyspaceUsage struct {
 
 	// MergeSeconds is the time that the keyspace's resolvers have run, for merges and operations.
 	MergeSeconds float64 `json:"merge_seconds"`
+	// MergeFailures counts the merges that have failed in reads, writes and collapses.
+	MergeFailures uint64 `json:"merge_failures,omitempty"`
 
 	// StoredBytes is the size of the keys that have a value, which MaxBytes limits unless it is 0. If
 	// Estimated is set, it is the compressed size of the keyspace's tables instead.

@@ -42,6 +42,7 @@ type counters struct {
 	// requestMicros would overflow within months in nanoseconds, because thousands of requests may wait at once.
 	requestMicros atomic.Int64
 	mergeNanos    atomic.Int64
+	mergeFailures atomic.Uint64
 	estimate      atomic.Pointer[estimate]
 }
 
@@ -103,6 +104,13 @@ func (t *Tracker) CountMerge(keyspace string, took time.Duration) {
 	}
 }
 
+// CountMergeFailure adds a failed merge to a keyspace, if that exists.
+func (t *Tracker) CountMergeFailure(keyspace string) {
+	if ks, ok := t.View().Keyspace(keyspace); ok {
+		t.countersOf(ks).mergeFailures.Add(1)
+	}
+}
+
 func (t *Tracker) countersOf(ks cluster.Keyspace) *counters {
 	if c, ok := t.keyspaces.Load(ks.ID()); ok {
 		return c.(*counters)
@@ -150,6 +158,7 @@ func (t *Tracker) Local() []schema.KeyspaceUsage {
 			ReceivedBytes:  c.receivedBytes.Load(),
 			SentBytes:      c.sentBytes.Load(),
 			MergeSeconds:   time.Duration(c.mergeNanos.Load()).Seconds(),
+			MergeFailures:  c.mergeFailures.Load(),
 			StoredBytes:    size.Live,
 			Estimated:      size.Estimated,
 			MaxBytes:       ks.MaxBytes,

@@ -68,10 +68,11 @@ func TestCounters(t *testing.T) {
 	f.CountRequest("team", Request{Kind: Batch, Failure: problem.Overloaded})
 	f.CountRequest("team", Request{Kind: Batch, Lines: 9})
 	f.CountMerge("team", time.Second/2)
+	f.CountMergeFailure("team")
 	f.CountRequest("default", Request{Kind: Write})
 	want := schema.KeyspaceUsage{
 		Name: "team", Generation: 1, Reads: 2, Writes: 1, Batches: 2, BatchLines: 9, Overloaded: 1, OverQuota: 1, OtherErrors: 1,
-		RequestSeconds: 1, ReceivedBytes: 7, SentBytes: 5, MergeSeconds: 0.5, StoredBytes: 70, MaxBytes: 1000, HistoryBytes: 30,
+		RequestSeconds: 1, ReceivedBytes: 7, SentBytes: 5, MergeSeconds: 0.5, MergeFailures: 1, StoredBytes: 70, MaxBytes: 1000, HistoryBytes: 30,
 	}
 	if got := f.of("team"); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
