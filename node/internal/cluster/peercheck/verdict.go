@@ -74,7 +74,8 @@ func (v verdict) predicate(node string) string {
 	case wrongCluster:
 		return "has the data directory of cluster " + v.Detail + ", which does not match cluster_id: correct the directory or the setting, or " + discard
 	case clusterNotFound:
-		return "has an empty data directory and is waiting for cluster " + v.Detail + ": if that lasts, start the other members, or correct cluster_id"
+		return "has an empty data directory and is waiting for cluster " + v.Detail +
+			": if that lasts, start the other members, or correct cluster_id; to create a new, empty cluster, set bootstrap: true"
 	case twoClusters:
 		return "has an empty data directory and found two clusters, at " + v.Detail + ": correct the node with the wrong directory, or set cluster_id"
 	case noSource:
