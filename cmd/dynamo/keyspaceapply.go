@@ -25,6 +25,9 @@ func newKeyspaceApply() *cobra.Command {
 		Long: `Gives each keyspace that the file lists its options and its resolver from the file. Options
 that the file omits get their defaults. Other keyspaces are not changed, and none is deleted.
 
+If the file gives a keyspace neither a conflict policy nor a resolver, an uploaded resolver stays
+active. A resolver that came from a cluster file is removed.
+
   dynamo keyspace apply -f cluster.yaml`,
 		Args: usageArgs(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -41,11 +44,16 @@ that the file omits get their defaults. Other keyspaces are not changed, and non
 			}
 			applied := []string{}
 			for _, k := range cfg.Keyspaces {
-				if err := applyKeyspace(c.Context(), cl, k); err != nil {
+				keptResolver, err := applyKeyspace(c.Context(), cl, k)
+				if err != nil {
 					return fmt.Errorf("keyspace %s: %w", k.Name, err)
 				}
 				applied = append(applied, k.Name)
-				if r.output != outputJSON {
+				switch {
+				case r.output == outputJSON:
+				case keptResolver:
+					fmt.Fprintf(c.OutOrStdout(), "keyspace %s matches the file, and keeps its uploaded resolver\n", k.Name)
+				default:
 					fmt.Fprintf(c.OutOrStdout(), "keyspace %s matches the file\n", k.Name)
 				}
 			}
@@ -60,30 +68,70 @@ that the file omits get their defaults. Other keyspaces are not changed, and non
 	return c
 }
 
-func applyKeyspace(ctx context.Context, cl *client.Client, k config.Keyspace) error {
+// applyKeyspace creates or updates a keyspace. It reports whether a resolver stays active that k does not name.
+func applyKeyspace(ctx context.Context, cl *client.Client, k config.Keyspace) (keptResolver bool, err error) {
 	upload, err := resolverUpload(k) // first, so that a missing file changes nothing
 	if err != nil {
-		return err
+		return false, err
+	}
+	current, err := cl.Keyspace(ctx, k.Name)
+	if err != nil && !hasCode(err, problem.KeyspaceUnknown) {
+		return false, err
 	}
 	change := keyspaceChange(k)
 	// Nodes of release 0.4 reject the options strict and max_bytes, so send them only if they make a difference.
-	current, err := cl.Keyspace(ctx, k.Name)
-	if err != nil && !hasCode(err, problem.KeyspaceUnknown) {
-		return err
-	}
 	if !k.Strict && !current.Strict {
 		delete(change, "strict")
 	}
 	if k.MaxBytes == 0 && current.MaxBytes == 0 {
 		delete(change, "max_bytes")
 	}
+	hasDefaultPolicy := k.Resolver == "" && !k.ExcludesResolver
+	if hasDefaultPolicy && current.Resolver != "" {
+		if keptResolver, err = removeFileResolver(ctx, cl, k.Name); err != nil {
+			return false, err
+		}
+	}
+	// Sending an unchanged default would switch off a resolver that is being uploaded right now.
+	unchangedDefault := hasDefaultPolicy && current.Conflict == string(k.Conflict)
+	if keptResolver || unchangedDefault {
+		delete(change, "conflict")
+	}
 	body, err := json.Marshal(change)
 	if err != nil {
-		return err
+		return false, err
 	}
 	_, err = cl.Do(ctx, client.Request{Method: http.MethodPut, Path: client.Path("keyspaces", k.Name), Body: body})
 	if err == nil && k.Resolver != "" {
-		_, err = cl.UploadResolver(ctx, k.Name, upload)
+		err = uploadFileResolver(ctx, cl, k.Name, upload)
+	}
+	return keptResolver, err
+}
+
+// removeFileResolver removes the active resolver if it came from a cluster file. It reports whether a
+// resolver stays active.
+func removeFileResolver(ctx context.Context, cl *client.Client, keyspace string) (kept bool, err error) {
+	status, err := cl.ResolverStatus(ctx, keyspace)
+	if err != nil || status.Active == nil {
+		return false, err
+	}
+	if !status.Active.FromFile {
+		return true, nil
+	}
+	return false, cl.RemoveResolver(ctx, keyspace)
+}
+
+// uploadFileResolver activates a resolver, and records that it came from a cluster file.
+func uploadFileResolver(ctx context.Context, cl *client.Client, keyspace string, upload client.Upload) error {
+	request, err := upload.Request(keyspace)
+	if err != nil {
+		return err
+	}
+	request.Query.Set("from_file", "true")
+	_, err = cl.Do(ctx, request)
+	if e, ok := errors.AsType[*client.Error](err); ok && strings.HasPrefix(e.Detail, "unknown query parameter") {
+		// Nodes before 0.7 cannot record it, so the resolver counts as uploaded until the next apply.
+		_, err = cl.UploadResolver(ctx, keyspace, upload)
 	}
 	return err
 }

@@ -80,6 +80,11 @@ func keyspaceDifferences(f *config.Cluster, v *View) (out []string) {
 			out = append(out, fmt.Sprintf("keyspace %s %s; \"dynamo keyspace create %[1]s\" creates it", want.Name, state))
 			continue
 		}
+		active, bound := v.Active(want.Name)
+		uploaded := bound && have.Conflict == config.PolicyResolver && !v.Sources(have)[active.SHA256].FromFile(active)
+		if uploaded && !want.ExcludesResolver {
+			want.Conflict = config.PolicyResolver
+		}
 		for _, o := range config.KeyspaceOptions() {
 			if actual, inFile := o.Get(have.Options()), o.Get(want); actual != inFile && !o.Automatic(want) {
 				out = append(out, fmt.Sprintf("keyspace %s: %s is %s, not %s until \"dynamo keyspace update %[1]s --%[5]s=%[4]s\" changes it",

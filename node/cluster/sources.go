@@ -12,15 +12,21 @@ const (
 	maxSourceBytes = 32 << 10 // of all texts together
 )
 
-// Source is the part of a resolver upload that its module and configuration do not preserve. It is for
-// display only, so a lost one does no harm, and release 0.4 may ignore it.
+// Source is the part of a resolver upload that its module and configuration do not preserve. Merges do
+// not depend on it, so a lost one does no harm, and older releases may ignore or drop its fields.
 type Source struct {
 	SHA256 hash `json:"sha256"`
 	// Name is the name of the uploaded file, if the client sent it.
 	Name string `json:"name,omitempty"`
 	// Text holds merge rules as they were written, with their comments.
 	Text string `json:"text,omitempty"`
+	// FileEpoch is the epoch of the binding that a cluster file has made with this module, or 0. A later
+	// rollback to the module has another epoch, and so does not count as the file's.
+	FileEpoch uint64 `json:"file_epoch,omitempty"`
 }
+
+// FromFile reports whether b, a binding of this source's module, is known to come from a cluster file.
+func (s Source) FromFile(b Binding) bool { return s.FileEpoch != 0 && s.FileEpoch == b.Epoch }
 
 func sourcesKey(k Keyspace) string {
 	return fmt.Sprintf("%s/%s/%d", kindSources, k.Name, k.Generation)

@@ -40,6 +40,9 @@ type Keyspace struct {
 	// MaxBytes limits the size of the keyspace's live keys on each node. Beyond it, the node refuses writes
 	// other than deletes. Zero means no limit. It needs storage format 5.
 	MaxBytes int64
+	// ExcludesResolver is true if the cluster file names a policy other than PolicyResolver. A policy that
+	// is only the default gives way to an uploaded resolver.
+	ExcludesResolver bool
 }
 
 // OptionType is the type of a keyspace option's value.

@@ -377,6 +377,7 @@ func (d *decoder) keyspaces(top *fields, c *Cluster, nodes int) {
 		if k.Resolver != "" && f.value["conflict"] == nil && !f.broken["conflict"] {
 			k.Conflict = PolicyResolver
 		}
+		k.ExcludesResolver = f.value["conflict"] != nil && k.Conflict != PolicyResolver
 		if !strings.HasPrefix(k.Resolver, BuiltinPrefix) {
 			k.Resolver = d.absolute(k.Resolver)
 		}

@@ -114,7 +114,9 @@ func sourceOf(u schema.Upload) cluster.Source {
 // recordSource stores the source of an upload in the cluster metadata. Errors are only logged, because
 // the resolver works without it.
 func (r *Resolvers) recordSource(ctx context.Context, ks cluster.Keyspace, source cluster.Source) {
-	if source.Name == "" && source.Text == "" {
+	isEmpty := source == cluster.Source{SHA256: source.SHA256}
+	wasFromFile := r.settings.Catalog.View().Sources(ks)[source.SHA256].FileEpoch != 0
+	if isEmpty && !wasFromFile {
 		return
 	}
 	if err := r.settings.Bindings.RecordSource(ctx, ks, source); err != nil {

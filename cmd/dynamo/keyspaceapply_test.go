@@ -1,0 +1,87 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+
+	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/clustertest"
+	"dynamo/internal/assert"
+	"dynamo/node/config"
+	"dynamo/node/sim"
+)
+
+// parseKeyspace parses one entry of the keyspaces of a cluster file with three nodes.
+func parseKeyspace(t *testing.T, entry string) config.Keyspace {
+	const file = `cluster: test
+nodes:
+  - {id: n1, http: 127.0.0.1:1, peer: 127.0.0.1:2, gossip: 127.0.0.1:3, data: n1}
+  - {id: n2, http: 127.0.0.1:4, peer: 127.0.0.1:5, gossip: 127.0.0.1:6, data: n2}
+  - {id: n3, http: 127.0.0.1:7, peer: 127.0.0.1:8, gossip: 127.0.0.1:9, data: n3}
+keyspaces:
+  - `
+	c, err := config.Parse([]byte(file+entry), config.Options{})
+	assert.OK(t, err)
+	return c.Keyspaces[0]
+}
+
+func TestApplyRemovesOnlyResolversFromFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const plain, withResolver = "{name: ks}", `{name: ks, resolver: "builtin:cart"}`
+		file := sim.Config(3, 16)
+		file.Keyspaces = append(file.Keyspaces, parseKeyspace(t, withResolver))
+		c := clustertest.Start(t, 1, file)
+		cl := c.Client("n1")
+		expect := func(situation, entry string, want config.Policy) {
+			t.Helper()
+			k := parseKeyspace(t, entry)
+			_, err := applyKeyspace(t.Context(), cl, k)
+			assert.OK(t, err)
+			got, err := cl.Keyspace(t.Context(), k.Name)
+			assert.OK(t, err)
+			if got.Conflict != string(want) || (got.Resolver != "") != (want == config.PolicyResolver) {
+				t.Errorf("%s: %s gives the policy %s and the resolver %q, want %s", situation, entry, got.Conflict, got.Resolver, want)
+			}
+		}
+		upload := func(keyspace, builtin string) {
+			t.Helper()
+			_, err := c.Client("n2").UploadResolver(t.Context(), keyspace, client.Upload{Builtin: builtin})
+			assert.OK(t, err)
+		}
+
+		expect("resolver from the first start", plain, config.PolicySiblings)
+		_, err := cl.RollbackResolver(t.Context(), "ks", 1)
+		assert.OK(t, err)
+		expect("rollback to the file's module", plain, config.PolicyResolver)
+		expect("explicit policy", "{name: ks, conflict: siblings}", config.PolicySiblings)
+
+		expect("no resolver", withResolver, config.PolicyResolver)
+		expect("resolver from an earlier apply", plain, config.PolicySiblings)
+
+		for _, builtin := range []string{"cart", "set-union"} {
+			expect("before an upload", withResolver, config.PolicyResolver)
+			upload("ks", builtin)
+			expect("upload of "+builtin, plain, config.PolicyResolver)
+		}
+		expect("explicit policy", "{name: ks, conflict: lww}", config.PolicyLWW)
+		expect("policy from an earlier apply", plain, config.PolicySiblings)
+
+		upload("default", "cart")
+		expect("upload", "{name: default}", config.PolicyResolver)
+
+		cl = c.Retrying(func(r *http.Request) (*http.Response, error) {
+			if !r.URL.Query().Has("from_file") {
+				return c.RoundTrip(r)
+			}
+			w := httptest.NewRecorder()
+			w.Header().Set("X-Dynamo-Node", "n1")
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusBadRequest)
+			_, err := w.WriteString(`{"status":400,"code":"bad_request","detail":"unknown query parameter \"from_file\""}`)
+			return w.Result(), err
+		})
+		expect("node of release 0.6", withResolver, config.PolicyResolver)
+	})
+}
