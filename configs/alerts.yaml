@@ -10,6 +10,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           runbook: docs/troubleshooting.md#node-not-ready
+      # With service discovery, a pod that cannot start is not a target, so DynamoNodeDown does not fire for it.
+      - alert: DynamoQuorumLost
+        expr: absent(up{job="dynamo"}) or max by (job, namespace) (avg without (member) (dynamo_member_reachable)) <= 0.5
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "no node reaches a majority of the members"
+          runbook: docs/troubleshooting.md#node-not-ready
       - alert: DynamoNodeNotReady
         expr: dynamo_ready == 0
         for: 5m
@@ -24,13 +32,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach {{ $labels.member }}"
           runbook: docs/troubleshooting.md#node-not-ready
+      # Status 507 means a used quota or a full disk, which have their own alerts.
       - alert: DynamoErrors
-        expr: sum by (instance) (rate(dynamo_http_requests_total{status=~"5.."}[5m])) > 0.01 * sum by (instance) (rate(dynamo_http_requests_total[5m]))
+        expr: sum by (instance) (rate(dynamo_http_requests_total{status=~"5..",status!="507"}[5m])) > 0.01 * sum by (instance) (rate(dynamo_http_requests_total[5m]))
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} answers more than 1 % of its requests with an error"
           runbook: docs/troubleshooting.md#client-errors
+      - alert: DynamoQuotaAlmostUsed
+        expr: max by (job, namespace, keyspace) (dynamo_keyspace_stored_bytes / dynamo_keyspace_max_bytes) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "keyspace {{ $labels.keyspace }} has used more than 90 % of its quota"
+          runbook: docs/monitoring.md#find-the-heaviest-keyspace
       - alert: DynamoDiskFull
         expr: dynamo_disk_full == 1
         for: 5m
@@ -104,21 +120,21 @@ groups:
           runbook: docs/exact-merges.md#limits
       # The gauge is updated every 5 to 15 minutes, so at least two passes must have found such a key.
       - alert: DynamoKeysUnmerged
-        expr: sum without (instance) (dynamo_unmerged_keys) > 0 unless ignoring (keyspace) count without (instance, member) (dynamo_member_reachable == 0)
+        expr: sum without (instance, pod) (dynamo_unmerged_keys) > 0 unless ignoring (keyspace) count without (instance, pod, member) (dynamo_member_reachable == 0)
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} key(s) of {{ $labels.keyspace }} stay at status 300 although all members are reachable"
           runbook: docs/monitoring.md#keys-that-stay-at-status-300
       - alert: DynamoMergesFail
-        expr: increase(dynamo_merge_failures_total{path=~"read|collapse|write"}[15m]) > 0
+        expr: increase(dynamo_keyspace_merge_failures_total[15m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "a resolver fails on data that clients read from {{ $labels.instance }}"
+          summary: "the resolver of {{ $labels.keyspace }} fails on data that clients read from {{ $labels.instance }}"
           runbook: docs/troubleshooting.md#resolver-quarantined
       - alert: DynamoBackupOld
-        expr: time() - (max without (instance) (dynamo_backup_last_success_timestamp_seconds) > 0) > 26 * 3600
+        expr: time() - (max without (instance, pod) (dynamo_backup_last_success_timestamp_seconds) > 0) > 26 * 3600
         for: 15m
         labels: {severity: warning}
         annotations:

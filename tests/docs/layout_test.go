@@ -127,6 +127,7 @@ func TestReleasedLinks(t *testing.T) {
 		"docs/exact-merges.md#inexact-merges",
 		"docs/exact-merges.md#limits",
 		"docs/kubernetes.md",
+		"docs/monitoring.md#find-the-heaviest-keyspace",
 		"docs/monitoring.md#keys-that-stay-at-status-300",
 		"docs/reference/clients.md",
 		"docs/reference/compatibility.md#downgrade",

@@ -20,6 +20,8 @@ clusterDomain: cluster.local
 commonLabels: {}
 
 # Settings of the cluster file; see docs/reference/configuration.md. Name, ID and partitions are fixed at the first start.
+# Only upgrades check "cluster" and "keyspaces". Before an installation, run "dynamo config check" on the cluster file
+# in the output of "helm template".
 cluster:
   # The default is the name of the StatefulSet.
   name: ""
@@ -36,6 +38,7 @@ cluster:
   corsOrigins: []
 
 # Keyspaces as in the cluster file. A resolver is builtin:NAME, or the name of a file in "resolvers".
+# A keyspace without "conflict" and "resolver" keeps a resolver that you upload.
 keyspaces: []
 #  - {name: carts, conflict: resolver, resolver: "builtin:cart"}
 #  - {name: notes, conflict: resolver, resolver: notes.yaml}
@@ -82,7 +85,7 @@ tls:
   http: require
 
 persistence:
-  # Kubernetes does not allow changing these three in an existing StatefulSet.
+  # Kubernetes does not allow changing these three in an existing StatefulSet; see docs/kubernetes.md.
   size: 10Gi
   storageClass: ""
   annotations: {}
@@ -104,12 +107,23 @@ log:
   format: json
 extraArgs: []
 extraEnv: []
+# For the nodes, the Jobs that read the cluster file, and backups to S3.
 extraVolumes: []
 extraVolumeMounts: []
 
 service:
   type: ClusterIP
   port: 7101
+  annotations: {}
+
+# For clients outside Kubernetes. See docs/kubernetes.md for what the controller must allow.
+ingress:
+  enabled: false
+  host: ""
+  className: ""
+  # A Secret with the certificate for the host. Without it, tokens travel unencrypted.
+  tlsSecret: ""
+  # These extend or replace the chart's annotations for ingress-nginx.
   annotations: {}
 
 # Each probe may be replaced or extended with the fields of a Kubernetes probe.
@@ -135,6 +149,7 @@ probes:
 preStopSeconds: 5
 # A node needs up to 10 s after that.
 terminationGracePeriodSeconds: 30
+# Kubernetes ignores this in rolling updates of the StatefulSet.
 minReadySeconds: 0
 updateStrategy:
   type: RollingUpdate
@@ -243,6 +258,7 @@ backup:
 
 metrics:
   # With false, /metrics needs a token. The chart then adds the token "metrics", which the ServiceMonitor sends.
+  # It has the role read in all keyspaces.
   public: true
   # These two need the Prometheus Operator.
   serviceMonitor:

@@ -117,3 +117,9 @@ nodes: {{ include "dynamo.pods" (list . (min $replicas (max 3 $maxN))) | splitLi
 {{- end }}
 {{- end }}
 {{- end -}}
+
+{{/* A checksum of the settings that need a restart. The keyspaces need none, because a Job applies them. */}}
+{{- define "dynamo.restartChecksum" -}}
+{{- $values := set (omit .Values "keyspaces") "keyspaces" list -}}
+{{- include "dynamo.clusterFile" (dict "Values" $values "Release" .Release "Chart" .Chart) | sha256sum -}}
+{{- end -}}

@@ -56,11 +56,16 @@ labels:
 {{- .Values.tls.existingSecret | default (printf "%s-tls" (include "dynamo.fullname" .)) -}}
 {{- end -}}
 
-{{/* The ConfigMap with resolver files, or nothing. */}}
+{{/* The ConfigMap with resolver files. The pods mount it even if it is empty, so that the first file restarts none
+of them. The result is empty if extraVolumeMounts has taken the volume's name or path. */}}
 {{- define "dynamo.resolverFiles" -}}
-{{- with .Values.resolvers -}}
-{{- if .existingConfigMap }}{{ .existingConfigMap }}{{ else if or .files .binaryFiles }}{{ include "dynamo.fullname" $ }}-resolvers{{ end -}}
+{{- $name := .Values.resolvers.existingConfigMap | default (printf "%s-resolvers" (include "dynamo.fullname" .)) -}}
+{{- range .Values.extraVolumeMounts -}}
+  {{- if or (eq .name "resolvers") (eq (clean .mountPath) "/etc/dynamo/resolvers") -}}
+    {{- $name = "" -}}
+  {{- end -}}
 {{- end -}}
+{{- $name -}}
 {{- end -}}
 
 {{- define "dynamo.serviceHost" -}}

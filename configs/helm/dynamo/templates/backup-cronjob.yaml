@@ -10,6 +10,9 @@
 {{- $container := dict "root" $ "resources" .resources "env" .extraEnv "envFrom" .credentialsSecret }}
 {{- if .existingClaim }}
 {{- $_ := set $container "mounts" (list (dict "name" "backup" "mountPath" "/backup")) }}
+{{- else }}
+{{- /* Such as the CA of a private S3 server. */}}
+{{- $_ := set $container "mounts" $.Values.extraVolumeMounts }}
 {{- end }}
 apiVersion: batch/v1
 kind: CronJob
@@ -45,9 +48,11 @@ spec:
           {{- end }}
           volumes:
             {{- include "dynamo.commandVolumes" $ | nindent 12 }}
-            {{- with .existingClaim }}
+            {{- if .existingClaim }}
             - name: backup
-              persistentVolumeClaim: {claimName: {{ quote . }}}
+              persistentVolumeClaim: {claimName: {{ quote .existingClaim }}}
+            {{- else if $.Values.extraVolumes }}
+            {{- toYaml $.Values.extraVolumes | nindent 12 }}
             {{- end }}
 {{- end }}
 {{- end }}

@@ -6,10 +6,10 @@ data:
   cluster.yaml: |
     {{- include "dynamo.clusterFile" . | nindent 4 }}
 {{- with .Values.resolvers }}
-{{- if or .files .binaryFiles }}
-{{- if .existingConfigMap }}
+{{- if and .existingConfigMap (or .files .binaryFiles) }}
 {{- fail "resolvers.existingConfigMap cannot be combined with resolvers.files or resolvers.binaryFiles" }}
 {{- end }}
+{{- if not .existingConfigMap }}
 ---
 apiVersion: v1
 kind: ConfigMap

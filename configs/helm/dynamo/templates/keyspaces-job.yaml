@@ -4,6 +4,8 @@
 {{- if $resolvers }}
 {{- $mounts = append $mounts (dict "name" "resolvers" "mountPath" "/etc/dynamo/resolvers" "readOnly" true) }}
 {{- end }}
+{{- /* A resolver with an absolute path is in one of the extra volumes. */}}
+{{- $mounts = concat $mounts .Values.extraVolumeMounts }}
 # The nodes create the keyspaces of the cluster file only at their first start.
 apiVersion: batch/v1
 kind: Job
@@ -32,5 +34,8 @@ spec:
         {{- with $resolvers }}
         - name: resolvers
           configMap: {name: {{ quote . }}}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
 {{- end }}

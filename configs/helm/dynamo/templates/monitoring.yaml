@@ -41,6 +41,10 @@ spec:
 {{- if not $rules.groups }}
 {{- fail "files/alerts.yaml of the chart is missing or has no rules" }}
 {{- end }}
+{{- if $.Values.backup.enabled }}
+{{- $group := first $rules.groups }}
+{{- $_ := set $group "rules" (append $group.rules ($.Files.Get "files/backup-alert.yaml" | fromYaml)) }}
+{{- end }}
 {{- range $rules.groups }}
 {{- range .rules }}
 {{- $expr := replace "job=\"dynamo\"" $scope .expr }}

@@ -46,7 +46,7 @@ spec:
     - expression: variables.after in [0, variables.before, variables.declared]
       messageExpression: >-
         'the number of pods must be replicaCount or 0; run: helm upgrade {{ .Release.Name }} CHART -n {{ .Release.Namespace }}
-        --reuse-values --set replicaCount=' + string(variables.after)
+        --reuse-values --set replicaCount=' + string(variables.after) + ' (and set it in your values file too)'
     - expression: >-
         !variables.shrinks || variables.ranHook ||
         object.metadata.?annotations['dynamo/decommissioned'].orValue('') == variables.record

@@ -30,7 +30,7 @@ spec:
       labels:
         {{- merge (include "dynamo.selectorLabels" . | fromYaml) .Values.podLabels .Values.commonLabels | toYaml | nindent 8 }}
       annotations:
-        checksum/cluster-file: {{ include "dynamo.clusterFile" . | sha256sum | quote }}
+        checksum/cluster-file: {{ include "dynamo.restartChecksum" . | quote }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
