@@ -4,11 +4,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"reflect"
 	"regexp"
 	"strings"
 	"testing"
+
+	"gopkg.in/yaml.v3"
 
 	"dynamo/internal/assert"
 	"dynamo/node/config"
@@ -59,6 +62,23 @@ func TestChart(t *testing.T) {
 	}
 }
 
+// TestChartAlerts checks which alerts fire in the incidents of testdata/alerts.yaml.
+func TestChartAlerts(t *testing.T) {
+	need(t, "helm", "promtool")
+	p := &controlPlane{t: t, dir: t.TempDir()} // rendering needs no API server
+	rendered := p.helm("template", "dynamo", chart, "--values", everything, "--set", "metrics.serviceMonitor.enabled=false", "--show-only", "templates/monitoring.yaml")
+	var object struct{ Spec any }
+	assert.OK(t, yaml.Unmarshal([]byte(rendered), &object))
+	rules, err := yaml.Marshal(object.Spec)
+	assert.OK(t, err)
+	p.write("rules.yaml", string(rules))
+	cases, err := os.ReadFile("testdata/alerts.yaml")
+	assert.OK(t, err)
+	if out, err := exec.Command("promtool", "test", "rules", p.write("cases.yaml", string(cases))).CombinedOutput(); err != nil {
+		t.Errorf("promtool: %v\n%s", err, out)
+	}
+}
+
 // checkIssuers checks a release with the values of everything.
 func (p *controlPlane) checkIssuers(file *config.Cluster) {
 	want := []config.Issuer{
@@ -98,6 +118,11 @@ func (p *controlPlane) checkRendering() {
 		{"--values " + everything + " --set cluster.replication.n=5", "replication:\n      \"n\": 5", `"false"`},
 		{"--values " + everything + " --set keyspaces[1].n=5", `"n": 5`, `"n": 4`},
 		{"--set podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null", "runAsNonRoot", "65532"},
+		{"--values " + everything + " --show-only templates/backup-cronjob.yaml", "mountPath: /etc/company", "claimName"},
+		{"--values " + everything + " --show-only templates/ingress.yaml", "backend-protocol: HTTPS", `proxy-body-size: "0"`},
+		{"--set ingress=null", "kind: StatefulSet", "kind: Ingress"}, // the values of the chart 0.6
+		{"--set metrics.prometheusRule.enabled=true", "DynamoBackupOld", "DynamoBackupMissing"},
+		{"--set extraVolumeMounts[0].name=own,extraVolumeMounts[0].mountPath=/etc/dynamo/resolvers", "name: own", "name: resolvers"},
 		// Applied without Helm, hooks are ordinary objects.
 		{"--no-hooks", "kind: StatefulSet", "kind: Job"},
 		{upgrade + "--set jobs.check=null", "--quorums=true", "<nil>"},                   // the values of the chart 0.4
@@ -115,6 +140,11 @@ func (p *controlPlane) checkRendering() {
 		}
 	}
 
+	nodes := []string{"template", "dynamo", chart, "--set", "replicaCount=5", "--show-only", "templates/statefulset.yaml"}
+	if p.helm(nodes...) != p.helm(append(nodes, "--values", "testdata/notes.yaml", "--set", "keyspaces[1].n=5")...) {
+		p.t.Error("keyspaces or resolver files change the StatefulSet, which restarts its pods")
+	}
+
 	incomplete := filepath.Join(p.dir, "chart")
 	assert.OK(p.t, os.CopyFS(incomplete, os.DirFS(chart)))
 	assert.OK(p.t, os.Remove(incomplete+"/files/alerts.yaml"))
@@ -130,6 +160,7 @@ func (p *controlPlane) checkRefusedValues() {
 		"replicas=5":                                         "replicas",
 		"cluster.partitions=100":                             "partitions",
 		"cluster.replication.n=5":                            "replicaCount is 3, but a keyspace has n: 5",
+		"ingress.enabled=true":                               "needs ingress.host",
 		"tls.enabled=true":                                   "either tls.existingSecret or tls.certManager.enabled",
 		"tls.existingSecret=tls":                             "need tls.enabled",
 		"backup.enabled=true":                                "either backup.s3Url or backup.existingClaim",

@@ -1,14 +1,12 @@
 // Package kubernetes tests the Helm chart against a real control plane. TestChart checks the objects
-// that it creates. TestLifecycle also runs its pods, with a stand-in for the kubelet.
+// that it creates. TestLifecycle and TestGuide run its pods on the complete Kubernetes of cluster.sh.
 package kubernetes
 
 import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -22,7 +20,6 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/certs"
 	"dynamo/tests/ports"
 	"dynamo/tests/testcerts"
 	"dynamo/tests/testcluster"
@@ -51,7 +48,7 @@ func need(t *testing.T, programs ...string) {
 	}
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
-			t.Skipf("SKIPPED: %s needs %s; see docs/internals/ci.md", t.Name(), p)
+			t.Skipf("SKIPPED: %s needs %s; \"make kubernetes-tools\" installs the programs of Kubernetes", t.Name(), p)
 		}
 	}
 }
@@ -60,11 +57,8 @@ func eventually(t *testing.T, description string, condition func() error) {
 	t.Helper()
 	err := testcluster.Poll(t.Context(), timeout, func(ctx context.Context) error {
 		err := condition()
-		if err != nil && t.Failed() {
-			t.Fatalf("%s: %v", description, err)
-		}
 		if err != nil {
-			pause(ctx, 200*time.Millisecond)
+			pause(ctx, time.Second)
 		}
 		return err
 	})
@@ -82,25 +76,22 @@ func pause(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// controlPlane is etcd and kube-apiserver on loopback, with a namespace that enforces the Pod Security
+// controlPlane is a client of an API server, with a namespace that enforces the Pod Security
 // Standard "restricted".
 type controlPlane struct {
-	t                    *testing.T
-	dir, url, kubeconfig string
-	http                 *http.Client
-	// ctx ends when a pod has failed, which stops helm.
-	ctx   context.Context
-	abort context.CancelFunc
+	t                           *testing.T
+	dir, url, token, kubeconfig string
+	http                        *http.Client
 }
 
+// startControlPlane runs only etcd and kube-apiserver, on loopback.
 func startControlPlane(t *testing.T) *controlPlane {
 	addresses := ports.Free(t, 3)
 	etcd, etcdPeer := "http://"+addresses[0], "http://"+addresses[1]
 	_, port, _ := net.SplitHostPort(addresses[2])
 	ca := testcerts.New(t, time.Now)
 	cert := ca.Issue("apiserver")
-	p := &controlPlane{t: t, dir: t.TempDir(), url: "https://" + addresses[2]}
-	p.ctx, p.abort = context.WithCancel(t.Context())
+	p := &controlPlane{t: t, dir: t.TempDir(), url: "https://" + addresses[2], token: apiToken}
 	p.http = &http.Client{Transport: &http.Transport{TLSClientConfig: ca.ClientConfig(), MaxIdleConnsPerHost: 16}, Timeout: time.Minute}
 	p.kubeconfig = p.write("kubeconfig", fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "current-context": "test",
 		"clusters": [{"name": "test", "cluster": {"server": %q, "certificate-authority": %q}}],
@@ -113,20 +104,17 @@ func startControlPlane(t *testing.T) *controlPlane {
 	p.start("kube-apiserver", "--etcd-servers", etcd, "--bind-address", "127.0.0.1", "--secure-port", port,
 		"--advertise-address", "127.0.0.1", "--endpoint-reconciler-type", "none", "--service-cluster-ip-range", "198.51.100.0/24",
 		"--tls-cert-file", cert.Cert, "--tls-private-key-file", cert.Key, "--enable-priority-and-fairness=false",
-		"--feature-gates", "PodTopologyLabelsAdmission=true",
 		"--token-auth-file", p.write("tokens.csv", apiToken+",admin,1,system:masters\n"),
 		"--service-account-issuer", p.url, "--service-account-key-file", cert.Cert, "--service-account-signing-key-file", cert.Key)
 	eventually(t, "kube-apiserver is ready", func() error { return p.call("GET", "/readyz", "", nil) })
-	assert.OK(t, p.call("POST", "/api/v1/namespaces",
-		`{"metadata": {"name": "`+namespace+`", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`, nil))
+	p.createNamespace()
 	assert.OK(t, p.call("POST", core+"/serviceaccounts", `{"metadata": {"name": "default"}}`, nil))
 	return p
 }
 
-// startControllers runs the controllers that create pods and endpoints.
-func (p *controlPlane) startControllers() {
-	p.start("kube-controller-manager", "--kubeconfig", p.kubeconfig, "--secure-port", "0", "--leader-elect=false",
-		"--controllers", "statefulset-controller,job-controller,endpointslice-controller")
+func (p *controlPlane) createNamespace() {
+	assert.OK(p.t, p.call("POST", "/api/v1/namespaces",
+		`{"metadata": {"name": "`+namespace+`", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`, nil))
 }
 
 func (p *controlPlane) write(name, content string) string {
@@ -139,7 +127,7 @@ func (p *controlPlane) write(name, content string) string {
 func (p *controlPlane) start(name string, args ...string) {
 	var log bytes.Buffer
 	cmd := exec.Command(name, args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"GOGC=400"}, &log, &log
+	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"GOGC=400", "KUBECONFIG=" + p.kubeconfig}, &log, &log
 	assert.OK(p.t, cmd.Start())
 	p.t.Cleanup(func() {
 		_ = cmd.Process.Kill()
@@ -155,8 +143,6 @@ func tail(text string, lines int) string {
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
-var errNotFound = errors.New("not found")
-
 // call sends a request to the API server. body is JSON text, or a value to encode.
 func (p *controlPlane) call(method, path string, body, result any) error {
 	text, ok := body.(string)
@@ -171,7 +157,7 @@ func (p *controlPlane) call(method, path string, body, result any) error {
 	if err != nil {
 		return err
 	}
-	req.Header.Set("Authorization", "Bearer "+apiToken)
+	req.Header.Set("Authorization", "Bearer "+p.token)
 	req.Header.Set("Content-Type", cmp.Or(map[string]string{"PATCH": "application/merge-patch+json"}[method], "application/json"))
 	resp, err := p.http.Do(req)
 	if err != nil {
@@ -182,8 +168,6 @@ func (p *controlPlane) call(method, path string, body, result any) error {
 	switch {
 	case err != nil:
 		return err
-	case resp.StatusCode == http.StatusNotFound:
-		return fmt.Errorf("%s: %w", path, errNotFound)
 	case resp.StatusCode >= 300:
 		return fmt.Errorf("%s %s: %s", method, path, b)
 	case result != nil:
@@ -199,33 +183,9 @@ func (p *controlPlane) secret(name string) map[string][]byte {
 	return s.Data
 }
 
-// createTLSSecret stores a certificate with the names that docs/kubernetes.md asks for, and returns a
-// configuration for clients.
-func (p *controlPlane) createTLSSecret(name string) *tls.Config {
-	path := func(file string) string { return filepath.Join(p.dir, file) }
-	authority, err := certs.OpenAuthority(path("ca.crt"), path("ca.key"), "test", time.Now())
-	assert.OK(p.t, err)
-	service := "dynamo." + namespace + ".svc.cluster.local"
-	_, err = authority.Issue(certs.Request{
-		Node: "dynamo", Hosts: []string{"*.dynamo-nodes." + namespace + ".svc.cluster.local", service},
-		Lifetime: 24 * time.Hour, Cert: path("tls.crt"), Key: path("tls.key"),
-	}, time.Now())
-	assert.OK(p.t, err)
-	data := map[string][]byte{}
-	for _, file := range []string{"ca.crt", "tls.crt", "tls.key"} {
-		data[file], err = os.ReadFile(path(file))
-		assert.OK(p.t, err)
-	}
-	assert.OK(p.t, p.call("POST", core+"/secrets", map[string]any{"metadata": map[string]string{"name": name}, "data": data}, nil))
-	config, err := certs.ClientConfig(path("ca.crt"))
-	assert.OK(p.t, err)
-	config.ServerName = service
-	return config
-}
-
 // tryHelm runs helm against this control plane only.
 func (p *controlPlane) tryHelm(args ...string) (string, error) {
-	cmd := exec.CommandContext(p.ctx, "helm", append(args, "--namespace", namespace)...)
+	cmd := exec.CommandContext(p.t.Context(), "helm", append(args, "--namespace", namespace)...)
 	cmd.Env = []string{"HOME=" + p.dir, "KUBECONFIG=" + p.kubeconfig, "GOGC=400"}
 	out, err := cmd.CombinedOutput()
 	return string(out), err

@@ -1,12 +1,12 @@
 package kubernetes
 
 import (
-	"context"
+	"crypto/tls"
 	"encoding/json"
 	"flag"
 	"fmt"
-	"os"
-	"os/exec"
+	"maps"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,133 +14,210 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/client"
 	"dynamo/internal/assert"
 	"dynamo/node/schema"
 	"dynamo/tests/testcluster"
 )
 
-var isolatedBinary = flag.String("kubernetes.binary", "", "set by the test when it restarts in private namespaces")
+var previousFlag = flag.String("kubernetes.previous", "", "static binary of the previous release; by default it is built from the git history")
 
-// TestLifecycle installs the chart and takes it through an operator's tasks under load. Helm, the API
-// server, its controllers and the nodes are real. Each step must keep all acknowledged writes.
+const (
+	previousRelease = "18a6e278d687" // 0.6
+
+	serviceHost = "dynamo." + namespace + ".svc"
+	serviceURL  = "https://" + serviceHost + ":7101"
+	podDomain   = ".dynamo-nodes." + namespace + ".svc.cluster.local"
+)
+
+// impact says what clients may notice of a step.
+type impact int
+
+const (
+	// unnoticed steps fail no request, even of a client that never retries.
+	unnoticed impact = iota
+	// retried steps fail no call of the client libraries.
+	retried
+	// retriedQuickly steps also keep each call within maxCallTime.
+	retriedQuickly
+	// outage steps stop all nodes, so they run without shoppers.
+	outage
+)
+
+// step is an operator's task or a fault. It can run without the steps before it.
+type step struct {
+	name string
+	// nodes is the size of the cluster at the start.
+	nodes  int
+	impact impact
+	run    func(*release)
+}
+
+func selectedSteps(t *testing.T) []step {
+	steps := []step{
+		{"upgrade", 3, unnoticed, (*release).upgradeRelease},
+		{"keyspace", 3, unnoticed, (*release).addKeyspace},
+		{"roll", 3, unnoticed, (*release).rollingUpdate},
+		{"helm-test", 3, unnoticed, (*release).useCluster},
+		{"invalid-file", 3, unnoticed, (*release).refuseInvalidFile},
+		{"silent", 3, retriedQuickly, (*release).silencePod},
+		{"isolated", 3, retriedQuickly, (*release).isolatePod},
+		{"volumes", 3, retried, (*release).replaceVolumes},
+		{"grow", 3, retried, func(r *release) { r.scale(5) }},
+		{"shrink", 5, retriedQuickly, func(r *release) { r.scale(3) }},
+		{"lost-volume", 3, retried, (*release).loseVolumeSuddenly},
+		{"backup", 3, unnoticed, (*release).backUp},
+		{"rejoin", 3, retried, func(r *release) { r.scale(4) }}, // after "shrink", with the volume of a removed node
+		{"rollback", 4, retried, (*release).rollBack},
+		{"restart-all", 3, outage, (*release).restartAll},
+		{"secret", 3, unnoticed, (*release).rotateSecret},
+	}
+	names := []string{guideStep}
+	for _, s := range steps {
+		names = append(names, s.name)
+	}
+	for name := range strings.SplitSeq(*stepsFlag, ",") {
+		if name != "" && !slices.Contains(names, name) {
+			t.Fatalf("unknown step %q; choose from %s", name, strings.Join(names, ","))
+		}
+	}
+	return slices.DeleteFunc(steps, func(s step) bool { return !selected(s.name) })
+}
+
+// TestLifecycle installs the chart and takes it through an operator's tasks and through faults, under
+// load through the Service. Each step must keep all acknowledged writes, and count each addition once.
 func TestLifecycle(t *testing.T) {
-	need(t, "helm", "etcd", "kube-apiserver", "kube-controller-manager", "ip", "unshare", "chroot")
-	if *isolatedBinary == "" {
-		restartIsolated(t)
+	steps := selectedSteps(t)
+	if len(steps) == 0 {
+		t.Skip("not among the selected steps")
+	}
+	if *clusterDir == "" {
+		needCluster(t)
+		restartInCluster(t, "dynamo:current", previousImage(t))
 		return
 	}
 	r := install(t)
-	for _, step := range []struct {
-		name    string
-		run     func()
-		mayFail bool // requests
-	}{
-		{"rolling update with cached DNS", r.rollingUpdate, false},
-		{"helm test and a merged cart", r.useCluster, false},
-		{"an invalid cluster file is refused", r.refuseInvalidFile, false},
-		{"an upgrade is refused while a pod is cut off", r.refuseUpgradeWithoutPod, true},
-		{"new volumes, one by one", r.replaceVolumes, true},
-		{"3 to 5 nodes", func() { r.scale(5) }, true},
-		{"5 to 3 nodes", func() { r.scale(3) }, true},
-		{"a removed node returns with its volume", func() { r.scale(4) }, true},
-		{"backup", r.backUp, false},
-		{"rollback to 3 nodes and plain HTTP", r.rollBack, true},
-		{"full restart with one empty volume", r.restartAll, true},
-		{"changed Secret", r.rotateSecret, false},
-	} {
-		began := time.Now()
-		step.run()
-		acknowledged, failed, wrong := r.load.results()
-		if len(wrong) > 0 || (len(failed) > 0 && !step.mayFail) {
-			t.Fatalf("%s: failed requests and wrong answers:\n%s", step.name, tail(strings.Join(append(failed, wrong...), "\n"), 20))
-		}
-		r.checkKeys(acknowledged)
-		t.Logf("%s: %.0f s, %d requests failed, all %d acknowledged writes are present", step.name, time.Since(began).Seconds(), len(failed), len(acknowledged))
-		for cause, count := range countCauses(failed) {
-			t.Logf("    %d: %s", count, cause)
-		}
+	for _, s := range steps {
+		r.runStep(s)
+	}
+}
+
+// previousImage returns the name and binary of the previous release's image, if a step needs it.
+func previousImage(t *testing.T) map[string]string {
+	if !selected("upgrade") {
+		return nil
+	}
+	binary := *previousFlag
+	if binary == "" {
+		binary = testcluster.ReleaseBinary(t, previousRelease)
+	}
+	return map[string]string{"dynamo:previous": binary}
+}
+
+func (r *release) runStep(s step) {
+	if r.replicas != s.nodes {
+		r.scale(s.nodes)
+		r.checkLoad("before "+s.name, retried)
+	}
+	r.t.Logf("%s: begins at %s", s.name, time.Now().Format(time.TimeOnly))
+	if s.impact == outage {
+		s.run(r)
+	} else {
+		r.shoppers = r.startShoppers(s.name)
+		s.run(r)
+		r.shoppers.finish(s.impact == retriedQuickly)
+		maps.Copy(r.carts, r.shoppers.tallies())
+	}
+	r.checkCarts()
+	r.checkLoad(s.name, s.impact)
+}
+
+func (r *release) checkLoad(step string, allowed impact) {
+	acknowledged, failed, wrong := r.load.results()
+	if len(wrong) > 0 {
+		r.t.Errorf("%s: WRONG VALUES:\n%s", step, tail(strings.Join(wrong, "\n"), 20))
+	}
+	if len(failed) > 0 && allowed == unnoticed {
+		r.t.Errorf("%s: FAILED REQUESTS: got %d, want none", step, len(failed))
+	}
+	r.checkKeys(acknowledged)
+	r.t.Logf("%s: %d requests without retries failed, all %d acknowledged writes are present", step, len(failed), len(acknowledged))
+	for cause, count := range countCauses(failed) {
+		r.t.Logf("    %d: %s", count, cause)
 	}
 }
 
 // countCauses groups failed requests by their status and message.
 func countCauses(failed []string) map[string]int {
-	counts, variable := map[string]int{}, regexp.MustCompile(` key-\d+-\d+|,"request_id":"\w+"`)
+	counts, variable := map[string]int{}, regexp.MustCompile(` ?key-\d+-\d+|,"request_id":"\w+"`)
 	for _, f := range failed {
 		counts[variable.ReplaceAllString(f, "")]++
 	}
 	return counts
 }
 
-// restartIsolated runs the test in new network, mount and PID namespaces, so that no packet leaves
-// them and no process survives it.
-func restartIsolated(t *testing.T) {
-	isolate := []string{"--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"}
-	if out, err := exec.Command("unshare", append(isolate, "true")...).CombinedOutput(); err != nil {
-		t.Skipf("SKIPPED: %s needs root and network namespaces: %v %s", t.Name(), err, out)
-	}
-	var builder testcluster.Builder
-	defer builder.Remove()
-	cmd := exec.Command("unshare", append(isolate, os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v", "-test.timeout", "35m",
-		"-kubernetes", "-kubernetes.binary", builder.Binary(t))...)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	assert.OK(t, cmd.Run())
-}
-
 // release is the installed chart.
 type release struct {
-	*controlPlane
-	kubelet  *kubelet
-	network  *network
-	load     *load
+	cluster
 	replicas int
+	// firstRevision is the first revision with the current chart and image.
+	firstRevision int
+	trust         *tls.Config
+	shopToken     string
+	load          load
+	// shoppers are those of the current step, and carts has the additions of all finished steps.
+	shoppers *shoppers
+	carts    map[shopper]tally
 }
 
+// install installs the previous release if the step "upgrade" is selected, and otherwise the current one.
 func install(t *testing.T) *release {
-	if os.Getpid() != 1 {
-		t.Fatal("-kubernetes.binary is only for the test's own restart")
+	r := &release{cluster: connectCluster(t), replicas: 3, firstRevision: 1, carts: map[shopper]tally{}}
+	r.watchExits()
+	r.trust = r.createTLSSecret("tls", "*"+podDomain, serviceHost+".cluster.local", serviceHost)
+	source, tag := chart, "current"
+	if selected("upgrade") {
+		source, tag = filepath.Join(r.dir, "previous.tgz"), "previous"
+		// Under sudo, the repository belongs to another user.
+		run(t, "git", "-c", "safe.directory=*", "-C", "../..", "archive", "--output", source, previousRelease+":configs/helm")
 	}
-	assert.OK(t, shell("mount -t tmpfs none /run; ip link set lo up"))
-	r := &release{controlPlane: startControlPlane(t), replicas: 3}
-	r.startControllers()
-	r.kubelet = &kubelet{api: r.controlPlane, binary: *isolatedBinary, dir: t.TempDir()}
-	ctx, stop := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	t.Cleanup(func() {
-		stop()
-		wg.Wait()
-		if t.Failed() {
-			r.kubelet.printLogs()
-		}
-	})
-	r.network = startNetwork(ctx, r.controlPlane, &wg)
-	r.load = newLoad(r.network, r.createTLSSecret("tls"))
-	r.kubelet.drain = r.load.drain
-	r.kubelet.start(ctx, &wg)
-
-	r.helm("install", "dynamo", chart, "--values", "testdata/lifecycle.yaml", "--wait", "--timeout", timeout.String())
+	r.helm("install", "dynamo", source, "--values", "testdata/lifecycle.yaml", "--set", "image.tag="+tag, "--wait", "--timeout", timeout.String())
 	r.awaitMembers()
-	r.load.useToken(string(r.secret("dynamo-auth")["shop-token"]))
-	r.load.start(ctx, &wg)
+	r.dynamo(podName(0), "resolver", "upload", "carts", "builtin:cart")
+
+	secret := r.secret("dynamo-auth")
+	r.shopToken = string(secret["shop-token"])
+	r.load.useToken(string(secret["plain-token"]))
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	r.load.start(t.Context(), &wg, r.trust)
 	return r
 }
 
-func podName(i int) string { return fmt.Sprint("dynamo-", i) }
+func (r *release) newClient() *client.Client {
+	cl, err := client.New(client.Options{Endpoints: []string{serviceURL}, Token: r.shopToken, TLS: r.trust})
+	assert.OK(r.t, err)
+	return cl
+}
 
 func (r *release) upgrade(args ...string) {
 	r.helm(append([]string{"upgrade", "dynamo", chart, "--reuse-values", "--wait", "--timeout", timeout.String()}, args...)...)
 }
 
-// awaitMembers waits until the Service has all pods, and they are the members, each in its zone.
+// awaitMembers waits until all pods are ready, and they are the members, in the zone of their machine.
 func (r *release) awaitMembers() {
 	var want []string
 	for i := range r.replicas {
-		want = append(want, fmt.Sprintf("%s up zone-%d", podName(i), i%zones))
+		want = append(want, podName(i)+" up zone-a")
 	}
 	eventually(r.t, "all pods are members", func() error {
-		if endpoints := r.network.endpoints(); len(endpoints) != r.replicas {
-			return fmt.Errorf("the Service has the endpoints %v", endpoints)
+		pods := r.pods()
+		for i := range max(r.replicas, len(pods)) {
+			if p := pods[podName(i)]; i >= r.replicas || !p.ready() {
+				return fmt.Errorf("%s: got %+v", podName(i), p)
+			}
 		}
-		out, err := r.kubelet.exec(podName(0), "cluster", "status", "-o", "json")
+		out, err := r.tryDynamo(podName(0), "cluster", "status", "-o", "json")
 		if err != nil {
 			return err
 		}
@@ -163,7 +240,7 @@ func (r *release) awaitMembers() {
 func (r *release) checkKeys(keys []string) {
 	// Hints may still be on their way. A lost write never appears.
 	eventually(r.t, "all acknowledged writes are present", func() error {
-		out, err := r.kubelet.exec(podName(0), "export", "default", "-")
+		out, err := r.tryDynamo(podName(0), "export", "default", "-")
 		if err != nil {
 			return err
 		}
@@ -186,11 +263,10 @@ func (r *release) checkKeys(keys []string) {
 // expectMerge writes concurrent values, and waits until a read returns their merge.
 func (r *release) expectMerge(keyspace, want string, values ...string) {
 	for _, v := range values {
-		_, err := r.kubelet.exec(podName(0), "kv", "put", keyspace, "alice", v)
-		assert.OK(r.t, err)
+		r.dynamo(podName(0), "kv", "put", keyspace, "alice", v)
 	}
 	eventually(r.t, "merge in "+keyspace, func() error {
-		if out, err := r.kubelet.exec(podName(1), "kv", "get", keyspace, "alice"); err != nil || !strings.Contains(out, want) {
+		if out, err := r.tryDynamo(podName(1), "kv", "get", keyspace, "alice"); err != nil || !strings.Contains(out, want) {
 			return fmt.Errorf("got %s, %v; want %s", out, err, want)
 		}
 		return nil
@@ -202,90 +278,106 @@ func (r *release) useCluster() {
 	r.expectMerge("carts", `{"items":{"apple":2,"pear":1}}`, `{"items":{"apple":2}}`, `{"items":{"pear":1}}`)
 }
 
-// rollingUpdate also adds a keyspace, and makes the nodes require HTTPS. DNS gives the old addresses of all pods until it has finished.
-func (r *release) rollingUpdate() {
-	before := r.network.endpoints()
-	defer r.network.freeze()()
-	r.upgrade("--values", "testdata/notes.yaml", "--set", "tls.http=require")
+func (r *release) upgradeRelease() {
+	r.upgrade("--set", "image.tag=current")
+	r.firstRevision++
 	r.awaitMembers()
-	if after := r.network.endpoints(); slices.ContainsFunc(after, func(ip string) bool { return slices.Contains(before, ip) }) {
-		r.t.Fatalf("not all pods were replaced: %v, then %v", before, after)
-	}
-	r.expectMerge("notes", `{"tags":["a","b"]}`, `{"tags":["a"]}`, `{"tags":["b"]}`)
 }
 
-// restart deletes pods together, and waits only until their successors are ready.
-func (r *release) restart(names ...string) {
-	var old []*sandbox
-	for _, name := range names {
-		old = append(old, r.kubelet.sandboxOf(name))
-		assert.OK(r.t, r.call("DELETE", core+"/pods/"+name, "", nil))
+// addKeyspace adds a keyspace with the first resolver file, and then takes the resolver out of the values.
+func (r *release) addKeyspace() {
+	r.expectNoRestart(func() {
+		r.upgrade("--values", "testdata/notes.yaml")
+		r.expectMerge("notes", `{"tags":["a","b"]}`, `{"tags":["a"]}`, `{"tags":["b"]}`)
+		r.upgrade("--set-json", `keyspaces=[{"name": "carts"}, {"name": "notes"}]`)
+	})
+	if out := r.dynamo(podName(0), "keyspace", "show", "notes", "-o", "json"); !strings.Contains(out, `"conflict":"siblings"`) {
+		r.t.Errorf("the resolver that was removed from the values is still active: %s", out)
 	}
-	for i, name := range names {
-		eventually(r.t, name+" is ready again", func() error {
-			if s := r.kubelet.sandboxOf(name); s == old[i] || !slices.Contains(r.network.endpoints(), s.ip) {
-				return fmt.Errorf("its log ends with %s", tail(r.kubelet.log(name), 1))
-			}
-			return nil
-		})
+}
+
+// rollingUpdate makes the nodes require HTTPS. DNS gives the old addresses of all pods until it has finished.
+func (r *release) rollingUpdate() {
+	before := r.pods()
+	var hosts strings.Builder
+	for name, p := range before {
+		fmt.Fprintln(&hosts, p.Status.PodIP, name+podDomain)
+	}
+	r.overrideDNS(hosts.String())
+	defer r.overrideDNS("")
+	r.upgrade("--set", "tls.http=require")
+	r.awaitMembers()
+	for name, p := range r.pods() {
+		if p.Status.PodIP == before[name].Status.PodIP {
+			r.t.Errorf("%s was not replaced", name)
+		}
 	}
 }
 
 // expectRefusal runs an upgrade that the check must refuse, with a reason in its log, before any pod stops.
 func (r *release) expectRefusal(reason string, args ...string) {
-	before := r.kubelet.sandboxOf(podName(r.replicas - 1)) // a rolling update begins with it
-	out, err := r.tryHelm(append([]string{"upgrade", "dynamo", chart, "--reuse-values", "--timeout", timeout.String()}, args...)...)
-	if log := r.kubelet.jobLog("dynamo-check"); err == nil || !strings.Contains(log, reason) {
-		r.t.Fatalf("helm upgrade %s: got %v, want a refusal with %q\n%s\n%s", args, err, reason, out, log)
-	}
-	var now pod
-	assert.OK(r.t, r.call("GET", before.path(), "", &now))
-	if now.Metadata.UID != before.Metadata.UID || now.Metadata.DeletionTimestamp != "" {
-		r.t.Fatal("a refused upgrade has restarted a pod")
-	}
+	r.expectNoRestart(func() {
+		out, err := r.tryHelm(append([]string{"upgrade", "dynamo", chart, "--reuse-values", "--timeout", timeout.String()}, args...)...)
+		log, logErr := r.tryKubectl("logs", "job/dynamo-check", "--all-containers")
+		if err == nil || !strings.Contains(log, reason) {
+			r.t.Errorf("helm upgrade %s: got %v, want a refusal with %q\n%s\nlog: %s, %v", args, err, reason, out, log, logErr)
+		}
+	})
 }
 
 func (r *release) refuseInvalidFile() {
 	r.expectRefusal(`unknown key "max_sibling"`, "--set", "cluster.limits.max_sibling=5,jobs.check.members=false")
 }
 
-func (r *release) refuseUpgradeWithoutPod() {
-	// The kubelet still reaches the first pod, but the other pods do not.
-	netns := r.kubelet.sandboxOf(podName(0)).netns
-	route := func(verb string) {
-		for i := 1; i < r.replicas; i++ {
-			assert.OK(r.t, shell("ip -n %s route %s blackhole %s", netns, verb, r.kubelet.sandboxOf(podName(i)).ip))
-		}
-	}
-	route("add")
+// silencePod drops all traffic of a pod, as if its machine had failed, until all calls and watches have moved.
+func (r *release) silencePod() {
+	heal := r.dropPackets(podName(1), "0.0.0.0/0")
+	r.shoppers.awaitProgress()
+	heal()
+	r.awaitMembers()
+}
+
+// isolatePod cuts a pod off from the other nodes, while clients, Jobs and the kubelet still reach it.
+func (r *release) isolatePod() {
+	pods := r.pods()
+	heal := r.dropPackets(podName(0), fmt.Sprintf("{%s, %s}", pods[podName(1)].Status.PodIP, pods[podName(2)].Status.PodIP))
+	r.shoppers.awaitProgress()
 	r.expectRefusal("it is not safe to stop", "--set", "podAnnotations.restart=now,jobs.check.retryFor=0s")
-	route("del")
+	heal()
 	r.awaitMembers()
 }
 
 func (r *release) replaceVolumes() {
 	for i := range r.replicas {
-		_, err := r.kubelet.exec(podName(i), "cluster", "can-stop", podName(i), "--wipe", "--retry-for", timeout.String())
-		assert.OK(r.t, err)
-		r.kubelet.loseVolume(podName(i))
+		r.dynamo(podName(i), "cluster", "can-stop", podName(i), "--wipe", "--retry-for", timeout.String())
+		r.loseVolume(podName(i))
 		r.restart(podName(i))
 	}
 }
 
-func (r *release) scale(replicas int) {
-	first := r.kubelet.sandboxOf(podName(0))
-	r.replicas = replicas
-	r.upgrade("--set", fmt.Sprint("replicaCount=", replicas))
+// loseVolumeSuddenly gives a node no chance to pass on its data before its volume is gone.
+func (r *release) loseVolumeSuddenly() {
+	r.loseVolume(podName(2))
+	r.dropPackets(podName(2), "0.0.0.0/0") // the rules end with the pod
+	r.restart(podName(2))
 	r.awaitMembers()
-	if r.kubelet.sandboxOf(podName(0)) != first {
-		r.t.Error("scaling has restarted the other pods")
-	}
+}
+
+func (r *release) scale(replicas int) {
+	r.replicas = replicas
+	r.expectNoRestart(func() {
+		r.upgrade("--set", fmt.Sprint("replicaCount=", replicas))
+		r.awaitMembers()
+	})
 }
 
 // rollBack returns to the first revision, whose hook has URLs with http, from one that requires HTTPS.
 func (r *release) rollBack() {
+	if !selected("roll") {
+		r.upgrade("--set", "tls.http=require")
+	}
 	r.replicas = 3
-	r.helm("rollback", "dynamo", "1", "--wait", "--timeout", timeout.String())
+	r.helm("rollback", "dynamo", fmt.Sprint(r.firstRevision), "--wait", "--timeout", timeout.String())
 	r.awaitMembers()
 }
 
@@ -294,27 +386,27 @@ func (r *release) restartAll() {
 	for i := range r.replicas {
 		names = append(names, podName(i))
 	}
-	r.kubelet.loseVolume(podName(0))
+	r.loseVolume(podName(0))
 	r.restart(names...)
 	r.awaitMembers()
 	for _, name := range names {
 		eventually(r.t, name+" is synced", func() error {
-			_, err := r.kubelet.exec(name, "health", "--synced")
+			_, err := r.tryDynamo(name, "health", "--synced")
 			return err
 		})
 	}
 }
 
-// rotateSecret changes the cluster secret and the clients' token as docs/kubernetes.md describes.
+// rotateSecret changes the cluster secret and a token as docs/kubernetes.md describes.
 func (r *release) rotateSecret() {
 	old := r.secret("dynamo-auth")
-	secret, token := string(old["cluster-secret"]), string(old["shop-token"])
+	secret, token := string(old["cluster-secret"]), string(old["plain-token"])
 	r.changeSecret(secret+"\nnext-secret", token+"\nnext-token")
 	r.load.useToken("next-token")
 	r.changeSecret("next-secret\n"+secret, "next-token")
 	r.changeSecret("next-secret", "next-token")
 	for i := range r.replicas {
-		if _, err := r.kubelet.exec(podName(i), "keyspace", "list", "--token", token); !strings.Contains(fmt.Sprint(err), "unauthorized") {
+		if _, err := r.tryDynamo(podName(i), "keyspace", "list", "--token", token); !strings.Contains(fmt.Sprint(err), "unauthorized") {
 			r.t.Errorf("%s with the removed token: got %v, want 401", podName(i), err)
 		}
 	}
@@ -325,13 +417,13 @@ func (r *release) rotateSecret() {
 func (r *release) changeSecret(secret, token string) {
 	var offsets []int
 	for i := range r.replicas {
-		offsets = append(offsets, len(r.kubelet.log(podName(i))))
+		offsets = append(offsets, len(r.kubectl("logs", podName(i))))
 	}
-	change := map[string]any{"stringData": map[string]string{"cluster-secret": secret, "shop-token": token}}
+	change := map[string]any{"stringData": map[string]string{"cluster-secret": secret, "plain-token": token}}
 	assert.OK(r.t, r.call("PATCH", core+"/secrets/dynamo-auth", change, nil))
 	for i, offset := range offsets {
 		eventually(r.t, podName(i)+" applies the Secret", func() error {
-			if log := r.kubelet.log(podName(i))[offset:]; !strings.Contains(log, "secret_changed=true") {
+			if log := r.kubectl("logs", podName(i))[offset:]; !strings.Contains(log, "secret_changed=true") {
 				return fmt.Errorf("it has logged %q", log)
 			}
 			return nil
@@ -339,25 +431,11 @@ func (r *release) changeSecret(secret, token string) {
 	}
 }
 
-// backUp is "kubectl create job --from cronjob/dynamo-backup".
 func (r *release) backUp() {
-	var cronJob struct {
-		Spec struct{ JobTemplate map[string]any }
-	}
-	assert.OK(r.t, r.call("GET", jobs+"/cronjobs/dynamo-backup", "", &cronJob))
-	cronJob.Spec.JobTemplate["metadata"] = map[string]string{"name": "backup"}
-	assert.OK(r.t, r.call("POST", jobs+"/jobs", cronJob.Spec.JobTemplate, nil))
-	eventually(r.t, "the backup job succeeds", func() error {
-		var job struct {
-			Status struct{ Succeeded, Failed int }
-		}
-		if err := r.call("GET", jobs+"/jobs/backup", "", &job); err != nil || job.Status.Succeeded == 0 {
-			return fmt.Errorf("%+v, %v", job, err)
-		}
-		return nil
-	})
-	out, err := exec.Command(r.kubelet.binary, "backup", "verify", r.kubelet.dir+"/claims/backups/dynamo").CombinedOutput()
-	if err != nil {
-		r.t.Errorf("dynamo backup verify: %v: %s", err, out)
-	}
+	assert.OK(r.t, r.call("POST", core+"/persistentvolumeclaims",
+		`{"metadata": {"name": "backups"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}`, nil))
+	r.kubectl("create", "job", "--from", "cronjob/dynamo-backup", "backup")
+	r.kubectl("wait", "job/backup", "--for", "condition=Complete", "--timeout", timeout.String())
+	volume := r.kubectl("get", "pvc", "backups", "--output", "jsonpath={.spec.volumeName}")
+	run(r.t, *binaryFlag, "backup", "verify", filepath.Join(*clusterDir, "volumes", volume, "dynamo"))
 }

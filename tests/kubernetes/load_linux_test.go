@@ -13,14 +13,11 @@ import (
 	"time"
 )
 
-// load is a client behind the Service. It writes new keys and reads them back, and never retries.
+// load is a plain HTTP client behind the Service. It writes new keys and reads them back, and never retries.
 type load struct {
-	network *network
-	http    *http.Client
 	// token is the clients' token. requests is held for reading during each request.
 	token    atomic.Pointer[string]
 	requests sync.RWMutex
-	turn     atomic.Int64
 	mu       struct {
 		sync.Mutex
 		acknowledged []string
@@ -29,28 +26,26 @@ type load struct {
 	}
 }
 
-func newLoad(n *network, trust *tls.Config) *load {
-	return &load{network: n, http: &http.Client{Transport: &http.Transport{TLSClientConfig: trust, MaxIdleConnsPerHost: 8}, Timeout: time.Minute}}
-}
-
-func (l *load) start(ctx context.Context, wg *sync.WaitGroup) {
-	for worker := range 3 {
+// start runs a worker that keeps its connection, and one that connects for each request.
+func (l *load) start(ctx context.Context, wg *sync.WaitGroup, trust *tls.Config) {
+	for worker := range 2 {
+		c := &http.Client{Transport: &http.Transport{TLSClientConfig: trust, DisableKeepAlives: worker == 1}, Timeout: 10 * time.Second}
 		wg.Go(func() {
-			for i := 0; pause(ctx, 50*time.Millisecond); i++ {
-				l.writeAndRead(fmt.Sprintf("key-%d-%d", worker, i))
+			for i := 0; pause(ctx, 300*time.Millisecond); i++ {
+				l.writeAndRead(c, fmt.Sprintf("key-%d-%d", worker, i))
 			}
 		})
 	}
 }
 
-func (l *load) writeAndRead(key string) {
-	status, body := l.request("PUT", "/v1/kv/default/"+key, key)
+func (l *load) writeAndRead(c *http.Client, key string) {
+	status, body := l.request(c, "PUT", "/v1/kv/default/"+key, key)
 	if status != http.StatusNoContent {
 		l.record(&l.mu.failed, fmt.Sprintf("PUT %s: %d %s", key, status, body))
 		return
 	}
 	l.record(&l.mu.acknowledged, key)
-	switch status, body = l.request("GET", "/v1/kv/default/"+key, ""); {
+	switch status, body = l.request(c, "GET", "/v1/kv/default/"+key, ""); {
 	case status == 0 || status >= 500 || status == http.StatusNotFound: // with fallbacks, a read may miss a recent write
 		l.record(&l.mu.failed, fmt.Sprintf("GET %s: %d %s", key, status, body))
 	case status != http.StatusOK || body != key:
@@ -64,21 +59,16 @@ func (l *load) record(list *[]string, entry string) {
 	*list = append(*list, entry)
 }
 
-// request sends a request to the next endpoint of the Service. The status is 0 if there is no answer.
-func (l *load) request(method, path, body string) (status int, response string) {
+// request sends a request to the Service. The status is 0 if there is no answer.
+func (l *load) request(c *http.Client, method, path, body string) (status int, response string) {
 	l.requests.RLock()
 	defer l.requests.RUnlock()
-	endpoints := l.network.endpoints()
-	if len(endpoints) == 0 {
-		return 0, "no pod is ready"
-	}
-	ip := endpoints[int(l.turn.Add(1))%len(endpoints)]
-	req, err := http.NewRequest(method, "https://"+ip+":7101"+path, strings.NewReader(body))
+	req, err := http.NewRequest(method, serviceURL+path, strings.NewReader(body))
 	if err != nil {
 		return 0, err.Error()
 	}
 	req.Header.Set("Authorization", "Bearer "+*l.token.Load())
-	resp, err := l.http.Do(req)
+	resp, err := c.Do(req)
 	if err != nil {
 		return 0, err.Error()
 	}
@@ -90,15 +80,6 @@ func (l *load) request(method, path, body string) (status int, response string) 
 	return resp.StatusCode, string(b)
 }
 
-// drain waits until the Service has dropped an address, and the requests in progress have ended.
-func (l *load) drain(ctx context.Context, ip string) {
-	for slices.Contains(l.network.endpoints(), ip) && pause(ctx, 50*time.Millisecond) {
-	}
-	l.requests.Lock()
-	defer l.requests.Unlock()
-	l.http.CloseIdleConnections()
-}
-
 // useToken switches to another token. When it returns, no request uses the previous one.
 func (l *load) useToken(token string) {
 	l.requests.Lock()
@@ -108,6 +89,8 @@ func (l *load) useToken(token string) {
 
 // results returns all acknowledged keys, and the failed and wrong answers since the last call.
 func (l *load) results() (acknowledged, failed, wrong []string) {
+	l.requests.Lock() // a request in progress belongs to the step that is ending
+	defer l.requests.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	failed, wrong, l.mu.failed, l.mu.wrong = l.mu.failed, l.mu.wrong, nil, nil

@@ -2,13 +2,8 @@ package upgrade_test
 
 import (
 	"flag"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"runtime"
 	"testing"
 
-	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
@@ -29,8 +24,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// releaseBinary returns the binary of an earlier release. It builds each release once, and keeps it in
-// the user's cache directory.
+// releaseBinary returns the binary of an earlier release.
 func releaseBinary(t *testing.T, commit string) string {
 	if testing.Short() {
 		t.Skip("skipped in short mode: builds an earlier release")
@@ -38,31 +32,5 @@ func releaseBinary(t *testing.T, commit string) string {
 	if commit == release04 && *previousFlag != "" {
 		return *previousFlag
 	}
-	cache, err := os.UserCacheDir()
-	assert.OK(t, err)
-	dir := filepath.Join(cache, "dynamo-releases", commit+"-"+runtime.GOARCH)
-	binary := filepath.Join(dir, "dynamo")
-	if _, err := os.Stat(binary); err == nil {
-		return binary
-	}
-	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
-		t.Skipf("commit %s is not in the history: run git fetch --unshallow", commit)
-	}
-	// The binary gets its name only when it is complete, because a run may be interrupted or concurrent.
-	assert.OK(t, os.MkdirAll(dir, 0o755))
-	sources, err := os.MkdirTemp(dir, "sources-")
-	assert.OK(t, err)
-	defer os.RemoveAll(sources)
-	archive := filepath.Join(sources, "sources.tar")
-	for _, args := range [][]string{
-		{"git", "-C", "../..", "archive", "-o", archive, commit},
-		{"tar", "-xf", archive, "-C", sources},
-		{"go", "build", "-C", sources, "-buildvcs=false", "-ldflags=-s -w", "./cmd/dynamo"},
-	} {
-		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
-	}
-	assert.OK(t, os.Rename(filepath.Join(sources, "dynamo"), binary))
-	return binary
+	return testcluster.ReleaseBinary(t, commit)
 }

@@ -34,3 +34,11 @@ metrics:
   public: false
   serviceMonitor: {enabled: true, labels: {release: prometheus}}
   prometheusRule: {enabled: true}
+ingress:
+  enabled: true
+  host: db.example.com
+  className: nginx
+  tlsSecret: db-tls
+  annotations: {nginx.ingress.kubernetes.io/proxy-body-size: 64m}
+extraVolumes: [{name: company-ca, configMap: {name: company-ca}}]
+extraVolumeMounts: [{name: company-ca, mountPath: /etc/company}]

@@ -1,0 +1,43 @@
+package testcluster
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"testing"
+
+	"dynamo/internal/assert"
+)
+
+// ReleaseBinary returns the binary of an earlier commit, for a test in a subdirectory of tests. It builds
+// each commit once, and keeps it in the user's cache directory.
+func ReleaseBinary(t testing.TB, commit string) string {
+	cache, err := os.UserCacheDir()
+	assert.OK(t, err)
+	dir := filepath.Join(cache, "dynamo-releases", commit+"-"+runtime.GOARCH)
+	binary := filepath.Join(dir, "dynamo")
+	if _, err := os.Stat(binary); err == nil {
+		return binary
+	}
+	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
+		t.Skipf("SKIPPED: commit %s is not in the history: run git fetch --unshallow", commit)
+	}
+	// The binary gets its name only when it is complete, because a run may be interrupted or concurrent.
+	assert.OK(t, os.MkdirAll(dir, 0o755))
+	sources, err := os.MkdirTemp(dir, "sources-")
+	assert.OK(t, err)
+	defer os.RemoveAll(sources)
+	archive := filepath.Join(sources, "sources.tar")
+	for _, args := range [][]string{
+		{"git", "-C", "../..", "archive", "-o", archive, commit},
+		{"tar", "-xf", archive, "-C", sources},
+		{"env", "CGO_ENABLED=0", "go", "build", "-C", sources, "-buildvcs=false", "-ldflags=-s -w", "./cmd/dynamo"},
+	} {
+		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, out)
+		}
+	}
+	assert.OK(t, os.Rename(filepath.Join(sources, "dynamo"), binary))
+	return binary
+}
