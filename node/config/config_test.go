@@ -233,7 +233,7 @@ keyspaces:
 	got := fmt.Sprint(c.Name, " ", c.Secret, " ", c.Insecure, c.Replication, c.Nodes, c.Keyspaces)
 	const want = "my-shop.shop x$y${NAME}a$NAME${NAME} true {2 2 2} " +
 		"[{n1 default 1 h1:81 h1:181 [::1]:2 {  } /n1} {n2 default 1 h2:81 h2:181 [::1]:3 {  } /etc/d/n2}] " +
-		"[{shop 2 2 2 resolver builtin:cart sync 2097152 false true false false false 0s false 0} {other 2 2 2 resolver /$m.wasm sync 1048576 false true false false false 0s false 0}]"
+		"[{shop 2 2 2 resolver builtin:cart sync 2097152 false true false false false 0s false 0 false} {other 2 2 2 resolver /$m.wasm sync 1048576 false true false false false 0s false 0 false}]"
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -458,6 +458,7 @@ func drawCluster(t *rapid.T) *Cluster {
 		if k.Conflict == PolicyResolver {
 			k.Resolver = rapid.OneOf(path, rapid.Just("builtin:or-set")).Draw(t, "resolver")
 		}
+		k.ExcludesResolver = k.Conflict != PolicyResolver
 		c.Keyspaces = append(c.Keyspaces, k)
 	}
 	for _, row := range c.Limits.table() {
@@ -502,8 +503,14 @@ func render(c *Cluster) []byte {
 		p("keyspaces:\n")
 	}
 	for _, k := range c.Keyspaces {
-		p("  - name: %s\n    n: %d\n    r: %s\n    w: %s\n    conflict: %s\n    durability: %s\n    max_value_bytes: %d\n    ancestors: %t\n",
-			q(k.Name), k.N, FormatQuorum(k.R, k.LocalR), FormatQuorum(k.W, k.LocalW), k.Conflict, k.Durability, k.MaxValueBytes, k.Ancestors)
+		p("  - name: %s\n    n: %d\n    r: %s\n    w: %s\n    durability: %s\n    max_value_bytes: %d\n",
+			q(k.Name), k.N, FormatQuorum(k.R, k.LocalR), FormatQuorum(k.W, k.LocalW), k.Durability, k.MaxValueBytes)
+		if k.ExcludesResolver || k.Resolver != "" {
+			p("    conflict: %s\n", k.Conflict)
+		}
+		if !k.AutoAncestors {
+			p("    ancestors: %t\n", k.Ancestors)
+		}
 		if k.TTL < time.Minute {
 			p("    ttl: %d\n", k.TTL/time.Second)
 		} else {

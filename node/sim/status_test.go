@@ -89,6 +89,23 @@ func TestIgnoredSettingsAreReported(t *testing.T) {
 	})
 }
 
+// A warning about the default policy would advise switching the resolver off.
+func TestUploadedResolverDiffersOnlyFromExplicitPolicy(t *testing.T) {
+	o := newOptions(1, 0)
+	cfg := o.Config
+	cfg.Keyspaces = []config.Keyspace{cfg.NewKeyspace("implicit"), cfg.NewKeyspace("explicit")}
+	cfg.Keyspaces[1].ExcludesResolver = true
+	log := &fileWarnings{}
+	o.Logger = slog.New(slog.NewTextHandler(log, nil))
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		for _, k := range cfg.Keyspaces {
+			h.MustDo(h.Node("n1").Resolvers().Upload(h.Ctx, k.Name, schema.Upload{Builtin: "max", Check: schema.CheckOff}))
+		}
+		assert.OK(t, h.Node("n1").Reload(cfg))
+		log.expect(t, "update explicit --conflict=siblings")
+	})
+}
+
 func TestWarningIfQuorumNeedsEveryNode(t *testing.T) {
 	all := keyspace("all", config.PolicySiblings)
 	all.W = 3
