@@ -13,6 +13,7 @@ const (
 	release03 = "b6a71893b869"
 	release04 = "d20be2e85333"
 	release05 = "fd55dd2eae13"
+	release06 = "18a6e278d687"
 )
 
 var previousFlag = flag.String("upgrade.from", "", "binary of release 0.4; by default it is built from the git history")
