@@ -159,6 +159,14 @@ func (e purgeEraser) compact(ctx context.Context, note purgeNote) error {
 		last := record.AppendHistoryKey(nil, note.ref.Keyspace, causal.Dot{Actor: r.Actor, Counter: r.To})
 		spans = append(spans, span(first, last))
 	}
+	// A snapshot can have kept the value in one table with its replacement, and Compact rewrites a table only
+	// if a newer one overlaps it. Deleting range keys makes such a table. The store has no range keys, so
+	// this changes no data, and needs neither a lock nor the journal.
+	for _, r := range spans {
+		if err := e.s.db.RangeKeyDelete(r.Start, r.End, pebble.NoSync); err != nil {
+			return fmt.Errorf("marking the %s for compaction: %w", note.ref, err)
+		}
+	}
 	for _, r := range spans {
 		if err := e.s.db.Compact(ctx, r.Start, r.End, false); err != nil {
 			return fmt.Errorf("compacting the %s: %w", note.ref, err)
