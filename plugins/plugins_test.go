@@ -130,8 +130,8 @@ func TestLawful(t *testing.T) {
 		report := laws.Check(t.Context(), func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 			resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: "ks", Key: []byte("k"), Siblings: in}, 1<<20)
 			return resp, err
-		}, samples, laws.Options{Budget: time.Hour, Rounds: 60})
-		if report.Outcome != laws.Lawful || report.Tested < 60 {
+		}, samples, laws.Options{Budget: time.Hour, Rounds: 60, Findings: true})
+		if report.Outcome != laws.Lawful || report.Tested < 60 || len(report.Findings) > 0 {
 			t.Errorf("%s: %+v", name, report)
 		}
 	}

@@ -81,8 +81,9 @@ func TestExamplesAreLawful(t *testing.T) {
 		if err != nil || len(samples) < 3 {
 			t.Fatal(file, samples, err)
 		}
-		if got := laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, samples, laws.Options{Budget: time.Hour, Rounds: 30}); got.Outcome != laws.Lawful {
-			t.Errorf("%s: %s %s", file, got.Outcome, got.Summary())
+		got := laws.CheckModule(t.Context(), m, "ks", nil, 1<<20, samples, laws.Options{Budget: time.Hour, Rounds: 30, Findings: true})
+		if got.Outcome != laws.Lawful || len(got.Findings) > 0 {
+			t.Errorf("%s: %s %s %q", file, got.Outcome, got.Summary(), got.Findings)
 		}
 		// People copy the examples, so each must refuse the values that it is not written for.
 		for _, odd := range []string{

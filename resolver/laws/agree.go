@@ -11,10 +11,10 @@ import (
 // in reverse order, and must keep the data that all siblings share. Agree returns the violation, if
 // any. An error means that a merge failed and the check is inconclusive.
 func Agree(ctx context.Context, merge Merge, siblings []resolver.Sibling, deletes bool) (*Violation, error) {
-	c := &checker{ctx: ctx, searchCtx: ctx, merge: merge, opts: Options{Deletes: deletes}, done: make(map[string]merged)}
+	c := &checker{ctx: ctx, searchCtx: ctx, merge: merge, opts: Options{Deletes: deletes, Quick: true}, done: make(map[string]merged)}
 	t := testCase{}
 	for _, s := range siblings {
-		v := value{bytes: s.Value, ctype: s.ContentType, timeMs: s.TimeMs, deleted: s.Deleted}
+		v := valueOf(s)
 		if (deletes || !v.deleted) && !slices.ContainsFunc(t.inputs, v.equal) {
 			t.inputs = append(t.inputs, v)
 		}
@@ -22,13 +22,7 @@ func Agree(ctx context.Context, merge Merge, siblings []resolver.Sibling, delete
 	if len(t.inputs) < 2 {
 		return nil, nil
 	}
-	all := make([]expr, len(t.inputs))
-	for i := range all {
-		all[i] = leaf(i)
-	}
-	back := slices.Clone(all)
-	slices.Reverse(back)
-	t.equation = equation{f(back...), f(all...)}
+	t.equation = reversal(len(t.inputs))
 	if err := c.test(&t); err != nil {
 		return nil, err
 	}

@@ -52,6 +52,8 @@ type checker struct {
 	// maxListLength limits the length of generated lists. It is 0, meaning no limit, until a merge of
 	// long lists has used too much fuel.
 	maxListLength int
+	// sampleScalars has up to two different scalars of the samples for each path. See alternatives.
+	sampleScalars map[string][]*tree
 }
 
 // alwaysExhausted reports whether all samples have been merged by round n and every merge ran out
@@ -85,6 +87,8 @@ type testCase struct {
 	// merged value and r is inputs[changed].
 	change  *change
 	changed int
+	// byMerge3 is set if change was seen in merge3(a, a, a).
+	byMerge3 bool
 }
 
 // law returns the name of the law that t tests.
@@ -312,6 +316,9 @@ func (c *checker) round(n int) *testCase {
 	}
 	if len(t.inputs) < 2 {
 		return nil
+	}
+	if c.opts.isMerge3() && n > 0 {
+		t.inputs = t.inputs[:2] // more siblings would spend the budget on testing the adapter
 	}
 	switch {
 	case n%4 == 1 && !c.opts.ignoresAncestor():

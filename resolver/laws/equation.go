@@ -114,11 +114,16 @@ func commutations(k int) (out []equation) {
 			out = append(out, equation{f(p...), whole})
 		}
 	} else {
-		back := slices.Clone(all)
-		slices.Reverse(back)
-		out = append(out, equation{f(back...), whole})
+		out = append(out, reversal(k))
 	}
 	return out
+}
+
+// reversal returns the equation which states that k inputs give the same in reverse order.
+func reversal(k int) equation {
+	back := leaves(k)
+	slices.Reverse(back)
+	return equation{f(back...), f(leaves(k)...)}
 }
 
 // equations returns the equations for k inputs. A violation is attributed to the law of the first

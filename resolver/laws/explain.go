@@ -101,6 +101,10 @@ func (t testCase) violation() *Violation {
 	v := &Violation{Equation: t.equationOf(law)}
 	v.Loss = loss(law)
 	if t.oneSided {
+		v.OutputTypes = nil // this law is about the bytes alone
+		if d := undoneChange(t.r, t.l); d != "" {
+			v.Loss += " Here " + d + "."
+		}
 		return v
 	}
 	if law == Deterministic && t.differsOnlyInEncoding() {
@@ -116,6 +120,9 @@ func (t testCase) violation() *Violation {
 func (t testCase) loss() *Violation {
 	v := &Violation{Equation: t.equationOf(Preserving)}
 	v.Text = "f(a,a) keeps a"
+	if t.byMerge3 {
+		v.Text = "merge3(a,a,a) keeps a"
+	}
 	if len(t.inputs) > 1 {
 		v.Text = t.left.String() + " keeps " + string(rune('a'+t.changed))
 	}
@@ -231,9 +238,13 @@ func (v Violation) Explain() string {
 	return b.String()
 }
 
+// maxExcerptBytes is the length up to which a message shows a value in full.
+const maxExcerptBytes = 240
+
 // excerpt truncates and quotes a value. Short, printable JSON objects and arrays are not quoted.
-func excerpt(b []byte, absent string) string {
-	const maxBytes = 240
+func excerpt(b []byte, absent string) string { return excerptUpTo(b, absent, maxExcerptBytes) }
+
+func excerptUpTo(b []byte, absent string, maxBytes int) string {
 	if b == nil {
 		return absent
 	}
@@ -288,6 +299,27 @@ func difference(a, b []byte) string {
 		}
 	}
 	return ""
+}
+
+// undoneChange returns a clause that says where result differs from the only side that has changed, or "".
+func undoneChange(side, result value) string {
+	merged := contentsOf(result.bytes)
+	if merged != nil {
+		// The result may have sorted an array, so a comparison by position could name the wrong field.
+		if changed := changes(contentsOf(side.bytes), merged); len(changed) > 0 {
+			return changed[0].String()
+		}
+		return difference(result.bytes, side.bytes)
+	}
+	const contextBytes = 12
+	n := 0
+	for n < min(len(side.bytes), len(result.bytes)) && side.bytes[n] == result.bytes[n] {
+		n++
+	}
+	if n < contextBytes {
+		return "" // the difference is easy to see
+	}
+	return fmt.Sprintf("the first difference is after %q", side.bytes[n-contextBytes:n])
 }
 
 // leaves adds the path and encoding of each leaf to out.

@@ -111,6 +111,8 @@ type Options struct {
 	// Quick skips the tests of operations, of first writes, and of deletes in three-way merges. It
 	// also skips the extra merges that Report.ThreeWay and Report.AlwaysFails depend on.
 	Quick bool
+	// Findings adds the search for Report.Findings. It edits the samples, also with Verbatim.
+	Findings bool
 	// Evidence limits the number of equations in the report [32]. Their values total at most 64
 	// KiB.
 	Evidence int
@@ -155,10 +157,14 @@ type Report struct {
 	// Question is a violation found only on invented values. The module's author must decide
 	// whether such values can occur.
 	Question *Violation
+	// Findings describe likely bugs that break no law, such as a change that is lost beside another one.
+	// Each has several lines, with an example. They do not affect the outcome.
+	Findings []string
 	// rounds and done count the planned and completed rounds.
 	rounds, done int
 	// wantsDeletes is set if merges with a delete must be tested.
 	wantsDeletes bool
+	isMerge3     bool
 	// hasUpdate is set if the module has an update function, so that the law InTurn applies.
 	// hasOperations is set if there were sample operations to test it with.
 	hasUpdate, hasOperations bool
@@ -198,7 +204,7 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 	threeWayDeletes := o.mergesDeletes() && !o.ignoresAncestor() && !o.Quick
 	c.report = Report{
 		Laws: make(map[string]int), Samples: c.samples, wantsDeletes: o.Deletes || threeWayDeletes,
-		hasUpdate: o.Update != nil, hasOperations: len(o.Operations) > 0,
+		hasUpdate: o.Update != nil, hasOperations: len(o.Operations) > 0, isMerge3: o.isMerge3(),
 	}
 	if o.Verbatim {
 		c.realRounds = o.Rounds
@@ -240,6 +246,11 @@ func Check(ctx context.Context, merge Merge, samples [][]byte, o Options) Report
 		c.report.Question = nil
 	}
 	c.report.setOutcome()
+	// Merge rules merge field by field, and say themselves which changes they give up.
+	if o.Findings && c.report.ThreeWay() && o.Features&resolver.FeatureFieldByField == 0 {
+		c.inventing = true
+		c.report.Findings = c.findings()
+	}
 	return c.report
 }
 
@@ -249,6 +260,7 @@ func (r Report) And(s Report) Report {
 	r.Tested, r.Failed, r.Unasked = r.Tested+s.Tested, r.Failed+s.Failed, r.Unasked+s.Unasked
 	r.Samples, r.Deletes, r.Ancestors = r.Samples+s.Samples, r.Deletes+s.Deletes, r.Ancestors+s.Ancestors
 	r.Refusal = cmp.Or(r.Refusal, s.Refusal)
+	r.isMerge3 = r.isMerge3 || s.isMerge3
 	r.wantsDeletes = r.wantsDeletes || s.wantsDeletes
 	r.hasUpdate, r.hasOperations = r.hasUpdate || s.hasUpdate, r.hasOperations || s.hasOperations
 	r.budgetExhausted = r.budgetExhausted || s.budgetExhausted
@@ -263,6 +275,7 @@ func (r Report) And(s Report) Report {
 	r.rounds, r.done = r.rounds+s.rounds, r.done+s.done
 	r.Violation, r.Question = cmp.Or(r.Violation, s.Violation), cmp.Or(r.Question, s.Question)
 	r.Evidence = append(slices.Clone(r.Evidence), s.Evidence...)
+	r.Findings = slices.Concat(r.Findings, s.Findings)
 	counts := make(map[string]int)
 	for _, laws := range []map[string]int{r.Laws, s.Laws} {
 		for law, n := range laws {
@@ -317,6 +330,8 @@ func CheckModule(ctx context.Context, m *resolver.Module, keyspace string, key [
 
 func (o Options) ignoresAncestor() bool { return o.Features&resolver.FeatureIgnoresAncestor != 0 }
 
+func (o Options) isMerge3() bool { return o.Features&resolver.FeatureMerge3 != 0 }
+
 func (o Options) mergesDeletes() bool {
 	return o.Deletes || o.Features&resolver.FeatureMergesDeletes != 0
 }
@@ -360,7 +375,9 @@ func (r *Report) setOutcome() {
 	if r.wantsDeletes && r.Deletes == 0 {
 		r.Missed = append(r.Missed, callDelete.String())
 	}
-	r.Missed = append(r.Missed, missed...)
+	if !r.isMerge3 { // its adapter keeps these laws, and two samples are too few to test them all
+		r.Missed = append(r.Missed, missed...)
+	}
 	for _, kind := range r.failingCalls() {
 		if kind != callUpdate && !slices.Contains(r.Missed, kind.String()) { // failing operations are reported as InTurn below
 			r.Missed = append(r.Missed, kind.String())

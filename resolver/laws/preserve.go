@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -49,7 +50,8 @@ func (t *tree) fill(at string, c contents) {
 
 func (t *tree) blank() bool {
 	isFalseOrNull := t.kind == 'v' && t.text != "true"
-	return t.text == "" || isFalseOrNull || (t.kind == '0' && decimal(t.text) == "0")
+	const zeroTimeOfGo = "0001-01-01T00:00:00Z"
+	return t.text == "" || t.text == zeroTimeOfGo || isFalseOrNull || (t.kind == '0' && decimal(t.text) == "0")
 }
 
 // normalKey returns the same key for equivalent scalars: equal numbers, equal instants, and strings
@@ -100,23 +102,57 @@ func (t *tree) show() string {
 func (d change) advice() string {
 	switch {
 	case d.after == nil:
-		return "The module does not know this field: have it copy fields that it does not know, or refuse (status 3) values that have any (in Go, exact.Decode of dynamo/resolver/guest/exact does)."
-	case d.after.kind == '0' && d.before.kind == '0' && d.rounded():
+		return "Copy this field to the result, and all fields that the resolver does not know; or refuse values that have any (in Go, exact.Decode of dynamo/resolver/guest/exact does). " +
+			"If the resolver converts the field, give it samples with different values there."
+	case d.rounded():
 		return "The module reads numbers as floating point: read them as 64-bit integers, or keep their text (in Go, exact.Decode of dynamo/resolver/guest/exact does)."
 	case d.after.kind == '"' && !utf8.ValidString(d.before.text) && utf8.ValidString(d.after.text):
-		return "The module replaces what is not valid Unicode: have it copy text as it is, or refuse (status 3) such values (in Go, exact.Decode of dynamo/resolver/guest/exact does)."
+		return "The module replaces what is not valid Unicode: have it copy text as it is, or refuse such values (in Go, exact.Decode of dynamo/resolver/guest/exact does)."
 	}
-	return "Have the module copy it as it is; where it has to follow from other fields, compute it from those alone."
+	return "Copy the field unchanged if no side has changed it."
 }
 
 // rounded reports whether the change matches a conversion to floating point.
-func (d change) rounded() bool {
-	for _, bits := range []int{64, 32} {
-		if x, err := strconv.ParseFloat(d.before.text, bits); err == nil && decimal(strconv.FormatFloat(x, 'g', -1, bits)) == decimal(d.after.text) {
-			return true
+func (d change) rounded() bool { return slices.Contains(d.before.roundings(), d.after.normalKey()) }
+
+// roundsLargeInteger reports whether d is the rounding of an ID, which no other field can explain.
+func (d change) roundsLargeInteger() bool {
+	n, err := strconv.ParseUint(strings.TrimPrefix(d.before.text, "-"), 10, 64)
+	return err == nil && n > 1<<53 && d.after != nil && d.isDamage()
+}
+
+// roundings returns the normal keys that a number has after a conversion to 32-bit and 64-bit floating point.
+func (t *tree) roundings() (keys []string) {
+	for _, bits := range []int{32, 64} {
+		x, err := strconv.ParseFloat(t.text, bits)
+		if err != nil {
+			continue
+		}
+		keys = append(keys, "0"+decimal(strconv.FormatFloat(x, 'g', -1, bits)))
+		if math.Abs(x) >= 1<<53 { // converted back to an integer, it has other digits than its shortest form
+			keys = append(keys, "0"+decimal(strconv.FormatFloat(x, 'f', 0, bits)))
 		}
 	}
-	return false
+	return keys
+}
+
+// isDamage reports whether a scalar was replaced in a way that no author intends: a number was rounded to
+// floating point or wrapped at 32 bits, or a text was cut or had its invalid Unicode replaced.
+func (d change) isDamage() bool {
+	before, after := d.before.text, d.after.text
+	switch {
+	case d.before.kind != d.after.kind: // "5" may become 5, but must keep its digits
+		digits := strings.TrimPrefix(before, "+")
+		return d.rounded() && decimal(digits) != decimal(after)
+	case d.before.kind == '0':
+		n, err := strconv.ParseInt(before, 10, 64)
+		isWrapped := err == nil && (after == fmt.Sprint(int32(n)) || after == fmt.Sprint(uint32(n)))
+		return isWrapped || d.rounded()
+	}
+	// A shorter prefix is more likely an abbreviation, or the date of a time.
+	const minCutBytes = 15
+	isCut := len(after) >= minCutBytes && strings.HasPrefix(before, after)
+	return isCut || (!utf8.ValidString(before) && utf8.ValidString(after))
 }
 
 // damaged reports whether the merge replaced invalid UTF-8 with a replacement character that none of
@@ -146,7 +182,14 @@ func changes(in, out contents) []change {
 		}
 		for _, k := range slices.Sorted(maps.Keys(in[at])) {
 			if out[at][k] == nil && (fresh != nil || len(out[at]) == 0) {
-				list = append(list, change{at, in[at][k], fresh})
+				d := change{at, in[at][k], fresh}
+				// An array has many scalars at one path. Pair a rounded number with its own replacement.
+				for _, rounded := range d.before.roundings() {
+					if out[at][rounded] != nil && in[at][rounded] == nil {
+						d.after = out[at][rounded]
+					}
+				}
+				list = append(list, d)
 			}
 		}
 	}
@@ -156,6 +199,10 @@ func changes(in, out contents) []change {
 // selfMerge merges a value with itself. One copy gets an extra space, because a module may return
 // early for identical bytes.
 func (c *checker) selfMerge(v value) (value, error) {
+	if c.opts.isMerge3() {
+		v.timeMs = 0 // makes the adapter call the function although no side has changed
+		return c.run(&v, []value{v, v})
+	}
 	w := v
 	w.bytes = slices.Concat(v.bytes[:1], []byte(" "), v.bytes[1:])
 	out, err := c.run(nil, []value{v, w})
@@ -165,13 +212,30 @@ func (c *checker) selfMerge(v value) (value, error) {
 	return out, err
 }
 
-// testPreserved tests that merging a value with itself preserves its data. The module may change
-// derived fields, such as a total or an item hidden by a tombstone, so a change counts only if it is
-// independent of the other fields.
-//
-// If the argument only is not nil, just that scalar is checked, because the rest of a generated
-// value may be inconsistent.
+// testPreserved tests that merging a value with itself preserves its data. If the argument only is not
+// nil, just that scalar is checked, because the rest of a generated value may be inconsistent.
 func (c *checker) testPreserved(v value, only *tree) (*testCase, error) {
+	return c.findChange(v, func(d change) bool {
+		return c.isForbidden(d) && (only == nil || d.before.normalKey() == only.normalKey())
+	})
+}
+
+// isForbidden reports whether d can break the law Preserving. A three-way function runs once for each
+// conflict, so it may replace a field, for example to count revisions.
+func (c *checker) isForbidden(d change) bool {
+	return !c.opts.isMerge3() || d.after == nil || d.isDamage()
+}
+
+// Explaining a change takes several merges, and a conversion changes each element of an array. These limit
+// the changes that findChange examines: for each path, and in a check for which a client may be waiting.
+const (
+	maxChangesPerPath = 3
+	maxQuickChanges   = 8
+)
+
+// findChange merges v with itself, and returns a case for the first selected change that has no reason. The
+// module may convert a field, or derive it from others, such as a total or an item hidden by a tombstone.
+func (c *checker) findChange(v value, selected func(change) bool) (*testCase, error) {
 	in := contentsOf(v.bytes)
 	if in == nil {
 		return nil, errJSON
@@ -184,12 +248,18 @@ func (c *checker) testPreserved(v value, only *tree) (*testCase, error) {
 	if merged == nil {
 		return nil, errJSON
 	}
+	examined, byPath := 0, make(map[string]int)
 	for _, d := range changes(in, merged) {
-		if only != nil && d.before.normalKey() != only.normalKey() {
+		if c.ctx.Err() != nil || (c.opts.Quick && examined == maxQuickChanges) {
+			break
+		}
+		if !selected(d) || byPath[d.at] == maxChangesPerPath {
 			continue
 		}
-		if c.isIndependent(v, d) {
-			return c.shrinkChange(testCase{inputs: []value{v}, l: out, r: v, change: &d}), nil
+		examined++
+		byPath[d.at]++
+		if d.roundsLargeInteger() || (!c.isConverted(v, out, d) && c.isIndependent(v, d)) {
+			return c.shrinkChange(testCase{inputs: []value{v}, l: out, r: v, change: &d, byMerge3: c.opts.isMerge3()}), nil
 		}
 	}
 	return nil, nil
@@ -237,7 +307,7 @@ func (c *checker) checkDamage(inputs []value, out value) *testCase {
 	return &testCase{equation: equation{f(args...), leaf(i)}, inputs: inputs, l: out, r: inputs[i], change: d, changed: i}
 }
 
-// maxProbes limits the merges of isIndependent.
+// maxProbes limits the merges of isIndependent, both those that remove fields and those that change one.
 const maxProbes = 48
 
 // isIndependent reports whether a change occurs regardless of the other fields and the timestamp.
@@ -257,12 +327,33 @@ func (c *checker) isIndependent(v value, d change) bool {
 		if probes > maxProbes {
 			break
 		}
-		v.bytes = less.append(nil)
-		if _, same, accepted := c.changed(v, d); accepted && !same {
+		smaller := v
+		smaller.bytes = less.append(nil)
+		if _, same, accepted := c.changed(smaller, d); accepted && !same {
 			return false
 		}
 	}
-	return c.ctx.Err() == nil
+	return !c.followsOtherField(v, d) && c.ctx.Err() == nil
+}
+
+// followsOtherField reports whether d depends on the value of another field. Removing that field does not
+// show this if the resolver validates its input.
+func (c *checker) followsOtherField(v value, d change) bool {
+	changed := d.fieldIn(v)
+	others := slices.DeleteFunc(fieldsOf(v.bytes), func(f field) bool { return !f.isScalar() || f.path == d.at })
+	slices.SortStableFunc(others, func(a, b field) int { return sharedDepth(changed, b) - sharedDepth(changed, a) })
+	for _, f := range others[:min(len(others), maxProbes)] {
+		for _, other := range c.alternatives(f) {
+			_, same, accepted := c.changed(v.withField(f, other), d)
+			if accepted && !same {
+				return true
+			}
+			if accepted {
+				break
+			}
+		}
+	}
+	return false
 }
 
 // changed merges a value with itself and reports whether change d occurs again.
@@ -279,7 +370,9 @@ func (c *checker) changed(v value, d change) (out value, same, accepted bool) {
 	case now[d.before.normalKey()] != nil:
 		return out, false, true
 	case d.after == nil:
-		return out, len(now) == 0, true
+		// A value may have a field under both its old and its new name. The rename shows without the latter.
+		isRenamed := slices.ContainsFunc(addedFields(v, out), func(f field) bool { return f.normalKey() == d.before.normalKey() })
+		return out, len(now) == 0 && !isRenamed, true
 	}
 	return out, now[d.after.normalKey()] != nil, true
 }

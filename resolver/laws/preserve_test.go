@@ -373,3 +373,35 @@ func TestCommonMistakes(t *testing.T) {
 		}
 	}
 }
+
+// The adapter of merge3 and a conversion must not hide a rounded ID.
+func TestRoundedIDIsReportedForMerge3(t *testing.T) {
+	float := func(v any) float64 {
+		x, _ := json.Number(fmt.Sprint(v)).Float64()
+		return x
+	}
+	for name, c := range map[string]struct {
+		id    string
+		apply func(d document) document
+	}{
+		"as a float":    {`175928847299117063`, func(d document) document { return document{"id": float(d["id"])} }},
+		"as an integer": {`175928847299117063`, func(d document) document { return document{"id": int64(float(d["id"]))} }},
+		"in 32 bits":    {`4294967301`, func(d document) document { return document{"id": int32(int64(float(d["id"])))} }},
+		"renamed":       {`9007199254740993`, func(d document) document { return document{"key": float(d["id"])} }},
+		"from a text":   {`"9007199254740993"`, func(d document) document { return document{"id": float(d["id"])} }},
+	} {
+		function := documentMerge(true, func(in []document, _ uint64) any { return c.apply(in[0]) })
+		adapter := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
+			if in[0].Ancestor && in[1].TimeMs == 0 {
+				return function(ctx, in)
+			}
+			greatest := slices.MaxFunc(in, func(a, b resolver.Sibling) int { return bytes.Compare(a.Value, b.Value) })
+			return resolver.Response{Payload: greatest.Value}, nil
+		}
+		o := Options{Budget: time.Minute, Verbatim: true, Features: resolver.FeatureMerge3}
+		r := Check(t.Context(), adapter, samplesFrom(`{"id":1}`, `{"id":`+c.id+`}`), o)
+		if r.Violation == nil || !strings.Contains(r.Violation.Loss, "id was "+c.id) {
+			t.Errorf("%s: got %s, %v; want the damaged ID", name, r.Outcome, r.Violation)
+		}
+	}
+}

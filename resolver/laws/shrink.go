@@ -32,6 +32,9 @@ func (c *checker) shrink(t testCase) testCase {
 	if t.change != nil {
 		return t // it is small already
 	}
+	if t.oneSided && max(len(t.inputs[0].bytes), len(t.ancestor.bytes)) <= maxExcerptBytes {
+		return t // a mangled value breaks this law for other reasons, which would mislead the author
+	}
 	test := c.unequal
 	found := t
 	if t.nondeterministic {

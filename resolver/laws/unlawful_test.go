@@ -585,7 +585,8 @@ func TestThreeWaySum(t *testing.T) {
 	if r.Outcome != Unlawful || r.Violation.Law != OneSided {
 		t.Fatalf("got %s, %v", r.Outcome, r.Violation)
 	}
-	if text := r.Violation.Explain(); !strings.Contains(text, "f(a,ancestor) = a") || len(r.Violation.Ancestor) != 1 || len(r.Violation.Inputs[0]) != 1 {
+	showsSample := slices.ContainsFunc(samples, func(s []byte) bool { return string(s) == string(r.Violation.Inputs[0]) })
+	if text := r.Violation.Explain(); !strings.Contains(text, "f(a,ancestor) = a") || !showsSample {
 		t.Error(text)
 	}
 }

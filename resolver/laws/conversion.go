@@ -1,0 +1,97 @@
+package laws
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// A resolver may convert values of an old schema. Merged with itself, such a value changes, as it does if
+// the resolver loses data. The difference is that a converted field still decides the result: {"n":1} and
+// {"n":2} become {"visits":1} and {"visits":2}, whereas a resolver that drops n returns the same for both.
+
+// isConverted reports whether d is part of a conversion of v to out, the merge of v with itself.
+func (c *checker) isConverted(v, out value, d change) bool {
+	if d.after == nil {
+		return c.isMoved(v, out, d)
+	}
+	if d.isDamage() || !c.isStable(out, d.at) {
+		return false
+	}
+	// The number of the schema is overwritten, so it decides nothing. It never changes alone.
+	if d.increases() && len(addedFields(v, out)) > 1 {
+		return true
+	}
+	f := d.fieldIn(v)
+	return !slices.ContainsFunc(f.neighbors(), func(other *tree) bool {
+		result, err := c.selfMerge(v.withField(f, other))
+		return err == nil && result.sameBytes(out)
+	})
+}
+
+// isMoved reports whether a field that out lacks has gone into other fields.
+func (c *checker) isMoved(v, out value, d change) bool {
+	// An encoder of structs writes zero values for the fields that the resolver has forgotten.
+	added := slices.DeleteFunc(addedFields(v, out), func(f field) bool { return f.blank() && f.path == d.at })
+	isRounded := func(f field) bool {
+		return f.kind == '0' && f.normalKey() != d.before.normalKey() && change{before: d.before, after: f.tree}.isDamage()
+	}
+	if len(added) == 0 || slices.ContainsFunc(added, isRounded) {
+		return false
+	}
+	// "status":"closed" becomes "open":false, and so does every invented status. Only a sample with
+	// "status":"open" shows that the resolver reads the field, and a check of one key has no samples.
+	mayStandForText := func(f field) bool { return f.text == "false" || !f.blank() }
+	if c.opts.Quick && d.before.kind == '"' && slices.ContainsFunc(added, mayStandForText) {
+		return true
+	}
+	f := d.fieldIn(v)
+	isIgnored := false
+	for _, other := range c.alternatives(f) {
+		result, err := c.selfMerge(v.withField(f, other))
+		if err != nil {
+			continue
+		}
+		if !result.sameBytes(out) {
+			return true
+		}
+		isIgnored = true
+	}
+	return !isIgnored
+}
+
+// isStable reports whether another merge leaves a path of v as it is. A value is converted only once,
+// but a counter that is added to itself doubles each time.
+func (c *checker) isStable(v value, path string) bool {
+	again, err := c.selfMerge(v)
+	return err == nil && slices.Equal(again.valuesAt(path), v.valuesAt(path))
+}
+
+// addedFields returns the scalars and the empty containers of out that in does not have at the same path.
+func addedFields(in, out value) []field {
+	known := make(map[[2]string]bool)
+	for _, f := range fieldsOf(in.bytes) {
+		known[[2]string{f.path, f.normalKey()}] = true
+	}
+	return slices.DeleteFunc(fieldsOf(out.bytes), func(f field) bool {
+		return len(f.children) > 0 || known[[2]string{f.path, f.normalKey()}]
+	})
+}
+
+// fieldIn returns the field of v that d has changed.
+func (d change) fieldIn(v value) field {
+	fields := fieldsOf(v.bytes)
+	return fields[slices.IndexFunc(fields, d.concerns)]
+}
+
+func (d change) concerns(f field) bool {
+	return f.path == d.at && f.normalKey() == d.before.normalKey()
+}
+
+// increases reports whether d is a step such as from 9 to 10, or from "v1" to "v2".
+func (d change) increases() bool {
+	const digits = "0123456789."
+	before, after := d.before.text, d.after.text
+	samePrefix := strings.TrimRight(before, digits) == strings.TrimRight(after, digits)
+	return samePrefix && cmp.Or(cmp.Compare(len(before), len(after)), cmp.Compare(before, after)) < 0
+}

@@ -1,0 +1,134 @@
+package laws
+
+import (
+	"math/big"
+	"slices"
+	"strings"
+	"time"
+)
+
+// field is a member of an object or an element of an array, at any depth of a JSON value.
+type field struct {
+	*tree
+	// path has the form that contents uses, and position the form that tree.at takes.
+	path     string
+	position []int
+}
+
+// fieldsOf returns the fields of a JSON object or array in preorder, or nil for any other value.
+func fieldsOf(b []byte) (out []field) {
+	root, err := parseLarge(b)
+	if err != nil {
+		return nil
+	}
+	var walk func(parent field)
+	walk = func(parent field) {
+		for i, child := range parent.children {
+			f := field{child, parent.path + "[]", append(slices.Clone(parent.position), i)}
+			if parent.kind == '{' {
+				f.path = strings.TrimPrefix(parent.path+"."+parent.fields[i], ".")
+			}
+			out = append(out, f)
+			walk(f)
+		}
+	}
+	walk(field{tree: root})
+	return out
+}
+
+func (t *tree) isScalar() bool { return t.kind != '{' && t.kind != '[' }
+
+// valuesAt returns the sorted normal keys of all fields of v that have this path.
+func (v value) valuesAt(path string) (keys []string) {
+	for _, f := range fieldsOf(v.bytes) {
+		if f.path == path {
+			keys = append(keys, f.normalKey())
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
+
+// withField returns v with its field f replaced, or removed if replacement is nil.
+func (v value) withField(f field, replacement *tree) value {
+	root, _ := parseLarge(v.bytes) // it has a field, so it is valid
+	last := len(f.position) - 1
+	parent := root.at(f.position[:last])
+	if replacement == nil {
+		parent.drop(f.position[last])
+	} else {
+		parent.children[f.position[last]] = replacement
+	}
+	v.bytes = root.append(nil)
+	return v
+}
+
+// neighbors returns a greater and a smaller scalar of the same form as t, or the opposite of a boolean.
+func (t *tree) neighbors() (out []*tree) {
+	add := func(texts ...string) {
+		for _, text := range texts {
+			out = append(out, &tree{kind: t.kind, text: text})
+		}
+	}
+	switch {
+	case t.kind == '0':
+		add(adjacentNumbers(t.text)...)
+	case t.kind == '"':
+		add(adjacentTexts(t.text)...)
+	case t.text == "true":
+		add("false")
+	case t.text == "false":
+		add("true")
+	}
+	return out
+}
+
+// adjacentNumbers adds 1 to the last digit of a JSON number, and subtracts 1 from it.
+func adjacentNumbers(text string) []string {
+	const maxDigits = 40
+	if len(text) > maxDigits || strings.ContainsAny(text, "eE") {
+		return nil
+	}
+	_, fraction, _ := strings.Cut(text, ".")
+	number, _ := new(big.Rat).SetString(text)
+	step, _ := new(big.Rat).SetString("1/1" + strings.Repeat("0", len(fraction)))
+	return []string{
+		new(big.Rat).Add(number, step).FloatString(len(fraction)),
+		new(big.Rat).Sub(number, step).FloatString(len(fraction)),
+	}
+}
+
+func adjacentTexts(text string) []string {
+	for _, layout := range []string{time.RFC3339Nano, time.DateOnly} {
+		if moment, err := time.Parse(layout, text); err == nil {
+			return []string{moment.AddDate(0, 0, 1).Format(layout), moment.AddDate(0, 0, -1).Format(layout)}
+		}
+	}
+	if number, err := parseTree([]byte(text)); err == nil && number.kind == '0' {
+		return adjacentNumbers(number.text)
+	}
+	return []string{text + "z", "0" + text}
+}
+
+// alternatives returns other values for a scalar field: its neighbors, and one that a sample has at the
+// same path. A resolver that validates an enumeration accepts only the last.
+func (c *checker) alternatives(f field) []*tree {
+	if c.sampleScalars == nil {
+		c.sampleScalars = make(map[string][]*tree)
+		for _, v := range c.pool[:c.samples] {
+			for _, s := range fieldsOf(v.bytes) {
+				known := c.sampleScalars[s.path]
+				isWanted := len(known) == 0 || (len(known) == 1 && known[0].normalKey() != s.normalKey())
+				if s.isScalar() && isWanted {
+					c.sampleScalars[s.path] = append(known, s.tree)
+				}
+			}
+		}
+	}
+	for _, other := range c.sampleScalars[f.path] {
+		if f.isScalar() && other.normalKey() != f.normalKey() {
+			return append(f.neighbors(), other)
+		}
+	}
+	return f.neighbors()
+}

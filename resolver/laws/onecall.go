@@ -1,0 +1,95 @@
+package laws
+
+import (
+	"context"
+	"slices"
+
+	"dynamo/resolver"
+)
+
+// CheckCall tests one merge that a module has made, and returns a violation only if that result is wrong:
+// it differs with the siblings in reverse order, or it has dropped or damaged data that no side has removed.
+//
+// That usually takes one call of the module. If data is missing, further calls look for a reason, such as a
+// conversion. They can clear the merge, but never fail it. An error means that the reversed call failed.
+func CheckCall(ctx context.Context, m *resolver.Module, req resolver.Request, maxValueBytes int, result resolver.Sibling) (*Violation, error) {
+	merge := func(isNew bool) Merge {
+		return func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
+			resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: req.Keyspace, Key: req.Key, Siblings: in, New: isNew}, maxValueBytes)
+			return resp, err
+		}
+	}
+	o := Options{Deletes: m.WantsDeleted(), Features: m.Description().Features, MergeNew: merge(true), Quick: true}
+	c := &checker{ctx: ctx, searchCtx: ctx, merge: merge(false), opts: o}
+	return c.checkCall(req, valueOf(result))
+}
+
+func valueOf(s resolver.Sibling) value {
+	return value{bytes: s.Value, ctype: s.ContentType, timeMs: s.TimeMs, deleted: s.Deleted}
+}
+
+func (c *checker) checkCall(req resolver.Request, result value) (*Violation, error) {
+	t := testCase{r: result}
+	if req.New {
+		t.ancestor = &value{deleted: true}
+	}
+	for _, s := range req.Siblings {
+		if s.Ancestor {
+			t.ancestor = new(valueOf(s))
+		} else {
+			t.inputs = append(t.inputs, valueOf(s))
+		}
+	}
+	t.equation = reversal(len(t.inputs))
+	var err error
+	t.l, err = c.eval(t.left, t.inputs, t.ancestor)
+	if err == nil && !t.l.sameBytes(result) {
+		return t.violation(), nil
+	}
+	if broken := c.checkKept(t.ancestor, t.inputs, result); broken != nil {
+		return broken.violation(), nil
+	}
+	return nil, err
+}
+
+// checkKept looks for data of an input that result lacks, although no other side has changed it. That counts
+// only if the resolver also loses it without a conflict.
+func (c *checker) checkKept(ancestor *value, inputs []value, result value) *testCase {
+	merged := contentsOf(result.bytes)
+	if merged == nil {
+		return nil
+	}
+	var base contents
+	if ancestor != nil {
+		base = contentsOf(ancestor.bytes)
+	}
+	sides := make([]contents, len(inputs))
+	for i, v := range inputs {
+		sides[i] = contentsOf(v.bytes)
+	}
+	isUnexplained := func(d change) bool {
+		if d.after == nil {
+			isRemoved := base[d.at] != nil && slices.ContainsFunc(sides, func(side contents) bool { return side[d.at] == nil })
+			return !isRemoved
+		}
+		lacksIt := func(in contents) bool { return in[d.at][d.before.normalKey()] == nil }
+		isUnchanged := !slices.ContainsFunc(sides, lacksIt) && (ancestor == nil || !lacksIt(base))
+		return isUnchanged || d.isDamage()
+	}
+	for i, side := range sides {
+		missing := make(map[[2]string]bool)
+		for _, d := range changes(side, merged) {
+			if isUnexplained(d) {
+				missing[[2]string{d.at, d.before.normalKey()}] = true
+			}
+		}
+		if len(missing) == 0 {
+			continue
+		}
+		isMissing := func(d change) bool { return missing[[2]string{d.at, d.before.normalKey()}] && c.isForbidden(d) }
+		if broken, _ := c.findChange(inputs[i], isMissing); broken != nil { // a failed call proves nothing
+			return broken
+		}
+	}
+	return nil
+}
