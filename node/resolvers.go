@@ -70,14 +70,15 @@ func (n *Node) moduleCache() string {
 
 func (n *Node) openLaws() error {
 	n.laws = versions.NewLaws(versions.LawSettings{
-		Disk:   n.store,
-		Merger: n.merger,
-		View:   n.state.View,
-		Ready:  n.isReady,
-		Rounds: n.opts.LawRounds,
-		Draw:   n.randN,
-		Now:    n.opts.Now,
-		Logger: n.log,
+		Disk:      n.store,
+		KeyCounts: n.store.KeyCounts,
+		Merger:    n.merger,
+		View:      n.state.View,
+		Ready:     n.isReady,
+		Rounds:    n.opts.LawRounds,
+		Draw:      n.randN,
+		Now:       n.opts.Now,
+		Logger:    n.log,
 	})
 	return nil
 }

@@ -102,8 +102,8 @@ current shadow test, and ends the test.
 			var up schema.ResolverUpload
 			return r.call(c, req, &up, func() {
 				warn(c.ErrOrStderr(), up.Warnings)
-				fmt.Fprintf(c.OutOrStdout(), "version  %d\nsha256   %s\nlaws     %s %s\n", up.Version, up.SHA256, up.Check.Outcome, up.Check.Detail)
-				fmt.Fprint(c.OutOrStdout(), ancestorsLine(up))
+				fmt.Fprintf(c.OutOrStdout(), "version  %d\nsha256   %s\n", up.Version, up.SHA256)
+				showUploadCheck(c.OutOrStdout(), up)
 			})
 		},
 	}

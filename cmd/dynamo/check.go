@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,6 +35,8 @@ is "lawful":
   untested       there are fewer than two samples, or the resolver refused all of them
   inconclusive   some law or kind of call could not be tested, or a law is broken only on
                  invented values. If such values cannot occur, repeat with --check=samples
+
+A warning names the fields whose change is lost beside another change. It does not affect the result.
 
 An update function is tested on the module's sample operations and on the files in the subdirectory
 "operations" of --samples. Without any, the check is inconclusive.
@@ -72,7 +75,7 @@ An update function is tested on the module's sample operations and on the files 
 					warn(c.ErrOrStderr(), warnings)
 					report.Warnings = append(warnings, report.Warnings...)
 				}
-				return report.run(c, format, m, samples, laws.Options{Operations: operations, Verbatim: check == schema.CheckSamples, Budget: time.Minute})
+				return report.run(c, format, m, samples, laws.Options{Operations: operations, Verbatim: check == schema.CheckSamples, Budget: time.Minute, Findings: true})
 			})
 		},
 	}
@@ -125,6 +128,8 @@ func (k checkReport) run(c *cobra.Command, format output, m resolverfile.Loaded,
 	if err := c.Context().Err(); err != nil {
 		return fmt.Errorf("the check was interrupted: %w", err) // a partial result proves nothing
 	}
+	warn(c.ErrOrStderr(), r.Findings)
+	k.Warnings = slices.Concat(k.Warnings, r.Findings)
 	k.Laws, k.Tested, k.Failed, k.ByLaw = r.Outcome, r.Tested, r.Failed, r.Laws
 	k.Deletes, k.Ancestor, k.Evidence = r.Deletes, r.Ancestors, r.Evidence
 	k.ThreeWay, k.Samples = r.ThreeWay(), max(k.Samples, r.Samples) // operations may create samples
@@ -151,7 +156,7 @@ func (k checkReport) run(c *cobra.Command, format output, m resolverfile.Loaded,
 		}
 		fmt.Fprintln(c.OutOrStdout())
 		if v := cmp.Or(r.Violation, r.Question); v != nil {
-			fmt.Fprint(c.OutOrStdout(), "\n", v.Explain())
+			fmt.Fprint(c.OutOrStdout(), "\n", versions.Explain(v, m.Module))
 		}
 	}
 	switch r.Outcome {

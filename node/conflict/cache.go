@@ -67,7 +67,8 @@ func mergeKey(p Policy, key []byte, in siblings) mergeID {
 	h.Write(n[:])
 	field([]byte(p.Keyspace))
 	field(key)
-	field(strconv.AppendBool(nil, p.KeyViolation))
+	field(strconv.AppendBool(nil, p.CheckMerges))
+	field(binary.AppendUvarint(nil, p.Releases)) // after a release, an untested version is vetted again
 	switch o := in.ancestor; {
 	case o.Value != nil:
 		field([]byte("ancestor"))

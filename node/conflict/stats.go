@@ -59,6 +59,17 @@ func (s *stats) merged(sha [32]byte, out resolver.Outcome, code string) {
 	}
 }
 
+// failedCheck counts a merge whose result has failed its law check.
+func (s *stats) failedCheck(path Path, sha [32]byte, code string) {
+	s.failures[path].Add(1)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if m := s.mu.byModule[sha]; m != nil {
+		m.Failures++
+		m.Errors[code]++
+	}
+}
+
 // reportCall passes the duration of a module call to Options.OnCall.
 func (s *Merger) reportCall(p Policy, out resolver.Outcome) {
 	if s.opts.OnCall != nil {

@@ -1,7 +1,6 @@
 package conflict
 
 import (
-	"bytes"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"dynamo/internal/logrepeat"
 	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
+	"dynamo/node/schema"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
 )
@@ -22,6 +22,9 @@ import (
 // Other keys may have such values too. After a key violation, all nodes therefore check each merge of the
 // version before they use its result. The check depends only on the inputs of the merge, so no node has to
 // remember which keys have failed.
+//
+// With exact merges, the check covers only the call that was made; see laws.CheckCall. Other combinations of
+// the same values say nothing about it. Without ancestors, nodes do merge them in other combinations.
 
 const (
 	// mergeCheckBudget limits the law check of one merge, for which a client is waiting.
@@ -92,40 +95,59 @@ func CheckMerge(ctx context.Context, p Policy, m *resolver.Module, key []byte, i
 	return r, ctx.Err() == nil
 }
 
+// needsCheck reports whether a merge must pass checked before its result is used.
+func (s *Merger) needsCheck(path Path, p Policy, in siblings) bool {
+	isUntested := p.Outcome == schema.OutcomeUntested && !p.Waived
+	// Other merges of an untested version go to Options.Vet, which may quarantine it.
+	return p.CheckMerges || s.HasKeyViolation(p) || (isUntested && (path == PathTry || s.isExactCall(p, in)))
+}
+
+func (s *Merger) isExactCall(p Policy, in siblings) bool { return in.ancestor.Known || s.Exact(p) }
+
 // checked returns the result of a merge if the resolver keeps the laws on its inputs, and a failure otherwise.
-func (s *Merger) checked(ctx context.Context, p Policy, m *resolver.Module, key []byte, in siblings, result mergeResult) mergeResult {
+func (s *Merger) checked(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, in siblings, result mergeResult) mergeResult {
 	if result.code != "" {
 		return result
 	}
-	law, finished := s.brokenLaw(ctx, p, m, key, in, result.value)
+	broken, finished := s.violation(ctx, p, m, key, in, result.value)
 	switch {
-	case law != "":
+	case broken != nil:
 		logrepeat.By(s.opts.Logger, p.Keyspace).Warn("resolver breaks a law on the values of a key, siblings kept", "keyspace", p.Keyspace,
-			"key", string(key), "resolver", hex.EncodeToString(p.Module[:8]), "law", law)
-		return mergeResult{code: CodeUnlawful, detail: fmt.Sprintf("the resolver breaks the merge law %q on the values of this key", law)}
+			"key", string(key), "resolver", hex.EncodeToString(p.Module[:8]), "law", broken.Law, "violation", broken.String())
+		result = mergeResult{code: CodeUnlawful, detail: fmt.Sprintf("the resolver breaks the merge law %q on the values of this key; "+
+			"upload a corrected one (the node's log has an example), or write the right value with this context", broken.Law)}
 	case ctx.Err() != nil:
 		return interruptedCheck()
 	case !finished:
-		return mergeResult{code: string(resolver.CodeTimeout), detail: "the law check of the merge timed out; it is required because " + keyViolationReason}
+		result = mergeResult{code: string(resolver.CodeTimeout), detail: "the law check of the merge timed out; repeat the request"}
+	default:
+		return result
 	}
+	s.stats.failedCheck(path, p.Module, result.code)
 	return result
 }
 
-// brokenLaw returns a law that the resolver breaks on the inputs of a merge, or "". finished is as for CheckMerge.
-func (s *Merger) brokenLaw(ctx context.Context, p Policy, m *resolver.Module, key []byte, in siblings, result causal.Value) (law string, finished bool) {
-	// CheckMerge takes a few inputs at a time and invents their times and roles, so it may miss this very merge.
-	reversed := siblings{slices.Clone(in.versions), in.ancestor}
-	slices.Reverse(reversed.versions)
-	other := s.run(ctx, p, m, key, reversed)
-	sameValue := other.value.Deleted == result.Deleted && bytes.Equal(other.value.Bytes, result.Bytes)
-	if other.code == "" && !sameValue {
-		return laws.Commutative, true
+// violation returns a law that a merge breaks, or nil. finished is as for CheckMerge.
+func (s *Merger) violation(ctx context.Context, p Policy, m *resolver.Module, key []byte, in siblings, result causal.Value) (_ *laws.Violation, finished bool) {
+	// A reversed call that fails has no result that could differ from this one.
+	broken, _ := laws.CheckCall(ctx, m, request(p.Keyspace, key, in), p.MaxValueBytes, SiblingOf(result))
+	if broken != nil || s.isExactCall(p, in) {
+		return broken, true
 	}
 	report, finished := CheckMerge(ctx, p, m, key, in.values(), result)
-	if report.Outcome == laws.Unlawful {
-		return report.Violation.Law, true
+	return report.Violation, finished
+}
+
+// cachedCheck is like checked, but caches its result, and records a violation.
+func (s *Merger) cachedCheck(ctx context.Context, path Path, p Policy, m *resolver.Module, key []byte, in siblings, result mergeResult) mergeResult {
+	p.CheckMerges = true // part of the cache key
+	result = s.cache.get(ctx, mergeKey(p, key, in), func() mergeResult { return s.checked(ctx, path, p, m, key, in, result) })
+	if result.code == CodeUnlawful && !p.KeyViolation {
+		if err := s.RecordKeyViolation(p); err != nil {
+			s.opts.Logger.Error("failed to persist the violation of a merge law", "keyspace", p.Keyspace, "err", err)
+		}
 	}
-	return "", finished
+	return result
 }
 
 func interruptedCheck() mergeResult {

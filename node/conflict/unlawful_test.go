@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/resolver"
 )
@@ -44,7 +45,7 @@ func TestUnfinishedCheckFailsMerge(t *testing.T) {
 	assert.OK(t, err)
 	key, in := []byte("k"), siblings{versions: canonical(blindWrites(apples, pears).Versions)}
 	result := f.run(t.Context(), p, m, key, in)
-	if got := f.checked(expiredDeadline{t.Context()}, p, m, key, in, result); got.code != string(resolver.CodeTimeout) {
+	if got := f.checked(expiredDeadline{t.Context()}, PathRead, p, m, key, in, result); got.code != string(resolver.CodeTimeout) {
 		t.Errorf("got the code %q, want timeout", got.code)
 	}
 }
@@ -60,17 +61,35 @@ func BenchmarkCheckedMerge(b *testing.B) {
 	m, err := f.Load(b.Context(), p.Module)
 	assert.OK(b, err)
 	key, in := []byte("k"), siblings{versions: canonical(blindWrites(apples, pears).Versions)}
-	for _, name := range []string{"unchecked", "checked"} {
+	for _, name := range []string{"unchecked", "checked", "checked-exact"} {
+		in.ancestor.Known = name == "checked-exact"
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				result := f.run(b.Context(), p, m, key, in)
-				if name == "checked" {
-					result = f.checked(b.Context(), p, m, key, in, result)
+				if name != "unchecked" {
+					result = f.checked(b.Context(), PathRead, p, m, key, in, result)
 				}
 				if result.code != "" {
 					b.Fatal(result.detail)
 				}
 			}
 		})
+	}
+}
+
+// A try of a candidate must not end the checks of the active version.
+func TestTryAppliesCheckOfActiveVersion(t *testing.T) {
+	f := newFixtureOf(t, firstSiblingModule(), resolver.DefaultLimits())
+	active := f.policy(config.PolicyResolver)
+	candidate := active.WithModule(f.add(append(firstSiblingModule(), 0, 2, 1, 'x'))) // adds a custom section
+	assert.OK(t, f.RecordKeyViolation(active))
+	for _, c := range []struct {
+		policy Policy
+		code   string
+	}{{candidate, ""}, {active, CodeUnlawful}} {
+		res, err := f.Try(t.Context(), c.policy, []byte("k"), causal.Ancestor{}, valuesOf(blindWrites(apples, pears).Versions))
+		if err != nil || res.Code != c.code {
+			t.Errorf("got the code %q, %v; want %q", res.Code, err, c.code)
+		}
 	}
 }

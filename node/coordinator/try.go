@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"dynamo/node/causal"
-	"dynamo/node/config"
 	"dynamo/node/conflict"
 )
 
@@ -21,14 +20,7 @@ func (c *Coordinator) TryStored(ctx context.Context, keyspace string, key []byte
 		return conflict.Result{}, nil, err
 	}
 	o = p.visible(o)
-	policy := p.policy
-	if module != policy.Module {
-		// The epoch, law check and quarantine of the active version do not apply to another module.
-		policy = conflict.Policy{
-			Keyspace: policy.Keyspace, Conflict: config.PolicyResolver, Module: module,
-			MaxValueBytes: policy.MaxValueBytes, Remembers: policy.Remembers,
-		}
-	}
+	policy := p.policy.WithModule(module)
 	policy.Defers = c.defers(p)
 	policy.Brief = c.storesCheckpoints(p)
 	res, err := c.settings.Merger.TryObject(ctx, policy, key, o)

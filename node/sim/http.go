@@ -15,7 +15,6 @@ import (
 
 	"dynamo/node"
 	"dynamo/node/api"
-	"dynamo/node/schema"
 )
 
 // RoundTrip implements http.RoundTripper. The host of the URL is a node id. Requests reach the
@@ -69,7 +68,7 @@ func (c *Cluster) dial(id string) (net.Conn, *node.Node, error) {
 	if c.mu.servers[id] == nil {
 		l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 		o := n.APIOptions()
-		o.Listener, o.Resolvers, o.Rand = l, noSizeProbe{n.Resolvers()}, rand.NewChaCha8([32]byte{})
+		o.Listener, o.Rand = l, rand.NewChaCha8([32]byte{})
 		s, err := api.Serve(o)
 		if err != nil {
 			return nil, nil, err
@@ -126,12 +125,3 @@ func (l *pipeListener) Close() error {
 
 // Addr implements net.Listener.
 func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "pipe"} }
-
-// noSizeProbe skips the search for a resolver's maximum value size, which takes seconds of CPU time.
-type noSizeProbe struct{ api.Resolvers }
-
-// Upload implements api.Resolvers.
-func (r noSizeProbe) Upload(ctx context.Context, keyspace string, u schema.Upload) (schema.ResolverUpload, error) {
-	u.Measure = false
-	return r.Resolvers.Upload(ctx, keyspace, u)
-}

@@ -85,6 +85,9 @@ func TestUploadIsCheckedOnLiveConflicts(t *testing.T) {
 		if _, err = check(selectModule(1), schema.CheckStrict); !isCode(err, problem.ResolverUnlawful) || !strings.Contains(err.Error(), laws.Commutative) {
 			t.Fatalf("order-dependent module: got %v, want a commutativity violation", err)
 		}
+		if !strings.Contains(err.Error(), "Break ties") || !strings.Contains(err.Error(), "merge3") {
+			t.Errorf("got %v, want advice", err)
+		}
 		if e := err.(*problem.Error); e.Check == nil || e.Check.Law != laws.Commutative || len(e.Check.Inputs) < 2 {
 			t.Errorf("got %+v, want a structured counterexample", e.Check)
 		}

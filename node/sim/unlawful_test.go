@@ -18,9 +18,7 @@ import (
 // A resolver that depends on the order of the siblings is uploaded to empty keyspaces, so its upload
 // cannot find that.
 func TestUnlawfulResolverStopsOnAllNodes(t *testing.T) {
-	exact := keyspace("exact", config.PolicySiblings)
-	exact.Ancestors = true
-	keyspaces := []config.Keyspace{exact}
+	var keyspaces []config.Keyspace
 	for _, name := range []string{"read", "retested", "warn", "off"} {
 		keyspaces = append(keyspaces, keyspace(name, config.PolicySiblings))
 	}
@@ -55,7 +53,7 @@ func TestUnlawfulResolverStopsOnAllNodes(t *testing.T) {
 		}
 		expectState := func(step string) {
 			t.Helper()
-			for _, keyspace := range []string{"exact", "read", "retested", "warn", "off"} {
+			for _, keyspace := range []string{"read", "retested", "warn", "off"} {
 				waived := keyspace == "warn" || keyspace == "off"
 				expectWarning(step, keyspace, !waived)
 				for _, id := range nodes {
@@ -64,11 +62,11 @@ func TestUnlawfulResolverStopsOnAllNodes(t *testing.T) {
 			}
 		}
 		checks := map[string]string{"warn": schema.CheckWarn, "off": schema.CheckOff}
-		for _, keyspace := range []string{"warn", "off", "retested", "read", "exact"} {
+		for _, keyspace := range []string{"warn", "off", "retested", "read"} {
 			upload(keyspace, cmp.Or(checks[keyspace], schema.CheckStrict))
 			h.Put(Call{Via: "n1", Keyspace: keyspace, Key: "k", Value: apples, Options: all})
 			h.Put(Call{Via: "n2", Keyspace: keyspace, Key: "k", Value: pears, Options: all})
-			if keyspace == "read" || keyspace == "exact" {
+			if keyspace == "read" {
 				expectMerge("before the retest", "n3", keyspace, false)
 			}
 		}
@@ -240,6 +238,64 @@ func TestViolationOnMostKeysRefusesUpload(t *testing.T) {
 		u := schema.Upload{Module: maxFirstByteModule(t), Check: schema.CheckSamples, Samples: [][]byte{[]byte("ann"), []byte("bob")}}
 		if _, err := h.Node("n1").Resolvers().Upload(h.Ctx, "notes", u); !isCode(err, problem.ResolverUnlawful) {
 			t.Errorf("got %v, want resolver_unlawful", err)
+		}
+	})
+}
+
+// With exact merges, only the calls of the store count. The module breaks a law on "a1" and "a2", or on
+// "a2" and "a4", but those are never siblings.
+func TestExactMergeFailsOnlyIfItIsWrong(t *testing.T) {
+	names := []string{"sampled", "untested"}
+	var keyspaces []config.Keyspace
+	for _, name := range names {
+		ks := keyspace(name, config.PolicySiblings)
+		ks.Ancestors = true
+		keyspaces = append(keyspaces, ks)
+	}
+	o := newOptions(3, 50, keyspaces...)
+	o.LawRounds = fullLawCheck
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		resolvers := h.Node("n1").Resolvers()
+		for _, keyspace := range names {
+			race := func(key, base string, sides ...string) {
+				call := Call{Via: "n1", Keyspace: keyspace, Key: key, Value: base, Options: coordinator.Options{W: coordinator.QuorumAll}}
+				h.Put(call)
+				call.Token = h.Get(Call{Via: "n1", Keyspace: keyspace, Key: key}).Token
+				for _, call.Value = range sides {
+					h.Put(call)
+				}
+			}
+			expect := func(key, code string) {
+				t.Helper()
+				for _, id := range []string{"n1", "n2", "n3"} {
+					if a := h.Get(Call{Via: id, Keyspace: keyspace, Key: key}); a.ResolverError != code {
+						t.Errorf("%s/%s via %s: got %+v, want the resolver error %q", keyspace, key, id, a, code)
+					}
+				}
+				tried, err := resolvers.Try(h.Ctx, keyspace, "", schema.TryRequest{Key: key, Stored: true})
+				if err != nil || tried.Error != code {
+					t.Errorf("try of %s/%s: got %+v, %v; want the error %q", keyspace, key, tried, err, code)
+				}
+			}
+			u := schema.Upload{Module: maxFirstByteModule(t), Check: schema.CheckSamples}
+			if keyspace == "sampled" {
+				u.Samples = [][]byte{[]byte("ann"), []byte("bob"), []byte("cid")}
+			}
+			h.MustDo(resolvers.Upload(h.Ctx, keyspace, u))
+
+			race("right", "a1", "a2", "b")
+			race("other", "a3", "a4", "c")
+			expect("right", "")
+			time.Sleep(3 * time.Minute)
+			expect("right", "")
+
+			race("wrong", "a", "x1", "x2")
+			time.Sleep(3 * time.Minute)
+			expect("wrong", conflict.CodeUnlawful)
+			expect("right", "")
+			if st, err := resolvers.Status(keyspace); err != nil || st.Errors[conflict.CodeUnlawful] == 0 {
+				t.Errorf("%s: got the failures %v, %v; want the failed check", keyspace, st.Errors, err)
+			}
 		}
 	})
 }

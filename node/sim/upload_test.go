@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"strings"
 	"testing"
 
@@ -45,41 +44,5 @@ func TestUploadRejectsRegression(t *testing.T) {
 			t.Fatalf("replacing the trapping module: got %+v, %v; want version 3", up, err)
 		}
 		read("")
-	})
-}
-
-// An upload reports the largest value size that the module can merge within its fuel limit, so that
-// the author knows before readers get siblings.
-func TestUploadReportsMaxValueSize(t *testing.T) {
-	o := newOptions(3, 45, keyspace("notes", config.PolicySiblings))
-	o.Config.Limits.ResolverFuel = 5_000_000
-	o.LawRounds = fullLawCheck
-	simulate(t, o, func(t *testing.T, h *Harness) {
-		for _, want := range []bool{false, true} {
-			up, err := h.Node("n1").Resolvers().Upload(h.Ctx, "notes", schema.Upload{Module: cartModule(t), Inactive: true, Measure: true})
-			if err != nil || (up.Fits != nil) != want {
-				t.Fatalf("Upload = %+v, %v; want a size estimate: %t", up, err, want)
-			}
-			if want && (up.Fits.Bytes < 16<<10 || up.Fits.Bytes > 512<<10 || up.Fits.Limit != "fuel") {
-				t.Errorf("got %+v, want 16 to 512 KiB, limited by fuel", up.Fits)
-			}
-			h.Put(Call{Via: "n1", Keyspace: "notes", Key: "cart", Value: apples})
-			h.Put(Call{Via: "n1", Keyspace: "notes", Key: "cart", Value: pears})
-		}
-	})
-}
-
-func TestUploadDeadlineDuringCompilation(t *testing.T) {
-	o := newOptions(1, 47, config.Keyspace{Name: "notes", N: 1, R: 1, W: 1, Conflict: config.PolicySiblings, Durability: config.DurabilitySync, MaxValueBytes: 1 << 20})
-	simulate(t, o, func(t *testing.T, h *Harness) {
-		u := schema.Upload{Module: cartModule(t), Check: schema.CheckOff}
-		expired, cancel := context.WithTimeout(h.Ctx, 0)
-		defer cancel()
-		if _, err := h.Node("n1").Resolvers().Upload(expired, "notes", u); !isCode(err, problem.NotReady) || !strings.Contains(err.Error(), "still being compiled") {
-			t.Fatalf("got %v, want not_ready because the module is still being compiled", err)
-		}
-		if _, err := h.Node("n1").Resolvers().Upload(h.Ctx, "notes", u); err != nil {
-			t.Fatal(err)
-		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,14 +46,21 @@ func (r *Resolvers) updateCandidateCheck(ctx context.Context, keyspace string, i
 
 // truncateCheck drops the parts of c that are too large for the metadata.
 func truncateCheck(c schema.ResolverCheck) schema.ResolverCheck {
-	size := 0
+	c.Explanation = "" // it repeats the other fields
+	if len(strings.Join(c.Findings, "")) > maxCheckValueBytes {
+		c.Findings = slices.Clone(c.Findings)
+		for i, finding := range c.Findings {
+			c.Findings[i], _, _ = strings.Cut(finding, "\n") // the example follows the first line
+		}
+	}
+	size := len(c.Ancestor)
 	for _, values := range [][][]byte{c.Inputs, c.Outputs} {
 		for _, v := range values {
 			size += len(v)
 		}
 	}
 	if size > maxCheckValueBytes {
-		c.Inputs, c.Outputs = nil, nil
+		c.Inputs, c.Outputs, c.Ancestor = nil, nil, nil
 	}
 	if len(c.Detail) > maxCheckDetailBytes {
 		c.Detail = strings.ToValidUTF8(c.Detail[:maxCheckDetailBytes], "") + "…"

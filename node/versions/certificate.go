@@ -28,13 +28,16 @@ type LawCertificate struct {
 	Laws      map[string]int  `json:"laws,omitempty"`
 	Evidence  []laws.Equation `json:"evidence"`
 	Violation *laws.Violation `json:"violation,omitempty"`
+	// Detail and Findings are those of [dynamo/node/schema.ResolverCheck].
+	Detail   string   `json:"detail,omitempty"`
+	Findings []string `json:"findings,omitempty"`
 }
 
 // storeCertificate writes the result of a check to the local disk.
 func (l *Laws) storeCertificate(id [32]byte, r laws.Report, live bool) {
 	c := LawCertificate{
 		Time: l.settings.Now().UTC(), Live: live, Outcome: r.Outcome, Tested: r.Tested, Failed: r.Failed, Laws: r.Laws,
-		Evidence: r.Evidence, Violation: r.Violation,
+		Evidence: r.Evidence, Violation: r.Violation, Detail: checkResult(r).Detail, Findings: r.Findings,
 	}
 	b, err := json.Marshal(c)
 	for err == nil && len(b) > maxCertificateBytes && len(c.Evidence) > 0 {

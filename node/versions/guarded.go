@@ -16,8 +16,12 @@ type LawCheckingMerger struct {
 	Laws *Laws
 }
 
-// Collapse calls Merger.Collapse and discards the result unless Verify succeeds.
+// Collapse calls Merger.Collapse and discards the result unless the merge passes its check.
 func (c LawCheckingMerger) Collapse(ctx context.Context, p conflict.Policy, key []byte, o causal.Object) (causal.Object, bool) {
+	if c.Exact(p) {
+		p.CheckMerges = true // Verify would merge the siblings without their ancestor
+		return c.Merger.Collapse(ctx, p, key, o)
+	}
 	to, ok := c.Merger.Collapse(ctx, p, key, o)
 	if !ok || !c.Verify(ctx, p, key, o.WithoutMarkers().Versions) {
 		return o, false

@@ -27,11 +27,13 @@ type Disk interface {
 	Scan(p ring.Partition, keyspace uint64, prefix, after []byte, fn func(key []byte, r store.Record) bool) error
 }
 
-// LawSettings configures Laws. All fields except Rounds are required.
+// LawSettings configures Laws. All fields except KeyCounts and Rounds are required.
 type LawSettings struct {
 	Disk   Disk
 	Merger *conflict.Merger
 	View   func() *cluster.View
+	// KeyCounts lets the search for conflicts skip the trees that have none.
+	KeyCounts func(store.TreeID) (counts store.KeyCounts, known bool)
 	// Ready returns false during startup, when checks get a shorter time budget.
 	Ready func() bool
 	// Rounds, if positive, limits a check by its number of rounds instead of by time.
@@ -78,7 +80,7 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 		return schema.ResolverCheck{Outcome: string(laws.Untested), Detail: err.Error()}
 	}
 	samples = append(samples, more.Values...)
-	o := laws.Options{Budget: laws.DefaultBudget - monitorBudget}
+	o := laws.Options{Budget: laws.DefaultBudget - monitorBudget, Findings: true}
 	if !l.settings.Ready() {
 		o.Budget = startupBudget
 	}
@@ -110,6 +112,9 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 	l.storeCertificate(m.SHA256(), r, false)
 	result := checkResult(r)
 	result.Warning = warning
+	if v := cmp.Or(r.Violation, r.Question); v != nil {
+		result.Explanation = Explain(v, m)
+	}
 	return result
 }
 
@@ -128,9 +133,11 @@ func (l *Laws) checkAll(ctx context.Context, p conflict.Policy, m *resolver.Modu
 func checkResult(r laws.Report) schema.ResolverCheck {
 	out := schema.ResolverCheck{Outcome: string(r.Outcome), Tested: r.Tested, Failed: r.Failed, Evidence: len(r.Evidence), ThreeWay: r.ThreeWay()}
 	out.AlwaysFails = r.AlwaysFails()
+	out.Findings = r.Findings
 	if v := cmp.Or(r.Violation, r.Question); v != nil {
 		out.Law, out.Equation, out.Inputs, out.Outputs, out.Loss = v.Law, v.Text, v.Inputs, v.Outputs[:], v.Loss
 		out.OutputTypes = v.OutputTypes
+		out.Ancestor = v.Ancestor
 	}
 	switch r.Outcome {
 	case laws.Unlawful:

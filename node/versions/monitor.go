@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
 	"dynamo/node/jobs"
@@ -60,9 +61,34 @@ func (l *Laws) monitorAll(ctx context.Context) {
 	v := l.settings.View()
 	for _, ks := range v.Keyspaces() {
 		p := replica.PolicyOf(v, ks)
-		// After a key violation, each merge is checked anyway.
-		if p.Lawful && l.settings.Merger.Quarantined(p) == nil && !l.settings.Merger.HasKeyViolation(p) {
+		merger := l.settings.Merger
+		isInUse := merger.Loaded(p.Module) && merger.Quarantined(p) == nil
+		switch {
+		case !isInUse || merger.HasKeyViolation(p): // after a key violation, each merge is checked anyway
+		case merger.Exact(p) && (p.Lawful || !p.Waived):
+			l.monitorExactMerges(ctx, v, ks)
+		case p.Lawful:
 			l.monitorKeyspace(ctx, v, ks)
+		}
+	}
+}
+
+// monitorExactMerges merges local conflicts as a read does, and checks each call of the resolver.
+func (l *Laws) monitorExactMerges(ctx context.Context, v *cluster.View, ks cluster.Keyspace) {
+	p := replica.PolicyOf(v, ks)
+	p.CheckMerges = true
+	p.Brief = true
+	conflicts := l.storedConflicts(v, ks)
+	ctx, cancel := context.WithTimeout(ctx, 2*monitorBudget)
+	defer cancel()
+	for _, c := range conflicts {
+		if ctx.Err() != nil {
+			return
+		}
+		o := p.Visible(c.object, uint64(l.settings.Now().UnixMilli()))
+		if l.settings.Merger.Merge(ctx, conflict.PathMonitor, p, c.key, o).Code == conflict.CodeUnlawful {
+			l.violated.Notify()
+			return
 		}
 	}
 }
@@ -71,7 +97,7 @@ func (l *Laws) monitorAll(ctx context.Context) {
 func (l *Laws) monitorKeyspace(ctx context.Context, v *cluster.View, ks cluster.Keyspace) {
 	p := replica.PolicyOf(v, ks)
 	conflicts := valuesOfConflicts(l.Conflicts(v, ks))
-	if len(conflicts) == 0 || !l.settings.Merger.Loaded(p.Module) {
+	if len(conflicts) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*monitorBudget)
@@ -99,12 +125,25 @@ func (l *Laws) checkConflict(ctx context.Context, p conflict.Policy, m *resolver
 
 // Conflicts returns a few local keys that have siblings, starting at a random partition.
 func (l *Laws) Conflicts(v *cluster.View, ks cluster.Keyspace) []conflict.Conflicted {
+	var out []conflict.Conflicted
+	for _, c := range l.storedConflicts(v, ks) {
+		out = append(out, conflict.Conflicted{Key: c.key, Versions: c.object.WithoutMarkers().Versions})
+	}
+	return out
+}
+
+type storedConflict struct {
+	key    []byte
+	object causal.Object
+}
+
+func (l *Laws) storedConflicts(v *cluster.View, ks cluster.Keyspace) (out []storedConflict) {
 	var keys []store.Ref
 	q := v.Ring.Q()
 	from := int(l.settings.Draw(uint64(q)))
 	for i := 0; i < q && len(keys) < monitorKeys; i++ {
 		id := store.TreeID{Partition: ring.Partition((from + i) % q), Keyspace: ks.ID()}
-		if root, _ := l.settings.Disk.TreeRoot(id); root.IsZero() {
+		if !l.mayHaveConflicts(id) {
 			continue
 		}
 		err := l.settings.Disk.Entries(id, 0, merkle.Positions, nil, func(e store.Entry) bool {
@@ -117,11 +156,22 @@ func (l *Laws) Conflicts(v *cluster.View, ks cluster.Keyspace) []conflict.Confli
 			return nil // storage errors are reported and repaired elsewhere
 		}
 	}
-	var out []conflict.Conflicted
 	for _, ref := range keys {
 		if rec, err := l.settings.Disk.Get(ref); err == nil { // errors are ignored, as above
-			out = append(out, conflict.Conflicted{Key: ref.Key, Versions: rec.Object.WithoutMarkers().Versions})
+			out = append(out, storedConflict{ref.Key, rec.Object})
 		}
 	}
 	return out
+}
+
+// mayHaveConflicts reports whether it is worth reading the index of a tree, which has an entry for each key.
+func (l *Laws) mayHaveConflicts(id store.TreeID) bool {
+	if root, _ := l.settings.Disk.TreeRoot(id); root.IsZero() {
+		return false
+	}
+	if l.settings.KeyCounts == nil {
+		return true
+	}
+	counts, known := l.settings.KeyCounts(id)
+	return !known || counts.Conflicts > 0
 }

@@ -61,7 +61,8 @@ func (t *retestSchedule) postpone(b cluster.Binding, now time.Time) {
 // Retest repeats the law check of a keyspace's active version if it has no verdict yet. A resolver
 // is usually uploaded before there is data to test it on, and only a lawful one may collapse
 // siblings. The outcome is recorded for the whole cluster. A version that breaks a law is not
-// retested, and is quarantined unless its upload waived the check.
+// retested, and is quarantined unless its upload waived the check. With exact merges, nodes check each
+// merge instead.
 //
 // It also switches ancestors on, under the same conditions as an upload. For that purpose alone, it may
 // check a version that needs no verdict.
@@ -89,6 +90,9 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 	if check.Tested+check.Failed > 0 {
 		r.retestSchedule.postpone(b, r.settings.Now())
 	}
+	for _, finding := range check.Findings {
+		r.settings.Logger.Warn("law check found a likely bug in a resolver", "keyspace", keyspace, "version", b.Version, "finding", finding)
+	}
 	r.enableAncestors(ctx, b, check)
 	if !needsVerdict(b) {
 		return
@@ -101,7 +105,7 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 		r.publishViolation(ctx, keyspace)
 	}
 	if check.Outcome == schema.OutcomeUnlawful && !b.Waived {
-		r.quarantineAfterRetest(ctx, replica.PolicyOf(v, ks), check)
+		r.handleFailedRetest(ctx, replica.PolicyOf(v, ks), check)
 		return
 	}
 	nothingNew := check.Outcome == b.Verdict() || check.Outcome == schema.OutcomeUntested
@@ -121,10 +125,15 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 		"check", check.Outcome, "detail", check.Detail, "ancestors", ks.Remembers)
 }
 
-// quarantineAfterRetest stops a version that has failed its retest, first on this node and then on all.
-func (r *Resolvers) quarantineAfterRetest(ctx context.Context, p conflict.Policy, check schema.ResolverCheck) {
+// handleFailedRetest stops the wrong merges of a version that has failed its retest, first on this node and then on all.
+func (r *Resolvers) handleFailedRetest(ctx context.Context, p conflict.Policy, check schema.ResolverCheck) {
 	r.settings.Logger.Error("a resolver breaks a law on values of the keyspace", "keyspace", p.Keyspace,
 		"resolver", hex.EncodeToString(p.Module[:8]), "violation", check.Detail)
+	if r.settings.Merger.Exact(p) {
+		recordKeyViolation(r.settings.Merger, r.settings.Logger, p)
+		r.publishViolation(ctx, p.Keyspace)
+		return
+	}
 	m, err := r.settings.Merger.Load(ctx, p.Module)
 	if err != nil {
 		return // the node is stopping, and retests the version after its next start

@@ -119,6 +119,7 @@ func (l *Laws) withoutOddKeys(ctx context.Context, p conflict.Policy, m *resolve
 		defer cancel()
 	}
 	o.Verbatim, o.Rounds = true, monitorRounds
+	o.Findings = false
 	breaksLaw := func(in keyValues) bool { return checkValues(ctx, m, p, in, o).Outcome == laws.Unlawful }
 	all := distinctKeys(slices.Concat(stored.conflicts, stored.values))
 	for i, k := range all {

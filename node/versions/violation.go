@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"slices"
 	"time"
 
 	"dynamo/internal/logrepeat"
@@ -20,9 +21,11 @@ import (
 )
 
 // A law that breaks on the values of one key is a key violation, if the resolver keeps the laws on other values.
-// Otherwise the resolver is at fault, and is quarantined. The node first records either on its own disk, which
-// needs no other node. Watch then records it in the cluster metadata, and repeats that if a concurrent change
-// of the binding overwrites it.
+// Otherwise the resolver is at fault, and is quarantined. With exact merges it is always a key violation, because
+// a quarantine would also stop the merges that are right.
+//
+// The node first records either on its own disk, which needs no other node. Watch then records it in the cluster
+// metadata, and repeats that if a concurrent change of the binding overwrites it.
 
 const (
 	// otherKeyRounds and otherKeyBudget limit each check by keepsLawsElsewhere, for which a client may be waiting.
@@ -44,7 +47,7 @@ func (l *Laws) Vet(ctx context.Context, p conflict.Policy, m *resolver.Module, k
 
 // handleViolation records a key violation, or else quarantines the version.
 func (l *Laws) handleViolation(ctx context.Context, p conflict.Policy, m *resolver.Module, key []byte, r laws.Report) {
-	if !l.keepsLawsElsewhere(ctx, p, m, key) {
+	if !l.settings.Merger.Exact(p) && !l.keepsLawsElsewhere(ctx, p, m, key) {
 		l.quarantine(p, m, r)
 		return
 	}
@@ -129,7 +132,7 @@ const (
 func SignatureAdvice(m *resolver.Module) string {
 	isScript := m.Description().Features&resolver.FeatureInterpreter != 0
 	script := m.Config()
-	if !isScript || !regexp.MustCompile(twoParameters).Match(script) || regexp.MustCompile(aboutFields).Match(script) {
+	if !isScript || m.IsMerge3() || !regexp.MustCompile(twoParameters).Match(script) || regexp.MustCompile(aboutFields).Match(script) {
 		return ""
 	}
 	return "the function is called as merge(values, about), with all conflicting values in one array, and not as merge(a, b)"
@@ -151,4 +154,14 @@ func adviceFirst(message string, m *resolver.Module) string {
 		return message
 	}
 	return advice + "; " + message
+}
+
+// Explain describes a violation in several lines: the counterexample, and what the author of m can do.
+func Explain(v *laws.Violation, m *resolver.Module) string {
+	text := v.Explain()
+	keptByAdapter := []string{laws.Commutative, laws.Associative, laws.Idempotent, laws.OneSided}
+	if slices.Contains(keptByAdapter, v.Law) && !m.IsMerge3() && !m.IgnoresAncestor() {
+		text += "Or write merge3(base, older, newer), which need not keep this law; \"dynamo resolver new\" creates an example.\n"
+	}
+	return text
 }

@@ -65,6 +65,7 @@ func TestConsole(t *testing.T) {
 	t.Run("Keyboard", s.testKeyboard)
 	t.Run("Resolver", s.testResolver)
 	t.Run("MisspelledRule", s.testMisspelledRule)
+	t.Run("LostChange", s.testLostChange)
 	t.Run("EditRules", s.testEditRules)
 	t.Run("WriteScript", s.testWriteScript)
 	t.Run("Columns", s.testColumns)

@@ -72,3 +72,22 @@ func (s *suite) testMisspelledRule(t *testing.T) {
 	p.click(button("This can lose data. Activate?"))
 	p.waitForText("version 2")
 }
+
+// testLostChange activates a script that loses a change and has an untested update function. The page gives
+// both reasons, for the candidate and for the active version.
+func (s *suite) testLostChange(t *testing.T) {
+	const script = `
+		export const samples = [{ name: 'a', city: 'x' }, { name: 'b', city: 'y' }]
+		export const merge3 = (base, older, newer) => ({ ...older, ...newer })
+		export const update = doc => doc`
+	path := filepath.Join(t.TempDir(), "spread.js")
+	assert.OK(t, os.WriteFile(path, []byte(script), 0o600))
+	s.createKeyspace(t, "spread", `{"conflict":"siblings"}`)
+	p := open(t, s.browser, s.page("resolvers", "spread"))
+	p.upload(newModule(), path)
+	p.waitForText("a change of city", "no sample operations")
+	p.click(activate())
+	p.waitForText("Resolver activated")
+	p.waitForNoText("Check again with samples")
+	p.waitForText("a change of city", "no sample operations")
+}

@@ -276,7 +276,9 @@ declare namespace Api {
     equation?: string;
     inputs_base64?: (string | null)[];
     outputs_base64?: (string | null)[];
+    ancestor_base64?: string;
     loss?: string;
+    findings?: string[];
     question?: string;
     laws?: Record<string, number>;
   }
@@ -298,6 +300,7 @@ declare namespace Api {
     time: string;
     builtin?: string;
     active?: boolean;
+    check?: { outcome: Check['outcome']; detail?: string };
   }
   interface Candidate {
     sha256: string;

@@ -2,7 +2,7 @@
 // node compiles it, and clients are not affected until it is activated.
 import { json, fromBase64, textOf, messageOf, sentence, encodeKey, utf8, Problem } from './api.js';
 import { h, button, panel, table, badge, size, since, act, say, sure, command } from './ui.js';
-import { counterexample, outcomeBadge, sampleCheck } from './laws.js';
+import { counterexample, outcomeBadge, sampleCheck, warning } from './laws.js';
 
 /**
  * Built-in resolvers: description and two example siblings.
@@ -235,10 +235,11 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
     });
     const detail = check?.detail ? `${sentence(check.detail)}.` : '';
     const advice = untested
-      ? 'An untested resolver never collapses siblings. Check it with samples below, or store a few representative values in the keyspace.'
+      ? 'Check it with samples below, or store a few representative values in the keyspace.'
       : 'This is a test, not a proof.';
     const shadowed = c.sha256 === info().shadow;
     const objection = objections.get(c.sha256);
+    const warnings = new Set([...(c.warnings ?? []), ...(check?.findings ?? [])]);
     return panel(
       '',
       h(
@@ -249,9 +250,7 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
         h('span.soft', ` ${size(c.size)} · ${c.sha256.slice(0, 8)} · candidate`),
       ),
       check?.law ? counterexample(check) : h('p', `${detail} ${advice}`),
-      objection
-        ? h('p.note.bad', h('b', 'Not activated. '), objection)
-        : c.warnings?.map((text) => h('p.note.warn', sentence(text))),
+      objection ? h('p.note.bad', h('b', 'Not activated. '), objection) : [...warnings].map(warning),
       h(
         'p.row',
         broken || objection

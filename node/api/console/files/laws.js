@@ -1,5 +1,5 @@
 // Results of law checks: outcome, counterexample, and a check with samples of the user.
-import { json, fromBase64, toBase64, textOf, utf8, Problem } from './api.js';
+import { json, fromBase64, toBase64, textOf, utf8, sentence, Problem } from './api.js';
 import { pretty } from './json.js';
 import { h, button, badge, act, plural, size } from './ui.js';
 
@@ -14,7 +14,7 @@ export const laws = {
   preserving: 'fields that are equal in all siblings must not change',
 };
 
-/** @param {Api.Check} check */
+/** @param {Pick<Api.Check, 'outcome'>} check */
 export function outcomeBadge(check) {
   const kind = { lawful: 'good', unlawful: 'bad', untested: 'warn', inconclusive: 'warn' }[check.outcome];
   return badge(kind ?? 'warn', check.outcome);
@@ -40,6 +40,8 @@ export function counterexample(check) {
   const sides = (check.equation ?? '').split(' = ');
   const input = (/** @type {string | null} */ value, /** @type {number} */ i) =>
     h('div', h('h3', 'abcde'[i]), h('pre', { tabindex: 0 }, readable(value)));
+  const ancestor =
+    check.ancestor_base64 && h('div', h('h3', 'ancestor'), h('pre', { tabindex: 0 }, readable(check.ancestor_base64)));
   return [
     h(
       'p',
@@ -47,15 +49,23 @@ export function counterexample(check) {
       h('b', check.law ?? ''),
       `, ${laws[check.law ?? ''] ?? 'equal values must have equal bytes'}.`,
     ),
-    h('div.cards', (check.inputs_base64 ?? []).map(input)),
+    h('div.cards', ancestor, (check.inputs_base64 ?? []).map(input)),
     h(
       'div.cards',
       h('div', h('h3.mono', sides[0]), marked(one, other)),
       sides.length > 1 && h('div', h('h3.mono', sides[1]), marked(other, one)),
     ),
     h('p.note.bad', check.loss),
-    check.question && h('p', `Samples and stored values keep all laws. ${check.question}.`),
+    check.question &&
+      h('p', 'Samples and stored values keep all laws. Correct the resolver only if such siblings can occur.'),
   ];
+}
+
+/** A warning of a check. Lines after the first are an example. @param {string} text */
+export function warning(text) {
+  const [summary, ...example] = text.split('\n');
+  const details = example.length > 0 && h('pre', { tabindex: 0 }, example.join('\n'));
+  return h('div.note.warn', h('p', sentence(summary)), details);
 }
 
 /**
