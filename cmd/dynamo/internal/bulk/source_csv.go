@@ -150,7 +150,10 @@ func (s *csvSource) objectRecord(row textfile.Row) (Record, error) {
 
 // looksRounded reports whether text is a long number that a spreadsheet has shortened, such as 1.23457E+17.
 func looksRounded(text string) bool {
-	mantissa, exponent, _ := strings.Cut(text, "E+")
+	mantissa, exponent, found := strings.Cut(text, "E+")
+	if !found {
+		mantissa, exponent, _ = strings.Cut(text, "e+")
+	}
 	return len(exponent) == 2 && len(mantissa) > 2 && strings.ContainsRune(".,", rune(mantissa[1])) &&
 		strings.Trim(mantissa[:1]+mantissa[2:]+exponent, "0123456789") == ""
 }

@@ -99,6 +99,7 @@ func TestTypesAndDefects(t *testing.T) {
 		{file: "id,n\na,1,2\nb,2", want: `b={"id":"b","n":2}`, message: "line 2, column 3: wrong number of fields"},
 		{file: "id,n\r\n,1", message: "line 2, column 1: the key is empty"},
 		{file: "id,n\n1.23457E+17,1", message: "rounded"},
+		{file: "id,n\n9.78043902348e+12,1", message: "rounded"},
 		{file: "id,n\na,1\nb,\"2\nc,3", message: "line 3, column 2: the quote is never closed"},
 		{file: "id,n\na,\"1\"2", message: "line 2, column 2: text follows"},
 		{file: "id,n,n\n", message: "line 1, column 3: column 2 is also named"},
