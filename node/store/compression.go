@@ -30,7 +30,7 @@ func (c *compressionSampler) compressedBytes(raw []byte) int64 {
 	return size - size*c.savedPercent.Load()/100
 }
 
-// savedPercent samples the middle of a record, where its value is. S2 is close to Snappy, which the tables use.
+// savedPercent samples the middle of a record, where its value is. S2 is close to the compression of the tables.
 func savedPercent(raw []byte) int64 {
 	size := min(len(raw), sampleBytes)
 	compressed := s2.EstimateBlockSize(raw[(len(raw)-size)/2:][:size])

@@ -291,8 +291,10 @@ func TestHistoryWithACorruptBlockIsDiscarded(t *testing.T) {
 			}
 		}},
 		"compaction": {50_000, func(t *testing.T, s *Store) {
-			logRange(t, s, 1, 1, 100)
-			assert.OK(t, database(t, s).Flush())
+			for range 3 { // with the corrupt table, L0 then has enough sublevels for a compaction
+				logRange(t, s, 1, 1, 100)
+				assert.OK(t, database(t, s).Flush())
+			}
 			advance(time.Second)
 			if n := s.Stats().BackgroundErrors; n <= maxReadFailures {
 				t.Errorf("only %d compactions failed", n)

@@ -31,15 +31,19 @@ const (
 )
 
 // BlockCacheBytes returns the size of the store's block cache. It is mainly for the indexes and filters
-// of tables, because values are cached as records.
+// of tables, because values are cached as records. A lookup reads each filter that does not fit, which can
+// have hundreds of kilobytes.
 func BlockCacheBytes(memoryBytes int64) int64 {
 	if memoryBytes <= 0 {
 		return defaultCacheBytes
 	}
-	return max(memoryBytes/64, minCacheBytes)
+	return max(memoryBytes/16, minCacheBytes)
 }
 
 // MinRecordCacheBytes returns the size that the store's record cache always has. See [Heap] for more.
 func MinRecordCacheBytes(memoryBytes int64) int64 {
-	return min(BlockCacheBytes(memoryBytes), defaultCacheBytes)
+	if memoryBytes <= 0 {
+		return defaultCacheBytes
+	}
+	return min(max(memoryBytes/64, minCacheBytes), defaultCacheBytes)
 }
