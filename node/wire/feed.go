@@ -29,7 +29,8 @@ type ScanState struct {
 
 // Poll asks a member for the keys that have changed on its disk. It requires storage format 3.
 //
-//	poll := u8 flags (1 head only, 2 scan)  uvarint keyspace  bytes prefix  position  uvarint wait  [scan]
+//	poll := u8 flags (1 head only, 2 scan, 4 prefixes)  uvarint keyspace  bytes prefix  position  uvarint wait
+//	        [scan]  [uvarint count  count * bytes prefix]
 type Poll struct {
 	KeyspaceID uint64
 	Prefix     []byte
@@ -41,6 +42,9 @@ type Poll struct {
 	Scan  *ScanState
 	// WaitMs is how long the member waits if there is no change.
 	WaitMs uint32
+	// Prefixes, if not empty, replaces Prefix. It is sorted, and no element is a prefix of another.
+	// Releases before 0.7 answer bad_request.
+	Prefixes [][]byte
 }
 
 // PollReply answers Poll.
@@ -64,14 +68,25 @@ type ChangedKey struct {
 
 // AppendTo implements Message.
 func (m *Poll) AppendTo(dst []byte) []byte {
-	dst = binary.AppendUvarint(AppendFlags(dst, m.HeadOnly, m.Scan != nil), m.KeyspaceID)
+	dst = binary.AppendUvarint(AppendFlags(dst, m.HeadOnly, m.Scan != nil, len(m.Prefixes) > 0), m.KeyspaceID)
 	dst = appendPosition(AppendBytes(dst, m.Prefix), m.Since)
-	return appendScan(binary.AppendUvarint(dst, uint64(m.WaitMs)), m.Scan)
+	dst = appendScan(binary.AppendUvarint(dst, uint64(m.WaitMs)), m.Scan)
+	if len(m.Prefixes) > 0 {
+		dst = appendBlobs(dst, m.Prefixes)
+	}
+	return dst
 }
 
 func (d *Decoder) poll() *Poll {
-	f := d.Flags(2)
-	return &Poll{HeadOnly: f&1 != 0, KeyspaceID: d.Uvarint(), Prefix: d.Key(), Since: d.diskPosition(), WaitMs: d.Uint32(), Scan: d.scan(f&2 != 0)}
+	f := d.Flags(3)
+	m := &Poll{HeadOnly: f&1 != 0, KeyspaceID: d.Uvarint(), Prefix: d.Key(), Since: d.diskPosition(), WaitMs: d.Uint32(), Scan: d.scan(f&2 != 0)}
+	if f&4 != 0 {
+		m.Prefixes = d.keys()
+		if len(m.Prefixes) == 0 {
+			d.Fail("no prefixes")
+		}
+	}
+	return m
 }
 
 // AppendTo implements Message.

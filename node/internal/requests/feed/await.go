@@ -37,11 +37,13 @@ func (h *hub) await(ctx context.Context, key string, check Check) (stopped bool)
 	changed := concurrent.NewSignal()
 	h.mu.Lock()
 	h.mu.waiters[key] = append(h.mu.waiters[key], changed)
+	h.includeLocked(key)
 	h.mu.Unlock()
 	defer func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		removeValue(h.mu.waiters, key, changed)
+		h.mu.filterOutdated = true
 	}()
 	for {
 		done, again := check()

@@ -36,8 +36,8 @@ type cursor struct {
 	keysHash uint64
 	// placement is a hash of the active rings and of R when the watch began; see placementOf.
 	placement [8]byte
-	// time is the latest time at which the watcher was behind on fewer than N members. A tombstone
-	// stays on N members for longer than context_lifetime, so a cursor younger than that cannot miss
+	// time is the latest time at which the watcher was up to date with an owner of every partition. A tombstone
+	// stays on all owners for longer than context_lifetime, so a cursor younger than that cannot miss
 	// a delete.
 	time time.Time
 	// entries holds the position on each member. A member without an entry is read from the

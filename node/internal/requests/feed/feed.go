@@ -1,8 +1,10 @@
 // Package feed implements watches and long polls.
 //
 // Every disk stamps its changes (package changelog). A node with watchers runs one hub per keyspace,
-// which polls every member for changed keys, reads each of them once, and queues the result for the
-// matching subscribers. A subscriber that starts behind the hub fetches the missing range itself,
+// which polls every member for changes of the watched keys (filter.go), reads each of them once, and
+// queues the result for the matching subscribers.
+//
+// A subscriber that starts behind the hub fetches the missing range itself,
 // for each member separately, so a member that is down delays nothing else.
 //
 // The last event of a key is its final state, for three reasons:
@@ -79,7 +81,9 @@ type Feed struct {
 	// queuedBytes is the size of all queued events. A shared event counts once.
 	queuedBytes atomic.Int64
 	sources     sourceCache
-	mu          struct {
+	// heldPolls maps a pollSender to the *context.CancelFunc of the poll that this node holds for it.
+	heldPolls sync.Map
+	mu        struct {
 		sync.Mutex
 		hubs map[keyspaceConfig]*hub
 	}
@@ -132,13 +136,6 @@ func (f *Feed) prepare(ctx context.Context, keyspace string) (keyspaceConfig, er
 		return c, &problem.Error{Code: problem.KeyspaceUnknown, Detail: "keyspace " + keyspace + " was dropped"}
 	}
 	return c, f.opts.Activate(ctx)
-}
-
-// minReplicas returns the minimum number of members that hold any key of the keyspace, even while
-// data is moving to new owners.
-func minReplicas(v *cluster.View, keyspace string) int {
-	ks, _ := v.Keyspace(keyspace)
-	return max(1, min(ks.N, len(v.Members), len(v.Established(0, ks).Owners)))
 }
 
 // acquireHub returns the hub of a keyspace, and keeps it running until releaseHub.

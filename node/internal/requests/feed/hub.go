@@ -2,19 +2,22 @@ package feed
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
 	"dynamo/internal/fair"
 	"dynamo/internal/logrepeat"
+	"dynamo/node/cluster"
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/jobs"
+	"dynamo/node/peer"
 	"dynamo/node/wire"
 )
 
 const (
-	// hubCheckInterval is how often a hub looks for changes of the members and the keyspace.
+	// hubCheckInterval is how often a hub looks for changes of the members, the keyspace and the watched keys.
 	hubCheckInterval = 250 * time.Millisecond
 	// hubIdleTimeout is how long a hub outlives its last user, so that repeated long polls reuse it.
 	hubIdleTimeout = 10 * time.Second
@@ -33,8 +36,14 @@ type hub struct {
 	// mu also guards the mutable fields of members, subscribers and events.
 	mu struct {
 		sync.Mutex
-		members     []*member
-		subscribers prefixIndex[*subscriber]
+		// members and owners are from view.
+		view    *cluster.View
+		members []*member
+		owners  ownerSets
+		// filter covers all watchers. filterOutdated means that they have changed since it was made.
+		filter         filter
+		filterOutdated bool
+		subscribers    prefixIndex[*subscriber]
 		// keySubscribers has the subscribers of lists of keys, under each of their keys.
 		keySubscribers map[string][]*subscriber
 		// waiters has the long polls of each key.
@@ -57,6 +66,10 @@ type member struct {
 	stop context.CancelFunc
 	// reconnected is nil while polls succeed. Otherwise the next successful poll closes it.
 	reconnected chan struct{}
+	// filter is that of the poll in progress, which abandonPoll cancels. If abandoned is set, its reply is ignored.
+	filter      filter
+	abandonPoll context.CancelFunc
+	abandoned   bool
 	// fetched is the position up to which the hub has polled this member. A new subscriber gets later
 	// changes from the hub, and must fetch earlier ones itself.
 	fetched wire.Position
@@ -77,6 +90,7 @@ func startHub(f *Feed, c keyspaceConfig) *hub {
 		defer stop()
 		for jobs.Pause(ctx, hubCheckInterval) && !f.retireHub(h) {
 			h.updateMembers(false)
+			h.updateFilter()
 		}
 	})
 	return h
@@ -89,6 +103,9 @@ func (h *hub) updateMembers(initial bool) {
 	v := h.feed.opts.Members.View()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if v == h.mu.view {
+		return
+	}
 	followed := make(map[string]bool)
 	h.mu.members = slices.DeleteFunc(h.mu.members, func(m *member) bool {
 		if _, followed[m.id] = v.Member(m.id); !followed[m.id] {
@@ -104,6 +121,12 @@ func (h *hub) updateMembers(initial bool) {
 			h.feed.wg.Go(func() { h.follow(m, initial) })
 		}
 	}
+	ids := make([]string, len(h.mu.members))
+	for i, m := range h.mu.members {
+		ids[i] = m.id
+	}
+	h.mu.view = v
+	h.mu.owners = newOwnerSets(v, h.config.name, ids)
 }
 
 // follow delivers the changes of one member until it is removed.
@@ -112,18 +135,54 @@ func (h *hub) follow(m *member, fromHead bool) {
 	p.request.HeadOnly = fromHead
 	// Polls must end often enough to keep the cursors of an idle keyspace from expiring.
 	p.wait = min(maxPollWait, h.feed.opts.Limits.ContextLifetime/8)
+	knowsFilters := true
 	for m.ctx.Err() == nil {
-		reply, err := p.fetch(m.ctx)
-		if err != nil {
+		reply, err := h.poll(m, p, knowsFilters)
+		switch {
+		case errors.Is(err, errAbandoned):
+		case peer.Unsupported(err) && knowsFilters:
+			knowsFilters = false
+		case err != nil:
+			knowsFilters = true // the member may return with a newer release
 			h.onPollError(m, err)
 			jobs.Pause(m.ctx, retryInterval)
-			continue
+		default:
+			p.deliver(m.ctx, reply.Changes, func() {
+				m.committed, m.committedAt = reply.Next, p.completeAt
+			})
 		}
-		h.onReply(m, reply)
-		p.deliver(m.ctx, reply.Changes, func() {
-			m.committed, m.committedAt = reply.Next, p.completeAt
-		})
 	}
+}
+
+var errAbandoned = errors.New("the poll does not cover a new watcher")
+
+// poll fetches the next changes of a member. If it fails, p keeps its position.
+func (h *hub) poll(m *member, p *poller, knowsFilters bool) (*wire.PollReply, error) {
+	ctx, cancel := context.WithCancel(m.ctx)
+	defer cancel()
+	h.mu.Lock()
+	if knowsFilters && !m.abandoned {
+		m.filter = h.mu.filter
+	}
+	m.abandonPoll = cancel
+	m.abandoned = false
+	p.request.Prefixes = m.filter
+	h.mu.Unlock()
+
+	before := *p
+	reply, err := p.fetch(ctx)
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	m.filter = nil
+	if m.abandoned {
+		*p = before
+		return nil, errAbandoned
+	}
+	if err == nil {
+		h.onReplyLocked(m, reply)
+	}
+	return reply, err
 }
 
 func (h *hub) onPollError(m *member, err error) {
@@ -135,10 +194,8 @@ func (h *hub) onPollError(m *member, err error) {
 	}
 }
 
-// onReply records a successful poll and wakes long polls.
-func (h *hub) onReply(m *member, reply *wire.PollReply) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+// onReplyLocked records a successful poll and wakes long polls.
+func (h *hub) onReplyLocked(m *member, reply *wire.PollReply) {
 	if m.fetched == (wire.Position{}) {
 		// Any key may have changed between a long poll's read and this first contact.
 		for key := range h.mu.waiters {

@@ -1,18 +1,48 @@
 package feed
 
 import (
-	"bytes"
 	"context"
 	"time"
 
 	"dynamo/node/causal"
 	"dynamo/node/internal/storage/changelog"
+	"dynamo/node/jobs"
 	"dynamo/node/record"
 	"dynamo/node/wire"
 )
 
-// maxPollKeys is the maximum number of keys in the reply to a poll.
-const maxPollKeys = 512
+const (
+	// maxPollKeys is the maximum number of keys in the reply to a poll.
+	maxPollKeys = 512
+	// maxSkippedChanges is the number of unwanted changes after which a poll is answered. The caller's position would
+	// otherwise fall out of the change log's buffer, and resuming from it would need a scan.
+	maxSkippedChanges = 4096
+)
+
+// pollSender identifies the hub of a node.
+type pollSender struct {
+	node     string
+	keyspace uint64
+}
+
+// ServePoll is like Serve, but first ends the poll that this node still holds for the same hub. The hub has
+// abandoned that one, and many of them would use up the request slots of its connection.
+func (f *Feed) ServePoll(ctx context.Context, from string, log *changelog.Log, disk causal.NodeID, m *wire.Poll) (*wire.PollReply, error) {
+	if m.WaitMs == 0 {
+		return Serve(ctx, log, disk, m)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	sender := pollSender{from, m.KeyspaceID}
+	if earlier, held := f.heldPolls.LoadAndDelete(sender); held {
+		(*earlier.(*context.CancelFunc))()
+	}
+	if len(m.Prefixes) > 0 { // other polls are never abandoned
+		f.heldPolls.Store(sender, &cancel)
+		defer f.heldPolls.CompareAndDelete(sender, &cancel)
+	}
+	return Serve(ctx, log, disk, m)
+}
 
 // Serve answers a poll from the change log of this node's disk.
 func Serve(ctx context.Context, log *changelog.Log, disk causal.NodeID, m *wire.Poll) (*wire.PollReply, error) {
@@ -23,7 +53,10 @@ func Serve(ctx context.Context, log *changelog.Log, disk causal.NodeID, m *wire.
 	valid := func(p wire.Position) bool {
 		return p.Disk == head.Disk && log.Covers(stampOf(p)) && !stampOf(p).After(stampOf(head))
 	}
-	p := page{prefix: m.Prefix, indexOf: make(map[string]int)}
+	p := page{filter: m.Prefixes, indexOf: make(map[string]int)}
+	if len(p.filter) == 0 && len(m.Prefix) > 0 {
+		p.filter = filter{m.Prefix}
+	}
 	if valid(m.Since) {
 		p.Next = m.Since // otherwise the disk is read from the beginning
 	}
@@ -33,30 +66,36 @@ func Serve(ctx context.Context, log *changelog.Log, disk causal.NodeID, m *wire.
 
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(m.WaitMs)*time.Millisecond)
 	defer cancel()
-	changes, end, buffered := log.Recent(ctx, m.KeyspaceID, stampOf(p.Next))
-	if !buffered {
-		return p.scan(log, m.KeyspaceID, wire.ScanState{Head: head})
-	}
-	for _, c := range changes {
-		if !p.add(c) {
-			end, p.More = c.Stamp, true
-			break
+	for skipped := 0; ; {
+		changes, end, buffered := log.Recent(ctx, m.KeyspaceID, stampOf(p.Next))
+		if !buffered {
+			return p.scan(log, m.KeyspaceID, wire.ScanState{Head: positionOf(disk, end)})
+		}
+		for _, c := range changes {
+			if !p.add(c) {
+				end, p.More = c.Stamp, true
+				break
+			}
+		}
+		p.Next = positionOf(disk, end)
+		skipped += len(changes)
+		// The pause lets unwanted changes accumulate, so that each does not wake this goroutine.
+		if len(p.Changes) > 0 || skipped >= maxSkippedChanges || !jobs.Pause(ctx, batchDelay) {
+			return &p.PollReply, nil
 		}
 	}
-	p.Next = positionOf(disk, end)
-	return &p.PollReply, nil
 }
 
 // page builds a reply with the latest change of each key.
 type page struct {
 	wire.PollReply
-	prefix  []byte
+	filter  filter
 	indexOf map[string]int
 }
 
 // add reports whether the page has room for another change.
 func (p *page) add(c changelog.Change) bool {
-	if !bytes.HasPrefix(c.Key, p.prefix) {
+	if !p.filter.matches(c.Key) {
 		return true
 	}
 	if i, ok := p.indexOf[string(c.Key)]; ok {

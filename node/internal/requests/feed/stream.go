@@ -109,18 +109,31 @@ func (f *Feed) currentCursor(ctx context.Context, config keyspaceConfig, watched
 			c.entries = append(c.entries, cursorEntry{hashMember(r.Node), r.Reply.Next})
 		}
 	}
-	if n := minReplicas(v, config.name); len(missing) >= n {
-		slices.Sort(missing)
-		detail := fmt.Sprintf("a new watch needs fewer than N=%d members to be unreachable; unreachable: %s", n, strings.Join(missing, ", "))
+	if len(missing) == 0 {
+		return c, nil
+	}
+	slices.Sort(missing)
+	members := cluster.IDs(v.Members)
+	owners := newOwnerSets(v, config.name, members)
+	var down []int
+	for _, id := range missing {
+		down = append(down, slices.Index(members, id))
+	}
+	if _, wholeSet := owners.among(down); wholeSet {
+		detail := "a new watch needs a reachable primary of every partition; unreachable: " + strings.Join(missing, ", ")
 		return c, &problem.Error{Code: problem.QuorumUnmet, Detail: detail, Retryable: true}
 	}
-	// The earlier changes of up to R-1 unreachable members can be skipped when they return. Every
+	// The earlier changes of up to R-1 unreachable owners of a partition can be skipped when they return. Every
 	// read of R replicas then still includes a primary that is followed from now on, and that primary
 	// reports any change that the read missed. Further unreachable members are read from the
 	// beginning.
 	if ks, ok := v.Keyspace(config.name); ok && !v.Moving() {
-		for _, id := range missing[:min(len(missing), ks.R-1)] {
-			c.entries = append(c.entries, cursorEntry{member: hashMember(id)})
+		var skipped []int
+		for _, i := range down {
+			if most, _ := owners.among(append(skipped, i)); most < ks.R {
+				skipped = append(skipped, i)
+				c.entries = append(c.entries, cursorEntry{member: hashMember(members[i])})
+			}
 		}
 	}
 	return c, nil

@@ -3,7 +3,6 @@ package feed
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"dynamo/internal/fair"
@@ -78,9 +77,11 @@ func (h *hub) subscribe(r Request, start cursor, abort context.CancelCauseFunc) 
 	}
 	for _, key := range s.selection.keys {
 		h.mu.keySubscribers[key] = append(h.mu.keySubscribers[key], s)
+		h.includeLocked(key)
 	}
 	if len(s.selection.keys) == 0 {
 		h.mu.subscribers.add(s.selection.prefix, s)
+		h.includeLocked(s.selection.prefix)
 	}
 	return s
 }
@@ -96,6 +97,7 @@ func (s *subscriber) closeLocked() {
 		return
 	}
 	s.closed = true
+	s.hub.mu.filterOutdated = true
 	for _, key := range s.selection.keys {
 		removeValue(s.hub.mu.keySubscribers, key, s)
 	}
@@ -240,7 +242,6 @@ func (s *subscriber) releaseLocked(events []*Event) {
 // must release the events.
 func (s *subscriber) take() ([]*Event, cursor, error) {
 	h := s.hub
-	replicas := minReplicas(h.feed.opts.Members.View(), h.config.name)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.closed {
@@ -264,8 +265,7 @@ func (s *subscriber) take() ([]*Event, cursor, error) {
 			c.entries = append(c.entries, cursorEntry{m.hash, own.position})
 		}
 	}
-	slices.SortFunc(times, time.Time.Compare)
-	if t := times[min(replicas, len(times))-1]; t.After(c.time) {
+	if t := h.mu.owners.coveredUntil(times); t.After(c.time) {
 		c.time = t
 	}
 	return s.drainLocked(), c, nil
