@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"dynamo/internal/slicesx"
+	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/internal/model/paxos"
 	"dynamo/node/record"
@@ -92,6 +93,12 @@ func (v *Voter) receiptsPage(m *wire.ReceiptsGet) (*wire.ReceiptsPage, error) {
 	return &wire.ReceiptsPage{Next: next, Entries: entries}, err
 }
 
+func (v *Voter) missedReceipts(m *wire.MissedReceipts) (*wire.ReceiptsPage, error) {
+	id := store.TreeID{Partition: m.Partition, Keyspace: m.KeyspaceID}
+	entries, next, err := v.opts.Store.MissedReceipts(id, m.Keys, m.After, votePageRecords)
+	return &wire.ReceiptsPage{Next: next, Entries: entries}, err
+}
+
 func refOfVote(k wire.VoteKey) store.Ref {
 	return store.Ref{Partition: k.Partition, Keyspace: k.KeyspaceID, Key: k.Key}
 }
@@ -102,7 +109,7 @@ func owns(view *cluster.View, node string, id store.TreeID) bool {
 	return ok && uint64(id.Partition) < uint64(view.Ring.Q()) && slices.Contains(view.Owners(id.Partition, ks), node)
 }
 
-// VoteCopy receives the votes and receipts of other nodes. Only AddReceipts is safe for concurrent use.
+// VoteCopy receives the votes and receipts of other nodes. Only the methods for receipts are safe for concurrent use.
 type VoteCopy struct {
 	v      *Voter
 	view   *cluster.View
@@ -201,6 +208,42 @@ func (c *VoteCopy) Partitions(source string) (out []ring.Partition) {
 		}
 	}
 	return out
+}
+
+// These limits bound a wire.MissedReceipts. A key has many ranges of dots if only some of its writes have
+// receipts. The source then sends the receipts of the further ranges again.
+const (
+	missedReceiptKeys   = 256
+	knownRangesPerKey   = 256
+	knownReceiptsPerKey = 1 << 18
+)
+
+// RequestMissedReceipts calls send with requests for the receipts that this node lacks, of those keys of a tree that
+// have changed since it started. Each write has its own dot, so dots identify the receipts that it has.
+func (c *VoteCopy) RequestMissedReceipts(id store.TreeID, send func(wire.MissedReceipts) error) error {
+	disk := c.v.opts.Store
+	m := wire.MissedReceipts{Tree: wire.Tree{Partition: id.Partition, KeyspaceID: id.Keyspace}}
+	err := disk.ChangedKeys(id, func(key []byte) error {
+		if len(m.Keys) == missedReceiptKeys {
+			if err := send(m); err != nil {
+				return err
+			}
+			m.Keys = nil
+		}
+		var dots []causal.Dot
+		err := disk.ScanReceipts(store.Ref{Partition: id.Partition, Keyspace: id.Keyspace, Key: key}, func(r causal.Receipt) bool {
+			dots = append(dots, r.Dot)
+			return len(dots) < knownReceiptsPerKey
+		})
+		known := causal.DotsOf(dots...)
+		known = slices.Clone(known[:min(len(known), knownRangesPerKey)]) // the original has room for all dots
+		m.Keys = append(m.Keys, wire.KnownReceipts{Key: key, Dots: known})
+		return err
+	})
+	if err != nil || len(m.Keys) == 0 {
+		return err
+	}
+	return send(m)
 }
 
 // AddReceipts stores a source's receipts of a partition.

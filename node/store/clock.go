@@ -27,6 +27,8 @@ type ageClock struct {
 	hintDowntimeMs atomic.Int64
 	// trustedMs is the argument of the last SaveClock before Open.
 	trustedMs uint64
+	// openedMs is the reading at Open.
+	openedMs int64
 }
 
 // openClock continues the clock of the previous run. Without one, it starts at the wall clock's time, which
@@ -38,6 +40,7 @@ func (s *Store) openClock() error {
 	}
 	if !found {
 		s.clock.Local = clock.NewLocal(s.now)
+		s.clock.openedMs = s.clock.Now().UnixMilli()
 		return nil
 	}
 	var saved savedClock
@@ -46,6 +49,7 @@ func (s *Store) openClock() error {
 	}
 	local, skipped := clock.ResumeLocal(s.now, clock.Checkpoint{Local: time.UnixMilli(saved.LocalMs), Wall: time.UnixMilli(saved.WallMs)})
 	s.clock.Local = local
+	s.clock.openedMs = local.Now().UnixMilli()
 	s.clock.trustedMs = saved.TrustedMs
 	s.clock.hintDowntimeMs.Store(saved.HintDowntimeMs + skipped.Milliseconds())
 	return nil

@@ -74,6 +74,40 @@ func (s *Store) Entries(id TreeID, from, to merkle.Position, after []byte, fn fu
 	return errors.Join(err, dirtyErr)
 }
 
+// ChangedKeys calls fn for each key of a tree whose replica has changed since Open, until fn fails. It may include
+// keys that changed shortly before a crash. It reads only the branches with changes, and fn may block.
+func (s *Store) ChangedKeys(id TreeID, fn func(key []byte) error) error {
+	t := s.trees.get(id)
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	branches := t.mu.changed
+	t.mu.Unlock()
+	for branch, changed := range branches {
+		if !changed {
+			continue
+		}
+		var keys [][]byte
+		from := merkle.Position(branch * merkle.Leaves)
+		err := s.Entries(id, from, from+merkle.Leaves, nil, func(e Entry) bool {
+			if e.Changed.UnixMilli() >= s.clock.openedMs {
+				keys = append(keys, e.Key)
+			}
+			return true
+		})
+		if err != nil {
+			return err
+		}
+		for _, key := range keys {
+			if err := fn(key); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // scanIndex reads the index entries in r from the database key lower up to the leaf to.
 func (s *Store) scanIndex(r pebble.Reader, id TreeID, lower []byte, to merkle.Position, fn func(Entry) bool) error {
 	upper := record.IndexScope(id, to)

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -208,17 +207,4 @@ func (t *trees) usageOf(keyspace uint64) *keyspaceUsage {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.mu.usage[keyspace]
-}
-
-// ofKeyspace returns the trees of a keyspace, ordered by partition.
-func (t *trees) ofKeyspace(keyspace uint64) (out []*tree) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	for id, tr := range t.mu.byID {
-		if id.Keyspace == keyspace {
-			out = append(out, tr)
-		}
-	}
-	slices.SortFunc(out, func(a, b *tree) int { return compareTrees(a.id, b.id) })
-	return out
 }

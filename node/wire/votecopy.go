@@ -14,6 +14,7 @@ func (*VoteBarrierReply) Kind() Kind { return KindVoteBarrierReply }
 func (*VoteMark) Kind() Kind         { return KindVoteMark }
 func (*VotesGet) Kind() Kind         { return KindVotesGet }
 func (*ReceiptsGet) Kind() Kind      { return KindReceiptsGet }
+func (*MissedReceipts) Kind() Kind   { return KindMissedReceipts }
 func (*ReceiptsPage) Kind() Kind     { return KindReceiptsPage }
 func (*VotesReply) Kind() Kind       { return KindVotesReply }
 
@@ -132,6 +133,41 @@ func (m *ReceiptsGet) AppendTo(dst []byte) []byte {
 	return AppendBytes(binary.AppendUvarint(dst, uint64(m.Partition)), m.After)
 }
 
+// MissedReceipts asks for a page of a node's receipts of some keys, except those that the sender has. Releases
+// before 0.7 answer bad_request.
+//
+//	missedReceipts := tree  bytes after  uvarint count  count * (bytes key  dots)
+type MissedReceipts struct {
+	Tree
+	// After is empty, or the Next of the previous page.
+	After []byte
+	Keys  []KnownReceipts
+}
+
+// KnownReceipts names the receipts that a node has of a key, by the dots of their writes.
+type KnownReceipts struct {
+	Key  []byte
+	Dots causal.Dots
+}
+
+// AppendTo implements Message.
+func (m *MissedReceipts) AppendTo(dst []byte) []byte {
+	dst = AppendBytes(m.appendTo(dst), m.After)
+	dst = binary.AppendUvarint(dst, uint64(len(m.Keys)))
+	for _, k := range m.Keys {
+		dst = causal.AppendDots(AppendBytes(dst, k.Key), k.Dots)
+	}
+	return dst
+}
+
+func (d *Decoder) missedReceipts() *MissedReceipts {
+	m := &MissedReceipts{Tree: d.tree(), After: d.Key()}
+	for n := d.Count(2); n > 0 && d.err == nil; n-- {
+		m.Keys = append(m.Keys, KnownReceipts{Key: d.Key(), Dots: d.dots()})
+	}
+	return m
+}
+
 // ReceiptEntry is a receipt with the part of its database key that is the same on all nodes.
 type ReceiptEntry struct {
 	KeyspaceID uint64
@@ -140,7 +176,7 @@ type ReceiptEntry struct {
 	Receipt causal.Receipt
 }
 
-// ReceiptsPage answers ReceiptsGet.
+// ReceiptsPage answers ReceiptsGet and MissedReceipts.
 //
 //	receiptsPage := bytes next  uvarint count  count * (u64 keyspace  16 bytes hashes  receipt)
 type ReceiptsPage struct {
