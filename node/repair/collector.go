@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -73,6 +74,7 @@ type collector struct {
 	passes passes
 	stats  settleStats
 	spent  spentTracker
+	clean  map[store.TreeID]cleanTree
 	// rewriting is a lock shared by the concurrent batches of a round. It guards spent, and limits the
 	// round to one resolver instance, because client requests need them too.
 	rewriting chan struct{}
@@ -95,7 +97,7 @@ type collectorOptions struct {
 }
 
 func newCollector(o Options, p passes) *collector {
-	return &collector{ctx: p.ctx, passes: p, spent: make(spentTracker), rewriting: make(chan struct{}, 1), opts: collectorOptions{
+	return &collector{ctx: p.ctx, passes: p, spent: make(spentTracker), clean: make(map[store.TreeID]cleanTree), rewriting: make(chan struct{}, 1), opts: collectorOptions{
 		Self: o.Self, View: o.View, Members: o.Members, Transport: o.Transport, Trees: o.Trees, Copies: o.Copies, Merger: o.Merger,
 		SettleAfter: o.SettleAfter, RaiseHorizon: o.RaiseHorizon, Age: o.Age, Now: o.Now, Logger: o.Logger,
 	}}
@@ -151,6 +153,10 @@ func (gc *collector) collect(at cursor) cursor {
 // candidates. It reads only local data, so the backlog metric keeps growing while a member is down
 // and no round can run.
 func (gc *collector) countBacklog(v *cluster.View) (trees []store.TreeID) {
+	maps.DeleteFunc(gc.clean, func(id store.TreeID, _ cleanTree) bool {
+		_, exists := v.KeyspaceByID(id.Keyspace)
+		return !exists
+	})
 	var backlog Backlog
 	for _, ks := range v.Keyspaces() {
 		for p := range v.Ring.Q() {
@@ -212,17 +218,34 @@ func (gc *collector) scan(v *cluster.View, id store.TreeID, after []byte, fn fun
 	if replica.PolicyOf(v, ks).Lawful {
 		wanted |= store.EntrySiblings
 	}
+	root, sound := gc.opts.Trees.TreeRoot(id)
+	// The scrub can correct flags without changing the root, so no result outlasts its period.
+	result := cleanTree{root: root, scannedAt: gc.opts.Now(), wanted: wanted, firstDue: scrubPeriod}
+	if sound && (root.IsZero() || gc.clean[id].stillClean(result, gc.opts.SettleAfter)) {
+		return
+	}
+	delete(gc.clean, id)
+	isClean := sound && after == nil
 	err := gc.opts.Trees.Entries(id, 0, merkle.Positions, after, func(e store.Entry) bool {
+		if e.Flags&wanted == 0 {
+			return true
+		}
+		dueIn := gc.opts.SettleAfter - gc.opts.Age(e.Changed)
+		result.firstDue = min(result.firstDue, dueIn)
 		switch {
-		case e.Flags&wanted != 0 && gc.opts.Age(e.Changed) > gc.opts.SettleAfter:
+		case dueIn < 0:
+			isClean = false
 			return fn(candidate{id: id, key: e.Key, hash: e.Hash, deleted: e.Flags&store.EntryDeleted != 0})
 		case e.Flags&store.EntryCrowded != 0:
 			// The key has changed recently, but its context may still lose actors; see spent.go.
+			isClean = false
 			return fn(candidate{id: id, key: e.Key, busy: true})
 		}
 		return true
 	})
 	if err != nil {
 		gc.opts.Logger.Warn("failed to read the index", "keyspace", ks.Name, "partition", id.Partition, "err", err)
+	} else if isClean {
+		gc.clean[id] = result
 	}
 }

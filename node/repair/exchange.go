@@ -259,6 +259,14 @@ func (r *Repairer) repairChunks(node string, keyspace uint64, differ []differenc
 
 // syncKeys joins the peer's objects into the local ones, and sends back results that the peer lacks.
 func (r *Repairer) syncKeys(node string, keyspace uint64, differ []difference) error {
+	if err := r.fetchKeys(node, keyspace, differ); err != nil {
+		return err
+	}
+	return r.pushKeys(node, keyspace, differ)
+}
+
+// fetchKeys joins the peer's objects into the local ones without sending any.
+func (r *Repairer) fetchKeys(node string, keyspace uint64, differ []difference) error {
 	var fetch [][]byte
 	for _, d := range differ {
 		if d.theirs != (causal.Hash{}) {
@@ -273,7 +281,7 @@ func (r *Repairer) syncKeys(node string, keyspace uint64, differ []difference) e
 		}
 		fetch = fetch[n:]
 	}
-	return r.pushKeys(node, keyspace, differ)
+	return nil
 }
 
 // pushKeys sends the local objects to the peer without fetching any.
@@ -349,7 +357,7 @@ func (r *Repairer) fetch(node string, keyspace uint64, keys [][]byte) (int, erro
 	ctx, cancel := context.WithTimeout(r.ctx, exchangeTimeout)
 	defer cancel()
 	if err := r.opts.Copies.ApplyAll(ctx, keyspace, entries); err != nil {
-		return 0, fmt.Errorf("%w: %w", errTreeFailed, err)
+		return 0, onDiskOf(r.opts.Self, fmt.Errorf("%w: %w", errTreeFailed, err))
 	}
 	r.exchanges.add(func(s *ExchangeStats) { s.Received += uint64(len(entries)) })
 	return len(reply.Entries), nil
@@ -395,7 +403,7 @@ func (r *Repairer) push(node string, keyspace uint64, keys [][]byte, theirs map[
 		return len(reply.Entries), nil
 	}
 	if _, err := call[*wire.Ack](r, node, m); err != nil {
-		return 0, err
+		return 0, onDiskOf(node, err)
 	}
 	r.exchanges.add(func(s *ExchangeStats) { s.Sent += uint64(len(m.Entries)) })
 	return len(reply.Entries), nil

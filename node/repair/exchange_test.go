@@ -40,7 +40,7 @@ func TestSweepEndsWhenPartitionsMove(t *testing.T) {
 	p := newPair(t, view(t))
 	p.disks[0].put("k", object(1, "v"))
 	m := &peerComparison{node: "n2"}
-	p.Repairer.syncPeers([]*peerComparison{m}, func(string) []store.TreeID { return p.disks[0].Trees() }, func() bool { return true })
+	p.Repairer.syncPeers(nil, []*peerComparison{m}, func(string) []store.TreeID { return p.disks[0].Trees() }, func() bool { return true })
 	if err, _ := m.result(); !errors.Is(err, errRingsChanged) || len(p.disks[1].objects) > 0 {
 		t.Fatalf("%v, and %d keys were moved", err, len(p.disks[1].objects))
 	}

@@ -3,6 +3,7 @@ package repair
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -186,17 +187,16 @@ func (c *voteCopier) noteFetched(fetched []string) {
 	c.restored.Store(next)
 }
 
-// copyForMove copies the votes of moving partitions from peers, which must be all other members. It reports
-// whether that is done.
+// copyForMove copies the votes of moving partitions from peers, which must be all other members.
 //
 // Owners that stay copy too, because they may become a majority by themselves. If N drops from 5 to 3, the
 // nodes n3, n4 and n5 may have chosen a write, and n1 and n2 are a majority afterwards.
-func (c *voteCopier) copyForMove(v *cluster.View, peers []string) (done bool) {
+func (c *voteCopier) copyForMove(v *cluster.View, peers []string) error {
 	if c.movedRings == v.Rings() {
-		return true
+		return nil
 	}
 	if !slicesx.All(peers, c.opts.Members.Reachable) {
-		return false
+		return errUnreachable
 	}
 	members := append(slices.Clone(peers), c.opts.Self)
 	replies := c.barrier(c.ctx, members)
@@ -204,12 +204,13 @@ func (c *voteCopier) copyForMove(v *cluster.View, peers []string) (done bool) {
 	for _, id := range members {
 		switch reply := replies[id]; {
 		case reply == nil:
-			return false
+			return fmt.Errorf("%s has not finished its conditional writes", id)
 		case reply.Active && (reply.Recovering || reply.Lost):
-			return false // it must first restore its own votes
+			return fmt.Errorf("%s is restoring its votes", id)
 		case reply.Rings == v.Rings():
 		case reply.Active:
-			return false // it may still vote in rounds that leave out the new owners
+			// It may still vote in rounds that leave out the new owners.
+			return fmt.Errorf("%s has not learned of the change", id)
 		default:
 			mustRepeat = true // it has never voted, but might still do so under its other rings
 		}
@@ -223,15 +224,29 @@ func (c *voteCopier) copyForMove(v *cluster.View, peers []string) (done bool) {
 		err = c.copyVotes(c.ctx, v, target, peers, replies, false)
 	}
 	if err == nil {
-		err = c.copyReceipts(target, peers, replies)
+		err = c.copyMovingReceipts(v, target, peers, replies)
 	}
-	if c.finish(target, err) != nil {
-		return false
+	if err := c.finish(target, err); err != nil {
+		return err
 	}
 	if !mustRepeat {
 		c.movedRings = v.Rings()
 	}
-	return true
+	return nil
+}
+
+// copyMovingReceipts is like copyReceipts, but a full disk needs only the receipts of the trees that it gains. The
+// reason is the same as for objects; see fulldisk.go.
+func (c *voteCopier) copyMovingReceipts(v *cluster.View, target *replica.VoteCopy, sources []string, replies barrierReplies) error {
+	err := c.copyReceipts(target, sources, replies)
+	if !errors.Is(err, store.ErrDiskFull) {
+		return err
+	}
+	gained, err := c.opts.Votes.BeginCopy(v, func(id store.TreeID) bool { return mustBeFilled(v, c.opts.Self, id) })
+	if err != nil {
+		return err
+	}
+	return onDiskOf(c.opts.Self, c.copyReceipts(gained, sources, replies))
 }
 
 // barrier waits until the nodes have finished the rounds that they are running. A node whose release has no
@@ -293,10 +308,20 @@ func (c *voteCopier) copyReceipts(target *replica.VoteCopy, sources []string, re
 	return nil
 }
 
-// copyReceiptsOf fetches a source's receipts of the wanted trees, and reports whether that has succeeded.
-func (c *voteCopier) copyReceiptsOf(v *cluster.View, source string, wanted func(store.TreeID) bool) (ok bool) {
-	target, err := c.opts.Votes.BeginCopy(v, wanted)
+// copyMissedReceipts fetches a source's receipts of the keys that have changed since this node started. It looks for
+// them in those of the shared trees that have changed, and reports whether it has succeeded.
+func (c *voteCopier) copyMissedReceipts(v *cluster.View, source string, shared []store.TreeID, changed func(store.TreeID) bool) (ok bool) {
+	target, err := c.opts.Votes.BeginCopy(v, changed)
 	if err == nil {
+		err = concurrent.TryEach(slicesx.Filter(shared, changed), concurrentTrees, func(id store.TreeID) error {
+			return target.RequestMissedReceipts(id, func(m wire.MissedReceipts) error {
+				return c.copyReceiptPages(target, source, id.Partition, func(after []byte) wire.Message {
+					return &wire.MissedReceipts{Tree: m.Tree, Keys: m.Keys, After: after}
+				})
+			})
+		})
+	}
+	if peer.Unsupported(err) { // releases before 0.7 send only whole partitions
 		err = concurrent.TryEach(target.Partitions(source), concurrentTrees, func(p ring.Partition) error {
 			return c.copyPartitionReceipts(target, source, p)
 		})
@@ -305,7 +330,13 @@ func (c *voteCopier) copyReceiptsOf(v *cluster.View, source string, wanted func(
 }
 
 func (c *voteCopier) copyPartitionReceipts(target *replica.VoteCopy, source string, p ring.Partition) error {
-	request := &wire.ReceiptsGet{Partition: p}
+	return c.copyReceiptPages(target, source, p, func(after []byte) wire.Message {
+		return &wire.ReceiptsGet{Partition: p, After: after}
+	})
+}
+
+func (c *voteCopier) copyReceiptPages(target *replica.VoteCopy, source string, p ring.Partition, newRequest func(after []byte) wire.Message) error {
+	request := newRequest(nil)
 	for {
 		page, err := callPeer[*wire.ReceiptsPage](c.ctx, c.opts.Transport, source, request)
 		if err != nil {
@@ -316,7 +347,7 @@ func (c *voteCopier) copyPartitionReceipts(target *replica.VoteCopy, source stri
 		if err := cmp.Or(addErr, waitErr); err != nil || len(page.Next) == 0 {
 			return err
 		}
-		request = &wire.ReceiptsGet{Partition: p, After: page.Next}
+		request = newRequest(page.Next)
 	}
 }
 

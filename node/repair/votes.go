@@ -18,7 +18,7 @@ import (
 //   - The node has lost its disk, or a peer knows that the disk is outdated. It waits for all other owners,
 //     however long they are down.
 //   - The node has had an unclean shutdown. It keeps voting, and copies from the members that are running. It
-//     copies receipts only for the trees that have changed since it started.
+//     copies receipts only for the keys that have changed since it started.
 //   - A partition moves. Its owners copy before the old ring may be retired, and keep voting meanwhile.
 //
 // Invariant: a node that has lost votes does not vote on a key until it has copied from all other owners of
@@ -79,23 +79,22 @@ func (r *Repairer) recoverVotes(v *cluster.View, peers []string) (done []string,
 }
 
 // recoverReceipts runs after a sweep has exchanged all objects with a peer, and reports whether it has succeeded.
-// A restored snapshot lacks the receipts of its missing writes. Those writes have changed their trees by now, so
-// the receipts of all other trees are complete.
+// A restored snapshot lacks the receipts of its missing writes. Those writes have changed their keys by now, so
+// the receipts of all other keys are complete.
 func (r *Repairer) recoverReceipts(v *cluster.View, from string) (ok bool) {
 	if r.opts.Votes == nil || r.startRoots == nil || !r.recovery.awaits(from) || r.Backlog().LostVotes() {
 		return true // after a loss, recoverVotes has copied all receipts
 	}
-	return r.votes.copyReceiptsOf(v, from, func(id store.TreeID) bool {
+	return r.votes.copyMissedReceipts(v, from, r.sharedTrees(v, from), func(id store.TreeID) bool {
 		root, sound := r.opts.Trees.TreeRoot(id)
 		return !sound || root != r.startRoots[id]
 	})
 }
 
-// moveVotes runs after a sweep has exchanged all objects. It copies the votes of moving partitions, and
-// reports whether that is done or unnecessary.
-func (r *Repairer) moveVotes(v *cluster.View) (done bool) {
+// moveVotes runs after a sweep has exchanged all objects. It copies the votes of moving partitions.
+func (r *Repairer) moveVotes(v *cluster.View) error {
 	if r.opts.Votes == nil || !v.Moving() {
-		return true
+		return nil
 	}
 	return r.votes.copyForMove(v, r.otherHolders(v))
 }
