@@ -44,6 +44,8 @@ func (n *Node) openStatus() error {
 		Format:            n.format.Info,
 		CorruptionStats:   n.corruptionRepairer.Stats,
 		Backlog:           n.backlog,
+		TransferError:     n.repairer.TransferError,
+		ChangeWarnings:    n.changeWarnings,
 		StartRepair:       n.repairer.TriggerAntiEntropy,
 		RequestCounts:     n.requestCounts,
 		AdmissionWarnings: n.admission.Warnings,
@@ -53,6 +55,12 @@ func (n *Node) openStatus() error {
 	}
 	n.logIssuerWarnings()
 	return nil
+}
+
+// changeWarnings says what blocks a membership change, as far as this node knows without asking the others.
+func (n *Node) changeWarnings() []string {
+	_, fullDisk := n.repairer.TransferError()
+	return n.mover.Warnings(fullDisk)
 }
 
 // backlog returns all that this node lacks.

@@ -67,7 +67,11 @@ func (ch *membershipFlags) run(c *cobra.Command, verb string, body any) error {
 	}
 	req.Query.Del("preview")
 	err = ch.call(c, req, &plan, func() {
-		fmt.Fprintf(c.OutOrStdout(), "\n%s is %s; \"dynamo cluster transfers\" shows the progress\n", plan.Node, plan.Status)
+		state := plan.Node + " is " + plan.Status
+		if len(plan.Nodes) > 0 {
+			state = strings.Join(plan.Nodes, ", ") + " are members"
+		}
+		fmt.Fprintf(c.OutOrStdout(), "\n%s; \"dynamo cluster transfers\" shows the progress\n", state)
 	})
 	if err != nil || !ch.wait {
 		return err
@@ -153,20 +157,31 @@ func newJoin() *cobra.Command {
 	var ch membershipFlags
 	var n nodeFlags
 	c := &cobra.Command{
-		Use: "join NODE", Short: "Add a node to the cluster",
+		Use: "join NODE...", Short: "Add nodes to the cluster",
 		Long: `Once the node runs ("dynamo serve"), it receives its share of the partitions, and the other
 members delete the replicas that they no longer own. Also applies a changed zone or weight
-to an existing member. Prints the planned transfers first.
+to an existing member. Prints the planned transfers first. Name all new nodes in one command,
+so that the data moves only once.
 
-  dynamo cluster join n4 -f cluster.yaml --wait
+  dynamo cluster join n4 n5 n6 -f cluster.yaml --wait
   dynamo cluster join n4 --zone b --http 10.0.0.4:7100 --peer 10.0.0.4:7200 --gossip 10.0.0.4:7300`,
-		Args: usageArgs(cobra.ExactArgs(1)),
+		Args: usageArgs(cobra.MinimumNArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
-			node, err := n.describe(c, args[0])
-			if err != nil {
-				return err
+			if len(args) > 1 && n.file == "" {
+				return usageError{errors.New("several nodes need -f with a cluster file that describes them")}
 			}
-			return ch.run(c, "join", map[string]any{"node": node})
+			var nodes []map[string]any
+			for _, id := range args {
+				node, err := n.describe(c, id)
+				if err != nil {
+					return err
+				}
+				nodes = append(nodes, node)
+			}
+			if len(nodes) == 1 { // releases before 0.7 know only this form
+				return ch.run(c, "join", map[string]any{"node": nodes[0]})
+			}
+			return ch.run(c, "join", map[string]any{"nodes": nodes})
 		},
 	}
 	ch.register(c)

@@ -51,6 +51,8 @@ func TestMembershipCommands(t *testing.T) {
 		{[]string{"join", "n4", "-f", "none.yaml"}, 1, 0, "", "none.yaml"},
 		{[]string{"join", "n4", "--http", "127.0.0.1:4"}, 2, 0, "", "peer: the address is missing"},
 		{with("join", "n 4"), 2, 0, "", `id: "n 4" is not allowed`},
+		{[]string{"join", "n1", "n4", "-f", file, "--yes"}, 0, 1, `{"nodes":[{`, "shows the progress"},
+		{with("join", "n4", "n5"), 2, 0, "", "several nodes need -f"},
 		{[]string{"join"}, 2, 0, "", "usage: dynamo cluster join NODE"},
 		{[]string{"join", "n4", "--nope"}, 2, 0, "", "--nope"},
 		{[]string{"leave", "n1", "--yes"}, 0, 1, `{"id":"n1"}`, "leave n1: no data to transfer\n\nn1 is removed"},

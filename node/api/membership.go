@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"slices"
 
 	"github.com/valyala/fasthttp"
 
@@ -70,22 +71,38 @@ func (n *nodeSpec) member() (cluster.Member, error) {
 	return m, nil
 }
 
+// maxJoinedNodes bounds the work of planning one join.
+const maxJoinedNodes = 64
+
 // joinNode handles POST /v1/cluster/join.
 func (s *Server) joinNode(c *request, verb cluster.Verb) error {
 	var body struct {
-		Node *nodeSpec `json:"node"`
+		Node  *nodeSpec  `json:"node"`
+		Nodes []nodeSpec `json:"nodes"`
 	}
 	if err := c.decode(&body); err != nil {
 		return err
 	}
-	if body.Node == nil {
-		return badRequest(`join requires {"node":{"id":…,"zone":…,"http":…,"peer":…,"gossip":…}}`)
+	switch {
+	case (body.Node == nil) == (len(body.Nodes) == 0):
+		return badRequest(`join requires {"node":{"id":…,"zone":…,"http":…,"peer":…,"gossip":…}}, or a list of such nodes as "nodes"`)
+	case body.Node != nil:
+		body.Nodes = []nodeSpec{*body.Node}
+	case len(body.Nodes) > maxJoinedNodes:
+		return badRequest("a join takes at most %d nodes", maxJoinedNodes)
 	}
-	m, err := body.Node.member()
-	if err != nil {
-		return err
+	var members []cluster.Member
+	for _, n := range body.Nodes {
+		m, err := n.member()
+		if err != nil {
+			return err
+		}
+		if slices.Contains(cluster.IDs(members), m.ID) {
+			return badRequest("node %s is named twice", m.ID)
+		}
+		members = append(members, m)
 	}
-	return s.runCommand(c, verb, m)
+	return s.runCommand(c, verb, members...)
 }
 
 // replaceNode handles POST /v1/cluster/replace.
@@ -144,8 +161,9 @@ func checkNodeID(field, id string) error {
 	return nil
 }
 
-// runCommand runs a membership command and answers with its plan: 202, or 200 for a preview.
-func (s *Server) runCommand(c *request, verb cluster.Verb, node cluster.Member) error {
+// runCommand runs a membership command and answers with its plan: 202, or 200 for a preview. Only a join
+// may have several nodes.
+func (s *Server) runCommand(c *request, verb cluster.Verb, nodes ...cluster.Member) error {
 	preview, err := c.query.boolean("preview", false)
 	if err != nil {
 		return err
@@ -158,7 +176,19 @@ func (s *Server) runCommand(c *request, verb cluster.Verb, node cluster.Member) 
 	if err != nil {
 		return err
 	}
-	p, err := s.opts.Membership.Change(c.context, cluster.Command{Verb: verb, Node: node, Preview: preview, AcceptDataLoss: accept, DiscardData: discard})
+	cmds := make([]cluster.Command, len(nodes))
+	for i, node := range nodes {
+		cmds[i] = cluster.Command{Verb: verb, Node: node, Preview: preview, AcceptDataLoss: accept, DiscardData: discard}
+	}
+	var p schema.MembershipPlan
+	switch {
+	case len(cmds) == 1:
+		p, err = s.opts.Membership.Change(c.context, cmds[0])
+	case s.opts.JoinAll == nil:
+		err = badRequest("this server joins one node at a time")
+	default:
+		p, err = s.opts.JoinAll(c.context, cmds)
+	}
 	if err != nil {
 		return err
 	}

@@ -27,12 +27,14 @@ func (s *Server) health(c *request) error {
 var errStopping = errors.New("the node is stopping")
 
 // readiness handles GET /readyz. It succeeds if the node can coordinate requests. With quorum=true,
-// enough nodes for reads and writes must also be reachable. With synced=true, the node must also have
-// caught up with the members that it reaches.
+// enough nodes for reads and writes must also be reachable. quorum=majority also needs half of the
+// members. With synced=true, the node must also have caught up with the members that it reaches.
 func (s *Server) readiness(c *request) error {
-	quorum, err := c.query.boolean("quorum", false)
-	if err != nil {
-		return err
+	level, given := c.query.get("quorum")
+	majority := level == "majority" && s.opts.Majority != nil
+	quorum := level == "true" || majority
+	if given && !quorum && level != "false" {
+		return badRequest("quorum=%q must be true, false or majority", level)
 	}
 	synced, err := c.query.boolean("synced", false)
 	if err != nil {
@@ -40,6 +42,9 @@ func (s *Server) readiness(c *request) error {
 	}
 	if err = s.opts.Ready(); err == nil && quorum {
 		err = s.opts.Quorum()
+	}
+	if err == nil && majority {
+		err = s.opts.Majority()
 	}
 	if err == nil && synced {
 		err = s.opts.Cluster.CheckSynced(c.context)

@@ -58,6 +58,27 @@ func (d Decision) Checked(check func(before, after *View) error) Decision {
 	}}
 }
 
+// Then returns a decision that makes both d and next, or neither. next sees the effect of d.
+func (d Decision) Then(next Decision) Decision {
+	return Decision{d.name, func(c *change) error {
+		if err := d.do(c); err != nil {
+			return err
+		}
+		between, err := c.result()
+		if err != nil {
+			return err
+		}
+		rest := &change{self: c.self, now: c.now, old: between}
+		if err := next.do(rest); err != nil {
+			return err
+		}
+		if rest.next != nil {
+			c.next = rest.next
+		}
+		return nil
+	}}
+}
+
 // result returns the view that committing c would produce.
 func (c *change) result() (*View, error) {
 	if c.next == nil {

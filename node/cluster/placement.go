@@ -247,6 +247,17 @@ func (v *View) Placed(id string) bool {
 	return slices.ContainsFunc(v.placements, func(p placement) bool { return p.ring.Tokens(id) > 0 })
 }
 
+// MovingMembers returns the current and former members whose entries differ between the active rings.
+func (v *View) MovingMembers() []Member {
+	return slicesx.Filter(slices.Concat(v.Members, v.Former), func(m Member) bool {
+		newest, _ := v.newest().entry(m.ID)
+		return slices.ContainsFunc(v.placements, func(l placement) bool {
+			entry, _ := l.entry(m.ID)
+			return entry != newest
+		})
+	})
+}
+
 // Holders returns the members that may store data: all except joining members without partitions.
 func (v *View) Holders() []Member {
 	if !slices.ContainsFunc(v.Members, func(m Member) bool { return m.Status == Joining }) {

@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"dynamo/node/ring"
 )
@@ -56,4 +58,30 @@ func (v *View) LocalWriteWarning(ks Keyspace) string {
 		}
 	}
 	return ""
+}
+
+// maxZoneOverload is the factor by which a zone's data may exceed its share of the weights without a warning.
+const maxZoneOverload = 1.5
+
+// ZoneWarnings names the zones that get a replica of every key on a ring, and have too few nodes for that.
+func (v *View) ZoneWarnings(r *ring.Ring) (warnings []string) {
+	weights := make(map[string]int)
+	nodes, totalWeight := 0, 0
+	for _, m := range v.Members {
+		if r.Tokens(m.ID) > 0 {
+			weights[m.Zone] += m.Weight
+			totalWeight += m.Weight
+			nodes++
+		}
+	}
+	n := v.Copies()
+	if len(weights) > n || nodes <= n {
+		return nil
+	}
+	for _, zone := range slices.Sorted(maps.Keys(weights)) {
+		if overload := float64(totalWeight) / float64(n*weights[zone]); overload > maxZoneOverload {
+			warnings = append(warnings, fmt.Sprintf("zone %s gets a replica of every key, so its nodes store at least %.1f times their share: add nodes to it, or use zones of similar size", zone, overload))
+		}
+	}
+	return warnings
 }

@@ -4,13 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
+	"dynamo/node/health"
 	"dynamo/node/problem"
 	"dynamo/node/ring"
 	"dynamo/node/schema"
@@ -48,6 +50,51 @@ func (m *Mover) Change(ctx context.Context, cmd cluster.Command) (schema.Members
 	return m.change(ctx, cmd, func(*cluster.View) error { return nil })
 }
 
+// JoinAll adds one or more new members in one change, so that the data moves once. The commands may differ only in
+// their Node. A node that needs more than a plain join must join alone, because the remaining copies are counted
+// for one node at a time.
+func (m *Mover) JoinAll(ctx context.Context, joins []cluster.Command) (schema.MembershipPlan, error) {
+	v := m.opts.State.View()
+	p := schema.MembershipPlan{Change: string(cluster.VerbJoin), Node: joins[0].Node.ID, Preview: joins[0].Preview}
+	var d cluster.Decision
+	for i, cmd := range joins {
+		n := cmd.Node
+		was, _ := v.Member(n.ID)
+		if _, refused := m.opts.RefusedDatabase(n.ID); refused || was.Status == cluster.Leaving {
+			return p, membershipError(fmt.Errorf("node %s is leaving, or the cluster refuses its database: join it alone: %w", n.ID, cluster.ErrConflict))
+		}
+		join := cluster.Join(withDefaults(n, was), false)
+		if i == 0 {
+			d = join
+		} else {
+			d = d.Then(join)
+		}
+		p.Nodes = append(p.Nodes, n.ID)
+	}
+	after, err := m.decide(ctx, d, p.Preview)
+	if err != nil {
+		return p, membershipError(err)
+	}
+	setStatuses(&p, v, after)
+	return m.plan(after, p)
+}
+
+// withDefaults fills in the zone and weight that a join has omitted. was is zero for a new member.
+func withDefaults(n, was cluster.Member) cluster.Member {
+	n.Zone = cmp.Or(n.Zone, was.Zone, config.DefaultZone)
+	n.Weight = cmp.Or(n.Weight, was.Weight, 1)
+	return n
+}
+
+// decide returns the view after a decision, which it applies unless preview is set.
+func (m *Mover) decide(ctx context.Context, d cluster.Decision, preview bool) (*cluster.View, error) {
+	v, err := m.opts.State.Preview(d)
+	if err != nil || preview {
+		return v, err
+	}
+	return m.opts.State.Decide(ctx, d)
+}
+
 // change is Change, but fails if precondition rejects the metadata that the command would change.
 func (m *Mover) change(ctx context.Context, cmd cluster.Command, precondition func(*cluster.View) error) (schema.MembershipPlan, error) {
 	v := m.opts.State.View()
@@ -70,7 +117,7 @@ func (m *Mover) change(ctx context.Context, cmd cluster.Command, precondition fu
 		d = cluster.Leave(n.ID)
 	default:
 		was, known := v.Member(n.ID)
-		n.Zone, n.Weight = cmp.Or(n.Zone, was.Zone, config.DefaultZone), cmp.Or(n.Weight, was.Weight, 1)
+		n = withDefaults(n, was)
 		changed := was.Zone != n.Zone || was.Weight != n.Weight
 		if known && n.Replaces == "" && changed {
 			p.Change = "update"
@@ -90,10 +137,7 @@ func (m *Mover) change(ctx context.Context, cmd cluster.Command, precondition fu
 		p.Copies, err = s.checkRemoval(before, after, cmd.AcceptDataLoss)
 		return err
 	})
-	v, err = m.opts.State.Preview(d)
-	if err == nil && !cmd.Preview {
-		v, err = m.opts.State.Decide(ctx, d)
-	}
+	v, err = m.decide(ctx, d, cmd.Preview)
 	if err != nil {
 		return schema.MembershipPlan{}, membershipError(err)
 	}
@@ -135,7 +179,25 @@ func (m *Mover) plan(v *cluster.View, p schema.MembershipPlan) (schema.Membershi
 		p.Bytes += t.BytesTotal
 		p.Moves = append(p.Moves, schema.MembershipMove{From: t.From, To: t.To, Partitions: t.Partitions, Keys: t.KeysTotal, Bytes: t.BytesTotal})
 	}
+	p.Warnings = append(v.ZoneWarnings(to), m.fullReceiverWarnings(c, p.Moves)...)
 	return p, nil
+}
+
+// fullReceiverWarnings names the members that would gain partitions although their disks are full. Even a join moves a
+// few partitions between the existing members.
+func (m *Mover) fullReceiverWarnings(c keyCounts, moves []schema.MembershipMove) (warnings []string) {
+	gained := make(map[string]int)
+	for _, move := range moves {
+		if _, answered := c.copies[move.To]; answered {
+			gained[move.To] += move.Partitions
+		}
+	}
+	for _, n := range health.Collect(m.ctx, m.opts.Transport, slices.Sorted(maps.Keys(gained))).Nodes {
+		if isFull(n) {
+			warnings = append(warnings, fmt.Sprintf("%s would gain %d partition(s), but its disk is full: the change waits until it has space; replace it first", n.ID, gained[n.ID]))
+		}
+	}
+	return warnings
 }
 
 func membershipError(err error) error {
@@ -153,77 +215,14 @@ func membershipError(err error) error {
 // Transfers reports the transfers in progress and why unfinished changes are waiting.
 func (m *Mover) Transfers() schema.Transfers {
 	v := m.opts.State.View()
-	out := schema.Transfers{Moving: v.Moving(), Transfers: []schema.Transfer{}, Waiting: []schema.WaitReason{}}
-	unreachable := m.unreachableAdvice(v)
-	for _, member := range v.Members {
-		why, todo := "", unreachable
-		switch {
-		case member.Status == cluster.Joining && !v.Placed(member.ID):
-			why = "its process to start and earlier transfers to finish"
-			if !m.CanReach(m.ctx, member.ID) {
-				todo = append(slices.Clone(unreachable), member.ID+" cannot be reached: start it, or cancel its join")
-			}
-		case member.Status == cluster.Leaving && v.Placed(member.ID) && !v.Moving() && v.TooFewMembers():
-			why = "other nodes to join"
-			if remainingMembers(v) < v.Copies() {
-				todo = append(slices.Clone(unreachable), "too few nodes would remain for all replicas: add a node, or cancel the leave")
-			}
-		case member.Status == cluster.Leaving && !v.Placed(member.ID):
-			why = "its remaining replicas and hints to be transferred"
-		case member.Status == cluster.Leaving || member.Status == cluster.Joining:
-			why = "its partitions to be transferred"
-		case v.Misplaced(member), v.Ring.Tokens(member.ID) == 0:
-			why = "earlier transfers to finish and its partitions to be reassigned"
-		default:
-			continue
-		}
-		w := m.explainWait(v, schema.WaitReason{Node: member.ID, Status: string(member.Status), For: why}, todo)
-		if member.Decided > 0 {
-			since := time.UnixMilli(int64(member.Decided)).UTC()
-			w.Since = &since
-		}
-		out.Waiting = append(out.Waiting, w)
+	out := schema.Transfers{Moving: v.Moving(), Transfers: []schema.Transfer{}, Waiting: unfinishedChanges(v)}
+	if len(out.Waiting) > 0 {
+		m.explainWaits(v, out.Waiting)
 	}
-	out.Waiting = append(out.Waiting, m.resizeWaits(v, unreachable)...)
 	if v.Moving() {
 		out.Transfers = append(out.Transfers, m.countKeys(v).transfers(v, v.Ring)...)
 	}
 	return out
-}
-
-// remainingMembers counts the members that are not leaving, including those that are still joining.
-func remainingMembers(v *cluster.View) int {
-	n := 0
-	for _, member := range v.Members {
-		if member.Status != cluster.Leaving {
-			n++
-		}
-	}
-	return n
-}
-
-// explainWait sets w.Now to the required operator actions, or else to the last step's wait reason.
-func (m *Mover) explainWait(v *cluster.View, w schema.WaitReason, todo []string) schema.WaitReason {
-	w.Now, w.Blocked = strings.Join(todo, "; "), len(todo) > 0
-	if !w.Blocked && m.isLeader(v) {
-		w.Now = m.waitReason()
-	}
-	return w
-}
-
-// unreachableAdvice returns a message that names the unreachable members, or nil if there are none.
-// An unreachable member blocks every change.
-func (m *Mover) unreachableAdvice(v *cluster.View) []string {
-	var unreachable []string
-	for _, member := range v.Holders() {
-		if !m.opts.State.Reachable(member.ID) {
-			unreachable = append(unreachable, member.ID)
-		}
-	}
-	if len(unreachable) == 0 {
-		return nil
-	}
-	return []string{strings.Join(unreachable, ", ") + " cannot be reached: start, remove or replace it"}
 }
 
 // keyCounts holds the number of keys per partition on each member that responded.

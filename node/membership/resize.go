@@ -3,12 +3,10 @@ package membership
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"dynamo/node/cluster"
 	"dynamo/node/problem"
-	"dynamo/node/schema"
 	"dynamo/node/wire"
 )
 
@@ -70,16 +68,4 @@ func (m *Mover) checkResizeSupport(v *cluster.View) error {
 		}
 	}
 	return nil
-}
-
-// resizeWaits returns a wait reason for each keyspace whose N is changing.
-func (m *Mover) resizeWaits(v *cluster.View, unreachable []string) []schema.WaitReason {
-	var out []schema.WaitReason
-	for _, ks := range v.Keyspaces() {
-		if ks.Resizing() {
-			w := schema.WaitReason{Keyspace: ks.Name, Status: "moving", For: fmt.Sprintf("its data to be replicated with n=%d", ks.N)}
-			out = append(out, m.explainWait(v, w, unreachable))
-		}
-	}
-	return out
 }

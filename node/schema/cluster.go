@@ -9,6 +9,8 @@ type MembershipPlan struct {
 	// the affected member.
 	Change string `json:"change"`
 	Node   string `json:"node"`
+	// Nodes lists all nodes of a join of several. Node is then the first.
+	Nodes []string `json:"nodes,omitempty"`
 	// Replaces is the member that Node replaces. ReplacesStatus is its new status: removed if it is
 	// unreachable, or leaving if it transfers its data.
 	Replaces       string `json:"replaces,omitempty"`
@@ -29,6 +31,8 @@ type MembershipPlan struct {
 	SetsAside bool `json:"sets_aside,omitempty"`
 	// Cancelled maps each member whose change is cancelled to its new status.
 	Cancelled map[string]string `json:"cancelled,omitempty"`
+	// Warnings describe problems that the change would meet or cause.
+	Warnings []string `json:"warnings,omitempty"`
 	// Preview is true if the plan was not applied.
 	Preview bool `json:"preview,omitempty"`
 }
@@ -57,8 +61,8 @@ type MembershipMove struct {
 
 // Transfers is the answer of GET /v1/cluster/transfers.
 type Transfers struct {
-	// Moving is true if data is being transferred. Waiting lists joining and leaving members, and
-	// keyspaces whose N is changing.
+	// Moving is true if data is being transferred. Waiting lists the members with an unfinished
+	// change, and keyspaces whose N is changing.
 	Moving    bool         `json:"moving"`
 	Transfers []Transfer   `json:"transfers"`
 	Waiting   []WaitReason `json:"waiting"`

@@ -3,6 +3,7 @@
 package moving
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -19,7 +20,7 @@ import (
 
 // Plan prints the data transfers that a change requires.
 func Plan(out io.Writer, p schema.MembershipPlan) {
-	what := p.Change + " " + p.Node
+	what := p.Change + " " + cmp.Or(strings.Join(p.Nodes, ", "), p.Node)
 	if p.Replaces != "" {
 		what = fmt.Sprintf("replace %s with %s", p.Replaces, p.Node)
 	}
@@ -46,6 +47,9 @@ func Plan(out io.Writer, p schema.MembershipPlan) {
 		if c.WritesAtRisk {
 			fmt.Fprintf(out, "   warning: recent writes with w=%d may exist only on the missing copies\n", c.W)
 		}
+	}
+	for _, warning := range p.Warnings {
+		fmt.Fprintln(out, "warning:", warning)
 	}
 	if len(p.Moves) == 0 {
 		return
@@ -110,6 +114,9 @@ const (
 // FinalStatuses returns the statuses that the members in a plan have when it is complete.
 func FinalStatuses(p schema.MembershipPlan) map[string]string {
 	want := map[string]string{p.Node: finalStatus(p.Status)}
+	for _, id := range p.Nodes {
+		want[id] = "up"
+	}
 	if p.Replaces != "" {
 		want[p.Replaces] = "removed"
 	}

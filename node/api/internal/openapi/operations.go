@@ -179,7 +179,7 @@ func (ops operations) addCluster(s schemas) {
 		ops.add("POST /v1/cluster/"+verb, id, summary, takes(request),
 			object{"200": jsonBody("The preview.", plan), "202": jsonBody("The change has started.", plan)})
 	}
-	change("join", "joinNode", "Add a node", record(object{"node": node}, "node"))
+	change("join", "joinNode", "Add a node, or several nodes", record(object{"node": node, "nodes": object{"type": "array", "items": node}}))
 	change("replace", "replaceNode", "Replace a member", record(object{"old": text, "node": node}, "old", "node"))
 	change("leave", "decommissionNode", "Transfer a member's data, then remove it", member)
 	change("remove", "removeNode", "Remove a lost member", member)

@@ -45,6 +45,7 @@ func (s *Reporter) healthReport() schema.HealthReport {
 		r.Ready, r.Reason = false, err.Error()
 	}
 	s.reportBacklog(&r)
+	r.TransferError, r.TransferNeedsSpace = s.TransferError()
 	r.Unreachable = slices.DeleteFunc(cluster.IDs(s.Members.View().Members), s.Members.Reachable)
 	r.Disk.Stalled = s.stallReason()
 	if sp := s.Store.Space(); sp.Guarded {
@@ -65,7 +66,27 @@ func (s *Reporter) healthReport() schema.HealthReport {
 // CheckQuorum returns an error if too few nodes are responding for the R or W of some keyspace.
 // Quorums are sloppy, so every node in the ring counts.
 func (s *Reporter) CheckQuorum() error {
-	v, reached, placed := s.Members.View(), 0, 0
+	v := s.Members.View()
+	reached, placed := s.countOwners(v)
+	for _, ks := range v.Keyspaces() {
+		if need := max(ks.R, ks.W); reached < need {
+			return fmt.Errorf("this node reaches %d of %d nodes, itself included; keyspace %s needs %d", reached, placed, ks.Name, need)
+		}
+	}
+	return nil
+}
+
+// CheckMajority returns an error if fewer than half of the nodes in the ring are responding. Exactly half is enough,
+// or the loss of one of two equal zones would leave no node ready.
+func (s *Reporter) CheckMajority() error {
+	if reached, placed := s.countOwners(s.Members.View()); 2*reached < placed {
+		return fmt.Errorf("this node reaches %d of %d nodes, itself included; quorum=majority needs half of them", reached, placed)
+	}
+	return nil
+}
+
+// countOwners counts the members that own partitions, and those of them that are responding.
+func (s *Reporter) countOwners(v *cluster.View) (reached, placed int) {
 	for _, m := range v.Members {
 		if v.Placed(m.ID) {
 			placed++
@@ -74,10 +95,5 @@ func (s *Reporter) CheckQuorum() error {
 			}
 		}
 	}
-	for _, ks := range v.Keyspaces() {
-		if need := max(ks.R, ks.W); reached < need {
-			return fmt.Errorf("this node reaches %d of %d nodes, itself included; keyspace %s needs %d", reached, placed, ks.Name, need)
-		}
-	}
-	return nil
+	return reached, placed
 }

@@ -30,7 +30,7 @@ func (s *Reporter) Info() schema.ClusterInfo {
 		})
 	}
 	info.ID = v.ClusterID()
-	info.Warnings = slices.Concat(s.AdmissionWarnings(), s.Warnings(v), s.IgnoredSettings(), s.IssuerWarnings())
+	info.Warnings = slices.Concat(s.AdmissionWarnings(), s.Warnings(v), s.ChangeWarnings(), s.IgnoredSettings(), s.IssuerWarnings())
 	return info
 }
 

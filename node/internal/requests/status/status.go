@@ -39,6 +39,8 @@ type Reporter struct {
 	Format            func() schema.FormatInfo
 	CorruptionStats   func() repair.CorruptionStats
 	Backlog           func() backlog.Backlog
+	TransferError     func() (reason, fullDisk string)
+	ChangeWarnings    func() []string
 	StartRepair       func()
 	RequestCounts     func() (schema.RequestCounts, error)
 	AdmissionWarnings func() []string

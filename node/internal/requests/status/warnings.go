@@ -32,6 +32,7 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 	out = append(out, unfilledWarnings(v)...)
 	out = append(out, s.resolverWarnings(v)...)
 	out = append(out, s.backlogWarnings(v)...)
+	out = append(out, v.ZoneWarnings(v.Ring)...)
 	out = append(out, s.clockWarnings()...)
 	for _, t := range v.Held() {
 		out = append(out, fmt.Sprintf("keyspace %s was created and deleted concurrently, and is held in the trash: purge it, or run \"dynamo keyspace undelete %[1]s --generation %d\"", t.Name, t.Generation))
