@@ -28,6 +28,8 @@ func membershipCommands() []Drill {
 		{"remove-beside-new-disks", history.NotLost, 6, removeBesideNewDisks, nil},
 		{"cancel-replace", history.NotLost, 5, cancelReplace, withLastAsSpare},
 		{"cancel-leave", history.Strict, 5, cancelLeave, nil},
+		{"cancel-join-beside-failure", history.Accepted, 7, cancelJoinBesideFailure, withLastAsSpare},
+		{"failure-during-join", history.Accepted, 5, failureDuringJoin, withLastAsSpare},
 		{"reuse-id", history.Strict, 4, reuseID, func(o *sim.Options) {
 			withLastAsSpare(o)
 			o.Interceptable = true
@@ -193,6 +195,42 @@ func cancelLeave(s *stage) {
 		s.awaitMembers()
 	}
 	s.Expect(notes, key, last)
+}
+
+// cancelJoinBesideFailure adds a node while a member is down. The node fails too, and its join is cancelled.
+// Every key has two primaries again, so listings must work.
+func cancelJoinBesideFailure(s *stage) {
+	s.seedKey()
+	s.Stop("n5")
+	s.join("n7", "")
+	s.awaitBlocked("n2", "n5 cannot be reached")
+	s.Wait(2 * detectionDelay)
+	s.Stop("n7")
+	s.MustDo(s.Node("n1").Membership().Cancel(s.Ctx, "n7", false))
+	s.Wait(detectionDelay)
+	ctx, cancel := context.WithTimeout(s.Ctx, s.ReadTimeout)
+	defer cancel()
+	if _, err := s.Node("n1").Requests().List(ctx, coordinator.ListRequest{Keyspace: notes, Limit: 10}); err != nil {
+		s.Errorf("listing after the cancellation: %v", err)
+	}
+}
+
+// failureDuringJoin stops a member and the new node after the move has begun. The ring outlasts the cancellation,
+// so the transfers and the status must name the member for which it waits.
+func failureDuringJoin(s *stage) {
+	key, _ := s.seedKey()
+	s.join("n5", "")
+	s.Until(time.Minute, "the move begins", func() bool { return s.Node("n1").Cluster().Info().Moving })
+	s.PowerCut("n3", "n5")
+	s.exclude("n5")
+	s.MustDo(s.Node("n1").Membership().Cancel(s.Ctx, "n5", false))
+	const reason = "n3 cannot be reached"
+	s.awaitBlocked("n2", reason)
+	if got := s.Node("n2").Cluster().Info().Warnings; !strings.Contains(strings.Join(got, " "), reason) {
+		s.Errorf("got the warnings %q, want %q", got, reason)
+	}
+	s.awaitMembers()
+	s.Expect(notes, key, "v")
 }
 
 // reuseID gives up the replacement of a lost node, and joins an empty node under the old ID. That

@@ -24,6 +24,10 @@ func watchDrills() []Drill {
 		noReset(o)
 		withSingleCopies(o)
 	}
+	intercepted := func(o *sim.Options) {
+		noReset(o)
+		o.Interceptable = true
+	}
 	return []Drill{
 		{"watch-repaired-key", mirror.Promise, 3, watching(repairedKeyIsReported), noReset},
 		{"watch-expiry", mirror.Promise, 3, watching(expiryEmitsDelete), noReset},
@@ -43,6 +47,11 @@ func watchDrills() []Drill {
 		{"watch-during-pause", mirror.Promise, 3, watching(snapshotOutlastsPause), nil},
 		{"watch-write-during-subscribe", mirror.Promise, 3, watching(writeDuringSubscribeWakesPoll), oneCopy},
 		{"watch-deltas", mirror.Promise, 3, watching(deltasFollowEachConnection), noReset},
+		{"watch-without-zone", mirror.Promise, 9, watching(watchWithoutZone), nil},
+		{"watch-other-keys", mirror.Promise, 4, watching(otherKeysEndNoPolls), intercepted},
+		{"watch-new-prefix", mirror.Promise, 4, watching(newWatcherWidensPolls), noReset},
+		{"watch-outdated-prefixes", mirror.Promise, 4, watching(replyOmitsNewWatcher), intercepted},
+		{"watch-older-members", mirror.Promise, 4, watching(olderMembersGetPlainPolls), intercepted},
 	}
 }
 

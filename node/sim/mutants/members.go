@@ -4,6 +4,7 @@ package mutants
 func membershipCommands() []Mutant {
 	const (
 		reversible = "an unfinished membership change can be cancelled"
+		cured      = "a new node or disk cures a full disk"
 	)
 	return []Mutant{
 		guarded("running-node-removed", "remove accepts a running owner", lost,
@@ -20,6 +21,22 @@ func membershipCommands() []Mutant {
 			never("node/cluster.change.cancelJoin", "Leaving#1")),
 		guarded("cancel-toggles", "a second cancel resumes the join", reversible,
 			never("node/cluster.Member.joiner", "Cancelled")),
+		guarded("join-beside-failure", "a new node gets partitions while a member is down", reversible,
+			never("node/membership.Mover.readyJoiners", "allRunning")),
+		guarded("full-owner-blocks-move", "a move waits for a full owner that stays", cured,
+			before("node/repair.mustBeFilled", "", "return true")),
+		guarded("full-new-owner-counts", "a move ends although a new owner has refused its data", lost,
+			before("node/repair.mustBeFilled", "", "return false")),
+		guarded("full-owner-passes-resize", "N falls although a remaining owner lacks writes", lost,
+			never("node/repair.mustBeFilled", "Resizing")),
+		guarded("full-disk-needs-receipts", "a move waits until a full owner has copied receipts", cured,
+			always("node/repair.voteCopier.copyMovingReceipts", "ErrDiskFull")),
+		guarded("full-source-blocks-refill", "a refill waits until its source has space", cured,
+			never("node/repair.Repairer.exchangeOneWay", "hasBacklog")),
+		guarded("full-disk-releases-late", "a full node deletes nothing while the next move runs", cured,
+			never("node/repair.Repairer.antiEntropyPass", "ShortOfSpace#2")),
+		guarded("released-below-quorum", "a replica is deleted although most owners have refused it", lost,
+			before("node/repair.maxLackingOwners", "", "return ks.N")),
 		guarded("reused-id-trusted", "an empty node that reuses an ID skips recovery", strict,
 			before("node/repair.Repairer.recover", "Add", "return"),
 			never("node/repair.Repairer.loadRefill", "Trees")),
