@@ -25,6 +25,7 @@ func callRoute(h *Harness, method, url, body string) (status int, response strin
 
 func TestIsolatedZoneLacksMajority(t *testing.T) {
 	simulate(t, newOptions(6, 1, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
+		h.Wait(5 * time.Second) // gossip reports only the loss of members that it has seen
 		h.Cut([]string{"n3", "n6"}, []string{"n1", "n2", "n4", "n5"})
 		h.Stop("n5") // exactly half of the members are left on the larger side
 		h.Wait(5 * time.Second)
