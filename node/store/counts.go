@@ -9,9 +9,14 @@ import (
 type KeyCounts struct {
 	// Live keys have a value. Conflicts are the live keys with siblings.
 	Live, Conflicts int64
+	// Lost keys have no intact copy on any node.
+	Lost int64
 }
 
 func (c *KeyCounts) add(flags record.EntryFlags, n int64) {
+	if flags.InList(record.ListLost) {
+		c.Lost += n
+	}
 	if flags.InList(record.ListLive) {
 		c.Live += n
 		if flags.InList(record.ListSiblings) {
@@ -88,6 +93,7 @@ func (s *Store) CountKeys(id TreeID) error {
 	if c := &t.mu.counter; c.epoch == before.counter.epoch {
 		counts.Live += c.Live - before.counter.Live
 		counts.Conflicts += c.Conflicts - before.counter.Conflicts
+		counts.Lost += c.Lost - before.counter.Lost
 		c.reset(counts, true)
 		t.publish()
 	}

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"slices"
+
 	"dynamo/internal/logrepeat"
 	"dynamo/node/causal"
 	"dynamo/node/record"
@@ -57,6 +59,14 @@ func (s *Store) indexPlaceholder(ref Ref) error {
 
 // CountLost returns the number of keys of a keyspace that are marked as lost.
 func (s *Store) CountLost(keyspace uint64) (n int, err error) {
+	// The status asks this every few seconds for every keyspace, so the usual answer must not read the disk.
+	mayHaveLost := slices.ContainsFunc(s.trees.ofKeyspace(keyspace), func(t *tree) bool {
+		counts, known := s.KeyCounts(t.id)
+		return !known || counts.Lost != 0
+	})
+	if !mayHaveLost {
+		return 0, nil
+	}
 	err = s.Keys(keyspace, record.ListLost, nil, nil, func([]byte) bool {
 		n++
 		return true
