@@ -47,7 +47,7 @@ func (d Drill) StaysOpen() bool {
 // noiseValue returns a JSON array that does not compress, so that it can be found in a table.
 func noiseValue(key, version int) string {
 	var b []byte
-	for i := range 56 {
+	for i := range 112 {
 		sum := sha512.Sum512(fmt.Append(nil, key, version, i))
 		b = append(b, sum[:]...)
 	}
