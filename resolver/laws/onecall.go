@@ -57,6 +57,10 @@ func (c *checker) checkCall(req resolver.Request, result value) (*Violation, err
 func (c *checker) checkKept(ancestor *value, inputs []value, result value) *testCase {
 	merged := contentsOf(result.bytes)
 	if merged == nil {
+		// A bare number that looks rounded may be a correct sum, so only corrupted text counts.
+		if broken := c.checkDamage(inputs, result); broken != nil && !broken.change.rounded() {
+			return broken
+		}
 		return nil
 	}
 	var base contents

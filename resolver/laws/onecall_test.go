@@ -12,6 +12,11 @@ func TestCheckCall(t *testing.T) {
 	last := func(_ context.Context, in []resolver.Sibling) (resolver.Response, error) {
 		return resolver.Response{Payload: in[len(in)-1].Value}, nil
 	}
+	returning := func(result string) Merge {
+		return func(context.Context, []resolver.Sibling) (resolver.Response, error) {
+			return resolver.Response{Payload: []byte(result)}, nil
+		}
+	}
 	editing := func(edit func(document)) Merge {
 		return documentMerge(true, func(in []document, _ uint64) any {
 			for _, d := range in {
@@ -38,6 +43,8 @@ func TestCheckCall(t *testing.T) {
 		{"drops a new field", dropsOwner, `{}`, `{"owner":"ann"}`, `{"b":1}`, Preserving, false},
 		{"drops a removed field", dropsOwner, `{"owner":"ann"}`, `{"owner":"ann","a":1}`, `{"b":1}`, "", true},
 		{"converts a field", convertsOwner, `{"owner":"ann"}`, `{"owner":"ann","a":1}`, `{"owner":"ann","b":1}`, "", false},
+		{"corrupts a text", returning("Jos\uFFFD,ann"), "", "Jos\xe9", "ann", Preserving, true},
+		{"sum that looks rounded", returning("16777216"), "5", "16777217", "4", "", true},
 		{"rounds an ID", documentMerge(false, mergeFields), `{}`, `{"id":175928847299117063}`, `{"b":1}`, Preserving, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
