@@ -296,6 +296,12 @@ func writeIsOvertaken(b *keyedBatch) {
 					<-overtaken
 				case <-overtaken:
 				}
+				if read, ok := r.Message.(*wire.Read); ok {
+					// A replica reads the object after the receipts, so the later write can come between them.
+					objectOnly := *read
+					objectOnly.Receipts = nil
+					return b.Node(r.To).Handle(b.Ctx, r.From, &objectOnly)
+				}
 			}
 			return reply, err
 		})

@@ -102,12 +102,18 @@ func olderPeersGetOldMessages(a *account) {
 	if !a.write(atStaleNode, deletion, "").Replayed {
 		a.Errorf("the retry was stored again")
 	}
+	// The peers may have been upgraded by now, so the first operation tries again.
+	a.Wait(61 * time.Second)
+	rejectedReads.Store(0)
+	a.options = coordinator.Options{R: coordinator.QuorumAll, PrimariesOnly: true}
 	for range 10 {
 		a.write(0, a.operation(`{"add":{"count":1}}`), "")
 	}
 	if got := rejectedReads.Load(); got != 2 {
 		a.Errorf("the peers have rejected %d reads, want one each", got)
 	}
+	a.options = coordinator.Options{}
+	a.Wait(61 * time.Second)
 	a.createTogether()
 	a.expect(`{"count":12}`)
 }
