@@ -45,6 +45,8 @@ type OldKeys struct {
 	all []*sideKey
 	// earlier is nil until RecordHistory has succeeded.
 	earlier *earlierValue
+	// retries are the operations that RetryLate repeats.
+	retries []sentOperation
 }
 
 // OldKeyOptions configure OldKeys. All fields are required.
@@ -54,6 +56,8 @@ type OldKeyOptions struct {
 	// HistoryLifetime is how long the store must keep earlier values and accept contexts, and
 	// ReceiptLifetime how long it must keep receipts. Both must leave time for a request.
 	HistoryLifetime, ReceiptLifetime time.Duration
+	// SettleAfter is the age beyond which a retry must be recognized or refused.
+	SettleAfter time.Duration
 }
 
 // earlierValue is a value of the busy key that only the version logs still have.
@@ -91,6 +95,7 @@ func (w *Workload) NewOldKeys(ctx context.Context, opts OldKeyOptions) (*OldKeys
 		}
 	}
 	for i, k := range o.all {
+		o.retryNextEntry(k)
 		o.addEntries(ctx, k, initialWrites[i])
 	}
 	w.sideKeys[old] = o.all
@@ -134,6 +139,15 @@ func (o *OldKeys) WriteVia(ctx context.Context, host string) int {
 	return len(slices.Concat(acknowledged...))
 }
 
+// addition returns the operation that adds entry n to a key.
+func (o *OldKeys) addition(k *sideKey, n int) Request {
+	operation := map[string]any{"add": map[string]int{"count": 1, fmt.Sprint("stock.", n): 1}}
+	if padding := o.w.ledger.padding; padding != "" {
+		operation["insert"] = map[string][]string{"items": {padding}} // each time, because a PUT drops it
+	}
+	return Request{Method: http.MethodPost, IdempotencyKey: fmt.Sprintf("%s-entry-%d", k.name, n), Body: encode(operation)}
+}
+
 // addEntries sends count concurrent operations, each of which adds an entry. It returns the idempotency
 // keys of the acknowledged ones.
 func (o *OldKeys) addEntries(ctx context.Context, k *sideKey, count int) (keys []string) {
@@ -142,11 +156,7 @@ func (o *OldKeys) addEntries(ctx context.Context, k *sideKey, count int) (keys [
 	var wg sync.WaitGroup
 	for i := range count {
 		n := k.add(&entry{})
-		operation := map[string]any{"add": map[string]int{"count": 1, fmt.Sprint("stock.", n): 1}}
-		if padding := o.w.ledger.padding; padding != "" {
-			operation["insert"] = map[string][]string{"items": {padding}} // each time, because a PUT drops it
-		}
-		requests[i] = Request{Method: http.MethodPost, IdempotencyKey: fmt.Sprintf("%s-entry-%d", k.name, n), Body: encode(operation)}
+		requests[i] = o.addition(k, n)
 		c := o.w.newClient(o.c.id+n, Mix{}, make(chan struct{}, 1))
 		c.pinned = o.c.pinned
 		wg.Go(func() { results[i] = c.write(ctx, fmt.Sprint(k.name, " +", n), basis{key: k.name}, requests[i]) })

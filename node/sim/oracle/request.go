@@ -34,6 +34,8 @@ type Request struct {
 	IfUnmodifiedSince, Keep string
 	// Meta is the value's metadata.
 	Meta map[string]string
+	// RetryAge, if positive, is sent as X-Dynamo-Retry-Age.
+	RetryAge time.Duration
 }
 
 // Response is an HTTP response or a line of a batch response. It is declared here from the
@@ -108,6 +110,9 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 		if value != "" {
 			req.Header.Set(name, value)
 		}
+	}
+	if q.RetryAge > 0 {
+		req.Header.Set("X-Dynamo-Retry-Age", strconv.Itoa(int(q.RetryAge.Seconds())))
 	}
 	for name, value := range q.Meta {
 		req.Header.Set(metaPrefix+name, value)
@@ -201,7 +206,7 @@ func (q Request) SendInBatch(ctx context.Context, transport http.RoundTripper, h
 	// is refused for its context, before it has any effect.
 	refused := map[string]any{"op": "delete", "key": key + "-refused", "context": "invalid"}
 	body := slices.Concat(encode(line), []byte("\n"), encode(refused))
-	q = Request{Method: http.MethodPost, Path: q.Path, ContentType: "application/x-ndjson", Body: body}
+	q = Request{Method: http.MethodPost, Path: q.Path, ContentType: "application/x-ndjson", Body: body, RetryAge: q.RetryAge}
 	r := q.Send(ctx, transport, host)
 	if r.Status != http.StatusOK {
 		return r

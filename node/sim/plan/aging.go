@@ -25,10 +25,18 @@ const (
 	// ClockStep shifts the wall clocks of Nodes by Offset, which is days, and corrects them after some
 	// seconds.
 	ClockStep Kind = "clock-step"
+	// Absence crashes a primary of the old keys that alone has stored a write, and starts it again after Percent
+	// percent of settle_after.
+	Absence Kind = "absence"
+	// LongCut is like Absence, but the primary keeps running behind a network partition. If there are enough
+	// nodes, its side has a quorum and takes writes too.
+	LongCut Kind = "long-cut"
 )
 
 // AgedKinds lists the kinds that only aged plans have.
-func AgedKinds() []Kind { return []Kind{Age, PrimaryCut, ReplaceDisks, ReplaceNodes, ClockStep} }
+func AgedKinds() []Kind {
+	return []Kind{Age, PrimaryCut, ReplaceDisks, ReplaceNodes, ClockStep, Absence, LongCut}
+}
 
 // Aged reports whether the plan has one of AgedKinds.
 func (p Plan) Aged() bool { return p.Has(AgedKinds()...) }
@@ -41,10 +49,12 @@ const (
 	maxReplacedNodes, maxReplacedInTurn = 5, 3
 	// minPrimaryCutNodes is the size of a cluster in which a quorum of nodes are not primaries of a key.
 	minPrimaryCutNodes = 5
+	// maxLongAbsenceNodes limits the size of a cluster for an absence of ten times settle_after.
+	maxLongAbsenceNodes = 4
 )
 
-// addAging ages the cluster before the first fault, and in a third of the plans again between the faults.
-// Most plans also get a planned change or a clock step.
+// addAging ages the cluster before the first fault. In a third of the plans, time passes again between the
+// faults, usually while a member is absent. Most plans also get a planned change or a clock step.
 func (p *Plan) addAging(r *rand.Rand) {
 	// Old keys need exact merges, which cannot be activated until every member has started once.
 	p.removeKinds(LateBoot)
@@ -54,7 +64,7 @@ func (p *Plan) addAging(r *rand.Rand) {
 	}
 	steps := p.drawAge(r, first)
 	if r.IntN(3) == 0 {
-		steps = append(steps, p.drawAge(r, between(r, first, p.Length))...)
+		steps = append(steps, p.drawLaterAge(r, between(r, first, p.Length))...)
 	}
 
 	change := Fault{At: between(r, first, p.Length)}
@@ -89,6 +99,21 @@ func (p *Plan) drawAge(r *rand.Rand, at time.Duration) []Fault {
 		return []Fault{age}
 	}
 	return []Fault{age, {Kind: PrimaryCut, At: at, For: between(r, 100*time.Millisecond, 4*time.Second)}}
+}
+
+// drawLaterAge returns an Absence, a LongCut or an Age. It may set SmallHistory.
+func (p *Plan) drawLaterAge(r *rand.Rand, at time.Duration) []Fault {
+	if r.IntN(5) == 0 {
+		return p.drawAge(r, at)
+	}
+	// The cost of a step grows with its length and with the number of nodes, so long ones are rare.
+	percents := []int{10, 50, 130, 130, 130, 250}
+	if p.Nodes <= maxLongAbsenceNodes {
+		percents = append(percents, 1000)
+	}
+	p.SmallHistory = r.IntN(4) == 0
+	kinds := []Kind{Absence, LongCut}
+	return []Fault{{Kind: kinds[r.IntN(len(kinds))], At: at, Percent: percents[r.IntN(len(percents))]}}
 }
 
 // drawClockStep returns a step of all clocks, or in one of three cases of some of them.

@@ -130,6 +130,8 @@ type Plan struct {
 	// Keys is the number of keys per workload.
 	Keys   int
 	Faults []Fault
+	// SmallHistory gives the nodes too little space for their version logs and receipts.
+	SmallHistory bool `json:",omitempty"`
 }
 
 // Has reports whether a fault of one of the kinds is planned.

@@ -72,6 +72,7 @@ func (r *run) createOldKeys(ctx context.Context) (err error) {
 		Now:             r.opts.Now,
 		HistoryLifetime: r.limits.ContextLifetime - time.Second,
 		ReceiptLifetime: r.limits.SettleAfter - clockSlack,
+		SettleAfter:     r.limits.SettleAfter,
 	})
 	return err
 }
@@ -81,8 +82,11 @@ func (r *run) runAgedStep(ctx context.Context, i int) error {
 	resume := r.stopPlanTime()
 	defer resume()
 	f := r.plan.Faults[i]
-	if f.Kind == plan.PrimaryCut {
+	switch f.Kind {
+	case plan.PrimaryCut:
 		return r.cutOffPrimaries(ctx, i)
+	case plan.Absence, plan.LongCut:
+		return r.runAbsence(ctx, i)
 	}
 	if err := r.recoverFully(ctx); err != nil {
 		return err
@@ -153,6 +157,7 @@ func (r *run) age(ctx context.Context, length time.Duration) error {
 		}
 		r.oldKeys.WriteBusyKey(ctx)
 	}
+	r.oldKeys.RetryLate(ctx)
 	return nil
 }
 
@@ -168,15 +173,13 @@ func (r *run) cutOffPrimaries(ctx context.Context, i int) error {
 		r.logf("skip fault: no member is known not to be a primary: %v", err)
 		return nil
 	}
-	r.noteFault(f)
 	r.logf("begin %s: %v", f, primaries)
 	r.countFault(i)
-	r.nemesis.active[i], r.nemesis.primaries = true, primaries
-	r.applyFaults()
+	r.cutOff(i, primaries)
 	if err := r.sleep(ctx, detectionDelay); err != nil {
 		return err
 	}
-	// Retries must not make the partition much longer than the plan says; see outlastsLog.
+	// Retries must not make the partition much longer than the plan says; see outlastsExpiryGrace.
 	ctx, cancel := context.WithTimeout(ctx, detectionDelay)
 	defer cancel()
 	count := r.oldKeys.WriteVia(ctx, others[i%len(others)])

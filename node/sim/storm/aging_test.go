@@ -1,6 +1,7 @@
 package storm
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -21,6 +22,8 @@ func TestAgedKinds(t *testing.T) {
 		step  plan.Fault
 	}{
 		{"primary-cut", 5, plan.Fault{Kind: plan.PrimaryCut, For: time.Second}},
+		{"absence", 3, plan.Fault{Kind: plan.Absence, Percent: 250}},
+		{"long-cut", 5, plan.Fault{Kind: plan.LongCut, Percent: 130}},
 		{"replace-disks", 3, plan.Fault{Kind: plan.ReplaceDisks}},
 		{"replace-nodes", 3, plan.Fault{Kind: plan.ReplaceNodes}},
 		{"replace-nodes-at-once", 3, plan.Fault{Kind: plan.ReplaceNodes, Percent: 1}},
@@ -35,7 +38,8 @@ func TestAgedKinds(t *testing.T) {
 			if r.Faults[tc.step.Kind] != 1 {
 				t.Errorf("the step happened %d times", r.Faults[tc.step.Kind])
 			}
-			if r.EarlierValues == 0 && tc.step.Kind != plan.PrimaryCut {
+			isPartition := slices.Contains([]plan.Kind{plan.PrimaryCut, plan.Absence, plan.LongCut}, tc.step.Kind)
+			if r.EarlierValues == 0 && !isPartition {
 				t.Error("no earlier value was checked")
 			}
 		})

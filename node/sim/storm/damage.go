@@ -41,12 +41,12 @@ func destroysHistory(k plan.Kind) bool {
 	}, k)
 }
 
-// outlastsLog reports whether a plan can keep replicas apart for longer than exact merges are promised.
-// That is three quarters of settle_after, because the log must also cover the retries before a partition.
-func outlastsLog(p plan.Plan) bool {
+// outlastsExpiryGrace reports whether a plan can keep replicas apart for nearly settle_after while
+// clients write. A replica waits only that long for the renewal of an expired value.
+func outlastsExpiryGrace(p plan.Plan) bool {
 	harmless := []plan.Kind{
 		plan.Slow, plan.Reorder, plan.Upgrade, plan.Failing, plan.Unlawful, plan.Join, plan.Resize, plan.Reweigh,
-		plan.Age, plan.ReplaceDisks, plan.ReplaceNodes, plan.ClockStep,
+		plan.Age, plan.ReplaceDisks, plan.ReplaceNodes, plan.ClockStep, plan.Absence, plan.LongCut,
 	}
 	var began, recovered time.Duration
 	for _, f := range p.Faults {
@@ -130,8 +130,7 @@ func (r *run) noteActiveFaults() {
 func (r *run) mayConflict(keyspace string) bool {
 	r.damage.Lock()
 	defer r.damage.Unlock()
-	return r.damage.historyLost || slices.Contains(r.damage.brokenResolvers, keyspace) ||
-		(r.planTime() > r.limits.SettleAfter-clockSlack && outlastsLog(r.plan))
+	return r.damage.historyLost || slices.Contains(r.damage.brokenResolvers, keyspace) || r.plan.SmallHistory
 }
 
 // network returns the state of the network for package oracle. Faults overlap at random, so no

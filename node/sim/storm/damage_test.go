@@ -7,7 +7,7 @@ import (
 	"dynamo/node/sim/plan"
 )
 
-func TestOutlastsLog(t *testing.T) {
+func TestOutlastsExpiryGrace(t *testing.T) {
 	fault := func(k plan.Kind, at, length time.Duration) plan.Fault {
 		return plan.Fault{Kind: k, At: at * time.Second, For: length * time.Second}
 	}
@@ -23,7 +23,7 @@ func TestOutlastsLog(t *testing.T) {
 		{"ended by the run", []plan.Fault{fault(plan.Cut, 20, 8), fault(plan.Cut, 29, 8)}, false},
 		{"long outage", []plan.Fault{fault(plan.LongOutage, 29, 20)}, true},
 	} {
-		if got := outlastsLog(plan.Plan{Length: 30 * time.Second, Faults: tc.faults}); got != tc.want {
+		if got := outlastsExpiryGrace(plan.Plan{Length: 30 * time.Second, Faults: tc.faults}); got != tc.want {
 			t.Errorf("%s: got %t, want %t", tc.name, got, tc.want)
 		}
 	}

@@ -36,8 +36,10 @@ type nemesis struct {
 	backups map[int]backup
 	// damaged are nodes whose database may be unusable.
 	damaged map[string]bool
-	// primaries are the nodes that the latest PrimaryCut has cut off.
-	primaries []string
+	// cutOff are the nodes that the latest PrimaryCut, Absence or LongCut has separated from the others.
+	cutOff []string
+	// absent is the node that an Absence keeps down, or "".
+	absent string
 }
 
 // initNemesis must be called before the nodes boot.
@@ -238,12 +240,13 @@ func (r *run) applyClock(id string) {
 func (r *run) applyPartitions() {
 	var cut []sim.Link
 	for i, f := range r.plan.Faults {
-		isPartition := slices.Contains([]plan.Kind{plan.Cut, plan.ZoneCut, plan.OneWay, plan.PrimaryCut}, f.Kind)
+		followsOldKeys := slices.Contains([]plan.Kind{plan.PrimaryCut, plan.Absence, plan.LongCut}, f.Kind)
+		isPartition := followsOldKeys || slices.Contains([]plan.Kind{plan.Cut, plan.ZoneCut, plan.OneWay}, f.Kind)
 		if !r.nemesis.active[i] || !isPartition {
 			continue
 		}
-		if f.Kind == plan.PrimaryCut {
-			f.Nodes = r.nemesis.primaries
+		if followsOldKeys {
+			f.Nodes = r.nemesis.cutOff
 		}
 		for _, a := range f.Nodes {
 			for _, b := range r.existingNodes() {

@@ -87,7 +87,7 @@ func (r *run) finishAwayFaults(ctx context.Context) error {
 // boot starts the stopped nodes, except those that an active fault keeps down.
 func (r *run) boot(ctx context.Context) error {
 	for _, id := range r.existingNodes() {
-		if r.c.Node(id) != nil || r.hasFault(id, plan.Kill, plan.ZoneKill, plan.Blackout, plan.Restart, plan.BootKill, plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.LateBoot, plan.LongOutage) {
+		if r.c.Node(id) != nil || id == r.nemesis.absent || r.hasFault(id, plan.Kill, plan.ZoneKill, plan.Blackout, plan.Restart, plan.BootKill, plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.LateBoot, plan.LongOutage) {
 			continue
 		}
 		if err := r.bootOne(ctx, id); err != nil {

@@ -43,6 +43,7 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		Mix: oracle.FullMix(), Seed: r.plan.Seed, Clients: clients,
 		// All clients together make at most about eight changes a second.
 		Think: time.Duration(clients) * 200 * time.Millisecond, LateBy: r.limits.SettleAfter, RetryFor: r.limits.SettleAfter / 3,
+		MinHorizon:       r.minReceiptAge() - clockSlack,
 		DamagedDisks:     r.plan.Has(plan.FlipTables, plan.ReadError),
 		Transport:        r,
 		Hosts:            func(int) []string { return r.memberIDs() },
@@ -65,7 +66,7 @@ func (r *run) prepareOrders(ctx context.Context) error {
 	if r.plan.Has(plan.Clock, plan.ClockJump) || rng.IntN(3) == 0 {
 		o.Operations = 0
 	}
-	if !r.plan.Skewed() && !outlastsLog(r.plan) {
+	if !r.plan.Skewed() && !outlastsExpiryGrace(r.plan) {
 		o.TTL = leaseTTL
 	}
 	if rand.New(rand.NewPCG(r.plan.Seed, 0x706164)).IntN(3) == 0 { // a separate stream leaves other choices unchanged

@@ -279,6 +279,9 @@ func (r *run) config() *config.Cluster {
 	c.Limits.TrashRetention = c.Limits.MaxTimeout / 2
 	c.Limits.MaxSiblings, c.Limits.SiblingRefusal = maxSiblings, siblingRefusal
 	c.Limits.ResolverTimeout = time.Minute
+	if r.plan.SmallHistory {
+		c.Limits.HistoryBytes = smallHistoryBytes
+	}
 	return c
 }
 
@@ -314,10 +317,6 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	if r.plan.Has(plan.ReplaceNodes) {
 		configure = r.currentFile
 	}
-	var minReceiptAge time.Duration
-	if r.plan.Aged() {
-		minReceiptAge = r.limits.SettleAfter
-	}
 	r.c = sim.New(sim.Options{
 		Configure:        configure,
 		Config:           c,
@@ -333,7 +332,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 		PauseNetworkOnly: runtime.GOARCH != "wasm",
 		LawRounds:        lawRounds,
 		MemoryBytes:      nodeMemory(o.Plan.Seed),
-		MinReceiptAge:    minReceiptAge,
+		MinReceiptAge:    r.minReceiptAge(),
 		Way:              r.drawLatencies(),
 	})
 	r.initNemesis()
