@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"dynamo/internal/delta"
 )
@@ -23,6 +24,10 @@ import (
 // For example, n1 has the version a:7 of 100 KB, and a client changes one field. n1 sends the object
 // with a:8 as a delta from a:7. n2 has a:7 and unpacks it. n3 has missed a:7, fails with ErrUnpack, and
 // is sent the whole object.
+//
+// The source of a write may also have the operation keys of its version, after the value. With random idempotency keys
+// those take kilobytes, of which a write changes one entry. Only siblings have them, and nodes before 0.7 do not
+// append them. The delta's checksum then fails, with the same result as for a missing source.
 
 // packedTag takes the place of an object's version byte.
 const packedTag = 255
@@ -38,6 +43,8 @@ var ErrUnpack = errors.New("causal: failed to apply a delta")
 type Source struct {
 	Dot   Dot
 	Bytes []byte
+	// operations, if any, follow Bytes in the source of a packed object.
+	operations Operations
 }
 
 // isSource reports whether v is worth a delta and is the only value of its dot. A collapsed version is
@@ -53,7 +60,7 @@ func (v *Version) AsSource() (Source, bool) {
 	if !v.isSource() {
 		return Source{}, false
 	}
-	return Source{v.Dot(), v.Bytes}, true
+	return Source{Dot: v.Dot(), Bytes: v.Bytes}, true
 }
 
 // SiblingSource returns the first sibling that can be a source.
@@ -64,6 +71,37 @@ func (o Object) SiblingSource() (Source, bool) {
 		}
 	}
 	return Source{}, false
+}
+
+// minPackedClients is the number of clients whose operation keys take about delta.MinBytes.
+const minPackedClients = delta.MinBytes / 18
+
+// HasManyOperations reports whether the operation keys of a sibling are worth a delta.
+func (o Object) HasManyOperations() bool { return slices.ContainsFunc(o.Versions, hasManyOperations) }
+
+func hasManyOperations(v Version) bool {
+	return len(v.Operations) >= minPackedClients && !v.collapsed()
+}
+
+// WriteSource returns the source for the object that a write makes of o, or zero.
+func (o Object) WriteSource() Source {
+	if i := slices.IndexFunc(o.Versions, hasManyOperations); i >= 0 {
+		v := &o.Versions[i]
+		return Source{Dot: v.Dot(), Bytes: v.Bytes, operations: v.Operations}
+	}
+	source, _ := o.SiblingSource()
+	return source
+}
+
+// FindWriteSource returns the value and the operation keys of a sibling that has many of them. A delta from the value
+// alone applies to the result too. It is a [SourceFinder].
+func (o Object) FindWriteSource(d Dot) ([]byte, bool) {
+	for _, v := range o.Versions {
+		if hasManyOperations(v) && v.Dot() == d {
+			return appendOperations(slices.Clip(v.Bytes), v.Operations), true
+		}
+	}
+	return nil, false
 }
 
 // SourceAmong returns the newest sibling or past version that has one of the dots and can be a source.
@@ -137,10 +175,13 @@ type SourceFinder func(Dot) ([]byte, bool)
 // Pack returns an encoded object as a delta from a source. If that does not pay, it returns object and
 // false.
 func Pack(object []byte, from Source) ([]byte, bool) {
-	if len(object) < MinPackedBytes || len(from.Bytes) < delta.MinBytes {
+	source := from.Bytes
+	if len(from.operations) > 0 {
+		source = appendOperations(slices.Clip(source), from.operations)
+	} else if len(object) < MinPackedBytes || len(from.Bytes) < delta.MinBytes {
 		return object, false
 	}
-	packed, ok := delta.Append(appendDot([]byte{packedTag}, from.Dot), from.Bytes, object)
+	packed, ok := delta.Append(appendDot([]byte{packedTag}, from.Dot), source, object)
 	if !ok {
 		return object, false
 	}

@@ -22,7 +22,7 @@ import (
 // cluster does not allow them.
 func (c *Coordinator) packWrite(written replica.Written, m wire.Apply) (wire.Apply, bool) {
 	format := c.settings.Format5
-	isSmall := len(m.Object) < causal.MinPackedBytes && len(m.Log) == 0
+	isSmall := len(m.Object) < causal.MinPackedBytes && len(m.Log) == 0 && !written.Object.HasManyOperations()
 	if isSmall || !format.Available() {
 		return wire.Apply{}, false
 	}
@@ -69,7 +69,7 @@ func (w *write) wantsBriefReply() bool {
 
 // withoutLargeValues returns out with a brief result in place of a large object.
 func (w *write) withoutLargeValues(out outcome) outcome {
-	if out.object.ValueBytes() < causal.MinPackedBytes {
+	if out.object.ValueBytes() < causal.MinPackedBytes && !out.object.HasManyOperations() {
 		return out
 	}
 	resp := w.response(out)

@@ -48,6 +48,9 @@ func (w Written) Packed(m wire.Apply) (wire.Apply, bool) {
 func (r *Replica) sourceFinder(ref store.Ref) causal.SourceFinder {
 	return func(d causal.Dot) ([]byte, bool) {
 		rec, _ := r.opts.Store.Get(ref) // an unreadable replica has no sources
+		if source, ok := rec.Object.FindWriteSource(d); ok {
+			return source, true
+		}
 		return r.newChainReader(ref.Keyspace, []Copy{{Object: rec.Object}}, maxMessageChain).find(d)
 	}
 }
