@@ -317,7 +317,10 @@ func (gc *collector) replacement(v *cluster.View, ks cluster.Keyspace, c candida
 	}
 	if next.HasHistory() {
 		forgotten := next.WithoutHistory()
-		if !forgotten.HasHistory() {
+		if p.Remembers {
+			forgotten = next.WithoutAncestors()
+		}
+		if forgotten.Hash() != next.Hash() {
 			counts.Forgotten++
 		}
 		next = forgotten
