@@ -38,6 +38,7 @@ func (n *Node) openStatus() error {
 		Merger:            n.merger,
 		Locator:           n.coordinator,
 		Transport:         n.transport,
+		Horizon:           n.horizon,
 		Clock:             n.clock,
 		UnreachableReason: n.unreachableReason,
 		Readiness:         n.Readiness,
@@ -50,6 +51,7 @@ func (n *Node) openStatus() error {
 		RequestCounts:     n.requestCounts,
 		AdmissionWarnings: n.admission.Warnings,
 		IgnoredSettings:   n.reloader.IgnoredSettings,
+		TLSWarnings:       n.tls.Warnings,
 		IssuerWarnings:    n.issuerWarnings,
 		Logger:            n.log,
 	}
@@ -95,6 +97,7 @@ func (n *Node) metricSources() metrics.Sources {
 		VoteStats:       n.coordinator.VoteStats,
 		MergeStats:      n.coordinator.MergeStats,
 		Usage:           n.usage.Local,
+		Horizons:        n.horizon.Keyspaces,
 		Forks:           n.repairer.Forks,
 		ClockOffsets:    n.clock.Offsets,
 		DroppedLogLines: n.opts.DroppedLogLines,

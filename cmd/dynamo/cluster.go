@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -24,7 +26,8 @@ func newStatus() *cobra.Command {
 	var r remote
 	c := &cobra.Command{
 		Use: "status", Short: "Show the members and their status", Args: usageArgs(cobra.NoArgs),
-		Long: `Also names the members that are not synced, for which a rolling restart must wait.
+		Long: `Also names the members that are not synced, for which a rolling restart must wait, and shows
+the horizon of each keyspace: how far back the cluster remembers its writes.
 
   dynamo cluster status`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -46,6 +49,7 @@ func newStatus() *cobra.Command {
 				if info.ID != "" {
 					fmt.Fprintln(out, "\ncluster_id:", info.ID)
 				}
+				printHorizons(out, info.Horizons)
 				for _, warning := range info.Warnings {
 					fmt.Fprintln(out, "\nwarning:", warning)
 				}
@@ -55,6 +59,18 @@ func newStatus() *cobra.Command {
 	}
 	r.register(c)
 	return c
+}
+
+// printHorizons prints a line for each distinct horizon, the shortest first.
+func printHorizons(out io.Writer, horizons []schema.KeyspaceHorizon) {
+	keyspaces := make(map[time.Duration][]string)
+	for _, h := range horizons {
+		length := time.Duration(h.Seconds * float64(time.Second))
+		keyspaces[length] = append(keyspaces[length], h.Keyspace)
+	}
+	for _, length := range slices.Sorted(maps.Keys(keyspaces)) {
+		fmt.Fprintf(out, "horizon: %v (%s)\n", length, strings.Join(keyspaces[length], ", "))
+	}
 }
 
 // printUnsynced prints the members that a rolling restart must wait for.

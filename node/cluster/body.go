@@ -34,6 +34,7 @@ import (
 //	format                                           no body; the version is the active storage format, see format.go
 //	last-backup/…, restore/…, restore-progress/…     see backup.go
 //	unfilled/<id>                                    Unfilled, as reported by that node
+//	trimmed/<id>                                     Trimmed, as reported by that node
 //	ring/<number>-<writer>, floor                    partition ownership, see placement.go
 const (
 	kindMember     = "member"

@@ -111,8 +111,8 @@ type Limits struct {
 	// primaries, and leaves the repair to anti-entropy. Too small: nodes need more repair after short
 	// outages.
 	HintMaxAge time.Duration
-	// HistoryBytes is the disk space on each node for superseded versions in keyspaces with ancestors;
-	// 0 means 10 % of the disk. Too small: writes with an old context get 409 stale_context.
+	// HistoryBytes is the disk space on each node for superseded versions and receipts; 0 means 25 % of
+	// the disk. Too small: the horizon shrinks, so old contexts and late retries get 409 sooner.
 	HistoryBytes int64
 	// TrashRetention is how long a deleted keyspace stays in the trash, from which it can be restored.
 	// Each node counts only the time during which it is running. 0s makes deleting permanent. Too

@@ -138,6 +138,17 @@ type ClusterInfo struct {
 	Format FormatInfo `json:"format,omitzero"`
 	// Warnings describe problems that need an administrator's attention.
 	Warnings []string `json:"warnings,omitempty"`
+	// Horizons has an entry for each keyspace. It is absent in the answers of releases before 0.7.
+	Horizons []KeyspaceHorizon `json:"horizons,omitempty"`
+}
+
+// KeyspaceHorizon says how far back the cluster remembers the writes of a keyspace.
+type KeyspaceHorizon struct {
+	Keyspace string `json:"keyspace"`
+	// Seconds is settle_after, or less if ShortenedBy is set.
+	Seconds float64 `json:"seconds"`
+	// ShortenedBy is the node that has removed the newest history for lack of space.
+	ShortenedBy string `json:"shortened_by,omitempty"`
 }
 
 // FormatInfo describes the storage format of a cluster.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"sync/atomic"
@@ -18,6 +19,9 @@ type savedClock struct {
 	WallMs         int64  `json:"wall_ms"`
 	HintDowntimeMs int64  `json:"hint_downtime_ms,omitempty"`
 	TrustedMs      uint64 `json:"trusted_ms,omitempty"`
+	// Absences and ObservedMs are the state of the absenceLog.
+	Absences   []absence `json:"absences,omitempty"`
+	ObservedMs int64     `json:"observed_ms,omitempty"`
 }
 
 // ageClock gives the times in index entries, hints, receipts and the version log.
@@ -51,6 +55,9 @@ func (s *Store) openClock() error {
 	s.clock.Local = local
 	s.clock.openedMs = local.Now().UnixMilli()
 	s.clock.trustedMs = saved.TrustedMs
+	if s.history.memberAbsent != nil {
+		s.history.absences.resume(saved.Absences, cmp.Or(saved.ObservedMs, saved.LocalMs))
+	}
 	s.clock.hintDowntimeMs.Store(saved.HintDowntimeMs + skipped.Milliseconds())
 	return nil
 }
@@ -70,12 +77,15 @@ func (s *Store) SaveClock(trustedMs uint64) error {
 		return nil
 	}
 	s.forgetHintDowntime()
+	absences, observedMs := s.history.absences.save()
 	now := s.clock.Checkpoint()
 	b, err := json.Marshal(savedClock{
 		LocalMs:        now.Local.UnixMilli(),
 		WallMs:         now.Wall.UnixMilli(),
 		HintDowntimeMs: s.clock.hintDowntimeMs.Load(),
 		TrustedMs:      trustedMs,
+		Absences:       absences,
+		ObservedMs:     observedMs,
 	})
 	if err != nil {
 		return fmt.Errorf("store: saving the clock: %w", err)

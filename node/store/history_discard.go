@@ -191,6 +191,7 @@ func (l *versionLog) discard(span pebble.KeyRange, reason trimReason) error {
 				keyspaces++
 				size += q.bytes()
 				l.removed(q.keyspace, q.end, q.oldestMs, reason)
+				l.noteLoss(q.keyspace, l.now().UnixMilli(), reason)
 			}
 		}
 		l.log.Warn("discarded the version log", "reason", reason.String(), "keyspaces", keyspaces, "bytes", size)

@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// historyDiskShare makes the default size limit of the version log a tenth of the disk.
-	historyDiskShare = 10
+	// historyDiskShare makes the default size limit of the version log a quarter of the disk. The space guard
+	// lowers the limit when data needs the room.
+	historyDiskShare = 4
 	// fallbackHistoryBytes is the default where the file system does not report its size.
 	fallbackHistoryBytes = 1 << 30
 )
@@ -46,6 +47,9 @@ type versionLog struct {
 
 	maxAge   time.Duration
 	maxBytes int64
+	// memberAbsent is Options.MemberAbsent, and absences has its results.
+	memberAbsent func() bool
+	absences     absenceLog
 	// bytes is the size of all queues.
 	bytes atomic.Int64
 	// removedBytes is the size of the entries that were trimmed or have expired since Open.
@@ -74,6 +78,8 @@ type ageQueue struct {
 	start, end record.LogPosition
 	// oldestMs is the time of the first record.
 	oldestMs int64
+	// lostMs is the time of the newest record that was removed for lack of space since Open, or 0.
+	lostMs int64
 }
 
 func (q ageQueue) empty() bool { return q.start == q.end }
@@ -86,6 +92,11 @@ func (l *versionLog) now() time.Time { return l.clock.Now() }
 // age returns the age of an entry.
 func (l *versionLog) age(timeMs int64) time.Duration { return l.clock.Age(time.UnixMilli(timeMs)) }
 
+// retention returns the age at which entries are removed.
+func (l *versionLog) retention() time.Duration {
+	return l.absences.extend(l.now().UnixMilli(), l.maxAge)
+}
+
 func (l *versionLog) init(o Options, e engine, c *ageClock, corruptEntries *atomic.Uint64, receiptBytes func() int64) {
 	l.engine = e
 	l.clock = c
@@ -93,6 +104,7 @@ func (l *versionLog) init(o Options, e engine, c *ageClock, corruptEntries *atom
 	l.corruptEntries = corruptEntries
 	l.receiptBytes = receiptBytes
 	l.maxAge, l.maxBytes = o.HistoryAge, o.HistoryBytes
+	l.memberAbsent = o.MemberAbsent
 	l.spaceLimit.Store(math.MaxInt64)
 	l.wake = concurrent.NewSignal()
 	l.mu.queues = make(map[uint64]ageQueue)
@@ -134,7 +146,7 @@ func (l *versionLog) loadAgeQueues() (err error) {
 		if err != nil {
 			return err
 		}
-		l.mu.queues[first.Keyspace] = ageQueue{first.Keyspace, first.Start, last.End(), first.TimeMs}
+		l.mu.queues[first.Keyspace] = ageQueue{keyspace: first.Keyspace, start: first.Start, end: last.End(), oldestMs: first.TimeMs}
 		l.bytes.Add(int64(last.End().Bytes - first.Start.Bytes))
 		ok = it.SeekGE(record.Successor(record.AppendHistoryScope(nil, first.Keyspace)))
 	}
@@ -216,6 +228,18 @@ func (l *versionLog) removed(keyspace uint64, start record.LogPosition, oldestMs
 	l.mu.queues[keyspace] = q
 }
 
+// noteLoss records that a keyspace has lost its entries up to newestMs, if the reason is a lack of space.
+func (l *versionLog) noteLoss(keyspace uint64, newestMs int64, reason trimReason) {
+	if reason != trimSize && reason != trimDiskSpace {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	q := l.mu.queues[keyspace]
+	q.lostMs = max(q.lostMs, newestMs)
+	l.mu.queues[keyspace] = q
+}
+
 // HistoryStats describes the version log.
 type HistoryStats struct {
 	// Bytes is the size before compression, and LimitBytes its current limit.
@@ -226,6 +250,10 @@ type HistoryStats struct {
 	OldestAge time.Duration
 	// Trimmed counts the entries removed since Open, by reason.
 	Trimmed map[string]uint64
+	// Absence is for how long some member has been unreachable, or 0.
+	Absence time.Duration
+	// Lost has the keyspaces that have lost entries for lack of space since Open, with the age of the newest such entry.
+	Lost map[uint64]time.Duration
 }
 
 // HistoryStats returns the current figures without reading the disk.
@@ -236,8 +264,15 @@ func (l *versionLog) stats() HistoryStats {
 	for _, q := range l.queues() {
 		stats.OldestAge = max(stats.OldestAge, l.age(q.oldestMs))
 	}
+	stats.Absence = l.absences.current(l.now().UnixMilli())
+	stats.Lost = make(map[uint64]time.Duration)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	for keyspace, q := range l.mu.queues {
+		if q.lostMs != 0 {
+			stats.Lost[keyspace] = l.age(q.lostMs)
+		}
+	}
 	for reason := range trimReasons {
 		stats.Trimmed[reason.String()] = l.mu.trimmed[reason]
 	}

@@ -106,6 +106,7 @@ func (s *Store) trimStep(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	defer s.exit()
+	s.history.observeMembers()
 	// Discard the log even during a write stall, because the log may be its cause.
 	switch {
 	case s.history.corrupt.Load():
@@ -119,6 +120,13 @@ func (s *Store) trimStep(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	return s.history.trimBatch()
+}
+
+// observeMembers records whether a member is absent; see absence.go.
+func (l *versionLog) observeMembers() {
+	if l.memberAbsent != nil {
+		l.absences.observe(l.now().UnixMilli(), l.memberAbsent())
+	}
 }
 
 // writesBlocked reports whether even small writes of background jobs should wait.
@@ -151,7 +159,8 @@ func (l *versionLog) trimBatch() (bool, error) {
 		return false, nil
 	}
 	queues := l.queuesBySize()
-	expired := func(timeMs int64) bool { return l.maxAge > 0 && l.age(timeMs) > l.maxAge }
+	retention := l.retention()
+	expired := func(timeMs int64) bool { return l.maxAge > 0 && l.age(timeMs) > retention }
 	for _, q := range queues {
 		if expired(q.oldestMs) {
 			return true, l.trimQueue(q, trimAge, func(a record.AgeRecord) bool { return expired(a.TimeMs) })
@@ -194,6 +203,7 @@ func (l *versionLog) trimQueue(q ageQueue, reason trimReason, due func(record.Ag
 	// start becomes the position of the first record that stays, and oldestMs its time.
 	start := q.end
 	oldestMs := q.oldestMs
+	var newestRemovedMs int64
 	lower, upper := record.AgeKey(q.keyspace, q.start.Bytes), record.AgeKey(q.keyspace, q.end.Bytes)
 	err := l.engine.each(lower, upper, func(it *pebble.Iterator) (bool, error) {
 		a, err := ageRecordAt(it)
@@ -205,6 +215,7 @@ func (l *versionLog) trimQueue(q ageQueue, reason trimReason, due func(record.Ag
 			start = a.Start
 			return false, nil
 		}
+		newestRemovedMs = a.TimeMs
 		return true, errors.Join(deleteEntries(b, a), b.Delete(it.Key(), nil))
 	})
 	if isCorruption(err) {
@@ -216,6 +227,7 @@ func (l *versionLog) trimQueue(q ageQueue, reason trimReason, due func(record.Ag
 	}
 	if err == nil {
 		l.removed(q.keyspace, start, oldestMs, reason)
+		l.noteLoss(q.keyspace, newestRemovedMs, reason)
 		l.removedBytes.Add(int64(start.Bytes - q.start.Bytes))
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -40,12 +41,34 @@ type receiptCarry struct {
 	endMs int64
 }
 
-// run carries over the receipts of the smallest keyspaces, up to maxBytes in all.
+// run carries over the receipts of the smallest keyspaces, up to maxBytes in all, and reports the loss of the others.
 func (c receiptCarry) run(maxBytes int64) error {
-	keyspaces, err := c.smallestKeyspaces(maxBytes)
-	if err != nil || len(keyspaces) == 0 {
+	carried, lost, err := c.smallestKeyspaces(maxBytes)
+	if err == nil {
+		err = c.reportLoss(lost)
+	}
+	if err == nil && len(carried) > 0 {
+		err = c.copyKeyspaces(carried)
+	}
+	if !errors.Is(err, ErrCorrupt) {
 		return err
 	}
+	// A damaged block must not keep the period from being removed. Any keyspace may have had receipts behind it.
+	for _, id := range c.log.engine.Trees() {
+		lost = append(lost, id.Keyspace)
+	}
+	slices.Sort(lost)
+	return c.reportLoss(slices.Compact(lost))
+}
+
+func (c receiptCarry) reportLoss(keyspaces []uint64) error {
+	if len(keyspaces) == 0 || c.log.beforeLoss == nil {
+		return nil
+	}
+	return c.log.beforeLoss(keyspaces, c.log.clock.Age(time.UnixMilli(c.endMs)))
+}
+
+func (c receiptCarry) copyKeyspaces(keyspaces map[uint64]bool) error {
 	isCarried := func(keyspace uint64) bool { return keyspaces[keyspace] }
 	return c.scan(isCarried, func(page []keyValue) error {
 		b := c.log.engine.database().NewBatch()
@@ -64,26 +87,28 @@ func (c receiptCarry) run(maxBytes int64) error {
 	})
 }
 
-// smallestKeyspaces returns as many keyspaces as fit into maxBytes. It reads no more than that of any keyspace.
-func (c receiptCarry) smallestKeyspaces(maxBytes int64) (map[uint64]bool, error) {
+// smallestKeyspaces returns as many keyspaces as fit into maxBytes, and the rest. It reads no more than maxBytes
+// of any keyspace.
+func (c receiptCarry) smallestKeyspaces(maxBytes int64) (chosen map[uint64]bool, rest []uint64, err error) {
 	sizes := make(map[uint64]int64)
 	mayFit := func(keyspace uint64) bool { return sizes[keyspace] <= maxBytes }
-	err := c.scan(mayFit, func(page []keyValue) error {
+	err = c.scan(mayFit, func(page []keyValue) error {
 		for _, e := range page {
 			sizes[keyspaceOfReceipt(e.key)] += int64(len(e.key) + len(e.value))
 		}
 		return nil
 	})
 	bySize := func(a, b uint64) int { return cmp.Or(cmp.Compare(sizes[a], sizes[b]), cmp.Compare(a, b)) }
-	chosen := make(map[uint64]bool)
+	chosen = make(map[uint64]bool)
 	for _, keyspace := range slices.SortedFunc(maps.Keys(sizes), bySize) {
 		maxBytes -= sizes[keyspace]
 		if maxBytes < 0 {
-			break
+			rest = append(rest, keyspace)
+		} else {
+			chosen[keyspace] = true
 		}
-		chosen[keyspace] = true
 	}
-	return chosen, err
+	return chosen, rest, err
 }
 
 // scan calls fn with the receipts of the wanted keyspaces that are still needed, as entries of c.to.

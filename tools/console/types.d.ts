@@ -21,6 +21,12 @@ declare namespace Api {
     version: number;
     moving: boolean;
     members: Member[];
+    horizons?: Horizon[];
+  }
+  interface Horizon {
+    keyspace: string;
+    seconds: number;
+    shortened_by?: string;
   }
   interface Ring {
     partitions: number;

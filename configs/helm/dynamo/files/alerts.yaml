@@ -111,6 +111,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} merges without an ancestor ({{ $labels.reason }}): changes may be overridden"
           runbook: docs/exact-merges.md#inexact-merges
+      - alert: DynamoHorizonShortened
+        expr: max without (instance) (dynamo_keyspace_horizon_shortened) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "keyspace {{ $labels.keyspace }} has less history than settle_after: raise history_bytes or add disk space"
+          runbook: docs/reference/capacity.md#version-log
       - alert: DynamoHistoryMissing
         expr: increase(dynamo_merge_refusals_total[5m]) > 0 or increase(dynamo_history_missing_total[5m]) > 0
         for: 10m

@@ -47,6 +47,7 @@ export function problems() {
   if (gone.length) found.push(unreachable(gone));
   for (const { id } of starting) found.push(notStarted(id));
   for (const [keyspace, { keys, more }] of state.unmerged) found.push(unmerged(keyspace, keys, more));
+  for (const horizon of cluster.horizons ?? []) if (horizon.shortened_by) found.push(shortened(horizon));
   /** @type {Record<string, string[]>} */
   const broken = {};
   for (const [id, node] of nodes) {
@@ -87,6 +88,14 @@ const notStarted = (id) => ({
   title: `${id} is joining but not running`,
   text: 'It gets no data until it runs. Clients are not affected. Add the node to the cluster file and start it:',
   commands: [`dynamo serve -f cluster.yaml --node ${id}`],
+});
+/** @param {Api.Horizon} horizon @returns {Trouble} */
+const shortened = (horizon) => ({
+  level: 'warn',
+  title: `The horizon of ${horizon.keyspace} has shrunk to ${duration(horizon.seconds)}`,
+  text:
+    `${horizon.shortened_by} has too little space for history. Older retries and contexts are refused, ` +
+    'and keys may not merge after a longer outage of a node. Raise history_bytes, or add disk space.',
 });
 /** @param {Api.Waiting} w @returns {Trouble} */
 const blocked = (w) => ({

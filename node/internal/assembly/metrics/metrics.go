@@ -40,6 +40,7 @@ type Sources struct {
 	VoteStats       func() coordinator.VoteStats
 	MergeStats      func() coordinator.MergeStats
 	Usage           func() []schema.KeyspaceUsage
+	Horizons        func() []schema.KeyspaceHorizon
 	// Jobs returns the states of each group of background jobs.
 	Jobs func() []map[string]jobs.State
 	// ClockOffsets returns how far each member's clock is ahead of the cluster's time.

@@ -29,7 +29,7 @@ func (c collector) versionLog(m sink) {
 	m.gauge("history_bytes", "Size of the version log before compression. Entries of expired keys count until they would have been trimmed.", float64(st.Bytes))
 	m.gauge("history_limit_bytes", "Current size limit of the version log: history_bytes less the receipts' share, or less if disk space is low.", float64(st.LimitBytes))
 	m.gauge("receipt_bytes", "Size of the receipts of writes with an idempotency key. Near a quarter of history_bytes, keys are remembered for less than settle_after.", float64(st.ReceiptBytes))
-	m.gauge("history_oldest_seconds", "Age of the oldest entry in the version log; 0 if it is empty. Older contexts and longer network partitions may not merge exactly.", st.OldestAge.Seconds())
+	m.gauge("history_oldest_seconds", "Age of the oldest entry in the version log; 0 if it is empty. It exceeds settle_after during and after the absence of a member.", st.OldestAge.Seconds())
 	for reason, n := range st.Trimmed {
 		m.counter("history_trimmed_total", "Entries removed from the version log, by reason: age (after settle_after), size (raise history_bytes), disk_space, keyspace_dropped or corrupt.", n, "reason", reason)
 	}

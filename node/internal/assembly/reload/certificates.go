@@ -18,6 +18,9 @@ import (
 // certificatePollInterval is how often the certificate files are checked for changes.
 const certificatePollInterval = time.Second
 
+// expiryNotice is how long before the expiry of a certificate the node warns of it.
+const expiryNotice = 30 * 24 * time.Hour
+
 // CertificateOptions configure WatchCertificates. All fields are required.
 type CertificateOptions struct {
 	File *config.Cluster
@@ -118,6 +121,18 @@ func (w *CertificateWatcher) watch(ctx context.Context, c *Certificate) {
 		}
 		wasExpired = expired
 	}
+}
+
+// Warnings names the certificates that have expired, or will within expiryNotice.
+func (w *CertificateWatcher) Warnings() []string {
+	var out []string
+	for _, c := range w.Certificates {
+		if expiry := c.Expiry(); expiry.Sub(w.opts.Now()) < expiryNotice {
+			out = append(out, fmt.Sprintf("the %s certificate of %s or its CA is valid only until %s: after that, new connections fail; "+
+				"renew it, and check those of the other nodes", c.Name, w.opts.Self.ID, expiry.UTC().Format(time.RFC3339)))
+		}
+	}
+	return out
 }
 
 // warnAboutPlaintext logs which unencrypted traffic can leave this machine.

@@ -3,6 +3,7 @@ package replay
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"dynamo/node/causal"
 )
@@ -27,6 +28,10 @@ import (
 // count twice.
 //
 // Old versions are still searched as far as the log has them. Only their absence is no error.
+
+// RetryWindowOf returns the Log.RetryWindow of a cluster. It must be well below settleAfter: a version that is still in
+// the log has to prove that the missing ones are old, for as long as the repair after a network partition takes.
+func RetryWindowOf(settleAfter time.Duration) time.Duration { return settleAfter / 4 }
 
 // scanRecent is like scanWrites, but tolerates missing versions that are old at the time sinceMs. It
 // returns the old dots if it had to, and may then visit a write twice. sinceMs is a function because

@@ -31,6 +31,7 @@ func (s *Reporter) Info() schema.ClusterInfo {
 	}
 	info.ID = v.ClusterID()
 	info.Warnings = slices.Concat(s.AdmissionWarnings(), s.Warnings(v), s.ChangeWarnings(), s.IgnoredSettings(), s.IssuerWarnings())
+	info.Horizons = s.Horizon.Keyspaces()
 	return info
 }
 

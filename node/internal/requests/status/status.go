@@ -29,6 +29,7 @@ type Reporter struct {
 	Store     Store
 	Merger    Merger
 	Locator   Locator
+	Horizon   Horizon
 	Transport peer.Transport
 	Clock     *clock.Clock
 	// UnreachableReason explains why other machines cannot reach this node.
@@ -45,6 +46,7 @@ type Reporter struct {
 	RequestCounts     func() (schema.RequestCounts, error)
 	AdmissionWarnings func() []string
 	IgnoredSettings   func() []string
+	TLSWarnings       func() []string
 	IssuerWarnings    func() []string
 	Logger            *slog.Logger
 
@@ -77,6 +79,12 @@ type Merger interface {
 	Totals() conflict.Totals
 	Quarantines() map[string]conflict.Quarantine
 	Quarantined(p conflict.Policy) *conflict.Quarantine
+}
+
+// Horizon tells how much history the cluster has.
+type Horizon interface {
+	Keyspaces() []schema.KeyspaceHorizon
+	Warnings() []string
 }
 
 // Locator finds the replicas of a key.

@@ -34,6 +34,8 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 	out = append(out, s.backlogWarnings(v)...)
 	out = append(out, v.ZoneWarnings(v.Ring)...)
 	out = append(out, s.clockWarnings()...)
+	out = append(out, s.Horizon.Warnings()...)
+	out = append(out, s.TLSWarnings()...)
 	for _, t := range v.Held() {
 		out = append(out, fmt.Sprintf("keyspace %s was created and deleted concurrently, and is held in the trash: purge it, or run \"dynamo keyspace undelete %[1]s --generation %d\"", t.Name, t.Generation))
 	}

@@ -17,6 +17,7 @@ import (
 type fakeNode struct {
 	Store
 	Members
+	Horizon
 	view           *cluster.View
 	stall          error
 	repaired       bool
@@ -26,6 +27,7 @@ type fakeNode struct {
 
 func (n *fakeNode) View() *cluster.View           { return n.view }
 func (n *fakeNode) Stalled() error                { return n.stall }
+func (n *fakeNode) Warnings() []string            { return nil }
 func (n *fakeNode) Repaired() bool                { return n.repaired }
 func (n *fakeNode) CountLost(uint64) (int, error) { return n.lost, nil }
 
@@ -41,7 +43,7 @@ func (n *fakeNode) reporter(t *testing.T, r config.Replication) *Reporter {
 	file := config.Builtin(t.TempDir())
 	file.Replication = r
 	n.view = teststate.Open(t, file, time.Now).View()
-	return &Reporter{Self: "n1", Members: n, Store: n, Backlog: n.backlog, Clock: clock.New(time.Now)}
+	return &Reporter{Self: "n1", Members: n, Store: n, Horizon: n, TLSWarnings: n.Warnings, Backlog: n.backlog, Clock: clock.New(time.Now)}
 }
 
 func TestWarnings(t *testing.T) {
