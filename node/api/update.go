@@ -1,7 +1,9 @@
 package api
 
 import (
+	"strconv"
 	"strings"
+	"time"
 
 	"dynamo/node/api/httptext"
 	"dynamo/node/causal"
@@ -100,6 +102,19 @@ func (c *request) idempotencyKey() (string, error) {
 		return "", badRequest("%s starts with a quote, but is not one quoted string", headerIdempotencyKey)
 	}
 	return key, checkIdempotencyKey(headerIdempotencyKey, key)
+}
+
+// retryAge returns the X-Dynamo-Retry-Age header, or 0 if there is none.
+func (c *request) retryAge() (time.Duration, error) {
+	if !c.hasHeader(headerRetryAge) {
+		return 0, nil
+	}
+	text := c.list(headerRetryAge)
+	if text == "" || strings.Trim(text, "0123456789") != "" {
+		return 0, badRequest("%s must be one whole number: the seconds since the first attempt", headerRetryAge)
+	}
+	seconds, _ := strconv.ParseUint(text, 10, 32) // a larger number becomes the maximum, which is beyond any horizon
+	return time.Duration(seconds) * time.Second, nil
 }
 
 func checkIdempotencyKey(field, key string) error {

@@ -120,7 +120,7 @@ func (w *batchWrite) wait() Result {
 
 // fitsBatch reports whether the write may be stored together with others, unless it needs a hint.
 func (w *write) fitsBatch() bool {
-	if w.kind != kindDirect || w.ReturnValue || w.partial {
+	if w.kind != kindDirect || w.ReturnValue || w.partial || w.late {
 		return false
 	}
 	if w.keyed && !w.c.settings.Format5.Available() {

@@ -273,6 +273,8 @@ func (g *commitGroup) add(e *queueEntry) (err error) {
 	case e.replayed && (e.Operation || e.hasStoredAttempt()):
 		// A retry adds nothing. If the first attempt of a put is in this group, the retry goes on to the
 		// planner instead, which recognizes it and gives it the same draft.
+	case e.late && !g.remembers(e):
+		return retryTooLate()
 	case g.isLost && (e.Operation || e.conditional()):
 		return valueLost()
 	case e.Operation:

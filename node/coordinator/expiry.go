@@ -42,7 +42,8 @@ func (w *write) setDeadline() {
 		ttl = *w.TTL
 	}
 	if ttl > 0 {
-		w.Value.ExpiresMs = w.c.settings.Expiry.DeadlineMs(ttl)
+		// The TTL of a retry counts from the first attempt, so the deadline may have passed.
+		w.Value.ExpiresMs = w.c.settings.Expiry.DeadlineMs(ttl - w.RetryAge)
 	}
 }
 

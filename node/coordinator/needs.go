@@ -62,9 +62,9 @@ func (w *write) needs(own causal.Object) needs {
 		n.essential = true
 	case w.hasExactContext():
 		// Without a receipt, only the object shows an earlier attempt.
-		mayOutlive := w.mayOutliveFirstAttempt(own)
-		wantsReceipt = mayOutlive && w.keyed
-		n.majority = mayOutlive && !w.keyed
+		mustFindAttempt := w.late || w.mayOutliveFirstAttempt(own)
+		wantsReceipt = mustFindAttempt && w.keyed
+		n.majority = mustFindAttempt && !w.keyed
 		n.essential = w.isContextOlderThanTTL()
 	default:
 		// An exact put without a context is marked if the key has a value, which this node may have missed.
@@ -114,7 +114,7 @@ func missingDots(o causal.Object, seen causal.Basis) causal.Dots {
 // mayOutliveFirstAttempt reports whether a second attempt of the write could extend the life of the value, or
 // bring back one that has expired.
 func (w *write) mayOutliveFirstAttempt(own causal.Object) bool {
-	// Each attempt counts the TTL from its own arrival.
+	// An attempt that states no age counts the TTL from its own arrival.
 	if w.Value.ExpiresMs != 0 {
 		return true
 	}

@@ -98,6 +98,9 @@ func (w *write) narrowConditions() error {
 // the next node is tried. It returns any other error as it is.
 func refusedByOldRelease(node string, m wire.Message, err error) error {
 	change, ok := m.(*wire.Change)
+	if ok && rejectsLateRetry(change, err) {
+		return retryTooLate()
+	}
 	if !ok || !peer.Unsupported(err) || (change.Conditions == nil && change.Correction == nil) {
 		return err
 	}

@@ -80,6 +80,7 @@ func All() []Drill {
 		exactMerges(),
 		partitionDrills(),
 		oldKeyDrills(),
+		horizonDrills(),
 		minorityDrills(),
 		attributeDrills(),
 		lateRetryDrills(),

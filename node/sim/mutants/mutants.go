@@ -24,12 +24,25 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), contexts(), limits(), batches())
+	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), horizons(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), contexts(), limits(), batches())
 }
 
 // Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
 func Drills() map[string]string {
 	return map[string]string{
+		"absence-ages-log":            "node-returns-after-weekend",
+		"restart-forgets-absence":     "node-returns-after-weekend",
+		"absence-never-ends":          "node-returns-after-weekend",
+		"log-loss-unnoticed":          "absence-overflows-log",
+		"receipt-loss-unreported":     "receipts-shorten-horizon",
+		"idle-key-forgets-operations": "idle-key-knows-retry",
+		"retry-age-ignored":           "late-retries",
+		"late-flag-dropped":           "late-retries",
+		"late-retry-needs-receipt":    "idle-key-knows-retry",
+		"late-retry-is-bad-request":   "late-retry-at-old-release",
+		"retry-age-extends-ttl":       "ttl-counts-from-first-attempt",
+		"operation-keys-sent-whole":   "random-keys-are-sent-as-deltas",
+
 		"running-node-removed": "remove-running-node",
 		"only-own-probe":       "remove-running-node",
 		"last-copy-removed":    "remove-last-copy",

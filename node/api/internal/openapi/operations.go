@@ -65,7 +65,7 @@ func (ops operations) addValues(s schemas) {
 	read := object{"200": with(value, "headers", headers), "300": with(siblings, "headers", headers), "404": with(missing, "headers", headers)}
 	stored := object{"description": "Stored on W replicas.", "headers": headers}
 	written := with(read, "204", stored)
-	deleteHeaders := []string{"X-Dynamo-Context", "Idempotency-Key"}
+	deleteHeaders := []string{"X-Dynamo-Context", "Idempotency-Key", "X-Dynamo-Retry-Age"}
 	writeHeaders := append([]string{"X-Dynamo-TTL"}, deleteHeaders...)
 	change := body("An operation in the format of the keyspace's resolver, or a change document.",
 		object{"*/*": binary, mediaJSON: object{}, "application/vnd.dynamo.change+json": s.input(schema.Change{}, "value_base64")})
@@ -92,7 +92,7 @@ func (ops operations) addCollections(s schemas) {
 	lines := body("One BatchLine per line.", object{mediaNDJSON: stream(s.input(schema.BatchLine{}, "op"))})
 	s.properties("BatchLine")["op"] = enum("get", "put", "delete", "update")
 	results := body("One BatchResult per line, in order.", object{mediaNDJSON: stream(s.output(schema.BatchResult{}))})
-	ops.add("POST /v1/kv/{keyspace}", "batch", "Run several requests, not atomically", lines, object{"200": results})
+	ops.add("POST /v1/kv/{keyspace}", "batch", "Run several requests, not atomically", lines, object{"200": results}, "X-Dynamo-Retry-Age")
 
 	data := object{"anyOf": []object{s.output(schema.ChangeEvent{}), s.output(schema.ResetEvent{}), with(typed("object"), "additionalProperties", false)}}
 	events := body("Server-sent events: ready, progress, change (ChangeEvent) and reset (ResetEvent). An event's id is a cursor; that of reset starts again.",

@@ -37,7 +37,7 @@ func (t *Tracker) absenceWarnings() []string {
 	for _, id := range t.Absent() {
 		switch {
 		case len(affected) > 0:
-			out = append(out, fmt.Sprintf("member %s is unreachable, and history that its return needs was removed for lack of space (keyspaces: %s): "+
+			out = append(out, fmt.Sprintf("member %s is unreachable, and history that its return may need was removed for lack of space (keyspaces: %s): "+
 				"keys with writes that only it has may then answer 300; "+
 				`bring it back, resolve the keys that "dynamo resolver conflicts KEYSPACE --unmerged" lists, and raise limits.history_bytes`,
 				id, strings.Join(affected, ", ")))

@@ -1,0 +1,267 @@
+package drill
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/problem"
+	"dynamo/node/sim"
+	"dynamo/node/sim/oracle"
+	"dynamo/node/store"
+	"dynamo/node/wire"
+)
+
+// weekend is long enough for all log entries and receipts to expire, if settleAfter stands for a day.
+const weekend = 3 * settleAfter
+
+// horizonDrills lists the drills in which nodes or clients are absent for longer than the store remembers.
+func horizonDrills() []Drill {
+	shortReceipts := func(o *sim.Options) { o.MinReceiptAge = 2 * time.Second }
+	smallHistory := func(o *sim.Options) {
+		withInterceptionAndLongContexts(o)
+		shortReceipts(o)
+		o.Config.Limits.HistoryBytes = 8 << 10
+	}
+	return []Drill{
+		counterDrill("node-returns-after-weekend", nodeReturnsAfterWeekend, nil),
+		counterDrill("absence-delays-no-erasure", absenceDelaysNoErasure, nil),
+		counterDrill("absence-overflows-log", absenceOverflowsLog, smallHistory),
+		counterDrill("idle-key-knows-retry", idleKeyKnowsRetry, shortReceipts),
+		{"late-retries", oracle.ExactlyOnce, 4, onCounter(withAncestors, lateRetriesOfAllKinds), withInterceptionAndLongContexts},
+		counterDrill("late-retry-at-old-release", lateRetryAtOldRelease, withInterceptionAndLongContexts),
+		counterDrill("receipts-shorten-horizon", receiptsShortenHorizon, smallHistory),
+		counterDrill("ttl-counts-from-first-attempt", ttlCountsFromFirstAttempt, nil),
+		counterDrill("random-keys-are-sent-as-deltas", randomKeysAreSentAsDeltas, withInterceptionAndLongContexts),
+	}
+}
+
+// retried returns q as a retry whose first attempt was that long ago.
+func retried(q oracle.Request, age time.Duration) oracle.Request {
+	q.RetryAge = age
+	return q
+}
+
+func (c *counter) expectTooLate(via int, q oracle.Request) {
+	if r := c.send(via, q, http.StatusConflict); r.Code != "retry_too_late" || !r.MaybeStored {
+		c.Errorf("%s %s: got %v, want retry_too_late with maybe_stored", q.Method, c.path, r)
+	}
+}
+
+func (c *counter) expectWarning(via int, text string) {
+	warnings := c.Node(c.nodes[via]).Cluster().Info().Warnings
+	if !strings.Contains(strings.Join(warnings, "\n"), text) {
+		c.Errorf("%s has the warnings %q, want %q", c.nodes[via], warnings, text)
+	}
+}
+
+// nodeReturnsAfterWeekend lets both sides of a partition write, and keeps one of them down for a weekend. The others
+// restart meanwhile. Both logs must last until the merge, and must be trimmed afterwards.
+func nodeReturnsAfterWeekend(c *counter) {
+	c.put(0, c.get(0, 0), 1)
+	c.split()
+	c.increment(0, 1, writesToEvictPast)
+	c.increment(1, 1, writesToEvictPast)
+	c.Stop(c.nodes[0])
+	c.Wait(weekend)
+	c.Stop(c.nodes[1:]...)
+	c.Start(c.nodes...)
+	c.awaitTrimming()
+	c.heal()
+	c.expectHealed(1 + 2*writesToEvictPast)
+
+	c.Wait(weekend)
+	for _, id := range c.nodes {
+		if size := c.Node(id).HistoryStats().Bytes; size > 0 {
+			c.Errorf("the version log of %s still has %d bytes", id, size)
+		}
+	}
+}
+
+// absenceDelaysNoErasure lets a key expire while a member is down. Its logged versions must go with it.
+func absenceDelaysNoErasure(c *counter) {
+	c.Stop(c.nodes[2])
+	c.Wait(detectionDelay)
+	c.query = ""
+	for i := range writesToEvictPast {
+		q := incrementRequest(fmt.Sprint("till/", i))
+		q.TTL = "5s"
+		c.send(0, q, http.StatusNoContent)
+	}
+	if c.countLoggedValues(0) == 0 {
+		c.Errorf("no version was logged")
+	}
+	c.Wait(2 * settleAfter) // the replicas wait settle_after for a renewal from the absent member
+	if n := c.countLoggedValues(0); n > 0 {
+		c.Errorf("%d versions of the expired key are still logged", n)
+	}
+}
+
+// countLoggedValues returns the number of entries that a node's version log has for its keys.
+func (c *counter) countLoggedValues(via int) (count int) {
+	disk := c.storeOf(c.nodes[via])
+	for _, tree := range disk.Trees() {
+		var dots causal.Dots
+		c.Must(disk.Scan(tree.Partition, tree.Keyspace, nil, nil, func(_ []byte, r store.Record) bool {
+			dots = dots.Union(r.Object.Basis().All())
+			return true
+		}))
+		c.Must(disk.History(tree.Keyspace, dots, func(causal.Dot, []byte) bool {
+			count++
+			return true
+		}))
+	}
+	return count
+}
+
+// absenceOverflowsLog fills the log while a member is absent. The status must name that member before the log
+// overflows and afterwards, and its return must give a conflict instead of a wrong value.
+func absenceOverflowsLog(c *counter) {
+	c.put(0, c.get(0, 0), 1)
+	c.split()
+	c.increment(0, 1, 1)
+	count := 1
+	for ; c.Node(c.nodes[1]).HistoryStats().Bytes < c.limits.HistoryBytes*8/10 && !c.report.violated(); count++ {
+		c.increment(1, count, 1)
+	}
+	c.expectWarning(1, "member "+c.nodes[0]+" is unreachable, and the history that node")
+	c.increment(1, count, writesToEvictPast)
+	c.awaitTrimming()
+	c.expectWarning(1, "member "+c.nodes[0]+" is unreachable, and history that its return may need was removed")
+	c.heal()
+	c.Wait(detectionDelay)
+	c.send(1, oracle.Request{Method: http.MethodGet}, http.StatusMultipleChoices)
+	c.expectWarning(0, "the horizon of keyspace "+oracle.Keyspace)
+}
+
+// idleKeyKnowsRetry repeats writes after their receipts and the key's history are gone.
+func idleKeyKnowsRetry(c *counter) {
+	put := putRequest(c.get(0, 0), 1)
+	operation := incrementRequest("order-17")
+	operation.Context = c.send(0, put, http.StatusNoContent).Context
+	c.send(0, operation, http.StatusNoContent)
+	c.Wait(weekend)
+	c.expectTooLate(1, retried(put, weekend))
+	c.send(1, retried(operation, weekend), http.StatusNoContent)
+	c.Wait(weekend)
+	c.send(2, incrementRequest("order-17"), http.StatusNoContent)
+	c.expectHealed(2)
+}
+
+// lateRetriesOfAllKinds sends each kind of write with an age beyond the horizon, through all nodes and in a batch. It must be
+// refused until an attempt inside the horizon has been stored, and be recognized from then on.
+func lateRetriesOfAllKinds(c *counter) {
+	late := 2 * c.limits.SettleAfter
+	check := func(q oracle.Request) {
+		for via := range c.nodes {
+			c.expectTooLate(via, retried(q, late))
+		}
+		if q.IfMatch == "" {
+			line := retried(q, late)
+			line.Path = path.Dir(c.path)
+			if r := line.SendInBatch(c.Ctx, c.Cluster, c.nodes[0], path.Base(c.path)); r.Code != "retry_too_late" || !r.MaybeStored {
+				c.Errorf("%s %s in a batch: got %v, want retry_too_late", q.Method, c.path, r)
+			}
+		}
+		if r := c.send(0, retried(q, c.limits.SettleAfter*9/10), http.StatusNoContent); r.Replayed {
+			c.Errorf("%s %s: a refused attempt was stored", q.Method, c.path)
+		}
+		for via := range c.nodes {
+			if r := c.send(via, retried(q, late), http.StatusNoContent); !r.Replayed {
+				c.Errorf("%s %s via %s: a late retry was stored", q.Method, c.path, c.nodes[via])
+			}
+		}
+	}
+	check(putRequest(c.get(0, 0), 1))
+	check(incrementRequest("operation"))
+	c.get(0, 2)
+	for _, keyspace := range []string{oracle.Keyspace, notes} {
+		c.path = "/v1/kv/" + keyspace + "/other"
+		value := []byte(`{"count":1}`)
+		check(oracle.Request{Method: http.MethodPut, IdempotencyKey: "blind", Body: value})
+		check(oracle.Request{Method: http.MethodPut, IdempotencyKey: "change", Body: value, Context: c.get(0, 1)})
+		check(oracle.Request{Method: http.MethodPut, IdempotencyKey: "condition", Body: value, IfMatch: "*"})
+		check(oracle.Request{Method: http.MethodDelete, IdempotencyKey: "delete"})
+		c.get(0, 0)
+	}
+}
+
+// lateRetryAtOldRelease forwards a late retry to a node that rejects its flag, as release 0.6 does.
+func lateRetryAtOldRelease(c *counter) {
+	c.send(1, incrementRequest("first"), http.StatusNoContent)
+	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if m, ok := r.Message.(*wire.Change); ok && m.Late {
+			return nil, &problem.Error{Code: problem.BadRequest, Detail: "unknown flags"}
+		}
+		return r.Send()
+	})
+	c.expectTooLate(1, retried(incrementRequest("late"), 2*c.limits.SettleAfter))
+	c.send(1, retried(incrementRequest("in time"), time.Minute), http.StatusNoContent)
+	c.get(0, 2)
+}
+
+// receiptsShortenHorizon makes a keyspace without a version log lose receipts for lack of space. A node with a new disk
+// has lost none itself, and must still refuse the retry. Another keyspace keeps its horizon.
+func receiptsShortenHorizon(quiet *counter) {
+	const periods = 3
+	busy := &counter{quiet.stage, quiet.nodes, "/v1/kv/" + notes + "/k", quiet.query}
+	write := func(n int) oracle.Request {
+		return oracle.Request{Method: http.MethodPut, IdempotencyKey: fmt.Sprint("write-", n), Body: []byte("{}")}
+	}
+	quiet.send(0, incrementRequest("first"), http.StatusNoContent)
+	for n := range periods * writesToEvictPast {
+		busy.send(0, write(n), http.StatusNoContent)
+		if n%writesToEvictPast == writesToEvictPast-1 {
+			busy.awaitTrimming()
+		}
+	}
+	busy.Stop(busy.nodes[0])
+	busy.Wipe(busy.nodes[0])
+	busy.Converge()
+	busy.expectWarning(0, "the horizon of keyspace "+notes)
+	busy.expectTooLate(0, retried(write(0), time.Minute))
+	quiet.send(0, retried(incrementRequest("second"), time.Minute), http.StatusNoContent)
+	quiet.get(0, 2)
+}
+
+// ttlCountsFromFirstAttempt retries PUTs whose first attempts have reached no node.
+func ttlCountsFromFirstAttempt(c *counter) {
+	q := putRequest(c.get(0, 0), 1)
+	q.TTL = "10s"
+	c.send(0, retried(q, 7*time.Second), http.StatusNoContent)
+	c.get(1, 1)
+	c.Wait(4 * time.Second)
+	q.Context = c.get(1, 0)
+	c.send(0, retried(q, 12*time.Second), http.StatusNoContent)
+	c.get(1, 0)
+}
+
+// randomKeysAreSentAsDeltas compares the traffic of operations with numbered and with unrelated idempotency keys.
+func randomKeysAreSentAsDeltas(c *counter) {
+	const operations = causal.MaxClients / 2
+	var traffic atomic.Int64
+	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		reply, err := r.Send()
+		if err == nil && slices.Contains([]wire.Kind{wire.KindApply, wire.KindChange, wire.KindRead}, r.Message.Kind()) {
+			traffic.Add(int64(len(r.Message.AppendTo(nil)) + len(reply.AppendTo(nil))))
+		}
+		return reply, err
+	})
+	c.query += "&return=value"
+	measure := func(prefix string) int64 {
+		for i := range operations {
+			c.send(i%len(c.nodes), incrementRequest(fmt.Sprint(prefix, i)), http.StatusOK)
+		}
+		return traffic.Swap(0)
+	}
+	numbered := measure("till/")
+	if random := measure("order-"); random > 2*numbered {
+		c.Errorf("unrelated idempotency keys took %d bytes, and numbered ones %d", random, numbered)
+	}
+}

@@ -1,0 +1,33 @@
+package mutants
+
+import "dynamo/node/sim/oracle"
+
+// horizons returns a mutant for each rule about absent members and late retries.
+func horizons() []Mutant {
+	return []Mutant{
+		guarded("absence-ages-log", "the version log is trimmed by age while a member is absent", oracle.Available,
+			before("node/store.versionLog.retention", "", "return l.maxAge")),
+		guarded("restart-forgets-absence", "a restart forgets the absences of members", oracle.Available,
+			before("node/store.absenceLog.resume", "", "absences = nil")),
+		guarded("absence-never-ends", "the version log is not trimmed after a member has returned", collected,
+			before("node/store.absenceLog.observe", "", "absent = true")),
+		guarded("log-loss-unnoticed", "an overflow of the version log does not shorten the horizon", oracle.Available,
+			before("node/store.versionLog.noteLoss", "", "reason = trimAge")),
+		guarded("receipt-loss-unreported", "receipts are removed early without shortening the horizon", oracle.ExactlyOnce,
+			before("node/store.receiptCarry.reportLoss", "", "return nil")),
+		guarded("idle-key-forgets-operations", "garbage collection removes the operation keys of an idle key", oracle.ExactlyOnce,
+			before("node/causal.Object.WithoutAncestors", "", "return o.WithoutHistory()")),
+		guarded("retry-age-ignored", "a retry beyond the horizon counts as a first attempt", oracle.ExactlyOnce,
+			before("node/coordinator.write.isLate", "", "return false")),
+		guarded("late-flag-dropped", "a forwarded retry is never late", oracle.ExactlyOnce,
+			before("node/coordinator.Coordinator.acceptForwarded", "", "m.Late = false")),
+		guarded("late-retry-needs-receipt", "a late retry is refused although the key shows its first attempt", oracle.Available,
+			before("node/coordinator.commitGroup.remembers", "", "return false")),
+		guarded("late-retry-is-bad-request", "a client gets the error with which an old node rejects a late retry", oracle.Available,
+			before("node/coordinator.rejectsLateRetry", "", "return false")),
+		guarded("retry-age-extends-ttl", "the TTL of a retry counts from its own arrival", oracle.Expires,
+			before("node/coordinator.write.setDeadline", "", "w.RetryAge = 0")),
+		guarded("operation-keys-sent-whole", "each operation is replicated with all operation keys", oracle.Available,
+			before("node/causal.hasManyOperations", "", "return false")),
+	}
+}
