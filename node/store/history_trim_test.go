@@ -186,7 +186,7 @@ func openWithLargeHistory(t *testing.T) (*Store, *tableDisk) {
 	assert.OK(t, s.checkpoint(s.waitFor))
 	logRange(t, s, 2, 1, 1)
 	advance(spaceCheckInterval)
-	if stats := s.HistoryStats(); stats.LimitBytes != diskTotal/10 || disk.tableBytes() < 3*mib {
+	if stats := s.HistoryStats(); stats.LimitBytes != diskTotal/4 || disk.tableBytes() < 3*mib {
 		t.Fatalf("%+v, %d bytes in tables", stats, disk.tableBytes())
 	}
 	return s, disk

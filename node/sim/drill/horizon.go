@@ -21,13 +21,16 @@ import (
 // weekend is long enough for all log entries and receipts to expire, if settleAfter stands for a day.
 const weekend = 3 * settleAfter
 
+// smallHistoryBytes is a history_bytes that a few dozen writes exceed.
+const smallHistoryBytes = 8 << 10
+
 // horizonDrills lists the drills in which nodes or clients are absent for longer than the store remembers.
 func horizonDrills() []Drill {
 	shortReceipts := func(o *sim.Options) { o.MinReceiptAge = 2 * time.Second }
 	smallHistory := func(o *sim.Options) {
 		withInterceptionAndLongContexts(o)
 		shortReceipts(o)
-		o.Config.Limits.HistoryBytes = 8 << 10
+		o.Config.Limits.HistoryBytes = smallHistoryBytes
 	}
 	return []Drill{
 		counterDrill("node-returns-after-weekend", nodeReturnsAfterWeekend, nil),
@@ -124,10 +127,11 @@ func (c *counter) countLoggedValues(via int) (count int) {
 // overflows and afterwards, and its return must give a conflict instead of a wrong value.
 func absenceOverflowsLog(c *counter) {
 	c.put(0, c.get(0, 0), 1)
+	c.Wait(detectionDelay) // gossip reports a node as down only if it has seen it up
 	c.split()
 	c.increment(0, 1, 1)
 	count := 1
-	for ; c.Node(c.nodes[1]).HistoryStats().Bytes < c.limits.HistoryBytes*8/10 && !c.report.violated(); count++ {
+	for ; c.Node(c.nodes[1]).HistoryStats().Bytes < smallHistoryBytes*8/10 && !c.report.violated(); count++ {
 		c.increment(1, count, 1)
 	}
 	c.expectWarning(1, "member "+c.nodes[0]+" is unreachable, and the history that node")
@@ -238,7 +242,9 @@ func ttlCountsFromFirstAttempt(c *counter) {
 	c.get(1, 1)
 	c.Wait(4 * time.Second)
 	q.Context = c.get(1, 0)
-	c.send(0, retried(q, 12*time.Second), http.StatusNoContent)
+	if r := c.send(0, retried(q, 12*time.Second), http.StatusNoContent); r.Expires.IsZero() {
+		c.Errorf("a retry after its TTL got no deadline")
+	}
 	c.get(1, 0)
 }
 

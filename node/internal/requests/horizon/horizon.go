@@ -37,7 +37,7 @@ type Options struct {
 // Members is the node's view of the cluster.
 type Members interface {
 	View() *cluster.View
-	Reachable(id string) bool
+	Responding(id string) bool
 	ReportTrimmed(ctx context.Context, changes cluster.Trimmed) error
 }
 
@@ -60,7 +60,7 @@ func New(o Options) *Tracker { return &Tracker{opts: o, reporting: make(chan str
 
 // Absent returns the unreachable members that may store data.
 func (t *Tracker) Absent() []string {
-	return slices.DeleteFunc(cluster.IDs(t.opts.Members.View().Holders()), t.opts.Members.Reachable)
+	return slices.DeleteFunc(cluster.IDs(t.opts.Members.View().Holders()), t.opts.Members.Responding)
 }
 
 // loss describes the newest history that a keyspace has lost.
