@@ -6,7 +6,7 @@ import (
 )
 
 func TestRetryAgeMustBeWholeSeconds(t *testing.T) {
-	h := start(t, nil)
+	h := start(t)
 	for _, age := range []string{"0", "007", "99999999999999999999999"} {
 		h.do(t, "PUT", "/v1/kv/ks/k", "v", headerRetryAge+": "+age).want(t, http.StatusNoContent)
 	}

@@ -66,7 +66,8 @@ func (o *OldKeys) retry(ctx context.Context, sent sentOperation) writeResult {
 	k.log = append(k.log, r.log...)
 	// The maybe_stored of this refusal is about earlier attempts, which the entry has recorded.
 	storedNothing := len(r.log) == 1 && r.last.Code == retryTooLate
-	if e := k.entry(sent.entry); !storedNothing {
+	if !storedNothing {
+		e := k.entry(sent.entry)
 		e.added = max(e.added, r.outcome)
 	}
 	return r
