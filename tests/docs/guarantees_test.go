@@ -4,45 +4,105 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"dynamo/internal/assert"
 )
 
-// testCommand matches a command that runs one test, and captures its package, its name and its subtest.
-var testCommand = regexp.MustCompile(`(?m)^go test \./(\S+) -run (Test\w+)(?:/(\S+))?$`)
+// namedTest is the test that "go test ./DIR -run NAME" runs.
+type namedTest struct{ dir, name string }
 
-// TestGuarantees checks that each promise in docs/guarantees.md names a test, and that these tests
-// exist. A command with an outdated name would pass without running anything.
+// testsOfPromises maps the headings of docs/guarantees.md to tests that check them.
+func testsOfPromises() map[string][]namedTest {
+	return map[string][]namedTest{
+		"The store stays writable": {
+			{"node/sim", "TestFallbacksAcceptWrites"},
+			{"node/sim/drill", "TestScenarios/no-primary"},
+		},
+		"A quorum is enough": {
+			{"node/sim/drill", "TestDrills/restart-beside-failure"},
+			{"node/sim", "TestStartBesideSilentMember"},
+			{"node/sim", "TestExactReadWaitsForResolver"},
+			{"node/sim", "TestForwardingAvoidsIsolatedPrimary"},
+		},
+		"An acknowledged write is not lost": {
+			{"node/sim", "TestAcknowledgedWritesSurviveClusterCrash"},
+			{"node/sim/drill", "TestDrills/hint-holders-lose-power"},
+			{"node/store", "TestUnusableDatabase"},
+		},
+		"A read sees earlier writes": {
+			{"node/sim/drill", "TestDrills/strict-read-sees-strict-write"},
+			{"node/sim", "TestLocalReadsSeeLocalWrites"},
+		},
+		"Replicas converge, and deleted values stay deleted": {
+			{"node/sim", "TestReplicasConvergeWithoutReads"},
+			{"node/sim", "TestDeletesStayDeleted"},
+		},
+		"Every change counts exactly once": {
+			{"node/internal/merging/replay", "TestRandomHistories"},
+			{"node/sim/drill", "TestDrills/retry-across-partition"},
+			{"examples/cart-merge", "TestReplayWithFaults"},
+		},
+		"A retry takes effect once": {
+			{"node/sim", "TestReplayedPutLeavesLaterWrites"},
+			{"node/sim/drill", "TestDrills/receipt-holder-is-down"},
+			{"node/sim/drill", "TestDrills/expired-put-is-retried-at-new-disk"},
+		},
+		"A condition has one winner": {
+			{"node/internal/model/paxos", "TestModel"},
+			{"node/sim", "TestConditionsSurviveRestartsAndMoves"},
+		},
+		"A failing resolver loses nothing": {
+			{"node/internal/merging/replay", "TestBrokenResolverLosesNothing"},
+			{"node/sim/drill", "TestScenarios/broken-resolver"},
+		},
+		"A watch reports every change": {
+			{"tests/watch", "TestWatch"},
+			{"node/sim/drill", "TestDrills/watch-across-restarts"},
+		},
+		"A key with one writer behaves as on one machine": {
+			{"node/sim/storm", "TestStorm"},
+		},
+		"Age and maintenance change nothing": {
+			{"node/sim/drill", "TestDrills/history-outlives-disks"},
+			{"node/sim/drill", "TestDrills/receipts-outlive-disks"},
+			{"node/sim/drill", "TestDrills/modules-outlive-disks"},
+		},
+		"One user cannot stop the others": {
+			{"node/api", "TestRequestSlotsAreShared"},
+			{"node/api", "TestProbesHaveMemoryInReserve"},
+		},
+		"Time limits": {
+			{"node/sim/drill", "TestDrills/node-returns-after-weekend"},
+			{"node/sim/drill", "TestDrills/late-retries"},
+			{"node/sim/drill", "TestDrills/receipts-shorten-horizon"},
+		},
+	}
+}
+
+// TestGuarantees checks that each promise has a test, and that these tests exist.
 func TestGuarantees(t *testing.T) {
-	notPromises := []string{"Marks", "Time limits"}
-	promises := 0
+	unseen := testsOfPromises()
 	for _, section := range strings.Split(read(t, "docs/guarantees.md"), "\n## ")[1:] {
 		title, _, _ := strings.Cut(section, "\n")
-		if slices.Contains(notPromises, title) {
-			continue
+		if len(unseen[title]) == 0 && title != "Marks" {
+			t.Errorf("%s: add its tests to testsOfPromises", title)
 		}
-		promises++
-		commands := testCommand.FindAllStringSubmatch(section, -1)
-		if len(commands) == 0 || len(commands) != strings.Count(section, "go test ") {
-			t.Errorf("%s: want one or more commands of the form %q", title, "go test ./PACKAGE -run TEST[/SUBTEST]")
-		}
-		for _, m := range commands {
-			dir, test, subtest := m[1], m[2], m[3]
-			source := packageSource(t, dir)
+		for _, named := range unseen[title] {
+			test, subtest, _ := strings.Cut(named.name, "/")
+			source := packageSource(t, named.dir)
 			if !strings.Contains(source, "\nfunc "+test+"(t *testing.T)") {
-				t.Errorf("%s: %s has no test %s", title, dir, test)
+				t.Errorf("%s: %s has no test %s", title, named.dir, test)
 			}
 			if subtest != "" && !strings.Contains(source, `"`+subtest+`"`) {
-				t.Errorf("%s: %s has no subtest %s", title, dir, subtest)
+				t.Errorf("%s: %s has no subtest %s", title, named.dir, subtest)
 			}
 		}
+		delete(unseen, title)
 	}
-	if promises < 5 {
-		t.Errorf("found %d promises, want at least 5", promises)
+	for title := range unseen {
+		t.Errorf("docs/guarantees.md has no promise %q", title)
 	}
 }
 
