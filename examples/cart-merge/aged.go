@@ -60,7 +60,7 @@ func checkAgedConfig(c *config.Cluster) error {
 
 func newAgedReplay(l *localCluster, o replayOptions, events []event) *agedReplay {
 	settleAfter := l.cluster.Limits.SettleAfter
-	// A partition that outlasts the version log would end in conflicts.
+	// Retries must stay inside the horizon.
 	schedule := &faultSchedule{maxDuration: min(o.retryTimeout, settleAfter) / 2}
 	a := &agedReplay{cluster: l, schedule: schedule, keyspace: o.keyspace, events: events}
 

@@ -33,7 +33,7 @@ func shortLimits() map[string]string {
 func (r *run) ageKeys(w *oracle.Workload) {
 	ctx := r.t.Context()
 	var err error
-	r.oldKeys, err = w.NewOldKeys(ctx, oracle.OldKeyOptions{Now: time.Now, HistoryLifetime: contextLifetime / 2, ReceiptLifetime: contextLifetime})
+	r.oldKeys, err = w.NewOldKeys(ctx, oracle.OldKeyOptions{Now: time.Now, HistoryLifetime: contextLifetime / 2, ReceiptLifetime: contextLifetime, SettleAfter: settleAfter})
 	assert.OK(r.t, err)
 	for end := time.Now().Add(settleAfter + trimDelay); time.Now().Before(end) && jobs.Pause(ctx, 3*time.Second); {
 		r.oldKeys.WriteBusyKey(ctx)
