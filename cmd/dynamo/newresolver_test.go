@@ -69,7 +69,7 @@ func TestNewResolverProjects(t *testing.T) {
 			}
 			buildProject(t, p, dir)
 			t.Chdir(dir)
-			if code, out, errs := offlineCLI(t, "resolver", "check", p.Resolver, "-o", "json"); code != 0 || !strings.Contains(strings.ReplaceAll(out, " ", ""), `"three_way":true`) {
+			if code, out, errs := offlineCLI(t, "resolver", "check", p.Resolver, "-o", "json"); code != 0 || errs != "" || !strings.Contains(strings.ReplaceAll(out, " ", ""), `"three_way":true`) {
 				t.Errorf("check: exit code %d, %.300s%s", code, out, errs)
 			}
 			want, err := os.ReadFile("samples/merged.json")
