@@ -71,6 +71,7 @@ func selectedSteps(t *testing.T) []step {
 		{"rollback", 4, retried, (*release).rollBack},
 		{"restart-all", 3, outage, (*release).restartAll},
 		{"secret", 3, unnoticed, (*release).rotateSecret},
+		{"reinstall", 3, outage, (*release).reinstall},
 	}
 	names := []string{guideStep}
 	for _, s := range steps {
@@ -395,6 +396,14 @@ func (r *release) restartAll() {
 			return err
 		})
 	}
+}
+
+// reinstall resumes the cluster from the volumes and the Secret that "helm uninstall" keeps.
+func (r *release) reinstall() {
+	values := r.write("values.yaml", r.helm("get", "values", "dynamo", "--output=yaml"))
+	r.helm("uninstall", "dynamo", "--wait", "--cascade=foreground")
+	r.helm("install", "dynamo", chart, "--values", values, "--wait", "--timeout", timeout.String())
+	r.awaitMembers()
 }
 
 // rotateSecret changes the cluster secret and a token as docs/kubernetes.md describes.
