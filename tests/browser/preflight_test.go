@@ -40,7 +40,7 @@ import { Client } from '/client/index.js';
 const client = new Client({ endpoints: ['%s'], token: () => 'any', timeoutMs: 600000 });
 for (let n = 0; n < 5; n++) {
   const { context } = await client.put('default', 'k', '{}', { contentType: 'application/json' });
-  await client.delete('default', 'k', { context });
+  await client.delete('default', 'k', { context, firstAttempt: Date.now() });
 }
 document.body.append('written');
 </script>`, endpoint.URL)

@@ -74,6 +74,26 @@ func TestShoppingList(t *testing.T) {
 	waitForWatchers(t, nodes, 2)
 	bothShow("1 bread (bought), 2 <b>tea, 5 milk")
 
+	// The user learns of an edit whose retry is too late, and the next edit is still sent.
+	phone.click(element{"checkbox", "Work offline"})
+	add(phone, "milk", "salt")
+	phone.waitForText("Offline, 2 unsent")
+	_, err := evalJS[bool](phone, `() => {
+		const state = JSON.parse(sessionStorage.getItem('ann/shopping'));
+		state.outbox[0].firstAttempt = Date.now() - 30 * 24 * 3600 * 1000;
+		sessionStorage.setItem('ann/shopping', JSON.stringify(state));
+		Storage.prototype.setItem = () => {};
+		return true;
+	}`)
+	assert.OK(t, err)
+	phone.visit(url + "/?month")
+	phone.waitForText("Offline, 2 unsent")
+	phone.click(element{"checkbox", "Work offline"})
+	phone.waitForText("may not have been saved")
+	bothShow("1 bread (bought), 1 salt, 2 <b>tea, 5 milk")
+	phone.click(element{"button", "OK"})
+	phone.waitForNoText("may not have been saved")
+
 	// Another user of the same browser has another list, and cannot read the first.
 	laptop.apply(element{"button", "Sign out"}, `function() { this.click(); return ''; }`)
 	signIn(laptop, "bob")
