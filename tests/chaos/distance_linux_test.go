@@ -106,7 +106,7 @@ func (m *wanBenchmark) nodeIn(zone string) *server { return m.c.servers[2*string
 // done, the node's replies do not count toward R.
 func (m *wanBenchmark) checkRecovered(ctx context.Context) error {
 	return parallel([]int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, func(i int) error { // enough keys to reach all nodes
-		_, err := m.nodeIn("a").client.Get(ctx, newest, fmt.Sprint("sure", i), client.CallOptions{R: "all"})
+		_, err := m.nodeIn("a").once.Get(ctx, newest, fmt.Sprint("sure", i), client.CallOptions{R: "all"})
 		if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusNotFound {
 			return nil
 		}
@@ -171,9 +171,9 @@ func (m *wanBenchmark) runClient(zone, op, quorum string, length time.Duration) 
 			began := time.Now()
 			var err error
 			if op == http.MethodPut {
-				_, err = m.nodeIn(zone).client.Put(m.t.Context(), newest, key, make([]byte, 100), client.CallOptions{W: quorum})
+				_, err = m.nodeIn(zone).once.Put(m.t.Context(), newest, key, make([]byte, 100), client.CallOptions{W: quorum})
 			} else {
-				_, err = m.nodeIn(zone).client.Get(m.t.Context(), newest, key, client.CallOptions{R: quorum})
+				_, err = m.nodeIn(zone).once.Get(m.t.Context(), newest, key, client.CallOptions{R: quorum})
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -215,10 +215,10 @@ func (m *wanBenchmark) checkCrossZoneReads(when string) {
 		for i := range writes / 8 {
 			key := fmt.Sprintf("fresh-%s-%d-%d", when, i, rand.Uint64())
 			from, to := zones[i%len(zones)], zones[(i+1)%len(zones)]
-			if _, err := m.nodeIn(from).client.Put(m.t.Context(), plain, key, []byte("v"), client.CallOptions{}); err != nil {
+			if _, err := m.nodeIn(from).once.Put(m.t.Context(), plain, key, []byte("v"), client.CallOptions{}); err != nil {
 				return fmt.Errorf("%s: write via zone %s: %w", when, from, err)
 			}
-			v, err := m.nodeIn(to).client.Get(m.t.Context(), plain, key, client.CallOptions{})
+			v, err := m.nodeIn(to).once.Get(m.t.Context(), plain, key, client.CallOptions{})
 			e, known := errors.AsType[*client.Error](err)
 			mu.Lock()
 			switch {
@@ -245,9 +245,9 @@ func (m *wanBenchmark) checkLocalReads() {
 	local := 0
 	for i := range writes {
 		key, writer := fmt.Sprint("local-", i), i%6
-		w, err := m.c.servers[writer].client.PutWithResult(m.t.Context(), plain, key, []byte("v"), client.CallOptions{W: "local"})
+		w, err := m.c.servers[writer].once.PutWithResult(m.t.Context(), plain, key, []byte("v"), client.CallOptions{W: "local"})
 		assert.OK(m.t, err)
-		v, err := m.c.servers[writer^1].client.Get(m.t.Context(), plain, key, client.CallOptions{R: "local"})
+		v, err := m.c.servers[writer^1].once.Get(m.t.Context(), plain, key, client.CallOptions{R: "local"})
 		assert.OK(m.t, err)
 		if w.Quorum == "local" && v.Quorum == "local" {
 			local++

@@ -112,7 +112,7 @@ func (h histories) checkKey(ctx context.Context, k keyName, equalDeadline time.T
 	}
 	for _, v := range views {
 		ctx, cancel := context.WithTimeout(ctx, testcluster.Timeout)
-		got, err := r.c.server(v.node).client.Get(ctx, k.keyspace, k.key, client.CallOptions{R: v.quorum, Timeout: checkTimeout})
+		got, err := r.c.server(v.node).once.Get(ctx, k.keyspace, k.key, client.CallOptions{R: v.quorum, Timeout: checkTimeout})
 		cancel()
 		if err != nil {
 			f.violations = append(f.violations, fmt.Sprintf("read via %s at r=%s: %v", v.node, v.quorum, err))

@@ -166,7 +166,7 @@ func (s *scenario) verify(ctx context.Context) {
 			return fmt.Errorf("%s: %w", s.key(i), err)
 		}
 		for _, id := range e.primaries() {
-			v, err := s.c.server(id).client.Get(ctx, plain, s.key(i), client.CallOptions{R: "1"})
+			v, err := s.c.server(id).once.Get(ctx, plain, s.key(i), client.CallOptions{R: "1"})
 			if err != nil {
 				return fmt.Errorf("%s via %s: %w", s.key(i), id, err)
 			}

@@ -90,7 +90,7 @@ func (s *sessions) write(ctx context.Context, via *server, k *session) error {
 func (s *sessions) read(ctx context.Context, via *server, k *session) (int, error) {
 	request := fmt.Sprintf("%.3fs read of session %s via %s", s.run.since().Seconds(), k.key, via.ID)
 	overdue := time.Since(k.answered.Add(k.ttl))
-	v, err := via.client.Get(ctx, sessionKeyspace, k.key, client.CallOptions{})
+	v, err := via.once.Get(ctx, sessionKeyspace, k.key, client.CallOptions{})
 	if s.run.outcome(request, err) != history.Acked || !v.Found {
 		return 0, err
 	}
