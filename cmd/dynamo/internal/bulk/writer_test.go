@@ -201,6 +201,28 @@ func TestRetriedBatchKeepsLaterWrites(t *testing.T) {
 	}
 }
 
+func TestRetriedBatchStatesItsAge(t *testing.T) {
+	for _, policy := range []string{"siblings", "sum"} {
+		withCluster(t, policy, func(t *testing.T, c *clustertest.Cluster) {
+			var ages []string
+			importText(t, c.Retrying(func(r *http.Request) (*http.Response, error) {
+				if holdWrite(c, r) == nil {
+					return c.RoundTrip(r)
+				}
+				ages = append(ages, r.Header.Get("X-Dynamo-Retry-Age"))
+				if len(ages) > 1 {
+					return c.RoundTrip(r)
+				}
+				time.Sleep(2 * time.Second)
+				return &http.Response{StatusCode: http.StatusGatewayTimeout, Body: http.NoBody}, nil
+			}), "ks", "key,n\na,1")
+			if got := strings.Join(ages, ","); got != ",2" {
+				t.Errorf("%s: the attempts have the ages %q, want none and 2", policy, ages)
+			}
+		})
+	}
+}
+
 // A cluster that is held at an older format gets no idempotency keys, which would be slow there and activate
 // format 4. A retry still makes no siblings.
 func TestRetriedBatchBeforeFormat5(t *testing.T) {
