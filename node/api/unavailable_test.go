@@ -12,12 +12,13 @@ func TestNodeThatCannotServeClosesConnections(t *testing.T) {
 	const line = `{"op":"get","key":"k"}`
 	failure := errors.New("failure")
 	for name, tc := range map[string]struct {
-		ready, quorum error
-		code          problem.Code
-		closes        bool
+		ready, quorum, majority error
+		code                    problem.Code
+		closes                  bool
 	}{
 		"removed":             {ready: failure, code: problem.NotReady, closes: true},
 		"isolated":            {quorum: failure, code: problem.QuorumUnmet, closes: true},
+		"in a minority":       {majority: failure, code: problem.QuorumUnmet, closes: true},
 		"one key unavailable": {code: problem.QuorumUnmet},
 		"overloaded":          {quorum: failure, code: problem.Overloaded},
 		"invalid request":     {quorum: failure, code: problem.BadRequest},
@@ -25,6 +26,7 @@ func TestNodeThatCannotServeClosesConnections(t *testing.T) {
 		h := start(t, func(o *Options) {
 			o.Ready = func() error { return tc.ready }
 			o.Quorum = func() error { return tc.quorum }
+			o.Majority = func() error { return tc.majority }
 			o.KV.(*fakeKV).before = func(context.Context, []byte) error { return &problem.Error{Code: tc.code} }
 		})
 		get, batch := dial(t, h.addr), dial(t, h.addr)
