@@ -148,10 +148,14 @@ var scenario = []step{
 	{"lose stale", applyLate(3600), `{"error":"undecided"}`},
 	{"404", `{"op":"retry"}`, `{"error":"undecided"}`},
 	{"stale", `{"op":"retry"}`, `{"error":"retry_too_late"}`},
+	{"", applyLate(30 * 24 * 3600), `{"error":"retry_too_late"}`},
 	{"429", `{"op":"get","ks":"exact","key":"late"}`, `{"value":"{\"n\":8}"}`},
 	{"", `{"op":"delete","ks":"exact","key":"late"}`, `{}`},
 	{"429 first", plainBatch(put("late")), `{"results":["ok"]}`},
 	{"lose retry", plainBatch(put("late")), `{"results":["replayed"]}`},
+	{"", batchWith(`"ks":"plain","age":2592000`, put("late"), get("none")), `{"results":["retry_too_late","="]}`},
+	{"", `{"op":"put","ks":"plain","key":"expired","value":"x","ttl":60,"idempotencyKey":"job","age":3600}`, `{}`},
+	{"", `{"op":"get","ks":"plain","key":"expired"}`, `{"found":false}`},
 	{"hour-old", batchWith(`"ks":"plain","age":3600`, put("late")), `{"results":["ok"]}`},
 
 	// Marks.
