@@ -288,7 +288,15 @@ func writeIsOvertaken(b *keyedBatch) {
 		req := b.requests(value)[i]
 		req.W = coordinator.QuorumAll
 		lookedUp, overtaken := make(chan struct{}, len(b.IDs)), make(chan struct{})
+		// The receipt of the retry reaches n1 only with the last reply to its lookup.
+		var withReceipt atomic.Pointer[wire.Apply]
 		b.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+			if m, ok := r.Message.(*wire.Apply); ok && r.To == "n1" && len(m.Receipts) > 0 {
+				withReceipt.Store(m)
+				objectOnly := *m
+				objectOnly.Receipts = nil
+				return b.Node(r.To).Handle(b.Ctx, r.From, &objectOnly)
+			}
 			reply, err := r.Send()
 			if r.From == "n1" && isLookup(r.Message) {
 				select {
@@ -302,6 +310,8 @@ func writeIsOvertaken(b *keyedBatch) {
 					objectOnly.Receipts = nil
 					return b.Node(r.To).Handle(b.Ctx, r.From, &objectOnly)
 				}
+				b.Wait(time.Millisecond)
+				_, err = b.Node("n1").Handle(b.Ctx, "n2", withReceipt.Load())
 			}
 			return reply, err
 		})
