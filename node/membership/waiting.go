@@ -57,7 +57,7 @@ func unfinishedChanges(v *cluster.View) []schema.WaitReason {
 	return changes
 }
 
-// explainWaits sets Now of each change to the required operator actions, or else to the reasons for the delay.
+// explainWaits sets Now of each change to the required operator actions, or else to the first reason for the delay.
 func (m *Mover) explainWaits(v *cluster.View, changes []schema.WaitReason) {
 	actions := m.unreachableAdvice(v)
 	var delays []string
@@ -78,8 +78,8 @@ func (m *Mover) explainWaits(v *cluster.View, changes []schema.WaitReason) {
 		w.Blocked = len(todo) > 0
 		if w.Blocked {
 			w.Now = strings.Join(todo, "; ")
-		} else {
-			w.Now = strings.Join(delays, "; ")
+		} else if len(delays) > 0 {
+			w.Now = delays[0]
 		}
 	}
 }
@@ -108,8 +108,15 @@ func (m *Mover) askForObstacles(v *cluster.View) (actions, delays []string) {
 	return slices.Compact(actions), delays
 }
 
+// minTransferBytes is the space above the watermark that one message of a transfer needs. A node refuses the write that
+// would cross the watermark, so a disk that clients have filled often stays just above it.
+const minTransferBytes = 2 << 20
+
 func isFull(n schema.NodeHealth) bool {
-	return n.HealthReport != nil && n.Disk.DiskSpace != nil && n.Disk.Full
+	if n.HealthReport == nil || n.Disk.DiskSpace == nil {
+		return false
+	}
+	return n.Disk.Full || n.Disk.FreeBytes-n.Disk.WatermarkBytes < minTransferBytes
 }
 
 func fullDiskAdvice(v *cluster.View, id string) string {
