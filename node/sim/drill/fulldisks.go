@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"dynamo/node/schema"
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
+	"dynamo/node/wire"
 )
 
 // fullDiskDrills lists the drills on membership changes beside full disks. n1, n2 and n3 are the members. The
@@ -19,11 +21,13 @@ func fullDiskDrills() []Drill {
 	drill := func(name string, play func(*fullCluster)) Drill {
 		return Drill{name, history.NotLost, 6, func(s *stage) { play(s.newFullCluster()) }, func(o *sim.Options) {
 			o.Spare = []string{"n4", "n5", "n6"}
+			o.Interceptable = true
 		}}
 	}
 	return []Drill{
 		drill("full-disks-get-new-nodes", fullDisksGetNewNodes),
 		drill("full-disks-are-replaced", fullDisksAreReplaced),
+		drill("full-disk-is-freed-in-move", fullDiskIsFreedInMove),
 		drill("full-disk-joins", fullDiskJoins),
 		drill("full-disk-fills-new-disk", fullDiskFillsNewDisk),
 		drill("full-disks-lack-a-write", fullDisksLackAWrite),
@@ -108,8 +112,8 @@ func (c *fullCluster) awaitRelease(id string) {
 	})
 }
 
-// fullDisksGetNewNodes adds a node to each zone while all disks are full. The second move begins before the
-// first full node has deleted anything, and may give partitions back to it.
+// fullDisksGetNewNodes adds a node to each zone while all disks are full. The second move may give
+// partitions back to n3, which needs the space that the first has freed.
 func fullDisksGetNewNodes(c *fullCluster) {
 	c.setFree(scarceBytes, "n1", "n2")
 	c.join("n6", "")
@@ -122,6 +126,27 @@ func fullDisksGetNewNodes(c *fullCluster) {
 	for _, id := range c.IDs {
 		c.awaitRelease(id)
 	}
+	c.expectTwoCopies()
+}
+
+// fullDiskIsFreedInMove begins a second move, which cannot end, before n3 has deleted anything after the first.
+func fullDiskIsFreedInMove(c *fullCluster) {
+	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if m, ok := r.Message.(*wire.ObjectsPut); ok && len(m.Entries) == 0 { // the sync before a deletion
+			return nil, errRefused()
+		}
+		return r.Send()
+	})
+	c.join("n6", "")
+	c.awaitMembers()
+	c.setFree(scarceBytes, "n4")
+	c.join("n4", "")
+	c.awaitBlocked("n1", "is full")
+	before := c.Node("n3").Keys()
+	c.Intercept(nil)
+	c.Until(10*time.Second, "n3 deletes replicas", func() bool { return c.Node("n3").Keys() < before })
+	c.setFree(ampleBytes, "n3", "n4")
+	c.awaitMembers()
 	c.expectTwoCopies()
 }
 

@@ -28,8 +28,8 @@ func membershipCommands() []Drill {
 		{"remove-beside-new-disks", history.NotLost, 6, removeBesideNewDisks, nil},
 		{"cancel-replace", history.NotLost, 5, cancelReplace, withLastAsSpare},
 		{"cancel-leave", history.Strict, 5, cancelLeave, nil},
-		{"cancel-join-beside-failure", history.Accepted, 7, cancelJoinBesideFailure, withLastAsSpare},
-		{"failure-during-join", history.Accepted, 5, failureDuringJoin, withLastAsSpare},
+		{"cancel-join-beside-failure", "a cancelled join costs no availability", 7, cancelJoinBesideFailure, withLastAsSpare},
+		{"failure-during-join", "a blocked change names its reason", 5, failureDuringJoin, withLastAsSpare},
 		{"reuse-id", history.Strict, 4, reuseID, func(o *sim.Options) {
 			withLastAsSpare(o)
 			o.Interceptable = true

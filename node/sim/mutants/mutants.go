@@ -58,7 +58,7 @@ func Drills() map[string]string {
 		"full-owner-passes-resize":  "full-disk-delays-lower-n",
 		"full-disk-needs-receipts":  "full-disks-are-replaced",
 		"full-source-blocks-refill": "full-disk-fills-new-disk",
-		"full-disk-releases-late":   "full-disks-get-new-nodes",
+		"full-disk-releases-late":   "full-disk-is-freed-in-move",
 		"released-below-quorum":     "full-disks-lack-a-write",
 		"missed-receipts-stay-lost": "crash-fetches-missed-receipts",
 		"known-receipts-are-sent":   "crash-fetches-missed-receipts",
