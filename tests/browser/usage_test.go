@@ -47,7 +47,7 @@ func (s *suite) testUsage(t *testing.T) {
 	p.waitForText("50 % of 1 MiB")
 
 	p.visit(s.page("keyspaces"))
-	p.waitForText("Fullest node", "50 % of 1 MiB")
+	p.waitForText("Fullest node", "50 % of 1 MiB", "Horizon", "25 h")
 	p.checkLayout("keyspaces")
 	for _, name := range []string{"busy", "limited"} {
 		r := client.Request{Method: http.MethodDelete, Path: client.Path("keyspaces", name), Query: map[string][]string{"purge": {"true"}}}
