@@ -211,6 +211,7 @@ func Draw(seed uint64, nodes int, length time.Duration) Plan {
 // frequency. The plan is then aged only if Age is among them.
 func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	r := rand.New(rand.NewPCG(seed, 0x706c616e))
+	unrestricted := nodes == 0 && len(only) == 0
 	if nodes == 0 {
 		nodes = 3 + r.IntN(5)
 		if r.IntN(8) == 0 { // large clusters are expensive
@@ -243,7 +244,25 @@ func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	if aged && length > 0 {
 		p.addAging(aging)
 	}
+	// A full disk discards history, which would weaken the checks of an aged plan.
+	if unrestricted && !aged {
+		p.fillDisksDuringMove(rand.New(rand.NewPCG(seed, 0x66756c6c)))
+	}
 	return p
+}
+
+// fillDisksDuringMove fills some disks in half of the plans with a join, leave or replacement. They fill up early
+// enough to miss writes before the first such change, and stay full long enough for it to finish.
+func (p *Plan) fillDisksDuringMove(r *rand.Rand) {
+	const lead, length = 2 * time.Second, 10 * time.Second
+	i := slices.IndexFunc(p.Faults, func(f Fault) bool { return f.Kind == Join || f.Kind == Leave || f.Kind == Replace })
+	if i < 0 || r.IntN(2) == 0 {
+		return
+	}
+	full := Fault{Kind: DiskFull, At: max(p.Faults[i].At-lead, 0), For: length}
+	full.Draw(r, p.Nodes)
+	p.Faults = append(p.Faults, full)
+	slices.SortStableFunc(p.Faults, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
 }
 
 // limitClockFaults confines clock faults to the last nodes, so that a majority stays correct.

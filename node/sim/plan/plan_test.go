@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"time"
 
 	"dynamo/internal/assert"
 )
@@ -47,5 +48,29 @@ func TestOutvoted(t *testing.T) {
 		if p := (Plan{Nodes: 5, Faults: c.faults}); p.MajorityClocksCorrect() != c.want {
 			t.Errorf("%v: %t", c.faults, !c.want)
 		}
+	}
+}
+
+func TestSeedsHaveLargeClustersAndFullDisksInMoves(t *testing.T) {
+	var nineNodes, fullInMove []uint64
+	for seed := uint64(1000); seed < 1250; seed++ {
+		p := Draw(seed, 0, 8*time.Second)
+		if p.Nodes == 9 {
+			nineNodes = append(nineNodes, seed)
+		}
+		var fullUntil time.Duration
+		for _, f := range p.Faults {
+			if f.Kind == DiskFull {
+				fullUntil = max(fullUntil, f.At+f.For)
+			}
+			if slices.Contains([]Kind{Join, Leave, Replace}, f.Kind) && f.At < fullUntil {
+				fullInMove = append(fullInMove, seed)
+				break
+			}
+		}
+	}
+	t.Logf("nine nodes: %v; full disks during a move: %v", nineNodes, fullInMove)
+	if len(nineNodes) < 10 || len(fullInMove) < 10 {
+		t.Error("want at least 10 seeds of each kind")
 	}
 }
