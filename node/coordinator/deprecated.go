@@ -19,6 +19,11 @@ type PartitionCopy = schema.PartitionCopy
 // Deprecated: Use [Response].
 type Answer = Response
 
+// Remember is the former name of EnableAncestors.
+//
+// Deprecated: Use [Keyspaces.EnableAncestors].
+func (k *Keyspaces) Remember(ctx context.Context) error { return k.EnableAncestors(ctx) }
+
 // HasReceipt reports whether the snapshot includes the correction with this name.
 //
 // Deprecated: Use Includes.

@@ -8,16 +8,19 @@ import (
 // Programs that embed a node cannot import package keyspaces, and use these names.
 type (
 	// Keyspaces administers keyspaces.
-	Keyspaces = keyspaces.Keyspaces
+	Keyspaces struct{ administration }
 	// Catalog is the cluster's shared metadata.
-	Catalog = keyspaces.Catalog
+	Catalog interface{ keyspaces.Catalog }
 	// TrashCatalog is the part of the cluster metadata that drops and undeletes keyspaces.
-	TrashCatalog = keyspaces.TrashCatalog
+	TrashCatalog interface{ keyspaces.TrashCatalog }
 	// Formats tells whether the members can store the data that a keyspace option needs.
-	Formats = keyspaces.Formats
+	Formats interface{ keyspaces.Formats }
 )
+
+// administration names the embedded field, which would otherwise hide the method Keyspaces.
+type administration = keyspaces.Keyspaces
 
 // NewKeyspaces returns a Keyspaces that takes its defaults and limits from the cluster file.
 func NewKeyspaces(c Catalog, file *config.Cluster, formats Formats) *Keyspaces {
-	return keyspaces.New(c, file, formats)
+	return &Keyspaces{*keyspaces.New(c, file, formats)}
 }
