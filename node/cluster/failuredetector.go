@@ -31,6 +31,8 @@ const (
 	// responseTrustPeriod is how long a response overrides gossip's report that the member is down.
 	// It exceeds the probe timeout plus the backoff.
 	responseTrustPeriod = time.Second
+	// recentSilence is how long after its return a member counts for State.RecentlySilent.
+	recentSilence = time.Second
 	// suspicionWithoutProbe is how long a member stays suspect if probing is disabled.
 	suspicionWithoutProbe = time.Second
 )
@@ -59,6 +61,8 @@ type memberHealth struct {
 	// strikes counts failed or overdue requests since the last response.
 	strikes                    int
 	suspectSince, lastResponse time.Time
+	// returnedAt is when the member last answered after it had seemed to be down.
+	returnedAt time.Time
 	// lastRoundTrip is when the member last answered a message of any kind. Unlike lastResponse, it
 	// does not show that the member serves requests.
 	lastRoundTrip time.Time
@@ -96,6 +100,14 @@ func (h *failureDetector) hasFailed(id string) bool {
 	return h.mu.members[id].failed
 }
 
+func (h *failureDetector) hasJustReturned(id string) bool {
+	now := h.now()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	v := h.mu.members[id]
+	return !v.failed && now.Sub(v.returnedAt).Abs() < recentSilence
+}
+
 func (h *failureDetector) update(id string, f func(*memberHealth)) {
 	h.mu.Lock()
 	v := h.mu.members[id]
@@ -113,6 +125,14 @@ func (h *failureDetector) update(id string, f func(*memberHealth)) {
 // further ones follow until it is clear whether the round trip has risen.
 func (v memberHealth) needsProbe() bool {
 	return v.down || v.suspect || v.strikes > 0 || v.rtt.slow.probes > 0
+}
+
+// markResponsive ends any suspicion of the member.
+func (v *memberHealth) markResponsive(now time.Time) {
+	if v.suspect || (v.down && now.Sub(v.lastResponse) >= responseTrustPeriod) {
+		v.returnedAt = now
+	}
+	v.suspect, v.failed, v.strikes, v.lastResponse = false, false, 0, now
 }
 
 // markSuspect makes the member suspect and schedules an immediate probe.
@@ -172,7 +192,7 @@ func (h *failureDetector) recordResponse(id string) {
 	if !v.suspect && v.strikes == 0 && justRecorded {
 		return
 	}
-	h.update(id, func(v *memberHealth) { v.suspect, v.failed, v.strikes, v.lastResponse = false, false, 0, now })
+	h.update(id, func(v *memberHealth) { v.markResponsive(now) })
 }
 
 // recordOverdue records that a response is overdue.
@@ -254,7 +274,7 @@ func (h *failureDetector) recordProbe(id string, err error) {
 		v.backoff = backoff.Policy{Min: minProbeBackoff, Max: maxProbeBackoff}.Next(v.backoff)
 		v.nextProbe = now.Add(v.backoff)
 		if err == nil {
-			v.suspect, v.strikes, v.lastResponse = false, 0, now
+			v.markResponsive(now)
 		}
 	})
 }

@@ -350,6 +350,9 @@ func (s *State) Silent(id string) bool {
 	return isMember && !s.Reachable(id) && !s.health.hasFailed(id)
 }
 
+// RecentlySilent reports whether a member is silent, or has just begun to answer again.
+func (s *State) RecentlySilent(id string) bool { return s.Silent(id) || s.health.hasJustReturned(id) }
+
 // AnsweredWithin reports whether a member has answered any message during the last d.
 func (s *State) AnsweredWithin(id string, d time.Duration) bool {
 	last := s.health.lastAnswer(id)

@@ -41,7 +41,7 @@ func (c *Coordinator) outlastSilence(ctx context.Context, deadline time.Time, p 
 	if len(silent) == 0 {
 		return false
 	}
-	lastAttempt := deadline.Add(-c.peers.HedgeDelay(p.list...))
+	lastAttempt := deadline.Add(-calls.BaseHedgeDelay)
 	for calls.Now().Before(lastAttempt) && c.work.Context().Err() == nil && jobs.Pause(ctx, calls.CheckInterval) {
 		if slices.ContainsFunc(silent, c.settings.Members.Reachable) {
 			return true

@@ -22,6 +22,7 @@ func peerCallDrills() []Drill {
 		accountDrill("releases-share-messages", 3, releasesShareMessages),
 		accountDrill("older-peers-get-old-messages", 3, olderPeersGetOldMessages),
 		accountDrill("voter-pauses-during-round", 3, voterPausesDuringRound),
+		accountDrill("forwarded-write-outlasts-pause", 4, forwardedWriteOutlastsPause),
 	}
 }
 
@@ -157,4 +158,38 @@ func (a *account) missDeletion() coordinator.WriteRequest {
 	a.update(`{"count":2}`, 0)
 	a.Wait(deliveryTime)
 	return deletion
+}
+
+// forwardedWriteOutlastsPause sends writes through a fallback while one primary is down and another is paused. The
+// refusal of the third arrives at various times: before the fallback has noticed the pause, and after its end.
+func forwardedWriteOutlastsPause(a *account) {
+	a.create(`{"count":0}`)
+	a.Stop(a.nodes[2])
+	for _, isNoticed := range []bool{false, true} {
+		for delay := time.Duration(0); delay < 400*time.Millisecond; delay += 80 * time.Millisecond {
+			a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+				reply, err := r.Send()
+				if r.Message.Kind() == wire.KindChange && r.To == a.nodes[0] && err != nil {
+					a.Wait(delay)
+				}
+				return reply, err
+			})
+			a.Wait(detectionDelay)
+			a.Pause(a.nodes[1])
+			remaining := time.Second
+			if isNoticed {
+				a.Wait(2 * detectionDelay)
+				remaining /= 2
+			}
+			var resumption sync.WaitGroup
+			resumption.Go(func() {
+				a.Wait(remaining)
+				a.Resume(a.nodes[1])
+			})
+			sale := a.operation(`{"add":{"count":1}}`)
+			sale.IfMatch = "*"
+			a.write(atFallback, sale, "")
+			resumption.Wait()
+		}
+	}
 }
