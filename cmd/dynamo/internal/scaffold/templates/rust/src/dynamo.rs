@@ -99,13 +99,13 @@ macro_rules! export_merge3 {
 }
 pub(crate) use export_merge3;
 
-/// Exports a `fn(&Request) -> Result<Response, String>`, and sample values for the law check.
+/// Exports a `fn(&Request) -> Result<Response, impl Display>`, and sample values for the law check.
 macro_rules! export_merge {
     ($merge:path, samples = [$($sample:expr),* $(,)?]) => {
         #[no_mangle]
         unsafe extern "C" fn dynamo_resolve_v1(frame: *const u8, size: usize) -> u64 {
             let request = $crate::dynamo::decode_merge(std::slice::from_raw_parts(frame, size));
-            $crate::dynamo::respond(request.map(|r| $merge(&r)))
+            $crate::dynamo::respond(request.map(|r| $merge(&r).map_err(|e| e.to_string())))
         }
 
         #[no_mangle]
@@ -116,13 +116,13 @@ macro_rules! export_merge {
 }
 pub(crate) use export_merge;
 
-/// Exports a `fn(&Update) -> Result<Response, String>`, and sample operations for the law check.
+/// Exports a `fn(&Update) -> Result<Response, impl Display>`, and sample operations for the law check.
 macro_rules! export_update {
     ($update:path, operations = [$($operation:expr),* $(,)?]) => {
         #[no_mangle]
         unsafe extern "C" fn dynamo_update_v1(frame: *const u8, size: usize) -> u64 {
             let request = $crate::dynamo::decode_update(std::slice::from_raw_parts(frame, size));
-            $crate::dynamo::respond(request.map(|r| $update(&r)))
+            $crate::dynamo::respond(request.map(|r| $update(&r).map_err(|e| e.to_string())))
         }
 
         #[no_mangle]

@@ -1,7 +1,8 @@
 //! This resolver merges a number of votes, such as `5`. Concurrent changes add up.
 //!
-//! For JSON documents, run `cargo add serde_json`. Equal values must give equal bytes, so do not
-//! write a `HashMap`, whose order varies.
+//! For JSON documents, run `cargo add serde_json --features float_roundtrip`. Without that feature,
+//! parsing can change the last digit of a float. Mark your types `#[serde(deny_unknown_fields)]`.
+//! Equal values must give equal bytes, so do not write a `HashMap`, whose order varies.
 
 mod dynamo;
 
