@@ -8,10 +8,12 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/resolver"
+	"dynamo/resolver/laws"
 )
 
 // CheckValue returns a *Failure if the resolver cannot read a value, which it tests by merging the value
 // with itself. Both copies have the time 0, by which merge rules know that they must test every field.
+// A merge3 resolver must also keep the data of the value.
 // Failures do not count toward a quarantine, because any client can send such a value.
 //
 // It accepts all values if there is no resolver, or while the resolver is quarantined: a broken resolver
@@ -26,8 +28,13 @@ func (s *Merger) CheckValue(ctx context.Context, p Policy, key []byte, v causal.
 	}
 	v.TimeMs = 0
 	twice := siblings{versions: []causal.Version{{Value: v}, {Value: v}}}
+	if m.IsMerge3() {
+		twice.ancestor = causal.Ancestor{Known: true, Value: &v} // makes the adapter return the function's result
+	}
 	resp, _, err := m.Merge(ctx, request(p.Keyspace, key, twice), p.MaxValueBytes)
 	switch code := resolver.CodeOf(err); {
+	case err == nil && resp.Status == resolver.StatusValue:
+		return checkLoss(ctx, p, m, key, v, resp.Payload)
 	case err == nil:
 		return nil
 	case code == resolver.CodeGuestError:
@@ -36,9 +43,27 @@ func (s *Merger) CheckValue(ctx context.Context, p Policy, key []byte, v causal.
 	return failureOf(err)
 }
 
+// checkLoss returns a *Failure if a merge3 resolver has made result from v, and has lost data that it cannot keep.
+func checkLoss(ctx context.Context, p Policy, m *resolver.Module, key []byte, v causal.Value, result []byte) error {
+	if !m.IsMerge3() || p.Waived || v.Deleted {
+		return nil
+	}
+	if loss := laws.Loss(ctx, m, p.Keyspace, key, p.MaxValueBytes, SiblingOf(v), resolver.Sibling{Value: result}); loss != "" {
+		return &Failure{CodeUnlawful, "the resolver would lose data (" + loss + "); correct the value or the resolver"}
+	}
+	if ctx.Err() != nil {
+		return &Failure{CodePending, "the check of the value was interrupted"}
+	}
+	return nil
+}
+
 // refusalOf turns a resolver's message about a value into one for the client that sent the value.
 func refusalOf(m *resolver.Module, v causal.Value, message string) string {
-	message = strings.TrimPrefix(message, "sibling 0, ") // built-in resolvers name their input
+	message = strings.TrimPrefix(message, "sibling 0, ")         // built-in resolvers name their input
+	message = strings.TrimPrefix(message, "ancestor: ")          // so do scripts
+	if rest, ok := strings.CutPrefix(message, "ancestor:"); ok { // a line and a column follow
+		message = "value:" + rest
+	}
 	takesJSON := m.Description().Features&resolver.FeatureFieldByField != 0
 	meantAsJSON := takesJSON || bytes.HasPrefix(v.Bytes, []byte("{"))
 	if meantAsJSON && !json.Valid(v.Bytes) {

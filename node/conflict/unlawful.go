@@ -98,8 +98,15 @@ func CheckMerge(ctx context.Context, p Policy, m *resolver.Module, key []byte, i
 // needsCheck reports whether a merge must pass checked before its result is used.
 func (s *Merger) needsCheck(path Path, p Policy, in siblings) bool {
 	isUntested := p.Outcome == schema.OutcomeUntested && !p.Waived
-	// Other merges of an untested version go to Options.Vet, which may quarantine it.
-	return p.CheckMerges || s.HasKeyViolation(p) || (isUntested && (path == PathTry || s.isExactCall(p, in)))
+	isInconclusive := p.Outcome == schema.OutcomeInconclusive && !p.Waived
+	switch {
+	case p.CheckMerges || s.HasKeyViolation(p):
+		return true
+	case isUntested: // its other merges go to Options.Vet, which may quarantine it
+		return path == PathTry || s.isExactCall(p, in)
+	}
+	// No samples cover all that a merge3 may lose, and its check usually needs no call.
+	return in.ancestor.Known && (isInconclusive || (p.Lawful && s.isMerge3(p)))
 }
 
 func (s *Merger) isExactCall(p Policy, in siblings) bool { return in.ancestor.Known || s.Exact(p) }

@@ -32,6 +32,9 @@ func (s *Merger) Update(ctx context.Context, p Policy, key []byte, value, operat
 	case resp.Status == resolver.StatusDeleted:
 		return value.Tombstone(), nil
 	}
+	if err := checkLoss(ctx, p, m, key, value, resp.Payload); err != nil {
+		return causal.Value{}, err
+	}
 	return value.Merged(resp.Payload, resp.ContentType), nil
 }
 

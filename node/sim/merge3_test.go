@@ -6,7 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/config"
+	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
@@ -136,4 +138,51 @@ func TestMerge3MarksMergesWithoutAncestor(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The samples do not show that this script drops unknown fields of owner.
+func TestMerge3DoesNotLoseData(t *testing.T) {
+	const (
+		script = `const poll = (votes, { id }) => ({ owner: { id }, votes })
+			export const merge3 = (base = { votes: 0 }, older, newer) => poll(older.votes + newer.votes - base.votes, newer.owner)
+			export const update = (doc = poll(0, { id: 1 }), add) => poll(doc.votes + add, doc.owner)
+			export const samples = [1, 2, 5].map(votes => poll(votes, { id: 1 }))
+			export const operations = [1, 2]`
+		known   = `{"owner":{"id":1},"votes":%d}`
+		unknown = `{"owner":{"id":1,"name":"ann"},"votes":%d}`
+	)
+	simulatePolls(t, func(p polls) {
+		_, err := p.Node("n1").Resolvers().Upload(p.Ctx, "polls", schema.Upload{Module: []byte(script), Media: "text/javascript"})
+		p.Must(err)
+		call := func(key, format string, votes int, token string) Call {
+			return Call{Via: "n1", Keyspace: "polls", Key: key, Value: fmt.Sprintf(format, votes), Token: token, Options: writeAll()}
+		}
+		for _, c := range []struct{ key, format, code string }{{"unknown", unknown, conflict.CodeUnlawful}, {"known", known, ""}} {
+			first := call(c.key, c.format, 10, "")
+			p.Put(first)
+			for i, token := range []string{p.Get(first).Token, p.Get(first).Token} {
+				p.Put(call(c.key, c.format, 11+i, token))
+			}
+			if read := p.Get(first); read.ResolverError != c.code {
+				p.Errorf("%s fields: got the code %q, want %q", c.key, read.ResolverError, c.code)
+			}
+		}
+		p.Expect("polls", "known", fmt.Sprintf(known, 13))
+
+		refused := func(err error, code problem.Code) {
+			if !isCode(err, code) || !strings.Contains(err.Error(), "owner.name") {
+				p.Errorf("got %v, want %s with the field", err, code)
+			}
+		}
+		p.Put(call("single", unknown, 1, ""))
+		_, err = p.TryWrite("n1", coordinator.WriteRequest{
+			Keyspace: "polls", Key: []byte("single"), Operation: true, Value: causal.Value{Bytes: []byte("1"), ContentType: p.ContentType},
+		})
+		refused(err, problem.OperationRefused)
+
+		p.Must(p.change(schema.KeyspaceChange{Strict: new(true)}))
+		_, err = p.TryPut(call("new", unknown, 1, ""))
+		refused(err, problem.ValueRefused)
+		p.Put(call("new", known, 1, ""))
+	})
 }

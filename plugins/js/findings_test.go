@@ -38,6 +38,7 @@ func TestCheckFindsBugsInThreeWayMerges(t *testing.T) {
 			{ lines: [{ sku: 'tea', qty: 2, price: 4 }], total: 8 },
 			{ lines: [{ sku: 'mug', qty: 3, price: 9 }, { sku: 'tea', qty: 2, price: 4 }], total: 35 },
 		]
+		const otherFields = ({ sku, qty, price, ...others } = {}) => others
 		export function merge3(base = { lines: [] }, older, newer) {
 			const lines = [...new Set([...older.lines, ...newer.lines].map(line => line.sku))].sort().map(sku => {
 				const [o, a, b] = [base, older, newer].map(cart => cart.lines.find(line => line.sku === sku))
@@ -68,7 +69,8 @@ func TestCheckFindsBugsInThreeWayMerges(t *testing.T) {
 		{script: profile, result: "{ n: right.n, tags, rev: right.rev }", refusal: `name was "a" and is gone`},
 		{script: plainMerge, result: "right"},
 		{script: plainMerge, result: "{ ...right, note: greatest(docs, doc => doc.qty).note }", finding: "else: a change of note\n"},
-		{script: cart, result: "(b && b.price !== o?.price ? b : a ?? b).price"},
+		{script: cart, result: "(b && b.price !== o?.price ? b : a ?? b).price, ...otherFields(a), ...otherFields(b)"},
+		{script: cart, result: "(b && b.price !== o?.price ? b : a ?? b).price", finding: "drops fields that it does not know"},
 		{script: cart, result: "(b ?? a).price", finding: "else: a change of lines[].price\n"},
 	} {
 		report := checkWithFindings(t, r, strings.Replace(c.script, "RESULT", c.result, 1), strings.Fields(c.stored)...)

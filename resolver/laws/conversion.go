@@ -13,7 +13,7 @@ import (
 // isConverted reports whether d is part of a conversion of v to out, the merge of v with itself.
 func (c *checker) isConverted(v, out value, d change) bool {
 	if d.after == nil {
-		return c.isMoved(v, out, d)
+		return c.isMoved(v, out, d) || c.isFiltered(v, out, d)
 	}
 	if d.isDamage() || !c.isStable(out, d.at) {
 		return false
@@ -42,10 +42,10 @@ func (c *checker) isMoved(v, out value, d change) bool {
 	// "status":"closed" becomes "open":false, and so does every invented status. Only a sample with
 	// "status":"open" shows that the resolver reads the field, and a check of one key has no samples.
 	mayStandForText := func(f field) bool { return f.text == "false" || !f.blank() }
-	if c.opts.Quick && d.before.kind == '"' && slices.ContainsFunc(added, mayStandForText) {
+	f := d.fieldIn(v)
+	if c.opts.Quick && d.before.kind == '"' && slices.ContainsFunc(added, mayStandForText) && !c.isUnknown(v, out, f) {
 		return true
 	}
-	f := d.fieldIn(v)
 	isIgnored := false
 	for _, other := range c.alternatives(f) {
 		result, err := c.selfMerge(v.withField(f, other))
@@ -58,6 +58,22 @@ func (c *checker) isMoved(v, out value, d change) bool {
 		isIgnored = true
 	}
 	return !isIgnored
+}
+
+// isFiltered reports whether merge3 drops a field because of its value, as with a negative quantity.
+func (c *checker) isFiltered(v, out value, d change) bool {
+	if !c.opts.isMerge3() {
+		return false
+	}
+	f := d.fieldIn(v)
+	others := f.neighbors()
+	if positive, isNegative := strings.CutPrefix(f.text, "-"); isNegative && f.kind == '0' {
+		others = append(others, &tree{kind: '0', text: positive})
+	}
+	return slices.ContainsFunc(others, func(other *tree) bool {
+		result, err := c.selfMerge(v.withField(f, other))
+		return err == nil && !result.sameBytes(out) && slices.Contains(result.valuesAt(d.at), other.normalKey())
+	})
 }
 
 // isStable reports whether another merge leaves a path of v as it is. A value is converted only once,

@@ -38,6 +38,8 @@ func fieldsOf(b []byte) (out []field) {
 
 func (t *tree) isScalar() bool { return t.kind != '{' && t.kind != '[' }
 
+func (t *tree) isFloat() bool { return t.kind == '0' && strings.ContainsAny(t.text, ".eE") }
+
 // valuesAt returns the sorted normal keys of all fields of v that have this path.
 func (v value) valuesAt(path string) (keys []string) {
 	for _, f := range fieldsOf(v.bytes) {

@@ -47,7 +47,7 @@ func (c *checker) findings() []string {
 	}
 	// Short values make readable examples.
 	slices.SortStableFunc(bases, func(a, b value) int { return cmp.Compare(len(a.bytes), len(b.bytes)) })
-	found := []string{c.findUnrequestedChange(bases), c.findLostChanges(bases)}
+	found := []string{c.findUnrequestedChange(bases), c.findLostChanges(bases), c.findDroppedUnknownField(bases)}
 	if len(bases) > 0 && c.ctx.Err() != nil {
 		found = append(found, `the search for lost changes timed out; run "dynamo resolver check" with a few small samples`)
 	}

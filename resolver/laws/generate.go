@@ -263,7 +263,7 @@ func longerText(b []byte, from, size int) []byte {
 const maxPaths = 8
 
 // numbers is a generator that tests whether merges preserve integers that do not fit in a float64 or
-// in 32 bits.
+// in 32 bits. It leaves out floating-point fields.
 func (c *checker) numbers(n int) ([]value, *testCase) {
 	return c.substituteScalars(n, '0', func(string) []string { return []string{"9007199254740993", "4294967301"} })
 }
@@ -287,10 +287,12 @@ func (c *checker) substituteScalars(n int, kind byte, others func(string) []stri
 		}
 		return nil, nil
 	}
+	floats := c.floatPaths()
 	seen := make(map[string]bool)
 	for i, node := range t.nodes() {
 		at := t.pathOf(i)
-		if node.kind != kind || seen[at] || len(seen) >= maxPaths {
+		isFloat := node.kind == '0' && floats[at]
+		if node.kind != kind || isFloat || seen[at] || len(seen) >= maxPaths {
 			continue
 		}
 		seen[at] = true
@@ -308,6 +310,20 @@ func (c *checker) substituteScalars(n int, kind byte, others func(string) []stri
 		}
 	}
 	return nil, nil
+}
+
+// floatPaths returns the paths at which some sample has a number with a fraction or an exponent. Such a
+// field holds no IDs, so a resolver may read it as floating point.
+func (c *checker) floatPaths() map[string]bool {
+	paths := make(map[string]bool)
+	for _, v := range c.pool[:c.samples] {
+		for _, f := range fieldsOf(v.bytes) {
+			if f.isFloat() {
+				paths[f.path] = true
+			}
+		}
+	}
+	return paths
 }
 
 // checkInvalidUTF8 tests that merging a value with itself does not replace invalid UTF-8.

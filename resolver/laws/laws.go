@@ -65,7 +65,7 @@ const jsonType = "application/json"
 
 // CanOccur is the advice to show if a module breaks a law only on values that the check generated,
 // and not on its samples.
-const CanOccur = "Can siblings like these occur? If so, mend the module; if not, repeat with check=samples"
+const CanOccur = "Can siblings like these occur? If so, fix the resolver; if not, repeat with --check samples (in the API, check=samples)"
 
 // Merge runs the module on siblings, from its initial state. The ancestor, if any, comes first.
 type Merge func(ctx context.Context, siblings []resolver.Sibling) (resolver.Response, error)
@@ -121,6 +121,8 @@ type Options struct {
 
 	// lastFuel is the fuel of the latest merge. CheckModule sets it for scripts.
 	lastFuel *uint64
+	// ownSamples are the samples that the module exports. They tell a quick check which fields the module knows.
+	ownSamples [][]byte
 }
 
 // Progress describes a running check.
@@ -295,7 +297,7 @@ func (r Report) OnlyOperationsUntested() bool {
 // CheckModule runs Check on a compiled module. keyspace, key and maxValueBytes are passed to each
 // merge. key defaults to "law-check".
 func CheckModule(ctx context.Context, m *resolver.Module, keyspace string, key []byte, maxValueBytes int, samples [][]byte, o Options) Report {
-	o.Deletes, o.Features = m.WantsDeleted(), m.Description().Features
+	o = o.withModule(m)
 	if len(key) == 0 {
 		key = []byte("law-check")
 	}
@@ -326,6 +328,13 @@ func CheckModule(ctx context.Context, m *resolver.Module, keyspace string, key [
 		r.Refusal = err.Error()
 	}
 	return r
+}
+
+// withModule sets the options that a module declares.
+func (o Options) withModule(m *resolver.Module) Options {
+	o.Deletes, o.Features = m.WantsDeleted(), m.Description().Features
+	o.ownSamples, _ = parseSamples(m.Samples()) // SamplesOf reports the error
+	return o
 }
 
 func (o Options) ignoresAncestor() bool { return o.Features&resolver.FeatureIgnoresAncestor != 0 }

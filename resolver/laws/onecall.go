@@ -10,18 +10,40 @@ import (
 // CheckCall tests one merge that a module has made, and returns a violation only if that result is wrong:
 // it differs with the siblings in reverse order, or it has dropped or damaged data that no side has removed.
 //
-// That usually takes one call of the module. If data is missing, further calls look for a reason, such as a
-// conversion. They can clear the merge, but never fail it. An error means that the reversed call failed.
+// That usually takes one call of the module, and none for merge3. If data is missing, further calls look for a
+// reason, such as a conversion. They can clear the merge, but never fail it. An error means that the reversed call failed.
 func CheckCall(ctx context.Context, m *resolver.Module, req resolver.Request, maxValueBytes int, result resolver.Sibling) (*Violation, error) {
+	return newCallChecker(ctx, m, req, maxValueBytes).checkCall(req, valueOf(result))
+}
+
+// Loss describes data of a JSON value that result lacks because the module cannot keep it, or returns "". The
+// module has made result from that value alone, by an operation or by merging it with itself. Loss calls the
+// module only if data is missing.
+func Loss(ctx context.Context, m *resolver.Module, keyspace string, key []byte, maxValueBytes int, v, result resolver.Sibling) string {
+	c := newCallChecker(ctx, m, resolver.Request{Keyspace: keyspace, Key: key}, maxValueBytes)
+	return c.lossOf(valueOf(v), valueOf(result))
+}
+
+func (c *checker) lossOf(v, result value) string {
+	if v.sameBytes(result) {
+		return ""
+	}
+	if broken := c.checkKept(nil, []value{v}, result); broken != nil {
+		return broken.change.String()
+	}
+	return ""
+}
+
+// newCallChecker returns a checker that calls m with the keyspace and the key of req.
+func newCallChecker(ctx context.Context, m *resolver.Module, req resolver.Request, maxValueBytes int) *checker {
 	merge := func(isNew bool) Merge {
 		return func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 			resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: req.Keyspace, Key: req.Key, Siblings: in, New: isNew}, maxValueBytes)
 			return resp, err
 		}
 	}
-	o := Options{Deletes: m.WantsDeleted(), Features: m.Description().Features, MergeNew: merge(true), Quick: true}
-	c := &checker{ctx: ctx, searchCtx: ctx, merge: merge(false), opts: o}
-	return c.checkCall(req, valueOf(result))
+	o := Options{MergeNew: merge(true), Quick: true}.withModule(m)
+	return &checker{ctx: ctx, searchCtx: ctx, merge: merge(false), opts: o}
 }
 
 func valueOf(s resolver.Sibling) value {
@@ -42,9 +64,11 @@ func (c *checker) checkCall(req resolver.Request, result value) (*Violation, err
 	}
 	t.equation = reversal(len(t.inputs))
 	var err error
-	t.l, err = c.eval(t.left, t.inputs, t.ancestor)
-	if err == nil && !t.l.sameBytes(result) {
-		return t.violation(), nil
+	if !c.opts.isMerge3() { // its adapter sorts the sides
+		t.l, err = c.eval(t.left, t.inputs, t.ancestor)
+		if err == nil && !t.l.sameBytes(result) {
+			return t.violation(), nil
+		}
 	}
 	if broken := c.checkKept(t.ancestor, t.inputs, result); broken != nil {
 		return broken.violation(), nil
@@ -83,7 +107,7 @@ func (c *checker) checkKept(ancestor *value, inputs []value, result value) *test
 	for i, side := range sides {
 		missing := make(map[[2]string]bool)
 		for _, d := range changes(side, merged) {
-			if isUnexplained(d) {
+			if isUnexplained(d) && c.isForbidden(d) {
 				missing[[2]string{d.at, d.before.normalKey()}] = true
 			}
 		}

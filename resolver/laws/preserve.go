@@ -105,7 +105,8 @@ func (d change) advice() string {
 		return "Copy this field to the result, and all fields that the resolver does not know; or refuse values that have any (in Go, exact.Decode of dynamo/resolver/guest/exact does). " +
 			"If the resolver converts the field, give it samples with different values there."
 	case d.rounded():
-		return "The module reads numbers as floating point: read them as 64-bit integers, or keep their text (in Go, exact.Decode of dynamo/resolver/guest/exact does)."
+		return "The module reads numbers as floating point: read them as 64-bit integers, or keep their text (in Go, exact.Decode of dynamo/resolver/guest/exact does). " +
+			"If the field is meant to be floating point, give it a fraction in a sample."
 	case d.after.kind == '"' && !utf8.ValidString(d.before.text) && utf8.ValidString(d.after.text):
 		return "The module replaces what is not valid Unicode: have it copy text as it is, or refuse such values (in Go, exact.Decode of dynamo/resolver/guest/exact does)."
 	}
@@ -223,7 +224,23 @@ func (c *checker) testPreserved(v value, only *tree) (*testCase, error) {
 // isForbidden reports whether d can break the law Preserving. A three-way function runs once for each
 // conflict, so it may replace a field, for example to count revisions.
 func (c *checker) isForbidden(d change) bool {
-	return !c.opts.isMerge3() || d.after == nil || d.isDamage()
+	return !c.opts.isMerge3() || d.after == nil || (d.isDamage() && !d.isFloatError())
+}
+
+// isFloatError reports whether d only removes the error of floating-point arithmetic or formatting, as from
+// 0.30000000000000004 to 0.3. A number with more digits than a float64 is a decimal, and must keep them.
+func (d change) isFloatError() bool {
+	const (
+		maxFloatDigits   = 17
+		maxRelativeError = 1e-11 // far below that of a float32
+	)
+	digits, _, _ := strings.Cut(strings.TrimPrefix(decimal(d.before.text), "-"), "e")
+	if !d.before.isFloat() || len(digits) > maxFloatDigits {
+		return false
+	}
+	before, errBefore := strconv.ParseFloat(d.before.text, 64)
+	after, errAfter := strconv.ParseFloat(d.after.text, 64)
+	return errBefore == nil && errAfter == nil && math.Abs(after-before) <= maxRelativeError*math.Abs(before)
 }
 
 // Explaining a change takes several merges, and a conversion changes each element of an array. These limit
@@ -379,6 +396,7 @@ func (c *checker) changed(v value, d change) (out value, same, accepted bool) {
 
 // shrinkChange removes the parts of the single input that are not needed to reproduce the change.
 func (c *checker) shrinkChange(f testCase) *testCase {
+	start := c.merges
 	for again := true; again; {
 		again = false
 		t, err := parseLarge(f.inputs[0].bytes)
@@ -392,7 +410,7 @@ func (c *checker) shrinkChange(f testCase) *testCase {
 				f.inputs, f.l, f.r, again = []value{v}, out, v, true
 				break
 			}
-			if c.ctx.Err() != nil {
+			if c.ctx.Err() != nil || (c.opts.Quick && c.merges-start >= maxProbes) { // a client may be waiting
 				return &f
 			}
 		}
