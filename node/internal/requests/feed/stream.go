@@ -77,8 +77,11 @@ func (f *Feed) Open(ctx context.Context, r Request) (s *Stream, err error) {
 	if n := len(f.opts.Members.View().Members); n > maxMembers {
 		return nil, &problem.Error{Code: problem.Conflict, Detail: fmt.Sprintf("watches support at most %d members, and the cluster has %d", maxMembers, n)}
 	}
-	if s.config, err = f.prepare(ctx, r.Keyspace); err != nil || r.Cursor != "" {
+	if s.config, err = f.prepare(ctx, r.Keyspace); err != nil {
 		return s, err
+	}
+	if r.Cursor != "" {
+		return s, f.checkResume(r.Keyspace)
 	}
 	// The cursor is taken before the listing, so that no write can fall between the two.
 	if s.cursor, err = f.currentCursor(ctx, s.config, s.selection); err != nil || !r.Snapshot {
@@ -86,6 +89,25 @@ func (f *Feed) Open(ctx context.Context, r Request) (s *Stream, err error) {
 	}
 	s.snapshot = newSnapshot(f, r, s.selection)
 	return s, s.snapshot.readPage(ctx)
+}
+
+// checkResume refuses to resume a watch on an isolated node. Behind a load balancer, a client whose stream has
+// ended with errIsolated can reach the same node again, and would wait for another maxIsolatedHeartbeats.
+// A minority that has a read quorum still serves watches, because the other members may be down.
+func (f *Feed) checkResume(keyspace string) error {
+	v := f.opts.Members.View()
+	reachable := 0
+	for _, m := range v.Members {
+		if f.opts.Members.Reachable(m.ID) {
+			reachable++
+		}
+	}
+	ks, _ := v.Keyspace(keyspace) // Run reports a keyspace that was dropped
+	if 2*reachable >= len(v.Members) || reachable >= ks.R {
+		return nil
+	}
+	detail := fmt.Sprintf("this node reaches %d of %d members, itself included; resume the watch on another node", reachable, len(v.Members))
+	return &problem.Error{Code: problem.QuorumUnmet, Detail: detail, Retryable: true}
 }
 
 // currentCursor returns a cursor that is positioned after the latest change of each member.
