@@ -122,7 +122,7 @@ func (b *balancer) probe(ctx context.Context, r Request, needsQuorum bool) bool 
 }
 
 // expectsPromptResponse reports whether a few seconds of silence are a sign of a failed node. They are not for
-// a long poll, a batch with writes or an administrative task.
+// a long poll, an administrative task, or some batches with writes; see batchTraits.
 func (f *failover) expectsPromptResponse() bool {
 	r := f.request
 	if r.Sequential || r.Query.Has("wait") {
@@ -130,5 +130,23 @@ func (f *failover) expectsPromptResponse() bool {
 	}
 	_, _, isForOneKey := keyOf(r.Path)
 	isReadBatch := f.idempotent && strings.HasPrefix(r.Path, "/v1/kv/")
-	return isRead(r.Method) || isForOneKey || isReadBatch
+	return isRead(r.Method) || isForOneKey || isReadBatch || f.batch.isSmall || f.batch.mayOverlap
+}
+
+// abandonsWrite reports whether to stop waiting for a write that is not hedged, after that many hedge delays of
+// silence. A batch that will be repeated waits for one. Any other write fails, so it gets a second one.
+//
+// An idempotency key would not make a plain put safe to repeat. Its first attempt may still run on a node that
+// cannot reach the receipt. Under lww it then replaces later writes, although all calls have reported success.
+func (f *failover) abandonsWrite(ctx context.Context, silentDelays int) bool {
+	if f.balancer == nil || f.idempotent {
+		return false
+	}
+	if f.batch.mayOverlap && !f.batch.isUndecided && time.Now().Before(f.backoff.deadline) {
+		return true
+	}
+	_, hasDeadline := ctx.Deadline()
+	callerHasSetLimit := hasDeadline || f.client.opts.AttemptTimeout != 0
+	mayBeWorking := f.batch.mayOverlap && !f.batch.isSmall
+	return silentDelays >= 2 && !callerHasSetLimit && !mayBeWorking
 }

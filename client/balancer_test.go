@@ -1,10 +1,12 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -30,6 +32,9 @@ func TestSevenConnectionsReachAFailedNode(t *testing.T) {
 		"operation": func(t *testing.T, c *Client) error {
 			return errorOf(c.Apply(t.Context(), "ks", "k", nil, CallOptions{}))
 		},
+		"batch of operations": func(t *testing.T, c *Client) error {
+			return errorOf(c.Batch(t.Context(), "ks", []BatchItem{{Op: BatchApply}}, BatchOptions{}))
+		},
 		"batch of gets": func(t *testing.T, c *Client) error {
 			return errorOf(c.Batch(t.Context(), "ks", []BatchItem{{Op: BatchGet}}, BatchOptions{}))
 		},
@@ -54,6 +59,73 @@ func TestSevenConnectionsReachAFailedNode(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestPlainWriteEndsAfterSilence(t *testing.T) {
+	ctx := context.Background()
+	for name, call := range map[string]func(*Client) error{
+		"put":    func(c *Client) error { return errorOf(c.Put(ctx, "ks", "k", nil, CallOptions{})) },
+		"delete": func(c *Client) error { return errorOf(c.Delete(ctx, "ks", "k", CallOptions{})) },
+		"batch":  func(c *Client) error { return errorOf(c.Batch(ctx, "ks", []BatchItem{{Op: BatchPut}}, BatchOptions{})) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var requests atomic.Int64
+			c := memoryClient(t, 1, func(w http.ResponseWriter, r *http.Request) {
+				requests.Add(1)
+				staySilent(w, r)
+			})
+			start := time.Now()
+			if err := call(c); !MaybeStored(err) || time.Since(start).Round(time.Second) != 6*time.Second || requests.Load() != 1 {
+				t.Errorf("%s: got %v after %v and %d requests", name, err, time.Since(start), requests.Load())
+			}
+		})
+	}
+}
+
+func TestLargeBatchMayBeSlow(t *testing.T) {
+	for _, item := range []BatchItem{{Op: BatchPut}, {Op: BatchApply}} {
+		synctest.Test(t, func(t *testing.T) {
+			var items []BatchItem
+			for i := range maxSmallBatchItems + 1 {
+				item.Key = fmt.Sprint(i)
+				items = append(items, item)
+			}
+			var requests atomic.Int64
+			c := memoryClient(t, 1, func(w http.ResponseWriter, r *http.Request) {
+				if r.Method != http.MethodPost {
+					return
+				}
+				if requests.Add(1) > 1 && (item.Op == BatchPut || !r.URL.Query().Has("require_receipts")) {
+					t.Errorf("%s: unsafe repetition %s", item.Op, r.URL)
+				}
+				select {
+				case <-time.After(30 * time.Second):
+					fmt.Fprint(w, strings.Repeat(`{"status":204}`, len(items)))
+				case <-t.Context().Done():
+				}
+			})
+			assert.OK(t, errorOf(c.Batch(t.Context(), "ks", items, BatchOptions{})))
+			if requests.Load() > 2 {
+				t.Errorf("%s: %d requests", item.Op, requests.Load())
+			}
+		})
+	}
+}
+
+func TestFailFastShowsEachRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var requests atomic.Int64
+		c := memoryClient(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			requests.Add(1)
+			refuseAndClose(w, r)
+		})
+		c.opts.FailFast = true
+		_, getErr := c.Get(t.Context(), "ks", "k", CallOptions{})
+		_, putErr := c.Put(t.Context(), "ks", "k", nil, CallOptions{})
+		if !isUnavailable(getErr) || !isUnavailable(putErr) || requests.Load() != 2 {
+			t.Errorf("got %v and %v after %d requests", getErr, putErr, requests.Load())
+		}
+	})
 }
 
 func TestOnlyNodeGetsFewProbes(t *testing.T) {

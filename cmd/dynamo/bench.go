@@ -60,7 +60,7 @@ and the PUT of a read-modify-write are measured together, as one request.
 			if err := checkBenchFlags(l, route, zone); err != nil {
 				return err
 			}
-			o := client.Options{RouteByKey: route, Zone: zone}
+			o := client.Options{RouteByKey: route, Zone: zone, FailFast: true}
 			if l.Writes != bench.WritesOperation {
 				o.RetryTimeout = -1 // measure plain PUTs, without the receipts that retries need
 			}

@@ -31,7 +31,7 @@ func withHTTPUsers(t *testing.T, ks config.Keyspace, test func(u httpUser)) {
 			u := httpUser{t: t, key: fmt.Sprint("k", position)}
 			at, err := h.Node("n1").Requests().Locate("ks", []byte(u.key))
 			assert.OK(u.t, err)
-			u.Client, err = client.New(client.Options{Endpoints: []string{"http://" + at.PreferenceList[position]}, HTTP: &http.Client{Transport: h.Cluster}})
+			u.Client, err = client.New(client.Options{Endpoints: []string{"http://" + at.PreferenceList[position]}, HTTP: &http.Client{Transport: h.Cluster}, FailFast: true})
 			assert.OK(u.t, err)
 			test(u)
 		}

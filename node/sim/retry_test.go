@@ -46,7 +46,7 @@ func (u httpUser) context() string {
 func userAt(t *testing.T, h *Harness, id string) httpUser {
 	u := httpUser{t: t, key: "k"}
 	var err error
-	u.Client, err = client.New(client.Options{Endpoints: []string{"http://" + id}, HTTP: &http.Client{Transport: h.Cluster}})
+	u.Client, err = client.New(client.Options{Endpoints: []string{"http://" + id}, HTTP: &http.Client{Transport: h.Cluster}, FailFast: true})
 	assert.OK(u.t, err)
 	return u
 }

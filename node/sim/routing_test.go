@@ -30,7 +30,7 @@ func (c byHostname) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestRoutingClient(t *testing.T) {
 	simulate(t, optionsWithSpares(4, 1, 1, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		cl, err := client.New(client.Options{
-			Endpoints: []string{"http://n1:1"}, HTTP: &http.Client{Transport: byHostname{h.Cluster}}, RouteByKey: true, RetryTimeout: time.Minute,
+			Endpoints: []string{"http://n1:1"}, HTTP: &http.Client{Transport: byHostname{h.Cluster}}, RouteByKey: true, FailFast: true, RetryTimeout: time.Minute,
 		})
 		assert.OK(t, err)
 		defer cl.Close()

@@ -94,7 +94,7 @@ func (s *scenario) write(ctx context.Context) {
 	}
 	for w := range scenarioClients {
 		wg.Go(func() {
-			c, err := client.New(client.Options{Endpoints: endpoints, TLS: s.c.TLS})
+			c, err := client.New(client.Options{Endpoints: endpoints, TLS: s.c.TLS, FailFast: true})
 			if err != nil {
 				s.t.Error(err)
 				return

@@ -125,7 +125,13 @@ func runBehindBalancer(t *testing.T, c *testcluster.Cluster, language string, aw
 	expect(addThree, `{}`)
 	expect(`"op":"watch","new":true,"until":{"k":"{\"n\":3}"}`, `{}`)
 
+	// The batch has a client of its own, which has not noticed the failure from another call.
+	batchBalancer := startBalancer(t, failing)
+	runBatch := startDriver(t, language, []string{batchBalancer.url})
+	batch := fmt.Sprintf(`{"ks":"%s-exact","op":"batch","items":[{"op":"apply","key":"k","value":"{\"add\":{\"n\":1}}"}]}`, language)
+
 	awaitFailure()
+	batchBalancer.targets.Store(&[]string{failing, failing, c.Node("n1").HTTP})
 	b.targets.Store(&[]string{failing, failing, c.Node("n1").HTTP, failing, c.Node("n2").HTTP})
 	slowest := max(
 		expect(addThree, `{}`),
@@ -136,4 +142,9 @@ func runBehindBalancer(t *testing.T, c *testcluster.Cluster, language string, aw
 	)
 	resumed := expect(`"op":"watch","until":{"k":"{\"n\":7}"}`, `{}`)
 	t.Logf("the slowest call took %v, and the watch %v more", slowest, resumed)
+
+	started := time.Now()
+	assert.OK(t, checkResult(runBatch(batch), `{"failed":false}`))
+	t.Logf("the batch took %v", time.Since(started))
+	expect(`"op":"get"`, `{"value":"{\"n\":8}"}`)
 }

@@ -117,7 +117,7 @@ func sendSingles(t *testing.T, via func(int) *client.Client, method, prefix stri
 
 // routingClient returns a client that routes by key, once it has found every node through the first.
 func routingClient(t *testing.T, c *testcluster.Cluster) *client.Client {
-	cl, err := client.New(client.Options{Endpoints: []string{c.Nodes[0].URL()}, RouteByKey: true})
+	cl, err := client.New(client.Options{Endpoints: []string{c.Nodes[0].URL()}, RouteByKey: true, FailFast: true})
 	assert.OK(t, err)
 	t.Cleanup(cl.Close)
 	testcluster.Eventually(t, "route to all nodes", func() error {

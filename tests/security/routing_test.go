@@ -29,7 +29,7 @@ keyspaces: [{name: counters, conflict: lww}]
 	c.Start()
 	c.WaitReady()
 	cl, err := client.New(client.Options{
-		Endpoints: []string{c.Node("n1").URL()}, Token: c.Token, TLS: c.TLS, RouteByKey: true, RetryTimeout: testcluster.Timeout,
+		Endpoints: []string{c.Node("n1").URL()}, Token: c.Token, TLS: c.TLS, RouteByKey: true, FailFast: true, RetryTimeout: testcluster.Timeout,
 	})
 	assert.OK(c.t, err)
 	defer cl.Close()

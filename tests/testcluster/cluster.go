@@ -200,7 +200,8 @@ func (c *Cluster) Stop(ids ...string) {
 	}
 }
 
-// Client returns a client with the given nodes as endpoints. Calls with the same nodes share it.
+// Client returns a client with the given nodes as endpoints. Calls with the same nodes share it. It repeats
+// no read or plain write, so that a test sees each 503.
 func (c *Cluster) Client(ids ...string) *client.Client {
 	c.t.Helper()
 	var endpoints []string
@@ -217,7 +218,7 @@ func (c *Cluster) client(endpoints ...string) (_ *client.Client, err error) {
 	defer c.mu.Unlock()
 	key := strings.Join(endpoints, " ")
 	if c.mu.clients[key] == nil {
-		c.mu.clients[key], err = client.New(client.Options{Endpoints: endpoints, Token: c.Token, TLS: c.TLS})
+		c.mu.clients[key], err = client.New(client.Options{Endpoints: endpoints, Token: c.Token, TLS: c.TLS, FailFast: true})
 	}
 	return c.mu.clients[key], err
 }

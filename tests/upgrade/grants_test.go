@@ -34,7 +34,7 @@ func TestGrantsInMixedCluster(t *testing.T) {
 
 	connect := func(via, subject string) *client.Client {
 		claims := testissuer.Claims("app", subject, time.Now().Add(time.Hour), testissuer.PrefixGrant("stock", "write", "shared/"))
-		user, err := client.New(client.Options{Endpoints: []string{c.Node(via).URL()}, Token: testissuer.Shared(key).Sign(claims)})
+		user, err := client.New(client.Options{Endpoints: []string{c.Node(via).URL()}, Token: testissuer.Shared(key).Sign(claims), FailFast: true})
 		assert.OK(t, err)
 		return user
 	}

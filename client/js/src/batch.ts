@@ -1,3 +1,4 @@
+import { NodeFailure } from './balancer.js';
 import {
   type Body,
   encodeOperation,
@@ -13,7 +14,7 @@ import { isExactContext, type OperationKeys, randomKey } from './idempotency.js'
 import type { BatchOptions } from './options.js';
 import type { Retries } from './retry.js';
 import { parseFirstAttempt } from './retry-age.js';
-import { FETCH_MAY_RESEND, isTransient, type Transport } from './transport.js';
+import { type BatchTraits, FETCH_MAY_RESEND, isTransient, type Transport } from './transport.js';
 import { type Metadata, Value, type WireValue, type WriteResult } from './value.js';
 
 interface BatchWrite {
@@ -139,6 +140,8 @@ interface Entry {
   op: BatchItem['op'];
   key: Key;
   line: string;
+  /** Whether the item is a put or delete without a context. */
+  isPlainWrite: boolean;
   /** Whether the next attempt sends the item. */
   pending: boolean;
   result?: BatchResult;
@@ -149,6 +152,26 @@ const isPendingWrite = (entry: Entry) => entry.pending && isWrite(entry);
 const isTooLarge = ({ result }: Entry) => result?.error?.status === 413;
 const isUnavailable = ({ result }: Entry) => result?.error !== undefined && isTransient(result.error);
 const mayBeStored = (entry: Entry) => isWrite(entry) && !!entry.result && (entry.result.error?.maybeStored ?? true);
+
+/** The number of lines that a node runs at a time. */
+const MAX_SMALL_BATCH_ITEMS = 16;
+
+/** Describes the pending items, unless they have no write, or one that must wait for another item of its key. */
+function traitsOf(part: Entry[], mayRetry: boolean): BatchTraits | undefined {
+  if (!part.some(isPendingWrite)) return undefined;
+  const pending = part.filter((entry) => entry.pending);
+  const seen = new Set<string>();
+  for (const entry of pending) {
+    const key = toBase64(entry.key);
+    if (isWrite(entry) && seen.has(key)) return undefined;
+    seen.add(key);
+  }
+  return {
+    isSmall: pending.length <= MAX_SMALL_BATCH_ITEMS,
+    mayOverlap: mayRetry && !pending.some((entry) => entry.isPlainWrite),
+    isUndecided: pending.filter(isWrite).every(mayBeStored),
+  };
+}
 
 /** Splits entries into parts that are within the default limits, or have one item. */
 function* split(entries: Entry[]): Generator<Entry[]> {
@@ -259,7 +282,8 @@ class Batch {
     this.#sendsHeader = this.#addsKeys && !items.some(isIdentifiedByContext);
     this.#entries = items.map((item, i) => {
       const line = encodeItem(item, this.#lineKey(item, i, nextOperationKey));
-      return { op: item.op, key: item.key, line, pending: true };
+      const isPlainWrite = (item.op === 'put' || item.op === 'delete') && !item.context;
+      return { op: item.op, key: item.key, line, isPlainWrite, pending: true };
     });
   }
 
@@ -330,8 +354,9 @@ class Batch {
     for (;;) {
       const started = Date.now();
       const stored = part.some(mayBeStored);
+      const traits = this.#transport.hasBalancer ? traitsOf(part, mayRetry) : undefined;
       try {
-        recordResults(part, await this.#request(part, stored, retries.deadline, firstAttempt), stored);
+        recordResults(part, await this.#request(part, stored, retries.deadline, firstAttempt, traits), stored);
         this.#answered = true;
         failure = undefined;
       } catch (thrown) {
@@ -343,6 +368,8 @@ class Batch {
         }
         // The transport has already repeated a request that stored nothing.
         if (!error.maybeStored || !isTransient(error)) return failure;
+        const wasSilent = thrown instanceof NodeFailure && thrown.status === 0;
+        if (wasSilent && traits?.isSmall && !traits.mayOverlap) return failure;
         retries.failed(error);
       }
       if (part.some(mayBeStored)) firstAttempt ??= started;
@@ -392,7 +419,13 @@ class Batch {
    * Makes one attempt. A cluster before storage format 4 would store a repeated write again, so a request
    * whose writes may be `stored` has a parameter that such a cluster refuses.
    */
-  async #request(part: Entry[], stored: boolean, deadline: number, firstAttempt?: number): Promise<BatchResult[]> {
+  async #request(
+    part: Entry[],
+    stored: boolean,
+    deadline: number,
+    firstAttempt?: number,
+    traits?: BatchTraits,
+  ): Promise<BatchResult[]> {
     const { r, w, sloppy, signal } = this.#options;
     const readOnly = !part.some(isPendingWrite);
     const query = { r, w, sloppy, require_receipts: stored && !readOnly ? 'true' : undefined };
@@ -407,6 +440,7 @@ class Batch {
       signal,
       deadline,
       firstAttempt: readOnly ? undefined : firstAttempt,
+      batch: traits,
     });
     return decodeResults(reply, part.map(isWrite));
   }

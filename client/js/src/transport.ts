@@ -27,6 +27,16 @@ export interface ClientOptions {
   retryTimeoutMs?: number;
 }
 
+/** Decides what silence means for a batch with writes behind a balancer. */
+export interface BatchTraits {
+  /** A node answers about as soon as for a single write. */
+  isSmall: boolean;
+  /** Allows a repetition while an earlier attempt may still run, by the rule for single writes. */
+  mayOverlap: boolean;
+  /** All its writes already count as possibly stored. */
+  isUndecided: boolean;
+}
+
 export interface Request {
   method: string;
   target: string;
@@ -46,10 +56,11 @@ export interface Request {
   hasAlternative?: boolean;
   /** The time, as of `Date.now()`, of the first attempt that may have been stored. */
   firstAttempt?: number;
+  batch?: BatchTraits;
 }
 
 /** The optional parts of a batch or an administrative request. */
-export interface Call extends Pick<Request, 'readOnly' | 'signal' | 'deadline' | 'firstAttempt'> {
+export interface Call extends Pick<Request, 'readOnly' | 'signal' | 'deadline' | 'firstAttempt' | 'batch'> {
   headers?: Record<string, string | undefined>;
   body?: Body;
 }
@@ -234,6 +245,10 @@ export class Transport {
     if (endpoints.length === 1 && retryTimeoutMs > 0) this.#balancer = new Balancer(this.#endpoints[0] as string);
   }
 
+  get hasBalancer(): boolean {
+    return this.#balancer !== undefined;
+  }
+
   get hasTokenFunction(): boolean {
     return this.#token instanceof TokenSource;
   }
@@ -289,11 +304,11 @@ export class Transport {
    * again if it may have changed something, and its error then offers no retry.
    */
   async call(method: string, target: string, call: Call): Promise<Uint8Array> {
-    const { headers, body, readOnly, signal, deadline, firstAttempt } = call;
+    const { headers, body, readOnly, signal, deadline, firstAttempt, batch } = call;
     const idempotent = method === 'GET' || readOnly === true;
-    const request = { method, target, headers: this.headers(headers), idempotent, readOnly, signal, deadline };
+    const request = { method, target, headers: this.headers(headers), idempotent, readOnly, signal, deadline, batch };
     const bytes = body === undefined ? undefined : toBytes(body);
-    const timeoutMs = method === 'GET' ? this.timeoutMs : this.#longTimeoutMs;
+    const timeoutMs = method === 'GET' || batch?.isSmall ? this.timeoutMs : this.#longTimeoutMs;
     const reply = await this.send({ ...request, body: bytes, firstAttempt }, false, timeoutMs).catch((error) => {
       if (!(error instanceof UndecidedError)) throw error;
       throw error.cause instanceof DynamoError ? error.cause : new DynamoError('aborted', `${error.cause}`, 0, true);
@@ -342,9 +357,10 @@ export class Transport {
   }
 
   /** Returns the timeout of a call's first attempt. A node that is only slow gets the whole time in the second. */
-  #firstTimeoutMs({ idempotent, method, target, body }: Request, deadline: number, timeoutMs: number): number {
+  #firstTimeoutMs({ idempotent, method, target, body, batch }: Request, deadline: number, timeoutMs: number): number {
     const expectsPromptResponse = method === 'GET' || target.startsWith('/v1/kv/');
-    const mayRepeat = idempotent && deadline - performance.now() > this.timeoutMs + uploadMs(body);
+    const isRepeatable = idempotent || (batch?.mayOverlap && !batch.isUndecided);
+    const mayRepeat = isRepeatable && deadline - performance.now() > this.timeoutMs + uploadMs(body);
     return this.#balancer && expectsPromptResponse && mayRepeat ? this.timeoutMs * FIRST_ATTEMPT_SHARE : timeoutMs;
   }
 
@@ -357,7 +373,8 @@ export class Transport {
       decodeResult(await this.send({ ...request, signal, firstAttempt }, true), request.inherited);
     const fail = (error: Error) => (maybeStored ? new UndecidedError(error, resend) : error);
     let failure: DynamoError | undefined;
-    let wasCutShort = false;
+    // The first attempt of a batch was an earlier call of this method.
+    let wasCutShort = request.batch?.isSmall && request.batch.mayOverlap && request.batch.isUndecided;
     do {
       // The second attempt at a balancer uses another connection.
       const order = this.#balancer ? [...this.order(), ...this.order()] : this.order();

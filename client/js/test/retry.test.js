@@ -117,6 +117,34 @@ test('a call ends within 6 s if other requests take its probed connections', asy
   assert.ok(times.at(-1) < 6000, `attempts at ${times}`);
 });
 
+test('a batch of operations is repeated within 6 s, also on connections that are silent again', async (t) => {
+  const declared = [];
+  const times = serve(t, (url, { method, signal }) => {
+    if (method !== 'POST') return success();
+    declared.push(url.includes('require_receipts'));
+    return declared.length <= 2 ? nodeFailures.silent(signal) : success('{"status":204}');
+  });
+  const items = [{ op: 'apply', key: 'k', operation: {} }];
+  await onVirtualTime(t, () => new Client({ endpoints: endpoints.slice(0, 1) }).batch('ks', items));
+  assert.deepEqual(declared, [false, true, true]);
+  assert.ok(times.at(-1) < 6000, `attempts at ${times}`);
+});
+
+const plainWrites = {
+  put: (client) => client.put('ks', 'k', 'v'),
+  delete: (client) => client.delete('ks', 'k'),
+  batch: (client) => client.batch('ks', [{ op: 'put', key: 'k', value: 'v' }]),
+};
+for (const [name, write] of Object.entries(plainWrites)) {
+  test(`a plain ${name} ends within 6 s of silence`, async (t) => {
+    const times = serve(t, (_, { signal }) => nodeFailures.silent(signal));
+    const call = () => write(new Client({ endpoints: endpoints.slice(0, 1) }));
+    await assert.rejects(onVirtualTime(t, call), { maybeStored: true });
+    assert.equal(times.length, 1);
+    assert.ok(Date.now() < 6000);
+  });
+}
+
 test('the only node may be slow, also for probes', async (t) => {
   serve(t, (_, { signal }) => Promise.race([nodeFailures.silent(signal), pause(4500).then(() => success())]));
   assert.equal(await countFailures(t, 1, endpoints.slice(0, 1)), 0);

@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Any
 
 from ._encoding import Body, Key, check_metadata, encode_operation, encode_ttl, to_base64, to_json
-from ._endpoint import Query, Request
+from ._endpoint import BatchTraits, NodeFailureError, Query, Request
 from ._errors import DynamoError
 from ._idempotency import OperationKeys, is_exact_context, random_key
 from ._retry import Retries
@@ -23,6 +23,8 @@ _MAX_KEY_LENGTH = 100
 # Replaces an item that is not repeated. A node derives the idempotency key of a write from its line
 # number, so the other lines must not move. The node refuses this line, and its result is ignored.
 _SKIPPED_LINE = b"{}\n"
+# The number of lines that a node runs at a time.
+_MAX_SMALL_BATCH_ITEMS = 16
 
 
 @dataclass(frozen=True)
@@ -103,6 +105,10 @@ class _Entry:
     @property
     def is_write(self) -> bool:
         return isinstance(self.item, _Write)
+
+    @property
+    def is_plain_write(self) -> bool:
+        return isinstance(self.item, BatchPut | BatchDelete) and not self.item.context
 
     @property
     def is_too_large(self) -> bool:
@@ -236,10 +242,9 @@ class _Batch:
         while True:
             started = time.time()
             stored = any(entry.may_be_stored for entry in part)
+            request = self._request(part, stored, first_attempt)
             try:
-                body = await self._transport.call(
-                    self._request(part, stored, first_attempt), retries.deadline
-                )
+                body = await self._transport.call(request, retries.deadline)
                 _record_results(part, _decode_results(body, writes), stored)
                 self.answered = True
                 failure = None
@@ -250,6 +255,9 @@ class _Batch:
                     _record_failure(part, error)
                 # The transport has already repeated a request that stored nothing.
                 if not error.maybe_stored or not is_transient(error):
+                    return failure
+                was_silent = isinstance(error, NodeFailureError) and error.status == 0
+                if was_silent and request.batch.is_small and not request.batch.may_overlap:
                     return failure
                 retries.failed(error)
             if first_attempt is None and any(entry.may_be_stored for entry in part):
@@ -305,6 +313,23 @@ class _Batch:
             body,
             read_only=read_only,
             first_attempt=None if read_only else first_attempt,
+            batch=self._traits(part),
+        )
+
+    def _traits(self, part: list[_Entry]) -> BatchTraits:
+        """Describes the pending items. They have no trait if a write must wait for an item of its key."""
+        if not self._transport.has_balancer or not _has_pending_write(part):
+            return BatchTraits()
+        pending = [entry for entry in part if entry.pending]
+        seen: set[bytes] = set()
+        for entry in pending:
+            if entry.is_write and entry.key in seen:
+                return BatchTraits()
+            seen.add(entry.key)
+        return BatchTraits(
+            is_small=len(pending) <= _MAX_SMALL_BATCH_ITEMS,
+            may_overlap=not self._no_retry and not any(entry.is_plain_write for entry in pending),
+            is_undecided=all(entry.is_undecided for entry in pending if entry.is_write),
         )
 
 

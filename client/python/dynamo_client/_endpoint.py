@@ -30,6 +30,15 @@ Query = Mapping[str, str | bytes | int | list[bytes] | None]
 
 
 @dataclass(frozen=True)
+class BatchTraits:
+    """Decides what silence means for a batch with writes behind a balancer."""
+
+    is_small: bool = False  # a node answers about as soon as for a single write
+    may_overlap: bool = False  # allows a repetition while an earlier attempt may still run
+    is_undecided: bool = False  # all its writes already count as possibly stored
+
+
+@dataclass(frozen=True)
 class Request:
     method: str
     path: Sequence[str | bytes]  # the segments after root
@@ -43,6 +52,7 @@ class Request:
     has_alternative: bool = False  # the caller can also send this write without its condition
     first_attempt: float | None = None  # the time.time() of the first attempt that may have been stored
     timeout: float | None = None  # replaces the client's limit for silence
+    batch: BatchTraits = field(default_factory=BatchTraits)
     root: str = "/v1/"
 
     @property

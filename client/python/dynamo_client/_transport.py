@@ -88,6 +88,10 @@ class Transport:
         # When a node last served a call, and when an attempt last failed.
         self._served_at = self._failed_at = -math.inf
 
+    @property
+    def has_balancer(self) -> bool:
+        return self._balancer is not None
+
     def close(self) -> None:
         for endpoint in self._endpoints:
             endpoint.close()
@@ -143,7 +147,8 @@ class Transport:
         It is not sent again if it may have changed something, and its error then offers no retry.
         deadline replaces the end of retry_timeout.
         """
-        request = replace(request, idempotent=not request.is_write, long=request.method != "GET")
+        is_long = request.method != "GET" and not request.batch.is_small
+        request = replace(request, idempotent=not request.is_write, long=is_long)
         outcome = await self._try_endpoints(_Call(request), deadline)
         if isinstance(outcome, DynamoError):
             raise outcome
@@ -221,7 +226,8 @@ class Transport:
         timeout = self._settings.timeout
         upload = len(request.body or b"") / _MIN_UPLOAD_BYTES_PER_SECOND
         expects_prompt_response = request.method == "GET" or request.path[0] == "kv"
-        may_repeat = request.idempotent and deadline - self.network.now() > timeout + upload
+        is_repeatable = request.idempotent or (request.batch.may_overlap and not request.batch.is_undecided)
+        may_repeat = is_repeatable and deadline - self.network.now() > timeout + upload
         if is_first and expects_prompt_response and may_repeat:
             return replace(request, timeout=timeout * _FIRST_ATTEMPT_SHARE + upload)
         return request if request.long else replace(request, timeout=timeout + upload)

@@ -4,7 +4,7 @@ import itertools
 import unittest
 from unittest import mock
 
-from dynamo_client import BatchPut, Client, DynamoError
+from dynamo_client import BatchApply, BatchPut, Client, DynamoError
 
 HEAD = b"HTTP/1.1 200 OK\r\nx-dynamo-node: n1\r\n"
 EMPTY = HEAD + b"content-length: 0\r\n\r\n"
@@ -84,6 +84,25 @@ class TimeoutTest(unittest.TestCase):
         for failure in ([], [(0, closing), (0, b"")]):
             client, network = connect(mock.Mock(side_effect=[failure] * 7 + [[(0, EMPTY)]] * 2))
             client.apply("ks", "k", {})
+            self.assertLess(network.time, 6)
+
+    def test_batch_of_operations_is_repeated_within_6_s(self) -> None:
+        stored = HEAD + b'content-length: 14\r\n\r\n{"status":204}'
+        client, network = connect(mock.Mock(side_effect=[[]] * 7 + [[(0, stored)]] * 2))
+        client.batch("ks", [BatchApply("k", {})])
+        self.assertLess(network.time, 6)
+
+    def test_plain_write_ends_within_6_s_of_silence(self) -> None:
+        for write in (
+            lambda client: client.put("ks", "k", "v"),
+            lambda client: client.delete("ks", "k"),
+            lambda client: client.batch("ks", [BatchPut("k", "v")]),
+        ):
+            client, network = connect(list)
+            with self.assertRaises(DynamoError) as raised:
+                write(client)
+            self.assertTrue(raised.exception.maybe_stored)
+            self.assertEqual(network.connections, 1)
             self.assertLess(network.time, 6)
 
     def test_only_node_may_be_slow_also_for_probes(self) -> None:

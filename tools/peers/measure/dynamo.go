@@ -117,14 +117,14 @@ func (s *dynamoStore) createKeyspace(ctx context.Context, k keyspace) error {
 
 const jsonType = "application/json"
 
-// dynamoConn is dynamo's Go client with its default options.
+// dynamoConn is dynamo's Go client with its default options, except that it hides no failed read or put.
 type dynamoConn struct {
 	client   *dynamo.Client
 	keyspace keyspace
 }
 
 func dialDynamo(addresses ...string) (*dynamoConn, error) {
-	var options dynamo.Options
+	options := dynamo.Options{FailFast: true}
 	for _, address := range addresses {
 		options.Endpoints = append(options.Endpoints, "http://"+address)
 	}
