@@ -142,6 +142,9 @@ func (c *Coordinator) inspectConflict(ctx context.Context, req ConflictRequest, 
 	if res.Long {
 		e.Count = len(o.Versions)
 		c.checkpoints.startIfNeeded(p, o)
+		if failure, ok := c.findMissingHistory(ctx, p, o); ok {
+			res = failure
+		}
 	}
 	if res.Kind == conflict.Conflict {
 		e.Why, e.Detail = failureCode(res), res.Detail
@@ -150,6 +153,16 @@ func (c *Coordinator) inspectConflict(ctx context.Context, req ConflictRequest, 
 		}
 	}
 	return e
+}
+
+// findMissingHistory begins a long merge, which fails early if its versions are gone. No checkpoint ends such a
+// conflict, so it must not be listed as pending.
+func (c *Coordinator) findMissingHistory(ctx context.Context, p plan, o causal.Object) (_ conflict.Result, found bool) {
+	ctx, cancel := context.WithTimeout(ctx, min(historyTimeout, time.Until(c.deadline(ctx))/8))
+	defer cancel()
+	p.policy.Brief = false
+	res := c.settings.Merger.Merge(ctx, conflict.PathConflicts, p.policy, p.target.Key, o)
+	return res, failureCode(res) == conflict.CodeHistoryMissing && ctx.Err() == nil
 }
 
 // conflictBegan is when the second of an object's versions was written.

@@ -141,6 +141,10 @@ func absenceOverflowsLog(c *counter) {
 	c.heal()
 	c.Wait(detectionDelay)
 	c.send(1, oracle.Request{Method: http.MethodGet}, http.StatusMultipleChoices)
+	list := c.request(1, http.MethodGet, "/v1/conflicts/"+oracle.Keyspace, "", http.StatusOK)
+	if !strings.Contains(string(list.Body), "history_missing") {
+		c.Errorf("the list of conflicts is %s, want history_missing", list.Body)
+	}
 	c.expectWarning(0, "the horizon of keyspace "+oracle.Keyspace)
 }
 
