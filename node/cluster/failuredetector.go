@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"os"
 	"sync"
 	"time"
 
@@ -209,12 +210,17 @@ func (h *failureDetector) recordOverdue(id string) {
 	})
 }
 
+// isDefinite reports whether err is a failure other than the timeout of a request or a connection.
+func isDefinite(err error) bool {
+	return err != nil && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, os.ErrDeadlineExceeded)
+}
+
 // recordConnError records a failed dial or a broken connection.
-func (h *failureDetector) recordConnError(id string) {
+func (h *failureDetector) recordConnError(id string, err error) {
 	now := h.now()
 	h.update(id, func(v *memberHealth) {
 		v.strikes++
-		v.failed = true
+		v.failed = isDefinite(err)
 		v.markSuspect(now)
 	})
 }
@@ -270,7 +276,7 @@ func (h *failureDetector) recordProbe(id string, err error) {
 	now := h.now()
 	h.update(id, func(v *memberHealth) {
 		v.probing = false
-		v.failed = err != nil && !errors.Is(err, context.DeadlineExceeded)
+		v.failed = isDefinite(err)
 		v.backoff = backoff.Policy{Min: minProbeBackoff, Max: maxProbeBackoff}.Next(v.backoff)
 		v.nextProbe = now.Add(v.backoff)
 		if err == nil {

@@ -370,7 +370,7 @@ func (s *State) Observe(id string, err error) {
 	case errors.Is(err, ErrOverdue):
 		s.health.recordOverdue(id)
 	default:
-		s.health.recordConnError(id)
+		s.health.recordConnError(id, err)
 	}
 }
 

@@ -97,9 +97,16 @@ func (c *Coordinator) WriteMany(ctx context.Context, reqs []WriteRequest) []Resu
 		writer.store(chunk)
 	}
 	results := make([]Result, len(reqs))
+	var repeats sync.WaitGroup
 	for i := range writes {
-		results[i] = writes[i].wait()
+		if w := &writes[i]; w.written != nil && w.replication.wait() != nil {
+			// These wait for silent primaries together, and then share their messages again.
+			repeats.Go(func() { results[i] = w.wait() })
+		} else {
+			results[i] = w.wait()
+		}
 	}
+	repeats.Wait()
 	return results
 }
 
@@ -110,10 +117,11 @@ func (w *batchWrite) wait() Result {
 	}
 	result := w.result
 	if w.written != nil {
-		if err := w.replication.wait(); err != nil {
+		replication, err := w.replication.waitThroughSilence(&w.p)
+		if err != nil {
 			return Result{Err: AsError(err)}
 		}
-		result.Answer.Quorum = quorumScope(w.p.localW, w.replication.localQuorum)
+		result.Answer.Quorum = quorumScope(w.p.localW, replication.localQuorum)
 	}
 	return result
 }

@@ -71,3 +71,9 @@ func (n needs) isPartial(p *plan, members Members, f findings, missesReceipts bo
 	}
 	return !n.versions.SeenBy(f.object.Context)
 }
+
+// readsFromFallbacks reports whether a read would now reach R only with fallbacks. A put or delete that returns
+// the value makes no read, but its value is then just as old.
+func (c *Coordinator) readsFromFallbacks(p *plan) bool {
+	return p.sloppy && !p.localR && len(c.peers.Reachable(p.primaries())) < p.r && len(c.peers.Reachable(p.list)) >= p.r
+}

@@ -29,7 +29,7 @@ func (c *Coordinator) storeAndReplicate(ctx context.Context, p *plan, update rep
 		replication.offerPartial(result.Written, m)
 	}
 	replication.start(p.generation, m)
-	err := replication.wait()
+	replication, err := replication.waitThroughSilence(p)
 	return result.Written, replication.localQuorum, err
 }
 

@@ -3,11 +3,13 @@ package drill
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/coordinator"
+	"dynamo/node/peer"
 	"dynamo/node/sim"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/wire"
@@ -22,6 +24,8 @@ func laggingDrills() []Drill {
 		accountDrill("delete-is-retried-at-lagging-node", 3, deleteIsRetriedAtLaggingNode),
 		accountDrill("unkeyed-writes-in-minority", 3, unkeyedWritesInMinority),
 		accountDrill("read-with-fallbacks-is-marked", 5, readWithFallbacksIsMarked),
+		accountDrill("stale-side-marks-its-answers", 5, staleSideMarksItsAnswers),
+		accountDrill("write-outlasts-connection", 3, writeOutlastsConnection),
 	}
 }
 
@@ -150,5 +154,45 @@ func readWithFallbacksIsMarked(a *account) {
 			}
 		}
 		a.expect(body)
+	}
+}
+
+// staleSideMarksItsAnswers asks a side with one stale primary for the value after a put. It then repeats a delete
+// that has missed the newer value, before and after the partition ends.
+func staleSideMarksItsAnswers(a *account) {
+	a.create(`{"count":1}`)
+	a.cutOff(0, atFallback)
+	a.update(`{"count":100}`, 0)
+	a.Wait(deliveryTime)
+	put := a.put(`{"count":2}`)
+	put.Token = a.Get(a.via(0)).Token
+	put.ReturnValue = true
+	a.write(0, put, partialMark)
+
+	deletion := a.put("")
+	a.write(0, deletion, partialMark)
+	a.write(0, deletion, partialMark)
+	a.Converge()
+	a.write(1, deletion, partialMark)
+}
+
+// writeOutlastsConnection has the connection to the only other replica time out, as it does in a long pause.
+func writeOutlastsConnection(a *account) {
+	a.create(`{"count":1}`)
+	a.Stop(a.nodes[2])
+	a.Wait(detectionDelay)
+	for _, condition := range []string{"", "*"} {
+		put := a.put(`{"count":2}`)
+		put.Token = a.Get(a.via(0)).Token
+		put.IfMatch = condition
+		pauseEnd := a.opts.Now().Add(time.Second)
+		a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+			if r.To == a.nodes[1] && a.opts.Now().Before(pauseEnd) {
+				return nil, &peer.UnreachableError{Node: r.To, Cause: os.ErrDeadlineExceeded}
+			}
+			return r.Send()
+		})
+		a.write(0, unkeyed(put), "")
+		a.Wait(detectionDelay)
 	}
 }
