@@ -161,14 +161,17 @@ func (f *Feed) releaseHub(h *hub) {
 	h.users--
 }
 
-// retireHub removes h if it is outdated or has been unused for long, and reports whether it did.
+// retireHub removes h if it is outdated, has been unused for long or cannot read keys, and reports whether it did.
 func (f *Feed) retireHub(h *hub) bool {
+	// A node that refuses requests, as after leaving the cluster, would send its watchers only heartbeats.
+	isServing := f.opts.Reader.CheckKeyspace(h.config.name) == nil
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if h.users == 0 {
 		h.idle += hubCheckInterval
 	}
-	if h.idle < hubIdleTimeout && f.currentConfig(h.config.name) == h.config {
+	if isServing && h.idle < hubIdleTimeout && f.currentConfig(h.config.name) == h.config {
 		return false
 	}
 	delete(f.mu.hubs, h.config)
