@@ -130,11 +130,11 @@ func (f *failover) expectsPromptResponse() bool {
 	}
 	_, _, isForOneKey := keyOf(r.Path)
 	isReadBatch := f.idempotent && strings.HasPrefix(r.Path, "/v1/kv/")
-	return isRead(r.Method) || isForOneKey || isReadBatch || f.batch.isSmall || f.batch.mayOverlap
+	return isRead(r.Method) || isForOneKey || isReadBatch || f.batch.mayOverlap
 }
 
 // abandonsWrite reports whether to stop waiting for a write that is not hedged, after that many hedge delays of
-// silence. A batch that will be repeated waits for one. Any other write fails, so it gets a second one.
+// silence. A batch is abandoned only to be repeated, after one. A single write fails, so it gets a second one.
 //
 // An idempotency key would not make a plain put safe to repeat. Its first attempt may still run on a node that
 // cannot reach the receipt. Under lww it then replaces later writes, although all calls have reported success.
@@ -142,11 +142,10 @@ func (f *failover) abandonsWrite(ctx context.Context, silentDelays int) bool {
 	if f.balancer == nil || f.idempotent {
 		return false
 	}
-	if f.batch.mayOverlap && !f.batch.isUndecided && time.Now().Before(f.backoff.deadline) {
-		return true
+	if f.batch.mayOverlap {
+		return !f.batch.isUndecided && time.Now().Before(f.backoff.deadline)
 	}
 	_, hasDeadline := ctx.Deadline()
 	callerHasSetLimit := hasDeadline || f.client.opts.AttemptTimeout != 0
-	mayBeWorking := f.batch.mayOverlap && !f.batch.isSmall
-	return silentDelays >= 2 && !callerHasSetLimit && !mayBeWorking
+	return silentDelays >= 2 && !callerHasSetLimit
 }

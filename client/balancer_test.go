@@ -66,7 +66,6 @@ func TestPlainWriteEndsAfterSilence(t *testing.T) {
 	for name, call := range map[string]func(*Client) error{
 		"put":    func(c *Client) error { return errorOf(c.Put(ctx, "ks", "k", nil, CallOptions{})) },
 		"delete": func(c *Client) error { return errorOf(c.Delete(ctx, "ks", "k", CallOptions{})) },
-		"batch":  func(c *Client) error { return errorOf(c.Batch(ctx, "ks", []BatchItem{{Op: BatchPut}}, BatchOptions{})) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var requests atomic.Int64
@@ -77,6 +76,37 @@ func TestPlainWriteEndsAfterSilence(t *testing.T) {
 			start := time.Now()
 			if err := call(c); !MaybeStored(err) || time.Since(start).Round(time.Second) != 6*time.Second || requests.Load() != 1 {
 				t.Errorf("%s: got %v after %v and %d requests", name, err, time.Since(start), requests.Load())
+			}
+		})
+	}
+}
+
+func TestSmallWriteMayBeSlow(t *testing.T) {
+	ctx := context.Background()
+	batch := func(item BatchItem, o BatchOptions) func(*Client) error {
+		return func(c *Client) error { return errorOf(c.Batch(ctx, "ks", []BatchItem{item}, o)) }
+	}
+	for name, call := range map[string]func(*Client) error{
+		"plain batch":           batch(BatchItem{Op: BatchPut}, BatchOptions{}),
+		"batch without retries": batch(BatchItem{Op: BatchApply}, BatchOptions{NoRetry: true}),
+		"repeatable batch":      batch(BatchItem{Op: BatchApply}, BatchOptions{}),
+		"put with a timeout": func(c *Client) error {
+			return errorOf(c.Put(ctx, "ks", "k", nil, CallOptions{Timeout: 30 * time.Second}))
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := memoryClient(t, 1, func(w http.ResponseWriter, r *http.Request) {
+				if r.Method == http.MethodGet {
+					return
+				}
+				select {
+				case <-time.After(30 * time.Second):
+					fmt.Fprint(w, `{"status":204}`)
+				case <-t.Context().Done():
+				}
+			})
+			if err := call(c); err != nil {
+				t.Errorf("%s: %v", name, err)
 			}
 		})
 	}

@@ -1,4 +1,3 @@
-import { NodeFailure } from './balancer.js';
 import {
   type Body,
   encodeOperation,
@@ -368,8 +367,6 @@ class Batch {
         }
         // The transport has already repeated a request that stored nothing.
         if (!error.maybeStored || !isTransient(error)) return failure;
-        const wasSilent = thrown instanceof NodeFailure && thrown.status === 0;
-        if (wasSilent && traits?.isSmall && !traits.mayOverlap) return failure;
         retries.failed(error);
       }
       if (part.some(mayBeStored)) firstAttempt ??= started;

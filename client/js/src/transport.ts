@@ -29,7 +29,7 @@ export interface ClientOptions {
 
 /** Decides what silence means for a batch with writes behind a balancer. */
 export interface BatchTraits {
-  /** A node answers about as soon as for a single write. */
+  /** A node usually answers as soon as for a single write. */
   isSmall: boolean;
   /** Allows a repetition while an earlier attempt may still run, by the rule for single writes. */
   mayOverlap: boolean;
@@ -308,7 +308,7 @@ export class Transport {
     const idempotent = method === 'GET' || readOnly === true;
     const request = { method, target, headers: this.headers(headers), idempotent, readOnly, signal, deadline, batch };
     const bytes = body === undefined ? undefined : toBytes(body);
-    const timeoutMs = method === 'GET' || batch?.isSmall ? this.timeoutMs : this.#longTimeoutMs;
+    const timeoutMs = method === 'GET' ? this.timeoutMs : this.#longTimeoutMs;
     const reply = await this.send({ ...request, body: bytes, firstAttempt }, false, timeoutMs).catch((error) => {
       if (!(error instanceof UndecidedError)) throw error;
       throw error.cause instanceof DynamoError ? error.cause : new DynamoError('aborted', `${error.cause}`, 0, true);

@@ -213,7 +213,7 @@ test('no call waits forever, and long calls wait for the max_timeout of a node',
       [() => client.watch('ks').next(), false, 5],
       [() => client.apply('ks', 'k', {}), true, 5],
       [() => client.checkResolver('ks'), false, 30],
-      [() => client.batch('ks', Array(17).fill({ op: 'delete', key: 'k' })), true, 30],
+      [() => client.batch('ks', [{ op: 'delete', key: 'k' }]), true, 30],
       [() => client.uploadResolver('ks', { builtin: 'cart' }), true, 30],
     ]) {
       const { result, seconds } = await onVirtualTime(t, call);

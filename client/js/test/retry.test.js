@@ -133,7 +133,6 @@ test('a batch of operations is repeated within 6 s, also on connections that are
 const plainWrites = {
   put: (client) => client.put('ks', 'k', 'v'),
   delete: (client) => client.delete('ks', 'k'),
-  batch: (client) => client.batch('ks', [{ op: 'put', key: 'k', value: 'v' }]),
 };
 for (const [name, write] of Object.entries(plainWrites)) {
   test(`a plain ${name} ends within 6 s of silence`, async (t) => {
@@ -142,6 +141,21 @@ for (const [name, write] of Object.entries(plainWrites)) {
     await assert.rejects(onVirtualTime(t, call), { maybeStored: true });
     assert.equal(times.length, 1);
     assert.ok(Date.now() < 6000);
+  });
+}
+
+for (const item of [
+  { op: 'put', key: 'k', value: 'v' },
+  { op: 'apply', key: 'k', operation: {} },
+]) {
+  test(`a batch with one ${item.op} may take 30 s`, async (t) => {
+    const times = serve(t, (_, { method, signal }) => {
+      if (method !== 'POST') return success();
+      return Promise.race([nodeFailures.silent(signal), pause(30000).then(() => success('{"status":204}'))]);
+    });
+    const call = () => new Client({ endpoints: endpoints.slice(0, 1) }).batch('ks', [item]);
+    await assert.doesNotReject(onVirtualTime(t, call));
+    assert.equal(times.length > 1, item.op === 'apply');
   });
 }
 

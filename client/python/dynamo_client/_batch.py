@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Any
 
 from ._encoding import Body, Key, check_metadata, encode_operation, encode_ttl, to_base64, to_json
-from ._endpoint import BatchTraits, NodeFailureError, Query, Request
+from ._endpoint import BatchTraits, Query, Request
 from ._errors import DynamoError
 from ._idempotency import OperationKeys, is_exact_context, random_key
 from ._retry import Retries
@@ -23,8 +23,6 @@ _MAX_KEY_LENGTH = 100
 # Replaces an item that is not repeated. A node derives the idempotency key of a write from its line
 # number, so the other lines must not move. The node refuses this line, and its result is ignored.
 _SKIPPED_LINE = b"{}\n"
-# The number of lines that a node runs at a time.
-_MAX_SMALL_BATCH_ITEMS = 16
 
 
 @dataclass(frozen=True)
@@ -256,9 +254,6 @@ class _Batch:
                 # The transport has already repeated a request that stored nothing.
                 if not error.maybe_stored or not is_transient(error):
                     return failure
-                was_silent = isinstance(error, NodeFailureError) and error.status == 0
-                if was_silent and request.batch.is_small and not request.batch.may_overlap:
-                    return failure
                 retries.failed(error)
             if first_attempt is None and any(entry.may_be_stored for entry in part):
                 first_attempt = started
@@ -327,7 +322,6 @@ class _Batch:
                 return BatchTraits()
             seen.add(entry.key)
         return BatchTraits(
-            is_small=len(pending) <= _MAX_SMALL_BATCH_ITEMS,
             may_overlap=not self._no_retry and not any(entry.is_plain_write for entry in pending),
             is_undecided=all(entry.is_undecided for entry in pending if entry.is_write),
         )

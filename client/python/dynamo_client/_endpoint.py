@@ -33,7 +33,6 @@ Query = Mapping[str, str | bytes | int | list[bytes] | None]
 class BatchTraits:
     """Decides what silence means for a batch with writes behind a balancer."""
 
-    is_small: bool = False  # a node answers about as soon as for a single write
     may_overlap: bool = False  # allows a repetition while an earlier attempt may still run
     is_undecided: bool = False  # all its writes already count as possibly stored
 

@@ -147,8 +147,7 @@ class Transport:
         It is not sent again if it may have changed something, and its error then offers no retry.
         deadline replaces the end of retry_timeout.
         """
-        is_long = request.method != "GET" and not request.batch.is_small
-        request = replace(request, idempotent=not request.is_write, long=is_long)
+        request = replace(request, idempotent=not request.is_write, long=request.method != "GET")
         outcome = await self._try_endpoints(_Call(request), deadline)
         if isinstance(outcome, DynamoError):
             raise outcome

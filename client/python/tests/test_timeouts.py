@@ -92,11 +92,17 @@ class TimeoutTest(unittest.TestCase):
         client.batch("ks", [BatchApply("k", {})])
         self.assertLess(network.time, 6)
 
+    def test_small_batch_may_take_30_s(self) -> None:
+        stored = HEAD + b'content-length: 14\r\n\r\n{"status":204}'
+        for item in (BatchPut("k", "v"), BatchApply("k", {})):
+            client, network = connect(lambda: [(30, stored)])
+            client.batch("ks", [item])
+            self.assertEqual(network.connections > 1, isinstance(item, BatchApply))
+
     def test_plain_write_ends_within_6_s_of_silence(self) -> None:
         for write in (
             lambda client: client.put("ks", "k", "v"),
             lambda client: client.delete("ks", "k"),
-            lambda client: client.batch("ks", [BatchPut("k", "v")]),
         ):
             client, network = connect(list)
             with self.assertRaises(DynamoError) as raised:
