@@ -106,6 +106,11 @@ func (m *Module) describe(ctx context.Context, module []byte) error {
 	if m.hasExport(exportIgnoresAncestor) {
 		d.Features |= FeatureIgnoresAncestor
 	}
+	// Before release 0.7, the bit of FeatureMerge3 was ignored like all above it. A module that sets those too, and
+	// ignores the ancestor, does not mean it.
+	if setsUnassignedBits := d.Features >= FeatureMerge3<<1; setsUnassignedBits && m.IgnoresAncestor() {
+		d.Features &^= FeatureMerge3
+	}
 	if m.hasExport(exportMerge3) {
 		d.Features |= FeatureMerge3
 	}
