@@ -18,6 +18,11 @@ const (
 	// Pebble does not limit the overlap of level 0 with the next level, but together they rarely exceed
 	// largeReserveBytes. With a smaller reserve, all tables end at cuts.
 	largeReserveBytes = 256 << 20
+	// Pebble retries an automatic compaction that does not fit, and the reclaimer's compactions wait behind it.
+	// So with a small reserve, the database has fewer levels and sublevels whose tables can overlap, at the
+	// cost of more write amplification.
+	smallReserveL0Threshold = 4
+	smallReserveBaseBytes   = 64 << 20
 	// If the watermark is very low, the layout assumes a reserve of 1/minReserveShare of the disk, but
 	// at most maxAssumedReserve. Otherwise there would be too many tables.
 	minReserveShare   = 100
@@ -53,6 +58,8 @@ func (l *layout) configure(p *pebble.Options) {
 	if l.reserveBytes >= largeReserveBytes {
 		return
 	}
+	p.L0CompactionThreshold = smallReserveL0Threshold
+	p.LBaseMaxBytes = smallReserveBaseBytes
 	p.Experimental.SpanPolicyFunc = func(start []byte) (pebble.SpanPolicy, []byte, error) {
 		return pebble.SpanPolicy{}, l.cuts().Next(start, l.s.history.tableLimit(start)), nil
 	}
