@@ -35,6 +35,8 @@ func undoDrills() []Drill {
 		counterDrill("purge-covers-proposal", purgeCoversProposal, long),
 		{"history-of-leaving-owners", oracle.ExactlyOnce, 6, onCounter(withAncestors, historyOfLeavingOwners), long},
 		{"redo-with-expiry", oracle.ExactlyOnce, 3, onCounter(`{"ancestors":true,"ttl":"30s"}`, redoWithExpiry), long},
+		counterDrill("revert-of-deadline", revertOfDeadline, long),
+		counterDrill("revert-of-deadline-lww", inKeyspace("lww", revertOfDeadline), long),
 		counterDrill("revert-and-purge", revertAndPurge, long),
 		counterDrill("revert-and-purge-lww", inKeyspace("lww", revertAndPurge), long),
 		counterDrill("revert-and-purge-siblings", inKeyspace("siblings", revertAndPurge), long),
@@ -331,6 +333,26 @@ func redoWithExpiry(c *counter) {
 	c.redo(0, 5)
 	c.expectAt(1, expired, 0)
 	c.expectGone(1, alive)
+}
+
+// revertOfDeadline reverts writes that have only extended, shortened, removed or added the deadline.
+func revertOfDeadline(c *counter) {
+	put := func(ttl string) {
+		q := putRequest(c.get(0, 1), 1)
+		q.TTL = ttl
+		c.send(0, q, http.StatusNoContent)
+	}
+	c.put(0, c.get(0, 0), 1)
+	for _, ttl := range []struct{ before, after string }{{"1h", "2h"}, {"2h", "1h"}, {"1h", ""}, {"", "1h"}} {
+		put(ttl.before)
+		want := c.read(0, 1).Expires
+		at := c.mark()
+		put(ttl.after)
+		c.correct(1, "revert_to="+at, schema.CorrectionChanged)
+		if got := c.read(2, 1).Expires; !got.Equal(want) {
+			c.Errorf("after a revert from the TTL %q to %q, the deadline is %v, want %v", ttl.after, ttl.before, got, want)
+		}
+	}
 }
 
 // revertAndPurge restores an overwritten and a deleted value, and then erases them.

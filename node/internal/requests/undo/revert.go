@@ -71,7 +71,7 @@ func (s *Service) revert(ctx context.Context, req coordinator.ReadRequest, to ti
 		return out, fail(problem.Conflict, "the key had %d siblings at that time; read them with at, and write the right value", len(past.Siblings))
 	}
 	before, after := shownValue(current), shownValue(past)
-	if len(current.Siblings) == 0 && before.EqualIgnoringTimes(&after) && !expiresSooner(before, after) {
+	if len(current.Siblings) == 0 && before.EqualIgnoringTimes(&after) && before.ExpiresMs == after.ExpiresMs {
 		return schema.Correction{Outcome: schema.CorrectionUnchanged}, nil
 	}
 	out.Diff, out.DiffOmitted = valuediff.Diff(before, after)
@@ -95,10 +95,6 @@ func shownValue(a coordinator.Response) causal.Value {
 		return causal.Value{Deleted: true}
 	}
 	return a.Newest()
-}
-
-func expiresSooner(v, w causal.Value) bool {
-	return causal.EarlierDeadline(v.ExpiresMs, w.ExpiresMs) != w.ExpiresMs
 }
 
 // attributeDiff describes the differences between two values that are not in their content.
