@@ -23,8 +23,7 @@ func startS3(t *testing.T, dir string) {
 	}
 	address := ports.Free(t, 1)[0]
 	server := exec.CommandContext(t.Context(), "rclone", "serve", "s3", dir, "--addr", address, "--auth-key", "test-key,test-secret", "--config", os.DevNull)
-	assert.OK(t, server.Start())
-	t.Cleanup(func() { _ = server.Wait() }) // killed by the end of the context
+	testcluster.StartProcess(t, server)
 	testcluster.Eventually(t, "start rclone", func() error {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {

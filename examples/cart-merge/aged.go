@@ -119,9 +119,7 @@ func (a *agedReplay) replaceDisk(ctx context.Context, n config.Node) error {
 	if output, err := check.CombinedOutput(); err != nil {
 		return fmt.Errorf("dynamo cluster can-stop: %w: %s", err, output)
 	}
-	if err := a.cluster.processes[n.ID].kill(); err != nil {
-		return err
-	}
+	a.cluster.processes[n.ID].Kill()
 	if err := os.RemoveAll(n.Data); err != nil { // launch has moved it into a temporary directory
 		return err
 	}

@@ -63,7 +63,10 @@ func newFaultSchedule(l *localCluster, maxDuration time.Duration) *faultSchedule
 	f.steps = []faultStep{
 		split(10, 1, l.nodes[0].name), heal(30),
 		split(35, (len(l.nodes)+1)/2, ""), heal(60),
-		{percent: 70, startsFault: true, description: "kill -9 " + victim, run: func(context.Context) error { return l.processes[victim].kill() }},
+		{percent: 70, startsFault: true, description: "kill -9 " + victim, run: func(context.Context) error {
+			l.processes[victim].Kill()
+			return nil
+		}},
 		{percent: 85, description: "restart " + victim, run: func(context.Context) error { return l.start(victim) }},
 	}
 	return f

@@ -8,11 +8,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/subprocess"
 	"dynamo/node/config"
 )
 
@@ -34,38 +34,13 @@ type localCluster struct {
 
 	// binary and file are the paths of dynamo and of the rewritten cluster file.
 	binary, file string
-	// log receives the output of all nodes.
-	log       *os.File
-	processes map[string]*process // by node ID
-}
-
-// process is one run of "dynamo serve".
-type process struct {
-	cmd    *exec.Cmd
-	waiter sync.WaitGroup
-	exited chan struct{}
-}
-
-func (p *process) signal(s os.Signal) error {
-	if err := p.cmd.Process.Signal(s); !errors.Is(err, os.ErrProcessDone) {
-		return err
-	}
-	return nil
-}
-
-// kill sends SIGKILL and waits until the process has exited.
-func (p *process) kill() error {
-	if err := p.signal(syscall.SIGKILL); err != nil {
-		return err
-	}
-	p.waiter.Wait()
-	return nil
+	processes    map[string]*subprocess.Process // by node ID
 }
 
 // launch starts the nodes of a cluster file with empty data directories and waits until they are
 // ready. The caller must stop the result, even after an error.
 func launch(ctx context.Context, binary, configFile string) (*localCluster, error) {
-	l := &localCluster{processes: map[string]*process{}}
+	l := &localCluster{processes: map[string]*subprocess.Process{}}
 	text, err := os.ReadFile(configFile)
 	if err != nil {
 		return l, err
@@ -92,9 +67,6 @@ func launch(ctx context.Context, binary, configFile string) (*localCluster, erro
 	if err := os.WriteFile(l.file, []byte(rewritten), 0o600); err != nil { // it may contain tokens
 		return l, err
 	}
-	if l.log, err = os.Create(filepath.Join(l.dir, "log")); err != nil {
-		return l, err
-	}
 	// A bare name would be looked up in $PATH.
 	if l.binary, err = filepath.Abs(binary); err != nil {
 		return l, err
@@ -110,30 +82,22 @@ func launch(ctx context.Context, binary, configFile string) (*localCluster, erro
 // start starts a node without waiting until it is ready.
 func (l *localCluster) start(id string) error {
 	cmd := exec.Command(l.binary, "serve", "-f", l.file, "--node", id, "--fault-injection")
-	cmd.Stdout, cmd.Stderr = l.log, l.log
-	// With its own process group, the node does not receive Ctrl-C in addition to our SIGTERM.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := cmd.Start(); err != nil {
+	subprocess.Isolate(cmd)
+	p, err := subprocess.Start(cmd, filepath.Join(l.dir, id+".log"))
+	if err != nil {
 		return fmt.Errorf("start node %s: %w", id, err)
 	}
-	p := &process{cmd: cmd, exited: make(chan struct{})}
 	l.processes[id] = p
-	p.waiter.Go(func() {
-		_ = cmd.Wait() // the log has the reason
-		close(p.exited)
-	})
 	return nil
 }
 
 // crash kills all nodes at once, and starts them again without waiting until they are ready.
 func (l *localCluster) crash() error {
 	for _, p := range l.processes {
-		if err := p.signal(syscall.SIGKILL); err != nil {
-			return err
-		}
+		_ = p.Signal(syscall.SIGKILL) // it may have exited already
 	}
 	for _, n := range l.nodes {
-		l.processes[n.name].waiter.Wait()
+		l.processes[n.name].Kill() // waits for the exit
 		if err := l.start(n.name); err != nil {
 			return err
 		}
@@ -154,50 +118,33 @@ func (l *localCluster) awaitReady(ctx context.Context) error {
 		return err
 	}
 	for _, n := range l.nodes {
+		p := l.processes[n.name]
 		err := poll(ctx, func(ctx context.Context) error {
-			select {
-			case <-l.processes[n.name].exited:
+			if !p.Running() {
 				return errExited
-			default:
 			}
 			_, err := n.c.Do(ctx, client.Request{Method: "GET", Path: "/readyz"})
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("node %s did not become ready: %w; the end of its log:\n%s", n.name, err, l.tail())
+			return fmt.Errorf("node %s did not become ready: %w; the end of its log:\n%s", n.name, err, strings.TrimSpace(p.Tail(logTail)))
 		}
 	}
 	return nil
 }
 
-func (l *localCluster) tail() string {
-	b, err := os.ReadFile(l.log.Name())
-	if err != nil {
-		return err.Error()
-	}
-	return strings.TrimSpace(string(b[max(0, len(b)-logTail):]))
-}
-
 // stop stops all nodes and removes their data. It is safe after a failed launch.
 func (l *localCluster) stop() error {
-	var errs []error
 	for _, p := range l.processes {
-		errs = append(errs, p.signal(syscall.SIGTERM))
+		_ = p.Signal(syscall.SIGTERM) // it may have exited already
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	for _, p := range l.processes {
-		select {
-		case <-p.exited:
-		case <-ctx.Done(): // killing a slow node is harmless, since its data is removed
-		}
-		errs = append(errs, p.kill())
+		_ = p.Wait(ctx) // killing a slow node is harmless, since its data is removed
 	}
-	if l.log != nil {
-		errs = append(errs, l.log.Close())
+	if l.dir == "" {
+		return nil
 	}
-	if l.dir != "" {
-		errs = append(errs, os.RemoveAll(l.dir))
-	}
-	return errors.Join(errs...)
+	return os.RemoveAll(l.dir)
 }

@@ -316,10 +316,9 @@ func (m *wanBenchmark) measureBandwidth() float64 {
 	address := m.network.host(2) + ":9000"
 	listen, send := m.network.command(m.c.servers[2], os.Args[0], "-test.run=^TestBandwidthHelperProcess$"), m.network.command(m.c.servers[0], os.Args[0], "-test.run=^TestBandwidthHelperProcess$", "-test.v")
 	listen.Env, send.Env = append(os.Environ(), helperEnv+"=listen "+address), append(os.Environ(), helperEnv+"=send "+address)
-	assert.OK(m.t, listen.Start())
+	listener := testcluster.StartProcess(m.t, listen)
 	out, err := send.CombinedOutput()
-	_ = listen.Process.Kill()
-	_ = listen.Wait()
+	listener.Kill()
 	if err != nil {
 		m.t.Fatalf("%v\n%s", err, out)
 	}

@@ -3,7 +3,6 @@
 package kubernetes
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -20,6 +19,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/subprocess"
 	"dynamo/tests/ports"
 	"dynamo/tests/testcerts"
 	"dynamo/tests/testcluster"
@@ -125,16 +125,15 @@ func (p *controlPlane) write(name, content string) string {
 
 // start runs a program until the test ends.
 func (p *controlPlane) start(name string, args ...string) {
-	var log bytes.Buffer
 	cmd := exec.Command(name, args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"GOGC=400", "KUBECONFIG=" + p.kubeconfig}, &log, &log
-	assert.OK(p.t, cmd.Start())
+	cmd.Env = []string{"GOGC=400", "KUBECONFIG=" + p.kubeconfig}
+	process, err := subprocess.Start(cmd, filepath.Join(p.t.TempDir(), "output.log"))
+	assert.OK(p.t, err)
 	p.t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		if p.t.Failed() && cmd.ProcessState.Exited() {
-			p.t.Logf("%s exited early:\n%s", name, tail(log.String(), 20))
+		if p.t.Failed() && !process.Running() {
+			p.t.Logf("%s exited early:\n%s", name, tail(process.Output(), 20))
 		}
+		process.Kill()
 	})
 }
 

@@ -230,13 +230,13 @@ func (c *Cluster) Close() {
 		n.Kill()
 		for _, p := range n.runs {
 			if !p.exitExpected.Load() {
-				c.t.Errorf("%s exited unexpectedly: %s", n.ID, p.cmd.ProcessState)
+				c.t.Errorf("%s exited unexpectedly: %s", n.ID, p.child.State())
 			}
 		}
 	}
 	for _, n := range c.Nodes {
 		if c.t.Failed() && len(n.runs) > 0 {
-			c.t.Logf("log of %s:\n%s", n.ID, tail(n.Output()))
+			c.t.Logf("log of %s:\n%s", n.ID, n.child.Tail(logTailBytes))
 		}
 		n.runs = nil
 	}

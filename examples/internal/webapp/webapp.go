@@ -22,6 +22,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"dynamo/internal/subprocess"
 	"dynamo/node/config"
 )
 
@@ -94,7 +95,7 @@ func runChild(ctx context.Context, program string, args ...string) error {
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	// Give the child its own process group. Otherwise Ctrl-C would reach it twice, from the terminal
 	// and from Cancel, and it would skip its graceful shutdown.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	subprocess.Isolate(cmd)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%s %s: %w", program, args[0], err)

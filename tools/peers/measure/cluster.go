@@ -10,9 +10,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
+
+	"dynamo/internal/subprocess"
 )
 
 // startTimeout bounds the startup of a store.
@@ -22,43 +23,21 @@ const startTimeout = time.Minute
 type cluster struct {
 	ports     *ports
 	env       []string // added to the environment of the processes
-	processes []*process
-	waiting   sync.WaitGroup
-}
-
-type process struct {
-	cmd  *exec.Cmd
-	log  string
-	done chan struct{} // closed on exit
+	processes []*subprocess.Process
 }
 
 // run starts a process that writes its log to a file in dir.
 func (c *cluster) run(dir, binary string, args ...string) error {
 	log := filepath.Join(dir, fmt.Sprintf("log%d", len(c.processes)))
-	p, err := c.launch(dir, log, binary, args)
+	cmd := exec.Command(binary, args...)
+	cmd.Dir = dir
+	cmd.Env = append(withoutGoTuning(cmd.Environ()), c.env...)
+	subprocess.Isolate(cmd) // Redis forks to rewrite its files, and stop must kill the fork too
+	p, err := subprocess.Start(cmd, log)
 	if err == nil {
 		c.processes = append(c.processes, p)
 	}
 	return err
-}
-
-func (c *cluster) launch(dir, log, binary string, args []string) (*process, error) {
-	f, err := os.OpenFile(log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o666)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }() // the child has its own descriptor
-	p := &process{cmd: exec.Command(binary, args...), log: log, done: make(chan struct{})}
-	p.cmd.Dir, p.cmd.Stdout, p.cmd.Stderr, p.cmd.SysProcAttr = dir, f, f, attributes()
-	p.cmd.Env = append(withoutGoTuning(p.cmd.Environ()), c.env...)
-	if err := p.cmd.Start(); err != nil {
-		return nil, err
-	}
-	c.waiting.Go(func() {
-		defer close(p.done)
-		_ = p.cmd.Wait() // checkRunning reports the exit status
-	})
-	return p, nil
 }
 
 // nodes implements incidentStore for the stores that embed a cluster.
@@ -67,7 +46,7 @@ func (c *cluster) nodes() *cluster { return c }
 // signal sends a signal to the processes with the given indexes.
 func (c *cluster) signal(signal syscall.Signal, indexes []int) (err error) {
 	for _, i := range indexes {
-		err = errors.Join(err, c.processes[i].cmd.Process.Signal(signal))
+		err = errors.Join(err, c.processes[i].Signal(signal))
 	}
 	return err
 }
@@ -80,10 +59,9 @@ func (c *cluster) end(ctx context.Context, signal syscall.Signal, indexes []int)
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for _, i := range indexes {
-		select {
-		case <-c.processes[i].done:
-		case <-ctx.Done():
-			return fmt.Errorf("process %d did not exit: %w", i, ctx.Err())
+		// Any exit status is expected after a signal.
+		if err := c.processes[i].Wait(ctx); errors.Is(err, subprocess.ErrNoExit) {
+			return err
 		}
 	}
 	return nil
@@ -92,8 +70,7 @@ func (c *cluster) end(ctx context.Context, signal syscall.Signal, indexes []int)
 // restart runs the commands of processes that have exited again.
 func (c *cluster) restart(indexes []int) error {
 	for _, i := range indexes {
-		old := c.processes[i]
-		p, err := c.launch(old.cmd.Dir, old.log, old.cmd.Path, old.cmd.Args[1:])
+		p, err := c.processes[i].Restart()
 		if err != nil {
 			return err
 		}
@@ -113,39 +90,16 @@ func withoutGoTuning(env []string) []string {
 
 // checkRunning returns an error if a process has exited.
 func (c *cluster) checkRunning() error {
-	for _, p := range c.processes {
-		select {
-		case <-p.done:
-			out, _ := os.ReadFile(p.log) // best effort
-			return fmt.Errorf("%s ended: %s: %s", filepath.Base(p.cmd.Path), p.cmd.ProcessState, lastLine(out))
-		default:
-		}
-	}
-	return nil
+	return subprocess.CheckRunning(c.processes...)
 }
 
-// ready retries f until it succeeds. It fails if a process has exited, since the response could then
-// come from another program on the same port.
+// ready retries f until it succeeds. It fails if a process has exited.
 func (c *cluster) ready(ctx context.Context, f func(context.Context) error) error {
 	return c.readyWithin(ctx, startTimeout, f)
 }
 
 func (c *cluster) readyWithin(ctx context.Context, timeout time.Duration, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for {
-		if err := c.checkRunning(); err != nil {
-			return err
-		}
-		err := f(ctx)
-		if err == nil {
-			return c.checkRunning()
-		}
-		if ctx.Err() != nil {
-			return fmt.Errorf("not ready: %w", err)
-		}
-		pause(ctx, 100*time.Millisecond)
-	}
+	return subprocess.Poll(ctx, timeout, f, c.processes...)
 }
 
 // waitWritable waits until a write through client succeeds, and closes client.
@@ -158,13 +112,8 @@ func (c *cluster) waitWritable(ctx context.Context, client conn) error {
 // for a graceful shutdown.
 func (c *cluster) stop() {
 	for _, p := range c.processes {
-		select {
-		case <-p.done: // the PID may have been reused
-		default:
-			_ = kill(p.cmd.Process) // it may have exited
-		}
+		p.Kill()
 	}
-	c.waiting.Wait()
 }
 
 // usage is the resource usage of processes since their start.
@@ -179,7 +128,7 @@ func (c *cluster) usage() (usage, error) {
 		return sum, err
 	}
 	for _, p := range c.processes {
-		dir := fmt.Sprintf("/proc/%d/", p.cmd.Process.Pid)
+		dir := fmt.Sprintf("/proc/%d/", p.Pid())
 		stat, err := os.ReadFile(dir + "stat")
 		if err != nil {
 			return sum, err

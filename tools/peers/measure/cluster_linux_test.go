@@ -45,7 +45,7 @@ func TestRestartRunsTheSameCommand(t *testing.T) {
 	}
 	for starts := 1; starts <= 2; starts++ {
 		err := c.ready(t.Context(), func(context.Context) error {
-			if log, _ := os.ReadFile(c.processes[0].log); strings.Count(string(log), "started") < starts {
+			if log := c.processes[0].Output(); strings.Count(log, "started") < starts {
 				return fmt.Errorf("the log is %q", log)
 			}
 			return nil
