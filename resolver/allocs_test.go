@@ -18,10 +18,10 @@ func TestAllocations(t *testing.T) {
 		module    []byte
 		maxAllocs float64
 	}{
-		"delete":  {resolverModule(frame.AppendResponse(nil, Response{Status: StatusDeleted}), nil).build(), 0},
-		"select":  {resolverModule(frame.AppendResponse(nil, Response{Status: StatusSelect, Index: 1}), nil).build(), 0},
-		"value":   {resolverModule(value, nil).build(), 1},
-		"command": {printingModule(printed).build(), 1},
+		"delete":  {resolverModule(frame.AppendResponse(nil, Response{Status: StatusDeleted}), nil).Encode(), 0},
+		"select":  {resolverModule(frame.AppendResponse(nil, Response{Status: StatusSelect, Index: 1}), nil).Encode(), 0},
+		"value":   {resolverModule(value, nil).Encode(), 1},
+		"command": {printingModule(printed).Encode(), 1},
 	} {
 		m := mustCompile(t, r, c.module)
 		merge := func() {

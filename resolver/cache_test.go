@@ -21,12 +21,12 @@ import (
 // constantModule returns a module whose merge always returns text. Modules with texts of equal
 // length have the same machine code.
 func constantModule(text string) []byte {
-	return resolverModule(frame.AppendResponse(nil, Response{Payload: []byte(text)}), nil).build()
+	return resolverModule(frame.AppendResponse(nil, Response{Payload: []byte(text)}), nil).Encode()
 }
 
 // trappingModule has the same layout as constantModule, but traps.
 func trappingModule() []byte {
-	return resolverModule(frame.AppendResponse(nil, Response{Payload: []byte("one")}), trapOp).build()
+	return resolverModule(frame.AppendResponse(nil, Response{Payload: []byte("one")}), trapOp).Encode()
 }
 
 // loadAndMerge loads module in a new runtime with the cache directory dir, and runs one merge.

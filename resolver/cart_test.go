@@ -72,7 +72,7 @@ func BenchmarkMerge(b *testing.B) {
 		module []byte
 		req    Request
 	}{
-		{"nothing", resolverModule(frame.AppendResponse(nil, Response{}), nil).build(), twoSiblings()},
+		{"nothing", resolverModule(frame.AppendResponse(nil, Response{}), nil).Encode(), twoSiblings()},
 		{"cart", cartModule(b), cartRequest(benchmarkCart(0), benchmarkCart(31))},
 		{"gocommand", goCommand(b), cartRequest("pear\napple", "fig\napple")},
 	} {
@@ -94,7 +94,7 @@ func BenchmarkMerge(b *testing.B) {
 // BenchmarkReset measures restoring an instance to its initial state.
 func BenchmarkReset(b *testing.B) {
 	r := newCachedRuntime(b, DefaultLimits(), sharedCacheDir())
-	for name, module := range map[string][]byte{"nothing": resolverModule(frame.AppendResponse(nil, Response{}), nil).build(), "cart": cartModule(b)} {
+	for name, module := range map[string][]byte{"nothing": resolverModule(frame.AppendResponse(nil, Response{}), nil).Encode(), "cart": cartModule(b)} {
 		b.Run(name, func(b *testing.B) {
 			m := mustCompile(b, r, module)
 			in, _, err := m.getInstance(b.Context())

@@ -12,37 +12,40 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/wasi"
 )
 
 // commandModule returns a command-form module that runs code. It imports fd_write (0), fd_read (1)
 // and proc_exit (2). text is stored at address 1024, and printTo prints it.
-func commandModule(text string, code []byte) asm {
+func commandModule(text string, code []byte) wasm.Module {
 	vector := binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, 1024), uint32(len(text)))
-	return asm{
-		imports: []importDef{wasiImport("fd_write"), wasiImport("fd_read"), {wasi.Module, "proc_exit", "i", ""}},
-		f:       []funcDef{{code: code}},
-		exports: []exportDef{{"memory", 2, 0}, {"_start", 0, 3}},
-		memory:  []byte{0, 4},
-		data: vec(slices.Concat([]byte{0}, i32(16), []byte{opEnd}, str(string(vector))),
-			slices.Concat([]byte{0}, i32(1024), []byte{opEnd}, str(text))),
+	return wasm.Module{
+		Imports: []wasm.Import{wasiImport("fd_write"), wasiImport("fd_read"), {Module: wasi.Module, Name: "proc_exit", Params: "i"}},
+		Funcs:   []wasm.Func{{Code: code}},
+		Exports: []wasm.Export{wasm.ExportMemory(), wasm.ExportFunc("_start", 3)},
+		Memory:  []byte{0, 4},
+		Data: [][]byte{
+			wasm.ActiveData(16, vector),
+			slices.Concat([]byte{0}, wasm.I32(1024), []byte{wasm.OpEnd}, wasm.String(text)),
+		},
 	}
 }
 
 func printTo(fd int64) []byte {
-	return slices.Concat(i32(fd), i32(16), i32(1), i32(8), callOp(0), ops(0x1a))
+	return slices.Concat(wasm.I32(fd), wasm.I32(16), wasm.I32(1), wasm.I32(8), wasm.Call(0), ops(0x1a))
 }
 
-func printingModule(text string) asm { return commandModule(text, printTo(1)) }
+func printingModule(text string) wasm.Module { return commandModule(text, printTo(1)) }
 
 func TestCommands(t *testing.T) {
 	value := `{"status":"value","value_base64":"bWVyZ2Vk","content_type":"a/b"}`
-	exit := func(code int64) []byte { return slices.Concat(i32(code), callOp(2)) }
+	exit := func(code int64) []byte { return slices.Concat(wasm.I32(code), wasm.Call(2)) }
 	r := newRuntime(t, testLimits())
 	for _, c := range []struct {
 		name   string
-		module asm
+		module wasm.Module
 		want   Code
 		resp   Response
 	}{
@@ -59,10 +62,10 @@ func TestCommands(t *testing.T) {
 		{"on standard error", commandModule(value, printTo(2)), CodeInvalidOutput, Response{}},
 		{"two responses", commandModule(value, slices.Concat(printTo(1), printTo(1))), CodeInvalidOutput, Response{}},
 		{"large value", printingModule(`{"status":"value","value_base64":"` + strings.Repeat("A", 136) + `"}`), CodeOversize, Response{}},
-		{"endless output", commandModule(value, slices.Concat(ops(opLoop, 0x40), printTo(1), ops(0x0c, 0, opEnd))), CodeOversize, Response{}},
-		{"out-of-bounds address", commandModule(value, slices.Concat(i32(1), i32(-1), i32(1), i32(8), callOp(0), ops(0x1a))), CodeInvalidOutput, Response{}},
+		{"endless output", commandModule(value, slices.Concat(ops(wasm.OpLoop, 0x40), printTo(1), ops(0x0c, 0, wasm.OpEnd))), CodeOversize, Response{}},
+		{"out-of-bounds address", commandModule(value, slices.Concat(wasm.I32(1), wasm.I32(-1), wasm.I32(1), wasm.I32(8), wasm.Call(0), ops(0x1a))), CodeInvalidOutput, Response{}},
 	} {
-		m := mustCompile(t, r, c.module.build())
+		m := mustCompile(t, r, c.module.Encode())
 		if m.Info().ABI != ABICommand {
 			t.Fatalf("%s: %+v", c.name, m.Info())
 		}
@@ -83,12 +86,12 @@ func TestCommandReadsRequest(t *testing.T) {
 	assert.OK(t, err)
 	// Read the request to address 1024 in 7-byte chunks, using an iovec at 32, then print it.
 	code := slices.Concat(
-		i32(32), i32(1024), ops(0x36, 2, 0), i32(36), i32(7), ops(0x36, 2, 0),
-		ops(opLoop, 0x40), i32(0), i32(32), i32(1), i32(8), callOp(1), ops(0x1a),
-		i32(32), i32(32), ops(0x28, 2, 0), i32(8), ops(0x28, 2, 0, 0x6a, 0x36, 2, 0),
-		i32(8), ops(0x28, 2, 0, opBrIf, 0, opEnd),
-		i32(20), i32(32), ops(0x28, 2, 0), i32(1024), ops(0x6b, 0x36, 2, 0), printTo(2))
-	m := mustCompile(t, r, commandModule("", code).build())
+		wasm.I32(32), wasm.I32(1024), ops(0x36, 2, 0), wasm.I32(36), wasm.I32(7), ops(0x36, 2, 0),
+		ops(wasm.OpLoop, 0x40), wasm.I32(0), wasm.I32(32), wasm.I32(1), wasm.I32(8), wasm.Call(1), ops(0x1a),
+		wasm.I32(32), wasm.I32(32), ops(0x28, 2, 0), wasm.I32(8), ops(0x28, 2, 0, 0x6a, 0x36, 2, 0),
+		wasm.I32(8), ops(0x28, 2, 0, wasm.OpBrIf, 0, wasm.OpEnd),
+		wasm.I32(20), wasm.I32(32), ops(0x28, 2, 0), wasm.I32(1024), ops(0x6b, 0x36, 2, 0), printTo(2))
+	m := mustCompile(t, r, commandModule("", code).Encode())
 	for range 2 {
 		out.Reset()
 		if _, _, err := m.Merge(t.Context(), twoSiblings(), 100); CodeOf(err) != CodeInvalidOutput {

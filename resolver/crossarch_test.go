@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/resolver/frame"
 )
 
@@ -113,33 +114,33 @@ func arithmeticModule(seed uint64) []byte {
 	const responseAddr, payloadBytes = 16, 400
 	var code []byte
 	for i := range a.locals { // initialize each local from four bytes of the request
-		code = append(code, slices.Concat(local(0x20, 0), ops(0x28, 2), leb(uint64(4*(i%30))), i32(int64(i*7919+1)), ops(0x6a), local(0x21, 2+i))...)
-		code = append(code, slices.Concat(local(0x20, 2+i), ops(0xad), i64(int64(i)*0x9e3779b97f4a7c1+3), ops(0x7e), local(0x21, 2+a.locals+i))...)
+		code = append(code, slices.Concat(local(0x20, 0), ops(0x28, 2), wasm.Uint(uint64(4*(i%30))), wasm.I32(int64(i*7919+1)), ops(0x6a), local(0x21, 2+i))...)
+		code = append(code, slices.Concat(local(0x20, 2+i), ops(0xad), wasm.I64(int64(i)*0x9e3779b97f4a7c1+3), ops(0x7e), local(0x21, 2+a.locals+i))...)
 	}
 	counter := 2 + 2*a.locals
-	code = append(code, slices.Concat(i32(8), local(0x21, counter), ops(opLoop, 0x40))...)
+	code = append(code, slices.Concat(wasm.I32(8), local(0x21, counter), ops(wasm.OpLoop, 0x40))...)
 	for range 14 {
 		wide := a.IntN(2) == 0
 		set := slices.Concat(a.expression(4, wide), local(0x21, a.pick(wide)))
 		if a.IntN(3) == 0 {
-			set = slices.Concat(a.expression(2, false), a.expression(2, false), ops(0x49, opIf, 0x40), set, ops(opEnd))
+			set = slices.Concat(a.expression(2, false), a.expression(2, false), ops(0x49, wasm.OpIf, 0x40), set, ops(wasm.OpEnd))
 		}
 		code = append(code, set...)
 	}
-	code = append(code, slices.Concat(local(0x20, counter), i32(1), ops(0x6b), local(0x22, counter), ops(opBrIf, 0, opEnd))...)
+	code = append(code, slices.Concat(local(0x20, counter), wasm.I32(1), ops(0x6b), local(0x22, counter), ops(wasm.OpBrIf, 0, wasm.OpEnd))...)
 	response := frame.AppendResponse(nil, Response{Payload: make([]byte, payloadBytes)})
 	payloadAddr := responseAddr + len(response) - payloadBytes
 	for i := range a.locals {
-		code = append(code, slices.Concat(i32(int64(payloadAddr+12*i)), local(0x20, 2+i), ops(0x36, 0, 0))...)
-		code = append(code, slices.Concat(i32(int64(payloadAddr+12*i+4)), local(0x20, 2+a.locals+i), ops(0x37, 0, 0))...)
+		code = append(code, slices.Concat(wasm.I32(int64(payloadAddr+12*i)), local(0x20, 2+i), ops(0x36, 0, 0))...)
+		code = append(code, slices.Concat(wasm.I32(int64(payloadAddr+12*i+4)), local(0x20, 2+a.locals+i), ops(0x37, 0, 0))...)
 	}
-	code = append(code, i64(responseAddr<<32|int64(len(response)))...)
+	code = append(code, wasm.I64(responseAddr<<32|int64(len(response)))...)
 	m := resolverModule(response, code)
-	m.f[1].locals = vec(slices.Concat(leb(uint64(a.locals)), ops(0x7f)), slices.Concat(leb(uint64(a.locals)), ops(0x7e)), ops(1, 0x7f))
-	return m.build()
+	m.Funcs[1].Locals = wasm.Vec(slices.Concat(wasm.Uint(uint64(a.locals)), ops(0x7f)), slices.Concat(wasm.Uint(uint64(a.locals)), ops(0x7e)), ops(1, 0x7f))
+	return m.Encode()
 }
 
-func local(op byte, index int) []byte { return append([]byte{op}, leb(uint64(index))...) }
+func local(op byte, index int) []byte { return append([]byte{op}, wasm.Uint(uint64(index))...) }
 
 // pick returns the index of a random local: an i64 if wide is set, otherwise an i32.
 func (a exprGen) pick(wide bool) int {
@@ -162,9 +163,9 @@ func (a exprGen) expression(depth int, wide bool) []byte {
 		return append(a.expression(depth-1, true), 0xa7)
 	}
 	x, y := a.expression(depth-1, wide), a.expression(depth-1, wide)
-	odd, op32 := slices.Concat(i32(1), ops(0x72)), byte(0x6a)
+	odd, op32 := slices.Concat(wasm.I32(1), ops(0x72)), byte(0x6a)
 	if wide {
-		odd, op32 = slices.Concat(i64(1), ops(0x84)), 0x7c
+		odd, op32 = slices.Concat(wasm.I64(1), ops(0x84)), 0x7c
 	}
 	switch op := byte(a.IntN(12)); op {
 	case 0, 1, 2, 3: // rem_u
@@ -175,9 +176,9 @@ func (a exprGen) expression(depth int, wide bool) []byte {
 		return slices.Concat(x, y, odd, ops(op32+4))
 	case 7: // rem_s by -1
 		if wide {
-			return slices.Concat(x, i64(-1), ops(op32+5))
+			return slices.Concat(x, wasm.I64(-1), ops(op32+5))
 		}
-		return slices.Concat(x, i32(-1), ops(op32+5))
+		return slices.Concat(x, wasm.I32(-1), ops(op32+5))
 	case 8: // xor
 		return slices.Concat(x, y, ops(op32+9))
 	case 9: // shr_u

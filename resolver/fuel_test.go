@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/resolver/frame"
 )
 
@@ -12,9 +13,9 @@ import (
 func TestFuelIsDeterministic(t *testing.T) {
 	deleted := frame.AppendResponse(nil, Response{Status: StatusDeleted})
 	// Recurse once for each byte of the request.
-	deep := slices.Concat(ops(0x20, 1), callOp(2), i64(16<<32|int64(len(deleted))))
-	down := slices.Concat(ops(0x20, 0, opIf, 0x40, 0x20, 0), i32(1), ops(0x6b), callOp(2), ops(opEnd))
-	module := resolverModule(deleted, deep, funcDef{params: "i", code: down}).build()
+	deep := slices.Concat(ops(0x20, 1), wasm.Call(2), wasm.I64(16<<32|int64(len(deleted))))
+	down := slices.Concat(ops(0x20, 0, wasm.OpIf, 0x40, 0x20, 0), wasm.I32(1), ops(0x6b), wasm.Call(2), ops(wasm.OpEnd))
+	module := resolverModule(deleted, deep, wasm.Func{Params: "i", Code: down}).Encode()
 	l := testLimits()
 	m := mustCompile(t, newRuntime(t, l), module)
 	short, long := twoSiblings(), twoSiblings()
@@ -64,7 +65,7 @@ func TestFuelLimitGrowsWithRequestSize(t *testing.T) {
 	// An infinite loop uses exactly the limit for its request.
 	l = testLimits()
 	l.Fuel = 100_000
-	m := mustCompile(t, newRuntime(t, l), resolverModule(nil, slices.Concat(infiniteLoop, i64(0))).build())
+	m := mustCompile(t, newRuntime(t, l), resolverModule(nil, slices.Concat(infiniteLoop, wasm.I64(0))).Encode())
 	for _, size := range []int{1, 5000} {
 		req := twoSiblings()
 		req.Siblings[0].Value = make([]byte, size)
@@ -80,10 +81,9 @@ func TestHostCallsUseFuel(t *testing.T) {
 	fuelOf := func(bytes int64) uint64 {
 		deleted := frame.AppendResponse(nil, Response{Status: StatusDeleted})
 		a := resolverModule(deleted, nil)
-		a.imports = []importDef{{"wasi_snapshot_preview1", "random_get", "ii", "i"}}
-		a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
-		a.f[1].code = slices.Concat(i32(4096), i32(bytes), callOp(0), ops(0x1a), i64(16<<32|int64(len(deleted))))
-		_, out, err := mustCompile(t, newRuntime(t, testLimits()), a.build()).Merge(t.Context(), twoSiblings(), 100)
+		a = a.WithImports(wasm.Import{Module: "wasi_snapshot_preview1", Name: "random_get", Params: "ii", Results: "i"})
+		a.Funcs[1].Code = slices.Concat(wasm.I32(4096), wasm.I32(bytes), wasm.Call(0), ops(0x1a), wasm.I64(16<<32|int64(len(deleted))))
+		_, out, err := mustCompile(t, newRuntime(t, testLimits()), a.Encode()).Merge(t.Context(), twoSiblings(), 100)
 		assert.OK(t, err)
 		return out.Fuel
 	}
@@ -99,7 +99,7 @@ func TestCacheKeyCoversInstrumentation(t *testing.T) {
 	if _, _, err := decodeEntry(old); err == nil {
 		t.Error("decodeEntry accepted an entry with an older version")
 	}
-	module := resolverModule(nil, slices.Concat(callOp(2), i64(0)), funcDef{code: callOp(2)}).build()
+	module := resolverModule(nil, slices.Concat(wasm.Call(2), wasm.I64(0)), wasm.Func{Code: wasm.Call(2)}).Encode()
 	names, failed := map[string]bool{}, map[[32]byte]bool{}
 	for _, change := range []func(*Limits){func(*Limits) {}, func(l *Limits) { l.CallDepth = 7 }, func(l *Limits) { l.MemoryBytes /= 2 }} {
 		l := DefaultLimits()

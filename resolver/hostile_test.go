@@ -30,7 +30,7 @@ const (
 
 func goodModule(t *testing.T, r *Runtime) *Module {
 	t.Helper()
-	return mustCompile(t, r, resolverModule(frame.AppendResponse(nil, Response{Payload: []byte("ok")}), nil).build())
+	return mustCompile(t, r, resolverModule(frame.AppendResponse(nil, Response{Payload: []byte("ok")}), nil).Encode())
 }
 
 func checkStillMerges(t *testing.T, good *Module) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/hostile"
 	"dynamo/tests/cputime"
@@ -17,18 +18,17 @@ import (
 // localsBomb returns a module of at most 33 bytes with 2^32-1 locals. Compiling it would crash the
 // process.
 func localsBomb() []byte {
-	body := slices.Concat([]byte{1}, leb(1<<32-1), []byte{0x7f, opEnd})
-	return slices.Concat([]byte("\x00asm\x01\x00\x00\x00"), wasmSection(1, vec(functype("", ""))), wasmSection(3, vec([]byte{0})),
-		wasmSection(10, vec(slices.Concat(leb(uint64(len(body))), body))))
+	locals := wasm.Vec(append(wasm.Uint(1<<32-1), 0x7f))
+	return wasm.Module{Funcs: []wasm.Func{{Locals: locals}}}.Encode()
 }
 
 // withBody returns a valid resolver module with an extra function that contains code.
-func withBody(code []byte) asm { return resolverModule(nil, trapOp, funcDef{code: code}) }
+func withBody(code []byte) wasm.Module { return resolverModule(nil, trapOp, wasm.Func{Code: code}) }
 
-func withLocals(n uint64, code []byte) asm {
+func withLocals(n uint64, code []byte) wasm.Module {
 	a := withBody(code)
-	a.f[2].locals = slices.Concat([]byte{1}, leb(n), []byte{0x7f})
-	a.f = append(a.f, funcDef{params: "i"}) // called by liveLocalsCode
+	a.Funcs[2].Locals = slices.Concat([]byte{1}, wasm.Uint(n), []byte{0x7f})
+	a.Funcs = append(a.Funcs, wasm.Func{Params: "i"}) // called by liveLocalsCode
 	return a
 }
 
@@ -36,19 +36,18 @@ func repeat(b []byte, n int) []byte { return bytes.Repeat(b, n) }
 
 func TestCheckRejects(t *testing.T) {
 	good := resolverModule(frame.AppendResponse(nil, Response{}), nil)
-	change := func(f func(*asm)) []byte {
+	change := func(f func(*wasm.Module)) []byte {
 		a := resolverModule(frame.AppendResponse(nil, Response{}), nil)
 		f(&a)
-		return a.build()
+		return a.Encode()
 	}
 	imports := func(module, name, params, results string) []byte {
-		return change(func(a *asm) {
-			a.imports = []importDef{{module, name, params, results}}
-			a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
+		return change(func(a *wasm.Module) {
+			*a = a.WithImports(wasm.Import{Module: module, Name: name, Params: params, Results: results})
 		})
 	}
-	nested := slices.Concat(repeat(ops(opBlock, 0x40), 100_000), repeat(ops(opEnd), 100_000))
-	tables := repeat(slices.Concat(i32(0), ops(opIf, 0x40), i32(0), ops(opBrTable, 0, 0, opEnd)), 30_000)
+	nested := slices.Concat(repeat(ops(wasm.OpBlock, 0x40), 100_000), repeat(ops(wasm.OpEnd), 100_000))
+	tables := repeat(slices.Concat(wasm.I32(0), ops(wasm.OpIf, 0x40), wasm.I32(0), ops(wasm.OpBrTable, 0, 0, wasm.OpEnd)), 30_000)
 	for _, c := range []struct {
 		name   string
 		module []byte
@@ -56,39 +55,39 @@ func TestCheckRejects(t *testing.T) {
 	}{
 		{"empty", nil, CodeMalformed},
 		{"garbage", []byte("garbage, not WebAssembly"), CodeMalformed},
-		{"header only", good.build()[:8], CodeMissingExport},
-		{"truncated", good.build()[:60], CodeMalformed},
+		{"header only", good.Encode()[:8], CodeMissingExport},
+		{"truncated", good.Encode()[:60], CodeMalformed},
 		{"component", []byte("\x00asm\x0d\x00\x01\x00"), CodeMalformed},
 		{"33 bytes with 2^32-1 locals", localsBomb(), CodeTooComplex},
-		{"300 KB of nested blocks", withBody(nested).build(), CodeTooComplex},
-		{"300 KB of if and br_table", withBody(tables).build(), CodeTooComplex},
-		{"300 KB of if", withBody(repeat(slices.Concat(i32(0), ops(opIf, 0x40, opEnd)), 60_000)).build(), CodeTooComplex},
-		{"bulk instructions", withBody(repeat(slices.Concat(i32(0), i32(0), i32(0), ops(0xfc, 11, 0)), 20_000)).build(), CodeTooComplex},
-		{"5000 locals live across calls", withLocals(5000, liveLocalsCode(5000, 1)).build(), CodeTooComplex},
-		{"1000 locals live across loops", withLocals(1000, liveLocalsCode(1000, 1000)).build(), CodeTooComplex},
-		{"no exports", change(func(a *asm) { a.exports = nil }), CodeMissingExport},
-		{"no memory", change(func(a *asm) { a.exports[0].name = "mem" }), CodeMissingExport},
-		{"memory is a function", change(func(a *asm) { a.exports[0].kind = 0 }), CodeMissingExport},
-		{"no alloc", change(func(a *asm) { a.exports = a.exports[:1] }), CodeMissingExport},
-		{"alloc with the wrong signature", change(func(a *asm) { a.f[0].results = "I" }), CodeMissingExport},
-		{"export of an unknown function", change(func(a *asm) { a.exports[1].index = 99 }), CodeMalformed},
-		{"duplicate export", change(func(a *asm) { a.exports = append(a.exports, a.exports[0]) }), CodeMalformed},
+		{"300 KB of nested blocks", withBody(nested).Encode(), CodeTooComplex},
+		{"300 KB of if and br_table", withBody(tables).Encode(), CodeTooComplex},
+		{"300 KB of if", withBody(repeat(slices.Concat(wasm.I32(0), ops(wasm.OpIf, 0x40, wasm.OpEnd)), 60_000)).Encode(), CodeTooComplex},
+		{"bulk instructions", withBody(repeat(slices.Concat(wasm.I32(0), wasm.I32(0), wasm.I32(0), ops(0xfc, 11, 0)), 20_000)).Encode(), CodeTooComplex},
+		{"5000 locals live across calls", withLocals(5000, liveLocalsCode(5000, 1)).Encode(), CodeTooComplex},
+		{"1000 locals live across loops", withLocals(1000, liveLocalsCode(1000, 1000)).Encode(), CodeTooComplex},
+		{"no exports", change(func(a *wasm.Module) { a.Exports = nil }), CodeMissingExport},
+		{"no memory", change(func(a *wasm.Module) { a.Exports[0].Name = "mem" }), CodeMissingExport},
+		{"memory is a function", change(func(a *wasm.Module) { a.Exports[0].Kind = 0 }), CodeMissingExport},
+		{"no alloc", change(func(a *wasm.Module) { a.Exports = a.Exports[:1] }), CodeMissingExport},
+		{"alloc with the wrong signature", change(func(a *wasm.Module) { a.Funcs[0].Results = "I" }), CodeMissingExport},
+		{"export of an unknown function", change(func(a *wasm.Module) { a.Exports[1].Index = 99 }), CodeMalformed},
+		{"duplicate export", change(func(a *wasm.Module) { a.Exports = append(a.Exports, a.Exports[0]) }), CodeMalformed},
 		{"unknown module", imports("env", "log", "ii", ""), CodeUnknownImport},
 		{"unknown function", imports("dynamo", "exec", "ii", ""), CodeUnknownImport},
 		{"import with the wrong signature", imports("dynamo", "log", "i", ""), CodeUnknownImport},
-		{"two memories", change(func(a *asm) { a.memory = []byte{0, 1, 0, 1} }), CodeMalformed},
-		{"shared memory", change(func(a *asm) { a.memory = []byte{3, 1, 1} }), CodeUnsupported},
-		{"64-bit memory", change(func(a *asm) { a.memory = []byte{4, 1} }), CodeUnsupported},
-		{"large memory", change(func(a *asm) { a.memory = slices.Concat([]byte{0}, leb(65536)) }), CodeMemory},
-		{"large table", change(func(a *asm) { a.tables = [][]byte{slices.Concat([]byte{0x70, 0}, leb(1<<31))} }), CodeTooComplex},
-		{"atomics", withBody(ops(0xfe, 0, 0, 0)).build(), CodeUnsupported},
+		{"two memories", change(func(a *wasm.Module) { a.Memory = []byte{0, 1, 0, 1} }), CodeMalformed},
+		{"shared memory", change(func(a *wasm.Module) { a.Memory = []byte{3, 1, 1} }), CodeUnsupported},
+		{"64-bit memory", change(func(a *wasm.Module) { a.Memory = []byte{4, 1} }), CodeUnsupported},
+		{"large memory", change(func(a *wasm.Module) { a.Memory = slices.Concat([]byte{0}, wasm.Uint(65536)) }), CodeMemory},
+		{"large table", change(func(a *wasm.Module) { a.Tables = [][]byte{slices.Concat([]byte{0x70, 0}, wasm.Uint(1<<31))} }), CodeTooComplex},
+		{"atomics", withBody(ops(0xfe, 0, 0, 0)).Encode(), CodeUnsupported},
 		// The engine reads only one byte after 0xFD, so a longer encoding could hide instructions.
-		{"vector opcode of two bytes", withBody(ops(opPrefixFD, 0x8c, 0, 0x0b)).build(), CodeUnsupported},
-		{"tail call", withBody(ops(0x12, 0)).build(), CodeUnsupported},
-		{"start with parameters", change(func(a *asm) { a.start = 1 }), CodeMalformed},
+		{"vector opcode of two bytes", withBody(ops(wasm.OpPrefixFD, 0x8c, 0, 0x0b)).Encode(), CodeUnsupported},
+		{"tail call", withBody(ops(0x12, 0)).Encode(), CodeUnsupported},
+		{"start with parameters", change(func(a *wasm.Module) { a.Start = 1 }), CodeMalformed},
 		{"too large", make([]byte, 17<<20), CodeTooLarge},
-		{"duplicate section", append(good.build(), wasmSection(1, vec())...), CodeMalformed},
-		{"long name", change(func(a *asm) { a.exports[0].name = strings.Repeat("m", 300) }), CodeTooComplex},
+		{"duplicate section", append(good.Encode(), wasm.Section(1, wasm.Vec())...), CodeMalformed},
+		{"long name", change(func(a *wasm.Module) { a.Exports[0].Name = strings.Repeat("m", 300) }), CodeTooComplex},
 	} {
 		checkCPU := cputime.Limit(t, 2*time.Second)
 		if _, err := Check(c.module, DefaultLimits()); CodeOf(err) != c.want {
@@ -102,17 +101,17 @@ func TestCheckRejects(t *testing.T) {
 }
 
 func TestCheckAccepts(t *testing.T) {
-	a := resolverModule(nil, trapOp, funcDef{}, funcDef{params: "ii", results: "i", code: i32(0)})
-	a.exports = append(a.exports, exportDef{"_initialize", 0, 2}, exportDef{"dynamo_wants_deleted", 0, 2}, exportDef{"dynamo_configure_v1", 0, 3})
-	module := append(a.build(), wasmSection(0, str("anything"))...)
+	a := resolverModule(nil, trapOp, wasm.Func{}, wasm.Func{Params: "ii", Results: "i", Code: wasm.I32(0)})
+	a.Exports = append(a.Exports, wasm.ExportFunc("_initialize", 2), wasm.ExportFunc("dynamo_wants_deleted", 2), wasm.ExportFunc("dynamo_configure_v1", 3))
+	module := append(a.Encode(), wasm.Section(0, wasm.String("anything"))...)
 	info, err := Check(module, DefaultLimits())
 	assert.OK(t, err)
 	if info.ABI != ABIFunction || !info.WantsDeleted || info.Size != len(module) || len(info.Exports) != 6 {
 		t.Errorf("info %+v", info)
 	}
-	b := resolverModule(nil, trapOp, funcDef{})
-	b.exports = []exportDef{{"memory", 2, 0}, {"_start", 0, 2}}
-	if info, err = Check(b.build(), DefaultLimits()); err != nil || info.ABI != ABICommand {
+	b := resolverModule(nil, trapOp, wasm.Func{})
+	b.Exports = []wasm.Export{wasm.ExportMemory(), wasm.ExportFunc("_start", 2)}
+	if info, err = Check(b.Encode(), DefaultLimits()); err != nil || info.ABI != ABICommand {
 		t.Errorf("command form: %+v, %v", info, err)
 	}
 }
@@ -125,12 +124,12 @@ func TestWorstCaseCompileTime(t *testing.T) {
 	}
 	const liveLocals = 500
 	worst := map[string][]byte{
-		"blocks": slices.Concat(repeat(ops(opBlock, 0x40), 3900/divisor), repeat(ops(opEnd), 3900/divisor)),
-		"loops":  slices.Concat(repeat(ops(opLoop, 0x40), 3900/divisor), repeat(ops(opEnd), 3900/divisor)),
-		"ifs":    repeat(slices.Concat(i32(0), ops(opIf, 0x40, opEnd)), 10_000/divisor),
-		"br_if":  slices.Concat(ops(opBlock, 0x40), repeat(slices.Concat(i32(0), ops(opBrIf, 0)), 10_000/divisor), ops(opEnd)),
-		"tables": repeat(slices.Concat(ops(opBlock, 0x40), i32(0), ops(opBrTable, 2, 0, 0, 0, opEnd)), 7000/divisor),
-		"bulk":   repeat(slices.Concat(i32(0), i32(0), i32(0), ops(0xfc, 11, 0)), 2300/divisor),
+		"blocks": slices.Concat(repeat(ops(wasm.OpBlock, 0x40), 3900/divisor), repeat(ops(wasm.OpEnd), 3900/divisor)),
+		"loops":  slices.Concat(repeat(ops(wasm.OpLoop, 0x40), 3900/divisor), repeat(ops(wasm.OpEnd), 3900/divisor)),
+		"ifs":    repeat(slices.Concat(wasm.I32(0), ops(wasm.OpIf, 0x40, wasm.OpEnd)), 10_000/divisor),
+		"br_if":  slices.Concat(ops(wasm.OpBlock, 0x40), repeat(slices.Concat(wasm.I32(0), ops(wasm.OpBrIf, 0)), 10_000/divisor), ops(wasm.OpEnd)),
+		"tables": repeat(slices.Concat(ops(wasm.OpBlock, 0x40), wasm.I32(0), ops(wasm.OpBrTable, 2, 0, 0, 0, wasm.OpEnd)), 7000/divisor),
+		"bulk":   repeat(slices.Concat(wasm.I32(0), wasm.I32(0), wasm.I32(0), ops(0xfc, 11, 0)), 2300/divisor),
 		"alive":  liveLocalsCode(liveLocals, 300/divisor),
 	}
 	for name, code := range worst {
@@ -145,7 +144,7 @@ func TestWorstCaseCompileTime(t *testing.T) {
 				limit = 30 * time.Second // by far the slowest shape; this is the default of Trial.CPU
 			}
 			checkCPU := cputime.Limit(t, limit)
-			mustCompile(t, r, a.build())
+			mustCompile(t, r, a.Encode())
 			checkCPU("compilation")
 		})
 	}
@@ -155,18 +154,18 @@ func TestWorstCaseCompileTime(t *testing.T) {
 func liveLocalsCode(locals, loops int) []byte {
 	var code []byte
 	for i := range locals {
-		code = slices.Concat(code, i32(0), ops(0x28, 2, 0, 0x21), leb(uint64(i)))
+		code = slices.Concat(code, wasm.I32(0), ops(0x28, 2, 0, 0x21), wasm.Uint(uint64(i)))
 	}
-	code = append(code, repeat(slices.Concat(ops(opLoop, 0x40), i32(0), callOp(3), i32(0), ops(opBrIf, 0, opEnd)), loops)...)
+	code = append(code, repeat(slices.Concat(ops(wasm.OpLoop, 0x40), wasm.I32(0), wasm.Call(3), wasm.I32(0), ops(wasm.OpBrIf, 0, wasm.OpEnd)), loops)...)
 	for i := range locals {
-		code = slices.Concat(code, ops(0x20), leb(uint64(i)), callOp(3))
+		code = slices.Concat(code, ops(0x20), wasm.Uint(uint64(i)), wasm.Call(3))
 	}
 	return code
 }
 
 func TestCompilerRejectsTypeErrors(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	if _, err := r.Load(t.Context(), withBody(ops(0x6a)).build(), nil); CodeOf(err) != CodeCompile {
+	if _, err := r.Load(t.Context(), withBody(ops(0x6a)).Encode(), nil); CodeOf(err) != CodeCompile {
 		t.Errorf("got %v, want %v", err, CodeCompile)
 	}
 }
@@ -176,23 +175,23 @@ func TestCompilerRejectsTypeErrors(t *testing.T) {
 func TestInstructionLengthsMatchEngine(t *testing.T) {
 	r := newRuntime(t, testLimits())
 	for _, c := range [][]byte{
-		i64(-1 << 63), i32(-1 << 31), ops(opF32Const, 1, 2, 3, 4), ops(opF64Const, 1, 2, 3, 4, 5, 6, 7, 8),
-		ops(opRefNull, 0x6f), ops(opRefFunc, 0), ops(0x3f, 0), slices.Concat(i32(0), ops(0x28, 2, 0x80, 1)),
-		slices.Concat(i32(1), i32(1), i32(0), ops(0x1c, 1, 0x7f)), slices.Concat(i32(0), ops(0x2d, 0, 7)),
-		slices.Concat(ops(opPrefixFD, 12), repeat(ops(opEnd), 16)),
-		slices.Concat(i32(0), ops(opPrefixFD, 0, 4, 0)), slices.Concat(i32(0), ops(opPrefixFD, 92, 2, 0)),
-		slices.Concat(i32(0), ops(opPrefixFD, 15, opPrefixFD, 21, 11)),
-		slices.Concat(i32(0), i32(0), ops(opPrefixFD, 15, opPrefixFD, 84, 0, 0, 11)),
-		slices.Concat(ops(opF32Const, 0, 0, 0, 0), ops(opPrefixFC, 0)), ops(opPrefixFC, 16, 0),
-		slices.Concat(i32(0), ops(opCallIndirect, 2, 0), i32(0)),
+		wasm.I64(-1 << 63), wasm.I32(-1 << 31), ops(wasm.OpF32Const, 1, 2, 3, 4), ops(wasm.OpF64Const, 1, 2, 3, 4, 5, 6, 7, 8),
+		ops(wasm.OpRefNull, 0x6f), ops(wasm.OpRefFunc, 0), ops(0x3f, 0), slices.Concat(wasm.I32(0), ops(0x28, 2, 0x80, 1)),
+		slices.Concat(wasm.I32(1), wasm.I32(1), wasm.I32(0), ops(0x1c, 1, 0x7f)), slices.Concat(wasm.I32(0), ops(0x2d, 0, 7)),
+		slices.Concat(ops(wasm.OpPrefixFD, 12), repeat(ops(wasm.OpEnd), 16)),
+		slices.Concat(wasm.I32(0), ops(wasm.OpPrefixFD, 0, 4, 0)), slices.Concat(wasm.I32(0), ops(wasm.OpPrefixFD, 92, 2, 0)),
+		slices.Concat(wasm.I32(0), ops(wasm.OpPrefixFD, 15, wasm.OpPrefixFD, 21, 11)),
+		slices.Concat(wasm.I32(0), wasm.I32(0), ops(wasm.OpPrefixFD, 15, wasm.OpPrefixFD, 84, 0, 0, 11)),
+		slices.Concat(ops(wasm.OpF32Const, 0, 0, 0, 0), ops(wasm.OpPrefixFC, 0)), ops(wasm.OpPrefixFC, 16, 0),
+		slices.Concat(wasm.I32(0), ops(wasm.OpCallIndirect, 2, 0), wasm.I32(0)),
 	} {
 		// Drop the value and append a bulk instruction. The module compiles only if the rewriter
 		// instruments that instruction at the right offset.
-		code := slices.Concat(c, ops(0x1a), i32(0), i32(0), i32(0), ops(0xfc, 11, 0))
+		code := slices.Concat(c, ops(0x1a), wasm.I32(0), wasm.I32(0), wasm.I32(0), ops(0xfc, 11, 0))
 		a := withBody(code)
-		a.tables = [][]byte{{0x70, 0, 1}}
-		a.elements = vec(slices.Concat([]byte{0}, i32(0), []byte{opEnd}, vec(leb(0))))
-		m, err := r.Load(t.Context(), a.build(), nil)
+		a.Tables = [][]byte{{0x70, 0, 1}}
+		a.Elements = [][]byte{slices.Concat([]byte{0}, wasm.I32(0), []byte{wasm.OpEnd}, wasm.Vec(wasm.Uint(0)))}
+		m, err := r.Load(t.Context(), a.Encode(), nil)
 		if err != nil {
 			t.Errorf("% x: %v", c, err)
 			continue
@@ -206,7 +205,7 @@ func TestInstructionLengthsMatchEngine(t *testing.T) {
 func TestInfiniteRecursionHitsDepthLimit(t *testing.T) {
 	l := testLimits()
 	r := newRuntime(t, l)
-	m := mustCompile(t, r, resolverModule(nil, slices.Concat(callOp(2), i64(0)), funcDef{code: callOp(2)}).build())
+	m := mustCompile(t, r, resolverModule(nil, slices.Concat(wasm.Call(2), wasm.I64(0)), wasm.Func{Code: wasm.Call(2)}).Encode())
 	begin := time.Now()
 	if _, _, err := m.Merge(t.Context(), twoSiblings(), 100); CodeOf(err) != CodeStack {
 		t.Errorf("got %v after %v", err, time.Since(begin))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/wasi"
 )
@@ -58,24 +59,24 @@ func twoSiblings() Request {
 }
 
 // loopingStartModule loops in the start section, before the host has called anything.
-func loopingStartModule() asm {
-	a := resolverModule(nil, trapOp, funcDef{code: infiniteLoop})
-	a.start = 2
+func loopingStartModule() wasm.Module {
+	a := resolverModule(nil, trapOp, wasm.Func{Code: infiniteLoop})
+	a.Start = 2
 	return a
 }
 
 // growingModule grows its memory until memory.grow fails, then returns StatusDeleted.
-func growingModule() asm {
-	grow := slices.Concat(i32(16), ops(opMemoryGrow, 0), i32(-1), ops(0x47, opBrIf, 0))
+func growingModule() wasm.Module {
+	grow := slices.Concat(wasm.I32(16), ops(wasm.OpMemoryGrow, 0), wasm.I32(-1), ops(0x47, wasm.OpBrIf, 0))
 	deleted := frame.AppendResponse(nil, Response{Status: StatusDeleted})
-	return resolverModule(deleted, slices.Concat(ops(opLoop, 0x40), grow, ops(opEnd), i64(16<<32|int64(len(deleted)))))
+	return resolverModule(deleted, slices.Concat(ops(wasm.OpLoop, 0x40), grow, ops(wasm.OpEnd), wasm.I64(16<<32|int64(len(deleted)))))
 }
 
 func TestMemoryIsBounded(t *testing.T) {
 	l := testLimits()
 	l.MemoryBytes = 8 << 20
 	r := newRuntime(t, l)
-	m := mustCompile(t, r, growingModule().build())
+	m := mustCompile(t, r, growingModule().Encode())
 	got, outcome, err := m.Merge(t.Context(), twoSiblings(), 100)
 	if err != nil || got.Status != StatusDeleted {
 		t.Fatalf("got %+v, %v", got, err)
@@ -84,8 +85,8 @@ func TestMemoryIsBounded(t *testing.T) {
 		t.Fatalf("grew to %d bytes, limit %d", outcome.MemoryBytes, l.MemoryBytes)
 	}
 	a := growingModule()
-	a.memory = slices.Concat([]byte{0}, leb(200))
-	if _, err := r.Load(t.Context(), a.build(), nil); CodeOf(err) != CodeMemory {
+	a.Memory = slices.Concat([]byte{0}, wasm.Uint(200))
+	if _, err := r.Load(t.Context(), a.Encode(), nil); CodeOf(err) != CodeMemory {
 		t.Errorf("200 initial pages with a limit of 128: got %v, want %v", err, CodeMemory)
 	}
 	req := twoSiblings()
@@ -97,17 +98,19 @@ func TestMemoryIsBounded(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	value := frame.AppendResponse(nil, Response{Payload: []byte("0123456789")})
-	alloc := func(at int64) asm {
+	alloc := func(at int64) wasm.Module {
 		a := resolverModule(value, nil)
-		a.f[0].code = i32(at)
+		a.Funcs[0].Code = wasm.I32(at)
 		return a
 	}
-	result := func(at, n uint32) asm { return resolverModule(value, i64(int64(uint64(at)<<32|uint64(n)))) }
-	responding := func(r Response) asm { return resolverModule(frame.AppendResponse(nil, r), nil) }
+	result := func(at, n uint32) wasm.Module {
+		return resolverModule(value, wasm.I64(int64(uint64(at)<<32|uint64(n))))
+	}
+	responding := func(r Response) wasm.Module { return resolverModule(frame.AppendResponse(nil, r), nil) }
 	r := newRuntime(t, testLimits())
 	for _, c := range []struct {
 		name   string
-		module asm
+		module wasm.Module
 		want   Code
 		resp   Response
 	}{
@@ -129,7 +132,7 @@ func TestResponses(t *testing.T) {
 		{"result of 4 GiB", result(16, 1<<32-1), CodeOversize, Response{}},
 		{"empty result", result(16, 0), CodeInvalidOutput, Response{}},
 	} {
-		m := mustCompile(t, r, c.module.build())
+		m := mustCompile(t, r, c.module.Encode())
 		got, _, err := m.Merge(t.Context(), twoSiblings(), 100)
 		if CodeOf(err) != c.want {
 			t.Errorf("%s: got %v, want %q", c.name, err, c.want)
@@ -143,7 +146,7 @@ func TestResponses(t *testing.T) {
 
 func TestAncestorCannotBeSelected(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	m := mustCompile(t, r, resolverModule(frame.AppendResponse(nil, Response{Status: StatusSelect}), nil).build())
+	m := mustCompile(t, r, resolverModule(frame.AppendResponse(nil, Response{Status: StatusSelect}), nil).Encode())
 	req := twoSiblings()
 	req.Siblings[0].Ancestor = true
 	if _, _, err := m.Merge(t.Context(), req, 100); CodeOf(err) != CodeInvalidOutput {
@@ -153,18 +156,18 @@ func TestAncestorCannotBeSelected(t *testing.T) {
 
 // counterModule counts its calls in a global and in memory, and derives its status from the counts.
 // Any status but StatusValue means that state survived a merge.
-func counterModule() asm {
-	count := slices.Concat(ops(opGlobalGet, 0), i32(1), ops(0x6a, 0x24, 0)) // global 0 += 1
-	store := slices.Concat(i32(16), ops(opGlobalGet, 0), i32(16), ops(0x28, 2, 0, 0x6a), i32(1), ops(0x6b, 0x36, 2, 0))
+func counterModule() wasm.Module {
+	count := slices.Concat(ops(wasm.OpGlobalGet, 0), wasm.I32(1), ops(0x6a, 0x24, 0)) // global 0 += 1
+	store := slices.Concat(wasm.I32(16), ops(wasm.OpGlobalGet, 0), wasm.I32(16), ops(0x28, 2, 0, 0x6a), wasm.I32(1), ops(0x6b, 0x36, 2, 0))
 	value := frame.AppendResponse(nil, Response{Payload: []byte("v")})
-	a := resolverModule(value, slices.Concat(count, store, i64(16<<32|int64(len(value)))))
-	a.globals = vec(slices.Concat([]byte{0x7f, 1}, i32(0), []byte{opEnd}))
+	a := resolverModule(value, slices.Concat(count, store, wasm.I64(16<<32|int64(len(value)))))
+	a.Globals = [][]byte{slices.Concat([]byte{0x7f, 1}, wasm.I32(0), []byte{wasm.OpEnd})}
 	return a
 }
 
 func TestStateIsResetBetweenMerges(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	m := mustCompile(t, r, counterModule().build())
+	m := mustCompile(t, r, counterModule().Encode())
 	for range 3 {
 		if got, _, err := m.Merge(t.Context(), twoSiblings(), 100); err != nil || got.Status != StatusValue {
 			t.Fatalf("got %+v, %v", got, err)
@@ -174,7 +177,7 @@ func TestStateIsResetBetweenMerges(t *testing.T) {
 
 func TestConcurrentMerges(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	m := mustCompile(t, r, counterModule().build())
+	m := mustCompile(t, r, counterModule().Encode())
 	var wg sync.WaitGroup
 	for range 16 {
 		wg.Go(func() {
@@ -193,9 +196,9 @@ func TestFailedMergesDoNotLeak(t *testing.T) {
 	l.Timeout = 5 * time.Millisecond
 	r := newRuntime(t, l)
 	bad := []*Module{
-		mustCompile(t, r, resolverModule(nil, trapOp).build()),
-		mustCompile(t, r, resolverModule(nil, slices.Concat(infiniteLoop, i64(0))).build()),
-		mustCompile(t, r, loopingStartModule().build()),
+		mustCompile(t, r, resolverModule(nil, trapOp).Encode()),
+		mustCompile(t, r, resolverModule(nil, slices.Concat(infiniteLoop, wasm.I64(0))).Encode()),
+		mustCompile(t, r, loopingStartModule().Encode()),
 	}
 	rounds := func(n int) {
 		for i := range n {
@@ -227,7 +230,7 @@ func TestCancellation(t *testing.T) {
 	l := testLimits()
 	l.Fuel = math.MaxInt64
 	r := newRuntime(t, l)
-	m := mustCompile(t, r, resolverModule(nil, slices.Concat(infiniteLoop, i64(0))).build())
+	m := mustCompile(t, r, resolverModule(nil, slices.Concat(infiniteLoop, wasm.I64(0))).Encode())
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	_, _, err := m.Merge(ctx, twoSiblings(), 100)
@@ -238,7 +241,7 @@ func TestCancellation(t *testing.T) {
 
 func TestClosed(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	module := resolverModule(frame.AppendResponse(nil, Response{}), nil).build()
+	module := resolverModule(frame.AppendResponse(nil, Response{}), nil).Encode()
 	one, two := mustCompile(t, r, module), mustCompile(t, r, module)
 	for range 2 {
 		assert.OK(t, one.Close(t.Context()))
@@ -263,11 +266,10 @@ func TestLogIsTruncated(t *testing.T) {
 	r, err := New(Options{Limits: testLimits(), Logger: slog.New(slog.NewTextHandler(&out, nil))})
 	assert.OK(t, err)
 	a := resolverModule(nil, nil)
-	a.imports = []importDef{{"dynamo", "log", "ii", ""}}
-	a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
-	a.f[1].code = slices.Concat(i32(16), i32(60_000), callOp(0), i32(-1), i32(9), callOp(0), trapOp)
-	a.data = vec(slices.Concat([]byte{0}, i32(16), []byte{opEnd}, str(strings.Repeat("x", 9000))))
-	m := mustCompile(t, r, a.build())
+	a = a.WithImports(wasm.Import{Module: "dynamo", Name: "log", Params: "ii"})
+	a.Funcs[1].Code = slices.Concat(wasm.I32(16), wasm.I32(60_000), wasm.Call(0), wasm.I32(-1), wasm.I32(9), wasm.Call(0), trapOp)
+	a.Data = [][]byte{slices.Concat([]byte{0}, wasm.I32(16), []byte{wasm.OpEnd}, wasm.String(strings.Repeat("x", 9000)))}
+	m := mustCompile(t, r, a.Encode())
 	if _, _, err := m.Merge(t.Context(), twoSiblings(), 100); CodeOf(err) != CodeTrap {
 		t.Errorf("got %v, want %v", err, CodeTrap)
 	}

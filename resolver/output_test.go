@@ -8,16 +8,16 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 )
 
 func TestRepeatedOutputIsCounted(t *testing.T) {
 	var log bytes.Buffer
-	a := resolverModule(nil, slices.Concat(i32(16), i32(5), callOp(0), ops(0x00)))
-	a.imports = []importDef{{"dynamo", "log", "ii", ""}}
-	a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, 1}, {"dynamo_resolve_v1", 0, 2}}
+	a := resolverModule(nil, slices.Concat(wasm.I32(16), wasm.I32(5), wasm.Call(0), ops(0x00)))
+	a = a.WithImports(wasm.Import{Module: "dynamo", Name: "log", Params: "ii"})
 	r := newRuntime(t, testLimits())
 	r.log = slog.New(slog.NewTextHandler(&log, nil))
-	m := mustCompile(t, r, a.build())
+	m := mustCompile(t, r, a.Encode())
 	for range 50 {
 		if _, _, err := m.Merge(t.Context(), twoSiblings(), 100); CodeOf(err) != CodeTrap {
 			t.Fatal(err)

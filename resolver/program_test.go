@@ -15,7 +15,7 @@ func countPrograms(r *Runtime) int {
 
 func TestConfigurationsShareOneProgram(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	module := configurableModule().build()
+	module := configurableModule().Encode()
 	configs := []string{"abcd", "efgh", "ijkl", "abcd"}
 	modules := make([]*Module, len(configs))
 	errs := make([]error, len(configs))

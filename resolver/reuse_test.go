@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/resolver/frame"
 	"dynamo/resolver/memory"
 )
@@ -31,7 +32,7 @@ const (
 
 // statefulModule keeps state in integer and float globals, in memory, in grown memory and, if
 // tables is set, in a table.
-func statefulModule(tables bool) asm {
+func statefulModule(tables bool) wasm.Module {
 	const (
 		cell    = 512                             // address of the counter in memory
 		payload = 64                              // address of the payload, 12 bytes into the response
@@ -39,46 +40,47 @@ func statefulModule(tables bool) asm {
 		size    = 5 * 4
 	)
 	ifKeyHas := func(bit int64, then ...[]byte) []byte {
-		return slices.Concat(i32(key), ops(0x2d, 0, 0), i32(bit), ops(0x71, opIf, 0x40), slices.Concat(then...), ops(opEnd))
+		return slices.Concat(wasm.I32(key), ops(0x2d, 0, 0), wasm.I32(bit), ops(0x71, wasm.OpIf, 0x40), slices.Concat(then...), ops(wasm.OpEnd))
 	}
 	put := func(at int64, value ...byte) []byte {
-		return slices.Concat(i32(payload+at), value, ops(0x36, 2, 0))
+		return slices.Concat(wasm.I32(payload+at), value, ops(0x36, 2, 0))
 	}
-	last := slices.Concat(ops(0x3f, 0), i32(16), ops(0x74), i32(1), ops(0x6b)) // memory.size << 16 - 1
+	last := slices.Concat(ops(0x3f, 0), wasm.I32(16), ops(0x74), wasm.I32(1), ops(0x6b)) // memory.size << 16 - 1
 	code := slices.Concat(
 		ifKeyHas(changeGlobal,
-			ops(opGlobalGet, 0), i32(1), ops(0x6a, 0x24, 0),
-			ops(opGlobalGet, 1), i64(1), ops(0x7c, 0x24, 1),
-			ops(opGlobalGet, 2, opGlobalGet, 2, 0xa0, 0x24, 2)),
-		ifKeyHas(changeMemory, i32(cell), i32(cell), ops(0x28, 2, 0), i32(1), ops(0x6a, 0x36, 2, 0)),
+			ops(wasm.OpGlobalGet, 0), wasm.I32(1), ops(0x6a, 0x24, 0),
+			ops(wasm.OpGlobalGet, 1), wasm.I64(1), ops(0x7c, 0x24, 1),
+			ops(wasm.OpGlobalGet, 2, wasm.OpGlobalGet, 2, 0xa0, 0x24, 2)),
+		ifKeyHas(changeMemory, wasm.I32(cell), wasm.I32(cell), ops(0x28, 2, 0), wasm.I32(1), ops(0x6a, 0x36, 2, 0)),
 		ifKeyHas(growMemory,
-			i32(3), ops(opMemoryGrow, 0, 0x1a),
+			wasm.I32(3), ops(wasm.OpMemoryGrow, 0, 0x1a),
 			// Increment the last byte, to detect grown memory that was not zeroed.
-			last, last, ops(0x2d, 0, 0), i32(1), ops(0x6a, 0x3a, 0, 0)),
-		put(0, opGlobalGet, 0),
-		put(4, slices.Concat(ops(opGlobalGet, 1, 0xa7), ops(opGlobalGet, 2, 0xaa, 0x6a))...),
-		put(8, slices.Concat(i32(cell), ops(0x28, 2, 0))...),
-		put(12, slices.Concat(ops(0x3f, 0), i32(8), ops(0x74), last, ops(0x2d, 0, 0, 0x6a))...),
+			last, last, ops(0x2d, 0, 0), wasm.I32(1), ops(0x6a, 0x3a, 0, 0)),
+		put(0, wasm.OpGlobalGet, 0),
+		put(4, slices.Concat(ops(wasm.OpGlobalGet, 1, 0xa7), ops(wasm.OpGlobalGet, 2, 0xaa, 0x6a))...),
+		put(8, slices.Concat(wasm.I32(cell), ops(0x28, 2, 0))...),
+		put(12, slices.Concat(ops(0x3f, 0), wasm.I32(8), ops(0x74), last, ops(0x2d, 0, 0, 0x6a))...),
 	)
 	if tables {
 		code = slices.Concat(code,
-			ifKeyHas(changeTable, i32(0), ops(opRefFunc, 0, 0x26, 0)), // table.set
-			put(16, slices.Concat(i32(0), ops(0x25, 0, 0xd1))...))     // table.get, ref.is_null
+			ifKeyHas(changeTable, wasm.I32(0), ops(wasm.OpRefFunc, 0, 0x26, 0)), // table.set
+			put(16, slices.Concat(wasm.I32(0), ops(0x25, 0, 0xd1))...))          // table.get, ref.is_null
 	}
 	code = slices.Concat(code,
 		ifKeyHas(endWithTrap, trapOp),
-		ifKeyHas(endWithError, i32(payload-12), i32(int64(StatusError)), ops(0x36, 2, 0)),
-		i64((payload-12)<<32|(12+size)))
+		ifKeyHas(endWithError, wasm.I32(payload-12), wasm.I32(int64(StatusError)), ops(0x36, 2, 0)),
+		wasm.I64((payload-12)<<32|(12+size)))
 	a := resolverModule(nil, code)
-	a.globals = vec(
-		slices.Concat(ops(0x7f, 1), i32(5), ops(opEnd)), slices.Concat(ops(0x7e, 1), i64(1<<40), ops(opEnd)),
-		slices.Concat(ops(0x7c, 1, opF64Const, 0, 0, 0, 0, 0, 0, 0xf0, 0x3f, opEnd)), slices.Concat(ops(0x7f, 0), i32(5), ops(opEnd)))
-	a.tables = [][]byte{{0x70, 0, 1}}
+	a.Globals = [][]byte{
+		slices.Concat(ops(0x7f, 1), wasm.I32(5), ops(wasm.OpEnd)), slices.Concat(ops(0x7e, 1), wasm.I64(1<<40), ops(wasm.OpEnd)),
+		slices.Concat(ops(0x7c, 1, wasm.OpF64Const, 0, 0, 0, 0, 0, 0, 0xf0, 0x3f, wasm.OpEnd)), slices.Concat(ops(0x7f, 0), wasm.I32(5), ops(wasm.OpEnd)),
+	}
+	a.Tables = [][]byte{{0x70, 0, 1}}
 	if tables { // ref.func 0 must be declared somewhere
-		a.elements = vec(slices.Concat(ops(3, 0), vec(leb(0))))
+		a.Elements = [][]byte{slices.Concat(ops(3, 0), wasm.Vec(wasm.Uint(0)))}
 	}
 	head := binary.LittleEndian.AppendUint32(make([]byte, 8), size)
-	a.data = vec(slices.Concat([]byte{0}, i32(payload-12), []byte{opEnd}, str(string(head))))
+	a.Data = [][]byte{wasm.ActiveData(payload-12, head)}
 	return a
 }
 
@@ -99,7 +101,7 @@ func mergeKey(m *Module, key byte) mergeResult {
 func TestReusedInstancesAreReset(t *testing.T) {
 	for _, tables := range []bool{false, true} {
 		r := newRuntime(t, testLimits())
-		reused, fresh := mustCompile(t, r, statefulModule(tables).build()), mustCompile(t, r, statefulModule(tables).build())
+		reused, fresh := mustCompile(t, r, statefulModule(tables).Encode()), mustCompile(t, r, statefulModule(tables).Encode())
 		if reused.restorable == tables {
 			t.Fatalf("tables %v: restorable %v", tables, reused.restorable)
 		}
@@ -128,32 +130,32 @@ func TestReusedInstancesAreReset(t *testing.T) {
 
 // A module whose state cannot be restored gets a new instance for each merge.
 func TestUnrestorableModules(t *testing.T) {
-	null := ops(opRefNull, 0x70)
-	three := slices.Concat(i32(0), i32(0), i32(0))
+	null := ops(wasm.OpRefNull, 0x70)
+	three := slices.Concat(wasm.I32(0), wasm.I32(0), wasm.I32(0))
 	for name, c := range map[string]struct {
 		code []byte
 		want bool
 	}{
 		"memory.fill": {slices.Concat(three, ops(0xfc, 11, 0)), true},
 		"memory.copy": {slices.Concat(three, ops(0xfc, 10, 0, 0)), true},
-		"table.get":   {slices.Concat(i32(0), ops(0x25, 0, 0x1a)), true},
+		"table.get":   {slices.Concat(wasm.I32(0), ops(0x25, 0, 0x1a)), true},
 		"table.size":  {ops(0xfc, 16, 0, 0x1a), true},
-		"table.set":   {slices.Concat(i32(0), null, ops(0x26, 0)), false},
+		"table.set":   {slices.Concat(wasm.I32(0), null, ops(0x26, 0)), false},
 		"elem.drop":   {ops(0xfc, 13, 0), false},
 		"table.init":  {slices.Concat(three, ops(0xfc, 12, 0, 0)), false},
 		"table.copy":  {slices.Concat(three, ops(0xfc, 14, 0, 0)), false},
-		"table.grow":  {slices.Concat(null, i32(0), ops(0xfc, 15, 0, 0x1a)), false},
-		"table.fill":  {slices.Concat(i32(0), null, i32(0), ops(0xfc, 17, 0)), false},
+		"table.grow":  {slices.Concat(null, wasm.I32(0), ops(0xfc, 15, 0, 0x1a)), false},
+		"table.fill":  {slices.Concat(wasm.I32(0), null, wasm.I32(0), ops(0xfc, 17, 0)), false},
 		"data.drop":   {ops(0xfc, 9, 0), false},
 	} {
 		r := newRuntime(t, testLimits())
-		a := resolverModule(frame.AppendResponse(nil, Response{}), slices.Concat(c.code, i64(16<<32|12)))
-		a.tables = [][]byte{{0x70, 0, 1}}
-		a.elements = vec(slices.Concat(ops(1, 0), vec(leb(0)))) // passive
+		a := resolverModule(frame.AppendResponse(nil, Response{}), slices.Concat(c.code, wasm.I64(16<<32|12)))
+		a.Tables = [][]byte{{0x70, 0, 1}}
+		a.Elements = [][]byte{slices.Concat(ops(1, 0), wasm.Vec(wasm.Uint(0)))} // passive
 		if name == "data.drop" {
-			a.dataCount = leb(1)
+			a.HasDataCount = true
 		}
-		m := mustCompile(t, r, a.build())
+		m := mustCompile(t, r, a.Encode())
 		if got := mergeKey(m, 0); got.code != "" {
 			t.Errorf("%s: %+v", name, got)
 		}
@@ -162,12 +164,12 @@ func TestUnrestorableModules(t *testing.T) {
 		}
 	}
 	for name, global := range map[string][]byte{
-		"vector":    slices.Concat(ops(0x7b, 1, opPrefixFD, opV128Const), make([]byte, 16), ops(opEnd)),
-		"reference": ops(0x70, 1, opRefNull, 0x70, opEnd),
+		"vector":    slices.Concat(ops(0x7b, 1, wasm.OpPrefixFD, wasm.OpV128Const), make([]byte, 16), ops(wasm.OpEnd)),
+		"reference": ops(0x70, 1, wasm.OpRefNull, 0x70, wasm.OpEnd),
 	} {
 		a := resolverModule(frame.AppendResponse(nil, Response{}), nil)
-		a.globals = vec(global)
-		if m := mustCompile(t, newRuntime(t, testLimits()), a.build()); m.restorable || mergeKey(m, 0).code != "" {
+		a.Globals = [][]byte{global}
+		if m := mustCompile(t, newRuntime(t, testLimits()), a.Encode()); m.restorable || mergeKey(m, 0).code != "" {
 			t.Errorf("module with a mutable %s global is restorable or fails to merge", name)
 		}
 	}
@@ -175,7 +177,7 @@ func TestUnrestorableModules(t *testing.T) {
 
 func TestConcurrentInstanceReuse(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	m := mustCompile(t, r, statefulModule(false).build())
+	m := mustCompile(t, r, statefulModule(false).Encode())
 	want := map[byte]mergeResult{}
 	for key := range byte(64) {
 		want[key] = mergeKey(m, key)
@@ -197,7 +199,7 @@ func TestConcurrentInstanceReuse(t *testing.T) {
 // Canceling a merge at any moment must not close an instance that another merge has taken over.
 func TestCancellationIsIsolated(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	m := mustCompile(t, r, statefulModule(false).build())
+	m := mustCompile(t, r, statefulModule(false).Encode())
 	want := mergeKey(m, changeGlobal)
 	var wg sync.WaitGroup
 	for range 4 {
@@ -220,14 +222,14 @@ func TestCancellationIsIsolated(t *testing.T) {
 }
 
 func TestGrownMemoryIsReleased(t *testing.T) {
-	grow := func(pages int64) asm {
+	grow := func(pages int64) wasm.Module {
 		return resolverModule(frame.AppendResponse(nil, Response{Status: StatusDeleted}),
-			slices.Concat(i32(pages), ops(opMemoryGrow, 0, 0x1a), i64(16<<32|12)))
+			slices.Concat(wasm.I32(pages), ops(wasm.OpMemoryGrow, 0, 0x1a), wasm.I64(16<<32|12)))
 	}
 	r := newRuntime(t, testLimits())
 	for _, c := range []struct {
 		name     string
-		a        asm
+		a        wasm.Module
 		idle     int
 		maxBytes uint64
 	}{
@@ -235,7 +237,7 @@ func TestGrownMemoryIsReleased(t *testing.T) {
 		{"large growth", grow(500), 1, 2 * pageBytes},
 		{"to the limit", grow(1023), 0, 0},
 	} {
-		m := mustCompile(t, r, c.a.build())
+		m := mustCompile(t, r, c.a.Encode())
 		for range 3 {
 			if _, o, err := m.Merge(t.Context(), twoSiblings(), 100); err != nil || o.MemoryBytes <= pageBytes {
 				t.Fatalf("%s: %+v, %v", c.name, o, err)
@@ -255,7 +257,7 @@ func TestGrownMemoryIsReleased(t *testing.T) {
 
 func TestIdleInstancesAreBounded(t *testing.T) {
 	one := newRuntime(t, testLimits())
-	mergeKey(mustCompile(t, one, statefulModule(false).build()), 0)
+	mergeKey(mustCompile(t, one, statefulModule(false).Encode()), 0)
 	_, size := one.Idle()
 	if size < instanceBytes {
 		t.Fatalf("instance size = %d, want at least %d", size, instanceBytes)
@@ -264,7 +266,7 @@ func TestIdleInstancesAreBounded(t *testing.T) {
 	r, err := New(Options{Limits: testLimits(), IdleBytes: maxBytes, IdleTime: time.Hour})
 	assert.OK(t, err)
 	for i := range 6 {
-		m := mustCompile(t, r, statefulModule(false).build())
+		m := mustCompile(t, r, statefulModule(false).Encode())
 		mergeKey(m, 0)
 		if n, b := r.Idle(); n != min(i+1, 3) || b > maxBytes {
 			t.Errorf("after %d modules: %d idle, %d bytes", i+1, n, b)
@@ -286,7 +288,7 @@ func TestIdleInstancesExpire(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	m := mustCompile(t, r, statefulModule(false).build())
+	m := mustCompile(t, r, statefulModule(false).Encode())
 	for range 2 {
 		want := mergeKey(m, changeMemory)
 		waitFor(t, "no idle instance", func() bool { n, _ := r.Idle(); return n == 0 })
@@ -311,8 +313,8 @@ func TestReplacingModulesDoesNotLeak(t *testing.T) {
 	swap := func(n int) {
 		for i := range n {
 			a := statefulModule(i%2 == 0)
-			a.exports = append(a.exports, exportDef{"version", 0, 0})
-			m := mustCompile(t, r, a.build())
+			a.Exports = append(a.Exports, wasm.ExportFunc("version", 0))
+			m := mustCompile(t, r, a.Encode())
 			mergeKey(m, growMemory)
 			mergeKey(m, endWithTrap)
 			mergeKey(m, 0)
@@ -332,7 +334,7 @@ func TestCloseDuringMerge(t *testing.T) {
 	r := newRuntime(t, testLimits())
 	var wg sync.WaitGroup
 	for range 10 {
-		m := mustCompile(t, r, statefulModule(false).build())
+		m := mustCompile(t, r, statefulModule(false).Encode())
 		for range 4 {
 			wg.Go(func() {
 				for range 20 {
@@ -355,21 +357,21 @@ func TestCloseDuringMerge(t *testing.T) {
 // configurableModule responds with the first four bytes of its configuration, and rejects a
 // configuration in which they are zero. It adds them to the response, so configuring an instance
 // twice changes the result.
-func configurableModule() asm {
+func configurableModule() wasm.Module {
 	const at = 52
-	a := resolverModule(nil, i64(at<<32|(12+4)),
-		funcDef{params: "ii", results: "i", code: slices.Concat(
-			i32(at+12), i32(at+12), ops(0x28, 2, 0, 0x20, 0, 0x28, 2, 0, 0x6a, 0x36, 2, 0),
+	a := resolverModule(nil, wasm.I64(at<<32|(12+4)),
+		wasm.Func{Params: "ii", Results: "i", Code: slices.Concat(
+			wasm.I32(at+12), wasm.I32(at+12), ops(0x28, 2, 0, 0x20, 0, 0x28, 2, 0, 0x6a, 0x36, 2, 0),
 			ops(0x20, 0, 0x28, 2, 0, 0x45))})
-	a.exports = append(a.exports, exportDef{exportConfigure, 0, 2})
+	a.Exports = append(a.Exports, wasm.ExportFunc(exportConfigure, 2))
 	head := binary.LittleEndian.AppendUint32(make([]byte, 8), 4)
-	a.data = vec(slices.Concat([]byte{0}, i32(at), []byte{opEnd}, str(string(head))))
+	a.Data = [][]byte{wasm.ActiveData(at, head)}
 	return a
 }
 
 func TestConfiguration(t *testing.T) {
 	r := newRuntime(t, testLimits())
-	module := configurableModule().build()
+	module := configurableModule().Encode()
 	for _, config := range []string{"abcd", "wxyz", ""} {
 		m, err := r.Load(t.Context(), module, []byte(config))
 		assert.OK(t, err)
@@ -389,8 +391,8 @@ func TestConfiguration(t *testing.T) {
 		want   Code
 	}{
 		{module, "\x00\x00\x00\x00", CodeConfig},
-		{statefulModule(false).build(), "abcd", CodeMissingExport},
-		{printingModule("{}").build(), "abcd", CodeMissingExport},
+		{statefulModule(false).Encode(), "abcd", CodeMissingExport},
+		{printingModule("{}").Encode(), "abcd", CodeMissingExport},
 		{module, string(make([]byte, 17<<20)), CodeTooLarge},
 		{module, string(make([]byte, 1<<20)), CodeInvalidOutput}, // does not fit in the module's memory
 	} {

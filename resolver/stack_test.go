@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/wasm"
 	"dynamo/resolver/frame"
 )
 
@@ -12,11 +13,11 @@ import (
 func TestStackReuse(t *testing.T) {
 	deleted := frame.AppendResponse(nil, Response{Status: StatusDeleted})
 	// Recurse once for each byte of the request.
-	deep := slices.Concat(ops(0x20, 1), callOp(2), i64(16<<32|int64(len(deleted))))
-	down := slices.Concat(ops(0x20, 0, opIf, 0x40, 0x20, 0), i32(1), ops(0x6b), callOp(2), ops(opEnd))
+	deep := slices.Concat(ops(0x20, 1), wasm.Call(2), wasm.I64(16<<32|int64(len(deleted))))
+	down := slices.Concat(ops(0x20, 0, wasm.OpIf, 0x40, 0x20, 0), wasm.I32(1), ops(0x6b), wasm.Call(2), ops(wasm.OpEnd))
 	l := testLimits()
 	l.CallDepth = maxCallDepth
-	m := mustCompile(t, newRuntime(t, l), resolverModule(deleted, deep, funcDef{params: "i", code: down}).build())
+	m := mustCompile(t, newRuntime(t, l), resolverModule(deleted, deep, wasm.Func{Params: "i", Code: down}).Encode())
 	merge := func(bytes int) *instance {
 		t.Helper()
 		req := twoSiblings()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 )
 
 // memVerdicts implements Verdicts in memory.
@@ -92,7 +93,7 @@ func trialRuntime(t *testing.T, trial Trial, verdicts Verdicts, dir string) *Run
 }
 
 func TestTrialPasses(t *testing.T) {
-	dir, module := t.TempDir(), statefulModule(false).build()
+	dir, module := t.TempDir(), statefulModule(false).Encode()
 	for _, dir := range []string{"", dir} {
 		verdicts := &memVerdicts{}
 		m := mustCompile(t, trialRuntime(t, Trial{Command: childCommand(t)}, verdicts, dir), module)
@@ -114,9 +115,9 @@ func TestTrialPasses(t *testing.T) {
 func slowToCompileModule() []byte {
 	a := resolverModule(nil, nil)
 	for range 5 {
-		a.f = append(a.f, funcDef{code: bytes.Repeat(append(i32(0), opBrIf, 0), 8000)})
+		a.Funcs = append(a.Funcs, wasm.Func{Code: bytes.Repeat(append(wasm.I32(0), wasm.OpBrIf, 0), 8000)})
 	}
-	return a.build()
+	return a.Encode()
 }
 
 func TestTrialFails(t *testing.T) {
@@ -153,7 +154,7 @@ func TestTrialFails(t *testing.T) {
 
 // A failure that the module did not cause is not stored.
 func TestTrialEnvironmentFailures(t *testing.T) {
-	module := statefulModule(false).build()
+	module := statefulModule(false).Encode()
 	verdicts := &memVerdicts{}
 	for name, command := range map[string][]string{
 		"missing program": {"/nonexistent"},
@@ -189,7 +190,7 @@ func TestTrialEnvironmentFailures(t *testing.T) {
 // A child gets a part of the memory that the container has left. If it dies of that, the module is not
 // at fault.
 func TestTrialFitsContainer(t *testing.T) {
-	module := statefulModule(false).build()
+	module := statefulModule(false).Encode()
 	verdicts := &memVerdicts{}
 	for free, want := range map[int64]string{1 << 30: "768 MiB", 1: "256 MiB"} {
 		freeBytes := func() int64 { return free }

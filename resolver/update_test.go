@@ -4,21 +4,15 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/wasm"
 	"dynamo/resolver/frame"
 )
 
-// withExport adds an exported function to a module without imports.
-func (a asm) withExport(name string, f funcDef) asm {
-	a.exports = append(a.exports, exportDef{name, 0, len(a.f)})
-	a.f = append(a.f, f)
-	return a
-}
-
 // updateModule returns a module whose merge traps and whose update runs code, then returns resp.
-func updateModule(resp Response, code ...byte) asm {
+func updateModule(resp Response, code ...byte) wasm.Module {
 	b := frame.AppendResponse(nil, resp)
-	code = append(code, i64(16<<32|int64(len(b)))...)
-	return resolverModule(b, trapOp).withExport(exportUpdate, funcDef{params: "ii", results: "I", code: code})
+	code = append(code, wasm.I64(16<<32|int64(len(b)))...)
+	return resolverModule(b, trapOp).WithExport(exportUpdate, wasm.Func{Params: "ii", Results: "I", Code: code})
 }
 
 func TestUpdate(t *testing.T) {
@@ -27,9 +21,9 @@ func TestUpdate(t *testing.T) {
 	r := newCachedRuntime(t, limits, "")
 	text, none := Sibling{Value: []byte("x"), ContentType: "text/csv"}, Sibling{Deleted: true}
 	// trapIfDirty traps if the byte at address 0 is set, and then sets it.
-	trapIfDirty := ops(opI32Const, 0, 0x2d, 0, 0, opIf, 0x40, opUnreachable, opEnd, opI32Const, 0, opI32Const, 1, 0x3a, 0, 0)
+	trapIfDirty := ops(wasm.OpI32Const, 0, 0x2d, 0, 0, wasm.OpIf, 0x40, wasm.OpUnreachable, wasm.OpEnd, wasm.OpI32Const, 0, wasm.OpI32Const, 1, 0x3a, 0, 0)
 	for name, c := range map[string]struct {
-		module      asm
+		module      wasm.Module
 		value       Sibling
 		status      Status
 		contentType string
@@ -48,7 +42,7 @@ func TestUpdate(t *testing.T) {
 		"endless":        {module: updateModule(Response{}, infiniteLoop...), code: CodeFuel},
 		"no export":      {module: resolverModule(nil, trapOp), code: CodeMissingExport},
 	} {
-		m := mustCompile(t, r, c.module.build())
+		m := mustCompile(t, r, c.module.Encode())
 		var fuel [2]uint64
 		for i := range fuel {
 			got, outcome, err := m.Update(t.Context(), UpdateRequest{Value: c.value, ContentType: "text/plain"}, 10)
@@ -67,12 +61,12 @@ func TestFeatures(t *testing.T) {
 	limits := DefaultLimits()
 	limits.Timeout = time.Hour
 	r := newCachedRuntime(t, limits, "")
-	plain := func() asm { return resolverModule(nil, trapOp) }
-	declare := func(a asm, bits int64) asm {
-		return a.withExport(exportFeatures, funcDef{results: "i", code: i32(bits)})
+	plain := func() wasm.Module { return resolverModule(nil, trapOp) }
+	declare := func(a wasm.Module, bits int64) wasm.Module {
+		return a.WithExport(exportFeatures, wasm.Func{Results: "i", Code: wasm.I32(bits)})
 	}
 	for name, c := range map[string]struct {
-		module                   asm
+		module                   wasm.Module
 		update, deletes, ignores bool
 	}{
 		"none":                      {module: plain()},
@@ -80,22 +74,22 @@ func TestFeatures(t *testing.T) {
 		"update disabled":           {module: declare(updateModule(Response{}), 0)},
 		"update bit without export": {module: declare(plain(), 1)},
 		"deletes bit":               {module: declare(plain(), 2), deletes: true},
-		"deletes export":            {module: plain().withExport(exportWantsDeleted, funcDef{}), deletes: true},
+		"deletes export":            {module: plain().WithExport(exportWantsDeleted, wasm.Func{}), deletes: true},
 		"ancestor bit":              {module: declare(plain(), 4), ignores: true},
-		"ancestor export":           {module: plain().withExport(exportIgnoresAncestor, funcDef{}), ignores: true},
+		"ancestor export":           {module: plain().WithExport(exportIgnoresAncestor, wasm.Func{}), ignores: true},
 		"unknown bits":              {module: declare(updateModule(Response{}), -1), update: true, deletes: true, ignores: true},
 	} {
-		m := mustCompile(t, r, c.module.build())
+		m := mustCompile(t, r, c.module.Encode())
 		if m.HasUpdate() != c.update || m.MergesDeletes() != c.deletes || m.IgnoresAncestor() != c.ignores {
 			t.Errorf("%s: features %b", name, m.Description().Features)
 		}
 	}
-	for code, a := range map[Code]asm{
-		CodeTrap:          plain().withExport(exportFeatures, funcDef{results: "i", code: trapOp}),
-		CodeInvalidOutput: plain().withExport(exportOperations, funcDef{results: "I", code: i64(-1)}),
-		CodeMissingExport: plain().withExport(exportUpdate, funcDef{}),
+	for code, a := range map[Code]wasm.Module{
+		CodeTrap:          plain().WithExport(exportFeatures, wasm.Func{Results: "i", Code: trapOp}),
+		CodeInvalidOutput: plain().WithExport(exportOperations, wasm.Func{Results: "I", Code: wasm.I64(-1)}),
+		CodeMissingExport: plain().WithExport(exportUpdate, wasm.Func{}),
 	} {
-		if _, err := r.Load(t.Context(), a.build(), nil); CodeOf(err) != code {
+		if _, err := r.Load(t.Context(), a.Encode(), nil); CodeOf(err) != code {
 			t.Errorf("got %v, want %s", err, code)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/resolver/wasi"
 )
 
@@ -15,34 +16,34 @@ const tick = 1000
 
 // wasiTestModule returns a module that runs code, which can call imports by index, and then
 // responds with the 32 bytes at address 64.
-func wasiTestModule(imports []importDef, code []byte) asm {
+func wasiTestModule(imports []wasm.Import, code []byte) wasm.Module {
 	n := len(imports)
 	head := slices.Concat(binary.LittleEndian.AppendUint32(nil, 0), make([]byte, 4), binary.LittleEndian.AppendUint32(nil, 32))
-	a := resolverModule(nil, slices.Concat(code, i64(52<<32|int64(12+32))))
-	a.imports = imports
-	a.exports = []exportDef{{"memory", 2, 0}, {"dynamo_alloc", 0, n}, {"dynamo_resolve_v1", 0, n + 1}}
-	a.data = vec(slices.Concat([]byte{0}, i32(52), []byte{opEnd}, str(string(head))))
+	a := resolverModule(nil, slices.Concat(code, wasm.I64(52<<32|int64(12+32))))
+	a.Imports = imports
+	a.Exports = []wasm.Export{wasm.ExportMemory(), wasm.ExportFunc("dynamo_alloc", n), wasm.ExportFunc("dynamo_resolve_v1", n+1)}
+	a.Data = [][]byte{wasm.ActiveData(52, head)}
 	return a
 }
 
-func (a asm) mergePayload(t *testing.T, req Request) []byte {
+func mergePayload(t *testing.T, a wasm.Module, req Request) []byte {
 	t.Helper()
-	m := mustCompile(t, newRuntime(t, testLimits()), a.build())
+	m := mustCompile(t, newRuntime(t, testLimits()), a.Encode())
 	got, _, err := m.Merge(t.Context(), req, 100)
 	assert.OK(t, err)
 	return got.Payload
 }
 
-func wasiImport(name string) importDef {
-	return importDef{wasi.Module, name, wasi.Functions()[name].Params, "i"}
+func wasiImport(name string) wasm.Import {
+	return wasm.Import{Module: wasi.Module, Name: name, Params: wasi.Functions()[name].Params, Results: "i"}
 }
 
 func TestClockUsesNewestSiblingTime(t *testing.T) {
 	read := func(clock int64, at int64) []byte {
-		return slices.Concat(i32(clock), i64(0), i32(at), callOp(0), ops(0x1a))
+		return slices.Concat(wasm.I32(clock), wasm.I64(0), wasm.I32(at), wasm.Call(0), ops(0x1a))
 	}
 	code := slices.Concat(read(0, 64), read(1, 72), read(0, 80), read(1, 88))
-	b := wasiTestModule([]importDef{wasiImport("clock_time_get")}, code).mergePayload(t, twoSiblings())
+	b := mergePayload(t, wasiTestModule([]wasm.Import{wasiImport("clock_time_get")}, code), twoSiblings())
 	for i, want := range []uint64{7_000_000, tick, 7_000_000, 2 * tick} {
 		if got := binary.LittleEndian.Uint64(b[8*i:]); got != want {
 			t.Errorf("clock read %d = %d, want %d", i, got, want)
@@ -51,15 +52,15 @@ func TestClockUsesNewestSiblingTime(t *testing.T) {
 }
 
 func TestRandomIsSeededByRequest(t *testing.T) {
-	code := slices.Concat(i32(64), i32(32), callOp(0), ops(0x1a))
-	a := wasiTestModule([]importDef{wasiImport("random_get")}, code)
-	one, again := a.mergePayload(t, twoSiblings()), a.mergePayload(t, twoSiblings())
+	code := slices.Concat(wasm.I32(64), wasm.I32(32), wasm.Call(0), ops(0x1a))
+	a := wasiTestModule([]wasm.Import{wasiImport("random_get")}, code)
+	one, again := mergePayload(t, a, twoSiblings()), mergePayload(t, a, twoSiblings())
 	if !bytes.Equal(one, again) || bytes.Equal(one, make([]byte, 32)) {
 		t.Errorf("got % x and % x, want equal non-zero bytes", one, again)
 	}
 	other := twoSiblings()
 	other.Key = []byte("l")
-	if bytes.Equal(one, a.mergePayload(t, other)) {
+	if bytes.Equal(one, mergePayload(t, a, other)) {
 		t.Error("a different request got the same random bytes")
 	}
 }
@@ -68,12 +69,12 @@ func TestSleepTakesNoTime(t *testing.T) {
 	// Sleep for an hour on the monotonic clock with a subscription at 128, then read the clock.
 	const hour = 3600 * 1_000_000_000
 	code := slices.Concat(
-		i32(128), i32(1), ops(0x36, 2, 16), // clock id
-		i32(128), i64(hour), ops(0x37, 3, 24),
-		i32(128), i32(256), i32(1), i32(64), callOp(0), ops(0x1a),
-		i32(1), i64(0), i32(72), callOp(1), ops(0x1a),
+		wasm.I32(128), wasm.I32(1), ops(0x36, 2, 16), // clock id
+		wasm.I32(128), wasm.I64(hour), ops(0x37, 3, 24),
+		wasm.I32(128), wasm.I32(256), wasm.I32(1), wasm.I32(64), wasm.Call(0), ops(0x1a),
+		wasm.I32(1), wasm.I64(0), wasm.I32(72), wasm.Call(1), ops(0x1a),
 	)
-	b := wasiTestModule([]importDef{wasiImport("poll_oneoff"), wasiImport("clock_time_get")}, code).mergePayload(t, twoSiblings())
+	b := mergePayload(t, wasiTestModule([]wasm.Import{wasiImport("poll_oneoff"), wasiImport("clock_time_get")}, code), twoSiblings())
 	if n := binary.LittleEndian.Uint32(b); n != 1 {
 		t.Errorf("got %d events, want 1", n)
 	}
@@ -96,13 +97,13 @@ func TestHostRejectsOutOfBoundsAddresses(t *testing.T) {
 					v = first
 				}
 				if p == 'i' {
-					code = append(code, i32(v)...)
+					code = append(code, wasm.I32(v)...)
 				} else {
-					code = append(code, i64(v)...)
+					code = append(code, wasm.I64(v)...)
 				}
 			}
-			code = slices.Concat(i32(64), code, callOp(0), ops(0x36, 2, 0))
-			b := wasiTestModule([]importDef{{wasi.Module, name, f.Params, "i"}}, code).mergePayload(t, twoSiblings())
+			code = slices.Concat(wasm.I32(64), code, wasm.Call(0), ops(0x36, 2, 0))
+			b := mergePayload(t, wasiTestModule([]wasm.Import{{Module: wasi.Module, Name: name, Params: f.Params, Results: "i"}}, code), twoSiblings())
 			if errno := binary.LittleEndian.Uint32(b); errno > 76 {
 				t.Errorf("%s returned the invalid errno %d", name, errno)
 			}
@@ -112,8 +113,8 @@ func TestHostRejectsOutOfBoundsAddresses(t *testing.T) {
 
 func TestExitIsAFailure(t *testing.T) {
 	for _, status := range []int64{0, 1, 0xefffffff - 1<<32} {
-		a := wasiTestModule([]importDef{{wasi.Module, "proc_exit", "i", ""}}, slices.Concat(i32(status), callOp(0)))
-		m := mustCompile(t, newRuntime(t, testLimits()), a.build())
+		a := wasiTestModule([]wasm.Import{{Module: wasi.Module, Name: "proc_exit", Params: "i"}}, slices.Concat(wasm.I32(status), wasm.Call(0)))
+		m := mustCompile(t, newRuntime(t, testLimits()), a.Encode())
 		if _, _, err := m.Merge(t.Context(), twoSiblings(), 100); CodeOf(err) != CodeExit {
 			t.Errorf("exit(%d): got %v, want %v", status, err, CodeExit)
 		}

@@ -2,10 +2,12 @@ package main
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 
+	"dynamo/internal/wasm"
 	"dynamo/plugins/js"
 	"dynamo/resolver"
 	"dynamo/resolver/frame"
@@ -16,39 +18,11 @@ func constantModule(t *testing.T, resp resolver.Response) string {
 	t.Helper()
 	const at = 16 // memory offset of the response
 	response := frame.AppendResponse(nil, resp)
-	text := func(s string) []byte { return append([]byte{byte(len(s))}, s...) }
-	section := func(id byte, parts ...[]byte) []byte {
-		var b []byte
-		for _, p := range parts {
-			b = append(b, p...)
-		}
-		return append(append([]byte{id}, leb(int64(len(b)), false)...), b...)
-	}
-	body := func(op byte, v int64) []byte {
-		b := append(append([]byte{0, op}, leb(v, true)...), 0x0b)
-		return append([]byte{byte(len(b))}, b...)
-	}
-	lengthIs5 := []byte{7, 0, 0x20, 1, 0x41, 5, 0x47, 0x0b} // dynamo_configure_v1 accepts exactly five bytes
-	module := append([]byte("\x00asm\x01\x00\x00\x00"), section(1, []byte{3, 0x60, 1, 0x7f, 1, 0x7f, 0x60, 2, 0x7f, 0x7f, 1, 0x7e, 0x60, 2, 0x7f, 0x7f, 1, 0x7f})...)
-	module = append(module, section(3, []byte{3, 0, 1, 2})...)
-	module = append(module, section(5, []byte{1, 0, 1})...)
-	module = append(module, section(7, []byte{4}, text("memory"), []byte{2, 0}, text("dynamo_alloc"), []byte{0, 0}, text("dynamo_resolve_v1"), []byte{0, 1}, text("dynamo_configure_v1"), []byte{0, 2})...)
-	module = append(module, section(10, []byte{3}, body(0x41, 1024), body(0x42, at<<32|int64(len(response))), lengthIs5)...)
-	module = append(module, section(11, []byte{1, 0, 0x41, at, 0x0b}, leb(int64(len(response)), false), response)...)
+	// dynamo_configure_v1 accepts exactly five bytes.
+	configure := wasm.Func{Params: "ii", Results: "i", Code: slices.Concat(wasm.Get(1), wasm.I32(5), []byte{wasm.OpI32Ne})}
+	merge := wasm.I64(at<<32 | int64(len(response)))
+	module := wasm.Resolver(1024, merge).WithData(at, response).WithExport("dynamo_configure_v1", configure).Encode()
 	return writeFile(t, "module.wasm", string(module))
-}
-
-// leb encodes v as LEB128.
-func leb(v int64, signed bool) []byte {
-	var out []byte
-	for {
-		b := byte(v & 0x7f)
-		v >>= 7
-		if v == 0 && (!signed || b&0x40 == 0) {
-			return append(out, b)
-		}
-		out = append(out, b|0x80)
-	}
 }
 
 func TestResolverRun(t *testing.T) {

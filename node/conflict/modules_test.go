@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/resolver"
 )
 
@@ -78,17 +79,8 @@ func TestRetry(t *testing.T) {
 
 // slowStartModule returns a module whose configure function never returns.
 func slowStartModule() []byte {
-	section := func(id byte, content []byte) []byte { return slices.Concat([]byte{id, byte(len(content))}, content) }
-	export := func(name string, kind, index byte) []byte {
-		return slices.Concat([]byte{byte(len(name))}, []byte(name), []byte{kind, index})
-	}
-	return slices.Concat([]byte("\x00asm\x01\x00\x00\x00"),
-		section(1, []byte{3, 0x60, 1, 0x7f, 1, 0x7f, 0x60, 2, 0x7f, 0x7f, 1, 0x7e, 0x60, 2, 0x7f, 0x7f, 1, 0x7f}),
-		section(3, []byte{3, 0, 1, 2}),
-		section(5, []byte{1, 0, 1}),
-		section(7, slices.Concat([]byte{4}, export("memory", 2, 0), export("dynamo_alloc", 0, 0), export("dynamo_resolve_v1", 0, 1), export("dynamo_configure_v1", 0, 2))),
-		section(10, []byte{3, 4, 0, 0x41, 16, 0x0b, 3, 0, 0, 0x0b, 9, 0, 0x03, 0x40, 0x0c, 0, 0x0b, 0x41, 0, 0x0b}),
-	)
+	configure := wasm.Func{Params: "ii", Results: "i", Code: slices.Concat(wasm.Forever(), wasm.I32(0))}
+	return wasm.Resolver(16, []byte{wasm.OpUnreachable}).WithExport("dynamo_configure_v1", configure).Encode()
 }
 
 // A module whose initialization timed out is retried later, unlike one that fails to compile.

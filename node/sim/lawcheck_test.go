@@ -4,11 +4,11 @@ import (
 	"encoding/hex"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
@@ -39,19 +39,7 @@ func endlessModule() []byte { return moduleWithMerge(nil, 0x03, 0x40, 0x0c, 0, 0
 // moduleWithMerge returns a module with code as the body of its merge function and response at
 // address 0.
 func moduleWithMerge(response []byte, code ...byte) []byte {
-	section := func(id byte, content []byte) []byte { return slices.Concat([]byte{id, byte(len(content))}, content) }
-	export := func(name string, kind, index byte) []byte {
-		return slices.Concat([]byte{byte(len(name))}, []byte(name), []byte{kind, index})
-	}
-	return slices.Concat([]byte("\x00asm\x01\x00\x00\x00"),
-		section(1, []byte{2, 0x60, 1, 0x7f, 1, 0x7f, 0x60, 2, 0x7f, 0x7f, 1, 0x7e}),
-		section(3, []byte{2, 0, 1}),
-		section(5, []byte{1, 0, 1}),
-		section(7, slices.Concat([]byte{3}, export("memory", 2, 0), export("dynamo_alloc", 0, 0), export("dynamo_resolve_v1", 0, 1))),
-		// dynamo_alloc returns 64.
-		section(10, slices.Concat([]byte{2, 5, 0, 0x41, 0xc0, 0, 0x0b, byte(len(code) + 2), 0}, code, []byte{0x0b})),
-		section(11, slices.Concat([]byte{1, 0, 0x41, 0, 0x0b, byte(len(response))}, response)),
-	)
+	return wasm.Resolver(64, code).WithData(0, response).Encode()
 }
 
 // An upload is checked against the siblings stored in the keyspace, even among many values that the

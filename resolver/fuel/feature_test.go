@@ -4,33 +4,34 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/wasm"
 	"dynamo/resolver/fuel"
 )
 
 // The error must name the compiler flag that disables the feature.
 func TestUnsupportedFeatureErrors(t *testing.T) {
-	code := func(b ...byte) []byte { return singleFunc("", "", nil, b).build() }
+	code := func(b ...byte) []byte { return singleFunc("", "", nil, b).Encode() }
 	for name, c := range map[string]struct {
 		module []byte
 		words  string
 	}{
-		"tags":               {seq([]byte(header), wasmSection(13, vec(ops(0, 0)))), "exceptions|-fno-exceptions"},
+		"tags":               {seq([]byte(wasm.Header), wasm.Section(13, wasm.Vec(ops(0, 0)))), "exceptions|-fno-exceptions"},
 		"try":                {code(0x06, 0x40, 0x0b), "exceptions|-fno-exceptions"},
 		"try_table":          {code(0x1f, 0x40, 0, 0x0b), "exceptions|-fno-exceptions"},
 		"atomics":            {code(0xfe, 3, 0), "threads and atomics|-pthread"},
-		"shared memory":      {asm{memory: ops(3, 1, 1)}.build(), "threads|-pthread"},
-		"memory64":           {asm{memory: ops(4, 1)}.build(), "memory64|wasm32"},
-		"two memories":       {seq([]byte(header), wasmSection(5, vec(onePage, onePage))), "multi-memory"},
+		"shared memory":      {wasm.Module{Memory: ops(3, 1, 1)}.Encode(), "threads|-pthread"},
+		"memory64":           {wasm.Module{Memory: ops(4, 1)}.Encode(), "memory64|wasm32"},
+		"two memories":       {seq([]byte(wasm.Header), wasm.Section(5, wasm.Vec(onePage, onePage))), "multi-memory"},
 		"tail call":          {code(0x12, 0), "tail calls|-mno-tail-call"},
 		"indirect tail call": {code(0x13, 0, 0), "tail calls|-mno-tail-call"},
-		"struct type":        {seq([]byte(header), wasmSection(1, vec(ops(0x5f, 0)))), "garbage collection|linear memory"},
-		"recursive types":    {seq([]byte(header), wasmSection(1, vec(ops(0x4e, 0)))), "garbage collection"},
+		"struct type":        {seq([]byte(wasm.Header), wasm.Section(1, wasm.Vec(ops(0x5f, 0)))), "garbage collection|linear memory"},
+		"recursive types":    {seq([]byte(wasm.Header), wasm.Section(1, wasm.Vec(ops(0x4e, 0)))), "garbage collection"},
 		"struct.new":         {code(0xfb, 0, 0), "garbage collection"},
 		"relaxed SIMD":       {code(0xfd, 0x85, 2), "relaxed SIMD|-mno-relaxed-simd"},
 		"wide arithmetic":    {code(0xfc, 19), "wide arithmetic"},
-		"extended constant":  {asm{globals: [][]byte{global('i', 0, seq(i32(1), i32(2), ops(0x6a)))}}.build(), "-mno-extended-const"},
-		"imported memory":    {seq([]byte(header), wasmSection(2, vec(seq(str("env"), str("memory"), ops(2, 0, 1))))), "--import-memory"},
-		"imported table":     {seq([]byte(header), wasmSection(2, vec(seq(str("env"), str("table"), ops(1, 0x70, 0, 1))))), "-fPIC"},
+		"extended constant":  {wasm.Module{Globals: [][]byte{wasm.Global('i', 0, seq(wasm.I32(1), wasm.I32(2), ops(0x6a)))}}.Encode(), "-mno-extended-const"},
+		"imported memory":    {seq([]byte(wasm.Header), wasm.Section(2, wasm.Vec(seq(wasm.String("env"), wasm.String("memory"), ops(2, 0, 1))))), "--import-memory"},
+		"imported table":     {seq([]byte(wasm.Header), wasm.Section(2, wasm.Vec(seq(wasm.String("env"), wasm.String("table"), ops(1, 0x70, 0, 1))))), "-fPIC"},
 	} {
 		_, err := fuel.Rewrite(c.module, fuel.Options{})
 		for word := range strings.SplitSeq(c.words, "|") {
@@ -51,10 +52,10 @@ func TestOtherFileFormatErrors(t *testing.T) {
 
 // The name is found even though the name section follows the code.
 func TestTooComplexNamesTheFunction(t *testing.T) {
-	blocks := repeat(60_000, seq(i32(0), ops(0x04, 0x40, 0x0b)))
-	module := singleFunc("", "", nil, nil).with(funcDef{code: blocks}).build()
-	names := seq(str("name"), wasmSection(1, vec(seq(leb(0), str("main")), seq(leb(1), str("parse")))))
-	_, err := fuel.Rewrite(append(module, wasmSection(0, names)...), fuel.Options{})
+	blocks := repeat(60_000, seq(wasm.I32(0), ops(0x04, 0x40, 0x0b)))
+	module := singleFunc("", "", nil, nil).WithFuncs(wasm.Func{Code: blocks}).Encode()
+	names := seq(wasm.String("name"), wasm.Section(1, wasm.Vec(seq(wasm.Uint(0), wasm.String("main")), seq(wasm.Uint(1), wasm.String("parse")))))
+	_, err := fuel.Rewrite(append(module, wasm.Section(0, names)...), fuel.Options{})
 	for _, want := range []string{"too_complex: ", "build with optimisation", `function 1 "parse"`} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 )
 
 const (
@@ -57,12 +58,12 @@ func TestNaNsAreCanonical(t *testing.T) {
 		if double {
 			typ, back = "F", 0xbd
 		}
-		params, code := typ, get(0)
+		params, code := typ, wasm.Get(0)
 		if binaryOp {
-			params, code = typ+typ, seq(get(0), get(1))
+			params, code = typ+typ, seq(wasm.Get(0), wasm.Get(1))
 		}
 		result := map[string]string{"f": "i", "F": "I"}[typ]
-		before, after := compileBoth(t, m, singleFunc(params, result, nil, seq(code, ops(op, back))).build())
+		before, after := compileBoth(t, m, singleFunc(params, result, nil, seq(code, ops(op, back))).Encode())
 		compareFloats(t, fmt.Sprintf("%#x", op), before(0, 0), after(ampleFuel, 0), double, binaryOp, bitsOnly)
 	}
 }
@@ -107,8 +108,8 @@ func compareFloats(t *testing.T, name string, a, b instance, double, binaryOp, b
 func TestNaNConversions(t *testing.T) {
 	t.Parallel()
 	m := newTestHost(t, false, "")
-	_, demote := compileBoth(t, m, singleFunc("F", "i", nil, seq(get(0), ops(0xb6, 0xbc))).build())
-	_, promote := compileBoth(t, m, singleFunc("f", "I", nil, seq(get(0), ops(0xbb, 0xbd))).build())
+	_, demote := compileBoth(t, m, singleFunc("F", "i", nil, seq(wasm.Get(0), ops(0xb6, 0xbc))).Encode())
+	_, promote := compileBoth(t, m, singleFunc("f", "I", nil, seq(wasm.Get(0), ops(0xbb, 0xbd))).Encode())
 	d, p := demote(ampleFuel, 0), promote(ampleFuel, 0)
 	for _, x := range edgeCases64() {
 		got, err := d.call("f", x)
@@ -143,11 +144,11 @@ func TestVectorNaNs(t *testing.T) {
 	for _, op := range slices.Concat(unary32, binary32, unary64, binary64) {
 		double := slices.Contains(unary64, op) || slices.Contains(binary64, op)
 		two := slices.Contains(binary32, op) || slices.Contains(binary64, op)
-		splat := seq(get(0), ops(0xbe, 0xfd, 0x13))
-		other := seq(get(1), ops(0xbe, 0xfd, 0x13))
+		splat := seq(wasm.Get(0), ops(0xbe, 0xfd, 0x13))
+		other := seq(wasm.Get(1), ops(0xbe, 0xfd, 0x13))
 		params, result, lane := "ii", "i", ops(0xfd, 0x1b, 3)
 		if double {
-			splat, other = seq(get(0), ops(0xbf, 0xfd, 0x14)), seq(get(1), ops(0xbf, 0xfd, 0x14))
+			splat, other = seq(wasm.Get(0), ops(0xbf, 0xfd, 0x14)), seq(wasm.Get(1), ops(0xbf, 0xfd, 0x14))
 			params, result, lane = "II", "I", ops(0xfd, 0x1d, 1)
 		}
 		code := splat
@@ -158,7 +159,7 @@ func TestVectorNaNs(t *testing.T) {
 		if op >= 0x80 {
 			code = append(code, 1)
 		}
-		before, after := compileBoth(t, m, singleFunc(params, result, nil, seq(code, lane)).build())
+		before, after := compileBoth(t, m, singleFunc(params, result, nil, seq(code, lane)).Encode())
 		compareFloats(t, fmt.Sprintf("0xfd %#x", op), before(0, 0), after(ampleFuel, 0), double, true, false)
 	}
 }
@@ -167,7 +168,7 @@ func TestVectorNaNs(t *testing.T) {
 func TestNaNsInChains(t *testing.T) {
 	t.Parallel()
 	m := newTestHost(t, false, "")
-	zero, inf := f64bits(0), f64bits(math.Float64bits(math.Inf(1)))
+	zero, inf := wasm.F64Bits(0), wasm.F64Bits(math.Float64bits(math.Inf(1)))
 	nan := seq(inf, zero, ops(0xa2)) // f64.mul
 	nan32 := seq(f32bits(0x7f800000), f32bits(0), ops(0x94))
 	vnan := seq(v128(0x7ff0000000000000, 0x7ff0000000000000), v128(0, 0), ops(0xfd, 0xf2, 1))
@@ -176,11 +177,11 @@ func TestNaNsInChains(t *testing.T) {
 		want uint64
 		nans int
 	}{
-		"sum":               {seq(f64bits(1), nan, ops(0xa0, 0xbd)), canonical64, 1},
-		"first operand":     {seq(nan, f64bits(1), ops(0xa0, 0xbd)), canonical64, 2},
+		"sum":               {seq(wasm.F64Bits(1), nan, ops(0xa0, 0xbd)), canonical64, 1},
+		"first operand":     {seq(nan, wasm.F64Bits(1), ops(0xa0, 0xbd)), canonical64, 2},
 		"sign":              {seq(nan, ops(0x9a, 0xbd)), canonical64 | 1<<63, 1},
-		"copysign":          {seq(f64bits(1), nan, ops(0xa6, 0xbd)), 1, 1},
-		"compared":          {seq(f64bits(1), nan, ops(0x61, 0xad)), 0, 0},
+		"copysign":          {seq(wasm.F64Bits(1), nan, ops(0xa6, 0xbd)), 1, 1},
+		"compared":          {seq(wasm.F64Bits(1), nan, ops(0x61, 0xad)), 0, 0},
 		"truncated":         {seq(nan, ops(0xfc, 6)), 0, 0},
 		"demoted, promoted": {seq(nan, ops(0xb6, 0xbb, 0xbd)), canonical64, 1},
 		"f32":               {seq(nan32, ops(0xbb, 0xbd)), canonical64, 1},
@@ -191,7 +192,7 @@ func TestNaNsInChains(t *testing.T) {
 		}, // f32x4.add reads the upper half of an f64 NaN as an f32 NaN
 		"same lanes": {seq(v128(0, 0), vnan, ops(0xfd, 0xf0, 1, 0xfd, 0x1d, 0)), canonical64, 1},
 	} {
-		module := singleFunc("", "I", seq(leb(1), leb(1), ops(0x7c)), c.code).build()
+		module := singleFunc("", "I", seq(wasm.Uint(1), wasm.Uint(1), ops(0x7c)), c.code).Encode()
 		if res := mustRewrite(t, module, options()); res.Info.NaNs != c.nans {
 			t.Errorf("%s: %d canonicalizations, want %d", name, res.Info.NaNs, c.nans)
 		}

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"dynamo/internal/wasm"
 	"dynamo/resolver/fuel"
 )
 
@@ -28,7 +29,7 @@ const (
 // emit appends an instruction with the given fuel cost.
 func (a *programGen) emit(cost int64, code ...[]byte) {
 	if cost > 0 {
-		a.counted = append(a.counted, seq(globalGet(0), i64(cost), ops(0x7c), globalSet(0))...)
+		a.counted = append(a.counted, seq(wasm.GlobalGet(0), wasm.I64(cost), ops(0x7c), wasm.GlobalSet(0))...)
 	}
 	for _, c := range code {
 		a.plain, a.counted = append(a.plain, c...), append(a.counted, c...)
@@ -38,29 +39,29 @@ func (a *programGen) emit(cost int64, code ...[]byte) {
 
 // step changes the state: x = x*1664525 + k.
 func (a *programGen) step() {
-	a.emit(1, get(localState))
-	a.emit(1, i32(1664525))
+	a.emit(1, wasm.Get(localState))
+	a.emit(1, wasm.I32(1664525))
 	a.emit(1, ops(0x6c))
-	a.emit(1, i32(int64(a.IntN(1000))))
+	a.emit(1, wasm.I32(int64(a.IntN(1000))))
 	a.emit(1, ops(0x6a))
-	a.emit(1, set(localState))
+	a.emit(1, wasm.Set(localState))
 }
 
 // store makes the state visible in memory.
 func (a *programGen) store() {
-	a.emit(1, get(localState))
-	a.emit(1, i32(0xfff8))
+	a.emit(1, wasm.Get(localState))
+	a.emit(1, wasm.I32(0xfff8))
 	a.emit(1, ops(0x71))
-	a.emit(1, get(localState))
+	a.emit(1, wasm.Get(localState))
 	a.emit(1, ops(0x36, 2, 0))
 }
 
 // bits pushes a few bits of the state.
 func (a *programGen) bits(mask int64) {
-	a.emit(1, get(localState))
-	a.emit(1, i32(int64(a.IntN(24)+4)))
+	a.emit(1, wasm.Get(localState))
+	a.emit(1, wasm.I32(int64(a.IntN(24)+4)))
 	a.emit(1, ops(0x76))
-	a.emit(1, i32(mask))
+	a.emit(1, wasm.I32(mask))
 	a.emit(1, ops(0x71))
 }
 
@@ -101,14 +102,14 @@ func (a *programGen) body() {
 			a.emit(1, ops(0x45)) // i32.eqz
 			a.emit(1, ops(0x04, 0x40))
 			a.step()
-			a.emit(1, get(localState))
+			a.emit(1, wasm.Get(localState))
 			a.emit(1, ops(0x0f))
 			a.emit(0, ops(0x0b))
 		case 12:
 			if len(a.callees) > 0 && a.loops == 0 {
-				a.emit(1, get(localState))
-				a.emit(4, call(a.callees[a.IntN(len(a.callees))]))
-				a.emit(1, set(localState))
+				a.emit(1, wasm.Get(localState))
+				a.emit(4, wasm.Call(a.callees[a.IntN(len(a.callees))]))
+				a.emit(1, wasm.Set(localState))
 			}
 		}
 	}
@@ -141,15 +142,15 @@ func (a *programGen) loop() {
 	counter := localCounters + a.loops
 	a.loops++
 	a.bits(3)
-	a.emit(1, set(counter))
+	a.emit(1, wasm.Set(counter))
 	a.emit(0, ops(0x03, 0x40))
 	a.depth++
 	a.block(a.body)
-	a.emit(1, get(counter))
-	a.emit(1, i32(-1))
+	a.emit(1, wasm.Get(counter))
+	a.emit(1, wasm.I32(-1))
 	a.emit(1, ops(0x6a))
-	a.emit(1, tee(counter))
-	a.emit(1, i32(0))
+	a.emit(1, wasm.Tee(counter))
+	a.emit(1, wasm.I32(0))
 	a.emit(1, ops(0x4a)) // gt_s
 	a.emit(1, ops(0x0d, 0))
 	a.depth--
@@ -161,7 +162,7 @@ func (a *programGen) loop() {
 func (a *programGen) table() {
 	a.emit(0, ops(0x02, 0x40, 0x02, 0x40, 0x02, 0x40, 0x02, 0x40))
 	a.bits(3)
-	a.emit(2, ops(0x0e), vec(leb(0), leb(2), leb(1)), leb(0))
+	a.emit(2, ops(0x0e), wasm.Vec(wasm.Uint(0), wasm.Uint(2), wasm.Uint(1)), wasm.Uint(0))
 	a.emit(0, ops(0x0b))
 	a.depth += 4
 	for range 3 {
@@ -183,11 +184,11 @@ func (a *programGen) stateMachine() {
 	}
 	counter := localCounters + a.loops
 	a.loops++
-	a.emit(1, i32(0))
-	a.emit(1, set(counter))
+	a.emit(1, wasm.I32(0))
+	a.emit(1, wasm.Set(counter))
 	a.emit(0, ops(0x02, 0x40, 0x03, 0x40, 0x02, 0x40, 0x02, 0x40, 0x02, 0x40))
-	a.emit(1, get(counter))
-	a.emit(2, ops(0x0e), vec(leb(0), leb(1)), leb(2))
+	a.emit(1, wasm.Get(counter))
+	a.emit(2, ops(0x0e), wasm.Vec(wasm.Uint(0), wasm.Uint(1)), wasm.Uint(2))
 	a.emit(0, ops(0x0b))
 	a.depth += 5
 	for i := range 3 {
@@ -198,9 +199,9 @@ func (a *programGen) stateMachine() {
 		}
 		a.bits(1)
 		a.emit(1, ops(0x04, 0x40)) // jump forward through the loop head
-		a.emit(1, i32(int64(i+1)))
-		a.emit(1, set(counter))
-		a.emit(1, ops(0x0c), leb(uint64(3-i)))
+		a.emit(1, wasm.I32(int64(i+1)))
+		a.emit(1, wasm.Set(counter))
+		a.emit(1, ops(0x0c), wasm.Uint(uint64(3-i)))
 		a.emit(0, ops(0x0b))
 		a.emit(0, ops(0x0b))
 	}
@@ -210,10 +211,10 @@ func (a *programGen) stateMachine() {
 }
 
 // randomProgram returns a module in which functions call only later functions.
-func randomProgram(r *rand.Rand) (plain, counted asm) {
+func randomProgram(r *rand.Rand) (plain, counted wasm.Module) {
 	const functions = 4
 	plain, counted = singleFunc("i", "i", nil, nil), singleFunc("i", "i", nil, nil)
-	plain.f, counted.f = nil, nil
+	plain.Funcs, counted.Funcs = nil, nil
 	for i := range functions {
 		a := programGen{Rand: r, budget: 300}
 		for j := i + 1; j < functions; j++ {
@@ -223,14 +224,14 @@ func randomProgram(r *rand.Rand) (plain, counted asm) {
 			a.block(a.body)
 			a.step()
 		}
-		a.emit(1, get(localState))
-		locals := seq(leb(1), leb(maxLoops), ops(0x7f))
-		plain.f = append(plain.f, funcDef{"i", "i", locals, a.plain})
-		counted.f = append(counted.f, funcDef{"i", "i", locals, a.counted})
+		a.emit(1, wasm.Get(localState))
+		locals := seq(wasm.Uint(1), wasm.Uint(maxLoops), ops(0x7f))
+		plain.Funcs = append(plain.Funcs, wasm.Func{Params: "i", Results: "i", Locals: locals, Code: a.plain})
+		counted.Funcs = append(counted.Funcs, wasm.Func{Params: "i", Results: "i", Locals: locals, Code: a.counted})
 	}
-	zero := [][]byte{global('I', 1, i64(0))}
-	plain.globals, counted.globals = zero, zero
-	counted.exports = append(counted.exports, exportDef{"count", 3, 0})
+	zero := [][]byte{wasm.Global('I', 1, wasm.I64(0))}
+	plain.Globals, counted.Globals = zero, zero
+	counted.Exports = append(counted.Exports, wasm.Export{Name: "count", Kind: wasm.KindGlobal, Index: 0})
 	return plain, counted
 }
 
@@ -241,8 +242,8 @@ func TestFuelMatchesInstructionCount(t *testing.T) {
 	for seed := range uint64(30) {
 		plain, counted := randomProgram(rand.New(rand.NewPCG(seed, 1)))
 		m := newTestHost(t, false, "")
-		res := mustRewrite(t, plain.build(), fuel.Options{})
-		before, after := m.compile(counted.build()), m.compile(res.Module)
+		res := mustRewrite(t, plain.Encode(), fuel.Options{})
+		before, after := m.compile(counted.Encode()), m.compile(res.Module)
 		for arg := range uint64(6) {
 			a, b := m.mustInstantiate(before, 0, 0), m.mustInstantiate(after, ampleFuel, 0)
 			checkSameResult(t, a, b, "f", arg*0x9e3779b9%(1<<32))

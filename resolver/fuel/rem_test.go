@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"dynamo/internal/wasm"
 )
 
 // A rewritten remainder must give the same results and traps as the original instruction, and use
@@ -22,8 +24,8 @@ func TestRemainders(t *testing.T) {
 		default:
 			continue
 		}
-		before, after := compileBoth(t, m, singleFunc(typ+typ, typ, nil, seq(get(0), get(1), ops(op))).build())
-		_, divides := compileBoth(t, m, singleFunc(typ+typ, typ, nil, seq(get(0), get(1), ops(division))).build())
+		before, after := compileBoth(t, m, singleFunc(typ+typ, typ, nil, seq(wasm.Get(0), wasm.Get(1), ops(op))).Encode())
+		_, divides := compileBoth(t, m, singleFunc(typ+typ, typ, nil, seq(wasm.Get(0), wasm.Get(1), ops(division))).Encode())
 		a, b, d := before(0, 0), after(ampleFuel, 0), divides(ampleFuel, 0)
 		for _, x := range operands {
 			for _, y := range operands {
@@ -62,10 +64,10 @@ func TestRemaindersBeforeTable(t *testing.T) {
 	t.Parallel()
 	m := newTestHost(t, false, "")
 	code := func(op byte) []byte {
-		return seq(loop(block(block(get(0), i32(7), ops(op), i32(0), ops(0x71, 0x0e, 1, 0, 1))), get(0), i32(1), ops(0x6b), tee(0), ops(0x0d, 0)), get(0))
+		return seq(wasm.Loop(wasm.Block(wasm.Block(wasm.Get(0), wasm.I32(7), ops(op), wasm.I32(0), ops(0x71, 0x0e, 1, 0, 1))), wasm.Get(0), wasm.I32(1), ops(0x6b), wasm.Tee(0), ops(0x0d, 0)), wasm.Get(0))
 	}
 	fuelOf := func(op byte) uint64 {
-		_, after := compileBoth(t, m, singleFunc("i", "i", nil, code(op)).build())
+		_, after := compileBoth(t, m, singleFunc("i", "i", nil, code(op)).Encode())
 		r := after(ampleFuel, 0)
 		if _, err := r.call("f", 1000); err != nil {
 			t.Fatal(err)

@@ -11,39 +11,40 @@ import (
 
 	"github.com/tetratelabs/wazero/api"
 
+	"dynamo/internal/wasm"
 	"dynamo/resolver/fuel"
 )
 
 // allIndexKinds returns a module with every kind of index that the rewriter must shift or preserve.
-func allIndexKinds() asm {
-	a := asm{
-		imports: []importDef{{"dynamo", "log", "ii", ""}},
-		memory:  onePage,
-		tables:  [][]byte{{0x70, 0, 4}},
-		globals: [][]byte{global('i', 1, i32(7)), global('I', 0, i64(1)), global('r', 0, ops(0xd2, 2)), global('F', 1, f64bits(0))},
-		exports: []exportDef{{"f", 0, 1}, {"memory", 2, 0}, {"log", 0, 0}, {"kept", 3, 0}, {"t", 1, 0}},
-		start:   3,
-		elements: [][]byte{
-			seq(ops(0), i32(0), ops(0x0b), vec(leb(1), leb(2))),
-			seq(ops(5, 0x70), vec(ops(0xd2, 2, 0x0b), ops(0xd0, 0x70, 0x0b))),
+func allIndexKinds() wasm.Module {
+	a := wasm.Module{
+		Imports: []wasm.Import{{Module: "dynamo", Name: "log", Params: "ii"}},
+		Memory:  onePage,
+		Tables:  [][]byte{{0x70, 0, 4}},
+		Globals: [][]byte{wasm.Global('i', 1, wasm.I32(7)), wasm.Global('I', 0, wasm.I64(1)), wasm.Global('r', 0, ops(0xd2, 2)), wasm.Global('F', 1, wasm.F64Bits(0))},
+		Exports: []wasm.Export{wasm.ExportFunc("f", 1), wasm.ExportMemory(), wasm.ExportFunc("log", 0), {Name: "kept", Kind: wasm.KindGlobal, Index: 0}, {Name: "t", Kind: wasm.KindTable, Index: 0}},
+		Start:   3,
+		Elements: [][]byte{
+			seq(ops(0), wasm.I32(0), ops(0x0b), wasm.Vec(wasm.Uint(1), wasm.Uint(2))),
+			seq(ops(5, 0x70), wasm.Vec(ops(0xd2, 2, 0x0b), ops(0xd0, 0x70, 0x0b))),
 		},
-		dataCount: 1,
-		data:      [][]byte{seq(ops(0), i32(8), ops(0x0b), str("data"))},
-		custom:    seq(str("dynamo.samples"), []byte("abc")),
+		HasDataCount: true,
+		Data:         [][]byte{seq(ops(0), wasm.I32(8), ops(0x0b), wasm.String("data"))},
+		Custom:       seq(wasm.String("dynamo.samples"), []byte("abc")),
 	}
-	return a.with(
-		funcDef{"i", "ii", nil, seq(i32(0), i32(4), call(0), get(0), i32(1), ops(0x11, 1, 0), ops(0x0f))},
-		funcDef{"i", "ii", nil, seq(ops(0xd2, 2, 0x1a), get(0), globalGet(0))},
-		funcDef{"", "", nil, seq(i32(9), globalSet(0))},
+	return a.WithFuncs(
+		wasm.Func{Params: "i", Results: "ii", Code: seq(wasm.I32(0), wasm.I32(4), wasm.Call(0), wasm.Get(0), wasm.I32(1), ops(0x11, 1, 0), ops(0x0f))},
+		wasm.Func{Params: "i", Results: "ii", Code: seq(ops(0xd2, 2, 0x1a), wasm.Get(0), wasm.GlobalGet(0))},
+		wasm.Func{Code: seq(wasm.I32(9), wasm.GlobalSet(0))},
 	)
 }
 
 func TestRewritePreservesIndexes(t *testing.T) {
 	m := newTestHost(t, false, "")
 	a := allIndexKinds()
-	a.types = nil
-	a.f[0].code = seq(i32(0), i32(4), call(0), get(0), i32(1), ops(0x11, 2, 0), ops(0x0f))
-	res := mustRewrite(t, a.build(), fuel.Options{Depth: 77})
+	a.Types = nil
+	a.Funcs[0].Code = seq(wasm.I32(0), wasm.I32(4), wasm.Call(0), wasm.Get(0), wasm.I32(1), ops(0x11, 2, 0), ops(0x0f))
+	res := mustRewrite(t, a.Encode(), fuel.Options{Depth: 77})
 	r := m.mustInstantiate(m.compile(res.Module), ampleFuel, 0)
 	got, err := r.call("f", 5)
 	if err != nil || got[0] != 5 || got[1] != 9 {
@@ -59,7 +60,7 @@ func TestRewritePreservesIndexes(t *testing.T) {
 	if len(info.Globals) != 2 || info.Globals[1] != (fuel.Global{Name: "dynamo.global.3", Index: 3, Type: fuel.F64}) {
 		t.Errorf("globals %v", info.Globals)
 	}
-	if len(info.Customs) != 1 || string(a.build()[info.Customs[0].Start:info.Customs[0].End]) != "abc" {
+	if len(info.Customs) != 1 || string(a.Encode()[info.Customs[0].Start:info.Customs[0].End]) != "abc" {
 		t.Errorf("custom sections %v", info.Customs)
 	}
 	if !info.Start || !info.Restorable || info.Memory != (fuel.Memory{Present: true, Least: 1, Most: 1024}) {
@@ -73,8 +74,8 @@ func TestRewritePreservesIndexes(t *testing.T) {
 // TestGolden pins the rewriter's output. Cached machine code and recorded fuel depend on it.
 func TestGolden(t *testing.T) {
 	// (func (export "f") (param i32) (loop (br_if 0 (local.get 0)))) (memory 1)
-	a := singleFunc("i", "", nil, loop(get(0), ops(0x0d, 0)))
-	want := header +
+	a := singleFunc("i", "", nil, wasm.Loop(wasm.Get(0), ops(0x0d, 0)))
+	want := wasm.Header +
 		"\x01\x08\x02\x60\x01\x7f\x00\x60\x00\x00" + // types: f's and the host's
 		"\x02\x15\x01\x0bdynamo_host\x05yield\x00\x01" +
 		"\x03\x02\x01\x00" +
@@ -89,7 +90,7 @@ func TestGolden(t *testing.T) {
 		"\x20\x01\x42\x02\x7d\x22\x01\x24\x00" + // charge 2 units
 		"\x20\x00\x0d\x00\x0b\x0b\x0b" +
 		"\x23\x00\x42\x00\x53\x04\x40\x10\x00\x0b\x0b"
-	res := mustRewrite(t, a.build(), fuel.Options{})
+	res := mustRewrite(t, a.Encode(), fuel.Options{})
 	if got := string(res.Module); got != want {
 		t.Errorf("got\n%s\nwant\n%s", hex.Dump([]byte(got)), hex.Dump([]byte(want)))
 	}
@@ -103,30 +104,30 @@ func TestRewriteErrors(t *testing.T) {
 		text   string
 	}{
 		"empty":            {nil, fuel.CodeMalformed, "binary module"},
-		"many locals":      {singleFunc("", "", seq(leb(1), leb(1<<32-1), ops(0x7f)), nil).build(), fuel.CodeTooComplex, "locals"},
-		"nesting":          {singleFunc("", "", nil, seq(nested, bytes.Repeat(ops(0x0b), 5000))).build(), fuel.CodeTooComplex, "nested deeper"},
-		"many blocks":      {singleFunc("", "", nil, bytes.Repeat(seq(i32(0), ops(0x04, 0x40, 0x0b)), 60_000)).build(), fuel.CodeTooComplex, "too many blocks"},
-		"many NaNs":        {manyNaNs().build(), fuel.CodeTooComplex, "canonical NaNs"},
-		"large memory":     {asm{memory: seq(ops(0), leb(2000))}.build(), fuel.CodeMemory, "2000 pages"},
-		"two memories":     {seq([]byte(header), wasmSection(5, vec(onePage, onePage))), fuel.CodeUnsupported, "several memories"},
-		"threads":          {asm{memory: ops(3, 1, 1)}.build(), fuel.CodeUnsupported, "shared"},
-		"tail call":        {singleFunc("", "", nil, ops(0x12, 0)).build(), fuel.CodeUnsupported, "0x12"},
-		"atomic":           {singleFunc("", "", nil, ops(0xfe, 3, 0)).build(), fuel.CodeUnsupported, "0xfe"},
-		"unknown function": {singleFunc("", "", nil, call(1)).build(), fuel.CodeMalformed, "unknown function 1"},
-		"unknown global":   {singleFunc("", "", nil, seq(globalGet(0), ops(0x1a))).build(), fuel.CodeMalformed, "unknown global 0"},
-		"unknown local":    {singleFunc("i", "", nil, seq(get(1), ops(0x1a))).build(), fuel.CodeMalformed, "unknown local 1"},
-		"unknown label":    {singleFunc("", "", nil, ops(0x0c, 1)).build(), fuel.CodeMalformed, "unknown label 1"},
-		"unknown type":     {singleFunc("", "", nil, ops(0x02, 5, 0x0b)).build(), fuel.CodeMalformed, "type of block"},
-		"reserved export":  {asm{memory: onePage, exports: []exportDef{{"dynamo.fuel", 2, 0}}}.build(), fuel.CodeReserved, "dynamo.fuel"},
-		"reserved import":  {asm{imports: []importDef{{"dynamo_host", "yield", "", ""}}}.build(), fuel.CodeReserved, "reserved for the host"},
-		"dangling export":  {asm{exports: []exportDef{{"f", 0, 0}}}.build(), fuel.CodeMalformed, "unknown function"},
-		"imported memory":  {seq([]byte(header), wasmSection(2, vec(seq(str("a"), str("b"), ops(2, 0, 1))))), fuel.CodeUnsupported, "only functions"},
-		"no end":           {singleFunc("", "", nil, ops(0x02, 0x40)).build(), fuel.CodeMalformed, "unexpected end"},
-		"code after end":   {singleFunc("", "", nil, ops(0x0b, 0x01)).build(), fuel.CodeMalformed, "after the end"},
+		"many locals":      {singleFunc("", "", seq(wasm.Uint(1), wasm.Uint(1<<32-1), ops(0x7f)), nil).Encode(), fuel.CodeTooComplex, "locals"},
+		"nesting":          {singleFunc("", "", nil, seq(nested, bytes.Repeat(ops(0x0b), 5000))).Encode(), fuel.CodeTooComplex, "nested deeper"},
+		"many blocks":      {singleFunc("", "", nil, bytes.Repeat(seq(wasm.I32(0), ops(0x04, 0x40, 0x0b)), 60_000)).Encode(), fuel.CodeTooComplex, "too many blocks"},
+		"many NaNs":        {manyNaNs().Encode(), fuel.CodeTooComplex, "canonical NaNs"},
+		"large memory":     {wasm.Module{Memory: seq(ops(0), wasm.Uint(2000))}.Encode(), fuel.CodeMemory, "2000 pages"},
+		"two memories":     {seq([]byte(wasm.Header), wasm.Section(5, wasm.Vec(onePage, onePage))), fuel.CodeUnsupported, "several memories"},
+		"threads":          {wasm.Module{Memory: ops(3, 1, 1)}.Encode(), fuel.CodeUnsupported, "shared"},
+		"tail call":        {singleFunc("", "", nil, ops(0x12, 0)).Encode(), fuel.CodeUnsupported, "0x12"},
+		"atomic":           {singleFunc("", "", nil, ops(0xfe, 3, 0)).Encode(), fuel.CodeUnsupported, "0xfe"},
+		"unknown function": {singleFunc("", "", nil, wasm.Call(1)).Encode(), fuel.CodeMalformed, "unknown function 1"},
+		"unknown global":   {singleFunc("", "", nil, seq(wasm.GlobalGet(0), ops(0x1a))).Encode(), fuel.CodeMalformed, "unknown global 0"},
+		"unknown local":    {singleFunc("i", "", nil, seq(wasm.Get(1), ops(0x1a))).Encode(), fuel.CodeMalformed, "unknown local 1"},
+		"unknown label":    {singleFunc("", "", nil, ops(0x0c, 1)).Encode(), fuel.CodeMalformed, "unknown label 1"},
+		"unknown type":     {singleFunc("", "", nil, ops(0x02, 5, 0x0b)).Encode(), fuel.CodeMalformed, "type of block"},
+		"reserved export":  {wasm.Module{Memory: onePage, Exports: []wasm.Export{{Name: "dynamo.fuel", Kind: wasm.KindMemory, Index: 0}}}.Encode(), fuel.CodeReserved, "dynamo.fuel"},
+		"reserved import":  {wasm.Module{Imports: []wasm.Import{{Module: "dynamo_host", Name: "yield"}}}.Encode(), fuel.CodeReserved, "reserved for the host"},
+		"dangling export":  {wasm.Module{Exports: []wasm.Export{wasm.ExportFunc("f", 0)}}.Encode(), fuel.CodeMalformed, "unknown function"},
+		"imported memory":  {seq([]byte(wasm.Header), wasm.Section(2, wasm.Vec(seq(wasm.String("a"), wasm.String("b"), ops(2, 0, 1))))), fuel.CodeUnsupported, "only functions"},
+		"no end":           {singleFunc("", "", nil, ops(0x02, 0x40)).Encode(), fuel.CodeMalformed, "unexpected end"},
+		"code after end":   {singleFunc("", "", nil, ops(0x0b, 0x01)).Encode(), fuel.CodeMalformed, "after the end"},
 		// A compiler reads the first as i16x8.shl and 17 instructions, the second as a nop and another.
-		"long opcode":   {singleFunc("", "", nil, seq(ops(0xfd, 0x8c, 0), make([]byte, 16))).build(), fuel.CodeUnsupported, "unusual encoding"},
-		"longer opcode": {singleFunc("", "", nil, ops(0xfd, 0xe4, 0x81, 0)).build(), fuel.CodeUnsupported, "unusual encoding"},
-		"long number":   {singleFunc("", "", nil, ops(0x41, 0xff, 0xff, 0xff, 0xff, 0x4f, 0x1a)).build(), fuel.CodeMalformed, "32 bits"},
+		"long opcode":   {singleFunc("", "", nil, seq(ops(0xfd, 0x8c, 0), make([]byte, 16))).Encode(), fuel.CodeUnsupported, "unusual encoding"},
+		"longer opcode": {singleFunc("", "", nil, ops(0xfd, 0xe4, 0x81, 0)).Encode(), fuel.CodeUnsupported, "unusual encoding"},
+		"long number":   {singleFunc("", "", nil, ops(0x41, 0xff, 0xff, 0xff, 0xff, 0x4f, 0x1a)).Encode(), fuel.CodeMalformed, "32 bits"},
 	} {
 		_, err := fuel.Rewrite(c.module, fuel.Options{})
 		var e *fuel.Error
@@ -141,10 +142,10 @@ func TestRewriteErrors(t *testing.T) {
 }
 
 // manyNaNs returns a module that NaN canonicalization would make ten times larger.
-func manyNaNs() asm {
+func manyNaNs() wasm.Module {
 	a := singleFunc("", "", nil, nil)
 	for range 6 {
-		a.f = append(a.f, funcDef{code: seq(f64bits(0), bytes.Repeat(ops(0x9f, 0x9a), 150_000), ops(0x1a))})
+		a.Funcs = append(a.Funcs, wasm.Func{Code: seq(wasm.F64Bits(0), bytes.Repeat(ops(0x9f, 0x9a), 150_000), ops(0x1a))})
 	}
 	return a
 }
@@ -155,26 +156,26 @@ func TestRestorable(t *testing.T) {
 		want bool
 	}{
 		"nothing":     {nil, true},
-		"memory.init": {seq(i32(0), i32(0), i32(0), ops(0xfc, 8, 0, 0)), true},
+		"memory.init": {seq(wasm.I32(0), wasm.I32(0), wasm.I32(0), ops(0xfc, 8, 0, 0)), true},
 		"data.drop":   {ops(0xfc, 9, 0), false},
-		"table.set":   {seq(i32(0), ops(0xd0, 0x70, 0x26, 0)), false},
-		"table.grow":  {seq(ops(0xd0, 0x70), i32(0), ops(0xfc, 15, 0, 0x1a)), false},
+		"table.set":   {seq(wasm.I32(0), ops(0xd0, 0x70, 0x26, 0)), false},
+		"table.grow":  {seq(ops(0xd0, 0x70), wasm.I32(0), ops(0xfc, 15, 0, 0x1a)), false},
 		"table.size":  {ops(0xfc, 16, 0, 0x1a), true},
-		"table.fill":  {seq(i32(0), ops(0xd0, 0x70), i32(0), ops(0xfc, 17, 0)), false},
+		"table.fill":  {seq(wasm.I32(0), ops(0xd0, 0x70), wasm.I32(0), ops(0xfc, 17, 0)), false},
 		"elem.drop":   {ops(0xfc, 13, 0), false},
-		"table.init":  {seq(i32(0), i32(0), i32(0), ops(0xfc, 12, 0, 0)), false},
+		"table.init":  {seq(wasm.I32(0), wasm.I32(0), wasm.I32(0), ops(0xfc, 12, 0, 0)), false},
 	} {
 		a := singleFunc("", "", nil, c.code)
-		a.tables, a.elements = [][]byte{{0x70, 0, 1}}, [][]byte{seq(ops(1, 0), vec())}
-		a.dataCount, a.data = 1, [][]byte{seq(ops(1), str(""))}
-		res := mustRewrite(t, a.build(), fuel.Options{})
+		a.Tables, a.Elements = [][]byte{{0x70, 0, 1}}, [][]byte{seq(ops(1, 0), wasm.Vec())}
+		a.HasDataCount, a.Data = true, [][]byte{seq(ops(1), wasm.String(""))}
+		res := mustRewrite(t, a.Encode(), fuel.Options{})
 		if res.Info.Restorable != c.want {
 			t.Errorf("%s: Restorable = %v, want %v", name, res.Info.Restorable, c.want)
 		}
 	}
 	a := singleFunc("", "", nil, nil)
-	a.globals = [][]byte{global('r', 1, ops(0xd0, 0x70))}
-	if mustRewrite(t, a.build(), fuel.Options{}).Info.Restorable {
+	a.Globals = [][]byte{wasm.Global('r', 1, ops(0xd0, 0x70))}
+	if mustRewrite(t, a.Encode(), fuel.Options{}).Info.Restorable {
 		t.Error("module with a mutable reference global is restorable")
 	}
 }
@@ -206,19 +207,19 @@ func TestMeter(t *testing.T) {
 // FuzzRewrite checks that Rewrite never panics, uses linear memory, and preserves validity.
 func FuzzRewrite(f *testing.F) {
 	for _, a := range attacks() {
-		if b := a.build(); len(b) < 10_000 {
+		if b := a.Encode(); len(b) < 10_000 {
 			f.Add(b)
 		}
 	}
 	for seed := range uint64(4) {
 		plain, _ := randomProgram(rand.New(rand.NewPCG(seed, 2)))
-		f.Add(plain.build())
+		f.Add(plain.Encode())
 	}
-	f.Add(allIndexKinds().build())
+	f.Add(allIndexKinds().Encode())
 	f.Add(readTestdata(f, "clang.wasm"))
 	f.Add(assemblyScriptModule(f))
-	f.Add(singleFunc("I", "ii", seq(leb(1), leb(2), ops(0x7c)), seq(f64bits(1), ops(0x9f), set(1), i32(1), i32(2), ops(0x0f))).build())
-	f.Add(singleFunc("", "i", nil, seq(i32(1), ops(0x03, 0), ops(0x0b))).build())
+	f.Add(singleFunc("I", "ii", seq(wasm.Uint(1), wasm.Uint(2), ops(0x7c)), seq(wasm.F64Bits(1), ops(0x9f), wasm.Set(1), wasm.I32(1), wasm.I32(2), ops(0x0f))).Encode())
+	f.Add(singleFunc("", "i", nil, seq(wasm.I32(1), ops(0x03, 0), ops(0x0b))).Encode())
 	f.Fuzz(func(t *testing.T, module []byte) {
 		o := fuel.Options{ModuleBytes: 64 << 10, MemoryPages: 16}
 		var before, after runtime.MemStats

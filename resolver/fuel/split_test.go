@@ -7,24 +7,23 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/internal/wasm"
 	"dynamo/resolver/fuel"
 )
 
 // bulkModule exports memory.fill and memory.copy. It also exports a fill in a loop without calls,
 // where the fuel is kept in a local.
-func bulkModule(pages uint64) asm {
-	args := seq(get(0), get(1), get(2))
+func bulkModule(pages uint64) wasm.Module {
+	args := seq(wasm.Get(0), wasm.Get(1), wasm.Get(2))
 	fill, copies := ops(0xfc, 11, 0), ops(0xfc, 10, 0, 0)
 	looped := func(work []byte) []byte {
-		return loop(args, work, get(3), i32(1), ops(0x6a), tee(3), i32(3), ops(0x49, 0x0d, 0))
+		return wasm.Loop(args, work, wasm.Get(3), wasm.I32(1), ops(0x6a), wasm.Tee(3), wasm.I32(3), ops(0x49, 0x0d, 0))
 	}
-	a := asm{f: []funcDef{
-		{"iii", "", nil, seq(args, fill)},
-		{"iii", "", nil, seq(args, copies)},
-		{"iii", "", seq(leb(1), leb(1), ops(0x7f)), looped(fill)},
+	a := wasm.Module{Funcs: []wasm.Func{
+		{Params: "iii", Code: seq(args, fill)}, {Params: "iii", Code: seq(args, copies)}, {Params: "iii", Locals: seq(wasm.Uint(1), wasm.Uint(1), ops(0x7f)), Code: looped(fill)},
 	}}
-	a.exports = []exportDef{{"memory", 2, 0}, {"fill", 0, 0}, {"copy", 0, 1}, {"fill3", 0, 2}}
-	a.memory = seq([]byte{0}, leb(pages))
+	a.Exports = []wasm.Export{wasm.ExportMemory(), wasm.ExportFunc("fill", 0), wasm.ExportFunc("copy", 1), wasm.ExportFunc("fill3", 2)}
+	a.Memory = seq([]byte{0}, wasm.Uint(pages))
 	return a
 }
 
@@ -32,7 +31,7 @@ func bulkModule(pages uint64) asm {
 func TestBulkChunks(t *testing.T) {
 	const pages, size = 80, 80 << 16
 	m := newTestHost(t, false, "")
-	r := m.mustInstantiate(m.compile(mustRewrite(t, bulkModule(pages).build(), fuel.Options{}).Module), ampleFuel, 0)
+	r := m.mustInstantiate(m.compile(mustRewrite(t, bulkModule(pages).Encode(), fuel.Options{}).Module), ampleFuel, 0)
 	rng := rand.New(rand.NewPCG(1, 2))
 	memory, _ := r.Memory().Read(0, size)
 	for i := range memory {
@@ -85,7 +84,7 @@ func TestBulkChunksTrap(t *testing.T) {
 	const pages, size = 48, 48 << 16
 	const chunk, end = 1 << 20, 1 << 32
 	m := newTestHost(t, false, "")
-	c := m.compile(mustRewrite(t, bulkModule(pages).build(), fuel.Options{}).Module)
+	c := m.compile(mustRewrite(t, bulkModule(pages).Encode(), fuel.Options{}).Module)
 	for _, args := range [][3]uint64{
 		{0, 0, size + 1},
 		{1, 0, size},

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/resolver/fuel"
 )
 
@@ -34,7 +35,7 @@ func (c *spillGen) emit(code ...[]byte) {
 // value leaves an i64 on the stack.
 func (c *spillGen) value(depth int) {
 	if depth == 0 || c.budget < 0 {
-		c.emit(get(c.IntN(c.locals)))
+		c.emit(wasm.Get(c.IntN(c.locals)))
 		return
 	}
 	switch op := c.IntN(12); op {
@@ -49,13 +50,13 @@ func (c *spillGen) value(depth int) {
 	case 2:
 		c.value(depth - 1)
 		if c.calls {
-			c.emit(call(0))
+			c.emit(wasm.Call(0))
 		}
 	case 3:
 		c.value(depth - 1)
-		c.emit(tee(c.IntN(c.locals)))
+		c.emit(wasm.Tee(c.IntN(c.locals)))
 	case 4:
-		c.emit(globalGet(c.IntN(spillGlobals)))
+		c.emit(wasm.GlobalGet(c.IntN(spillGlobals)))
 	default:
 		c.value(depth - 1)
 		c.value(c.IntN(depth))
@@ -71,7 +72,7 @@ func (c *spillGen) statements(depth int) {
 		switch choice := c.IntN(12); {
 		case choice < 6 || depth == 0:
 			c.value(1 + c.IntN(7))
-			c.emit(set(c.IntN(c.locals)))
+			c.emit(wasm.Set(c.IntN(c.locals)))
 		case choice == 6:
 			c.value(2)
 			c.emit(ops(0x50), ops(0x04, 0x40))
@@ -87,14 +88,14 @@ func (c *spillGen) statements(depth int) {
 		case choice == 8:
 			c.emit(ops(0x02, 0x40, 0x02, 0x40, 0x02, 0x40))
 			c.value(2)
-			c.emit(ops(0xa7, 0x0e), vec(leb(0), leb(1)), leb(2))
+			c.emit(ops(0xa7, 0x0e), wasm.Vec(wasm.Uint(0), wasm.Uint(1)), wasm.Uint(2))
 			for range 3 {
 				c.emit(ops(0x0b))
 				c.statements(depth - 1)
 			}
 		case choice == 9:
 			c.value(2)
-			c.emit(globalSet(c.IntN(spillGlobals)))
+			c.emit(wasm.GlobalSet(c.IntN(spillGlobals)))
 		case choice == 10:
 			c.value(2)
 			c.emit(ops(0xa7))
@@ -147,10 +148,10 @@ func TestStackFrameEstimates(t *testing.T) {
 		for c.budget > 0 {
 			c.statements(4)
 		}
-		c.emit(get(0), call(0), ops(0x1a)) // leaf functions are not counted
-		a := singleFunc("I", "I", seq(leb(1), leb(uint64(c.locals-1)), ops(0x7e)), seq(c.code, get(0)))
-		a.globals = slices.Repeat([][]byte{global('I', 1, i64(7))}, spillGlobals)
-		res := mustRewrite(t, a.build(), fuel.Options{})
+		c.emit(wasm.Get(0), wasm.Call(0), ops(0x1a)) // leaf functions are not counted
+		a := singleFunc("I", "I", seq(wasm.Uint(1), wasm.Uint(uint64(c.locals-1)), ops(0x7e)), seq(c.code, wasm.Get(0)))
+		a.Globals = slices.Repeat([][]byte{wasm.Global('I', 1, wasm.I64(7))}, spillGlobals)
+		res := mustRewrite(t, a.Encode(), fuel.Options{})
 		frame := frameBytes(t, res.Module)
 		if frame > 200 {
 			minRatio = min(minRatio, float64(res.Info.FrameBytes)/float64(frame))

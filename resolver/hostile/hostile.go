@@ -26,16 +26,16 @@ func Attacks() []Attack {
 
 // exhausts returns a case that runs out of fuel or time.
 func exhausts(name string, p moduleSpec) Attack {
-	return Attack{Name: name, Module: p.build(), Fails: "fuel", Clock: true}
+	return Attack{Name: name, Module: p.Encode(), Fails: "fuel", Clock: true}
 }
 
 func fails(name, code string, p moduleSpec) Attack {
-	return Attack{Name: name, Module: p.build(), Fails: code}
+	return Attack{Name: name, Module: p.Encode(), Fails: code}
 }
 
 // merges returns a case whose merges are expected to succeed.
 func merges(name string, p moduleSpec) Attack { return fails(name, "", p) }
 
 func refused(name, code string, p moduleSpec) Attack {
-	return Attack{Name: name, Module: p.build(), Refused: code}
+	return Attack{Name: name, Module: p.Encode(), Refused: code}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/resolver"
 )
 
@@ -58,23 +59,21 @@ const (
 // alternating between two buffers.
 func unionModule() []byte {
 	var (
-		get   = func(v byte) []byte { return []byte{0x20, v} }
-		set   = func(v byte) []byte { return []byte{0x21, v} }
-		num   = func(n int64) []byte { return append([]byte{0x41}, sleb(n)...) }
-		num64 = func(n int64) []byte { return append([]byte{0x42}, sleb(n)...) }
-		load  = []byte{0x28, 0, 0} // unaligned i32.load
-		cat   = func(parts ...[]byte) []byte { return slices.Concat(parts...) }
+		get, set   = wasm.Get, wasm.Set
+		num, num64 = wasm.I32, wasm.I64
+		load       = []byte{0x28, 0, 0} // unaligned i32.load
+		cat        = slices.Concat[[]byte]
 	)
 	const add, sub, shl, ltu, eq64, ltu64, sel, eqz = 0x6a, 0x6b, 0x74, 0x49, 0x51, 0x54, 0x1b, 0x45
 	op := func(o ...byte) []byte { return o }
 	// skip advances p past a length-prefixed field.
 	skip := cat(get(vP), get(vP), load, op(add), num(4), op(add), set(vP))
 	// next loads the element at a cursor, or the maximum uint64 at the end of the input.
-	next := func(cursor, end, into byte) []byte {
+	next := func(cursor, end, into int) []byte {
 		return cat(get(cursor), op(0x29, 0, 0), num64(-1), get(cursor), get(end), op(ltu, sel), set(into))
 	}
 	// step advances a cursor if its element was consumed.
-	step := func(cursor, from byte) []byte {
+	step := func(cursor, from int) []byte {
 		return cat(get(cursor), get(from), get(vM), op(eq64), num(3), op(shl, add), set(cursor))
 	}
 	merge := cat(
@@ -109,43 +108,15 @@ func unionModule() []byte {
 		get(vCur), op(0xad), num64(32), op(0x86), // cur << 32
 		get(vEnd), get(vCur), op(sub), op(0xad), op(0x84), // | length
 	)
-	body := func(locals, code []byte) []byte {
-		b := cat(locals, code, op(0x0b))
-		return cat(uleb(len(b)), b)
-	}
 	var samples []byte
 	for _, s := range [][]byte{setOf("aaaa0001"), setOf("aaaa0001", "bbbb0002"), setOf("cccc0003", "bbbb0002"), {}} {
 		samples = append(binary.LittleEndian.AppendUint32(samples, uint32(len(s))), s...)
 	}
-	return cat(
-		[]byte("\x00asm\x01\x00\x00\x00"),
-		section(1, vector(op(0x60, 1, 0x7f, 1, 0x7f), op(0x60, 2, 0x7f, 0x7f, 1, 0x7e))),
-		section(3, vector(op(0), op(1))),
-		section(5, vector(cat(op(0), uleb(unionPages)))),
-		section(7, vector(cat(text("memory"), op(2, 0)), cat(text("dynamo_alloc"), op(0, 0)), cat(text("dynamo_resolve_v1"), op(0, 1)))),
-		section(10, vector(body(op(0), num(requestAt)), body(op(2, 9, 0x7f, 3, 0x7e), code))),
-		section(0, cat(text("dynamo.samples"), samples)),
-	)
-}
-
-func uleb(n int) []byte { return binary.AppendUvarint(nil, uint64(n)) }
-
-// sleb encodes n as signed LEB128.
-func sleb(n int64) []byte {
-	var b []byte
-	for n < -64 || n > 63 {
-		b = append(b, byte(n)|0x80)
-		n >>= 7
-	}
-	return append(b, byte(n)&0x7f)
-}
-
-func vector(items ...[]byte) []byte { return append(uleb(len(items)), slices.Concat(items...)...) }
-
-func text(s string) []byte { return append(uleb(len(s)), s...) }
-
-func section(id byte, content []byte) []byte {
-	return slices.Concat([]byte{id}, uleb(len(content)), content)
+	m := wasm.Resolver(requestAt, code)
+	m.Funcs[1].Locals = op(2, 9, 0x7f, 3, 0x7e) // nine i32 and three i64
+	m.Memory = wasm.Pages(unionPages)
+	m.Custom = cat(wasm.String("dynamo.samples"), samples)
+	return m.Encode()
 }
 
 // TestUnionModule runs the module as a node does.

@@ -7,66 +7,33 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"dynamo/internal/wasm"
 )
 
-// WebAssembly section IDs and opcodes.
-const (
-	customSection   = 0
-	typeSection     = 1
-	importSection   = 2
-	functionSection = 3
-	memorySection   = 5
-	exportSection   = 7
-	codeSection     = 10
-	dataSection     = 11
-
-	opUnreachable = 0x00
-	opLoop        = 0x03
-	opIf          = 0x04
-	opEnd         = 0x0b
-	opBranch      = 0x0c
-	opCall        = 0x10
-	opLocalGet    = 0x20
-	opI32Const    = 0x41
-	opI64Const    = 0x42
-	opI32Eqz      = 0x45
-	opI32RemU     = 0x70
-	noResult      = 0x40
-)
-
-const (
-	header      = "\x00asm\x01\x00\x00\x00"
-	mergeExport = "dynamo_resolve_v1"
-)
+const mergeExport = "dynamo_resolve_v1"
 
 // Version returns an equivalent module with a different hash, by appending a custom section.
 func Version(module []byte, n int) []byte {
-	return append(slices.Clone(module), encodeSection(customSection, named("rigged", binary.AppendUvarint(nil, uint64(n))))...)
+	return append(slices.Clone(module), wasm.Section(wasm.CustomSection, named("rigged", wasm.Uint(uint64(n))))...)
 }
 
 // Trapping returns a module that traps if the length of a merge request is a multiple of every.
 func Trapping(module []byte, every byte) ([]byte, error) {
-	return wrapMerge(module, every, opUnreachable)
+	return wrapMerge(module, every, wasm.OpUnreachable)
 }
 
 // ExhaustingFuel is like Trapping, but the module runs out of fuel instead.
 func ExhaustingFuel(module []byte, every byte) ([]byte, error) {
-	return wrapMerge(module, every, opLoop, noResult, opBranch, 0, opEnd)
+	return wrapMerge(module, every, wasm.Forever()...)
 }
 
 // SelectingSibling returns a module that always picks the sibling at index, so its result depends
 // on sibling order.
 func SelectingSibling(index byte) []byte {
 	response := []byte{4, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, index, 0, 0, 0}
-	return slices.Concat([]byte(header),
-		encodeSection(typeSection, []byte{2, 0x60, 1, 0x7f, 1, 0x7f, 0x60, 2, 0x7f, 0x7f, 1, 0x7e}),
-		encodeSection(functionSection, []byte{2, 0, 1}),
-		encodeSection(memorySection, []byte{1, 0, 1}),
-		encodeSection(exportSection, slices.Concat([]byte{3}, named("memory", []byte{2, 0}), named("dynamo_alloc", []byte{0, 0}), named(mergeExport, []byte{0, 1}))),
-		// The request is stored at address 64, and the response at address 0.
-		encodeSection(codeSection, []byte{2, 5, 0, opI32Const, 0xc0, 0, opEnd, 4, 0, opI64Const, 16, opEnd}),
-		encodeSection(dataSection, slices.Concat([]byte{1, 0, opI32Const, 0, opEnd, byte(len(response))}, response)),
-	)
+	// The request is stored at address 64, and the response at address 0.
+	return wasm.Resolver(64, wasm.I64(int64(len(response)))).WithData(0, response).Encode()
 }
 
 type section struct {
@@ -74,18 +41,14 @@ type section struct {
 	body []byte
 }
 
-func encodeSection(id byte, body []byte) []byte {
-	return append(binary.AppendUvarint([]byte{id}, uint64(len(body))), body...)
-}
-
 func named(name string, rest []byte) []byte {
-	return slices.Concat([]byte{byte(len(name))}, []byte(name), rest)
+	return append(wasm.String(name), rest...)
 }
 
 var errMalformed = errors.New("rigged: malformed or unsupported module")
 
 // wrapMerge wraps the module's merge function in one that first runs code if the request length is
-// a multiple of every. every must be less than 64.
+// a multiple of every.
 func wrapMerge(module []byte, every byte, code ...byte) ([]byte, error) {
 	sections, err := parse(module)
 	if err != nil {
@@ -96,20 +59,20 @@ func wrapMerge(module []byte, every byte, code ...byte) ([]byte, error) {
 		return nil, err
 	}
 	var functions uint64
-	out := []byte(header)
+	out := []byte(wasm.Header)
 	for _, s := range sections {
 		r := reader{b: s.body}
 		switch s.id {
-		case functionSection: // precedes the export section
+		case wasm.FunctionSection: // precedes the export section
 			functions = r.uint()
 			all, kind := r.b, uint64(0)
 			for range inner + 1 {
 				kind = r.uint()
 			}
-			s.body = binary.AppendUvarint(append(binary.AppendUvarint(nil, functions+1), all...), kind)
-		case exportSection:
+			s.body = binary.AppendUvarint(append(wasm.Uint(functions+1), all...), kind)
+		case wasm.ExportSection:
 			n := r.uint()
-			s.body = binary.AppendUvarint(nil, n)
+			s.body = wasm.Uint(n)
 			for i := uint64(0); i < n && !r.bad; i++ {
 				name, kind, index := string(r.take(r.uint())), r.take(1), r.uint()
 				if name == mergeExport {
@@ -117,16 +80,19 @@ func wrapMerge(module []byte, every byte, code ...byte) ([]byte, error) {
 				}
 				s.body = binary.AppendUvarint(append(s.body, named(name, kind)...), index)
 			}
-		case codeSection:
+		case wasm.CodeSection:
 			n := r.uint()
-			f := slices.Concat([]byte{0, opLocalGet, 1, opI32Const, every, opI32RemU, opI32Eqz, opIf, noResult}, code, []byte{opEnd, opLocalGet, 0, opLocalGet, 1, opCall})
-			f = append(binary.AppendUvarint(f, imports+inner), opEnd)
-			s.body = slices.Concat(binary.AppendUvarint(nil, n+1), r.b, binary.AppendUvarint(nil, uint64(len(f))), f)
+			wrapper := wasm.Func{Code: slices.Concat(
+				wasm.Get(1), wasm.I32(int64(every)), []byte{wasm.OpI32RemU, wasm.OpI32Eqz},
+				[]byte{wasm.OpIf, wasm.NoResult}, code, []byte{wasm.OpEnd},
+				wasm.Get(0), wasm.Get(1), wasm.Call(int(imports+inner)),
+			)}
+			s.body = slices.Concat(wasm.Uint(n+1), r.b, wrapper.Body())
 		}
 		if r.bad {
 			return nil, errMalformed
 		}
-		out = append(out, encodeSection(s.id, s.body)...)
+		out = append(out, wasm.Section(s.id, s.body)...)
 	}
 	return out, nil
 }
@@ -136,9 +102,9 @@ func wrapMerge(module []byte, every byte, code ...byte) ([]byte, error) {
 func findMerge(sections []section) (own, imports uint64, err error) {
 	for _, s := range sections {
 		switch s.id {
-		case importSection: // A resolver can import only functions.
+		case wasm.ImportSection: // A resolver can import only functions.
 			imports = (&reader{b: s.body}).uint()
-		case exportSection:
+		case wasm.ExportSection:
 			r := reader{b: s.body}
 			n := r.uint()
 			for i := uint64(0); i < n && !r.bad; i++ {
@@ -155,10 +121,10 @@ func findMerge(sections []section) (own, imports uint64, err error) {
 const maxFunctions = 1 << 16
 
 func parse(module []byte) (out []section, err error) {
-	if len(module) < len(header) || string(module[:len(header)]) != header {
+	if len(module) < len(wasm.Header) || string(module[:len(wasm.Header)]) != wasm.Header {
 		return nil, errMalformed
 	}
-	for r := (reader{b: module[len(header):]}); len(r.b) > 0; {
+	for r := (reader{b: module[len(wasm.Header):]}); len(r.b) > 0; {
 		id := r.take(1)
 		body := r.take(r.uint())
 		if r.bad {

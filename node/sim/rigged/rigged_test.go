@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/plugins"
 	"dynamo/resolver"
 )
@@ -64,7 +65,7 @@ func TestRigged(t *testing.T) {
 	if _, err := rt.Check(SelectingSibling(1)); err != nil {
 		t.Error(err)
 	}
-	for _, bad := range []string{"", header, "no module", header + "\x0a\xff"} {
+	for _, bad := range []string{"", wasm.Header, "no module", wasm.Header + "\x0a\xff"} {
 		if _, err := Trapping([]byte(bad), 2); err == nil {
 			t.Errorf("malformed module %q was accepted", bad)
 		}

@@ -1,12 +1,12 @@
 package storm
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/wasm"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/sim/plan"
 	"dynamo/plugins"
@@ -16,22 +16,12 @@ import (
 
 // echo returns a resolver whose result is the whole request, so it is not idempotent.
 func echo(t *testing.T) []byte {
-	section := func(id byte, content []byte) []byte { return slices.Concat([]byte{id, byte(len(content))}, content) }
-	export := func(name string, kind, index byte) []byte {
-		return slices.Concat([]byte{byte(len(name))}, []byte(name), []byte{kind, index})
-	}
 	merge := []byte{
 		0x41, 0x0c, 0x20, 1, 0x36, 2, 0, // store the payload length at 12, just before the request
 		0x42, 0x80, 0x80, 0x80, 0x80, 0xc0, 0, // the response address: 4 << 32
 		0x20, 1, 0x41, 0x0c, 0x6a, 0xad, 0x84, // the response length
 	}
-	m, err := laws.WithSamples(slices.Concat([]byte("\x00asm\x01\x00\x00\x00"),
-		section(1, []byte{2, 0x60, 1, 0x7f, 1, 0x7f, 0x60, 2, 0x7f, 0x7f, 1, 0x7e}),
-		section(3, []byte{2, 0, 1}),
-		section(5, []byte{1, 0, 1}),
-		section(7, slices.Concat([]byte{3}, export("memory", 2, 0), export("dynamo_alloc", 0, 0), export("dynamo_resolve_v1", 0, 1))),
-		section(10, slices.Concat([]byte{2, 4, 0, 0x41, 16, 0x0b, byte(len(merge) + 2), 0}, merge, []byte{0x0b})),
-	), [][]byte{[]byte("a"), []byte("b"), []byte("c")})
+	m, err := laws.WithSamples(wasm.Resolver(16, merge).Encode(), [][]byte{[]byte("a"), []byte("b"), []byte("c")})
 	assert.OK(t, err)
 	return m
 }
