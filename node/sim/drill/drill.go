@@ -37,6 +37,8 @@ func All() []Drill {
 		{"hint-holders-lose-power", history.NotLost, 5, hintHoldersLosePower, nil},
 		{"hint-grows-on-its-way", history.NotLost, 4, hintUpdatedDuringHandoff, nil},
 		{"hints-for-two-primaries", history.NotLost, 5, hintsForTwoPrimaries, nil},
+		{"hint-is-handed-off", "hints are delivered", 4, hintIsHandedOff, nil},
+		{"exchange-carries-delete", "replicas become equal", 3, exchangeCarriesDelete, nil},
 		{"write-without-quorum", history.NotLost, 3, writeWithoutQuorum, nil},
 		{"wiped-disk-writes", history.NotLost, 5, wipedDiskWrites, nil},
 		{"write-is-handed-on", history.NoResurrection, 5, writeIsForwardedTwice, nil},

@@ -11,6 +11,46 @@ import (
 // strict returns options under which only primaries count toward a quorum.
 func strict() coordinator.Options { return coordinator.Options{PrimariesOnly: true} }
 
+// repairTime is long enough for several attempts of hinted handoff and of anti-entropy.
+const repairTime = 30 * time.Second
+
+// hintIsHandedOff checks that a fallback hands over its hint when the primary returns.
+func hintIsHandedOff(s *stage) {
+	key, at := s.pickKey(notes, 0)
+	primary, fallback := at[2], at[3]
+	s.Stop(primary)
+	s.Wait(detectionDelay)
+	s.Put(sim.Call{Via: at[0], Keyspace: notes, Key: key, Value: "v"})
+	s.Until(time.Minute, "the fallback has a hint", func() bool { return s.Node(fallback).Hints() > 0 })
+
+	s.Start(primary)
+	s.Wait(repairTime)
+	if s.Node(fallback).Hints() > 0 {
+		s.Errorf("%s still has a hint for %s, which is up", fallback, primary)
+	}
+	if !s.holds(primary, key, "v") {
+		s.Errorf("%s lacks the write that it missed", primary)
+	}
+}
+
+// exchangeCarriesDelete checks that anti-entropy alone brings a delete to a replica that missed it.
+// Three nodes have no fallback that could keep a hint, and no read triggers read repair.
+func exchangeCarriesDelete(s *stage) {
+	key, at := s.pickKey(notes, 0)
+	stale := at[2]
+	token := s.Put(sim.Call{Via: at[0], Keyspace: notes, Key: key, Value: "v", Options: coordinator.Options{W: coordinator.QuorumAll}})
+	s.Stop(stale)
+	s.Wait(detectionDelay)
+	s.Put(sim.Call{Via: at[0], Keyspace: notes, Key: key, Token: token})
+	s.Wait(detectionDelay)
+
+	s.Start(stale)
+	s.Wait(repairTime)
+	if s.holds(stale, key, "v") {
+		s.Errorf("%s still has the deleted value", stale)
+	}
+}
+
 // hintHoldersLosePower checks that hints are durable. One of a write's W copies is a hint. The disk
 // with the other copy is lost just as the fallbacks lose power.
 func hintHoldersLosePower(s *stage) {

@@ -27,7 +27,7 @@ func All() []Mutant {
 	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), horizons(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), contexts(), limits(), batches())
 }
 
-// Drills maps each mutant that chaos tests rarely catch to the drill that catches it.
+// Drills maps each mutant that chaos tests catch rarely or slowly to the drill that catches it.
 func Drills() map[string]string {
 	return map[string]string{
 		"absence-ages-log":            "node-returns-after-weekend",
@@ -303,6 +303,8 @@ func Drills() map[string]string {
 		"hint-of-another":              "hints-for-two-primaries",
 		"refused-partial-counts":       "replica-lacks-past",
 		"gaps-stay":                    "fork-outlives-disk",
+		"hints-stay":                   "hint-is-handed-off",
+		"entropy-skips-tombstones":     "exchange-carries-delete",
 		"hint-not-stored":              "hint-holders-lose-power",
 		"hint-not-durable":             "hint-holders-lose-power",
 		"hint-removed-grown":           "hint-grows-on-its-way",
