@@ -12,6 +12,7 @@ import (
 type bench struct {
 	settings
 	data     string // directory for the data of the stores
+	profiles string // directory for CPU profiles, or empty
 	progress io.Writer
 	results  []result
 	failures []failure
@@ -46,16 +47,11 @@ func (b *bench) measure(ctx context.Context, modes []mode, rows []contender) {
 			}
 		}
 	}
-	var small, large []mode
-	for _, m := range modes {
-		if m.large {
-			large = append(large, m)
-		} else {
-			small = append(small, m)
-		}
-	}
+	small := slices.DeleteFunc(slices.Clone(modes), func(m mode) bool { return m.name == largeMode })
 	b.measureRounds(ctx, small, rows, newDataset(b.Keys, b.ValueBytes))
-	b.measureRounds(ctx, large, rows, newDataset(b.LargeKeys, b.ValueBytes))
+	for _, row := range rows {
+		b.measureLarge(ctx, row)
+	}
 	compare(b.results)
 }
 
@@ -78,15 +74,12 @@ func (b *bench) measureRounds(ctx context.Context, modes []mode, rows []contende
 func (b *bench) measureSession(ctx context.Context, modes []mode, row contender, data *dataset, round int) (left []mode) {
 	var s *session
 	defer func() {
-		if s == nil {
-			return
-		}
-		if err := s.close(); err != nil {
-			fmt.Fprintf(b.progress, "WARNING: failed to remove the data of %s: %v\n", row.name, err)
+		if s != nil {
+			b.closeSession(s, row)
 		}
 	}()
 	for i, m := range modes {
-		at := slices.IndexFunc(b.results, func(r result) bool { return r.Mode == m.name && r.Store == row.name && r.Group == row.group })
+		at := b.resultIndex(m.name, row)
 		if at < 0 {
 			continue // the mode does not support the store
 		}
@@ -106,8 +99,7 @@ func (b *bench) measureSession(ctx context.Context, modes []mode, row contender,
 			return nil // interrupted
 		}
 		if err != nil {
-			b.failures = append(b.failures, failure{Mode: m.name, Store: row.name, Round: round + 1, Error: err.Error()})
-			fmt.Fprintf(b.progress, "FAILED: %s, round %d, %s: %v\n", m.name, round+1, row.name, err)
+			b.recordFailure(m.name, row, round, err)
 			return modes[i+1:]
 		}
 		b.results[at].Rounds[round] = f
@@ -116,6 +108,22 @@ func (b *bench) measureSession(ctx context.Context, modes []mode, row contender,
 			m.name, round+1, b.Rounds, row.name, f[perRound], perRound, time.Since(begin).Seconds(), f[settleSeconds])
 	}
 	return nil
+}
+
+// resultIndex returns -1 if the mode was not chosen, or does not support the store.
+func (b *bench) resultIndex(mode string, row contender) int {
+	return slices.IndexFunc(b.results, func(r result) bool { return r.Mode == mode && r.Store == row.name && r.Group == row.group })
+}
+
+func (b *bench) recordFailure(mode string, row contender, round int, err error) {
+	b.failures = append(b.failures, failure{Mode: mode, Store: row.name, Round: round + 1, Error: err.Error()})
+	fmt.Fprintf(b.progress, "FAILED: %s, round %d, %s: %v\n", mode, round+1, row.name, err)
+}
+
+func (b *bench) closeSession(s *session, row contender) {
+	if err := s.close(); err != nil {
+		fmt.Fprintf(b.progress, "WARNING: failed to remove the data of %s: %v\n", row.name, err)
+	}
 }
 
 // compare fills in medians and ratios. Each store's ratios are relative to the first store of its

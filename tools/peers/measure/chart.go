@@ -86,7 +86,7 @@ func drawPanel(b *strings.Builder, l line, x, y int) {
 		fmt.Fprintf(b, `<path d="M%.1f %dH%.1f"/>`, nameWidth+pixels(s.Min), top+8, nameWidth+pixels(s.Max))
 		fmt.Fprintf(b, `<text x="%.1f" y="%d">%s</text>`+"\n", nameWidth+pixels(s.Max)+5, top+13, thousands(rate))
 	}
-	if memory := l.settings.Memory; memory != "" {
+	if memory := l.settings.memoryIn(l.mode); memory != "" {
 		fmt.Fprintf(b, `    <text class="note" y="%d" font-size="11">%s for each dynamo node</text>`+"\n", 16+len(l.results)*rowHeight, html.EscapeString(memory))
 	}
 	b.WriteString("  </g>\n")

@@ -21,6 +21,7 @@ type dynamoStore struct {
 	binary, durability string
 	memory             string // of each node; empty for the node's default
 	http               []string
+	profiler           profiler
 	// exactContext is the context of the latest exact PUT of probe.
 	exactContext atomic.Pointer[string]
 }
@@ -37,11 +38,12 @@ type keyspace struct {
 func (k keyspace) merges() bool { return k.rules != "" }
 
 func (s *dynamoStore) start(ctx context.Context, dir string) error {
-	p, err := s.ports.take(9)
+	p, err := s.ports.take(10)
 	if err != nil {
 		return err
 	}
 	s.http = p[:3]
+	s.profiler.address = p[9]
 	var b strings.Builder
 	fmt.Fprintf(&b, "cluster: peers\nkeyspaces:\n  - {name: %s, conflict: lww, durability: %s}\nnodes:\n", plainKeyspace, s.durability)
 	for i := range 3 {
@@ -55,7 +57,8 @@ func (s *dynamoStore) start(ctx context.Context, dir string) error {
 		return err
 	}
 	for i := range 3 {
-		if err := s.run(dir, s.binary, "serve", "-f", file, "--node", fmt.Sprintf("n%d", i)); err != nil {
+		args := []string{"serve", "-f", file, "--node", fmt.Sprintf("n%d", i)}
+		if err := s.run(dir, s.binary, append(args, s.profiler.nodeFlags(i)...)...); err != nil {
 			return err
 		}
 	}

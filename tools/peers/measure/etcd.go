@@ -16,6 +16,8 @@ type etcdStore struct {
 	binary string
 	open   DialEtcd
 	urls   []string
+	// retention replaces etcdRetention if it is longer.
+	retention time.Duration
 }
 
 // EtcdClient is one connection to etcd. The interface keeps the large etcd library out of this
@@ -67,7 +69,7 @@ func (s *etcdStore) start(ctx context.Context, dir string) error {
 			"--listen-client-urls", s.urls[i], "--advertise-client-urls", s.urls[i],
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","),
 			"--max-txn-ops", strconv.Itoa(batchKeys), "--max-request-bytes", strconv.Itoa(etcdRequestBytes),
-			"--auto-compaction-mode", "periodic", "--auto-compaction-retention", etcdRetention.String(),
+			"--auto-compaction-mode", "periodic", "--auto-compaction-retention", max(s.retention, etcdRetention).String(),
 			"--quota-backend-bytes", strconv.Itoa(8<<30), "--log-level", "error"); err != nil {
 			return err
 		}

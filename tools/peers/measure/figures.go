@@ -12,6 +12,7 @@ type metric string
 
 const (
 	opsPerSecond   metric = "ops_per_second"
+	getsPerSecond  metric = "gets_per_second"
 	cpuPerOp       metric = "server_cpu_us_per_op"
 	cpuPerGet      metric = "server_cpu_us_per_get"
 	cpuPerPut      metric = "server_cpu_us_per_put"

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"dynamo/internal/sampledata"
 )
 
 const (
@@ -32,6 +34,7 @@ type dataset struct {
 	keys       int
 	valueBytes int
 	pool       []byte
+	documents  [][]byte // if set, they are the values, and there is no pool
 }
 
 // newDataset fills a pool with random bytes. Values are random slices of it, because identical values
@@ -43,7 +46,15 @@ func newDataset(keys, valueBytes int) *dataset {
 	return d
 }
 
+// newJSONDataset has values that a store can compress.
+func newJSONDataset(keys, valueBytes int) *dataset {
+	return &dataset{keys: keys, valueBytes: valueBytes, documents: sampledata.Orders(valueBytes)}
+}
+
 func (d *dataset) value(rnd *rand.Rand) []byte {
+	if d.documents != nil {
+		return d.documents[rnd.IntN(len(d.documents))]
+	}
 	at := rnd.IntN(len(d.pool) - d.valueBytes)
 	return d.pool[at : at+d.valueBytes]
 }
@@ -103,27 +114,35 @@ func forEach(clients []*client, count int, do func(c *client, n int) error) erro
 	}).err
 }
 
-// fillInBatches writes the entries 0 to keys-1.
-func fillInBatches(ctx context.Context, c *client, keys int, newEntry entrySource) error {
-	for first := 0; first < keys; first += batchKeys {
+// fillInBatches writes the entries 0 to keys-1, and returns the number of attempts that have failed.
+func fillInBatches(ctx context.Context, clients []*client, keys int, newEntry entrySource) (int, error) {
+	var failed atomic.Int64
+	batches := (keys + batchKeys - 1) / batchKeys
+	err := forEach(clients, batches, func(c *client, n int) error {
+		first := n * batchKeys
 		batch := make([]entry, min(batchKeys, keys-first))
 		for i := range batch {
 			batch[i] = newEntry(first+i, c.rnd)
 		}
-		if err := retry(ctx, func() error { return c.putAll(ctx, batch) }); err != nil {
+		return retry(ctx, func() error {
+			err := c.putAll(ctx, batch)
+			if err != nil {
+				failed.Add(1)
+			}
 			return err
-		}
-	}
-	return nil
+		})
+	})
+	return int(failed.Load()), err
 }
 
-// retry repeats a failed write a few times, because a store may still be electing leaders.
+// retry repeats a failed write with growing pauses, for about 20 s. A store may still be electing leaders, or
+// be waiting for a compaction.
 func retry(ctx context.Context, write func() error) (err error) {
-	for range 20 {
+	for attempt := 1; attempt <= 30; attempt++ {
 		if err = write(); err == nil || ctx.Err() != nil {
 			break
 		}
-		pause(ctx, 5*errorPause)
+		pause(ctx, time.Duration(attempt)*5*errorPause)
 	}
 	return err
 }

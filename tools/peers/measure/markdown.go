@@ -42,11 +42,7 @@ func caption(lines []line) string {
 	var texts []string
 	modes := map[string][]string{}
 	for _, l := range lines {
-		s := l.settings
-		text := fmt.Sprintf("Medians of %d × %g s, with %d clients and values of %s bytes", s.Rounds, s.Duration.Seconds(), s.Clients, thousands(float64(s.ValueBytes)))
-		if s.Memory != "" {
-			text += ", and " + s.Memory + " for each dynamo node"
-		}
+		text := l.settings.describe(l.mode)
 		if modes[text] == nil {
 			texts = append(texts, text)
 		}

@@ -3,16 +3,16 @@ package measure
 import (
 	"context"
 	"fmt"
+	"slices"
 )
 
 // mode is one kind of measurement.
 type mode struct {
 	name     string
 	title    func(settings) string
-	run      func(context.Context, *session) (figures, error)
+	run      func(context.Context, *session) (figures, error) // one round; nil for large, see measureLarge
 	tables   []table
 	supports func(store) bool
-	large    bool // it has its own data set, of -large-keys
 }
 
 // modes returns the modes in the order in which they run on a store. mixed is first, because it reports
@@ -163,14 +163,18 @@ func modes() []mode {
 			}}},
 		},
 		{
-			name: "large",
+			name: largeMode,
 			title: func(s settings) string {
-				return fmt.Sprintf("large: the mixed load on %d keys (%d MiB of values)", s.LargeKeys, s.LargeKeys*s.ValueBytes>>20)
+				return fmt.Sprintf("large: the mixed load on %d keys (%d MiB of values). %s", s.LargeKeys, s.LargeKeys*s.ValueBytes>>20, s.describe(largeMode))
 			},
-			run:      mixedLoad,
-			large:    true,
 			supports: isDatabase,
-			tables:   mixedTables,
+			tables: append(slices.Clone(mixedTables), table{columns: []column{
+				{"loaded keys/s", batchKeysPerSecond, whole},
+				{"ratio", batchKeysPerSecond, ratio},
+				{"server CPU us/loaded key", cpuPerBatchKey, tenths},
+				{"only GETs/s", getsPerSecond, whole},
+				{"ratio", getsPerSecond, ratio},
+			}}),
 		},
 	}
 }

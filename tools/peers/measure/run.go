@@ -4,6 +4,7 @@
 package measure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -62,6 +63,8 @@ type options struct {
 	cache  string
 	data   string
 	ports  string
+
+	profiles string
 }
 
 // registerSetup adds the flags that setUp needs.
@@ -102,22 +105,23 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	f.SetOutput(stderr)
 	o.registerSetup(f)
 	stores := f.String("stores", "", "comma-separated `names` of the stores to measure (default all): "+strings.Join(storeNames(), ", "))
-	modes := f.String("modes", "mixed", "comma-separated `names` of the measurements: "+strings.Join(modeNames(), ", ")+" or all")
+	modes := f.String("modes", "mixed,large", "comma-separated `names` of the measurements: "+strings.Join(modeNames(), ", ")+" or all")
 	f.IntVar(&o.Rounds, "rounds", 3, "number of rounds; each measures every store once")
-	f.DurationVar(&o.Duration, "duration", 15*time.Second, "measured time of each load")
+	f.DurationVar(&o.Duration, "duration", 15*time.Second, "measured time of each load; half reads in the mode large take four times as long")
 	f.DurationVar(&o.Settle, "settle", 30*time.Second, "longest wait before a load for the servers to become idle; 0 does not wait")
 	f.BoolVar(&o.Brief, "brief", false, "skip the loads of only GETs and only PUTs in the modes mixed, large and batch")
-	f.StringVar(&o.Memory, "memory", "", "memory of each dynamo node, as a `size` such as 512MiB (default: the node's own)")
+	f.StringVar(&o.Memory, "memory", "", "GOMEMLIMIT of each dynamo node, as a `size` such as 512MiB (default: the node's own, and "+defaultLargeMemory+" in the mode large)")
 	f.IntVar(&o.Clients, "clients", 64, "number of clients")
 	f.IntVar(&o.BatchClients, "batch-clients", 1, "number of clients that send batches")
 	f.IntVar(&o.Keys, "keys", 20000, "number of keys")
 	f.IntVar(&o.CartHistory, "cart-history", 32, "writes to each of dynamo's carts before the measurement; a record holds up to 32 earlier versions")
-	f.IntVar(&o.LargeKeys, "large-keys", 500000, "number of keys in the mode large")
+	f.IntVar(&o.LargeKeys, "large-keys", 1_000_000, "number of keys in the mode large")
 	f.IntVar(&o.ValueBytes, "value-bytes", 1024, "size of a value")
 	f.StringVar(&o.output, "o", "table", "output `format`: table, json or markdown")
 	from := f.String("from", "", "measure nothing, and read the results from these comma-separated `files` of -o json")
 	f.StringVar(&o.chart, "chart", "", "also draw the results into this SVG `file`")
 	f.StringVar(&o.page, "page", "", "also replace the generated tables in this Markdown `file`")
+	f.StringVar(&o.profiles, "profiles", "", "write CPU profiles of one dynamo node in the mode large into this `directory`")
 	err := o.parseSetup(f, args)
 	if err != nil {
 		return o, err
@@ -131,6 +135,8 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	if err := o.check(); err != nil {
 		return o, usageError{err}
 	}
+	o.LargeDuration = largeDurationFactor * o.Duration
+	o.LargeMemory = cmp.Or(o.Memory, defaultLargeMemory)
 	if *modes == "all" {
 		*modes = strings.Join(modeNames(), ",")
 	}
@@ -235,7 +241,7 @@ func measure(ctx context.Context, o options, etcd DialEtcd, stderr io.Writer) (r
 	if err != nil {
 		return report{}, err
 	}
-	b := bench{settings: o.settings, data: o.data, progress: stderr}
+	b := bench{settings: o.settings, data: o.data, profiles: o.profiles, progress: stderr}
 	b.measure(ctx, o.chosenModes(), rows)
 	r.Results, r.Failures = b.results, b.failures
 	return r, nil

@@ -48,10 +48,12 @@ func (m *memoryStore) put(_ context.Context, e entry) error {
 }
 
 func (m *memoryStore) putAll(ctx context.Context, batch []entry) error {
+	m.mu.Lock()
 	m.batches++
 	for _, e := range batch {
 		m.values[e.key] = e.value
 	}
+	m.mu.Unlock()
 	return m.put(ctx, batch[0])
 }
 

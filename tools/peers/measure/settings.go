@@ -25,6 +25,33 @@ type settings struct {
 	Settle       time.Duration `json:"settle_ns"`
 	Brief        bool          `json:"brief"`
 	Memory       string        `json:"memory,omitempty"` // of each dynamo node
+
+	// The mode large uses these instead of Duration and Memory. Saved reports may lack them.
+	LargeDuration time.Duration `json:"large_duration_ns,omitempty"`
+	LargeMemory   string        `json:"large_memory,omitempty"`
+}
+
+// memoryIn returns the memory limit of each dynamo node in a mode, or "" for none.
+func (s settings) memoryIn(mode string) string {
+	if mode == largeMode && s.LargeMemory != "" {
+		return s.LargeMemory
+	}
+	return s.Memory
+}
+
+// describe says how the figures of a mode were measured.
+func (s settings) describe(mode string) string {
+	rounds := fmt.Sprintf("Medians of %d × %g s", s.Rounds, s.Duration.Seconds())
+	values := "values"
+	if mode == largeMode && s.LargeDuration > 0 {
+		rounds = fmt.Sprintf("One load, then medians of %d × %g s (%g s for only reads)", s.Rounds, s.LargeDuration.Seconds(), s.Duration.Seconds())
+		values = "JSON values"
+	}
+	text := fmt.Sprintf("%s, with %d clients and %s of %s bytes", rounds, s.Clients, values, thousands(float64(s.ValueBytes)))
+	if memory := s.memoryIn(mode); memory != "" {
+		text += ", and " + memory + " for each dynamo node"
+	}
+	return text
 }
 
 func (s settings) check() error {

@@ -24,6 +24,8 @@ func rateLines(s settings) []line {
 	return inBothGroups([]line{
 		{label: "half reads, " + keys + " keys", mode: "mixed", metric: opsPerSecond},
 		{label: "half reads, " + largeKeys + " keys", mode: "large", metric: opsPerSecond},
+		{label: "only reads, " + largeKeys + " keys", mode: "large", metric: getsPerSecond},
+		{label: "batch load, " + largeKeys + " keys", mode: "large", metric: batchKeysPerSecond},
 		{label: "single PUTs", mode: "batch", metric: singleKeysPerSecond},
 		{label: "keys in batches of " + thousands(batchKeys), mode: "batch", metric: batchKeysPerSecond},
 		{label: "YCSB A: 50 % reads", mode: "ycsb-a", metric: opsPerSecond},
@@ -51,6 +53,8 @@ func costLines(s settings) []line {
 		{label: "reads of carts that merged a conflict", mode: "cart", group: synced, metric: mergedPercent, unit: "%"},
 		{label: "p99 of reads, half reads", mode: "mixed", group: synced, metric: readP99, unit: "ms"},
 		{label: "p99 of writes, half reads", mode: "mixed", group: synced, metric: writeP99, unit: "ms"},
+		{label: "p99 of reads, half reads, " + largeKeys + " keys", mode: "large", group: synced, metric: readP99, unit: "ms"},
+		{label: "p99 of writes, half reads, " + largeKeys + " keys", mode: "large", group: synced, metric: writeP99, unit: "ms"},
 		{label: "median of writes at half the maximum rate", mode: "paced", group: synced, metric: writeP50, unit: "ms"},
 		{label: "p99 of writes at half the maximum rate", mode: "paced", group: synced, metric: writeP99, unit: "ms"},
 		{label: "peak memory, " + keys + " keys", mode: "mixed", group: synced, metric: peakMemory, unit: "MiB"},
