@@ -5,15 +5,16 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
-	"errors"
 	"flag"
 	"fmt"
 	"net/http"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dynamo/client"
@@ -22,15 +23,22 @@ import (
 )
 
 var (
-	nodesFlag   = flag.String("growth.nodes", "", "comma-separated cluster `sizes` to compare, such as 3,30")
-	nodesKeys   = flag.Int("growth.nodes.keys", 50_000, "number of keys in the batches; a fifth as many are single requests")
-	nodesBinary = flag.String("growth.nodes.binary", "", "absolute `path` of the binary to measure (default: build this tree)")
+	nodesFlag     = flag.String("growth.nodes", "", "comma-separated cluster `sizes` to compare, such as 3,30")
+	nodesKeys     = flag.Int("growth.nodes.keys", 50_000, "number of keys in the batches")
+	nodesRate     = flag.Int("growth.nodes.rate", 10, "single requests a second for each node")
+	nodesDuration = flag.Duration("growth.nodes.duration", 30*time.Second, "length of the idle period, and of each load of single requests")
+	nodesBinary   = flag.String("growth.nodes.binary", "", "absolute `path` of the binary to measure (default: build this tree)")
 )
 
 // TestNodes prints the server CPU time per key on clusters of several sizes, all on this machine.
+// It subtracts the idle work, and gives each node the same rate of single requests at every size. At full speed,
+// a node of a small cluster would get more of them, and share each sync and system call among more.
 func TestNodes(t *testing.T) {
 	if *nodesFlag == "" {
 		t.Skip("run with make growth-nodes")
+	}
+	if *nodesRate < 1 || *nodesDuration < time.Second {
+		t.Fatal("-growth.nodes.rate must be positive, and -growth.nodes.duration must be at least 1s")
 	}
 	binary := *nodesBinary
 	if binary == "" {
@@ -39,7 +47,7 @@ func TestNodes(t *testing.T) {
 		binary = builder.Binary(t)
 	}
 	var table strings.Builder
-	table.WriteString("| nodes | idle node, per second | batch put | batch get | batch delete | PUT | GET | routed PUT | routed GET |\n")
+	table.WriteString("| nodes | idle node, per second | PUT | GET | routed PUT | routed GET | batch put | batch get | batch delete |\n")
 	table.WriteString(strings.Repeat("| --- ", 9) + "|\n")
 	for size := range strings.SplitSeq(*nodesFlag, ",") {
 		nodes, err := strconv.Atoi(size)
@@ -61,16 +69,36 @@ func measureCluster(t *testing.T, binary string, nodes int) string {
 	// Open the connections between all nodes, and wait until their new disks count for reads.
 	for i := range nodes {
 		testcluster.Eventually(t, "warm up", func() error {
-			return sendBatch(t.Context(), via(i), "get", 0, 10*nodes, http.StatusNotFound)
+			return sendBatch(t.Context(), via(i), "get", 0, 10*nodes, nil, http.StatusNotFound)
 		})
 	}
-	row := fmt.Sprintf("| %d | %.0f ms |", nodes, 1000*idleLoad(t, c))
+	routing := routingClient(t, c)
+	waitUntilIdle(t, c)
+	idleCores := coresPerNode(t, c, *nodesDuration)
+	row := fmt.Sprintf("| %d | %.0f ms |", nodes, 1000*idleCores)
 	measure := func(units int, load func()) {
-		before := clusterCPU(t, c)
+		start, before := time.Now(), clusterCPU(t, c)
 		load()
-		row += fmt.Sprintf(" %s µs |", withCommas((clusterCPU(t, c)-before).Microseconds()/int64(units)))
+		waitUntilIdle(t, c) // or the next load would pay for this one's background work
+		idle := time.Duration(idleCores * float64(nodes) * float64(time.Since(start)))
+		cpu := clusterCPU(t, c) - before - idle
+		row += fmt.Sprintf(" %s µs |", withCommas(cpu.Microseconds()/int64(units)))
 		t.Log(row)
 	}
+	// Single requests come first, while the nodes are as empty as in the idle period.
+	interval := time.Second / time.Duration(*nodesRate*nodes)
+	singles := int(*nodesDuration / interval)
+	measureSingles := func(prefix string, via func(int) *client.Client) {
+		for _, method := range []string{http.MethodPut, http.MethodGet} {
+			measure(singles, func() {
+				atFixedRate(t, interval, singles, func(i int) error {
+					return sendSingle(t.Context(), via(i), method, fmt.Sprint(prefix, i), randomKiB)
+				})
+			})
+		}
+	}
+	measureSingles("single", via)
+	measureSingles("routed", func(int) *client.Client { return routing })
 	batches := *nodesKeys / batchLines
 	for _, op := range []string{"put", "get", "delete"} {
 		want := http.StatusNoContent
@@ -79,40 +107,56 @@ func measureCluster(t *testing.T, binary string, nodes int) string {
 		}
 		measure(batches*batchLines, func() {
 			for i := range batches {
-				assert.OK(t, sendBatch(t.Context(), via(i), op, i*batchLines, batchLines, want))
+				assert.OK(t, sendBatch(t.Context(), via(i), op, i*batchLines, batchLines, randomKiB, want))
 			}
 		})
-	}
-	singles := *nodesKeys / 5
-	for _, method := range []string{http.MethodPut, http.MethodGet} {
-		measure(singles, func() { sendSingles(t, via, method, "single", singles) })
-	}
-	routing := routingClient(t, c)
-	for _, method := range []string{http.MethodPut, http.MethodGet} {
-		measure(singles, func() { sendSingles(t, func(int) *client.Client { return routing }, method, "routed", singles) })
 	}
 	return row + "\n"
 }
 
-// sendSingles sends one request for each of count keys, from 64 concurrent clients.
-func sendSingles(t *testing.T, via func(int) *client.Client, method, prefix string, count int) {
-	const clients = 64
+// atFixedRate starts one call in each interval, even while earlier ones are running, and waits for all.
+func atFixedRate(t *testing.T, interval time.Duration, count int, do func(i int) error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for first := range clients {
-		cl := via(first)
+	start := time.Now()
+	for i := 0; i < count && !t.Failed(); i++ {
+		due := start.Add(time.Duration(i) * interval)
+		<-time.After(time.Until(due))
 		wg.Go(func() {
-			for i := first; i < count && !t.Failed(); i += clients {
-				req := client.Request{Method: method, Path: fmt.Sprint("/v1/kv/default/", prefix, i)}
-				if method == http.MethodPut {
-					req.Body = randomKiB()
-				}
-				if resp, err := cl.Do(t.Context(), req); err != nil || resp.Status >= 300 {
-					t.Errorf("%s %s: %v, %v", method, req.Path, resp, err)
-				}
+			if err := do(i); err != nil {
+				t.Error(err)
 			}
 		})
 	}
+}
+
+func TestFixedRateDoesNotWaitForAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		atFixedRate(t, time.Second, 5, func(int) error {
+			time.Sleep(time.Minute)
+			return nil
+		})
+		if got, want := time.Since(start), 4*time.Second+time.Minute; got != want {
+			t.Errorf("five calls took %s, want %s", got, want)
+		}
+	})
+}
+
+// sendSingle sends a GET, or a PUT of a new value.
+func sendSingle(ctx context.Context, c *client.Client, method, key string, newValue func() []byte) error {
+	req := client.Request{Method: method, Path: "/v1/kv/default/" + key}
+	if method == http.MethodPut {
+		req.Body = newValue()
+	}
+	resp, err := c.Do(ctx, req)
+	if err != nil {
+		return fmt.Errorf("%s %s: %w", method, key, err)
+	}
+	if resp.Status >= 300 {
+		return fmt.Errorf("%s %s: status %d", method, key, resp.Status)
+	}
+	return nil
 }
 
 // routingClient returns a client that routes by key, once it has found every node through the first.
@@ -145,18 +189,24 @@ func withCommas(n int64) string {
 	return fmt.Sprintf("%s,%03d", withCommas(n/1000), n%1000)
 }
 
-// idleLoad returns the share of a core that a node uses without requests.
-func idleLoad(t *testing.T, c *testcluster.Cluster) float64 {
-	var perNode time.Duration
+// coresPerNode returns the share of a core that a node uses during the next period.
+func coresPerNode(t *testing.T, c *testcluster.Cluster, period time.Duration) float64 {
 	start, before := time.Now(), clusterCPU(t, c)
-	testcluster.Eventually(t, "measure the idle load", func() error {
-		perNode = (clusterCPU(t, c) - before) / time.Duration(len(c.Nodes))
-		if perNode < 50*time.Millisecond && time.Since(start) < 10*time.Second {
-			return errors.New("too few clock ticks")
+	<-time.After(period)
+	return (clusterCPU(t, c) - before).Seconds() / time.Since(start).Seconds() / float64(len(c.Nodes))
+}
+
+// waitUntilIdle waits until the nodes have finished their compactions and other background work.
+func waitUntilIdle(t *testing.T, c *testcluster.Cluster) {
+	// Many nodes on few cores cannot reach a fixed share each, even if all are busy.
+	fairShare := float64(runtime.NumCPU()) / float64(len(c.Nodes))
+	maxIdleCores := min(0.1, 0.75*fairShare)
+	assert.OK(t, testcluster.Poll(t.Context(), 10*time.Minute, func(context.Context) error {
+		if cores := coresPerNode(t, c, 2*time.Second); cores > maxIdleCores {
+			return fmt.Errorf("each node still uses %.2f cores", cores)
 		}
 		return nil
-	})
-	return perNode.Seconds() / time.Since(start).Seconds()
+	}))
 }
 
 func randomKiB() []byte {
@@ -165,13 +215,13 @@ func randomKiB() []byte {
 	return b
 }
 
-// sendBatch applies op to count consecutive keys, and checks the status of every line.
-func sendBatch(ctx context.Context, c *client.Client, op string, first, count, want int) error {
+// sendBatch applies op to count consecutive keys, and checks the status of every line. Only a put calls newValue.
+func sendBatch(ctx context.Context, c *client.Client, op string, first, count int, newValue func() []byte, want int) error {
 	var body []byte
 	for i := range count {
 		body = fmt.Appendf(body, `{"op":%q,"key":"k%d"`, op, first+i)
 		if op == "put" {
-			body = fmt.Appendf(body, `,"value_base64":"%s"`, base64.StdEncoding.EncodeToString(randomKiB()))
+			body = fmt.Appendf(body, `,"value_base64":"%s"`, base64.StdEncoding.EncodeToString(newValue()))
 		}
 		body = append(body, "}\n"...)
 	}

@@ -40,7 +40,7 @@ func TestReceipts(t *testing.T) {
 	full.cluster.Node("n1").Kill()
 	full.cluster.Start()
 	full.cluster.WaitReady()
-	full.waitUntilIdle()
+	waitUntilIdle(t, full.cluster) // the node builds the filters of its receipts
 	startCPU := clusterCPU(t, full.cluster)
 	fmt.Fprintf(&table, "| after a restart | %s |\n", full.compareWithNew(binary))
 	fmt.Print(table.String())
@@ -67,17 +67,6 @@ func startKeyedWriter(t *testing.T, binary string) keyedWriter {
 	c.Start()
 	c.WaitReady()
 	return keyedWriter{t: t, cluster: c, client: c.Client()}
-}
-
-// waitUntilIdle waits for the node's background work, such as building the filters of its receipts.
-func (w keyedWriter) waitUntilIdle() {
-	const maxIdleCores = 0.05
-	testcluster.Eventually(w.t, "wait for background work", func() error {
-		if cores := idleLoad(w.t, w.cluster); cores > maxIdleCores {
-			return fmt.Errorf("the node uses %.2f cores", cores)
-		}
-		return nil
-	})
 }
 
 // compareWithNew returns the cells of a table row. The nodes take turns, because the speed of a shared machine
