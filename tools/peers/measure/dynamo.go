@@ -185,7 +185,8 @@ func (c *dynamoConn) putAll(ctx context.Context, batch []entry) error {
 			items[i].ContentType = jsonType
 		}
 	}
-	_, err := c.client.Batch(ctx, c.keyspace.name, items, dynamo.BatchOptions{})
+	// The node's default timeout is shorter than the time that the other stores get for a batch.
+	_, err := c.client.Batch(ctx, c.keyspace.name, items, dynamo.BatchOptions{Timeout: requestTimeout})
 	return err
 }
 

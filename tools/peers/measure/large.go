@@ -117,7 +117,7 @@ func (s *session) measureInitialLoad(ctx context.Context) (figures, error) {
 		return s.data.entry(n, rnd)
 	}
 	begin := time.Now()
-	failed, err := fillInBatches(ctx, s.clients[:min(largeLoaders, len(s.clients))], s.data.keys, newEntry)
+	failed, err := fillInBatches(ctx, s.clients[:min(largeLoaders, len(s.clients))], s.data.keys, newEntry, s.progress)
 	elapsed := time.Since(begin)
 	defer waitForProfile()
 	if err != nil {

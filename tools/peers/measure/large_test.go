@@ -73,7 +73,7 @@ func TestFillOutlastsAWriteStall(t *testing.T) {
 	for stall, wantError := range map[time.Duration]bool{10 * time.Second: false, time.Hour: true} {
 		synctest.Test(t, func(t *testing.T) {
 			clients := clientsOf(stalledConn{until: time.Now().Add(stall)})
-			failed, err := fillInBatches(t.Context(), clients, batchKeys, newDataset(batchKeys, 1).entry)
+			failed, err := fillInBatches(t.Context(), clients, batchKeys, newDataset(batchKeys, 1).entry, io.Discard)
 			if failed == 0 || (err != nil) != wantError {
 				t.Errorf("stall of %s: %d failed attempts, error %v", stall, failed, err)
 			}

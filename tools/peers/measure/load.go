@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -114,8 +115,8 @@ func forEach(clients []*client, count int, do func(c *client, n int) error) erro
 	}).err
 }
 
-// fillInBatches writes the entries 0 to keys-1, and returns the number of attempts that have failed.
-func fillInBatches(ctx context.Context, clients []*client, keys int, newEntry entrySource) (int, error) {
+// fillInBatches writes the entries 0 to keys-1, and returns the number of failed attempts. It prints the first.
+func fillInBatches(ctx context.Context, clients []*client, keys int, newEntry entrySource, progress io.Writer) (int, error) {
 	var failed atomic.Int64
 	batches := (keys + batchKeys - 1) / batchKeys
 	err := forEach(clients, batches, func(c *client, n int) error {
@@ -126,8 +127,8 @@ func fillInBatches(ctx context.Context, clients []*client, keys int, newEntry en
 		}
 		return retry(ctx, func() error {
 			err := c.putAll(ctx, batch)
-			if err != nil {
-				failed.Add(1)
+			if err != nil && failed.Add(1) == 1 {
+				fmt.Fprintf(progress, "WARNING: a batch failed at key %d, and is repeated: %v\n", first, err)
 			}
 			return err
 		})

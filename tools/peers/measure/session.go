@@ -90,7 +90,7 @@ func (s *session) loadKeys(ctx context.Context) error {
 // fill writes the entries 0 to keys-1, so that no read misses.
 func (s *session) fill(ctx context.Context, keys int, newEntry entrySource) (err error) {
 	if isDatabase(s.store) {
-		_, err = fillInBatches(ctx, s.clients[:1], keys, newEntry)
+		_, err = fillInBatches(ctx, s.clients[:1], keys, newEntry, s.progress)
 	} else {
 		err = forEach(s.clients, keys, func(c *client, n int) error { return c.put(ctx, newEntry(n, c.rnd)) })
 	}
