@@ -59,9 +59,8 @@ func (s *stats) merged(sha [32]byte, out resolver.Outcome, code string) {
 	}
 }
 
-// failedCheck counts a merge whose result has failed its law check.
-func (s *stats) failedCheck(path Path, sha [32]byte, code string) {
-	s.failures[path].Add(1)
+// failedCheck adds a failed law check to the errors of a module.
+func (s *stats) failedCheck(sha [32]byte, code string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if m := s.mu.byModule[sha]; m != nil {

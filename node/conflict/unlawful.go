@@ -130,7 +130,8 @@ func (s *Merger) checked(ctx context.Context, path Path, p Policy, m *resolver.M
 	default:
 		return result
 	}
-	s.stats.failedCheck(path, p.Module, result.code)
+	s.stats.failedCheck(p.Module, result.code)
+	s.countFailure(path, p)
 	return result
 }
 

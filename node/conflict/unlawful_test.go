@@ -38,6 +38,18 @@ func TestKeyViolationLastsUntilReleased(t *testing.T) {
 	expect("after a release", "")
 }
 
+func TestFailedCheckCountsForItsKeyspace(t *testing.T) {
+	f := newFixtureOf(t, firstSiblingModule(), resolver.DefaultLimits())
+	var reported []string
+	f.opts.OnFailure = func(keyspace string) { reported = append(reported, keyspace) }
+	p := f.policy(config.PolicyResolver)
+	p.KeyViolation = true
+	f.Merge(t.Context(), PathRead, p, []byte("k"), blindWrites(apples, pears))
+	if len(reported) != 1 || reported[0] != p.Keyspace {
+		t.Errorf("OnFailure got %q, want the keyspace of the read once", reported)
+	}
+}
+
 func TestUnfinishedCheckFailsMerge(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)
