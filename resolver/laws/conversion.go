@@ -40,14 +40,14 @@ func (c *checker) isMoved(v, out value, d change) bool {
 		return false
 	}
 	// "status":"closed" becomes "open":false, and so does every invented status. Only a sample with
-	// "status":"open" shows that the resolver reads the field, and a check of one key has no samples.
+	// "status":"open" shows that the resolver reads the field, and a check of one key may have no samples.
 	mayStandForText := func(f field) bool { return f.text == "false" || !f.blank() }
 	f := d.fieldIn(v)
 	if c.opts.Quick && d.before.kind == '"' && slices.ContainsFunc(added, mayStandForText) && !c.isUnknown(v, out, f) {
 		return true
 	}
 	isIgnored := false
-	for _, other := range c.alternatives(f) {
+	for _, other := range slices.Concat(c.alternatives(f), c.ownSampleValues(f)) {
 		result, err := c.selfMerge(v.withField(f, other))
 		if err != nil {
 			continue
@@ -58,6 +58,24 @@ func (c *checker) isMoved(v, out value, d change) bool {
 		isIgnored = true
 	}
 	return !isIgnored
+}
+
+// maxOwnSampleValues bounds the calls that isMoved spends on an enumeration.
+const maxOwnSampleValues = 16
+
+// ownSampleValues returns the other values that the module's samples have at the path of a scalar field.
+func (c *checker) ownSampleValues(f field) (values []*tree) {
+	seen := map[string]bool{f.normalKey(): true}
+	for _, sample := range c.opts.ownSamples {
+		for _, s := range fieldsOf(sample) {
+			isOtherValue := s.path == f.path && s.isScalar() && !seen[s.normalKey()]
+			if isOtherValue && len(values) < maxOwnSampleValues {
+				seen[s.normalKey()] = true
+				values = append(values, s.tree)
+			}
+		}
+	}
+	return values
 }
 
 // isFiltered reports whether merge3 drops a field because of its value, as with a negative quantity.

@@ -87,6 +87,29 @@ func TestLossOfOneValue(t *testing.T) {
 	}
 }
 
+func TestOwnSamplesShowConversionToZero(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		paidRate     float64
+		wantsRefusal bool
+	}{{"converted", 1, false}, {"dropped", 0, true}} {
+		convert := func(v *invoice) {
+			if v.State == "paid" {
+				v.Rate = c.paidRate
+			}
+			v.State = ""
+		}
+		samples := samplesFrom(`{"state":"new"}`, `{"state":"open"}`, `{"state":"paid"}`)
+		check := &checker{ctx: t.Context(), merge: invoiceMerge3(convert), opts: Options{Quick: true, Features: resolver.FeatureMerge3, ownSamples: samples}}
+		v := newValue([]byte(`{"id":1,"open":true,"state":"open"}`))
+		out, err := check.selfMerge(v)
+		assert.OK(t, err)
+		if loss := check.lossOf(v, out); (loss != "") != c.wantsRefusal {
+			t.Errorf("%s: got the loss %q", c.name, loss)
+		}
+	}
+}
+
 func TestRightMerge3IsCheckedWithoutCalls(t *testing.T) {
 	check := &checker{ctx: t.Context(), merge: invoiceMerge3(keepInvoice), opts: Options{Quick: true, Features: resolver.FeatureMerge3}}
 	in := []resolver.Sibling{{Value: []byte(`{"n":5}`), Ancestor: true}, {Value: []byte(`{"n":6}`)}, {Value: []byte(`{"n":7,"a":"x"}`)}}
