@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/resolver"
 )
 
@@ -67,7 +68,7 @@ func TestHostileValues(t *testing.T) {
 	r, err := resolver.New(resolver.Options{Limits: limits})
 	assert.OK(t, err)
 	defer r.Close(t.Context()) //nolint:errcheck // the test is over
-	large, small := hostileValues(mib), hostileValues(mib/32)
+	large, small := hostileValues(testenv.Size(mib/8, mib)), hostileValues(mib/32)
 	for _, name := range textPlugins() {
 		m, valid := load(t, r, name), readVectors(t, name).Valid
 		values := small
@@ -106,6 +107,9 @@ func TestDefaultFuel(t *testing.T) {
 			}
 		}
 		if name != "json-merge" && name != "or-set" { // json-merge accepts any object, and or-set has extra parsing code
+			continue
+		}
+		if testing.Short() {
 			continue
 		}
 		for what, value := range bad {

@@ -120,6 +120,7 @@ func TestModules(t *testing.T) {
 // TestLawful runs the same law check as an upload.
 func TestLawful(t *testing.T) {
 	r := newRuntime(t)
+	rounds := testenv.Size(20, 60)
 	for _, name := range plugins.Names() {
 		b, _ := plugins.Module(name)
 		m := load(t, r, name)
@@ -130,8 +131,8 @@ func TestLawful(t *testing.T) {
 		report := laws.Check(t.Context(), func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
 			resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: "ks", Key: []byte("k"), Siblings: in}, 1<<20)
 			return resp, err
-		}, samples, laws.Options{Budget: time.Hour, Rounds: 60, Findings: true})
-		if report.Outcome != laws.Lawful || report.Tested < 60 || len(report.Findings) > 0 {
+		}, samples, laws.Options{Budget: time.Hour, Rounds: rounds, Findings: true})
+		if report.Outcome != laws.Lawful || report.Tested < rounds || len(report.Findings) > 0 {
 			t.Errorf("%s: %+v", name, report)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/plugins"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
@@ -209,7 +210,7 @@ func TestSampleOperationsAreLawful(t *testing.T) {
 		module, _ := plugins.Module(name)
 		samples, err := laws.SamplesOf(module, m)
 		assert.OK(t, err)
-		report := laws.CheckModule(t.Context(), m, "ks", nil, mib, samples, laws.Options{Budget: time.Hour})
+		report := laws.CheckModule(t.Context(), m, "ks", nil, mib, samples, laws.Options{Budget: time.Hour, Rounds: testenv.Size(16, 60)})
 		if report.Outcome != laws.Lawful || (m.HasUpdate() && report.Laws[laws.InTurn] == 0) || (!m.IgnoresAncestor() && !report.ThreeWay()) {
 			t.Errorf("%s: %s, %s, laws tested: %v", name, report.Outcome, report.Summary(), report.Laws)
 		}

@@ -1,4 +1,4 @@
-// Package testenv gives tests their seeds, random sources and module cache.
+// Package testenv gives tests their sizes, seeds, random sources and module cache.
 package testenv
 
 import (
@@ -41,4 +41,21 @@ func FirstSeed(t testing.TB) uint64 {
 	}
 	t.Logf("TEST_SEED=%d repeats these seeds", seed)
 	return seed
+}
+
+// Size returns short under -short, and long otherwise.
+func Size[T any](short, long T) T {
+	if testing.Short() {
+		return short
+	}
+	return long
+}
+
+// Sample returns every nth case under -short, starting with the first, and all cases otherwise.
+func Sample[T any](n int, cases []T) []T {
+	var sample []T
+	for i := 0; i < len(cases); i += Size(n, 1) {
+		sample = append(sample, cases[i])
+	}
+	return sample
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/testenv"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
@@ -112,7 +113,7 @@ func TestMerge3MarksMergesWithoutAncestor(t *testing.T) {
 			p.expect("12", "")
 		})
 	})
-	for _, changes := range []int{0, 40} {
+	for _, changes := range testenv.Sample(2, []int{0, 40}) {
 		t.Run(fmt.Sprintf("created on both sides, with %d changes", changes), func(t *testing.T) {
 			simulatePolls(t, func(p polls) {
 				p.Must(p.upload())

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
@@ -103,7 +104,7 @@ func TestStopAnswersClaimedWrites(t *testing.T) {
 			return r.Err
 		},
 	} {
-		for _, writers := range []int{1, 50} {
+		for _, writers := range testenv.Sample(2, []int{50, 1}) {
 			t.Run(fmt.Sprint(name, "/", writers), func(t *testing.T) {
 				withStopCluster(t, func(t *testing.T, c stopCluster) {
 					var wg sync.WaitGroup

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 )
@@ -13,7 +14,7 @@ import (
 // A node responds to gossip but not to requests. No write fails, latency returns to normal after
 // about a second, and the node is used again within a second of its recovery.
 func TestUnresponsiveNodeIsAvoided(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range testenv.Size[uint64](1, 4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			simulate(t, newOptions(5, seed, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
 				silent := fmt.Sprint("n", 1+seed)

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/disk"
 	"dynamo/node/record"
 	"dynamo/node/ring"
@@ -136,7 +137,7 @@ func TestRepairTables(t *testing.T) {
 			assert.OK(t, err)
 			assert.OK(t, disk.ReplaceFile(fs, fs.PathDir(path), name, b[:size/2]))
 		})
-		for i := range *damageFlips {
+		for i := range testenv.Size(2, *damageFlips) {
 			at := rng.IntN(size)
 			if i%2 == 0 {
 				at = size - 1 - at%2000 // index, filter, properties and footer

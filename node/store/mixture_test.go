@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/disk"
 )
 
@@ -396,10 +397,10 @@ func testMixtures(t *testing.T, seed uint64, first, second string) {
 		}
 	}
 	try(false, logs...)
-	for _, f := range all {
+	for _, f := range testenv.Sample(5, all) {
 		try(rng.IntN(2) == 0, f)
 	}
-	for range 40 {
+	for range testenv.Size(8, 40) {
 		try(rng.IntN(2) == 0, all[rng.IntN(len(all))], all[rng.IntN(len(all))])
 	}
 	t.Log(results)

@@ -80,18 +80,9 @@ func TestFailedStepStopsClients(t *testing.T) {
 
 func moduleCache() string { return testenv.ModuleCache() }
 
-// sample returns every fifth drill, so that it has some of each group.
-func sample(drills []Drill) (some []Drill) {
-	for i := 0; i < len(drills); i += 5 {
-		some = append(some, drills[i])
-	}
-	return some
-}
-
 func runAll(t *testing.T, drills []Drill, seeds uint64) {
-	if testing.Short() {
-		drills, seeds = sample(drills), 1
-	}
+	drills = testenv.Sample(5, drills) // some of each group
+	seeds = testenv.Size(1, seeds)
 	logger := slog.New(slog.DiscardHandler)
 	if *trace {
 		logger = slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelDebug}))

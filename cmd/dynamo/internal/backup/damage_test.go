@@ -161,6 +161,9 @@ func (s *countingStorage) Read(ctx context.Context, name string, offset, size in
 }
 
 func TestReadsOfIncrementDoNotGrow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes 30 backups")
+	}
 	withFixture(t, "lww", func(t *testing.T, f *fixture) {
 		var noise []byte // keeps the increments smaller than the full point
 		for i := range 10_000 {

@@ -11,6 +11,7 @@ import (
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/storage"
 	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
 	"dynamo/node/sim"
 )
 
@@ -37,7 +38,7 @@ func (f *fixture) clusters() []string {
 }
 
 func TestChosenIDDoesNotContinueLostCluster(t *testing.T) {
-	for _, release04 := range []bool{false, true} {
+	for _, release04 := range testenv.Sample(2, []bool{false, true}) {
 		synctest.Test(t, func(t *testing.T) {
 			f := foundChosen(t, 1, storage.Dir(t.TempDir()))
 			f.fill(30)

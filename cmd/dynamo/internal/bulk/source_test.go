@@ -134,7 +134,6 @@ func TestTypesAndDefects(t *testing.T) {
 		{file: strings.TrimSuffix(gzipped("id\na\n"), "\x00"), message: "truncated"},
 		{file: "PK\x03\x04", message: "save it as CSV"},
 		{file: "id\n" + strings.Repeat(",", textfile.MaxColumns), message: "more than 16384 columns"},
-		{file: "id\n\"" + strings.Repeat("x", textfile.MaxRecordBytes+1), message: "longer than 24 MiB"},
 		{file: "{\"id\":1,}\n{\"id\":2}", want: `2={"id":2}`, message: "line 1, column 9: invalid JSON"},
 		{file: `[{"id":1},`, want: `1={"id":1}`, message: "ends inside the JSON array"},
 		{file: `[] []`, message: "text follows"},
@@ -175,4 +174,15 @@ func FuzzSource(f *testing.F) {
 			return nil
 		}, func(error) {})
 	})
+}
+
+func TestOversizedRecord(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: parses 24 MiB")
+	}
+	file := "id\n\"" + strings.Repeat("x", textfile.MaxRecordBytes+1)
+	got, log := parse(file, SourceOptions{Keys: []string{"id"}})
+	if want := "longer than 24 MiB"; got != "" || !strings.Contains(log, want) {
+		t.Errorf("got %.60q and %q, want no records and %q", got, log, want)
+	}
 }

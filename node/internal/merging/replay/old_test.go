@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/testenv"
 	"dynamo/node/causal"
 )
 
@@ -215,7 +216,7 @@ func TestOldKeyMeetsSideWithoutReplica(t *testing.T) {
 		}, 100},
 	}
 	for age, create := range oldKeys() {
-		for _, p := range partitions {
+		for _, p := range testenv.Sample(3, partitions) {
 			t.Run(age+"/"+p.name, func(t *testing.T) {
 				c := newCluster(t)
 				c.resolver.MergesDeletes = true

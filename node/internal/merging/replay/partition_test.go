@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/internal/testenv"
 	"dynamo/node/causal"
 )
 
@@ -344,7 +345,7 @@ func TestLongChainOfDeferredWrites(t *testing.T) {
 	r.side[2] = 1
 	wantError(t, errors.Join(r.run(0, incrementOperation("a/1", 0)), r.run(2, incrementOperation("b/1", 0))), nil)
 	clients := []held{r.get(0), r.get(0)}
-	const writes = 3 * maxSingleRuns
+	writes := testenv.Size[byte](maxSingleRuns+8, 3*maxSingleRuns)
 	for range writes {
 		for i, h := range clients {
 			value := increment(h.value, 1+i)

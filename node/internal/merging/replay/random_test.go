@@ -70,7 +70,7 @@ type request struct {
 }
 
 func (r *randomRun) run() {
-	for len(r.counterOf) < 300 {
+	for len(r.counterOf) < testenv.Size(120, 300) {
 		if r.expiry {
 			r.advanceTime()
 		}
