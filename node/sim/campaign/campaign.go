@@ -17,8 +17,8 @@ import (
 
 	"dynamo/internal/variable"
 	"dynamo/node/sim/host"
-	"dynamo/node/sim/internal/protocol"
 	"dynamo/node/sim/plan"
+	"dynamo/node/sim/storm"
 )
 
 // Options configure a campaign.
@@ -68,7 +68,7 @@ type Summary struct {
 	ViolatedSeeds []uint64 `json:"violated_seeds"`
 }
 
-func (t *Summary) add(r protocol.Report) {
+func (t *Summary) add(r storm.Report) {
 	t.Seeds++
 	t.SimulatedSeconds += r.Simulated.Seconds()
 	t.Reads, t.Acked, t.Unknown, t.Refused = t.Reads+r.Reads, t.Acked+r.Acked, t.Unknown+r.Unknown, t.Refused+r.Refused
@@ -88,7 +88,7 @@ type seedRun struct {
 	plan   plan.Plan
 	done   chan struct{}
 	trace  bytes.Buffer
-	report protocol.Report
+	report storm.Report
 	err    error
 }
 
@@ -151,7 +151,7 @@ func Run(ctx context.Context, o Options, out io.Writer) (Summary, error) {
 	if err := json.NewEncoder(out).Encode(total); err != nil {
 		return total, err
 	}
-	if total.Seeds >= protocol.CoverageSeeds && total.Violations == 0 {
+	if total.Seeds >= storm.CoverageSeeds && total.Violations == 0 {
 		return total, coverage.Check()
 	}
 	return total, nil
@@ -200,13 +200,13 @@ func (c *runner) start(ctx context.Context, wg *sync.WaitGroup, started chan<- *
 }
 
 // simulate runs one plan. A panic or hang of the simulated cluster is reported as a violation.
-func (c *runner) simulate(ctx context.Context, p plan.Plan, trace io.Writer) (protocol.Report, error) {
-	request := protocol.Request{Plan: p, Resolver: c.opts.Resolver, ResolverConfig: c.opts.ResolverConfig, ResolverIsMerge3: c.opts.ResolverIsMerge3}
+func (c *runner) simulate(ctx context.Context, p plan.Plan, trace io.Writer) (storm.Report, error) {
+	request := storm.Request{Plan: p, Resolver: c.opts.Resolver, ResolverConfig: c.opts.ResolverConfig, ResolverIsMerge3: c.opts.ResolverIsMerge3}
 	r, err := c.machine.Run(ctx, request, trace)
-	if err == nil || ctx.Err() != nil || errors.Is(err, protocol.ErrRequest) {
+	if err == nil || ctx.Err() != nil || errors.Is(err, storm.ErrRequest) {
 		return r, err
 	}
-	return protocol.Report{Plan: p, Violations: []protocol.Violation{{Promise: "the run finishes", Detail: err.Error()}}}, nil
+	return storm.Report{Plan: p, Violations: []storm.Violation{{Promise: "the run finishes", Detail: err.Error()}}}, nil
 }
 
 // maxPrintedViolations limits the violations printed for each guarantee.
@@ -275,7 +275,7 @@ func (c *runner) truncate(detail string) string {
 const maxShrinkRuns = 60
 
 // shrink returns the report of the smallest plan found that reproduces r's first violation.
-func (c *runner) shrink(ctx context.Context, r protocol.Report) protocol.Report {
+func (c *runner) shrink(ctx context.Context, r storm.Report) storm.Report {
 	best := r
 	plan.Shrink(r.Plan, func(p plan.Plan) bool {
 		got, err := c.simulate(ctx, p, nil)

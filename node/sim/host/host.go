@@ -22,8 +22,8 @@ import (
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
 	"github.com/tetratelabs/wazero/sys"
 
-	"dynamo/node/sim/internal/protocol"
 	"dynamo/node/sim/merger"
+	"dynamo/node/sim/storm"
 )
 
 // Machine holds the compiled simulator. It is safe for concurrent use and must be closed.
@@ -123,10 +123,10 @@ func (c *clock) abortIfCanceled() {
 }
 
 // Run runs one simulation. The guest's log is written to trace, which may be nil.
-func (m *Machine) Run(ctx context.Context, q protocol.Request, trace io.Writer) (protocol.Report, error) {
+func (m *Machine) Run(ctx context.Context, q storm.Request, trace io.Writer) (storm.Report, error) {
 	in, err := json.Marshal(q)
 	if err != nil {
-		return protocol.Report{}, err
+		return storm.Report{}, err
 	}
 	if trace == nil {
 		trace = io.Discard
@@ -148,16 +148,16 @@ func (m *Machine) Run(ctx context.Context, q protocol.Request, trace io.Writer) 
 		WithOsyield(func() {})
 	runCtx := experimental.WithMemoryAllocator(context.WithValue(ctx, callStateKey{}, &callState{}), &m.memory)
 	instance, err := m.runtime.InstantiateModule(runCtx, m.module, config)
-	if exit := (*sys.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() == protocol.ExitRequest {
-		return protocol.Report{}, fmt.Errorf("%w%s", protocol.ErrRequest, strings.TrimPrefix(strings.TrimSpace(stderr.String()), protocol.ErrRequest.Error()))
+	if exit := (*sys.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() == storm.ExitRequest {
+		return storm.Report{}, fmt.Errorf("%w%s", storm.ErrRequest, strings.TrimPrefix(strings.TrimSpace(stderr.String()), storm.ErrRequest.Error()))
 	}
 	if err != nil {
-		return protocol.Report{}, fmt.Errorf("the simulator failed: %w\n%s", err, strings.TrimSpace(stderr.String()))
+		return storm.Report{}, fmt.Errorf("the simulator failed: %w\n%s", err, strings.TrimSpace(stderr.String()))
 	}
 	defer func() { _ = instance.Close(ctx) }() // the guest has already exited
-	var r protocol.Report
+	var r storm.Report
 	if err := json.Unmarshal(out.line, &r); err != nil {
-		return protocol.Report{}, fmt.Errorf("decode the simulator's report: %w", err)
+		return storm.Report{}, fmt.Errorf("decode the simulator's report: %w", err)
 	}
 	return r, nil
 }

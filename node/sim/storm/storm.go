@@ -22,7 +22,6 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
-	"dynamo/node/sim/internal/protocol"
 	"dynamo/node/sim/linear"
 	"dynamo/node/sim/mirror"
 	"dynamo/node/sim/oracle"
@@ -32,13 +31,21 @@ import (
 )
 
 // Request holds the inputs that determine a run.
-type Request = protocol.Request
+type Request struct {
+	Plan plan.Plan
+	// Resolver is an optional user module, which is tested in a separate keyspace.
+	Resolver []byte `json:",omitempty"`
+	// ResolverConfig is its configuration, such as a script or merge rules.
+	ResolverConfig []byte `json:",omitempty"`
+	// ResolverIsMerge3 gives its keyspace ancestors, without which the nodes would refuse it.
+	ResolverIsMerge3 bool `json:",omitempty"`
+}
 
 // ErrRequest means that a Request is invalid.
-var ErrRequest = protocol.ErrRequest
+var ErrRequest = errors.New("storm")
 
 // ExitRequest is the simulator's exit status for ErrRequest.
-const ExitRequest = protocol.ExitRequest
+const ExitRequest = 3
 
 // Options describe a run.
 type Options struct {
@@ -57,25 +64,63 @@ type Options struct {
 }
 
 // Violation describes a violated guarantee.
-type Violation = protocol.Violation
+type Violation struct {
+	// Promise is the short name of the guarantee.
+	Promise string
+	// Key is keyspace/key, or empty if the violation does not concern one key.
+	Key    string `json:",omitempty"`
+	Detail string
+	// Story is the key's history, as lines of text.
+	Story []string `json:",omitempty"`
+}
 
 // Counts holds the statistics of a workload.
-type Counts = protocol.Counts
+type Counts struct {
+	// Keys counts the keys used, and Reads the read requests.
+	Keys, Reads int
+	// Acked, Unknown and Refused count writes.
+	Acked, Unknown, Refused int
+	// Verified counts the required values that were checked.
+	Verified int
+}
 
-func addCounts(sum *Counts, c Counts) {
-	sum.Keys += c.Keys
-	sum.Reads += c.Reads
-	sum.Acked += c.Acked
-	sum.Unknown += c.Unknown
-	sum.Refused += c.Refused
-	sum.Verified += c.Verified
+func (c Counts) plus(d Counts) Counts {
+	return Counts{c.Keys + d.Keys, c.Reads + d.Reads, c.Acked + d.Acked, c.Unknown + d.Unknown, c.Refused + d.Refused, c.Verified + d.Verified}
 }
 
 // InvariantStats holds statistics of the invariant checks during a run and the leak checks after it.
-type InvariantStats = protocol.InvariantStats
+type InvariantStats struct {
+	watch.Stats
+	// Settled is nonzero if the run waited for garbage collection to finish. Goroutines and
+	// HeapBytes are the growth from before the run until after the cluster was closed.
+	Settled, Goroutines int
+	HeapBytes           int64
+}
 
 // Report is the result of a run.
-type Report = protocol.Report
+type Report struct {
+	Plan plan.Plan
+	// Simulated is how long the run took on the cluster's clock.
+	Simulated time.Duration
+	// Counts are the totals over all workloads.
+	Counts
+	// Workloads are counted by keyspace.
+	Workloads map[string]Counts
+	// Watched holds the statistics of the invariant and leak checks.
+	Watched InvariantStats
+	// Faults counts the injected faults by kind.
+	Faults map[plan.Kind]int
+	// Coverage counts the writes to keys with one writer, by kind of fault and then by kind of write.
+	Coverage map[string]map[string]int
+	// EarlierValues counts the values that were checked through the history API.
+	EarlierValues int
+	// SetAside counts databases that were unusable after damage.
+	SetAside   int
+	Violations []Violation
+	// Digest hashes all client and nemesis events with their times. Identical runs have equal
+	// digests.
+	Digest string
+}
 
 // run is the state of one run. Except for recorder and gate, it is owned by the goroutine of Run.
 type run struct {
@@ -437,7 +482,7 @@ func (r *run) countOperations() {
 		r.report.Coverage = r.variables.Coverage()
 	}
 	for _, w := range r.report.Workloads {
-		addCounts(&r.report.Counts, w)
+		r.report.Counts = r.report.plus(w)
 	}
 }
 

@@ -8,14 +8,13 @@ import (
 	"time"
 
 	"dynamo/internal/variable"
-	"dynamo/node/sim/internal/protocol"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/sim/plan"
 )
 
 // CoverageSeeds is the size from which a campaign must have tried each kind of write under each of its
 // kinds of fault.
-const CoverageSeeds = protocol.CoverageSeeds
+const CoverageSeeds = 100
 
 // Scripts and late retries are expensive, so only one in this many runs has them.
 const scriptOdds, lateRetryOdds = 32, 6

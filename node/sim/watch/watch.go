@@ -20,7 +20,6 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/merkle"
 	"dynamo/node/sim/history"
-	"dynamo/node/sim/internal/protocol"
 	"dynamo/node/store"
 )
 
@@ -63,7 +62,12 @@ type Keyspace struct {
 }
 
 // Stats holds the statistics of a Watcher.
-type Stats = protocol.Stats
+type Stats struct {
+	// Looks counts the scans, and Objects the changed objects that they checked.
+	Looks, Objects int
+	// The maximum numbers of versions and context entries in one object, and of hints on one node.
+	Siblings, Context, Hints int
+}
 
 // A Watcher reads the stores directly and sends no messages, so it does not affect the cluster.
 // Only Scan is safe for concurrent use.
