@@ -15,9 +15,11 @@ const (
 	tableShare = 16
 	// The tables between two cuts take about 1/rangeShare of the reserve.
 	rangeShare = 4
-	// Pebble does not limit the overlap of level 0 with the next level, but together they rarely exceed
-	// largeReserveBytes. With a smaller reserve, all tables end at cuts.
+	// Pebble does not limit the overlap of level 0 with the next level, but together they exceed largeReserveBytes
+	// only after a burst; see backlogBytes. With a smaller reserve, all tables end at cuts.
 	largeReserveBytes = 256 << 20
+	// Level 0 may count on 1/level0Share of a large reserve. The rest is for the tables that it overlaps.
+	level0Share = 2
 	// Pebble retries an automatic compaction that does not fit, and the reclaimer's compactions wait behind it.
 	// So with a small reserve, the database has fewer levels and sublevels whose tables can overlap, at the
 	// cost of more write amplification.
@@ -70,6 +72,18 @@ func (l *layout) configure(p *pebble.Options) {
 		l.current.Store(false)
 		flushBegin(i)
 	}
+}
+
+// backlogBytes returns the space beyond the reserve that a compaction of level 0 may need.
+//
+// Without cuts, one compaction can include all of level 0, which holds up to maxSublevels memtables. It has to fit,
+// because pebble may retry it at once, ahead of the reclaimer. After a failure in the other levels, pebble leaves
+// their tables alone for 30 s, and the reclaimer gets its turn.
+func (l *layout) backlogBytes() int64 {
+	if l.reserveBytes < largeReserveBytes {
+		return 0
+	}
+	return max(l.s.db.Metrics().Levels[0].TablesSize-l.reserveBytes/level0Share, 0)
 }
 
 // cuts returns the cuts for the tables that existed when the latest flush or compaction began.
