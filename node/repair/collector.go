@@ -11,6 +11,7 @@ import (
 	"dynamo/node/jobs"
 	"dynamo/node/merkle"
 	"dynamo/node/peer"
+	"dynamo/node/record"
 	"dynamo/node/replica"
 	"dynamo/node/ring"
 	"dynamo/node/store"
@@ -74,7 +75,7 @@ type collector struct {
 	passes passes
 	stats  settleStats
 	spent  spentTracker
-	clean  map[store.TreeID]cleanTree
+	scans  map[store.TreeID]treeScan
 	// rewriting is a lock shared by the concurrent batches of a round. It guards spent, and limits the
 	// round to one resolver instance, because client requests need them too.
 	rewriting chan struct{}
@@ -97,7 +98,7 @@ type collectorOptions struct {
 }
 
 func newCollector(o Options, p passes) *collector {
-	return &collector{ctx: p.ctx, passes: p, spent: make(spentTracker), clean: make(map[store.TreeID]cleanTree), rewriting: make(chan struct{}, 1), opts: collectorOptions{
+	return &collector{ctx: p.ctx, passes: p, spent: make(spentTracker), scans: make(map[store.TreeID]treeScan), rewriting: make(chan struct{}, 1), opts: collectorOptions{
 		Self: o.Self, View: o.View, Members: o.Members, Transport: o.Transport, Trees: o.Trees, Copies: o.Copies, Merger: o.Merger,
 		SettleAfter: o.SettleAfter, RaiseHorizon: o.RaiseHorizon, Age: o.Age, Now: o.Now, Logger: o.Logger,
 	}}
@@ -119,6 +120,15 @@ func (gc *collector) collect(at cursor) cursor {
 		v := gc.opts.View()
 		if v.Moving() {
 			break // the owners of partitions are changing
+		}
+		// Look for the keys of a round only if it can run.
+		if err := gc.checkReachable(v); err != nil {
+			gc.stats.add(func(s *SettleStats) {
+				s.Rounds++
+				s.Aborted++
+			})
+			gc.opts.Logger.Debug("garbage collection postponed", "err", err)
+			break
 		}
 		limit := roundKeys
 		late := gc.opts.Now().Sub(began) > gc.passes.interval
@@ -153,7 +163,7 @@ func (gc *collector) collect(at cursor) cursor {
 // candidates. It reads only local data, so the backlog metric keeps growing while a member is down
 // and no round can run.
 func (gc *collector) countBacklog(v *cluster.View) (trees []store.TreeID) {
-	maps.DeleteFunc(gc.clean, func(id store.TreeID, _ cleanTree) bool {
+	maps.DeleteFunc(gc.scans, func(id store.TreeID, _ treeScan) bool {
 		_, exists := v.KeyspaceByID(id.Keyspace)
 		return !exists
 	})
@@ -161,13 +171,10 @@ func (gc *collector) countBacklog(v *cluster.View) (trees []store.TreeID) {
 	for _, ks := range v.Keyspaces() {
 		for p := range v.Ring.Q() {
 			id := store.TreeID{Partition: ring.Partition(p), Keyspace: ks.ID()}
-			found := false
-			gc.scan(v, id, nil, func(c candidate) bool {
-				backlog.add(c, 1)
-				found = true
-				return true
-			})
-			if found {
+			count := gc.countTree(v, id)
+			backlog.Tombstones += count.backlog.Tombstones
+			backlog.Other += count.backlog.Other
+			if count.hasCandidates {
 				trees = append(trees, id)
 			}
 		}
@@ -176,11 +183,37 @@ func (gc *collector) countBacklog(v *cluster.View) (trees []store.TreeID) {
 	return trees
 }
 
+// countTree counts the garbage of a tree, unless the last count is still valid.
+func (gc *collector) countTree(v *cluster.View, id store.TreeID) treeScan {
+	wanted := gc.garbageFlags(v, id)
+	if wanted == 0 {
+		return treeScan{}
+	}
+	root, sound := gc.opts.Trees.TreeRoot(id)
+	result := treeScan{root: root, scannedAt: gc.opts.Now(), wanted: wanted}
+	if last := gc.scans[id]; sound && last.stillValid(result, gc.opts.SettleAfter) {
+		return last
+	}
+	delete(gc.scans, id)
+	if sound && root.IsZero() {
+		return result
+	}
+	result.nextDue = gc.scan(id, wanted, nil, func(c candidate) bool {
+		result.backlog.add(c, 1)
+		result.hasCandidates = true
+		return true
+	})
+	if sound {
+		gc.scans[id] = result
+	}
+	return result
+}
+
 // candidates returns up to limit keys from the cursor on, and the cursor after them.
 func (gc *collector) candidates(v *cluster.View, at cursor, limit int) ([]candidate, cursor) {
 	var keys []candidate
 	for ; len(at.trees) > 0; at.nextTree() {
-		gc.scan(v, at.trees[0], at.after, func(c candidate) bool {
+		gc.scan(at.trees[0], gc.garbageFlags(v, at.trees[0]), at.after, func(c candidate) bool {
 			if c.busy {
 				if at.busy == maxBusyKeys {
 					return true
@@ -198,16 +231,15 @@ func (gc *collector) candidates(v *cluster.View, at cursor, limit int) ([]candid
 	return keys, at
 }
 
-// scan calls fn for each key of a tree that may have garbage to collect, until fn returns false. It
-// does nothing unless this node is the first primary of the partition.
-func (gc *collector) scan(v *cluster.View, id store.TreeID, after []byte, fn func(candidate) bool) {
+// garbageFlags returns the flags that mark garbage in a tree, or 0 if this node does not collect it.
+func (gc *collector) garbageFlags(v *cluster.View, id store.TreeID) record.EntryFlags {
 	ks, ok := v.KeyspaceByID(id.Keyspace)
 	if !ok || ks.InRestore || gc.ctx.Err() != nil {
-		return
+		return 0
 	}
 	isFirstPrimary := slices.Index(v.Ring.PreferenceList(id.Partition), gc.opts.Self) == 0
 	if !isFirstPrimary {
-		return
+		return 0
 	}
 	// The garbage is tombstones, large contexts and past versions. Histories are garbage too if the keyspace has
 	// no ancestors any more, and siblings if a lawful resolver can collapse them.
@@ -218,34 +250,38 @@ func (gc *collector) scan(v *cluster.View, id store.TreeID, after []byte, fn fun
 	if replica.PolicyOf(v, ks).Lawful {
 		wanted |= store.EntrySiblings
 	}
-	root, sound := gc.opts.Trees.TreeRoot(id)
-	// The scrub can correct flags without changing the root, so no result outlasts its period.
-	result := cleanTree{root: root, scannedAt: gc.opts.Now(), wanted: wanted, firstDue: scrubPeriod}
-	if sound && (root.IsZero() || gc.clean[id].stillClean(result, gc.opts.SettleAfter)) {
-		return
+	return wanted
+}
+
+// scan calls fn for each key of a tree that may have garbage to collect, until fn returns false. It returns
+// the time until another of the visited keys is due, or 0 if it could not read them.
+func (gc *collector) scan(id store.TreeID, wanted record.EntryFlags, after []byte, fn func(candidate) bool) time.Duration {
+	if wanted == 0 {
+		return 0
 	}
-	delete(gc.clean, id)
-	isClean := sound && after == nil
+	// The scrub can correct flags without changing the root, so no result outlasts its period.
+	nextDue := scrubPeriod
 	err := gc.opts.Trees.Entries(id, 0, merkle.Positions, after, func(e store.Entry) bool {
 		if e.Flags&wanted == 0 {
 			return true
 		}
 		dueIn := gc.opts.SettleAfter - gc.opts.Age(e.Changed)
-		result.firstDue = min(result.firstDue, dueIn)
+		if dueIn >= 0 {
+			nextDue = min(nextDue, dueIn)
+		}
 		switch {
 		case dueIn < 0:
-			isClean = false
 			return fn(candidate{id: id, key: e.Key, hash: e.Hash, deleted: e.Flags&store.EntryDeleted != 0})
 		case e.Flags&store.EntryCrowded != 0:
 			// The key has changed recently, but its context may still lose actors; see spent.go.
-			isClean = false
 			return fn(candidate{id: id, key: e.Key, busy: true})
 		}
 		return true
 	})
 	if err != nil {
+		ks, _ := gc.opts.View().KeyspaceByID(id.Keyspace)
 		gc.opts.Logger.Warn("failed to read the index", "keyspace", ks.Name, "partition", id.Partition, "err", err)
-	} else if isClean {
-		gc.clean[id] = result
+		return 0
 	}
+	return nextDue
 }

@@ -149,18 +149,21 @@ func (gc *collector) mayCollect(keys []candidate) bool {
 		gc.spent.anyBefore(gc.opts.Now().Add(-gc.opts.SettleAfter*3/4))
 }
 
+// checkReachable returns an error if a member that a round needs is unreachable.
+func (gc *collector) checkReachable(v *cluster.View) error {
+	for _, m := range v.Holders() {
+		if m.ID != gc.opts.Self && !gc.opts.Members.Reachable(m.ID) {
+			return fmt.Errorf("repair: member %s is unreachable", m.ID)
+		}
+	}
+	return nil
+}
+
 // fence runs the barrier and fence steps of a garbage collection round. Afterwards, every member
 // rejects objects that were sent before the round. It returns the partitions that the round must skip
 // because a member has hints or unowned objects for them.
 func (gc *collector) fence(v *cluster.View) (map[ring.Partition]bool, error) {
-	holders := v.Holders()
-	members := make([]string, len(holders))
-	for i, m := range holders {
-		members[i] = m.ID
-		if m.ID != gc.opts.Self && !gc.opts.Members.Reachable(m.ID) {
-			return nil, fmt.Errorf("repair: member %s is unreachable", m.ID)
-		}
-	}
+	members := cluster.IDs(v.Holders())
 	barriers, err := callAll[*wire.SettleBarrierReply](gc, members, &wire.SettleBarrier{})
 	if err != nil {
 		return nil, err

@@ -14,7 +14,8 @@ import (
 // All primaries must report the actor as spent, with the same counter, in two settle rounds that
 // are settle_after apart. By the second round, no message that could carry one of its versions is
 // still in flight, and a disk restored from a snapshot also has the actor as spent. See
-// docs/decisions/0010. Tests in node/causal show that each condition is necessary.
+// docs/internals/decisions/0010-contexts-stay-small.md. Tests in node/causal show that each
+// condition is necessary.
 
 // maxBusyKeys limits the frequently written keys per pass and in a spentTracker.
 const maxBusyKeys = 1024
