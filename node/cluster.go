@@ -83,6 +83,8 @@ func (n *Node) openMembership() error {
 		Self:            n.opts.ID,
 		State:           n.state,
 		Transport:       n.transport,
+		Inserter:        n.state,
+		InsertFormat:    n.format.For(cluster.InsertFormat),
 		Every:           moveInterval,
 		RefusedDatabase: n.admission.RefusedDatabase,
 		JoinRequests:    n.admission.JoinRequests,

@@ -333,7 +333,7 @@ func (s *State) Place(ctx context.Context, running func(id string) bool) (bool, 
 func newRingBody(history []ring.Member) ringBody {
 	var b ringBody
 	for _, m := range history {
-		b.Members = append(b.Members, ringEntry{ID: m.ID, Zone: m.Zone, Weight: m.Weight, Joined: m.Joined, Left: m.Left})
+		b.Members = append(b.Members, ringEntry(m))
 	}
 	return b
 }

@@ -55,6 +55,8 @@ type ringEntry struct {
 	Weight int    `json:"weight"`
 	Joined uint64 `json:"joined"`
 	Left   uint64 `json:"left,omitempty"`
+	// Inserted needs storage format 6. Earlier releases would ignore it, and compute other owners.
+	Inserted bool `json:"inserted,omitempty"`
 }
 
 // ringBody is the body of a ring record. A retired ring has no members.
@@ -96,7 +98,7 @@ func (c *decodedRecords) readRing(key string, body []byte) bool {
 	}
 	r := ringRecord{key: key}
 	for _, m := range b.Members {
-		r.history = append(r.history, ring.Member{ID: m.ID, Zone: m.Zone, Weight: m.Weight, Joined: m.Joined, Left: m.Left})
+		r.history = append(r.history, ring.Member(m))
 	}
 	c.rings = append(c.rings, r)
 	return true

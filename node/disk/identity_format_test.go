@@ -34,15 +34,17 @@ func TestIdentityOfRelease03(t *testing.T) {
 	}
 }
 
-// Release 0.4 knows the versions up to 3, and reports a newer release for any other.
-func TestIdentityMarksFormat5(t *testing.T) {
-	f := identityFile{format: 5}
-	marked := f.encode()
-	if marked[0] != 4 || !validChecksum(marked) {
-		t.Errorf("got %x, want version 4 and a valid checksum", marked)
-	}
-	got, err := decodeIdentity(marked)
-	if err != nil || got != f {
-		t.Errorf("got %+v, %v; want %+v", got, err, f)
+// Release 0.4 knows the versions up to 3, and 0.6 those up to 4. They report a newer release for any other.
+func TestIdentityMarksFormat(t *testing.T) {
+	for format, version := range map[int]byte{5: 4, 6: 5} {
+		f := identityFile{format: format}
+		marked := f.encode()
+		if marked[0] != version || !validChecksum(marked) {
+			t.Errorf("got %x, want version %d and a valid checksum", marked, version)
+		}
+		got, err := decodeIdentity(marked)
+		if err != nil || got != f {
+			t.Errorf("got %+v, %v; want %+v", got, err, f)
+		}
 	}
 }

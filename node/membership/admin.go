@@ -173,28 +173,29 @@ func (m *Mover) plan(v *cluster.View, p schema.MembershipPlan) (schema.Membershi
 		return p, membershipError(err)
 	}
 	c := m.countKeys(m.opts.State.View())
+	full := fullDisks(health.Collect(m.ctx, m.opts.Transport, slices.Sorted(maps.Keys(c.copies))).Nodes)
+	if inserted := m.ringAvoiding(v, history, to, full); inserted != nil && m.opts.InsertFormat.Check() == nil {
+		to = inserted // as avoidFullDisks will decide
+	}
 	for _, t := range c.transfers(v, to) {
 		p.Partitions += t.Partitions
 		p.Keys += t.KeysTotal
 		p.Bytes += t.BytesTotal
 		p.Moves = append(p.Moves, schema.MembershipMove{From: t.From, To: t.To, Partitions: t.Partitions, Keys: t.KeysTotal, Bytes: t.BytesTotal})
 	}
-	p.Warnings = append(v.ZoneWarnings(to), m.fullReceiverWarnings(c, p.Moves)...)
+	p.Warnings = append(v.ZoneWarnings(to), fullReceiverWarnings(full, p.Moves)...)
 	return p, nil
 }
 
-// fullReceiverWarnings names the members that would gain partitions although their disks are full. Even a join moves a
-// few partitions between the existing members.
-func (m *Mover) fullReceiverWarnings(c keyCounts, moves []schema.MembershipMove) (warnings []string) {
+// fullReceiverWarnings names the members that would gain partitions although their disks are full.
+func fullReceiverWarnings(full []string, moves []schema.MembershipMove) (warnings []string) {
 	gained := make(map[string]int)
 	for _, move := range moves {
-		if _, answered := c.copies[move.To]; answered {
-			gained[move.To] += move.Partitions
-		}
+		gained[move.To] += move.Partitions
 	}
-	for _, n := range health.Collect(m.ctx, m.opts.Transport, slices.Sorted(maps.Keys(gained))).Nodes {
-		if isFull(n) {
-			warnings = append(warnings, fmt.Sprintf("%s would gain %d partition(s), but its disk is full: the change waits until it has space; replace it first", n.ID, gained[n.ID]))
+	for _, id := range full {
+		if gained[id] > 0 {
+			warnings = append(warnings, fmt.Sprintf("%s would gain %d partition(s), but its disk is full: the change waits until it has space; replace it first", id, gained[id]))
 		}
 	}
 	return warnings

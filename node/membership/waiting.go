@@ -104,6 +104,11 @@ func (m *Mover) askForObstacles(v *cluster.View) (actions, delays []string) {
 			}
 		}
 	}
+	if len(actions) > 0 && m.ringAvoiding(v, v.History(), v.Ring, fullDisks(reports)) != nil {
+		if err := m.opts.InsertFormat.Check(); err != nil {
+			actions = append(actions, "the join cannot avoid full disks: "+err.Error())
+		}
+	}
 	slices.Sort(actions)
 	return slices.Compact(actions), delays
 }

@@ -19,6 +19,8 @@ type assignment struct {
 	own    []int32 // per partition: owner of its token
 	steps  uint64
 	search search
+	// displaced has, by partition, the former owners of its token that stay in the walk, oldest first.
+	displaced map[int][]int32
 }
 
 func newAssignment(q int, record []Member) *assignment {
@@ -28,6 +30,8 @@ func newAssignment(q int, record []Member) *assignment {
 		live:   make([]bool, len(record)),
 		count:  make([]int, len(record)),
 		own:    slices.Repeat([]int32{noMember}, q),
+
+		displaced: make(map[int][]int32),
 	}
 	zones := make(map[string]int32)
 	for i, m := range record {
@@ -81,6 +85,7 @@ func (a *assignment) apply(s step) error {
 		a.steal(newcomer, give, &rnd)
 	}
 	a.search.improve(a, members, from, orphans, newcomer, &rnd)
+	a.updateDisplaced(from, newcomer)
 	return nil
 }
 
@@ -98,6 +103,7 @@ func (a *assignment) leave(s step) {
 			a.own[p] = replacement
 		}
 	}
+	a.renameDisplaced(int32(s.left), replacement)
 	a.search.rename(int32(s.left), replacement)
 }
 

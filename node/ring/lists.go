@@ -1,5 +1,7 @@
 package ring
 
+import "slices"
+
 // preferenceLists computes the preference lists of all partitions. list[p] is the offset of p's
 // list in names. Equal lists are stored once.
 //
@@ -8,14 +10,17 @@ package ring
 // zone: round r takes the nodes numbered r, in visit order. The visit order from p is the visit
 // order from p+1 with the owner of p moved to the front. One backward pass over the ring therefore
 // gives all lists in O(Q * members) time.
-func preferenceLists(own []int32, record []Member, zone []int32, live int) (list []uint32, names []string) {
-	order := visitOrder(own, len(record), live)
+func preferenceLists(own []int32, displaced map[int][]int32, record []Member, zone []int32, live int) (list []uint32, names []string) {
+	order := visitOrder(own, displaced, len(record), live)
 	list = make([]uint32, len(own))
 	known := make(map[string]uint32) // offset by encoded list
 	var members []int32              // all lists, concatenated
 	ranks := newRanking(len(record), live)
 	key := make([]byte, 0, 4*live)
 	for p := len(own) - 1; p >= 0; p-- {
+		for _, former := range displaced[p] {
+			moveToFront(order, former)
+		}
 		moveToFront(order, own[p])
 		key = key[:0]
 		sorted := ranks.sort(order, zone)
@@ -38,13 +43,19 @@ func preferenceLists(own []int32, record []Member, zone []int32, live int) (list
 }
 
 // visitOrder returns the owners in the order in which a walk from partition 0 first visits them.
-func visitOrder(own []int32, members, live int) []int32 {
+func visitOrder(own []int32, displaced map[int][]int32, members, live int) []int32 {
 	order := make([]int32, 0, live)
 	visited := make([]bool, members)
-	for _, o := range own {
+	visit := func(o int32) {
 		if !visited[o] {
 			visited[o] = true
 			order = append(order, o)
+		}
+	}
+	for p, o := range own {
+		visit(o)
+		for _, former := range slices.Backward(displaced[p]) {
+			visit(former)
 		}
 	}
 	return order

@@ -47,6 +47,8 @@ type Member struct {
 	// Left is 0 for a current member. Otherwise it is the sequence number of the leave, which is
 	// greater than Joined. Former members stay in the record.
 	Left uint64
+	// Inserted means that the join gives replicas to this member alone, at some cost in balance; see insert.go.
+	Inserted bool
 }
 
 // step is one event of the history: the bootstrap (several joins), a join, a leave, or a

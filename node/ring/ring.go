@@ -43,7 +43,7 @@ func New(q int, members []Member) (*Ring, error) {
 			r.tokens[m.ID] = a.count[i]
 		}
 	}
-	r.list, r.names = preferenceLists(a.own, record, a.zone, len(r.tokens))
+	r.list, r.names = preferenceLists(a.own, a.displaced, record, a.zone, len(r.tokens))
 	return r, nil
 }
 

@@ -12,7 +12,7 @@ import (
 func TestRollingUpgradeFrom05(t *testing.T) { testUpgradeWithinFormat5(t, release05) }
 func TestRollingUpgradeFrom06(t *testing.T) { testUpgradeWithinFormat5(t, release06) }
 
-// These releases have the same storage formats, so a downgrade works even while the latest one is active.
+// These releases have storage format 5, so a downgrade works while that is active.
 func testUpgradeWithinFormat5(t *testing.T, commit string) {
 	current, previous := builder.Binary(t), releaseBinary(t, commit)
 	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 3)})}

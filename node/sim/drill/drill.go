@@ -103,6 +103,7 @@ func All() []Drill {
 		damageDrills(),
 		membershipCommands(),
 		fullDiskDrills(),
+		fullClusterDrills(),
 		canStopDrills(),
 		conditionDrills(),
 		snapshotDrills(),

@@ -62,12 +62,15 @@ func (c *fullCluster) setFree(bytes int64, ids ...string) {
 // writeKeys writes enough new keys to reach nearly all partitions.
 func (c *fullCluster) writeKeys(via, idempotencyKey string, o coordinator.Options) {
 	for range 48 {
-		key := fmt.Sprintf("k%d-%d", c.opts.Seed, len(c.keys))
-		c.Write(via, coordinator.WriteRequest{
-			Keyspace: notes, Key: []byte(key), Value: causal.Value{Bytes: []byte(key)}, IdempotencyKey: idempotencyKey, Options: o,
-		})
-		c.keys = append(c.keys, key)
+		c.writeKey(via, fmt.Sprintf("k%d-%d", c.opts.Seed, len(c.keys)), idempotencyKey, o)
 	}
+}
+
+func (c *fullCluster) writeKey(via, key, idempotencyKey string, o coordinator.Options) {
+	c.Write(via, coordinator.WriteRequest{
+		Keyspace: notes, Key: []byte(key), Value: causal.Value{Bytes: []byte(key)}, IdempotencyKey: idempotencyKey, Options: o,
+	})
+	c.keys = append(c.keys, key)
 }
 
 // join starts a spare and adds it, in place of the member replaces if that is not empty.

@@ -7,21 +7,23 @@ import (
 
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/node/causal"
-	"dynamo/node/schema"
 )
 
 // restoreFormat is the storage format that every restore needs. Nodes check it in the first step.
 const restoreFormat = 3
 
+// maxObjectFormat is the highest storage format that an object can need.
+const maxObjectFormat = 5
+
 // checkFormat fails if a selected object needs a storage format that is not available in the cluster.
 //
 // A node rejects such an object too, but only after the restore has closed the keyspaces and loaded
 // other objects, and release 0.3 does not recognize it. A manifest does not name the formats of its
-// objects, so checkFormat has to read them, unless all formats are available.
+// objects, so checkFormat has to read them, unless maxObjectFormat is available.
 func (r *restoreRun) checkFormat(ctx context.Context, keyspaces []*source) error {
 	info := r.cluster
 	available := info.Format.Available
-	if available < restoreFormat || available >= schema.LatestFormat {
+	if available < restoreFormat || available >= maxObjectFormat {
 		return nil
 	}
 	reason := cmp.Or(info.Format.Reason, fmt.Sprintf("node %s runs an older release; upgrade it", info.Node))

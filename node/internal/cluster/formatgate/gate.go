@@ -1,4 +1,4 @@
-// Package formatgate decides when a node may use storage formats 3 to 5.
+// Package formatgate decides when a node may use storage formats 3 to 6.
 //
 // Every process announces the highest format that it accepts ([cluster.AnnounceFormat]). A format
 // is available while no member's latest announcement is lower. Its first use activates it and all
@@ -178,10 +178,14 @@ func (g *Gate) ownRemedy(format int) string {
 	return flagRemedy(g.opts.Self, g.opts.Max)
 }
 
-// peerRemedy says why a peer does not accept a format, and what to do. Release 0.n introduced
-// format n. It announces the same as a later release with --max-format n.
+// peerRemedy says why a peer does not accept a format, and what to do. Up to 0.5, release 0.n introduced
+// format n, and 0.6 added none. A release announces the same as a later release with --max-format n.
 func peerRemedy(node string, announced, format int) string {
 	switch {
+	case announced == 0 && format > 5:
+		return fmt.Sprintf("node %s runs an older release; upgrade it to 0.7 or later", node)
+	case announced == 5:
+		return fmt.Sprintf("node %s runs release 0.5 or 0.6, or with --max-format 5; upgrade it, or start it without that flag", node)
 	case announced == 0:
 		return fmt.Sprintf("node %s runs an older release; upgrade it to 0.%d or later", node, format)
 	case announced <= Base:

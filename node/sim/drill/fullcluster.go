@@ -1,0 +1,102 @@
+package drill
+
+import (
+	"fmt"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/coordinator"
+	"dynamo/node/ring"
+	"dynamo/node/sim"
+	"dynamo/node/sim/history"
+)
+
+// fullClusterDrills lists the drills in which nodes join a cluster whose disks are all full, and stay so.
+func fullClusterDrills() []Drill {
+	// members and spares have the zone of each node. In all these layouts, an ordinary join moves replicas between members.
+	drill := func(name, members, spares string, partitions int, play func(c *fullCluster, spares []string)) Drill {
+		var spareIDs []string
+		for i := range spares {
+			spareIDs = append(spareIDs, fmt.Sprint("n", len(members)+i+1))
+		}
+		zones := members + spares
+		return Drill{name, history.NotLost, len(zones), func(s *stage) { play(s.fillAllDisks(partitions), spareIDs) }, func(o *sim.Options) {
+			o.Spare = spareIDs
+			o.Config.Partitions = partitions
+			for i, zone := range zones {
+				o.Config.Nodes[i].Zone = string(zone)
+			}
+		}}
+	}
+	oldMember := drill("full-cluster-has-old-member", "abcabc", "b", 16, fullClusterHasOldMember)
+	configure := oldMember.configure
+	oldMember.configure = func(o *sim.Options) {
+		configure(o)
+		o.MaxFormat = map[string]int{"n3": 5}
+	}
+	return []Drill{
+		drill("full-cluster-grows-in-one-zone", "aaaa", "aaa", 256, fullClusterGrows),
+		drill("full-cluster-grows-in-two-zones", "ababa", "ba", 64, fullClusterGrows),
+		drill("full-cluster-grows-in-three-zones", "abcabc", "bca", 64, fullClusterGrows),
+		drill("full-cluster-gets-new-zone", "abcabcab", "d", 64, fullClusterGrows),
+		oldMember,
+	}
+}
+
+// fillAllDisks writes a key to each partition, so that every move needs space, and then fills the disks.
+func (s *stage) fillAllDisks(partitions int) *fullCluster {
+	c := &fullCluster{stage: s}
+	c.Wait(10 * time.Second)
+	written := make(map[ring.Partition]bool)
+	for i := 0; len(written) < partitions; i++ {
+		key := fmt.Sprintf("k%d-%d", c.opts.Seed, i)
+		if p := ring.PartitionOf(ring.Hash(notes, []byte(key)), partitions); !written[p] {
+			written[p] = true
+			c.writeKey("n1", key, "first attempt", coordinator.Options{W: coordinator.QuorumAll})
+		}
+	}
+	c.setFree(scarceBytes, c.IDs...)
+	return c
+}
+
+// fullClusterGrows adds one node, and then the other spares together. Once there is space, the first leaves again.
+func fullClusterGrows(c *fullCluster, spares []string) {
+	for _, joiners := range [][]string{spares[:1], spares[1:]} {
+		for _, id := range joiners {
+			c.join(id, "")
+		}
+		c.expectMoved()
+	}
+	if c.Node("n2").Cluster().Info().Format.Active < cluster.InsertFormat {
+		c.Errorf("no join has had to avoid a full disk")
+	}
+	c.setFree(ampleBytes, c.IDs...)
+	c.MustDo(c.Node("n1").Membership().Leave(c.Ctx, spares[0], false))
+	c.exclude(spares[0])
+	c.expectMoved()
+}
+
+// expectMoved waits for the end of a change, and checks that exactly N replicas of each key are left.
+func (c *fullCluster) expectMoved() {
+	c.awaitMembers()
+	c.Wait(detectionDelay)
+	var replicas uint64
+	for _, id := range c.IDs {
+		c.awaitRelease(id)
+		replicas += c.Node(id).Keys()
+	}
+	if want := uint64(3 * len(c.keys)); replicas != want {
+		c.Errorf("%v store %d replicas, want %d", c.IDs, replicas, want)
+	}
+	for _, key := range c.keys {
+		c.ExpectNow(sim.Call{Via: "n2", Keyspace: notes, Key: key, Options: strict()}, key)
+	}
+}
+
+// fullClusterHasOldMember checks that a join waits, and says why, while n3 would compute other owners.
+func fullClusterHasOldMember(c *fullCluster, spares []string) {
+	c.join(spares[0], "")
+	c.awaitBlocked("n2", "storage format 6 is not available: node n3")
+	c.setFree(ampleBytes, c.IDs...)
+	c.expectMoved()
+}
