@@ -26,7 +26,7 @@ func (n *Node) Resolvers() *versions.Resolvers { return n.resolvers }
 // Keyspaces returns the service that administers keyspaces.
 func (n *Node) Keyspaces() *coordinator.Keyspaces {
 	k := n.uncheckedKeyspaces()
-	k.CheckOptions = n.resolvers.CheckOptions
+	k.Checker = n.resolvers
 	return k
 }
 

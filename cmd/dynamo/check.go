@@ -166,7 +166,7 @@ func (k checkReport) run(c *cobra.Command, format output, m resolverfile.Loaded,
 		return errors.New(versions.WithAdvice("the module breaks a law: "+r.Violation.String(), m.Module))
 	case laws.Inconclusive:
 		if r.Question != nil {
-			return fmt.Errorf("on invented siblings the module breaks a law: %s. %s", strings.TrimSuffix(r.Question.String(), "."), laws.CanOccur)
+			return fmt.Errorf("on invented siblings the module breaks a law: %s. %s", strings.TrimSuffix(r.Question.String(), "."), laws.QuestionAdvice)
 		}
 	case laws.Untested:
 		if r.Samples < 2 {

@@ -151,7 +151,7 @@ func checkResult(r laws.Report) schema.ResolverCheck {
 		out.OperationsUntested = r.OnlyOperationsUntested()
 		out.Detail = r.Summary()
 		if r.Question != nil && (len(r.Missed) == 0 || out.OperationsUntested) {
-			out.Question = laws.CanOccur
+			out.Question = laws.QuestionAdvice
 		}
 	}
 	return out

@@ -24,8 +24,8 @@ func TestCheckResult(t *testing.T) {
 			Outcome: laws.Inconclusive, Tested: 9, Failed: 3, Samples: 2, Unasked: 4, Missed: []string{laws.Idempotent}, Refusal: "no",
 		},
 		`{"outcome":"inconclusive","detail":"9 tests passed on 2 samples. On invented siblings a law is broken: commutative: f(b,a) = f(a,b) does not hold: ` +
-			`a = \"1\", b = \"2\", one side gives \"1\", the other \"2\". ` + laws.CanOccur + `","tested":9,"law":"commutative","equation":"f(b,a) = f(a,b)",` +
-			`"inputs_base64":["MQ==","Mg=="],"outputs_base64":["MQ==","Mg=="],"loss":"x","question":"` + laws.CanOccur + `"}`: {
+			`a = \"1\", b = \"2\", one side gives \"1\", the other \"2\". ` + laws.QuestionAdvice + `","tested":9,"law":"commutative","equation":"f(b,a) = f(a,b)",` +
+			`"inputs_base64":["MQ==","Mg=="],"outputs_base64":["MQ==","Mg=="],"loss":"x","question":"` + laws.QuestionAdvice + `"}`: {
 			Outcome: laws.Inconclusive, Tested: 9, Samples: 2, Question: &laws.Violation{Invented: true, Loss: "x", Equation: laws.Equation{
 				Law: laws.Commutative, Text: "f(b,a) = f(a,b)", Inputs: [][]byte{{'1'}, {'2'}}, Outputs: [2][]byte{{'1'}, {'2'}},
 			}},

@@ -63,9 +63,9 @@ const missedOperations = InTurn + " (the module has an update function but no sa
 
 const jsonType = "application/json"
 
-// CanOccur is the advice to show if a module breaks a law only on values that the check generated,
+// QuestionAdvice is the advice to show if a module breaks a law only on values that the check generated,
 // and not on its samples.
-const CanOccur = "Can siblings like these occur? If so, fix the resolver; if not, repeat with --check samples (in the API, check=samples)"
+const QuestionAdvice = "Can siblings like these occur? If so, fix the resolver; if not, repeat with --check samples (in the API, check=samples)"
 
 // Merge runs the module on siblings, from its initial state. The ancestor, if any, comes first.
 type Merge func(ctx context.Context, siblings []resolver.Sibling) (resolver.Response, error)
@@ -431,7 +431,7 @@ func (r Report) Summary() string {
 		}
 	}
 	if r.Question != nil {
-		fmt.Fprintf(&b, ". On invented siblings a law is broken: %s. %s", strings.TrimSuffix(r.Question.String(), "."), CanOccur)
+		fmt.Fprintf(&b, ". On invented siblings a law is broken: %s. %s", strings.TrimSuffix(r.Question.String(), "."), QuestionAdvice)
 		return b.String()
 	}
 	if failure := r.AlwaysFails(); failure != "" && r.Outcome == Inconclusive {

@@ -136,7 +136,7 @@ func TestDataLossIsReported(t *testing.T) {
 func TestDataLossOnInventedValues(t *testing.T) {
 	samples := samplesFrom(`{"id":1,"name":"ann"}`, `{"id":1,"mail":"x"}`, `{"id":2}`)
 	r := Check(t.Context(), documentMerge(false, mergeFields), samples, Options{Budget: time.Minute})
-	if r.Outcome != Inconclusive || r.Question == nil || r.Question.Law != Preserving || !r.Question.Invented || !strings.Contains(r.Summary(), CanOccur) {
+	if r.Outcome != Inconclusive || r.Question == nil || r.Question.Law != Preserving || !r.Question.Invented || !strings.Contains(r.Summary(), QuestionAdvice) {
 		t.Errorf("%s, %v: %s", r.Outcome, r.Violation, r.Summary())
 	}
 	if r := Check(t.Context(), documentMerge(true, mergeFields), samples, Options{Budget: time.Minute}); r.Outcome != Lawful {

@@ -43,10 +43,15 @@ type Formats interface {
 	ActivateFormat(ctx context.Context, format int) error
 }
 
+// OptionChecker can refuse a change of a keyspace's options.
+type OptionChecker interface {
+	CheckOptions(ctx context.Context, was, next cluster.Keyspace) error
+}
+
 // Keyspaces administers keyspaces (GET, PUT, DELETE /v1/keyspaces).
 type Keyspaces struct {
-	// CheckOptions, if not nil, can refuse a change of a keyspace's options.
-	CheckOptions func(ctx context.Context, was, next cluster.Keyspace) error
+	// Checker may be nil.
+	Checker OptionChecker
 
 	catalog Catalog
 	file    *config.Cluster
@@ -91,8 +96,8 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 	if err := k.edit(v, &trial, given); err != nil {
 		return schema.KeyspaceInfo{}, false, err
 	}
-	if k.CheckOptions != nil {
-		if err := k.CheckOptions(ctx, was, trial); err != nil {
+	if k.Checker != nil {
+		if err := k.Checker.CheckOptions(ctx, was, trial); err != nil {
 			return schema.KeyspaceInfo{}, false, err
 		}
 	}
