@@ -112,7 +112,7 @@ groups:
           summary: "{{ $labels.instance }} merges without an ancestor ({{ $labels.reason }}): changes may be overridden"
           runbook: docs/exact-merges.md#inexact-merges
       - alert: DynamoHorizonShortened
-        expr: max without (instance) (dynamo_keyspace_horizon_shortened) == 1
+        expr: max without (instance, pod) (dynamo_keyspace_horizon_shortened) == 1
         for: 10m
         labels: {severity: warning}
         annotations:
