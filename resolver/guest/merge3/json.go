@@ -54,13 +54,14 @@ func encode(v any) ([]byte, error) {
 	return bytes.TrimSuffix(out.Bytes(), []byte("\n")), err
 }
 
-// isEmpty is like v.IsZero, but also accepts empty maps and slices, and pointers to empty values.
+// isEmpty is like v.IsZero, but also accepts empty maps and slices, and pointers to empty containers.
 func isEmpty(v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Map, reflect.Slice:
 		return v.Len() == 0
 	case reflect.Pointer, reflect.Interface:
-		return v.IsNil() || isEmpty(v.Elem())
+		// A pointer to false, 0 or "" is a field that someone has set.
+		return v.IsNil() || (isContainer(v.Elem().Kind()) && isEmpty(v.Elem()))
 	case reflect.Struct:
 		// Projects compile this file with Go 1.24, which has no Value.Fields.
 		numFields := v.NumField()
@@ -72,4 +73,8 @@ func isEmpty(v reflect.Value) bool {
 		return true
 	}
 	return v.IsZero()
+}
+
+func isContainer(kind reflect.Kind) bool {
+	return kind == reflect.Struct || kind == reflect.Map || kind == reflect.Slice
 }

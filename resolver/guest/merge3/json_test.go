@@ -2,6 +2,7 @@ package merge3
 
 import (
 	"maps"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -60,6 +61,28 @@ func TestJSON(t *testing.T) {
 		}
 		if !strings.HasSuffix(got, c.want) {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+// An empty result deletes the key.
+func TestExplicitZeroIsNotEmpty(t *testing.T) {
+	type task struct {
+		Done  *bool
+		Note  any
+		Links map[string]int
+	}
+	for name, c := range map[string]struct {
+		value any
+		want  bool
+	}{
+		"empty map":                  {task{Links: map[string]int{}}, true},
+		"pointer to an empty struct": {&task{}, true},
+		"pointer to false":           {task{Done: new(bool)}, false},
+		"zero in an interface":       {task{Note: 0}, false},
+	} {
+		if got := isEmpty(reflect.ValueOf(c.value)); got != c.want {
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
 		}
 	}
 }
