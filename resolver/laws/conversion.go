@@ -47,15 +47,17 @@ func (c *checker) isMoved(v, out value, d change) bool {
 		return true
 	}
 	isIgnored := false
-	for _, other := range slices.Concat(c.alternatives(f), c.ownSampleValues(f)) {
+	changesResult := func(other *tree) bool {
 		result, err := c.selfMerge(v.withField(f, other))
 		if err != nil {
-			continue
+			return false
 		}
-		if !result.sameBytes(out) {
-			return true
-		}
-		isIgnored = true
+		isIgnored = result.sameBytes(out)
+		return !isIgnored
+	}
+	// The first list usually decides, and the second has to parse all samples while a client waits.
+	if slices.ContainsFunc(c.alternatives(f), changesResult) || slices.ContainsFunc(c.ownSampleValues(f), changesResult) {
+		return true
 	}
 	return !isIgnored
 }
