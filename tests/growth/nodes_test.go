@@ -200,7 +200,11 @@ func coresPerNode(t *testing.T, c *testcluster.Cluster, period time.Duration) fl
 func waitUntilIdle(t *testing.T, c *testcluster.Cluster) {
 	// Many nodes on few cores cannot reach a fixed share each, even if all are busy.
 	fairShare := float64(runtime.NumCPU()) / float64(len(c.Nodes))
-	maxIdleCores := min(0.1, 0.75*fairShare)
+	waitForLoadBelow(t, c, min(0.1, 0.75*fairShare))
+}
+
+// waitForLoadBelow waits until a node uses at most that share of a core.
+func waitForLoadBelow(t *testing.T, c *testcluster.Cluster, maxIdleCores float64) {
 	assert.OK(t, testcluster.Poll(t.Context(), 10*time.Minute, func(context.Context) error {
 		if cores := coresPerNode(t, c, 2*time.Second); cores > maxIdleCores {
 			return fmt.Errorf("each node still uses %.2f cores", cores)

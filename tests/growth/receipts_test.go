@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -31,7 +30,7 @@ func TestReceipts(t *testing.T) {
 
 	full := startKeyedWriter(t, binary)
 	const oldKey = "before the load"
-	full.put(0, []byte("v"), oldKey)
+	assert.OK(t, full.put(0, []byte("v"), oldKey))
 	full.putInBatches(*storedReceipts, []byte("v"))
 
 	var table strings.Builder
@@ -40,7 +39,7 @@ func TestReceipts(t *testing.T) {
 	full.cluster.Node("n1").Kill()
 	full.cluster.Start()
 	full.cluster.WaitReady()
-	waitUntilIdle(t, full.cluster) // the node builds the filters of its receipts
+	waitForLoadBelow(t, full.cluster, 0.05) // the node builds the filters of its receipts
 	startCPU := clusterCPU(t, full.cluster)
 	fmt.Fprintf(&table, "| after a restart | %s |\n", full.compareWithNew(binary))
 	fmt.Print(table.String())
@@ -92,24 +91,14 @@ func (w keyedWriter) compareWithNew(binary string) string {
 // keyOfWrite repeats a few keys, so that only the receipts make the database grow.
 func keyOfWrite(n int) string { return strconv.Itoa(n % 5000) }
 
-func (w keyedWriter) put(n int, value []byte, idempotencyKey string) {
+func (w keyedWriter) put(n int, value []byte, idempotencyKey string) error {
 	_, err := w.client.Put(w.t.Context(), receiptKeyspace, keyOfWrite(n), value, client.CallOptions{IdempotencyKey: idempotencyKey})
-	if err != nil {
-		w.t.Error(err)
-	}
+	return err
 }
 
 func (w keyedWriter) putSingly(count int, value []byte) {
 	const clients = 64
-	var wg sync.WaitGroup
-	for first := range clients {
-		wg.Go(func() {
-			for n := first; n < count && !w.t.Failed(); n += clients {
-				w.put(n, value, rand.Text())
-			}
-		})
-	}
-	wg.Wait()
+	inParallel(w.t, clients, count, func(n int) error { return w.put(n, value, rand.Text()) })
 }
 
 // putInBatches relies on the client to add the idempotency keys.
