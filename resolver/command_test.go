@@ -28,7 +28,7 @@ func commandModule(text string, code []byte) wasm.Module {
 		Memory:  []byte{0, 4},
 		Data: [][]byte{
 			wasm.ActiveData(16, vector),
-			slices.Concat([]byte{0}, wasm.I32(1024), []byte{wasm.OpEnd}, wasm.String(text)),
+			wasm.ActiveData(1024, []byte(text)),
 		},
 	}
 }

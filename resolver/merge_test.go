@@ -268,7 +268,7 @@ func TestLogIsTruncated(t *testing.T) {
 	a := resolverModule(nil, nil)
 	a = a.WithImports(wasm.Import{Module: "dynamo", Name: "log", Params: "ii"})
 	a.Funcs[1].Code = slices.Concat(wasm.I32(16), wasm.I32(60_000), wasm.Call(0), wasm.I32(-1), wasm.I32(9), wasm.Call(0), trapOp)
-	a.Data = [][]byte{slices.Concat([]byte{0}, wasm.I32(16), []byte{wasm.OpEnd}, wasm.String(strings.Repeat("x", 9000)))}
+	a = a.WithData(16, bytes.Repeat([]byte("x"), 9000))
 	m := mustCompile(t, r, a.Encode())
 	if _, _, err := m.Merge(t.Context(), twoSiblings(), 100); CodeOf(err) != CodeTrap {
 		t.Errorf("got %v, want %v", err, CodeTrap)

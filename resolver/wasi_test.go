@@ -17,13 +17,9 @@ const tick = 1000
 // wasiTestModule returns a module that runs code, which can call imports by index, and then
 // responds with the 32 bytes at address 64.
 func wasiTestModule(imports []wasm.Import, code []byte) wasm.Module {
-	n := len(imports)
 	head := slices.Concat(binary.LittleEndian.AppendUint32(nil, 0), make([]byte, 4), binary.LittleEndian.AppendUint32(nil, 32))
 	a := resolverModule(nil, slices.Concat(code, wasm.I64(52<<32|int64(12+32))))
-	a.Imports = imports
-	a.Exports = []wasm.Export{wasm.ExportMemory(), wasm.ExportFunc("dynamo_alloc", n), wasm.ExportFunc("dynamo_resolve_v1", n+1)}
-	a.Data = [][]byte{wasm.ActiveData(52, head)}
-	return a
+	return a.WithImports(imports...).WithData(52, head)
 }
 
 func mergePayload(t *testing.T, a wasm.Module, req Request) []byte {
