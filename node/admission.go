@@ -61,11 +61,7 @@ func (n *Node) isExcluded() bool { return !n.connected.Load() || n.admission.Ref
 
 // admitHello runs the checks of the handshake that every release understands.
 func (n *Node) admitHello(h peer.Hello) error {
-	if cluster.AcceptsCatchingUp(h.Nonce) {
-		n.olderPeers.Delete(h.Node)
-	} else {
-		n.olderPeers.Store(h.Node, true)
-	}
+	n.peerNonces.Store(h.Node, h.Nonce)
 	if err := n.format.AdmitHandshake(h.Node, cluster.AnnouncedFormat(h.Nonce)); err != nil {
 		return notMemberError{err}
 	}

@@ -71,6 +71,9 @@ func (s *Server) listKeys(c *request) error {
 	if err := c.growResponse(encodingCopies * size); err != nil {
 		return err
 	}
+	if page.Inexact != "" {
+		c.setHeader(headerInexact, page.Inexact)
+	}
 	return c.respondJSON(fasthttp.StatusOK, out)
 }
 

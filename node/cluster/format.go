@@ -44,6 +44,10 @@ func AcceptsCatchingUp(nonce [16]byte) bool {
 	return strings.HasPrefix(string(nonce[repliesMarkerOffset:]), repliesMarker+formatMarker)
 }
 
+// AcceptsFull reports whether the process with this nonce is known to decode the replies of a node with a full disk.
+// These came with the same release as InsertFormat.
+func AcceptsFull(nonce [16]byte) bool { return AnnouncedFormat(nonce) >= InsertFormat }
+
 func retiredKey(disk [16]byte) string { return kindRetired + "/" + hex.EncodeToString(disk[:]) }
 
 // raiseVersion writes a record that consists of its version alone, unless it has reached that version.

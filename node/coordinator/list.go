@@ -83,6 +83,7 @@ func (l *listing) maxBytes() int { return min(cmp.Or(l.req.MaxBytes, maxListByte
 
 // add appends the keys of one scan until the page is full.
 func (l *listing) add(ctx context.Context, s scanResult) error {
+	l.page.Inexact = markPartial(l.page.Inexact, s.partial)
 	needsObjects := l.req.Values || l.req.Meta
 	atOnce := initialListBatch
 	if !needsObjects {
@@ -159,6 +160,7 @@ func (l *listing) entry(ctx context.Context, k scannedKey, o causal.Object) (Lis
 		e.Size = len(resp.Newest().Bytes)
 		resp = resp.withoutBytes()
 	}
+	resp.Inexact = cmp.Or(resp.Inexact, l.page.Inexact)
 	e.Answer = &resp
 	return e, true, nil
 }

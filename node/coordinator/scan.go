@@ -52,6 +52,8 @@ type scanResult struct {
 	end  []byte
 	// unanswered are the members that did not reply.
 	unanswered []string
+	// partial means that only full disks have answered for some partition.
+	partial bool
 }
 
 // scannedKey is a key that at least one member has listed.
@@ -143,7 +145,15 @@ type scanReplies map[string]*memberKeys
 func (r scanReplies) counts(node string) bool { return r[node] != nil && !r[node].recovering }
 
 // isComplete reports whether a member's reply counts by itself.
-func (r scanReplies) isComplete(node string) bool { return r.counts(node) && !r[node].catchingUp }
+func (r scanReplies) isComplete(node string) bool {
+	return r.counts(node) && !r[node].catchingUp && !r[node].full
+}
+
+// hasOnlyFullDisks reports whether writes may have bypassed all owners of a partition that have replied.
+func (r scanReplies) hasOnlyFullDisks(at placement) bool {
+	hasSpace := func(node string) bool { return r[node] != nil && !r[node].full }
+	return slicesx.All(at.sets, func(set quorum.Set) bool { return set.Count(hasSpace) == 0 })
+}
 
 // check returns an error unless R replicas of every owner set have replied.
 func (r scanReplies) check(all []placement, failures []quorum.Failure) error {
@@ -163,7 +173,9 @@ type memberKeys struct {
 	end []byte
 	// recovering and catchingUp are Unsure and CatchingUp of wire.KeysReply.
 	recovering, catchingUp bool
-	err                    error
+	// full is Full of wire.KeysReply, if the plan distrusts full disks.
+	full bool
+	err  error
 }
 
 // scan asks every member for its next keys, and returns the range that all replies cover. It
@@ -202,8 +214,9 @@ wait:
 			if member.recovering {
 				failures = append(failures, quorum.Failure{Node: member.node, Err: errRecovering})
 			}
+			member.full = member.full && p.distrustsFullDisks()
 			answered[member.node] = member
-			waitsForAll = waitsForAll || member.catchingUp
+			waitsForAll = waitsForAll || member.catchingUp || member.full
 			covered = answered.check(all, nil) == nil
 		case <-ctx.Done():
 			failures = append(failures, quorum.Failure{Node: "deadline", Err: ctx.Err()})
@@ -214,6 +227,7 @@ wait:
 		return scanResult{}, err
 	}
 	out := mergeScans(p, answered)
+	out.partial = slices.ContainsFunc(all, answered.hasOnlyFullDisks)
 	out.unanswered = slicesx.Filter(p.list, func(id string) bool { return answered[id] == nil })
 	return out, nil
 }
@@ -243,6 +257,7 @@ func (sc *keyScanner) keysOf(ctx context.Context, node string, m *wire.Keys) *me
 	out.keys = reply.Keys
 	out.recovering = reply.Unsure
 	out.catchingUp = reply.CatchingUp
+	out.full = reply.Full
 	if reply.More {
 		out.end = reply.Keys[len(reply.Keys)-1].Key
 	}

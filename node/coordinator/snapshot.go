@@ -24,8 +24,8 @@ type Snapshot struct {
 	p       plan
 	request ReadRequest
 	// stored is the object as the replicas have it, without the markers of Object.
-	stored        causal.Object
-	usedFallbacks bool
+	stored  causal.Object
+	partial bool
 }
 
 // ReadSnapshot reads a key of a keyspace with ancestors. The result is valid until ctx ends.
@@ -49,7 +49,7 @@ func (c *Coordinator) ReadSnapshot(ctx context.Context, req ReadRequest) (*Snaps
 	log := &clusterLog{c: c, ctx: ctx, p: p, memory: req.Memory}
 	return &Snapshot{
 		Object: p.visible(o), NowMs: p.nowMs, Policy: p.policy, Log: log,
-		c: c, p: p, request: req, stored: o, usedFallbacks: read.usedFallbacks,
+		c: c, p: p, request: req, stored: o, partial: read.isPartial(),
 	}, nil
 }
 
@@ -99,7 +99,7 @@ func (s *Snapshot) Show(ctx context.Context, o causal.Object, raw bool) (Respons
 
 // Mark marks a response that was made from the snapshot as partial, if its read has needed fallbacks.
 func (s *Snapshot) Mark(resp Response) Response {
-	resp.Inexact = markPartial(resp.Inexact, s.usedFallbacks)
+	resp.Inexact = markPartial(resp.Inexact, s.partial)
 	return resp
 }
 

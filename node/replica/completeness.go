@@ -18,6 +18,8 @@ type Completeness struct {
 	MissingSources []string
 	// Behind lists the running owners with which the node has not caught up since an unclean shutdown.
 	Behind []string
+	// Full means that the disk refuses writes, which fallbacks may have acknowledged in its place. The replica still counts.
+	Full bool
 }
 
 // Counts reports whether the replica counts toward a quorum, at least beside the owners in Behind.
@@ -52,6 +54,8 @@ func (r *Replica) backlog() backlog.Backlog {
 	return r.opts.Backlog()
 }
 
+func (r *Replica) isFull() bool { return r.opts.Full != nil && r.opts.Full() }
+
 // isComplete reports whether all replicas of this node are complete, without looking at any partition.
 func (r *Replica) isComplete() bool { return len(r.backlog()) == 0 && !r.hasDeprecatedState() }
 
@@ -61,7 +65,7 @@ func (r *Replica) Completeness(id store.TreeID) Completeness {
 		return r.deprecatedCompleteness(id)
 	}
 	state := r.backlog().Replica(r.otherOwners(id))
-	return Completeness{Recovering: state.Unverified, MissingSources: state.Missing, Behind: state.Behind}
+	return Completeness{Recovering: state.Unverified, MissingSources: state.Missing, Behind: state.Behind, Full: r.isFull()}
 }
 
 // otherOwners returns the other members that own a tree, or nil if this node does not own it.
@@ -77,7 +81,7 @@ func (r *Replica) otherOwners(id store.TreeID) []string {
 // KeyCompleteness returns the state of a key's partition.
 func (r *Replica) KeyCompleteness(t wire.Target) Completeness {
 	if r.isComplete() { // saves hashing the key
-		return Completeness{}
+		return Completeness{Full: r.isFull()}
 	}
 	return r.Completeness(Ref(r.opts.View(), t, "").Tree())
 }

@@ -32,7 +32,7 @@ func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, erro
 		list = record.ListSiblings
 	}
 	state := r.keyspaceCompleteness(m.KeyspaceID)
-	out := &wire.KeysReply{Unsure: !state.Counts(), CatchingUp: state.CatchingUp()}
+	out := &wire.KeysReply{Unsure: !state.Counts(), CatchingUp: state.CatchingUp(), Full: r.isFull()}
 	limit := min(max(m.Limit, 1), maxKeys)
 	nowMs := r.opts.Clock.ExpiryMs()
 	var failed error

@@ -24,13 +24,13 @@ type Keys struct {
 
 // KeysReply answers Keys.
 //
-//	keysReply := u8 flags (1 more, 2 unsure, 4 catching up)  uvarint count  count * (bytes key  16 bytes hash  u8 flags (1 siblings))
+//	keysReply := u8 flags (1 more, 2 unsure, 4 catching up, 8 full)  uvarint count  count * (bytes key  16 bytes hash  u8 flags (1 siblings))
 type KeysReply struct {
 	Keys []ListedKey
 	// More means that more keys follow. Keys is then not empty.
 	More bool
-	// Unsure and CatchingUp are as in ReadReply.
-	Unsure, CatchingUp bool
+	// Unsure, CatchingUp and Full are as in ReadReply.
+	Unsure, CatchingUp, Full bool
 }
 
 // ListedKey is a key with the hash of its object.
@@ -56,7 +56,7 @@ func (d *Decoder) keysRequest() *Keys {
 
 // AppendTo implements Message.
 func (m *KeysReply) AppendTo(dst []byte) []byte {
-	dst = binary.AppendUvarint(AppendFlags(dst, m.More, m.Unsure, m.CatchingUp), uint64(len(m.Keys)))
+	dst = binary.AppendUvarint(AppendFlags(dst, m.More, m.Unsure, m.CatchingUp, m.Full), uint64(len(m.Keys)))
 	for _, k := range m.Keys {
 		dst = AppendFlags(append(AppendBytes(dst, k.Key), k.Hash[:]...), k.Siblings)
 	}
@@ -64,8 +64,8 @@ func (m *KeysReply) AppendTo(dst []byte) []byte {
 }
 
 func (d *Decoder) keysReply() *KeysReply {
-	f := d.Flags(3)
-	m := &KeysReply{More: f&1 != 0, Unsure: f&2 != 0, CatchingUp: f&4 != 0}
+	f := d.Flags(4)
+	m := &KeysReply{More: f&1 != 0, Unsure: f&2 != 0, CatchingUp: f&4 != 0, Full: f&8 != 0}
 	for n := d.Count(2 + len(causal.Hash{})); n > 0 && d.err == nil; n-- {
 		m.Keys = append(m.Keys, ListedKey{d.Key(), d.hash(), d.Flags(1) != 0})
 	}

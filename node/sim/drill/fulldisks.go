@@ -32,6 +32,8 @@ func fullDiskDrills() []Drill {
 		drill("full-disk-fills-new-disk", fullDiskFillsNewDisk),
 		drill("full-disks-lack-a-write", fullDisksLackAWrite),
 		drill("full-disk-delays-lower-n", fullDiskDelaysLowerN),
+		{"full-primaries-are-bypassed", history.NotLost, 5, fullPrimariesAreBypassed, nil},
+		{"full-primaries-take-deletes", history.NotLost, 5, fullPrimariesTakeDeletes, nil},
 	}
 }
 

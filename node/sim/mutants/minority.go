@@ -66,6 +66,8 @@ func minorities() []Mutant {
 			after("node/coordinator.writeRead.waits", "lacksAnswers#1", "lacksAnswers = false")),
 		guarded("fallback-read-is-unmarked", "a read that has needed fallbacks has no mark", once,
 			before("node/internal/model/quorum.Tracker.MetByPrimaries", "", "return true")),
+		guarded("full-disks-are-a-quorum", "a read ends with primaries that have refused the last write", lost,
+			before("node/coordinator.plan.distrustsFullDisks", "", "return false")),
 		guarded("read-omits-receipts", "a replica ignores the lookup that a read carries", once,
 			before("node/replica.Replica.serveRead", "", "bare := *m; bare.Receipts = nil; m = &bare")),
 		guarded("older-peer-is-not-read", "a peer that rejects a read with a lookup counts as failed", oracle.Available,

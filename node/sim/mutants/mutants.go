@@ -85,6 +85,7 @@ func Drills() map[string]string {
 		"blind-put-trusts-copy":       "unkeyed-blind-put-at-lagging-node",
 		"batch-trusts-copy":           "unkeyed-blind-put-at-lagging-node-as-batch",
 		"write-skips-slow-majority":   "unkeyed-retry-beside-slow-replicas",
+		"full-disks-are-a-quorum":     "full-primaries-are-bypassed",
 		"fallback-read-is-unmarked":   "read-with-fallbacks-is-marked",
 		"read-omits-receipts":         "delete-is-retried-at-lagging-node",
 		"older-peer-is-not-read":      "older-peers-get-old-messages",

@@ -18,7 +18,7 @@ const (
 // OfValue returns a warning for each mark of a value and of its siblings.
 func OfValue(v client.Value) (warnings []string) {
 	if v.Inexact == partial {
-		warnings = append(warnings, "inexact value (partial): too few of the key's primaries have answered, so it may be out of date")
+		warnings = append(warnings, "inexact value (partial): too few of the key's primaries have answered, or their disks are full, so it may be out of date")
 	} else if v.Inexact != "" {
 		warnings = append(warnings, explain(v.Inexact))
 	}

@@ -85,7 +85,8 @@ func (ops operations) addValues(s schemas) {
 }
 
 func (ops operations) addCollections(s schemas) {
-	ops.add("GET /v1/kv/{keyspace}", "listKeys", "List keys in byte order", nil, returns(s.output(schema.KeyList{})))
+	page := with(jsonBody("Success.", s.output(schema.KeyList{})), "headers", object{"X-Dynamo-Inexact": ref("headers", "X-Dynamo-Inexact")})
+	ops.add("GET /v1/kv/{keyspace}", "listKeys", "List keys in byte order", nil, object{"200": page})
 	s.properties("KeyList")["keys"] = array(s.output(schema.ListedKey{}))
 	s.properties("ListedKey")["size"] = typed("integer")
 

@@ -1,0 +1,79 @@
+package drill
+
+import (
+	"time"
+
+	"dynamo/node/causal"
+	"dynamo/node/coordinator"
+	"dynamo/node/sim"
+)
+
+// fullPrimariesAreBypassed fills the disks of a key's primaries one by one, so that fallbacks take their writes.
+// All nodes stay up. Reads must find the last write while one primary has it, and be marked once none has.
+func fullPrimariesAreBypassed(s *stage) {
+	const primaries = 3
+	s.Wait(10 * time.Second)
+	key, nodes := s.pickKey(notes, 0)
+	write := coordinator.WriteRequest{Keyspace: notes, Key: []byte(key), Value: causal.Value{Bytes: []byte("first")}}
+	s.Write(nodes[0], write)
+	for i, id := range nodes[:primaries] {
+		s.SetFree(id, scarceBytes)
+		s.Wait(2 * time.Second)
+		write.Value.Bytes = []byte(id)
+		write.Token = s.Get(sim.Call{Via: nodes[primaries-1], Keyspace: notes, Key: key}).Token
+		s.Write(id, write)
+		s.Wait(time.Minute)
+		if allFull := i == primaries-1; allFull {
+			s.expectEveryRead(key, nodes[i-1], partialMark)
+		} else {
+			s.expectEveryRead(key, id, "")
+		}
+	}
+	for _, id := range nodes[:primaries] {
+		s.SetFree(id, ampleBytes)
+	}
+	s.Wait(30 * time.Second)
+	s.expectEveryRead(key, string(write.Value.Bytes), "")
+}
+
+// fullPrimariesTakeDeletes deletes keys without a context. Each delete must find the value, which two of the
+// primaries may have refused.
+func fullPrimariesTakeDeletes(s *stage) {
+	c := &fullCluster{stage: s}
+	c.Wait(10 * time.Second)
+	c.setFree(scarceBytes, "n1", "n2")
+	c.writeKeys("n3", "", coordinator.Options{})
+	for _, key := range c.keys {
+		c.Write("n1", coordinator.WriteRequest{Keyspace: notes, Key: []byte(key), Value: causal.Value{Deleted: true}})
+	}
+	c.setFree(ampleBytes, "n1", "n2")
+	c.Wait(30 * time.Second)
+	for _, key := range c.keys {
+		if c.Get(sim.Call{Via: "n3", Keyspace: notes, Key: key}).Found() {
+			c.Errorf("%s has a value after its delete", key)
+		}
+	}
+}
+
+// expectEveryRead reads the only key through each node, alone, in a batch and in a listing.
+func (s *stage) expectEveryRead(key, value, mark string) {
+	for _, via := range s.IDs {
+		requests := s.Node(via).Requests()
+		page, err := requests.List(s.Ctx, coordinator.ListRequest{Keyspace: notes, Limit: 10, Values: true})
+		s.Must(err)
+		if len(page.Entries) != 1 {
+			s.Fatalf("%s lists %d keys, want 1", via, len(page.Entries))
+		}
+		if page.Inexact != mark {
+			s.Errorf("the listing of %s has the mark %q, want %q", via, page.Inexact, mark)
+		}
+		check := func(kind string, got coordinator.Response) {
+			if string(got.Newest().Bytes) != value || got.Inexact != mark {
+				s.Errorf("%s through %s: got %q with the mark %q, want %q and %q", kind, via, got.Newest().Bytes, got.Inexact, value, mark)
+			}
+		}
+		check("listing", *page.Entries[0].Answer)
+		check("read", s.Get(sim.Call{Via: via, Keyspace: notes, Key: key}))
+		check("batch", requests.GetMany(s.Ctx, []coordinator.ReadRequest{{Keyspace: notes, Key: []byte(key)}})[0].Answer)
+	}
+}
