@@ -70,6 +70,9 @@ func (n *Node) Keys() uint64 { return uint64(n.store.Stats().Keys) }
 // Hints returns the number of hints that this node holds for other nodes.
 func (n *Node) Hints() int64 { return n.store.Stats().Hints }
 
+// MissesWrites reports whether the disk is full, or has just been, so that other nodes may hold writes for it.
+func (n *Node) MissesWrites() bool { return n.store.MissesWrites() }
+
 // Recovering reports whether the node is catching up after an unclean shutdown, or is filling a new disk.
 func (n *Node) Recovering() bool {
 	lacks := n.repairer.Backlog()

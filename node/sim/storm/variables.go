@@ -69,7 +69,7 @@ func (r *run) prepareVariables(ctx context.Context) error {
 func (r *run) isDisturbed() bool {
 	return r.network() != oracle.Connected || slices.ContainsFunc(r.memberIDs(), func(id string) bool {
 		n := r.c.Node(id)
-		return n == nil || n.Recovering()
+		return n == nil || n.Recovering() || n.MissesWrites()
 	})
 }
 
