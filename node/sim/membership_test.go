@@ -62,6 +62,35 @@ func verifyKeys(h *Harness, via string, n int) {
 	}
 }
 
+// The bytes in a plan must reflect the size of the values and the number of keys of every keyspace.
+func TestPlanEstimatesBytes(t *testing.T) {
+	type content struct{ keys, valueBytes int }
+	for name, keyspaces := range map[string]map[string]content{
+		"few large values":  {"a": {200, 10}, "b": {5, 100_000}},
+		"few small values":  {"a": {100, 10_000}, "b": {20, 10}},
+		"an empty keyspace": {"b": {50, 10_000}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := optionsWithSpares(3, 1, 31, keyspace("a", config.PolicySiblings), keyspace("b", config.PolicySiblings))
+			simulate(t, o, func(t *testing.T, h *Harness) {
+				var want uint64
+				for ks, c := range keyspaces {
+					for i := range c.keys {
+						h.Put(Call{Via: "n1", Keyspace: ks, Key: fmt.Sprint("k", i), Value: strings.Repeat("1", c.valueBytes)})
+						want += uint64(c.valueBytes)
+					}
+				}
+				h.Converge()
+				p, err := h.Node("n1").Membership().Join(h.Ctx, h.Member("n4"), "n3", true) // moves every key once
+				h.Must(err)
+				if p.Bytes < want || p.Bytes > want+want/10 {
+					t.Errorf("the plan has %d bytes, want %d and at most a tenth more", p.Bytes, want)
+				}
+			})
+		})
+	}
+}
+
 // One node joins and another leaves while clients keep writing.
 func TestJoinAndLeave(t *testing.T) {
 	simulate(t, optionsWithSpares(3, 1, 31, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
