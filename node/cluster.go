@@ -87,6 +87,7 @@ func (n *Node) openMembership() error {
 		InsertFormat:    n.format.For(cluster.InsertFormat),
 		Every:           moveInterval,
 		RefusedDatabase: n.admission.RefusedDatabase,
+		Refusal:         n.admission.Refusal,
 		JoinRequests:    n.admission.JoinRequests,
 		Zone:            n.opts.Zone,
 		Admitted:        func() bool { return !n.isExcluded() },

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"dynamo/node/peer"
@@ -28,7 +29,9 @@ type observedTransport struct {
 	OnError func(node string, err error)
 	// OnFenced receives the lowest generation that a peer accepts, after it has rejected an older one.
 	OnFenced func(generation uint64)
-	Now      func() time.Time
+	// IsRemovedOwner reports whether a node has been removed but is still on an active ring.
+	IsRemovedOwner func(node string) bool
+	Now            func() time.Time
 }
 
 // Call implements peer.Transport.
@@ -47,6 +50,10 @@ func (t *observedTransport) observe(node string, began time.Time, err error) err
 		return nil
 	}
 	t.OnError(node, err)
+	if errors.Is(err, peer.ErrUnreachable) && t.IsRemovedOwner(node) {
+		// A 503 names the owners that have failed. Starting this one would not help.
+		err = fmt.Errorf("%w (it was removed, but counts in quorums until the transfers finish: start, remove or replace any member that is down)", err)
+	}
 	if e, ok := errors.AsType[*problem.Error](err); ok && e.Code == problem.NotMember {
 		// The peer rejects this node as a non-member. not_ready makes the client try another node.
 		err = &problem.Error{Code: problem.NotReady, Detail: e.Detail, Retryable: true}

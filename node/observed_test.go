@@ -35,9 +35,10 @@ func TestObservedCall(t *testing.T) {
 			})
 			transport := &observedTransport{
 				Self: "n1", Caller: caller, Now: func() time.Time { return now },
-				OnRoundTrip: func(_ string, d time.Duration) { took = d },
-				OnError:     func(_ string, err error) { reported = err },
-				OnFenced:    func(uint64) { t.Error("OnFenced was called") },
+				OnRoundTrip:    func(_ string, d time.Duration) { took = d },
+				OnError:        func(_ string, err error) { reported = err },
+				IsRemovedOwner: func(string) bool { return false },
+				OnFenced:       func(uint64) { t.Error("OnFenced was called") },
 			}
 			_, err := transport.Call(t.Context(), tc.node, &wire.Ping{})
 			if (took == time.Millisecond) != tc.measured || reported != tc.err {

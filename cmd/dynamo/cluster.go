@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
+	"dynamo/node/health"
 	"dynamo/node/schema"
 )
 
@@ -26,8 +27,8 @@ func newStatus() *cobra.Command {
 	var r remote
 	c := &cobra.Command{
 		Use: "status", Short: "Show the members and their status", Args: usageArgs(cobra.NoArgs),
-		Long: `Also names the members that are not synced, for which a rolling restart must wait, and shows
-the horizon of each keyspace: how far back the cluster remembers its writes.
+		Long: `Also names the members whose disks are full, and those that are not synced, for which a rolling
+restart must wait. Shows the horizon of each keyspace: how far back the cluster remembers its writes.
 
   dynamo cluster status`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -53,7 +54,7 @@ the horizon of each keyspace: how far back the cluster remembers its writes.
 				for _, warning := range info.Warnings {
 					fmt.Fprintln(out, "\nwarning:", warning)
 				}
-				r.printUnsynced(c)
+				r.printHealth(c)
 			})
 		},
 	}
@@ -73,13 +74,18 @@ func printHorizons(out io.Writer, horizons []schema.KeyspaceHorizon) {
 	}
 }
 
-// printUnsynced prints the members that a rolling restart must wait for.
-func (r *remote) printUnsynced(c *cobra.Command) {
-	var health schema.ClusterHealth
-	if err := r.call(c, client.Request{Method: http.MethodGet, Path: client.Path("cluster", "health")}, &health, nil); err != nil {
+// printHealth prints the members whose disks are full, and those that a rolling restart must wait for.
+func (r *remote) printHealth(c *cobra.Command) {
+	var reports schema.ClusterHealth
+	if err := r.call(c, client.Request{Method: http.MethodGet, Path: client.Path("cluster", "health")}, &reports, nil); err != nil {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: failed to check whether the members are synced:", err)
 	}
-	unsynced := slices.DeleteFunc(health.Nodes, func(n schema.NodeHealth) bool { return n.HealthReport == nil || len(n.WaitsFor) == 0 })
+	for _, n := range reports.Nodes {
+		if health.DiskFull(n) {
+			fmt.Fprintf(c.OutOrStdout(), "\nwarning: the disk of %s is full: make space on it, add a node to its zone, or replace it\n", n.ID)
+		}
+	}
+	unsynced := slices.DeleteFunc(reports.Nodes, func(n schema.NodeHealth) bool { return n.HealthReport == nil || len(n.WaitsFor) == 0 })
 	if len(unsynced) == 0 {
 		return
 	}

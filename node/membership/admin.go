@@ -134,6 +134,7 @@ func (m *Mover) change(ctx context.Context, cmd cluster.Command, precondition fu
 			return err
 		}
 		setStatuses(&p, before, after)
+		p.Warnings = s.quorumWarnings(after)
 		p.Copies, err = s.checkRemoval(before, after, cmd.AcceptDataLoss)
 		return err
 	})
@@ -183,7 +184,7 @@ func (m *Mover) plan(v *cluster.View, p schema.MembershipPlan) (schema.Membershi
 		p.Bytes += t.BytesTotal
 		p.Moves = append(p.Moves, schema.MembershipMove{From: t.From, To: t.To, Partitions: t.Partitions, Keys: t.KeysTotal, Bytes: t.BytesTotal})
 	}
-	p.Warnings = append(v.ZoneWarnings(to), fullReceiverWarnings(full, p.Moves)...)
+	p.Warnings = slices.Concat(p.Warnings, v.ZoneWarnings(to), fullReceiverWarnings(full, p.Moves))
 	return p, nil
 }
 
@@ -237,19 +238,18 @@ type keyCounts struct {
 
 func (m *Mover) countKeys(v *cluster.View) keyCounts {
 	c := keyCounts{copies: make(map[string]map[ring.Partition]uint64), maxKeys: make(map[ring.Partition]uint64), elapsed: make(map[string]uint64)}
-	sum, samples := uint64(0), uint64(0)
+	var objects, bytes uint64
 	replies, _ := m.askEach(v, &wire.MoveState{Rings: v.Rings(), Copies: true}) // unreachable members are left out
 	for id, r := range replies {
 		c.copies[id], c.elapsed[id] = make(map[ring.Partition]uint64), r.ElapsedMs
 		for _, p := range r.Copies {
 			c.copies[id][p.Partition] = p.Copies
 			c.maxKeys[p.Partition] = max(c.maxKeys[p.Partition], p.Copies)
-		}
-		if r.CopyBytes > 0 {
-			sum, samples = sum+r.CopyBytes, samples+1
+			objects += p.Copies
+			bytes += p.Copies * r.CopyBytes
 		}
 	}
-	c.objectBytes = sum / max(samples, 1)
+	c.objectBytes = bytes / max(objects, 1)
 	return c
 }
 

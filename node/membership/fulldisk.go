@@ -75,7 +75,7 @@ func (m *Mover) ringAvoiding(v *cluster.View, history []ring.Member, planned *ri
 // fullDisks returns the members that have no space, or have refused a transfer for lack of it.
 func fullDisks(reports []schema.NodeHealth) (ids []string) {
 	for _, n := range reports {
-		if isFull(n) {
+		if health.DiskFull(n) {
 			ids = append(ids, n.ID)
 		}
 		if n.HealthReport != nil && n.TransferNeedsSpace != "" {

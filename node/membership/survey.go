@@ -3,6 +3,8 @@ package membership
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 
 	"dynamo/node/cluster"
@@ -55,6 +57,20 @@ func (m *Mover) surveyOne(id, probe string) (*wire.SurveyReply, error) {
 		return nil, fmt.Errorf("node %s: %w", id, err)
 	}
 	return r, nil
+}
+
+// quorumWarnings warns if a decision removes the lost member while others are down. Its rings cannot be retired
+// without them, so a partition can lack a majority although only one member is down.
+func (s survey) quorumWarnings(after *cluster.View) []string {
+	if _, stays := after.Member(s.lost); stays || !after.Placed(s.lost) {
+		return nil
+	}
+	down := slices.DeleteFunc(cluster.IDs(after.Holders()), func(id string) bool { return s.replies[id] != nil })
+	if len(down) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s cannot be reached: until you start, remove or replace it, %s still counts in quorums, and listings and conditional writes can fail",
+		strings.Join(down, ", "), s.lost)}
 }
 
 // CanReach reports whether the member id responds. It waits for half of the call timeout, so that

@@ -59,6 +59,13 @@ func unfinishedChanges(v *cluster.View) []schema.WaitReason {
 
 // explainWaits sets Now of each change to the required operator actions, or else to the first reason for the delay.
 func (m *Mover) explainWaits(v *cluster.View, changes []schema.WaitReason) {
+	if err := m.refusal(); err != nil {
+		for i := range changes {
+			changes[i].Blocked = true
+			changes[i].Now = "this state may be outdated, so ask another node; " + err.Error()
+		}
+		return
+	}
 	actions := m.unreachableAdvice(v)
 	var delays []string
 	if len(actions) == 0 { // otherwise all members would only repeat that
@@ -84,6 +91,15 @@ func (m *Mover) explainWaits(v *cluster.View, changes []schema.WaitReason) {
 	}
 }
 
+// refusal returns why this node takes no part in the cluster, or nil. The members refuse the connections of such a
+// node, so it knows neither which of them are down nor which changes have finished.
+func (m *Mover) refusal() error {
+	if m.opts.Refusal == nil {
+		return nil
+	}
+	return m.opts.Refusal()
+}
+
 // askForObstacles collects the members' own reasons. actions need an operator, and delays may end by themselves.
 func (m *Mover) askForObstacles(v *cluster.View) (actions, delays []string) {
 	reports := health.Collect(m.ctx, m.opts.Transport, cluster.IDs(v.Holders())).Nodes
@@ -98,7 +114,10 @@ func (m *Mover) askForObstacles(v *cluster.View) (actions, delays []string) {
 		case !v.Placed(n.ID): // it leaves once its hints are delivered
 			for _, hints := range slicesx.Filter(n.Hints, func(h schema.HintsKept) bool { return h.Count > 0 }) {
 				delays = append(delays, fmt.Sprintf("%s: it has hints for %s", n.ID, hints.For))
-				if slices.ContainsFunc(reports, func(to schema.NodeHealth) bool { return to.ID == hints.For && isFull(to) }) {
+				isFull := slices.ContainsFunc(reports, func(to schema.NodeHealth) bool { return to.ID == hints.For && health.DiskFull(to) })
+				// Hints do not delay a move, which may free the disk. Those for a leaving member go to the new owners.
+				mayResolve := v.Moving() || v.MemberState(hints.For).Status == cluster.Leaving
+				if isFull && !mayResolve {
 					actions = append(actions, fullDiskAdvice(v, hints.For))
 				}
 			}
@@ -113,17 +132,6 @@ func (m *Mover) askForObstacles(v *cluster.View) (actions, delays []string) {
 	return slices.Compact(actions), delays
 }
 
-// minTransferBytes is the space above the watermark that one message of a transfer needs. A node refuses the write that
-// would cross the watermark, so a disk that clients have filled often stays just above it.
-const minTransferBytes = 2 << 20
-
-func isFull(n schema.NodeHealth) bool {
-	if n.HealthReport == nil || n.Disk.DiskSpace == nil {
-		return false
-	}
-	return n.Disk.Full || n.Disk.FreeBytes-n.Disk.WatermarkBytes < minTransferBytes
-}
-
 func fullDiskAdvice(v *cluster.View, id string) string {
 	advice := "the disk of " + id + " is full, and it must receive data: make space on it, or "
 	if v.Moving() {
@@ -135,6 +143,9 @@ func fullDiskAdvice(v *cluster.View, id string) string {
 // Warnings says what blocks the unfinished changes, without asking other members. fullDisk is a member for whose
 // space this node's transfers wait, or "".
 func (m *Mover) Warnings(fullDisk string) (warnings []string) {
+	if m.refusal() != nil {
+		return nil
+	}
 	v := m.opts.State.View()
 	actions := m.unreachableAdvice(v)
 	if fullDisk != "" {

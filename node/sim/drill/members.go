@@ -30,6 +30,13 @@ func membershipCommands() []Drill {
 		{"cancel-leave", history.Strict, 5, cancelLeave, nil},
 		{"cancel-join-beside-failure", "a cancelled join costs no availability", 7, cancelJoinBesideFailure, withLastAsSpare},
 		{"failure-during-join", "a blocked change names its reason", 5, failureDuringJoin, withLastAsSpare},
+		{"remove-after-failed-join", "a blocked change names its reason", 5, removeAfterFailedJoin, withLastAsSpare},
+		{"replace-after-failed-join", "a blocked change names its reason", 5, replaceAfterFailedJoin, withThreeMembers},
+		{"cancel-join-beside-full-disk", history.NotLost, 5, cancelJoinBesideFullDisk, func(o *sim.Options) {
+			withThreeMembers(o)
+			o.Interceptable = true
+		}},
+		{"ask-removed-node", "a blocked change names its reason", 4, askRemovedNode, nil},
 		{"reuse-id", history.Strict, 4, reuseID, func(o *sim.Options) {
 			withLastAsSpare(o)
 			o.Interceptable = true
@@ -38,6 +45,8 @@ func membershipCommands() []Drill {
 }
 
 func withLastAsSpare(o *sim.Options) { o.Spare = []string{o.Config.Nodes[len(o.Config.Nodes)-1].ID} }
+
+func withThreeMembers(o *sim.Options) { o.Spare = []string{"n4", "n5"} }
 
 // seedKey writes "v" to all replicas of a key, and returns the key and its preference list.
 func (s *stage) seedKey() (key string, at []string) {
@@ -208,29 +217,117 @@ func cancelJoinBesideFailure(s *stage) {
 	s.Stop("n7")
 	s.MustDo(s.Node("n1").Membership().Cancel(s.Ctx, "n7", false))
 	s.Wait(detectionDelay)
-	ctx, cancel := context.WithTimeout(s.Ctx, s.ReadTimeout)
-	defer cancel()
-	if _, err := s.Node("n1").Requests().List(ctx, coordinator.ListRequest{Keyspace: notes, Limit: 10}); err != nil {
+	if err := s.tryListing("n1"); err != nil {
 		s.Errorf("listing after the cancellation: %v", err)
 	}
 }
 
-// failureDuringJoin stops a member and the new node after the move has begun. The ring outlasts the cancellation,
-// so the transfers and the status must name the member for which it waits.
-func failureDuringJoin(s *stage) {
-	key, _ := s.seedKey()
+func (s *stage) tryListing(via string) error {
+	ctx, cancel := context.WithTimeout(s.Ctx, s.ReadTimeout)
+	defer cancel()
+	_, err := s.Node(via).Requests().List(ctx, coordinator.ListRequest{Keyspace: notes, Limit: 10})
+	return err
+}
+
+// cancelFailedJoin stops the member n3 and the new node n5 after the move has begun, and cancels the join. Its ring
+// outlasts the cancellation, so the plan, the transfers, the status and failed requests must say what to do.
+// It returns a key with the value "v".
+func (s *stage) cancelFailedJoin() (key string) {
+	key, _ = s.seedKey()
 	s.join("n5", "")
 	s.Until(time.Minute, "the move begins", func() bool { return s.Node("n1").Cluster().Info().Moving })
 	s.PowerCut("n3", "n5")
 	s.exclude("n5")
-	s.MustDo(s.Node("n1").Membership().Cancel(s.Ctx, "n5", false))
+	plan, err := s.Node("n1").Membership().Cancel(s.Ctx, "n5", false)
+	s.Must(err)
 	const reason = "n3 cannot be reached"
 	s.awaitBlocked("n2", reason)
-	if got := s.Node("n2").Cluster().Info().Warnings; !strings.Contains(strings.Join(got, " "), reason) {
-		s.Errorf("got the warnings %q, want %q", got, reason)
+	for _, got := range [][]string{plan.Warnings, s.Node("n2").Cluster().Info().Warnings} {
+		if !strings.Contains(strings.Join(got, " "), reason) {
+			s.Errorf("got the warnings %q, want %q", got, reason)
+		}
 	}
+	const advice = "start, remove or replace"
+	if err := s.tryListing("n1"); err == nil || !strings.Contains(err.Error(), advice) {
+		s.Errorf("listing without two owners: got %v, want an error with %q", err, advice)
+	}
+	return key
+}
+
+// expectAvailable waits for the end of all changes, and checks that listings work and that key has the value "v".
+func (s *stage) expectAvailable(key string) {
 	s.awaitMembers()
 	s.Expect(notes, key, "v")
+	if err := s.tryListing("n1"); err != nil {
+		s.Errorf("listing after the change: %v", err)
+	}
+}
+
+// failureDuringJoin ends a cancelled join by starting the member that is down.
+func failureDuringJoin(s *stage) {
+	key := s.cancelFailedJoin()
+	s.Start("n3")
+	s.expectAvailable(key)
+}
+
+// removeAfterFailedJoin ends a cancelled join by removing the member that is down.
+func removeAfterFailedJoin(s *stage) {
+	key := s.cancelFailedJoin()
+	s.MustDo(s.Node("n1").Membership().Remove(s.Ctx, "n3", false))
+	s.exclude("n3")
+	s.expectAvailable(key)
+}
+
+// replaceAfterFailedJoin ends a cancelled join in a cluster that is too small for a removal.
+func replaceAfterFailedJoin(s *stage) {
+	key := s.cancelFailedJoin()
+	s.join("n4", "n3")
+	s.expectAvailable(key)
+}
+
+// cancelJoinBesideFullDisk cancels the join of a node that has hints for the full n3. They may count toward W, so the
+// node must stay. It must not block the replacement of n3, which lets it leave.
+func cancelJoinBesideFullDisk(s *stage) {
+	c := s.newFullCluster()
+	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if r.Message.Kind() == wire.KindTreeCompare { // keeps the join from finishing
+			return nil, errRefused()
+		}
+		return r.Send()
+	})
+	c.join("n5", "")
+	c.Until(time.Minute, "the move begins", func() bool { return c.Node("n1").Cluster().Info().Moving })
+	c.Wait(detectionDelay)
+	c.writeKeys("n1", "", coordinator.Options{})
+	c.MustDo(c.Node("n1").Membership().Cancel(c.Ctx, "n5", false))
+	c.exclude("n5")
+	c.Intercept(nil)
+	c.awaitBlocked("n1", "the disk of n3 is full, and it must receive data: make space on it, or replace it")
+	c.join("n4", "n3")
+	c.Until(time.Minute, "the replacement begins", func() bool { return c.Node("n1").Cluster().Info().Moving })
+	if got := fmt.Sprint(c.Node("n1").Membership().Transfers().Waiting); strings.Contains(got, "is full") {
+		c.Errorf("the replacement is reported as blocked: %s", got)
+	}
+	c.awaitMembers()
+	c.expectTwoCopies()
+}
+
+// askRemovedNode starts a node that has missed the end of its leave. The members refuse it, so its metadata stays
+// outdated. It must not advise to remove them.
+func askRemovedNode(s *stage) {
+	s.seedKey()
+	s.MustDo(s.Node("n4").Membership().Leave(s.Ctx, "n4", false))
+	s.PowerCut("n4")
+	s.exclude("n4")
+	s.MustDo(s.Node("n1").Membership().Remove(s.Ctx, "n4", false))
+	s.awaitMembers()
+	s.Boot("n4")
+	s.Wait(2 * detectionDelay)
+	n := s.Node("n4")
+	if got := fmt.Sprint(n.Membership().Transfers().Waiting, n.Cluster().Info().Warnings); strings.Contains(got, "cannot be reached") {
+		s.Errorf("the removed node reports the members as down: %s", got)
+	}
+	s.awaitBlocked("n4", "this node was removed")
 }
 
 // reuseID gives up the replacement of a lost node, and joins an empty node under the old ID. That

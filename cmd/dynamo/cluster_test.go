@@ -1,0 +1,30 @@
+package main
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestStatusNamesFullDisks(t *testing.T) {
+	for _, tc := range []struct {
+		name, disk string
+		full       bool
+	}{
+		{"below the watermark", `{"free_bytes":4000000,"watermark_bytes":6000000,"full":true}`, true},
+		{"just above the watermark", `{"free_bytes":6000100,"watermark_bytes":6000000}`, true},
+		{"enough space", `{"free_bytes":60000000,"watermark_bytes":6000000}`, false},
+		{"unknown space", `{}`, false},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			n := newFakeNode(t, map[string]http.HandlerFunc{
+				"GET /v1/cluster":        respondWith(`{"name":"demo","node":"n1"}`),
+				"GET /v1/cluster/health": respondWith(`{"nodes":[{"id":"n1"},{"id":"n2","disk":` + tc.disk + `}]}`),
+			})
+			code, out, errs := n.cli(t, "cluster", "status")
+			if code != 0 || strings.Contains(out, "warning: the disk of n2 is full") != tc.full {
+				t.Errorf("exit %d, want a warning: %t\nstdout: %s\nstderr: %s", code, tc.full, out, errs)
+			}
+		})
+	}
+}
