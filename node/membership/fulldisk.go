@@ -55,6 +55,11 @@ func (m *Mover) avoidFullDisks(v *cluster.View) error {
 	return m.opts.Inserter.PlaceInserted(m.ctx, v.Rings())
 }
 
+// canAvoid reports whether avoidFullDisks can spare a full member the replicas of the current move.
+func (m *Mover) canAvoid(v *cluster.View, id string) bool {
+	return m.ringAvoiding(v, v.History(), v.Ring, []string{id}) != nil && m.opts.InsertFormat.Check() == nil
+}
+
 // ringAvoiding returns a ring that gives the full members no replica, in place of planned, the ring of history. It
 // returns nil if there is no need, or if inserting the joiners does not help.
 func (m *Mover) ringAvoiding(v *cluster.View, history []ring.Member, planned *ring.Ring, full []string) *ring.Ring {

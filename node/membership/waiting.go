@@ -124,9 +124,11 @@ func (m *Mover) askForObstacles(v *cluster.View) (actions, delays []string) {
 		}
 	}
 	if len(actions) > 0 && m.ringAvoiding(v, v.History(), v.Ring, fullDisks(reports)) != nil {
-		if err := m.opts.InsertFormat.Check(); err != nil {
-			actions = append(actions, "the join cannot avoid full disks: "+err.Error())
+		err := m.opts.InsertFormat.Check()
+		if err == nil {
+			return nil, append(delays, "partitions will be reassigned to avoid full disks")
 		}
+		actions = append(actions, "the join cannot avoid full disks: "+err.Error())
 	}
 	slices.Sort(actions)
 	return slices.Compact(actions), delays
@@ -148,7 +150,7 @@ func (m *Mover) Warnings(fullDisk string) (warnings []string) {
 	}
 	v := m.opts.State.View()
 	actions := m.unreachableAdvice(v)
-	if fullDisk != "" {
+	if fullDisk != "" && !m.canAvoid(v, fullDisk) {
 		actions = append(actions, fullDiskAdvice(v, fullDisk))
 	}
 	if len(actions) == 0 || len(unfinishedChanges(v)) == 0 {

@@ -1,7 +1,9 @@
 package drill
 
 import (
+	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"dynamo/node/cluster"
@@ -9,6 +11,7 @@ import (
 	"dynamo/node/ring"
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
+	"dynamo/node/wire"
 )
 
 // fullClusterDrills lists the drills in which nodes join a cluster whose disks are all full, and stay so.
@@ -22,6 +25,7 @@ func fullClusterDrills() []Drill {
 		zones := members + spares
 		return Drill{name, history.NotLost, len(zones), func(s *stage) { play(s.fillAllDisks(partitions), spareIDs) }, func(o *sim.Options) {
 			o.Spare = spareIDs
+			o.Interceptable = true
 			o.Config.Partitions = partitions
 			for i, zone := range zones {
 				o.Config.Nodes[i].Zone = string(zone)
@@ -39,6 +43,7 @@ func fullClusterDrills() []Drill {
 		drill("full-cluster-grows-in-two-zones", "ababa", "ba", 64, fullClusterGrows),
 		drill("full-cluster-grows-in-three-zones", "abcabc", "bca", 64, fullClusterGrows),
 		drill("full-cluster-gets-new-zone", "abcabcab", "d", 64, fullClusterGrows),
+		drill("full-cluster-has-slow-leader", "abcabc", "b", 16, fullClusterHasSlowLeader),
 		oldMember,
 	}
 }
@@ -91,6 +96,27 @@ func (c *fullCluster) expectMoved() {
 	for _, key := range c.keys {
 		c.ExpectNow(sim.Call{Via: "n2", Keyspace: notes, Key: key, Options: strict()}, key)
 	}
+}
+
+// fullClusterHasSlowLeader delays the ring that avoids the full disks. The join needs no operator, so no node may
+// advise to cancel it.
+func fullClusterHasSlowLeader(c *fullCluster, spares []string) {
+	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if r.From == "n1" && r.Message.Kind() == wire.KindMoveState && c.Node("n1").Cluster().Info().Moving {
+			return nil, errRefused()
+		}
+		return r.Send()
+	})
+	c.join(spares[0], "")
+	c.Wait(30 * time.Second)
+	for _, id := range c.IDs {
+		n := c.Node(id)
+		if got := fmt.Sprint(n.Membership().Transfers().Waiting, n.Cluster().Info().Warnings); strings.Contains(got, "cancel") {
+			c.Errorf("%s reports the join as blocked: %s", id, got)
+		}
+	}
+	c.Intercept(nil)
+	c.expectMoved()
 }
 
 // fullClusterHasOldMember checks that a join waits, and says why, while n3 would compute other owners.
