@@ -10,7 +10,7 @@ import (
 )
 
 // inexactPartial marks a write that depended on the key's value or receipts, and has had no majority for them. It
-// also marks a read that has reached R only with fallbacks, or only with full disks.
+// also marks a read that has reached R only with fallbacks, or has needed full disks.
 const inexactPartial = "partial"
 
 // markPartial returns the mark of a response. There is room for only one, so an earlier one stays.
@@ -58,7 +58,7 @@ func (n needs) isPartial(p *plan, members Members, f findings, missesReceipts bo
 	switch {
 	case !n.essential:
 		return false
-	case missesReceipts, f.onlyFullDisks:
+	case missesReceipts, f.usedFullDisks:
 		return true
 	case !n.hasRead(), f.coverage.suffices(p):
 		return false
@@ -82,8 +82,8 @@ func (c *Coordinator) readsFromFallbacks(p *plan) bool {
 // primaries serve reads, but a sloppy write goes to other nodes in their place.
 //
 // Example: n1 and n2 are full, so n3 and the fallback n4 acknowledge a write. n1 and n2 are a read quorum without it.
-// A fallback never replaces a primary that may still reply, so it is enough to include one primary that has space.
-// If there is none, the response is marked.
+// So the read asks n3 too. Its response is still marked: n3 may have been full earlier, or may be a new owner, and a
+// write from that time may exist only as hints for n1 and n2.
 func (p *plan) distrustsFullDisks() bool {
 	hasOtherNodes := len(p.list) > p.keyspace.N || p.keyspace.Resizing()
 	return p.sloppy && hasOtherNodes

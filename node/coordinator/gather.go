@@ -25,8 +25,8 @@ type findings struct {
 	// coverage has the nodes that have answered the read. readErr is set if they are not the quorum that was needed.
 	coverage coverage
 	readErr  error
-	// onlyFullDisks is as in quorumRead.
-	onlyFullDisks bool
+	// usedFullDisks is as in quorumRead.
+	usedFullDisks bool
 	// allAnswered means that no primary has a version that is still missing, and that no node seems to be down.
 	allAnswered bool
 	// partial means that the write must be marked; see needs.isPartial.
@@ -106,7 +106,7 @@ func (p *plan) requiredAnswers() int { return min(p.r, p.w) }
 func (r *quorumRead) findings() findings {
 	wr := r.forWrite
 	o, err := r.wait()
-	f := findings{object: o, coverage: r.coverage, onlyFullDisks: r.onlyFullDisks}
+	f := findings{object: o, coverage: r.coverage, usedFullDisks: r.usedFullDisks}
 	if wr.quorum != quorumUnneeded {
 		f.readErr = err
 	}

@@ -52,7 +52,7 @@ type scanResult struct {
 	end  []byte
 	// unanswered are the members that did not reply.
 	unanswered []string
-	// partial means that only full disks have answered for some partition.
+	// partial means that needsFullDisks is true for some partition.
 	partial bool
 }
 
@@ -149,10 +149,12 @@ func (r scanReplies) isComplete(node string) bool {
 	return r.counts(node) && !r[node].catchingUp && !r[node].full
 }
 
-// hasOnlyFullDisks reports whether writes may have bypassed all owners of a partition that have replied.
-func (r scanReplies) hasOnlyFullDisks(at placement) bool {
+// needsFullDisks is like that of quorumRead, for the owners of a partition.
+func (r scanReplies) needsFullDisks(at placement) bool {
+	isFull := func(node string) bool { return r[node] != nil && r[node].full }
 	hasSpace := func(node string) bool { return r[node] != nil && !r[node].full }
-	return slicesx.All(at.sets, func(set quorum.Set) bool { return set.Count(hasSpace) == 0 })
+	hasFullOwner := slices.ContainsFunc(at.sets, func(set quorum.Set) bool { return set.Count(isFull) > 0 })
+	return hasFullOwner && !quorum.IsMajority(at.sets, hasSpace)
 }
 
 // check returns an error unless R replicas of every owner set have replied.
@@ -196,8 +198,11 @@ func (sc *keyScanner) scan(ctx context.Context, p plan, s scanRequest) (scanResu
 	var failures []quorum.Failure
 	outstanding := slices.Clone(p.list)
 	covered, waitsForAll := false, s.all
+	// Further replies can spare a listing its mark, which is not worth a long wait.
+	lateAt := calls.Now().Add(2 * sc.peers.HedgeDelay(p.list...))
+	seeksSpace := func() bool { return calls.Now().Before(lateAt) && slices.ContainsFunc(all, answered.needsFullDisks) }
 	needsMore := func() bool {
-		return !covered || (waitsForAll && slices.ContainsFunc(outstanding, sc.peers.Members.Reachable))
+		return !covered || ((waitsForAll || seeksSpace()) && slices.ContainsFunc(outstanding, sc.peers.Members.Reachable))
 	}
 	tick := time.NewTicker(calls.CheckInterval) // needsMore also changes without a reply, when a member goes down
 	defer tick.Stop()
@@ -216,7 +221,7 @@ wait:
 			}
 			member.full = member.full && p.distrustsFullDisks()
 			answered[member.node] = member
-			waitsForAll = waitsForAll || member.catchingUp || member.full
+			waitsForAll = waitsForAll || member.catchingUp
 			covered = answered.check(all, nil) == nil
 		case <-ctx.Done():
 			failures = append(failures, quorum.Failure{Node: "deadline", Err: ctx.Err()})
@@ -227,7 +232,7 @@ wait:
 		return scanResult{}, err
 	}
 	out := mergeScans(p, answered)
-	out.partial = slices.ContainsFunc(all, answered.hasOnlyFullDisks)
+	out.partial = slices.ContainsFunc(all, answered.needsFullDisks)
 	out.unanswered = slicesx.Filter(p.list, func(id string) bool { return answered[id] == nil })
 	return out, nil
 }

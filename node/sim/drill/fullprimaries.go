@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"context"
 	"time"
 
 	"dynamo/node/causal"
@@ -9,7 +10,7 @@ import (
 )
 
 // fullPrimariesAreBypassed fills the disks of a key's primaries one by one, so that fallbacks take their writes.
-// All nodes stay up. Reads must find the last write while one primary has it, and be marked once none has.
+// All nodes stay up. Reads must find the last write while one primary has it, and be marked once most are full.
 func fullPrimariesAreBypassed(s *stage) {
 	const primaries = 3
 	s.Wait(10 * time.Second)
@@ -23,11 +24,17 @@ func fullPrimariesAreBypassed(s *stage) {
 		write.Token = s.Get(sim.Call{Via: nodes[primaries-1], Keyspace: notes, Key: key}).Token
 		s.Write(id, write)
 		s.Wait(time.Minute)
-		if allFull := i == primaries-1; allFull {
-			s.expectEveryRead(key, nodes[i-1], partialMark)
-		} else {
+		if i == 0 {
 			s.expectEveryRead(key, id, "")
+		} else { // with all three full, only the fallbacks have the last write
+			s.expectEveryRead(key, nodes[1], partialMark)
 		}
+	}
+	// The two fallbacks have hints for only two primaries, so space on one may not bring the write back.
+	s.SetFree(nodes[primaries-1], ampleBytes)
+	s.Wait(time.Minute)
+	if got := s.Get(sim.Call{Via: nodes[primaries-1], Keyspace: notes, Key: key}); got.Inexact != partialMark {
+		s.Errorf("got %q with the mark %q while two primaries are full", got.Newest().Bytes, got.Inexact)
 	}
 	for _, id := range nodes[:primaries] {
 		s.SetFree(id, ampleBytes)
@@ -53,6 +60,27 @@ func fullPrimariesTakeDeletes(s *stage) {
 			c.Errorf("%s has a value after its delete", key)
 		}
 	}
+}
+
+// fullPrimaryBesidePausedOne checks that the search for primaries with space does not fail a read that has its quorum.
+func fullPrimaryBesidePausedOne(s *stage) {
+	s.Wait(10 * time.Second)
+	key, nodes := s.pickKey(notes, 0)
+	s.SetFree(nodes[0], scarceBytes)
+	s.Wait(2 * time.Second)
+	s.Write(nodes[1], coordinator.WriteRequest{Keyspace: notes, Key: []byte(key), Value: causal.Value{Bytes: []byte(key)}})
+	s.Pause(nodes[2])
+	defer s.Resume(nodes[2])
+	requests := s.Node(nodes[0]).Requests()
+	// The listing comes first, because a read tells the failure detector about the paused node.
+	const timeout = time.Second
+	ctx, cancel := context.WithTimeout(s.Ctx, timeout)
+	defer cancel()
+	page, err := requests.List(ctx, coordinator.ListRequest{Keyspace: notes, Limit: 10, Values: true})
+	if err != nil || len(page.Entries) != 1 {
+		s.Errorf("listing: got %+v, %v", page, err)
+	}
+	s.ExpectNow(sim.Call{Via: nodes[0], Keyspace: notes, Key: key}, key)
 }
 
 // expectEveryRead reads the only key through each node, alone, in a batch and in a listing.

@@ -21,6 +21,19 @@ func (t *Tracker) MetByPrimaries() bool {
 	return t.count(owners, isAcked) >= owners.Need
 }
 
+// IsMajority reports whether most primaries match, in each set if the key is moving.
+func (t *Tracker) IsMajority(matches func(node string) bool) bool {
+	if t.plan.Sets == nil {
+		return IsMajority([]Set{t.allPrimaries()}, matches)
+	}
+	return IsMajority(t.plan.Sets, matches)
+}
+
+// IsMajority reports whether most nodes of each set match.
+func IsMajority(sets []Set, matches func(node string) bool) bool {
+	return !slices.ContainsFunc(sets, func(s Set) bool { return 2*s.Count(matches) <= len(s.Nodes) })
+}
+
 // Progress returns the number of acknowledgements that count and the number required. If the
 // request needs a quorum in several sets, the numbers are for the set furthest from its quorum.
 func (t *Tracker) Progress() (have, need int) {
