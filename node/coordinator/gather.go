@@ -84,6 +84,9 @@ func (wr *writeRead) accepts(o causal.Object, answered coverage) bool {
 
 // waits reports whether a read that lacks something should wait for its outstanding requests.
 func (wr *writeRead) waits(t *quorum.Tracker, answered coverage) bool {
+	if wr.failsIfPartial(wr.p) && !answered.suffices(wr.p) {
+		return true
+	}
 	required := wr.p.requiredAnswers()
 	if !wr.isLate() {
 		// The failure detector may be wrong, so suspects get a chance if the write needs them anyway.

@@ -42,6 +42,12 @@ const (
 
 func (n needs) hasRead() bool { return n.quorum != quorumUnneeded || n.majority || !n.versions.Empty() }
 
+// failsIfPartial reports whether a put or delete is refused, instead of being marked, if too few nodes answer. One that
+// needs the quorum R has the error of its read for that.
+func (n needs) failsIfPartial(p *plan) bool {
+	return n.essential && n.quorum == quorumUnneeded && !p.sloppy
+}
+
 // add includes the needs of another write of the same key.
 func (n *needs) add(other needs) {
 	n.receipts = append(n.receipts, other.receipts...)

@@ -21,6 +21,7 @@ func laggingDrills() []Drill {
 		accountDrill("unkeyed-blind-put-at-lagging-node", 3, unkeyedBlindPutAtLaggingNode),
 		accountDrill("unkeyed-retry-with-small-quorum", 3, unkeyedRetryWithSmallQuorum),
 		accountDrill("unkeyed-retry-beside-slow-replicas", 3, unkeyedRetryBesideSlowReplicas),
+		accountDrill("strict-put-beside-slow-replicas", 3, strictPutBesideSlowReplicas),
 		accountDrill("delete-is-retried-at-lagging-node", 3, deleteIsRetriedAtLaggingNode),
 		accountDrill("unkeyed-writes-in-minority", 3, unkeyedWritesInMinority),
 		accountDrill("read-with-fallbacks-is-marked", 5, readWithFallbacksIsMarked),
@@ -92,6 +93,24 @@ func unkeyedRetryBesideSlowReplicas(a *account) {
 	a.create(`{"count":1}`)
 	a.keepStale()
 	put := a.expireUnkeyedPut()
+	a.delayReads()
+	a.retryAtStaleNode(put)
+}
+
+// strictPutBesideSlowReplicas sends the stale node a context with a version that it lacks. With sloppy=false, the
+// put must wait for that version instead of getting a mark.
+func strictPutBesideSlowReplicas(a *account) {
+	a.keepStale()
+	put := a.put("second")
+	put.Keyspace = "default"
+	put.Token = a.Put(sim.Call{Via: a.nodes[1], Keyspace: "default", Key: a.key, Value: "first"})
+	put.Options = strict()
+	a.delayReads()
+	a.write(atStaleNode, put, "")
+}
+
+// delayReads makes reads of the key outlast the usual patience of a write, and keeps repair from copying it.
+func (a *account) delayReads() {
 	a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
 		if copiesData(r) {
 			return nil, errRefused()
@@ -101,7 +120,6 @@ func unkeyedRetryBesideSlowReplicas(a *account) {
 		}
 		return r.Send()
 	})
-	a.retryAtStaleNode(put)
 }
 
 // deleteIsRetriedAtLaggingNode leaves one other primary, so that the lookup of the receipt depends on the read.
