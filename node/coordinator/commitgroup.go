@@ -42,7 +42,7 @@ import (
 )
 
 const (
-	// A commit group takes no more entries after maxGroupTime, or when its values reach maxGroupBytes.
+	// A commit group takes no more entries once one has waited for maxGroupTime, or when its values reach maxGroupBytes.
 	maxGroupTime  = 100 * time.Millisecond
 	maxGroupBytes = 4 << 20
 	// replicationWait is how long a queue waits for a group's quorum before it starts the next group.
@@ -160,6 +160,7 @@ func (g *commitGroup) begin(entries []*queueEntry) error {
 	}
 	log := g.versionLog()
 	log.incomplete = incomplete
+	log.expected = expiredHeads(entries)
 
 	// Evaluate expiry at a time that is later than that of any request in the group.
 	g.p.nowMs = c.settings.Expiry.ExpiryMs()
@@ -187,6 +188,17 @@ func (g *commitGroup) begin(entries []*queueEntry) error {
 // versionLog returns the key's earlier versions, as far as any reachable node has logged them.
 func (g *commitGroup) versionLog() *clusterLog { return &clusterLog{c: g.c, ctx: g.ctx, p: g.p} }
 
+// expiredHeads returns the versions that the entries with an expired context have read. The logs may have dropped
+// them, and one search for each entry would hold up the queue.
+func expiredHeads(entries []*queueEntry) (heads causal.Dots) {
+	for _, e := range entries {
+		if e.clientContext.Expired {
+			heads = heads.Union(e.clientContext.Heads)
+		}
+	}
+	return heads
+}
+
 // withLawCheck wraps merge so that each merge without an ancestor is checked against the merge laws. A
 // checkpoint permanently replaces the siblings, so it needs the same check as a collapse.
 func (g *commitGroup) withLawCheck(merge causal.MergeFunc) causal.MergeFunc {
@@ -210,15 +222,17 @@ func (g *commitGroup) mergeSiblings() (finished bool) {
 
 // addAll plans as many entries as the group has time and room for, and answers those that it refuses.
 func (g *commitGroup) addAll(entries []*queueEntry) (rest remainder) {
-	budget, stop := context.WithTimeout(g.ctx, maxGroupTime)
-	defer stop()
+	// commitAt is zero until an entry waits for the end of the group. Ending it earlier would help nobody, and the
+	// next group would have to search the version logs again.
+	var commitAt time.Time
 	for i, e := range entries {
 		if g.isStep && e.needsWholeValue() {
 			rest.parked = append(rest.parked, e)
 			continue
 		}
+		isDue := g.ctx.Err() != nil || (!commitAt.IsZero() && !calls.Now().Before(commitAt))
 		// The first entry always runs, so that the queue makes progress.
-		if i > 0 && (budget.Err() != nil || !g.hasRoomFor(e)) {
+		if i > 0 && (isDue || !g.hasRoomFor(e)) {
 			rest.unprocessed = entries[i:]
 			break
 		}
@@ -238,6 +252,10 @@ func (g *commitGroup) addAll(entries []*queueEntry) (rest remainder) {
 			g.refused = append(g.refused, refusedEntry{e, err})
 		default:
 			e.finish(outcome{}, err)
+			continue
+		}
+		if commitAt.IsZero() {
+			commitAt = calls.Now().Add(maxGroupTime)
 		}
 	}
 	return rest

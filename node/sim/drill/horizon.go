@@ -7,10 +7,12 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/peer"
 	"dynamo/node/problem"
 	"dynamo/node/sim"
 	"dynamo/node/sim/oracle"
@@ -36,6 +38,7 @@ func horizonDrills() []Drill {
 		counterDrill("node-returns-after-weekend", nodeReturnsAfterWeekend, nil),
 		counterDrill("absence-delays-no-erasure", absenceDelaysNoErasure, nil),
 		counterDrill("absence-overflows-log", absenceOverflowsLog, smallHistory),
+		counterDrill("expired-contexts-return-together", expiredContextsReturnTogether, nil),
 		counterDrill("idle-key-knows-retry", idleKeyKnowsRetry, shortReceipts),
 		{"late-retries", oracle.ExactlyOnce, 4, onCounter(withAncestors, lateRetriesOfAllKinds), withInterceptionAndLongContexts},
 		counterDrill("late-retry-at-old-release", lateRetryAtOldRelease, withInterceptionAndLongContexts),
@@ -85,6 +88,26 @@ func nodeReturnsAfterWeekend(c *counter) {
 			c.Errorf("the version log of %s still has %d bytes", id, size)
 		}
 	}
+}
+
+// expiredContextsReturnTogether has many clients write to one key after a weekend, with contexts whose versions are
+// gone. The nodes are distant, so a search of the logs for each client would make most of them time out.
+func expiredContextsReturnTogether(c *counter) {
+	const clients, latency = 16, 80 * time.Millisecond
+	var tokens []string
+	for count := range clients {
+		c.put(0, c.get(0, count), count+1)
+		tokens = append(tokens, c.get(0, count+1))
+	}
+	c.increment(0, clients, writesToEvictPast)
+	c.Wait(weekend)
+	c.Slow(peer.Faults{MinDelay: latency, MaxDelay: latency}, c.nodes...)
+	defer c.ClearSlow()
+	var wg sync.WaitGroup
+	for _, token := range tokens {
+		wg.Go(func() { c.send(0, putRequest(token, 1000), http.StatusBadRequest) })
+	}
+	wg.Wait()
 }
 
 // absenceDelaysNoErasure lets a key expire while a member is down. Its logged versions must go with it.
