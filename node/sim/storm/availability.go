@@ -77,6 +77,8 @@ type quorumState struct {
 	isBehindNonVoter bool
 	// timedOutFarAway means that the zones are distant, and that the request has used up its timeout.
 	timedOutFarAway bool
+	// searchedLogs means that nodes have spent a third of the timeout on asking distant ones for the key's versions.
+	searchedLogs bool
 	// ownsNothing means that the coordinator is joining or leaving, and has refused the request for that reason.
 	ownsNothing bool
 }
@@ -96,6 +98,8 @@ func (f refusal) exception(s quorumState) string {
 		return "an empty node waits for a silent member, which may know that the node has had another disk"
 	case f.isConditional && s.timedOutFarAway:
 		return "the conditional writes of a key take turns, and between distant zones a few of them exceed the timeout"
+	case s.searchedLogs && s.timedOutFarAway:
+		return "the writes of a key wait for its merge, which takes round trips for each version that the local log lacks"
 	case s.ownsNothing:
 		return "a coordinator that is joining or leaving has no partitions, and is not ready"
 	case s.movingFromLost:
@@ -339,6 +343,7 @@ func (r *run) describeQuorum(f refusal, members, primaries []string, usable func
 		isStartingEmpty:  followsFirstBoot && strings.Contains(f.err, "is starting"),
 		isBehindNonVoter: slices.ContainsFunc(primaries, isCatchingUp) && slices.ContainsFunc(primaries, isNonVoter),
 		timedOutFarAway:  r.distant && r.elapsed()-f.began >= r.limits.RequestTimeout,
+		searchedLogs:     r.searches.duration(f.name, f.began) >= r.limits.RequestTimeout/3,
 		ownsNothing:      strings.Contains(f.err, "has no partitions yet") || strings.Contains(f.err, "is leaving the cluster"),
 	}
 }

@@ -144,7 +144,8 @@ type run struct {
 	// variables is nil unless the run has keys with one writer.
 	variables *variable.Workload
 	// distant is set if the zones are far apart.
-	distant bool
+	distant  bool
+	searches logSearches
 	// mirror is nil unless the run watches a keyspace.
 	mirror *mirror.Mirror
 	// faulty is set when the first fault begins.
@@ -317,6 +318,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	if r.plan.Has(plan.ReplaceNodes) {
 		configure = r.currentFile
 	}
+	latency := r.drawLatencies()
 	r.c = sim.New(sim.Options{
 		Configure:        configure,
 		Config:           c,
@@ -333,7 +335,8 @@ func Run(ctx context.Context, o Options) (Report, error) {
 		LawRounds:        lawRounds,
 		MemoryBytes:      nodeMemory(o.Plan.Seed),
 		MinReceiptAge:    r.minReceiptAge(),
-		Way:              r.drawLatencies(),
+		Way:              latency,
+		OnMessage:        r.observeLogSearches(latency),
 	})
 	r.initNemesis()
 	if err := r.start(ctx); err != nil {
