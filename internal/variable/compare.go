@@ -189,6 +189,11 @@ func (c *writer) verify(ctx context.Context) {
 	// Even an inexact operation must not give the value attributes that no write has set.
 	hadMeta := slices.ContainsFunc(c.states, func(s state) bool { return s.exists && maps.Equal(a.Meta, s.meta) })
 	hadDeadline := slices.ContainsFunc(c.states, func(s state) bool { return s.exists && s.deadline.contains(a.Expires) })
+	// It keeps those of the outdated state on which it has run. If that is a tombstone, there are none.
+	if wasDeleted := slices.ContainsFunc(c.states[1:], func(s state) bool { return !s.exists }); wasDeleted {
+		hadMeta = hadMeta || len(a.Meta) == 0
+		hadDeadline = hadDeadline || a.Expires.IsZero()
+	}
 	if a.Status == http.StatusOK && c.current().exists && !(hadMeta && hadDeadline) {
 		c.violation(isVariable, "got %s, but the value never had these attributes: the copy is %v", describe(a), c.current())
 	}

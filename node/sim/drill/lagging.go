@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/internal/slicesx"
+	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
 	"dynamo/node/sim"
@@ -102,8 +103,8 @@ func unkeyedRetryBesideSlowReplicas(a *account) {
 func strictPutBesideSlowReplicas(a *account) {
 	a.keepStale()
 	put := a.put("second")
-	put.Keyspace = "default"
-	put.Token = a.Put(sim.Call{Via: a.nodes[1], Keyspace: "default", Key: a.key, Value: "first"})
+	put.Keyspace = config.DefaultKeyspace
+	put.Token = a.Put(sim.Call{Via: a.nodes[1], Keyspace: put.Keyspace, Key: a.key, Value: "first"})
 	put.Options = strict()
 	a.delayReads()
 	a.write(atStaleNode, put, "")

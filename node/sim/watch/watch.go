@@ -481,6 +481,11 @@ func (w *Watcher) checkObject(id string, k keyID, o causal.Object) {
 	if was, ok := all[context]; ok && was != live {
 		w.opts.Violation("equal contexts have equal versions", at, "%s holds %v, unlike an earlier object with the same context", id, o.Live())
 	}
+	if o.HasMarker() {
+		// Garbage collection will drop the marker and its actor. An earlier context can then return, without the
+		// versions that the expired write has replaced.
+		clear(all)
+	}
 	all[context] = live
 }
 
