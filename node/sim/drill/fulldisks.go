@@ -34,6 +34,7 @@ func fullDiskDrills() []Drill {
 		drill("full-disk-delays-lower-n", fullDiskDelaysLowerN),
 		{"full-primaries-are-bypassed", history.NotLost, 5, fullPrimariesAreBypassed, nil},
 		{"full-primaries-take-deletes", history.NotLost, 5, fullPrimariesTakeDeletes, nil},
+		{"full-primaries-miss-first-attempt", history.NotLost, 5, fullPrimariesMissFirstAttempt, nil},
 		{"full-primary-beside-paused-one", history.NotLost, 5, fullPrimaryBesidePausedOne, nil},
 	}
 }

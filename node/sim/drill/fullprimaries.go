@@ -62,6 +62,25 @@ func fullPrimariesTakeDeletes(s *stage) {
 	}
 }
 
+// fullPrimariesMissFirstAttempt repeats a put that only fallbacks have stored. The response must not show the value
+// that the put has replaced.
+func fullPrimariesMissFirstAttempt(s *stage) {
+	c := &fullCluster{stage: s}
+	c.Wait(10 * time.Second)
+	key, nodes := c.pickKey(notes, 0)
+	put := coordinator.WriteRequest{
+		Keyspace: notes, Key: []byte(key), Value: causal.Value{Bytes: []byte("new")}, IdempotencyKey: "put", ReturnValue: true,
+		Token: c.Put(sim.Call{Via: nodes[0], Keyspace: notes, Key: key, Value: "old"}),
+	}
+	c.setFree(scarceBytes, nodes[:3]...)
+	c.Write(nodes[3], put)
+	got, err := c.TryWrite(nodes[3], put)
+	c.Must(err)
+	if !got.Replayed || (!got.Withheld && string(got.Newest().Bytes) != "new") {
+		c.Errorf("the retry got %+v", got)
+	}
+}
+
 // fullPrimaryBesidePausedOne checks that the search for primaries with space does not fail a read that has its quorum.
 func fullPrimaryBesidePausedOne(s *stage) {
 	s.Wait(10 * time.Second)
