@@ -334,12 +334,14 @@ func (r *run) describeQuorum(f refusal, members, primaries []string, usable func
 		return n != nil && usable(id) && (followsBoot || n.Recovering())
 	}
 	isNonVoter := func(id string) bool { return r.c.Node(id) != nil && !replaced[id] && !usable(id) }
+	// After a crash, the start of a voter ends with comparing its proposals.
+	isStarting := strings.Contains(f.err, "is starting") || (r.distant && strings.Contains(f.err, "must first compare its proposal"))
 	return quorumState{
 		allUp:            slicesx.All(slices.Concat(members, primaries), usable),
 		movingFromLost:   wasMoving && !slicesx.All(everStarted, usable),
 		interrupted:      interrupted,
 		lostPartition:    wasMoving && strings.Contains(f.err, "only a primary of the key"),
-		isStartingSlowly: followsBoot && hasSlowMember && strings.Contains(f.err, "is starting"),
+		isStartingSlowly: followsBoot && hasSlowMember && isStarting,
 		isStartingEmpty:  followsFirstBoot && strings.Contains(f.err, "is starting"),
 		isBehindNonVoter: slices.ContainsFunc(primaries, isCatchingUp) && slices.ContainsFunc(primaries, isNonVoter),
 		timedOutFarAway:  r.distant && r.elapsed()-f.began >= r.limits.RequestTimeout,
