@@ -36,6 +36,7 @@ func retentionDrills() []Drill {
 		counterDrill("history-outlasts-restart-behind", historyOutlastsStep(-clockStep, true), longSettle),
 		counterDrill("other-keyspace-fills-log", otherKeyspaceFillsLog, smallLog),
 		{"tombstone-outlasts-steps", history.Collected, 3, tombstoneOutlastsSteps, slowCollection},
+		{"tombstone-outlasts-restart-ahead", history.Collected, 3, tombstoneOutlastsRestartAhead, slowCollection},
 		{"lone-tombstone-outlasts-steps", history.Collected, 1, tombstoneOutlastsSteps, singleNode},
 		{"hint-outlasts-steps", history.NotLost, 4, hintOutlastsSteps, shortHints},
 		{"value-outlasts-restart-ahead", history.Expires, 3, valueOutlastsRestartAhead, nil},
@@ -117,6 +118,15 @@ func tombstoneOutlastsSteps(s *stage) {
 	s.setClocks(clockStep)
 	s.expectKeys(s.limits.SettleAfter/2, 1)
 	s.expectKeys(s.limits.SettleAfter, 0)
+}
+
+// tombstoneOutlastsRestartAhead restarts all nodes with clocks that are ahead, which looks like a long downtime.
+func tombstoneOutlastsRestartAhead(s *stage) {
+	s.deleteNewKey()
+	s.Stop(s.IDs...)
+	s.setClocks(clockStep)
+	s.Start(s.IDs...)
+	s.expectKeys(s.limits.SettleAfter/2, 1)
 }
 
 // hintOutlastsSteps checks that a hint expires after hint_max_age, and not because of a step.

@@ -281,8 +281,8 @@ func Drills() map[string]string {
 		"collapse-extends-life":     "merged-siblings-expire-apart",
 		"expired-ancestor":          "cart-restarts-after-expiry",
 
-		"ages-follow-steps":            "history-outlasts-step-back",
-		"downtime-trusted":             "history-outlasts-restart-ahead",
+		"ages-follow-steps":            "tombstone-outlasts-steps",
+		"downtime-trusted":             "tombstone-outlasts-restart-ahead",
 		"tombstones-age-by-wall-clock": "tombstone-outlasts-steps",
 		"hints-age-by-wall-clock":      "hint-outlasts-steps",
 		"restart-ends-pause":           "value-outlasts-restart-ahead",

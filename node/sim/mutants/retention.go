@@ -8,9 +8,9 @@ import (
 // retention returns a mutant for each rule about what is deleted by age or for space.
 func retention() []Mutant {
 	return []Mutant{
-		guarded("ages-follow-steps", "a step of the wall clock makes stored things older", oracle.ExactlyOnce,
+		guarded("ages-follow-steps", "a step of the wall clock makes stored things older", history.Collected,
 			after("node/clock.Local.Checkpoint", "max", "elapsed = max(wall.Round(0).Sub(l.mu.last.Wall), 0)")),
-		guarded("downtime-trusted", "a wrong clock at startup makes stored things older", oracle.ExactlyOnce,
+		guarded("downtime-trusted", "a wrong clock at startup makes stored things older", history.Collected,
 			never("node/clock.ResumeLocal", "maxJump")),
 		guarded("tombstones-age-by-wall-clock", "index entries get the wall clock's time", history.Collected,
 			after("node/store.Store.newDirtyRecord", "AppendEntry", "d.entry = record.AppendEntry(nil, c.to.hash, s.now(), c.to.flags, c.to.deadlines)")),
