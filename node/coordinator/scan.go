@@ -200,9 +200,12 @@ func (sc *keyScanner) scan(ctx context.Context, p plan, s scanRequest) (scanResu
 	covered, waitsForAll := false, s.all
 	// Further replies can spare a listing its mark, which is not worth a long wait.
 	lateAt := calls.Now().Add(2 * sc.peers.HedgeDelay(p.list...))
-	seeksSpace := func() bool { return calls.Now().Before(lateAt) && slices.ContainsFunc(all, answered.needsFullDisks) }
 	needsMore := func() bool {
-		return !covered || ((waitsForAll || seeksSpace()) && slices.ContainsFunc(outstanding, sc.peers.Members.Reachable))
+		if !covered {
+			return true
+		}
+		mayAvoidMark := calls.Now().Before(lateAt) && slices.ContainsFunc(all, answered.needsFullDisks)
+		return (waitsForAll || mayAvoidMark) && slices.ContainsFunc(outstanding, sc.peers.Members.Reachable)
 	}
 	tick := time.NewTicker(calls.CheckInterval) // needsMore also changes without a reply, when a member goes down
 	defer tick.Stop()

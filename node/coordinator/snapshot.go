@@ -97,7 +97,7 @@ func (s *Snapshot) Show(ctx context.Context, o causal.Object, raw bool) (Respons
 	return resp, nil
 }
 
-// Mark marks a response that was made from the snapshot as partial, if its read has needed fallbacks.
+// Mark marks a response that was made from the snapshot as partial, if its read has needed fallbacks or full disks.
 func (s *Snapshot) Mark(resp Response) Response {
 	resp.Inexact = markPartial(resp.Inexact, s.partial)
 	return resp
