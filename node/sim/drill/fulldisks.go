@@ -56,11 +56,11 @@ func (s *stage) newFullCluster() *fullCluster {
 	return c
 }
 
-func (c *fullCluster) setFree(bytes int64, ids ...string) {
+func (s *stage) setFree(bytes int64, ids ...string) {
 	for _, id := range ids {
-		c.SetFree(id, bytes)
+		s.SetFree(id, bytes)
 	}
-	c.Wait(2 * time.Second)
+	s.Wait(2 * time.Second)
 }
 
 // writeKeys writes enough new keys to reach nearly all partitions.

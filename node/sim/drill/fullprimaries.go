@@ -18,8 +18,7 @@ func fullPrimariesAreBypassed(s *stage) {
 	write := coordinator.WriteRequest{Keyspace: notes, Key: []byte(key), Value: causal.Value{Bytes: []byte("first")}}
 	s.Write(nodes[0], write)
 	for i, id := range nodes[:primaries] {
-		s.SetFree(id, scarceBytes)
-		s.Wait(2 * time.Second)
+		s.setFree(scarceBytes, id)
 		write.Value.Bytes = []byte(id)
 		write.Token = s.Get(sim.Call{Via: nodes[primaries-1], Keyspace: notes, Key: key}).Token
 		s.Write(id, write)
@@ -65,19 +64,18 @@ func fullPrimariesTakeDeletes(s *stage) {
 // fullPrimariesMissFirstAttempt repeats a put that only fallbacks have stored. The response must not show the value
 // that the put has replaced.
 func fullPrimariesMissFirstAttempt(s *stage) {
-	c := &fullCluster{stage: s}
-	c.Wait(10 * time.Second)
-	key, nodes := c.pickKey(notes, 0)
+	s.Wait(10 * time.Second)
+	key, nodes := s.pickKey(notes, 0)
 	put := coordinator.WriteRequest{
 		Keyspace: notes, Key: []byte(key), Value: causal.Value{Bytes: []byte("new")}, IdempotencyKey: "put", ReturnValue: true,
-		Token: c.Put(sim.Call{Via: nodes[0], Keyspace: notes, Key: key, Value: "old"}),
+		Token: s.Put(sim.Call{Via: nodes[0], Keyspace: notes, Key: key, Value: "old"}),
 	}
-	c.setFree(scarceBytes, nodes[:3]...)
-	c.Write(nodes[3], put)
-	got, err := c.TryWrite(nodes[3], put)
-	c.Must(err)
+	s.setFree(scarceBytes, nodes[:3]...)
+	s.Write(nodes[3], put)
+	got, err := s.TryWrite(nodes[3], put)
+	s.Must(err)
 	if !got.Replayed || (!got.Withheld && string(got.Newest().Bytes) != "new") {
-		c.Errorf("the retry got %+v", got)
+		s.Errorf("the retry got %+v", got)
 	}
 }
 
@@ -85,8 +83,7 @@ func fullPrimariesMissFirstAttempt(s *stage) {
 func fullPrimaryBesidePausedOne(s *stage) {
 	s.Wait(10 * time.Second)
 	key, nodes := s.pickKey(notes, 0)
-	s.SetFree(nodes[0], scarceBytes)
-	s.Wait(2 * time.Second)
+	s.setFree(scarceBytes, nodes[0])
 	s.Write(nodes[1], coordinator.WriteRequest{Keyspace: notes, Key: []byte(key), Value: causal.Value{Bytes: []byte(key)}})
 	s.Pause(nodes[2])
 	defer s.Resume(nodes[2])

@@ -110,7 +110,7 @@ func strictPutBesideSlowReplicas(a *account) {
 	a.write(atStaleNode, put, "")
 }
 
-// delayReads makes reads of the key outlast the usual patience of a write, and keeps repair from copying it.
+// delayReads delays reads of the key for longer than a write usually waits, and keeps repair from copying the key.
 func (a *account) delayReads() {
 	a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
 		if copiesData(r) {
