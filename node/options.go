@@ -57,7 +57,7 @@ type Options struct {
 	// ResetUnusable moves an unusable database to a subdirectory of the data directory, and starts
 	// with an empty database and a new identity. Otherwise Open fails on such a database.
 	ResetUnusable bool
-	// MaxFormat is the highest storage format that this node accepts, from 2 to 6; 0 means the latest.
+	// MaxFormat is the highest storage format that this node accepts, from 2 to 7; 0 means the latest.
 	// The cluster cannot activate a higher format, so 4 keeps a downgrade to release 0.4 possible, 3 one
 	// to release 0.3, and 2 one to release 0.2.
 	MaxFormat int

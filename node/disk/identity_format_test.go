@@ -34,9 +34,9 @@ func TestIdentityOfRelease03(t *testing.T) {
 	}
 }
 
-// Release 0.4 knows the versions up to 3, and 0.6 those up to 4. They report a newer release for any other.
+// Release 0.4 knows the versions up to 3, 0.6 those up to 4, and 0.7 those up to 5. They report a newer release for any other.
 func TestIdentityMarksFormat(t *testing.T) {
-	for format, version := range map[int]byte{5: 4, 6: 5} {
+	for format, version := range map[int]byte{5: 4, 6: 5, 7: 6} {
 		f := identityFile{format: format}
 		marked := f.encode()
 		if marked[0] != version || !validChecksum(marked) {

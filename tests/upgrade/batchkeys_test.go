@@ -75,11 +75,11 @@ func TestKeyedBatchAcrossReleases(t *testing.T) {
 	wantReplayed("mixed", "old")
 
 	killAndUpgrade()
-	c.waitForFormat(4, 6)
+	c.waitForFormat(4, 7)
 	putAndDelete("n1", "new")
 	killAndUpgrade()
 	wantReplayed("mixed", "old", "new")
-	c.waitForFormat(4, 6)
+	c.waitForFormat(4, 7)
 
 	for _, id := range c.IDs() {
 		c.Stop(id)

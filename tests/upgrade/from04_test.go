@@ -47,7 +47,7 @@ func TestRollingUpgradeFrom04(t *testing.T) {
 	checks["upgraded"]()
 
 	testcluster.Eventually(t, "activate format 5", func() error { return c.putKeyspace(`{"strict":true}`) })
-	c.waitForFormat(5, 6)
+	c.waitForFormat(5, 7)
 	checks["activated"]()
 	c.wantNoErrorsLogged()
 

@@ -50,7 +50,7 @@ func TestRollingUpgradeFrom03(t *testing.T) {
 	// A downgrade stays possible while format 4 is available and only format 3 is used.
 	c.restart("n3", current)
 	checkNewData := c.prepare("written-while-available")
-	c.waitForFormat(3, 6)
+	c.waitForFormat(3, 7)
 	for _, id := range slices.Backward(c.IDs()) {
 		c.restart(id, previous)
 	}
@@ -60,9 +60,9 @@ func TestRollingUpgradeFrom03(t *testing.T) {
 	for _, id := range c.IDs() {
 		c.restart(id, current)
 	}
-	c.waitForFormat(3, 6)
+	c.waitForFormat(3, 7)
 	assert.OK(c.t, useFormat4())
-	c.waitForFormat(4, 6)
+	c.waitForFormat(4, 7)
 	checks["activated"]()
 	c.wantMergedDocument("old-rules", "upgraded", mergedBy03)
 	c.uploadRules("n1", "old-rules")
@@ -102,7 +102,7 @@ func testDataOf02(t *testing.T, current, old string) {
 
 	upgrade("n2", "n3")
 	checkActivated()
-	c.waitForFormat(3, 6)
+	c.waitForFormat(3, 7)
 	c.wantNoErrorsLogged()
 	c.wantLockedOut("n3", old, 3)
 }

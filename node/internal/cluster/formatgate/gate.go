@@ -1,4 +1,4 @@
-// Package formatgate decides when a node may use storage formats 3 to 6.
+// Package formatgate decides when a node may use storage formats 3 to 7.
 //
 // Every process announces the highest format that it accepts ([cluster.AnnounceFormat]). A format
 // is available while no member's latest announcement is lower. Its first use activates it and all
@@ -179,11 +179,14 @@ func (g *Gate) ownRemedy(format int) string {
 }
 
 // peerRemedy says why a peer does not accept a format, and what to do. Up to 0.5, release 0.n introduced
-// format n, and 0.6 added none. A release announces the same as a later release with --max-format n.
+// format n; 0.6 added none, 0.7 format 6, and 0.8 format 7. A release announces the same as a later release
+// with --max-format n.
 func peerRemedy(node string, announced, format int) string {
 	switch {
 	case announced == 0 && format > 5:
-		return fmt.Sprintf("node %s runs an older release; upgrade it to 0.7 or later", node)
+		return fmt.Sprintf("node %s runs an older release; upgrade it to 0.%d or later", node, format+1)
+	case announced == 6:
+		return fmt.Sprintf("node %s runs release 0.7 or with --max-format 6; upgrade it, or start it without that flag", node)
 	case announced == 5:
 		return fmt.Sprintf("node %s runs release 0.5 or 0.6, or with --max-format 5; upgrade it, or start it without that flag", node)
 	case announced == 0:
