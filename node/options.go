@@ -41,6 +41,8 @@ type Options struct {
 	Zone string
 	// FaultInjection enables /v1/debug, with which tests create network partitions.
 	FaultInjection bool
+	// VerifySummaries is [store.Options.VerifySummaries]. Simulations set it.
+	VerifySummaries bool
 	// MinReceiptAge is how long receipts are kept even if settle_after is shorter, by default 10 minutes.
 	// Simulations lower it, so that receipts expire within a run.
 	MinReceiptAge time.Duration

@@ -55,6 +55,8 @@ type Options struct {
 	LawRounds int
 	// MemoryBytes is node.Options.MemoryBytes. A small value makes checkpoints of the store frequent.
 	MemoryBytes int64
+	// TrustSummaries switches node.Options.VerifySummaries off, for tests that count the work of a node.
+	TrustSummaries bool
 	// MinReceiptAge is node.Options.MinReceiptAge.
 	MinReceiptAge time.Duration
 	// MaxFormat is node.Options.MaxFormat by node. It is read each time a node boots.
@@ -198,6 +200,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 			Gossip: func(cluster.GossipOptions) cluster.Gossip { return c.gossip.newEndpoint(id) },
 		},
 	}
+	o.VerifySummaries = !c.opts.TrustSummaries
 	if c.opts.ReplaceSeams != nil {
 		c.opts.ReplaceSeams(&o.Seams)
 	}

@@ -62,8 +62,8 @@ func (s *Store) KeyCounts(id TreeID) (counts KeyCounts, known bool) {
 	return t.view.counter.KeyCounts, t.view.counter.known
 }
 
-// CountKeys scans the index of a tree if its counts are unknown. Writes continue meanwhile. The counts
-// stay unknown if the index is being rebuilt or repaired.
+// CountKeys scans the index of a tree if its counts are unknown, and also fills in its summaries. Writes continue
+// meanwhile. The counts stay unknown if the index is being rebuilt or repaired.
 func (s *Store) CountKeys(id TreeID) error {
 	_, known := s.KeyCounts(id)
 	if _, sound := s.TreeRoot(id); known || !sound {
@@ -74,6 +74,7 @@ func (s *Store) CountKeys(id TreeID) error {
 	}
 	defer s.exit()
 	t := s.trees.get(id)
+	fill := s.summaries.beginFill(t)
 	snap, before, err := s.snapshotTree(t)
 	if err != nil {
 		return err
@@ -82,6 +83,7 @@ func (s *Store) CountKeys(id TreeID) error {
 	var counts KeyCounts
 	err = s.scanIndex(snap, id, record.IndexScope(id, 0), merkle.Positions, func(e Entry) bool {
 		counts.add(e.Flags, 1)
+		fill.add(e)
 		return true
 	})
 	if err != nil {
@@ -95,6 +97,7 @@ func (s *Store) CountKeys(id TreeID) error {
 		counts.Conflicts += c.Conflicts - before.counter.Conflicts
 		counts.Lost += c.Lost - before.counter.Lost
 		c.reset(counts, true)
+		fill.finish()
 		t.publish()
 	}
 	return nil

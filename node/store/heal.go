@@ -23,7 +23,7 @@ func (s *Store) ReplaceCorrupt(ctx context.Context, ref Ref, o causal.Object) (b
 		return false, errEmptyReplacement
 	}
 	ok, err := s.overwrite(ref, func(c *change) (bool, error) {
-		c.replaceWith(record.Append(nil, c.key, Record{Object: o}), o, o.Hash())
+		c.replaceWith(record.Append(nil, c.key, Record{Object: o}), Record{Object: o}, o.Hash())
 		if ref.HintFor == "" {
 			// The corrupt record may have held versions that have since left o.
 			c.missed = causal.Basis{Context: o.Context}.All()
@@ -52,7 +52,7 @@ func (s *Store) RestoreCorrupt(ctx context.Context, ref Ref) (bool, error) {
 		}
 		r, err := cached.decode(key)
 		c.from.hash = cached.hash
-		c.replaceWith(cached.raw, r.Object, cached.hash)
+		c.replaceWith(cached.raw, r, cached.hash)
 		return err == nil, nil
 	})
 	if !ok {

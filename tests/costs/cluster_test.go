@@ -50,7 +50,7 @@ func startCluster(t *testing.T) *cluster {
 	network := &network{listeners: make(map[string]*listener)}
 	nodes := sim.New(sim.Options{
 		Config: file, Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
-		ModuleCache: testenv.ModuleCache(), Builtins: plugins.Module, LawRounds: 1, MemoryBytes: 4 << 30,
+		ModuleCache: testenv.ModuleCache(), Builtins: plugins.Module, LawRounds: 1, MemoryBytes: 4 << 30, TrustSummaries: true,
 		ReplaceSeams: func(s *node.Seams) {
 			s.FS = unreadJournalFS{vfs.NewMem()}
 			s.Listen = func(address string) (net.Listener, error) { return network.listen(address), nil }

@@ -59,7 +59,7 @@ func startSizedCluster(t *testing.T, s size) *sizedCluster {
 	file.Limits.ContextLifetime = growthSettleAfter / 2
 	network := &network{listeners: make(map[string]*listener)}
 	c.Harness = sim.NewHarness(t.Context(), t, sim.New(sim.Options{
-		Config: file, Spare: []string{c.spare}, Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
+		Config: file, Spare: []string{c.spare}, Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now, TrustSummaries: true,
 		ReplaceSeams: func(s *node.Seams) {
 			s.Transport = func(o peer.Options) (node.Transport, error) { return c.listen(network, o) }
 		},
