@@ -47,10 +47,10 @@ func (b *bench) measure(ctx context.Context, modes []mode, rows []contender) {
 			}
 		}
 	}
-	small := slices.DeleteFunc(slices.Clone(modes), func(m mode) bool { return m.name == largeMode })
+	small := slices.DeleteFunc(slices.Clone(modes), func(m mode) bool { return isLarge(m.name) })
 	b.measureRounds(ctx, small, rows, newDataset(b.Keys, b.ValueBytes))
 	for _, row := range rows {
-		b.measureLarge(ctx, row)
+		b.measureLargeModes(ctx, row)
 	}
 	compare(b.results)
 }

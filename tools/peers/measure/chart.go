@@ -67,7 +67,8 @@ func drawPanel(b *strings.Builder, l line, x, y int) {
 	}
 	pixels := func(v float64) float64 { return max(1, v/highest*longestBar) }
 	fmt.Fprintf(b, `  <g transform="translate(%d %d)">`+"\n", x, y)
-	fmt.Fprintf(b, `    <text font-weight="bold">%s</text>`+"\n", html.EscapeString(strings.ToUpper(l.label[:1])+l.label[1:]))
+	title := strings.TrimSuffix(l.label, limitedSuffix) // the panel names the memory below its bars
+	fmt.Fprintf(b, `    <text font-weight="bold">%s</text>`+"\n", html.EscapeString(strings.ToUpper(title[:1])+title[1:]))
 	for i, r := range l.results {
 		top := 9 + i*rowHeight
 		name, server := product(r.Store)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -18,7 +19,7 @@ import (
 func TestLargeLoadsOnceForAllRounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &memoryStore{}
-		b := runModes(t, m, "large -rounds 3 -large-keys 7500")
+		b := runModes(t, m, "large,large-cached -rounds 3 -large-keys 7500")
 		if len(b.failures) > 0 || m.starts != 1 || m.batches != 8 || len(m.values) != 7500 {
 			t.Fatalf("%d starts, %d batches and %d keys, want 1, 8 and 7500; failures: %v", m.starts, m.batches, len(m.values), b.failures)
 		}
@@ -33,10 +34,21 @@ func TestLargeLoadsOnceForAllRounds(t *testing.T) {
 			"| batch load, 7,500 keys | 375,000 |", // four clients send two batches of 10 ms each
 			"| half reads, 7,500 keys | 1,600 |",
 			"| only reads, 7,500 keys | 1,600 |",
+			"| only reads, 7,500 keys, less memory for dynamo | 1,600 |",
 		} {
 			if !strings.Contains(tables, want) {
 				t.Errorf("%q is missing from\n%s", want, tables)
 			}
+		}
+	})
+}
+
+func TestLargeRatesIncludeBackgroundWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// The load takes 10 ms, and leaves the servers busy for 2 s more.
+		b := runModes(t, &memoryStore{busyUntil: time.Now().Add(2010 * time.Millisecond)}, "large")
+		if got := b.results[0].Medians[batchKeysPerSecond]; math.Round(got) != 995 {
+			t.Errorf("%v keys a second, want 2,000 in 2.01 s", got)
 		}
 	})
 }
@@ -48,8 +60,8 @@ func TestLargeSettingsOfStores(t *testing.T) {
 			t.Fatalf("parse(%q) = %+v, %v; want the modes mixed and large, with a million keys", args, o, err)
 		}
 		b, nodes, members := bench{settings: o.settings}, &dynamoStore{}, &etcdStore{}
-		b.configureLarge(nodes, "dynamo")
-		b.configureLarge(members, "etcd")
+		b.configureLarge(nodes, largeMode, "dynamo")
+		b.configureLarge(members, largeMode, "etcd")
 		if nodes.memory != wantMemory || members.retention != 3*time.Minute {
 			t.Errorf("%q: memory %s and retention %s, want %s and 3m", args, nodes.memory, members.retention, wantMemory)
 		}

@@ -55,7 +55,7 @@ func caption(lines []line) string {
 			texts[i] += ": `" + strings.Join(modes[text], "`, `") + "`"
 		}
 	}
-	return strings.Join(texts, ".\n") + ".\nBeside another store's rate is dynamo's as a multiple of it, with the lowest and the highest round.\n"
+	return strings.Join(texts, ".\n") + ".\nBeside another store's rate is dynamo's as a multiple of it, with the lowest and the highest round. \"About level\" means that each store won a round.\n"
 }
 
 // trailingLoads lists, for each other store, the loads in which it was faster in at least one round.
@@ -112,11 +112,23 @@ func markdownTable(title string, lines []line, reports []report, cell func(line,
 	return b.String()
 }
 
-// rateCell shows a rate, and the rate of the base as a multiple of it.
+// rateCell shows a rate, and the rate of the base as a multiple of it. That multiple is the quotient of the two
+// printed medians, so that a reader can check it.
 func rateCell(l line, r result) string {
-	text := thousands(r.Medians[l.metric])
-	if base := l.results[0]; r.Store != base.Store && base.complete() {
-		text += "; " + withSpread(quotients(base.Rounds, r.Rounds), l.metric, "×", "–")
+	base, rate := l.results[0], r.Medians[l.metric]
+	text := thousands(rate)
+	if r.Store == base.Store || !base.complete() || rate == 0 {
+		return text
+	}
+	text += "; " + ratioText(base.Medians[l.metric]/rate) + "×"
+	ratios := series(quotients(base.Rounds, r.Rounds))[l.metric]
+	if len(ratios) < 2 {
+		return text
+	}
+	lowest, highest := slices.Min(ratios), slices.Max(ratios)
+	text += fmt.Sprintf(" (%s–%s)", ratioText(lowest), ratioText(highest))
+	if lowest <= 1 && highest >= 1 {
+		text += ", about level"
 	}
 	return text
 }

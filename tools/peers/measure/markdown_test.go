@@ -52,7 +52,7 @@ func TestDocsFromSavedRuns(t *testing.T) {
 	}
 	want := "Medians of 2 × 1 s, with 20 clients and values of 1,024 bytes: `mixed`.\n" +
 		"Medians of 2 × 1 s, with 2 clients and values of 1,024 bytes: `counter`.\n" +
-		`Beside another store's rate is dynamo's as a multiple of it, with the lowest and the highest round.
+		`Beside another store's rate is dynamo's as a multiple of it, with the lowest and the highest round. "About level" means that each store won a round.
 
 | operations per second | dynamo | etcd 3.6 | NATS |
 | --- | --- | --- | --- |
@@ -87,6 +87,19 @@ func TestDocsFromSavedRuns(t *testing.T) {
 	}
 	if bars := drawn.Panels[0].Bars; len(bars) != 2 || bars[0].Width != 83.3 || bars[1].Width != 33.3 {
 		t.Errorf("bars of the first panel = %v, want 7,500 and 3,000 in percent of 9,000", bars)
+	}
+}
+
+// The median of the ratios in these rounds is 1.5, which a reader could not derive from the table.
+func TestRatioIsTheQuotientOfThePrintedRates(t *testing.T) {
+	results := []result{
+		{Store: "dynamo", Rounds: []figures{{opsPerSecond: 900}, {opsPerSecond: 1200}, {opsPerSecond: 1500}}},
+		{Store: "etcd", Rounds: []figures{{opsPerSecond: 1000}, {opsPerSecond: 800}, {opsPerSecond: 1000}}},
+	}
+	compare(results)
+	got := rateCell(line{metric: opsPerSecond, results: results}, results[1])
+	if want := "1,000; 1.20× (0.90–1.50), about level"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

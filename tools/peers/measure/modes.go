@@ -41,6 +41,19 @@ func modes() []mode {
 		return func(s settings) string { return fmt.Sprintf("%s; %d clients, Zipfian keys", load, s.Clients) }
 	}
 	mixedTables := []table{rates(column{"us/GET", cpuPerGet, tenths}, column{"us/PUT", cpuPerPut, tenths}, column{"peak MiB", peakMemory, whole}), latencies}
+	largeTables := append(slices.Clone(mixedTables), table{columns: []column{
+		{"loaded keys/s", batchKeysPerSecond, whole},
+		{"ratio", batchKeysPerSecond, ratio},
+		{"server CPU us/loaded key", cpuPerBatchKey, tenths},
+		{"only GETs/s", getsPerSecond, whole},
+		{"ratio", getsPerSecond, ratio},
+	}})
+	large := func(name string) mode {
+		title := func(s settings) string {
+			return fmt.Sprintf("%s: the mixed load on %d keys (%d MiB of values). %s", name, s.LargeKeys, s.LargeKeys*s.ValueBytes>>20, s.describe(name))
+		}
+		return mode{name: name, title: title, supports: isDatabase, tables: largeTables}
+	}
 	return []mode{
 		{
 			name: "mixed",
@@ -162,20 +175,8 @@ func modes() []mode {
 				{"failed", failedRequests, whole},
 			}}},
 		},
-		{
-			name: largeMode,
-			title: func(s settings) string {
-				return fmt.Sprintf("large: the mixed load on %d keys (%d MiB of values). %s", s.LargeKeys, s.LargeKeys*s.ValueBytes>>20, s.describe(largeMode))
-			},
-			supports: isDatabase,
-			tables: append(slices.Clone(mixedTables), table{columns: []column{
-				{"loaded keys/s", batchKeysPerSecond, whole},
-				{"ratio", batchKeysPerSecond, ratio},
-				{"server CPU us/loaded key", cpuPerBatchKey, tenths},
-				{"only GETs/s", getsPerSecond, whole},
-				{"ratio", getsPerSecond, ratio},
-			}}),
-		},
+		large(largeMode),
+		large(cachedMode),
 	}
 }
 

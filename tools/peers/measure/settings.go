@@ -33,7 +33,10 @@ type settings struct {
 
 // memoryIn returns the memory limit of each dynamo node in a mode, or "" for none.
 func (s settings) memoryIn(mode string) string {
-	if mode == largeMode && s.LargeMemory != "" {
+	switch {
+	case mode == cachedMode:
+		return cachedMemory
+	case mode == largeMode && s.LargeMemory != "":
 		return s.LargeMemory
 	}
 	return s.Memory
@@ -43,7 +46,7 @@ func (s settings) memoryIn(mode string) string {
 func (s settings) describe(mode string) string {
 	rounds := fmt.Sprintf("Medians of %d × %g s", s.Rounds, s.Duration.Seconds())
 	values := "values"
-	if mode == largeMode && s.LargeDuration > 0 {
+	if isLarge(mode) && s.LargeDuration > 0 {
 		rounds = fmt.Sprintf("One load, then medians of %d × %g s (%g s for only reads)", s.Rounds, s.LargeDuration.Seconds(), s.Duration.Seconds())
 		values = "JSON values"
 	}

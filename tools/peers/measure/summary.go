@@ -18,14 +18,27 @@ type line struct {
 	results  []result // in the order of the run; the first is the base of the ratios
 }
 
+// largeLabels returns the ends of the labels of the modes large-cached and large.
+func largeLabels(s settings) (cached, limited string) {
+	cached = thousands(float64(s.LargeKeys)) + " keys"
+	return cached, cached + limitedSuffix
+}
+
+// limitedSuffix marks the lines in which dynamo has less memory than the other stores use.
+const limitedSuffix = ", less memory for dynamo"
+
 // rateLines lists the loads of the first table and of the chart.
 func rateLines(s settings) []line {
-	keys, largeKeys := thousands(float64(s.Keys)), thousands(float64(s.LargeKeys))
+	keys := thousands(float64(s.Keys))
+	cached, limited := largeLabels(s)
 	return inBothGroups([]line{
 		{label: "half reads, " + keys + " keys", mode: "mixed", metric: opsPerSecond},
-		{label: "half reads, " + largeKeys + " keys", mode: "large", metric: opsPerSecond},
-		{label: "only reads, " + largeKeys + " keys", mode: "large", metric: getsPerSecond},
-		{label: "batch load, " + largeKeys + " keys", mode: "large", metric: batchKeysPerSecond},
+		{label: "half reads, " + cached, mode: cachedMode, metric: opsPerSecond},
+		{label: "only reads, " + cached, mode: cachedMode, metric: getsPerSecond},
+		{label: "batch load, " + cached, mode: cachedMode, metric: batchKeysPerSecond},
+		{label: "half reads, " + limited, mode: largeMode, metric: opsPerSecond},
+		{label: "only reads, " + limited, mode: largeMode, metric: getsPerSecond},
+		{label: "batch load, " + limited, mode: largeMode, metric: batchKeysPerSecond},
 		{label: "single PUTs", mode: "batch", metric: singleKeysPerSecond},
 		{label: "keys in batches of " + thousands(batchKeys), mode: "batch", metric: batchKeysPerSecond},
 		{label: "YCSB A: 50 % reads", mode: "ycsb-a", metric: opsPerSecond},
@@ -43,7 +56,8 @@ func rateLines(s settings) []line {
 
 // costLines lists the rows of the second table.
 func costLines(s settings) []line {
-	keys, largeKeys := thousands(float64(s.Keys)), thousands(float64(s.LargeKeys))
+	keys := thousands(float64(s.Keys))
+	cached, limited := largeLabels(s)
 	return []line{
 		{label: "CPU time per GET", mode: "mixed", group: synced, metric: cpuPerGet, unit: "µs"},
 		{label: "CPU time per PUT", mode: "mixed", group: synced, metric: cpuPerPut, unit: "µs"},
@@ -53,12 +67,15 @@ func costLines(s settings) []line {
 		{label: "reads of carts that merged a conflict", mode: "cart", group: synced, metric: mergedPercent, unit: "%"},
 		{label: "p99 of reads, half reads", mode: "mixed", group: synced, metric: readP99, unit: "ms"},
 		{label: "p99 of writes, half reads", mode: "mixed", group: synced, metric: writeP99, unit: "ms"},
-		{label: "p99 of reads, half reads, " + largeKeys + " keys", mode: "large", group: synced, metric: readP99, unit: "ms"},
-		{label: "p99 of writes, half reads, " + largeKeys + " keys", mode: "large", group: synced, metric: writeP99, unit: "ms"},
+		{label: "p99 of reads, half reads, " + cached, mode: cachedMode, group: synced, metric: readP99, unit: "ms"},
+		{label: "p99 of writes, half reads, " + cached, mode: cachedMode, group: synced, metric: writeP99, unit: "ms"},
+		{label: "p99 of reads, half reads, " + limited, mode: largeMode, group: synced, metric: readP99, unit: "ms"},
+		{label: "p99 of writes, half reads, " + limited, mode: largeMode, group: synced, metric: writeP99, unit: "ms"},
 		{label: "median of writes at half the maximum rate", mode: "paced", group: synced, metric: writeP50, unit: "ms"},
 		{label: "p99 of writes at half the maximum rate", mode: "paced", group: synced, metric: writeP99, unit: "ms"},
 		{label: "peak memory, " + keys + " keys", mode: "mixed", group: synced, metric: peakMemory, unit: "MiB"},
-		{label: "peak memory, " + largeKeys + " keys", mode: "large", group: synced, metric: peakMemory, unit: "MiB"},
+		{label: "peak memory, " + cached, mode: cachedMode, group: synced, metric: peakMemory, unit: "MiB"},
+		{label: "peak memory, " + limited, mode: largeMode, group: synced, metric: peakMemory, unit: "MiB"},
 		{label: "in addition, CPU time of the client per request, half reads", mode: "mixed", group: synced, metric: clientCPUPerOp, unit: "µs"},
 	}
 }
