@@ -27,6 +27,7 @@ import (
 	"dynamo/node/sim/oracle"
 	"dynamo/node/sim/plan"
 	"dynamo/node/sim/watch"
+	"dynamo/node/store"
 	"dynamo/resolver"
 )
 
@@ -437,10 +438,16 @@ func (r *run) endFaultsAndPauseClients(ctx context.Context) (resume func(), err 
 	return resume, nil
 }
 
+// CurrentSummaries is the guarantee that the summary of a replica in a node's memory agrees with its record.
+const CurrentSummaries = "summaries of replicas are current"
+
 func (r *run) onFatal(id string, err error) {
 	r.fatalCount.Add(1)
 	r.logf("fatal error on %s: %v", id, err)
 	r.noteFatalError()
+	if errors.Is(err, store.ErrStaleSummary) {
+		r.violation(CurrentSummaries, "", "%s: %v", id, err)
+	}
 	select {
 	case r.fatal <- id:
 	default: // the buffer has room for all nodes
