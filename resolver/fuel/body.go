@@ -105,9 +105,11 @@ func (f *flow) add(n node) *node {
 // code makes the first pass over the code section, which validates and analyzes each function.
 // rewriteCode makes the second.
 func (m *module) code() {
-	if size := m.c.end - m.c.pos; size > maxCodeBytes {
+	size := m.c.end - m.c.pos
+	if size > maxCodeBytes {
 		m.c.fail(CodeTooComplex, "code of %d bytes, limit %d", size, maxCodeBytes)
 	}
+	m.info.Large = size > largeCodeBytes
 	m.c.each("function bodies", maxFunctions, m.body)
 }
 

@@ -26,6 +26,8 @@ type Error struct {
 	Name     string // name of that function, if known
 	Offset   int    // in bytes from the beginning of the module
 	Message  string
+
+	isGo bool // the module was built by Go's own compiler
 }
 
 // Error returns the code, message and location.
@@ -33,7 +35,7 @@ func (e *Error) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s", e.Code, e.Message)
 	if e.Code == CodeTooComplex && e.Section == sectionName(sectionCode) {
-		b.WriteString(": build with optimisation (-O2, opt-level=2), or divide the function")
+		b.WriteString(": " + e.codeAdvice())
 	}
 	b.WriteString(" (")
 	if e.Section != "" {
@@ -48,4 +50,21 @@ func (e *Error) Error() string {
 	}
 	fmt.Fprintf(&b, "byte %d)", e.Offset)
 	return b.String()
+}
+
+// codeAdvice says how to simplify code that would cost too much to compile.
+func (e *Error) codeAdvice() string {
+	const forGoFunction = "divide the function, or do without the package that has it"
+	isWholeModule := e.Function < 0
+	switch {
+	case e.isGo && isWholeModule:
+		return "import fewer or smaller packages"
+	case e.isGo && e.Name == "":
+		return forGoFunction + "; build without -ldflags=-s to see its name"
+	case e.isGo:
+		return forGoFunction
+	case isWholeModule:
+		return "build with optimisation (-O2, opt-level=2), or link fewer libraries"
+	}
+	return "build with optimisation (-O2, opt-level=2), or divide the function"
 }

@@ -65,3 +65,59 @@ func TestTooComplexNamesTheFunction(t *testing.T) {
 		t.Errorf("without names: %v", err)
 	}
 }
+
+// branchyFunctions returns a module of n functions, each with the given number of ifs. With 7,000, the
+// estimated time to compile a function is about a second.
+func branchyFunctions(n, ifs int) []byte {
+	a := singleFunc("", "", nil, nil)
+	for range n {
+		a = a.WithFuncs(wasm.Func{Code: repeat(ifs, seq(wasm.I32(0), ops(0x04, 0x40, 0x0b)))})
+	}
+	return a.Encode()
+}
+
+func TestAdviceFitsLanguageAndCause(t *testing.T) {
+	byGo := wasm.Section(0, seq(wasm.String("producers"), wasm.String("processed-by"), wasm.String("Go cmd/compile")))
+	names := wasm.Section(0, seq(wasm.String("name"), wasm.Section(1, wasm.Vec(seq(wasm.Uint(1), wasm.String("html.init"))))))
+	oneFunction, wholeModule := branchyFunctions(1, 60_000), branchyFunctions(100, 7000)
+	for _, c := range []struct {
+		module []byte
+		want   string
+	}{
+		{oneFunction, "(-O2, opt-level=2), or divide the function (code section, function 1, byte"},
+		{wholeModule, "(-O2, opt-level=2), or link fewer libraries (code section, byte"},
+		{seq(oneFunction, byGo), "across them: divide the function, or do without the package that has it; build without -ldflags=-s"},
+		{seq(oneFunction, byGo, names), `the package that has it (code section, function 1 "html.init"`},
+		{seq(wholeModule, byGo), "too many blocks: import fewer or smaller packages (code section, byte"},
+	} {
+		if _, err := fuel.Rewrite(c.module, fuel.Options{}); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("got %v, want %s", err, c.want)
+		}
+	}
+}
+
+// A module is marked as large if it exceeds any of the limits that release 0.7 had for a whole module.
+func TestLargeModules(t *testing.T) {
+	repeated := func(functions, bytes int, code []byte) []byte {
+		a := singleFunc("", "", nil, nil)
+		for range functions {
+			a = a.WithFuncs(wasm.Func{Params: "F", Code: repeat(bytes/len(code), code)})
+		}
+		return a.Encode()
+	}
+	nop, squareRoot := ops(0x01), seq(wasm.Get(0), ops(0x9f), wasm.Set(0))
+	for name, c := range map[string]struct {
+		module  []byte
+		isLarge bool
+	}{
+		"few blocks":                  {branchyFunctions(5, 7000), false},
+		"many blocks":                 {branchyFunctions(10, 7000), true},
+		"7 MiB of code":               {repeated(7, 1<<20, nop), false},
+		"9 MiB of code":               {repeated(9, 1<<20, nop), true},
+		"code that grows by its NaNs": {repeated(3, 1<<20, squareRoot), true},
+	} {
+		if got := mustRewrite(t, c.module, fuel.Options{}); got.Info.Large != c.isLarge {
+			t.Errorf("%s: Large is %v for %d bytes and %d ns", name, got.Info.Large, len(got.Module), got.Info.CompileNs)
+		}
+	}
+}

@@ -126,7 +126,7 @@ func parse(b []byte, o Options) (*module, error) {
 		m.checkWhole()
 	}
 	if m.c.err != nil {
-		return nil, withFunctionName(b, m.c.err)
+		return nil, withContext(b, m.c.err)
 	}
 	return m, nil
 }

@@ -1,6 +1,7 @@
 package fuel
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"unicode"
@@ -35,26 +36,31 @@ func namesIn(section []byte) []byte {
 	return nil
 }
 
-// withFunctionName sets err.Name. It rescans the module, because the name section may follow the
-// position of the error.
-func withFunctionName(module []byte, err *Error) *Error {
-	if err.Function < 0 {
-		return err
+// withContext adds the function's name and the module's language to err.
+func withContext(module []byte, err *Error) *Error {
+	err.isGo = bytes.Contains(customSection(module, "producers"), []byte("Go cmd/compile"))
+	if err.Function >= 0 {
+		err.Name = Names{list: namesIn(customSection(module, "name"))}.original(err.Function)
 	}
+	return err
+}
+
+// customSection returns the contents of a custom section, or nil. It scans the module, because the section may
+// follow the position of an error.
+func customSection(module []byte, name string) []byte {
 	c := cursor{b: module, pos: len(header), end: len(module)}
 	for c.more() {
 		id, size := c.byte(), c.u32()
 		end := c.pos + int(min(size, uint32(len(module))))
-		if id == sectionCustom && end <= len(module) && c.name() == "name" && c.pos <= end {
-			err.Name = Names{list: namesIn(module[c.pos:end])}.original(err.Function)
-			return err
+		if id == sectionCustom && end <= len(module) && c.name() == name && c.pos <= end {
+			return module[c.pos:end]
 		}
 		if c.err != nil || end > len(module) {
-			return err
+			return nil
 		}
 		c.pos = end
 	}
-	return err
+	return nil
 }
 
 // original returns the name of a function by its index in the original module, "" if there is none.

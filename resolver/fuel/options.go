@@ -20,8 +20,8 @@ const (
 	globalPrefix = ReservedPrefix + "global."
 )
 
-// Version identifies the prices and limits. Nodes with different versions may count different fuel
-// for the same run. Changes to inserted code that affect neither do not need a new version.
+// Version identifies the prices and the limits of a run. Nodes with different versions may count different
+// fuel for the same run. Changes to inserted code that affect neither do not need a new version.
 const Version = 2
 
 // Options of Rewrite. The zero value of a field means its default.
@@ -71,15 +71,22 @@ const (
 	maxLocals        = 10_000 // of a function
 	maxLocalsTotal   = 1 << 20
 	maxBodyBytes     = 4 << 20
-	maxCodeBytes     = 8 << 20  // of all functions: about 1 µs each in the compiler
-	maxRewritten     = 12 << 20 // bytes of all functions after the rewriting
+	maxCodeBytes     = 12 << 20 // of all functions, about 1 µs each in the compiler; two thirds of a Go guest are code
+	maxRewritten     = 16 << 20 // bytes of all functions after the rewriting
 	maxNesting       = 4_000    // of blocks in a function
 	maxBranchTargets = 100_000  // in all br_table of a function
 	maxNodes         = 500_000  // instructions of a function that the rewriter looks at
 	maxWeight        = 100_000  // of the blocks in a function
 	maxFunctionNs    = 2e9      // estimated worst time to compile a function
-	maxModuleNs      = 6e9      // the same for all functions; a Go guest has 1.5e9
+	maxModuleNs      = 60e9     // the same for all functions; a Go guest has 1e9 for each MB
 	maxDepth         = 4_000
+)
+
+// The limits that release 0.7 had for a module as a whole. See Info.Large.
+const (
+	largeCodeBytes = 8 << 20
+	largeRewritten = 12 << 20
+	largeModuleNs  = 6e9
 )
 
 // Prices, in units of fuel. A unit is about one simple instruction, which

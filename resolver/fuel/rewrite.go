@@ -24,7 +24,7 @@ func Rewrite(module []byte, o Options) (Result, error) {
 	yield := m.typeIndex(SignatureOf(nil, nil))
 	code := m.rewriteCode() // must precede rewriteTypes, because it may add types
 	if m.c.err != nil {
-		return Result{}, withFunctionName(module, m.c.err)
+		return Result{}, withContext(module, m.c.err)
 	}
 	out := make([]byte, 0, len(code)+len(module)/2)
 	out = append(out, header...)
@@ -249,10 +249,12 @@ func (m *module) rewriteCode() []byte {
 		w.function(b, m.functions[m.imported+i], entry, small)
 		out = binary.AppendUvarint(out, uint64(len(w.out)))
 		if out = append(out, w.out...); len(out) > maxRewritten {
+			m.c.function = -1
 			m.c.fail(CodeTooComplex, "with fuel and canonical NaNs, code of more than %d bytes", maxRewritten)
 			return nil
 		}
 	}
+	m.info.Large = m.info.Large || len(out) > largeRewritten || m.compileNs > largeModuleNs
 	if m.needsChunking {
 		out = append(append(out, w.splitFill()...), w.splitCopy()...)
 	}
@@ -275,7 +277,9 @@ func (m *module) addCheckCost(small bool) {
 	}
 	m.checkCost(f)
 	m.compileNs += f.ns()
+	// A trial compilation would end such a module too, but only after half a minute, and not every host has one.
 	if m.compileNs > maxModuleNs {
+		m.c.function = -1
 		m.c.fail(CodeTooComplex, "the module's functions together have too many blocks")
 	}
 }
