@@ -46,9 +46,12 @@ type Options struct {
 	// MinReceiptAge is how long receipts are kept even if settle_after is shorter, by default 10 minutes.
 	// Simulations lower it, so that receipts expire within a run.
 	MinReceiptAge time.Duration
-	// MemoryBytes is the memory available to this process, or 0 if unknown. The block cache gets 1/64 of
-	// it, and so does the record cache, up to 64 MiB. A memtable gets 1/32, up to 32 MiB.
+	// MemoryBytes is the memory available to this process, or 0 if unknown. The block cache gets 1/16 of
+	// it, and the record cache 1/64, up to 64 MiB. A memtable gets 1/32, up to 32 MiB.
 	MemoryBytes int64
+	// MemoryLimitBytes is the memory of the container or machine, or 0 if unknown. Unlike MemoryBytes, it
+	// ignores GOMEMLIMIT. Resolvers get their memory from the part that HeapBytes leaves.
+	MemoryLimitBytes int64
 	// HeapBytes, if not 0, is the memory that the Go runtime should use. The record cache then grows into
 	// the part that the rest of the process does not need, and the node lowers GOGC for a large heap.
 	// Set it for at most one node of a process.

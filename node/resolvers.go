@@ -8,6 +8,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/node/conflict"
+	"dynamo/node/internal/assembly/budget"
 	"dynamo/node/internal/merging/replay"
 	"dynamo/node/versions"
 	"dynamo/resolver"
@@ -24,15 +25,23 @@ func (n *Node) openMerger() error {
 		CacheDir: n.moduleCache(),
 		Verdicts: storedVerdicts{n.store},
 		Engine:   n.opts.Engine,
+
+		MergeBytes: uint64(n.memory.MergeBytes),
+		IdleBytes:  uint64(n.memory.IdleInstanceBytes),
 	}
 	if len(n.opts.CompileCommand) > 0 {
-		o.Trial = &resolver.Trial{Command: n.opts.CompileCommand, FreeBytes: n.opts.FreeBytes}
+		o.Trial = &resolver.Trial{
+			Command:   n.opts.CompileCommand,
+			FreeBytes: n.opts.FreeBytes,
+			MakeRoom:  func(bytes int64) (done func()) { return n.heap.Lend(bytes) },
+		}
 	}
 	rt, err := resolver.New(o)
 	if err != nil {
 		return fmt.Errorf("resolver runtime: %w", err)
 	}
 	n.onClose(rt.Close)
+	n.heap = budget.NewHeap(n.memory, n.store, rt.LoadedBytes)
 	n.merger = conflict.New(conflict.Options{
 		Keeper:    storedQuarantines{n.store},
 		Patience:  moduleLoadTimeout,
@@ -110,6 +119,8 @@ func (n *Node) openResolvers() error {
 		Conflicts:    n.laws.Conflicts,
 		TryStored:    n.coordinator.TryStored,
 		Values:       n.laws.Values,
+
+		ActivateFormat7: n.format.For(7).Activate,
 	})
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -23,7 +24,7 @@ import (
 //	u8 version, 32 bytes SHA-256 of the rest, u16 length of name, name, code
 //
 // name is the file's path within wazero's cache directory. It encodes the wazero version and the
-// CPU.
+// CPU. Files are streamed, because a large Go module has 70 MB of machine code.
 const (
 	// cacheVersion is the version of the cache file format. It must also be increased when the
 	// engine's configuration changes, because wazero's own cache key ignores the configuration.
@@ -81,19 +82,35 @@ func (c codeCache) open(entry string) (*stagingDir, error) {
 		return nil, fmt.Errorf("stage cached code: %w", err)
 	}
 	s := &stagingDir{dir: dir}
-	name, code, err := readEntry(filepath.Join(c.dir, entry))
+	f, err := os.Open(filepath.Join(c.dir, entry))
+	if err != nil {
+		return s, nil // the module is compiled
+	}
+	defer f.Close()
+	name, code, err := verifyFile(f)
 	if err != nil {
 		return s, nil // the module is recompiled and the entry replaced
 	}
-	path := filepath.Join(dir, filepath.FromSlash(name))
-	err = errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, code, 0o600))
-	if err == nil {
-		s.loaded, err = os.Stat(path)
-	}
-	if err != nil {
+	if s.loaded, err = createFile(filepath.Join(dir, filepath.FromSlash(name)), code); err != nil {
 		return nil, errors.Join(fmt.Errorf("stage cached code: %w", err), s.remove())
 	}
 	return s, nil
+}
+
+// createFile writes a new file and its directory.
+func createFile(path string, contents io.Reader) (fs.FileInfo, error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	_, err = io.Copy(f, contents)
+	if err := errors.Join(err, f.Close()); err != nil {
+		return nil, err
+	}
+	return os.Stat(path)
 }
 
 // has reports whether a valid entry exists.
@@ -101,14 +118,19 @@ func (c codeCache) has(entry string) bool {
 	if c.dir == "" {
 		return false
 	}
-	_, _, err := readEntry(filepath.Join(c.dir, entry))
+	f, err := os.Open(filepath.Join(c.dir, entry))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	_, _, err = verifyFile(f)
 	return err == nil
 }
 
 func (s *stagingDir) remove() error { return os.RemoveAll(s.dir) }
 
 // newFile returns the file that the engine wrote to the directory. name is empty if there is none.
-func (s *stagingDir) newFile() (name string, code []byte, err error) {
+func (s *stagingDir) newFile() (name string, size int64, err error) {
 	err = filepath.WalkDir(s.dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
@@ -120,24 +142,28 @@ func (s *stagingDir) newFile() (name string, code []byte, err error) {
 		if name, err = filepath.Rel(s.dir, path); err != nil {
 			return err
 		}
-		name = filepath.ToSlash(name)
-		code, err = os.ReadFile(path)
-		return err
+		name, size = filepath.ToSlash(name), info.Size()
+		return nil
 	})
-	return name, code, err
+	return name, size, err
 }
 
 // save copies newly compiled code from the staging directory to the cache.
 func (c codeCache) save(entry string, s *stagingDir) error {
-	name, code, err := s.newFile()
-	if err != nil || name == "" || len(code) > maxEntryBytes {
+	name, size, err := s.newFile()
+	if err != nil || name == "" || size > maxEntryBytes {
 		return err
 	}
+	code, err := os.Open(filepath.Join(s.dir, filepath.FromSlash(name)))
+	if err != nil {
+		return err
+	}
+	defer code.Close()
 	f, err := os.CreateTemp(c.dir, entry+".*.tmp")
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(appendEntry(nil, name, code))
+	err = writeEntry(f, name, code)
 	if err = errors.Join(err, f.Close()); err == nil {
 		err = os.Rename(f.Name(), filepath.Join(c.dir, entry))
 	}
@@ -215,45 +241,51 @@ func isEntry(name string) bool {
 	return ok && isHash && (rest == "" || strings.HasSuffix(rest, ".tmp"))
 }
 
-func readEntry(path string) (name string, code []byte, err error) {
-	info, err := os.Lstat(path)
+// verifyFile is verifyEntry for a file.
+func verifyFile(f *os.File) (name string, code io.Reader, err error) {
+	info, err := f.Stat()
 	if err != nil {
 		return "", nil, err
 	}
 	if !info.Mode().IsRegular() || info.Size() > maxEntryBytes+1<<10 {
 		return "", nil, errCacheEntry
 	}
-	b, err := os.ReadFile(path)
-	if err != nil {
+	return verifyEntry(f, info.Size())
+}
+
+// writeEntry writes a cache file.
+func writeEntry(w io.WriterAt, name string, code io.Reader) error {
+	prefix := append(binary.LittleEndian.AppendUint16(nil, uint16(len(name))), name...)
+	sum := sha256.New()
+	body := io.MultiWriter(io.NewOffsetWriter(w, cacheHeader), sum)
+	if _, err := io.Copy(body, io.MultiReader(bytes.NewReader(prefix), code)); err != nil {
+		return err
+	}
+	_, err := w.WriteAt(sum.Sum([]byte{cacheVersion}), 0)
+	return err
+}
+
+// verifyEntry checks an untrusted cache file. code reads from r, and name is a local path.
+func verifyEntry(r io.ReaderAt, size int64) (name string, code io.Reader, err error) {
+	var header [cacheHeader + 2]byte
+	if _, err := r.ReadAt(header[:], 0); err != nil || header[0] != cacheVersion {
+		return "", nil, errCacheEntry
+	}
+	sum := sha256.New()
+	if _, err := io.Copy(sum, io.NewSectionReader(r, cacheHeader, size-cacheHeader)); err != nil {
 		return "", nil, err
 	}
-	return decodeEntry(b)
-}
-
-func appendEntry(dst []byte, name string, code []byte) []byte {
-	body := binary.LittleEndian.AppendUint16(nil, uint16(len(name)))
-	body = append(append(body, name...), code...)
-	sum := sha256.Sum256(body)
-	return append(append(append(dst, cacheVersion), sum[:]...), body...)
-}
-
-// decodeEntry decodes an untrusted cache file. code aliases b, and name is a local path.
-func decodeEntry(b []byte) (name string, code []byte, err error) {
-	if len(b) < cacheHeader+2 || b[0] != cacheVersion {
+	if !bytes.Equal(sum.Sum(nil), header[1:cacheHeader]) {
 		return "", nil, errCacheEntry
 	}
-	body := b[cacheHeader:]
-	if sum := sha256.Sum256(body); !bytes.Equal(sum[:], b[1:cacheHeader]) {
+	rest := io.NewSectionReader(r, int64(len(header)), size-int64(len(header)))
+	path := make([]byte, binary.LittleEndian.Uint16(header[cacheHeader:]))
+	if _, err := io.ReadFull(rest, path); err != nil {
 		return "", nil, errCacheEntry
 	}
-	n := int(binary.LittleEndian.Uint16(body))
-	body = body[2:]
-	if n > len(body) {
-		return "", nil, errCacheEntry
-	}
-	name = string(body[:n])
+	name = string(path)
 	if !filepath.IsLocal(filepath.FromSlash(name)) || name == "." {
 		return "", nil, errCacheEntry
 	}
-	return name, body[n:], nil
+	return name, rest, nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -55,6 +56,31 @@ func cacheEntryPath(t *testing.T, dir string, module []byte) string {
 	p, err := inspect(module, DefaultLimits())
 	assert.OK(t, err)
 	return filepath.Join(dir, entryName(p.code, DefaultLimits().pages()))
+}
+
+// memFile is a file in memory.
+type memFile []byte
+
+func (f *memFile) WriteAt(b []byte, at int64) (int, error) {
+	*f = append(*f, make([]byte, max(int(at)+len(b)-len(*f), 0))...)
+	return copy((*f)[at:], b), nil
+}
+
+// appendEntry appends a cache file to dst.
+func appendEntry(dst []byte, name string, code []byte) []byte {
+	var f memFile
+	_ = writeEntry(&f, name, bytes.NewReader(code)) // memory does not fail
+	return append(dst, f...)
+}
+
+// decodeEntry returns the contents of a cache file.
+func decodeEntry(b []byte) (name string, code []byte, err error) {
+	name, r, err := verifyEntry(bytes.NewReader(b), int64(len(b)))
+	if err != nil {
+		return "", nil, err
+	}
+	code, err = io.ReadAll(r)
+	return name, code, err
 }
 
 func mustRead(t *testing.T, path string) []byte {

@@ -22,7 +22,7 @@ import (
 // caller must keep the siblings. For CodeGuestError and CodeKeep the response is also set.
 //
 // The result is limited by Limits.OutputBytes, and by maxOutputBytes if that is positive.
-// Limits.Timeout excludes the wait for an execution slot; ctx includes it.
+// Limits.Timeout excludes the wait for an execution slot and for memory; ctx includes it.
 func (m *Module) Merge(ctx context.Context, req Request, maxOutputBytes int) (Response, Outcome, error) {
 	slot, err := m.acquire(ctx, req.Keyspace)
 	if err != nil {
@@ -85,14 +85,28 @@ func (m *Module) invoke(ctx context.Context, c call, maxOutputBytes int, encode 
 	if maxOutputBytes > 0 {
 		limit = min(limit, maxOutputBytes)
 	}
-	start := r.now()
-	resp, outcome, err := m.run(ctx, c, limit, encode)
-	outcome.Duration = r.now().Sub(start)
-	return resp, outcome, err
+	for bytes := m.expectedBytes(c.size); ; {
+		reserved, err := m.reserve(ctx, c.keyspace, bytes)
+		if err != nil {
+			return Response{}, Outcome{}, err
+		}
+		start := r.now()
+		resp, outcome, err := m.run(ctx, c, limit, encode, &reserved)
+		outcome.Duration = r.now().Sub(start)
+		reserved.release()
+		switch {
+		case reserved.refusedBytes == 0:
+			return resp, outcome, err
+		case reserved.refusedBytes > r.mergeBytes:
+			return Response{}, Outcome{}, failf(CodeUnavailable,
+				"the merge needs more than the %d MiB that the node's memory limit leaves for merges: give the node more memory", r.mergeBytes>>20)
+		}
+		bytes = restartFactor * reserved.refusedBytes
+	}
 }
 
-// run executes a call on an instance from the pool.
-func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte) []byte) (_ Response, cost Outcome, err error) {
+// run executes a call on an instance from the pool. It has no result if the reservation could not grow.
+func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte) []byte, reserved *reservation) (_ Response, cost Outcome, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = failf(CodeInternal, "the engine panicked: %v", p)
@@ -103,7 +117,16 @@ func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte)
 		return Response{}, Outcome{}, err
 	}
 	reusable := false
-	defer func() { m.putInstance(ctx, in, reusable) }()
+	// The instance gets a copy, because a pointer would move the reservation to the heap.
+	in.memory.reservation = *reserved
+	defer func() {
+		*reserved, in.memory.reservation = in.memory.reservation, reservation{}
+		m.putInstance(ctx, in, reusable)
+	}()
+	// A pooled instance may have kept pages beyond its current size.
+	if held := max(uint64(in.pages.Size()), uint64(in.memory.Bytes())); !in.memory.reservation.cover(min(held, m.maxMemoryBytes())) {
+		return Response{}, Outcome{}, errNoRoom
+	}
 	in.frame = encode(in.frame[:0])
 	o := wasi.Options{WallMs: c.wallMs, MonotonicNs: monotonicNs, Seed: in.frame}
 	if m.info.ABI == ABICommand {
@@ -137,6 +160,9 @@ func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte)
 		if out, err = in.function(export, in.frame, limit); err == nil {
 			resp, answer = frame.DecodeAnswer(out, c.siblings, limit)
 		}
+	}
+	if in.memory.reservation.refusedBytes > 0 {
+		return Response{}, Outcome{}, errNoRoom // without logging, because the next attempt prints the same
 	}
 	reusable = err == nil
 	cost = Outcome{Fuel: in.invocation.meter.Used(int64(in.invocation.fuel.Get())), MemoryBytes: uint64(in.pages.Size())}

@@ -25,7 +25,7 @@ const (
 	CodeUnknownImport Code = "unknown_import" // an import that the host does not provide
 	CodeCompile       Code = "compile"        // refused by the compiler, or not compiled within limits
 	CodeConfig        Code = "config"         // the module refused its configuration
-	CodeUnavailable   Code = "unavailable"    // the host cannot compile now; the module is not at fault
+	CodeUnavailable   Code = "unavailable"    // the host lacks resources; the module is not at fault
 )
 
 // Codes of a failed merge. CodeMemory is also used when a module is rejected at load time.

@@ -21,10 +21,15 @@ type program struct {
 	engine   wazero.Runtime
 	compiled wazero.CompiledModule
 	cache    wazero.CompilationCache // nil without a cache
+	// machineCodeBytes is an estimate, because the engine does not report it.
+	machineCodeBytes int64
 
 	// users counts the Modules that hold the program. It is guarded by Runtime.mu.
 	users int
 }
+
+// machineCodeFactor is the size of machine code relative to the rewritten module, for guests in Go and C.
+const machineCodeFactor = 4
 
 // acquireProgram returns the program of a module, and compiles it unless an open Module has it. It fails
 // without compiling if the module cannot take config. The caller must release the program.
@@ -54,7 +59,7 @@ func (r *Runtime) acquireProgram(ctx context.Context, module, config []byte) (*p
 		return p, nil // compiled during the wait
 	}
 
-	p := &program{runtime: r, prepared: inspected, users: 1}
+	p := &program{runtime: r, prepared: inspected, machineCodeBytes: machineCodeFactor * int64(len(inspected.code)), users: 1}
 	if err := p.compileOnTrial(ctx, module); err != nil {
 		if freeErr := p.free(ctx); freeErr != nil {
 			return nil, errors.Join(err, freeErr)

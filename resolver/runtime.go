@@ -31,6 +31,10 @@ type Options struct {
 	// about 8 KiB per level of Limits.CallDepth. Keyspaces that compete for merges get equal time. The
 	// default is GOMAXPROCS, plus one merge for a keyspace that has less than its share.
 	Parallel int
+	// MergeBytes, if set, limits the total linear memory of running merges. A merge that finds no room
+	// waits for others, and keyspaces that have less than their share may exceed the limit by an eighth.
+	// If it is below Limits.MemoryBytes, a merge that needs more fails with CodeUnavailable.
+	MergeBytes uint64
 	// CacheDir, if set, caches machine code across restarts. It is created on demand and can be
 	// shared between processes. The oldest entries are evicted above 512 MiB. After a cache error,
 	// the module is compiled without the cache. Write access to the directory allows running code
@@ -63,6 +67,9 @@ type Runtime struct {
 
 	slots     *fair.Limiter // for running merges
 	compiling chan struct{} // allows one compilation at a time, to bound memory
+	// mergeMemory divides mergeBytes among the calls that have a slot. It is nil if they cannot exceed that.
+	mergeMemory *fair.Limiter
+	mergeBytes  uint64
 
 	mu struct {
 		sync.Mutex
@@ -116,6 +123,9 @@ func New(o Options) (*Runtime, error) {
 		engine:    o.Engine,
 		slots:     fair.NewLimiter(fair.Options{Capacity: int64(o.Parallel), Burst: burst, MaxWaiting: math.MaxInt, Now: o.Now}),
 		compiling: make(chan struct{}, 1),
+
+		mergeMemory: newMergeMemory(o, int64(o.Parallel)+burst),
+		mergeBytes:  o.MergeBytes,
 	}
 	r.mu.modules = map[*Module]struct{}{}
 	r.mu.programs = map[[32]byte]*program{}
@@ -194,6 +204,11 @@ func (m *Module) start(ctx context.Context) (err error) {
 			err = failf(CodeInternal, "the engine panicked: %v", p)
 		}
 	}()
+	reserved, err := m.reserve(ctx, "", m.maxMemoryBytes())
+	if err != nil {
+		return err
+	}
+	defer reserved.release()
 	in, monotonicNs, err := m.getInstance(ctx)
 	if err == nil {
 		err = m.query(ctx, in, monotonicNs)
@@ -210,6 +225,23 @@ func (r *Runtime) ExpectedWait(ctx context.Context, keyspace string) time.Durati
 
 // Idle returns the number of idle instances and their memory in bytes.
 func (r *Runtime) Idle() (instances int, bytes uint64) { return r.pool.stats() }
+
+// LoadedBytes estimates the memory that open modules take outside the Go heap, for their machine code
+// and their initial state.
+func (r *Runtime) LoadedBytes() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var total int64
+	for _, p := range r.mu.programs {
+		total += p.machineCodeBytes
+	}
+	for m := range r.mu.modules {
+		if s := m.state.Load(); s != nil {
+			total += s.bytes
+		}
+	}
+	return total
+}
 
 // engineConfig chooses between wazero's compiler and its interpreter. All nodes of a cluster must
 // make the same choice, because the two may differ in the bits of a NaN. The interpreter is used

@@ -31,9 +31,12 @@ type Trial struct {
 	// It applies on Linux only.
 	MemoryBytes uint64
 	// FreeBytes, if set, returns the memory that is left in the container of this process, or 0 if there
-	// is no limit. The child then gets less than MemoryBytes if need be, because Kubernetes kills all
-	// processes of a container that exceeds its limit.
+	// is no limit. The child then gets less than MemoryBytes if need be, and is stopped before the
+	// container is full, because Kubernetes kills all processes of a container that exceeds its limit.
 	FreeBytes func() int64
+	// MakeRoom, if set, is called before a compilation with the memory that it will probably need. It
+	// should free that much, and keep it free until done is called.
+	MakeRoom func(bytes int64) (done func())
 	// CPU limits the child's processor time, rounded up to seconds; default 30 s. It applies on Linux and macOS.
 	CPU time.Duration
 	// Wall limits the time from start to end; default 90 s. Exceeding it indicates a busy machine,
@@ -52,23 +55,6 @@ func (t Trial) withDefaults() Trial {
 		t.Wall = 90 * time.Second
 	}
 	return t
-}
-
-// minTrialBytes is the least memory that a child gets. Its limit also counts address space that the Go
-// runtime maps and never touches, so a child with less could fail on modules that do fit.
-const minTrialBytes = 256 << 20
-
-// affordableBytes returns the memory limit for a child that starts now.
-func (t Trial) affordableBytes() uint64 {
-	if t.FreeBytes == nil {
-		return t.MemoryBytes
-	}
-	free := t.FreeBytes()
-	if free <= 0 {
-		return t.MemoryBytes
-	}
-	// The rest is for the node, which keeps serving.
-	return min(t.MemoryBytes, max(uint64(free)/4*3, minTrialBytes))
 }
 
 // Verdicts stores the results of trial compilations (see Trial) durably. It must be safe for
@@ -147,6 +133,10 @@ func (p *program) compileOnTrial(ctx context.Context, module []byte) error {
 	if reason != "" {
 		return failf(CodeCompile, "it failed before and is not tried again until it is uploaded with --retry: %s", reason)
 	}
+	if r.trial.MakeRoom != nil {
+		done := r.trial.MakeRoom(compilerBytes(len(p.code)))
+		defer done()
+	}
 	switch before, err := r.verdict(passed); {
 	case err != nil:
 		return err
@@ -204,8 +194,9 @@ const (
 // CodeUnavailable.
 func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string) error {
 	t = t.withDefaults()
+	freeBytes := t.freeBytes()
 	wantSeconds := uint64((t.CPU + time.Second - 1) / time.Second)
-	memoryBytes, cpuSeconds := allowedLimits(t.affordableBytes(), wantSeconds)
+	memoryBytes, cpuSeconds := allowedLimits(t.affordableBytes(freeBytes), wantSeconds)
 	header, err := json.Marshal(trialRequest{
 		Version: trialVersion, MemoryBytes: memoryBytes, CPUSeconds: cpuSeconds, Limits: l, CacheDir: cacheDir,
 	})
@@ -218,12 +209,14 @@ func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string
 	out, stderr := &cappedBuffer{left: maxTrialBytes}, &cappedBuffer{left: maxTrialBytes}
 	cmd.Stdin = io.MultiReader(bytes.NewReader(binary.BigEndian.AppendUint32(nil, uint32(len(header)))), bytes.NewReader(header), bytes.NewReader(module))
 	cmd.Stdout, cmd.Stderr = out, stderr
-	cmd.Env = []string{"TMPDIR=" + os.TempDir(), "GOMAXPROCS=2", "GOTRACEBACK=none", "GOMEMLIMIT=" + strconv.FormatUint(memoryBytes/4*3, 10)}
+	cmd.Env = []string{"TMPDIR=" + os.TempDir(), "GOMAXPROCS=2", "GOTRACEBACK=none", "GOMEMLIMIT=" + strconv.FormatUint(childHeapBytes(memoryBytes, freeBytes), 10)}
 	cmd.WaitDelay = time.Second
 	if err := cmd.Start(); err != nil && ctx.Err() == nil {
 		return &Error{Code: CodeUnavailable, Message: "failed to start the compiler process", Err: err}
 	}
+	stopWatching := t.watchMemory(cancel)
 	err = cmd.Wait() // fails if it did not start
+	wasFull := stopWatching()
 	reply, ready := bytes.CutPrefix(out.b, []byte(trialReady))
 	firstLine, _, _ := strings.Cut(string(stderr.b), "\n")
 	firstLine = guestText([]byte(firstLine))
@@ -231,6 +224,9 @@ func (t Trial) run(ctx context.Context, module []byte, l Limits, cacheDir string
 	switch {
 	case ctx.Err() != nil:
 		return &Error{Code: CodeCanceled, Message: "compiling in a child process", Err: context.Cause(ctx)}
+	case err != nil && wasFull:
+		return failf(CodeUnavailable, "the compiler needs more than the %d MiB that are left of the container's memory limit: raise that limit, or use a smaller module",
+			freeBytes>>20)
 	case err != nil && timed.Err() != nil:
 		return failf(CodeUnavailable, "not compiled within %v: the machine may be overloaded", t.Wall)
 	case !ready:

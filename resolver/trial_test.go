@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -192,7 +193,7 @@ func TestTrialEnvironmentFailures(t *testing.T) {
 func TestTrialFitsContainer(t *testing.T) {
 	module := statefulModule(false).Encode()
 	verdicts := &memVerdicts{}
-	for free, want := range map[int64]string{1 << 30: "768 MiB", 1: "256 MiB"} {
+	for free, want := range map[int64]string{1 << 30: "768 MiB", 100 << 20: "256 MiB"} {
 		freeBytes := func() int64 { return free }
 		dying := Trial{Command: []string{"sh", "-c", "echo ready; echo fatal error: out of memory >&2; exit 2"}, FreeBytes: freeBytes}
 		_, err := trialRuntime(t, dying, verdicts, "").Load(t.Context(), module, nil)
@@ -201,10 +202,37 @@ func TestTrialFitsContainer(t *testing.T) {
 		}
 	}
 	for _, free := range []int64{0, 1 << 40} {
-		trial := Trial{FreeBytes: func() int64 { return free }}.withDefaults()
-		if got := trial.affordableBytes(); got != trial.MemoryBytes {
+		trial := Trial{}.withDefaults()
+		if got := trial.affordableBytes(free); got != trial.MemoryBytes {
 			t.Errorf("%d bytes free: the limit is %d, want the default", free, got)
 		}
+	}
+}
+
+// The node makes room before a child starts. If the container fills up nevertheless, the child is stopped.
+func TestTrialStopsBeforeContainerIsFull(t *testing.T) {
+	var lent, checks atomic.Int64
+	trial := Trial{
+		Command: []string{"sh", "-c", "echo ready; kill -STOP $$"},
+		MakeRoom: func(bytes int64) func() {
+			lent.Add(bytes)
+			return func() { lent.Add(-bytes) }
+		},
+		FreeBytes: func() int64 {
+			if lent.Load() == 0 {
+				t.Error("the free memory was measured without making room")
+			}
+			return max(110-10*checks.Add(1), 1) << 20
+		},
+	}
+	verdicts := &memVerdicts{}
+	_, err := trialRuntime(t, trial, verdicts, "").Load(t.Context(), statefulModule(false).Encode(), nil)
+	const want = "more than the 100 MiB that are left of the container's memory limit"
+	if CodeOf(err) != CodeUnavailable || !strings.Contains(err.Error(), want) || verdicts.numFailed() > 0 {
+		t.Errorf("got %v, want a temporary failure with %q", err, want)
+	}
+	if lent.Load() != 0 {
+		t.Errorf("%d bytes were not returned", lent.Load())
 	}
 }
 

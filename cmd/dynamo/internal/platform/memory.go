@@ -31,6 +31,12 @@ func (l memoryLimits) available() int64 {
 	return 0
 }
 
+// hard returns the limit that the kernel enforces, or 0 if it is not known.
+func (l memoryLimits) hard() int64 {
+	l.runtime = noLimit
+	return l.available()
+}
+
 // softLimit returns the memory of the Go runtime at which the garbage collector must run more often.
 func (l memoryLimits) softLimit() int64 {
 	if l.runtime != noLimit || l.available() == 0 {
@@ -45,18 +51,18 @@ func (l memoryLimits) heap() int64 {
 	case l.runtime != noLimit:
 		return min(l.runtime, min(l.group, l.machine)/10*8)
 	case l.group < l.machine:
-		return l.group / 10 * 6 // the rest is for resolvers, their compiler and the page cache
+		return l.group / 10 * 6 // package budget of the node divides the rest
 	}
 	return l.available() / 4 // other processes may share the machine
 }
 
-// LimitMemory sets the soft memory limit of the Go runtime, and returns node.Options.MemoryBytes and
-// HeapBytes.
-func LimitMemory() (memoryBytes, heapBytes int64) {
+// LimitMemory sets the soft memory limit of the Go runtime, and returns node.Options.MemoryLimitBytes,
+// MemoryBytes and HeapBytes.
+func LimitMemory() (limitBytes, memoryBytes, heapBytes int64) {
 	l := memoryLimits{runtime: debug.SetMemoryLimit(-1)} // -1 only reads the limit
 	l.group, l.machine = systemMemory(os.DirFS("/"))
 	debug.SetMemoryLimit(l.softLimit())
-	return l.available(), l.heap()
+	return l.hard(), l.available(), l.heap()
 }
 
 // systemMemory returns the lowest cgroup limit and the machine's memory, from /proc and /sys of root.
@@ -74,7 +80,7 @@ func systemMemory(root fs.FS) (group, machine int64) {
 }
 
 // FreeGroupMemory returns the memory that is left below the hard limits of the cgroups, at least 1, or 0
-// if there is no limit. The page cache counts as free, because the kernel reclaims it.
+// if there is no limit. The caches of files and directories count as free, because the kernel reclaims them.
 func FreeGroupMemory(root fs.FS) int64 {
 	read := func(name string) string {
 		b, _ := fs.ReadFile(root, name) // as in systemMemory
@@ -94,7 +100,7 @@ func FreeGroupMemory(root fs.FS) int64 {
 		used := parseMemory(read(dir + usageFile))
 		for line := range strings.Lines(read(dir + "memory.stat")) {
 			key, value, _ := strings.Cut(line, " ")
-			if key == statPrefix+"active_file" || key == statPrefix+"inactive_file" {
+			if key == statPrefix+"active_file" || key == statPrefix+"inactive_file" || key == "slab_reclaimable" {
 				used -= parseMemory(value)
 			}
 		}

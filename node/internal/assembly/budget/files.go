@@ -1,5 +1,5 @@
-// Package budget divides the memory and file descriptors of a process between the database and
-// client requests. In all functions, an amount of 0 means that it is unknown.
+// Package budget divides the memory and file descriptors of a process among the database, client
+// requests and resolvers. Start reading at [Memory]. In all functions, an amount of 0 means that it is unknown.
 package budget
 
 import (

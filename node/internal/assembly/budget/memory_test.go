@@ -3,8 +3,49 @@ package budget
 import (
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"dynamo/node/config"
 )
+
+func TestDivide(t *testing.T) {
+	for name, c := range map[string]struct{ limit, heap, merge, wantHeap, wantMerges, wantIdle, wantUnassigned int64 }{ // in MiB
+		"unknown memory":             {merge: 64},
+		"a small container":          {256, 153, 64, 153, 64, 12, 2},
+		"the chart's default":        {2048, 1228, 64, 1228, 512, 102, 13},
+		"no container":               {16384, 4096, 64, 4096, 4096, 256, 6400},
+		"a large GOMEMLIMIT":         {2048, 1638, 64, 1638, 159, 102, 0},
+		"large merges":               {2048, 1228, 768, 953, 768, 102, 0},
+		"merges that can never fit":  {256, 153, 1024, 83, 128, 12, 0},
+		"a heap that is not managed": {1024, 0, 64, 0, 256, 51, 620},
+	} {
+		l := config.DefaultLimits()
+		l.ResolverMemoryBytes = c.merge << 20
+		m := Divide(Process{LimitBytes: c.limit << 20, AvailableBytes: c.limit << 20, HeapBytes: c.heap << 20}, l)
+		got := [...]int64{m.HeapBytes >> 20, m.MergeBytes >> 20, m.IdleInstanceBytes >> 20, m.UnassignedBytes >> 20}
+		if want := [...]int64{c.wantHeap, c.wantMerges, c.wantIdle, c.wantUnassigned}; got != want {
+			t.Errorf("%s: heap, merges, idle instances and the rest have %v MiB, want %v", name, got, want)
+		}
+	}
+}
+
+// Whatever the settings, the shares leave the kernel's part of the limit, and the heap keeps a usable size.
+func TestSharesFitLimit(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		limit := rapid.Int64Range(32<<20, 1<<40).Draw(t, "limit")
+		heap := rapid.Int64Range(limit/4, limit/10*8).Draw(t, "heap")
+		l := config.DefaultLimits()
+		l.ResolverMemoryBytes = rapid.Int64Range(64<<10, 2<<30).Draw(t, "resolver_memory_bytes")
+		m := Divide(Process{LimitBytes: limit, AvailableBytes: limit, HeapBytes: heap}, l)
+		total := m.HeapBytes + m.MergeBytes*9/8 + m.IdleInstanceBytes + m.UnassignedBytes
+		if total > limit-limit/16 || m.HeapBytes < limit/4 || m.UnassignedBytes < 0 {
+			t.Errorf("%+v", m)
+		}
+		if m.MergeBytes < min(l.ResolverMemoryBytes, limit/2) {
+			t.Errorf("the largest merge does not fit: %+v", m)
+		}
+	})
+}
 
 func TestFitMemory(t *testing.T) {
 	for _, c := range []struct{ memoryMiB, configuredMiB, wantMiB int64 }{
