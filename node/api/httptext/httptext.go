@@ -64,7 +64,7 @@ func weight(params string) float64 {
 }
 
 // MatchesETag reports whether an If-None-Match header matches a current ETag: "*", or one of a list,
-// compared weakly (RFC 9110, section 13.1.2).
+// compared weakly (RFC 9110, section 13.1.2). It ignores the suffix of a compressing proxy.
 func MatchesETag(header, etag string) bool {
 	if etag == "" {
 		return false
@@ -85,7 +85,7 @@ func MatchesETag(header, etag string) bool {
 		if end < 0 {
 			return false
 		}
-		if tag[:end+2] == etag {
+		if `"`+withoutCoding(tag[1:end+1])+`"` == etag {
 			return true
 		}
 		rest = tag[end+2:]
@@ -93,13 +93,31 @@ func MatchesETag(header, etag string) bool {
 	return false
 }
 
+// withoutCoding removes what proxies append to the text of an entity tag when they compress a response: Caddy
+// and Apache turn "5822" into "5822-gzip". A node's own tags never end in the name of a content coding.
+func withoutCoding(text string) string {
+	for {
+		hyphen := strings.LastIndexByte(text, '-')
+		if hyphen < 0 {
+			return text
+		}
+		switch text[hyphen+1:] {
+		case "gzip", "deflate", "br", "zstd":
+			text = text[:hyphen]
+		default:
+			return text
+		}
+	}
+}
+
 // IsETag reports whether s is one strong entity tag, quotes included.
 func IsETag(s string) bool {
 	return len(s) >= 2 && s[0] == '"' && strings.IndexByte(s[1:], '"') == len(s)-2
 }
 
-// ParseETags returns the entity tags of a list, with their quotes and without "W/". It reports false if the
-// list has none, or has anything else. Empty elements are allowed (RFC 9110, section 5.6.1).
+// ParseETags returns the entity tags of a list, with their quotes, and without the "W/" or the suffix that a
+// compressing proxy adds. It reports false if the list has none, or has anything else. Empty elements are
+// allowed (RFC 9110, section 5.6.1).
 func ParseETags(list string) (tags []string, ok bool) {
 	for {
 		list = strings.TrimLeft(list, " \t,")
@@ -112,7 +130,7 @@ func ParseETags(list string) (tags []string, ok bool) {
 		if !isTag || !isClosed || (list != "" && list[0] != ',') {
 			return nil, false
 		}
-		tags = append(tags, `"`+text+`"`)
+		tags = append(tags, `"`+withoutCoding(text)+`"`)
 	}
 }
 

@@ -38,6 +38,7 @@ func TestMatchesETag(t *testing.T) {
 	for header, want := range map[string]bool{
 		``: false, `*`: true, ` * `: true, `"a"`: true, `W/"a"`: true, `"b"`: false, `"b", "a"`: true, `"b",W/"a"`: true,
 		`"b""a"`: true, `a`: false, `a, "a"`: true, `"a`: false, `,,"a"`: true, `"x,"a"`: false,
+		`"a-gzip"`: true, `W/"a-zstd"`: true, `"a-br-gzip"`: true, `"b-gzip"`: false, `"a-b"`: false, `"agzip"`: false,
 	} {
 		if got := MatchesETag(header, `"a"`); got != want {
 			t.Errorf("%q: got %v, want %v", header, got, want)
@@ -48,12 +49,19 @@ func TestMatchesETag(t *testing.T) {
 	}
 }
 
+func TestParseETagsRemovesCodings(t *testing.T) {
+	tags, ok := ParseETags(`"a-gzip", W/"b-br", "c-deflate-zstd", "no-value", "gzip"`)
+	if got := strings.Join(tags, ""); !ok || got != `"a""b""c""no-value""gzip"` {
+		t.Errorf("got %s, %v", got, ok)
+	}
+}
+
 func FuzzHeaders(f *testing.F) {
 	for _, s := range []string{`"a", W/"b"`, `W/`, `"`, `a,b;q=0.1`, `*`, `;;,,`} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		if MatchesETag(s, `"zzz"`) && !strings.Contains(s, `"zzz"`) && strings.TrimSpace(s) != "*" {
+		if MatchesETag(s, `"zzz"`) && !strings.Contains(s, `"zzz`) && strings.TrimSpace(s) != "*" {
 			t.Fatalf("%q matches", s)
 		}
 		if Prefers(s, jsonType, mixedType) && Prefers(s, mixedType, jsonType) {
