@@ -83,16 +83,24 @@ func (s *Server) backupRead(c *request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
+	read := m.(*peerwire.BackupRead)
+	c.continuesAudited = !startsKeyspace(read)
 	return c.repeatUntilItFits(func() error {
 		if err := c.growResponse(backupPageBytes); err != nil {
 			return err
 		}
-		page, err := s.opts.Backups.Read(c.context, c.keyspace, m.(*peerwire.BackupRead))
+		page, err := s.opts.Backups.Read(c.context, c.keyspace, read)
 		if err != nil {
 			return err
 		}
 		return c.setBody(defaultContentType, page.AppendTo(nil))
 	})
+}
+
+// startsKeyspace reports whether m is the first read of a keyspace in a full or an incremental backup.
+func startsKeyspace(m *peerwire.BackupRead) bool {
+	startsTree := m.Mode == peerwire.BackupDigests || (m.Mode == peerwire.BackupScan && len(m.After) == 0)
+	return startsTree && m.Tree.Partition == 0
 }
 
 func (s *Server) restoreStep(c *request) error {

@@ -2,6 +2,7 @@
 package clustertest
 
 import (
+	"cmp"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -29,11 +30,11 @@ func Start(t *testing.T, seed uint64, file *config.Cluster) *Cluster {
 	return StartWith(t, sim.Options{Config: file, Seed: seed})
 }
 
-// StartWith is like Start, with further options. It sets those for logging, time and resolvers.
+// StartWith is like Start, with further options. It sets those for time and resolvers.
 func StartWith(t *testing.T, o sim.Options) *Cluster {
 	t.Helper()
 	o.Config.Limits.ResolverTimeout = time.Minute
-	o.Logger, o.Now = slog.New(slog.DiscardHandler), time.Now
+	o.Logger, o.Now = cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), time.Now
 	o.ModuleCache, o.LawRounds, o.Builtins = testenv.ModuleCache(), 1, plugins.Module
 	h := sim.NewHarness(t.Context(), t, sim.New(o))
 	t.Cleanup(h.Close)
