@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dynamo/node/ring"
+	"dynamo/internal/keyhash"
 )
 
 const (
@@ -32,7 +32,7 @@ type coordinatorOfKey struct {
 
 func hashOfKey(r Request) (uint64, bool) {
 	keyspace, key, ok := keyOf(r.Path)
-	return ring.Hash(keyspace, []byte(key)), ok
+	return keyhash.Hash(keyspace, []byte(key)), ok
 }
 
 // observe records the coordinator that a response names, if any.

@@ -66,6 +66,20 @@ func TestInstallFromGit(t *testing.T) {
 	})
 }
 
+// "go mod tidy" also resolves the imports of the tests of each package that a program imports.
+func TestGoProgramNeedsNoOtherModule(t *testing.T) {
+	checkout, err := filepath.Abs("../..")
+	assert.OK(t, err)
+	p := newProject(t, "go", "version")
+	p.env = []string{"GOPROXY=off", "GOWORK=off", "GOMODCACHE=" + t.TempDir()}
+	p.run("go", "mod", "init", "example.com/shop")
+	p.run("go", "mod", "edit", "-require=dynamo@v0.0.0", "-replace=dynamo="+checkout)
+	p.run("go", "mod", "tidy")
+	if !strings.Contains(p.run("go", "list", "-deps", "."), "dynamo/client") {
+		t.Error("the program does not import the client")
+	}
+}
+
 // npm installs only the root of a repository, so a second manifest there describes the same package.
 func TestRootManifestMatchesPackage(t *testing.T) {
 	want := readManifest(t, "../../client/js/package.json")

@@ -1,4 +1,5 @@
-package client
+// Package cost measures the CPU time of the Go client.
+package cost
 
 import (
 	"bufio"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"dynamo/client"
 	"dynamo/internal/assert"
 	"dynamo/tests/cputime"
 )
@@ -40,15 +42,15 @@ type costCall func(key string) (value []byte, causalContext string, err error)
 func BenchmarkCost(b *testing.B) {
 	endpoints := startCostServer(b)
 	value := make([]byte, costValueBytes)
-	c, err := New(Options{Endpoints: endpoints})
+	c, err := client.New(client.Options{Endpoints: endpoints})
 	assert.OK(b, err)
 	calls := map[string]costCall{
 		"GET": func(key string) ([]byte, string, error) {
-			v, err := c.Get(b.Context(), "ks", key, CallOptions{})
+			v, err := c.Get(b.Context(), "ks", key, client.CallOptions{})
 			return v.Bytes, v.Context, err
 		},
 		"PUT": func(key string) ([]byte, string, error) {
-			causalContext, err := c.Put(b.Context(), "ks", key, value, CallOptions{})
+			causalContext, err := c.Put(b.Context(), "ks", key, value, client.CallOptions{})
 			return nil, causalContext, err
 		},
 	}
@@ -91,7 +93,7 @@ func bareCall(endpoints []string, method string, value []byte) costCall {
 		if resp.StatusCode() >= fasthttp.StatusMultipleChoices {
 			return nil, "", fmt.Errorf("status %d", resp.StatusCode())
 		}
-		return bytes.Clone(resp.Body()), string(resp.Header.Peek(HeaderContext)), nil
+		return bytes.Clone(resp.Body()), string(resp.Header.Peek(client.HeaderContext)), nil
 	}
 }
 
@@ -144,16 +146,16 @@ func TestCostServer(t *testing.T) {
 	value := make([]byte, costValueBytes)
 	handler := func(c *fasthttp.RequestCtx) {
 		h := &c.Response.Header
-		h.Set(HeaderNode, "n1")
+		h.Set(client.HeaderNode, "n1")
 		h.Set("X-Request-Id", "n1-5f3c72ad712b4d5e")
 		h.Set("X-Content-Type-Options", "nosniff")
-		h.Set(HeaderContext, "AQAAAaIGFtfA1XFNAQAAAaIGFtfA1XFNAQAAAaIGFtfA1XFNAQAAAaIGFtfA1XFN")
+		h.Set(client.HeaderContext, "AQAAAaIGFtfA1XFNAQAAAaIGFtfA1XFNAQAAAaIGFtfA1XFNAQAAAaIGFtfA1XFN")
 		h.Set("ETag", `"fb0bd00dd03cffbbb36d5590"`)
 		if !c.IsGet() {
 			c.SetStatusCode(fasthttp.StatusNoContent)
 			return
 		}
-		h.Set(HeaderSiblings, "1")
+		h.Set(client.HeaderSiblings, "1")
 		h.Set("Last-Modified", "Mon, 23 Nov 2026 01:48:10 GMT")
 		h.Set("Cache-Control", "no-cache")
 		h.Set("Content-Security-Policy", "sandbox")
