@@ -122,7 +122,9 @@ func (b *retryBudget) refill() {
 type Backoff struct {
 	timeout  time.Duration
 	deadline time.Time
-	pauses   pauses
+	// fallbackAt replaces a later deadline for some retries; see fallback.go. It is zero if there is none.
+	fallbackAt time.Time
+	pauses     pauses
 	// Only an overload makes a task use the budget. A node that is down or starting suffers nothing from
 	// retries, and any number of calls must outlast its restart.
 	budget *retryBudget
@@ -135,6 +137,14 @@ type Backoff struct {
 // Backoff returns a Backoff that ends Options.RetryTimeout after its first Wait.
 func (c *Client) Backoff() *Backoff {
 	return &Backoff{timeout: c.opts.RetryTimeout, budget: c.budget, passStart: time.Now()}
+}
+
+// startBackoff returns a Backoff for a call that starts now.
+func (c *Client) startBackoff(ctx context.Context) *Backoff {
+	b := c.Backoff()
+	b.start()
+	b.fallbackAt = fallbackTime(ctx)
+	return b
 }
 
 func (b *Backoff) start() { b.deadline = time.Now().Add(b.timeout) }
@@ -167,15 +177,22 @@ func (b *Backoff) mayFailOver() bool {
 }
 
 // Wait pauses after a failure, and reports whether to try again.
-func (b *Backoff) Wait(ctx context.Context) bool {
+func (b *Backoff) Wait(ctx context.Context) bool { return b.wait(ctx, false) }
+
+// wait is like Wait. With leavesTime, the retries end at b.fallbackAt.
+func (b *Backoff) wait(ctx context.Context, leavesTime bool) bool {
 	if b.deadline.IsZero() {
 		b.start()
+	}
+	deadline := b.deadline
+	if leavesTime && !b.fallbackAt.IsZero() && b.fallbackAt.Before(deadline) {
+		deadline = b.fallbackAt
 	}
 	retryAfter, isOverloaded := b.pauses.retryAfter, b.pauses.isOverloaded
 	pause := b.pauses.next()
 	b.hasToken = false
 	for {
-		remaining := time.Until(b.deadline)
+		remaining := time.Until(deadline)
 		if remaining <= retryAfter || !sleep(ctx, min(pause, remaining)) {
 			return false
 		}

@@ -134,18 +134,38 @@ func (f *failover) expectsPromptResponse() bool {
 }
 
 // abandonsWrite reports whether to stop waiting for a write that is not hedged, after that many hedge delays of
-// silence. A batch is abandoned only to be repeated, after one. A single write fails, so it gets a second one.
+// silence. A batch is abandoned only to be repeated, after one. A single write fails, so it gets a second one,
+// during which isAlive can show that the node is only slow.
 //
 // An idempotency key would not make a plain put safe to repeat. Its first attempt may still run on a node that
 // cannot reach the receipt. Under lww it then replaces later writes, although all calls have reported success.
 func (f *failover) abandonsWrite(ctx context.Context, silentDelays int) bool {
-	if f.balancer == nil || f.idempotent {
-		return false
-	}
-	if f.batch.mayOverlap {
+	if f.balancer != nil && !f.idempotent && f.batch.mayOverlap {
 		return !f.batch.isUndecided && time.Now().Before(f.backoff.deadline)
 	}
+	return silentDelays >= 2 && f.failsOnSilence(ctx)
+}
+
+// failsOnSilence reports whether the request is a single write that ends with an error if its node is silent.
+func (f *failover) failsOnSilence(ctx context.Context) bool {
 	_, hasDeadline := ctx.Deadline()
 	callerHasSetLimit := hasDeadline || f.client.opts.AttemptTimeout != 0
-	return silentDelays >= 2 && !callerHasSetLimit
+	return f.balancer != nil && !f.idempotent && !f.batch.mayOverlap && !callerHasSetLimit
+}
+
+// isAlive reports whether the endpoint answers on several new connections, of which one may reach the node
+// that is silent. It waits for as long as ctx allows, because a node that is slow may also be far away.
+func (b *balancer) isAlive(ctx context.Context) bool {
+	probe := Request{Method: http.MethodGet, Path: "/readyz", Header: http.Header{"Connection": {"close"}}}
+	for range attemptsPerBalancer {
+		resp, _ := b.client.do(ctx, b.client.opts.Endpoints[0], probe) // only the response matters
+		if resp == nil {
+			return false
+		}
+		isProxyFailure := resp.Status >= http.StatusInternalServerError && resp.fields.get(HeaderNode) == ""
+		if isProxyFailure {
+			return false
+		}
+	}
+	return true
 }

@@ -70,12 +70,39 @@ func TestPlainWriteEndsAfterSilence(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var requests atomic.Int64
 			c := memoryClient(t, 1, func(w http.ResponseWriter, r *http.Request) {
-				requests.Add(1)
+				if r.URL.Path != "/readyz" {
+					requests.Add(1)
+				}
 				staySilent(w, r)
 			})
 			start := time.Now()
 			if err := call(c); !MaybeStored(err) || time.Since(start).Round(time.Second) != 6*time.Second || requests.Load() != 1 {
 				t.Errorf("%s: got %v after %v and %d requests", name, err, time.Since(start), requests.Load())
+			}
+		})
+	}
+}
+
+func TestPlainWriteEndsIfAnyProbeFails(t *testing.T) {
+	for name, failProbe := range map[string]http.HandlerFunc{
+		"silent node behind a balancer": staySilent,
+		"proxy without a node": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Del(HeaderNode)
+			w.WriteHeader(http.StatusBadGateway)
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var probes atomic.Int64
+			c := memoryClient(t, 1, func(w http.ResponseWriter, r *http.Request) {
+				if r.Method == http.MethodPut {
+					staySilent(w, r)
+				} else if probes.Add(1) == attemptsPerBalancer {
+					failProbe(w, r)
+				}
+			})
+			start := time.Now()
+			if _, err := c.Put(t.Context(), "ks", "k", nil, CallOptions{}); !MaybeStored(err) || time.Since(start) != 6*time.Second {
+				t.Errorf("%s: got %v after %v", name, err, time.Since(start))
 			}
 		})
 	}
@@ -90,6 +117,7 @@ func TestSmallWriteMayBeSlow(t *testing.T) {
 		"plain batch":           batch(BatchItem{Op: BatchPut}, BatchOptions{}),
 		"batch without retries": batch(BatchItem{Op: BatchApply}, BatchOptions{NoRetry: true}),
 		"repeatable batch":      batch(BatchItem{Op: BatchApply}, BatchOptions{}),
+		"put":                   func(c *Client) error { return errorOf(c.Put(ctx, "ks", "k", nil, CallOptions{})) },
 		"put with a timeout": func(c *Client) error {
 			return errorOf(c.Put(ctx, "ks", "k", nil, CallOptions{Timeout: 30 * time.Second}))
 		},

@@ -47,6 +47,22 @@ func (e *Error) Error() string {
 	return text
 }
 
+// describeProxyError returns the Detail of an error response that is not from a node. ownDetail is that of the
+// response, which is usually empty.
+func describeProxyError(endpoint string, status int, ownDetail string) string {
+	detail := "the response of " + endpoint + " is not from a node, but from a proxy or another server"
+	if ownDetail != "" {
+		detail += ": " + ownDetail
+	}
+	switch status {
+	case http.StatusRequestEntityTooLarge:
+		detail += "; raise its limit for request bodies, such as client_max_body_size in nginx"
+	case http.StatusNotFound:
+		detail += "; check the endpoint, and that the proxy passes %2F in paths (AllowEncodedSlashes in Apache)"
+	}
+	return detail
+}
+
 // unavailable reports whether the request may succeed later or through another endpoint.
 func (e *Error) unavailable() bool {
 	return e.Status == http.StatusBadGateway || e.Status == http.StatusServiceUnavailable ||
@@ -82,6 +98,7 @@ type UndecidedError struct {
 
 // Retry resends the same request, again for up to Options.RetryTimeout. If no node accepts it, the
 // error is another *UndecidedError, or a final one for which IsRetryTooLate or IsPreconditionFailed is true.
+// After the latter, nothing is stored, so an Update can be called again.
 func (e *UndecidedError) Retry(ctx context.Context) (Result, error) {
 	if e.request == nil {
 		return Result{}, e

@@ -15,6 +15,8 @@ type Page struct {
 	Keys []string
 	// Next is the argument "after" for the next page, and empty on the last page.
 	Next string
+	// Inexact is the reason why the page may lack keys, such as "partial", or empty.
+	Inexact string
 }
 
 // List returns a page of live keys in byte order. Scan iterates over all pages.
@@ -23,9 +25,9 @@ func (c *Client) List(ctx context.Context, keyspace, prefix, after string, limit
 	if err != nil {
 		return Page{}, err
 	}
-	p := Page{Next: page.Next}
+	p := Page{Next: page.Next, Inexact: page.Inexact}
 	for _, k := range page.Keys {
-		p.Keys = append(p.Keys, entryFromJSON(k).Key)
+		p.Keys = append(p.Keys, page.entry(k).Key)
 	}
 	return p, nil
 }
@@ -42,6 +44,9 @@ type ScanOptions struct {
 	R       string
 	Strict  bool
 	Timeout time.Duration
+	// Inexact, if not nil, receives the reason why the scan may lack keys, such as "partial". It is not changed
+	// by a page without a mark. Unlike Entry.Inexact, it also shows the mark of a page without keys.
+	Inexact *string
 }
 
 // Entry is one key of a Scan.
@@ -49,6 +54,8 @@ type Entry struct {
 	Key string
 	// Value is set only with ScanOptions.Values.
 	Value Value
+	// Inexact is the reason why the entry's page may lack keys, such as "partial", or empty.
+	Inexact string
 }
 
 // Scan iterates over the live keys in byte order. It is not a snapshot: keys that are written
@@ -62,7 +69,7 @@ func (c *Client) Scan(ctx context.Context, keyspace string, o ScanOptions) iter.
 				return
 			}
 			for _, k := range page.Keys {
-				if !yield(entryFromJSON(k), nil) {
+				if !yield(page.entry(k), nil) {
 					return
 				}
 			}
@@ -82,14 +89,15 @@ func (c *Client) ScanPage(ctx context.Context, keyspace, after string, o ScanOpt
 		return nil, "", err
 	}
 	for _, k := range page.Keys {
-		entries = append(entries, entryFromJSON(k))
+		entries = append(entries, page.entry(k))
 	}
 	return entries, page.Next, nil
 }
 
 type listResponse struct {
-	Keys []schema.ListedKey `json:"keys"`
-	Next string             `json:"next"`
+	Keys    []schema.ListedKey `json:"keys"`
+	Next    string             `json:"next"`
+	Inexact string             `json:"inexact"`
 }
 
 func (c *Client) listPage(ctx context.Context, keyspace, after string, o ScanOptions) (page listResponse, err error) {
@@ -108,12 +116,23 @@ func (c *Client) listPage(ctx context.Context, keyspace, after string, o ScanOpt
 	}
 	ctx, cancel := withCallTimeout(ctx, o.Timeout)
 	defer cancel()
-	err = c.jsonWithRetries(ctx, Request{Method: http.MethodGet, Path: Path("kv", keyspace), Query: q}, &page)
-	return page, err
+	r := Request{Method: http.MethodGet, Path: Path("kv", keyspace), Query: q}
+	resp, err := c.doWithRetries(ctx, r)
+	if err != nil {
+		return page, err
+	}
+	page.Inexact = resp.fields.get(HeaderInexact) // releases before 0.8 have no mark in the body
+	if err := decodeJSON(r, resp, &page); err != nil {
+		return page, err
+	}
+	if page.Inexact != "" && o.Inexact != nil {
+		*o.Inexact = page.Inexact
+	}
+	return page, nil
 }
 
-func entryFromJSON(k schema.ListedKey) Entry {
-	e := Entry{Key: string(k.KeyBase64)}
+func (p listResponse) entry(k schema.ListedKey) Entry {
+	e := Entry{Key: string(k.KeyBase64), Inexact: p.Inexact}
 	if k.Key != nil {
 		e.Key = *k.Key
 	}

@@ -3,8 +3,9 @@ package client
 // This file implements CallOptions.Replace. The TypeScript and Python clients follow the same steps.
 //
 // Without exact merges, a put with the context of a read replaces the value. With them, it is a relative
-// change: under the rule sum, two clients that read 1000 and write 100 each subtract 900. So the put also
-// gets a condition, which orders it among other replacements:
+// change: under the rule sum, two clients that read 1000 and write 100 each subtract 900. So the put has
+// HeaderReplace, with which only one of several concurrent replacements counts. Nodes ignore that header before
+// storage format 7. The put also gets a condition, which orders it among other writes on any release:
 //
 //  1. It first requires the ETag of the read, and has its context. That replaces the value on any release.
 //  2. A busy key may change between every read and its write. So after a 412, the put has "If-Match: *" and
@@ -19,10 +20,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
-
-	"dynamo/node/problem"
 )
 
 func (c *Client) replace(ctx context.Context, keyspace, key string, value []byte, o CallOptions) (Result, error) {
@@ -41,8 +39,7 @@ func (c *Client) replace(ctx context.Context, keyspace, key string, value []byte
 		}
 		isLast := attempt == maxUpdateAttempts
 		r, err := pinned.replaceOnce(ctx, keyspace, key, value, o, replaceAttempt{current, hasVotes, isLast})
-		keyHasChanged := IsStaleContext(err) || IsPreconditionFailed(err)
-		if isLast || !keyHasChanged {
+		if isLast || !hasKeyChanged(err) {
 			return r, err
 		}
 		if e, ok := errors.AsType[*Error](err); ok && e.isVoted {
@@ -68,34 +65,17 @@ func (c *Client) replaceOnce(ctx context.Context, keyspace, key string, value []
 
 	// A deferred sibling outlives the replacement, but an inexact value does not.
 	o.inherited = marks{deferred: a.current.Deferred}
+	o.isReplacement = true
 	conditional := o
 	conditional.IfMatch = a.current.ETag
-	conditional.hasAlternative = !o.Strict
 	if a.hasVotes && a.current.Found {
 		conditional.IfMatch = "*"
 		conditional.Context = ""
 	}
-	r, err := c.PutWithResult(ctx, keyspace, key, value, conditional)
-	needsPlainPut := isConditionUnavailable(err) || (a.isLast && IsPreconditionFailed(err))
-	if o.Strict || !needsPlainPut {
-		return r, err
-	}
-	o.inherited.inexact = inexactPartial
-	return c.PutWithResult(ctx, keyspace, key, value, o)
+	return c.putWithOptionalCondition(ctx, keyspace, key, value, optionalCondition{conditional, o, a.isLast})
 }
 
 // isExactContext reports whether a context was issued for exact merges.
 func isExactContext(context string) bool {
 	return strings.HasPrefix(context, "Ag") // version 2 in base64
-}
-
-// isConditionUnavailable reports whether a conditional write has stored nothing, for a reason that need not
-// stop a plain write. An overload would stop both.
-func isConditionUnavailable(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	if !ok || MaybeStored(err) {
-		return false
-	}
-	isUnavailable := e.Status == http.StatusServiceUnavailable && e.Code != string(problem.Overloaded)
-	return isUnavailable || e.Code == string(problem.DiskFull)
 }

@@ -77,6 +77,8 @@ type Event struct {
 	Key    string
 	// Value is the state of Key. Without WatchOptions.Values, only Found, ETag, Count and Inexact are set.
 	Value Value
+	// Inexact is the reason why the snapshot before an EventReady may lack keys, such as "partial", or empty.
+	Inexact string
 	// Data is the event's JSON object.
 	Data json.RawMessage
 }
@@ -290,6 +292,9 @@ func (w *watch) handle(raw serverEvent, values *sources) error {
 		}
 		w.inSnapshot = w.cursor == ""
 	case EventReady:
+		var ready struct{ Inexact string }
+		_ = json.Unmarshal(raw.data, &ready) // an event without data has no mark
+		e.Inexact = ready.Inexact
 		if w.ready {
 			e.Type = EventProgress
 		}

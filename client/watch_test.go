@@ -26,7 +26,7 @@ func (s *scriptedStreams) RoundTrip(r *http.Request) (*http.Response, error) {
 	if script == "down" {
 		return nil, errors.New("down")
 	}
-	resp := &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"text/event-stream"}}}
+	resp := &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"text/event-stream"}, HeaderNode: {"n1"}}}
 	_, _ = fmt.Sscan(script, &resp.StatusCode)
 	body, w := io.Pipe()
 	resp.Body = body

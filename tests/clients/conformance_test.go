@@ -127,6 +127,9 @@ func checkResult(got result, fields string) error {
 	if err := json.Unmarshal([]byte(fields), &want); err != nil {
 		return err
 	}
+	if part, ok := want["message"].(string); ok && strings.Contains(fmt.Sprint(got["message"]), part) {
+		delete(want, "message")
+	}
 	for path := range want {
 		if !reflect.DeepEqual(field(got, path), want[path]) {
 			return fmt.Errorf("got %v, want %v", got, want)

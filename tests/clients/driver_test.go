@@ -216,13 +216,17 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) error {
 		written, err = c.UpdateWithOptions(ctx, cmd.KS, cmd.Key, d.increment, options)
 	case "scan":
 		var entries []string
-		for e, err := range c.Scan(ctx, cmd.KS, client.ScanOptions{Values: true, PageSize: 2, Strict: o.Strict}) {
+		inexact, marked := "", 0
+		for e, err := range c.Scan(ctx, cmd.KS, client.ScanOptions{Values: true, PageSize: 2, Strict: o.Strict, Inexact: &inexact}) {
 			if err != nil {
 				return err
 			}
 			entries = append(entries, e.Key+"="+string(e.Value.Bytes))
+			if e.Inexact != "" {
+				marked++
+			}
 		}
-		r["entries"] = entries
+		maps.Copy(r, result{"entries": entries, "scanInexact": inexact, "markedEntries": marked})
 	case "watch":
 		r["resets"], err = d.watch(ctx, cmd)
 	case "batch":

@@ -164,6 +164,23 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 	case "partial-line":
 		w.Header().Set("X-Dynamo-Node", "n1")
 		fmt.Fprintln(w, `{"status":404,"code":"not_found","detail":"","inexact":"partial"}`)
+	case "partial-page": // the mark is only in the body
+		w.Header().Set("X-Dynamo-Node", "n1")
+		fmt.Fprint(w, `{"keys":[],"next":null,"inexact":"partial"}`)
+	case "proxy-413":
+		w.WriteHeader(http.StatusRequestEntityTooLarge)
+	case "replacement":
+		if r.Header.Get("X-Dynamo-Replace") != "true" {
+			refuse(w, http.StatusBadRequest, "not a replacement")
+			return
+		}
+		node.ServeHTTP(w, r)
+	case "unconditional":
+		if r.Header.Get("If-None-Match") != "" || r.Header.Get("X-Dynamo-Replace") != "" {
+			refuse(w, http.StatusBadRequest, "not a plain write")
+			return
+		}
+		node.ServeHTTP(w, r)
 	case "413":
 		refuse(w, http.StatusRequestEntityTooLarge, "too_large")
 	case "line-errors":
@@ -179,7 +196,7 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		w.Header().Set("X-Dynamo-Inexact", "partial")
 		w.Header().Set("X-Dynamo-Deferred", "1")
 		w.WriteHeader(http.StatusNoContent)
-	case "quorum_unmet", "overloaded":
+	case "quorum_unmet", "overloaded", "not_ready":
 		refuse(w, http.StatusServiceUnavailable, fault)
 	case "disk_full":
 		refuse(w, http.StatusInsufficientStorage, fault)

@@ -13,6 +13,7 @@ type step struct {
 	// command is a JSON object. The keyspaces "plain" (siblings) and "exact" (merge rules) exist.
 	command string
 	// want has the fields that the result must have. A name can be a path, such as "check.outcome".
+	// "message" is a part of the error's text.
 	// The result must have no other error. An error that may have stored something is "undecided".
 	want string
 }
@@ -61,7 +62,8 @@ var scenario = []step{
 	{"foreign-json", `{"op":"put","ks":"plain","key":"t","value":"x"}`, `{"error":"undecided"}`},
 	{"foreign-json", `{"op":"apply","ks":"exact","key":"t","value":"{}"}`, `{"error":"undecided"}`},
 	{"foreign-204", `{"op":"delete","ks":"plain","key":"t"}`, `{"error":"undecided"}`},
-	{"404", `{"op":"get","ks":"plain","key":"t"}`, `{"error":"bad_response"}`},
+	{"404", `{"op":"get","ks":"plain","key":"t"}`, `{"error":"bad_response","message":"not from a node, but from a proxy"}`},
+	{"proxy-413", `{"op":"put","ks":"plain","key":"t","value":"x"}`, `{"error":"bad_response","message":"client_max_body_size"}`},
 	{"wrong-path", `{"op":"get","ks":"plain","key":"t"}`, `{"error":"not_found"}`},
 	{"redirect", `{"op":"put","ks":"plain","key":"t","value":"x"}`, `{"error":"bad_response"}`},
 
@@ -133,6 +135,29 @@ var scenario = []step{
 	{"lose quorum_unmet", replaceWith(8, ""), `{"inexact":null,"replayed":true}`},
 	{"", getReplaced, `{"value":"{\"n\":8}"}`},
 
+	// Every form of a replacement tells the node what it is.
+	{"replacement", replaceWith(1, ""), `{"inexact":null}`},
+	{"changed replacement", replaceWith(2, ""), `{"inexact":null}`},
+	{"quorum_unmet replacement", replaceWith(3, ""), `{"inexact":"partial"}`},
+
+	// Two first values do not add up: the update that loses runs again. Only exact merges need that.
+	{"changed", updateFirst("lost"), `{"calls":2,"inexact":null}`},
+	{"", `{"op":"get","ks":"exact","key":"lost"}`, `{"value":"{\"n\":8}"}`},
+	{"unconditional", updateFirst("lost"), `{"calls":1}`},
+	{"", `{"op":"delete","ks":"exact","key":"lost"}`, `{}`},
+	{"changed lose", updateFirst("lost"), `{"calls":2,"inexact":null}`},
+	{"", `{"op":"get","ks":"exact","key":"lost"}`, `{"value":"{\"n\":8}"}`},
+	{"unconditional", `{"op":"update","ks":"plain","key":"first"}`, `{"calls":1,"inexact":null}`},
+
+	// An update drops its condition by the same rules as a replacement.
+	{"quorum_unmet unconditional", updateFirst("f1"), `{"calls":1,"inexact":"partial"}`},
+	{"disk_full unconditional", updateFirst("f2"), `{"calls":1,"inexact":"partial"}`},
+	{strings.Repeat("old-412 ", 10) + "unconditional", updateFirst("f3"), `{"calls":10,"inexact":"partial"}`},
+	{"lose quorum_unmet", updateFirst("f4"), `{"calls":1,"inexact":null,"replayed":true}`},
+	{"quorum_unmet", `{"op":"update","ks":"exact","key":"f5","strict":true}`, `{"calls":1,"inexact":null}`},
+	{"not_ready unconditional", updateFirst("f6"), `{"calls":1,"inexact":"partial"}`},
+	{"", batchWith(`"ks":"exact"`, del("lost"), del("f1"), del("f2"), del("f3"), del("f4"), del("f5"), del("f6")), `{"failed":false}`},
+
 	// A write has an age once it may be stored. Every loop over "retry" ends.
 	{"429 first", updateLate, `{"calls":1}`},
 	{"lose retry", updateLate, `{"calls":1}`},
@@ -161,6 +186,9 @@ var scenario = []step{
 	// Marks.
 	{"partial-read", getReplaced, `{"found":true,"valueInexact":"partial"}`},
 	{"partial-read", `{"op":"get","ks":"plain","key":"none"}`, `{"found":false,"valueInexact":"partial"}`},
+	{"partial-read", `{"op":"scan","ks":"exact"}`, `{"scanInexact":"partial","markedEntries":2}`},
+	{"partial-page", `{"op":"scan","ks":"plain"}`, `{"scanInexact":"partial","markedEntries":0}`},
+	{"", `{"op":"scan","ks":"exact"}`, `{"scanInexact":"","markedEntries":0}`},
 	{"partial-line", plainBatch(get("none")), `{"failed":false,"found":false,"valueInexact":"partial"}`},
 	{"marked-read", `{"op":"update","ks":"exact","key":"r"}`, `{"inexact":"future-reason","deferred":2}`},
 	{"marked-read marked-write", `{"op":"update","ks":"exact","key":"r"}`, `{"inexact":"partial","deferred":2}`},
@@ -315,6 +343,13 @@ var scenario = []step{
 	{"", `{"op":"get","ks":"exact","key":"c"}`, `{"value":"{\"n\":100}"}`},
 	{"502", `{"op":"batch","ks":"exact","items":[{"op":"get","key":"c"}]}`, `{"results":["={\"n\":100}"]}`},
 	// An overload does not drop the condition of a replacement. This needs a second node that is ready.
+	// A node whose disk hangs answers not_ready. Every call moves on, and keeps its condition.
+	{"not_ready", updateFirst("r"), `{"calls":1,"inexact":null}`},
+	{"not_ready", replaceWith(2, ""), `{"inexact":null}`},
+	{"not_ready", `{"op":"apply","ks":"exact","key":"r","value":"{\"add\":{\"n\":1}}"}`, `{}`},
+	{"not_ready", getReplaced, `{"value":"{\"n\":3}"}`},
+	{"not_ready", `{"op":"put","ks":"plain","key":"moved","value":"x"}`, `{}`},
+	{"not_ready", plainBatch(put("moved")), `{"results":["ok"]}`},
 	{"overloaded", replaceWith(1, ""), `{"inexact":null}`},
 	{"", `{"op":"delete","ks":"exact","key":"r"}`, `{}`},
 	{"", `{"op":"patch","ks":"exact","key":"d","value":"{\"name\":\"y\"}","ttl":0.5}`, `{}`},
@@ -333,6 +368,8 @@ const (
 // getReplaced reads the key of replaceWith.
 const getReplaced = `{"op":"get","ks":"exact","key":"r"}`
 
+func updateFirst(key string) string { return `{"op":"update","ks":"exact","key":"` + key + `"}` }
+
 const updateLate = `{"op":"update","ks":"exact","key":"late"}`
 
 func applyLate(ageSeconds int) string {
@@ -346,6 +383,8 @@ func replaceWith(n int, moreFields string) string {
 func put(key string) string { return `{"op":"put","key":"` + key + `","value":"` + key + `"}` }
 
 func get(key string) string { return `{"op":"get","key":"` + key + `"}` }
+
+func del(key string) string { return `{"op":"delete","key":"` + key + `"}` }
 
 func batch(items ...string) string { return batchWith(`"ks":"own"`, items...) }
 

@@ -14,16 +14,18 @@ import {
 } from './encoding.js';
 import { ConflictError, DynamoError } from './errors.js';
 import { isExactContext, OperationKeys, randomKey } from './idempotency.js';
+import { hasKeyChanged, type InternalOptions, type Put, putWithOptionalCondition } from './optional.js';
 import type {
   BatchOptions,
   DeleteOptions,
   GetOptions,
   PutOptions,
+  ScanEntry,
   ScanOptions,
   UpdateOptions,
   WriteOptions,
 } from './options.js';
-import { type InternalOptions, MAX_UPDATE_ATTEMPTS, replace } from './replace.js';
+import { MAX_UPDATE_ATTEMPTS, replace } from './replace.js';
 import { parseFirstAttempt } from './retry-age.js';
 import { type ClientOptions, Transport } from './transport.js';
 import {
@@ -114,6 +116,10 @@ export class Client extends AdminCalls {
    * `change` runs again only if the write was refused and cannot have been stored. This is not a
    * lock: the keyspace's conflict policy decides between concurrent updates.
    * The result has the marks of the read, `inexact` and `deferred`, unless the write has its own.
+   *
+   * With exact merges, two first values of a key would add up. So a missing key is created with a
+   * condition, and `change` runs again if another client was first. If no majority can check the
+   * condition, the result is marked as partial; with `sloppy: false`, the call fails instead.
    */
   async update(
     keyspace: string,
@@ -129,10 +135,14 @@ export class Client extends AdminCalls {
       const meta = options.meta ?? current.meta;
       const write = { ...options, contentType, meta, context: current.context, idempotencyKey: randomKey() };
       const internal = { keep: attributesToKeep(current, options), inherited: marksOf(read) };
+      const put: Put = (...settings) => this.#put(keyspace, key, value, ...settings);
+      const isLast = attempt === MAX_UPDATE_ATTEMPTS;
       try {
-        return await this.#put(keyspace, key, value, write, internal);
+        if (current.found || !isExactContext(current.context ?? '')) return await put(write, internal);
+        const conditional = { ...write, ifAbsent: true };
+        return await putWithOptionalCondition(put, { conditional, plain: write, internal, isLast });
       } catch (error) {
-        if (!shouldReadAgain(error, attempt)) throw error;
+        if (isLast || !hasKeyChanged(error)) throw error;
       }
     }
   }
@@ -176,14 +186,18 @@ export class Client extends AdminCalls {
   }
 
   /** Iterates over the live keys in byte order. It is not a snapshot. */
-  async *scan(keyspace: string, options: ScanOptions = {}): AsyncGenerator<{ key: Key; value?: Value }> {
+  async *scan(keyspace: string, options: ScanOptions = {}): AsyncGenerator<ScanEntry> {
     const { prefix, values, pageSize: limit, r, sloppy, signal } = options;
     let after: string | undefined;
     do {
       const target = withQuery(`/v1/kv/${percentEncode(keyspace)}`, { prefix, values, limit, r, sloppy, after });
-      const { body } = await this.#read(target, { signal });
-      const page: { keys: WireValue[]; next: string | null } = JSON.parse(toText(body));
-      for (const entry of page.keys) yield { key: decodeKey(entry), value: values ? new Value(entry) : undefined };
+      const { headers, body } = await this.#read(target, { signal });
+      const page: { keys: WireValue[]; next: string | null; inexact?: string } = JSON.parse(toText(body));
+      const inexact = page.inexact ?? headers.get('x-dynamo-inexact'); // releases before 0.8 send only the header
+      if (inexact) options.onInexact?.(inexact);
+      for (const entry of page.keys) {
+        yield { key: decodeKey(entry), value: values ? new Value(entry) : undefined, ...(inexact && { inexact }) };
+      }
       after = page.next ?? undefined;
     } while (after);
   }
@@ -238,7 +252,7 @@ export class Client extends AdminCalls {
     key: Key,
     body: Uint8Array<ArrayBuffer> | undefined,
     options: WriteOptions,
-    { keep, inherited, hasAlternative }: InternalOptions = {},
+    { keep, isReplacement, inherited, hasAlternative }: InternalOptions = {},
   ): Promise<WriteResult> {
     const { r, w, sloppy, context, ttlSeconds, keepalive, signal } = options;
     const conditional = Boolean(options.ifMatch || options.ifAbsent);
@@ -252,6 +266,7 @@ export class Client extends AdminCalls {
       'if-none-match': options.ifAbsent || matchesNoValue ? '*' : undefined,
       'x-dynamo-context': context,
       'x-dynamo-keep': keep,
+      'x-dynamo-replace': isReplacement ? 'true' : undefined,
       'x-dynamo-ttl': ttlSeconds == null ? undefined : `${ttlSeconds}s`,
     });
     for (const [name, text] of Object.entries(options.meta ?? {}))
@@ -266,11 +281,6 @@ export class Client extends AdminCalls {
 
 function deadlineOf({ retryTimeoutMs }: GetOptions): number | undefined {
   return retryTimeoutMs === undefined ? undefined : performance.now() + retryTimeoutMs;
-}
-
-/** Reports whether a write that followed a read was refused, and may succeed after another read. */
-function shouldReadAgain(error: unknown, attempt: number): boolean {
-  return error instanceof DynamoError && error.code === 'stale_context' && attempt < MAX_UPDATE_ATTEMPTS;
 }
 
 /** Puts the key into the query, because fetch removes the path segments "." and "..". */

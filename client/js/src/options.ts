@@ -1,5 +1,5 @@
 import type { Body, Key } from './encoding.js';
-import type { Metadata, Sibling } from './value.js';
+import type { Metadata, Sibling, Value } from './value.js';
 
 export type Quorum = number | 'one' | 'quorum' | 'all' | 'local';
 
@@ -68,8 +68,9 @@ export interface WriteOptions extends DeleteOptions, ValueOptions {
 
 export interface PutOptions extends WriteOptions {
   /**
-   * Replaces the value or its siblings. With exact merges, concurrent replacements do not add up unless the result
-   * is `inexact`; with `sloppy: false`, the call fails instead. It cannot be combined with a context or a condition.
+   * Replaces the value or its siblings. With exact merges, concurrent replacements do not add up. If no majority has
+   * ordered them, the result is `inexact`; with `sloppy: false`, the call fails instead. It cannot be combined with a
+   * context or a condition.
    */
   replace?: boolean;
 }
@@ -85,4 +86,18 @@ export interface ScanOptions extends CallOptions {
   values?: boolean;
   /** Keys per request, up to 1,000. */
   pageSize?: number;
+  /**
+   * Called with the reason, such as "partial", for each page that may lack keys, also if it has none. An error
+   * that it throws ends the scan.
+   */
+  onInexact?: (reason: string) => void;
+}
+
+/** One key of a scan. */
+export interface ScanEntry {
+  key: Key;
+  /** Set only with the option `values`. */
+  value?: Value;
+  /** The reason why the entry's page may lack keys. */
+  inexact?: string;
 }

@@ -1,20 +1,12 @@
 // The option `replace` of put. client/replace.go explains the steps.
-import { DynamoError } from './errors.js';
 import { isExactContext, randomKey } from './idempotency.js';
+import { hasKeyChanged, type Put, putWithOptionalCondition } from './optional.js';
 import type { WriteOptions } from './options.js';
-import { FinalRefusal, isConditionUnavailable, type Request } from './transport.js';
+import { FinalRefusal } from './transport.js';
 import type { Value, WriteResult } from './value.js';
 
 /** Limits how often a replacement or an update reads its key. */
 export const MAX_UPDATE_ATTEMPTS = 10;
-
-/** The parts of a write that only the client itself sets. */
-export interface InternalOptions extends Pick<Request, 'inherited' | 'hasAlternative'> {
-  /** The value of X-Dynamo-Keep. */
-  keep?: string;
-}
-
-type Put = (options: WriteOptions, internal?: InternalOptions) => Promise<WriteResult>;
 
 /** What a replacement knows when it writes. */
 interface ReplaceAttempt {
@@ -35,14 +27,10 @@ export async function replace(get: () => Promise<Value>, put: Put, options: Writ
     try {
       return await replaceOnce(put, options, { current, hasVotes, isLast });
     } catch (error) {
-      if (isLast || !keyHasChanged(error)) throw error;
+      if (isLast || !hasKeyChanged(error)) throw error;
       hasVotes ||= error instanceof FinalRefusal;
     }
   }
-}
-
-function keyHasChanged(error: unknown): boolean {
-  return error instanceof DynamoError && ['stale_context', 'precondition_failed'].includes(error.code);
 }
 
 async function replaceOnce(put: Put, options: WriteOptions, attempt: ReplaceAttempt): Promise<WriteResult> {
@@ -50,15 +38,9 @@ async function replaceOnce(put: Put, options: WriteOptions, attempt: ReplaceAtte
   const plain = { ...options, context, idempotencyKey: options.idempotencyKey ?? randomKey() };
   if (!isExactContext(context ?? '')) return put(plain);
 
-  const hasAlternative = options.sloppy !== false;
   const condition = attempt.hasVotes && found ? { ifMatch: '*', context: undefined } : { ifMatch: etag };
-  try {
-    // A deferred sibling outlives the replacement, but an inexact value does not.
-    return await put({ ...plain, ...condition }, { inherited: { deferred }, hasAlternative });
-  } catch (error) {
-    if (!hasAlternative || !(error instanceof DynamoError)) throw error;
-    const needsPlainPut = isConditionUnavailable(error) || (attempt.isLast && error.code === 'precondition_failed');
-    if (!needsPlainPut) throw error;
-  }
-  return put(plain, { inherited: { deferred, inexact: 'partial' } });
+  const conditional = { ...plain, ...condition };
+  // A deferred sibling outlives the replacement, but an inexact value does not.
+  const internal = { inherited: { deferred }, isReplacement: true };
+  return putWithOptionalCondition(put, { conditional, plain, internal, isLast: attempt.isLast });
 }

@@ -113,6 +113,13 @@ export function isTransient(error: DynamoError): boolean {
   return ['unreachable', 'token_unavailable'].includes(error.code) || [429, 502, 503, 504].includes(error.status);
 }
 
+/** Returns the detail for a response that is not from a node. */
+function describeProxyError(endpoint: string, status: number): string {
+  const detail = `${endpoint}: HTTP ${status} is not from a node, but from a proxy or another server`;
+  if (status === 413) return `${detail}; raise its limit for request bodies, such as client_max_body_size in nginx`;
+  return detail;
+}
+
 function concat(chunks: Uint8Array[]): Uint8Array<ArrayBuffer> {
   const bytes = new Uint8Array(chunks.reduce((length, chunk) => length + chunk.length, 0));
   let offset = 0;
@@ -197,7 +204,7 @@ export class Attempt {
     const { code, detail, maybe_stored } = isProblem ? JSON.parse(toText(reply.body)) : Object.create(null);
     if (!code) {
       const maybeStored = isWrite(this.request) && (status >= 500 || response.ok);
-      const message = `${this.endpoint}: HTTP ${status} is not from a node`;
+      const message = describeProxyError(this.endpoint, status);
       throw withRetryAfter(new DynamoError('bad_response', message, status, maybeStored));
     }
     if (code === 'not_found' && detail !== UNKNOWN_PATH) return reply;
@@ -372,6 +379,8 @@ export class Transport {
     const resend = async (signal?: AbortSignal) =>
       decodeResult(await this.send({ ...request, signal, firstAttempt }, true), request.inherited);
     const fail = (error: Error) => (maybeStored ? new UndecidedError(error, resend) : error);
+    const yieldsToAlternative = (error?: DynamoError) =>
+      request.hasAlternative && !maybeStored && error && isConditionUnavailable(error);
     let failure: DynamoError | undefined;
     // The first attempt of a batch was an earlier call of this method.
     let wasCutShort = request.batch?.isSmall && request.batch.mayOverlap && request.batch.isUndecided;
@@ -398,8 +407,9 @@ export class Transport {
           maybeStored ||= error.maybeStored;
           if (maybeStored) firstAttempt ??= started;
           if (!isTransient(error)) throw asTooLate(error, firstAttempt, isUndecided) ?? fail(error);
-          // Another endpoint could leave the write undecided, which would rule out the alternative.
-          if (request.hasAlternative && !maybeStored && isConditionUnavailable(error)) throw error;
+          // Another endpoint could leave the write undecided, which would rule out the alternative. But not_ready
+          // is usually the trouble of one node, so the pass goes on.
+          if (yieldsToAlternative(error) && error.code !== 'not_ready') throw error;
           if (error.code === 'token_unavailable') throw fail(request.signal?.aborted ? request.signal.reason : error);
           this.#preferred = (this.#endpoints.indexOf(endpoint) + 1) % this.#endpoints.length;
           if (request.signal?.aborted) throw fail(request.signal.reason);
@@ -410,7 +420,7 @@ export class Transport {
           if (!retries.mayFailOver()) break;
         }
       }
-    } while (await retries.wait(request.signal));
+    } while (!yieldsToAlternative(failure) && (await retries.wait(request.signal)));
     throw fail(failure as DynamoError);
   }
 }

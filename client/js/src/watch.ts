@@ -28,10 +28,11 @@ export interface WatchOptions {
 
 /**
  * "ready" ends the snapshot, if any. "progress" only advances the cursor. After "reset", discard
- * the state from all earlier events; a new snapshot follows. A "change" may be repeated.
+ * the state from all earlier events; a new snapshot follows. A "change" may be repeated. `inexact` on
+ * "ready" is the reason why the snapshot may lack keys.
  */
 export type WatchEvent =
-  | { type: 'ready' | 'progress' | 'reset'; cursor?: string }
+  | { type: 'ready' | 'progress' | 'reset'; cursor?: string; inexact?: string }
   | { type: 'change'; cursor?: string; key: Key; deleted: boolean; etag: string; inexact?: string; value?: Value };
 
 /** The fields of a change event that describe the value. */
@@ -174,7 +175,7 @@ export async function* watch(
           cursor = nextCursor;
           if (type === 'reset') throw new DynamoError('watch_reset', data.reason);
           if (type === 'ready' || type === 'progress') {
-            yield { type: ready ? 'progress' : type, cursor };
+            yield { type: ready ? 'progress' : type, cursor, ...(data.inexact && { inexact: data.inexact }) };
             ready ||= type === 'ready';
           }
         }

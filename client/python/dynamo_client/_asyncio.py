@@ -187,9 +187,14 @@ class AsyncClient(Calls):
         page_size: int | None = None,
         r: Quorum | None = None,
         sloppy: bool | None = None,
+        on_inexact: Callable[[str], object] | None = None,
     ) -> AsyncIterator[Entry]:
-        """Iterates over the live keys in byte order. It is not a snapshot."""
-        scan = Scan(self._transport, keyspace, prefix, values, page_size, r, sloppy)
+        """Iterates over the live keys in byte order. It is not a snapshot.
+
+        on_inexact is called with the reason, such as "partial", for each page that may lack keys, also if it
+        has none. An exception that it raises ends the scan.
+        """
+        scan = Scan(self._transport, keyspace, prefix, values, page_size, r, sloppy, on_inexact)
         while not scan.done:
             for entry in await scan.next_page():
                 yield entry

@@ -67,9 +67,9 @@ class WriteOptions(UpdateOptions, total=False):
 
 class PutOptions(WriteOptions, total=False):
     replace: bool
-    """Replaces the value or its siblings. With exact merges, concurrent replacements do not add up unless
-    the result is inexact; with sloppy=False, the call fails instead. It cannot be combined with a context or
-    a condition.
+    """Replaces the value or its siblings. With exact merges, concurrent replacements do not add up. If no
+    majority has ordered them, the result is inexact; with sloppy=False, the call fails instead. It cannot be
+    combined with a context or a condition.
     """
 
 
@@ -79,6 +79,7 @@ class _InternalOptions(NamedTuple):
     keep: str | None = None  # the value of X-Dynamo-Keep
     inherited: Marks = NO_MARKS
     has_alternative: bool = False
+    is_replacement: bool = False  # sets X-Dynamo-Replace
 
 
 _NO_INTERNAL_OPTIONS = _InternalOptions()
@@ -90,6 +91,15 @@ class _ReplaceAttempt(NamedTuple):
     current: Value
     has_votes: bool  # a vote has refused an earlier attempt
     is_last: bool
+
+
+class _OptionalCondition(NamedTuple):
+    """A put in its two forms. They have the same idempotency key."""
+
+    conditional: WriteOptions
+    plain: WriteOptions
+    internal: _InternalOptions
+    is_last: bool  # the caller will not read the key again if the condition fails
 
 
 class Calls(AdminCalls):
@@ -174,6 +184,10 @@ class Calls(AdminCalls):
         lock: the keyspace's conflict policy decides between concurrent updates.
 
         The result has the marks of the read, inexact and deferred, unless the write has its own.
+
+        With exact merges, two first values of a key would add up. So a missing key is created with a
+        condition, and change runs again if another client was first. If no majority can check the
+        condition, the result is marked as partial; with sloppy=False, the call fails instead.
         """
         _check_options(options, UpdateOptions.__optional_keys__)
         attempts = 0
@@ -189,10 +203,14 @@ class Calls(AdminCalls):
             if options.get("meta") is None:
                 write["meta"] = current.meta
             internal = _InternalOptions(keep=_attributes_to_keep(current, options), inherited=marks_of(read))
+            is_last = attempts == MAX_UPDATE_ATTEMPTS
             try:
-                return await self._put(keyspace, key, value, write, internal)
+                if current.found or not is_exact_context(current.context or ""):
+                    return await self._put(keyspace, key, value, write, internal)
+                create = _OptionalCondition({**write, "if_absent": True}, write, internal, is_last)
+                return await self._put_with_optional_condition(keyspace, key, value, create)
             except DynamoError as error:
-                if error.code != "stale_context" or attempts == MAX_UPDATE_ATTEMPTS:
+                if is_last or not _has_key_changed(error):
                     raise
 
     async def apply(
@@ -271,7 +289,7 @@ class Calls(AdminCalls):
             try:
                 return await self._replace_once(keyspace, key, value, options, attempt)
             except DynamoError as error:
-                if attempt.is_last or error.code not in ("stale_context", "precondition_failed"):
+                if attempt.is_last or not _has_key_changed(error):
                     raise
                 has_votes |= isinstance(error, FinalRefusalError)
 
@@ -290,18 +308,30 @@ class Calls(AdminCalls):
         if attempt.has_votes and current.found:
             conditional["if_match"] = "*"
             conditional["context"] = None
-        has_alternative = options.get("sloppy") is not False
         # A deferred sibling outlives the replacement, but an inexact value does not.
-        internal = _InternalOptions(inherited=Marks(None, current.deferred), has_alternative=has_alternative)
+        internal = _InternalOptions(inherited=Marks(None, current.deferred), is_replacement=True)
+        write = _OptionalCondition(conditional, plain, internal, attempt.is_last)
+        return await self._put_with_optional_condition(keyspace, key, value, write)
+
+    async def _put_with_optional_condition(
+        self, keyspace: str, key: Key, value: Body, write: _OptionalCondition
+    ) -> WriteResult:
+        """Sends the conditional form of a put. client/optional.go explains why there are two.
+
+        If no node can check the condition, or it fails in the last attempt, it sends the plain form and
+        marks the result as partial. With sloppy=False, it raises the error instead.
+        """
+        has_alternative = write.plain.get("sloppy") is not False
+        internal = write.internal._replace(has_alternative=has_alternative)
         try:
-            return await self._put(keyspace, key, value, conditional, internal)
+            return await self._put(keyspace, key, value, write.conditional, internal)
         except DynamoError as error:
-            is_exhausted = attempt.is_last and error.code == "precondition_failed"
+            is_exhausted = write.is_last and error.code == "precondition_failed"
             needs_plain_put = is_condition_unavailable(error) or is_exhausted
             if not has_alternative or not needs_plain_put:
                 raise
-        internal = _InternalOptions(inherited=Marks("partial", current.deferred))
-        return await self._put(keyspace, key, value, plain, internal)
+        internal = write.internal._replace(inherited=Marks("partial", internal.inherited.deferred))
+        return await self._put(keyspace, key, value, write.plain, internal)
 
     async def _put(
         self,
@@ -352,6 +382,7 @@ class Calls(AdminCalls):
             "if-none-match": "*" if options.get("if_absent") else None,
             "x-dynamo-context": context,
             "x-dynamo-keep": internal.keep,
+            "x-dynamo-replace": "true" if internal.is_replacement else None,
             "x-dynamo-ttl": encode_ttl(options.get("ttl")),
             **{META_PREFIX + name: text for name, text in (options.get("meta") or {}).items()},
         }
@@ -375,6 +406,11 @@ class Calls(AdminCalls):
             first_attempt=parse_first_attempt(options.get("first_attempt")),
         )
         return decode_result(await self._transport.send(request), request.inherited)
+
+
+def _has_key_changed(error: DynamoError) -> bool:
+    """Reports whether a write was refused because of another one, so that it may succeed after a new read."""
+    return error.code in ("stale_context", "precondition_failed")
 
 
 def _check_options(options: UpdateOptions, known: frozenset[str]) -> None:

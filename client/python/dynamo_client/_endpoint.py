@@ -104,6 +104,17 @@ def _with_retry_after(error: DynamoError, response: Response) -> DynamoError:
     return error
 
 
+def _describe_proxy_error(url: str, status: int) -> str:
+    """Returns the detail for a response that is not from a node."""
+    detail = f"{url}: HTTP {status} is not from a node, but from a proxy or another server"
+    if status == 413:
+        detail += "; raise its limit for request bodies, such as client_max_body_size in nginx"
+    elif status == 404:
+        detail += "; check the endpoint, and that the proxy passes %2F in paths"
+        detail += " (AllowEncodedSlashes in Apache)"
+    return detail
+
+
 class Attempt:
     """One request on one connection. Each wait ends after timeout, and all of them at the deadline."""
 
@@ -202,7 +213,7 @@ class Endpoint:
                 error = kind(problem["code"], problem["detail"], status, maybe_stored)
                 raise _with_retry_after(error, response)
         maybe_stored = request.is_write and not 300 < status < 500
-        detail = f"{self.url}: HTTP {status} is not from a node"
+        detail = _describe_proxy_error(self.url, status)
         raise _with_retry_after(DynamoError("bad_response", detail, status, maybe_stored), response)
 
     @contextmanager

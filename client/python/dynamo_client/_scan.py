@@ -1,10 +1,12 @@
 """Listings."""
 
 import json
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from ._encoding import Key
 from ._endpoint import Request
+from ._network import resolved
 from ._transport import Transport
 from ._value import Entry, key_from_json, value_from_json
 
@@ -20,6 +22,7 @@ class Scan:
     page_size: int | None
     r: int | str | None
     sloppy: bool | None
+    on_inexact: Callable[[str], object] | None = None
     after: str | None = None
     done: bool = False
 
@@ -32,6 +35,14 @@ class Scan:
             "sloppy": self.sloppy,
             "after": self.after,
         }
-        page = json.loads((await self.transport.send(Request("GET", ["kv", self.keyspace], query))).body)
+        reply = await self.transport.send(Request("GET", ["kv", self.keyspace], query))
+        page = json.loads(reply.body)
+        # Releases before 0.8 send only the header.
+        inexact = page.get("inexact") or reply.headers.get("x-dynamo-inexact")
+        if inexact and self.on_inexact:
+            await resolved(self.on_inexact(inexact))
         self.after, self.done = page["next"], not page["next"]
-        return [Entry(key_from_json(e), value_from_json(e) if self.values else None) for e in page["keys"]]
+        entries = [Entry(key_from_json(e), value_from_json(e) if self.values else None) for e in page["keys"]]
+        for entry in entries:
+            entry.inexact = inexact
+        return entries

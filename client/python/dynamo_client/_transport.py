@@ -51,6 +51,10 @@ class _Call:
         if self.maybe_stored and self.request.first_attempt is None:
             self.request = replace(self.request, first_attempt=started)
 
+    def yields_to_alternative(self, error: DynamoError) -> bool:
+        """Reports whether the caller can now send the write without its condition."""
+        return self.request.has_alternative and not self.maybe_stored and is_condition_unavailable(error)
+
 
 class Transport:
     """Uses one endpoint until it fails, because a context merges best on the node that issued it."""
@@ -197,8 +201,8 @@ class Transport:
                             return error
                         self._failed_at = self.network.now()
                         # Another endpoint could leave the write undecided, which rules out the alternative.
-                        has_alternative = request.has_alternative and not call.maybe_stored
-                        if has_alternative and is_condition_unavailable(error):
+                        # But not_ready is usually the trouble of one node, so the pass goes on.
+                        if call.yields_to_alternative(error) and error.code != "not_ready":
                             return error
                         self._preferred = (self._endpoints.index(endpoint) + 1) % len(self._endpoints)
                         if error.maybe_stored and not request.idempotent:
@@ -215,7 +219,7 @@ class Transport:
                         return reply
             finally:
                 self._slots.release()
-            if failure and not await retries.wait():
+            if failure and (call.yields_to_alternative(failure) or not await retries.wait()):
                 return failure
 
     def _with_timeout(self, request: Request, deadline: float, is_first: bool) -> Request:

@@ -101,11 +101,16 @@ class WriteResult:
     """The number of siblings that reads leave out until unreachable nodes return, possibly this write."""
 
 
-class Entry(NamedTuple):
-    """One key of a scan. value is set only with values=True."""
-
+class _KeyAndValue(NamedTuple):
     key: str
     value: Value | None
+
+
+class Entry(_KeyAndValue):
+    """One key of a scan, which unpacks to key and value. value is set only with values=True."""
+
+    inexact: str | None = None
+    """The reason why the entry's page may lack keys."""
 
 
 class Reply(NamedTuple):

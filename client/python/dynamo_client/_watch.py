@@ -27,7 +27,8 @@ class Event:
     """One event of a watch. Only a "change" has a key, and it may be repeated.
 
     "ready" ends the snapshot, if any. "progress" only advances the cursor. After "reset", discard
-    the state from all earlier events; a new snapshot follows.
+    the state from all earlier events; a new snapshot follows. inexact on "ready" is the reason why the
+    snapshot may lack keys.
     """
 
     type: Literal["ready", "change", "progress", "reset"]
@@ -190,7 +191,7 @@ class Watch:
                 return change
             case "ready" if not self.ready:
                 self.ready, self.in_snapshot = True, False
-                return Event("ready", self.cursor)
+                return Event("ready", self.cursor, inexact=data.get("inexact"))
             case "ready" | "progress":
                 return Event("progress", self.cursor)
         return None

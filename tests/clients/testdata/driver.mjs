@@ -164,10 +164,13 @@ async function run(command) {
     case 'update':
       return client.update(ks, key, increment, { ...options, merge: command.merge && ((s) => texts(s).at(-1)) });
     case 'scan': {
-      const entries = [];
-      for await (const e of client.scan(ks, { values: true, pageSize: 2, sloppy }))
-        entries.push(`${e.key}=${e.value.text()}`);
-      return { entries };
+      const outcome = { entries: [], scanInexact: '', markedEntries: 0 };
+      const onInexact = (scanInexact) => Object.assign(outcome, { scanInexact });
+      for await (const e of client.scan(ks, { values: true, pageSize: 2, sloppy, onInexact })) {
+        outcome.entries.push(`${e.key}=${e.value.text()}`);
+        if (e.inexact) outcome.markedEntries++;
+      }
+      return outcome;
     }
     case 'watch':
       return watch(command);

@@ -207,8 +207,14 @@ class Driver:
                 change = self.increment if self.blocking else self.increment_later
                 result = await client.update(ks, key, change, merge=merge, **options)
             case "scan":
-                entries = client.scan(ks, values=True, page_size=2, sloppy=sloppy)
-                return {"entries": [f"{k}={v.text()}" async for k, v in entries]}
+                marks = [""]
+                scan = client.scan(ks, values=True, page_size=2, sloppy=sloppy, on_inexact=marks.append)
+                entries = [entry async for entry in scan]
+                return {
+                    "entries": [f"{k}={v.text()}" for k, v in entries],
+                    "scanInexact": marks[-1],
+                    "markedEntries": sum(bool(entry.inexact) for entry in entries),
+                }
             case "watch":
                 return await self.watch(ks, command)
             case "batch":
