@@ -24,6 +24,9 @@ func newExport() *cobra.Command {
 selects format and compression. NDJSON, the default, consists of the lines of a batch
 request, with one line for each unmerged sibling.
 
+If writes may be missing, as while disks are full, the exit code is 1. FILE then stays as
+it was, and the export is in FILE.incomplete.
+
   dynamo export carts carts.ndjson.gz
   dynamo export products products.csv --prefix tea-`,
 		Args: usageArgs(cobra.RangeArgs(1, 2)),
@@ -54,18 +57,18 @@ request, with one line for each unmerged sibling.
 				err = e.ExportFile(c.Context(), file, resume)
 			}
 			e.Meter.Stop()
-			if err != nil {
+			if err != nil && !errors.Is(err, bulk.ErrIncomplete) {
 				return err
 			}
 			if r.output == outputJSON {
-				return printJSON(c, e.Summary)
+				return errors.Join(printJSON(c, e.Summary), err)
 			}
 			summary := fmt.Sprintf("exported %d keys, %d with siblings", e.Summary.Keys, e.Summary.Conflicts)
 			if e.Summary.Inexact > 0 {
 				summary += fmt.Sprintf(", %d inexact", e.Summary.Inexact)
 			}
 			fmt.Fprintln(c.OutOrStdout(), summary)
-			return nil
+			return err
 		},
 	}
 	r.register(c)

@@ -32,7 +32,8 @@ func newHealth() *cobra.Command {
 		Short: "Check whether a node is ready",
 		Long: `Exits with 0 if the node at --endpoint is ready. Otherwise it prints the reason on one
 line and exits with 1. Use it as the health check in containers without a shell. With
-several endpoints, all must be ready, and each gets a line.
+several endpoints, all must be ready, and each gets a line. If one is not ready, all
+lines go to standard error.
 
 With --synced, the node must also have been filled from the members that it reaches,
 have received their hints, and be reachable by them. Members that are down are ignored.
@@ -72,9 +73,13 @@ To find out whether a node may stop, use "dynamo cluster can-stop".
 			if synced {
 				state = "ready and synced"
 			}
+			out := c.OutOrStdout()
+			if len(failures) > 0 {
+				out = c.ErrOrStderr() // a script may take any "ready" on standard output for success
+			}
 			for _, n := range nodes {
 				if n.Ready {
-					fmt.Fprintf(c.OutOrStdout(), "%s: node %s is %s\n", n.Endpoint, n.Node, state)
+					fmt.Fprintf(out, "%s: node %s is %s\n", n.Endpoint, n.Node, state)
 				}
 			}
 			return errors.Join(failures...)
@@ -118,7 +123,7 @@ func (r *remote) checkHealth(ctx context.Context, endpoint string, timeout time.
 		return "", fmt.Errorf("%s: --synced needs a node of release 0.4 or later", endpoint)
 	case answered && problem.Status < http.StatusMultipleChoices:
 		return "", fmt.Errorf("%s: the server there is not a dynamo node", endpoint)
-	case answered && problem.Detail != "":
+	case answered && problem.Code != "":
 		return "", fmt.Errorf("%s: not ready: %s", endpoint, problem.Detail)
 	case limited.Err() != nil && ctx.Err() == nil:
 		return "", fmt.Errorf("%s: not ready: no answer within %v", endpoint, timeout)

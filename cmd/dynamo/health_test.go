@@ -57,7 +57,7 @@ func TestHealth(t *testing.T) {
 		{[]string{"--endpoint", silent.url, "--timeout", "50ms"}, 1, "", "no answer within 50ms", 1},
 		{[]string{"--endpoint", absent}, 1, "", "connection refused", 1},
 		{[]string{"--endpoint", "nowhere"}, 1, "", "is not http://host:port", 1},
-		{[]string{"--endpoint", ready.url, "--endpoint", starting.url, "--endpoint", absent}, 1, ready.url + ": node n1 is ready\n", "canned detail", 2},
+		{[]string{"--endpoint", ready.url, "--endpoint", starting.url, "--endpoint", absent}, 1, "", ready.url + ": node n1 is ready\ndynamo: " + starting.url + ": not ready: canned detail", 3},
 		{[]string{"--endpoint", starting.url, "-o", "json"}, 1, startingJSON, "canned detail", 1},
 		{[]string{"--endpoint", late.url, "--retry-for", "1m"}, 0, late.url + ": node n1 is ready\n", "", 0},
 		{[]string{"--endpoint", absent, "--retry-for", "10ms"}, 1, "", "connection refused", 1},

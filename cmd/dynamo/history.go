@@ -152,12 +152,14 @@ func listChangedKeys(c *cobra.Command, r *remote, keyspace, prefix string, since
 		return err
 	}
 	var keys []string
-	for key, err := range undo.ChangedKeys(c.Context(), cl, keyspace, prefix, since) {
+	var inexact string
+	for key, err := range undo.ChangedKeys(c.Context(), cl, keyspace, prefix, since, &inexact) {
 		if err != nil {
 			return err
 		}
 		keys = append(keys, key)
 	}
+	warnOfMarkedListing(c, inexact)
 	slices.Sort(keys)
 	if r.output == outputJSON {
 		out := schema.ChangedKeys{Keys: make([]schema.ListedKey, len(keys))}

@@ -163,6 +163,13 @@ func warnOfMarkedKey(c *cobra.Command, key string, v client.Value) {
 	}
 }
 
+// warnOfMarkedListing prints a warning if a listing or a snapshot has a mark.
+func warnOfMarkedListing(c *cobra.Command, inexact string) {
+	if inexact != "" {
+		printWarnings(c, []string{marks.OfListing(inexact)})
+	}
+}
+
 // showValue prints the result of a read.
 func showValue(c *cobra.Command, o output, v client.Value) error {
 	printWarnings(c, marks.OfValue(v))

@@ -30,6 +30,8 @@ siblings, separated by tabs, and quoted if they contain control characters.
 With -o json: {"keys":[{"key":...}],"next":...}. A key that is not UTF-8 appears as "key_base64".
 If --limit has left keys out, pass "next" as --after to get them.
 
+If keys may be missing, as while disks are full, it prints a warning, and the JSON has "inexact".
+
   dynamo kv list carts
   dynamo kv list carts --prefix a --limit 20 --values`,
 		Args: usageArgs(cobra.ExactArgs(1)),
@@ -44,6 +46,7 @@ If --limit has left keys out, pass "next" as --after to get them.
 		},
 		RunE: r.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			out := listPrinter{w: bufio.NewWriter(c.OutOrStdout()), json: r.output == outputJSON, values: o.Values}
+			o.Inexact = &out.inexact
 			for {
 				o.PageSize = min(limit-out.printed, maxPageKeys)
 				entries, next, err := cl.ScanPage(c.Context(), args[0], after, o)
@@ -57,6 +60,7 @@ If --limit has left keys out, pass "next" as --after to get them.
 					return err
 				}
 				if next == "" || out.printed >= limit {
+					warnOfMarkedListing(c, out.inexact)
 					return out.finish(next)
 				}
 				after = next
@@ -87,6 +91,8 @@ type listPrinter struct {
 	w            *bufio.Writer
 	json, values bool
 	printed      int
+	// inexact is the mark of any page so far.
+	inexact string
 }
 
 // jsonListStart is the start of the JSON document, up to its first key.
@@ -142,6 +148,10 @@ func (p *listPrinter) finish(next string) error {
 	if next != "" {
 		text, _ := json.Marshal(next) // a string always has an encoding
 		fmt.Fprintf(p.w, ",\n  \"next\": %s", text)
+	}
+	if p.inexact != "" {
+		text, _ := json.Marshal(p.inexact)
+		fmt.Fprintf(p.w, ",\n  \"inexact\": %s", text)
 	}
 	fmt.Fprint(p.w, "\n}\n")
 	return p.w.Flush()

@@ -44,6 +44,42 @@ func TestCommandsExplainMarks(t *testing.T) {
 	}
 }
 
+func TestCommandsReportIncompleteListings(t *testing.T) {
+	for place, page := range map[string]http.HandlerFunc{
+		"body": respondWith(`{"keys":[],"inexact":"partial"}`),
+		"header": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Dynamo-Inexact", "partial")
+			fmt.Fprint(w, `{"keys":[]}`)
+		},
+	} {
+		n := newFakeNode(t, map[string]http.HandlerFunc{
+			"GET /v1/keyspaces/ks": respondWith(`{"name":"ks"}`),
+			"GET /v1/kv/ks":        page,
+			"GET /v1/history/ks":   page,
+			"GET /v1/watch/ks": func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "text/event-stream")
+				fmt.Fprint(w, "event: ready\n", `data: {"inexact":"partial"}`, "\n\nevent: reset\ndata: {}\n\n")
+			},
+		})
+		for _, test := range []struct {
+			line, out string
+			code      int
+		}{
+			{"kv list ks", "", 0},
+			{"kv list ks -o json", `"inexact": "partial"`, 0},
+			{"kv history ks", "", 0},
+			{"kv revert ks --prefix a --at -1m -o json", `"complete": false`, 1},
+			{"export ks --format json", "[\n]", 1},
+			{"watch ks", "", 1}, // it ends with the reset
+		} {
+			code, out, errs := n.cli(t, strings.Fields(test.line)...)
+			if code != test.code || !strings.Contains(out, test.out) || !strings.Contains(errs, "incomplete listing (partial)") {
+				t.Errorf("%s, mark in the %s: exit %d, stdout %q, stderr %q", test.line, place, code, out, errs)
+			}
+		}
+	}
+}
+
 func TestSloppyFlag(t *testing.T) {
 	n := newFakeNode(t, nil)
 	for _, line := range []string{

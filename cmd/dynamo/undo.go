@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/marks"
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/cmd/dynamo/internal/undo"
 	"dynamo/node/schema"
@@ -145,11 +146,11 @@ func (f *correctionFlags) correct(c *cobra.Command, cl *client.Client, args []st
 	query := f.quorums.query()
 	query.Set(parameter, value)
 	query.Set("dry_run", strconv.FormatBool(f.dryRun))
-	keys := undo.ChangedKeys(c.Context(), cl, args[0], f.prefix, since)
+	report := correctionReport{DryRun: f.dryRun, Keys: []correctedKey{}}
+	keys := undo.ChangedKeys(c.Context(), cl, args[0], f.prefix, since, &report.Inexact)
 	if len(args) == 2 {
 		keys = undo.OneKey(args[1])
 	}
-	report := correctionReport{DryRun: f.dryRun, Keys: []correctedKey{}}
 	meter := progress.New(c.ErrOrStderr(), c.Name())
 	err := undo.Task{Client: cl, Keyspace: args[0], Query: query, Report: func(r undo.Result) {
 		switch k, notable := report.count(r); {
@@ -162,7 +163,7 @@ func (f *correctionFlags) correct(c *cobra.Command, cl *client.Client, args []st
 		meter.Add(1, 0)
 	}}.Run(c.Context(), keys)
 	meter.Stop()
-	report.Complete = err == nil
+	report.Complete = err == nil && report.Inexact == ""
 	if f.output == outputJSON {
 		err = errors.Join(err, printJSON(c, report))
 	} else if err == nil || report.total() > 0 {
@@ -175,6 +176,8 @@ func (f *correctionFlags) correct(c *cobra.Command, cl *client.Client, args []st
 		return fmt.Errorf("%w; repeat the command to continue", err)
 	case err != nil:
 		return err
+	case report.Inexact != "":
+		return errors.New(marks.OfListing(report.Inexact))
 	case report.Failed > 0:
 		return fmt.Errorf("%d of %d keys failed", report.Failed, report.total())
 	case report.Uncertain > 0:
@@ -194,6 +197,8 @@ type correctionReport struct {
 	Failed          int            `json:"failed"`
 	// Uncertain counts the keys with unknown bases, which are also counted as changed or unchanged.
 	Uncertain int `json:"uncertain"`
+	// Inexact is the reason why the list of changed keys may have lacked some, or empty.
+	Inexact string `json:"inexact,omitempty"`
 }
 
 type correctedKey struct {

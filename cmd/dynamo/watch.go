@@ -82,6 +82,7 @@ func runWatch(c *cobra.Command, r *remote, keyspace string, o client.WatchOption
 
 func printEvent(c *cobra.Command, e client.Event, values bool) error {
 	warnOfMarkedKey(c, e.Key, e.Value)
+	warnOfMarkedListing(c, e.Inexact)
 	var fields []string
 	switch {
 	case e.Type == client.EventReady:

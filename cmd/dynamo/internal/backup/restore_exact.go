@@ -86,10 +86,7 @@ func (r *restoreRun) load(ctx context.Context, k *source, status schema.RestoreS
 	var loaded atomic.Int64
 	err := forEachPartition(ctx, first, end, func(ctx context.Context, p int) error {
 		damaged, err := r.readPartition(ctx, k, p, func(entries []archive.Entry) error {
-			_, err := r.Client.DoIdempotent(ctx, client.Request{
-				Method: "POST", Path: client.Path("restore", r.target(k), "objects"), Query: url.Values{"id": {r.restoreID(k)}},
-				Body: (&wire.ObjectsPut{KeyspaceID: status.KeyspaceID, Entries: entries}).AppendTo(nil),
-			})
+			err := r.putObjects(ctx, k, status.KeyspaceID, entries)
 			loaded.Add(int64(len(entries)))
 			k.expired.Add(countExpired(entries, r.now))
 			r.Meter.Add(len(entries), 0)
@@ -107,6 +104,26 @@ func (r *restoreRun) load(ctx context.Context, k *source, status schema.RestoreS
 		r.addResult(k, bulk.Counts{Written: loaded.Load() - k.expired.Load()})
 	}
 	return err
+}
+
+// putObjects stores entries. It splits a request that is too large for a proxy.
+func (r *restoreRun) putObjects(ctx context.Context, k *source, keyspaceID uint64, entries []archive.Entry) error {
+	_, err := r.Client.DoIdempotent(ctx, client.Request{
+		Method: "POST", Path: client.Path("restore", r.target(k), "objects"), Query: url.Values{"id": {r.restoreID(k)}},
+		Body: (&wire.ObjectsPut{KeyspaceID: keyspaceID, Entries: entries}).AppendTo(nil),
+	})
+	if !bulk.IsTooLarge(err) || len(entries) == 0 {
+		return err
+	}
+	if len(entries) == 1 {
+		return fmt.Errorf("key %.100q has %d bytes: %w", entries[0].Key, len(entries[0].Object), err)
+	}
+	for half := range slices.Chunk(entries, (len(entries)+1)/2) {
+		if err := r.putObjects(ctx, k, keyspaceID, half); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // countExpired returns the number of objects that have values, all of which have expired.

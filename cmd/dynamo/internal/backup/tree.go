@@ -8,6 +8,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/archive"
+	"dynamo/cmd/dynamo/internal/bulk"
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
 	"dynamo/node/ring"
@@ -182,9 +183,14 @@ func (t *treeCopy) copyBranches(ctx context.Context, branches archive.Branches, 
 // the map stored. Keys that no longer exist remain in the map.
 func (t *treeCopy) copyKeys(ctx context.Context, keys [][]byte, stored map[string]causal.Hash) error {
 	slices.SortFunc(keys, bytes.Compare)
+	limit := keysPerGet
 	for len(keys) > 0 {
-		done := min(len(keys), keysPerGet)
+		done := min(len(keys), limit)
 		page, err := t.read(ctx, wire.BackupRead{Mode: wire.BackupGet, Keys: keys[:done]})
+		if bulk.IsTooLarge(err) && done > 1 { // for a proxy
+			limit = done / 2
+			continue
+		}
 		if err != nil {
 			return err
 		}

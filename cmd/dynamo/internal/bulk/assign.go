@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/marks"
 	"dynamo/internal/slicesx"
 	"dynamo/node/jobs"
 )
@@ -44,6 +45,8 @@ type assignment struct {
 	// inexact and deferred are the marks of the stored writes.
 	inexact  string
 	deferred int
+	// isReadPartial is true if a read of the key may have missed a write.
+	isReadPartial bool
 	// merged is true if the key had another value after its write.
 	merged bool
 }
@@ -101,6 +104,7 @@ func (w *Writer) writeBatch(ctx context.Context, records []Record) error {
 			w.reportMarks(a)
 		default:
 			w.increment(&w.mu.counts.Unchanged)
+			w.reportMarks(a)
 		}
 	}
 	return quotaErr
@@ -171,6 +175,7 @@ func (w *Writer) plan(ctx context.Context, s *sender, pending []*assignment, rul
 	name := rand.Text()
 	for i, a := range pending {
 		a.failure = nil
+		a.isReadPartial = a.isReadPartial || results[i].Value.Inexact == marks.Partial
 		switch stored := versions(results[i]); {
 		case results[i].Err != nil:
 			a.items, a.refusal = nil, results[i].Err

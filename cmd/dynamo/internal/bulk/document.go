@@ -48,10 +48,10 @@ func (d *documentReader) record(raw []byte, line int) (Record, error) {
 	parts := make([]string, len(d.keys))
 	for i, name := range d.keys {
 		field, spelling, err := d.keyField(object, name)
-		if err == nil {
-			err = d.checkSpelling(name, spelling)
-		}
 		if err != nil {
+			return Record{}, withNestedRecordsHint(err, object, name)
+		}
+		if err := d.checkSpelling(name, spelling); err != nil {
 			return Record{}, err
 		}
 		if parts[i] = keyText(field); parts[i] == "" {

@@ -6,6 +6,7 @@ import (
 	"compress/gzip"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -32,7 +33,12 @@ type Exporter struct {
 
 	// after is the last key that an interrupted export has written.
 	after string
+	// onIncomplete, if not nil, is called before the first keys of an incomplete listing are written.
+	onIncomplete func() error
 }
+
+// ErrIncomplete reports an export that has written all that it could read, but may lack acknowledged writes.
+var ErrIncomplete = errors.New("the export may lack writes")
 
 // ExportSummary is the outcome of an export.
 type ExportSummary struct {
@@ -41,10 +47,38 @@ type ExportSummary struct {
 	Conflicts int64 `json:"conflicts"`
 	// Inexact counts the keys whose value has a mark. A resumed export counts only those that it has read itself.
 	Inexact int64 `json:"inexact,omitempty"`
+	// Incomplete is the reason why keys may be missing or out of date, such as "partial", or empty.
+	Incomplete string `json:"incomplete,omitempty"`
 }
 
-// Export writes to out.
-func (e *Exporter) Export(ctx context.Context, out io.Writer) (err error) {
+// Export writes to out. After ErrIncomplete, the output is well-formed.
+func (e *Exporter) Export(ctx context.Context, out io.Writer) error {
+	if err := e.write(ctx, out); err != nil {
+		return err
+	}
+	return e.checkComplete()
+}
+
+func (e *Exporter) checkComplete() error {
+	if e.Summary.Incomplete == "" {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", ErrIncomplete, marks.OfListing(e.Summary.Incomplete))
+}
+
+// recordMark records the mark of a page, which may be empty.
+func (e *Exporter) recordMark(inexact string) error {
+	if inexact == "" || e.Summary.Incomplete != "" {
+		return nil
+	}
+	e.Summary.Incomplete = inexact
+	if e.onIncomplete == nil {
+		return nil
+	}
+	return e.onIncomplete()
+}
+
+func (e *Exporter) write(ctx context.Context, out io.Writer) (err error) {
 	if e.Gzip {
 		z := gzip.NewWriter(out)
 		out = z
@@ -118,11 +152,14 @@ func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
 		return err
 	}
 	for after := httptext.EncodeCursor([]byte(e.after)); ; {
-		keys, next, err := e.list(ctx, after)
+		page, err := e.list(ctx, after)
 		if err != nil {
 			return err
 		}
-		for _, k := range keys {
+		if err := e.recordMark(page.Inexact); err != nil {
+			return err
+		}
+		for _, k := range page.Keys {
 			e.Summary.Keys++
 			if len(k.Siblings) > 0 {
 				e.Summary.Conflicts++
@@ -137,9 +174,9 @@ func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
 				}
 			}
 		}
-		e.Meter.Add(len(keys), int64(len(keys)))
-		after = next
-		if next == "" {
+		e.Meter.Add(len(page.Keys), int64(len(page.Keys)))
+		after = page.Next
+		if after == "" {
 			return nil
 		}
 	}
@@ -165,18 +202,27 @@ func (e *Exporter) startMeter(ctx context.Context) error {
 	return err
 }
 
+// listedPage is a page of a listing.
+type listedPage struct {
+	Keys []listedKey
+	Next string
+	// Inexact is the reason why keys may be missing or out of date, or empty.
+	Inexact string
+}
+
 // list returns one page. It waits for a node that is still compiling the keyspace's resolver.
-func (e *Exporter) list(ctx context.Context, after string) (keys []listedKey, next string, err error) {
+func (e *Exporter) list(ctx context.Context, after string) (listedPage, error) {
 	query := url.Values{"values": {"true"}, "limit": {"1000"}, "sloppy": {"false"}, "prefix": {e.Prefix}, "after": {after}}
 	for backoff := e.Client.Backoff(); ; {
-		var page struct {
-			Keys []listedKey
-			Next string
+		var page listedPage
+		inexact, err := marks.ReadPage(ctx, e.Client, client.Request{Method: "GET", Path: client.Path("kv", e.Keyspace), Query: query}, &page)
+		page.Inexact = cmp.Or(page.Inexact, inexact)
+		if slices.ContainsFunc(page.Keys, func(k listedKey) bool { return k.Inexact == marks.Partial }) {
+			page.Inexact = marks.Partial
 		}
-		err := e.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("kv", e.Keyspace), Query: query}, nil, &page)
 		pending := slices.ContainsFunc(page.Keys, func(k listedKey) bool { return k.ResolverError == conflict.CodePending })
 		if err != nil || !pending || !backoff.Wait(ctx) {
-			return page.Keys, page.Next, err
+			return page, err
 		}
 	}
 }

@@ -15,9 +15,14 @@ import (
 	"dynamo/internal/fileowner"
 )
 
+// incompleteNote is appended to name.partial.source once the partial file may lack writes.
+const incompleteNote = ", incomplete"
+
 // ExportFile writes to name.partial and renames it when it is complete. With resume, it continues
 // the partial file of an interrupted export, provided that name.partial.source names the same
 // cluster, keyspace and prefix. If name is a symbolic link, all this applies to its target.
+//
+// After ErrIncomplete, the file is name.incomplete, so that it does not replace a complete export.
 func (e *Exporter) ExportFile(ctx context.Context, name string, resume bool) error {
 	resumable := !e.Gzip && e.Format != FormatCSV && e.Format != FormatJSON
 	if resume && !resumable {
@@ -54,6 +59,9 @@ func (e *Exporter) ExportFile(ctx context.Context, name string, resume bool) err
 	if keep > 0 {
 		if recorded, err := os.ReadFile(sourceFile); err != nil {
 			return fmt.Errorf("cannot resume %s: %w", f.Name(), err)
+		} else if string(recorded) == source+incompleteNote {
+			e.Meter.Printf("starting again, because %s may lack writes", f.Name())
+			keep, e.after, e.Summary = 0, "", ExportSummary{}
 		} else if string(recorded) != source {
 			return fmt.Errorf("%s is not from this export, but from %.200s", f.Name(), recorded)
 		}
@@ -66,17 +74,23 @@ func (e *Exporter) ExportFile(ctx context.Context, name string, resume bool) err
 			return err
 		}
 	}
-	if err = e.Export(ctx, f); err == nil {
+	e.onIncomplete = func() error { return os.WriteFile(sourceFile, []byte(source+incompleteNote), 0o600) }
+	if err = e.write(ctx, f); err == nil {
 		if err := fileowner.Inherit(f, name); err != nil {
 			e.Meter.Warnf("%v", err)
 		}
 	}
 	switch err := cmp.Or(err, f.Sync(), f.Close()); {
 	case err == nil:
+		incomplete := e.checkComplete()
+		if incomplete != nil {
+			name += ".incomplete"
+			incomplete = fmt.Errorf("%w\nthe keys that could be read are in %s", incomplete, name)
+		}
 		if err := os.Rename(f.Name(), name); err != nil {
 			return err
 		}
-		return os.Remove(sourceFile)
+		return cmp.Or(os.Remove(sourceFile), incomplete)
 	case resumable && e.Summary.Keys > 0:
 		return fmt.Errorf("%w; --resume continues %s", err, f.Name())
 	default:

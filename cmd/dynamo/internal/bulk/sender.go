@@ -19,6 +19,8 @@ const (
 	minWriteTimeout, maxWriteTimeout = 4 * time.Second, 40 * time.Second
 	// maxRequestBytes bounds the keys and values of a request, unless it has only one item.
 	maxRequestBytes = 2 * batchBytes
+	// statusTooLarge comes from a node, or from the body limit of a proxy.
+	statusTooLarge = 413
 	// statusTooManyRequests comes from the rate limit of a proxy.
 	statusTooManyRequests = 429
 )
@@ -47,6 +49,12 @@ func isTransient(err error) bool {
 	}
 	return e.Status >= 500 || e.Status == statusTooManyRequests ||
 		e.Code == string(problem.KeyspaceUnknown) || (e.Code == string(problem.TooLarge) && e.Retryable)
+}
+
+// IsTooLarge reports whether a node or a proxy has refused a request because of its size.
+func IsTooLarge(err error) bool {
+	e, responded := errors.AsType[*client.Error](err)
+	return responded && e.Status == statusTooLarge
 }
 
 func exceedsQuota(err error) bool {
@@ -104,6 +112,8 @@ func (s *sender) send(ctx context.Context, items []client.BatchItem, o client.Ba
 		switch {
 		case ctx.Err() != nil:
 			return nil, cmp.Or(err, ctx.Err())
+		case IsTooLarge(err):
+			// The client splits a batch, so this is the refusal of one item.
 		case responded && (e.Status < 502 || e.Status > 504) && e.Status != statusTooManyRequests:
 			return nil, err
 		}

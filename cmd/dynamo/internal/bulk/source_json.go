@@ -130,7 +130,9 @@ func newJSONSplitter(in *textfile.Reader) *jsonSplitter {
 	sample := strings.TrimSpace(in.Sample())
 	first, rest, _ := strings.Cut(sample, "\n")
 	array := strings.HasPrefix(sample, "[")
-	indented := strings.TrimSpace(first) == "{" || (strings.HasPrefix(strings.TrimSpace(rest), `"`) && !json.Valid([]byte(first)))
+	// CouchDB writes the start of an object on the first line, and then the elements of an array within it.
+	isOpen := strings.HasSuffix(strings.TrimSpace(first), "{") || strings.HasSuffix(strings.TrimSpace(first), "[")
+	indented := isOpen || (strings.HasPrefix(strings.TrimSpace(rest), `"`) && !json.Valid([]byte(first)))
 	return &jsonSplitter{in: in, array: array, lines: !array && !indented}
 }
 
@@ -163,7 +165,8 @@ func (s *jsonSplitter) readRecord(c rune) (_ []byte, err error) {
 	for ; err == nil; c, err = s.in.Next() {
 		switch {
 		case len(s.buf) > textfile.MaxRecordBytes:
-			return nil, s.start.Errorf("the record is longer than %d MiB", textfile.MaxRecordBytes>>20)
+			const advice = "if the records are inside one object, extract their array with jq"
+			return nil, s.start.Errorf("the record is longer than %d MiB; %s", textfile.MaxRecordBytes>>20, advice)
 		case s.lines:
 			if c == '\n' || c == '\r' {
 				return s.buf, nil

@@ -33,7 +33,8 @@ type Counts struct {
 	Unchanged int64 `json:"unchanged"`
 	Expired   int64 `json:"expired"`
 	Refused   int64 `json:"refused"`
-	// Inexact counts the written keys whose write has a mark, or was merged with another one.
+	// Inexact counts the written and unchanged keys that may have another value: their read or their write has a
+	// mark, or another client has changed them meanwhile.
 	Inexact int64 `json:"inexact,omitempty"`
 }
 
@@ -145,9 +146,16 @@ func printRefusal(meter *progress.Meter, number int64, err error) {
 	}
 }
 
-// reportMarks counts and prints the marks of a key's write.
+// partialReadWarning explains a key whose read has the mark partial.
+const partialReadWarning = "inexact read (partial): too few of the key's primaries have answered, or their disks are full, " +
+	"so it may have another value; run the command again when they have recovered"
+
+// reportMarks counts and prints the marks of a key's read and write.
 func (w *Writer) reportMarks(a *assignment) {
 	warnings := marks.OfWrite(client.Result{Inexact: a.inexact, Deferred: a.deferred})
+	if a.isReadPartial {
+		warnings = append(warnings, partialReadWarning)
+	}
 	if a.merged {
 		warnings = append(warnings, mergedWarning)
 	}

@@ -10,14 +10,14 @@ import (
 // ReplaceAdvice is the next step after a put that has not replaced the key's value.
 const ReplaceAdvice = "to replace the value, use --replace, or the --context of a read"
 
-const (
-	noContext = "no-context"
-	partial   = "partial"
-)
+// Partial marks a result that too few of the primaries have confirmed.
+const Partial = "partial"
+
+const noContext = "no-context"
 
 // OfValue returns a warning for each mark of a value and of its siblings.
 func OfValue(v client.Value) (warnings []string) {
-	if v.Inexact == partial {
+	if v.Inexact == Partial {
 		warnings = append(warnings, "inexact value (partial): too few of the key's primaries have answered, or their disks are full, so it may be out of date")
 	} else if v.Inexact != "" {
 		warnings = append(warnings, explain(v.Inexact))
@@ -31,6 +31,16 @@ func OfValue(v client.Value) (warnings []string) {
 		warnings = append(warnings, explainDeferred(v.Deferred))
 	}
 	return warnings
+}
+
+// OfListing explains the mark of a listing or a snapshot.
+func OfListing(reason string) string {
+	cause := "keys may be missing or out of date" // also for the reasons of later releases
+	if reason == Partial {
+		cause += ", because too few primaries have answered or their disks are full; " +
+			`repeat the command when "dynamo cluster status" shows no warning and no hints`
+	}
+	return fmt.Sprintf("incomplete listing (%s): %s", reason, cause)
 }
 
 // OfWrite returns a warning for each mark of a write.
@@ -52,11 +62,16 @@ func explain(reason string) string {
 	switch reason {
 	case "condition":
 		return "no majority has checked the condition, so a concurrent write with the same condition may have succeeded too"
-	case partial:
+	case Partial:
 		return "inexact write (partial): it was stored without a majority of the key's primaries; " +
 			"check the value when they are reachable, and do not repeat the write"
 	case noContext:
 		consequence = "this value includes a put that had no context"
+	case "reused-context":
+		consequence = "two different writes had the same context, so both count as changes from that read; " +
+			"give each write the context of the latest response, and set a wrong value with --replace"
+	case "invalid-value":
+		consequence = "the merge has given a value that the resolver would refuse in a write; correct it with --replace"
 	case "concurrent-delete":
 		consequence = "a value has won over a concurrent delete"
 	case "expired":

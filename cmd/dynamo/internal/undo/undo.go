@@ -3,6 +3,7 @@
 package undo
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/marks"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
@@ -25,20 +27,25 @@ const (
 )
 
 // ChangedKeys iterates over the keys with a prefix that may have changed since a time. The zero time
-// stands for all history. An error is the last element.
-func ChangedKeys(ctx context.Context, c *client.Client, keyspace, prefix string, since time.Time) iter.Seq2[string, error] {
+// stands for all history. An error is the last element. If a page may lack keys, inexact receives the reason.
+func ChangedKeys(ctx context.Context, c *client.Client, keyspace, prefix string, since time.Time, inexact *string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		query := url.Values{"prefix": {prefix}, "limit": {"1000"}}
 		if !since.IsZero() {
 			query.Set("since", FormatTime(since))
 		}
 		for {
-			var page schema.ChangedKeys
+			var page struct {
+				schema.ChangedKeys
+				Inexact string `json:"inexact"`
+			}
 			req := client.Request{Method: "GET", Path: client.Path("history", keyspace), Query: query, Sequential: true}
-			if err := c.JSONIdempotent(ctx, req, nil, &page); err != nil {
+			mark, err := marks.ReadPage(ctx, c, req, &page)
+			if err != nil {
 				yield("", err)
 				return
 			}
+			*inexact = cmp.Or(*inexact, page.Inexact, mark)
 			for _, k := range page.Keys {
 				key := string(k.KeyBase64)
 				if k.Key != nil {

@@ -48,7 +48,7 @@ func TestInterruptedRevertIsRepeated(t *testing.T) {
 				outcomes[r.Key] = r.Outcome
 				afterKey()
 			}}
-			return task.Run(ctx, ChangedKeys(ctx, task.Client, "ks", "u/", at))
+			return task.Run(ctx, ChangedKeys(ctx, task.Client, "ks", "u/", at, new(string)))
 		}
 		ctx, interrupt := context.WithCancel(t.Context())
 		defer interrupt()
