@@ -120,6 +120,7 @@ func (p *controlPlane) checkRendering() {
 		{"--set podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null", "runAsNonRoot", "65532"},
 		{"--values " + everything + " --show-only templates/backup-cronjob.yaml", "mountPath: /etc/company", "claimName"},
 		{"--values " + everything + " --show-only templates/ingress.yaml", "backend-protocol: HTTPS", `proxy-body-size: "0"`},
+		{"--values " + everything + " --show-only templates/ingress.yaml", "proxy-busy-buffers-size: 64k", "<nil>"},
 		{"--set ingress=null", "kind: StatefulSet", "kind: Ingress"}, // the values of the chart 0.6
 		{"--set metrics.prometheusRule.enabled=true", "DynamoBackupOld", "DynamoBackupMissing"},
 		{"--set extraVolumeMounts[0].name=own,extraVolumeMounts[0].mountPath=/etc/dynamo/resolvers", "name: own", "name: resolvers"},

@@ -94,7 +94,6 @@ persistence:
     whenScaled: Retain
 
 # The caches of a node grow until its Go heap is 60 % of the memory limit, or all of the request if there is no limit.
-# Allow 4Gi if you upload large resolvers.
 resources:
   requests:
     cpu: 500m
@@ -107,7 +106,7 @@ log:
   format: json
 extraArgs: []
 extraEnv: []
-# For the nodes, the Jobs that read the cluster file, and backups to S3.
+# For the nodes, the Jobs that read the cluster file, and backups to S3. Jobs get only the mounts of extraVolumes.
 extraVolumes: []
 extraVolumeMounts: []
 
@@ -116,7 +115,9 @@ service:
   port: 7101
   annotations: {}
 
-# For clients outside Kubernetes. See docs/kubernetes.md for what the controller must allow.
+# For clients outside Kubernetes. Any controller must pass responses on without buffering, allow 330 s of silence,
+# accept 32 KiB of response headers, not limit request bodies, and neither resend requests nor normalize paths.
+# The chart's annotations configure only ingress-nginx; see docs/kubernetes.md#ingress.
 ingress:
   enabled: false
   host: ""

@@ -15,7 +15,7 @@
 
 {{/* The static tokens, as a JSON list. */}}
 {{- define "dynamo.tokens" -}}
-{{- $tokens := append .Values.auth.tokens (dict "name" "admin" "role" "admin") -}}
+{{- $tokens := append (.Values.auth.tokens | default list) (dict "name" "admin" "role" "admin") -}}
 {{- if include "dynamo.privateMetrics" . -}}
   {{- $tokens = append $tokens (dict "name" "metrics" "role" "read") -}}
 {{- end -}}

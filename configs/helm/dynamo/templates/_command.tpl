@@ -40,6 +40,21 @@ With eitherScheme, the command is a hook that also tries https, and the pod need
     {{- end }}
 {{- end -}}
 
+{{/* The entries of extraVolumeMounts that a Job can use, as JSON. The others name a volume that only the nodes have, such as "data". */}}
+{{- define "dynamo.extraJobMounts" -}}
+{{- $volumes := list -}}
+{{- range .Values.extraVolumes -}}
+  {{- $volumes = append $volumes .name -}}
+{{- end -}}
+{{- $mounts := list -}}
+{{- range .Values.extraVolumeMounts -}}
+  {{- if has .name $volumes -}}
+    {{- $mounts = append $mounts . -}}
+  {{- end -}}
+{{- end -}}
+{{- toJson $mounts -}}
+{{- end -}}
+
 {{- define "dynamo.commandVolumes" -}}
 {{ include "dynamo.authVolume" . }}
 {{- if eq (include "dynamo.scheme" .) "https" }}

@@ -12,7 +12,7 @@
 {{- $_ := set $container "mounts" (list (dict "name" "backup" "mountPath" "/backup")) }}
 {{- else }}
 {{- /* Such as the CA of a private S3 server. */}}
-{{- $_ := set $container "mounts" $.Values.extraVolumeMounts }}
+{{- $_ := set $container "mounts" (include "dynamo.extraJobMounts" $ | fromJsonArray) }}
 {{- end }}
 apiVersion: batch/v1
 kind: CronJob
@@ -39,7 +39,7 @@ spec:
           restartPolicy: Never
           {{- /* As an init container, the backup must succeed before old restore points are pruned. */}}
           {{ ternary "initContainers" "containers" (gt (int .keepLast) 0) }}:
-            {{- $args := concat (list "backup") $location .extraArgs }}
+            {{- $args := concat (list "backup") $location (.extraArgs | default list) }}
             {{- include "dynamo.commandContainer" (merge (dict "name" "backup" "args" $args) $container) | nindent 12 }}
           {{- if gt (int .keepLast) 0 }}
           containers:

@@ -67,7 +67,7 @@ spec:
             {{- if $resolvers }}
             - {name: resolvers, mountPath: /etc/dynamo/resolvers, readOnly: true}
             {{- end }}
-            {{- with .Values.extraVolumeMounts }}
+            {{- with include "dynamo.extraJobMounts" . | fromJsonArray }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
         {{- end }}

@@ -29,6 +29,7 @@ spec:
                 port: {name: http}
 {{- end }}
 
+{{/* docs/kubernetes.md lists what any controller must allow. These annotations do it for ingress-nginx; other controllers ignore them. */}}
 {{- define "dynamo.ingressAnnotations" -}}
 # A watch is a stream, and a long poll is silent for up to 5 minutes.
 nginx.ingress.kubernetes.io/proxy-buffering: "off"
@@ -40,5 +41,7 @@ nginx.ingress.kubernetes.io/proxy-body-size: "0"
 nginx.ingress.kubernetes.io/proxy-request-buffering: "off"
 # Contexts and metadata are response headers.
 nginx.ingress.kubernetes.io/proxy-buffer-size: 32k
+# ingress-nginx 1.13.0 and 1.13.1 reject their whole configuration unless this is raised too.
+nginx.ingress.kubernetes.io/proxy-busy-buffers-size: 64k
 nginx.ingress.kubernetes.io/backend-protocol: {{ include "dynamo.scheme" . | upper }}
 {{- end }}

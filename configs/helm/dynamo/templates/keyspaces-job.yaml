@@ -5,7 +5,7 @@
 {{- $mounts = append $mounts (dict "name" "resolvers" "mountPath" "/etc/dynamo/resolvers" "readOnly" true) }}
 {{- end }}
 {{- /* A resolver with an absolute path is in one of the extra volumes. */}}
-{{- $mounts = concat $mounts .Values.extraVolumeMounts }}
+{{- $mounts = concat $mounts (include "dynamo.extraJobMounts" . | fromJsonArray) }}
 # The nodes create the keyspaces of the cluster file only at their first start.
 apiVersion: batch/v1
 kind: Job
