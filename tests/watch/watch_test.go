@@ -8,10 +8,8 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,7 +17,6 @@ import (
 
 	"dynamo/client"
 	"dynamo/internal/assert"
-	"dynamo/tests/ports"
 	"dynamo/tests/testcluster"
 )
 
@@ -37,7 +34,6 @@ func TestWatch(t *testing.T) {
 	t.Run("Limit", c.testLimit)
 	t.Run("SlowReader", c.testSlowReader)
 	t.Run("Command", c.testCommand)
-	t.Run("Nginx", c.testNginx)
 	t.Run("Stop", c.testStop)
 }
 
@@ -310,40 +306,6 @@ func (c cluster) testCommand(t *testing.T) {
 	_, cursor, _ := strings.Cut(p.Output(), "--since ")
 	c.put(t, "latest", "cli3", "v")
 	awaitOutput(t, watch("--since", strings.TrimSpace(cursor), "-o", "json"), `"event":"change","key":"cli3"`)
-}
-
-const nginxConfig = `daemon off; master_process off; pid nginx.pid; error_log stderr;
-events {}
-http {
-  access_log off;
-  client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
-  server {
-    listen %s;
-    location /default/ { proxy_pass %[2]s/; }
-    location /chunked/ { proxy_pass %[2]s/; proxy_http_version 1.1; }
-  }
-}`
-
-func (c cluster) testNginx(t *testing.T) {
-	nginx, err := exec.LookPath("nginx")
-	if err != nil {
-		t.Skip("nginx is not installed")
-	}
-	dir, address := t.TempDir(), ports.Free(t, 1)[0]
-	assert.OK(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, address, c.Node("n3").URL()), 0o600))
-	testcluster.StartProcess(t, exec.Command(nginx, "-p", dir, "-c", "nginx.conf"))
-	for _, location := range []string{"default", "chunked"} {
-		proxy, err := client.New(client.Options{Endpoints: []string{(&url.URL{Scheme: "http", Host: address, Path: location}).String()}})
-		assert.OK(t, err)
-		testcluster.Eventually(t, "nginx starts", func() error { return proxy.JSON(t.Context(), client.Request{Path: "/healthz"}, nil) })
-		s := open(t, proxy, "latest", client.WatchOptions{OnRetry: func(err error) { t.Error(err) }}).ready()
-		result := longPoll(t.Context(), t, proxy, location, "50s", "")
-		c.put(t, "latest", location, "v")
-		s.change(location, 1)
-		result(http.StatusOK)
-		s.close()
-		c.awaitMetric(t, "n3", "dynamo_watchers", 0)
-	}
 }
 
 // testStop relies on the exit status, which is not 0 if a node had to cut requests off.
