@@ -44,6 +44,9 @@ func testsOfPromises() map[string][]namedTest {
 			{"node/sim/drill", "TestDrills/retry-across-partition"},
 			{"examples/cart-merge", "TestReplayWithFaults"},
 		},
+		"Concurrent requests act as if they came in some order": {
+			{"node/internal/merging/replay", "TestRandomHistories"},
+		},
 		"A retry takes effect once": {
 			{"node/sim", "TestReplayedPutLeavesLaterWrites"},
 			{"node/sim/drill", "TestDrills/receipt-holder-is-down"},

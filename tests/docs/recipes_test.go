@@ -128,7 +128,7 @@ var recipeRow = regexp.MustCompile(`(?m)^\| \[[^\]]+\]\(([^)#]+\.md)\)`)
 func recipePages(t *testing.T) []string {
 	t.Helper()
 	const index = "docs/recipes.md"
-	pages := []string{"docs/concepts.md", "docs/exact-merges.md", "docs/conditions.md"}
+	pages := []string{"docs/concepts.md", "docs/exact-merges.md", "docs/conditions.md", "docs/guarantees.md"}
 	for _, row := range recipeRow.FindAllStringSubmatch(read(t, index), -1) {
 		pages = append(pages, path.Join("docs", row[1]))
 	}
