@@ -24,3 +24,8 @@ func All[S ~[]E, E any](s S, match func(E) bool) bool {
 	}
 	return true
 }
+
+// Except returns a copy of s without the elements that equal v.
+func Except[S ~[]E, E comparable](s S, v E) S {
+	return Without(s, func(e E) bool { return e == v })
+}

@@ -12,7 +12,7 @@
 // So when a request must decide whether a fallback may count in the node's place, the verdict is known. A forwarded
 // write gets no strikes once the node has claimed it.
 //
-// A fanout of the coordinator does this for the reads and writes of a key, and a peerCall (peercall.go) for any
+// A fanout of package replicas does this for the reads and writes of a key, and a peerCall (peercall.go) for any
 // other request to a replica. Both are driven by one scheduler. Claim, Checkpoint, Complete and the messages
 // of Explain use the transport directly, and tell the failure detector nothing.
 package calls
@@ -57,10 +57,33 @@ type Peers struct {
 	Members   Members
 	Transport Transport
 	Sender    peer.Sender
+	// Timeout is that of a request without a deadline.
+	Timeout   time.Duration
 	Work      *WorkGroup
 	Scheduler Scheduler
 	// stats maps node ids to *NodeStats.
 	stats sync.Map
+}
+
+// Deadline returns the deadline of ctx, or that of the default timeout.
+func (ps *Peers) Deadline(ctx context.Context) time.Time {
+	if deadline, ok := ctx.Deadline(); ok {
+		return deadline
+	}
+	return Now().Add(ps.Timeout)
+}
+
+// CheckDeadline is like ctx.Err, but also reads the clock. When the process resumes from a pause, the timer of
+// ctx may not have fired yet. A write that was applied then would never be sent to the other replicas, where
+// its retry looks for it.
+func CheckDeadline(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if deadline, ok := ctx.Deadline(); ok && !Now().Before(deadline) {
+		return context.DeadlineExceeded
+	}
+	return nil
 }
 
 // HedgeDelay adds twice the minimum round-trip time of the farthest node to BaseHedgeDelay.

@@ -8,31 +8,8 @@ func (t *Tracker) Met() bool {
 	return have >= need
 }
 
-// MetByPrimaries reports whether a read has its quorum without fallbacks, and without the new owners that count
-// like them.
-func (t *Tracker) MetByPrimaries() bool {
-	if t.Local() {
-		return t.Met()
-	}
-	owners := t.allPrimaries()
-	if t.plan.Sets != nil {
-		owners = t.plan.Sets[0]
-	}
-	return t.count(owners, isAcked) >= owners.Need
-}
-
-// IsMajority reports whether most primaries match, in each set if the key is moving.
-func (t *Tracker) IsMajority(matches func(node string) bool) bool {
-	if t.plan.Sets == nil {
-		return IsMajority([]Set{t.allPrimaries()}, matches)
-	}
-	return IsMajority(t.plan.Sets, matches)
-}
-
-// IsMajority reports whether most nodes of each set match.
-func IsMajority(sets []Set, matches func(node string) bool) bool {
-	return !slices.ContainsFunc(sets, func(s Set) bool { return 2*s.Count(matches) <= len(s.Nodes) })
-}
+// Majority returns the smallest majority of n.
+func Majority(n int) int { return n/2 + 1 }
 
 // Progress returns the number of acknowledgements that count and the number required. If the
 // request needs a quorum in several sets, the numbers are for the set furthest from its quorum.

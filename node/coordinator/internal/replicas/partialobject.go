@@ -34,9 +34,8 @@ type partialWrite struct {
 	refusals, pending []string
 }
 
-// OfferPartial makes w try the partial or packed form of m, the message for written, if there is one. It must
-// precede start.
-func (w *Write) OfferPartial(written replica.Written, m wire.Apply) {
+// offerPartial makes w try the partial or packed form of m, the message for written, if there is one.
+func (w *Write) offerPartial(written replica.Written, m wire.Apply) {
 	offer, found := m, false
 	if written.Object.HasPast() && w.c.settings.Format4.Available() {
 		if partial, ok := written.Partial(m); ok {
