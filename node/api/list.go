@@ -44,7 +44,7 @@ func (s *Server) listKeys(c *request) error {
 	if err != nil {
 		return err
 	}
-	out := schema.KeyList{Keys: []any{}}
+	out := schema.KeyList{Keys: []any{}, Inexact: page.Inexact}
 	size, next := 0, page.Next
 	for i, e := range page.Entries {
 		if r.Meta {
@@ -71,10 +71,15 @@ func (s *Server) listKeys(c *request) error {
 	if err := c.growResponse(encodingCopies * size); err != nil {
 		return err
 	}
-	if page.Inexact != "" {
-		c.setHeader(headerInexact, page.Inexact)
+	return c.respondMarked(page.Inexact, out)
+}
+
+// respondMarked responds with a JSON document that has the given mark, and repeats that in the header.
+func (c *request) respondMarked(inexact string, document any) error {
+	if inexact != "" {
+		c.setHeader(headerInexact, inexact)
 	}
-	return c.respondJSON(fasthttp.StatusOK, out)
+	return c.respondJSON(fasthttp.StatusOK, document)
 }
 
 func (c *request) parseListRequest() (coordinator.ListRequest, error) {

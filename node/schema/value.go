@@ -75,6 +75,8 @@ type ListedMeta struct {
 type KeyList struct {
 	Keys []any   `json:"keys"`
 	Next *string `json:"next"`
+	// Inexact is "partial" if the page may lack keys, or show outdated ones.
+	Inexact string `json:"inexact,omitempty"`
 }
 
 // ListedConflict is one key of the conflict list.

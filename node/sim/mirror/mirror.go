@@ -15,6 +15,7 @@ import (
 	"dynamo/node"
 	"dynamo/node/coordinator"
 	"dynamo/node/internal/requests/feed"
+	"dynamo/node/schema"
 )
 
 // Promise is violated if a mirror differs from reads after writes and faults have stopped.
@@ -36,8 +37,9 @@ type Mirror struct {
 	}
 }
 
-// Stats counts the events of each type. Deltas are those of the Changes that had a delta.
-type Stats struct{ Changes, Readies, Resets, Deltas int }
+// Stats counts the events of each type. Deltas are those of the Changes that had a delta, and PartialSnapshots
+// those of the Readies that had a mark.
+type Stats struct{ Changes, Readies, Resets, Deltas, PartialSnapshots int }
 
 // Stats returns the counts so far.
 func (m *Mirror) Stats() Stats {
@@ -113,11 +115,14 @@ func (s sink) Changes(events []*feed.Event, cursor string) error {
 	return s.Progress(cursor)
 }
 
-func (s sink) Ready(cursor string) error {
+func (s sink) Ready(cursor string, data schema.ReadyEvent) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.cursor = cursor
 	s.mu.stats.Readies++
+	if data.Inexact != "" {
+		s.mu.stats.PartialSnapshots++
+	}
 	return nil
 }
 

@@ -95,8 +95,8 @@ func (ops operations) addCollections(s schemas) {
 	results := body("One BatchResult per line, in order.", object{mediaNDJSON: stream(s.output(schema.BatchResult{}))})
 	ops.add("POST /v1/kv/{keyspace}", "batch", "Run several requests, not atomically", lines, object{"200": results}, "X-Dynamo-Retry-Age")
 
-	data := object{"anyOf": []object{s.output(schema.ChangeEvent{}), s.output(schema.ResetEvent{}), with(typed("object"), "additionalProperties", false)}}
-	events := body("Server-sent events: ready, progress, change (ChangeEvent) and reset (ResetEvent). An event's id is a cursor; that of reset starts again.",
+	data := object{"anyOf": []object{s.output(schema.ChangeEvent{}), s.output(schema.ResetEvent{}), s.output(schema.ReadyEvent{})}}
+	events := body("Server-sent events: ready (ReadyEvent), progress, change (ChangeEvent) and reset (ResetEvent). An event's id is a cursor; that of reset starts again.",
 		object{"text/event-stream": stream(data)})
 	ops.add("GET /v1/watch/{keyspace}", "watch", "Follow changes", nil, object{"200": events}, "Last-Event-ID")
 	ops.add("GET /v1/conflicts/{keyspace}", "listConflicts", "List keys that have siblings", nil, returns(s.output(schema.ConflictList{})))

@@ -34,6 +34,8 @@ type snapshot struct {
 	events []*Event
 	// memory covers events, and the objects while a page is being read.
 	memory *memory.Reservation
+	// inexact is the mark of the snapshot as a whole. It is set if the read of any page was partial.
+	inexact string
 	// done means that the last page has been read.
 	done bool
 }
@@ -78,10 +80,11 @@ func (s *snapshot) tryPage(ctx context.Context) error {
 func (s *snapshot) readKeys(ctx context.Context) error {
 	keys := s.keys[:min(len(s.keys), firstPageKeys)]
 	events, errs := make([]*Event, len(keys)), make([]error, len(keys))
+	marks := make([]string, len(keys))
 	concurrent.ForEach(len(keys), maxParallelReads, func(i int) {
 		key := []byte(keys[i])
 		state, err := s.feed.read(ctx, s.next.Keyspace, key, "", causal.Hash{}, nil)
-		errs[i] = err
+		errs[i], marks[i] = err, state.ReadInexact
 		if err == nil && state.Found() {
 			e := newEvent(key, &state, s.next.Values)
 			errs[i] = s.memory.Reserve(e.size())
@@ -94,6 +97,7 @@ func (s *snapshot) readKeys(ctx context.Context) error {
 		return err
 	}
 	s.events = slices.DeleteFunc(events, func(e *Event) bool { return e == nil })
+	s.inexact = cmp.Or(s.inexact, cmp.Or(marks...))
 	s.keys = s.keys[len(keys):]
 	s.done = len(s.keys) == 0
 	return nil
@@ -123,6 +127,7 @@ func (s *snapshot) listPrefix(ctx context.Context) error {
 		return err
 	}
 	s.events, s.next.After = events, page.Next
+	s.inexact = cmp.Or(s.inexact, page.Inexact)
 	s.done = page.Next == nil
 	if len(events) > 0 {
 		s.next.Limit = min(1+len(events)*pageBytes/size, maxPageKeys)

@@ -13,6 +13,7 @@ import (
 	"dynamo/node/internal/requests/memory"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
+	"dynamo/node/schema"
 	"dynamo/node/wire"
 )
 
@@ -51,7 +52,8 @@ type Request struct {
 type Sink interface {
 	// Changes sends at least one event. The cursor is empty during a snapshot.
 	Changes(events []*Event, cursor string) error
-	Ready(cursor string) error
+	// Ready ends the snapshot, if there is one.
+	Ready(cursor string, data schema.ReadyEvent) error
 	// Progress sends a heartbeat. The cursor is empty during a snapshot.
 	Progress(cursor string) error
 }
@@ -177,10 +179,12 @@ func (s *Stream) Run(ctx context.Context, abort context.CancelCauseFunc, sink Si
 	if err := s.checkCursor(); err != nil {
 		return err
 	}
+	var ready schema.ReadyEvent
 	if s.snapshot != nil {
 		if err := s.snapshot.send(ctx, sink, s.checkCursor); err != nil {
 			return err
 		}
+		ready.Inexact = s.snapshot.inexact
 		s.snapshot = nil
 	}
 	h, err := s.feed.acquireHub(s.config)
@@ -198,7 +202,7 @@ func (s *Stream) Run(ctx context.Context, abort context.CancelCauseFunc, sink Si
 	for m := range sub.progress {
 		wg.Go(func() { sub.catchUp(ctx, m) })
 	}
-	if err := sink.Ready(s.cursor.encode()); err != nil {
+	if err := sink.Ready(s.cursor.encode(), ready); err != nil {
 		return err
 	}
 	return s.forward(ctx, sub, sink)

@@ -40,6 +40,14 @@ func (s *Service) ChangedKeys(ctx context.Context, req coordinator.ListRequest, 
 	if len(req.Prefix) > s.opts.Limits.MaxKeyBytes {
 		return out, fail(problem.BadKey, "prefix has %d bytes; the limit is %d (max_key_bytes)", len(req.Prefix), s.opts.Limits.MaxKeyBytes)
 	}
+	// A scan does not notice that writes have bypassed full primaries. A listing with the same quorum does.
+	listed, err := s.opts.Coordinator.List(ctx, coordinator.ListRequest{
+		Keyspace: ks.Name, Prefix: req.Prefix, Limit: 1, Options: coordinator.Options{R: coordinator.Quorum(ks.N - ks.W + 1)},
+	})
+	if err != nil {
+		return out, err
+	}
+	out.Inexact = listed.Inexact
 	for scans := 0; scans < maxScans && len(out.Entries) < req.Limit; scans++ {
 		if len(after) == 0 {
 			after = keyBefore(req.Prefix)

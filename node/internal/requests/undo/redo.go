@@ -57,7 +57,7 @@ func (s *Service) redo(ctx context.Context, req coordinator.ReadRequest, version
 			return out, err
 		}
 	}
-	out = schema.Correction{Outcome: schema.CorrectionUnchanged, Versions: r.Versions, Merges: r.Merges, UnknownBases: r.UnknownBases}
+	out = schema.Correction{Outcome: schema.CorrectionUnchanged, Versions: r.Versions, Merges: r.Merges, UnknownBases: r.UnknownBases, Inexact: k.Inexact()}
 	if out.Diff, out.DiffOmitted = valuediff.Diff(shownValue(current), r.Value); len(out.Diff) == 0 && len(current.Siblings) == 0 {
 		return out, nil
 	}

@@ -45,6 +45,7 @@ func (s *Service) revert(ctx context.Context, req coordinator.ReadRequest, to ti
 	if err != nil {
 		return out, err
 	}
+	out.Inexact = k.Inexact()
 	current, err := k.Current(ctx)
 	if err != nil {
 		return out, err
@@ -72,7 +73,8 @@ func (s *Service) revert(ctx context.Context, req coordinator.ReadRequest, to ti
 	}
 	before, after := shownValue(current), shownValue(past)
 	if len(current.Siblings) == 0 && before.EqualIgnoringTimes(&after) && before.ExpiresMs == after.ExpiresMs {
-		return schema.Correction{Outcome: schema.CorrectionUnchanged}, nil
+		out.Outcome = schema.CorrectionUnchanged
+		return out, nil
 	}
 	out.Diff, out.DiffOmitted = valuediff.Diff(before, after)
 	out.Diff = append(out.Diff, attributeDiff(before, after)...)

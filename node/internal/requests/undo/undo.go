@@ -83,7 +83,7 @@ func (s *Service) Versions(ctx context.Context, req coordinator.ReadRequest, sin
 		return schema.KeyHistory{}, err
 	}
 	l := replay.New(k.Object, k.Log, replay.Resolver{}).List(sinceMs, k.NowMs, limit)
-	out := schema.KeyHistory{Versions: make([]schema.HistoryVersion, len(l.Entries)), Complete: l.Complete, Truncated: l.Truncated}
+	out := schema.KeyHistory{Versions: make([]schema.HistoryVersion, len(l.Entries)), Complete: l.Complete && k.Inexact() == "", Truncated: l.Truncated}
 	for i, e := range l.Entries {
 		out.Versions[i] = describe(e)
 	}
