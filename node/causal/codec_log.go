@@ -4,13 +4,17 @@ package causal
 // it can be read and sent without the value.
 //
 //	entry   := summary  object, with the version as its only sibling
-//	summary := u8 version=1  u8 kind  u8 flags (1 deleted, 2 derived)  16 bytes write id
+//	summary := u8 version=1  u8 kind  u8 flags (1 deleted, 2 derived, then the WriteFlags)  16 bytes write id
 const logEntryV1 = 1
 
 // SummaryBytes is the length of the summary at the front of a log entry.
 const SummaryBytes = 3 + len(WriteID{})
 
-const summaryDerived = 1 << 1
+const (
+	summaryDerived = 1 << 1
+	// summaryFlagsShift is the position of the WriteFlags.
+	summaryFlagsShift = 2
+)
 
 // AppendLogEntry appends a version, which must have a history, as the version log stores it.
 func AppendLogEntry(dst []byte, v Version) []byte {
@@ -18,7 +22,8 @@ func AppendLogEntry(dst []byte, v Version) []byte {
 }
 
 func appendSummary(dst []byte, s Summary) []byte {
-	dst = append(dst, logEntryV1, byte(s.Kind), flag(s.Deleted, flagDeleted)|flag(s.Derived, summaryDerived))
+	flags := flag(s.Deleted, flagDeleted) | flag(s.Derived, summaryDerived) | byte(s.Flags)<<summaryFlagsShift
+	dst = append(dst, logEntryV1, byte(s.Kind), flags)
 	return append(dst, s.ID[:]...)
 }
 
@@ -45,7 +50,8 @@ func (d *decoder) summary() (s Summary) {
 		d.fail("unknown version of log entry")
 	}
 	s.Kind = d.kind()
-	flags := d.flags(flagDeleted | summaryDerived)
+	flags := d.byte()
+	s.Flags = WriteFlags(flags >> summaryFlagsShift)
 	s.Deleted, s.Derived = flags&flagDeleted != 0, flags&summaryDerived != 0
 	copy(s.ID[:], d.take(uint64(len(s.ID))))
 	return s

@@ -23,6 +23,7 @@ func TestGoldenBytesOfDeltas(t *testing.T) {
 		{read, "0a" + targetHex + strings.Repeat("00", 16) + dotsHex},
 		{&History{Target: target, Dots: dots, Values: true, Packed: true}, "03" + targetHex + dotsHex},
 		{&Change{Write: Write{Target: target, Brief: true}}, "00000000000000" + "08" + targetHex + "0000000000000000"},
+		{&Change{Write: Write{Target: target, Flags: causal.Reset}}, "00000000000000" + "20" + targetHex + "0000000000000000" + "01"},
 		{&Change{Write: Write{Target: target, Late: true}}, "00000000000000" + "10" + targetHex + "0000000000000000"},
 		{&ChangeReply{WriteReply: WriteReply{Object: []byte{7}}, Brief: &BriefResult{"e", 5}}, "01070000" + "10" + "0165" + "05"},
 	} {

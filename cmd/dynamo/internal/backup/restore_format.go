@@ -13,7 +13,7 @@ import (
 const restoreFormat = 3
 
 // maxObjectFormat is the highest storage format that an object can need.
-const maxObjectFormat = 5
+const maxObjectFormat = 7
 
 // checkFormat fails if a selected object needs a storage format that is not available in the cluster.
 //

@@ -50,9 +50,14 @@ func TestRestoreOfFormat4(t *testing.T) {
 	})
 }
 
-// An operation that changes both ends of a large value stores its base as a delta.
-func TestRestoreOfFormat5(t *testing.T) {
-	withFixture(t, "sum", func(t *testing.T, f *fixture) {
+// An operation that changes both ends of a large value stores its base as a delta. With format 7, it also has flags.
+func TestRestoreOfFormats5And7(t *testing.T) {
+	t.Run("5", func(t *testing.T) { testRestoreOfFormat(t, 5) })
+	t.Run("7", func(t *testing.T) { testRestoreOfFormat(t, 7) })
+}
+
+func testRestoreOfFormat(t *testing.T, format int) {
+	withFormatLimits(t, "sum", map[string]int{"n3": format}, func(t *testing.T, f *fixture) {
 		document := func(n int) string { return fmt.Sprintf(`{"a":%d,"m":%q,"n":%[1]d}`, n, oracle.Padding(4000)) }
 		f.Do("PUT", "/v1/keyspaces/ks/resolver", `{"a":"sum","n":"sum"}`)
 		time.Sleep(5 * time.Second) // until all members have the resolver, and have announced their formats
@@ -63,10 +68,10 @@ func TestRestoreOfFormat5(t *testing.T) {
 		f.backup()
 
 		postponed := &fixture{t: t, storage: f.storage, Cluster: clustertest.StartWith(t, sim.Options{
-			Config: sim.Config(3, partitions), Seed: 3, MaxFormat: map[string]int{"n3": 4},
+			Config: sim.Config(3, partitions), Seed: 3, MaxFormat: map[string]int{"n3": format - 1},
 		})}
 		_, err = postponed.job().Restore(t.Context(), RestoreOptions{})
-		f.expectError(err, `key "k" needs storage format 5, so nothing was restored`)
+		f.expectError(err, fmt.Sprintf(`key "k" needs storage format %d, so nothing was restored`, format))
 
 		other := f.otherCluster(3)
 		other.restore(RestoreOptions{})

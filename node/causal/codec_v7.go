@@ -1,0 +1,95 @@
+package causal
+
+import (
+	"encoding/binary"
+	"strings"
+)
+
+// objectV7 is objectV5 with the flags and the mark of a [Change]. There is no object format 6. Both fields
+// come before the kind:
+//
+//	extension := u8 flags  [uvarint expiresMs]  [metadata]  [16 bytes write id]  [u8 write flags]  [mark]
+//	             [u8 kind  [base]]
+//	mark      := bytes reason  uvarint sinceMs
+const objectV7 = 7
+
+// Flags of an extension in format 7.
+const (
+	extWriteFlags = 1 << 5
+	extMark       = 1 << 7
+)
+
+// WriteFlags say what the client of a write has meant, beyond the change from its base to its value. A version with
+// any of them needs storage format 7. The numbers are stored.
+type WriteFlags uint8
+
+// The flags of a write.
+const (
+	// Reset means that the value does not depend on the one that the client had read, as for a replacement,
+	// a revert or a delete. Deletes from before format 7 lack it.
+	Reset WriteFlags = 1 << iota
+	// KeepsDeadline means that the write has only copied the deadline of the key.
+	KeepsDeadline
+	// RenewsDeadline means that the write would have kept the deadline, but has renewed it because it came from
+	// the keyspace's ttl.
+	RenewsDeadline
+	// KeepsMetadata means that the write has only copied the metadata of the key.
+	KeepsMetadata
+	// ReusesContext means that the client was told that another write has used the same context.
+	ReusesContext
+	// SawMark means that the context came from a read with a mark.
+	SawMark
+
+	// AllWriteFlags has every flag. A summary has no room for more.
+	AllWriteFlags = SawMark<<1 - 1
+)
+
+// Has reports whether f has any of the given flags.
+func (f WriteFlags) Has(flags WriteFlags) bool { return f&flags != 0 }
+
+// Mark records that the value of a version rests on a merge that was not exact. It is immutable.
+type Mark struct {
+	// Reason is the name that clients see. It consists of lower-case letters and hyphens.
+	Reason string
+	// SinceMs is the time at which the result of that merge was first stored.
+	SinceMs uint64
+}
+
+const maxReasonBytes = 32
+
+func (c *Change) flagsV7() byte {
+	return flag(c.Flags != 0, extWriteFlags) | flag(c.Mark != nil, extMark)
+}
+
+func appendV7(dst []byte, c *Change) []byte {
+	if c.Flags != 0 {
+		dst = append(dst, byte(c.Flags))
+	}
+	if c.Mark != nil {
+		dst = binary.AppendUvarint(appendBytes(dst, c.Mark.Reason), c.Mark.SinceMs)
+	}
+	return dst
+}
+
+// sizeV7 is an upper bound of the bytes that appendV7 appends.
+func (c Change) sizeV7() int {
+	if c.Mark != nil {
+		return 2 + len(c.Mark.Reason) + binary.MaxVarintLen64
+	}
+	return int(min(c.Flags, 1))
+}
+
+// v7 reads the fields of format 7 that the extension's flags name.
+func (d *decoder) v7(ext byte, c *Change) {
+	if ext&extWriteFlags != 0 {
+		c.Flags = WriteFlags(d.flags(byte(AllWriteFlags)))
+	}
+	if ext&extMark == 0 {
+		return
+	}
+	reason := string(d.take(d.uvarint()))
+	if reason == "" || len(reason) > maxReasonBytes || strings.Trim(reason, "abcdefghijklmnopqrstuvwxyz-") != "" {
+		d.fail("invalid mark")
+	}
+	c.Mark = &Mark{Reason: reason, SinceMs: d.uvarint()}
+}
