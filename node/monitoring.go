@@ -47,6 +47,7 @@ func (n *Node) openStatus() error {
 		Backlog:           n.backlog,
 		TransferError:     n.repairer.TransferError,
 		ChangeWarnings:    n.changeWarnings,
+		ReusedContexts:    n.coordinator.ReusedContexts,
 		StartRepair:       n.repairer.TriggerAntiEntropy,
 		RequestCounts:     n.requestCounts,
 		AdmissionWarnings: n.admission.Warnings,

@@ -49,9 +49,11 @@ func (s *Server) showCluster(c *request) error {
 // showHealth handles GET /v1/cluster/health. It omits keyspaces that the token does not cover.
 func (s *Server) showHealth(c *request) error {
 	h := s.opts.Cluster.Health(c.context)
+	isHidden := func(keyspace string) bool { return !c.caller.covers(keyspace) }
 	for _, n := range h.Nodes {
 		if n.HealthReport != nil {
-			n.Quarantined = slices.DeleteFunc(n.Quarantined, func(keyspace string) bool { return !c.caller.covers(keyspace) })
+			n.Quarantined = slices.DeleteFunc(n.Quarantined, isHidden)
+			n.ReusedContexts = slices.DeleteFunc(n.ReusedContexts, isHidden)
 		}
 	}
 	return c.respondJSON(fasthttp.StatusOK, h)

@@ -193,6 +193,24 @@ func TestKeepHeader(t *testing.T) {
 	h.do(t, "POST", "/v1/kv/ks/k", "", "X-Dynamo-Keep: ttl").problem(t, 400, "bad_request")
 }
 
+func TestReplaceHeader(t *testing.T) {
+	h, writes := startRecording(t, coordinator.Response{})
+	for headers, want := range map[string]bool{
+		"true\r\nX-Dynamo-Context: c": true, "True\r\nIf-Match: *": true, "true\r\nIf-None-Match: *": true, "false": false,
+	} {
+		h.do(t, "PUT", "/v1/kv/ks/k", "", "X-Dynamo-Replace: "+headers).want(t, 204)
+		if got := (<-writes).Replace; got != want {
+			t.Errorf("%q: got %v, want %v", headers, got, want)
+		}
+	}
+	for _, headers := range []string{"true", "yes\r\nX-Dynamo-Context: c"} {
+		h.do(t, "PUT", "/v1/kv/ks/k", "", "X-Dynamo-Replace: "+headers).problem(t, 400, "bad_request")
+	}
+	for _, method := range []string{"POST", "DELETE"} {
+		h.do(t, method, "/v1/kv/ks/k", "", "X-Dynamo-Replace: true\r\nX-Dynamo-Context: c").problem(t, 400, "bad_request")
+	}
+}
+
 func TestInexactAndPrivateResponses(t *testing.T) {
 	h, _ := startRecording(t, coordinator.Response{Token: "own", Private: true, Inexact: "legacy", ETag: `"e"`, Value: &causal.Value{}})
 	check := func(a testResponse, cacheControl string) {

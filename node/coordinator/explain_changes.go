@@ -121,6 +121,10 @@ func inexactDetail(reason string) string {
 		return "a write had no context, so its base is unknown and it can override other changes"
 	case replay.InexactDelete:
 		return "the resolver does not merge deletes, so a concurrent value won over a delete"
+	case replay.InexactReused:
+		return "two writes had the same context, so a change that both contain counts twice"
+	case replay.InexactInvalid:
+		return "the writes are valid, but the keyspace would refuse their merge as a written value"
 	case replay.InexactUnverified:
 		return "the resolver has not passed the law check, so it may lose changes"
 	case replay.InexactExpired:

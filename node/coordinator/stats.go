@@ -33,7 +33,7 @@ type mergeCounters struct {
 	stale, expired, unreachable, unmerged                         atomic.Uint64
 	historyMissing, queued, checkpoints                           atomic.Uint64
 	deferredWrites, deferredReads, replaySteps                    atomic.Uint64
-	unvoted, partial, unverified                                  atomic.Uint64
+	unvoted, partial, unverified, reused, invalid                 atomic.Uint64
 	merging                                                       atomic.Int64
 }
 
@@ -47,6 +47,8 @@ func (c *Coordinator) MergeStats() MergeStats {
 			replay.InexactExpired:    s.expiredAttempt.Load(),
 			replay.InexactLegacy:     s.legacy.Load(),
 			replay.InexactResolved:   s.resolved.Load(),
+			replay.InexactReused:     s.reused.Load(),
+			replay.InexactInvalid:    s.invalid.Load(),
 			replay.InexactUnverified: s.unverified.Load(),
 			inexactCondition:         s.unvoted.Load(),
 			inexactPartial:           s.partial.Load(),
@@ -75,6 +77,10 @@ func (s *mergeCounters) countInexact(reason string) {
 		s.legacy.Add(1)
 	case replay.InexactResolved:
 		s.resolved.Add(1)
+	case replay.InexactReused:
+		s.reused.Add(1)
+	case replay.InexactInvalid:
+		s.invalid.Add(1)
 	case replay.InexactUnverified:
 		s.unverified.Add(1)
 	case inexactCondition:

@@ -82,7 +82,7 @@ type ExplainMerge struct {
 	// WithoutAncestor is the reason for a missing ancestor, if any: untraced, forgotten, away or
 	// costly.
 	WithoutAncestor string `json:"without_ancestor,omitempty"`
-	// Inexact is no-context, concurrent-delete or legacy if the merge is not exact.
+	// Inexact is the reason why the merge is not exact, as in X-Dynamo-Inexact.
 	Inexact string `json:"inexact,omitempty"`
 	// Detail explains why the merge failed or is inexact.
 	Detail string `json:"detail,omitempty"`

@@ -38,8 +38,7 @@ type Answer struct {
 	Siblings        []Sibling `json:"siblings,omitempty"`
 	ResolverError   string    `json:"resolver_error,omitempty"`
 	ResolverMessage string    `json:"resolver_message,omitempty"`
-	// Inexact is the reason for a merge without an ancestor: no-context, concurrent-delete, legacy or
-	// resolved.
+	// Inexact is the reason why the result may be wrong, as in X-Dynamo-Inexact.
 	Inexact string `json:"inexact,omitempty"`
 	// Deferred is the number of siblings that are left out, because their history is unreachable.
 	Deferred int `json:"deferred,omitempty"`
@@ -108,6 +107,8 @@ type BatchLine struct {
 	Context     string  `json:"context,omitempty"`
 	// IdempotencyKey is omitted if empty, because nodes before 0.3 reject unknown fields.
 	IdempotencyKey string `json:"idempotency_key,omitempty"`
+	// Replace makes a put with a context a replacement, as X-Dynamo-Replace does. Nodes before 0.8 reject it.
+	Replace bool `json:"replace,omitempty"`
 	// Either TTL or Expires, an RFC 3339 time, overrides the keyspace's ttl.
 	TTL     *TTL              `json:"ttl,omitempty"`
 	Expires string            `json:"expires,omitempty"`

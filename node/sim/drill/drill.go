@@ -85,6 +85,8 @@ func All() []Drill {
 		horizonDrills(),
 		minorityDrills(),
 		attributeDrills(),
+		resetDrills(),
+		intentDrills(),
 		lateRetryDrills(),
 		laggingDrills(),
 		peerCallDrills(),

@@ -43,6 +43,7 @@ func inBatches(all []Drill) []Drill {
 		"wiped-disk-writes", "token-of-a-write", "lagging-node-replaces-a-write", "slow-clock-overwrites", "replica-lacks-past",
 		"ancestor-is-elsewhere", "receipt-holder-is-slow", "receipt-holder-is-down", "receipt-holder-has-no-hints",
 		"write-after-purge-on-empty-replica", "put-after-expiry-at-stale-node", "replica-lacks-source",
+		"replacement-is-forwarded", "context-is-reused", "unkeyed-retry-outlasts-past",
 	}
 	drills = append(drills, slicesx.Filter(all, func(d Drill) bool { return slices.Contains(others, d.Name) })...)
 	for i, d := range drills {

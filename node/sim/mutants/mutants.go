@@ -24,11 +24,13 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), horizons(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), contexts(), limits(), batches())
+	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), horizons(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), mutantsOf(resets()), contexts(), limits(), batches())
 }
 
 // Drills maps each mutant that chaos tests catch rarely or slowly to the drill that catches it.
-func Drills() map[string]string {
+func Drills() map[string]string { return withDrillsOf(resets(), otherDrills()) }
+
+func otherDrills() map[string]string {
 	return map[string]string{
 		"absence-ages-log":            "node-returns-after-weekend",
 		"restart-forgets-absence":     "node-returns-after-weekend",

@@ -1,6 +1,7 @@
 package replay
 
 import (
+	"cmp"
 	"slices"
 
 	"dynamo/internal/slicesx"
@@ -16,22 +17,151 @@ import (
 //
 // The client has replaced x, so b:1 must not make y permanent. Such a sibling is outdated: another one has all its
 // writes, by dot or by id, and more.
+//
+// Nor does a sibling count if its writes have only kept an attribute that a concurrent write has set. Either order
+// of the two requests would end with the new attribute:
+//
+//	a:1 ─┬─ a:2 = a put with a TTL of 3 s
+//	     └─ b:1 = an operation, no deadline      The merge expires after 3 s.
 
 // maxOutdatedDots limits the versions that only an outdated sibling has, and thus the searches for their retries.
 const maxOutdatedDots = 64
 
 // withAttributes gives the merge of some siblings the deadline and metadata of those that are not outdated.
 func (r *Replayer) withAttributes(merged causal.Value, siblings []version) causal.Value {
-	sources := make([]causal.Version, 0, len(siblings))
+	sources := make([]version, 0, len(siblings))
 	for _, v := range siblings {
 		outdates := func(w version) bool {
 			return attributesDiffer(v.Value, w.Value) && r.hasWritesOf(w.seen, v.seen) && !r.hasWritesOf(v.seen, w.seen)
 		}
 		if !slices.ContainsFunc(siblings, outdates) {
-			sources = append(sources, *v.Version)
+			sources = append(sources, v)
 		}
 	}
-	return merged.WithAttributesOf(sources...)
+	return r.withSetAttributes(merged, sources)
+}
+
+// Attributes returns a value with the deadline and metadata that the merge of some siblings has.
+func (r *Replayer) Attributes(siblings []causal.Version) causal.Value {
+	sides := make([]version, len(siblings))
+	for i := range siblings {
+		sides[i] = newVersion(&siblings[i])
+	}
+	return r.withSetAttributes(causal.Value{}, sides)
+}
+
+// withSetAttributes gives the merge of some sides the deadline and metadata of those that have a say in them.
+func (r *Replayer) withSetAttributes(merged causal.Value, sides []version) causal.Value {
+	merged = merged.WithAttributesOf(versionsOf(sides)...)
+	if merged.Deleted || r.resolver.IgnoresAncestor {
+		return merged
+	}
+	if setters := r.withSay(sides, sameMetadata, setsMetadata); len(setters) < len(sides) {
+		merged.Metadata = merged.WithAttributesOf(versionsOf(setters)...).Metadata
+	}
+	setters := r.withSay(sides, sameDeadline, setsDeadline)
+	if len(setters) == len(sides) {
+		return merged
+	}
+	set := merged.WithAttributesOf(versionsOf(setters)...)
+	isTooLate := func(v version) bool { return !v.Deleted && set.ExpiresMs != 0 && v.TimeMs >= set.ExpiresMs }
+	if slices.ContainsFunc(sides, isTooLate) && !slices.ContainsFunc(setters, isTooLate) {
+		// That write should have started the key anew. It must not expire with a deadline that had already passed.
+		r.Inexact = cmp.Or(r.Inexact, InexactExpired)
+		return merged
+	}
+	merged.ExpiresMs, merged.OwnTTL = set.ExpiresMs, set.OwnTTL
+	return merged
+}
+
+func versionsOf(sides []version) []causal.Version {
+	out := make([]causal.Version, len(sides))
+	for i, v := range sides {
+		out[i] = *v.Version
+	}
+	return out
+}
+
+// setsFunc reports whether the write s sets an attribute, in a merge with the value other.
+type setsFunc func(s causal.Summary, other *causal.Value) bool
+
+func setsMetadata(s causal.Summary, _ *causal.Value) bool {
+	return !s.Deleted && !s.Flags.Has(causal.KeepsMetadata)
+}
+
+// setsDeadline counts the renewal of the keyspace's ttl, unless the other side has a deadline that it would have kept.
+func setsDeadline(s causal.Summary, other *causal.Value) bool {
+	keeps := s.Flags.Has(causal.KeepsDeadline) || (s.Flags.Has(causal.RenewsDeadline) && other.OwnTTL)
+	return !s.Deleted && !keeps
+}
+
+// withSay returns the sides that no other side overrules in one attribute. At least one of them has a value, if any
+// side has.
+func (r *Replayer) withSay(sides []version, same func(a, b causal.Value) bool, sets setsFunc) []version {
+	isOverruled := func(v version) bool {
+		return !v.Deleted && slices.ContainsFunc(sides, func(w version) bool {
+			return !w.Deleted && !same(v.Value, w.Value) && r.overrules(w, v, sets)
+		})
+	}
+	if !slices.ContainsFunc(sides, isOverruled) {
+		return sides
+	}
+	kept := slicesx.Without(sides, isOverruled)
+	if slicesx.All(kept, func(v version) bool { return v.Deleted }) {
+		return sides
+	}
+	return kept
+}
+
+// overrules reports whether w has a write that sets an attribute, while the writes that only v has keep it. It is
+// false if that is not known, or if none of those has flags, as before storage format 7.
+func (r *Replayer) overrules(w, v version, sets setsFunc) bool {
+	if v.History != nil && v.kind().IsWrite() && v.Change().Flags == 0 {
+		return false // the usual case needs no search
+	}
+	// Two attempts of one write cancel out.
+	settersOfV := make(map[causal.WriteID]bool)
+	hasFlags := false
+	err := r.scanOwnWrites(v, w, func(s causal.Summary) {
+		hasFlags = hasFlags || s.Flags != 0
+		if sets(s, &w.Value) {
+			settersOfV[s.ID] = true
+		}
+	})
+	if err != nil || !hasFlags {
+		return false
+	}
+	hasSetter := false
+	retried := make(map[causal.WriteID]bool)
+	// If versions are missing, those that are found may still have a setter.
+	_ = r.scanOwnWrites(w, v, func(s causal.Summary) {
+		if settersOfV[s.ID] {
+			retried[s.ID] = true
+		} else {
+			hasSetter = hasSetter || sets(s, &v.Value)
+		}
+	})
+	return hasSetter && len(retried) == len(settersOfV)
+}
+
+// scanOwnWrites visits the writes that v has and other lacks. v may be a draft that is not part of the plan yet.
+func (r *Replayer) scanOwnWrites(v, other version, visit func(causal.Summary)) error {
+	dots := v.seen.Minus(other.seen)
+	if v.HasChange() && v.kind().IsWrite() && v.Label.SubsetOf(dots) {
+		visit(v.Summary())
+		dots = dots.Minus(v.Label)
+	}
+	return r.scanWrites(dots, visit)
+}
+
+// asSeenByClient returns the draft v with the history that its client had seen. That of a detached token has more.
+func (r *Replayer) asSeenByClient(v version, t causal.Token) version {
+	if v.kind() == causal.KindDetached {
+		if last, ok := r.lookup(t.Written); ok {
+			v.seen = last.seen.Union(v.Label)
+		}
+	}
+	return v
 }
 
 // hasWritesOf reports whether the history w has an attempt of each write in the history v. An attempt from a
@@ -101,5 +231,9 @@ func (p *Planner) isOutdatedBy(s State, draft version) bool {
 }
 
 func attributesDiffer(a, b causal.Value) bool {
-	return !a.Deleted && !b.Deleted && (a.ExpiresMs != b.ExpiresMs || a.OwnTTL != b.OwnTTL || !slices.Equal(a.Metadata, b.Metadata))
+	return !a.Deleted && !b.Deleted && (!sameDeadline(a, b) || !sameMetadata(a, b))
 }
+
+func sameDeadline(a, b causal.Value) bool { return a.ExpiresMs == b.ExpiresMs && a.OwnTTL == b.OwnTTL }
+
+func sameMetadata(a, b causal.Value) bool { return slices.Equal(a.Metadata, b.Metadata) }

@@ -90,17 +90,28 @@ func newCluster(t *testing.T) *testCluster {
 	return c
 }
 
-// held is a client's value and context.
+// newCluster7 returns a cluster with storage format 7, whose resolver merges deletes.
+func newCluster7(t *testing.T) *testCluster {
+	c := newCluster(t)
+	c.resolver.MergesDeletes = true
+	c.options.Format7 = true
+	c.options.MarkLifetime = time.Hour
+	return c
+}
+
+// held is a client's value and context, with the mark of the response.
 type held struct {
-	value []byte
-	token causal.Token
+	value   []byte
+	token   causal.Token
+	inexact string
 }
 
 func (c *testCluster) issue(value []byte, t causal.Token) held {
 	c.clock++
 	binary.BigEndian.PutUint64(t.Nonce[:], c.clock)
 	t.IssuedMs = c.clock
-	return held{value, t}
+	t.TagsWrites = c.options.Format7
+	return held{value: value, token: t}
 }
 
 func (c *testCluster) visible(node int) causal.Object { return c.objects[node].Expire(c.nowMs) }
@@ -114,16 +125,19 @@ func (c *testCluster) deadline() uint64 {
 
 func (c *testCluster) replayer(node int) *Replayer { return New(c.visible(node), &c.log, c.resolver) }
 
-func (c *testCluster) tryRead(node int) (held, error) {
-	o := c.visible(node)
-	switch s, err := c.replayer(node).Merge(); {
+func (c *testCluster) tryRead(node int) (h held, _ error) {
+	o, r := c.visible(node), c.replayer(node)
+	switch s, err := r.Merge(); {
 	case err != nil:
 		return c.issue(nil, NewToken(causal.TokenSiblings, o)), err
 	case s.Value.Deleted:
-		return c.issue(nil, NewToken(causal.TokenNothing, o)), nil
+		h = c.issue(nil, NewToken(causal.TokenNothing, o))
 	default:
-		return c.issue(s.Value.Bytes, ValueToken(o, &s.Value)), nil
+		h = c.issue(s.Value.Bytes, ValueToken(o, &s.Value))
 	}
+	h.inexact = r.Inexact
+	h.token.Marked = c.options.Format7 && IsLasting(r.Inexact)
+	return h, nil
 }
 
 func (c *testCluster) read(node int) held {
@@ -150,8 +164,20 @@ func (c *testCluster) write(h held, value []byte) Write {
 	return Write{ID: h.token.WriteID("", v), Token: h.token, Value: v}
 }
 
+func (c *testCluster) replacement(h held, value ...byte) Write {
+	w := c.write(h, value)
+	w.Flags = causal.Reset
+	return w
+}
+
 func (c *testCluster) tryPut(node int, h held, value ...byte) (held, error) {
-	w, options := c.write(h, value), Options{}
+	next, _, err := c.send(node, c.write(h, value))
+	return next, err
+}
+
+// send stores a write as a coordinator does. It returns the client's next context, and the new versions.
+func (c *testCluster) send(node int, w Write) (held, []causal.Version, error) {
+	options := Options{Format7: c.options.Format7}
 	queued := NeedsQueue(c.visible(node), w, c.options.MaxSiblings)
 	if queued != NeedsQueue(c.visible(node).DecodePast(), w, c.options.MaxSiblings) {
 		c.t.Fatalf("NeedsQueue is %v only while the past is encoded", queued)
@@ -163,10 +189,19 @@ func (c *testCluster) tryPut(node int, h held, value ...byte) (held, error) {
 	b := NewPlanner(c.replayer(node), options)
 	receipt, err := b.Put(w)
 	if err != nil {
-		return held{}, err
+		return held{}, nil, err
 	}
 	minted := c.commit(node, b)
-	return c.issue(value, receipt.Token(c.objects[node], minted)), nil
+	next := c.issue(w.Value.Bytes, receipt.Token(c.objects[node], minted))
+	next.inexact = receipt.Inexact
+	return next, minted, nil
+}
+
+func (c *testCluster) mustSend(node int, w Write) held {
+	c.t.Helper()
+	next, _, err := c.send(node, w)
+	assert.OK(c.t, err)
+	return next
 }
 
 func (c *testCluster) put(node int, h held, value ...byte) held {
@@ -280,4 +315,11 @@ func TestPastIsDecodedOnDemand(t *testing.T) {
 		c.commit(0, b)
 	}
 	c.want(0, 53)
+}
+
+func wantEqual[T comparable](t *testing.T, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Fatalf("got %#v, want %#v", got, want)
+	}
 }

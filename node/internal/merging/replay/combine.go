@@ -1,6 +1,7 @@
 package replay
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -32,13 +33,16 @@ type branch struct {
 	// resolutions counts the own writes by which a client has replaced siblings that it was shown.
 	resolutions int
 	// blind counts the writes without a context.
-	blind   int
-	deletes int
+	blind  int
+	resets int
+	// reusesContext means that the other side has a different write with the context of one of these, and that
+	// no client was told. It is set only for the first of two sides.
+	reusesContext bool
 	// hasOld means that some of the writes are too old to be found, so that the side cannot be replayed.
 	hasOld bool
 }
 
-// addOld accounts for old versions that the log may lack. None of them is a retry, but each may be a delete
+// addOld accounts for old versions that the log may lack. None of them is a retry, but each may be a reset
 // or a resolution.
 func (b *branch) addOld(old causal.Dots) {
 	if old.Empty() {
@@ -47,15 +51,15 @@ func (b *branch) addOld(old causal.Dots) {
 	b.hasOld = true
 	b.count++
 	b.own++
-	b.deletes++
+	b.resets++
 	b.resolutions++
 }
 
 // add counts a write. isCopy says that the other side has a write with the same id.
 func (b *branch) add(s causal.Summary, isCopy bool) {
 	b.count++
-	if s.Deleted {
-		b.deletes++
+	if isReset(s) {
+		b.resets++
 	}
 	if isCopy {
 		b.copies = appendForReplay(b.copies, s.Dot)
@@ -104,8 +108,10 @@ func (r *Replayer) compare(a, oldA, b, oldB causal.Dots) (onlyA, onlyB branch, e
 		return onlyA, onlyB, err
 	}
 	var writesOfB []causal.Summary
-	inA := make(map[causal.WriteID]bool) // for each id of b, whether a has it too
+	inA := make(map[causal.WriteID]bool)         // for each id of b, whether a has it too
+	byContext := make(map[causal.ContextTag]int) // indexes into writesOfB
 	err = r.scanWithOld(b, oldB, func(s causal.Summary) {
+		byContext[s.ID.ContextTag()] = len(writesOfB)
 		writesOfB = append(writesOfB, s)
 		inA[s.ID] = false
 	})
@@ -118,6 +124,9 @@ func (r *Replayer) compare(a, oldA, b, oldB causal.Dots) (onlyA, onlyB branch, e
 		onlyA.add(s, inB)
 		if inB {
 			inA[s.ID] = true
+		}
+		if i, ok := byContext[s.ID.ContextTag()]; ok && isUnreportedReuse(s, writesOfB[i]) {
+			onlyA.reusesContext = true
 		}
 	})
 	for _, s := range writesOfB {
@@ -140,6 +149,9 @@ func (r *Replayer) combine(a State, b version) (causal.Value, error) {
 	onlyA, onlyB, err := r.branches(a.Seen, b.seen)
 	if err != nil {
 		return a.Value, err
+	}
+	if onlyA.reusesContext {
+		r.Inexact = cmp.Or(r.Inexact, InexactReused)
 	}
 	keepsCopiesOfA := onlyA.minorityCopies < onlyB.minorityCopies
 	keepsCopiesOfB := onlyB.minorityCopies < onlyA.minorityCopies
@@ -165,8 +177,8 @@ func (r *Replayer) combine(a State, b version) (causal.Value, error) {
 	if keepsCopiesOfA {
 		slices.Reverse(shortcuts) // the copies in the ancestor cancel those of their side
 	}
-	if onlyA.deletes > 0 && onlyB.deletes > 0 {
-		// Both sides would subtract the ancestor's value; see deletes.go.
+	if onlyA.resets > 0 && onlyB.resets > 0 {
+		// Both sides would subtract the ancestor's value; see resets.go.
 		shortcuts = []strategy{func() (causal.Value, error) { return r.mergeRecreated(a, b, onlyA.copies) }}
 	}
 	replayA := func() (causal.Value, error) { return r.replay(b.state(), a.Seen) }

@@ -45,7 +45,7 @@ func NeedsQueue(o causal.Object, w Write, maxSiblings int) bool {
 		// Another writer has kept the expired value alive. Readers would need its whole history.
 		return true
 	}
-	_, err := NewPlanner(r, Options{Merge: true, MaxSiblings: maxSiblings}).Put(w)
+	_, err := NewPlanner(r, Options{Merge: true, MaxSiblings: maxSiblings, Format7: t.TagsWrites}).Put(w)
 	return err != nil || r.usedLog
 }
 

@@ -51,6 +51,7 @@ func (r *Replayer) leaveOut(siblings causal.Dots) bool {
 	}
 	brief := r.Brief
 	r.Deferred = r.Deferred.Union(siblings)
+	r.lapsedInWhole = r.lapsedInWhole.Union(r.lapsed.Minus(r.expiredAttempts))
 	r.object = r.whole.Without(r.Deferred)
 	r.history = newHistory(r.object, r.log)
 	r.Brief = brief
@@ -144,7 +145,7 @@ func (p *Planner) putDeferred(w Write, seen causal.Dots, planned Planned) (Plann
 	if p.checkRoom(p.waiting) != nil {
 		return Planned{}, errNoRoom
 	}
-	change := causal.Change{ID: w.ID}
+	change := causal.Change{ID: w.ID, Flags: w.Flags}
 	switch w.Token.Kind {
 	case causal.TokenNothing:
 		change.Kind = causal.KindFromNothing

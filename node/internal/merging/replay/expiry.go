@@ -70,6 +70,20 @@ func (h *history) findLapsedDuplicate(w Write) (causal.Dot, bool) {
 	return causal.Dot{}, false
 }
 
+// mayRepeatLapsed reports whether nothing tells w from the retry of a write that has expired since: it has left no
+// receipt, and findLapsedDuplicate could not search all that followed its context. covered is as in Planner.Put.
+func (h *history) mayRepeatLapsed(w Write, covered causal.Dots) bool {
+	hasReceipt := w.Keyed || w.Value.ExpiresMs != 0
+	if h.lapsed.Empty() || hasReceipt || !w.Token.TagsWrites || w.Value.Deleted {
+		return false
+	}
+	unsearched := h.lapsed.Minus(covered)
+	for v := range h.known() {
+		unsearched = unsearched.Minus(v.Label)
+	}
+	return !unsearched.Empty()
+}
+
 // checkNotRestarted fails if the value that a client has read has expired, and the key has a new one. The write
 // would add the whole expired value to it. seen is the client's history.
 func (p *Planner) checkNotRestarted(t causal.Token, seen causal.Dots) error {

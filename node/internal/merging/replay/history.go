@@ -105,9 +105,7 @@ type history struct {
 	summaries  map[causal.Dot]causal.Summary
 	summarized int
 	usedLog    bool
-	// deletes are the deletes among the dots in searchedForDeletes.
-	deletes            []version
-	searchedForDeletes causal.Dots
+	index      resetIndex
 }
 
 func newHistory(o causal.Object, log Log) history {
@@ -365,15 +363,32 @@ func (h *history) addSummary(v version) {
 // findDuplicate searches dots for a write with the given id. Missing history is an error only if
 // there is no match, and if it is not old at the time sinceMs; see old.go.
 func (h *history) findDuplicate(id causal.WriteID, dots causal.Dots, sinceMs func() uint64) (dot causal.Dot, found bool, err error) {
+	m, err := h.search(causal.Summary{ID: id}, dots, sinceMs)
+	return m.attempt, m.isRetry, err
+}
+
+// matches are the writes that have the context of another one.
+type matches struct {
+	// attempt is another attempt of that write, if isRetry is set.
+	attempt causal.Dot
+	isRetry bool
+	// reused means that a different write has that context too, and unreported that neither client was told.
+	reused, unreported bool
+}
+
+// search is like findDuplicate, but also looks for different writes with the context of w.
+func (h *history) search(w causal.Summary, dots causal.Dots, sinceMs func() uint64) (m matches, err error) {
 	_, err = h.scanRecent(dots, sinceMs, func(s causal.Summary) {
-		if s.ID == id {
-			dot, found = s.Dot, true
+		if s.ID == w.ID {
+			m.attempt, m.isRetry = s.Dot, true
 		}
+		m.reused = m.reused || reusesContext(w, s)
+		m.unreported = m.unreported || isUnreportedReuse(w, s)
 	})
-	if found {
-		return dot, true, nil
+	if m.isRetry {
+		return m, nil
 	}
-	return dot, false, err
+	return m, err
 }
 
 // latest returns the last n dots of each range.
@@ -454,5 +469,5 @@ func (h *history) forget(i int) {
 	delete(h.summaries, h.added[i].Dot())
 	h.added = slices.Delete(h.added, i, i+1)
 	h.summarized--
-	h.deletes, h.searchedForDeletes = nil, nil
+	h.index = resetIndex{}
 }

@@ -17,22 +17,6 @@ import (
 //
 // That is apply. If the sibling brings further writes that the value lacks, combine takes over.
 
-// Reasons why a merge is not exact, as clients see them.
-const (
-	// InexactNoContext: a write without a context was merged with an existing value.
-	InexactNoContext = "no-context"
-	// InexactDelete: a value won over a concurrent delete that the resolver cannot merge.
-	InexactDelete = "concurrent-delete"
-	// InexactResolved: a client's value has replaced siblings that have no exact merge.
-	InexactResolved = "resolved"
-	// InexactLegacy: a version from before format 3 was merged without its ancestor.
-	InexactLegacy = "legacy"
-	// InexactExpired: a sibling that may have expired was merged with a value that started the key anew.
-	InexactExpired = "expired"
-	// InexactUnverified: the resolver has not passed the law check.
-	InexactUnverified = "unverified"
-)
-
 // Resolver is the keyspace's merge function and its abilities.
 type Resolver struct {
 	Merge causal.MergeFunc
@@ -45,6 +29,8 @@ type Resolver struct {
 	Merge3 bool
 	// Unverified means that the resolver is not known to be lawful.
 	Unverified bool
+	// Refuses, if not nil, reports whether a client could not write a value.
+	Refuses func(causal.Value) bool
 	// Replaced, if not nil, returns the resolvers that were active before this one, latest first. They
 	// only recompute values that clients read at that time.
 	Replaced func() []Resolver
@@ -73,6 +59,8 @@ type Replayer struct {
 	resolver      Resolver
 	// Deferred are the siblings that are left out, because their history is unreachable.
 	Deferred causal.Dots
+	// lapsedInWhole are the lapsed dots of whole, once siblings are left out. object then has none.
+	lapsedInWhole causal.Dots
 	// rebuilt caches the bases that had to be merged.
 	rebuilt map[causal.Dot]rebuiltBase
 	// firstStrategy is the strategy for combining two sides that is tried first.
@@ -81,6 +69,8 @@ type Replayer struct {
 	pause func() bool
 	// Inexact is the reason why a merge was not exact, or empty.
 	Inexact string
+	// mark is the lasting mark of the result of Merge, or nil. It has no time unless it was stored before.
+	mark *causal.Mark
 	// MissingAncestor is the reason why siblings were merged without their ancestor, or not at all.
 	MissingAncestor causal.MissingAncestor
 }
@@ -101,9 +91,7 @@ func (r *Replayer) Merge() (State, error) {
 	}
 	if err == nil {
 		s.Value = r.withAttributes(s.Value, r.siblings())
-		if r.Inexact == "" && slices.ContainsFunc(r.heads, r.mayBeExpiredAttempt) {
-			r.Inexact = InexactExpired
-		}
+		r.markMerged(s.Value)
 	}
 	if s.Value.Deleted && len(r.heads) > 1 {
 		// A checkpoint of this tombstone bounds the age of its writes by its time; see old.go.
@@ -209,8 +197,12 @@ func (r *Replayer) apply(s State, w version) (causal.Value, error) {
 	if r.Unreachable(baseErr) {
 		return causal.Value{}, baseErr // spares a search that grows while the partition lasts
 	}
-	if _, found, err := r.findDuplicate(w.Summary().ID, s.Seen.Minus(w.seen), r.startOf(w.Label)); found || err != nil {
+	m, err := r.search(w.Summary(), s.Seen.Minus(w.seen), r.startOf(w.Label))
+	if m.isRetry || err != nil {
 		return s.Value, err
+	}
+	if m.unreported {
+		r.Inexact = cmp.Or(r.Inexact, InexactReused)
 	}
 	if baseErr != nil {
 		return causal.Value{}, baseErr

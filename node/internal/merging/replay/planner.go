@@ -3,6 +3,7 @@ package replay
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"dynamo/node/causal"
 )
@@ -47,6 +48,11 @@ type Options struct {
 	DeferWrites bool
 	// KeepsFragments lets a checkpoint use a minority actor. The actor of a vote has none.
 	KeepsFragments bool
+	// Format7 allows the versions to have flags and marks. Write.Flags is not affected.
+	Format7 bool
+	// MarkLifetime is the time for which new versions take over a mark, and NowMs the current time; see marks.go.
+	MarkLifetime time.Duration
+	NowMs        uint64
 	// Pause, if not nil, reports whether a long replay should store its progress.
 	Pause func() bool
 	// MaxSiblings is the number of siblings from which a key counts as contended.
@@ -71,6 +77,10 @@ type Planner struct {
 	current        *State
 	currentErr     error
 	currentInexact string
+	// currentMark is the mark that a version with the current value must have, or nil.
+	currentMark *causal.Mark
+	// isUnchecked is true if writes have been merged into the current value since checkCurrent.
+	isUnchecked bool
 	// needsCheckpoint is true if the current value is not yet stored in any version.
 	needsCheckpoint bool
 	// waiting are the deferred writes and bundles that are left out, including new ones.
@@ -120,14 +130,12 @@ func (p *Planner) Begin() (finished bool) {
 		merged, err := r.mergeOrDefer()
 		r.pause = nil
 		step, _ = errors.AsType[*unfinished](err)
-		p.current = &merged
-		p.currentErr = err
-		p.currentInexact = r.Inexact
-		// A checkpoint would hide these marks from later readers. NeedsLog is asked again
-		// because the merge may have left siblings out.
+		p.setCurrent(merged, err)
+		// After these merges, the siblings may have data that the value lacks, and a client may want them.
+		// NeedsLog is asked again because the merge may have left siblings out.
 		lostValue := r.Inexact == InexactNoContext && r.resolver.Merge3
-		keepsMark := r.Inexact == InexactLegacy || r.Inexact == InexactExpired || lostValue
-		p.needsCheckpoint = err == nil && !keepsMark && NeedsLog(r.object)
+		keepsSiblings := r.Inexact == InexactLegacy || r.Inexact == InexactExpired || lostValue
+		p.needsCheckpoint = err == nil && !keepsSiblings && NeedsLog(r.object)
 	}
 
 	// From here on, the planner sees the object without the siblings that are left out.
@@ -155,10 +163,7 @@ func (p *Planner) Deferred() causal.Dots { return p.replayer.Deferred }
 func (p *Planner) Current() (State, error) {
 	if p.current == nil {
 		p.replayer.Inexact = ""
-		s, err := p.replayer.Merge()
-		p.current = &s
-		p.currentErr = err
-		p.currentInexact = p.replayer.Inexact
+		p.setCurrent(p.replayer.Merge())
 	}
 	return *p.current, p.currentErr
 }
@@ -179,6 +184,7 @@ func (p *Planner) Changed() bool {
 // Finish returns the versions to store.
 func (p *Planner) Finish() causal.Batch {
 	if p.needsCheckpoint && p.opts.Checkpoints {
+		p.checkCurrent()
 		p.addCheckpoint(p.current.Value, p.current.Seen)
 	}
 	return p.plan
@@ -186,10 +192,21 @@ func (p *Planner) Finish() causal.Batch {
 
 // addCheckpoint adds the merged value of the history seen. The merge of fragments is a fragment too.
 func (p *Planner) addCheckpoint(value causal.Value, seen causal.Dots) {
-	p.replaceCurrent(p.draft(value, causal.Change{Kind: causal.KindCheckpoint}, seen), nil)
+	p.replaceCurrent(p.draft(value, causal.Change{Kind: causal.KindCheckpoint, Mark: p.currentMark}, seen), nil)
 	if p.isFragment(seen) && p.opts.KeepsFragments {
 		p.setInMinority()
 	}
+}
+
+// flagsOf returns the flags that follow from the context of a write and from its value.
+func (p *Planner) flagsOf(t causal.Token, v causal.Value) (flags causal.WriteFlags) {
+	if p.opts.Format7 && v.Deleted {
+		flags |= causal.Reset
+	}
+	if p.opts.Format7 && t.Marked {
+		flags |= causal.SawMark
+	}
+	return flags
 }
 
 // draft returns the next version of the plan, without adding it.
@@ -219,7 +236,9 @@ func (p *Planner) supersede(lapsed causal.Dots) {
 func (p *Planner) replaceCurrent(v version, context causal.Context) causal.Dot {
 	p.current = new(v.state())
 	p.currentErr = nil
-	p.currentInexact = ""
+	p.currentMark = v.Change().Mark
+	p.currentInexact = reasonOf(p.currentMark)
 	p.needsCheckpoint = false
+	p.isUnchecked = false
 	return p.add(v, context)
 }

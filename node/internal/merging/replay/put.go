@@ -20,6 +20,10 @@ import (
 //	less than that                               putConcurrent
 func (p *Planner) Put(w Write) (Planned, error) {
 	r := p.replayer
+	w.Flags |= p.flagsOf(w.Token, w.Value)
+	if w.Flags.Has(causal.Reset) && w.Token.Kind == causal.TokenDetached {
+		w.Token = r.attach(w.Token, w.Value.Deleted)
+	}
 	// seen is the write's history. covered also has the versions that had expired when its client read.
 	seen, err := r.seenBy(w.Token)
 	if err != nil {
@@ -54,6 +58,9 @@ func (p *Planner) Put(w Write) (Planned, error) {
 	if dot, isRetry := r.findLapsedDuplicate(w); isRetry {
 		return planned.asRetryOf(dot), nil
 	}
+	if r.mayRepeatLapsed(w, covered) {
+		planned.Inexact = cmp.Or(planned.Inexact, InexactExpired)
+	}
 
 	if !headsArrived && coversAll {
 		if err := p.checkHeadsExist(w.Token); err != nil {
@@ -77,6 +84,7 @@ func (p *Planner) Put(w Write) (Planned, error) {
 	} else {
 		change, _ = p.changeOf(w, seen) // the base matters only to later merges, which can rebuild it
 	}
+	change.Flags = w.Flags
 	p.supersede(covered.Minus(seen))
 	planned.dot = p.replaceCurrent(p.draft(w.Value, change, seen), w.Token.Seen.Context)
 	return planned, nil
@@ -104,16 +112,23 @@ func (p *Planner) putConcurrent(w Write, seen, covered causal.Dots, planned Plan
 	}
 
 	// A retry needs no base, so the search comes before baseErr is reported.
-	dot, isRetry, searchErr := p.findDuplicate(w, covered)
-	if isRetry && !p.refreshes(w) {
-		return planned.asRetryOf(dot), nil
+	found, searchErr := p.search(w, covered)
+	if found.reused {
+		planned.Inexact = cmp.Or(planned.Inexact, InexactReused)
+	}
+	if found.isRetry && !p.refreshes(w) {
+		return planned.asRetryOf(found.attempt), nil
 	}
 
+	change.Flags = w.Flags
+	if found.reused && p.opts.Format7 {
+		change.Flags |= causal.ReusesContext
+	}
 	v := p.draft(w.Value, change, seen)
 	var merged State
 	mergeErr := cmp.Or(searchErr, baseErr, p.checkNotRestarted(w.Token, seen))
 	if mergeErr == nil {
-		merged, mergeErr = p.mergeIn(v, isRetry)
+		merged, mergeErr = p.mergeIn(v, w.Token, found.isRetry)
 	}
 	if p.Unreachable(mergeErr) && p.shouldDefer(w.Token) {
 		return p.putDeferred(w, seen, planned)
@@ -135,6 +150,11 @@ func (p *Planner) putConcurrent(w Write, seen, covered causal.Dots, planned Plan
 		}
 		p.current = &merged
 		p.needsCheckpoint = true
+		p.isUnchecked = true
+		if w.Token.Marked && p.currentMark != nil {
+			p.currentMark, p.currentInexact = nil, ""
+		}
+		p.markCurrent(p.replayer.Inexact)
 		planned.Inexact = cmp.Or(planned.Inexact, p.replayer.Inexact, p.currentInexact)
 	}
 	planned.awaitsHistory = p.Unreachable(mergeErr)
@@ -165,17 +185,19 @@ func (p *Planner) lacksHistory(siblings causal.Dots) bool {
 	return errors.Is(err, ErrHistory) || !siblings.Intersect(p.replayer.Deferred).Empty()
 }
 
-// findDuplicate searches for an earlier attempt of w. It cannot be among the dots that the client had seen.
-func (p *Planner) findDuplicate(w Write, seen causal.Dots) (dot causal.Dot, found bool, err error) {
+// search looks for an earlier attempt of w, and for other writes with its context. They cannot be among the dots
+// that the client had seen.
+func (p *Planner) search(w Write, seen causal.Dots) (m matches, err error) {
 	switch {
 	case w.Token.Kind == causal.TokenNone && w.Keyed:
-		dot, found = p.replayer.findRecentDuplicate(w.ID, p.seen)
-		return dot, found, nil
+		m.attempt, m.isRetry = p.replayer.findRecentDuplicate(w.ID, p.seen)
 	case w.Token.Kind == causal.TokenNone:
-		dot, found = p.replayer.findBlindDuplicate(w.ID, p.seen)
-		return dot, found, nil
+		m.attempt, m.isRetry = p.replayer.findBlindDuplicate(w.ID, p.seen)
+	default:
+		m, err = p.replayer.search(w.summary(), p.seen.Minus(seen).Minus(w.searched), w.firstAttemptMs)
+		m.reused = m.reused || w.reusesContext
 	}
-	return p.replayer.findDuplicate(w.ID, p.seen.Minus(seen).Minus(w.searched), w.firstAttemptMs)
+	return m, err
 }
 
 // changeOf returns the Change to store with w, including its base, the value that the client had
@@ -205,9 +227,9 @@ var (
 	errNoCheckpoint = errors.New("the context needs a resolver that has passed the law check")
 )
 
-// mergeIn returns the result of merging the draft v into the current value. If hasCopy is set, the
-// object already contains the same write, and only v's deadline and metadata are merged.
-func (p *Planner) mergeIn(v version, hasCopy bool) (State, error) {
+// mergeIn returns the result of merging the draft v, whose context was t, into the current value. If hasCopy is
+// set, the object already contains the same write, and only v's deadline and metadata are merged.
+func (p *Planner) mergeIn(v version, t causal.Token, hasCopy bool) (State, error) {
 	blind := v.kind() == causal.KindNoContext
 	if !p.opts.Merge || (blind && !p.opts.Checkpoints) {
 		return State{}, errNotMerged
@@ -222,7 +244,7 @@ func (p *Planner) mergeIn(v version, hasCopy bool) (State, error) {
 	case hasCopy:
 		value = s.Value
 	case blind:
-		value, err = p.replayer.mergeTwoWay(s, v)
+		value, err = p.replayer.mergeBlind(s, v)
 	case hasBase && v.seen.Minus(v.Label).SubsetOf(s.Seen):
 		// The usual case: the current value has all that the client had read, and lacks only its change.
 		value, err = p.replayer.applyChange(base, s, v)
@@ -244,10 +266,14 @@ func (p *Planner) mergeIn(v version, hasCopy bool) (State, error) {
 	if err != nil {
 		return State{}, err
 	}
+	if p.replayer.Inexact == "" && p.replayer.mayRevive(t) {
+		p.replayer.Inexact = InexactExpired
+	}
 	if !blind && p.isOutdatedBy(s, v) {
 		return s.with(v, value.WithAttributesOf(*v.Version)), nil
 	}
-	return s.with(v, value.WithAttributesOf(causal.Version{Value: s.Value}, *v.Version)), nil
+	sides := []version{{&causal.Version{Value: s.Value}, s.Seen}, p.replayer.asSeenByClient(v, t)}
+	return s.with(v, p.replayer.withSetAttributes(value, sides)), nil
 }
 
 // checkSibling returns an error if a write may not stay as a sibling. cause is the reason why it

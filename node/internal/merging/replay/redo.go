@@ -147,6 +147,7 @@ func (d *redo) fix(v version) error {
 		if value, err = d.revertedValue(v, before, revertedToMs); err != nil {
 			return err
 		}
+	case v.isReset(): // a replacement does not depend on what its client had read
 	default:
 		if value, err = d.replayer(nil, d.r.resolver).mergeThreeWay(read, State{Value: right}, v); err != nil {
 			return err
@@ -160,6 +161,7 @@ func (d *redo) fix(v version) error {
 	fixed.TimeMs = v.TimeMs
 	if v.kind() != causal.KindCheckpoint {
 		history.Change = causal.ChangeFrom(v.Summary().ID, right, fixed.Value)
+		history.Flags = v.Change().Flags
 	}
 	d.bytes += d.fixed.set(v, fixed)
 	if d.bytes > 2*maxTimelineBytes {

@@ -314,7 +314,7 @@ func TestVersionsOfFormat2(t *testing.T) {
 	if _, err := r.Merge(); err != nil || r.Inexact != "" {
 		t.Fatalf("got %v, inexact %q", err, r.Inexact)
 	}
-	old := held{c.read(0).value, causal.Token{Kind: causal.TokenPlain, Seen: c.objects[0].Basis()}}
+	old := held{value: c.read(0).value, token: causal.Token{Kind: causal.TokenPlain, Seen: c.objects[0].Basis()}}
 	sell(0)
 	c.put(0, old, 3, 2) // a retry of that write, after the upgrade
 	c.put(0, old, 2, 1)

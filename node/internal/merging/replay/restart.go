@@ -19,8 +19,7 @@ import (
 // on that, and have no log, so only the object decides. If its past no longer has the proof, b:1 is merged, and
 // the result is marked.
 //
-// b:1 may also be the retry, and arrive at the isolated node after a:4 was written. It counts as lapsed too. But
-// without the proof, nothing tells it from a write that is concurrent with a:4, so that result is not marked.
+// b:1 may also be the retry, and arrive at the isolated node after a:4 was written. The same holds then.
 
 // dropExpiredAttempts removes the heads whose writes have all expired before another head was written.
 func (h *history) dropExpiredAttempts() {
@@ -44,7 +43,7 @@ func (h *history) dropExpiredAttempts() {
 
 func (h *history) isExpiredAttempt(v version) bool {
 	restartMs := h.latestUnrelatedMs(v)
-	return v.HasChange() && restartMs > 0 && h.objectHasAttempts(h.expiredBy(restartMs), v)
+	return v.HasChange() && restartMs > 0 && h.objectHasAttempts(h.expiredBy(restartMs, h.lapsed), v)
 }
 
 // latestUnrelatedMs returns the time of the newest head that has no history in common with v, or 0.
@@ -58,11 +57,11 @@ func (h *history) latestUnrelatedMs(v version) (ms uint64) {
 }
 
 // expiredBy returns the histories of the object's lapsed versions whose deadline is not after ms.
-func (h *history) expiredBy(ms uint64) (dots causal.Dots) {
-	h.decodePast(h.lapsed)
+func (h *history) expiredBy(ms uint64, lapsed causal.Dots) (dots causal.Dots) {
+	h.decodePast(lapsed)
 	// Markers among the siblings do not count, because reads remove them before a merge.
 	for _, v := range h.stored[len(h.source.Versions):] {
-		if v.ExpiresMs != 0 && v.ExpiresMs <= ms && v.Label.SubsetOf(h.lapsed) {
+		if v.ExpiresMs != 0 && v.ExpiresMs <= ms && v.Label.SubsetOf(lapsed) {
 			dots = dots.Union(v.seen)
 		}
 	}
@@ -86,14 +85,50 @@ func (h *history) attemptsOfLapsed(t causal.Token, seen causal.Dots) (dots causa
 	return dots
 }
 
-// mayBeExpiredAttempt reports whether the head v is merged with a newer, unrelated value although it may have
-// a retry among the lapsed versions.
+// mayBeExpiredAttempt reports whether the head v is merged with an unrelated value although it may belong to an
+// earlier life of the key.
 func (r *Replayer) mayBeExpiredAttempt(v version) bool {
-	if r.lapsed.Empty() || r.resolver.IgnoresAncestor || v.Deleted || !v.HasChange() || r.latestUnrelatedMs(v) <= v.TimeMs {
+	lapsed := r.lapsed.Minus(r.expiredAttempts).Union(r.lapsedInWhole)
+	restartMs := r.latestUnrelatedMs(v)
+	if lapsed.Empty() || restartMs == 0 {
 		return false
 	}
-	// A retry is later than v, so it had not expired by then, and does not precede a dot that v has seen.
-	candidates := r.lapsed.Minus(r.expiredAttempts).Minus(r.expiredBy(v.TimeMs))
+	// A write that has started the key anew has nothing to do with the values that had expired by then. One that
+	// has changed such a value may be the late retry of one of its successors.
+	expired := r.expiredBy(v.TimeMs, lapsed)
+	if !v.seen.Intersect(expired).Empty() {
+		return r.mayHaveExpiredWith(v, lapsed)
+	}
+	mayBeRestart := v.TimeMs >= restartMs && startsAfter(v, lapsed)
+	return !mayBeRestart && r.mayHaveExpiredWith(v, lapsed.Minus(expired))
+}
+
+// startsAfter reports whether the history of v may have begun after the lapsed versions had expired. It has
+// not if it has a dot that precedes one of theirs.
+func startsAfter(v version, lapsed causal.Dots) bool {
+	return !slices.ContainsFunc(v.seen, func(seen causal.Range) bool {
+		return slices.ContainsFunc(lapsed, func(l causal.Range) bool { return l.Actor == seen.Actor && l.To > seen.From })
+	})
+}
+
+// mayRevive is like mayBeExpiredAttempt, for a write with the context t that is merged into the current value. A head
+// may have arrived since its client saw that the key had expired.
+func (r *Replayer) mayRevive(t causal.Token) bool {
+	if t.Kind != causal.TokenNothing || t.Lapsed.Empty() {
+		return false
+	}
+	return slices.ContainsFunc(r.heads, func(v version) bool {
+		return !v.seen.Intersect(t.Lapsed).Empty() && r.mayHaveExpiredWith(v, t.Lapsed)
+	})
+}
+
+// mayHaveExpiredWith reports whether v may have to expire with the candidates: because it has a retry among them, or
+// has only kept a deadline that they may have shortened.
+func (r *Replayer) mayHaveExpiredWith(v version, candidates causal.Dots) bool {
+	if r.resolver.IgnoresAncestor || v.Deleted || !v.HasChange() {
+		return false
+	}
+	// Neither precedes a dot that v has seen.
 	for _, seen := range v.seen {
 		candidates = candidates.Minus(causal.Dots{{Actor: seen.Actor, From: 1, To: seen.To}})
 	}
@@ -103,6 +138,7 @@ func (r *Replayer) mayBeExpiredAttempt(v version) bool {
 	if !v.kind().IsWrite() || candidates.Exceeds(longDots) {
 		return true // There is no id to search for, or the search would be too slow for a read.
 	}
+	keepsDeadline := v.Change().Flags.Has(causal.KeepsDeadline) && v.kind() != causal.KindFromNothing
 	_, found, err := r.findDuplicate(v.Change().ID, candidates, r.startOf(v.Label))
-	return found || err != nil
+	return keepsDeadline || found || err != nil
 }

@@ -28,7 +28,10 @@ func (p *Planner) beginStep(s State) {
 	p.siblings = slices.DeleteFunc(p.siblings, func(v causal.Version) bool { return v.Label.SubsetOf(r.Deferred) })
 	p.seen = s.Seen
 	p.isStep = true
-	p.addCheckpoint(s.Value.WithAttributesOf(r.object.Versions...), s.Seen)
+	value := r.withSetAttributes(s.Value, r.siblings())
+	r.findMark() // no later step repeats the merges of this one
+	p.setCurrent(s, nil)
+	p.addCheckpoint(value, s.Seen)
 }
 
 // isBeyondStep reports whether a client with the history seen has read versions that the step

@@ -30,6 +30,8 @@ type Operation struct {
 	// After is a context that the current value must include.
 	After  causal.Token
 	TimeMs uint64
+	// Flags tell which attributes the operation keeps. They are ignored before storage format 7.
+	Flags causal.WriteFlags
 	// Apply computes the new value from the current one. A tombstone means that the key has no value.
 	Apply func(current causal.Value) (causal.Value, error)
 }
@@ -58,6 +60,7 @@ func (p *Planner) Update(op Operation) (Planned, error) {
 	case !collected && !after.SubsetOf(s.Seen):
 		return Planned{}, ErrReplicaBehind
 	}
+	p.checkCurrent()
 	p.replayer.Inexact = ""
 	value, err := op.Apply(s.Value)
 	if err != nil {
@@ -81,7 +84,12 @@ func (p *Planner) Update(op Operation) (Planned, error) {
 	}
 	planned.Result = op.Key.WriteID()
 	value.TimeMs = resultTimeMs(op.TimeMs, s.Value.TimeMs)
-	p.replaceCurrent(p.draft(value, causal.ChangeFrom(op.Key.WriteID(), s.Value, value), s.Seen), nil)
+	change := causal.ChangeFrom(op.Key.WriteID(), s.Value, value)
+	if p.opts.Format7 {
+		change.Flags = op.Flags | p.flagsOf(op.After, value)
+	}
+	change.Mark = p.markAfter(op.After, p.replayer.Inexact)
+	p.replaceCurrent(p.draft(value, change, s.Seen), nil)
 	if op.InMinority {
 		p.setInMinority()
 	}
@@ -108,5 +116,9 @@ func (p *Planner) Rebase(current, base, value causal.Value) (causal.Value, error
 	if p.replayer.resolver.IgnoresAncestor {
 		return p.replayer.mergeTwoWay(s, v)
 	}
-	return p.replayer.mergeThreeWay(base, s, v)
+	merged, err := p.replayer.mergeThreeWay(base, s, v)
+	if err == nil {
+		p.replayer.markIfRefused(merged)
+	}
+	return merged, err
 }

@@ -11,10 +11,19 @@ type Write struct {
 	Value causal.Value
 	// Keyed is true if ID comes from an idempotency key.
 	Keyed bool
+	// Flags must be zero before storage format 7. The planner adds those that follow from Token and Value.
+	Flags causal.WriteFlags
 	// GrowthErr, if not nil, refuses the write unless it is known not to make the value larger.
 	GrowthErr error
-	// searched are dots that are known to have no copy of the write.
-	searched causal.Dots
+	// searched are dots that are known to have no copy of the write. reusesContext means that they have another
+	// write with its context.
+	searched      causal.Dots
+	reusesContext bool
+}
+
+// summary returns the summary of the write's version, as far as it is known before that is stored.
+func (w Write) summary() causal.Summary {
+	return causal.Summary{ID: w.ID, Flags: w.Flags, Deleted: w.Value.Deleted}
 }
 
 // identifiedByValue reports whether the write's id is only a hash of its value.
@@ -41,11 +50,13 @@ func (w *Write) Presearch(o causal.Object, log Log) {
 	}
 	h := newHistory(o, log)
 	behind = behind.Minus(h.lapsed)
-	if dot, found, err := h.findDuplicate(w.ID, behind, w.firstAttemptMs); found {
-		w.searched = behind.Minus(causal.DotsOf(dot))
+	m, err := h.search(w.summary(), behind, w.firstAttemptMs)
+	if m.isRetry {
+		w.searched = behind.Minus(causal.DotsOf(m.attempt))
 	} else if err == nil {
 		w.searched = behind
 	}
+	w.reusesContext = m.reused
 }
 
 // IsRetry reports whether o already contains an earlier attempt of w. It returns false unless w is
@@ -62,6 +73,6 @@ func (w Write) IsRetry(o causal.Object, log Log) bool {
 	if _, found := b.replayer.findLapsedDuplicate(w); found {
 		return true
 	}
-	_, found, _ := b.findDuplicate(w, b.replayer.coveredBy(w.Token, seen))
-	return found
+	m, _ := b.search(w, b.replayer.coveredBy(w.Token, seen))
+	return m.isRetry
 }

@@ -42,6 +42,7 @@ type Reporter struct {
 	Backlog           func() backlog.Backlog
 	TransferError     func() (reason, fullDisk string)
 	ChangeWarnings    func() []string
+	ReusedContexts    func() []string
 	StartRepair       func()
 	RequestCounts     func() (schema.RequestCounts, error)
 	AdmissionWarnings func() []string

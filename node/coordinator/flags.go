@@ -1,0 +1,53 @@
+package coordinator
+
+// With storage format 7, the version of an exact write records what its client has meant; see [causal.WriteFlags].
+// Merges go by the versions alone, so all nodes agree on them however the format is activated.
+
+import "dynamo/node/causal"
+
+// useFormat7 activates format 7 for an exact write, if it is available, and gives a put its flags. It follows
+// classify and keepAttributes on the node that has received the request.
+func (w *write) useFormat7() error {
+	format := w.c.settings.Format7
+	if !w.exact || !format.Available() {
+		w.flags = 0
+		return nil
+	}
+	isRevert := w.correction != nil && w.correction.Revert
+	replacesAny := w.IfMatch == "*" && w.Token == ""
+	if !w.Operation && (w.Replace || isRevert || replacesAny) {
+		w.flags |= causal.Reset
+	}
+	w.addReceiptForDeadline()
+	return format.Activate(w.ctx)
+}
+
+// adoptFormat7 is like useFormat7, for a write that another node has forwarded with these flags.
+func (w *write) adoptFormat7(flags causal.WriteFlags) error {
+	w.flags = flags
+	w.addReceiptForDeadline()
+	if flags == 0 {
+		return nil
+	}
+	return w.c.settings.Format7.Adopt()
+}
+
+// addReceiptForDeadline makes a put with a deadline leave a receipt, although it has no idempotency key. Its version is
+// dropped when the key expires, and a retry would then bring the value back. The context decides, so that all
+// attempts agree.
+func (w *write) addReceiptForDeadline() {
+	if w.kind == kindDirect && w.exact && w.clientContext.TagsWrites && w.Value.ExpiresMs != 0 {
+		w.keyed = true
+	}
+}
+
+// operationFlags returns the flags for the result of an operation; see withAttributes.
+func (ch change) operationFlags() (flags causal.WriteFlags) {
+	if ch.keepDeadline {
+		flags |= causal.KeepsDeadline
+	}
+	if len(ch.Value.Metadata) == 0 {
+		flags |= causal.KeepsMetadata
+	}
+	return flags
+}

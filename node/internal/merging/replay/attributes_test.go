@@ -1,0 +1,81 @@
+package replay
+
+import (
+	"fmt"
+	"testing"
+
+	"dynamo/internal/assert"
+	"dynamo/node/causal"
+)
+
+const keepsBoth = causal.KeepsDeadline | causal.KeepsMetadata
+
+// saveWith increments the counter that h holds. The metadata is the deadline as text.
+func (c *testCluster) saveWith(node int, h held, expiresMs uint64, flags causal.WriteFlags) held {
+	w := c.write(h, increment(h.value, 0))
+	w.Flags = flags
+	w.Value.ExpiresMs = expiresMs
+	w.Value.Metadata = []causal.Field{{Name: "deadline", Value: fmt.Sprint(expiresMs)}}
+	return c.mustSend(node, w)
+}
+
+func TestKeptAttributesHaveNoSay(t *testing.T) {
+	const never, soon, late = 0, 5000, 9000
+	for name, test := range map[string]struct {
+		// The key has the deadline old. One side sets soon, and the other writes old with these flags.
+		old      uint64
+		flags    causal.WriteFlags
+		deadline uint64
+		metadata uint64
+	}{
+		"kept":            {never, keepsBoth, soon, soon},
+		"kept and later":  {late, keepsBoth, soon, soon},
+		"only metadata":   {never, causal.KeepsMetadata, never, soon},
+		"only deadline":   {never, causal.KeepsDeadline, soon, never},
+		"a plain put":     {never, 0, never, never},
+		"renewed default": {late, causal.RenewsDeadline | causal.KeepsMetadata, late, soon},
+	} {
+		for _, otherNode := range []int{0, 1} {
+			for _, writes := range []int{1, 40} {
+				t.Run(fmt.Sprintf("%s/n%d/%d", name, otherNode, writes), func(t *testing.T) {
+					c := startAt7(t, 0)
+					c.saveWith(0, c.read(0), test.old, 0)
+					c.heal()
+					other := c.read(otherNode)
+					c.saveWith(0, c.read(0), soon, 0)
+					for range writes - 1 {
+						c.saveWith(0, c.read(0), soon, keepsBoth)
+					}
+					c.saveWith(otherNode, other, test.old, test.flags)
+					c.heal()
+					s, err := c.replayer(0).Merge()
+					assert.OK(t, err)
+					wantEqual(t, s.Value.ExpiresMs, test.deadline)
+					wantEqual(t, s.Value.Metadata[0].Value, fmt.Sprint(test.metadata))
+				})
+			}
+		}
+	}
+}
+
+// On a busy key, a client shortens the deadline that it has set itself, without a read in between.
+func TestDetachedPutSetsDeadline(t *testing.T) {
+	c := startAt7(t, 0)
+	c.options.MaxSiblings = 1
+	mine := c.read(0)
+	c.saveWith(0, c.read(0), 0, keepsBoth)
+	c.saveWith(0, c.saveWith(0, mine, 9000, 0), 5000, 0)
+	wantEqual(t, c.objects[0].Deadlines().LastMs, 5000)
+}
+
+func TestWriteAfterNewDeadlineKeepsKey(t *testing.T) {
+	c := startAt7(t, 0)
+	c.saveWith(0, c.read(0), 5000, 0)
+	c.clock = 6000
+	c.saveWith(1, c.read(1), 0, keepsBoth)
+	c.heal()
+	s, err := c.replayer(0).Merge()
+	assert.OK(t, err)
+	wantEqual(t, s.Value.ExpiresMs, 0)
+	c.wantMark(0, InexactExpired)
+}

@@ -1,0 +1,162 @@
+package replay
+
+import (
+	"cmp"
+	"slices"
+
+	"dynamo/node/causal"
+)
+
+// A merge that is not exact marks its result. Reads repeat the merge, and so the mark, while the siblings are
+// stored. A checkpoint or an operation replaces them although no client may have seen the mark, so it stores it:
+//
+//	a:5, b:9    merged as 140, concurrent-delete
+//	a:6 = 140   a checkpoint, with the mark
+//	a:7 = 141   an operation, with the mark
+//	a:8 = 40    a put with the context of a marked read
+//
+// Such a put ends the mark, even if it is concurrent with further operations. So does Options.MarkLifetime.
+
+// Reasons why a merge is not exact, as clients see them.
+const (
+	// InexactNoContext: a write without a context was merged with an existing value.
+	InexactNoContext = "no-context"
+	// InexactDelete: a value won over a concurrent delete that the resolver cannot merge, or a detached delete
+	// overlaps with another reset.
+	InexactDelete = "concurrent-delete"
+	// InexactResolved: a client's value has replaced siblings that have no exact merge.
+	InexactResolved = "resolved"
+	// InexactLegacy: a version from before format 3 was merged without its ancestor.
+	InexactLegacy = "legacy"
+	// InexactExpired: a sibling that may have expired was merged with a value that started the key anew.
+	InexactExpired = "expired"
+	// InexactReused: two writes have the same context, so a change that both contain counts twice.
+	InexactReused = "reused-context"
+	// InexactInvalid: a merge has given a value that Resolver.Refuses.
+	InexactInvalid = "invalid-value"
+	// InexactUnverified: the resolver has not passed the law check.
+	InexactUnverified = "unverified"
+)
+
+// StoredMark returns the reason in the mark of a version, or "".
+func StoredMark(v *causal.Version) string { return reasonOf(v.Change().Mark) }
+
+func reasonOf(m *causal.Mark) string {
+	if m == nil {
+		return ""
+	}
+	return m.Reason
+}
+
+// markMerged sets r.Inexact and r.mark after the heads have been merged to value.
+func (r *Replayer) markMerged(value causal.Value) {
+	if r.Inexact == "" && slices.ContainsFunc(r.heads, r.mayBeExpiredAttempt) {
+		r.Inexact = InexactExpired
+	}
+	if r.object.WithoutMarkers().NeedsMerge() {
+		r.markIfRefused(value)
+	}
+	r.findMark()
+}
+
+// findMark sets r.mark to that of the merges so far or, if they have none, to the latest one that a head has stored.
+func (r *Replayer) findMark() {
+	r.mark = nil
+	if IsLasting(r.Inexact) {
+		r.mark = &causal.Mark{Reason: r.Inexact}
+		return
+	}
+	for _, v := range r.heads {
+		m := v.Change().Mark
+		if m != nil && (r.mark == nil || m.SinceMs > r.mark.SinceMs) && !r.wasMarkSeen(v) {
+			r.mark = m
+		}
+	}
+	r.Inexact = cmp.Or(reasonOf(r.mark), r.Inexact)
+}
+
+// markIfRefused marks the result of a merge if the keyspace would not accept it from a client.
+func (r *Replayer) markIfRefused(merged causal.Value) {
+	if r.Inexact == "" && !merged.Deleted && r.resolver.Refuses != nil && r.resolver.Refuses(merged) {
+		r.Inexact = InexactInvalid
+	}
+}
+
+// IsLasting reports whether a mark is stored with the merged value. InexactUnverified is not, because it ends
+// with the resolver's next law check.
+func IsLasting(inexact string) bool { return inexact != "" && inexact != InexactUnverified }
+
+// wasMarkSeen reports whether a write that is concurrent with the head v has the context of a marked read.
+func (r *Replayer) wasMarkSeen(v version) (seen bool) {
+	// If a version is missing, the mark stays.
+	_ = r.scanWrites(r.seen.Minus(v.seen), func(s causal.Summary) { seen = seen || s.Flags.Has(causal.SawMark) })
+	return seen
+}
+
+// reusesContext reports whether two different writes have the same context, and add up. Two replacements, or
+// two deletes, do not.
+func reusesContext(a, b causal.Summary) bool {
+	if a.ID.ContextTag() != b.ID.ContextTag() || a.ID == b.ID {
+		return false
+	}
+	_, isRevert := ParseRevertID(a.ID) // the ids of all reverts start alike
+	overlap := isReset(a) && isReset(b) && a.Deleted == b.Deleted
+	return !isRevert && !overlap
+}
+
+// isUnreportedReuse is like reusesContext, but false if the response to either write had the mark. Readers get the
+// mark only if the two writes have met later.
+func isUnreportedReuse(a, b causal.Summary) bool {
+	return !(a.Flags | b.Flags).Has(causal.ReusesContext) && reusesContext(a, b)
+}
+
+// setCurrent makes the result of the replayer's latest merge the planner's current value.
+func (p *Planner) setCurrent(s State, err error) {
+	p.current = &s
+	p.currentErr = err
+	p.currentInexact = p.replayer.Inexact
+	p.currentMark = nil
+	switch m := p.replayer.mark; {
+	case err != nil || m == nil:
+	case m.SinceMs == 0:
+		p.markCurrent(m.Reason)
+	case m.SinceMs+uint64(p.opts.MarkLifetime.Milliseconds()) > p.opts.NowMs:
+		p.currentMark = m
+	default:
+		p.currentInexact = ""
+	}
+}
+
+// checkCurrent marks the current value if writes have been merged into it, and the result is refused. That takes a
+// call of the resolver, so it is done once for all these writes.
+func (p *Planner) checkCurrent() {
+	if p.isUnchecked && p.currentMark == nil && p.opts.Format7 {
+		p.replayer.Inexact = ""
+		p.replayer.markIfRefused(p.current.Value)
+		p.markCurrent(p.replayer.Inexact)
+	}
+	p.isUnchecked = false
+}
+
+// markCurrent gives the current value the mark of a new merge, if there is one and it can be stored.
+func (p *Planner) markCurrent(inexact string) {
+	if p.opts.Format7 && IsLasting(inexact) {
+		p.currentMark = p.newMark(inexact)
+		p.currentInexact = inexact
+	}
+}
+
+func (p *Planner) newMark(inexact string) *causal.Mark {
+	return &causal.Mark{Reason: inexact, SinceMs: max(p.opts.NowMs, 1)}
+}
+
+// markAfter returns the mark for the result of an operation with the context t. inexact is that of its own merge.
+func (p *Planner) markAfter(t causal.Token, inexact string) *causal.Mark {
+	switch {
+	case p.opts.Format7 && IsLasting(inexact):
+		return p.newMark(inexact)
+	case t.Marked:
+		return nil
+	}
+	return p.currentMark
+}

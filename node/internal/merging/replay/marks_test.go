@@ -1,0 +1,131 @@
+package replay
+
+import (
+	"fmt"
+	"testing"
+
+	"dynamo/internal/assert"
+	"dynamo/node/causal"
+)
+
+// loseDelete stores the checkpoint of a merge in which changes win over a delete.
+func loseDelete(c *testCluster) {
+	c.resolver.MergesDeletes = false
+	c.put(0, c.read(0))
+	c.sell(1, 40)
+	c.heal()
+	if !c.checkpoint(0) {
+		c.t.Fatal("no checkpoint was stored")
+	}
+}
+
+func TestMarkLastsUntilClientHasSeenIt(t *testing.T) {
+	c := startAt7(t, 10)
+	unmarked := c.read(0)
+	loseDelete(c)
+	c.wantMark(0, InexactDelete)
+	marked := c.read(0)
+
+	assert.OK(t, c.update(0, incrementOperation("a/1", 0)))
+	c.wantMark(0, InexactDelete)
+	c.put(0, unmarked, 11)
+	c.wantMark(0, InexactDelete)
+
+	c.join(1, 0)
+	assert.OK(t, c.update(1, incrementOperation("a/2", 0)))
+	c.put(0, marked, 40)
+	c.wantMark(0, "")
+	c.heal() // with an operation that has taken over the mark
+	c.wantMark(0, "")
+	c.want(0, 43)
+}
+
+func TestMarkEndsWithItsLifetime(t *testing.T) {
+	c := startAt7(t, 10)
+	c.options.NowMs = 1000
+	loseDelete(c)
+	halfMs := uint64(c.options.MarkLifetime.Milliseconds()) / 2
+	for i, want := range []string{InexactDelete, ""} {
+		c.options.NowMs += halfMs
+		assert.OK(t, c.update(0, incrementOperation(fmt.Sprint("a/", i), 0)))
+		c.wantMark(0, want)
+	}
+}
+
+func TestNothingNewIsStoredBeforeFormat7(t *testing.T) {
+	c := startAt(t, 10)
+	loseDelete(c)
+	op := incrementOperation("a/1", 0)
+	op.Flags = causal.KeepsDeadline
+	assert.OK(t, c.update(0, op))
+	c.put(0, c.read(0))
+	for _, v := range c.log.versions {
+		wantEqual(t, causal.Object{Versions: []causal.Version{v}}.Format(), 3)
+	}
+}
+
+func TestReusedContext(t *testing.T) {
+	for _, between := range []int{0, 50, PageDots + 1} {
+		c := startAt7(t, 10)
+		form := c.read(0)
+		wantEqual(t, c.put(0, form, 12).inexact, "")
+		wantEqual(t, c.put(0, form, 12).inexact, "") // a retry
+		for i := range between {
+			assert.OK(t, c.update(0, incrementOperation(fmt.Sprint("a/", i), 1)))
+		}
+		wantEqual(t, c.put(0, form, 13).inexact, InexactReused)
+		wantEqual(t, c.read(0).value[0], 15)
+		c.wantMark(0, "") // the client has been told
+	}
+}
+
+func TestReusedContextOnTwoSides(t *testing.T) {
+	for _, later := range []int{0, 3} {
+		c := startAt7(t, 10)
+		form := c.read(0)
+		for node := range 2 {
+			wantEqual(t, c.put(node, form, byte(12+node)).inexact, "")
+			c.sell(node, later)
+		}
+		c.heal()
+		c.wantMark(0, InexactReused)
+	}
+}
+
+func TestReplacementsMayShareContext(t *testing.T) {
+	c := startAt7(t, 10)
+	form := c.read(0)
+	for _, value := range []byte{12, 13} {
+		wantEqual(t, c.mustSend(0, c.replacement(form, value)).inexact, "")
+	}
+	c.want(0, 13)
+	c.wantMark(0, "")
+}
+
+func TestRefusedMergeIsMarked(t *testing.T) {
+	for _, maxSiblings := range []int{16, 1} { // merged by the reader, and by the queue
+		c := startAt7(t, 9)
+		c.options.MaxSiblings = maxSiblings
+		c.resolver.Refuses = func(v causal.Value) bool { return v.Bytes[0] > 10 }
+		first, second := c.read(0), c.read(0)
+		c.put(0, first, 10)
+		c.wantMark(0, "")
+		c.put(0, second, 10)
+		c.wantMark(0, InexactInvalid)
+		c.put(0, c.read(0), 10)
+		c.wantMark(0, "")
+	}
+}
+
+// A put has neither a deadline nor an idempotency key, and is repeated after the key has expired.
+func TestPossibleRetryOfExpiredWriteIsMarked(t *testing.T) {
+	for later, want := range map[int]string{3: "", 40: InexactExpired} {
+		c := startAt7(t, 10)
+		w := c.write(c.read(0), []byte{11})
+		c.mustSend(0, w)
+		c.ttlMs = 10
+		c.sell(0, later)
+		c.nowMs = 20
+		wantEqual(t, c.mustSend(0, w).inexact, want)
+	}
+}

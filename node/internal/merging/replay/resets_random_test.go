@@ -1,0 +1,201 @@
+package replay
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"dynamo/internal/testenv"
+	"dynamo/node/causal"
+)
+
+// TestRandomResets mixes changes, deletes and replacements, with retries on all replicas. Its model knows only
+// which requests each client had seen: a value is the winning reset, plus the changes that no reset has seen.
+func TestRandomResets(t *testing.T) {
+	first := testenv.FirstSeed(t)
+	for name, config := range map[string]struct {
+		deletes, replacements, joins int
+	}{
+		"deletes":       {deletes: 20, joins: 15},
+		"deletes apart": {deletes: 20, joins: 2},
+		"both":          {deletes: 10, replacements: 15, joins: 15},
+		"both apart":    {deletes: 10, replacements: 15, joins: 2},
+	} {
+		for seed := first; seed < first+*seeds; seed++ {
+			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
+				rng := rand.New(rand.NewPCG(seed, 2))
+				var steps []resetStep
+				for len(steps) < 150 {
+					s := resetStep{kind: "join", node: rng.IntN(3), number: len(steps), from: rng.IntN(3)}
+					switch n, kind := rng.IntN(80+config.joins), rng.IntN(100); {
+					case n < 33 && kind < config.deletes:
+						s.kind = "delete"
+					case n < 33 && kind < config.deletes+config.replacements:
+						s.kind = "replace"
+					case n < 33:
+						s.kind = "change"
+					case n < 78: // a recent request, which may have been sent before
+						s.kind, s.number = "send", s.number-1-rng.IntN(8)
+					case n < 80:
+						s.kind = "checkpoint"
+					}
+					steps = append(steps, s)
+				}
+				steps = append(steps, resetStep{kind: "join", from: 1}, resetStep{kind: "join", from: 2}, resetStep{kind: "change", number: len(steps)})
+				if _, err := runResets(t, steps); err != nil {
+					trace, err := runResets(t, shrinkResets(t, steps))
+					t.Fatalf("%v\n%s", err, strings.Join(trace, "\n"))
+				}
+			})
+		}
+	}
+}
+
+type resetStep struct {
+	kind               string
+	node, number, from int
+}
+
+type resetRequest struct {
+	write   Write
+	isReset bool
+	// knew has the numbers of the requests that the client had seen.
+	knew map[int]bool
+	// firstMs and lastMs are the times of the stored attempts.
+	firstMs, lastMs uint64
+}
+
+// shrinkResets removes steps for as long as the run still fails.
+func shrinkResets(t *testing.T, steps []resetStep) []resetStep {
+	for before := 0; before != len(steps); {
+		before = len(steps)
+		for i := len(steps) - 1; i >= 0; i-- {
+			fewer := slices.Concat(steps[:i], steps[i+1:])
+			if _, err := runResets(t, fewer); err != nil {
+				steps = fewer
+			}
+		}
+	}
+	return steps
+}
+
+// resetRun plays steps on a cluster. Request n owns counter n: a change sets it to 1, and a replacement to 100.
+type resetRun struct {
+	*testCluster
+	requests map[int]*resetRequest
+	numberAt map[causal.Dot]int
+	trace    []string
+}
+
+func runResets(t *testing.T, steps []resetStep) (trace []string, _ error) {
+	r := resetRun{testCluster: newCluster7(t), requests: map[int]*resetRequest{}, numberAt: map[causal.Dot]int{}}
+	for _, s := range steps {
+		var err error
+		switch s.kind {
+		case "join":
+			r.join(s.node, s.from)
+			r.logf("n%d gets the object of n%d", s.node, s.from)
+		case "checkpoint":
+			r.logf("n%d: checkpoint %v", s.node, r.checkpoint(s.node))
+		case "send":
+			err = r.sendRequest(s)
+		default:
+			err = r.prepareRequest(s)
+		}
+		if err != nil {
+			return r.trace, err
+		}
+	}
+	return r.trace, nil
+}
+
+func (r *resetRun) logf(format string, args ...any) {
+	r.trace = append(r.trace, fmt.Sprintf(format, args...))
+}
+
+func (r *resetRun) sendRequest(s resetStep) error {
+	req := r.requests[s.number]
+	if req == nil {
+		return nil
+	}
+	r.clock++
+	req.write.Value.TimeMs = r.clock
+	_, minted, err := r.send(s.node, req.write)
+	if len(minted) > 0 && minted[0].Change().Kind.IsWrite() {
+		r.numberAt[minted[0].Dot()] = s.number
+		req.firstMs, req.lastMs = cmp.Or(req.firstMs, r.clock), r.clock
+	}
+	r.logf("n%d gets #%d, stores %d versions", s.node, s.number, len(minted))
+	return err
+}
+
+// prepareRequest reads the key, checks its value, and builds a write with that context.
+func (r *resetRun) prepareRequest(s resetStep) error {
+	req := &resetRequest{isReset: s.kind != "change", knew: map[int]bool{}}
+	for d := range r.objects[s.node].Basis().All().All() {
+		if n, ok := r.numberAt[d]; ok {
+			req.knew[n] = true
+		}
+	}
+	h, err := r.tryRead(s.node)
+	got := map[int]byte{}
+	for n, count := range h.value {
+		if count != 0 {
+			got[n] = count
+		}
+	}
+	r.logf("#%d, a %s, reads %v from n%d", s.number, s.kind, got, s.node)
+	allowed := r.allowedValues(req.knew)
+	if err != nil || h.inexact != "" || !slices.ContainsFunc(allowed, func(want map[int]byte) bool { return maps.Equal(got, want) }) {
+		return fmt.Errorf("got %v, mark %q, error %v; want one of %v", got, h.inexact, err, allowed)
+	}
+	switch s.kind {
+	case "change":
+		req.write = r.write(h, increment(h.value, s.number))
+	case "delete":
+		req.write = r.write(h, nil)
+	case "replace":
+		req.write = r.replacement(h, append(make([]byte, s.number), 100)...)
+	}
+	r.requests[s.number] = req
+	return nil
+}
+
+// allowedValues returns the value after the requests in has. There are several if it depends on the attempt which
+// replacement is the newest.
+func (r *resetRun) allowedValues(has map[int]bool) (allowed []map[int]byte) {
+	wiped := map[int]bool{}
+	for n := range has {
+		if r.requests[n].isReset {
+			maps.Copy(wiped, r.requests[n].knew)
+		}
+	}
+	changes := map[int]byte{}
+	var replacements []int
+	var newestMs uint64
+	for n := range has {
+		switch req := r.requests[n]; {
+		case wiped[n] || req.write.Value.Deleted:
+		case req.isReset:
+			replacements = append(replacements, n)
+			newestMs = max(newestMs, req.firstMs)
+		default:
+			changes[n] = 1
+		}
+	}
+	if len(replacements) == 0 {
+		return []map[int]byte{changes}
+	}
+	for _, n := range replacements {
+		if r.requests[n].lastMs >= newestMs {
+			want := maps.Clone(changes)
+			want[n] = 100
+			allowed = append(allowed, want)
+		}
+	}
+	return allowed
+}
