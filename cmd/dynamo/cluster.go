@@ -74,7 +74,7 @@ func printHorizons(out io.Writer, horizons []schema.KeyspaceHorizon) {
 	}
 }
 
-// printHealth prints the members whose disks are full, and those that a rolling restart must wait for.
+// printHealth prints the members whose disks are full, reused contexts, and the members that a rolling restart must wait for.
 func (r *remote) printHealth(c *cobra.Command) {
 	var reports schema.ClusterHealth
 	if err := r.call(c, client.Request{Method: http.MethodGet, Path: client.Path("cluster", "health")}, &reports, nil); err != nil {
@@ -85,6 +85,7 @@ func (r *remote) printHealth(c *cobra.Command) {
 			fmt.Fprintf(c.OutOrStdout(), "\nwarning: the disk of %s is full: make space on it, add a node to its zone, or replace it\n", n.ID)
 		}
 	}
+	printReusedContexts(c.OutOrStdout(), reports)
 	unsynced := slices.DeleteFunc(reports.Nodes, func(n schema.NodeHealth) bool { return n.HealthReport == nil || len(n.WaitsFor) == 0 })
 	if len(unsynced) == 0 {
 		return
@@ -92,6 +93,21 @@ func (r *remote) printHealth(c *cobra.Command) {
 	fmt.Fprintln(c.OutOrStdout(), "\n"+`These members are not synced; check with "dynamo cluster can-stop" before you stop a node:`)
 	for _, n := range unsynced {
 		fmt.Fprintf(c.OutOrStdout(), "  %s: %s\n", n.ID, strings.Join(n.WaitsFor, "; "))
+	}
+}
+
+// printReusedContexts prints a warning for each keyspace in which some member has seen a reused context.
+func printReusedContexts(out io.Writer, reports schema.ClusterHealth) {
+	var keyspaces []string
+	for _, n := range reports.Nodes {
+		if n.HealthReport != nil {
+			keyspaces = append(keyspaces, n.ReusedContexts...)
+		}
+	}
+	slices.Sort(keyspaces)
+	for _, keyspace := range slices.Compact(keyspaces) {
+		fmt.Fprintf(out, "\nwarning: a client of keyspace %s has sent different values with one context in the last 15 minutes (reused-context), "+
+			"so a change may count twice: make it send the context of its latest response\n", keyspace)
 	}
 }
 

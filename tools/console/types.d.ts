@@ -101,6 +101,7 @@ declare namespace Api {
     };
     hints?: { for: string; count: number; bytes: number; oldest_seconds: number }[];
     quarantined?: string[];
+    reused_contexts?: string[];
     requests?: { reads: number; writes: number; errors: number; seconds: Record<string, number> };
     merges?: { calls: number; failures: number; trials: number };
     clock_seconds?: number;

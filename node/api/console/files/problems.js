@@ -55,6 +55,8 @@ export function problems() {
     for (const keyspace of node.report.quarantined ?? []) (broken[keyspace] ??= []).push(id);
   }
   for (const [keyspace, ids] of Object.entries(broken)) found.push(quarantined(keyspace, ids));
+  const reusing = new Set([...nodes.values()].flatMap((node) => node.report.reused_contexts ?? []));
+  for (const keyspace of reusing) found.push(reusedContext(keyspace));
   for (const w of transfers?.waiting ?? [])
     // A node that is not running is reported above.
     if (w.blocked && !starting.some((m) => m.id === w.node)) found.push(blocked(w));
@@ -96,6 +98,14 @@ const shortened = (horizon) => ({
   text:
     `${horizon.shortened_by} has too little space for history. Older retries and contexts are refused, ` +
     'and keys may not merge after a longer outage of a node. Raise history_bytes, or add disk space.',
+});
+/** @param {string} keyspace @returns {Trouble} */
+const reusedContext = (keyspace) => ({
+  level: 'warn',
+  title: `A client of ${keyspace} reuses contexts`,
+  text:
+    'In the last 15 minutes, different values were saved with one context (reused-context), so a change may count twice. ' +
+    'Make the client send the context of its latest response with each save.',
 });
 /** @param {Api.Waiting} w @returns {Trouble} */
 const blocked = (w) => ({
