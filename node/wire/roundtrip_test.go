@@ -27,6 +27,9 @@ func fill(t *rapid.T, v reflect.Value) {
 		*p = causal.Value{ContentType: "text/plain", TimeMs: rapid.Uint64().Draw(t, "time")}
 		fill(t, reflect.ValueOf(&p.Bytes).Elem())
 		return
+	case *causal.WriteFlags:
+		*p = causal.WriteFlags(rapid.ByteMax(byte(causal.AllWriteFlags)).Draw(t, "flags"))
+		return
 	case *problem.Error:
 		for _, field := range []any{&p.Code, &p.Detail, &p.Retryable, &p.MaybeStored} {
 			fill(t, reflect.ValueOf(field).Elem())

@@ -76,10 +76,6 @@ func explain(reason string) string {
 		consequence = "a value has won over a concurrent delete"
 	case "expired":
 		consequence = "this value may include one that has expired"
-	case "reused-context":
-		consequence = "two writes had the same context, so a change that both contain counts twice; use the context of the latest response"
-	case "invalid-value":
-		consequence = "concurrent writes have given a value that the keyspace would refuse; correct it"
 	case "resolved":
 		consequence = "a client's value has replaced siblings that had no exact merge"
 	case "unverified":
