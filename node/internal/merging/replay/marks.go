@@ -38,8 +38,15 @@ const (
 	InexactUnverified = "unverified"
 )
 
-// StoredMark returns the reason in the mark of a version, or "".
-func StoredMark(v *causal.Version) string { return reasonOf(v.Change().Mark) }
+// StoredMark returns the reason in the first mark among siblings that need no merge, or "".
+func StoredMark(siblings []causal.Version) string {
+	for i := range siblings {
+		if m := siblings[i].Change().Mark; m != nil {
+			return m.Reason
+		}
+	}
+	return ""
+}
 
 func reasonOf(m *causal.Mark) string {
 	if m == nil {
