@@ -6,11 +6,10 @@ import (
 	"reflect"
 
 	"dynamo/resolver/guest"
-	"dynamo/resolver/guest/exact"
 )
 
 // JSON registers a merge of JSON values. Call it once, in the initializer of a package-level variable. It
-// decodes with [exact.Decode], so a value with a field that T lacks is refused.
+// decodes as [dynamo/resolver/guest/exact.Decode] does, so a value with a field that T lacks is refused.
 //
 // base is the zero T for a new key. With the option MergesDeletes of package features, so is a side that has
 // deleted the key. A result that has only zero fields and empty maps and slices then deletes the key.
@@ -22,6 +21,7 @@ func overJSON[T any](merge func(base, older, newer T) (T, error)) adapter {
 	// Each merge starts from the state after initialization, so fill the type cache of encoding/json now.
 	// An empty slice does that without calling a method of T.
 	_, _ = json.Marshal([]T{})
+	decode := newDecoder[T]()
 
 	return func(base, older, newer []byte) ([]byte, error) {
 		var values [3]T
@@ -29,7 +29,8 @@ func overJSON[T any](merge func(base, older, newer T) (T, error)) adapter {
 			if encoded == nil {
 				continue
 			}
-			if err := exact.Decode(bytes.TrimPrefix(encoded, []byte("\ufeff")), &values[i]); err != nil {
+			var err error
+			if values[i], err = decode(bytes.TrimPrefix(encoded, []byte("\ufeff"))); err != nil {
 				return nil, err
 			}
 		}
