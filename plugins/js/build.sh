@@ -22,9 +22,9 @@ tool() {
 	"$work/node_modules/.bin/$name" --enable-bulk-memory --enable-nontrapping-float-to-int --enable-sign-ext --enable-mutable-globals \
 		--enable-multivalue --enable-reference-types "$@"
 }
-# wasm-ld imports the memory from "env". wasm-merge needs the name of the module that exports it.
+# wasm-ld imports the memory and the table from "env". wasm-merge needs the name of the module that exports them.
 node -e 'let [from, to] = process.argv.slice(1)
-	fs.writeFileSync(to, fs.readFileSync(from, "latin1").replace("env\x06memory", "qjs\x06memory"), "latin1")' host.wasm "$work/linked.wasm"
+	fs.writeFileSync(to, fs.readFileSync(from, "latin1").replace(/env(\x06memory|\x19__indirect_function_table)/g, "qjs$1"), "latin1")' host.wasm "$work/linked.wasm"
 node patch.cjs "$work/node_modules/quickjs-wasi/quickjs.wasm" "$work/quickjs.wasm"
 tool wasm-merge "$work/linked.wasm" env "$work/quickjs.wasm" qjs --skip-export-conflicts -o "$work/all.wasm"
 tool wasm-metadce "$work/all.wasm" --graph-file=exports.json -o "$work/engine.wasm" >/dev/null

@@ -5,6 +5,10 @@
 
 	globalThis.DELETE = Symbol('DELETE')
 
+	// equalData is defined in engine.c. It returns undefined where only compare can decide, and so always in Node.js.
+	const equalData = globalThis.equalData ?? (() => undefined)
+	delete globalThis.equalData
+
 	// plain converts the top level of an object as JSON.stringify does. In addition, a Set becomes a
 	// sorted array and a Map becomes an object. Data that JSON.stringify would drop is refused.
 	const plain = (v, key = '') => {
@@ -71,7 +75,7 @@
 
 	const isRecord = v => v != null && Object.getPrototypeOf(v) === Object.prototype
 	const fieldOf = (record, field) => record && Object.hasOwn(record, field) ? record[field] : undefined
-	const same = (a, b) => a === b || a !== undefined && b !== undefined && !compare(a, b)
+	const same = (a, b) => a === b || a !== undefined && b !== undefined && (equalData(a, b) ?? !compare(a, b))
 
 	const hasElements = v => Array.isArray(v) && v.length > 0
 
@@ -95,18 +99,24 @@
 		return present.length < changed.length ? undefined : isRecord(was) && present.includes(null) ? null : merged
 	}
 
+	const mergeFieldOf = (records, field, ancestor) => mergeField(field, records.map(r => fieldOf(r, field)), fieldOf(ancestor, field))
+
 	const mergeFields = globalThis.mergeFields = (records, ancestor, merged) => {
 		const result = { ...merged }
+		if (!records.every(isRecord)) throw new TypeError('mergeFields needs objects')
+		const { hasOwn } = Object
+		const [first, second] = records, isThreeWay = records.length === 2 && isRecord(ancestor)
 		for (const record of records) {
-			if (!isRecord(record)) throw new TypeError('mergeFields needs objects')
 			for (const field in record) {
-				if (Object.hasOwn(result, field)) continue
-				const value = mergeField(field, records.map(r => fieldOf(r, field)), fieldOf(ancestor, field))
+				if (hasOwn(result, field)) continue
+				// Most fields of a large document are unchanged. This shortcut for them calls no interpreted function.
+				const isUnchanged = isThreeWay && equalData(first[field], ancestor[field]) && equalData(second[field], ancestor[field])
+				const value = isUnchanged ? ancestor[field] : mergeFieldOf(records, field, ancestor)
 				if (value !== undefined) result[field] = value
 			}
 		}
 		return result
 	}
 
-	return { plain, compare, isRecord }
+	return { plain, compare, isRecord, equalData }
 })())

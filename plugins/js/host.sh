@@ -18,4 +18,5 @@ trap 'rm -rf "$work"' EXIT
 "$clang" --target=wasm32 -std=c11 -Os -mbulk-memory -ffreestanding -I"$work" \
 	-Wall -Wextra -Werror -Wno-unused-parameter -c -o "$work/engine.o" "$source/engine.c"
 "$clang" --target=wasm32 -nostdlib -Wl,--no-entry -Wl,--strip-all -Wl,--import-memory \
+	-Wl,--import-table -Wl,--table-base=533 \
 	-Wl,--global-base=1024 -Wl,-z,stack-size=32768 -o "$out" "$work/engine.o"

@@ -21,4 +21,7 @@ replace('41949ec700' + '4130360200', '41fc878000' + '4130360200')
 // very large frames get here before they reach the host's call depth limit.
 replace('41fa96c100', '0001010101')
 
+// Add a slot to the function table, for equal_data of engine.c. host.sh passes its index, 533, to the linker.
+replace('040501700095' + '04', '040501700096' + '04')
+
 fs.writeFileSync(output, wasm)
