@@ -26,6 +26,10 @@ func (n *Node) openMerger() error {
 		Verdicts: storedVerdicts{n.store},
 		Engine:   n.opts.Engine,
 
+		// Release 0.7 would run out of fuel on merges that this node completes. The gate opens after the
+		// merger, but before the first merge.
+		AllowsExtraFuel: func() bool { return n.format.For(7).Available() },
+
 		MergeBytes: uint64(n.memory.MergeBytes),
 		IdleBytes:  uint64(n.memory.IdleInstanceBytes),
 	}

@@ -2,6 +2,7 @@ package resolver
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,7 +22,7 @@ func callError(t *invocation, what string, err error) *Error {
 	exit, exited := errors.AsType[*sys.ExitError](err)
 	switch {
 	case errors.Is(err, fuel.ErrExhausted):
-		return &Error{Code: CodeFuel, Message: what + t.stackTrace(err), Err: fuel.ErrExhausted}
+		return &Error{Code: CodeFuel, Message: what + t.stackTrace(err), Err: fmt.Errorf("%w; %s", fuel.ErrExhausted, fuelAdvice)}
 	case exited && t.Err() != nil:
 		return interruptError(t, what)
 	case exited:

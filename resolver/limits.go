@@ -30,6 +30,9 @@ type Limits struct {
 	// Larger requests get more; see FuelOf. Fuel use is the same on all machines. Timeout should be
 	// longer than the fuel lasts.
 	Fuel uint64
+	// ExtraFuelPerByte lets the fuel limit grow on where FuelOf has reached its maximum, up to a request
+	// with three values of 1 MiB. It is 0 in DefaultLimits, and at most 1 million.
+	ExtraFuelPerByte uint64
 }
 
 // Each of the first fuelBytes bytes of a request adds Limits.Fuel/fuelDivisor to the fuel limit.
@@ -38,15 +41,31 @@ type Limits struct {
 const (
 	fuelDivisor = 10_000
 	fuelBytes   = 19 * fuelDivisor
+	// More than unlimitedFuel is never used up, and adding to it could overflow.
+	unlimitedFuel = 1 << 56
 )
 
-// FuelOf returns the fuel limit for a request frame of the given size. It depends on nothing else,
-// so the same requests run out of fuel on all nodes.
+// FuelOf returns the fuel limit for a request frame of the given size, without ExtraFuelPerByte. It depends
+// on nothing else, so the same requests run out of fuel on all nodes.
 func (l Limits) FuelOf(requestBytes int) uint64 {
-	if l.Fuel > 1<<56 {
-		return l.Fuel // effectively unlimited, and the sum could overflow
+	if l.Fuel > unlimitedFuel {
+		return l.Fuel
 	}
 	return l.Fuel + l.Fuel/fuelDivisor*uint64(min(requestBytes, fuelBytes))
+}
+
+const (
+	// Limits.ExtraFuelPerByte applies to the bytes of a request from fuelBytes to extraFuelBytes.
+	extraFuelBytes      = 3_190_000
+	maxExtraFuelPerByte = 1_000_000
+)
+
+// extraFuelOf returns the fuel that a request gets in addition to FuelOf.
+func (l Limits) extraFuelOf(requestBytes int) uint64 {
+	if l.Fuel > unlimitedFuel {
+		return 0
+	}
+	return l.ExtraFuelPerByte * uint64(max(min(requestBytes, extraFuelBytes)-fuelBytes, 0))
 }
 
 // interpreterByteWeight multiplies the request size from which the fuel limit is computed, for a
@@ -94,6 +113,8 @@ func (l Limits) validate() error {
 		return errors.New("limit CallDepth must be from 1 to 4000")
 	case l.Fuel == 0:
 		return errors.New("limit Fuel must be positive")
+	case l.ExtraFuelPerByte > maxExtraFuelPerByte:
+		return errors.New("limit ExtraFuelPerByte must be at most 1 million")
 	}
 	return nil
 }

@@ -40,10 +40,10 @@ func (m *Module) Merge(ctx context.Context, req Request, maxOutputBytes int) (Re
 		return frame.AppendRequest(dst, req)
 	})
 	if err != nil {
-		return Response{}, outcome, err
+		return Response{}, outcome, m.withMemoryCause(err, outcome)
 	}
 	resp, err = complete(resp, req)
-	return resp, outcome, err
+	return resp, outcome, m.withMemoryCause(err, outcome)
 }
 
 // acquire waits for an execution slot and keeps the module open until release is called.
@@ -79,7 +79,7 @@ type call struct {
 func (m *Module) invoke(ctx context.Context, c call, maxOutputBytes int, encode func([]byte) []byte) (Response, Outcome, error) {
 	r := m.runtime
 	if uint64(c.size) > r.limits.MemoryBytes {
-		return Response{}, Outcome{}, failf(CodeMemory, "request of %d bytes, memory of %d", c.size, r.limits.MemoryBytes)
+		return Response{}, Outcome{}, &Error{Code: CodeMemory, Message: fmt.Sprintf("request of %d bytes", c.size), Err: ErrMemoryLimit}
 	}
 	limit := r.limits.OutputBytes
 	if maxOutputBytes > 0 {
@@ -134,11 +134,8 @@ func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte)
 		o.Program = programName
 	}
 	l := m.runtime.limits
-	weight := 1
-	if m.description.Features&FeatureInterpreter != 0 {
-		weight = interpreterByteWeight
-	}
-	l.Fuel = l.FuelOf(weight * c.size)
+	regularFuel, extraFuel := m.fuelOf(c.size)
+	l.Fuel = regularFuel + extraFuel
 	in.begin(ctx, l, o)
 	if in.invocation.Err() != nil { // a short merge never yields, so it would miss the cancellation
 		reusable = true
@@ -170,7 +167,22 @@ func (m *Module) run(ctx context.Context, c call, limit int, encode func([]byte)
 	if err == nil && answer != nil {
 		err = outputError(answer)
 	}
+	if CodeOf(err) == CodeFuel && extraFuel > 0 {
+		err = withLeastFuelSetting(err, l.Fuel)
+	}
 	return resp, cost, err
+}
+
+// fuelOf returns the two parts of the fuel limit for a request of the given size.
+func (m *Module) fuelOf(requestBytes int) (regular, extra uint64) {
+	r, weight := m.runtime, 1
+	if m.description.Features&FeatureInterpreter != 0 {
+		weight = interpreterByteWeight
+	}
+	if extra = r.limits.extraFuelOf(requestBytes); extra > 0 && !r.allowsExtraFuel() {
+		extra = 0
+	}
+	return r.limits.FuelOf(weight * requestBytes), extra
 }
 
 // programName is argv[0] in the command form, which code such as Go's flag.Parse requires. The
@@ -200,7 +212,7 @@ func (in *instance) function(export *entry, request []byte, limit int) ([]byte, 
 	from, n := uint32(answer>>32), uint32(answer)
 	// An error message may exceed the value limit. It is truncated later.
 	if maxBytes := frame.ResponseBytes(max(limit, 64<<10)); uint64(n) > uint64(maxBytes) {
-		return nil, failf(CodeOversize, "response of %d bytes, limit %d", n, maxBytes)
+		return nil, failf(CodeOversize, "response of %d bytes, limit %d; %s", n, maxBytes, oversizeAdvice)
 	}
 	out, ok := in.pages.Read(from, n)
 	if !ok {
@@ -213,7 +225,7 @@ func (in *instance) function(export *entry, request []byte, limit int) ([]byte, 
 func (in *instance) command() error {
 	_, err := in.run(&in.main, 0, 0)
 	if _, overflowed := in.invocation.world.Stdout(); overflowed {
-		return failf(CodeOversize, "the program's output exceeds the value size limit")
+		return failf(CodeOversize, "the program's output exceeds the value size limit; %s", oversizeAdvice)
 	}
 	if exit, ok := errors.AsType[*sys.ExitError](err); ok && exit.ExitCode() == 0 && in.invocation.Err() == nil {
 		return nil
@@ -227,7 +239,7 @@ func (in *instance) command() error {
 // outputError converts a response decoding error to an *Error.
 func outputError(err error) *Error {
 	if errors.Is(err, frame.ErrOversize) {
-		return &Error{Code: CodeOversize, Err: err}
+		return &Error{Code: CodeOversize, Err: fmt.Errorf("%w; %s", err, oversizeAdvice)}
 	}
 	return &Error{Code: CodeInvalidOutput, Err: err}
 }

@@ -92,7 +92,7 @@ type Outcome struct {
 // interruptError returns the error for an invocation that timed out or was canceled.
 func interruptError(t *invocation, what string) *Error {
 	if t.timedOut {
-		return failf(CodeTimeout, "%s: time limit of %v exceeded", what, t.limit)
+		return failf(CodeTimeout, "%s: time limit of %v exceeded; %s", what, t.limit, timeoutAdvice)
 	}
 	return &Error{Code: CodeCanceled, Message: what, Err: context.Cause(t.caller)}
 }

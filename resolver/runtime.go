@@ -22,6 +22,9 @@ import (
 type Options struct {
 	// Limits of modules and merges; the zero value means DefaultLimits.
 	Limits Limits
+	// AllowsExtraFuel, if set, is asked whether Limits.ExtraFuelPerByte applies to a call. A cluster
+	// withholds it until all its nodes grant it.
+	AllowsExtraFuel func() bool
 	// Logger receives the output of modules; default slog.Default.
 	Logger *slog.Logger
 	// Now is the clock that Outcome.Duration is measured with. Without it,
@@ -65,6 +68,8 @@ type Runtime struct {
 	verdicts Verdicts
 	engine   Engine // nil for the built-in engine
 
+	allowsExtraFuel func() bool
+
 	slots     *fair.Limiter // for running merges
 	compiling chan struct{} // allows one compilation at a time, to bound memory
 	// mergeMemory divides mergeBytes among the calls that have a slot. It is nil if they cannot exceed that.
@@ -106,6 +111,9 @@ func New(o Options) (*Runtime, error) {
 	if o.Now == nil {
 		o.Now = func() time.Time { return time.Time{} }
 	}
+	if o.AllowsExtraFuel == nil {
+		o.AllowsExtraFuel = func() bool { return true }
+	}
 	if o.IdleBytes == 0 {
 		o.IdleBytes = 256 << 20
 	}
@@ -124,8 +132,9 @@ func New(o Options) (*Runtime, error) {
 		slots:     fair.NewLimiter(fair.Options{Capacity: int64(o.Parallel), Burst: burst, MaxWaiting: math.MaxInt, Now: o.Now}),
 		compiling: make(chan struct{}, 1),
 
-		mergeMemory: newMergeMemory(o, int64(o.Parallel)+burst),
-		mergeBytes:  o.MergeBytes,
+		allowsExtraFuel: o.AllowsExtraFuel,
+		mergeMemory:     newMergeMemory(o, int64(o.Parallel)+burst),
+		mergeBytes:      o.MergeBytes,
 	}
 	r.mu.modules = map[*Module]struct{}{}
 	r.mu.programs = map[[32]byte]*program{}

@@ -32,9 +32,9 @@ func (m *Module) Update(ctx context.Context, req UpdateRequest, maxOutputBytes i
 	}, maxOutputBytes, func(dst []byte) []byte { return frame.AppendUpdate(dst, req) })
 	switch {
 	case err != nil:
-		return Response{}, outcome, err
+		return Response{}, outcome, m.withMemoryCause(err, outcome)
 	case resp.Status == StatusError:
-		return resp, outcome, failf(CodeGuestError, "%s", guestText(resp.Payload))
+		return resp, outcome, m.withMemoryCause(failf(CodeGuestError, "%s", guestText(resp.Payload)), outcome)
 	case resp.Status == StatusSelect:
 		return Response{}, outcome, failf(CodeInvalidOutput, "%s cannot select a sibling", exportUpdate)
 	case resp.Status == StatusValue && resp.ContentType == "":

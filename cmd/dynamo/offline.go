@@ -30,7 +30,9 @@ func (o *offline) register(c *cobra.Command) {
 // limits returns the resolver limits of the cluster file, or the defaults.
 func (o *offline) limits() (resolver.Limits, error) {
 	if o.clusterFile == "" {
-		return resolver.DefaultLimits(), nil
+		limits := resolver.DefaultLimits()
+		limits.ExtraFuelPerByte = versions.ResolverLimits(config.DefaultLimits()).ExtraFuelPerByte
+		return limits, nil
 	}
 	cluster, err := config.Load(o.clusterFile, func(name string) (string, bool) {
 		if v, ok := os.LookupEnv(name); ok {

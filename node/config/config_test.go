@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -252,13 +253,24 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// The table must have a row for every field of Limits, with a matching name.
+func TestHasDefaultFuel(t *testing.T) {
+	for limits, want := range map[string]bool{"": true, "max_siblings: 8": true, "resolver_fuel: 50_000_000": false, "resolver_fuel: 1000": false} {
+		c, err := Parse(fileOf(1, "limits: {"+limits+"}"), Options{})
+		assert.OK(t, err)
+		if got := c.Limits.HasDefaultFuel(); got != want {
+			t.Errorf("%q: got %v", limits, got)
+		}
+	}
+}
+
+// The table must have a row for every exported field of Limits, with a matching name.
 func TestLimitsTableIsComplete(t *testing.T) {
 	var l Limits
 	table := l.table()
 	v := reflect.ValueOf(&l).Elem()
-	if len(table) != v.NumField() {
-		t.Fatalf("%d rows, %d fields", len(table), v.NumField())
+	exported := slices.DeleteFunc(reflect.VisibleFields(v.Type()), func(f reflect.StructField) bool { return !f.IsExported() })
+	if len(table) != len(exported) {
+		t.Fatalf("%d rows, %d fields", len(table), len(exported))
 	}
 	for i, row := range table {
 		if name := v.Type().Field(i).Name; strings.ReplaceAll(row.key, "_", "") != strings.ToLower(name) {
@@ -525,6 +537,9 @@ func render(c *Cluster) []byte {
 	}
 	p("limits:\n")
 	for _, row := range c.Limits.table() {
+		if row.key == "resolver_fuel" && c.Limits.HasDefaultFuel() {
+			continue
+		}
 		p("  %s: %s\n", row.key, row.format(row.value))
 	}
 	return []byte(b.String())

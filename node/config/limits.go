@@ -71,7 +71,8 @@ type Limits struct {
 	// MaxTimeout is the longest timeout that a client may request.
 	MaxTimeout time.Duration
 	// ResolverFuel is the instruction budget for a merge of small siblings. It grows with their size,
-	// by up to 20 times. Fuel is deterministic, so all nodes stop at the same point. Too small: merges
+	// by up to 20 times. If the cluster file does not set it, it grows by up to 68 times, which is enough
+	// for documents of 1 MiB. Fuel is deterministic, so all nodes stop at the same point. Too small: merges
 	// of large values fail, and readers get the siblings.
 	ResolverFuel int64
 	// ResolverMemoryBytes is the memory of one merge, a multiple of 64 KiB. It must hold the siblings,
@@ -121,6 +122,14 @@ type Limits struct {
 	// MaxWatchers limits the open watches and long polls of a node; 0 means half of MaxConnections.
 	// Further ones get 503 overloaded. Too large: they leave no connections for other requests.
 	MaxWatchers int
+
+	// pinsDefaultFuel is true if the cluster file sets ResolverFuel to its default value.
+	pinsDefaultFuel bool
+}
+
+// HasDefaultFuel reports whether ResolverFuel is left to the node, which then grants large merges more.
+func (l Limits) HasDefaultFuel() bool {
+	return l.ResolverFuel == DefaultLimits().ResolverFuel && !l.pinsDefaultFuel
 }
 
 // DefaultLimits returns the default limits.

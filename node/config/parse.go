@@ -415,6 +415,7 @@ func (d *decoder) limits(top *fields, c *Cluster) {
 		}
 		row.set(v)
 	}
+	c.Limits.pinsDefaultFuel = f.value["resolver_fuel"] != nil && c.Limits.HasDefaultFuel()
 	d.relations(f, c.Limits)
 }
 

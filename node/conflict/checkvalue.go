@@ -37,7 +37,7 @@ func (s *Merger) CheckValue(ctx context.Context, p Policy, key []byte, v causal.
 		return checkLoss(ctx, p, m, key, v, resp.Payload)
 	case err == nil:
 		return nil
-	case code == resolver.CodeGuestError:
+	case isRefusal(err):
 		return &Failure{string(code), refusalOf(m, v, string(resp.Payload))}
 	}
 	return failureOf(err)

@@ -1,6 +1,7 @@
 package conflict
 
 import (
+	"errors"
 	"runtime"
 
 	"dynamo/resolver"
@@ -40,7 +41,15 @@ func failureOf(err error) *Failure {
 	if resolver.CodeOf(err) == resolver.CodeTimeout {
 		return &Failure{CodePending, err.Error()}
 	}
+	if errors.Is(err, resolver.ErrMemoryLimit) {
+		return &Failure{string(resolver.CodeMemory), err.Error()}
+	}
 	return &Failure{codeOf(err), err.Error()}
+}
+
+// isRefusal reports whether a module has rejected its input, and not merely reported a lack of memory.
+func isRefusal(err error) bool {
+	return resolver.CodeOf(err) == resolver.CodeGuestError && !errors.Is(err, resolver.ErrMemoryLimit)
 }
 
 // hasTimedOut reports whether a merge by p's version has timed out.

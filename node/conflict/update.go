@@ -23,7 +23,7 @@ func (s *Merger) Update(ctx context.Context, p Policy, key []byte, value, operat
 	}, p.MaxValueBytes)
 	s.reportCall(p, out)
 	switch {
-	case resolver.CodeOf(err) == resolver.CodeGuestError:
+	case isRefusal(err):
 		return causal.Value{}, &Failure{codeOf(err), string(resp.Payload)}
 	case err != nil:
 		return causal.Value{}, failureOf(err)
