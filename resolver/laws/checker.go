@@ -47,6 +47,8 @@ type checker struct {
 	report        Report
 	// merges counts all merges, and exhausted those that ran out of fuel or time.
 	merges, exhausted int
+	// probe is the merge that selfMerge makes. All merges that explain one change use the probe that showed it.
+	probe probe
 	// inventing is set during the later rounds, which use generated values instead of samples.
 	inventing bool
 	// maxListLength limits the length of generated lists. It is 0, meaning no limit, until a merge of
@@ -87,8 +89,9 @@ type testCase struct {
 	// merged value and r is inputs[changed].
 	change  *change
 	changed int
-	// byMerge3 is set if change was seen in merge3(a, a, a).
+	// byMerge3 is set if change was seen in a call of merge3, and probe is that call, if it was one.
 	byMerge3 bool
+	probe    probe
 }
 
 // law returns the name of the law that t tests.
@@ -161,7 +164,7 @@ func (c *checker) run(ancestor *value, values []value) (value, error) {
 	resp, err := merge(c.ctx, in)
 	c.recordCall(kindOf(ancestor, values), err)
 	c.merges++
-	if code := resolver.CodeOf(err); code == resolver.CodeFuel || code == resolver.CodeTimeout {
+	if isExhausted(err) {
 		c.exhausted++
 	}
 	switch {

@@ -19,7 +19,7 @@ func (c *checker) isConverted(v, out value, d change) bool {
 		return false
 	}
 	// The number of the schema is overwritten, so it decides nothing. It never changes alone.
-	if d.increases() && len(addedFields(v, out)) > 1 {
+	if d.increases() && len(c.addedFields(v, out)) > 1 {
 		return true
 	}
 	f := d.fieldIn(v)
@@ -32,7 +32,7 @@ func (c *checker) isConverted(v, out value, d change) bool {
 // isMoved reports whether a field that out lacks has gone into other fields.
 func (c *checker) isMoved(v, out value, d change) bool {
 	// An encoder of structs writes zero values for the fields that the resolver has forgotten.
-	added := slices.DeleteFunc(addedFields(v, out), func(f field) bool { return f.blank() && f.path == d.at })
+	added := slices.DeleteFunc(c.addedFields(v, out), func(f field) bool { return f.blank() && f.path == d.at })
 	isRounded := func(f field) bool {
 		return f.kind == '0' && f.normalKey() != d.before.normalKey() && change{before: d.before, after: f.tree}.isDamage()
 	}
@@ -41,7 +41,11 @@ func (c *checker) isMoved(v, out value, d change) bool {
 	}
 	// "status":"closed" becomes "open":false, and so does every invented status. Only a sample with
 	// "status":"open" shows that the resolver reads the field, and a check of one key may have no samples.
-	mayStandForText := func(f field) bool { return f.text == "false" || !f.blank() }
+	// In a probe with different sides, a field that v has too may just follow the pivot.
+	mayStandForText := func(f field) bool {
+		mayFollowPivot := c.probe.kind != equalValues && len(v.valuesAt(f.path)) > 0
+		return (f.text == "false" || !f.blank()) && !mayFollowPivot
+	}
 	f := d.fieldIn(v)
 	if c.opts.Quick && d.before.kind == '"' && slices.ContainsFunc(added, mayStandForText) && !c.isUnknown(v, out, f) {
 		return true
@@ -92,7 +96,7 @@ func (c *checker) isFiltered(v, out value, d change) bool {
 	}
 	return slices.ContainsFunc(others, func(other *tree) bool {
 		result, err := c.selfMerge(v.withField(f, other))
-		return err == nil && !result.sameBytes(out) && slices.Contains(result.valuesAt(d.at), other.normalKey())
+		return err == nil && !result.sameBytes(out) && len(contentsOf(result.bytes)[d.at]) > 0
 	})
 }
 
@@ -104,13 +108,14 @@ func (c *checker) isStable(v value, path string) bool {
 }
 
 // addedFields returns the scalars and the empty containers of out that in does not have at the same path.
-func addedFields(in, out value) []field {
+// It leaves out the pivots of the current probe.
+func (c *checker) addedFields(in, out value) []field {
 	known := make(map[[2]string]bool)
 	for _, f := range fieldsOf(in.bytes) {
 		known[[2]string{f.path, f.normalKey()}] = true
 	}
 	return slices.DeleteFunc(fieldsOf(out.bytes), func(f field) bool {
-		return len(f.children) > 0 || known[[2]string{f.path, f.normalKey()}]
+		return len(f.children) > 0 || c.probe.hasPivot(f.path) || known[[2]string{f.path, f.normalKey()}]
 	})
 }
 

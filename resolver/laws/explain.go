@@ -120,10 +120,14 @@ func (t testCase) violation() *Violation {
 func (t testCase) loss() *Violation {
 	v := &Violation{Equation: t.equationOf(Preserving)}
 	v.Text = "f(a,a) keeps a"
-	if t.byMerge3 {
+	switch {
+	case t.byMerge3 && t.probe.kind == equalValues:
 		v.Text = "merge3(a,a,a) keeps a"
-	}
-	if len(t.inputs) > 1 {
+	case t.byMerge3:
+		v.Text = "merge3(ancestor,a,b) keeps what a and b share"
+	case t.probe.kind != equalValues:
+		v.Text = "f(a,b) keeps what a and b share"
+	case len(t.inputs) > 1:
 		v.Text = t.left.String() + " keeps " + string(rune('a'+t.changed))
 	}
 	v.Loss = fmt.Sprintf("A merge must keep the data that all siblings share, or the next write makes the change permanent. Here %s. %s", t.change, t.change.advice())

@@ -24,10 +24,7 @@ func fieldsOf(b []byte) (out []field) {
 	var walk func(parent field)
 	walk = func(parent field) {
 		for i, child := range parent.children {
-			f := field{child, parent.path + "[]", append(slices.Clone(parent.position), i)}
-			if parent.kind == '{' {
-				f.path = strings.TrimPrefix(parent.path+"."+parent.fields[i], ".")
-			}
+			f := field{child, parent.childPath(parent.path, i), append(slices.Clone(parent.position), i)}
 			out = append(out, f)
 			walk(f)
 		}

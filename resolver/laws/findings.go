@@ -13,7 +13,7 @@ import (
 
 const (
 	// editsPerRound times Options.Rounds is the maximum number of edits that are tested.
-	editsPerRound = 2
+	editsPerRound = 4
 	// An edit is tested in up to maxTestsPerEdit places, and each time beside up to maxPartners other edits.
 	maxTestsPerEdit = 2
 	maxPartners     = 4
@@ -24,15 +24,32 @@ const (
 	maxExampleBytes = 1000
 )
 
-// edit is what one side does to a field: it changes a scalar, or removes an element of an array.
+// edit is what one side does to a field.
 type edit struct {
 	field
-	removes bool
+	action action
 }
 
+type action int
+
+const (
+	changesScalar action = iota
+	removesField
+	addsField
+)
+
 func (e edit) String() string {
-	if e.removes {
-		return "a removal from " + short(cmp.Or(strings.TrimSuffix(e.path, "[]"), "the array"))
+	array, isElement := strings.CutSuffix(e.path, "[]")
+	array = short(cmp.Or(array, "the array"))
+	switch {
+	case e.action == removesField && isElement:
+		return "a removal from " + array
+	case e.action == removesField:
+		return "a removal of " + short(e.path)
+	case e.action == addsField && isElement:
+		return "an addition to " + array
+	case e.action == addsField:
+		return "an addition of " + short(e.path)
 	}
 	return "a change of " + short(e.path)
 }
@@ -47,7 +64,10 @@ func (c *checker) findings() []string {
 	}
 	// Short values make readable examples.
 	slices.SortStableFunc(bases, func(a, b value) int { return cmp.Compare(len(a.bytes), len(b.bytes)) })
-	found := []string{c.findUnrequestedChange(bases), c.findLostChanges(bases), c.findDroppedUnknownField(bases)}
+	found := []string{
+		c.findUnrequestedChange(bases), c.findDuplicatedElements(bases), c.findLostChanges(bases), c.findWrongSum(bases),
+		c.findDroppedUnknownField(bases),
+	}
 	if len(bases) > 0 && c.ctx.Err() != nil {
 		found = append(found, `the search for lost changes timed out; run "dynamo resolver check" with a few small samples`)
 	}
@@ -61,14 +81,49 @@ func (c *checker) findUnrequestedChange(bases []value) string {
 		return ""
 	}
 	for _, v := range bases[:min(len(bases), maxSelfMerges)] {
-		found, _ := c.findChange(v, func(d change) bool { return !isEditStamp(d.at) }) // the rounds report errors
+		isUnrequested := func(d change) bool { return !isEditStamp(d.at) }
+		found, _ := c.findChange(v, isUnrequested) // the rounds report errors
+		if found == nil {
+			found = c.findHiddenChange(v, c.findSuspects(v).suspects, isUnrequested, func(value, witness) bool { return false })
+		}
 		if found != nil {
 			return fmt.Sprintf("the merge changes a field that neither side has changed: %s\n%s%s", found.change,
-				threeWayExample(found.r, found.r, found.r, found.l),
+				probeExample(found.probe, found.r, found.l),
 				"If that is not intended, start from base and apply only the differences, as in older + newer - base.")
 		}
 	}
 	return ""
+}
+
+// findDuplicatedElements describes an array that gets longer although neither side has changed it, or returns "".
+func (c *checker) findDuplicatedElements(bases []value) string {
+	tested := make(map[string]bool)
+	for _, v := range bases {
+		for _, f := range fieldsOf(v.bytes) {
+			array, isElement := strings.CutSuffix(f.path, "[]")
+			if !isElement || tested[f.path] || len(tested) == maxPaths {
+				continue
+			}
+			tested[f.path] = true
+			outside := slices.DeleteFunc(pivotsNear(v, f), func(p pivot) bool { return strings.HasPrefix(p.path, f.path) })
+			p, out, ok := c.firstAccepted(v, outside)
+			if ok && copiesOf(f, out) > copiesOf(f, v) {
+				return fmt.Sprintf("the merge repeats elements of %s that neither side has added\n%s%s", short(array), probeExample(p, v, out),
+					"If that is not intended, add only the elements that base lacks.")
+			}
+		}
+	}
+	return ""
+}
+
+// copiesOf counts the fields of v that have the path and the value of f.
+func copiesOf(f field, v value) (n int) {
+	for _, other := range fieldsOf(v.bytes) {
+		if other.path == f.path && sameJSON(other.append(nil), f.append(nil)) {
+			n++
+		}
+	}
+	return n
 }
 
 // findLostChanges names the edits that are lost beside an edit of another field, or returns "".
@@ -76,15 +131,17 @@ func (c *checker) findLostChanges(bases []value) string {
 	var lost []string
 	var firstExample string
 	tests := make(map[string]int)
+	isLostScalar := make(map[string]bool) // a lost removal or addition of such a field is the same bug
 	remaining := editsPerRound * c.opts.Rounds
 	for _, base := range bases {
 		edits := editsOf(base)
+		variants := c.cachedVariants(base)
 		for _, e := range edits {
 			name := e.String()
 			if remaining == 0 || c.ctx.Err() != nil {
 				break
 			}
-			if tests[name] == maxTestsPerEdit || slices.Contains(lost, name) {
+			if tests[name] == maxTestsPerEdit || slices.Contains(lost, name) || isLostScalar[e.path] {
 				continue
 			}
 			partners := partnersOf(e, edits)
@@ -93,8 +150,9 @@ func (c *checker) findLostChanges(bases []value) string {
 			}
 			tests[name]++
 			remaining--
-			if example := c.testEdit(base, e, partners); example != "" {
+			if example := c.testEdit(base, e, partners, variants); example != "" {
 				lost = append(lost, name)
+				isLostScalar[e.path] = e.action == changesScalar
 				firstExample = cmp.Or(firstExample, example)
 			}
 		}
@@ -110,12 +168,12 @@ func (c *checker) findLostChanges(bases []value) string {
 }
 
 func editsOf(v value) (out []edit) {
-	for _, f := range fieldsOf(v.bytes) {
-		if f.isScalar() && !isEditStamp(f.path) {
-			out = append(out, edit{field: f})
-		}
-		if strings.HasSuffix(f.path, "[]") {
-			out = append(out, edit{field: f, removes: true})
+	fields := slices.DeleteFunc(fieldsOf(v.bytes), func(f field) bool { return isEditStamp(f.path) })
+	for _, action := range []action{changesScalar, removesField, addsField} {
+		for _, f := range fields {
+			if f.isScalar() || action != changesScalar {
+				out = append(out, edit{f, action})
+			}
 		}
 	}
 	return out
@@ -135,7 +193,7 @@ func isEditStamp(path string) bool {
 func partnersOf(e edit, all []edit) (out []field) {
 	for _, other := range all {
 		isInside := sharedDepth(e.field, other.field) == len(e.position)
-		if !other.removes && !isInside {
+		if other.action == changesScalar && !isInside {
 			out = append(out, other.field)
 		}
 	}
@@ -155,13 +213,13 @@ func sharedDepth(a, b field) (depth int) {
 }
 
 // testEdit returns an example in which e is lost beside a change of one of the partners, or "".
-func (c *checker) testEdit(base value, e edit, partners []field) string {
-	variants := c.variants(base, e)
-	if len(variants) == 0 {
+func (c *checker) testEdit(base value, e edit, partners []field, variantsOf func(edit) []value) string {
+	variants := variantsOf(e)
+	if len(variants) == 0 || (e.action == addsField && !c.takesEffect(variants[0], base, e.field)) {
 		return ""
 	}
 	for _, partner := range partners {
-		others := c.variants(base, edit{field: partner})
+		others := variantsOf(edit{field: partner})
 		if len(others) == 0 {
 			continue
 		}
@@ -169,33 +227,69 @@ func (c *checker) testEdit(base value, e edit, partners []field) string {
 		if sharedDepth(e.field, partner) > 0 && c.isIdentifier(base, partner, others) {
 			continue
 		}
-		if example := c.lostBeside(base, e, variants, others[0]); example != "" {
+		example := ""
+		if e.action == addsField {
+			// An addition is the removal with the roles reversed.
+			example = c.lostBeside(variants[0], e, []value{base}, others[0].withField(e.field, nil))
+		} else {
+			example = c.lostBeside(base, e, variants, others[0])
+		}
+		if example != "" {
 			return example
 		}
 	}
 	return ""
 }
 
+// cachedVariants returns c.variants for the edits of one base. Most fields are the partner of many edits.
+func (c *checker) cachedVariants(base value) func(edit) []value {
+	type key struct {
+		field     *tree
+		isRemoval bool
+	}
+	cache := make(map[key][]value)
+	return func(e edit) []value {
+		k := key{e.tree, e.action != changesScalar}
+		if _, ok := cache[k]; !ok {
+			cache[k] = c.variants(base, e)
+		}
+		return cache[k]
+	}
+}
+
 // variants returns copies of base with the edit e. It leaves out those that the resolver refuses, and those
 // that it undoes even without a conflict, as it does with a total that it computes.
 func (c *checker) variants(base value, e edit) (out []value) {
 	replacements := []*tree{nil}
-	if !e.removes {
+	if e.action == changesScalar {
 		replacements = c.alternatives(e.field)
 	}
 	for _, replacement := range replacements {
-		if v := base.withField(e.field, replacement); c.takesEffect(base, v, e.path) {
+		// A sample's value is only for a resolver that refuses both neighbors.
+		if len(out) == 2 {
+			break
+		}
+		if v := base.withField(e.field, replacement); c.takesEffect(base, v, e.field) {
 			out = append(out, v)
 		}
 	}
 	return out
 }
 
-// takesEffect reports whether the resolver reads the field at path, in which v differs from base.
-func (c *checker) takesEffect(base, v value, path string) bool {
+// takesEffect reports whether the resolver reads the field f of base, in which v differs from it.
+func (c *checker) takesEffect(base, v value, f field) bool {
+	path := f.path
 	kept, err := c.selfMerge(v)
 	if err != nil || !slices.Equal(kept.valuesAt(path), v.valuesAt(path)) {
 		return false
+	}
+	// Equal values may have returned before the code that computes the field.
+	if p, kept, ok := c.probeBeside(v, f); ok {
+		unedited, err := c.runProbe(p, base)
+		isIgnored := err == nil && slices.Equal(unedited.valuesAt(path), kept.valuesAt(path))
+		if isIgnored || !slices.Equal(kept.valuesAt(path), v.valuesAt(path)) {
+			return false
+		}
 	}
 	if c.opts.isMerge3() {
 		return true
@@ -229,7 +323,11 @@ func (c *checker) lostBeside(base value, e edit, variants []value, other value) 
 				older, newer = other, v
 			}
 			result, err := c.mergeInOrder(base, older, newer)
-			if err != nil || !slices.Equal(result.valuesAt(e.path), withoutEdit) {
+			got := result.valuesAt(e.path)
+			// A wrong formula does not return the old number, but a third one.
+			isNumber := e.action == changesScalar && e.kind == '0' && !isInArray(e.path)
+			isDistorted := isNumber && len(got) == 1 && !slices.Equal(got, v.valuesAt(e.path))
+			if err != nil || (!slices.Equal(got, withoutEdit) && !isDistorted) {
 				example = ""
 				break
 			}
@@ -250,12 +348,21 @@ func (c *checker) mergeInOrder(base, older, newer value) (value, error) {
 	return c.run(&base, []value{older, newer})
 }
 
+// probeExample formats the call that a probe makes for v.
+func probeExample(p probe, v, result value) string {
+	if p.kind == equalValues {
+		return threeWayExample(v, v, v, result)
+	}
+	base, older, newer, _ := p.arguments(v) // the probe has run on v
+	return threeWayExample(base, older, newer, result)
+}
+
 func threeWayExample(base, older, newer, result value) string {
 	show := func(v value) string {
 		if t, err := parseTree(v.bytes); err == nil {
 			v.bytes = t.append(nil) // sample files have line breaks
 		}
-		return excerptUpTo(v.bytes, "a deletion", maxExampleBytes)
+		return excerptUpTo(v.bytes, "no value", maxExampleBytes)
 	}
 	return fmt.Sprintf("  base    %s\n  older   %s\n  newer   %s\n  result  %s\n", show(base), show(older), show(newer), show(result))
 }

@@ -302,7 +302,7 @@ func CheckModule(ctx context.Context, m *resolver.Module, keyspace string, key [
 		key = []byte("law-check")
 	}
 	var lastFuel uint64
-	if o.Features&resolver.FeatureInterpreter != 0 {
+	if o.isScript() {
 		o.lastFuel = &lastFuel
 	}
 	merge := func(isNew bool) Merge {
@@ -340,6 +340,8 @@ func (o Options) withModule(m *resolver.Module) Options {
 func (o Options) ignoresAncestor() bool { return o.Features&resolver.FeatureIgnoresAncestor != 0 }
 
 func (o Options) isMerge3() bool { return o.Features&resolver.FeatureMerge3 != 0 }
+
+func (o Options) isScript() bool { return o.Features&resolver.FeatureInterpreter != 0 }
 
 func (o Options) mergesDeletes() bool {
 	return o.Deletes || o.Features&resolver.FeatureMergesDeletes != 0

@@ -77,6 +77,7 @@ func TestLossOfOneValue(t *testing.T) {
 				ctx: t.Context(), merge: invoiceMerge3(c.edit),
 				opts: Options{Quick: true, Features: resolver.FeatureMerge3, ownSamples: samplesFrom(`{"state":"open"}`)},
 			}
+			check.opts.MergeNew = check.merge
 			v := newValue([]byte(c.value))
 			out, err := check.selfMerge(v)
 			assert.OK(t, err)
@@ -101,6 +102,7 @@ func TestOwnSamplesShowConversionToZero(t *testing.T) {
 		}
 		samples := samplesFrom(`{"state":"new"}`, `{"state":"open"}`, `{"state":"paid"}`)
 		check := &checker{ctx: t.Context(), merge: invoiceMerge3(convert), opts: Options{Quick: true, Features: resolver.FeatureMerge3, ownSamples: samples}}
+		check.opts.MergeNew = check.merge
 		v := newValue([]byte(`{"id":1,"open":true,"state":"open"}`))
 		out, err := check.selfMerge(v)
 		assert.OK(t, err)

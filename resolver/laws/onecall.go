@@ -2,6 +2,7 @@ package laws
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"dynamo/resolver"
@@ -29,10 +30,12 @@ func (c *checker) lossOf(v, result value) string {
 		return ""
 	}
 	if broken := c.checkKept(nil, []value{v}, result); broken != nil {
-		return broken.change.String()
+		return broken.describeLoss()
 	}
 	return ""
 }
+
+func (t testCase) describeLoss() string { return t.change.String() + t.probe.String() }
 
 // newCallChecker returns a checker that calls m with the keyspace and the key of req.
 func newCallChecker(ctx context.Context, m *resolver.Module, req resolver.Request, maxValueBytes int) *checker {
@@ -77,7 +80,7 @@ func (c *checker) checkCall(req resolver.Request, result value) (*Violation, err
 }
 
 // checkKept looks for data of an input that result lacks, although no other side has changed it. That counts
-// only if the resolver also loses it without a conflict.
+// only if the resolver also loses it in probes, whose sides agree on it.
 func (c *checker) checkKept(ancestor *value, inputs []value, result value) *testCase {
 	merged := contentsOf(result.bytes)
 	if merged == nil {
@@ -105,19 +108,47 @@ func (c *checker) checkKept(ancestor *value, inputs []value, result value) *test
 		return isUnchanged || d.isDamage()
 	}
 	for i, side := range sides {
+		suspects := slices.DeleteFunc(changes(side, merged), func(d change) bool { return !isUnexplained(d) || !c.isForbidden(d) })
 		missing := make(map[[2]string]bool)
-		for _, d := range changes(side, merged) {
-			if isUnexplained(d) && c.isForbidden(d) {
-				missing[[2]string{d.at, d.before.normalKey()}] = true
-			}
-		}
-		if len(missing) == 0 {
-			continue
+		for _, d := range suspects {
+			missing[[2]string{d.at, d.before.normalKey()}] = true
 		}
 		isMissing := func(d change) bool { return missing[[2]string{d.at, d.before.normalKey()}] && c.isForbidden(d) }
-		if broken, _ := c.findChange(inputs[i], isMissing); broken != nil { // a failed call proves nothing
+		if len(missing) > 0 {
+			if broken, _ := c.findChange(inputs[i], isMissing); broken != nil { // a failed call proves nothing
+				return broken
+			}
+		}
+		if ancestor != nil {
+			suspects = append(suspects, missingFromElements(side, sides, base, merged)...)
+		}
+		if broken := c.findHiddenLoss(inputs[i], suspects); broken != nil {
 			return broken
 		}
 	}
 	return nil
+}
+
+// missingFromElements returns the scalars in arrays of one side that merged lacks, although no side has removed
+// them. A function that returns early for an unchanged element loses a field only in the elements that it merges.
+func missingFromElements(side contents, sides []contents, base, merged contents) (missing []change) {
+	for _, at := range slices.Sorted(maps.Keys(side)) {
+		if !isInArray(at) || len(merged[at]) == 0 {
+			continue
+		}
+		hasNewValue := false
+		for key := range merged[at] {
+			hasNewValue = hasNewValue || base[at][key] == nil
+		}
+		for _, key := range slices.Sorted(maps.Keys(side[at])) {
+			isShared := !slices.ContainsFunc(sides, func(in contents) bool { return in[at][key] == nil })
+			// A value that one side has added may have lost against the other side's, or be part of a sum.
+			isAdded := base[at][key] == nil
+			isExpected := (isShared && !isAdded) || (isAdded && !hasNewValue)
+			if isExpected && merged[at][key] == nil {
+				missing = append(missing, change{at: at, before: side[at][key]})
+			}
+		}
+	}
+	return missing
 }

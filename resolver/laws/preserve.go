@@ -124,13 +124,17 @@ func (d change) roundsLargeInteger() bool {
 
 // roundings returns the normal keys that a number has after a conversion to 32-bit and 64-bit floating point.
 func (t *tree) roundings() (keys []string) {
-	for _, bits := range []int{32, 64} {
+	for _, float := range []struct {
+		bits       int
+		exactBelow float64
+	}{{32, 1 << 24}, {64, 1 << 53}} {
+		bits := float.bits
 		x, err := strconv.ParseFloat(t.text, bits)
 		if err != nil {
 			continue
 		}
 		keys = append(keys, "0"+decimal(strconv.FormatFloat(x, 'g', -1, bits)))
-		if math.Abs(x) >= 1<<53 { // converted back to an integer, it has other digits than its shortest form
+		if math.Abs(x) >= float.exactBelow { // converted back to an integer, it has other digits than its shortest form
 			keys = append(keys, "0"+decimal(strconv.FormatFloat(x, 'f', 0, bits)))
 		}
 	}
@@ -197,35 +201,42 @@ func changes(in, out contents) []change {
 	return list
 }
 
-// selfMerge merges a value with itself. One copy gets an extra space, because a module may return
-// early for identical bytes.
-func (c *checker) selfMerge(v value) (value, error) {
-	if c.opts.isMerge3() {
-		v.timeMs = 0 // makes the adapter call the function although no side has changed
-		return c.run(&v, []value{v, v})
-	}
-	w := v
-	w.bytes = slices.Concat(v.bytes[:1], []byte(" "), v.bytes[1:])
-	out, err := c.run(nil, []value{v, w})
-	if err != nil {
-		out, err = c.run(nil, []value{v, v})
-	}
-	return out, err
-}
-
 // testPreserved tests that merging a value with itself preserves its data. If the argument only is not
 // nil, just that scalar is checked, because the rest of a generated value may be inconsistent.
 func (c *checker) testPreserved(v value, only *tree) (*testCase, error) {
-	return c.findChange(v, func(d change) bool {
+	broken, err := c.findChange(v, func(d change) bool {
 		return c.isForbidden(d) && (only == nil || d.before.normalKey() == only.normalKey())
 	})
+	// A quick check is about merges that were made, and CheckCall finds their hidden losses.
+	if broken != nil || err != nil || c.opts.Quick {
+		return broken, err
+	}
+	if only == nil {
+		return c.findHiddenLoss(v, c.findSuspects(v).suspects), nil
+	}
+	for _, f := range fieldsOf(v.bytes) {
+		if f.isScalar() && !f.blank() && f.normalKey() == only.normalKey() {
+			return c.findHiddenLoss(v, c.changesBeside(v, f)), nil
+		}
+	}
+	return nil, nil
+}
+
+// changesBeside returns the change of f, if any, in a probe with a nearby pivot.
+func (c *checker) changesBeside(v value, f field) []change {
+	_, out, ok := c.probeBeside(v, f)
+	if !ok {
+		return nil
+	}
+	return slices.DeleteFunc(changes(contentsOf(v.bytes), contentsOf(out.bytes)), func(d change) bool { return !d.concerns(f) })
 }
 
 // isForbidden reports whether d can break the law Preserving. A three-way function runs once for each
 // conflict, so it may replace a field, for example to count revisions.
-func (c *checker) isForbidden(d change) bool {
-	return !c.opts.isMerge3() || d.after == nil || (d.isDamage() && !d.isFloatError())
-}
+func (c *checker) isForbidden(d change) bool { return !c.opts.isMerge3() || d.isLoss() }
+
+// isLoss reports whether d drops or damages a scalar.
+func (d change) isLoss() bool { return d.after == nil || (d.isDamage() && !d.isFloatError()) }
 
 // isFloatError reports whether d only removes the error of floating-point arithmetic or formatting, as from
 // 0.30000000000000004 to 0.3. A number with more digits than a float64 is a decimal, and must keep them.
@@ -275,11 +286,25 @@ func (c *checker) findChange(v value, selected func(change) bool) (*testCase, er
 		}
 		examined++
 		byPath[d.at]++
-		if d.roundsLargeInteger() || (!c.isConverted(v, out, d) && c.isIndependent(v, d)) {
-			return c.shrinkChange(testCase{inputs: []value{v}, l: out, r: v, change: &d, byMerge3: c.opts.isMerge3()}), nil
+		if broken := c.unexplained(v, out, d); broken != nil {
+			return broken, nil
 		}
 	}
 	return nil, nil
+}
+
+// unexplained returns a small case for d, which the current probe has made from v to out, unless d has a reason.
+func (c *checker) unexplained(v, out value, d change) *testCase {
+	hasReason := !d.roundsLargeInteger() && (c.isConverted(v, out, d) || !c.isIndependent(v, d))
+	if hasReason {
+		return nil
+	}
+	t := c.shrinkChange(testCase{inputs: []value{v}, l: out, r: v, change: &d, byMerge3: c.opts.isMerge3(), probe: c.probe})
+	if c.probe.kind != equalValues {
+		call, _ := c.probeCase(c.probe, t.r) // the probe has run on this value
+		t.equation, t.inputs, t.ancestor = call.equation, call.inputs, call.ancestor
+	}
+	return t
 }
 
 // checkPreserved runs testPreserved and counts the test.
@@ -388,7 +413,7 @@ func (c *checker) changed(v value, d change) (out value, same, accepted bool) {
 		return out, false, true
 	case d.after == nil:
 		// A value may have a field under both its old and its new name. The rename shows without the latter.
-		isRenamed := slices.ContainsFunc(addedFields(v, out), func(f field) bool { return f.normalKey() == d.before.normalKey() })
+		isRenamed := slices.ContainsFunc(c.addedFields(v, out), func(f field) bool { return f.normalKey() == d.before.normalKey() })
 		return out, len(now) == 0 && !isRenamed, true
 	}
 	return out, now[d.after.normalKey()] != nil, true

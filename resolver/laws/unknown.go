@@ -3,40 +3,87 @@ package laws
 import (
 	"fmt"
 	"slices"
-
-	"dynamo/resolver"
 )
 
 // unknownField is a name that no resolver knows.
 const unknownField = "some_new_field"
 
-// findDroppedUnknownField describes an object in which merge3 drops the fields that it does not know, or returns "".
+// findDroppedUnknownField describes an object in which merge3 or a script drops the fields that it does not know, or
+// returns "".
 func (c *checker) findDroppedUnknownField(bases []value) string {
-	if !c.opts.isMerge3() {
+	if !c.opts.isMerge3() && !c.opts.isScript() {
 		return ""
+	}
+	advice := "Copy unknown fields to the result, or return an error for them (with serde, use deny_unknown_fields)."
+	if c.opts.isMerge3() {
+		advice = "Nodes do not merge such a value, and a strict keyspace refuses it. " + advice
 	}
 	tested := make(map[string]bool)
 	for _, v := range bases {
 		for _, f := range fieldsOf(v.bytes) {
 			isFirstMember := f.position[len(f.position)-1] == 0
-			if !isFirstMember || c.isGuardedByEngine(f) || tested[f.path] || len(tested) == 2*maxPaths {
+			if !isFirstMember || tested[f.path] || len(tested) == 2*maxPaths {
 				continue
 			}
 			tested[f.path] = true
-			if in, out, drops := c.dropsUnknownBeside(v, f); drops {
-				return fmt.Sprintf("the merge drops fields that it does not know, such as %s\n%s%s", unknownField, threeWayExample(in, in, in, out),
-					"Nodes do not merge such a value, and a strict keyspace refuses it. Copy unknown fields to the result, or return an error for them "+
-						"(with serde, use deny_unknown_fields).")
+			if example := c.exampleOfDroppedUnknownField(v, f); example != "" && !c.isInComputedObject(v, f) {
+				return fmt.Sprintf("the merge drops fields that it does not know, such as %s\n%s%s", unknownField, example, advice)
 			}
 		}
 	}
 	return ""
 }
 
-// isGuardedByEngine reports whether f is a top-level field of a script's value. The JavaScript engine sees which
-// of these a script reads, and returns an error if a merge drops another one.
+// exampleOfDroppedUnknownField returns a call in which the resolver drops an unknown field beside f, or "".
+func (c *checker) exampleOfDroppedUnknownField(v value, f field) string {
+	if !c.opts.isMerge3() && len(f.position) > 1 {
+		return "" // below the top level, such a resolver may have a closed format
+	}
+	var probes []probe
+	if c.opts.isMerge3() && !c.isGuardedByEngine(f) {
+		probes = append(probes, probe{kind: equalValues})
+	}
+	beside := f
+	beside.path = unknownField // so that f can be the pivot
+	if p, _, ok := c.probeBeside(v, beside); ok {
+		probes = append(probes, p)
+	}
+	for _, p := range probes {
+		restore := c.use(p)
+		in, out, drops := c.dropsUnknownBeside(v, f)
+		restore()
+		if drops {
+			return probeExample(p, in, out)
+		}
+	}
+	return ""
+}
+
+// isInComputedObject reports whether the resolver ignores the object that contains f, as it does with balances that it
+// computes from other fields. Such an object has no fields to keep.
+func (c *checker) isInComputedObject(v value, f field) bool {
+	object := field{position: f.position[:len(f.position)-1]}
+	if len(object.position) == 0 {
+		return false
+	}
+	probes := []probe{{kind: equalValues}}
+	outside := slices.DeleteFunc(pivotsNear(v, f), func(p pivot) bool { return p.depth >= len(object.position) })
+	if p, _, ok := c.firstAccepted(v, outside); ok {
+		probes = append(probes, p)
+	}
+	emptied := v.withField(object, &tree{kind: '{'})
+	return slices.ContainsFunc(probes, func(p probe) bool {
+		with, errWith := c.runProbe(p, v)
+		without, errWithout := c.runProbe(p, emptied)
+		return errWith == nil && errWithout == nil && with.sameBytes(without)
+	})
+}
+
+// isGuardedByEngine reports whether the JavaScript engine decides if f is unknown. It sees which top-level fields
+// a script reads, and returns an error if a merge drops another one. A script that compares its arguments reads all
+// fields, so this does not hold for a change that equal values hide.
 func (c *checker) isGuardedByEngine(f field) bool {
-	return c.opts.Features&resolver.FeatureInterpreter != 0 && len(f.position) == 1
+	return c.opts.isScript() && len(f.position) == 1 && c.probe.kind == equalValues
 }
 
 // dropsUnknownBeside adds an unknown field to the object that contains f, and reports whether the resolver

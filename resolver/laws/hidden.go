@@ -1,0 +1,232 @@
+package laws
+
+import (
+	"errors"
+	"slices"
+
+	"dynamo/resolver"
+)
+
+// A change is hidden if the resolver makes it in real conflicts, but not for equal values. It takes three steps
+// to blame the resolver for one:
+//
+//  1. A real merge or a search makes a field a suspect.
+//  2. Two probes with different pivots change the field, and no probe that is as close to the field keeps it.
+//     The first pivot is the field itself. That clears a resolver which withdraws an approval if the text changes.
+//  3. The change has no reason, such as a conversion. This is the same test as for equal values.
+
+// probeFailure is a probe that the resolver has refused or failed on.
+type probeFailure struct {
+	probe probe
+	err   error
+}
+
+// search is the result of findSuspects.
+type search struct {
+	suspects []change
+	// isAccepted is set if the resolver has merged two different sides, or was too slow to refuse them.
+	isAccepted bool
+	failures   []probeFailure
+}
+
+// findSuspects returns the scalars of v that some probe changes. A quick check ends with the first probe that the
+// resolver accepts, which is usually the first.
+func (c *checker) findSuspects(v value) (s search) {
+	in := contentsOf(v.bytes)
+	try := func(p probe) (isDone bool) {
+		out, err := c.runProbe(p, v)
+		switch {
+		case errors.Is(err, errNoPivot) || errors.Is(err, errJSON):
+			return false
+		case isExhausted(err) || c.ctx.Err() != nil:
+			s.isAccepted = true
+			return true
+		case err != nil:
+			s.failures = append(s.failures, probeFailure{p, err})
+			return false
+		}
+		s.isAccepted = s.isAccepted || p.kind != equalCreations
+		if merged := contentsOf(out.bytes); merged != nil {
+			s.suspects = append(s.suspects, changes(in, merged)...)
+		}
+		return c.opts.Quick
+	}
+	if in == nil || !c.opts.canHideChanges() || try(probe{kind: pivotInEachObject}) {
+		return s
+	}
+	var probes []probe
+	for path := range in {
+		if isInArray(path) {
+			probes = []probe{{kind: pivotOutsideArrays}}
+		}
+	}
+	probes = append(probes, probesOf(pivotsNear(v, field{}))...)
+	if c.opts.isMerge3() {
+		probes = append(probes, probe{kind: equalCreations})
+	}
+	for _, p := range probes {
+		if try(p) {
+			break
+		}
+	}
+	return s
+}
+
+func isExhausted(err error) bool {
+	code := resolver.CodeOf(err)
+	return code == resolver.CodeFuel || code == resolver.CodeTimeout
+}
+
+// canHideChanges is false for merge rules, which treat equal values like any others.
+func (o Options) canHideChanges() bool { return o.Features&resolver.FeatureFieldByField == 0 }
+
+// findHiddenLoss returns a case in which the resolver drops or damages one of the suspects, or nil.
+func (c *checker) findHiddenLoss(v value, suspects []change) *testCase {
+	return c.findHiddenChange(v, suspects, change.isLoss, c.isWithdrawn)
+}
+
+// findHiddenChange returns a case in which the resolver makes a selected change to one of the suspects, or nil.
+// isExcused may clear a change that probes have confirmed.
+func (c *checker) findHiddenChange(v value, suspects []change, selected func(change) bool, isExcused func(value, witness) bool) *testCase {
+	if !c.opts.canHideChanges() {
+		return nil
+	}
+	examined := make(map[string]bool)
+	for _, suspect := range suspects {
+		if c.ctx.Err() != nil || (c.opts.Quick && len(examined) == maxQuickChanges) {
+			break
+		}
+		if !selected(suspect) || examined[suspect.at] {
+			continue
+		}
+		examined[suspect.at] = true
+		w := c.confirmChange(v, suspect, selected)
+		if w == nil || isExcused(v, *w) {
+			continue
+		}
+		// findChange has the last word on a change that equal values show too.
+		if out, err := c.mergeEqualValues(v); err == nil && contentsOf(out.bytes)[suspect.at][suspect.before.normalKey()] == nil {
+			continue
+		}
+		restore := c.use(w.probe)
+		broken := c.unexplained(v, w.out, w.change)
+		restore()
+		if broken != nil {
+			return broken
+		}
+	}
+	return nil
+}
+
+// witness is a probe that has changed a field, with its result.
+type witness struct {
+	probe  probe
+	out    value
+	change change
+}
+
+// trial collects the evidence on one suspect.
+type trial struct {
+	c        *checker
+	v        value
+	in       contents
+	suspect  change
+	selected func(change) bool
+	// changed counts the probes that have changed the suspect. first is the first of them with another pivot.
+	changed int
+	first   *witness
+}
+
+// confirmChange returns a witness if probes agree that the resolver makes a selected change to the suspect, or nil.
+func (c *checker) confirmChange(v value, suspect change, selected func(change) bool) *witness {
+	const witnesses = 2
+	t := &trial{c: c, v: v, in: contentsOf(v.bytes), suspect: suspect, selected: selected}
+	self := probe{kind: namedPivots, older: suspect.at, newer: suspect.at, isOptional: true}
+	if suspect.after == nil && t.isClearedBy(self) {
+		return nil
+	}
+	pivots := pivotsNear(v, suspect.fieldIn(v))
+	for _, group := range groupByDepth(pivots) {
+		// A more distant pivot may not get past an early return that a nearer one has passed.
+		canClear := t.first == nil
+		for _, p := range probesOf(group) {
+			isNeeded := p.older == p.newer || t.changed < witnesses
+			if isNeeded && t.isClearedBy(p) && canClear {
+				return nil
+			}
+		}
+		if t.changed >= witnesses {
+			return t.first
+		}
+	}
+	// The value has few pivots that the resolver accepts. These probes may return early, so they clear nothing.
+	if c.opts.isMerge3() {
+		t.isClearedBy(probe{kind: equalCreations})
+	}
+	// In this probe a boolean would be false on one side.
+	if t.changed == 1 && len(pivots) > 0 && suspect.after == nil && suspect.before.kind != 'v' {
+		t.isClearedBy(probe{kind: namedPivots, older: pivots[0].path, newer: suspect.at})
+	}
+	if t.changed < witnesses {
+		return nil
+	}
+	return t.first
+}
+
+// groupByDepth splits the result of pivotsNear into groups of equally near pivots.
+func groupByDepth(pivots []pivot) (groups [][]pivot) {
+	for i, p := range pivots {
+		if i == 0 || p.depth != pivots[i-1].depth {
+			groups = append(groups, nil)
+		}
+		groups[len(groups)-1] = append(groups[len(groups)-1], p)
+	}
+	return groups
+}
+
+// isClearedBy runs a probe, and reports whether it shows that the resolver can keep the suspect.
+func (t *trial) isClearedBy(p probe) bool {
+	out, err := t.c.runProbe(p, t.v)
+	merged := contentsOf(out.bytes)
+	if err != nil || merged == nil {
+		return isExhausted(err) // further probes would be as slow
+	}
+	at, key := t.suspect.at, t.suspect.before.normalKey()
+	for _, d := range changes(contents{at: t.in[at]}, merged) {
+		isSameKind := (d.after == nil) == (t.suspect.after == nil)
+		if d.before.normalKey() != key || !isSameKind || !t.selected(d) {
+			continue
+		}
+		t.changed++
+		if t.first == nil && p.older != at {
+			t.first = &witness{p, out, d}
+		}
+		return false
+	}
+	return p.older == at || !p.changesIdentifier(t.v, out)
+}
+
+// isWithdrawn reports whether the resolver drops a field only if others change. It decides this for a field that
+// cannot be its own pivot, such as a boolean, with a merge in which both sides add the field and change nothing else.
+func (c *checker) isWithdrawn(v value, w witness) bool {
+	if w.change.after != nil {
+		return false
+	}
+	f := w.change.fieldIn(v)
+	keepsField := func(base value) bool {
+		result, err := c.mergeInOrder(base, v, v)
+		return err == nil && slices.Equal(result.valuesAt(f.path), v.valuesAt(f.path))
+	}
+	var unset *tree
+	if f.kind == 'v' {
+		unset = &tree{kind: 'v', text: "false"}
+	}
+	if !keepsField(v.withField(f, unset)) {
+		return false
+	}
+	// An early return for equal sides keeps the field too, and then also if both sides change the pivot. That cannot be
+	// told from a flag that is reset if the sides differ, so an explicit false is given the benefit of the doubt.
+	_, withOtherPivot, _, _ := w.probe.arguments(v) // the probe has run on v
+	isSetToFalse := f.kind == 'v' && len(w.out.valuesAt(f.path)) > 0
+	return isSetToFalse || !keepsField(withOtherPivot)
+}
