@@ -87,7 +87,8 @@ func (s *Service) recompute(ctx context.Context, k *coordinator.Snapshot, key []
 		SinceMs: unixMs(activated.Add(-schema.RedoMargin)), IsCorrection: isRedo, IsTransient: isTransient,
 		IsSuspect: func(p causal.Provenance) bool { return p.Epoch >= first.Epoch && p.SHA256 != k.Policy.Module },
 	}
-	active, err := s.opts.Merger.OfflineResolver(ctx, k.Policy, key)
+	// The earlier versions must repeat their mistakes, but the active one must not make new ones.
+	active, err := s.opts.Merger.CheckedResolver(ctx, k.Policy, key)
 	if err != nil {
 		return replay.Redone{}, clientError(ctx, k, err)
 	}
