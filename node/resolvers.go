@@ -125,6 +125,7 @@ func (n *Node) openResolvers() error {
 		Values:       n.laws.Values,
 
 		ActivateFormat7: n.format.For(7).Activate,
+		RecordFindings:  n.state.RecordFindings,
 	})
 	return nil
 }

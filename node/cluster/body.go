@@ -26,6 +26,7 @@ import (
 //	candidates/<keyspace>/<node>                     resolvers that were uploaded through that node and not activated
 //	release/<keyspace>                               number of quarantine releases of a binding
 //	sources/<keyspace>/<generation>                  file names and texts of the latest resolver uploads, see sources.go
+//	findings/<keyspace>/<generation>/<sha256>        likely bugs that a law check has found in a resolver, see findings.go
 //	identity/<disk>                                  latest known boot of a disk; the version is the boot number
 //	process/<id>                                     the nonce of the member's latest process, in hex; see Claim
 //	id, restored, used                               the ID, RestoredFrom and Used of the Lineage
@@ -46,6 +47,7 @@ const (
 	kindCandidates = "candidates"
 	kindRelease    = "release"
 	kindSources    = "sources"
+	kindFindings   = "findings"
 	kindIdentity   = "identity"
 	kindProcess    = "process"
 	kindID         = "id"

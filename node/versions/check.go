@@ -24,7 +24,7 @@ func (r *Resolvers) runLawCheck(ctx context.Context, ks cluster.Keyspace, m *res
 }
 
 // Check reruns the law check with additional samples. It tests the active version, or the uploaded
-// version whose hex SHA-256 is candidate. It changes no binding.
+// version whose hex SHA-256 is candidate. It changes no binding, but all nodes show its findings.
 func (r *Resolvers) Check(ctx context.Context, keyspace, candidate string, samples [][]byte) (schema.ResolverCheck, error) {
 	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
@@ -58,7 +58,9 @@ func (r *Resolvers) Check(ctx context.Context, keyspace, candidate string, sampl
 	if err != nil {
 		return schema.ResolverCheck{}, resolverError(err)
 	}
-	return r.runLawCheck(ctx, ks, m, module, Samples{Values: samples})
+	check, err := r.runLawCheck(ctx, ks, m, module, Samples{Values: samples})
+	r.publishFindings(ctx, ks, id, check.Findings)
+	return check, err
 }
 
 // fetchError converts the failure to fetch a module to a client error.
