@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"testing"
 	"time"
 
@@ -80,6 +81,23 @@ func (s *suite) testHistory(t *testing.T) {
 	p.click(button("Close"))
 	p.refreshUntil("expired or was purged")
 	p.waitForNoText("420 → 450")
+}
+
+// testStoredMerge shows what a merge has changed, after a later write has replaced its siblings.
+func (s *suite) testStoredMerge(t *testing.T) {
+	s.createKeyspace(t, "shadows", `{"conflict":"siblings","ancestors":true}`)
+	s.activateResolver(t, "shadows", "json-union")
+	s.writeInOrder(t, "shadows", "lamp", `{"fan":1,"mode":"<img src=x>"}`)
+	s.writeConcurrent(t, "shadows", "lamp", `{"fan":1}`, `{"fan":2,"mode":"<img src=x>"}`)
+	s.writeInOrder(t, "shadows", "lamp", `{"fan":7}`)
+	p := open(t, s.browser, s.page("key", "shadows", "lamp"))
+	p.waitForText("fan: 2 → 7", "The next write started from this merged value")
+	for _, change := range []string{`fan: 1 → 2`, `mode: removed "<img src=x>"`} {
+		if !regexp.MustCompile(`Compared with the version of [^C]*?\d{3} ` + regexp.QuoteMeta(change)).MatchString(p.text()) {
+			t.Errorf("no side of the merge shows %s: %s", change, p.text())
+		}
+	}
+	p.checkLayout("stored merge")
 }
 
 // screenshotHistory plans the revert of a bad write.

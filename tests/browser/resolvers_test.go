@@ -1,6 +1,7 @@
 package browser
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -71,6 +72,22 @@ func (s *suite) testMisspelledRule(t *testing.T) {
 	p.click(button("Activate anyway"))
 	p.click(button("This can lose data. Activate?"))
 	p.waitForText("version 2")
+}
+
+// testFindingOfOtherNode shows a warning of a check that this node has not made.
+func (s *suite) testFindingOfOtherNode(t *testing.T) {
+	const script = `
+		export const samples = [{ name: 'a', town: 'x' }, { name: 'b', town: 'y' }]
+		export const merge3 = (base, older, newer) => ({ ...older, ...newer })`
+	s.createKeyspace(t, "elsewhere", `{"conflict":"siblings"}`)
+	upload := client.Request{
+		Method: http.MethodPut, Path: client.Path("keyspaces", "elsewhere", "resolver"),
+		Header: http.Header{"Content-Type": {"text/javascript"}}, Body: []byte(script),
+	}
+	assert.OK(t, s.Client(s.Nodes[1].ID).JSON(t.Context(), upload, nil))
+	p := open(t, s.browser, s.page("resolvers", "elsewhere"))
+	p.refreshUntil("likely bug", "a change of town")
+	p.waitForNoText("Here older has")
 }
 
 // testLostChange activates a script that loses a change and has an untested update function. The page gives

@@ -230,6 +230,13 @@ declare namespace Api {
     time: string;
     kind: 'put' | 'delete' | 'checkpoint' | 'erased';
     preview?: string;
+    merge?: { sides: HistorySide[]; sides_omitted?: number };
+  }
+  interface HistorySide extends Differences {
+    dot: string;
+    time: string;
+    deleted?: boolean;
+    preview?: string;
   }
   interface KeyHistory {
     versions: HistoryVersion[];
@@ -307,7 +314,7 @@ declare namespace Api {
     time: string;
     builtin?: string;
     active?: boolean;
-    check?: { outcome: Check['outcome']; detail?: string };
+    check?: { outcome: Check['outcome']; detail?: string; findings?: string[] };
   }
   interface Candidate {
     sha256: string;

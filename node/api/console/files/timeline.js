@@ -1,6 +1,20 @@
 // The history of a key: its versions with their changes, the value at the time of each, and reverts.
 import { listVersions, read, revert, messageOf, Problem } from './api.js';
-import { h, button, regions, panel, badge, valueView, act, say, since, failure, command, forKey } from './ui.js';
+import {
+  h,
+  button,
+  regions,
+  panel,
+  badge,
+  valueView,
+  act,
+  say,
+  since,
+  failure,
+  command,
+  forKey,
+  plural,
+} from './ui.js';
 import { attributesView } from './attributes.js';
 import { differences } from './changes.js';
 
@@ -22,7 +36,30 @@ const clock = (time) =>
 function change(version) {
   if (version.kind === 'erased') return h('p.soft', 'The value has expired or was purged.');
   if (version.kind === 'delete') return null;
+  if (version.kind === 'checkpoint' && version.merge)
+    return [h('p', h('code', version.preview)), mergeView(version.merge)];
   return version.diff ? differences(version) : h('p', h('code', version.preview));
+}
+
+/** What a stored merge has changed in each of its sides. @param {NonNullable<Api.HistoryVersion['merge']>} merge */
+function mergeView({ sides, sides_omitted: omitted }) {
+  const card = (/** @type {Api.HistorySide} */ side) =>
+    h(
+      'div.card',
+      h('h3', `Compared with the ${side.deleted ? 'delete' : 'version'} of ${clock(side.time)}`),
+      differences(side),
+    );
+  return [
+    h('div.cards.sides', sides.map(card)),
+    !!omitted && h('p.soft', `${plural(omitted, 'earlier side')} not shown.`),
+  ];
+}
+
+/** The row of a merge that no version stands for, below the write that has read it. @param {Api.HistoryVersion} version */
+function mergeEntry({ kind, merge }) {
+  if (!merge || kind === 'checkpoint') return null;
+  const title = h('p', badge('soft', 'merge'), ' ', h('span.soft', 'The next write started from this merged value.'));
+  return h('li.merge', h('div.row', title), mergeView(merge));
 }
 
 /**
@@ -139,11 +176,12 @@ export function timeline({ keyspace, key, signal, changed }) {
 
   function draw() {
     const { versions = [], complete = true, truncated = false } = listed ?? {};
+    const rows = () => versions.map((version) => [entry(version), mergeEntry(version)]);
     part('history', [listed, problem, opened && opens], () =>
       panel(
         'History',
         problem && h('p.note.warn', h('b', listed ? 'Out of date. ' : 'Not available. '), problem),
-        versions.length > 0 && h('ol.timeline', { 'aria-label': 'Versions, newest first' }, versions.map(entry)),
+        versions.length > 0 && h('ol.timeline', { 'aria-label': 'Versions, newest first' }, rows()),
         !versions.length && !problem && h('p.soft', listed ? 'The version log has no versions.' : 'Loading.'),
         !complete && h('p.note.warn', h('b', 'Incomplete. '), 'Some versions are missing from the version log.'),
         truncated && limit < maxLimit && h('p', button('Show older versions', act(showOlder))),

@@ -201,6 +201,8 @@ type Entry struct {
 	Erased bool
 	// Base is the value that the client of a write had read, or nil if it is unknown or erased.
 	Base *causal.Value
+	// Merge is the merge that the version has stored, or nil.
+	Merge *StoredMerge
 }
 
 // Listing has the versions of a key since a time, newest first.
@@ -252,7 +254,15 @@ func (t *Timeline) entry(v version, nowMs uint64) (Entry, bool) {
 		return Entry{}, false
 	}
 	e := Entry{Version: *v.Version, Erased: v.Expired} // it may have been purged since its outline was read
-	if !e.Erased && v.kind().IsWrite() {
+	if e.Erased {
+		return e, true
+	}
+	e.Merge = t.storedMerge(v, nowMs)
+	switch {
+	case !v.kind().IsWrite():
+	case e.Merge != nil:
+		e.Base = &e.Merge.Result
+	default:
 		e.Base = t.visibleBase(v, nowMs)
 	}
 	return e, true

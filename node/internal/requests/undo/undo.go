@@ -106,7 +106,25 @@ func describe(e replay.Entry) schema.HistoryVersion {
 	if e.Base != nil {
 		v.Diff, v.DiffOmitted = valuediff.Diff(*e.Base, e.Value)
 	}
+	if e.Merge != nil {
+		v.Merge = describeMerge(*e.Merge)
+	}
 	return v
+}
+
+// maxMergeSides limits the sides of a merge in a listing, because each takes a comparison of two values.
+const maxMergeSides = 4
+
+func describeMerge(m replay.StoredMerge) *schema.HistoryMerge {
+	out := &schema.HistoryMerge{SidesOmitted: max(0, len(m.Sides)-maxMergeSides)}
+	for _, v := range m.Sides[out.SidesOmitted:] {
+		side := schema.HistorySide{
+			Dot: v.Dot().String(), Time: time.UnixMilli(int64(v.TimeMs)).UTC(), Deleted: v.Deleted, Preview: valuediff.Preview(v.Value),
+		}
+		side.Diff, side.DiffOmitted = valuediff.Diff(v.Value, m.Result)
+		out.Sides = append(out.Sides, side)
+	}
+	return out
 }
 
 // ValueAt returns what the key had at a time: the merge of the writes that were stamped at or before
@@ -130,7 +148,7 @@ func (s *Service) rewind(ctx context.Context, k *coordinator.Snapshot, key []byt
 	}
 	var resolver replay.Resolver
 	if s.opts.Merger.Exact(k.Policy) {
-		if resolver, err = s.opts.Merger.OfflineResolver(ctx, k.Policy, key); err != nil {
+		if resolver, err = s.opts.Merger.CheckedResolver(ctx, k.Policy, key); err != nil {
 			return nil, clientError(ctx, k, err)
 		}
 	}
