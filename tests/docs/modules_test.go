@@ -24,22 +24,20 @@ func TestOtherModules(t *testing.T) {
 	terminal := &shell{t: t, ctx: t.Context(), page: "this test", dir: dir, env: os.Environ()}
 	interrupt := terminal.start(example{command: "./dynamo up -f '" + c.File + "'", output: []string{"Ctrl-C stops all nodes."}})
 
-	for imported, page := range map[string]string{"dynamo/client": "docs/reference/clients.md", "dynamo/resolver/guest/merge3": "docs/resolvers.md"} {
-		t.Run(filepath.Base(imported), func(t *testing.T) {
-			program, examples := findProgram(t, page, imported)
-			s := newReader(t, page, c.Binary, node.URL())
-			s.save("main.go", program)
-			here := strings.NewReplacer("/path/to/dynamo", "'"+root+"'", "127.0.0.1:7101", node.HTTP)
-			for _, e := range examples {
-				e.command = here.Replace(e.command)
-				s.run(e, 5*time.Minute)
-			}
-		})
-	}
+	t.Run("client", func(t *testing.T) {
+		const page = "docs/reference/clients.md"
+		program, examples := findProgram(t, page, "dynamo/client")
+		s := newReader(t, page, c.Binary, node.URL())
+		s.save("main.go", program)
+		here := strings.NewReplacer("/path/to/dynamo", "'"+root+"'", "127.0.0.1:7101", node.HTTP)
+		for _, e := range examples {
+			e.command = here.Replace(e.command)
+			s.run(e, 5*time.Minute)
+		}
+	})
 	t.Run("resolvers", func(t *testing.T) {
 		const page = "docs/resolvers.md"
-		// The section with the Go program ran above.
-		text := withoutSection(t, read(t, page), "Any language")
+		text := read(t, page)
 		if _, err := js.Engine(); err != nil {
 			t.Logf("SKIPPED the sections with JavaScript: %v", err)
 			text = withoutSection(t, withoutSection(t, text, "JavaScript"), "Check")
