@@ -95,7 +95,7 @@ func TestRedoDoesNotLoseData(t *testing.T) {
 }
 
 func TestLaterFindingReachesAllNodes(t *testing.T) {
-	simulatePolls(t, func(p polls) {
+	simulatePollsWithLawRounds(t, 8, func(p polls) {
 		p.uploadScript("export const merge3 = (base, older, newer) => ({ ...older, ...newer })")
 		p.race("k", `{"title":"a","votes":1}`, `{"title":"b","votes":1}`, `{"title":"a","votes":2}`)
 		p.Node("n1").Resolvers().Retest(p.Ctx, "polls")

@@ -19,7 +19,9 @@ import (
 // polls is a keyspace for a merge3 script without samples. Its methods use one key.
 type polls struct{ *Harness }
 
-func simulatePolls(t *testing.T, test func(p polls)) {
+func simulatePolls(t *testing.T, test func(p polls)) { simulatePollsWithLawRounds(t, 1, test) }
+
+func simulatePollsWithLawRounds(t *testing.T, rounds int, test func(p polls)) {
 	if _, err := js.Engine(); err != nil {
 		t.Skip("SKIPPED: ", err)
 	}
@@ -27,6 +29,7 @@ func simulatePolls(t *testing.T, test func(p polls)) {
 	ks.AutoAncestors = true
 	o := newOptions(3, 1, ks)
 	o.JavaScript = js.Engine
+	o.LawRounds = rounds
 	fastGC(&o.Config.Limits)
 	simulate(t, o, func(_ *testing.T, h *Harness) {
 		h.ContentType = "application/json"

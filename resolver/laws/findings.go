@@ -218,7 +218,15 @@ func (c *checker) testEdit(base value, e edit, partners []field, variantsOf func
 	if len(variants) == 0 || (e.action == addsField && !c.takesEffect(variants[0], base, e.field)) {
 		return ""
 	}
+	// An element without its ID is another element.
+	isMember := e.action != changesScalar && !strings.HasSuffix(e.path, "[]")
+	if isMember && e.isScalar() && c.isIdentifier(base, e.field, variantsOf(edit{field: e.field})) {
+		return ""
+	}
 	for _, partner := range partners {
+		if e.action == addsField && partner.path == e.path {
+			continue // its new value could be the added element
+		}
 		others := variantsOf(edit{field: partner})
 		if len(others) == 0 {
 			continue
