@@ -69,8 +69,10 @@ func unlistedMembers(f *config.Cluster, v *View) (out []string) {
 	return out
 }
 
+// keyspaceDifferences compares only the keyspaces that the file names. Otherwise it would advise undoing each change of
+// the keyspace default.
 func keyspaceDifferences(f *config.Cluster, v *View) (out []string) {
-	for _, want := range f.BootstrapKeyspaces() {
+	for _, want := range f.Keyspaces {
 		have, ok := v.Keyspace(want.Name)
 		if !ok {
 			state := "was never created"
@@ -86,7 +88,8 @@ func keyspaceDifferences(f *config.Cluster, v *View) (out []string) {
 			want.Conflict = config.PolicyResolver
 		}
 		for _, o := range config.KeyspaceOptions() {
-			if actual, inFile := o.Get(have.Options()), o.Get(want); actual != inFile && !o.Automatic(want) {
+			isSet := !o.Automatic(want) && !f.IsUnstated(want.Name, o.Name)
+			if actual, inFile := o.Get(have.Options()), o.Get(want); actual != inFile && isSet {
 				out = append(out, fmt.Sprintf("keyspace %s: %s is %s, not %s until \"dynamo keyspace update %[1]s --%[5]s=%[4]s\" changes it",
 					want.Name, o.Name, actual, inFile, strings.ReplaceAll(o.Name, "_", "-")))
 			}

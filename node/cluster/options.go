@@ -71,6 +71,18 @@ func (c *change) stampedAsNew(k Keyspace, defaults config.Keyspace) Keyspace {
 	return k
 }
 
+// NewKeyspace returns the options that a new keyspace has by default. If the file does not state N, it follows from
+// the members, so that it does not depend on the node that gets the request.
+func (v *View) NewKeyspace(file *config.Cluster, name string) config.Keyspace {
+	k := file.NewKeyspace(name)
+	if file.IsUnstated("", "n") {
+		// A leaving member does not raise N, because it could then no longer leave.
+		r := file.ReplicationFor(min(max(k.N, v.NumStayingOwners()), len(v.Members)))
+		k.N, k.R, k.W = r.N, r.R, r.W
+	}
+	return k
+}
+
 // UpdateKeyspace creates or changes a keyspace. It calls edit on the current record, and no other
 // change happens on this node meanwhile, so edit must not block. If the keyspace does not exist, edit
 // gets one that has only a name, and Generation 0. A dropped name is recreated with the next generation.
@@ -97,7 +109,7 @@ func (s *State) UpdateKeyspace(ctx context.Context, name string, edit func(*View
 			return err
 		}
 		if !exists {
-			return c.create(c.stampedAsNew(k, s.opts.File.NewKeyspace(name)))
+			return c.create(c.stampedAsNew(k, c.old.NewKeyspace(s.opts.File, name)))
 		}
 		return c.putResized(was, k)
 	})

@@ -129,6 +129,9 @@ type Cluster struct {
 	Keyspaces []Keyspace
 	// Limits of every node of the cluster.
 	Limits Limits
+
+	// unstated is described at IsUnstated.
+	unstated []replicationKey
 }
 
 // Replication holds the number of replicas (N), the read quorum (R) and the write quorum (W).

@@ -295,9 +295,11 @@ func (d *decoder) replication(top *fields, c *Cluster, nodes int) {
 	c.Replication = Majority(min(DefaultN, nodes))
 	n := top.value["replication"]
 	if n == nil {
+		c.noteUnstated("", nil)
 		return
 	}
 	f := d.mapping(n, "replication", []string{"n", "r", "w"}, nil)
+	c.noteUnstated("", f)
 	r := f.quorums(c.Replication)
 	f.addErrors(checkReplication(r, nodes))
 	if len(f.broken) == 0 {
@@ -366,6 +368,7 @@ func (d *decoder) keyspaces(top *fields, c *Cluster, nodes int) {
 		f := d.mapping(item, top.item("keyspaces", i), known, []string{"name"})
 		name := f.word("name", "", keyspaceNameRule, IsKeyspaceName)
 		k := c.NewKeyspace(name)
+		c.noteUnstated(name, f)
 		defaults := Replication{N: k.N, R: k.R, W: k.W}
 		for _, o := range options {
 			f.option(o, &k)

@@ -161,7 +161,7 @@ func (k *Keyspaces) edit(v *cluster.View, ks *cluster.Keyspace, given map[string
 	exists := ks.Generation != 0
 	was := ks.Options()
 	if !exists {
-		was = k.file.NewKeyspace(ks.Name)
+		was = v.NewKeyspace(k.file, ks.Name)
 		was.N = min(was.N, len(v.Members))
 	}
 	next := was
@@ -177,7 +177,7 @@ func (k *Keyspaces) edit(v *cluster.View, ks *cluster.Keyspace, given map[string
 			"n=%d needs %d nodes, and the cluster has %d: add nodes with \"dynamo cluster join\" first", next.N, next.N, places)}
 	}
 	if given["n"] != "" && (!exists || next.N != was.N) {
-		if err := k.followN(was, &next, exists, given); err != nil {
+		if err := k.followN(v, was, &next, exists, given); err != nil {
 			return err
 		}
 	}
@@ -195,8 +195,9 @@ func (k *Keyspaces) edit(v *cluster.View, ks *cluster.Keyspace, given map[string
 
 // followN adapts the R and W that a change of N does not mention. They follow if they had their
 // default values; otherwise they stay, and must not exceed the new N.
-func (k *Keyspaces) followN(was config.Keyspace, next *config.Keyspace, exists bool, given map[string]string) error {
-	old, now := k.file.Replication.WithN(was.N), k.file.Replication.WithN(next.N)
+func (k *Keyspaces) followN(v *cluster.View, was config.Keyspace, next *config.Keyspace, exists bool, given map[string]string) error {
+	defaults := k.file.ReplicationFor(len(v.Members))
+	old, now := defaults.WithN(was.N), defaults.WithN(next.N)
 	for _, q := range []struct {
 		name     string
 		value    *int

@@ -61,3 +61,63 @@ func TestQuorumsFollowN(t *testing.T) {
 		}
 	}
 }
+
+// The first node keeps the file with which it was started alone. It must give a keyspace the same N as the nodes
+// that have joined since.
+func TestUnstatedNFollowsMembers(t *testing.T) {
+	for _, c := range []struct {
+		replication string
+		members     int
+		want        string
+	}{
+		{"", 1, "1 1 1"},
+		{"", 2, "2 2 2"},
+		{"", 5, "3 2 2"},
+		{"replication: {w: 1}", 3, "3 2 1"},
+		{"replication: {n: 1}", 3, "1 1 1"},
+	} {
+		alone := parseFile(t, 1, c.replication)
+		s := teststate.Open(t, parseFile(t, c.members, c.replication), time.Now)
+		info, _, err := New(noTransfers{s}, alone, nil).PutKeyspace(t.Context(), "notes", schema.KeyspaceChange{})
+		if got := fmt.Sprint(info.N, info.R, info.W); err != nil || got != c.want {
+			t.Errorf("%q with %d members: got %s, %v; want %s", c.replication, c.members, got, err, c.want)
+		}
+	}
+}
+
+// After a change through the API, the status must advise undoing it only if the file has said otherwise.
+func TestDefaultsAreNoSettings(t *testing.T) {
+	for _, c := range []struct {
+		settings, keyspace string
+		warns              bool
+	}{
+		{"", config.DefaultKeyspace, false},
+		{"replication: {n: 2, r: 2, w: 2}", config.DefaultKeyspace, false},
+		{"keyspaces: [{name: carts}]", "carts", false},
+		{"keyspaces: [{name: carts, r: 2}]", "carts", true},
+		{"keyspaces: [{name: default, w: 2}]", config.DefaultKeyspace, true},
+	} {
+		file, one := parseFile(t, 2, c.settings), 1
+		s := teststate.Open(t, file, time.Now)
+		if _, _, err := New(noTransfers{s}, file, nil).PutKeyspace(t.Context(), c.keyspace, schema.KeyspaceChange{R: &one, W: &one}); err != nil {
+			t.Fatal(err)
+		}
+		s.WarnDifferences(file) // as after a restart
+		if got := s.IgnoredSettings(); (len(got) > 0) != c.warns {
+			t.Errorf("%q: got the warnings %q", c.settings, got)
+		}
+	}
+}
+
+func parseFile(t *testing.T, nodes int, settings string) *config.Cluster {
+	t.Helper()
+	text := "cluster: demo\npartitions: 16\n" + settings + "\nnodes:\n"
+	for i := range nodes {
+		text += fmt.Sprintf("  - {id: n%d, http: 127.0.0.1:710%[1]d, peer: 127.0.0.1:720%[1]d, gossip: 127.0.0.1:730%[1]d, data: /n%[1]d}\n", i+1)
+	}
+	file, err := config.Parse([]byte(text), config.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
