@@ -54,6 +54,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes no writes, because its disk is full"
           runbook: docs/troubleshooting.md#disk-full
+      # Every node reports this metric for every member, so the alert also fires if the sick node cannot be scraped.
+      - alert: DynamoDiskHung
+        expr: max without (instance, pod) (dynamo_member_disk_hung) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the disk of {{ $labels.member }} hangs, so the other nodes treat it as down"
+          runbook: docs/troubleshooting.md#disk-too-slow
       - alert: DynamoDiskStalled
         expr: dynamo_store_stalled == 1
         for: 5m

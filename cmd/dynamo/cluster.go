@@ -27,7 +27,7 @@ func newStatus() *cobra.Command {
 	var r remote
 	c := &cobra.Command{
 		Use: "status", Short: "Show the members and their status", Args: usageArgs(cobra.NoArgs),
-		Long: `Also names the members whose disks are full, and those that are not synced, for which a rolling
+		Long: `Also names the members whose disks are full or hang, and those that are not synced, for which a rolling
 restart must wait. Shows the horizon of each keyspace: how far back the cluster remembers its writes.
 
   dynamo cluster status`,
@@ -54,7 +54,7 @@ restart must wait. Shows the horizon of each keyspace: how far back the cluster 
 				for _, warning := range info.Warnings {
 					fmt.Fprintln(out, "\nwarning:", warning)
 				}
-				r.printHealth(c)
+				r.printHealth(c, info.Warnings)
 			})
 		},
 	}
@@ -74,13 +74,19 @@ func printHorizons(out io.Writer, horizons []schema.KeyspaceHorizon) {
 	}
 }
 
-// printHealth prints the members whose disks are full, reused contexts, and the members that a rolling restart must wait for.
-func (r *remote) printHealth(c *cobra.Command) {
+// printHealth prints the members whose disks are full or hang, reused contexts, and the members that a rolling restart
+// must wait for. It leaves out the warnings that were already printed.
+func (r *remote) printHealth(c *cobra.Command, printed []string) {
 	var reports schema.ClusterHealth
 	if err := r.call(c, client.Request{Method: http.MethodGet, Path: client.Path("cluster", "health")}, &reports, nil); err != nil {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: failed to check whether the members are synced:", err)
 	}
 	for _, n := range reports.Nodes {
+		if n.HealthReport != nil && n.Disk.Stalled != "" {
+			if warning := health.StallWarning(n.ID, n.Disk.Stalled); !slices.Contains(printed, warning) {
+				fmt.Fprintln(c.OutOrStdout(), "\nwarning:", warning)
+			}
+		}
 		if health.DiskFull(n) {
 			fmt.Fprintf(c.OutOrStdout(), "\nwarning: the disk of %s is full: make space on it, add a node to its zone, or replace it\n", n.ID)
 		}

@@ -46,11 +46,19 @@ func (s *Server) logHandshakeError(client net.Addr, err error) {
 
 // refusal returns the response to a connection that is rejected before a request is read.
 func (s *Server) refusal(cause error) []byte {
-	e, retryAfter := &problem.Error{Code: problem.BadRequest, Detail: cause.Error()}, ""
+	e := &problem.Error{Code: problem.BadRequest, Detail: cause.Error()}
 	if errors.Is(cause, door.ErrLimit) {
-		e.Code, e.Retryable, retryAfter = problem.Overloaded, true, "Retry-After: "+retryAfterSeconds+"\r\n"
+		e.Code, e.Retryable = problem.Overloaded, true
 	}
-	id := s.requestID("")
+	return s.rawResponse(e, s.requestID(""))
+}
+
+// rawResponse returns the complete HTTP response for an error that no handler sends. It ends the connection.
+func (s *Server) rawResponse(e *problem.Error, id string) []byte {
+	retryAfter := ""
+	if e.Retryable {
+		retryAfter = "Retry-After: " + retryAfterSeconds + "\r\n"
+	}
 	p := s.describe(e, id, false)
 	body := problemBytes(p)
 	return fmt.Appendf(nil, "HTTP/1.1 %d %s\r\nContent-Type: application/problem+json\r\nContent-Length: %d\r\n"+

@@ -34,6 +34,7 @@ func (c *request) readOrWait(r coordinator.ReadRequest) (coordinator.Response, e
 	}
 	defer watcher.release()
 	c.isLongPoll = true
+	c.setPending(c.pending.Deadline.Add(wait))
 	c.server.metrics.inflight.Dec()
 	defer c.server.metrics.inflight.Inc()
 	authorized, stop := c.untilExpiry(watcher.context)
@@ -48,8 +49,8 @@ func (c *request) readOrWait(r coordinator.ReadRequest) (coordinator.Response, e
 		return p.response, p.err
 	case errors.Is(authorized.Err(), context.DeadlineExceeded):
 		return coordinator.Response{}, context.Cause(authorized)
-	case watcher.wasEvicted():
-		return coordinator.Response{}, errWatcherEvicted
+	case watcher.endedBy() != nil:
+		return coordinator.Response{}, watcher.endedBy()
 	case err != nil:
 		return coordinator.Response{}, err
 	case c.server.draining.Err() != nil:

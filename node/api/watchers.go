@@ -38,7 +38,7 @@ func (c *request) admitWatcher() (*watcher, error) {
 		return nil, err
 	}
 	w := &watcher{pool: s.watchers}
-	w.context, w.cancel = context.WithCancelCause(&fair.Context{Context: s.draining, User: c.user})
+	w.context, w.cancel = context.WithCancelCause(&fair.Context{Context: s.watchScope.Load().context, User: c.user})
 	evicted, ok := s.watchers.Add(c.user, w)
 	if !ok {
 		w.release()
@@ -58,4 +58,10 @@ func (w *watcher) release() {
 	w.cancel(nil)
 }
 
-func (w *watcher) wasEvicted() bool { return errors.Is(context.Cause(w.context), errWatcherEvicted) }
+// endedBy returns the error for a watcher that was evicted or whose node has withdrawn, or nil.
+func (w *watcher) endedBy() error {
+	if e, ok := errors.AsType[*problem.Error](context.Cause(w.context)); ok {
+		return e
+	}
+	return nil
+}

@@ -14,6 +14,10 @@ import (
 // ErrOverdue is passed to [State.Observe] when a response is overdue but the request is still pending.
 var ErrOverdue = errors.New("cluster: no answer yet")
 
+// ErrDiskHung is passed to [State.Observe], or returned by Options.Probe, when a member has refused a request
+// because its disk hangs.
+var ErrDiskHung = errors.New("cluster: the member's disk hangs")
+
 const (
 	// strikesToSuspect is the number of consecutive overdue requests that make a member suspect.
 	strikesToSuspect = 2
@@ -59,6 +63,9 @@ type memberHealth struct {
 	down, suspect bool
 	// failed means that the latest request or probe has ended with an error, and not with a timeout.
 	failed bool
+	// diskHung means that the latest probe, or a request since, has ended with ErrDiskHung. The member stays
+	// suspect until it passes a probe, although it may answer some requests.
+	diskHung bool
 	// strikes counts failed or overdue requests since the last response.
 	strikes                    int
 	suspectSince, lastResponse time.Time
@@ -128,8 +135,11 @@ func (v memberHealth) needsProbe() bool {
 	return v.down || v.suspect || v.strikes > 0 || v.rtt.slow.probes > 0
 }
 
-// markResponsive ends any suspicion of the member.
+// markResponsive ends any suspicion of the member, unless its disk hangs.
 func (v *memberHealth) markResponsive(now time.Time) {
+	if v.diskHung {
+		return
+	}
 	if v.suspect || (v.down && now.Sub(v.lastResponse) >= responseTrustPeriod) {
 		v.returnedAt = now
 	}
@@ -225,6 +235,22 @@ func (h *failureDetector) recordConnError(id string, err error) {
 	})
 }
 
+// recordDiskHung records that the member has answered with ErrDiskHung. That is no definite failure, because
+// the disk may return at any moment.
+func (h *failureDetector) recordDiskHung(id string) {
+	now := h.now()
+	h.update(id, func(v *memberHealth) {
+		v.diskHung, v.failed = h.probes, false // only a probe could clear the flag
+		v.markSuspect(now)
+	})
+}
+
+func (h *failureDetector) isDiskHung(id string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mu.members[id].diskHung
+}
+
 // up records that gossip reports the member alive. A suspect member must still answer a probe,
 // because a process can gossip without serving requests.
 func (h *failureDetector) up(id string) {
@@ -276,7 +302,11 @@ func (h *failureDetector) recordProbe(id string, err error) {
 	now := h.now()
 	h.update(id, func(v *memberHealth) {
 		v.probing = false
-		v.failed = isDefinite(err)
+		v.diskHung = errors.Is(err, ErrDiskHung)
+		v.failed = isDefinite(err) && !v.diskHung
+		if v.diskHung {
+			v.markSuspect(now)
+		}
 		v.backoff = backoff.Policy{Min: minProbeBackoff, Max: maxProbeBackoff}.Next(v.backoff)
 		v.nextProbe = now.Add(v.backoff)
 		if err == nil {

@@ -104,7 +104,7 @@ type State struct {
 	// view is the last committed metadata. Only commit replaces it.
 	view atomic.Pointer[View]
 	// changes serializes updates, so that each is based on the view that it replaces.
-	changes diskLock
+	changes concurrent.DiskMutex
 	health  *failureDetector
 	// fresh means that the metadata comes only from the cluster file and has not been persisted.
 	fresh atomic.Bool
@@ -132,13 +132,6 @@ type State struct {
 	wake concurrent.Signal
 }
 
-// diskLock is a mutex that is held while the disk syncs. It is a channel because virtual time stops
-// while a goroutine waits for a sync.Mutex, so a simulated slow disk would never finish.
-type diskLock chan struct{}
-
-func (l diskLock) Lock()   { l <- struct{}{} }
-func (l diskLock) Unlock() { <-l }
-
 // WarnEvery is the minimum interval between repetitions of a warning.
 //
 // Deprecated: A node limits repeated warnings by itself.
@@ -162,7 +155,7 @@ func Open(o Options) (*State, error) {
 	}
 	s := &State{
 		opts: o, log: o.Logger, health: newFailureDetector(o.Now, o.Probe != nil),
-		changes: make(diskLock, 1), exchangeSlots: make(chan struct{}, maxExchanges), wake: concurrent.NewSignal(),
+		exchangeSlots: make(chan struct{}, maxExchanges), wake: concurrent.NewSignal(),
 	}
 	s.pending.nodes = make(map[string]struct{})
 	if err := s.load(); err != nil {
@@ -343,8 +336,11 @@ func (s *State) Responding(id string) bool {
 	return id == s.opts.Self || (s.Reachable(id) && !s.health.lastAnswer(id).IsZero())
 }
 
-// Silent reports whether a member is unreachable only because it does not answer. It may be paused, or its
-// messages may be delayed. That is not so if its connection has failed.
+// DiskHung reports whether another member is unreachable only because its disk hangs. Its process answers.
+func (s *State) DiskHung(id string) bool { return s.health.isDiskHung(id) }
+
+// Silent reports whether a member is unreachable only because it does not answer. It may be paused, its disk may
+// hang, or its messages may be delayed. That is not so if its connection has failed.
 func (s *State) Silent(id string) bool {
 	_, isMember := s.View().Member(id)
 	return isMember && !s.Reachable(id) && !s.health.hasFailed(id)
@@ -369,6 +365,8 @@ func (s *State) Observe(id string, err error) {
 		s.health.recordResponse(id)
 	case errors.Is(err, ErrOverdue):
 		s.health.recordOverdue(id)
+	case errors.Is(err, ErrDiskHung):
+		s.health.recordDiskHung(id)
 	default:
 		s.health.recordConnError(id, err)
 	}

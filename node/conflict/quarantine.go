@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/problem"
 	"dynamo/resolver"
 )
@@ -140,7 +141,7 @@ type breakers struct {
 	log    *slog.Logger
 	seed   maphash.Seed
 	// saving serializes writes to the keeper, so that the latest state is written last.
-	saving sync.Mutex
+	saving concurrent.DiskMutex
 	// mu guards byKeyspace. Each breaker belongs to the highest epoch seen for its keyspace, and
 	// was initialized from the stored quarantine of that version.
 	mu struct {

@@ -118,6 +118,14 @@ func (c *Coordinator) HandleClaim(from string, m *wire.Claim) (wire.Message, err
 	return &wire.Ack{}, nil
 }
 
+// checkDisk refuses to take a write while this node's disk hangs. After a claim, no other node could.
+func (c *Coordinator) checkDisk() error {
+	if c.settings.DiskHung == nil {
+		return nil
+	}
+	return c.settings.DiskHung()
+}
+
 // claim gets permission to store the write, unless this node already has it or needs none.
 func (w *write) claim() error {
 	if w.unclaimed.claimID == 0 {

@@ -6,6 +6,8 @@ import (
 )
 
 // SyncWatch detects stalled disk syncs. The zero value is ready to use.
+//
+// Deprecated: The store times its disk by itself; see its method Hung.
 type SyncWatch struct {
 	// mu.since is when the disk last made progress: the time of the last End, or of a later Begin if
 	// no sync was pending then.

@@ -13,3 +13,8 @@ func DiskFull(n schema.NodeHealth) bool {
 	}
 	return n.Disk.Full || n.Disk.FreeBytes-n.Disk.WatermarkBytes < minTransferBytes
 }
+
+// StallWarning describes a member whose report has a reason in Disk.Stalled.
+func StallWarning(member, reason string) string {
+	return "the disk of node " + member + " does not keep up, other nodes take its writes: " + reason
+}

@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/store"
 )
 
@@ -63,7 +63,7 @@ type refill struct {
 	// requested counts the calls of Recover, and begun those that anti-entropy has acted on.
 	requested, begun atomic.Uint64
 	// mu serializes updates of progress, whose values are immutable.
-	mu       sync.Mutex
+	mu       concurrent.DiskMutex
 	progress atomic.Pointer[refillProgress]
 }
 

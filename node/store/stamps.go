@@ -4,10 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"dynamo/node/causal"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/internal/storage/changelog"
 	"dynamo/node/record"
 )
@@ -29,7 +29,7 @@ const (
 // all changes from then on.
 type stamps struct {
 	// mu keeps readers out while stamping is being enabled.
-	mu  sync.Mutex
+	mu  concurrent.DiskMutex
 	log atomic.Pointer[changelog.Log]
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
+	"dynamo/node/internal/cluster/diskwatch"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
@@ -25,6 +26,8 @@ const (
 	distributeTimeout = 20 * time.Second
 	// reachabilityInterval is how often an upload checks that a member for which it waits is still reachable.
 	reachabilityInterval = 100 * time.Millisecond
+	// probeInterval is how often it checks that member's disk.
+	probeInterval = 500 * time.Millisecond
 )
 
 // StillCompiling is in the detail of each error after which a request should be repeated, because a node
@@ -84,7 +87,7 @@ func modulePutError(err error) error {
 
 // distribute makes all reachable members store and compile a module concurrently. It fails if any
 // of them rejects the module or does not finish, because that member would return siblings where
-// the others merge. Members that are unreachable or starting fetch the module later.
+// the others merge. Members that are unreachable or starting, or whose disks hang, fetch the module later.
 func (r *Resolvers) distribute(ctx context.Context, m *wire.ModulePut) error {
 	ctx, cancel := context.WithTimeout(ctx, distributeTimeout)
 	defer cancel()
@@ -126,6 +129,12 @@ func (r *Resolvers) callWhileReachable(ctx context.Context, member string, m wir
 				isDown.Store(true)
 				cancel()
 			}
+		}
+	})
+	// A member whose disk has begun to hang says so only in its reply to another request.
+	watcher.Go(func() {
+		for jobs.Pause(ctx, probeInterval) {
+			_, _ = r.settings.Transport.Call(ctx, member, diskwatch.Probe()) // the transport tells the failure detector
 		}
 	})
 	reply, err := r.settings.Transport.Call(ctx, member, m)

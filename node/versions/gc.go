@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/internal/model/concurrent"
 	"dynamo/resolver"
 )
 
@@ -74,7 +74,7 @@ type moduleGC struct {
 	// mu is held from checking that a module is unused until it has been removed. mu.parts caches
 	// the results of partsOf, which never change for a stored module.
 	mu struct {
-		sync.Mutex
+		concurrent.DiskMutex
 		unusedModules unusedModules
 		loaded        bool
 		parts         map[[32]byte][][32]byte

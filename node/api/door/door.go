@@ -295,6 +295,12 @@ type conn struct {
 	linger  atomic.Bool
 	closed  atomic.Bool
 	onClose atomic.Pointer[func()]
+	// pending is described at SetPending. taken is set once AnswerOverdue answers in the handler's place.
+	pending struct {
+		sync.Mutex
+		request *Pending
+	}
+	taken atomic.Bool
 	// ended is set when Read reaches EOF.
 	ended atomic.Bool
 	// used is true once Read has returned a byte.

@@ -97,6 +97,13 @@ func (c *conn) read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *conn) Write(p []byte) (int, error) {
+	if c.taken.Load() {
+		return 0, net.ErrClosed
+	}
+	return c.write(p)
+}
+
+func (c *conn) write(p []byte) (int, error) {
 	if secure := c.secure.Load(); secure != nil {
 		return secure.Write(p)
 	}

@@ -25,6 +25,23 @@ tests:
         exp_samples: []
       - {expr: *critical, eval_time: 13m, exp_samples: *quorumLost}
 
+  - name: the disk of b hangs for one scrape, and later for minutes, during which b is scraped only at first
+    interval: 1m
+    input_series:
+      - *up
+      - {series: 'dynamo_member_disk_hung{job="dynamo",namespace="shop",instance="a",pod="a",member="a"}', values: 0+0x20}
+      - {series: 'dynamo_member_disk_hung{job="dynamo",namespace="shop",instance="a",pod="a",member="b"}', values: 0 1 0 0 0 1+0x5 0+0x9}
+      - {series: 'dynamo_member_disk_hung{job="dynamo",namespace="shop",instance="b",pod="b",member="b"}', values: 0 1 0 0 0 1 1 stale}
+    promql_expr_test:
+      - expr: &byMember count by (alertname, member, severity) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: *byMember
+        eval_time: 6m
+        exp_samples: &diskHung [{labels: '{alertname="DynamoDiskHung",member="b",severity="critical"}', value: 1}]
+      - {expr: *byMember, eval_time: 9m, exp_samples: *diskHung}
+      - {expr: *byMember, eval_time: 12m, exp_samples: []}
+
   - name: one keyspace is over its quota on two nodes
     interval: 1m
     input_series:

@@ -162,8 +162,8 @@ function onNode(id, { report, samples }) {
   if (disk.stalled)
     add(
       'bad',
-      `${id}: disk too slow`,
-      `${id} rejects writes until its disk has caught up; other nodes accept them. Reads continue. Reason: ${disk.stalled}.`,
+      `${id}: disk hangs or is too slow`,
+      `${id} rejects writes until its disk has caught up; other nodes accept them. If the disk hangs, they take its reads too. Reason: ${disk.stalled}.`,
     );
   if (disk.corrupt_reads) {
     const pending = disk.corrupt_pending;

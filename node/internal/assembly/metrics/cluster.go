@@ -1,14 +1,24 @@
 package metrics
 
+// availability exports the metrics that must be current even while the disk hangs. It never waits for the disk.
+func (c collector) availability(m sink) {
+	isSlow := c.Store.Slow() != nil
+	m.gauge("store_stalled", "1 while a disk operation or a write stall takes more than a second. The node then rejects writes.", boolValue(isSlow || c.Store.Stalled() != nil))
+	m.gauge("ready", "1 if /readyz answers 200.", boolValue(c.Readiness() == nil))
+	for _, mem := range c.Members.View().Members {
+		isHung := c.Members.DiskHung(mem.ID) || (mem.ID == c.Self && isSlow)
+		m.gauge("member_reachable", "1 if the member has answered this node and is still reachable.", boolValue(isHung || c.Members.Responding(mem.ID)), "member", mem.ID)
+		m.gauge("member_disk_hung", "1 while the member answers, but its disk hangs or needs more than a second for one operation. Requests then avoid it.", boolValue(isHung), "member", mem.ID)
+	}
+}
+
 func (c collector) members(m sink) {
 	v := c.Members.View()
 	for _, mem := range v.Members {
-		m.gauge("member_reachable", "1 if the member has answered this node and is still reachable.", boolValue(c.Members.Responding(mem.ID)), "member", mem.ID)
 		m.gauge("member_partitions", "Partitions for which the member is the first primary.", float64(v.Ring.Tokens(mem.ID)), "member", mem.ID)
 	}
 	m.gauge("clock_offset_seconds", "Offset of this node's clock from the median; positive if it is ahead.", c.ClockOffsets()[c.Self].Seconds())
 	m.gauge("metadata_version", "Version of the cluster metadata. It is equal on all nodes after a moment.", float64(v.Version))
-	m.gauge("ready", "1 if /readyz answers 200.", boolValue(c.Readiness() == nil))
 }
 
 func (c collector) peers(m sink) {

@@ -15,6 +15,7 @@ import (
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
 	"dynamo/node/internal/assembly/reload"
+	"dynamo/node/internal/cluster/diskwatch"
 	"dynamo/node/internal/requests/grants"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
@@ -61,6 +62,7 @@ type Store interface {
 	Space() store.SpaceStats
 	ExpiredKeys() uint64
 	Stalled() error
+	Slow() error
 }
 
 // Members is the node's view of the cluster.
@@ -68,6 +70,7 @@ type Members interface {
 	View() *cluster.View
 	Reachable(id string) bool
 	Responding(id string) bool
+	DiskHung(id string) bool
 }
 
 // Merger provides the statistics and states of resolvers.
@@ -82,19 +85,32 @@ type Merger interface {
 // run in one process.
 func NewRegistry(s Sources) *prometheus.Registry {
 	r := prometheus.NewRegistry()
-	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collector{&s})
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collector{&s, new(diskwatch.LastKnown[[]prometheus.Metric])})
 	return r
 }
 
 // collector reads the counters of the node's components on each scrape.
-type collector struct{ *Sources }
+type collector struct {
+	*Sources
+	last *diskwatch.LastKnown[[]prometheus.Metric]
+}
 
 // Describe implements prometheus.Collector.
 func (c collector) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(c, ch) }
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(ch chan<- prometheus.Metric) {
-	m := sink(ch)
+	var all []prometheus.Metric
+	c.availability(sink{&all})
+	all = append(all, c.last.Get(c.Store.Slow() != nil, c.figures)...)
+	for _, metric := range all {
+		ch <- metric
+	}
+}
+
+// figures returns all metrics but those of availability. It may wait for the disk.
+func (c collector) figures() (all []prometheus.Metric) {
+	m := sink{&all}
 	c.store(m)
 	c.versionLog(m)
 	c.disk(m)
@@ -110,6 +126,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	c.conflicts(m)
 	c.keyspaces(m)
 	c.log(m)
+	return all
 }
 
 func (c collector) log(m sink) {
@@ -120,7 +137,8 @@ func (c collector) log(m sink) {
 	m.counter("log_dropped_lines_total", "Log lines that were dropped because standard error was blocked or failed.", dropped)
 }
 
-type sink chan<- prometheus.Metric
+// sink appends metrics to a list.
+type sink struct{ list *[]prometheus.Metric }
 
 func (s sink) counter(name, help string, v uint64, labels ...string) {
 	s.send(prometheus.CounterValue, name, help, float64(v), labels)
@@ -141,7 +159,7 @@ func (s sink) send(t prometheus.ValueType, name, help string, v float64, labels 
 	for i := 0; i+1 < len(labels); i += 2 {
 		l[labels[i]] = labels[i+1]
 	}
-	s <- prometheus.MustNewConstMetric(prometheus.NewDesc("dynamo_"+name, help, nil, l), t, v)
+	*s.list = append(*s.list, prometheus.MustNewConstMetric(prometheus.NewDesc("dynamo_"+name, help, nil, l), t, v))
 }
 
 func boolValue(b bool) float64 {

@@ -12,7 +12,6 @@ func (c collector) store(m sink) {
 	m.counter("store_background_errors_total", "Flushes and compactions that failed.", st.BackgroundErrors)
 	m.counter("store_disk_slow_total", "Disk operations that took more than 5 s.", st.DiskSlow)
 	m.counter("store_write_stalls_total", "Times that writes had to wait for flushes or compactions.", st.WriteStalls)
-	m.gauge("store_stalled", "1 while this node rejects writes because an fsync or a write stall takes more than a second.", boolValue(c.Store.Stalled() != nil))
 	m.gauge("store_read_amplification", "Tables that a read may have to look into. Up to 10 is normal, and at about 32 writes stall.", float64(st.ReadAmplification))
 	m.gauge("store_compaction_debt_bytes", "Bytes that compactions still have to rewrite.", float64(st.DebtBytes))
 	m.gauge("store_unflushed_bytes", "Memory used by unflushed writes.", float64(st.MemTableBytes))

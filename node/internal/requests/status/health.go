@@ -30,7 +30,7 @@ func (s *Reporter) ServeHealth() (wire.Message, error) {
 }
 
 func (s *Reporter) healthReport() schema.HealthReport {
-	st, merges := s.Store.Stats(), s.Merger.Totals()
+	st, merges := s.lastStats.Get(s.isDiskSlow(), s.Store.Stats), s.Merger.Totals()
 	r := schema.HealthReport{
 		Ready:       true,
 		Remembers:   true,
@@ -47,12 +47,14 @@ func (s *Reporter) healthReport() schema.HealthReport {
 	}
 	s.reportBacklog(&r)
 	r.TransferError, r.TransferNeedsSpace = s.TransferError()
-	r.Unreachable = slices.DeleteFunc(cluster.IDs(s.Members.View().Members), s.Members.Reachable)
+	r.Unreachable = slices.DeleteFunc(cluster.IDs(s.Members.View().Members), func(id string) bool {
+		return s.Members.Reachable(id) || s.Members.DiskHung(id)
+	})
 	r.Disk.Stalled = s.stallReason()
 	if sp := s.Store.Space(); sp.Guarded {
 		r.Disk.DiskSpace = &schema.DiskSpace{FreeBytes: sp.Free, WatermarkBytes: sp.Watermark, Full: sp.Full}
 	}
-	hints := s.Store.HintStats()
+	hints := s.hintStats()
 	for _, id := range slices.Sorted(maps.Keys(hints)) {
 		h := s.hintInfo(hints[id])
 		r.Hints = append(r.Hints, schema.HintsKept{For: id, Count: h.Count, Bytes: h.Bytes, OldestSeconds: h.OldestSeconds})
@@ -91,7 +93,7 @@ func (s *Reporter) countOwners(v *cluster.View) (reached, placed int) {
 	for _, m := range v.Members {
 		if v.Placed(m.ID) {
 			placed++
-			if s.Members.Responding(m.ID) {
+			if s.answers(m.ID) {
 				reached++
 			}
 		}

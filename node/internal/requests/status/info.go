@@ -20,11 +20,11 @@ func (s *Reporter) Info() schema.ClusterInfo {
 		Name: s.File.Name, Partitions: v.Ring.Q(), Node: s.Self, Version: v.Version, Digest: hex.EncodeToString(v.Digest[:]),
 		Members: []schema.MemberInfo{}, Moving: v.Moving(), Format: s.Format(),
 	}
-	hints, n := s.Store.HintStats(), s.maxReplicas(v)
+	hints, n := s.hintStats(), s.maxReplicas(v)
 	for _, m := range slices.Concat(v.Members, v.Former) {
 		info.Members = append(info.Members, schema.MemberInfo{
 			ID: m.ID, Zone: m.Zone, Weight: m.Weight, HTTP: m.HTTP, Peer: m.Peer, Gossip: m.Gossip, Status: string(m.Status),
-			Reachable:  s.Members.Responding(m.ID),
+			Reachable:  s.answers(m.ID),
 			Partitions: v.Ring.Tokens(m.ID), Replicas: v.Ring.Replicas(m.ID, n),
 			Hints: s.hintInfo(hints[m.ID]),
 		})

@@ -14,6 +14,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/conflict"
+	"dynamo/node/internal/cluster/diskwatch"
 	"dynamo/node/internal/model/backlog"
 	"dynamo/node/peer"
 	"dynamo/node/repair"
@@ -52,13 +53,28 @@ type Reporter struct {
 	Logger            *slog.Logger
 
 	syncedRounds singleflight.Group
+	// These keep the reports from waiting for a disk that hangs.
+	lastStats  diskwatch.LastKnown[store.Stats]
+	lastHints  diskwatch.LastKnown[map[string]store.HintStat]
+	lastDamage diskwatch.LastKnown[[]string]
 }
+
+func (s *Reporter) isDiskSlow() bool { return s.Store.Slow() != nil }
+
+func (s *Reporter) hintStats() map[string]store.HintStat {
+	return s.lastHints.Get(s.isDiskSlow(), s.Store.HintStats)
+}
+
+// answers reports whether a member's process is running and connected, even if its disk hangs. Readiness counts
+// such a member, or a stall of all disks would leave no node ready.
+func (s *Reporter) answers(id string) bool { return s.Members.Responding(id) || s.Members.DiskHung(id) }
 
 // Members is the node's view of the cluster.
 type Members interface {
 	View() *cluster.View
 	Reachable(id string) bool
 	Responding(id string) bool
+	DiskHung(id string) bool
 	AnsweredWithin(id string, d time.Duration) bool
 	Distance(id string) time.Duration
 	Observe(id string, err error)
@@ -71,6 +87,7 @@ type Store interface {
 	HintStats() map[string]store.HintStat
 	Space() store.SpaceStats
 	Stalled() error
+	Slow() error
 	Repaired() bool
 	CountLost(keyspace uint64) (int, error)
 }

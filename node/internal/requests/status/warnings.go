@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/config"
+	"dynamo/node/health"
 	"dynamo/node/problem"
 	"dynamo/node/ring"
 	"dynamo/node/store"
@@ -26,9 +28,9 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 		out = append(out, "other machines cannot reach node "+s.Self+": "+s.UnreachableReason)
 	}
 	if why := s.stallReason(); why != "" {
-		out = append(out, "the disk of node "+s.Self+" does not keep up, other nodes take its writes: "+why)
+		out = append(out, health.StallWarning(s.Self, why))
 	}
-	out = append(out, s.damageWarnings(v)...)
+	out = append(out, s.lastDamage.Get(s.isDiskSlow(), func() []string { return s.damageWarnings(v) })...)
 	out = append(out, unfilledWarnings(v)...)
 	out = append(out, s.resolverWarnings(v)...)
 	out = append(out, s.backlogWarnings(v)...)
@@ -108,9 +110,9 @@ func (s *Reporter) AcceptLoss(ctx context.Context) error {
 	return err
 }
 
-// stallReason returns the reason for the current write stall, or "" if there is none.
+// stallReason returns why the disk does not keep up, or "" if it does.
 func (s *Reporter) stallReason() string {
-	if stall, ok := errors.AsType[*store.StallError](s.Store.Stalled()); ok {
+	if stall, ok := errors.AsType[*store.StallError](cmp.Or(s.Store.Stalled(), s.Store.Slow())); ok {
 		return stall.Reason
 	}
 	return ""

@@ -25,6 +25,7 @@ import (
 
 	"dynamo/node/disk"
 	"dynamo/node/internal/model/concurrent"
+	"dynamo/node/store/internal/hang"
 )
 
 const (
@@ -52,9 +53,8 @@ type Options struct {
 	Preamble func(salt uint64) []byte
 	// SyncInterval is how long an entry stays in the buffer if no caller waits for it.
 	SyncInterval time.Duration
-	// Watch observes every write and sync, timed by Now.
-	Watch *disk.SyncWatch
-	Now   func() time.Time
+	// Watch times every write and sync.
+	Watch *hang.Watch
 	// OnError is called when a write or sync fails, which stops the journal. It returns the error to
 	// pass to waiting callers.
 	OnError func(error) error
@@ -350,8 +350,7 @@ func (j *Journal) writeGroup(g group) error {
 	if g.first > g.last {
 		return nil
 	}
-	j.opts.Watch.Begin(j.opts.Now())
-	defer func() { j.opts.Watch.End(j.opts.Now()) }()
+	defer j.opts.Watch.End(j.opts.Watch.Begin())
 	if j.file == nil {
 		if err := j.rotate(); err != nil {
 			return err
@@ -362,8 +361,7 @@ func (j *Journal) writeGroup(g group) error {
 
 // afterGroup does the work for which the writers of g need not wait.
 func (j *Journal) afterGroup(g group) error {
-	j.opts.Watch.Begin(j.opts.Now())
-	defer func() { j.opts.Watch.End(j.opts.Now()) }()
+	defer j.opts.Watch.End(j.opts.Watch.Begin())
 	if g.first <= g.last {
 		if err := j.writeEnd(false); err != nil {
 			return err

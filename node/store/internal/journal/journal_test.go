@@ -23,6 +23,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/disk"
+	"dynamo/node/store/internal/hang"
 )
 
 // salts gives each Open a new salt. The tests of this package do not run in parallel.
@@ -32,7 +33,7 @@ func testOptions(fs vfs.FS, dir string, start Position) Options {
 	return Options{
 		FS: fs, Dir: dir, Logger: slog.New(slog.DiscardHandler), Start: start, Salt: salts.Uint64(), SyncInterval: time.Hour,
 		Preamble: func(salt uint64) []byte { return fmt.Appendf(nil, "preamble %016x", salt) },
-		Watch:    &disk.SyncWatch{}, Now: time.Now, OnError: func(err error) error { return err },
+		Watch:    &hang.Watch{}, OnError: func(err error) error { return err },
 	}
 }
 
