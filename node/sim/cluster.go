@@ -310,6 +310,7 @@ func (c *Cluster) stop(ctx context.Context, id string) error {
 	disk := c.disks[id]
 	// The database syncs under a mutex when it closes, and a goroutine that waits for a mutex stops virtual time.
 	disk.release()
+	disk.setHang(NoHang)
 	disk.setSyncDelay(0)
 	dead := disk.revive() // a database that survived a fatal error needs its disk in order to close
 	err := n.Close(ctx)

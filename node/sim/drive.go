@@ -31,6 +31,20 @@ const (
 	NoSpace
 )
 
+// Hang selects the operations of a drive that do not return.
+type Hang int
+
+// The kinds of hang.
+const (
+	// NoHang is a drive that answers.
+	NoHang Hang = iota
+	// HangWrites blocks the writes and syncs of the WAL, and of the file with which a node probes its disk.
+	HangWrites
+	// HangReads blocks the reads of tables. The store holds a mutex during some of them. So on virtual time, at most
+	// one request may use the node.
+	HangReads
+)
+
 // drive is a node's in-memory file system with fault injection. It is safe for concurrent use.
 type drive struct {
 	*vfs.MemFS
@@ -39,10 +53,12 @@ type drive struct {
 	// stalled is non-nil while the drive is stalled, and is closed to resume it. reserved holds the
 	// sizes of preallocated files, which are subtracted from free. countdown is the number of disk
 	// operations left until clone is called to take the snapshot; see snapshotAfter. delayEnds is
-	// closed when syncDelay changes.
+	// closed when syncDelay changes. hangEnds is closed when hang changes.
 	mu struct {
 		sync.Mutex
 		stalled   chan struct{}
+		hang      Hang
+		hangEnds  chan struct{}
 		syncDelay time.Duration
 		delayEnds chan struct{}
 		fault     DiskFault
@@ -61,6 +77,7 @@ func newDrive(m *vfs.MemFS) *drive {
 	d := &drive{MemFS: m}
 	d.mu.reserved = map[string]int64{}
 	d.mu.delayEnds = make(chan struct{})
+	d.mu.hangEnds = make(chan struct{})
 	return d
 }
 
@@ -138,17 +155,45 @@ func (d *drive) setFault(f DiskFault) {
 func (d *drive) setSyncDelay(delay time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if delay == d.mu.syncDelay {
+		return
+	}
 	d.mu.syncDelay = delay
 	close(d.mu.delayEnds)
 	d.mu.delayEnds = make(chan struct{})
 }
 
-// delaySync sleeps for the duration of a sync. Only WALs are slow, for the reason given at hold.
+func (d *drive) setHang(h Hang) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if h != d.mu.hang {
+		d.mu.hang = h
+		close(d.mu.hangEnds)
+		d.mu.hangEnds = make(chan struct{})
+	}
+}
+
+// waitWhile blocks while the drive has a kind of hang.
+func (d *drive) waitWhile(h Hang) {
+	d.mu.Lock()
+	hangs, ends := d.mu.hang == h, d.mu.hangEnds
+	d.mu.Unlock()
+	if hangs {
+		<-ends
+	}
+}
+
+// isLogOrProbe reports whether a file is one that the store writes without holding a mutex.
+func isLogOrProbe(path string) bool {
+	return strings.HasSuffix(path, ".log") || strings.HasSuffix(path, "/probe")
+}
+
+// delaySync sleeps for the duration of a sync. Only WALs and probes are slow, for the reason given at hold.
 func (d *drive) delaySync(path string) {
 	d.mu.Lock()
 	delay, ends := d.mu.syncDelay, d.mu.delayEnds
 	d.mu.Unlock()
-	if delay > 0 && strings.HasSuffix(path, ".log") {
+	if delay > 0 && isLogOrProbe(path) {
 		select {
 		case <-time.After(delay):
 		case <-ends:
@@ -326,6 +371,9 @@ type driveFile struct {
 func (f *driveFile) beforeChange(kind DiskFault) error {
 	f.d.tick()
 	f.d.waitWhileStalled(f.path)
+	if isLogOrProbe(f.path) {
+		f.d.waitWhile(HangWrites)
+	}
 	return f.d.injectedError(f.path, kind)
 }
 
@@ -372,6 +420,9 @@ func (f *driveFile) Read(b []byte) (int, error) {
 
 // ReadAt implements vfs.File.
 func (f *driveFile) ReadAt(b []byte, at int64) (int, error) {
+	if strings.HasSuffix(f.path, ".sst") {
+		f.d.waitWhile(HangReads)
+	}
 	if err := f.d.injectedError(f.path, FailRead); err != nil {
 		return 0, err
 	}

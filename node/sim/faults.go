@@ -53,6 +53,9 @@ func (c *Cluster) FailDisk(id string, f DiskFault) { c.disks[id].setFault(f) }
 // SlowDisk makes each sync of the WAL on a node's current disk take the given time, until the node stops.
 func (c *Cluster) SlowDisk(id string, sync time.Duration) { c.disks[id].setSyncDelay(sync) }
 
+// HangDisk blocks operations on a node's current disk, until it is called with NoHang or the node stops.
+func (c *Cluster) HangDisk(id string, h Hang) { c.disks[id].setHang(h) }
+
 // DiskFailures returns the number of errors injected into a node's current disk.
 func (c *Cluster) DiskFailures(id string) int { return c.disks[id].faults() }
 

@@ -22,6 +22,7 @@ func testsOfPromises() map[string][]namedTest {
 		},
 		"A quorum is enough": {
 			{"node/sim/drill", "TestDrills/restart-beside-failure"},
+			{"node/sim/drill", "TestDrills/disk-hangs"},
 			{"node/sim", "TestStartBesideSilentMember"},
 			{"node/sim", "TestExactReadWaitsForResolver"},
 			{"node/sim", "TestForwardingAvoidsIsolatedPrimary"},

@@ -111,6 +111,7 @@ func All() []Drill {
 		snapshotDrills(),
 		limitDrills(),
 		batchDrills(),
+		hungDiskDrills(),
 	)
 	drills = append(drills, deltaDrills(drills)...)
 	return append(drills, inBatches(drills)...)

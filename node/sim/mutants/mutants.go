@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), horizons(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), mutantsOf(resets()), contexts(), limits(), batches())
+	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), horizons(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), mutantsOf(resets()), contexts(), limits(), batches(), hungDisks(), falseExcuses())
 }
 
 // Drills maps each mutant that chaos tests catch rarely or slowly to the drill that catches it.
@@ -44,6 +44,14 @@ func otherDrills() map[string]string {
 		"late-retry-is-bad-request":   "late-retry-at-old-release",
 		"retry-age-extends-ttl":       "ttl-counts-from-first-attempt",
 		"operation-keys-sent-whole":   "random-keys-are-sent-as-deltas",
+
+		"idle-disk-is-not-probed":     "disk-hangs",
+		"hung-node-takes-writes":      "disk-hangs",
+		"slow-disk-returns":           "disk-is-slow",
+		"hung-member-stays-reachable": "disk-hangs-during-upload",
+		"all-nodes-withdraw":          "all-disks-hang",
+		"reads-are-not-timed":         "read-hangs",
+		"blocked-handler-is-silent":   "read-hangs",
 
 		"running-node-removed": "remove-running-node",
 		"only-own-probe":       "remove-running-node",

@@ -52,6 +52,13 @@ const (
 	SyncError Kind = "sync-error"
 	// ReadError makes reads of tables fail.
 	ReadError Kind = "read-error"
+	// HangWrites blocks the WAL writes and syncs of a node until the fault ends.
+	HangWrites Kind = "hang-writes"
+	// HangAll is HangWrites on a disk that serves no reads of tables either. They fail instead of blocking, because the
+	// store holds mutexes during some of them, which would stop virtual time.
+	HangAll Kind = "hang-all"
+	// SlowDisk makes each WAL sync of a node take Percent milliseconds.
+	SlowDisk Kind = "slow-disk"
 	// DiskFull fills a disk except for the node's reserve.
 	DiskFull Kind = "disk-full"
 	// NoSpace fills a disk completely: writes fail, and the node cannot boot until the fault ends.
@@ -153,10 +160,27 @@ func (p Plan) Spares() int {
 	return n
 }
 
+// MovesPartitions reports whether the plan changes the owners of partitions.
+func (p Plan) MovesPartitions() bool {
+	return p.Has(Join, Leave, Replace, Remove, Resize, Reweigh, ReplaceNodes)
+}
+
+// JoinsOrLeaves reports whether the plan adds a node to the cluster, or removes it.
+func (p Plan) JoinsOrLeaves(id string) bool {
+	for spare := range p.Spares() {
+		if id == fmt.Sprint("n", p.Nodes+spare+1) {
+			return true
+		}
+	}
+	return p.Has(ReplaceNodes) || slices.ContainsFunc(p.Faults, func(f Fault) bool {
+		return slices.Contains([]Kind{Leave, Replace, Remove}, f.Kind) && slices.Contains(f.Nodes, id)
+	})
+}
+
 // MayLeakStore reports whether a WAL failure may leave a store that cannot be closed. Its pebble
 // goroutines then remain until the process exits.
 func (p Plan) MayLeakStore() bool {
-	return p.Has(SyncError, ReadError, NoSpace, FlipTables, FlipLogs, BootKill)
+	return p.Has(SyncError, ReadError, HangAll, NoSpace, FlipTables, FlipLogs, BootKill)
 }
 
 // Skewed reports whether the plan has clock faults, so that the last write may not have the highest
@@ -222,7 +246,7 @@ func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	if r.IntN(5) == 0 { // high load is expensive
 		p.Pause, p.Keys = 150*time.Millisecond, 2+r.IntN(8)
 	}
-	kinds := Kinds()
+	kinds := commonKinds()
 	if r.IntN(4) > 0 { // most runs have correct clocks, which allows stricter checks
 		kinds = slices.DeleteFunc(kinds, func(k Kind) bool { return k == Clock || k == ClockJump })
 	}
@@ -247,6 +271,9 @@ func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	// A full disk discards history, which would weaken the checks of an aged plan.
 	if unrestricted && !aged {
 		p.fillDisksDuringMove(rand.New(rand.NewPCG(seed, 0x66756c6c)))
+	}
+	if len(only) == 0 {
+		p.addHang(rand.New(rand.NewPCG(seed, 0x68616e67)))
 	}
 	return p
 }
@@ -283,7 +310,10 @@ func between(r *rand.Rand, a, b time.Duration) time.Duration {
 }
 
 // Kinds lists the kinds of fault, except for AgedKinds. The more frequent ones appear twice.
-func Kinds() []Kind {
+func Kinds() []Kind { return append(commonKinds(), HangKinds()...) }
+
+// commonKinds lists the kinds from which the faults of a plan are drawn in turn.
+func commonKinds() []Kind {
 	return []Kind{
 		Cut, Cut, OneWay, Kill, Kill, Kill, Restart, LossyNetwork, Wipe, Pause, Pause, Slow, Reorder, Clock, ClockJump, SyncError, ReadError, DiskFull,
 		NoSpace, FlipTables, FlipLogs, OldDisk, ZoneCut, ZoneKill, Blackout, Bounce, BootKill,
@@ -316,9 +346,11 @@ func (f *Fault) Draw(r *rand.Rand, nodes int) {
 		f.Percent = 1 + r.IntN(200)
 	case Clock, ClockJump:
 		f.Percent, f.Offset = r.IntN(21)-10, between(r, -5*time.Minute, 5*time.Minute)
+	case SlowDisk:
+		f.Percent = 300 + r.IntN(2700)
 	case BootKill:
 		f.Percent = 1 + r.IntN(60)
-	case Cut, OneWay, ZoneCut, Restart, Pause, ReadError, DiskFull, NoSpace, Wipe, OldDisk, LateBoot, Join, Leave, Remove:
+	case Cut, OneWay, ZoneCut, Restart, Pause, ReadError, HangWrites, HangAll, DiskFull, NoSpace, Wipe, OldDisk, LateBoot, Join, Leave, Remove:
 		f.Percent = 0
 	case LongOutage:
 		f.Percent, f.For = 0, between(r, 19*time.Second, 26*time.Second)

@@ -24,7 +24,7 @@ func (r *run) prepareConditions(ctx context.Context, keyspace string) error {
 	o := linear.Options{
 		Seed: r.plan.Seed, Keyspaces: []string{keyspace}, Clients: 4, Think: 800 * time.Millisecond, RetryFor: r.limits.SettleAfter / 3,
 		WrongClocks:  r.plan.Skewed(),
-		DamagedDisks: r.plan.Has(plan.FlipTables, plan.ReadError),
+		DamagedDisks: r.plan.Has(plan.FlipTables, plan.ReadError, plan.HangAll),
 		Transport:    r,
 		Hosts:        r.memberIDs,
 		// Between distant zones, a write that waits for several others can time out.

@@ -116,6 +116,7 @@ func (r *run) scheduleRecreate(ctx context.Context, wg *sync.WaitGroup) {
 			}
 		}
 		r.dropped.begun = r.elapsed()
+		r.noteRecreation(true)
 		r.recreateFleeting(ctx, rng, pause)
 	})
 }
@@ -130,6 +131,7 @@ func (r *run) recreateFleeting(ctx context.Context, rng *rand.Rand, pause time.D
 		}
 		if r.allHaveGeneration(2, false) {
 			r.dropped.known = r.elapsed()
+			r.noteRecreation(false)
 			r.logf("all nodes have the recreated keyspace %s", fleeting)
 		}
 		if !jobs.Pause(ctx, 100*time.Millisecond) {

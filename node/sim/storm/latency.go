@@ -16,10 +16,6 @@ func (r *run) drawLatencies() func(from, to string) time.Duration {
 	if rng.IntN(distantZonesOdds) > 0 {
 		return nil
 	}
-	if r.plan.SmallHistory {
-		// The queue of a busy key would keep asking distant nodes for lost versions, and its writes would time out.
-		return nil
-	}
 	r.distant = true
 	near, third := time.Duration(1+rng.IntN(75))*time.Millisecond, time.Duration(1+rng.IntN(150))*time.Millisecond
 	r.logf("the zones are %v apart, and %v from the third", near, third)

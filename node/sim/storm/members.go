@@ -203,6 +203,7 @@ func (r *run) stopFormerMembers(ctx context.Context) error {
 		}
 		r.members.lost[id] = true
 	}
+	r.forgetFormerMembers()
 	return nil
 }
 

@@ -104,7 +104,7 @@ func (r *run) bootOne(ctx context.Context, id string) error {
 	err := r.c.Boot(ctx, id)
 	switch {
 	case err == nil:
-	case r.hasFault(id, plan.SyncError, plan.ReadError, plan.NoSpace):
+	case r.hasFault(id, plan.SyncError, plan.ReadError, plan.HangAll, plan.NoSpace):
 		r.logf("failed to boot %s: %v", id, err)
 		return nil
 	case errors.Is(err, store.ErrNeedsRepair) && r.nemesis.damaged[id]:
@@ -184,7 +184,7 @@ func (r *run) crashDuringBoot(ctx context.Context, f plan.Fault) error {
 	if err := r.crash(ctx, f.Percent, id); err != nil {
 		return err
 	}
-	if r.hasFault(id, plan.SyncError, plan.ReadError, plan.NoSpace) {
+	if r.hasFault(id, plan.SyncError, plan.ReadError, plan.HangAll, plan.NoSpace) {
 		return nil
 	}
 	early, err := r.c.CrashInBoot(ctx, id, f.Percent, 100*(f.Percent%2))
@@ -290,6 +290,33 @@ func (r *run) loseReplica(ctx context.Context, f plan.Fault, i int) error {
 	return nil
 }
 
+// applyHang blocks or slows the disk of a running node. A stopped node could not boot on such a disk.
+func (r *run) applyHang(id string) {
+	hang, syncTime := sim.NoHang, time.Duration(0)
+	for i, f := range r.plan.Faults {
+		switch {
+		case !r.nemesis.active[i] || !slices.Contains(f.Nodes, id) || r.c.Node(id) == nil:
+		case f.Kind == plan.HangWrites || f.Kind == plan.HangAll:
+			hang = sim.HangWrites
+		case f.Kind == plan.SlowDisk:
+			syncTime = time.Duration(f.Percent) * time.Millisecond
+		}
+	}
+	r.c.HangDisk(id, hang)
+	r.c.SlowDisk(id, syncTime)
+}
+
+// endBlockingFaults ends the faults on which an administrative call may be blocked.
+func (r *run) endBlockingFaults() {
+	for i := range r.nemesis.active {
+		if slices.Contains(plan.HangKinds(), r.plan.Faults[i].Kind) {
+			delete(r.nemesis.active, i)
+			r.applyFaults()
+		}
+	}
+	r.c.Resume(r.existingNodes()...)
+}
+
 func (r *run) applyDisk(id string) {
 	fault := sim.Healthy
 	switch {
@@ -297,10 +324,11 @@ func (r *run) applyDisk(id string) {
 		fault = sim.NoSpace
 	case r.hasFault(id, plan.SyncError):
 		fault = sim.FailSync
-	case r.hasFault(id, plan.ReadError):
+	case r.hasFault(id, plan.ReadError, plan.HangAll):
 		fault = sim.FailRead
 	}
 	r.c.FailDisk(id, fault)
+	r.applyHang(id)
 	if r.plan.Has(plan.DiskFull, plan.NoSpace) {
 		free := int64(ampleBytes)
 		if r.hasFault(id, plan.DiskFull) {

@@ -44,7 +44,7 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		// All clients together make at most about eight changes a second.
 		Think: time.Duration(clients) * 200 * time.Millisecond, LateBy: r.limits.SettleAfter, RetryFor: r.limits.SettleAfter / 3,
 		MinHorizon:       r.minReceiptAge() - clockSlack,
-		DamagedDisks:     r.plan.Has(plan.FlipTables, plan.ReadError),
+		DamagedDisks:     r.plan.Has(plan.FlipTables, plan.ReadError, plan.HangAll),
 		Transport:        r,
 		Hosts:            func(int) []string { return r.memberIDs() },
 		Healthy:          func() bool { return !r.faulty.Load() },

@@ -155,6 +155,7 @@ type run struct {
 	slow   atomic.Bool
 	damage damage
 	uptime *uptime
+	writes writeLog
 	// ancestorsIncomplete is set if some node did not keep ancestors from the start.
 	ancestorsIncomplete bool
 	limits              config.Limits
@@ -360,7 +361,7 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	stopMirror := r.startMirror(ctx)
 	err := r.injectFaults(ctx)
 	stop()
-	r.c.Resume(r.existingNodes()...) // an administrative call may be blocked on a paused disk
+	r.endBlockingFaults()
 	wg.Wait()
 	if err == nil {
 		err = r.check(ctx)
@@ -444,7 +445,7 @@ const CurrentSummaries = "summaries of replicas are current"
 func (r *run) onFatal(id string, err error) {
 	r.fatalCount.Add(1)
 	r.logf("fatal error on %s: %v", id, err)
-	r.noteFatalError()
+	r.noteFatalError(id)
 	if errors.Is(err, store.ErrStaleSummary) {
 		r.violation(CurrentSummaries, "", "%s: %v", id, err)
 	}

@@ -1,0 +1,95 @@
+package storm
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"dynamo/internal/assert"
+	"dynamo/node/problem"
+	"dynamo/node/schema"
+	"dynamo/node/sim"
+	"dynamo/node/sim/plan"
+)
+
+func TestExceptionsAreDocumented(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/guarantees.md")
+	assert.OK(t, err)
+	for _, e := range exceptions() {
+		if !strings.Contains(string(page), "| "+e.row) {
+			t.Errorf("Guarantees has no row that begins with %q", e.row)
+		}
+	}
+}
+
+// Each case has a refusal that looks like an exception, and the cause that makes it one.
+func TestExceptionsNeedTheirCause(t *testing.T) {
+	const began = 10 * time.Second
+	name := keyName{"carts", "k"}
+	searchAllTheTime := func(f *refusal) {
+		f.distant = true
+		f.searches.roundTrips = map[keyName][]roundTrip{name: {{began, began + 2*time.Second}}}
+	}
+	for _, c := range []struct {
+		name              string
+		applies           func(refusal) bool
+		pretend, addCause func(*refusal)
+	}{
+		{
+			"a lone conditional write between distant zones", refusal.queuedFarAway,
+			func(f *refusal) { f.distant, f.isConditional = true, true },
+			func(f *refusal) {
+				f.writes.update(name, func(w *keyWrites) { w.conditionEndedAt = began + time.Second })
+			},
+		},
+		{
+			"a search of the logs without any fault", refusal.searchedDistantLogs, searchAllTheTime,
+			func(f *refusal) { f.uptime.failLocked("n2", time.Second) },
+		},
+		{
+			"an undecided write beside the failure of a fallback", refusal.lostItsWriter,
+			func(f *refusal) { f.uptime.failLocked("n4", began+time.Second) },
+			func(f *refusal) { f.uptime.failLocked("n2", began+time.Second) },
+		},
+		{
+			"a member without partitions that the plan does not move", refusal.ownsNothing,
+			func(f *refusal) { f.info.Members = []schema.MemberInfo{{ID: "n1"}} },
+			func(f *refusal) { f.plan.Faults = []plan.Fault{{Kind: plan.Leave, Nodes: []string{"n1"}}} },
+		},
+		{
+			"a move that the plan does not have", refusal.movesBesideFailure,
+			func(f *refusal) { f.noteMoving(true) },
+			func(f *refusal) {
+				f.plan.Faults = []plan.Fault{{Kind: plan.Join}}
+				f.noteMoving(true)
+			},
+		},
+		{
+			"missing versions although every write was acknowledged", refusal.lacksVersions,
+			func(f *refusal) {
+				f.err.Code = problem.HistoryUnreachable
+				f.uptime.nodes = map[string]*nodeUptime{"n2": {}}
+			},
+			func(f *refusal) { f.writes.update(name, func(w *keyWrites) { w.hasLoneVersion = true }) },
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var start time.Time
+			now := func() time.Time { return start.Add(began + 2*time.Second) }
+			r := &run{opts: Options{Now: now}, plan: plan.Plan{Nodes: 4}, began: start, uptime: newUptime(), c: &sim.Cluster{}}
+			r.limits.RequestTimeout = 2 * time.Second
+			r.uptime.nodes = map[string]*nodeUptime{"n1": {}, "n2": {}, "n3": {}, "n4": {}}
+			f := refusal{
+				run: r, call: call{via: "n1", name: name, began: began, isWrite: true},
+				err: &problem.Error{Code: problem.QuorumUnmet, MaybeStored: true}, primaries: []string{"n1", "n2", "n3"},
+			}
+			if c.pretend(&f); c.applies(f) {
+				t.Error("the exception applies without its cause")
+			}
+			if c.addCause(&f); !c.applies(f) {
+				t.Error("the exception does not apply with its cause")
+			}
+		})
+	}
+}
