@@ -229,6 +229,7 @@ func FuzzParse(f *testing.F) {
 				t.Fatalf("%s: %v", k.Name, err)
 			}
 		}
+		c.unstated = nil // render states n, r and w
 		again, err := Parse(render(c), Options{File: "/f"})
 		if err != nil || !reflect.DeepEqual(c, again) {
 			t.Fatalf("%v\ngot  %+v\nwant %+v", err, again, c)

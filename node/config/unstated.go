@@ -5,10 +5,12 @@ import "slices"
 // replicationKey is n, r or w of a keyspace, or of the section replication if keyspace is empty.
 type replicationKey struct{ keyspace, option string }
 
-// noteUnstated records which of n, r and w a mapping lacks. f is nil if the file has no such mapping.
+// noteUnstated records which of n, r and w a mapping neither has nor inherits from the section replication. f is nil
+// if the file has no such mapping.
 func (c *Cluster) noteUnstated(keyspace string, f *fields) {
 	for _, option := range []string{"n", "r", "w"} {
-		if f == nil || f.value[option] == nil {
+		isInherited := keyspace != "" && !c.IsUnstated("", option)
+		if !isInherited && (f == nil || f.value[option] == nil) {
 			c.unstated = append(c.unstated, replicationKey{keyspace, option})
 		}
 	}
@@ -18,7 +20,7 @@ func (c *Cluster) noteUnstated(keyspace string, f *fields) {
 // replication. Its value then only reflects the number of nodes in the file. It is false for a Cluster that was not
 // parsed from a file.
 func (c *Cluster) IsUnstated(keyspace, option string) bool {
-	return slices.Contains(c.unstated, replicationKey{"", option}) && slices.Contains(c.unstated, replicationKey{keyspace, option})
+	return slices.Contains(c.unstated, replicationKey{keyspace, option})
 }
 
 // ReplicationFor returns the defaults for new keyspaces in a running cluster with this many members. They are

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
@@ -54,7 +53,7 @@ func testPowerCuts(t *testing.T, binary, kind string) {
 			victims = ids[:1]
 		}
 		stop := l.start()
-		time.Sleep(time.Second + rand.N(2*time.Second))
+		l.awaitWrites(100 + rand.Int64N(200))
 		for _, id := range victims {
 			disks[id].writeControl()
 		}

@@ -16,12 +16,15 @@ import (
 	"testing"
 	"time"
 
+	"dynamo/node/jobs"
 	"dynamo/tests/testcluster"
 )
 
 const (
 	counterPath  = "/v1/kv/sums/counter"
 	registerPath = "/v1/kv/default/register"
+	// writerPause is the time between two writes of one kind.
+	writerPause = 10 * time.Millisecond
 )
 
 var errUndecided = errors.New("no definite answer")
@@ -132,21 +135,31 @@ func valueOf(path string) string {
 
 // start runs a writer of each kind until stop is called.
 func (l *ledger) start() (stop func()) {
-	var isStopped atomic.Bool
+	ctx, cancel := context.WithCancel(l.t.Context())
 	var writers sync.WaitGroup
 	for _, write := range []func(){l.putOrDelete, l.putOrDelete, l.putBatch, l.increment, l.change, l.swap, l.swap} {
 		writers.Go(func() {
-			for !isStopped.Load() {
+			for jobs.Pause(ctx, writerPause) {
 				write()
-				time.Sleep(20 * time.Millisecond)
 			}
 		})
 	}
 	writers.Go(l.createKeyspace)
 	return func() {
-		isStopped.Store(true)
+		cancel()
 		writers.Wait()
 	}
+}
+
+// awaitWrites waits until the writers have begun that many more writes.
+func (l *ledger) awaitWrites(count int64) {
+	want := l.serial.Load() + count
+	testcluster.Eventually(l.t, "the writers make progress", func() error {
+		if got := l.serial.Load(); got < want {
+			return fmt.Errorf("%d writes are missing", want-got)
+		}
+		return nil
+	})
 }
 
 func (l *ledger) putOrDelete() {

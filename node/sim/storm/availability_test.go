@@ -84,10 +84,12 @@ func TestExceptionsNeedTheirCause(t *testing.T) {
 				run: r, call: call{via: "n1", name: name, began: began, isWrite: true},
 				err: &problem.Error{Code: problem.QuorumUnmet, MaybeStored: true}, primaries: []string{"n1", "n2", "n3"},
 			}
-			if c.pretend(&f); c.applies(f) {
+			c.pretend(&f)
+			if c.applies(f) {
 				t.Error("the exception applies without its cause")
 			}
-			if c.addCause(&f); !c.applies(f) {
+			c.addCause(&f)
+			if !c.applies(f) {
 				t.Error("the exception does not apply with its cause")
 			}
 		})

@@ -3,7 +3,6 @@ package metrics
 // availability exports the metrics that must be current even while the disk hangs. It never waits for the disk.
 func (c collector) availability(m sink) {
 	isSlow := c.Store.Slow() != nil
-	m.gauge("store_stalled", "1 while a disk operation or a write stall takes more than a second. The node then rejects writes.", boolValue(isSlow || c.Store.Stalled() != nil))
 	m.gauge("ready", "1 if /readyz answers 200.", boolValue(c.Readiness() == nil))
 	for _, mem := range c.Members.View().Members {
 		isHung := c.Members.DiskHung(mem.ID) || (mem.ID == c.Self && isSlow)

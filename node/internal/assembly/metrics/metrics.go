@@ -102,13 +102,14 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByC
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	var all []prometheus.Metric
 	c.availability(sink{&all})
+	c.stall(sink{&all})
 	all = append(all, c.last.Get(c.Store.Slow() != nil, c.figures)...)
 	for _, metric := range all {
 		ch <- metric
 	}
 }
 
-// figures returns all metrics but those of availability. It may wait for the disk.
+// figures returns all metrics but those of availability and stall. It may wait for the disk.
 func (c collector) figures() (all []prometheus.Metric) {
 	m := sink{&all}
 	c.store(m)

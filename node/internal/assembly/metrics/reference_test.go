@@ -21,12 +21,12 @@ var rewrite = flag.Bool("rewrite", false, "rewrite the page of TestReference")
 var blockOf = map[string]string{
 	"newMetrics": "requests",
 	"keyspaces":  "keyspaces",
-	"members":    "cluster", "peers": "cluster", "certificates": "cluster", "issuers": "cluster", "backups": "cluster", "log": "cluster",
+	"members":    "cluster", "availability": "cluster", "peers": "cluster", "certificates": "cluster", "issuers": "cluster", "backups": "cluster", "log": "cluster",
 	"resolvers": "conflicts", "conflicts": "conflicts",
 	"votes": "votes",
 	"jobs":  "repair", "repair": "repair", "exchanges": "repair",
 	"garbageCollection": "garbage collection",
-	"store":             "disk", "versionLog": "disk", "disk": "disk",
+	"store":             "disk", "stall": "disk", "versionLog": "disk", "disk": "disk",
 }
 
 // TestReference reads the metrics from the source, because many of them appear in a scrape only

@@ -23,6 +23,11 @@ func (c collector) store(m sink) {
 	m.gauge("store_hot_limit_bytes", "Size to which the record cache may grow at present.", float64(st.HotLimitBytes))
 }
 
+// stall must be current even while the disk hangs, so it never waits for the disk.
+func (c collector) stall(m sink) {
+	m.gauge("store_stalled", "1 while a disk operation or a write stall takes more than a second. The node then rejects writes.", boolValue(c.Store.Slow() != nil || c.Store.Stalled() != nil))
+}
+
 func (c collector) versionLog(m sink) {
 	st := c.Store.HistoryStats()
 	m.gauge("history_bytes", "Size of the version log before compression. Entries of expired keys count until they would have been trimmed.", float64(st.Bytes))

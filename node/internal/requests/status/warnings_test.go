@@ -28,6 +28,7 @@ type fakeNode struct {
 func (n *fakeNode) View() *cluster.View           { return n.view }
 func (n *fakeNode) Stalled() error                { return n.stall }
 func (n *fakeNode) Slow() error                   { return nil }
+func (n *fakeNode) DiskHung(string) bool          { return false }
 func (n *fakeNode) Warnings() []string            { return nil }
 func (n *fakeNode) Repaired() bool                { return n.repaired }
 func (n *fakeNode) CountLost(uint64) (int, error) { return n.lost, nil }
