@@ -31,7 +31,7 @@ func falseExcuses() []Mutant {
 	refuse := func(name, rule, err string) Mutant {
 		const hasDownMember = "down := 0; for _, m := range c.settings.Members.View().Members { if !c.settings.Members.Reachable(m.ID) { down++ } }; "
 		return guarded(name, rule, quorumIsEnough,
-			before("node/coordinator.Coordinator.plan", "", hasDownMember+"if down == 1 && c.settings.RandN(8) == 0 { return plan.Plan{}, "+err+" }"))
+			before("node/coordinator.Coordinator.plan", "", hasDownMember+"if down == 1 && c.settings.RandN(8) == 0 { return requestPlan{}, "+err+" }"))
 	}
 	notReady := func(detail string) string {
 		return `&problem.Error{Code: problem.NotReady, Retryable: true, Detail: "` + detail + `"}`
@@ -39,6 +39,7 @@ func falseExcuses() []Mutant {
 	return []Mutant{
 		refuse("pretends-to-join", "a member says that it is joining", notReady("this node is joining the cluster and has no partitions yet")),
 		refuse("pretends-to-start", "a ready node says that it is starting", notReady("the node is starting")),
+		refuse("pretends-lost-versions", "a node says that the versions of a key are unreachable", "historyUnreachable()"),
 		refuse("pretends-lost-writer", "a node says that another has failed with the write", "coordinatorLost()"),
 	}
 }

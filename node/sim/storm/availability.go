@@ -51,7 +51,7 @@ type refusal struct {
 
 // exception is a case in which a request may get a 503 although a quorum is up.
 type exception struct {
-	// row is the start of its row in docs/guarantees.md.
+	// row is the start of its entry in docs/reference/exceptions.md.
 	row     string
 	applies func(refusal) bool
 }
@@ -60,13 +60,13 @@ type exception struct {
 func exceptions() []exception {
 	return []exception{
 		{"The request asks for all replicas", refusal.lacksAll},
-		{"The node that has taken over the write", refusal.lostItsWriter},
+		{"The node that has taken over a write", refusal.lostItsWriter},
 		{"A partition is moving", refusal.movesBesideFailure},
 		{"An exact merge needs versions", refusal.lacksVersions},
-		{"A conditional write needs a primary that is catching up", refusal.needsRestartedVoter},
-		{"A merge searches the version logs of distant zones", refusal.searchedDistantLogs},
-		{"Several conditional writes of one key", refusal.queuedFarAway},
-		{"A node is starting", refusal.metSlowStart},
+		{"A conditional write needs a primary that has just restarted", refusal.needsRestartedVoter},
+		{"A merge may have to fetch earlier versions from another zone", refusal.searchedDistantLogs},
+		{"Conditional writes of one key run one after the other", refusal.queuedFarAway},
+		{"A node has just started", refusal.metSlowStart},
 		{"The node is joining or leaving", refusal.ownsNothing},
 	}
 }

@@ -14,11 +14,11 @@ import (
 )
 
 func TestExceptionsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/guarantees.md")
+	page, err := os.ReadFile("../../../docs/reference/exceptions.md")
 	assert.OK(t, err)
 	for _, e := range exceptions() {
-		if !strings.Contains(string(page), "| "+e.row) {
-			t.Errorf("Guarantees has no row that begins with %q", e.row)
+		if !strings.Contains(string(page), e.row) {
+			t.Errorf("the manual lacks the exception %q", e.row)
 		}
 	}
 }
