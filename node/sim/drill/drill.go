@@ -135,6 +135,8 @@ type Options struct {
 	ModuleCache string
 	// Builtins looks up a built-in resolver module.
 	Builtins func(name string) ([]byte, bool)
+	// JavaScript, if set, returns the JavaScript engine. Scenarios with a script need it.
+	JavaScript func() ([]byte, error)
 	// Changes and Clients, if set, override the size of a scenario.
 	Changes, Clients int
 	// Summary, if set, receives the statistics of a scenario.
@@ -169,6 +171,7 @@ func (d Drill) Run(ctx context.Context, o Options) (broken []string, err error) 
 		Now:              o.Now,
 		ModuleCache:      o.ModuleCache,
 		Builtins:         o.Builtins,
+		JavaScript:       o.JavaScript,
 		LawRounds:        1,
 		PauseNetworkOnly: true,
 	}

@@ -16,6 +16,7 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/sim"
 	"dynamo/plugins"
+	"dynamo/plugins/js"
 )
 
 var (
@@ -90,6 +91,9 @@ func runAll(t *testing.T, drills []Drill, seeds uint64) {
 	for _, d := range drills {
 		for seed := *first; seed < *first+seeds; seed++ {
 			t.Run(fmt.Sprint(d.Name, "/", seed), func(t *testing.T) {
+				if _, err := js.Engine(); err != nil && strings.Contains(d.Name, "merge3") {
+					t.Skip("SKIPPED:", err)
+				}
 				defer func() {
 					if r := recover(); r != nil && !(d.StaysOpen() && strings.Contains(fmt.Sprint(r), "blocked goroutines remain")) {
 						panic(r)
@@ -98,8 +102,8 @@ func runAll(t *testing.T, drills []Drill, seeds uint64) {
 				synctest.Test(t, func(t *testing.T) {
 					broken, err := d.Run(t.Context(), Options{
 						Seed: seed, Logger: logger, Now: time.Now, Builtins: plugins.Module,
-						ModuleCache: moduleCache(),
-						Changes:     *changes, Clients: *clients, Summary: func(line string) { t.Log(line) },
+						ModuleCache: moduleCache(), JavaScript: js.Engine,
+						Changes: *changes, Clients: *clients, Summary: func(line string) { t.Log(line) },
 					})
 					if err != nil {
 						t.Error(err)

@@ -38,7 +38,7 @@ type ledger struct {
 	// the one before it.
 	lastOwner, previousOwner int
 	// deletes holds, for each delete, the set of changes that it removes, or nil if it was refused.
-	// The sets are disjoint. deleted is the union of the sets of the acknowledged deletes.
+	// deleted is the union of the sets of the acknowledged deletes.
 	deletes []set
 	deleted set
 }
@@ -99,12 +99,11 @@ func (l *ledger) finish(c *change, o outcome, log []string) error {
 	return nil
 }
 
-// addDelete registers a delete of base. It declines if another delete covers some of the same
-// changes, because the two would conflict and the result would be up to the resolver.
+// addDelete registers a delete of base, unless that is empty. Deletes may overlap.
 func (l *ledger) addDelete(base set) (index int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if base.empty() || slices.ContainsFunc(l.deletes, func(d set) bool { return !d.intersect(base).empty() }) {
+	if base.empty() {
 		return 0, false
 	}
 	l.deletes = append(l.deletes, base)

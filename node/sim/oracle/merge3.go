@@ -2,7 +2,12 @@ package oracle
 
 // Merge3Script does the work of Rules with a three-way function that is neither commutative nor associative:
 // the order of the items, and the winner of two overwrites, depend on the order and grouping of the merges.
-const Merge3Script = `
+const Merge3Script = Merge3ScriptWithoutEmpty + `
+export const empty = {}
+`
+
+// Merge3ScriptWithoutEmpty is like Merge3Script, but cannot merge a delete with a change. The change then wins.
+const Merge3ScriptWithoutEmpty = `
 const byField = (base = {}, older = {}, newer = {}, rule) => {
   const merged = {}
   for (const field in { ...older, ...newer }) {
@@ -47,6 +52,4 @@ export function update(doc = {}, { add = {}, insert, remove, flags = {} }) {
   for (const [name, value] of Object.entries(flags)) doc.flags = { ...doc.flags, [name]: value ?? undefined }
   return doc
 }
-
-export const empty = {}
 `

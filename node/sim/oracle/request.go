@@ -32,11 +32,15 @@ type Request struct {
 	IfMatch, IfNoneMatch string
 	// IfUnmodifiedSince and Keep, if set, are sent as If-Unmodified-Since and X-Dynamo-Keep.
 	IfUnmodifiedSince, Keep string
+	// Replace is sent as X-Dynamo-Replace.
+	Replace bool
 	// Meta is the value's metadata.
 	Meta map[string]string
 	// RetryAge, if positive, is sent as X-Dynamo-Retry-Age.
 	RetryAge time.Duration
 }
+
+func (q Request) isConditional() bool { return q.IfMatch+q.IfNoneMatch+q.IfUnmodifiedSince != "" }
 
 // Response is an HTTP response or a line of a batch response. It is declared here from the
 // documented API, so that the checker shares no code with the server.
@@ -111,6 +115,9 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 			req.Header.Set(name, value)
 		}
 	}
+	if q.Replace {
+		req.Header.Set("X-Dynamo-Replace", "true")
+	}
 	if q.RetryAge > 0 {
 		req.Header.Set("X-Dynamo-Retry-Age", strconv.Itoa(int(q.RetryAge.Seconds())))
 	}
@@ -172,13 +179,21 @@ func decodeResponse(body []byte, r Response) Response {
 }
 
 // send sends a request for a key, on its own or as a line of a batch.
-func (w *Workload) send(ctx context.Context, host, key string, q Request, batch bool) Response {
-	if !batch {
-		q.Path = "/v1/kv/" + Keyspace + "/" + key
-		return q.Send(ctx, w.opts.Transport, host)
+func (w *Workload) send(ctx context.Context, e *exchange) Response {
+	q, b, query := e.request, e.basis, ""
+	if b.needsAll {
+		query = "?w=all"
 	}
-	q.Path = "/v1/kv/" + Keyspace
-	return q.SendInBatch(ctx, w.opts.Transport, host, key)
+	switch {
+	case e.batch:
+		q.Path = "/v1/kv/" + Keyspace + query
+		return q.SendInBatch(ctx, w.opts.Transport, e.host, b.key)
+	case b.revertTo != "":
+		q.Path = "/v1/history/" + Keyspace + "/" + b.key + "?r=quorum&revert_to=" + b.revertTo
+	default:
+		q.Path = "/v1/kv/" + Keyspace + "/" + b.key + query
+	}
+	return q.Send(ctx, w.opts.Transport, e.host)
 }
 
 // SendInBatch is like Send, but sends the request for a key as a line of a batch. Path is that of the batch.
@@ -198,6 +213,9 @@ func (q Request) SendInBatch(ctx context.Context, transport http.RoundTripper, h
 	}
 	if q.TTL != "" {
 		line["ttl"] = q.TTL
+	}
+	if q.Replace {
+		line["replace"] = true
 	}
 	if len(q.Meta) > 0 {
 		line["meta"] = q.Meta

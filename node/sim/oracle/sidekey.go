@@ -78,6 +78,7 @@ func (c *client) runSideKeys(ctx context.Context, kind sideKind) {
 			s := c.readSideKey(ctx, k, false)
 			if held != nil && c.chance(0.4) {
 				s, held = held, s // This write has not seen the previous one.
+				c.w.noteReusedContext(k.name)
 			} else {
 				held = s
 			}
@@ -109,7 +110,7 @@ func (c *client) changeSideKey(ctx context.Context, k *sideKey, s *sideSnapshot)
 		}
 	case blind && k.kind == saves, blind && k.kind == profile && c.chance(0.15):
 		c.putBlind(ctx, k)
-	case k.kind == profile && s.found && c.chance(0.1):
+	case k.kind == profile && s.found && !c.mix.DeletesConflict && c.chance(0.1):
 		k.remove(s.numbers(), c.writeSideKey(ctx, k, "delete", s.basis, Request{Method: http.MethodDelete}))
 	case patches && len(s.Flags) > 0 && c.chance(0.3):
 		n := slices.Sorted(maps.Keys(s.Flags))[c.rng.IntN(len(s.Flags))]
@@ -278,12 +279,17 @@ func (k *sideKey) lastSave(d sideDocument) (last int) {
 	return last
 }
 
-// UnmergedSideKeys returns the side keys for which a host returns siblings. Like Verify, it checks
+// UnmergedSideKeys returns the side keys and shared keys for which a host returns siblings. Like Verify, it checks
 // the values, and needs stopped clients and converged replicas.
 func (w *Workload) UnmergedSideKeys(ctx context.Context, host string) (names []string) {
 	w.verifier.pinned = host
 	for _, k := range slices.Concat(w.sideKeys[:]...) {
 		if s := w.awaitSideKey(ctx, k); s != nil && s.resolved() {
+			names = append(names, k.name)
+		}
+	}
+	for _, k := range w.sharedKeys {
+		if w.verifySharedKey(ctx, k, host) {
 			names = append(names, k.name)
 		}
 	}

@@ -29,6 +29,12 @@ func drawsMerge3(p plan.Plan) bool {
 
 func (r *run) usesMerge3() bool { return drawsMerge3(r.plan) && r.opts.JavaScript != nil }
 
+// drawsSharedKeys reports whether a run with the busy key also has the shared keys of package oracle. A clock that
+// jumps past settle_after makes a key forget the idempotency keys of their calls.
+func drawsSharedKeys(p plan.Plan) bool {
+	return rand.New(rand.NewPCG(p.Seed, 0x736861)).IntN(8) > 0 && !p.Has(plan.Clock, plan.ClockJump)
+}
+
 // leaseTTL is the TTL of the expiring side keys of package oracle.
 const leaseTTL = 8 * time.Second
 
@@ -45,6 +51,9 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		Think: time.Duration(clients) * 200 * time.Millisecond, LateBy: r.limits.SettleAfter, RetryFor: r.limits.SettleAfter / 3,
 		MinHorizon:       r.minReceiptAge() - clockSlack,
 		DamagedDisks:     r.plan.Has(plan.FlipTables, plan.ReadError, plan.HangAll),
+		WrongClocks:      r.plan.Skewed(),
+		FewPrimaries:     r.plan.Has(plan.Resize) || r.replicationFactor() < 3,
+		Now:              r.opts.Now,
 		Transport:        r,
 		Hosts:            func(int) []string { return r.memberIDs() },
 		Healthy:          func() bool { return !r.faulty.Load() },
@@ -72,16 +81,24 @@ func (r *run) prepareOrders(ctx context.Context) error {
 	if rand.New(rand.NewPCG(r.plan.Seed, 0x706164)).IntN(3) == 0 { // a separate stream leaves other choices unchanged
 		o.PaddingBytes = paddingBytes
 	}
+	o.SharedKeys = drawsSharedKeys(r.plan)
 	setup := oracle.Setup
 	if r.usesMerge3() {
 		setup = oracle.SetupMerge3
 		o.AlwaysContext = true
-		r.logf("%s has a merge3 script", orders)
+		o.DeletesConflict = rand.New(rand.NewPCG(r.plan.Seed, 0x656d70)).IntN(2) == 0
+		if o.DeletesConflict {
+			setup = oracle.SetupMerge3WithoutEmpty
+		}
+		r.logf("%s has a merge3 script, which merges deletes: %t", orders, !o.DeletesConflict)
 	}
 	r.orders = oracle.New(o)
 	options := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"refuse", "refuse", "keep"}[rng.IntN(3)])
 	r.logf("%s has %d clients, %d bytes of padding and the options %s", orders, clients, o.PaddingBytes, options)
 	if err := setup(ctx, r.c, r.memberIDs(), options); err != nil {
+		return err
+	}
+	if err := r.orders.Prepare(ctx); err != nil {
 		return err
 	}
 	if r.plan.Aged() {
