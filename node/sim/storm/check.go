@@ -107,6 +107,7 @@ func (r *run) checkKeys(ctx context.Context) map[keyName]readResult {
 		results[k] = v
 	}
 	r.checkLists(ctx, results)
+	r.checkScans(ctx)
 	r.checkSamples(ctx)
 	return results
 }

@@ -25,6 +25,9 @@ type damage struct {
 	active, rebuilding bool
 	// recoveredAt is recoveryDelay after either was last cleared.
 	recoveredAt time.Duration
+	// separated is like active, and reconnectedAt like recoveredAt, but only for faults that separate nodes.
+	separated     bool
+	reconnectedAt time.Duration
 	// clocksRightAt is when all nodes know the right time again after the latest ClockStep, or 0.
 	clocksRightAt time.Duration
 }
@@ -39,6 +42,12 @@ func destroysHistory(k plan.Kind) bool {
 	return slices.Contains([]plan.Kind{
 		plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.DiskFull, plan.NoSpace, plan.Clock, plan.ClockJump,
 	}, k)
+}
+
+// separatesNodes reports whether a fault can keep a node from getting a write or answering a read, for a reason other
+// than a full disk.
+func separatesNodes(f plan.Fault) bool {
+	return !slices.Contains([]plan.Kind{plan.DiskFull, plan.Upgrade, plan.Failing, plan.Unlawful}, f.Kind)
 }
 
 // outlastsExpiryGrace reports whether a plan can keep replicas apart for nearly settle_after while
@@ -73,6 +82,7 @@ func (r *run) noteFault(f plan.Fault) {
 	r.damage.Lock()
 	defer r.damage.Unlock()
 	r.damage.active = true
+	r.damage.separated = r.damage.separated || separatesNodes(f)
 	switch f.Kind {
 	case plan.Wipe, plan.FlipTables, plan.FlipLogs, plan.OldDisk, plan.Join, plan.Leave, plan.Replace, plan.Remove,
 		plan.ReplaceDisks, plan.ReplaceNodes:
@@ -113,6 +123,7 @@ func (r *run) noteConverged() {
 	defer r.damage.Unlock()
 	if r.damage.rebuilding {
 		r.damage.rebuilding, r.damage.recoveredAt = false, r.elapsed()+recoveryDelay
+		r.damage.reconnectedAt = r.damage.recoveredAt
 	}
 }
 
@@ -124,6 +135,21 @@ func (r *run) noteActiveFaults() {
 		r.damage.recoveredAt = r.elapsed() + recoveryDelay
 	}
 	r.damage.active = len(r.nemesis.active) > 0
+	if r.damage.separated {
+		r.damage.reconnectedAt = r.elapsed() + recoveryDelay
+	}
+	r.damage.separated = false
+	for i := range r.nemesis.active {
+		r.damage.separated = r.damage.separated || separatesNodes(r.plan.Faults[i])
+	}
+}
+
+// connectedSince returns the time since which all nodes have been running and reachable, or false if they may not
+// be now. Their disks may be full.
+func (r *run) connectedSince() (time.Duration, bool) {
+	r.damage.Lock()
+	defer r.damage.Unlock()
+	return r.damage.reconnectedAt, !r.damage.separated && !r.damage.rebuilding && r.elapsed() >= r.damage.reconnectedAt
 }
 
 // mayConflict reports whether the faults so far can leave a key of a keyspace without an exact merge.

@@ -16,12 +16,17 @@ import (
 // mirrorTimeout is how long a mirror may take to agree with reads once the replicas are equal.
 const mirrorTimeout = 20 * time.Second
 
-// startMirror starts a watcher that keeps reconnecting through random nodes, in half of the runs.
-// The watch activates storage format 3, so the other half still covers clusters without it.
+// drawsWatches reports whether a run has watches, as half of them do. A watch activates storage format 3, so the
+// other half still covers clusters without it.
+func drawsWatches(p plan.Plan) bool {
+	return rand.New(rand.NewPCG(p.Seed, 0x776174)).IntN(2) == 0 && !p.Has(plan.LateBoot)
+}
+
+// startMirror starts a watcher that keeps reconnecting through random nodes, if the run has watches.
 func (r *run) startMirror(ctx context.Context) (stop func()) {
 	rng := rand.New(rand.NewPCG(r.plan.Seed, 0x6d6972))
 	keyspace := r.workloads[rng.IntN(len(r.workloads))].keyspace
-	if rng.IntN(2) == 0 || r.plan.Has(plan.LateBoot) || keyspace == user {
+	if !drawsWatches(r.plan) || keyspace == user {
 		return func() {}
 	}
 	r.mirror = &mirror.Mirror{Keyspace: keyspace}

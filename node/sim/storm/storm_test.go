@@ -77,6 +77,23 @@ func TestStorm(t *testing.T) {
 	}
 }
 
+// TestFullDisks fills half of the disks, and has no other fault. All ways of reading must then show the writes that
+// have bypassed those disks, or be marked.
+func TestFullDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: simulates a cluster run")
+	}
+	seed := *first
+	p := planWith(seed, 6*time.Second, 0)
+	for !drawsWatches(p) {
+		seed++
+		p = planWith(seed, 6*time.Second, 0)
+	}
+	p.Pause = 100 * time.Millisecond
+	p.Faults = []plan.Fault{{Kind: plan.DiskFull, At: time.Second, For: p.Length, Nodes: []string{"n1", "n2"}}}
+	checkPlan(t, p)
+}
+
 // onceAtMost lists the faults that may happen only once in TestLongKinds. A stopped node has no
 // backup, and after one removal no further member can be spared.
 var onceAtMost = []plan.Kind{plan.LateBoot, plan.OldDisk, plan.Remove}

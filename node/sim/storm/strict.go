@@ -8,11 +8,14 @@ import (
 )
 
 // strict is a keyspace whose requests use only primaries, so that with R + W > N reads see all
-// acknowledged writes. Each key has one writer and many readers.
+// acknowledged writes. Each key has one writer and many readers. It also has the keys of sloppy.go.
 const strict = "strict"
 
 // workStrict reads any client's key, and then writes it if this client owns it.
 func (c *client) workStrict(ctx context.Context) {
+	if c.rng.IntN(2) == 0 {
+		c.workSloppy(ctx)
+	}
 	writer := c.id
 	if c.rng.IntN(2) == 0 {
 		writer = fmt.Sprintf("c%d", 1+c.rng.IntN(c.plan.Clients))

@@ -65,7 +65,8 @@ func (r *run) drawWorkloads() []workload {
 	if rng.IntN(3) == 0 {
 		out = append(out, workload{fleeting, config.PolicySiblings, "", history.Siblings, parsePadded, func(c *client, ctx context.Context) { c.workPlain(ctx, fleeting) }})
 	}
-	if rand.New(rand.NewPCG(r.plan.Seed, 0x737472)).IntN(3) == 0 { // a separate stream leaves other choices unchanged
+	drawsStrict := rand.New(rand.NewPCG(r.plan.Seed, 0x737472)).IntN(3) == 0 // a separate stream leaves other choices unchanged
+	if drawsStrict || r.plan.Has(plan.DiskFull) {
 		out = append(out, workload{strict, config.PolicySiblings, "", history.Siblings, parsePadded, (*client).workStrict})
 	}
 	if rand.New(rand.NewPCG(r.plan.Seed, 0x616e63)).IntN(4) == 0 {
