@@ -26,7 +26,7 @@ type device struct {
 // turn is an edit with its place among the edits of its devices.
 type turn struct {
 	*edit
-	// devices has the owner of the line, or all devices if the edit empties the cart.
+	// devices has the owner of the line, or all devices if the edit affects the whole cart.
 	devices []*device
 	// after has the previous turns of these devices.
 	after []*turn
@@ -55,7 +55,7 @@ func (r *replayer) planTurns(events []event) []task {
 	lastTurn := map[*device]*turn{}
 	for i, e := range edits {
 		t := &turn{edit: e, devices: devices[e.customer], done: make(chan struct{})}
-		if !e.emptiesCart() {
+		if !e.emptiesCart() && !e.resetsTwice() {
 			t.devices = []*device{t.devices[deviceOf(e.sku)]}
 		}
 		for _, d := range t.devices {
@@ -86,6 +86,8 @@ func (r *replayer) takeTurn(ctx context.Context, t task, idempotencyKey string) 
 	switch {
 	case t.turn.emptiesCart():
 		err = r.emptyCart(ctx, t, o)
+	case t.turn.resetsTwice():
+		err = r.resetOnBothDevices(ctx, t, o)
 	case r.opts.operations:
 		err = r.editByOperation(ctx, t, o)
 	default:
@@ -125,7 +127,7 @@ func (r *replayer) editByOperation(ctx context.Context, t task, o client.CallOpt
 func (r *replayer) editByPut(ctx context.Context, t task, o client.CallOptions) error {
 	d := t.turn.devices[0]
 	if d.context == "" {
-		seen, c, err := r.readUntil(ctx, t, func(cart) bool { return true })
+		seen, c, err := r.readUntil(ctx, t, client.CallOptions{}, func(cart) bool { return true })
 		if err != nil {
 			return err
 		}
@@ -138,14 +140,23 @@ func (r *replayer) editByPut(ctx context.Context, t task, o client.CallOptions) 
 	return r.sendCart(ctx, t, next, o)
 }
 
-// emptyCart compares the cart with the plan first, because emptying it would hide earlier losses.
-func (r *replayer) emptyCart(ctx context.Context, t task, o client.CallOptions) error {
+// readWholeCart reads a cart before it is emptied or reset. It compares the cart with the plan, because that
+// edit would hide earlier losses.
+func (r *replayer) readWholeCart(ctx context.Context, t task) (client.Value, error) {
 	// With fallbacks, the devices may have written on different sides of a partition, so this waits for its end.
-	seen, c, err := r.readUntil(ctx, t, func(c cart) bool { return !r.hasFallbacks() || maps.Equal(c, t.turn.lines) })
+	isComplete := func(c cart) bool { return !r.hasFallbacks() || maps.Equal(c, t.turn.lines) }
+	seen, c, err := r.readUntil(ctx, t, client.CallOptions{Strict: r.hasFallbacks()}, isComplete)
+	if err == nil {
+		r.compareResponse(t, c)
+	}
+	return seen, err
+}
+
+func (r *replayer) emptyCart(ctx context.Context, t task, o client.CallOptions) error {
+	seen, err := r.readWholeCart(ctx, t)
 	if err != nil {
 		return err
 	}
-	r.compareResponse(t, c)
 	for _, d := range t.turn.devices {
 		d.otherLines = nil
 	}
@@ -164,9 +175,9 @@ func (r *replayer) emptyCart(ctx context.Context, t task, o client.CallOptions) 
 }
 
 // readUntil reads the cart of a task until isComplete is true for it.
-func (r *replayer) readUntil(ctx context.Context, t task, isComplete func(cart) bool) (seen client.Value, c cart, err error) {
+func (r *replayer) readUntil(ctx context.Context, t task, o client.CallOptions, isComplete func(cart) bool) (seen client.Value, c cart, err error) {
 	err = r.retry(ctx, t.readVia, func(ctx context.Context, n node) (err error) {
-		seen, c, err = n.read(ctx, r.opts.keyspace, t.customer, client.CallOptions{})
+		seen, c, err = n.read(ctx, r.opts.keyspace, t.customer, o)
 		if err == nil && !isComplete(c) {
 			return fmt.Errorf("%w: via %s, %s", errNotYet, n.name, differences(c, t.turn.lines)[0])
 		}
@@ -210,7 +221,7 @@ func (r *replayer) sendOperation(ctx context.Context, t task, o client.CallOptio
 		operation["take"] = cart{t.sku: -t.quantity}
 	case editRemove:
 		operation["remove"] = []string{t.sku}
-	case editEmpty, editDelete:
+	default:
 		operation["remove"] = slices.Sorted(maps.Keys(t.turn.lines))
 	}
 	body, err := json.Marshal(operation)
@@ -222,9 +233,17 @@ func (r *replayer) sendOperation(ctx context.Context, t task, o client.CallOptio
 	})
 }
 
+// writeFunc makes one attempt of a write.
+type writeFunc func(context.Context, *client.Client) (client.Result, error)
+
 // send repeats a write until it is acknowledged, and gives its context to the devices of the turn. They can
-// share a context, because each write has its own idempotency key.
-func (r *replayer) send(ctx context.Context, t task, write func(context.Context, *client.Client) (client.Result, error)) (client.Result, error) {
+// share a context, because they change different lines. The later write is then marked as reused-context.
+func (r *replayer) send(ctx context.Context, t task, write writeFunc) (client.Result, error) {
+	return r.sendFor(ctx, t, t.turn.devices, write)
+}
+
+// sendFor is like send, but gives the context to the given devices.
+func (r *replayer) sendFor(ctx context.Context, t task, devices []*device, write writeFunc) (client.Result, error) {
 	var result client.Result
 	err := r.write(ctx, t, func(ctx context.Context, n node, _ client.CallOptions) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -237,7 +256,7 @@ func (r *replayer) send(ctx context.Context, t task, write func(context.Context,
 	if err != nil {
 		return result, err
 	}
-	for _, d := range t.turn.devices {
+	for _, d := range devices {
 		d.context = result.Context
 	}
 	if result.Inexact != "" || result.Deferred > 0 {

@@ -104,7 +104,7 @@ func replayFlags(args []string, errs io.Writer) (replayOptions, error) {
 	f.BoolVar(&o.operations, "operations", false, "send operations instead of reading and writing carts; implies --exact")
 	f.BoolVar(&o.faults, "faults", false, "start a temporary cluster, partition it twice and kill a node during the replay; implies --exact")
 	f.BoolVar(&o.aged, "aged", false, "like --faults, but let the carts age halfway, replace every disk, and send the rest during a partition; the default --config is "+agedConfig)
-	f.BoolVar(&o.removals, "removals", false, "like --faults, but upload --resolver, also remove lines and empty carts, and crash all nodes")
+	f.BoolVar(&o.removals, "removals", false, "like --faults, but upload --resolver, also remove lines, empty and replace carts, and crash all nodes")
 	f.StringVar(&o.dynamo, "dynamo", "bin/dynamo", "with --faults, --aged or --removals: the dynamo binary")
 	f.StringVar(&o.config, "config", "configs/local.yaml", "with --faults, --aged or --removals: a cluster file with at least three nodes; its data directories are not touched")
 	if err := parseFlags(f, args); err != nil {

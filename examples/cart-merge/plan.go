@@ -6,6 +6,9 @@ package main
 // The effect of a removal depends on its order with other changes of that line. So each line of a cart belongs
 // to one of the customer's devices, which makes its changes in order. The devices work concurrently, and the
 // resolver merges their writes. Emptying a cart waits for both.
+//
+// Sometimes both devices reset a cart at once. Two equal replacements leave that cart, a replacement wins over a
+// delete, and two deletes leave nothing.
 
 import (
 	"cmp"
@@ -19,6 +22,8 @@ const (
 	devicesPerCart = 2
 	// A line is removed after every removalInterval events, and a cart is emptied after every emptyingInterval.
 	removalInterval, emptyingInterval = 7, 60
+	// Halfway between two emptyings, both devices reset a cart. A replacement has at most savedLines lines.
+	savedLines = 3
 	// visitEdits is the number of edits that a customer makes in a row.
 	visitEdits = 8
 )
@@ -32,6 +37,10 @@ const (
 	// editEmpty removes all lines, and editDelete empties the cart by deleting its key.
 	editEmpty
 	editDelete
+	// In the remaining kinds, both devices write at once.
+	editReplaceTwice
+	editReplaceAndDelete
+	editDeleteTwice
 )
 
 // edit is one planned change of a cart.
@@ -39,13 +48,17 @@ type edit struct {
 	// event has the quantity 0 if the edit is not from the file.
 	event
 	kind editKind
-	// lines has the device's lines after the edit or, if it empties the cart, all lines before it.
+	// lines has the device's lines after the edit or, if it affects the whole cart, all lines before it.
 	lines cart
+	// resets has the cart that each device writes, or nil for a delete, if both write at once.
+	resets [devicesPerCart]cart
 	// position is the time of the edit within the replay, from 0 to 1.
 	position float64
 }
 
 func (e *edit) emptiesCart() bool { return e.kind == editEmpty || e.kind == editDelete }
+
+func (e *edit) resetsTwice() bool { return e.kind >= editReplaceTwice }
 
 func deviceOf(sku string) int { return int(crc32.ChecksumIEEE([]byte(sku)) % devicesPerCart) }
 
@@ -77,6 +90,9 @@ func planEdits(events []event, seed uint64) ([]*edit, map[string]cart) {
 			edits = append(edits, c.empty(e.customer, editDelete))
 		case number%emptyingInterval == 0:
 			edits = append(edits, c.empty(e.customer, editEmpty))
+		case number%emptyingInterval == emptyingInterval/2:
+			kinds := []editKind{editReplaceTwice, editReplaceAndDelete, editDeleteTwice}
+			edits = append(edits, c.resetTwice(e.customer, kinds[number/emptyingInterval%len(kinds)]))
 		case number%removalInterval == 0:
 			skus := slices.Sorted(maps.Keys(c))
 			edits = append(edits, c.removeLine(event{customer: e.customer, sku: skus[random.IntN(len(skus))]}))
@@ -108,6 +124,28 @@ func (c cart) empty(customer string, kind editKind) *edit {
 	before := maps.Clone(c)
 	clear(c)
 	return &edit{event: event{customer: customer}, kind: kind, lines: before}
+}
+
+// resetTwice replaces c by a few of its lines, or deletes it. Those lines get new quantities, because the
+// resolver would get unchanged ones right even if the replacements added up.
+func (c cart) resetTwice(customer string, kind editKind) *edit {
+	e := c.empty(customer, kind)
+	if kind == editDeleteTwice {
+		return e
+	}
+	candidates := e.lines
+	if kind == editReplaceAndDelete {
+		candidates = candidates.linesOf(0) // The device that deletes goes on with no lines.
+	}
+	skus := slices.Sorted(maps.Keys(candidates))
+	for _, sku := range skus[:min(savedLines, len(skus))] {
+		c[sku] = candidates[sku] + 1
+	}
+	e.resets[0] = maps.Clone(c)
+	if kind == editReplaceTwice {
+		e.resets[1] = e.resets[0]
+	}
+	return e
 }
 
 // interleave spreads each customer's visits over the whole replay, and keeps their order. In the order of the

@@ -43,6 +43,27 @@ func TestPlanEdits(t *testing.T) {
 	}
 }
 
+func TestResetTwice(t *testing.T) {
+	const first, second = "tea", "jam"
+	if deviceOf(first) != 0 || deviceOf(second) != 1 {
+		t.Fatalf("the devices of the lines are %d and %d, want 0 and 1", deviceOf(first), deviceOf(second))
+	}
+	both, one := cart{first: 3, second: 6}, cart{first: 3}
+	for kind, want := range map[editKind]struct {
+		resets [devicesPerCart]cart
+		after  cart
+	}{
+		editReplaceTwice:     {[devicesPerCart]cart{both, both}, both},
+		editReplaceAndDelete: {[devicesPerCart]cart{one, nil}, one},
+		editDeleteTwice:      {after: cart{}},
+	} {
+		c := cart{first: 2, second: 5}
+		if e := c.resetTwice("ann", kind); !reflect.DeepEqual(e.resets, want.resets) || !reflect.DeepEqual(c, want.after) {
+			t.Errorf("kind %d writes %v and leaves %v, want %v", kind, e.resets, c, want)
+		}
+	}
+}
+
 // recurringEvents returns events with few SKUs, so that lines come, go and come back.
 func recurringEvents(count, customers int) (events []event) {
 	for i := range count {
@@ -52,11 +73,13 @@ func recurringEvents(count, customers int) (events []event) {
 }
 
 // lossyStore runs operations on one cart. It acknowledges and drops the first effective write whose method
-// or body contains lose.
+// or body contains lose, unless the other device makes a write that would hide the loss.
 type lossyStore struct {
 	mu    sync.Mutex
 	value string
 	lose  string
+	// replacements is also the context of a read.
+	replacements int
 }
 
 func (s *lossyStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -71,15 +94,22 @@ func (s *lossyStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	next := s.value
 	switch r.Method {
 	case http.MethodGet:
+		w.Header().Set("X-Dynamo-Context", fmt.Sprint(s.replacements))
 		fmt.Fprint(w, s.value)
 		return
+	case http.MethodPut:
+		next = string(body)
+		s.replacements++
 	case http.MethodDelete:
-		next = resolver.Empty
+		if r.Header.Get("X-Dynamo-Context") == fmt.Sprint(s.replacements) {
+			next = resolver.Empty
+		}
 	case http.MethodPost:
 		updated, _ := resolver.Update([]byte(s.value), body) // an error leaves no cart, which fails the replay
 		next = string(updated)
 	}
-	if s.lose != "" && next != s.value && strings.Contains(r.Method+string(body), s.lose) {
+	isDoubleReset := strings.HasPrefix(r.Header.Get("Idempotency-Key"), "device")
+	if s.lose != "" && !isDoubleReset && next != s.value && strings.Contains(r.Method+string(body), s.lose) {
 		s.lose = ""
 	} else {
 		s.value = next
@@ -127,7 +157,8 @@ func TestReplayWithRemovals(t *testing.T) {
 				"replay", mode, "--removals", "--file", file, "--resolver", module, "--dynamo", binary, "--config", c.File, "--patience", "3m",
 			}, &out, io.Discard)
 			report := out.String()
-			if err != nil || !strings.Contains(report, "restart all nodes") || reportValue(t, report, "emptied carts") != 6 {
+			hasAllEdits := reportValue(t, report, "emptied carts") == 6 && reportValue(t, report, "double resets") == 6
+			if err != nil || !strings.Contains(report, "restart all nodes") || !hasAllEdits {
 				t.Errorf("%v\n%s", err, report)
 			}
 		})

@@ -175,6 +175,8 @@ func (r *replayer) report(out io.Writer, events []event, took time.Duration, v v
 		line("returns", "%d", t.returns)
 		line("removed lines", "%d", t.edits[editRemove])
 		line("emptied carts", "%d (%d by DELETE)", t.edits[editEmpty]+t.edits[editDelete], t.edits[editDelete])
+		twice, mixed, deleted := t.edits[editReplaceTwice], t.edits[editReplaceAndDelete], t.edits[editDeleteTwice]
+		line("double resets", "%d (%d replaced twice, %d replaced and deleted, %d deleted twice)", twice+mixed+deleted, twice, mixed, deleted)
 		line("marked writes", "%d", t.marked)
 	} else {
 		line("contended", "%d", t.contended)
