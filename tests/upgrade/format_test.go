@@ -20,6 +20,18 @@ import (
 	"dynamo/node/wire"
 )
 
+// belowFormat7 is a flag for the tests of earlier formats. Without it, upgraded nodes activate format 7 for an
+// operation or a delete, and issue contexts that earlier releases reject.
+const belowFormat7 = "--max-format=6"
+
+// activateFormat7 sends an operation, and waits until all nodes have activated that format.
+func (c *cluster) activateFormat7() {
+	c.t.Helper()
+	c.waitForMembers("format 7 is available", func(info schema.ClusterInfo) bool { return info.Format.Available == 7 })
+	c.await(204, "n1", "POST", "/v1/kv/stock/activation", `{"add":{"count":1}}`)
+	c.waitForFormat(7, 7)
+}
+
 func (c *cluster) waitForFormat(active, available int) {
 	c.t.Helper()
 	c.waitForMembers(fmt.Sprintf("format %d is active and %d available", active, available), func(info schema.ClusterInfo) bool {

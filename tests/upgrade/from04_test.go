@@ -42,12 +42,12 @@ func TestRollingUpgradeFrom04(t *testing.T) {
 	checkNewData()
 
 	for _, id := range c.IDs() {
-		c.restart(id, current)
+		c.restart(id, current, belowFormat7)
 	}
 	checks["upgraded"]()
 
 	testcluster.Eventually(t, "activate format 5", func() error { return c.putKeyspace(`{"strict":true}`) })
-	c.waitForFormat(5, 7)
+	c.waitForFormat(5, 6)
 	checks["activated"]()
 	c.wantNoErrorsLogged()
 

@@ -33,7 +33,7 @@ func testUpgradeWithinFormat5(t *testing.T, commit string) {
 
 	c.restart("n2", current)
 	checkWrittenWhileMixed := c.prepare("written-while-mixed")
-	c.restart("n3", current)
+	c.restart("n3", current, belowFormat7)
 	checkUpgraded()
 	checkWrittenWhileMixed()
 

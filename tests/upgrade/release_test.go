@@ -14,6 +14,7 @@ const (
 	release04 = "d20be2e85333"
 	release05 = "fd55dd2eae13"
 	release06 = "18a6e278d687"
+	release07 = "7991b275e790"
 )
 
 var previousFlag = flag.String("upgrade.from", "", "binary of release 0.4; by default it is built from the git history")

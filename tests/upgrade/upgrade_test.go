@@ -48,9 +48,9 @@ func TestRollingUpgradeFrom03(t *testing.T) {
 	checks["postponed"]()
 
 	// A downgrade stays possible while format 4 is available and only format 3 is used.
-	c.restart("n3", current)
+	c.restart("n3", current, belowFormat7)
 	checkNewData := c.prepare("written-while-available")
-	c.waitForFormat(3, 7)
+	c.waitForFormat(3, 6)
 	for _, id := range slices.Backward(c.IDs()) {
 		c.restart(id, previous)
 	}
@@ -58,11 +58,11 @@ func TestRollingUpgradeFrom03(t *testing.T) {
 	checkNewData()
 
 	for _, id := range c.IDs() {
-		c.restart(id, current)
+		c.restart(id, current, belowFormat7)
 	}
-	c.waitForFormat(3, 7)
+	c.waitForFormat(3, 6)
 	assert.OK(c.t, useFormat4())
-	c.waitForFormat(4, 7)
+	c.waitForFormat(4, 6)
 	checks["activated"]()
 	c.wantMergedDocument("old-rules", "upgraded", mergedBy03)
 	c.uploadRules("n1", "old-rules")
@@ -102,9 +102,9 @@ func testDataOf02(t *testing.T, current, old string) {
 
 	upgrade("n2", "n3")
 	checkActivated()
-	c.waitForFormat(3, 7)
+	c.activateFormat7()
 	c.wantNoErrorsLogged()
-	c.wantLockedOut("n3", old, 3)
+	c.wantLockedOut("n3", old, 7)
 }
 
 type cluster struct {

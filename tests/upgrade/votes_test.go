@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"dynamo/client"
 	"dynamo/internal/assert"
@@ -149,17 +148,6 @@ func TestCorrectionsAndConditionsInMixedCluster(t *testing.T) {
 	c.Start()
 	c.WaitReady()
 	c.createKeyspace()
-	// mark returns a time after the earlier writes, once the clock has passed it.
-	mark := func() string {
-		at := time.Now().Add(10 * time.Millisecond)
-		testcluster.Eventually(t, "the clock advances", func() error {
-			if time.Since(at) < 10*time.Millisecond {
-				return fmt.Errorf("it is not clearly after %v", at)
-			}
-			return nil
-		})
-		return at.UTC().Format(time.RFC3339Nano)
-	}
 	for i := range 6 {
 		key, revert := fmt.Sprint("/v1/kv/stock/item", i), fmt.Sprint("/v1/history/stock/item", i, "?revert_to=")
 		add := func(n int) {
@@ -174,7 +162,7 @@ func TestCorrectionsAndConditionsInMixedCluster(t *testing.T) {
 			return resp.Header.Get("ETag")
 		}
 		add(100)
-		times := []string{mark(), mark()}
+		times := []string{c.timeAfterWrites(), c.timeAfterWrites()}
 		add(900)
 		var reverts sync.WaitGroup
 		answers := make([]client.Response, len(times))
