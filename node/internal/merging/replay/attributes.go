@@ -56,11 +56,11 @@ func (r *Replayer) withSetAttributes(merged causal.Value, sides []version) causa
 	if merged.Deleted || r.resolver.IgnoresAncestor {
 		return merged
 	}
-	if setters := r.withSay(sides, sameMetadata, setsMetadata); len(setters) < len(sides) {
+	if setters := r.withSay(sides, sameMetadata, setsMetadata); !sameSides(setters, sides) {
 		merged.Metadata = merged.WithAttributesOf(versionsOf(setters)...).Metadata
 	}
 	setters := r.withSay(sides, sameDeadline, setsDeadline)
-	if len(setters) == len(sides) {
+	if sameSides(setters, sides) {
 		return merged
 	}
 	set := merged.WithAttributesOf(versionsOf(setters)...)
@@ -74,6 +74,10 @@ func (r *Replayer) withSetAttributes(merged causal.Value, sides []version) causa
 	return merged
 }
 
+func sameSides(a, b []version) bool {
+	return slices.EqualFunc(a, b, func(v, w version) bool { return v.Version == w.Version })
+}
+
 func versionsOf(sides []version) []causal.Version {
 	out := make([]causal.Version, len(sides))
 	for i, v := range sides {
@@ -81,6 +85,9 @@ func versionsOf(sides []version) []causal.Version {
 	}
 	return out
 }
+
+// sameFunc reports whether two values agree in one attribute.
+type sameFunc func(a, b causal.Value) bool
 
 // setsFunc reports whether the write s sets an attribute, in a merge with the value other.
 type setsFunc func(s causal.Summary, other *causal.Value) bool
@@ -97,20 +104,20 @@ func setsDeadline(s causal.Summary, other *causal.Value) bool {
 
 // withSay returns the sides that no other side overrules in one attribute. At least one of them has a value, if any
 // side has.
-func (r *Replayer) withSay(sides []version, same func(a, b causal.Value) bool, sets setsFunc) []version {
+func (r *Replayer) withSay(sides []version, same sameFunc, sets setsFunc) []version {
 	isOverruled := func(v version) bool {
 		return !v.Deleted && slices.ContainsFunc(sides, func(w version) bool {
 			return !w.Deleted && !same(v.Value, w.Value) && r.overrules(w, v, sets)
 		})
 	}
-	if !slices.ContainsFunc(sides, isOverruled) {
-		return sides
+	kept := sides
+	if slices.ContainsFunc(sides, isOverruled) {
+		kept = slicesx.Without(sides, isOverruled)
 	}
-	kept := slicesx.Without(sides, isOverruled)
 	if slicesx.All(kept, func(v version) bool { return v.Deleted }) {
 		return sides
 	}
-	return kept
+	return r.withoutOverwritten(kept, same, sets)
 }
 
 // overrules reports whether w has a write that sets an attribute, while the writes that only v has keep it. It is

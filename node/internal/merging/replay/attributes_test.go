@@ -68,6 +68,34 @@ func TestDetachedPutSetsDeadline(t *testing.T) {
 	wantEqual(t, c.objects[0].Deadlines().LastMs, 5000)
 }
 
+// A write without a deadline has won over one with a deadline. A third client has read only the first, and sets
+// another deadline.
+func TestOverwrittenDeadlineDoesNotWinAgain(t *testing.T) {
+	for name, test := range map[string]struct {
+		// thirdNode is 1 if the third write meets the others only in a read.
+		thirdNode int
+		flags     causal.WriteFlags
+	}{
+		"in the queue": {0, 0},
+		"in a read":    {1, causal.KeepsMetadata},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := startAt7(t, 0)
+			c.options.MaxSiblings = 1
+			second := c.read(0)
+			c.saveWith(0, c.read(0), 0, 0)
+			c.heal()
+			third := c.read(test.thirdNode)
+			c.saveWith(0, second, 9000, test.flags)
+			c.saveWith(test.thirdNode, third, 5000, test.flags)
+			c.heal()
+			s, err := c.replayer(0).Merge()
+			assert.OK(t, err)
+			wantEqual(t, s.Value.ExpiresMs, 9000)
+		})
+	}
+}
+
 func TestWriteAfterNewDeadlineKeepsKey(t *testing.T) {
 	c := startAt7(t, 0)
 	c.saveWith(0, c.read(0), 5000, 0)

@@ -1,0 +1,81 @@
+package replay
+
+import (
+	"slices"
+
+	"dynamo/internal/slicesx"
+	"dynamo/node/causal"
+)
+
+// A side can have a write that sets an attribute, and yet show the attribute of an earlier write that has won over
+// it. If another side has overwritten that one, it must not win again:
+//
+//	a:1 ─┬─ a:2 = no deadline ─┬─ b:1 = 20 min
+//	     └─ a:3 = 80 min ──────┴─ a:4 = a checkpoint of a:2 and a:3, no deadline
+//
+// Every order of the three writes ends with a deadline. So in the merge of a:4 and b:1, a:3 stands for its side.
+
+// withoutOverwritten replaces each side that would win with an overwritten attribute by its own latest setters.
+func (r *Replayer) withoutOverwritten(sides []version, same sameFunc, sets setsFunc) []version {
+	if slicesx.All(sides, func(v version) bool { return same(v.Value, sides[0].Value) }) {
+		return sides // the usual case
+	}
+	merged := causal.Value{}.WithAttributesOf(versionsOf(sides)...)
+	for i, v := range sides {
+		isOwn := v.HasChange() && v.kind().IsWrite() && sets(v.Summary(), &v.Value)
+		if v.Deleted || isOwn || !same(v.Value, merged) {
+			continue
+		}
+		for _, w := range sides {
+			if w.Deleted || same(w.Value, merged) {
+				continue
+			}
+			if setters := r.settersBehind(v, w, same, sets); len(setters) > 0 {
+				// Another side may have the same attribute. Each step removes a side that is not a setter.
+				return r.withoutOverwritten(slices.Concat(sides[:i], setters, sides[i+1:]), same, sets)
+			}
+		}
+	}
+	return sides
+}
+
+// settersBehind returns the latest setters that only v has, if none of them has given v its attribute, and w has a
+// setter too. It returns nothing if that is not known, or if release 0.7 may be merging the same sides.
+func (r *Replayer) settersBehind(v, w version, same sameFunc, sets setsFunc) []version {
+	isFormat7 := r.plansFormat7
+	settersOfW := make(map[causal.WriteID]bool)
+	errW := r.scanOwnWrites(w, v, func(s causal.Summary) {
+		isFormat7 = isFormat7 || s.Flags != 0
+		if sets(s, &v.Value) {
+			settersOfW[s.ID] = true
+		}
+	})
+	if errW != nil || len(settersOfW) == 0 {
+		return nil
+	}
+	var dots []causal.Dot
+	err := r.scanOwnWrites(v, w, func(s causal.Summary) {
+		isFormat7 = isFormat7 || s.Flags != 0
+		if sets(s, &v.Value) && !settersOfW[s.ID] { // two attempts of one write cancel out
+			dots = append(dots, s.Dot)
+		}
+	})
+	if err != nil || !isFormat7 || len(dots) == 0 || len(dots) > maxOutdatedDots {
+		return nil
+	}
+	all, err := r.versions(causal.DotsOf(dots...))
+	if err != nil {
+		return nil
+	}
+	var overwritten causal.Dots
+	for _, s := range all {
+		if s.kind() != causal.KindDetached { // its client has not seen all of its history
+			overwritten = overwritten.Union(s.seen.Minus(s.Label))
+		}
+	}
+	setters := slicesx.Without(all, func(s version) bool { return s.Label.SubsetOf(overwritten) })
+	if slices.ContainsFunc(setters, func(s version) bool { return s.Deleted || same(s.Value, v.Value) }) {
+		return nil
+	}
+	return setters
+}
