@@ -166,6 +166,8 @@ func (c *writer) checkMarks(q request, a answer) {
 	case c.mayShowExpired(a):
 		c.excuse(knowsNothing)
 	case a.Inexact == partial && mayLackPrimaries:
+	case a.Inexact == partial && c.w.opts.HadFullDisk != nil && c.w.opts.HadFullDisk():
+		// The node cannot know that no write of this key has bypassed the full primaries.
 	case a.Inexact == "no-context" && isBlindPut && (a.Replayed || a.disturbed):
 		// A receipt does not say whether the key had a value, and a replica may have missed its deletion.
 	default:

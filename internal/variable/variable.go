@@ -55,6 +55,8 @@ type Options struct {
 	NoFallbacks bool
 	// DamagedDisks permits status 500.
 	DamagedDisks bool
+	// HadFullDisk, if set, reports whether a disk has been full. Requests with sloppy=false may then be marked too.
+	HadFullDisk func() bool
 
 	Transport http.RoundTripper
 	// Hosts returns the nodes that clients can currently use.

@@ -18,6 +18,8 @@ type damage struct {
 	sync.Mutex
 	// historyLost is set once a fault may have removed entries from a version log.
 	historyLost bool
+	// hadFullDisk is set once a disk has been full.
+	hadFullDisk bool
 	// brokenResolvers holds the keyspaces that have had a failing or unlawful resolver.
 	brokenResolvers []string
 	// active is set while a fault is in progress. rebuilding is set from the loss of a replica or a
@@ -89,6 +91,13 @@ func (r *run) noteFault(f plan.Fault) {
 		r.damage.rebuilding = true
 	}
 	r.damage.historyLost = r.damage.historyLost || destroysHistory(f.Kind)
+	r.damage.hadFullDisk = r.damage.hadFullDisk || f.Kind == plan.DiskFull || f.Kind == plan.NoSpace
+}
+
+func (r *run) hadFullDisk() bool {
+	r.damage.Lock()
+	defer r.damage.Unlock()
+	return r.damage.hadFullDisk
 }
 
 func (r *run) noteHistoryLost() {

@@ -45,6 +45,7 @@ func (r *run) prepareVariables(ctx context.Context) error {
 		ClockError:   clockError(r.plan),
 		NoFallbacks:  r.plan.Nodes == 3 && !r.plan.Has(plan.Join, plan.Leave, plan.Replace, plan.Remove, plan.ReplaceNodes, plan.Resize),
 		DamagedDisks: r.plan.Has(plan.FlipTables, plan.ReadError, plan.HangAll),
+		HadFullDisk:  r.hadFullDisk,
 		Transport:    r,
 		Hosts:        r.memberIDs,
 		Disturbed:    r.isDisturbed,
