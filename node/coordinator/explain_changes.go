@@ -120,7 +120,7 @@ func inexactDetail(reason string) string {
 	case replay.InexactNoContext:
 		return "a write had no context, so its base is unknown and it can override other changes"
 	case replay.InexactDelete:
-		return "the resolver does not merge deletes, so a concurrent value won over a delete"
+		return "the resolver does not merge deletes, so a concurrent value won over a delete; or a delete on a busy key overlaps with another one"
 	case replay.InexactReused:
 		return "two writes had the same context, so a change that both contain counts twice"
 	case replay.InexactInvalid:
@@ -128,7 +128,7 @@ func inexactDetail(reason string) string {
 	case replay.InexactUnverified:
 		return "the resolver has not passed the law check, so it may lose changes"
 	case replay.InexactExpired:
-		return "a sibling that may have expired was merged with a value that started the key anew"
+		return "the value includes a write that may have expired"
 	case replay.InexactLegacy:
 		return "a version was written before the keyspace had exact merges, and its base is unknown"
 	}

@@ -5,8 +5,8 @@ package coordinator
 
 import "dynamo/node/causal"
 
-// useFormat7 activates format 7 for an exact write, if it is available, and gives a put its flags. It follows
-// classify and keepAttributes on the node that has received the request.
+// useFormat7 gives an exact put its flags if format 7 is available, and activates that for a write with flags. It
+// follows classify and keepAttributes on the node that has received the request.
 func (w *write) useFormat7() error {
 	format := w.c.settings.Format7
 	if !w.exact || !format.Available() {
@@ -19,6 +19,11 @@ func (w *write) useFormat7() error {
 		w.flags |= causal.Reset
 	}
 	w.addReceiptForDeadline()
+	// The planner gives these writes flags too. A plain put leaves a downgrade possible.
+	getsFlags := w.Operation || w.Value.Deleted || w.clientContext.Marked
+	if w.flags == 0 && !getsFlags {
+		return nil
+	}
 	return format.Activate(w.ctx)
 }
 

@@ -64,20 +64,22 @@ func TestKeyedBatchSendsFewMessagesPerNode(t *testing.T) {
 		}
 		simulateFilled(t, o, func(t *testing.T, h *Harness) {
 			puts, deletes := keyedBatchOf(keys, false), keyedBatchOf(keys, true)
-			for _, writes := range [][]coordinator.WriteRequest{puts, deletes} {
+			send := func(writes []coordinator.WriteRequest) {
 				messages.Store(0)
 				expectBatched(t, h, "n1", writes)
 				if n := messages.Load(); n > 5*nodes {
 					t.Errorf("got %d messages for %d nodes, want at most 5 per node", n, nodes)
 				}
 			}
+			send(puts)
+			if active := h.Node("n1").Cluster().Info().Format.Active; active != 4 {
+				t.Errorf("storage format %d is active, want 4", active)
+			}
+			send(deletes) // with exact merges, these activate format 7
 			expectReplayedAlone(t, h, "n2", puts)
 			expectReplayedAlone(t, h, "n3", deletes)
 			for _, w := range puts {
 				h.ExpectNow(Call{Via: "n4", Keyspace: "ks", Key: string(w.Key)})
-			}
-			if active := h.Node("n1").Cluster().Info().Format.Active; active != 4 {
-				t.Errorf("storage format %d is active, want 4", active)
 			}
 		})
 	})

@@ -28,7 +28,7 @@ const (
 	InexactResolved = "resolved"
 	// InexactLegacy: a version from before format 3 was merged without its ancestor.
 	InexactLegacy = "legacy"
-	// InexactExpired: a sibling that may have expired was merged with a value that started the key anew.
+	// InexactExpired: the value includes a write that may have expired.
 	InexactExpired = "expired"
 	// InexactReused: two writes have the same context, so a change that both contain counts twice.
 	InexactReused = "reused-context"
