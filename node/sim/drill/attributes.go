@@ -39,7 +39,9 @@ func (a *account) putWithTTL(via int, token string, ttl time.Duration) causal.Va
 	put.Token = token
 	put.Value.ExpiresMs = uint64(a.opts.Now().Add(ttl).UnixMilli())
 	put.Value.Metadata = []causal.Field{{Name: "device", Value: "phone"}}
-	a.write(via, put, "")
+	if resp := a.write(via, put, ""); resp.ExpiresMs != put.Value.ExpiresMs {
+		a.Errorf("the response has the deadline %d, want %d", resp.ExpiresMs, put.Value.ExpiresMs)
+	}
 	return put.Value
 }
 

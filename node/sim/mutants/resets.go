@@ -76,7 +76,7 @@ func resets() []drilled {
 		in("overruled-deadline-is-not-named", "overruled-deadline-named", "a response names the deadline of its request",
 			before(coordinator+"change.storedDeadline", "", "if !ch.Operation { return ch.Value.ExpiresMs }")),
 		in("overruled-deadline-is-not-named", "retry-names-overruled-deadline", "a retry names the deadline of its first attempt",
-			before(coordinator+"extendedDeadline", "", "return first.ExpiresMs")),
+			before(coordinator+"deadlineOfFirstAttempt", "", "return first.ExpiresMs")),
 
 		in("context-is-reused", "reuse-unmarked", "a second write with one context has no mark",
 			before(replay+"reusesContext", "", "return false")),
