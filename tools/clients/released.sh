@@ -2,8 +2,8 @@
 # Usage: released.sh [VERSION...]
 #
 # Runs the client tests of earlier releases against the clients and nodes of the working tree: the conformance
-# scenario, and the TypeScript, Yjs and Python tests. The unit tests of the Go client use its unexported names,
-# and are left out. released/VERSION.patch adapts the tests to the intended changes in docs/reference/compatibility.md.
+# scenario, and the Go, TypeScript, Yjs and Python tests. released/VERSION.patch adapts the tests to the intended
+# changes in docs/reference/compatibility.md.
 set -eu
 cd "$(dirname "$0")/../.."
 PATH=$PWD/bin/python-tools/bin:$PATH
@@ -30,19 +30,28 @@ test_release() {
 		rm -r "${tree:?}/$directory"
 		git archive "$2" "$directory" | tar -x -C "$tree"
 	done
+	case $1 in
+	0.4 | 0.5) ;; # the mock nodes of their Go tests lack X-Dynamo-Node, which the client has required since 0.6
+	*)
+		rm "$tree"/client/*_test.go
+		git archive "$2" ':(glob)client/*_test.go' | tar -x -C "$tree"
+		;;
+	esac
 	changes=$PWD/tools/clients/released/$1.patch
 	if [ -f "$changes" ]; then
 		git -C "$tree" apply --unidiff-zero "$changes"
 	fi
+	"${GO:-go}" -C "$tree" test -count 1 ./client
 	"$tree/tools/clients/test.sh"
 }
 
-[ $# != 0 ] || set -- 0.4 0.5 0.6
+[ $# != 0 ] || set -- 0.4 0.5 0.6 0.7
 for version; do
 	case $version in
 	0.4) test_release 0.4 d20be2e8 ;;
 	0.5) test_release 0.5 fd55dd2e ;;
 	0.6) test_release 0.6 18a6e278 ;;
+	0.7) test_release 0.7 7991b275 ;;
 	*) echo "unknown release $version" >&2 && exit 2 ;;
 	esac
 done
