@@ -292,7 +292,7 @@ func (w *watch) handle(raw serverEvent, values *sources) error {
 		}
 		w.inSnapshot = w.cursor == ""
 	case EventReady:
-		var ready struct{ Inexact string }
+		var ready schema.ReadyEvent
 		_ = json.Unmarshal(raw.data, &ready) // an event without data has no mark
 		e.Inexact = ready.Inexact
 		if w.ready {

@@ -27,7 +27,6 @@ type conflictPage struct {
 	} `json:"conflicts"`
 	Next    *string  `json:"next"`
 	Unheard []string `json:"unheard"`
-	Inexact string   `json:"inexact"`
 }
 
 func newResolverConflicts() *cobra.Command {
@@ -77,7 +76,6 @@ func (p conflictPage) show(c *cobra.Command) {
 		fmt.Fprintf(w, "%s\t%d\t%v\t%s\t%s\n", key, e.Count, age, cmp.Or(e.Why, "merged"), strconv.Quote(e.Detail))
 	}
 	_ = w.Flush() // best-effort output
-	warnOfMarkedListing(c, p.Inexact)
 	if p.Next != nil {
 		fmt.Fprintf(c.ErrOrStderr(), "for the next page, pass --after %s\n", strconv.Quote(*p.Next))
 	}

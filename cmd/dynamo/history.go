@@ -162,7 +162,7 @@ func listChangedKeys(c *cobra.Command, r *remote, keyspace, prefix string, since
 	warnOfMarkedListing(c, inexact)
 	slices.Sort(keys)
 	if r.output == outputJSON {
-		out := schema.ChangedKeys{Keys: make([]schema.ListedKey, len(keys))}
+		out := schema.ChangedKeys{Keys: make([]schema.ListedKey, len(keys)), Inexact: inexact}
 		for i, key := range keys {
 			out.Keys[i] = jsonKey(key)
 		}

@@ -14,11 +14,12 @@ func TestCommandsExplainMarks(t *testing.T) {
 		w.WriteHeader(http.StatusNoContent)
 	}
 	n := newFakeNode(t, map[string]http.HandlerFunc{
-		"PUT /v1/kv/ks/k":      marked,
-		"POST /v1/kv/ks/k":     marked,
-		"GET /v1/kv/ks/k":      marked,
-		"DELETE /v1/kv/ks/k":   marked,
-		"GET /v1/keyspaces/ks": respondWith(`{"name":"ks"}`),
+		"PUT /v1/kv/ks/k":       marked,
+		"POST /v1/kv/ks/k":      marked,
+		"GET /v1/kv/ks/k":       marked,
+		"DELETE /v1/kv/ks/k":    marked,
+		"GET /v1/keyspaces/ks":  respondWith(`{"name":"ks"}`),
+		"POST /v1/history/ks/k": respondWith(`{"outcome":"unchanged","inexact":"partial"}`),
 		"GET /v1/kv/ks": respondWith(`{"keys":[{"key":"a","value_base64":"","inexact":"future"},{"key":"b","value_base64":""},
 			{"key":"c","siblings":[{"value_base64":""},{"value_base64":"","inexact":"bundle"}]}]}`),
 		"GET /v1/watch/ks": func(w http.ResponseWriter, _ *http.Request) {
@@ -35,6 +36,7 @@ func TestCommandsExplainMarks(t *testing.T) {
 		{"kv list ks --values", "a\t\n", `key "a": inexact merge (future)`},
 		{"export ks", `{"op":"put","key":"a","value_base64":""}`, `key "c": inexact merge (bundle)`},
 		{"export ks --format csv", "", "exported 3 keys, 1 with siblings, 2 inexact"},
+		{"kv revert ks k --at -1m", "unchanged  k  inexact: partial", "1 of 1 keys may have writes that were not corrected"},
 		{"watch ks", "put\ta\n", `key "a": inexact merge (legacy)`},
 	} {
 		_, out, errs := n.cli(t, strings.Fields(test.line)...)

@@ -163,7 +163,7 @@ func (f *correctionFlags) correct(c *cobra.Command, cl *client.Client, args []st
 		meter.Add(1, 0)
 	}}.Run(c.Context(), keys)
 	meter.Stop()
-	report.Complete = err == nil && report.Inexact == ""
+	report.Complete = err == nil && report.Inexact == "" && report.Partial == 0
 	if f.output == outputJSON {
 		err = errors.Join(err, printJSON(c, report))
 	} else if err == nil || report.total() > 0 {
@@ -180,6 +180,8 @@ func (f *correctionFlags) correct(c *cobra.Command, cl *client.Client, args []st
 		return errors.New(marks.OfListing(report.Inexact))
 	case report.Failed > 0:
 		return fmt.Errorf("%d of %d keys failed", report.Failed, report.total())
+	case report.Partial > 0:
+		return fmt.Errorf("%d of %d keys may have writes that were not corrected (partial): %s", report.Partial, report.total(), marks.PartialAdvice)
 	case report.Uncertain > 0:
 		return fmt.Errorf("%d of %d keys have unknown bases, so their values may be wrong; check them with dynamo kv history", report.Uncertain, report.total())
 	}
@@ -197,6 +199,8 @@ type correctionReport struct {
 	Failed          int            `json:"failed"`
 	// Uncertain counts the keys with unknown bases, which are also counted as changed or unchanged.
 	Uncertain int `json:"uncertain"`
+	// Partial counts the keys whose read may have missed writes. They too are counted as changed or unchanged.
+	Partial int `json:"partial,omitempty"`
 	// Inexact is the reason why the list of changed keys may have lacked some, or empty.
 	Inexact string `json:"inexact,omitempty"`
 }
@@ -224,6 +228,9 @@ func (p *correctionReport) count(r undo.Result) (k correctedKey, notable bool) {
 	if r.UnknownBases > 0 {
 		p.Uncertain++
 	}
+	if r.Inexact != "" {
+		p.Partial++
+	}
 	switch r.Outcome {
 	case schema.CorrectionUnchanged:
 		p.Unchanged++
@@ -233,7 +240,7 @@ func (p *correctionReport) count(r undo.Result) (k correctedKey, notable bool) {
 		p.Changed++
 		return k, true
 	}
-	return k, r.UnknownBases > 0
+	return k, r.UnknownBases > 0 || r.Inexact != ""
 }
 
 func correctionLine(r undo.Result, k correctedKey) string {
@@ -243,6 +250,9 @@ func correctionLine(r undo.Result, k correctedKey) string {
 	}
 	if k.UnknownBases > 0 {
 		details = append(details, fmt.Sprintf("unknown_bases: %d", k.UnknownBases))
+	}
+	if k.Inexact != "" {
+		details = append(details, "inexact: "+k.Inexact)
 	}
 	if k.Error != "" {
 		details = append(details, k.Error)

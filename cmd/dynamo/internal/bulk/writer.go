@@ -147,8 +147,7 @@ func printRefusal(meter *progress.Meter, number int64, err error) {
 }
 
 // partialReadWarning explains a key whose read has the mark partial.
-const partialReadWarning = "inexact read (partial): too few of the key's primaries have answered, or their disks are full, " +
-	"so it may have another value; run the command again when they have recovered"
+const partialReadWarning = "inexact read (partial): the key may have another value, because " + marks.PartialAdvice
 
 // reportMarks counts and prints the marks of a key's read and write.
 func (w *Writer) reportMarks(a *assignment) {

@@ -13,6 +13,9 @@ const ReplaceAdvice = "to replace the value, use --replace, or the --context of 
 // Partial marks a result that too few of the primaries have confirmed.
 const Partial = "partial"
 
+// PartialAdvice is the cause and the next step for a command whose reads have the mark Partial.
+const PartialAdvice = "too few primaries have answered, or their disks are full; repeat the command when they have recovered"
+
 const noContext = "no-context"
 
 // OfValue returns a warning for each mark of a value and of its siblings.
@@ -37,8 +40,7 @@ func OfValue(v client.Value) (warnings []string) {
 func OfListing(reason string) string {
 	cause := "keys may be missing or out of date" // also for the reasons of later releases
 	if reason == Partial {
-		cause += ", because too few primaries have answered or their disks are full; " +
-			`repeat the command when "dynamo cluster status" shows no warning and no hints`
+		cause += ", because " + PartialAdvice
 	}
 	return fmt.Sprintf("incomplete listing (%s): %s", reason, cause)
 }

@@ -35,10 +35,7 @@ func ChangedKeys(ctx context.Context, c *client.Client, keyspace, prefix string,
 			query.Set("since", FormatTime(since))
 		}
 		for {
-			var page struct {
-				schema.ChangedKeys
-				Inexact string `json:"inexact"`
-			}
+			var page schema.ChangedKeys
 			req := client.Request{Method: "GET", Path: client.Path("history", keyspace), Query: query, Sequential: true}
 			mark, err := marks.ReadPage(ctx, c, req, &page)
 			if err != nil {
@@ -156,6 +153,7 @@ func (t Task) correct(ctx context.Context, key string) Result {
 		}
 		last, r.Err = t.send(ctx, key)
 		r.UnknownBases = max(r.UnknownBases, last.UnknownBases)
+		r.Inexact = cmp.Or(r.Inexact, last.Inexact)
 	}
 	return r
 }
