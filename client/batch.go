@@ -55,6 +55,9 @@ type BatchItem struct {
 	Meta           Metadata
 	// Expires is an absolute deadline. It cannot be combined with TTL.
 	Expires time.Time
+	// Replace makes a BatchPut with a Context a replacement: with exact merges, concurrent ones do not add up.
+	// Unlike CallOptions.Replace, it reads nothing and has no condition. Nodes before release 0.8 refuse it.
+	Replace bool
 }
 
 // BatchOptions apply to all items of a batch. The fields have the same meaning as in CallOptions.
@@ -294,7 +297,7 @@ func (o BatchOptions) query() url.Values {
 func (item BatchItem) line() schema.BatchLine {
 	l := schema.BatchLine{
 		Op: string(item.Op), ContentType: item.ContentType,
-		Context: item.Context, Meta: item.Meta,
+		Context: item.Context, Meta: item.Meta, Replace: item.Replace,
 	}
 	if utf8.ValidString(item.Key) { // nodes decode this form faster
 		l.Key = &item.Key

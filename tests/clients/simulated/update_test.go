@@ -123,3 +123,20 @@ func TestFirstValueNeedsNoMajority(t *testing.T) {
 		}
 	})
 }
+
+func TestReplacementsInAPartitionDoNotAddUp(t *testing.T) {
+	withQuotas(t, 3, func(q quotas) {
+		replace := func(node, value, w string) {
+			_, err := q.via(node).Put(q.t.Context(), "ks", "k", []byte(value), client.CallOptions{Replace: true, R: w, W: w})
+			assert.OK(q.t, err)
+		}
+		replace("n1", `{"left":500}`, "all")
+		q.Cut([]string{"n1"}, []string{"n2", "n3"})
+		q.Wait(10 * time.Second)
+		replace("n1", `{"left":0}`, "1")
+		replace("n2", `{"left":0}`, "")
+		q.Heal()
+		q.Wait(20 * time.Second)
+		q.want("k", `{"left":0}`)
+	})
+}

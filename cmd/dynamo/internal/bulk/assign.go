@@ -222,6 +222,8 @@ func (w *Writer) items(r Record, context string) (items []client.BatchItem, err 
 		if err != nil {
 			return nil, err
 		}
+		// With OnlyMissing, the write must not win against a concurrent replacement by a client.
+		item.Replace = w.hasReplacements && !w.OnlyMissing
 		items = append(items, item)
 	}
 	return items, nil

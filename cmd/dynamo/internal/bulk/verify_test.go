@@ -1,35 +1,83 @@
 package bulk
 
 import (
+	"bytes"
+	"io"
 	"net/http"
+	"regexp"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/clustertest"
 )
 
-func TestImportReportsMergedKeys(t *testing.T) {
+// importOvertaken imports n = 100 into a key, and calls other between the read and the write.
+func importOvertaken(t *testing.T, c *clustertest.Cluster, send clustertest.Interceptor, key string, other func()) Counts {
+	var overtaken atomic.Bool
+	return importText(t, c.Retrying(func(r *http.Request) (*http.Response, error) {
+		if holdWrite(c, r) != nil && !overtaken.Swap(true) {
+			other()
+			time.Sleep(time.Second) // the newer replacement wins
+		}
+		return send(r)
+	}), "ks", "key,n\n"+key+",100").Counts
+}
+
+func TestConcurrentImportsDoNotAddUp(t *testing.T) {
 	withCluster(t, "sum", func(t *testing.T, c *clustertest.Cluster) {
 		c.Set("ks", "old", `{"n":1000}`)
-		for _, test := range []struct {
-			key, other string
-			inexact    int64
-		}{{"old", "200", 1}, {"new", "200", 1}, {"equal", "100", 0}} {
-			row := "key,n\n" + test.key + ","
-			var overtaken atomic.Bool
-			got := importText(t, c.Retrying(func(r *http.Request) (*http.Response, error) {
-				if holdWrite(c, r) != nil && !overtaken.Swap(true) {
-					importText(t, c.Client("n2"), "ks", row+test.other)
-				}
-				return c.RoundTrip(r)
-			}), "ks", row+"100")
-			if got.Counts != (Counts{Written: 1, Inexact: test.inexact}) {
-				t.Errorf("%+v: got %s", test, got)
-			}
-			if again := importText(t, c.Client("n1"), "ks", row+"100"); again.Inexact != 0 {
-				t.Errorf("%+v: the second run has %s", test, again)
+		for key, other := range map[string]string{"old": "200", "new": "200", "equal": "100"} {
+			got := importOvertaken(t, c, c.RoundTrip, key, func() { importText(t, c.Client("n2"), "ks", "key,n\n"+key+","+other) })
+			if got != (Counts{Written: 1}) {
+				t.Errorf("%s: got %s", key, got)
 			}
 		}
 		c.Expect("ks", map[string]string{"old": `{"n":100}`, "new": `{"n":100}`, "equal": `{"n":100}`})
+	})
+}
+
+func TestImportReportsMergedKeys(t *testing.T) {
+	withCluster(t, "sum", func(t *testing.T, c *clustertest.Cluster) {
+		c.Set("ks", "k", `{"n":1000}`)
+		got := importOvertaken(t, c, c.RoundTrip, "k", func() {
+			_, err := c.Client("n2").Apply(t.Context(), "ks", "k", []byte(`{"add":{"n":3}}`), client.CallOptions{})
+			c.Must(err)
+		})
+		c.Expect("ks", map[string]string{"k": `{"n":103}`})
+		again := importText(t, c.Client("n1"), "ks", "key,n\nk,100").Counts
+		if got != (Counts{Written: 1, Inexact: 1}) || again != (Counts{Written: 1}) {
+			t.Errorf("got %s, and then %s", got, again)
+		}
+		c.Expect("ks", map[string]string{"k": `{"n":100}`})
+	})
+}
+
+// A node of release 0.7 refuses a line with the field replace.
+func TestImportBeforeFormat7(t *testing.T) {
+	withCluster(t, "sum", func(t *testing.T, c *clustertest.Cluster) {
+		oldNode := func(r *http.Request) (*http.Response, error) {
+			if holdWrite(c, r) != nil {
+				body, _ := io.ReadAll(r.Body)
+				r.Body = io.NopCloser(bytes.NewReader(body))
+				if bytes.Contains(body, []byte(`"replace"`)) {
+					t.Errorf("the import has sent %s", body)
+				}
+			}
+			resp, err := c.RoundTrip(r)
+			if err != nil || r.URL.Path != "/v1/cluster" {
+				return resp, err
+			}
+			body, err := io.ReadAll(resp.Body)
+			body = regexp.MustCompile(`"available": ?\d+`).ReplaceAll(body, []byte(`"available":6`))
+			resp.Body, resp.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+			return resp, err
+		}
+		c.Set("ks", "k", `{"n":1000}`)
+		got := importOvertaken(t, c, oldNode, "k", func() { importText(t, c.Retrying(oldNode), "ks", "key,n\nk,200") })
+		if got != (Counts{Written: 1, Inexact: 1}) {
+			t.Errorf("got %s", got)
+		}
 	})
 }

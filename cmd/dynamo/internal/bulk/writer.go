@@ -65,6 +65,8 @@ type Writer struct {
 	meter    *progress.Meter
 	// keyed means that writes have idempotency keys; see writeBatch.
 	keyed bool
+	// hasReplacements means that the nodes accept replacements in batches.
+	hasReplacements bool
 	// unsafeRetries is the reason why a retry can replace a later write, or empty if it cannot.
 	unsafeRetries string
 	// latency is shared by the senders of all batches.
@@ -86,19 +88,25 @@ func NewWriter(ctx context.Context, c *client.Client, keyspace string, meter *pr
 	// With exact merges, the context and the value identify a write. A random key would hide that an
 	// interrupted run has made the same write.
 	if w.mergesChanges() {
-		return w, nil
+		reason, err := whyNoFormat(ctx, c, replacementFormat)
+		w.hasReplacements = reason == ""
+		return w, err
 	}
-	w.unsafeRetries, err = whyNoKeyedBatches(ctx, c)
+	w.unsafeRetries, err = whyNoFormat(ctx, c, keyedBatchFormat)
 	w.keyed = w.unsafeRetries == ""
 	return w, err
 }
 
-// keyedBatchFormat is the storage format that must be available for idempotency keys in batches. Before it,
-// nodes run each keyed line as a separate request, ignore its key, or refuse the line.
-const keyedBatchFormat = 5
+const (
+	// keyedBatchFormat is the storage format that must be available for idempotency keys in batches. Before it,
+	// nodes run each keyed line as a separate request, ignore its key, or refuse the line.
+	keyedBatchFormat = 5
+	// replacementFormat is the one for replacements. Before it, nodes refuse such a line, or store it as a change.
+	replacementFormat = 7
+)
 
-// whyNoKeyedBatches returns the reason why batches cannot have idempotency keys, or "" if they can.
-func whyNoKeyedBatches(ctx context.Context, c *client.Client) (reason string, err error) {
+// whyNoFormat returns the reason why a storage format cannot be used, or "" if it can.
+func whyNoFormat(ctx context.Context, c *client.Client, format int) (reason string, err error) {
 	var info schema.ClusterInfo
 	err = c.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info)
 	switch {
@@ -106,8 +114,8 @@ func whyNoKeyedBatches(ctx context.Context, c *client.Client) (reason string, er
 		return "", err
 	case err != nil: // the token or a proxy may allow only the keyspace
 		return fmt.Sprintf("failed to read the cluster's storage format: %v", err), nil
-	case info.Format.Available < keyedBatchFormat:
-		return fmt.Sprintf(`storage format %d is not available yet (see "dynamo cluster status")`, keyedBatchFormat), nil
+	case info.Format.Available < format:
+		return fmt.Sprintf(`storage format %d is not available yet (see "dynamo cluster status")`, format), nil
 	}
 	return "", nil
 }
