@@ -2,6 +2,7 @@ package laws
 
 import (
 	"errors"
+	"maps"
 	"slices"
 
 	"dynamo/resolver"
@@ -55,10 +56,8 @@ func (c *checker) findSuspects(v value) (s search) {
 		return s
 	}
 	var probes []probe
-	for path := range in {
-		if isInArray(path) {
-			probes = []probe{{kind: pivotOutsideArrays}}
-		}
+	if slices.ContainsFunc(slices.Collect(maps.Keys(in)), isInArray) {
+		probes = append(probes, probe{kind: pivotOutsideArrays})
 	}
 	probes = append(probes, probesOf(pivotsNear(v, field{}))...)
 	if c.opts.isMerge3() {

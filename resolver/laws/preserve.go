@@ -124,17 +124,14 @@ func (d change) roundsLargeInteger() bool {
 
 // roundings returns the normal keys that a number has after a conversion to 32-bit and 64-bit floating point.
 func (t *tree) roundings() (keys []string) {
-	for _, float := range []struct {
-		bits       int
-		exactBelow float64
-	}{{32, 1 << 24}, {64, 1 << 53}} {
-		bits := float.bits
+	for _, bits := range []int{32, 64} {
 		x, err := strconv.ParseFloat(t.text, bits)
 		if err != nil {
 			continue
 		}
 		keys = append(keys, "0"+decimal(strconv.FormatFloat(x, 'g', -1, bits)))
-		if math.Abs(x) >= float.exactBelow { // converted back to an integer, it has other digits than its shortest form
+		hasGaps := math.Abs(x) >= 1<<53 || (bits == 32 && math.Abs(x) >= 1<<24)
+		if hasGaps { // converted back to an integer, it has other digits than its shortest form
 			keys = append(keys, "0"+decimal(strconv.FormatFloat(x, 'f', 0, bits)))
 		}
 	}

@@ -110,10 +110,10 @@ func (p probe) pivotsIn(root *tree, path string) (pivots []*tree) {
 		bestRank := rankUnusable
 		for i, child := range container.children {
 			childPath := container.childPath(at, i)
-			rank := rankOf(child, childPath)
 			if p.kind == namedPivots && childPath != path {
 				continue
 			}
+			rank := rankOf(child, childPath)
 			// A boolean has only one other value, so both sides would be equal. The scalars of an array are like IDs.
 			isUsable := rank != rankBoolean || p.older != p.newer
 			isWanted := p.kind == namedPivots || container.kind == '{'
@@ -163,7 +163,10 @@ func isInArray(path string) bool { return strings.Contains(path, "[]") }
 // remove or refuse quantities that are not positive.
 func (t *tree) next() string {
 	neighbors := t.neighbors()
-	if strings.HasPrefix(t.text, "-") {
+	switch {
+	case len(neighbors) == 0: // a text such as "1e5"
+		return t.text + "0"
+	case strings.HasPrefix(t.text, "-"):
 		return neighbors[len(neighbors)-1].text
 	}
 	return neighbors[0].text
@@ -189,18 +192,12 @@ func rankOf(t *tree, path string) pivotRank {
 		return rankBoolean
 	case t.kind == '0' && (len(t.text) > maxExactDigits || strings.ContainsAny(t.text, "eE")):
 		return rankUnusable
-	case t.kind == '"' && isNumeric(t.text) && len(adjacentTexts(t.text)) == 0:
-		return rankUnusable
 	case looksLikeIdentifier(path):
 		return rankIdentifier
 	case t.kind == '0':
 		return rankNumber
 	}
 	return rankText
-}
-
-func isNumeric(text string) bool {
-	return text != "" && (text[0] == '-' || (text[0] >= '0' && text[0] <= '9'))
 }
 
 // looksLikeIdentifier guesses from its name whether a field identifies its object or the object's schema.

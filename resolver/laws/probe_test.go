@@ -1,0 +1,79 @@
+package laws
+
+import (
+	"bytes"
+	"context"
+	"strings"
+	"testing"
+
+	"dynamo/resolver"
+)
+
+// bytewiseMerge3 imitates a merge3 module that returns early if two arguments have the same bytes. Otherwise it
+// returns body(newer).
+func bytewiseMerge3(body func(newer []byte) []byte) Merge {
+	return func(_ context.Context, in []resolver.Sibling) (resolver.Response, error) {
+		older, newer := in[len(in)-2].Value, in[len(in)-1].Value
+		switch {
+		case in[0].Ancestor && bytes.Equal(newer, in[0].Value):
+			return resolver.Response{Payload: older}, nil
+		case bytes.Equal(older, newer) || (in[0].Ancestor && bytes.Equal(older, in[0].Value)):
+			return resolver.Response{Payload: newer}, nil
+		}
+		return resolver.Response{Payload: body(newer)}, nil
+	}
+}
+
+func keepAll(newer []byte) []byte { return newer }
+
+func dropOwner(newer []byte) []byte {
+	for _, f := range fieldsOf(newer) {
+		if strings.HasSuffix(f.path, "owner") {
+			return dropOwner(value{bytes: newer}.withField(f, nil).bytes)
+		}
+	}
+	return newer
+}
+
+func newProbeChecker(ctx context.Context, body func([]byte) []byte) *checker {
+	merge := bytewiseMerge3(body)
+	return &checker{ctx: ctx, merge: merge, opts: Options{Quick: true, Features: resolver.FeatureMerge3, MergeNew: merge}}
+}
+
+func TestProbeGetsPastComparisonOfBytes(t *testing.T) {
+	for _, text := range []string{
+		`{"n":1,"owner":"ann"}`,
+		"{\n  \"title\": \"a\",\n  \"owner\": 7\n}",
+		`[{"n":1,"owner":"ann"},{"n":2,"owner":"bob"}]`,
+		`{"open":true,"paid":false,"owner":"ann"}`,
+	} {
+		v := newValue([]byte(text))
+		if loss, _ := newProbeChecker(t.Context(), dropOwner).probeValue(v); !strings.Contains(loss, "owner was") {
+			t.Errorf("%s: got the loss %q", text, loss)
+		}
+		right := newProbeChecker(t.Context(), keepAll)
+		if loss, err := right.probeValue(v); loss != "" || err != nil || right.merges != 1 {
+			t.Errorf("%s: a right resolver got %q and %v after %d calls, want neither after one", text, loss, err, right.merges)
+		}
+	}
+}
+
+// FuzzProbeValue checks that no value makes a probe panic, or blame a resolver that keeps all fields.
+func FuzzProbeValue(f *testing.F) {
+	for _, text := range []string{
+		`{"a":" 1e5","owner":"` + strings.Repeat("9", 40) + `"}`,
+		`{"":{"":-0},"a.b":1,"a":{"b":2,"owner":[[true],null]},"a":16777215}`,
+		`["\ud83d","9999-12-31",1e400,{"owner":{"x":0.5}}]`,
+		`"text"`,
+		"\xff",
+	} {
+		f.Add([]byte(text))
+	}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		v := newValue(text)
+		if loss, err := newProbeChecker(t.Context(), keepAll).probeValue(v); loss != "" || err != nil {
+			t.Errorf("got %q and %v", loss, err)
+		}
+		_, _ = newProbeChecker(t.Context(), dropOwner).probeValue(v)
+	})
+}
