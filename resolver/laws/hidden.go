@@ -2,6 +2,7 @@ package laws
 
 import (
 	"errors"
+	"iter"
 	"maps"
 	"slices"
 
@@ -34,41 +35,49 @@ type search struct {
 // resolver accepts, which is usually the first.
 func (c *checker) findSuspects(v value) (s search) {
 	in := contentsOf(v.bytes)
-	try := func(p probe) (isDone bool) {
+	if in == nil || !c.opts.canHideChanges() {
+		return s
+	}
+	for p := range c.searchProbes(v, in) {
 		out, err := c.runProbe(p, v)
 		switch {
-		case errors.Is(err, errNoPivot) || errors.Is(err, errJSON):
-			return false
+		case errors.Is(err, errNoPivot):
+			continue
 		case isExhausted(err) || c.ctx.Err() != nil:
 			s.isAccepted = true
-			return true
+			return s
 		case err != nil:
 			s.failures = append(s.failures, probeFailure{p, err})
-			return false
+			continue
 		}
 		s.isAccepted = s.isAccepted || p.kind != equalCreations
 		if merged := contentsOf(out.bytes); merged != nil {
 			s.suspects = append(s.suspects, changes(in, merged)...)
 		}
-		return c.opts.Quick
-	}
-	if in == nil || !c.opts.canHideChanges() || try(probe{kind: pivotInEachObject}) {
-		return s
-	}
-	var probes []probe
-	if slices.ContainsFunc(slices.Collect(maps.Keys(in)), isInArray) {
-		probes = append(probes, probe{kind: pivotOutsideArrays})
-	}
-	probes = append(probes, probesOf(pivotsNear(v, field{}))...)
-	if c.opts.isMerge3() {
-		probes = append(probes, probe{kind: equalCreations})
-	}
-	for _, p := range probes {
-		if try(p) {
+		if c.opts.Quick {
 			break
 		}
 	}
 	return s
+}
+
+// searchProbes yields the probes for v, whose contents are in. The first reaches the most code, and the later ones
+// invent fewer values. It looks for their pivots only if they are needed.
+func (c *checker) searchProbes(v value, in contents) iter.Seq[probe] {
+	return func(yield func(probe) bool) {
+		if !yield(probe{kind: pivotInEachObject}) {
+			return
+		}
+		var probes []probe
+		if slices.ContainsFunc(slices.Collect(maps.Keys(in)), isInArray) {
+			probes = append(probes, probe{kind: pivotOutsideArrays})
+		}
+		probes = append(probes, probesOf(pivotsNear(v, field{}))...)
+		if c.opts.isMerge3() {
+			probes = append(probes, probe{kind: equalCreations})
+		}
+		slices.Values(probes)(yield)
+	}
 }
 
 func isExhausted(err error) bool {
