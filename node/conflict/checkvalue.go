@@ -33,7 +33,7 @@ func (s *Merger) CheckValue(ctx context.Context, p Policy, key []byte, v causal.
 		twice.ancestor = causal.Ancestor{Known: true, Value: &v} // makes the adapter return the function's result
 	}
 	resp, _, err := m.Merge(ctx, request(p.Keyspace, key, twice), p.MaxValueBytes)
-	switch code := resolver.CodeOf(err); {
+	switch {
 	case err == nil && resp.Status == resolver.StatusValue:
 		if err := checkLoss(ctx, p, m, key, v, resp.Payload); err != nil {
 			return err
@@ -42,7 +42,7 @@ func (s *Merger) CheckValue(ctx context.Context, p Policy, key []byte, v causal.
 	case err == nil:
 		return nil
 	case isRefusal(err):
-		return &Failure{string(code), refusalOf(m, v, string(resp.Payload))}
+		return &Failure{codeOf(err), refusalOf(m, v, string(resp.Payload))}
 	}
 	return failureOf(err)
 }
