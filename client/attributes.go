@@ -26,7 +26,8 @@ const NoExpiry time.Duration = math.MinInt64
 // ErrTTLIgnored reports that a Put with a TTL was stored without an expiry time. It is never
 // returned if CallOptions.ReturnValue is set, because the response then describes the merged value,
 // which may legitimately have no expiry time.
-var ErrTTLIgnored = errors.New("the value was stored without a deadline: the node runs a release before 0.3, or a proxy removed " + HeaderTTL)
+var ErrTTLIgnored = errors.New("the value was stored without a deadline: a concurrent write without a TTL keeps the key alive, " +
+	"the node runs a release before 0.3, or a proxy removed " + HeaderTTL)
 
 // Metadata is stored with a value, up to 2 KiB. Names are case-insensitive, and reads return them
 // in lower case.

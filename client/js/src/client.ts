@@ -227,7 +227,8 @@ export class Client extends AdminCalls {
   ): Promise<WriteResult> {
     const result = await this.#write('PUT', keyspace, key, toBytes(value), options, internal);
     if (options.ttlSeconds && !options.returnValue && !result.expires) {
-      throw new DynamoError('ttl_ignored', 'stored without a deadline; the node may be older than 0.3', 204, true);
+      const cause = 'a concurrent write without a TTL keeps the key alive, or the node is older than 0.3';
+      throw new DynamoError('ttl_ignored', `stored without a deadline: ${cause}`, 204, true);
     }
     return result;
   }

@@ -343,9 +343,8 @@ class Calls(AdminCalls):
     ) -> WriteResult:
         result = await self._write("PUT", keyspace, key, to_bytes(value), options, internal)
         if options.get("ttl") and not options.get("return_value") and not result.expires:
-            raise DynamoError(
-                "ttl_ignored", "stored without a deadline; the node may be older than 0.3", 204, True
-            )
+            cause = "a concurrent write without a TTL keeps the key alive, or the node is older than 0.3"
+            raise DynamoError("ttl_ignored", f"stored without a deadline: {cause}", 204, True)
         return result
 
     async def _operate(

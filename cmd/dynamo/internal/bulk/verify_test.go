@@ -19,7 +19,7 @@ func importOvertaken(t *testing.T, c *clustertest.Cluster, send clustertest.Inte
 	return importText(t, c.Retrying(func(r *http.Request) (*http.Response, error) {
 		if holdWrite(c, r) != nil && !overtaken.Swap(true) {
 			other()
-			time.Sleep(time.Second) // the newer replacement wins
+			<-time.After(time.Second) // the newer replacement wins
 		}
 		return send(r)
 	}), "ks", "key,n\n"+key+",100").Counts
