@@ -28,7 +28,8 @@ func TestIsPartial(t *testing.T) {
 	withoutFallbacks.List = withoutFallbacks.List[:3]
 	moving := stablePlan(2, true)
 	moving.Owners = 4
-	moving.readSets = []quorum.Set{{Nodes: []string{"n1", "n2", "n3"}, Need: 2}, {Nodes: []string{"n2", "n3", "n4"}, Need: 2}}
+	moving.moving = &movingQuorums{}
+	moving.moving.read = []quorum.Set{{Nodes: []string{"n1", "n2", "n3"}, Need: 2}, {Nodes: []string{"n2", "n3", "n4"}, Need: 2}}
 	for name, c := range map[string]struct {
 		p               Plan
 		answers         string

@@ -14,7 +14,7 @@ package replicas
 //     includes the objects of all replicas that have counted.
 //   - The reply of a replica on an unfilled disk is joined, but does not count. That of a replica that is catching
 //     up after a crash counts, and the read then waits for all other reachable replicas; see package backlog.
-//   - After a reply from a full disk, the read looks for a majority that has space; see plan.DistrustsFullDisks.
+//   - After a reply from a full disk, the read also waits for all other reachable replicas; see plan.DistrustsFullDisks.
 //   - "Not found" needs the reply of a primary that has all data. A fallback has only some of the writes.
 //     So does a result that consists of fragments (causal/minority.go).
 //
@@ -29,12 +29,12 @@ import (
 	"slices"
 	"time"
 
-	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/config"
 	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/coordinator/internal/plan"
 	"dynamo/node/internal/model/quorum"
+	"dynamo/node/internal/requests/memory"
 	"dynamo/node/peer"
 	"dynamo/node/replica"
 	"dynamo/node/wire"
@@ -48,36 +48,39 @@ const fullReadInterval = 128
 // send only a hash if the coordinator has their object, or has asked another replica for it.
 type quorumRead struct {
 	fanout
-	p plan.Plan
-	q Query
-	// lookup, if not nil, is carried by the requests of the read.
+	target wire.Target
+	// goal is nil for a plain read. lookup, if not nil, is carried by the requests of the read.
+	goal   *goal
 	lookup *receiptLookup
 	// held does not change once a request has been sent.
-	held *heldValues
-	// lateAt is the end of the query's patience. skipsNode means that a node was unreachable at the start. The read does
-	// not ask it, even if it is back in time. Both are zero without patience.
-	lateAt    time.Time
-	skipsNode bool
+	held   *heldValues
+	memory *memory.Reservation
+	// These are properties of the plan.
+	lww, needsDurable, distrustsFullDisks bool
 
-	// found and awaitsLocalSync do not change once there is a result.
-	found      Findings
-	answersBuf [3]plan.Answer
+	// The next fields do not change once there is a result. object is the join at that time, even without a quorum.
+	object        causal.Object
+	answers       []plan.Answer
+	reservedBytes int
+	allAnswered   bool
 	// awaitsLocalSync means that the reader must wait for this node's disk; see replica.ReadsAwaitSync. Other replicas
 	// wait for theirs before they answer.
 	awaitsLocalSync bool
+	// hasUncoveredCopy means that readLocal has read an object, and no reply so far has had all of its writes.
+	hasUncoveredCopy bool
 
 	replicas    []replicaRead
 	replicasBuf [3]replicaRead
+	answersBuf  [3]plan.Answer
 	// joined is the join of the complete objects, and knownHash the hash of one of them.
 	joined    causal.Object
 	knownHash causal.Hash
 	// hashesOnly makes further requests ask only for a hash. It is set while one replica has been
 	// asked for the whole object and its reply is not overdue.
 	hashesOnly bool
-	// allowBare lets the replica that sends the object omit Object.Past. Such an object is kept in
-	// bare, and is used only as long as all replicas report the same hash.
-	allowBare bool
-	bare      causal.Object
+	// allowBare lets the replica that sends the object omit Object.Past. hasBare means that it has done so. Such an
+	// object is not joined. It is the result as long as all replicas report the same hash.
+	allowBare, hasBare bool
 	// differ means that two replicas have reported different hashes.
 	differ bool
 	// catchingUp means that some replica counts only beside all other reachable ones.
@@ -96,8 +99,8 @@ type replicaRead struct {
 	hash                                causal.Hash
 }
 
-// startRead reads the local copy, if there is one, and sends the first requests. lookup and batch may be nil.
-func (c *Client) startRead(ctx context.Context, p *plan.Plan, q Query, lookup *receiptLookup, batch *batchSender) *quorumRead {
+// startRead reads the local copy, if there is one, and sends the first requests. g, lookup and batch may be nil.
+func (c *Client) startRead(ctx context.Context, p *plan.Plan, q *Query, g *goal, lookup *receiptLookup, batch *batchSender) *quorumRead {
 	turn := c.readCount.Add(1)
 	minimal := q.Minimal && turn%fullReadInterval != 0
 	rule := p.ReadQuorum(c.peers.Members)
@@ -108,18 +111,19 @@ func (c *Client) startRead(ctx context.Context, p *plan.Plan, q Query, lookup *r
 	var overdue time.Duration
 	rule.Primaries, overdue = c.peers.RankForRead(rule.Primaries, need, turn)
 
-	r := &quorumRead{p: *p, q: q, lookup: lookup, held: c.heldValuesOf(q.Held)}
-	r.allowBare = minimal && p.Keyspace.Remembers && !r.isLWW()
-	if q.Patience != 0 {
-		r.lateAt = calls.Now().Add(q.Patience)
-		r.skipsNode = slices.ContainsFunc(p.List, c.peers.Unreachable)
+	r := &quorumRead{
+		target: p.Target, goal: g, lookup: lookup, held: c.heldValuesOf(q.Held), memory: q.Memory,
+		lww: p.Keyspace.Conflict == config.PolicyLWW, needsDurable: replica.ReadsAwaitSync(p.Keyspace), distrustsFullDisks: p.DistrustsFullDisks(),
 	}
+	r.allowBare = minimal && p.Keyspace.Remembers && !r.lww && g == nil // a write needs the past
 	r.replicas = r.replicasBuf[:0]
-	r.found = Findings{Answers: r.answersBuf[:0], Partial: true}
+	r.answers = r.answersBuf[:0]
 	r.init(ctx, c, r, rule, p.Generation, batch)
 	r.mu.Lock()
 	// A new owner that is still receiving the partition would often differ, and make a minimal read ask all.
-	if p.HasAllData(c.peers.Self) || (!minimal && p.IsPrimary(c.peers.Self)) {
+	hasUsefulCopy := p.HasAllData(c.peers.Self) || (!minimal && p.IsPrimary(c.peers.Self))
+	// A direct read cannot be interrupted. If the disk hangs, this node is asked last, and by a message.
+	if hasUsefulCopy && !c.isDiskHung() {
 		r.readLocal(c.localCompleteness(p))
 	}
 	if r.hasResult { // the local copy does not fit into memory
@@ -135,38 +139,36 @@ func (c *Client) startRead(ctx context.Context, p *plan.Plan, q Query, lookup *r
 	return r
 }
 
-// wait returns the result of the read.
-func (r *quorumRead) wait() (Findings, error) {
+// wait returns the result of the read. p and q are those of startRead.
+func (r *quorumRead) wait(p *plan.Plan, q *Query) (Findings, error) {
 	err := r.fanout.wait()
 	if err == nil && r.awaitsLocalSync {
-		err = r.c.settings.Local.AwaitDurable(r.ctx, r.p.Target, false)
+		err = r.c.settings.Local.AwaitDurable(r.ctx, r.target, false)
 	}
-	f := r.found
-	f.LocalQuorum = r.localQuorum
-	return f, err
+	// For a query that wants only some versions, it does not matter who has supplied them.
+	hasAllItWants := q.SkipQuorum && !q.Majority && q.Versions.SeenBy(r.object.Context)
+	return Findings{
+		Object: r.object, Answers: r.answers, Partial: !hasAllItWants && p.IsPartial(q.Standard, r.answers),
+		AllAnswered: r.allAnswered, LocalQuorum: r.localQuorum, ReservedBytes: r.reservedBytes,
+	}, err
 }
 
-func (r *quorumRead) isLWW() bool { return r.p.Keyspace.Conflict == config.PolicyLWW }
-
-func (r *quorumRead) isLate() bool { return r.q.Patience != 0 && !calls.Now().Before(r.lateAt) }
-
-// hasOnlyLocalCopy reports whether this node has contributed an object that no other replica has reported.
+// hasOnlyLocalCopy reports whether this node has contributed writes that no other replica has reported.
 func (r *quorumRead) hasOnlyLocalCopy() bool {
-	if len(r.replicas) == 0 || r.replicas[0].request != nil { // readLocal comes first, and sends no request
+	if !r.hasUncoveredCopy {
 		return false
 	}
-	local := r.replicas[0].hash
-	isSame := func(other replicaRead) bool { return other.replied && other.hash == local }
-	return local != causal.Hash{} && !slices.ContainsFunc(r.replicas[1:], isSame)
+	own := r.replicas[0].hash // readLocal comes first
+	return !slices.ContainsFunc(r.replicas[1:], func(other replicaRead) bool { return other.replied && other.hash == own })
 }
 
 func (r *quorumRead) readLocal(state replica.Completeness) {
 	self := quorum.Target{Node: r.c.peers.Self}
 	r.tracker.Expect(self)
-	o, hash, err := r.c.settings.Local.ReadHashed(r.p.Target, false)
+	o, hash, err := r.c.settings.Local.ReadHashed(r.target, false)
 	if err != nil {
 		// A read error is a failed replica, never "not found".
-		r.c.settings.Logger.Error("local replica failed to read", "keyspace", r.p.Target.Keyspace, "err", err)
+		r.c.settings.Logger.Error("local replica failed to read", "keyspace", r.target.Keyspace, "err", err)
 		r.tracker.Exclude(self.Node, err)
 		return
 	}
@@ -179,6 +181,7 @@ func (r *quorumRead) readLocal(state replica.Completeness) {
 	}
 	r.joined = o
 	r.knownHash = hash
+	r.hasUncoveredCopy = !o.IsZero()
 	r.held = r.c.heldValuesOf(o)
 	r.replicas = append(r.replicas, replicaRead{Target: self, replied: true, complete: true, hash: hash, recovering: !state.Counts(), full: state.Full})
 	r.catchingUp = state.CatchingUp()
@@ -191,12 +194,12 @@ func (r *quorumRead) reserve(size int) bool {
 	if r.hasResult {
 		return true // the request may have ended, and the object is kept only for the read repair
 	}
-	if err := r.q.Memory.Reserve(size); err != nil {
+	if err := r.memory.Reserve(size); err != nil {
 		r.setResult(err)
 		r.expire(err)
 		return false
 	}
-	r.found.ReservedBytes += size
+	r.reservedBytes += size
 	return true
 }
 
@@ -212,9 +215,9 @@ func (r *quorumRead) replica(node string) *replicaRead {
 }
 
 func (r *quorumRead) request(to quorum.Target) wire.Message {
-	m := &wire.Read{Target: r.p.Target, Hints: to.HintFor != "", WantObject: !r.hashesOnly, Known: r.knownHash}
+	m := &wire.Read{Target: r.target, Hints: to.HintFor != "", WantObject: !r.hashesOnly, Known: r.knownHash}
 	if len(r.replicas) == 0 {
-		// This node has no copy, and this is the first request. Only this replica sends the object.
+		// No copy has been read yet, and this is the first request. Only this replica sends the object.
 		m.Bare = r.allowBare
 		r.hashesOnly = true
 	}
@@ -270,8 +273,14 @@ func (r *quorumRead) addReply(from *replicaRead, m *wire.ReadReply) error {
 		if err != nil {
 			return err
 		}
+		if o.Context.Covers(r.joined.Context) {
+			r.hasUncoveredCopy = false
+		}
 		if from.request.Bare {
-			r.bare = o
+			r.hasBare = !o.IsZero()
+			if !r.hasResult {
+				r.object = o
+			}
 		} else {
 			r.joined = r.joined.JoinTraced(o)
 			r.knownHash = m.Hash
@@ -296,7 +305,7 @@ func (r *quorumRead) hasObject(hash causal.Hash) bool {
 }
 
 // useBare reports whether the object without its past can be the result. A join needs the whole objects.
-func (r *quorumRead) useBare() bool { return !r.differ && !r.bare.IsZero() }
+func (r *quorumRead) useBare() bool { return !r.differ && r.hasBare }
 
 // countReplies acknowledges the replies whose objects are here, and requests the missing objects.
 func (r *quorumRead) countReplies() {
@@ -328,13 +337,14 @@ func (r *quorumRead) onOverdue() {
 }
 
 func (r *quorumRead) decide() (bool, error) {
-	p, q, f := &r.p, &r.q, &r.found
-	r.updateFindings()
+	r.updateResult()
 	// A quorum of fallbacks that lack the value does not show that it does not exist.
-	lacksValue := f.Object.IsZero() || f.Object.IsFragment()
+	lacksValue := r.object.IsZero() || r.object.IsFragment()
 	met := r.tracker.Met() && (!lacksValue || r.tracker.Authoritative())
-	lacksMajority := q.Majority && p.IsPartial(plan.ByMajority, f.Answers)
-	isComplete := (met || q.SkipQuorum) && !lacksMajority && q.Versions.SeenBy(f.Object.Context)
+	isComplete := met
+	if r.goal != nil {
+		isComplete = r.goal.isReached(met, r.object, r.answers)
+	}
 	if r.waitsForMore(isComplete) {
 		return false, nil
 	}
@@ -345,30 +355,25 @@ func (r *quorumRead) decide() (bool, error) {
 		}
 		return true, e
 	}
-	if q.Patience != 0 {
-		missesNode := len(r.tracker.Failures()) > 0 || r.skipsNode || slices.ContainsFunc(p.List, r.c.peers.Unreachable)
-		f.AllAnswered = !r.isLate() && !missesNode
+	if g := r.goal; g != nil {
+		missesNode := len(r.tracker.Failures()) > 0 || g.skipsNode || slices.ContainsFunc(g.p.List, r.c.peers.Unreachable)
+		r.allAnswered = !g.isLate() && !missesNode
 	}
-	r.awaitsLocalSync = replica.ReadsAwaitSync(p.Keyspace) && r.hasOnlyLocalCopy()
+	r.awaitsLocalSync = r.needsDurable && r.hasOnlyLocalCopy()
 	return true, nil
 }
 
-// updateFindings sets r.found from the replies so far.
-func (r *quorumRead) updateFindings() {
-	q, f := &r.q, &r.found
-	f.Object = r.joined
-	if r.useBare() {
-		f.Object = r.bare
+// updateResult sets r.object and r.answers from the replies so far.
+func (r *quorumRead) updateResult() {
+	if !r.useBare() {
+		r.object = r.joined
 	}
-	f.Answers = f.Answers[:0]
+	r.answers = r.answers[:0]
 	for _, from := range r.replicas {
 		if from.replied && (r.hasObject(from.hash) || r.useBare()) {
-			f.Answers = append(f.Answers, plan.Answer{Node: from.Node, Recovering: from.recovering, Full: from.full})
+			r.answers = append(r.answers, plan.Answer{Node: from.Node, Recovering: from.recovering, Full: from.full})
 		}
 	}
-	// For a query that wants only some versions, it does not matter who has supplied them.
-	hasAllItWants := q.SkipQuorum && !q.Majority && q.Versions.SeenBy(f.Object.Context)
-	f.Partial = !hasAllItWants && r.p.IsPartial(q.Standard, f.Answers)
 }
 
 // waitsForMore reports whether the read goes on. isComplete means that it has all that its query asks for.
@@ -377,9 +382,10 @@ func (r *quorumRead) waitsForMore(isComplete bool) bool {
 	if r.catchingUp && t.Expecting() {
 		return true
 	}
-	if isComplete && r.found.Partial && slices.ContainsFunc(r.found.Answers, func(a plan.Answer) bool { return a.Full }) {
-		t.AskAll() // the other primaries may have the writes that a full one has refused
-		return t.Expecting() && !r.isLate()
+	isFullPrimary := func(from replicaRead) bool { return from.full && from.HintFor == "" }
+	if isComplete && r.distrustsFullDisks && slices.ContainsFunc(r.replicas, isFullPrimary) {
+		t.AskAll() // the other primaries may have the writes that this one has refused
+		return t.Expecting() && (r.goal == nil || !r.goal.isLate())
 	}
 	if isComplete {
 		return false
@@ -387,24 +393,7 @@ func (r *quorumRead) waitsForMore(isComplete bool) bool {
 	if t.Done() {
 		t.AskAll() // a minimal read has replicas left
 	}
-	return !t.Done() && (r.q.Patience == 0 || r.hasPatience())
-}
-
-// hasPatience reports whether a read with Query.Patience, which lacks something, waits for its outstanding requests.
-func (r *quorumRead) hasPatience() bool {
-	p, q, t, answers := &r.p, &r.q, &r.tracker, r.found.Answers
-	if q.Insist && q.SkipQuorum && p.IsPartial(plan.ByMajority, answers) {
-		return true
-	}
-	if !r.isLate() {
-		// The failure detector may be wrong, so suspects get a chance if the caller needs them anyway.
-		needsSuspects := !t.Met() && (!q.SkipQuorum || len(answers) < p.RequiredAnswers())
-		return t.Expecting() || needsSuspects
-	}
-	primaries := slicesx.Filter(answers, func(a plan.Answer) bool { return p.IsPrimary(a.Node) })
-	lacksAnswers := (!q.SkipQuorum || q.Majority) && len(primaries) < p.RequiredAnswers()
-	lacksQuorum := q.Insist && !q.SkipQuorum && !t.Met()
-	return t.Expecting() && (lacksAnswers || lacksQuorum)
+	return !t.Done() && (r.goal == nil || r.goal.waits(t, r.answers))
 }
 
 func (r *quorumRead) finish() {
@@ -417,7 +406,7 @@ func (r *quorumRead) finish() {
 		}
 	}
 	// Under lww, even equal replicas are repaired if they still keep versions that have lost.
-	hasLosers := r.isLWW() && len(r.joined.Versions) > 1
+	hasLosers := r.lww && len(r.joined.Versions) > 1
 	if r.err == nil && (r.differ || hasLosers) {
 		r.repair()
 	}
@@ -426,13 +415,13 @@ func (r *quorumRead) finish() {
 // repair sends the joined object to the primaries that differ from it (Dynamo paper, section 5).
 func (r *quorumRead) repair() {
 	o := r.joined
-	if r.isLWW() {
+	if r.lww {
 		o = o.Last()
 	}
 	hash := o.Hash()
 	for _, from := range r.replicas {
 		if from.replied && from.hash != hash && from.HintFor == "" {
-			r.c.settings.Stale(from.Node, r.p.Target, o, r.generation)
+			r.c.settings.Stale(from.Node, r.target, o, r.generation)
 		}
 	}
 }
