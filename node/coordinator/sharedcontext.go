@@ -8,7 +8,7 @@ import "dynamo/node/causal"
 // increments.
 func (c *Coordinator) ShareContext(keyspace string, key []byte, token string) (string, error) {
 	now := c.settings.ClusterNow()
-	t, err := c.settings.Tokens.OpenToken(token, keyspace, key, now, c.settings.Limits.ContextLifetime)
+	t, err := c.settings.Tokens.OpenToken(token, keyspace, key, now, c.contextLifetime())
 	if err != nil {
 		return "", badContext(err)
 	}

@@ -234,6 +234,9 @@ func (c *Cluster) Member(id string) cluster.Member {
 	return cluster.NewMember(c.opts.Config.Nodes[i])
 }
 
+// ChangeLimits changes the limits in Options.Config. A node gets them at its next boot.
+func (c *Cluster) ChangeLimits(change func(*config.Limits)) { change(&c.opts.Config.Limits) }
+
 // file returns a node's cluster file: the initial members, plus the node itself if it is a spare.
 func (c *Cluster) file(id string) *config.Cluster {
 	f := *c.opts.Config

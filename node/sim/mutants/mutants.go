@@ -24,7 +24,7 @@ func guarded(name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), horizons(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), mutantsOf(resets()), contexts(), limits(), batches(), hungDisks(), falseExcuses())
+	return slices.Concat(causality(), ancestry(), exactMerges(), replicatedHistory(), partitions(), horizons(), marksAndLimits(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), admission(), conditions(), corrections(), mutantsOf(resets()), contexts(), limits(), batches(), hungDisks(), falseExcuses())
 }
 
 // Drills maps each mutant that chaos tests catch rarely or slowly to the drill that catches it.
@@ -52,6 +52,14 @@ func otherDrills() map[string]string {
 		"all-nodes-withdraw":          "all-disks-hang",
 		"reads-are-not-timed":         "read-hangs",
 		"blocked-handler-is-silent":   "read-hangs",
+
+		"strict-read-trusts-full-disks": "strict-reads-beside-full-disks",
+		"snapshot-is-unmarked":          "strict-reads-beside-full-disks",
+		"revert-is-unmarked":            "undo-beside-full-disks",
+		"horizon-is-the-setting":        "raised-limits-refuse-retry",
+		"raise-is-forgotten":            "raised-limits-refuse-undo",
+		"only-own-limit-counts":         "raised-limits-on-some-nodes",
+		"cursor-ignores-horizon":        "raised-limits-reset-watch",
 
 		"running-node-removed": "remove-running-node",
 		"only-own-probe":       "remove-running-node",

@@ -372,6 +372,9 @@ func Run(ctx context.Context, o Options) (Report, error) {
 	stopMirror()
 	r.watcher.End()
 	r.members.requests.Wait()
+	if err == nil && r.raisesLimits() {
+		err = r.checkRaisedLimits(ctx)
+	}
 	r.report.Watched.Stats = r.watcher.Stats
 	closeErr := r.close(ctx)
 	if err == nil {

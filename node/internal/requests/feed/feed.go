@@ -65,6 +65,8 @@ type Options struct {
 	// Activate activates storage format 3, or returns the reason why that is not possible.
 	Activate func(context.Context) error
 	Limits   config.Limits
+	// Horizon is horizon.Tracker.Horizon.
+	Horizon func() time.Duration
 	// Now is the time of the cluster, by which cursors expire.
 	Now    func() time.Time
 	Logger *slog.Logger

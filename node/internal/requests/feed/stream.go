@@ -179,6 +179,11 @@ func (s *Stream) Run(ctx context.Context, abort context.CancelCauseFunc, sink Si
 	if err := s.checkCursor(); err != nil {
 		return err
 	}
+	if s.request.Cursor != "" {
+		if err := s.checkHorizon(0); err != nil {
+			return err
+		}
+	}
 	var ready schema.ReadyEvent
 	if s.snapshot != nil {
 		if err := s.snapshot.send(ctx, sink, s.checkCursor); err != nil {
@@ -210,7 +215,7 @@ func (s *Stream) Run(ctx context.Context, abort context.CancelCauseFunc, sink Si
 
 // forward sends queued events and heartbeats.
 func (s *Stream) forward(ctx context.Context, sub *subscriber, sink Sink) (err error) {
-	interval := min(heartbeatInterval, s.feed.opts.Limits.ContextLifetime/4)
+	interval := s.heartbeatInterval()
 	heartbeat := time.NewTimer(interval)
 	defer heartbeat.Stop()
 	if s.feed.opts.Now().Sub(s.cursor.time) > interval {
@@ -244,6 +249,10 @@ func (s *Stream) forward(ctx context.Context, sub *subscriber, sink Sink) (err e
 	return err
 }
 
+func (s *Stream) heartbeatInterval() time.Duration {
+	return min(heartbeatInterval, s.feed.opts.Limits.ContextLifetime/4)
+}
+
 func (s *Stream) sendQueued(sub *subscriber, sink Sink) error {
 	events, next, err := sub.take()
 	if err != nil {
@@ -275,6 +284,17 @@ func (s *Stream) checkCursor() error {
 		return &ResetError{"the keyspace's N, policy or resolver has changed"}
 	case s.feed.opts.Now().Sub(s.cursor.time).Abs() > lifetime:
 		return &ResetError{fmt.Sprintf("the cursor is more than context_lifetime (%s) behind", lifetime)}
+	}
+	// A stream that keeps up renews its cursor only with each heartbeat, although its hub polls all the time.
+	return s.checkHorizon(2 * s.heartbeatInterval())
+}
+
+// checkHorizon returns a *ResetError if the cursor is older than minAge, and a tombstone that it has missed may have
+// been collected. Within context_lifetime, that is possible only after settle_after has been raised.
+func (s *Stream) checkHorizon(minAge time.Duration) error {
+	horizon := s.feed.opts.Horizon()
+	if s.feed.opts.Now().Sub(s.cursor.time) > max(horizon, minAge) {
+		return &ResetError{fmt.Sprintf("the cursor is older than the horizon (%s)", horizon.Truncate(time.Second))}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 // Package horizon tracks how far back the cluster remembers the writes of each keyspace.
 //
-// The horizon is settle_after, unless some node has removed log entries or receipts earlier for lack of space. A node
+// The horizon follows from what was removed. It is settle_after, unless a member runs or has run with a shorter one
+// (limits.go), or some node has removed log entries or receipts earlier for lack of space. A node
 // cannot tell that from its own disk: it may have missed the write, or have been filled after the others removed the
 // receipt. So each node reports its losses in the cluster metadata, and the newest loss sets the horizon for all.
 //
@@ -13,6 +14,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dynamo/node/cluster"
@@ -21,7 +23,7 @@ import (
 	"dynamo/node/store"
 )
 
-// reportInterval is how often the version log is checked for new losses.
+// reportInterval is how often the version log is checked for new losses, and the metadata for new limits.
 const reportInterval = 5 * time.Second
 
 // Options configure a Tracker. All fields are required.
@@ -39,6 +41,7 @@ type Members interface {
 	View() *cluster.View
 	Responding(id string) bool
 	ReportTrimmed(ctx context.Context, changes cluster.Trimmed) error
+	ReportRetention(ctx context.Context, report cluster.Retention) error
 }
 
 // Store describes the node's version log and receipts.
@@ -52,7 +55,8 @@ type Tracker struct {
 	opts Options
 	// reporting is a lock that keeps the report of an older loss from replacing that of a newer one. It is a
 	// channel because it is held while messages are sent.
-	reporting chan struct{}
+	reporting    chan struct{}
+	cachedLimits atomic.Pointer[limits]
 }
 
 // New returns a Tracker. The caller must also start Run.
@@ -87,26 +91,34 @@ func (t *Tracker) losses() map[uint64]loss {
 	return newest
 }
 
-// ages converts the times of a report. It leaves out those from clocks that were far ahead, which would shorten the
-// horizon until that time has come.
+// ages converts the times of a report.
 func (t *Tracker) ages(report cluster.Trimmed) map[uint64]time.Duration {
 	ages := make(map[uint64]time.Duration)
-	now := t.opts.ClusterNow()
 	for keyspace, timeMs := range report {
-		if age := now.Sub(time.UnixMilli(timeMs)); age > -t.opts.SettleAfter {
-			ages[keyspace] = max(age, 0)
+		if age, ok := t.ageOf(timeMs); ok {
+			ages[keyspace] = age
 		}
 	}
 	return ages
 }
 
+// ageOf returns the age of a reported time. It reports false for one from a clock that was far ahead, which would
+// shorten the horizon until that time has come.
+func (t *Tracker) ageOf(timeMs int64) (_ time.Duration, ok bool) {
+	age := t.opts.ClusterNow().Sub(time.UnixMilli(timeMs))
+	return max(age, 0), age > -t.opts.SettleAfter
+}
+
 // Keyspaces returns the horizons of all keyspaces.
 func (t *Tracker) Keyspaces() []schema.KeyspaceHorizon {
 	var all []schema.KeyspaceHorizon
-	losses := t.losses()
+	horizon, losses := t.Horizon(), t.losses()
+	if horizon < t.opts.SettleAfter {
+		horizon = horizon.Truncate(time.Second)
+	}
 	for _, ks := range t.opts.Members.View().Keyspaces() {
-		h := schema.KeyspaceHorizon{Keyspace: ks.Name, Seconds: t.opts.SettleAfter.Seconds()}
-		if l, ok := losses[ks.ID()]; ok && l.age < t.opts.SettleAfter {
+		h := schema.KeyspaceHorizon{Keyspace: ks.Name, Seconds: horizon.Seconds()}
+		if l, ok := losses[ks.ID()]; ok && l.age < horizon {
 			h.Seconds = l.age.Truncate(time.Second).Seconds()
 			h.ShortenedBy = l.node
 		}
@@ -126,7 +138,7 @@ func (t *Tracker) Covers(keyspace uint64, age time.Duration) bool {
 		return true
 	}
 	l, ok := t.losses()[keyspace]
-	return !ok || age < l.age
+	return age <= t.Horizon() && (!ok || age < l.age)
 }
 
 // ReportReceiptLoss tells the members that this node is about to remove receipts of that age and older.
@@ -138,10 +150,13 @@ func (t *Tracker) ReportReceiptLoss(ctx context.Context, keyspaces []uint64, age
 	return t.report(ctx, lost, 0)
 }
 
-// Run reports the losses of the version log until ctx is done.
+// Run reports this node's limits and the losses of its version log until ctx is done.
 func (t *Tracker) Run(ctx context.Context, j *jobs.Job) {
-	for jobs.Pause(ctx, reportInterval) {
+	for running := true; running; running = jobs.Pause(ctx, reportInterval) {
 		j.Work(func() {
+			if err := t.reportLimits(ctx); err != nil {
+				t.opts.Logger.Debug("failed to report the retention of history", "err", err)
+			}
 			// A full log loses entries all the time, and each report changes the metadata of all nodes.
 			minAdvance := t.opts.Store.MinReceiptAge()
 			if err := t.report(ctx, t.opts.Store.HistoryStats().Lost, minAdvance); err != nil {

@@ -31,6 +31,8 @@ type Options struct {
 	// Scan reads a page of a partition, including tombstones, which listings leave out.
 	Scan   func(ctx context.Context, keyspace string, m *wire.BackupRead) (*wire.BackupPage, error)
 	Limits config.Limits
+	// Horizon is horizon.Tracker.Horizon.
+	Horizon func() time.Duration
 	// ClusterNow returns the cluster's time. Timestamp returns the timestamp that this node would give a
 	// write now; see clock.Clock.Timestamp.
 	ClusterNow, Timestamp func() time.Time
@@ -56,16 +58,21 @@ func (s *Service) Now() time.Time { return s.opts.Timestamp() }
 // That happens only after settle_after, which leaves some slack for a time that a client has computed.
 func (s *Service) checkRetention(t time.Time, what string) error {
 	l := s.opts.Limits
-	if s.opts.ClusterNow().Sub(t) <= l.ContextLifetime+min((l.SettleAfter-l.ContextLifetime)/2, time.Minute) {
-		return nil
+	age := s.opts.ClusterNow().Sub(t)
+	if age > l.ContextLifetime+min((l.SettleAfter-l.ContextLifetime)/2, time.Minute) {
+		return fail(problem.HistoryMissing, "%s more than %v ago; history is kept for context_lifetime", what, l.ContextLifetime)
 	}
-	return fail(problem.HistoryMissing, "%s more than %v ago; history is kept for context_lifetime", what, l.ContextLifetime)
+	if horizon := s.opts.Horizon(); age > horizon {
+		return fail(problem.HistoryMissing, "%s more than %v ago; older history may have been removed under a shorter settle_after",
+			what, horizon.Truncate(time.Second))
+	}
+	return nil
 }
 
 // since returns the start of a listing. The zero time stands for all history.
 func (s *Service) since(t time.Time) (ms uint64, err error) {
 	if t.IsZero() {
-		t = s.opts.ClusterNow().Add(-s.opts.Limits.ContextLifetime)
+		return unixMs(s.opts.ClusterNow().Add(-min(s.opts.Limits.ContextLifetime, s.opts.Horizon()))), nil
 	}
 	return unixMs(t), s.checkRetention(t, "the time is")
 }

@@ -1,0 +1,68 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+const kindRetention = "retention"
+
+// Retention is a node's report of the limits under which history has been removed by age. It outlives its node.
+type Retention struct {
+	// SettleAfter is the limit with which the node runs.
+	SettleAfter time.Duration `json:"settle_after_ns"`
+	// Shortest is the shortest limit among the members that store data, as the node has last seen it.
+	Shortest time.Duration `json:"shortest_ns"`
+	// RemovedBeforeMs is the cluster's time up to which history may have been removed under an earlier, shorter
+	// limit, or 0.
+	RemovedBeforeMs int64 `json:"removed_before_ms,omitempty"`
+	// AllReport means that all members had a report. From then on, a member without one is new, and not a node of a
+	// release that makes none.
+	AllReport bool `json:"all_report,omitempty"`
+}
+
+// Retentions returns the reports of all nodes, by node.
+func (v *View) Retentions() map[string]Retention {
+	reports := make(map[string]Retention)
+	for key, r := range v.doc.records {
+		if node, ok := strings.CutPrefix(key, kindRetention+"/"); ok {
+			var report Retention
+			if json.Unmarshal(r.body, &report) == nil {
+				reports[node] = report
+			}
+		}
+	}
+	return reports
+}
+
+// ReportRetention replaces this node's report, and sends it to the reachable members.
+func (s *State) ReportRetention(ctx context.Context, report Retention) error {
+	_, err := s.applyAndBroadcast(ctx, func(c *change) error { return c.put(kindRetention+"/"+c.self, report) })
+	if err != nil {
+		return fmt.Errorf("report the retention of history: %w", err)
+	}
+	return nil
+}
+
+// InferSettleAfter returns a lower bound for the settle_after with which the cluster has been running, for nodes
+// that have not reported theirs. It reports false if the cluster is too young to have removed anything.
+//
+// The node that began the latest epoch has dropped the clean epochs that were older than three quarters of its
+// settle_after (epoch.go). In a healthy cluster, the remaining ones prove five sixths of it.
+func (v *View) InferSettleAfter() (atLeast time.Duration, hasRemoved bool) {
+	var epochs []cleanEpoch
+	_ = json.Unmarshal(v.doc.records[kindEpoch].body, &epochs) // without a list, nothing is proven
+	hasFirstEpoch := v.Epoch() == 0 || slices.ContainsFunc(epochs, func(e cleanEpoch) bool { return e.Number == 1 })
+	if hasFirstEpoch && v.Horizon() == 0 {
+		return 0, false
+	}
+	if len(epochs) == 0 {
+		return 0, true
+	}
+	span := time.Duration(epochs[len(epochs)-1].BeganMs-epochs[0].BeganMs) * time.Millisecond
+	return max(span, 0) / 3 * 4, true
+}
