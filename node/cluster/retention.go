@@ -48,21 +48,29 @@ func (s *State) ReportRetention(ctx context.Context, report Retention) error {
 	return nil
 }
 
-// InferSettleAfter returns a lower bound for the settle_after with which the cluster has been running, for nodes
-// that have not reported theirs. It reports false if the cluster is too young to have removed anything.
+// InferSettleAfter returns the settle_after under which nodes that make no report have removed history. That is own,
+// the caller's limit, if the cluster is too young to have removed anything, or if the clean epochs are an eighth of own
+// apart, as they would be under that limit (epoch.go).
 //
-// The node that began the latest epoch has dropped the clean epochs that were older than three quarters of its
-// settle_after (epoch.go). In a healthy cluster, the remaining ones prove five sixths of it.
-func (v *View) InferSettleAfter() (atLeast time.Duration, hasRemoved bool) {
+// Otherwise it is a lower bound. The node that began the latest epoch has dropped those that were older than three
+// quarters of its limit. In a healthy cluster, the remaining ones prove five sixths of it.
+func (v *View) InferSettleAfter(own time.Duration) time.Duration {
 	var epochs []cleanEpoch
 	_ = json.Unmarshal(v.doc.records[kindEpoch].body, &epochs) // without a list, nothing is proven
 	hasFirstEpoch := v.Epoch() == 0 || slices.ContainsFunc(epochs, func(e cleanEpoch) bool { return e.Number == 1 })
 	if hasFirstEpoch && v.Horizon() == 0 {
-		return 0, false
+		return own
 	}
-	if len(epochs) == 0 {
-		return 0, true
+	if len(epochs) < 2 {
+		return 0
 	}
-	span := time.Duration(epochs[len(epochs)-1].BeganMs-epochs[0].BeganMs) * time.Millisecond
-	return max(span, 0) / 3 * 4, true
+	between := func(i, j int) time.Duration {
+		return time.Duration(epochs[j].BeganMs-epochs[i].BeganMs) * time.Millisecond
+	}
+	for i := range len(epochs) - 1 {
+		if between(i, i+1) < own/8-time.Millisecond { // the times are rounded
+			return min(own, max(between(0, len(epochs)-1), 0)/3*4)
+		}
+	}
+	return own
 }

@@ -64,8 +64,8 @@ func (t *Tracker) limits() *limits {
 	if mayHaveOlderRelease := !l.allReport && !(l.hasOwn && l.othersReport); mayHaveOlderRelease {
 		// What has been inferred once stays. Later epochs may come from an upgraded node, under its own limit.
 		l.shortest = min(l.shortest, l.reported)
-		if inferred, hasRemoved := v.InferSettleAfter(); hasRemoved && l.reported == t.opts.SettleAfter {
-			l.shortest = min(l.shortest, inferred)
+		if l.reported == t.opts.SettleAfter {
+			l.shortest = min(l.shortest, v.InferSettleAfter(t.opts.SettleAfter))
 		}
 	}
 	t.cachedLimits.Store(l)

@@ -76,18 +76,19 @@ func TestRaisedLimitGrowsWithTime(t *testing.T) {
 
 func TestLimitOfEarlierReleaseIsInferred(t *testing.T) {
 	const earlier = 8 * time.Hour
-	for name, c := range map[string]struct{ ran, limit, want time.Duration }{
-		"nothing was removed":           {5 * time.Hour, 100 * time.Hour, 100 * time.Hour},
-		"the limit stays":               {30 * time.Hour, earlier, earlier},
-		"the limit is raised with that": {30 * time.Hour, 100 * time.Hour, earlier},
+	for name, c := range map[string]struct{ ran, limit, least, most time.Duration }{
+		"nothing was removed":           {5 * time.Hour, 100 * time.Hour, 100 * time.Hour, 100 * time.Hour},
+		"the limit stays":               {30 * time.Hour, earlier, earlier, earlier},
+		"the limit is raised a little":  {30 * time.Hour, earlier + time.Minute, earlier / 6 * 5, earlier},
+		"the limit is raised with that": {30 * time.Hour, 100 * time.Hour, earlier / 6 * 5, earlier},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newLimitsFixture(t, earlier)
 			f.runEpochs(c.ran)
 			tracker := f.start(c.limit)
 			got := tracker.Horizon()
-			if got > c.want || got < c.want/6*5 {
-				t.Errorf("got the horizon %v, want at most %v and at least five sixths of that", got, c.want)
+			if got < c.least || got > c.most {
+				t.Errorf("got the horizon %v, want %v to %v", got, c.least, c.most)
 			}
 			f.expect(tracker, got)
 			f.now = f.now.Add(c.limit)
