@@ -18,6 +18,7 @@ func intentDrills() []Drill {
 		accountDrill("keepers-have-no-say", 3, keepersHaveNoSay),
 		accountDrill("keeper-reads-merge", 3, keeperReadsMerge),
 		accountDrill("overruled-deadline-is-not-named", 3, overruledDeadlineIsNotNamed),
+		accountDrill("overwritten-deadline-stays-out", 3, overwrittenDeadlineStaysOut),
 		accountDrill("keeper-after-deadline", 3, keeperAfterDeadline),
 		{"renewal-yields-to-own-ttl", oracle.ExactlyOnce, 3, withTTL, withInterceptionAndLongContexts},
 		accountDrill("context-is-reused", 3, contextIsReused),
@@ -97,6 +98,20 @@ func overruledDeadlineIsNotNamed(a *account) {
 	}
 	a.Wait(2 * time.Hour)
 	a.expect(countOf(10))
+}
+
+// overwrittenDeadlineStaysOut lets a plain put win over a TTL, and stores that merge. A client that has read only the
+// plain put then sets another TTL. Every order of these writes ends with a deadline.
+func overwrittenDeadlineStaysOut(a *account) {
+	a.create(countOf(1))
+	first := a.context(0)
+	a.write(0, a.change(a.context(0), 2), "")
+	second := a.context(0)
+	a.write(0, a.closing(first, time.Hour), "")
+	a.add(0, 1)
+	a.write(0, a.closing(second, 30*time.Minute), "")
+	a.Wait(2 * time.Hour)
+	a.expect()
 }
 
 // keeperAfterDeadline goes on writing the key on one side of a partition, after it has expired on the other.

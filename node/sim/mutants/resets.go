@@ -67,6 +67,8 @@ func resets() []drilled {
 			before(coordinator+"change.operationFlags", "", "return 0")),
 		in("overruled-deadline-is-not-named", "plain-put-has-no-say", "a TTL wins against a concurrent put without one",
 			before(replay+"Replayer.overrules", "", "return w.ExpiresMs != 0")),
+		in("overwritten-deadline-stays-out", "overwritten-deadline-wins", "a side wins with an attribute that the other has overwritten",
+			before(replay+"Replayer.withoutOverwritten", "", "return sides")),
 		in("keeper-reads-merge", "keeper-copies-newest", "a put keeps the metadata of the newest sibling, not that of the merge",
 			never(coordinator+"write.replacedAttributes", "exact#-1")),
 		in("renewal-yields-to-own-ttl", "renewal-has-say", "a renewal of the keyspace's ttl overrules a TTL",
