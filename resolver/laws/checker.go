@@ -45,7 +45,7 @@ type checker struct {
 	earlyMerges   []testCase
 	evidenceBytes int
 	report        Report
-	// merges counts all merges, and exhausted those that ran out of fuel or time.
+	// merges counts all merges, and exhausted those that ran out of fuel, time or memory.
 	merges, exhausted int
 	// probe is the merge that selfMerge makes. All merges that explain one change use the probe that showed it.
 	probe probe
@@ -59,7 +59,7 @@ type checker struct {
 }
 
 // alwaysExhausted reports whether all samples have been merged by round n and every merge ran out
-// of fuel or time. Invented values would fail just as slowly.
+// of fuel, time or memory. Invented values would fail just as slowly.
 func (c *checker) alwaysExhausted(n int) bool {
 	return n >= c.sampleRounds && c.merges > 0 && c.exhausted == c.merges
 }

@@ -80,9 +80,10 @@ func (c *checker) searchProbes(v value, in contents) iter.Seq[probe] {
 	}
 }
 
+// isExhausted reports whether a call has run out of fuel, time or memory. That is no verdict on its values.
 func isExhausted(err error) bool {
 	code := resolver.CodeOf(err)
-	return code == resolver.CodeFuel || code == resolver.CodeTimeout
+	return code == resolver.CodeFuel || code == resolver.CodeTimeout || errors.Is(err, resolver.ErrMemoryLimit)
 }
 
 // canHideChanges is false for merge rules, which treat equal values like any others.
