@@ -111,7 +111,8 @@ func TestDocumentsOf1MiB(t *testing.T) {
 		t.Fatalf("the board has only %d bytes", size)
 	}
 	for keyspace, file := range map[string]string{
-		"rules": writeFile(t, "rules.yaml", "cards.*.minutes: sum"), "script": scriptFile(t), "go": buildGuest(t, "board"),
+		"rules": writeFile(t, "rules.yaml", "cards.*.minutes: sum"), "script": scriptFile(t),
+		"go": buildGuest(t, "board"), "go-untyped": buildGuest(t, "untyped"),
 	} {
 		assert.OK(t, upload(t, c, keyspace, file))
 		// These cards come last, so comparisons end late.

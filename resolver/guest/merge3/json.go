@@ -13,6 +13,9 @@ import (
 //
 // base is the zero T for a new key. With the option MergesDeletes of package features, so is a side that has
 // deleted the key. A result that has only zero fields and empty maps and slices then deletes the key.
+//
+// With inputs of 512 KiB to 4 MiB, the merge may let its heap grow to 48 MiB before it collects garbage. To prevent
+// that, pass your own setting to debug.SetGCPercent or debug.SetMemoryLimit during initialization.
 func JSON[T any](merge func(base, older, newer T) (T, error)) guest.Registered {
 	return Bytes(overJSON(merge))
 }
@@ -24,6 +27,7 @@ func overJSON[T any](merge func(base, older, newer T) (T, error)) adapter {
 	decode := newDecoder[T]()
 
 	return func(base, older, newer []byte) ([]byte, error) {
+		decoded := collectLazily(len(base)+len(older)+len(newer))
 		var values [3]T
 		for i, encoded := range [][]byte{base, older, newer} {
 			if encoded == nil {
@@ -33,6 +37,7 @@ func overJSON[T any](merge func(base, older, newer T) (T, error)) adapter {
 			if values[i], err = decode(bytes.TrimPrefix(encoded, []byte("\ufeff"))); err != nil {
 				return nil, err
 			}
+			decoded(len(encoded))
 		}
 		merged, err := merge(values[0], values[1], values[2])
 		if err != nil {
