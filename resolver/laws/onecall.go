@@ -82,21 +82,13 @@ func (c *checker) checkCall(req resolver.Request, result value) (*Violation, err
 // checkKept looks for data of an input that result lacks, although no other side has changed it. That counts
 // only if the resolver also loses it in probes, whose sides agree on it.
 func (c *checker) checkKept(ancestor *value, inputs []value, result value) *testCase {
-	merged := contentsOf(result.bytes)
+	merged, base, sides := contentsOfMerge(ancestor, inputs, result)
 	if merged == nil {
 		// A bare number that looks rounded may be a correct sum, so only corrupted text counts.
 		if broken := c.checkDamage(inputs, result); broken != nil && !broken.change.rounded() {
 			return broken
 		}
 		return nil
-	}
-	var base contents
-	if ancestor != nil {
-		base = contentsOf(ancestor.bytes)
-	}
-	sides := make([]contents, len(inputs))
-	for i, v := range inputs {
-		sides[i] = contentsOf(v.bytes)
 	}
 	isUnexplained := func(d change) bool {
 		if d.after == nil {

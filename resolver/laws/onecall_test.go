@@ -2,6 +2,7 @@ package laws
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"dynamo/internal/assert"
@@ -30,6 +31,7 @@ func TestCheckCall(t *testing.T) {
 		d["mine"] = d["owner"] == "me"
 		delete(d, "owner")
 	})
+	large := `{"text":"` + strings.Repeat("x", maxJSONBytes) + `","owner":"ann"`
 	for _, c := range []struct {
 		name       string
 		merge      Merge
@@ -40,6 +42,7 @@ func TestCheckCall(t *testing.T) {
 		{"right", documentMerge(true, mergeFields), `{"id":7,"n":1}`, `{"id":7,"n":2}`, `{"id":7,"n":3}`, "", true},
 		{"depends on the order", last, `{"n":1}`, `{"n":2}`, `{"n":3}`, Commutative, true},
 		{"drops a shared field", dropsOwner, `{"owner":"ann"}`, `{"owner":"ann","a":1}`, `{"owner":"ann","b":1}`, Preserving, false},
+		{"drops a field of a large value", dropsOwner, large + `}`, large + `,"a":1}`, large + `,"b":1}`, Preserving, false},
 		{"drops a new field", dropsOwner, `{}`, `{"owner":"ann"}`, `{"b":1}`, Preserving, false},
 		{"drops a removed field", dropsOwner, `{"owner":"ann"}`, `{"owner":"ann","a":1}`, `{"b":1}`, "", true},
 		{"converts a field", convertsOwner, `{"owner":"ann"}`, `{"owner":"ann","a":1}`, `{"owner":"ann","b":1}`, "", false},
