@@ -13,11 +13,30 @@ func TestUnchangedFieldsAreFound(t *testing.T) {
 	eval := evaluator(t, runtimeWith(t, limits))
 	// The values of a group are equal, and differ from those of all other groups.
 	groups := [][]string{
-		{`null`}, {`false`}, {`0`, `-0`, `0n`}, {`1`, `0.5 + 0.5`, `new Number(1)`}, {`1.5`}, {`"1"`}, {`"a".repeat(600) + "b".repeat(600)`, `"a".repeat(599) + "ab" + "b".repeat(599)`},
-		{`[]`}, {`{}`, `new Map()`}, {`[1, 2]`, `new Set([2, 1])`, `Uint8Array.of(1, 2)`}, {`[1, 3]`}, {`[1]`}, {`{0: 1}`}, {`{length: 0}`},
-		{`{a: 1, b: [{}]}`, `{b: [{}], a: 1}`, `new (class { a = 1; b = [{}] })`}, {`{a: 1, c: [{}]}`}, {`{a: 1}`, `{toJSON: () => ({a: 1})}`},
-		{`{a: null}`, `{a: undefined}`}, {`{b: null}`}, {`{constructor: 1}`}, {`{toJSON: 1}`}, {`new Date(0)`, `"1970-01-01T00:00:00.000Z"`},
-		{`Array(50).fill().reduce(v => [v], 1)`}, {`Array(50).fill().reduce(v => [v], 2)`},
+		{`null`},
+		{`false`},
+		{`0`, `-0`, `0n`},
+		{`1`, `0.5 + 0.5`, `new Number(1)`},
+		{`1.5`},
+		{`"1"`},
+		{`"a".repeat(600) + "b".repeat(600)`, `"a".repeat(599) + "ab" + "b".repeat(599)`},
+		{`[]`},
+		{`{}`, `new Map()`},
+		{`[1, 2]`, `new Set([2, 1])`, `Uint8Array.of(1, 2)`},
+		{`[1, 3]`},
+		{`[1]`},
+		{`{0: 1}`},
+		{`{length: 0}`},
+		{`{a: 1, b: [{}]}`, `{b: [{}], a: 1}`, `new (class { a = 1; b = [{}] })`},
+		{`{a: 1, c: [{}]}`},
+		{`{a: 1}`, `{toJSON: () => ({a: 1})}`},
+		{`{a: null}`, `{a: undefined}`},
+		{`{b: null}`},
+		{`{constructor: 1}`},
+		{`{toJSON: 1}`},
+		{`new Date(0)`, `"1970-01-01T00:00:00.000Z"`},
+		{`Array(50).fill().reduce(v => [v], 1)`},
+		{`Array(50).fill().reduce(v => [v], 2)`},
 	}
 	var values []string
 	for i, group := range groups {

@@ -95,9 +95,8 @@ func TestUploadInSmallContainer(t *testing.T) {
 	}
 	uploaded := make(chan error, 1)
 	go func() { uploaded <- upload(t, c, "carts", "../../examples/cart-merge/cart.wasm") }()
-	for len(uploaded) == 0 {
+	for pace := time.Tick(10 * time.Millisecond); len(uploaded) == 0; <-pace {
 		put()
-		time.Sleep(10 * time.Millisecond)
 	}
 	assert.OK(t, <-uploaded)
 	peak := stopMeter()

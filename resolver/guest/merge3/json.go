@@ -27,7 +27,7 @@ func overJSON[T any](merge func(base, older, newer T) (T, error)) adapter {
 	decode := newDecoder[T]()
 
 	return func(base, older, newer []byte) ([]byte, error) {
-		decoded := collectLazily(len(base)+len(older)+len(newer))
+		decoded := collectLazily(len(base) + len(older) + len(newer))
 		var values [3]T
 		for i, encoded := range [][]byte{base, older, newer} {
 			if encoded == nil {
