@@ -43,10 +43,13 @@ func testsOfPromises() map[string][]namedTest {
 		"Every change counts exactly once": {
 			{"node/internal/merging/replay", "TestRandomHistories"},
 			{"node/sim/drill", "TestDrills/retry-across-partition"},
+			{"node/sim/drill", "TestDrills/context-is-reused"},
 			{"examples/cart-merge", "TestReplayWithFaults"},
 		},
 		"Concurrent requests act as if they came in some order": {
-			{"node/internal/merging/replay", "TestRandomHistories"},
+			{"node/sim/drill", "TestDrills/replacements-on-both-sides"},
+			{"node/sim/drill", "TestDrills/keepers-have-no-say"},
+			{"node/sim/drill", "TestDrills/mark-outlasts-operations"},
 		},
 		"A retry takes effect once": {
 			{"node/sim", "TestReplayedPutLeavesLaterWrites"},
