@@ -114,10 +114,12 @@ func diskHangs(h *hungDisk) {
 	var longPoll sync.WaitGroup
 	defer longPoll.Wait()
 	longPoll.Go(func() {
-		h.expect(h.sick, oracle.Request{Method: http.MethodGet, Path: h.path + "-absent?wait=1m"}, http.StatusServiceUnavailable, withdrawTime)
+		h.expect(h.sick, oracle.Request{Method: http.MethodGet, Path: h.path + "-absent?wait=1m"}, http.StatusServiceUnavailable, detectionDelay+withdrawTime)
 	})
+	h.Wait(detectionDelay) // the first watch makes each node write
 	h.HangDisk(h.sick, sim.HangWrites)
 	h.Wait(noticeTime)
+	h.expectReported(h.healthy[0])
 	h.useKey(h.sick)
 	for _, via := range h.healthy {
 		h.useKey(via)
@@ -192,6 +194,8 @@ func readHangs(h *hungDisk) {
 	if !strings.Contains(r.Detail, "a read is stalled") {
 		h.Errorf("the read got %v", r)
 	}
+	// The node has not withdrawn yet. It must pass a write on before it reads its own copy.
+	h.expect(h.sick, oracle.Request{Method: http.MethodDelete, Path: "/v1/kv/" + notes + "/9"}, http.StatusNoContent, promptly)
 	h.useKey(h.healthy[0])
 	h.expectReported(h.healthy[0])
 	h.expectRecovery()

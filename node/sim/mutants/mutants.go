@@ -46,7 +46,7 @@ func otherDrills() map[string]string {
 		"operation-keys-sent-whole":   "random-keys-are-sent-as-deltas",
 
 		"idle-disk-is-not-probed":     "disk-hangs",
-		"hung-node-takes-writes":      "disk-hangs",
+		"hung-node-takes-writes":      "read-hangs",
 		"slow-disk-returns":           "disk-is-slow",
 		"hung-member-stays-reachable": "disk-hangs-during-upload",
 		"all-nodes-withdraw":          "all-disks-hang",
