@@ -25,9 +25,7 @@ const (
 // diskWatch times the operations for which requests wait.
 type diskWatch struct {
 	syncs, reads hang.Watch
-	// probedWaits is journal.Stats.Waits at the last call of ProbeDisk.
-	probedWaits uint64
-	mu          struct {
+	mu           struct {
 		sync.Mutex
 		// reason is set from the moment at which an operation is overdue until a probe has passed. slow is
 		// closed during that time.
@@ -92,18 +90,12 @@ func (s *Store) BecomesSlow() <-chan struct{} {
 }
 
 // ProbeDisk times a small write and its sync, so that a store without writes also notices that its disk hangs, or has
-// recovered. It does nothing if the journal has shown since the last call that the disk works. Calls must not overlap.
+// recovered.
 func (s *Store) ProbeDisk() {
 	if s.enter() != nil {
 		return
 	}
 	defer s.exit()
-	waits := s.journal.Stats().Waits
-	hasSynced := waits != s.watch.probedWaits
-	s.watch.probedWaits = waits
-	if hasSynced && s.Slow() == nil {
-		return
-	}
 	began := s.watch.syncs.Begin()
 	_ = s.syncProbeFile() // only its duration matters: the journal finds out whether the disk is full or has failed
 	if s.watch.syncs.End(began) {
