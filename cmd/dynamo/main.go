@@ -28,7 +28,7 @@ import (
 
 // The Makefile reads the default version from here, and sets both variables through the linker.
 var (
-	version = "0.7"
+	version = "0.8"
 	commit  = ""
 )
 
