@@ -28,7 +28,8 @@ var errStopping = errors.New("the node is stopping")
 
 // readiness handles GET /readyz. It succeeds if the node can coordinate requests. With quorum=true,
 // enough nodes for reads and writes must also be reachable. quorum=majority also needs half of the
-// members, and fails while they serve in place of a node whose disk hangs. With synced=true, the node must also have caught up with the members that it reaches.
+// members, and fails while this node has withdrawn because its disk hangs. With synced=true, the node must
+// also have caught up with the members that it reaches.
 func (s *Server) readiness(c *request) error {
 	level, given := c.query.get("quorum")
 	majority := level == "majority" && s.opts.Majority != nil

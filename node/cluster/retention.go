@@ -49,10 +49,10 @@ func (s *State) ReportRetention(ctx context.Context, report Retention) error {
 }
 
 // InferSettleAfter returns the settle_after under which nodes that make no report have removed history. That is own,
-// the caller's limit, if the cluster is too young to have removed anything, or if the clean epochs are an eighth of own
-// apart, as they would be under that limit (epoch.go).
+// the caller's limit, unless two clean epochs are closer than the eighth of own that this limit gives (epoch.go).
+// Without such evidence, an upgrade with unchanged limits must not refuse the contexts and cursors of clients.
 //
-// Otherwise it is a lower bound. The node that began the latest epoch has dropped those that were older than three
+// With it, the result is a lower bound. The node that began the latest epoch has dropped those that were older than three
 // quarters of its limit. In a healthy cluster, the remaining ones prove five sixths of it.
 func (v *View) InferSettleAfter(own time.Duration) time.Duration {
 	var epochs []cleanEpoch
@@ -60,9 +60,6 @@ func (v *View) InferSettleAfter(own time.Duration) time.Duration {
 	hasFirstEpoch := v.Epoch() == 0 || slices.ContainsFunc(epochs, func(e cleanEpoch) bool { return e.Number == 1 })
 	if hasFirstEpoch && v.Horizon() == 0 {
 		return own
-	}
-	if len(epochs) < 2 {
-		return 0
 	}
 	between := func(i, j int) time.Duration {
 		return time.Duration(epochs[j].BeganMs-epochs[i].BeganMs) * time.Millisecond

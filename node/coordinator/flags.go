@@ -1,7 +1,7 @@
 package coordinator
 
 // With storage format 7, the version of an exact write records what its client has meant; see [causal.WriteFlags].
-// Merges go by the versions alone, so all nodes agree on them however the format is activated.
+// The merges of reads go by the versions alone, so all nodes agree on them however the format is activated.
 
 import "dynamo/node/causal"
 

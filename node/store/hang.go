@@ -22,7 +22,7 @@ const (
 	readsHang = "a read is stalled"
 )
 
-// diskWatch times the operations for which requests wait.
+// diskWatch times the writes of the journal and all reads of tables.
 type diskWatch struct {
 	syncs, reads hang.Watch
 	mu           struct {

@@ -6,8 +6,8 @@
 //	step       when                                         the node refuses
 //	---------  -------------------------------------------  -------------------------------------------------
 //	hung       a disk operation has run for a second        probes, and requests that change something
-//	sidelined  the disk is slow (see [store.Store.Slow]),   all requests of other nodes, except those for its
-//	           and a majority of the members is healthy     health report
+//	sidelined  the disk is slow (see [store.Store.Slow]),   all requests of other nodes, except those that
+//	           and a majority of the members is healthy     need no disk
 //	withdrawn  sidelined, and slow for withdrawAfter        also those of clients, and /readyz?quorum=majority
 //
 // A node that gets such a refusal takes the member for unreachable until it answers a probe. So no path of a

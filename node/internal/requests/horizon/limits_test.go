@@ -96,3 +96,13 @@ func TestLimitOfEarlierReleaseIsInferred(t *testing.T) {
 		})
 	}
 }
+
+// After a long stop, one epoch is left, which says nothing about the earlier limit.
+func TestUpgradeAfterLongStopKeepsHorizon(t *testing.T) {
+	const limit = 8 * time.Hour
+	f := newLimitsFixture(t, limit)
+	f.runEpochs(30 * time.Hour)
+	f.now = f.now.Add(30 * time.Hour)
+	f.runEpochs(time.Minute)
+	f.expect(f.start(limit), limit)
+}
