@@ -24,11 +24,13 @@ import (
 // operation or a delete, and issue contexts that earlier releases reject.
 const belowFormat7 = "--max-format=6"
 
-// activateFormat7 sends an operation, and waits until all nodes have activated that format.
+// activateFormat7 deletes a key, and waits until all nodes have activated that format.
 func (c *cluster) activateFormat7() {
 	c.t.Helper()
 	c.waitForMembers("format 7 is available", func(info schema.ClusterInfo) bool { return info.Format.Available == 7 })
-	c.await(204, "n1", "POST", "/v1/kv/stock/activation", `{"add":{"count":1}}`)
+	k := stockKey{c, "n1", "activation"}
+	k.put(1, k.context())
+	k.delete(k.context())
 	c.waitForFormat(7, 7)
 }
 
