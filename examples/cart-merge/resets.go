@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
 	"sync"
 
@@ -67,9 +66,9 @@ func replaceCart(ctx context.Context, c *client.Client, keyspace, key string, ne
 		return client.Result{}, err
 	}
 	resp, err := c.Do(ctx, client.Request{
-		Method: http.MethodPut, Path: client.Path("kv", keyspace, key), Body: value,
+		Method: "PUT", Path: client.Path("kv", keyspace, key), Body: value,
 		Query: url.Values{"sloppy": {fmt.Sprint(!o.Strict)}},
-		Header: http.Header{
+		Header: map[string][]string{
 			"Content-Type": {o.ContentType}, "X-Dynamo-Replace": {"true"},
 			client.HeaderContext: {o.Context}, client.HeaderIdempotencyKey: {o.IdempotencyKey},
 		},

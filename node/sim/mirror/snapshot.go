@@ -19,7 +19,8 @@ func Snapshot(ctx context.Context, n *node.Node, keyspace, prefix string) (_ map
 		return nil, "", err
 	}
 	s := &snapshotSink{keys: make(map[string]coordinator.Response)}
-	if err := stream.Run(ctx, cancel, s); !s.isReady {
+	err = stream.Run(ctx, cancel, s)
+	if !s.isReady {
 		return nil, "", errors.Join(errors.New("mirror: the stream ended during its snapshot"), err)
 	}
 	return s.keys, s.inexact, nil
