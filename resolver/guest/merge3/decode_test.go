@@ -83,7 +83,7 @@ func validKinds() []string {
 func TestShortcutDecodesOrdinaryValues(t *testing.T) {
 	for _, text := range validKinds() {
 		var v kinds
-		if !(decoders{}).of(reflect.TypeOf(v)).decodeAll([]byte(text), reflect.ValueOf(&v).Elem()) || v.hidden != 0 {
+		if !(decoders{}).of(reflect.TypeFor[kinds]()).decodeAll([]byte(text), reflect.ValueOf(&v).Elem()) || v.hidden != 0 {
 			t.Errorf("the shortcut failed on %s", text)
 		}
 	}
