@@ -11,12 +11,14 @@ import (
 	"dynamo/node/sim/oracle"
 )
 
+// beforeFormat7 keeps storage format 7 unavailable, as during an upgrade.
+func beforeFormat7(o *sim.Options) {
+	withInterceptionAndLongContexts(o)
+	o.MaxFormat = map[string]int{"n3": 6}
+}
+
 // resetDrills lists the drills on replacements, reverts and deletes that overlap.
 func resetDrills() []Drill {
-	beforeFormat7 := func(o *sim.Options) {
-		withInterceptionAndLongContexts(o)
-		o.MaxFormat = map[string]int{"n3": 6}
-	}
 	return []Drill{
 		accountDrill("replacements-on-both-sides", 3, replacementsOnBothSides),
 		accountDrill("replacement-is-forwarded", 5, replacementIsForwarded),

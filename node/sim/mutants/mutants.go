@@ -102,7 +102,7 @@ func otherDrills() map[string]string {
 
 		"blind-put-trusts-copy":       "unkeyed-blind-put-at-lagging-node",
 		"batch-trusts-copy":           "unkeyed-blind-put-at-lagging-node-as-batch",
-		"write-skips-slow-majority":   "unkeyed-retry-beside-slow-replicas",
+		"write-skips-slow-majority":   "unkeyed-retry-before-format-7",
 		"full-disks-are-a-quorum":     "full-primaries-are-bypassed",
 		"fallback-read-is-unmarked":   "read-with-fallbacks-is-marked",
 		"read-omits-receipts":         "delete-is-retried-at-lagging-node",
