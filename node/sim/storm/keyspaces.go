@@ -73,7 +73,7 @@ func (r *run) prepareKeyspaces(ctx context.Context) error {
 		return err
 	}
 	for range 600 {
-		if r.allHaveGeneration(1, true) {
+		if r.commonGeneration(true) == 1 {
 			return nil
 		}
 		if !jobs.Pause(ctx, 100*time.Millisecond) {
@@ -129,7 +129,8 @@ func (r *run) recreateFleeting(ctx context.Context, rng *rand.Rand, pause time.D
 		if n := r.c.Node(ids[rng.IntN(len(ids))]); n != nil && isReady(n) {
 			r.recreateStep(ctx, n, pause)
 		}
-		if r.allHaveGeneration(2, false) {
+		// A node that is behind can learn of the new generation during its drop, and then drops that one too.
+		if r.commonGeneration(false) > 1 {
 			r.dropped.known = r.elapsed()
 			r.noteRecreation(false)
 			r.logf("all nodes have the recreated keyspace %s", fleeting)
@@ -197,22 +198,25 @@ func isReady(n *node.Node) bool {
 	}
 }
 
-// allHaveGeneration reports whether all members have the given generation of the keyspace fleeting.
+// commonGeneration returns the generation of the keyspace fleeting that all members have, or 0 if there is none.
 // A stopped node counts as lacking it unless skipStopped is set.
-func (r *run) allHaveGeneration(generation uint64, skipStopped bool) bool {
+func (r *run) commonGeneration(skipStopped bool) uint64 {
+	var generation uint64
 	for _, id := range r.memberIDs() {
 		n := r.c.Node(id)
 		if n == nil && skipStopped {
 			continue
 		}
 		if n == nil {
-			return false
+			return 0
 		}
-		if k, err := n.Keyspaces().Keyspace(fleeting); err != nil || k.Generation != generation {
-			return false
+		k, err := n.Keyspaces().Keyspace(fleeting)
+		if err != nil || (generation != 0 && k.Generation != generation) {
+			return 0
 		}
+		generation = k.Generation
 	}
-	return true
+	return generation
 }
 
 // effectiveHistory returns a key's history, adjusted for a drop of its keyspace. Writes before the

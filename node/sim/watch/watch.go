@@ -184,8 +184,9 @@ func (s observation) String() string {
 	return out + " with context " + strings.Join(context, " ")
 }
 
-// generations is the number of keyspace generations that the watcher tracks.
-const generations = 3
+// generations is the number of keyspace generations that the watcher tracks. In a storm, each node may drop a
+// keyspace once.
+const generations = 16
 
 // New returns a Watcher. Call Start or Scan to scan.
 func New(o Options) *Watcher {
