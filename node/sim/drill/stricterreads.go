@@ -21,6 +21,7 @@ func stricterReadDrills() []Drill {
 	return []Drill{
 		{"strict-reads-beside-full-disks", history.NotLost, 5, strictReadsBesideFullDisks, nil},
 		{"undo-beside-full-disks", history.NotLost, 5, onCounter(withAncestors, undoBesideFullDisks), withLongContexts},
+		{"strict-put-beside-full-disk", history.NotLost, 5, onCounter(withAncestors, strictPutBesideFullDisk), withLongContexts},
 	}
 }
 
@@ -109,5 +110,23 @@ func undoBesideFullDisks(c *counter) {
 		if !strings.Contains(string(r.Body), `"inexact":"partial"`) {
 			c.Errorf("%s %s: got %s, want the mark partial", q.Method, q.Path, r.Body)
 		}
+	}
+}
+
+// strictPutBesideFullDisk creates a key with sloppy=false while one primary has just been full and another is silent.
+// A majority is up, so the write is marked and not refused.
+func strictPutBesideFullDisk(c *counter) {
+	c.Wait(10 * time.Second)
+	c.setFree(scarceBytes, c.nodes[1])
+	for i := range 16 { // The node must refuse one of them.
+		c.Write(c.nodes[0], coordinator.WriteRequest{Keyspace: notes, Key: fmt.Append(nil, i), Value: causal.Value{Bytes: []byte("new")}})
+	}
+	c.setFree(ampleBytes, c.nodes[1])
+	c.Pause(c.nodes[2])
+	defer c.Resume(c.nodes[2])
+
+	c.query = "?sloppy=false"
+	if r := c.send(0, putRequest("", 1), http.StatusNoContent); r.Inexact != partialMark {
+		c.Errorf("got %v, want the mark partial", r)
 	}
 }

@@ -29,21 +29,28 @@ const (
 // IsPartial reports whether a result that is made from these answers may lack acknowledged writes. Fallbacks can
 // complete a quorum, but have only some of a key's writes, so they do not count here. Neither do recovering primaries.
 func (p *Plan) IsPartial(s Standard, answers []Answer) bool {
-	answered := nodesWith(answers, func(Answer) bool { return true })
-	counts := nodesWith(answers, func(a Answer) bool { return !a.Recovering })
 	isFull := nodesWith(answers, func(a Answer) bool { return a.Full })
 	hasSpace := nodesWith(answers, func(a Answer) bool { return !a.Full })
 	switch {
 	case slices.ContainsFunc(p.Primaries(), isFull) && p.DistrustsFullDisks() && !p.Voters().Majority(hasSpace):
 		return true
 	case s == ByMajority:
-		// A sloppy request accepts recovering primaries if no other is left that could know more.
-		hasAskedAll := p.Sloppy && slicesx.All(p.Primaries(), answered)
-		return !p.IsMajority(counts) && !hasAskedAll
+		return p.LacksMajority(answers)
 	}
+	counts := nodesWith(answers, func(a Answer) bool { return !a.Recovering })
 	owners := p.ownersWithData()
 	hasR := owners.Count(counts) >= owners.Need
 	return !hasR && !(p.LocalR && p.hasLocalQuorum(overlapsMajority, counts))
+}
+
+// LacksMajority reports whether too few primaries have answered for what a write depends on. Full primaries count: they
+// can make a result partial, but are no reason to refuse a request.
+func (p *Plan) LacksMajority(answers []Answer) bool {
+	answered := nodesWith(answers, func(Answer) bool { return true })
+	counts := nodesWith(answers, func(a Answer) bool { return !a.Recovering })
+	// A sloppy request accepts recovering primaries if no other is left that could know more.
+	hasAskedAll := p.Sloppy && slicesx.All(p.Primaries(), answered)
+	return !p.IsMajority(counts) && !hasAskedAll
 }
 
 // nodesWith returns a function that reports whether a node has given an answer that matches.

@@ -46,7 +46,7 @@ func (g *goal) isLate() bool { return !g.lateAt.IsZero() && !calls.Now().Before(
 
 // waits reports whether a read that lacks something should wait for its outstanding requests.
 func (g *goal) waits(t *quorum.Tracker, answers []plan.Answer) bool {
-	if g.lateAt.IsZero() || (g.insist && g.skipQuorum && g.p.IsPartial(plan.ByMajority, answers)) {
+	if g.lateAt.IsZero() || (g.insist && g.skipQuorum && g.p.LacksMajority(answers)) {
 		return true
 	}
 	required := g.p.RequiredAnswers()
