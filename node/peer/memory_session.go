@@ -56,7 +56,9 @@ func (n *Network) connect(from, to *Endpoint, wanted string) error {
 		ours := from.greet(dialler, acceptor, true)
 		var here, there error
 		s.dialler, here = ours.Admit(theirs.Credentials)
-		s.acceptor, there = theirs.Admit(ours.Credentials)
+		if !from.awaitStep(to, func() { s.acceptor, there = theirs.Admit(ours.Credentials) }) {
+			return &UnreachableError{Node: wanted, Cause: errHungUp}
+		}
 		if err := cmp.Or(here, there); errors.Is(err, ErrStarting) {
 			return &UnreachableError{Node: wanted, Cause: err}
 		} else if err != nil {
@@ -73,4 +75,23 @@ func (n *Network) connect(from, to *Endpoint, wanted string) error {
 	defer from.mu.Unlock()
 	from.mu.dialled[wanted] = to
 	return nil
+}
+
+// awaitStep runs a step of the admission as work of the acceptor, and reports whether it has ended. The step can block
+// on the acceptor's disk. As with TCP, that must not keep the dialler e from closing.
+func (e *Endpoint) awaitStep(acceptor *Endpoint, step func()) bool {
+	done := make(chan struct{})
+	isStarted := acceptor.group.Go(func() {
+		defer close(done)
+		step()
+	})
+	if !isStarted {
+		return false
+	}
+	select {
+	case <-done:
+		return true
+	case <-e.dispatcher.ctx.Done():
+		return false
+	}
 }
