@@ -55,7 +55,7 @@ func caption(lines []line) string {
 			texts[i] += ": `" + strings.Join(modes[text], "`, `") + "`"
 		}
 	}
-	return strings.Join(texts, ".\n") + ".\nBeside another store's rate is dynamo's as a multiple of it, with the lowest and the highest round. \"About level\" means that each store won a round.\n"
+	return strings.Join(texts, ".\n") + ".\nBeside another store's rate is dynamo's as a multiple of it, with the lowest and the highest round. \"About level\" means that each store won a round, and that the rates differ by at most a fifth.\n"
 }
 
 // trailingLoads lists, for each other store, the loads in which it was faster in at least one round.
@@ -120,14 +120,16 @@ func rateCell(l line, r result) string {
 	if r.Store == base.Store || !base.complete() || rate == 0 {
 		return text
 	}
-	text += "; " + ratioText(base.Medians[l.metric]/rate) + "×"
+	ratio := base.Medians[l.metric] / rate
+	text += "; " + ratioText(ratio) + "×"
 	ratios := series(quotients(base.Rounds, r.Rounds))[l.metric]
 	if len(ratios) < 2 {
 		return text
 	}
 	lowest, highest := slices.Min(ratios), slices.Max(ratios)
 	text += fmt.Sprintf(" (%s–%s)", ratioText(lowest), ratioText(highest))
-	if lowest <= 1 && highest >= 1 {
+	eachHasWon := lowest <= 1 && highest >= 1
+	if eachHasWon && ratio >= 0.8 && ratio <= 1.2 {
 		text += ", about level"
 	}
 	return text

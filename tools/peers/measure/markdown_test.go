@@ -52,7 +52,7 @@ func TestDocsFromSavedRuns(t *testing.T) {
 	}
 	want := "Medians of 2 × 1 s, with 20 clients and values of 1,024 bytes: `mixed`.\n" +
 		"Medians of 2 × 1 s, with 2 clients and values of 1,024 bytes: `counter`.\n" +
-		`Beside another store's rate is dynamo's as a multiple of it, with the lowest and the highest round. "About level" means that each store won a round.
+		`Beside another store's rate is dynamo's as a multiple of it, with the lowest and the highest round. "About level" means that each store won a round, and that the rates differ by at most a fifth.
 
 | operations per second | dynamo | etcd 3.6 | NATS |
 | --- | --- | --- | --- |
