@@ -18,6 +18,9 @@ func (p *Plan) addHang(r *rand.Rand) {
 	}
 	kinds := HangKinds()
 	hang := Fault{Kind: kinds[r.IntN(len(kinds))], At: between(r, 0, p.Length/2), For: between(r, 3*time.Second, 8*time.Second)}
+	if p.Aged() {
+		hang.At = max(hang.At, p.Faults[0].At) // the cluster ages before its first fault
+	}
 	hang.Draw(r, p.Nodes)
 	p.Faults = append(p.Faults, hang)
 	slices.SortStableFunc(p.Faults, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })

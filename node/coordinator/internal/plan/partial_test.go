@@ -62,15 +62,16 @@ func TestIsPartial(t *testing.T) {
 func TestStricterPlanKeepsMark(t *testing.T) {
 	states := []string{"", "%", "%:full", "%:recovering"}
 	for i := range 4 * 4 * 4 {
-		var list string
+		var fields []string
 		for j, node := range []string{"n1", "n2", "n3"} {
-			list += " " + strings.Replace(states[i>>(2*j)&3], "%", node, 1)
+			fields = append(fields, strings.Replace(states[i>>(2*j)&3], "%", node, 1))
 		}
+		list := strings.Join(fields, " ")
 		for _, s := range []Standard{ByR, ByMajority} {
 			plain := stablePlan(2, true)
 			for _, stricter := range []Plan{stablePlan(2, false), stablePlan(3, true), stablePlan(3, false)} {
 				if plain.IsPartial(s, answersOf(list)) && !stricter.IsPartial(s, answersOf(list)) {
-					t.Errorf("answers%s, standard %d: R=%d with sloppy=%t has no mark", list, s, stricter.R, stricter.Sloppy)
+					t.Errorf("answers %s, standard %d: R=%d with sloppy=%t has no mark", list, s, stricter.R, stricter.Sloppy)
 				}
 			}
 		}

@@ -111,11 +111,11 @@ func TestDefaultsAreNoSettings(t *testing.T) {
 
 func parseFile(t *testing.T, nodes int, settings string) *config.Cluster {
 	t.Helper()
-	text := "cluster: demo\npartitions: 16\n" + settings + "\nnodes:\n"
+	text := []byte("cluster: demo\npartitions: 16\n" + settings + "\nnodes:\n")
 	for i := range nodes {
-		text += fmt.Sprintf("  - {id: n%d, http: 127.0.0.1:710%[1]d, peer: 127.0.0.1:720%[1]d, gossip: 127.0.0.1:730%[1]d, data: /n%[1]d}\n", i+1)
+		text = fmt.Appendf(text, "  - {id: n%d, http: 127.0.0.1:710%[1]d, peer: 127.0.0.1:720%[1]d, gossip: 127.0.0.1:730%[1]d, data: /n%[1]d}\n", i+1)
 	}
-	file, err := config.Parse([]byte(text), config.Options{})
+	file, err := config.Parse(text, config.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
