@@ -1,14 +1,18 @@
 package drill
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/sim"
 	"dynamo/node/sim/oracle"
+	"dynamo/node/wire"
 )
 
 // intentDrills lists the drills on writes that keep a deadline or metadata, and on marks.
@@ -18,6 +22,8 @@ func intentDrills() []Drill {
 		accountDrill("keepers-have-no-say", 3, keepersHaveNoSay),
 		accountDrill("keeper-reads-merge", 3, keeperReadsMerge),
 		accountDrill("overruled-deadline-is-not-named", 3, overruledDeadlineIsNotNamed),
+		accountDrill("kept-deadline-is-not-named", 3, func(a *account) { keptDeadlineIsNotNamed(a, 0, 2*time.Hour) }),
+		accountDrill("kept-deadline-is-not-forwarded", 3, func(a *account) { keptDeadlineIsNotNamed(a, 1, 0) }),
 		accountDrill("overwritten-deadline-stays-out", 3, overwrittenDeadlineStaysOut),
 		accountDrill("keeper-after-deadline", 3, keeperAfterDeadline),
 		{"renewal-yields-to-own-ttl", oracle.ExactlyOnce, 3, withTTL, withInterceptionAndLongContexts},
@@ -98,6 +104,51 @@ func overruledDeadlineIsNotNamed(a *account) {
 	}
 	a.Wait(2 * time.Hour)
 	a.expect(countOf(10))
+}
+
+// keptDeadlineIsNotNamed sets a TTL on a key that has the TTL old. While the queue merges that put, another one that
+// keeps the deadline is stored directly. So the checkpoint has a sibling with the old deadline when the response is made.
+func keptDeadlineIsNotNamed(a *account, via int, old time.Duration) {
+	first := a.put(countOf(1))
+	first.TTL = &old
+	a.write(0, first, "")
+	a.Wait(deliveryTime)
+
+	// The queue's node misses the base of the put, so it must fetch that after it has taken its snapshot.
+	a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if _, isRead := r.Message.(*wire.Read); r.To == a.nodes[0] && !isRead {
+			return nil, errRefused()
+		}
+		return r.Send()
+	})
+	token := a.write(1, a.keeper(a.context(1), 2), "").Token
+	closing := a.closing(a.context(1), time.Hour)
+	for i := range writesBeyondPast {
+		token = a.write(1, a.keeper(token, 3+i), "").Token
+	}
+	last := a.keeper(token, 100)
+	last.W = coordinator.QuorumAll
+
+	var hasFetched atomic.Bool
+	lastStored := make(chan struct{})
+	a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if _, isFetch := r.Message.(*wire.History); isFetch && r.From == a.nodes[0] {
+			if hasFetched.CompareAndSwap(false, true) {
+				a.write(1, last, "")
+				close(lastStored)
+			}
+			<-lastStored
+		}
+		return r.Send()
+	})
+	resp := a.write(via, closing, "")
+	if !hasFetched.Load() {
+		a.Errorf("the queue has merged the put without the version logs of other nodes")
+	}
+	if retry := a.write(via, closing, ""); retry.ExpiresMs != resp.ExpiresMs {
+		a.Errorf("the retry names the deadline %d, and the first attempt %d", retry.ExpiresMs, resp.ExpiresMs)
+	}
+	a.expectClosed(resp)
 }
 
 // overwrittenDeadlineStaysOut lets a plain put win over a TTL, and stores that merge. A client that has read only the

@@ -76,9 +76,11 @@ func resets() []drilled {
 		in("keeper-after-deadline", "late-keeper-expires", "a write expires by a deadline that had passed before it",
 			never(replay+"Replayer.withSetAttributes", "ContainsFunc#1")),
 		in("overruled-deadline-is-not-named", "overruled-deadline-named", "a response names the deadline of its request",
-			before(coordinator+"change.storedDeadline", "", "if !ch.Operation { return ch.Value.ExpiresMs }")),
+			before(coordinator+"write.storedDeadline", "", "if !w.Operation { return w.Value.ExpiresMs }")),
+		in("kept-deadline-is-not-named", "kept-deadline-named", "a response names the deadline of a sibling that has only kept it",
+			before(coordinator+"Coordinator.deadlineOfKey", "", "return o.Deadlines().LastMs")),
 		in("overruled-deadline-is-not-named", "retry-names-overruled-deadline", "a retry names the deadline of its first attempt",
-			before(coordinator+"deadlineOfFirstAttempt", "", "return first.ExpiresMs")),
+			before(coordinator+"Coordinator.deadlineOfFirstAttempt", "", "return first.ExpiresMs")),
 
 		in("context-is-reused", "reuse-unmarked", "a second write with one context has no mark",
 			before(replay+"reusesContext", "", "return false")),

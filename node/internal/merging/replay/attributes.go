@@ -41,6 +41,12 @@ func (r *Replayer) withAttributes(merged causal.Value, siblings []version) causa
 	return r.withSetAttributes(merged, sources)
 }
 
+// Deadline returns the deadline that Merge gives the value of o, or 0 for none. It needs no resolver.
+func Deadline(o causal.Object, log Log) uint64 {
+	r := New(o, log, Resolver{})
+	return r.withAttributes(causal.Value{}, r.siblings()).ExpiresMs
+}
+
 // Attributes returns a value with the deadline and metadata that the merge of some siblings has.
 func (r *Replayer) Attributes(siblings []causal.Version) causal.Value {
 	sides := make([]version, len(siblings))
