@@ -32,6 +32,9 @@ const (
 	quorumAge = time.Second
 	// slowStartTime is how long a node may take to start beside a distant or slow member.
 	slowStartTime = 4 * time.Second
+	// detourRoundTrips is what a conditional write takes beside a failed primary: two attempts to forward it, a claim,
+	// the three steps of a vote, and two more to learn the outcome of a vote that was interrupted.
+	detourRoundTrips = 8
 	// lateAnswerTime is how far a node whose disk hangs may exceed the timeout of a request.
 	lateAnswerTime = 250 * time.Millisecond
 )
@@ -66,6 +69,7 @@ func exceptions() []exception {
 		{"A conditional write needs a primary that has just restarted", refusal.needsRestartedVoter},
 		{"A merge may have to fetch earlier versions from another zone", refusal.searchedDistantLogs},
 		{"Conditional writes of one key run one after the other", refusal.queuedFarAway},
+		{"While a primary is down or has just restarted", refusal.votedFarAway},
 		{"A node has just started", refusal.metSlowStart},
 		{"The node is joining or leaving", refusal.ownsNothing},
 	}
@@ -239,6 +243,14 @@ func (f refusal) queuedFarAway() bool {
 	writes := f.writes.of(f.name)
 	hasOverlapped := writes.runningConditions > 1 || writes.conditionEndedAt > f.call.began
 	return f.isConditional && hasOverlapped && f.timedOutFarAway()
+}
+
+// votedFarAway reports whether a conditional write has timed out beside a failed primary, with zones so far apart that
+// the detour needs the whole timeout.
+func (f refusal) votedFarAway() bool {
+	hasFailed := func(id string) bool { return !f.isUsable(id) || (f.hasJustStarted(id) && f.uptime.node(id).boots > 1) }
+	isTooFar := detourRoundTrips*f.longestRoundTrip >= f.limits.RequestTimeout
+	return f.isConditional && f.timedOutFarAway() && isTooFar && slices.ContainsFunc(f.primaries, hasFailed)
 }
 
 // metSlowStart reports whether the request needed a node that had a reason to be still starting.

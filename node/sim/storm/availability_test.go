@@ -44,6 +44,15 @@ func TestExceptionsNeedTheirCause(t *testing.T) {
 			},
 		},
 		{
+			"a conditional write beside a failed primary, with zones that are close enough", refusal.votedFarAway,
+			func(f *refusal) {
+				f.distant, f.isConditional = true, true
+				f.longestRoundTrip = 200 * time.Millisecond
+				f.uptime.failLocked("n2", began)
+			},
+			func(f *refusal) { f.longestRoundTrip = 300 * time.Millisecond },
+		},
+		{
 			"a search of the logs without any fault", refusal.searchedDistantLogs, searchAllTheTime,
 			func(f *refusal) { f.uptime.failLocked("n2", time.Second) },
 		},

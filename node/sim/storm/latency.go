@@ -18,6 +18,7 @@ func (r *run) drawLatencies() func(from, to string) time.Duration {
 	}
 	r.distant = true
 	near, third := time.Duration(1+rng.IntN(75))*time.Millisecond, time.Duration(1+rng.IntN(150))*time.Millisecond
+	r.longestRoundTrip = 2 * max(near, third)
 	r.logf("the zones are %v apart, and %v from the third", near, third)
 	zones := map[string]string{}
 	for _, n := range r.cluster.Nodes {

@@ -145,8 +145,10 @@ type run struct {
 	// variables is nil unless the run has keys with one writer.
 	variables *variable.Workload
 	// distant is set if the zones are far apart.
-	distant  bool
-	searches logSearches
+	distant bool
+	// longestRoundTrip is that between the most distant zones.
+	longestRoundTrip time.Duration
+	searches         logSearches
 	// mirror is nil unless the run watches a keyspace.
 	mirror *mirror.Mirror
 	// faulty is set when the first fault begins.
