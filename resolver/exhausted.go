@@ -37,7 +37,11 @@ func (m *Module) withMemoryCause(err error, o Outcome) error {
 	// Go, QuickJS and the built-in resolvers say the first, and Rust the second.
 	saysSo := strings.Contains(e.Message, "out of memory") || strings.Contains(e.Message, "memory allocation of")
 	isNearlyFull := o.MemoryBytes > m.maxMemoryBytes()/8*7
-	if (crashed && (saysSo || isNearlyFull)) || (e.Code == CodeGuestError && saysSo) {
+	// These are the reports of the engines. A resolver's own refusal may quote the same words from a value.
+	reportsNoMemory := strings.HasSuffix(e.Message, "out of memory") ||
+		strings.Contains(e.Message, "InternalError: out of memory") ||
+		strings.Contains(e.Message, "out of memory, or an exception")
+	if (crashed && (saysSo || isNearlyFull)) || (e.Code == CodeGuestError && reportsNoMemory) {
 		return &Error{Code: e.Code, Message: e.Message, Err: ErrMemoryLimit}
 	}
 	return err

@@ -67,6 +67,7 @@ func TestErrorsNameTheExhaustedLimit(t *testing.T) {
 		"full memory":   {pagePerByteModule(), func(l *Limits) { l.MemoryBytes = 1 << 20 }, CodeTrap, "limits.resolver_memory_bytes"},
 		"failed malloc": {answering(StatusError, "out of memory"), func(*Limits) {}, CodeGuestError, "limits.resolver_memory_bytes"},
 		"other trap":    {trappingModule(), func(*Limits) {}, CodeTrap, ""},
+		"quoted words":  {answering(StatusError, `unknown status "out of memory"`), func(*Limits) {}, CodeGuestError, ""},
 		"other refusal": {answering(StatusError, "not a cart"), func(*Limits) {}, CodeGuestError, ""},
 	} {
 		l := testLimits()

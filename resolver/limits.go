@@ -30,7 +30,7 @@ type Limits struct {
 	// Larger requests get more; see FuelOf. Fuel use is the same on all machines. Timeout should be
 	// longer than the fuel lasts.
 	Fuel uint64
-	// ExtraFuelPerByte lets the fuel limit grow on where FuelOf has reached its maximum, up to a request
+	// ExtraFuelPerByte lets the fuel limit keep growing after FuelOf has reached its maximum, up to a request
 	// with three values of 1 MiB. It is 0 in DefaultLimits, and at most 1 million.
 	ExtraFuelPerByte uint64
 }

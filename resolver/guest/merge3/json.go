@@ -14,8 +14,8 @@ import (
 // base is the zero T for a new key. With the option MergesDeletes of package features, so is a side that has
 // deleted the key. A result that has only zero fields and empty maps and slices then deletes the key.
 //
-// With inputs of 512 KiB to 4 MiB, the merge may let its heap grow to 48 MiB before it collects garbage. To prevent
-// that, pass your own setting to debug.SetGCPercent or debug.SetMemoryLimit during initialization.
+// With inputs of 512 KiB to 4 MiB, the merge may let its heap grow to 48 MiB before it collects garbage. If resolver_memory_bytes
+// is below its default, prevent that: pass your own setting to debug.SetGCPercent or debug.SetMemoryLimit during initialization.
 func JSON[T any](merge func(base, older, newer T) (T, error)) guest.Registered {
 	return Bytes(overJSON(merge))
 }
