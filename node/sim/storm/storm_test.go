@@ -140,10 +140,13 @@ func TestKindsInTurn(t *testing.T) {
 	}
 }
 
+// kinds lists each kind of fault once. The position of a kind is its seed, and not every seed gives a cluster in which
+// the fault can happen. So new kinds go at the end.
 func kinds() []plan.Kind {
-	all := plan.Kinds()
-	slices.Sort(all)
-	return slices.Compact(all)
+	last := plan.HangKinds()
+	others := slices.DeleteFunc(plan.Kinds(), func(k plan.Kind) bool { return slices.Contains(last, k) })
+	slices.Sort(others)
+	return append(slices.Compact(others), last...)
 }
 
 // planWith returns a plan that injects the given kinds of fault in sequence.
