@@ -89,8 +89,8 @@ type Watcher struct {
 	mixed map[keyID]bool
 	// unmergeable holds the names of keys whose siblings only a client can resolve.
 	unmergeable map[string]bool
-	// states maps a key and an encoded context to the hash of the live dots seen with it.
-	states map[keyID]map[string]uint64
+	// states maps a key and an encoded context to the live dots last seen with it.
+	states map[keyID]map[string]liveDots
 	// idleSince holds the earliest time at which any replica had a dot as the last one of an actor without
 	// a live version.
 	idleSince map[causal.Dot]time.Duration
@@ -192,7 +192,7 @@ const generations = 16
 func New(o Options) *Watcher {
 	w := &Watcher{
 		opts: o, scanLock: make(chan struct{}, 1), seed: maphash.MakeSeed(), nodes: map[string]*nodeState{}, values: map[causal.Dot]dotValue{}, collapsed: map[string]uint64{},
-		states: map[keyID]map[string]uint64{}, past: map[keyID][]observation{}, actors: map[store.Identity]bool{}, keyspaces: map[uint64]Keyspace{},
+		states: map[keyID]map[string]liveDots{}, past: map[keyID][]observation{}, actors: map[store.Identity]bool{}, keyspaces: map[uint64]Keyspace{},
 		mixed: map[keyID]bool{}, unmergeable: map[string]bool{}, idleSince: map[causal.Dot]time.Duration{},
 	}
 	for _, k := range o.Keyspaces {
@@ -468,18 +468,18 @@ func (w *Watcher) checkObject(id string, k keyID, o causal.Object) {
 	if w.keyspaces[k.keyspace].LWW {
 		return // a replica may drop older versions at any time
 	}
-	if w.keyspaces[k.keyspace].Purged && (o.HasMarker() || o.Deadlines().NextMs != 0) {
-		return // A collapse can also give a tombstone the deadline of its sibling.
+	if w.keyspaces[k.keyspace].Purged && o.HasMarker() {
+		delete(w.states, k) // a purge turns versions without a deadline into markers, under the same context
+		return
 	}
 	all := w.states[k]
 	if all == nil {
-		all = map[string]uint64{}
+		all = map[string]liveDots{}
 		w.states[k] = all
 	}
 	context := string(causal.AppendContext(nil, o.Context))
-	// Garbage collection drops expired siblings without changing the context.
-	live := maphash.Bytes(w.seed, dotBytes(o.Expire(math.MaxUint64).WithoutMarkers().Live()))
-	if was, ok := all[context]; ok && was != live {
+	live := liveDots{all: o.Live(), lasting: o.Expire(math.MaxUint64).WithoutMarkers().Live()}
+	if was, ok := all[context]; ok && !was.agreesWith(live) {
 		w.opts.Violation("equal contexts have equal versions", at, "%s holds %v, unlike an earlier object with the same context", id, o.Live())
 	}
 	if o.HasMarker() {
@@ -488,6 +488,15 @@ func (w *Watcher) checkObject(id string, k keyID, o causal.Object) {
 		clear(all)
 	}
 	all[context] = live
+}
+
+// liveDots are the live dots of an object. lasting are those of the versions without a deadline.
+type liveDots struct{ all, lasting causal.Dots }
+
+// agreesWith reports whether two objects can have the same context. Without changing it, garbage collection drops
+// expired siblings, and a collapse gives the dots of all siblings one deadline, or none.
+func (a liveDots) agreesWith(b liveDots) bool {
+	return a.lasting.SubsetOf(b.all) && b.lasting.SubsetOf(a.all)
 }
 
 func dotBytes(dots causal.Dots) (b []byte) {

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -119,6 +120,10 @@ func TestViolations(t *testing.T) {
 	if err1 != nil || err2 != nil {
 		t.Fatal(err1, err2)
 	}
+	expiring := causal.Value{Bytes: []byte("c1"), ExpiresMs: math.MaxInt64}
+	besideDelete, _ := gone.Put(nil, actor(3), expiring)
+	collapsedDelete, err := besideDelete.Collapse(expiring, causal.Provenance{Epoch: 1})
+	assert.OK(t, err)
 	shrunk := causal.Object{Context: b1.Context[1:], Versions: b1.Versions}
 	withSiblings := func(f func(*fixture)) func() *fixture {
 		return func() *fixture {
@@ -144,6 +149,11 @@ func TestViolations(t *testing.T) {
 			b.sees("n1", b1)
 			b.now += settleAfter
 			b.sees("n1", shrunk)
+		}), ""},
+		"a delete that a collapse gives a deadline": {withSiblings(func(b *fixture) {
+			b.sees("n1", besideDelete)
+			b.sees("n1", collapsedDelete)
+			b.sees("n2", besideDelete)
 		}), ""},
 		"a dot for two values":    {withSiblings(func(b *fixture) { b.sees("n1", a1); b.sees("n2", other) }), "a dot stands for one value"},
 		"a dot for two keys":      {withSiblings(func(b *fixture) { b.sees("n1", a1); b.key.key = "l"; b.sees("n2", a1) }), "a dot stands for one value"},
