@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -13,7 +14,9 @@ import (
 type limitedDisk struct {
 	*vfs.MemFS
 	capacity int64
-	mu       struct {
+	// renameTime delays the release of the journal, which renames a segment.
+	renameTime time.Duration
+	mu         struct {
 		sync.Mutex
 		files map[string]*allocation
 		// used includes foreign, the space of another program. If greedy is set, that program also
@@ -122,6 +125,7 @@ func (d *limitedDisk) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (v
 }
 
 func (d *limitedDisk) Rename(from, to string) error {
+	time.Sleep(d.renameTime)
 	d.move(from, to)
 	return d.MemFS.Rename(from, to)
 }

@@ -179,6 +179,26 @@ func TestDeletesOnAFullDiskFreeAllTheirSpace(t *testing.T) {
 	})
 }
 
+// The disk has refused writes, but is just above its watermark. The operator deletes some time later.
+func TestDeletesAfterARefusalFreeTheirSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFullDisk(t, 32*mib, 64<<10, inPartitions(63))
+		for f.disk.free() > 4*mib {
+			assert.OK(t, f.add())
+			advance(spaceCheckInterval)
+		}
+		for range 3 {
+			if err := f.s.CheckSpace(4 * mib); !errors.Is(err, ErrDiskFull) || f.s.Space().Full {
+				t.Fatalf("got %v and %+v, want a refusal above the watermark", err, f.s.Space())
+			}
+			advance(2 * reclaimInterval)
+		}
+		f.deleteEvery(6)
+		advance(10 * time.Second)
+		assert.OK(t, f.s.CheckSpace(2*mib))
+	})
+}
+
 // A batch is checked before any of its writes is applied.
 func TestWritesInProgressLeaveRoomForDeletes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -202,7 +222,9 @@ func TestWritesInProgressLeaveRoomForDeletes(t *testing.T) {
 // A tombstone in a keyspace with ancestors keeps the value, so each such delete rewrites a large record.
 func TestLargeTombstonesOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFullDisk(t, 32*mib, 64<<10, inPartitions(63))
+		f := &fullDisk{t: t, disk: newLimitedDisk(32 * mib), valueBytes: 64 << 10, ref: inPartitions(63)}
+		f.disk.renameTime = 10 * time.Millisecond
+		f.open()
 		f.fill()
 		refs := make([]Ref, len(f.live))
 		for i := range refs {

@@ -94,7 +94,7 @@ func (e purgeEraser) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := e.releaseJournal(ctx); err != nil {
+	if err := s.releaseJournal(ctx); err != nil {
 		return err
 	}
 	if s.db.Metrics().Snapshots.Count > 0 {
@@ -131,20 +131,6 @@ func (e purgeEraser) readNotes() (notes []purgeNote, err error) {
 		return len(notes) < maxPurgeNotes, nil
 	})
 	return notes, err
-}
-
-// releaseJournal returns when all earlier writes are in tables, and no file of the journal has them.
-func (e purgeEraser) releaseJournal(ctx context.Context) error {
-	c := &e.s.checkpoints
-	earlier := c.shrinksBegun.Load()
-	c.requested.Store(true)
-	c.wake.Notify()
-	for c.lastShrink.Load() <= earlier && ctx.Err() == nil {
-		if err := e.s.pause(flushPollInterval); err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
 }
 
 // compact rewrites the tables that have the key's record, its vote or its log entries.
