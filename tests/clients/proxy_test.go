@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -44,6 +45,7 @@ func startProxy(t *testing.T, c *testcluster.Cluster, awaitKill func()) *proxy {
 		node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.HTTP})
 		node.ErrorLog = log.New(io.Discard, "", 0)
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			bufferBody(r)
 			if (n.ID != "n1" && !p.killed.Load()) || (n.ID == "n1" && p.killing.Load()) {
 				refuse(w, http.StatusServiceUnavailable, "not_ready")
 				return
@@ -69,6 +71,13 @@ func startProxy(t *testing.T, c *testcluster.Cluster, awaitKill func()) *proxy {
 	return p
 }
 
+// bufferBody reads a request's body into memory. The server closes the original one when the response begins. If
+// httputil.ReverseProxy has not seen its end by then, it cuts the response off.
+func bufferBody(r *http.Request) {
+	body, _ := io.ReadAll(r.Body) // the node refuses a short one
+	r.Body = io.NopCloser(bytes.NewReader(body))
+}
+
 // delay serves the paths of command.Via. They are not faults, because on a busy machine a request can
 // time out before it has taken its fault.
 func delay(via string, node http.Handler, w http.ResponseWriter, r *http.Request) {
@@ -77,7 +86,6 @@ func delay(via string, node http.Handler, w http.ResponseWriter, r *http.Request
 		node.ServeHTTP(w, r)
 		return
 	}
-	_, _ = io.Copy(io.Discard, r.Body) // only then does the context end with the connection
 	if via == "stall" {
 		w.Header().Set("X-Dynamo-Node", "n1")
 		fmt.Fprintln(w, `{"status":204}`)
