@@ -268,7 +268,8 @@ func (f refusal) metSlowStart() bool {
 		hasSlowMember := f.distant || f.uptime.hadTroubleSince(n.bootedAt) || !f.wasUp(id, id, n.bootedAt)
 		// An empty node waits for a silent member, which may know that the node has had another disk.
 		awaitsSilentMember := n.boots == 1 && !f.isAllUsable()
-		return !isReady(n.process) && (hasSlowMember || awaitsSilentMember)
+		wasStarting := slices.Contains(f.starting, id) || !isReady(n.process)
+		return wasStarting && (hasSlowMember || awaitsSilentMember)
 	}
 	return isStarting(f.via) || !f.isQuorum(func(id string) bool { return f.isUsable(id) && !isStarting(id) })
 }

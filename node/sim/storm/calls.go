@@ -37,6 +37,8 @@ type call struct {
 	// proposers are the nodes that could run the round of a conditional write when it began. They are recorded only
 	// in plans that move partitions.
 	proposers []string
+	// starting are the nodes that were not ready when it began. They may be ready by the time their refusal arrives.
+	starting []string
 }
 
 // writeLog summarizes the writes of each key. It is safe for concurrent use.
@@ -74,6 +76,10 @@ func (l *writeLog) update(name keyName, change func(*keyWrites)) {
 // beginCall records the start of a request. The caller must pass the result to endCall.
 func (r *run) beginCall(c call) call {
 	c.began = r.elapsed()
+	c.starting = slices.DeleteFunc(r.uptime.ids(), func(id string) bool {
+		process := r.uptime.node(id).process
+		return process == nil || isReady(process)
+	})
 	if c.isConditional && r.plan.MovesPartitions() {
 		c.proposers = r.proposersOf(c.name)
 	}
