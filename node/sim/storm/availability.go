@@ -32,8 +32,9 @@ const (
 	quorumAge = time.Second
 	// slowStartTime is how long a node may take to start beside a distant or slow member.
 	slowStartTime = 4 * time.Second
-	// detourRoundTrips is what a conditional write takes beside a failed primary: two attempts to forward it, a claim,
-	// the three steps of a vote, and two more to learn the outcome of a vote that was interrupted.
+	// detourRoundTrips is what a write takes beside a failed primary. Forwarding it twice and claiming it take three. A
+	// vote then takes three, and two more if it was interrupted. An exact merge takes up to four to look for a version
+	// that only the failed primary has, and one to replicate the write.
 	detourRoundTrips = 8
 	// lateAnswerTime is how far a node whose disk hangs may exceed the timeout of a request.
 	lateAnswerTime = 250 * time.Millisecond
@@ -50,6 +51,7 @@ type refusal struct {
 	// primaries has all members if the request has no key. copies is N.
 	members, primaries []string
 	copies             int
+	hasAncestors       bool
 }
 
 // exception is a case in which a request may get a 503 although a quorum is up.
@@ -69,7 +71,7 @@ func exceptions() []exception {
 		{"A conditional write needs a primary that has just restarted", refusal.needsRestartedVoter},
 		{"A merge may have to fetch earlier versions from another zone", refusal.searchedDistantLogs},
 		{"Conditional writes of one key run one after the other", refusal.queuedFarAway},
-		{"While a primary is down or has just restarted", refusal.votedFarAway},
+		{"While a primary is down or has just restarted", refusal.detouredFarAway},
 		{"A node has just started", refusal.metSlowStart},
 		{"The node is joining or leaving", refusal.ownsNothing},
 	}
@@ -114,7 +116,7 @@ func (f *refusal) locate() bool {
 		f.primaries = slices.Concat(f.members, removedOwners)
 	}
 	ks, err := f.coordinator.Keyspaces().Keyspace(f.name.keyspace)
-	f.copies = ks.N
+	f.copies, f.hasAncestors = ks.N, ks.Ancestors
 	f.uptime.Lock()
 	defer f.uptime.Unlock()
 	isRecreated := f.name.keyspace == fleeting && f.uptime.recreation.since(f.call.began)
@@ -245,12 +247,13 @@ func (f refusal) queuedFarAway() bool {
 	return f.isConditional && hasOverlapped && f.timedOutFarAway()
 }
 
-// votedFarAway reports whether a conditional write has timed out beside a failed primary, with zones so far apart that
-// the detour needs the whole timeout.
-func (f refusal) votedFarAway() bool {
+// detouredFarAway reports whether a write with a vote or an exact merge has timed out beside a failed primary, with zones
+// so far apart that the detour needs the whole timeout.
+func (f refusal) detouredFarAway() bool {
 	hasFailed := func(id string) bool { return !f.isUsable(id) || (f.hasJustStarted(id) && f.uptime.node(id).boots > 1) }
 	isTooFar := detourRoundTrips*f.longestRoundTrip >= f.limits.RequestTimeout
-	return f.isConditional && f.timedOutFarAway() && isTooFar && slices.ContainsFunc(f.primaries, hasFailed)
+	hasDetour := f.isConditional || (f.isWrite && f.hasAncestors)
+	return hasDetour && f.timedOutFarAway() && isTooFar && slices.ContainsFunc(f.primaries, hasFailed)
 }
 
 // metSlowStart reports whether the request needed a node that had a reason to be still starting.

@@ -44,13 +44,22 @@ func TestExceptionsNeedTheirCause(t *testing.T) {
 			},
 		},
 		{
-			"a conditional write beside a failed primary, with zones that are close enough", refusal.votedFarAway,
+			"a conditional write beside a failed primary, with zones that are close enough", refusal.detouredFarAway,
 			func(f *refusal) {
 				f.distant, f.isConditional = true, true
 				f.longestRoundTrip = 200 * time.Millisecond
 				f.uptime.failLocked("n2", began)
 			},
 			func(f *refusal) { f.longestRoundTrip = 300 * time.Millisecond },
+		},
+		{
+			"a plain write beside a failed primary, far away", refusal.detouredFarAway,
+			func(f *refusal) {
+				f.distant = true
+				f.longestRoundTrip = 300 * time.Millisecond
+				f.uptime.failLocked("n2", began)
+			},
+			func(f *refusal) { f.hasAncestors = true },
 		},
 		{
 			"a search of the logs without any fault", refusal.searchedDistantLogs, searchAllTheTime,
