@@ -33,7 +33,7 @@ func TestFullDiskWithLargeReserveRecovers(t *testing.T) {
 		disk := &laggingDisk{limitedDisk: newLimitedDisk(capacity)}
 		o := testOptions(disk, 1)
 		o.Space = SpaceLimits{MinFreeBytes: largeReserveBytes, MinFreePercent: 50}
-		o.MemTableBytes = 32 * mib
+		o.MemTableBytes = 64 * mib
 		f := &fullDisk{t: t, disk: disk.limitedDisk, s: mustOpen(t, o), valueBytes: 128 << 10, ref: inPartitions(63)}
 
 		disk.lagging.Store(true)

@@ -47,6 +47,14 @@ func TestSharesFitLimit(t *testing.T) {
 	})
 }
 
+func TestMemTablesGrowWithMemory(t *testing.T) {
+	for memoryMiB, wantMiB := range map[int64]int{0: 32, 256: 8, 1024: 32, 2048: 64, 65536: 64} {
+		if got := memTableBytes(memoryMiB<<20) >> 20; got != wantMiB {
+			t.Errorf("a memory of %d MiB has memtables of %d MiB, want %d", memoryMiB, got, wantMiB)
+		}
+	}
+}
+
 func TestFitMemory(t *testing.T) {
 	for _, c := range []struct{ memoryMiB, configuredMiB, wantMiB int64 }{
 		{0, 256, 256},
