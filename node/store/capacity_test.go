@@ -4,7 +4,6 @@ import (
 	"io/fs"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -14,9 +13,9 @@ import (
 type limitedDisk struct {
 	*vfs.MemFS
 	capacity int64
-	// renameTime delays the release of the journal, which renames a segment.
-	renameTime time.Duration
-	mu         struct {
+	// beforeRename, if not nil, can delay the release of the journal, which renames a segment.
+	beforeRename func()
+	mu           struct {
 		sync.Mutex
 		files map[string]*allocation
 		// used includes foreign, the space of another program. If greedy is set, that program also
@@ -125,7 +124,9 @@ func (d *limitedDisk) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (v
 }
 
 func (d *limitedDisk) Rename(from, to string) error {
-	time.Sleep(d.renameTime)
+	if d.beforeRename != nil {
+		d.beforeRename()
+	}
 	d.move(from, to)
 	return d.MemFS.Rename(from, to)
 }

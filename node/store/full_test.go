@@ -223,7 +223,7 @@ func TestWritesInProgressLeaveRoomForDeletes(t *testing.T) {
 func TestLargeTombstonesOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fullDisk{t: t, disk: newLimitedDisk(32 * mib), valueBytes: 64 << 10, ref: inPartitions(63)}
-		f.disk.renameTime = 10 * time.Millisecond
+		f.disk.beforeRename = func() { time.Sleep(10 * time.Millisecond) }
 		f.open()
 		f.fill()
 		refs := make([]Ref, len(f.live))
