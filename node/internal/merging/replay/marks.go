@@ -56,14 +56,17 @@ func reasonOf(m *causal.Mark) string {
 }
 
 // markMerged sets r.Inexact and r.mark after the heads have been merged to value.
-func (r *Replayer) markMerged(value causal.Value) {
+func (r *Replayer) markMerged(value causal.Value) error {
 	if r.Inexact == "" && slices.ContainsFunc(r.heads, r.mayBeExpiredAttempt) {
 		r.Inexact = InexactExpired
 	}
 	if r.object.WithoutMarkers().NeedsMerge() {
-		r.markIfRefused(value)
+		if err := r.markIfRefused(value); err != nil {
+			return err
+		}
 	}
 	r.findMark()
+	return nil
 }
 
 // findMark sets r.mark to that of the merges so far or, if they have none, to the latest one that a head has stored.
@@ -83,10 +86,15 @@ func (r *Replayer) findMark() {
 }
 
 // markIfRefused marks the result of a merge if the keyspace would not accept it from a client.
-func (r *Replayer) markIfRefused(merged causal.Value) {
-	if r.Inexact == "" && !merged.Deleted && r.resolver.Refuses != nil && r.resolver.Refuses(merged) {
+func (r *Replayer) markIfRefused(merged causal.Value) error {
+	if r.Inexact != "" || merged.Deleted || r.resolver.Refuses == nil {
+		return nil
+	}
+	isRefused, err := r.resolver.Refuses(merged)
+	if isRefused {
 		r.Inexact = InexactInvalid
 	}
+	return err
 }
 
 // IsLasting reports whether a mark is stored with the merged value. InexactUnverified is not, because it ends

@@ -1,6 +1,8 @@
 package replay
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"testing"
 
@@ -106,7 +108,7 @@ func TestRefusedMergeIsMarked(t *testing.T) {
 	for _, maxSiblings := range []int{16, 1} { // merged by the reader, and by the queue
 		c := startAt7(t, 9)
 		c.options.MaxSiblings = maxSiblings
-		c.resolver.Refuses = func(v causal.Value) bool { return v.Bytes[0] > 10 }
+		c.resolver.Refuses = func(v causal.Value) (bool, error) { return v.Bytes[0] > 10, nil }
 		first, second := c.read(0), c.read(0)
 		c.put(0, first, 10)
 		c.wantMark(0, "")
@@ -114,6 +116,18 @@ func TestRefusedMergeIsMarked(t *testing.T) {
 		c.wantMark(0, InexactInvalid)
 		c.put(0, c.read(0), 10)
 		c.wantMark(0, "")
+	}
+}
+
+// Without the verdict, an invalid value would be returned without its mark.
+func TestMergeFailsIfItsCheckDoes(t *testing.T) {
+	c := startAt7(t, 9)
+	first, second := c.read(0), c.read(0)
+	c.put(0, first, 10)
+	c.put(0, second, 10)
+	c.resolver.Refuses = func(causal.Value) (bool, error) { return false, context.DeadlineExceeded }
+	if h, err := c.tryRead(0); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %v, %v; want the error of the check", h.value, err)
 	}
 }
 

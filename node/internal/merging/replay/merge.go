@@ -29,8 +29,8 @@ type Resolver struct {
 	Merge3 bool
 	// Unverified means that the resolver is not known to be lawful.
 	Unverified bool
-	// Refuses, if not nil, reports whether a client could not write a value.
-	Refuses func(causal.Value) bool
+	// Refuses, if not nil, reports whether a client could not write a value. An error fails the merge.
+	Refuses func(causal.Value) (bool, error)
 	// Replaced, if not nil, returns the resolvers that were active before this one, latest first. They
 	// only recompute values that clients read at that time.
 	Replaced func() []Resolver
@@ -93,7 +93,7 @@ func (r *Replayer) Merge() (State, error) {
 	}
 	if err == nil {
 		s.Value = r.withAttributes(s.Value, r.siblings())
-		r.markMerged(s.Value)
+		err = r.markMerged(s.Value)
 	}
 	if s.Value.Deleted && len(r.heads) > 1 {
 		// A checkpoint of this tombstone bounds the age of its writes by its time; see old.go.

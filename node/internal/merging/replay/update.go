@@ -118,7 +118,7 @@ func (p *Planner) Rebase(current, base, value causal.Value) (causal.Value, error
 	}
 	merged, err := p.replayer.mergeThreeWay(base, s, v)
 	if err == nil {
-		p.replayer.markIfRefused(merged)
+		err = p.replayer.markIfRefused(merged)
 	}
 	return merged, err
 }
