@@ -29,6 +29,7 @@ import (
 	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
 	"dynamo/node/health"
+	"dynamo/node/internal/model/quorum"
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
@@ -123,11 +124,11 @@ func (m *Monitor) surveyWhileSlow(ctx context.Context, view func() *cluster.View
 // isMajorityHealthy reports whether more than half of the members that own partitions take writes, without this node.
 func (m *Monitor) isMajorityHealthy(ctx context.Context, v *cluster.View, t peer.Transport) bool {
 	owners := slicesx.Filter(cluster.IDs(v.Members), v.Placed)
-	others := slicesx.Filter(owners, func(id string) bool { return id != m.Self })
+	others := slicesx.Except(owners, m.Self)
 	healthy := slices.DeleteFunc(health.Collect(ctx, t, others).Nodes, func(n schema.NodeHealth) bool {
 		return n.HealthReport == nil || !n.Ready || n.Disk.Stalled != "" || health.DiskFull(n)
 	})
-	return 2*len(healthy) > len(owners)
+	return len(healthy) >= quorum.Majority(len(owners))
 }
 
 // Hung returns a not_ready error while the node is hung or sidelined. It must then change nothing.
