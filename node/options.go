@@ -47,7 +47,7 @@ type Options struct {
 	// Simulations lower it, so that receipts expire within a run.
 	MinReceiptAge time.Duration
 	// MemoryBytes is the memory available to this process, or 0 if unknown. The block cache gets 1/16 of
-	// it, and the record cache 1/64, up to 64 MiB. A memtable gets 1/32, up to 32 MiB.
+	// it, and the record cache 1/64, up to 64 MiB. A memtable gets 1/32, up to 64 MiB.
 	MemoryBytes int64
 	// MemoryLimitBytes is the memory of the container or machine, or 0 if unknown. Unlike MemoryBytes, it
 	// ignores GOMEMLIMIT. Resolvers get their memory from the part that HeapBytes leaves.
