@@ -93,7 +93,7 @@ func resets() []drilled {
 		in("mark-outlasts-operations", "mark-never-ends", "a put with the context of a marked read leaves the mark on a busy key",
 			never(replay+"Planner.putConcurrent", "Marked")),
 		in("refused-merge-is-marked", "refused-merge-unmarked", "a merged value that a strict keyspace would refuse has no mark",
-			before(replay+"Replayer.markIfRefused", "", "return")),
+			before(replay+"Replayer.markIfRefused", "", "return nil")),
 		in("unkeyed-retry-outlasts-past", "deadline-leaves-no-receipt", "a put with a TTL and without an idempotency key leaves no receipt",
 			before(coordinator+"write.addReceiptForDeadline", "", "return")),
 		in("unkeyed-retry-outlasts-past", "possible-retry-unmarked", "a put that may repeat an expired one has no mark",
