@@ -49,6 +49,7 @@ func (n *Node) openStatus() error {
 		ChangeWarnings:    n.changeWarnings,
 		ReusedContexts:    n.coordinator.ReusedContexts,
 		StartRepair:       n.repairer.TriggerAntiEntropy,
+		HasSwept:          n.repairer.HasSwept,
 		RequestCounts:     n.requestCounts,
 		AdmissionWarnings: n.admission.Warnings,
 		IgnoredSettings:   n.reloader.IgnoredSettings,

@@ -51,6 +51,7 @@ func All() []Drill {
 		{"context-is-kept", history.NotLost, 3, contextOutlivesGC, nil},
 		{"buffered-end-is-lost", history.NotLost, 5, unsyncedTailIsLost, nil},
 		{"delete-while-one-is-away", history.NoResurrection, 3, deleteWhileNodeIsDown, nil},
+		{"stopped-node-is-synced", "replicas become equal", 3, stoppedNodeIsSynced, nil},
 		{"drop-while-one-is-away", history.DropsAll, 3, dropWhileNodeIsDown, withShortRetention},
 		{"owners-leave", history.Strict, 6, ownersLeave, nil},
 		{"copies-change", history.Strict, 5, replicationFactorChanges, nil},

@@ -262,6 +262,25 @@ func deleteWhileNodeIsDown(s *stage) {
 	s.Expect(notes, key)
 }
 
+// stoppedNodeIsSynced writes while a node is stopped gracefully. With three nodes there are no hints, and a clean
+// start has no recovery. The node must still have the writes when it reports that it is synced.
+func stoppedNodeIsSynced(s *stage) {
+	old, at := s.pickKey(notes, 0)
+	token := s.Put(sim.Call{Via: at[0], Keyspace: notes, Key: old, Value: "v", Options: coordinator.Options{W: coordinator.QuorumAll}})
+	s.awaitSynced(s.IDs...)
+	s.Stop(at[2])
+	s.Put(sim.Call{Via: at[0], Keyspace: notes, Key: old, Value: "missed", Token: token})
+	s.Put(sim.Call{Via: at[0], Keyspace: buffered, Key: "first", Value: "missed"})
+	s.Wait(detectionDelay)
+	s.Start(at[2])
+	s.awaitSynced(at[2])
+	for _, key := range []string{old, "first"} {
+		if !s.holds(at[2], key, "missed") {
+			s.Errorf("%s is synced, but lacks the last write of %s", at[2], key)
+		}
+	}
+}
+
 // dropWhileNodeIsDown drops a keyspace while a replica is down. That node must delete its data too.
 func dropWhileNodeIsDown(s *stage) {
 	for i := range 20 {

@@ -45,6 +45,7 @@ type Reporter struct {
 	ChangeWarnings    func() []string
 	ReusedContexts    func() []string
 	StartRepair       func()
+	HasSwept          func() bool
 	RequestCounts     func() (schema.RequestCounts, error)
 	AdmissionWarnings func() []string
 	IgnoredSettings   func() []string

@@ -46,7 +46,9 @@ func (s *Reporter) checkSynced(ctx context.Context) error {
 	wg.Wait()
 
 	own := s.healthReport()
-	if len(own.FillingFrom) > 0 {
+	// A clean start has no recovery, and only a cluster with fallbacks has hints for the writes that it has missed.
+	own.Recovering = own.Recovering || !s.HasSwept()
+	if len(own.FillingFrom) > 0 || !s.HasSwept() {
 		s.StartRepair() // the next pass may be seconds away
 	}
 	waits := health.WaitsFor(schema.NodeHealth{ID: s.Self, HealthReport: &own}, reports)
