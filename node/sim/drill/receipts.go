@@ -12,12 +12,13 @@ import (
 	"dynamo/node/wire"
 )
 
-// receiptDrills lists the drills on retries whose first attempt has reached only one node, the holder.
+// receiptDrills lists the drills on retries. In most, the first attempt has reached only one node, the holder.
 func receiptDrills() []Drill {
 	drill := func(name string, play func(*retries)) Drill {
 		return Drill{name, oracle.ExactlyOnce, 3, func(s *stage) { play(s.newRetries()) }, withBatchKeyspaces}
 	}
 	return []Drill{
+		{"strict-retry-is-not-marked", oracle.ExactlyOnce, 3, strictRetryIsNotMarked, withBatchKeyspaces},
 		drill("receipt-holder-is-slow", receiptHolderIsSlow),
 		drill("receipt-holder-is-down", receiptHolderIsDown),
 		drill("receipt-holder-has-crashed", receiptHolderHasCrashed),
@@ -166,5 +167,24 @@ func slowReplicaDelaysNoLookup(r *retries) {
 	r.delayLookups(delay)
 	if slow := measure(); slow > usual+writes*delay/10 {
 		r.Errorf("%d keyed writes take %v beside a slow replica, and %v without", writes, slow, usual)
+	}
+}
+
+// strictRetryIsNotMarked repeats a delete with sloppy=false while the other nodes refuse reads, but look up receipts, as
+// they do after a pause. The first attempt has had its quorum, so there is no reason for a mark.
+func strictRetryIsNotMarked(s *stage) {
+	key, at := s.pickKey(notes, 0)
+	s.Wait(10 * time.Second) // for the storage format of receipts
+	s.Put(sim.Call{Via: at[0], Keyspace: notes, Key: key, Value: "v"})
+	remove := coordinator.WriteRequest{
+		Keyspace: notes, Key: []byte(key), Value: causal.Value{Deleted: true},
+		IdempotencyKey: "once", Options: coordinator.Options{PrimariesOnly: true},
+	}
+	s.Write(at[0], remove)
+	s.block(wire.KindRead)
+	answer, err := s.TryWrite(at[0], remove)
+	s.block()
+	if err != nil || !answer.Replayed || answer.Inexact != "" {
+		s.Errorf("the retry got %v, replayed %t and the mark %q; want a replay without a mark", err, answer.Replayed, answer.Inexact)
 	}
 }
