@@ -124,15 +124,16 @@ func (r *run) runFaults(ctx context.Context, length time.Duration) {
 	stop()
 	wg.Wait()
 	r.n.logf("the clients are done")
-	if err := r.c.network.heal(ctx); err != nil {
-		r.violation("heal: %v", err)
-	}
 	for _, s := range r.c.servers {
 		if s.Running() && s.paused {
 			if err := r.c.resume(s); err != nil {
 				r.violation("resume %s: %v", s.ID, err)
 			}
 		}
+	}
+	// A paused node would keep its cuts, so this comes after all have resumed.
+	if err := r.c.network.heal(ctx); err != nil {
+		r.violation("heal: %v", err)
 	}
 	if err := r.c.startAll(ctx); err != nil {
 		r.violation("start all: %v", err)
