@@ -443,7 +443,8 @@ func TestCloseDrains(t *testing.T) {
 	}
 }
 
-func TestCloseAbortsRequests(t *testing.T) {
+// A request with a long timeout may wait for a silent node. It must leave time for the rest of a shutdown.
+func TestCloseCancelsLongRequests(t *testing.T) {
 	h := start(t)
 	entered := make(chan struct{})
 	h.kv.setBefore(func(ctx context.Context, _ []byte) error {
@@ -454,13 +455,33 @@ func TestCloseAbortsRequests(t *testing.T) {
 	w := dial(t, h.addr)
 	w.send("GET /v1/kv/ks/k?timeout=30s HTTP/1.1\r\nHost: x\r\n\r\n")
 	<-entered
+	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+	defer cancel()
+	assert.OK(t, h.Close(ctx))
+	w.read("GET").want(t, 503)
+}
+
+func TestCloseAbortsRequests(t *testing.T) {
+	h := start(t)
+	entered, release := make(chan struct{}), make(chan struct{})
+	h.kv.setBefore(func(ctx context.Context, _ []byte) error {
+		close(entered)
+		<-release
+		return ctx.Err()
+	})
+	w := dial(t, h.addr)
+	w.send("GET /v1/kv/ks/k?timeout=30s HTTP/1.1\r\nHost: x\r\n\r\n")
+	<-entered
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
-	if err := h.Close(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v, want context.DeadlineExceeded", err)
-	}
+	closed := make(chan error)
+	go func() { closed <- h.Close(ctx) }()
 	if _, err := io.ReadAll(w.r); err != nil {
 		t.Logf("connection aborted: %v", err)
+	}
+	close(release)
+	if err := <-closed; !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %v, want context.DeadlineExceeded", err)
 	}
 	if h.runningRequests() != 0 {
 		t.Error("a request is still running")
