@@ -156,6 +156,12 @@ func (h *hungDisk) expectReported(via string) {
 func diskIsSlow(h *hungDisk) {
 	h.SlowDisk(h.sick, 2500*time.Millisecond)
 	h.Wait(noticeTime)
+	// A write that needs all replicas must fail at once, as beside a member that is down.
+	toAll := oracle.Request{Method: http.MethodPut, Path: "/v1/kv/" + notes + "/all?w=all", Body: []byte("v")}
+	for range 30 {
+		h.expect(h.healthy[0], toAll, http.StatusServiceUnavailable, promptly)
+		h.Wait(300 * time.Millisecond)
+	}
 	for i := range 30 {
 		h.useKey(h.healthy[i%len(h.healthy)])
 		h.Wait(300 * time.Millisecond)

@@ -22,25 +22,39 @@ func minorityDrills() []Drill {
 		return Drill{name, oracle.ExactlyOnce, nodes, func(s *stage) { play(s.newAccount(options)) }, withInterceptionAndLongContexts}
 	}
 	const withTTL, strict = `{"ancestors":true,"ttl":"1h"}`, `{"ancestors":true,"strict":true}`
-	return []Drill{
+	// With storage format 7, a write records which attributes it keeps. Until then, other rules must infer that.
+	attributeDrills := alsoBeforeFormat7(
+		drill("deadline-after-retry-in-minority", 3, withAncestors, deadlineAfterRetryInMinority),
+		drill("fragment-keeps-attributes", 5, withAncestors, fragmentKeepsAttributes),
+		drill("fragment-keeps-attributes-with-ttl", 5, withTTL, fragmentKeepsAttributes),
+		drill("fragment-expires-with-value", 5, withAncestors, fragmentExpiresWithValue),
+	)
+	return append(attributeDrills,
 		drill("removal-at-recovering-node", 3, withAncestors, removalAtRecoveringNode),
 		drill("removal-at-new-disk", 3, withAncestors, removalAtNewDisk),
 		drill("removal-before-detection", 3, withAncestors, removalBeforeDetection),
 		drill("removal-with-small-quorum", 3, withAncestors, removalWithSmallQuorum),
 		drill("removal-is-retried-at-majority", 3, withAncestors, removalIsRetriedAtMajority),
-		drill("deadline-after-retry-in-minority", 3, withAncestors, deadlineAfterRetryInMinority),
 		drill("operations-without-primaries", 5, withAncestors, operationsWithoutPrimaries),
 		drill("fallback-has-the-value", 5, withAncestors, fallbackHasTheValue),
-		drill("fragment-keeps-attributes", 5, withAncestors, fragmentKeepsAttributes),
-		drill("fragment-keeps-attributes-with-ttl", 5, withTTL, fragmentKeepsAttributes),
-		drill("fragment-expires-with-value", 5, withAncestors, fragmentExpiresWithValue),
 		drill("minority-writes-are-marked", 5, strict, minorityWritesAreMarked),
 		drill("attributes-are-unreachable", 5, withAncestors, attributesAreUnreachable),
 		drill("late-put-after-restart", 3, withAncestors, latePutAfterRestart),
 		drill("delete-has-seen-retry", 3, withAncestors, deleteHasSeenRetry),
 		drill("deferred-put-is-marked", 3, withAncestors, deferredPutIsMarked),
 		drill("blind-put-at-lagging-node", 3, withAncestors, blindPutAtLaggingNode),
+	)
+}
+
+// alsoBeforeFormat7 returns the drills, and a variant of each in which storage format 7 is unavailable.
+func alsoBeforeFormat7(drills ...Drill) []Drill {
+	all := slices.Clone(drills)
+	for _, d := range drills {
+		d.Name += "-before-format-7"
+		d.configure = beforeFormat7
+		all = append(all, d)
 	}
+	return all
 }
 
 const (

@@ -17,7 +17,7 @@ func batches() []Mutant {
 		guarded("batch-lookup-ends-at-quorum", "the lookup of a batch does not wait for the last primary", once,
 			before("node/coordinator/internal/replicas.lookupWait.waitsFor", "", "return false")),
 		guarded("repeated-batch-hurries", "a declared retry waits no longer for a slow primary than a first attempt", once,
-			after("node/coordinator/internal/replicas.Client.CheckReceipts", "isRepeated#1", "isRepeated = false")),
+			after("node/coordinator/internal/replicas.Client.CheckReceipts", "isRepeated#1", "wait.repeated = false")),
 		guarded("repeated-batch-skips-suspects", "a declared retry does not ask a suspect for receipts", once,
 			after("node/coordinator/internal/replicas.Client.CheckReceipts", "shouldAsk#1", "shouldAsk = c.peers.Members.Reachable(node)")),
 		guarded("batch-retry-at-any-node", "a retry whose receipt is on one primary runs on any node", once,
