@@ -13,9 +13,6 @@ func markdown(reports []report) string {
 	if len(rates) > 0 {
 		parts = append(parts, caption(rates), markdownTable("operations per second", rates, reports, rateCell))
 	}
-	if list := trailingLoads(rates); list != "" {
-		parts = append(parts, list)
-	}
 	if costs := collect(reports, costLines); len(costs) > 0 {
 		parts = append(parts, markdownTable("all servers together, synced", costs, reports, costCell))
 	}
@@ -56,33 +53,6 @@ func caption(lines []line) string {
 		}
 	}
 	return strings.Join(texts, ".\n") + ".\nBeside another store's rate is dynamo's as a multiple of it, with the lowest and the highest round. \"About level\" means that each store won a round, and that the rates differ by at most a fifth.\n"
-}
-
-// trailingLoads lists, for each other store, the loads in which it was faster in at least one round.
-func trailingLoads(lines []line) string {
-	var products []string
-	labels := map[string][]string{}
-	for _, l := range lines {
-		for _, r := range l.results {
-			if !l.baseTrails(r) {
-				continue
-			}
-			name, _ := product(r.Store)
-			if labels[name] == nil {
-				products = append(products, name)
-			}
-			labels[name] = append(labels[name], l.label)
-		}
-	}
-	if len(products) == 0 {
-		return ""
-	}
-	var b strings.Builder
-	b.WriteString("In at least one round, dynamo was slower than:\n\n")
-	for _, name := range products {
-		fmt.Fprintf(&b, "- %s: %s.\n", name, strings.Join(labels[name], "; "))
-	}
-	return b.String()
 }
 
 func markdownTable(title string, lines []line, reports []report, cell func(line, result) string) string {

@@ -103,22 +103,6 @@ func TestRatioIsTheQuotientOfThePrintedRates(t *testing.T) {
 	}
 }
 
-func TestTrailingLoadsCountEveryRound(t *testing.T) {
-	rates := func(store string, first, second float64) result {
-		return result{Store: store, Rounds: []figures{{opsPerSecond: first}, {opsPerSecond: second}}}
-	}
-	failed := result{Store: "redis-always", Rounds: []figures{{opsPerSecond: 900}, nil}}
-	lines := []line{
-		{label: "ahead", metric: opsPerSecond, results: []result{rates("dynamo", 10, 20), rates("etcd", 9, 19), failed}},
-		{label: "behind once", metric: opsPerSecond, results: []result{rates("dynamo", 10, 20), rates("etcd", 1, 2), rates("nats-sync", 11, 2)}},
-		{label: "behind", metric: opsPerSecond, results: []result{rates("dynamo", 10, 20), rates("etcd", 30, 30), rates("nats-sync", 30, 30)}},
-	}
-	want := "In at least one round, dynamo was slower than:\n\n- NATS: behind once; behind.\n- etcd: behind.\n"
-	if got := trailingLoads(lines); got != want {
-		t.Errorf("got\n%swant\n%s", got, want)
-	}
-}
-
 func TestBadSavedRunsAndPages(t *testing.T) {
 	good := savedRun(t, 1000, result{Mode: "mixed", Group: synced, Store: "dynamo", Rounds: []figures{{opsPerSecond: 1}, {opsPerSecond: 1}}})
 	for _, args := range [][]string{

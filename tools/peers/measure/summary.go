@@ -116,16 +116,6 @@ func collect(reports []report, lines func(settings) []line) []line {
 	return slices.DeleteFunc(found, func(l line) bool { return l.results == nil })
 }
 
-// baseTrails reports whether the base of the line was slower than another of its results in any round.
-func (l line) baseTrails(other result) bool {
-	base := l.results[0]
-	if !base.complete() || !other.complete() {
-		return false
-	}
-	ratios, measured := spreads(quotients(base.Rounds, other.Rounds))[l.metric]
-	return measured && ratios.Min < 1
-}
-
 // complete reports whether every round has succeeded. The documentation shows no other results.
 func (r result) complete() bool {
 	return !slices.ContainsFunc(r.Rounds, func(f figures) bool { return f == nil })
