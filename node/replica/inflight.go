@@ -31,8 +31,8 @@ type InflightTracker struct {
 }
 
 // NewInflightTracker returns a tracker that starts at generation first, which should exceed all
-// generations that this node used before its restart. The current time in microseconds satisfies
-// that, unless the clock was set back; see [Fenced].
+// generations that this node used before its restart. The time at which its store was opened, in
+// microseconds, satisfies that, unless the disk is new and the clock was set back; see [Fenced].
 func NewInflightTracker(first uint64) *InflightTracker {
 	f := &InflightTracker{}
 	f.mu.generation = max(first, 1)

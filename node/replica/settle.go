@@ -38,7 +38,7 @@ const maxGeneration = 1 << 56
 // Fenced reports whether a peer rejected a request because its generation was too old, and returns
 // the minimum that the peer accepts.
 //
-// The minimum can exceed this node's current generation if its clock was set back before a restart.
+// The minimum can exceed this node's current generation if it has a new disk and its clock was set back.
 // Requests that start now are still newer than the peer's garbage collection, so the caller may
 // pass the minimum to [InflightTracker.RaiseGeneration].
 func Fenced(err error) (minimum uint64, ok bool) {

@@ -155,17 +155,27 @@ func TestReading(t *testing.T) {
 	}
 }
 
-// After a restart with an earlier clock, a node's writes appear to predate the garbage collection
-// fence. The node must recover once its peers report that.
+// After a restart with an earlier clock, a node's writes must not appear to predate the garbage collection
+// fence. With a new disk they do, and the node must recover once its peers report that.
 func TestClockSetBackIsNotFencedOff(t *testing.T) {
 	o := newOptions(3, 46, keyspace("notes", config.PolicySiblings))
 	fastGC(&o.Config.Limits)
 	simulate(t, o, func(t *testing.T, h *Harness) {
 		all := coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true}
-		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "v", Options: all})
-		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "", Options: all})
-		within(t, 10*time.Minute, "the tombstone is still there", func() bool { return countCopies(h, "notes") == 0 })
+		writeAndCollect := func() {
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "v", Options: all})
+			h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "", Options: all})
+			within(t, 10*time.Minute, "the tombstone is still there", func() bool { return countCopies(h, "notes") == 0 })
+		}
+		writeAndCollect()
+		for _, offset := range []time.Duration{-time.Hour, -time.Hour, time.Hour, 0} {
+			h.Stop("n1")
+			h.SetClock("n1", offset, 0)
+			h.Start("n1")
+			writeAndCollect()
+		}
 		h.Stop("n1")
+		h.Wipe("n1")
 		h.SetClock("n1", -time.Hour, 0)
 		h.Start("n1")
 		within(t, 10*time.Second, "peers still reject the writes of n1", func() bool {

@@ -19,6 +19,7 @@ type savedClock struct {
 	WallMs         int64  `json:"wall_ms"`
 	HintDowntimeMs int64  `json:"hint_downtime_ms,omitempty"`
 	TrustedMs      uint64 `json:"trusted_ms,omitempty"`
+	WallLeadMs     int64  `json:"wall_lead_ms,omitempty"`
 	// Absences and ObservedMs are the state of the absenceLog.
 	Absences   []absence `json:"absences,omitempty"`
 	ObservedMs int64     `json:"observed_ms,omitempty"`
@@ -33,6 +34,8 @@ type ageClock struct {
 	trustedMs uint64
 	// openedMs is the reading at Open.
 	openedMs int64
+	// wallLeadMs is the most that the wall clock has been ahead of this clock at any Open.
+	wallLeadMs int64
 }
 
 // openClock continues the clock of the previous run. Without one, it starts at the wall clock's time, which
@@ -54,6 +57,7 @@ func (s *Store) openClock() error {
 	local, skipped := clock.ResumeLocal(s.now, clock.Checkpoint{Local: time.UnixMilli(saved.LocalMs), Wall: time.UnixMilli(saved.WallMs)})
 	s.clock.Local = local
 	s.clock.openedMs = local.Now().UnixMilli()
+	s.clock.wallLeadMs = max(saved.WallLeadMs, s.now().UnixMilli()-s.clock.openedMs)
 	s.clock.trustedMs = saved.TrustedMs
 	if s.history.memberAbsent != nil {
 		s.history.absences.resume(saved.Absences, cmp.Or(saved.ObservedMs, saved.LocalMs))
@@ -65,6 +69,10 @@ func (s *Store) openClock() error {
 // Clock returns the clock that tells the age of the times that the store reports, such as Entry.Changed
 // and Hint.First. They must not be compared with the wall clock.
 func (s *Store) Clock() *clock.Local { return s.clock.Local }
+
+// OpenedAt returns the wall clock's time at Open. If that clock has been set back, it returns a later time instead, so
+// that the results of successive runs grow. Each run must call SaveClock for that.
+func (s *Store) OpenedAt() time.Time { return time.UnixMilli(s.clock.openedMs + s.clock.wallLeadMs) }
 
 // SavedTrustedMs returns what the previous run last passed to SaveClock, or 0.
 func (s *Store) SavedTrustedMs() uint64 { return s.clock.trustedMs }
@@ -84,6 +92,7 @@ func (s *Store) SaveClock(trustedMs uint64) error {
 		WallMs:         now.Wall.UnixMilli(),
 		HintDowntimeMs: s.clock.hintDowntimeMs.Load(),
 		TrustedMs:      trustedMs,
+		WallLeadMs:     s.clock.wallLeadMs,
 		Absences:       absences,
 		ObservedMs:     observedMs,
 	})
