@@ -80,6 +80,9 @@ func (s *statefulSet) staysOut(reason string, ids ...string) {
 }
 
 func TestAutoJoinOfSeveralNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	for seed := range uint64(3) {
 		withStatefulSet(t, seed, func(s *statefulSet) {
 			s.boot("n4", "n3", "n2", "n1") // n4 is no founder
@@ -97,6 +100,9 @@ func TestAutoJoinOfSeveralNodes(t *testing.T) {
 }
 
 func TestAutoJoinConditions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	off := func(file *config.Cluster) { file.AutoJoin = false }
 	for name, prepare := range map[string]func(s *statefulSet){
 		"off on the new node": func(s *statefulSet) { s.edits["n4"] = off },

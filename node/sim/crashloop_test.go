@@ -29,6 +29,9 @@ func longestContext(h *Harness, id string) (longest causal.Context) {
 // A primary crashes repeatedly while a key is written through it and through a non-primary. The
 // key's context must not gain an actor with every crash.
 func TestCrashLoop(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	simulate(t, newOptions(5, 21, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		l, err := h.Node("n1").Requests().Locate("notes", []byte("k"))
 		assert.OK(t, err)

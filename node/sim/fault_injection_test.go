@@ -318,6 +318,9 @@ func partitionSums(n *node.Node) string {
 // A node refuses to open a database that corruption has made unusable. At the operator's request, it
 // moves the database aside and restores its replicas under a new identity.
 func TestFlippedBits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	// Pebble's statistics job may find the damage after Open has returned. The store then fails, and a
 	// failed store leaves its database open for the process to exit.
 	var failed atomic.Bool

@@ -55,6 +55,9 @@ func dateBetweenWrites() string {
 }
 
 func TestUnmodifiedSince(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	const since = "If-Unmodified-Since"
 	eachWayOfChecking(t, func(u httpUser, ks config.Keyspace) {
 		absent := dateBetweenWrites()
@@ -86,6 +89,9 @@ func TestUnmodifiedSince(t *testing.T) {
 }
 
 func TestIfMatchWithList(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	eachWayOfChecking(t, func(u httpUser, ks config.Keyspace) {
 		u.wantStatus(412, "PUT", cartOf(9), "If-Match", `"a", "b"`)
 		first := u.wantStatus(204, "PUT", cartOf(1))

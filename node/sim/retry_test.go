@@ -331,6 +331,9 @@ func TestRecreatedKeyspaceHasNoReceipts(t *testing.T) {
 }
 
 func TestUpdateKeepsOwnDeadline(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	const hour = time.Hour
 	eachPolicy(t, func(t *testing.T, ks config.Keyspace) {
 		withHTTPUsers(t, ks, func(u httpUser) {

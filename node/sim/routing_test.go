@@ -28,6 +28,9 @@ func (c byHostname) RoundTrip(r *http.Request) (*http.Response, error) {
 // A routing client that knows only n1 loses no write while nodes join, are cut off, crash and leave. After
 // each change, its reads go to primaries again.
 func TestRoutingClient(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	simulate(t, optionsWithSpares(4, 1, 1, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
 		cl, err := client.New(client.Options{
 			Endpoints: []string{"http://n1:1"}, HTTP: &http.Client{Transport: byHostname{h.Cluster}}, RouteByKey: true, FailFast: true, RetryTimeout: time.Minute,

@@ -70,6 +70,9 @@ func TestSyncedGuardsRollingDiskReplacement(t *testing.T) {
 }
 
 func TestSyncedWaitsForRefill(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	simulate(t, newOptions(3, 1, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
 		putKeys(h, "n1", 10, coordinator.Options{W: coordinator.QuorumAll})
 		h.Stop("n3")

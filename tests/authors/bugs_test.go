@@ -56,6 +56,9 @@ func readFile(t *testing.T, name string) string {
 }
 
 func TestBugsInJavaScript(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	script := fmt.Sprintf("%s\nexport const samples = [%s, %s]\n", readFile(t, "merge.js"), readFile(t, "samples/1.json"), readFile(t, "samples/2.json"))
 	testBugs(t, engine(t), func(bug string, returnsEarly bool) string {
 		return fmt.Sprintf("%sconst bug = %q, returnsEarly = %t", script, bug, returnsEarly)

@@ -201,6 +201,9 @@ func TestLossBehindEarlyReturns(t *testing.T) {
 }
 
 func TestLossInLargeValue(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	s := load(t, newRuntime(t), engine(t), script(twoEarlyReturns, "return without('owner', all())", ""))
 	lines := strings.Repeat(`"`+strings.Repeat("x", 1000)+`",`, 70)
 	s.expect("PUT", s.checkPut(`{"n":1,"owner":"ann","lines":[`+lines+`""]}`), "owner was")

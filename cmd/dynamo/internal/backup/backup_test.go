@@ -179,6 +179,9 @@ func TestIncrements(t *testing.T) {
 
 // The replicas differ, and hold several pages that end at different keys.
 func TestOneMatchingReplicaIsNotEnough(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	withFixture(t, "siblings", func(t *testing.T, f *fixture) {
 		f.fill(100)
 		f.backup()
