@@ -192,6 +192,9 @@ func TestConcurrentMerges(t *testing.T) {
 }
 
 func TestFailedMergesDoNotLeak(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	l := testLimits()
 	l.Timeout = 5 * time.Millisecond
 	r := newRuntime(t, l)

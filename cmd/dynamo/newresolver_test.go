@@ -61,6 +61,9 @@ func buildProject(t *testing.T, p scaffold.Project, dir string) {
 
 // Each project builds, and passes its own test and the law check.
 func TestNewResolverProjects(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	for _, p := range scaffold.Projects() {
 		t.Run(p.Language, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "my poll")

@@ -139,6 +139,9 @@ func TestResolverCheck(t *testing.T) {
 
 // Offline commands accept rules and scripts, and their errors name the source file.
 func TestOfflineLanguages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	a, b := writeFile(t, "a.json", `{"n":1}`), writeFile(t, "b.json", `{"n":2}`)
 	for _, c := range []struct{ name, text, out, errs string }{
 		{"rules.yaml", "n: min", `{"n":1}`, "merged in"},
@@ -179,6 +182,9 @@ func TestResolverRunWithAncestor(t *testing.T) {
 }
 
 func TestConfigCheckLoadsScripts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	if _, err := js.Engine(); err != nil {
 		t.Skip(err)
 	}

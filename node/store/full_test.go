@@ -201,6 +201,9 @@ func TestDeletesAfterARefusalFreeTheirSpace(t *testing.T) {
 
 // A batch is checked before any of its writes is applied.
 func TestWritesInProgressLeaveRoomForDeletes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		f := newFullDisk(t, 32*mib, 64<<10, inPartitions(63))
 		refs := make([]Ref, 600)
@@ -263,6 +266,9 @@ func (f *fullDisk) wantRefused() {
 }
 
 func TestAnotherProgramFillsTheDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	for _, greedy := range []bool{false, true} {
 		t.Run(fmt.Sprint("greedy=", greedy), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -25,6 +25,9 @@ func checkWithFindings(t *testing.T, r *resolver.Runtime, script string, stored 
 }
 
 func TestCheckFindsBugsInThreeWayMerges(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	const profile = `
 		export const samples = [{ name: 'a', n: 1, tags: ['x'], rev: 1 }, { name: 'b', n: 3, tags: ['x', 'y'], rev: 2 }]
 		export function merge3(base = { n: 0, tags: [] }, older, newer) {
@@ -86,6 +89,9 @@ func TestCheckFindsBugsInThreeWayMerges(t *testing.T) {
 }
 
 func TestCheckAcceptsConversions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	r := newRuntime(t)
 	for _, c := range []struct {
 		name, convert, stored string

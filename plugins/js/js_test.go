@@ -65,6 +65,9 @@ func merge(t *testing.T, m *resolver.Module, contentType, ancestor string, value
 }
 
 func TestExamplesAreLawful(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	r := newRuntime(t)
 	files, err := filepath.Glob("../../examples/scripts/*.js")
 	if err != nil || len(files) < 5 {

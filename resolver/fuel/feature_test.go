@@ -98,6 +98,9 @@ func TestAdviceFitsLanguageAndCause(t *testing.T) {
 
 // A module is marked as large if it exceeds any of the limits that release 0.7 had for a whole module.
 func TestLargeModules(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	repeated := func(functions, bytes int, code []byte) []byte {
 		a := singleFunc("", "", nil, nil)
 		for range functions {

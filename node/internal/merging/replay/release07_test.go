@@ -13,6 +13,9 @@ import (
 // Before storage format 7, this release must store and show the same bytes as release 0.7. The digests are from
 // running this test on that release.
 func TestSameBytesAsRelease07(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
 	for mergesDeletes, want := range map[bool]string{true: "aecbe0f65f3492c8", false: "56165ed4a7e242b3"} {
 		digest := sha256.New()
 		for seed := range uint64(40) {
