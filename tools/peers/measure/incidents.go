@@ -42,7 +42,7 @@ type incident struct {
 
 func incidents() []incident {
 	return []incident{
-		{title: "power returns to all", hit: 3, signal: syscall.SIGKILL},
+		{title: "all are killed and restarted", hit: 3, signal: syscall.SIGKILL},
 		{title: "one is down, another restarts", down: 1, hit: 1, signal: syscall.SIGTERM},
 		{title: "one is down, another crashes", down: 1, hit: 1, signal: syscall.SIGKILL},
 		{title: "two pause for 1 s", hit: 2, signal: syscall.SIGSTOP},

@@ -72,7 +72,7 @@ func TestIncidentTable(t *testing.T) {
 	const otherKinds = " 0.0 | 0.0 | 0.0 | 0.0 | 0.0 | 0.0 "
 	for _, want := range []string{
 		"200,000 imported keys",
-		"| power returns to all | dynamo | 2.0 |" + otherKinds + "| > 30.0 |\n|  | dynamo, once a quorum listens | 1.0 |" + otherKinds + "| > 15.0 |\n",
+		"| all are killed and restarted | dynamo | 2.0 |" + otherKinds + "| > 30.0 |\n|  | dynamo, once a quorum listens | 1.0 |" + otherKinds + "| > 15.0 |\n",
 		"| two pause for 1 s | dynamo | 2.0 (6 failed) |",
 	} {
 		if !strings.Contains(table, want) {
