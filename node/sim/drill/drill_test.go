@@ -82,7 +82,7 @@ func TestFailedStepStopsClients(t *testing.T) {
 func moduleCache() string { return testenv.ModuleCache() }
 
 func runAll(t *testing.T, drills []Drill, seeds uint64) {
-	drills = testenv.Sample(15, drills) // some of each group
+	drills = testenv.Sample(15, drills)
 	seeds = testenv.Size(1, seeds)
 	logger := slog.New(slog.DiscardHandler)
 	if *trace {
