@@ -20,7 +20,7 @@ const (
 	cachedMode = "large-cached"
 	// defaultLargeMemory is two fifths of the values that each node stores by default.
 	defaultLargeMemory = "400MiB"
-	// cachedMemory is about what a node of etcd or NATS uses for them.
+	// cachedMemory is about what a node of etcd uses for them.
 	cachedMemory = "2300MiB"
 	// largeDurationFactor is the length of a round of half reads, as a multiple of -duration.
 	largeDurationFactor = 4
