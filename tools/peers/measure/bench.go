@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"time"
 )
 
 // bench measures stores in turn.
@@ -49,65 +48,73 @@ func (b *bench) measure(ctx context.Context, modes []mode, rows []contender) {
 	}
 	small := slices.DeleteFunc(slices.Clone(modes), func(m mode) bool { return isLarge(m.name) })
 	b.measureRounds(ctx, small, rows, newDataset(b.Keys, b.ValueBytes))
-	for _, row := range rows {
-		b.measureLargeModes(ctx, row)
-	}
+	b.measureLargeModes(ctx, rows)
 	compare(b.results)
 }
 
-// measureRounds runs the modes that share a data set. It reverses the order of the stores in every
-// other round, so that a steady slowdown of the machine favours none.
+// measureRounds runs the modes that share a data set. The stores of a group run together, and start empty in each
+// round. Every other round reverses their order, so that none always follows the same store.
 func (b *bench) measureRounds(ctx context.Context, modes []mode, rows []contender, data *dataset) {
-	rows = slices.Clone(rows)
 	for round := range b.Rounds {
-		for _, row := range rows {
-			for left := modes; len(left) > 0 && ctx.Err() == nil; {
-				left = b.measureSession(ctx, left, row, data, round)
+		for _, group := range byGroup(rows) {
+			if round%2 == 1 {
+				slices.Reverse(group)
 			}
+			b.measureRound(ctx, modes, group, data, round)
 		}
-		slices.Reverse(rows)
 	}
 }
 
-// measureSession runs modes on one start of a store. A failure ends the session, because the store
-// may be broken; measureSession then returns the modes that are left.
-func (b *bench) measureSession(ctx context.Context, modes []mode, row contender, data *dataset, round int) (left []mode) {
-	var s *session
-	defer func() {
-		if s != nil {
-			b.closeSession(s, row)
+// byGroup splits rows, which are ordered by group, into new slices.
+func byGroup(rows []contender) (groups [][]contender) {
+	for i, row := range rows {
+		if i == 0 || row.group != rows[i-1].group {
+			groups = append(groups, nil)
 		}
-	}()
-	for i, m := range modes {
-		at := b.resultIndex(m.name, row)
-		if at < 0 {
-			continue // the mode does not support the store
-		}
-		begin := time.Now()
-		var f figures
-		var err error
-		if s == nil {
-			s, err = b.openSession(ctx, row, data)
-		}
-		if err == nil {
-			err = s.use(ctx, keyspace{name: plainKeyspace})
-		}
-		if err == nil {
-			f, err = m.run(ctx, s)
-		}
-		if ctx.Err() != nil {
-			return nil // interrupted
-		}
-		if err != nil {
-			b.recordFailure(m.name, row, round, err)
-			return modes[i+1:]
-		}
-		b.results[at].Rounds[round] = f
-		perRound := m.tables[0].perRound
-		fmt.Fprintf(b.progress, "%s, round %d of %d, %s: %.1f %s (took %.1f s, of which %.1f s to settle)\n",
-			m.name, round+1, b.Rounds, row.name, f[perRound], perRound, time.Since(begin).Seconds(), f[settleSeconds])
+		last := len(groups) - 1
+		groups[last] = append(groups[last], row)
 	}
-	return nil
+	return groups
+}
+
+// measureRound runs one round of each mode. The stores take turns within a mode, and keep running for the next.
+func (b *bench) measureRound(ctx context.Context, modes []mode, rows []contender, data *dataset, round int) {
+	sessions := make([]*session, len(rows)) // nil for a store that is not running
+	stop := func(i int) {
+		if sessions[i] != nil {
+			b.closeSession(sessions[i], rows[i])
+			sessions[i] = nil
+		}
+	}
+	for _, m := range modes {
+		takeTurns(len(rows), func(i int, yield func()) {
+			at := b.resultIndex(m.name, rows[i])
+			if at < 0 || ctx.Err() != nil {
+				return // the mode does not support the store, or the run was interrupted
+			}
+			var f figures
+			var err error
+			if sessions[i] == nil {
+				sessions[i], err = b.openSession(ctx, rows[i], data)
+			}
+			if err == nil {
+				f, err = sessions[i].runMode(ctx, m, yield)
+			}
+			switch {
+			case ctx.Err() != nil: // interrupted
+			case err != nil:
+				b.recordFailure(m.name, rows[i], round, err)
+				stop(i) // the store may be broken, so the next mode starts a new one
+			default:
+				b.results[at].Rounds[round] = f
+				perRound := m.tables[0].perRound
+				fmt.Fprintf(b.progress, "%s, round %d of %d, %s: %.1f %s\n", m.name, round+1, b.Rounds, rows[i].name, f[perRound], perRound)
+			}
+		})
+	}
+	for i := range rows {
+		stop(i)
+	}
 }
 
 // resultIndex returns -1 if the mode was not chosen, or does not support the store.

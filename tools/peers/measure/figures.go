@@ -30,6 +30,8 @@ const (
 	mergedPercent  metric = "merged_reads_percent"
 	settleSeconds  metric = "settle_seconds"
 
+	backgroundPercent metric = "server_cpu_between_turns_percent"
+
 	saturatedPutsPerSecond metric = "saturated_puts_per_second"
 	offeredPutsPerSecond   metric = "offered_puts_per_second"
 

@@ -2,7 +2,6 @@ package measure
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -10,10 +9,8 @@ import (
 )
 
 // This file has the modes large and large-cached, which differ only in dynamo's memory. Loading their keys takes
-// minutes, and the stores do not fit into memory together. So each store is loaded once, and runs all its rounds
-// before the next one starts.
-//
-// A round begins with idle servers and ends when they are idle again, so it includes the compactions that it causes.
+// minutes, so each store is loaded once for all its rounds. The stores rarely fit into memory together, so they run
+// one after the other, unless -large-together is set.
 
 const (
 	largeMode  = "large"
@@ -30,45 +27,55 @@ const (
 
 func isLarge(mode string) bool { return mode == largeMode || mode == cachedMode }
 
-// measureLargeModes runs the chosen ones of both modes on a store. They are the same for a store other than
-// dynamo, which therefore runs only once.
-func (b *bench) measureLargeModes(ctx context.Context, row contender) {
-	b.measureLarge(ctx, largeMode, row)
-	large, cached := b.resultIndex(largeMode, row), b.resultIndex(cachedMode, row)
-	if _, isDynamo := row.open().(*dynamoStore); !isDynamo && large >= 0 && cached >= 0 {
-		b.results[cached].Rounds = b.results[large].Rounds
+// measureLargeModes runs the chosen ones of both modes.
+func (b *bench) measureLargeModes(ctx context.Context, rows []contender) {
+	if b.LargeTogether {
+		b.measureLarge(ctx, largeMode, rows...)
+		b.measureLarge(ctx, cachedMode, rows...)
 		return
 	}
-	b.measureLarge(ctx, cachedMode, row)
+	for _, row := range rows {
+		b.measureLarge(ctx, largeMode, row)
+		large, cached := b.resultIndex(largeMode, row), b.resultIndex(cachedMode, row)
+		// The modes are the same for a store other than dynamo, which therefore runs only once.
+		if _, isDynamo := row.open().(*dynamoStore); !isDynamo && large >= 0 && cached >= 0 {
+			b.results[cached].Rounds = b.results[large].Rounds
+			continue
+		}
+		b.measureLarge(ctx, cachedMode, row)
+	}
 }
 
-// measureLarge runs all rounds of a mode on one store. A failure discards them all.
-func (b *bench) measureLarge(ctx context.Context, mode string, row contender) {
-	at := b.resultIndex(mode, row)
-	if at < 0 || ctx.Err() != nil {
-		return
-	}
-	open := row.open
-	row.open = func() store { return b.configureLarge(open(), mode, row.name) }
-	var rounds []figures
-	s, err := b.openSession(ctx, row, newJSONDataset(b.LargeKeys, b.ValueBytes))
-	if err == nil {
-		defer b.closeSession(s, row)
-		rounds, err = s.largeRounds(ctx, mode+", "+row.name)
-	}
-	if ctx.Err() != nil {
-		return // interrupted
-	}
-	if err != nil {
-		b.recordFailure(mode, row, 0, err)
-		return
-	}
-	b.results[at].Rounds = rounds
+// measureLarge runs all rounds of a mode on stores that take turns. A failure discards all rounds of its store.
+func (b *bench) measureLarge(ctx context.Context, mode string, rows ...contender) {
+	takeTurns(len(rows), func(i int, yield func()) {
+		row := rows[i]
+		at := b.resultIndex(mode, row)
+		if at < 0 || ctx.Err() != nil {
+			return
+		}
+		row.open = func() store { return b.configureLarge(rows[i].open(), mode, row.name, len(rows)) }
+		var rounds []figures
+		s, err := b.openSession(ctx, row, newJSONDataset(b.LargeKeys, b.ValueBytes))
+		if err == nil {
+			defer b.closeSession(s, row)
+			s.yield = yield
+			rounds, err = s.largeRounds(ctx, mode+", "+row.name)
+		}
+		if ctx.Err() != nil {
+			return // interrupted
+		}
+		if err != nil {
+			b.recordFailure(mode, row, 0, err)
+			return
+		}
+		b.results[at].Rounds = rounds
+	})
 }
 
 // configureLarge adjusts a store before its start. Only dynamo gets a memory limit. The others keep an index of
 // all keys in memory and size no cache by GOMEMLIMIT, so it would only make them collect garbage more often.
-func (b *bench) configureLarge(s store, mode, name string) store {
+func (b *bench) configureLarge(s store, mode, name string, storesInTurn int) store {
 	switch s := s.(type) {
 	case *dynamoStore:
 		s.memory = b.memoryIn(mode)
@@ -79,7 +86,7 @@ func (b *bench) configureLarge(s store, mode, name string) store {
 	case *etcdStore:
 		// A compaction visits every key, so at the usual interval etcd would compact all the time.
 		// With this one, it compacts once during the rounds of half reads.
-		s.retention = time.Duration(b.Rounds) * b.LargeDuration
+		s.retention = time.Duration(storesInTurn*b.Rounds) * b.LargeDuration
 	}
 	return s
 }
@@ -91,9 +98,10 @@ func (s *session) largeRounds(ctx context.Context, name string) ([]figures, erro
 		return nil, fmt.Errorf("failed to write the keys: %w", err)
 	}
 	fmt.Fprintf(s.progress, "%s: loaded %.0f keys/s (and took %.1f s to settle)\n", name, load[batchKeysPerSecond], load[settleSeconds])
+	s.yield() // the other stores load their keys
 
 	keys := uniform(s.data.keys)
-	rounds, err := s.settledRounds(ctx, "half-reads", s.LargeDuration, s.data.mixed(s.Reads, keys))
+	rounds, err := s.measureRounds(ctx, name, "half-reads", s.LargeDuration, s.data.mixed(s.Reads, keys))
 	if err != nil {
 		return nil, err
 	}
@@ -103,14 +111,14 @@ func (s *session) largeRounds(ctx context.Context, name string) ([]figures, erro
 		return rounds, nil
 	}
 
-	puts, err := s.measureSide(ctx, s.data.mixed(0, keys))
+	puts, err := s.measureTurns(ctx, s.clients, s.sideDuration(), s.data.mixed(0, keys))
 	if err != nil {
 		return nil, err
 	}
 	rounds[0][cpuPerPut] = puts[cpuPerOp]
 	rounds[0][failedRequests] += puts[failedRequests]
 
-	reads, err := s.settledRounds(ctx, "reads", s.Duration, s.data.mixed(1, keys))
+	reads, err := s.measureRounds(ctx, name, "reads", s.Duration, s.data.mixed(1, keys))
 	if err != nil {
 		return nil, err
 	}
@@ -143,11 +151,13 @@ func (s *session) measureInitialLoad(ctx context.Context) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := figures{failedRequests: float64(failed)}
-	if err := s.settle(ctx, f); err != nil {
+	waited, err := s.settle(ctx)
+	if err != nil {
 		return nil, err
 	}
-	f.divide(batchKeysPerSecond, float64(s.data.keys), (elapsed + busyTime(f)).Seconds())
+	busy := max(waited-settleWindow, 0) // the last window was idle
+	f := figures{failedRequests: float64(failed), settleSeconds: waited.Seconds()}
+	f.divide(batchKeysPerSecond, float64(s.data.keys), (elapsed + busy).Seconds())
 	after, err := s.store.usage()
 	if err != nil {
 		return nil, err
@@ -156,35 +166,20 @@ func (s *session) measureInitialLoad(ctx context.Context) (figures, error) {
 	return f, nil
 }
 
-// busyTime returns for how long the servers were busy during the one call of settle that f has recorded.
-func busyTime(f figures) time.Duration {
-	return max(time.Duration(f[settleSeconds]*float64(time.Second))-settleWindow, 0)
-}
-
-// settledRounds warms the store up for a quarter of a round, and then measures all rounds of one load.
-func (s *session) settledRounds(ctx context.Context, load string, each time.Duration, do step) ([]figures, error) {
-	if err := closedLoop(ctx, s.clients, each/4, do).wrong; err != nil {
+// measureRounds warms the store up for a quarter of a round, and then measures all rounds of one load.
+func (s *session) measureRounds(ctx context.Context, name, load string, each time.Duration, do step) ([]figures, error) {
+	if err := s.warmUp(ctx, s.clients, each/4, do); err != nil {
 		return nil, fmt.Errorf("%s: %w", load, err)
-	}
-	if err := s.settle(ctx, figures{}); err != nil {
-		return nil, err
 	}
 	waitForProfile := s.startProfile(ctx, load, time.Duration(s.Rounds)*each)
 	defer waitForProfile()
 	var rounds []figures
 	for round := 1; round <= s.Rounds; round++ {
-		f := figures{}
-		var settleErr error
-		_, err := s.measureLoad(f, func() traffic {
-			t := closedLoop(ctx, s.clients, each, do)
-			settleErr = s.settle(ctx, f)
-			t.elapsed += busyTime(f)
-			return t
-		})
-		if err := errors.Join(err, settleErr); err != nil {
+		f, err := s.measureTurns(ctx, s.clients, each, do)
+		if err != nil {
 			return nil, fmt.Errorf("%s, round %d: %w", load, round, err)
 		}
-		fmt.Fprintf(s.progress, "  %s, round %d of %d: %.1f %s\n", load, round, s.Rounds, f[opsPerSecond], opsPerSecond)
+		fmt.Fprintf(s.progress, "%s: %s, round %d of %d: %.1f %s\n", name, load, round, s.Rounds, f[opsPerSecond], opsPerSecond)
 		rounds = append(rounds, f)
 	}
 	return rounds, nil

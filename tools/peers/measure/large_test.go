@@ -60,8 +60,8 @@ func TestLargeSettingsOfStores(t *testing.T) {
 			t.Fatalf("parse(%q) = %+v, %v; want the modes mixed and large, with a million keys", args, o, err)
 		}
 		b, nodes, members := bench{settings: o.settings}, &dynamoStore{}, &etcdStore{}
-		b.configureLarge(nodes, largeMode, "dynamo")
-		b.configureLarge(members, largeMode, "etcd")
+		b.configureLarge(nodes, largeMode, "dynamo", 1)
+		b.configureLarge(members, largeMode, "etcd", 1)
 		if nodes.memory != wantMemory || members.retention != 3*time.Minute {
 			t.Errorf("%q: memory %s and retention %s, want %s and 3m", args, nodes.memory, members.retention, wantMemory)
 		}

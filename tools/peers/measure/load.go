@@ -155,6 +155,7 @@ type traffic struct {
 	err           error // the first error of one of the clients
 	wrong         error // the same for errWrong
 	elapsed       time.Duration
+	clientCPU     time.Duration
 }
 
 func (t *traffic) ops() int { return len(t.reads) + len(t.writes) }
@@ -188,20 +189,29 @@ func (t *traffic) add(read bool, latency time.Duration, err error) {
 	}
 }
 
+// merge adds the requests and times of other to t.
+func (t *traffic) merge(other traffic) {
+	t.reads = append(t.reads, other.reads...)
+	t.writes = append(t.writes, other.writes...)
+	t.failed += other.failed
+	t.err = cmp.Or(t.err, other.err)
+	t.wrong = cmp.Or(t.wrong, other.wrong)
+	t.elapsed += other.elapsed
+	t.clientCPU += other.clientCPU
+}
+
 // runClients runs the clients concurrently and combines their results.
 func runClients(clients []*client, run func(c *client, t *traffic)) traffic {
 	parts := make([]traffic, len(clients))
-	begin := time.Now()
+	begin, cpu := time.Now(), ownCPU()
 	var wg sync.WaitGroup
 	for i, c := range clients {
 		wg.Go(func() { run(c, &parts[i]) })
 	}
 	wg.Wait()
-	sum := traffic{elapsed: time.Since(begin)}
+	sum := traffic{elapsed: time.Since(begin), clientCPU: ownCPU() - cpu}
 	for _, p := range parts {
-		sum.reads, sum.writes = append(sum.reads, p.reads...), append(sum.writes, p.writes...)
-		sum.failed += p.failed
-		sum.err, sum.wrong = cmp.Or(sum.err, p.err), cmp.Or(sum.wrong, p.wrong)
+		sum.merge(p)
 	}
 	return sum
 }

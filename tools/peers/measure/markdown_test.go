@@ -103,6 +103,25 @@ func TestRatioIsTheQuotientOfThePrintedRates(t *testing.T) {
 	}
 }
 
+func TestLargeRunsOfDifferentPairsKeepTheirLines(t *testing.T) {
+	pair := func(other string, base, rate float64) report {
+		r := report{Settings: settings{Rounds: 1, LargeKeys: 1000, LargeTogether: true}, Results: []result{
+			{Mode: cachedMode, Group: synced, Store: "dynamo", Rounds: []figures{{opsPerSecond: base}}},
+			{Mode: cachedMode, Group: synced, Store: other, Rounds: []figures{{opsPerSecond: rate}}},
+		}}
+		compare(r.Results)
+		return r
+	}
+	got := markdown([]report{pair("etcd", 1, 1), pair("etcd", 600, 300), pair("nats-sync", 400, 500)})
+	want := `| --- | --- | --- | --- |
+| half reads, 1,000 keys | 600 | 300; 2.00× | |
+| half reads, 1,000 keys | 400 | | 500; 0.80× |
+`
+	if !strings.HasSuffix(got, want) {
+		t.Errorf("got\n%swant it to end with\n%s", got, want)
+	}
+}
+
 func TestBadSavedRunsAndPages(t *testing.T) {
 	good := savedRun(t, 1000, result{Mode: "mixed", Group: synced, Store: "dynamo", Rounds: []figures{{opsPerSecond: 1}, {opsPerSecond: 1}}})
 	for _, args := range [][]string{

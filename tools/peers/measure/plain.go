@@ -18,11 +18,7 @@ func mixedLoad(ctx context.Context, s *session) (figures, error) {
 	}
 
 	// The reads come first. After overwrites, they would pay for compactions that start seconds later.
-	reads := s.data.mixed(1, uniform(s.data.keys))
-	if err := s.warmUp(ctx, figures{}, s.clients, reads); err != nil {
-		return nil, err
-	}
-	gets, err := s.measureSide(ctx, reads)
+	gets, err := s.settleAndMeasure(ctx, s.clients, s.sideDuration(), s.data.mixed(1, uniform(s.data.keys)))
 	if err != nil {
 		return nil, err
 	}
@@ -78,15 +74,26 @@ func pacedWrites(ctx context.Context, s *session) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := figures{saturatedPutsPerSecond: saturated[opsPerSecond], offeredPutsPerSecond: saturated[opsPerSecond] / 2}
-	if err := s.settle(ctx, f); err != nil {
+	waited, err := s.settle(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if _, err := s.measureLoad(f, func() traffic {
-		return openLoop(ctx, s.clients, f[offeredPutsPerSecond], s.Duration, s.data.mixed(0, uniform(s.data.keys)))
+	// This load is a single turn, because pauses would hide the slow answers that it looks for.
+	offered := saturated[opsPerSecond] / 2
+	var paced sample
+	if err := s.measureTurn(ctx, &paced, func() traffic {
+		return openLoop(ctx, s.clients, offered, s.Duration, s.data.mixed(0, uniform(s.data.keys)))
 	}); err != nil {
 		return nil, err
 	}
+	f, err := s.summarize(paced)
+	if err != nil {
+		return nil, err
+	}
+	f[settleSeconds] = waited.Seconds()
+	f[saturatedPutsPerSecond] = saturated[opsPerSecond]
+	f[offeredPutsPerSecond] = offered
+	f[opsPerSecond] = paced.perSecond() // the schedule sets the rate, so background work does not lower it
 	f[cpuPerPut] = f[cpuPerOp]
 	f.divide(writeTail, f[writeP999], f[writeP50])
 	return f, nil
@@ -104,16 +111,11 @@ func batchesAndSingles(ctx context.Context, s *session) (figures, error) {
 		}
 		f[singleKeysPerSecond], f[cpuPerPut], f[failedRequests] = singles[opsPerSecond], singles[cpuPerOp], singles[failedRequests]
 	}
-	// Loading the keys in batches was the warm-up.
-	if err := s.settle(ctx, f); err != nil {
-		return nil, err
-	}
-	batches := figures{}
-	if _, err := s.measureLoad(batches, func() traffic {
-		return closedLoop(ctx, s.clients[:min(s.BatchClients, len(s.clients))], s.Duration, s.data.batches())
-	}); err != nil {
+	batches, err := s.settleAndMeasure(ctx, s.clients[:min(s.BatchClients, len(s.clients))], s.Duration, s.data.batches())
+	if err != nil {
 		return nil, fmt.Errorf("batches: %w", err)
 	}
+	f[settleSeconds] = batches[settleSeconds]
 	f[failedRequests] += batches[failedRequests]
 	f[peakMemory] = batches[peakMemory]
 	f[batchKeysPerSecond] = batches[opsPerSecond] * batchKeys

@@ -1,5 +1,5 @@
 // Package measure benchmarks stores and compares the results. Start at Main: in each round, a bench
-// starts every store and runs the modes on it. A report has the medians, and prints them as a table.
+// starts the stores, which take turns in each mode. A report has the medians, and prints them as a table.
 // The Markdown tables and the chart of the documentation are made from one or more reports.
 package measure
 
@@ -116,6 +116,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	f.IntVar(&o.Keys, "keys", 20000, "number of keys")
 	f.IntVar(&o.CartHistory, "cart-history", 32, "writes to each of dynamo's carts before the measurement; a record holds up to 32 earlier versions")
 	f.IntVar(&o.LargeKeys, "large-keys", 1_000_000, "number of keys in the mode large")
+	f.BoolVar(&o.LargeTogether, "large-together", false, "let the stores of the modes large and large-cached take turns; all must fit into memory together")
 	f.IntVar(&o.ValueBytes, "value-bytes", 1024, "size of a value")
 	f.StringVar(&o.output, "o", "table", "output `format`: table, json or markdown")
 	from := f.String("from", "", "measure nothing, and read the results from these comma-separated `files` of -o json")

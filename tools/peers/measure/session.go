@@ -16,6 +16,7 @@ type session struct {
 	dir      string
 	clients  []*client
 	progress io.Writer
+	yield    func() // lets the other stores have their turns; see takeTurns
 
 	data   *dataset
 	loaded bool    // the store has every key of data
@@ -56,6 +57,15 @@ func (s *session) close() (err error) {
 		time.Sleep(100 * time.Millisecond)
 	}
 	return err
+}
+
+// runMode runs one round of a mode, in turns with other stores.
+func (s *session) runMode(ctx context.Context, m mode, yield func()) (figures, error) {
+	s.yield = yield
+	if err := s.use(ctx, keyspace{name: plainKeyspace}); err != nil {
+		return nil, err
+	}
+	return m.run(ctx, s)
 }
 
 // use directs dynamo's clients to a keyspace, and creates it if it has rules. Other stores have one
@@ -108,20 +118,27 @@ const (
 )
 
 // settle waits until the servers have finished the background work of earlier writes, such as
-// compactions, but no longer than the limit.
-func (s *session) settle(ctx context.Context, f figures) error {
+// compactions. It returns the time that it has waited.
+func (s *session) settle(ctx context.Context) (time.Duration, error) {
+	begin := time.Now()
+	err := s.waitUntilIdle(ctx, settleWindow)
+	return time.Since(begin), err
+}
+
+// waitUntilIdle waits until the servers have been idle for a window, but no longer than the limit.
+func (s *session) waitUntilIdle(ctx context.Context, window time.Duration) error {
 	begin := time.Now()
 	before, err := s.store.usage()
 	if err != nil || s.Settle == 0 {
 		return err
 	}
 	for ctx.Err() == nil {
-		pause(ctx, settleWindow)
+		pause(ctx, window)
 		after, err := s.store.usage()
 		if err != nil {
 			return err
 		}
-		cores := float64(after.cpu-before.cpu) / float64(settleWindow)
+		cores := float64(after.cpu-before.cpu) / float64(window)
 		if cores < idleCores {
 			break
 		}
@@ -131,65 +148,44 @@ func (s *session) settle(ctx context.Context, f figures) error {
 		}
 		before = after
 	}
-	f[settleSeconds] += time.Since(begin).Seconds()
 	return nil
 }
 
 // sideDuration is the length of the loads that only explain a mode's main figure.
 func (s *session) sideDuration() time.Duration { return s.Duration / 4 }
 
-// warmUp lets the store settle, and then runs a load without measuring it.
-func (s *session) warmUp(ctx context.Context, f figures, clients []*client, do step) error {
-	if err := s.settle(ctx, f); err != nil {
+// warmUpDuration is the length of the warm-up of a load on the small data set.
+func (s *session) warmUpDuration() time.Duration { return s.Duration / 15 }
+
+// warmUp runs a closed loop without measuring it. It is a turn of its own, so that all stores are ready before the
+// first measured turn of any.
+func (s *session) warmUp(ctx context.Context, clients []*client, d time.Duration, do step) error {
+	if err := closedLoop(ctx, clients, d, do).wrong; err != nil {
 		return err
 	}
-	return closedLoop(ctx, clients, s.Duration/15, do).wrong
+	return s.endTurn(ctx)
 }
 
-// measureSteps measures all clients in a closed loop, after a warm-up.
+// measureSteps measures all clients in a closed loop for one round.
 func (s *session) measureSteps(ctx context.Context, do step) (figures, error) {
-	f := figures{}
-	if err := s.warmUp(ctx, f, s.clients, do); err != nil {
+	return s.settleAndMeasure(ctx, s.clients, s.Duration, do)
+}
+
+// settleAndMeasure lets the store settle and warms it up. It then measures a closed loop that runs for d.
+func (s *session) settleAndMeasure(ctx context.Context, clients []*client, d time.Duration, do step) (figures, error) {
+	waited, err := s.settle(ctx)
+	if err != nil {
 		return nil, err
 	}
-	_, err := s.measureLoad(f, func() traffic { return closedLoop(ctx, s.clients, s.Duration, do) })
-	return f, err
-}
-
-// measureLoad runs a load and records its rate, latencies and costs in f.
-func (s *session) measureLoad(f figures, load func() traffic) (traffic, error) {
-	before, err := s.store.usage()
+	if err := s.warmUp(ctx, clients, s.warmUpDuration(), do); err != nil {
+		return nil, err
+	}
+	f, err := s.measureTurns(ctx, clients, d, do)
 	if err != nil {
-		return traffic{}, err
+		return nil, err
 	}
-	own := ownCPU()
-	t := load()
-	own = ownCPU() - own
-	after, err := s.store.usage()
-	if err != nil {
-		return t, err
-	}
-	if err := t.check(); err != nil {
-		return t, err
-	}
-	if t.err != nil {
-		fmt.Fprintf(s.progress, "WARNING: %d requests failed, such as: %v\n", t.failed, t.err)
-	}
-	f[failedRequests] += float64(t.failed)
-	f[opsPerSecond] = t.perSecond()
-	f.divide(cpuPerOp, micros(after.cpu-before.cpu), float64(t.ops()))
-	f.divide(clientCPUPerOp, micros(own), float64(t.ops()))
-	f[peakMemory] = float64(after.peakBytes) / (1 << 20)
-	f.latencies(t.reads, readP50, readP99, readP999)
-	f.latencies(t.writes, writeP50, writeP99, writeP999)
-	return t, nil
-}
-
-// measureSide measures a short load on a store that is warm.
-func (s *session) measureSide(ctx context.Context, do step) (figures, error) {
-	f := figures{}
-	_, err := s.measureLoad(f, func() traffic { return closedLoop(ctx, s.clients, s.sideDuration(), do) })
-	return f, err
+	f[settleSeconds] = waited.Seconds()
+	return f, nil
 }
 
 // putsAlone measures single PUTs of the data set's keys, once for all modes that need the result.
@@ -197,11 +193,7 @@ func (s *session) putsAlone(ctx context.Context) (figures, error) {
 	if s.puts != nil {
 		return s.puts, nil
 	}
-	puts := s.data.mixed(0, uniform(s.data.keys))
-	if err := s.warmUp(ctx, figures{}, s.clients, puts); err != nil {
-		return nil, err
-	}
-	f, err := s.measureSide(ctx, puts)
+	f, err := s.measureSteps(ctx, s.data.mixed(0, uniform(s.data.keys)))
 	if err == nil {
 		s.puts = f
 	}

@@ -89,6 +89,11 @@ func (m *memoryStore) replace(_ context.Context, e entry, old version) (version,
 
 // runModes runs one round of the named modes on m, whether they support it or not.
 func runModes(t *testing.T, m *memoryStore, names string) *bench {
+	return runModesOn(t, names, m)
+}
+
+// runModesOn is like runModes for several stores of one group.
+func runModesOn(t *testing.T, names string, stores ...store) *bench {
 	o, err := parse(strings.Fields("-rounds 1 -duration 2s -clients 16 -keys 1000 -large-keys 2000 -value-bytes 200 -modes "+names), io.Discard)
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +103,11 @@ func runModes(t *testing.T, m *memoryStore, names string) *bench {
 		chosen[i].supports = anyStore
 	}
 	b := &bench{settings: o.settings, data: t.TempDir(), progress: io.Discard}
-	b.measure(t.Context(), chosen, []contender{{name: "memory", group: synced, open: func() store { return m }}})
+	var rows []contender
+	for i, s := range stores {
+		rows = append(rows, contender{name: fmt.Sprint("memory", i), group: synced, open: func() store { return s }})
+	}
+	b.measure(t.Context(), chosen, rows)
 	return b
 }
 
@@ -162,9 +171,8 @@ func TestSettleWaitsForIdleServers(t *testing.T) {
 	}{{0, time.Minute, 0.5}, {3 * time.Second, time.Minute, 3.5}, {time.Hour, 10 * time.Second, 10}, {time.Hour, 0, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			s := session{settings: settings{Settle: c.limit}, store: &memoryStore{busyUntil: time.Now().Add(c.busy)}, progress: io.Discard}
-			f := figures{}
-			if err := s.settle(t.Context(), f); err != nil || f[settleSeconds] != c.want {
-				t.Errorf("busy for %v, limit %v: waited %v s, %v; want %v s", c.busy, c.limit, f[settleSeconds], err, c.want)
+			if waited, err := s.settle(t.Context()); err != nil || waited.Seconds() != c.want {
+				t.Errorf("busy for %v, limit %v: waited %v, %v; want %v s", c.busy, c.limit, waited, err, c.want)
 			}
 		})
 	}

@@ -29,6 +29,8 @@ type settings struct {
 	// The mode large uses these instead of Duration and Memory. Saved reports may lack them.
 	LargeDuration time.Duration `json:"large_duration_ns,omitempty"`
 	LargeMemory   string        `json:"large_memory,omitempty"`
+	// LargeTogether keeps all stores of the large modes running, so that they take turns.
+	LargeTogether bool `json:"large_together,omitempty"`
 }
 
 // memoryIn returns the memory limit of each dynamo node in a mode, or "" for none.

@@ -94,9 +94,10 @@ func inBothGroups(lines []line) (both []line) {
 }
 
 // collect gives each line the results of the last run that has its figure, and drops the lines that no
-// run has. A line never mixes runs, because only ratios within a run mean anything.
+// run has. A line never mixes runs, because only ratios within a run mean anything. It appears several times
+// if runs complement each other.
 func collect(reports []report, lines func(settings) []line) []line {
-	found := lines(settings{})
+	found := make([][]line, len(lines(settings{})))
 	for _, r := range reports {
 		for i, l := range lines(r.Settings) {
 			l.settings = r.Settings
@@ -109,11 +110,19 @@ func collect(reports []report, lines func(settings) []line) []line {
 				}
 			}
 			if measured {
-				found[i] = l
+				found[i] = append(slices.DeleteFunc(found[i], l.replaces), l)
 			}
 		}
 	}
-	return slices.DeleteFunc(found, func(l line) bool { return l.results == nil })
+	return slices.Concat(found...)
+}
+
+// replaces reports whether l outdates the same line of an earlier run. Few stores fit into memory with
+// -large-together, so such runs complement each other if their stores differ.
+func (l line) replaces(earlier line) bool {
+	together := isLarge(l.mode) && l.settings.LargeTogether && earlier.settings.LargeTogether
+	sameStores := slices.EqualFunc(l.results, earlier.results, func(a, b result) bool { return a.Store == b.Store })
+	return sameStores || !together
 }
 
 // complete reports whether every round has succeeded. The documentation shows no other results.

@@ -146,9 +146,11 @@ func (c *client) anyCart(count int) int {
 	return c.number*cartsPerClient + c.rnd.IntN(cartsPerClient)
 }
 
+func cartKeyspace(name string) keyspace { return keyspace{name: name + "s", rules: cartRules} }
+
 // prepareCarts returns the ledger for new carts. In dynamo, it gives each of them a history.
 func prepareCarts(ctx context.Context, s *session, name string) (*ledger, error) {
-	if err := s.use(ctx, keyspace{name: name + "s", rules: cartRules}); err != nil {
+	if err := s.use(ctx, cartKeyspace(name)); err != nil {
 		return nil, err
 	}
 	count := len(s.clients) * cartsPerClient
@@ -192,7 +194,7 @@ func cartsByOperation(ctx context.Context, s *session) (figures, error) {
 	})
 }
 
-// carts has clients add items to shopping carts. dynamo then repeats the load without merges.
+// carts has clients add items to shopping carts. dynamo then compares the load with one without merges.
 func carts(ctx context.Context, s *session) (figures, error) {
 	count := len(s.clients) * cartsPerClient
 	shop := func(l *ledger) step {
@@ -210,16 +212,27 @@ func carts(ctx context.Context, s *session) (figures, error) {
 		return f, err
 	}
 
+	withMerges := inKeyspace(cartKeyspace("cart"), shop(l))
 	// The last write wins here, so updates are lost and there is no result to check.
-	if err := s.use(ctx, keyspace{name: plainKeyspace}); err != nil {
-		return nil, err
+	withoutMerges := inKeyspace(keyspace{name: plainKeyspace}, shop(newLedger(cartDocument("cart"), count)))
+	if err := s.warmUp(ctx, s.clients, s.warmUpDuration(), withoutMerges); err != nil {
+		return nil, fmt.Errorf("plain keyspace: %w", err)
 	}
-	plain, err := s.measureSteps(ctx, shop(newLedger(cartDocument("cart"), count)))
+	both, err := s.measureAlternately(ctx, s.clients, s.Duration, withMerges, withoutMerges)
 	if err != nil {
 		return nil, fmt.Errorf("plain keyspace: %w", err)
 	}
+	merged, plain := both[0], both[1]
 	f[plainOpsPerSecond], f[plainCPUPerOp] = plain[opsPerSecond], plain[cpuPerOp]
-	f[failedRequests] += plain[failedRequests]
-	f.divide(cpuToPlain, f[cpuPerOp], f[plainCPUPerOp])
+	f[failedRequests] += merged[failedRequests] + plain[failedRequests]
+	f.divide(cpuToPlain, merged[cpuPerOp], plain[cpuPerOp])
 	return f, nil
+}
+
+// inKeyspace returns a step that a client of dynamo takes in the given keyspace.
+func inKeyspace(k keyspace, do step) step {
+	return func(ctx context.Context, c *client) (bool, error) {
+		c.conn.(*dynamoConn).keyspace = k
+		return do(ctx, c)
+	}
 }

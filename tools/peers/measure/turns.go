@@ -1,0 +1,140 @@
+package measure
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"runtime"
+	"time"
+)
+
+// This file lets stores share a machine whose speed changes within seconds. They run at the same time, but only
+// one has a load at any moment, and each load is split into short turns. A slow period then affects all alike.
+
+const (
+	// turnLength is the longest time for which a store has its load before the next store's turn.
+	turnLength = time.Second
+	// turnWindow is the time over which the servers must be idle to end a turn. It is short, because work that
+	// it misses still counts; see measureTurn.
+	turnWindow = 100 * time.Millisecond
+)
+
+// takeTurns runs the jobs 0 to count-1, one at a time. A job calls yield to give each other unfinished job a turn.
+func takeTurns(count int, job func(i int, yield func())) {
+	var queue []func() (struct{}, bool)
+	for i := range count {
+		resume, stop := iter.Pull(func(yield func(struct{}) bool) {
+			job(i, func() { yield(struct{}{}) })
+		})
+		defer stop()
+		queue = append(queue, resume)
+	}
+	for len(queue) > 0 {
+		resume := queue[0]
+		queue = queue[1:]
+		if _, unfinished := resume(); unfinished {
+			queue = append(queue, resume)
+		}
+	}
+}
+
+// endTurn waits until the servers are idle, and then lets the other stores have their turns.
+func (s *session) endTurn(ctx context.Context) error {
+	if err := s.waitUntilIdle(ctx, turnWindow); err != nil {
+		return err
+	}
+	s.yield()
+	return nil
+}
+
+// measureTurns measures a closed loop that runs for d in total.
+func (s *session) measureTurns(ctx context.Context, clients []*client, d time.Duration, do step) (figures, error) {
+	f, err := s.measureAlternately(ctx, clients, d, do)
+	if err != nil {
+		return nil, err
+	}
+	return f[0], nil
+}
+
+// measureAlternately is like measureTurns for several loads, which follow each other turn by turn. Each runs for d.
+func (s *session) measureAlternately(ctx context.Context, clients []*client, d time.Duration, loads ...step) ([]figures, error) {
+	samples := make([]sample, len(loads))
+	turns := (d + turnLength - 1) / turnLength
+	for range turns {
+		for i, do := range loads {
+			err := s.measureTurn(ctx, &samples[i], func() traffic { return closedLoop(ctx, clients, d/turns, do) })
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	var all []figures
+	for _, sum := range samples {
+		f, err := s.summarize(sum)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, f)
+	}
+	return all, nil
+}
+
+// sample is the sum of the turns of one load.
+type sample struct {
+	traffic
+	serverCPU     time.Duration // including backgroundCPU
+	backgroundCPU time.Duration // of the servers, between their turns
+	peakBytes     int
+}
+
+// measureTurn runs one turn of a load and adds it to sum. All work of the servers until their next turn is part of it.
+func (s *session) measureTurn(ctx context.Context, sum *sample, load func() traffic) error {
+	atStart, err := s.store.usage()
+	if err != nil {
+		return err
+	}
+	sum.merge(load())
+	afterLoad, err := s.store.usage()
+	if err != nil {
+		return err
+	}
+	if err := s.endTurn(ctx); err != nil {
+		return err
+	}
+	atEnd, err := s.store.usage()
+	if err != nil {
+		return err
+	}
+	sum.serverCPU += atEnd.cpu - atStart.cpu
+	sum.backgroundCPU += atEnd.cpu - afterLoad.cpu
+	sum.peakBytes = atEnd.peakBytes
+	return ctx.Err()
+}
+
+// sustainedRate returns the operations per second. Without pauses, the background work would have competed with the
+// requests, so the time that it needs on all cores is added to the time of the turns.
+func (m *sample) sustainedRate() float64 {
+	background := m.backgroundCPU / time.Duration(runtime.NumCPU())
+	return float64(m.ops()) / (m.elapsed + background).Seconds()
+}
+
+// summarize returns the rate, latencies and costs of a load.
+func (s *session) summarize(sum sample) (figures, error) {
+	if err := sum.check(); err != nil {
+		return nil, err
+	}
+	if sum.err != nil {
+		fmt.Fprintf(s.progress, "WARNING: %d requests failed, such as: %v\n", sum.failed, sum.err)
+	}
+	f := figures{
+		failedRequests: float64(sum.failed),
+		opsPerSecond:   sum.sustainedRate(),
+		peakMemory:     float64(sum.peakBytes) / (1 << 20),
+	}
+	f.divide(cpuPerOp, micros(sum.serverCPU), float64(sum.ops()))
+	f.divide(clientCPUPerOp, micros(sum.clientCPU), float64(sum.ops()))
+	f.divide(backgroundPercent, 100*micros(sum.backgroundCPU), micros(sum.serverCPU))
+	f.latencies(sum.reads, readP50, readP99, readP999)
+	f.latencies(sum.writes, writeP50, writeP99, writeP999)
+	return f, nil
+}

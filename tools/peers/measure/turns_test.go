@@ -1,0 +1,122 @@
+package measure
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestTakeTurnsUntilTheLastJobEnds(t *testing.T) {
+	var got []string
+	turns := []int{2, 0, 4}
+	takeTurns(len(turns), func(i int, yield func()) {
+		for turn := range turns[i] {
+			got = append(got, fmt.Sprintf("%c%d", 'a'+i, turn))
+			yield()
+		}
+	})
+	if want := "a0 c0 a1 c1 c2 c3"; strings.Join(got, " ") != want {
+		t.Errorf("turns = %v, want %s", got, want)
+	}
+}
+
+// driftingStore runs on a machine that has a third of its speed in every other period of 20 s.
+type driftingStore struct {
+	memoryStore
+	begin time.Time
+}
+
+func (d *driftingStore) dial(context.Context, int) (conn, error) { return d, nil }
+
+func (d *driftingStore) slowDown() {
+	if period := time.Since(d.begin) / (20 * time.Second); period%2 == 1 {
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+func (d *driftingStore) get(ctx context.Context, key string) error {
+	d.slowDown()
+	return d.memoryStore.get(ctx, key)
+}
+
+func (d *driftingStore) put(ctx context.Context, e entry) error {
+	d.slowDown()
+	return d.memoryStore.put(ctx, e)
+}
+
+func TestEqualStoresAreLevelOnADriftingMachine(t *testing.T) {
+	for _, c := range []struct {
+		args   string
+		metric metric
+	}{
+		{"mixed -brief -duration 20s", opsPerSecond},
+		{"batch -duration 20s", singleKeysPerSecond},
+		{"large -large-together -brief -duration 5s", opsPerSecond},
+	} {
+		t.Run(c.args, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := runModesOn(t, c.args+" -rounds 3 -clients 1", &driftingStore{begin: time.Now()}, &driftingStore{begin: time.Now()})
+				if got := b.results[1].Spreads[c.metric]; len(b.failures) > 0 || got.Min < 0.9 || got.Max > 1.1 {
+					t.Errorf("ratios = %+v, want 0.9 to 1.1; failures: %v", got, b.failures)
+				}
+			})
+		})
+	}
+}
+
+// deferringStore works for the given CPU time in the background, 200 ms after the last write of a turn. It looks
+// idle until then, so that work falls into the turn of the next store.
+type deferringStore struct {
+	memoryStore
+	work  time.Duration
+	cpu   atomic.Int64
+	timer *time.Timer // for one client
+}
+
+func (d *deferringStore) dial(context.Context, int) (conn, error) { return d, nil }
+func (d *deferringStore) usage() (usage, error)                   { return usage{cpu: time.Duration(d.cpu.Load())}, nil }
+
+func (d *deferringStore) put(ctx context.Context, e entry) error {
+	if d.timer != nil {
+		d.timer.Stop()
+	}
+	err := d.memoryStore.put(ctx, e)
+	d.timer = time.AfterFunc(200*time.Millisecond, func() { d.cpu.Add(int64(d.work)) })
+	return err
+}
+
+func TestWorkBetweenTurnsLowersOnlyItsStoresRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// The work would occupy all cores for as long as a turn.
+		work := time.Duration(runtime.NumCPU()) * turnLength
+		b := runModesOn(t, "batch -clients 1 -duration 100s", &deferringStore{work: work}, &memoryStore{})
+		deferring, prompt := b.results[0].Medians, b.results[1].Medians
+		if got := math.Round(deferring[singleKeysPerSecond]); got != 50 || prompt[singleKeysPerSecond] != 100 {
+			t.Errorf("%v and %v writes a second, want 50 and 100; failures: %v", got, prompt[singleKeysPerSecond], b.failures)
+		}
+		if got, want := deferring[cpuPerPut], micros(work)/100; math.Abs(got/want-1) > 0.02 {
+			t.Errorf("%v µs of CPU time for a write, want %v", got, want)
+		}
+	})
+}
+
+func TestFailureOfOneStoreLeavesTheOtherRunning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broken, sound := &memoryStore{ignoresConditions: true}, &memoryStore{}
+		b := runModesOn(t, "cas,batch", broken, sound)
+		if len(b.failures) != 1 || broken.starts != 2 || sound.starts != 1 {
+			t.Errorf("%d and %d starts, want 2 and 1; failures: %v", broken.starts, sound.starts, b.failures)
+		}
+		for i, r := range b.results {
+			if r.complete() != (i > 0) {
+				t.Errorf("%s, %s: rounds = %v; want only the first result to be missing", r.Mode, r.Store, r.Rounds)
+			}
+		}
+	})
+}
