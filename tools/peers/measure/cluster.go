@@ -145,12 +145,26 @@ func (c *cluster) usage() (usage, error) {
 		if err != nil {
 			return sum, err
 		}
-		sum.cpu, sum.peakBytes = sum.cpu+cpu, sum.peakBytes+peak
+		sum.cpu += cpu + runningChildrenCPU(p.Pid())
+		sum.peakBytes += peak
 	}
 	return sum, nil
 }
 
-// parseCPU adds up user and system time of a process and of its children, such as Redis forks, from /proc/PID/stat.
+// runningChildrenCPU returns the CPU time of the running children of a process, such as Redis forks.
+// It ignores errors, because a child can end at any moment. Its time is then part of its parent's.
+func runningChildrenCPU(pid int) time.Duration {
+	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
+	var sum time.Duration
+	for child := range strings.FieldsSeq(string(children)) {
+		stat, _ := os.ReadFile("/proc/" + child + "/stat")
+		cpu, _ := parseCPU(string(stat))
+		sum += cpu
+	}
+	return sum
+}
+
+// parseCPU adds up user and system time of a process and of its ended children, from /proc/PID/stat.
 func parseCPU(stat string) (time.Duration, error) {
 	const tick = 10 * time.Millisecond // USER_HZ is 100 on all Linux platforms that Go supports
 	// The command name, in parentheses, may contain any character.

@@ -61,3 +61,22 @@ func TestRestartRunsTheSameCommand(t *testing.T) {
 		}
 	}
 }
+
+// Redis rewrites its files in a child process. If that looked idle, the work would fall into another store's turn.
+func TestUsageIncludesRunningChildProcesses(t *testing.T) {
+	var c cluster
+	defer c.stop()
+	if err := c.run(t.TempDir(), "sh", "-c", "while :; do :; done & wait"); err != nil {
+		t.Fatal(err)
+	}
+	err := c.readyWithin(t.Context(), 10*time.Second, func(context.Context) error {
+		u, err := c.usage()
+		if err == nil && u.cpu < 50*time.Millisecond {
+			return fmt.Errorf("the store has used only %s of CPU time", u.cpu)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -51,18 +51,11 @@ func (d *driftingStore) put(ctx context.Context, e entry) error {
 }
 
 func TestEqualStoresAreLevelOnADriftingMachine(t *testing.T) {
-	for _, c := range []struct {
-		args   string
-		metric metric
-	}{
-		{"mixed -brief -duration 20s", opsPerSecond},
-		{"batch -duration 20s", singleKeysPerSecond},
-		{"large -large-together -brief -duration 5s", opsPerSecond},
-	} {
-		t.Run(c.args, func(t *testing.T) {
+	for _, args := range []string{"mixed -duration 20s", "large -large-together -duration 5s"} {
+		t.Run(args, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := runModesOn(t, c.args+" -rounds 3 -clients 1", &driftingStore{begin: time.Now()}, &driftingStore{begin: time.Now()})
-				if got := b.results[1].Spreads[c.metric]; len(b.failures) > 0 || got.Min < 0.9 || got.Max > 1.1 {
+				b := runModesOn(t, args+" -brief -rounds 3 -clients 1", &driftingStore{begin: time.Now()}, &driftingStore{begin: time.Now()})
+				if got := b.results[1].Spreads[opsPerSecond]; len(b.failures) > 0 || got.Min < 0.9 || got.Max > 1.1 {
 					t.Errorf("ratios = %+v, want 0.9 to 1.1; failures: %v", got, b.failures)
 				}
 			})
@@ -70,23 +63,26 @@ func TestEqualStoresAreLevelOnADriftingMachine(t *testing.T) {
 	}
 }
 
-// deferringStore works for the given CPU time in the background, 200 ms after the last write of a turn. It looks
-// idle until then, so that work falls into the turn of the next store.
+// deferringStore works for the given CPU time in the background, 200 ms after the last request of a turn. It looks
+// idle until then, so that work falls into the turn of the next store. It supports one client.
 type deferringStore struct {
 	memoryStore
 	work  time.Duration
 	cpu   atomic.Int64
-	timer *time.Timer // for one client
+	timer *time.Timer
 }
 
 func (d *deferringStore) dial(context.Context, int) (conn, error) { return d, nil }
-func (d *deferringStore) usage() (usage, error)                   { return usage{cpu: time.Duration(d.cpu.Load())}, nil }
 
-func (d *deferringStore) put(ctx context.Context, e entry) error {
+func (d *deferringStore) usage() (usage, error) {
+	return usage{cpu: time.Duration(d.cpu.Load())}, nil
+}
+
+func (d *deferringStore) get(ctx context.Context, key string) error {
 	if d.timer != nil {
 		d.timer.Stop()
 	}
-	err := d.memoryStore.put(ctx, e)
+	err := d.memoryStore.get(ctx, key)
 	d.timer = time.AfterFunc(200*time.Millisecond, func() { d.cpu.Add(int64(d.work)) })
 	return err
 }
@@ -95,13 +91,13 @@ func TestWorkBetweenTurnsLowersOnlyItsStoresRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// The work would occupy all cores for as long as a turn.
 		work := time.Duration(runtime.NumCPU()) * turnLength
-		b := runModesOn(t, "batch -clients 1 -duration 100s", &deferringStore{work: work}, &memoryStore{})
+		b := runModesOn(t, "ycsb-c -clients 1 -duration 100s", &deferringStore{work: work}, &memoryStore{})
 		deferring, prompt := b.results[0].Medians, b.results[1].Medians
-		if got := math.Round(deferring[singleKeysPerSecond]); got != 50 || prompt[singleKeysPerSecond] != 100 {
-			t.Errorf("%v and %v writes a second, want 50 and 100; failures: %v", got, prompt[singleKeysPerSecond], b.failures)
+		if got := math.Round(deferring[opsPerSecond]); got != 50 || prompt[opsPerSecond] != 100 {
+			t.Errorf("%v and %v reads a second, want 50 and 100; failures: %v", got, prompt[opsPerSecond], b.failures)
 		}
-		if got, want := deferring[cpuPerPut], micros(work)/100; math.Abs(got/want-1) > 0.02 {
-			t.Errorf("%v µs of CPU time for a write, want %v", got, want)
+		if got, want := deferring[cpuPerOp], micros(work)/100; math.Abs(got/want-1) > 0.02 {
+			t.Errorf("%v µs of CPU time for a read, want %v", got, want)
 		}
 	})
 }
