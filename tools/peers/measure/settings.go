@@ -53,6 +53,9 @@ func (s settings) describe(mode string) string {
 		values = "JSON values"
 	}
 	text := fmt.Sprintf("%s, with %d clients and %s of %s bytes", rounds, s.Clients, values, thousands(float64(s.ValueBytes)))
+	if mode == "batch" {
+		text += fmt.Sprintf("; the batches come from %d of the clients", s.BatchClients)
+	}
 	if memory := s.memoryIn(mode); memory != "" {
 		text += ", and " + memory + " for each dynamo node"
 	}
