@@ -47,14 +47,14 @@ func (b *bench) measure(ctx context.Context, modes []mode, rows []contender) {
 		}
 	}
 	small := slices.DeleteFunc(slices.Clone(modes), func(m mode) bool { return isLarge(m.name) })
-	b.measureRounds(ctx, small, rows, newDataset(b.Keys, b.ValueBytes))
+	b.measureSmallModes(ctx, small, rows, newDataset(b.Keys, b.ValueBytes))
 	b.measureLargeModes(ctx, rows)
 	compare(b.results)
 }
 
-// measureRounds runs the modes that share a data set. The stores of a group run together, and start empty in each
+// measureSmallModes runs the modes that share a data set. The stores of a group run together, and start empty in each
 // round. Every other round reverses their order, so that none always follows the same store.
-func (b *bench) measureRounds(ctx context.Context, modes []mode, rows []contender, data *dataset) {
+func (b *bench) measureSmallModes(ctx context.Context, modes []mode, rows []contender, data *dataset) {
 	for round := range b.Rounds {
 		for _, group := range byGroup(rows) {
 			if round%2 == 1 {

@@ -2,9 +2,7 @@ package measure
 
 import (
 	"context"
-	"fmt"
 	"iter"
-	"runtime"
 	"time"
 )
 
@@ -79,14 +77,6 @@ func (s *session) measureAlternately(ctx context.Context, clients []*client, d t
 	return all, nil
 }
 
-// sample is the sum of the turns of one load.
-type sample struct {
-	traffic
-	serverCPU     time.Duration // including backgroundCPU
-	backgroundCPU time.Duration // of the servers, between their turns
-	peakBytes     int
-}
-
 // measureTurn runs one turn of a load and adds it to sum. All work of the servers until their next turn is part of it.
 func (s *session) measureTurn(ctx context.Context, sum *sample, load func() traffic) error {
 	atStart, err := s.store.usage()
@@ -109,32 +99,4 @@ func (s *session) measureTurn(ctx context.Context, sum *sample, load func() traf
 	sum.backgroundCPU += atEnd.cpu - afterLoad.cpu
 	sum.peakBytes = atEnd.peakBytes
 	return ctx.Err()
-}
-
-// sustainedRate returns the operations per second. Without pauses, the background work would have competed with the
-// requests, so the time that it needs on all cores is added to the time of the turns.
-func (m *sample) sustainedRate() float64 {
-	background := m.backgroundCPU / time.Duration(runtime.NumCPU())
-	return float64(m.ops()) / (m.elapsed + background).Seconds()
-}
-
-// summarize returns the rate, latencies and costs of a load.
-func (s *session) summarize(sum sample) (figures, error) {
-	if err := sum.check(); err != nil {
-		return nil, err
-	}
-	if sum.err != nil {
-		fmt.Fprintf(s.progress, "WARNING: %d requests failed, such as: %v\n", sum.failed, sum.err)
-	}
-	f := figures{
-		failedRequests: float64(sum.failed),
-		opsPerSecond:   sum.sustainedRate(),
-		peakMemory:     float64(sum.peakBytes) / (1 << 20),
-	}
-	f.divide(cpuPerOp, micros(sum.serverCPU), float64(sum.ops()))
-	f.divide(clientCPUPerOp, micros(sum.clientCPU), float64(sum.ops()))
-	f.divide(backgroundPercent, 100*micros(sum.backgroundCPU), micros(sum.serverCPU))
-	f.latencies(sum.reads, readP50, readP99, readP999)
-	f.latencies(sum.writes, writeP50, writeP99, writeP999)
-	return f, nil
 }
