@@ -53,19 +53,16 @@ func (b *bench) measure(ctx context.Context, modes []mode, rows []contender) {
 }
 
 // measureSmallModes runs the modes that share a data set. The stores of a group run together, and start empty in each
-// round. Every other round reverses their order, so that none always follows the same store.
+// round.
 func (b *bench) measureSmallModes(ctx context.Context, modes []mode, rows []contender, data *dataset) {
 	for round := range b.Rounds {
 		for _, group := range byGroup(rows) {
-			if round%2 == 1 {
-				slices.Reverse(group)
-			}
 			b.measureRound(ctx, modes, group, data, round)
 		}
 	}
 }
 
-// byGroup splits rows, which are ordered by group, into new slices.
+// byGroup splits rows, which are ordered by group.
 func byGroup(rows []contender) (groups [][]contender) {
 	for i, row := range rows {
 		if i == 0 || row.group != rows[i-1].group {
@@ -87,7 +84,7 @@ func (b *bench) measureRound(ctx context.Context, modes []mode, rows []contender
 		}
 	}
 	for _, m := range modes {
-		takeTurns(len(rows), func(i int, yield func()) {
+		takeTurns(len(rows), uint64(round), func(i int, yield func()) {
 			at := b.resultIndex(m.name, rows[i])
 			if at < 0 || ctx.Err() != nil {
 				return // the mode does not support the store, or the run was interrupted

@@ -48,7 +48,7 @@ func (b *bench) measureLargeModes(ctx context.Context, rows []contender) {
 
 // measureLarge runs all rounds of a mode on stores that take turns. A failure discards all rounds of its store.
 func (b *bench) measureLarge(ctx context.Context, mode string, rows ...contender) {
-	takeTurns(len(rows), func(i int, yield func()) {
+	takeTurns(len(rows), 0, func(i int, yield func()) {
 		row := rows[i]
 		at := b.resultIndex(mode, row)
 		if at < 0 || ctx.Err() != nil {

@@ -3,6 +3,7 @@ package measure
 import (
 	"context"
 	"iter"
+	"math/rand/v2"
 	"time"
 )
 
@@ -17,23 +18,44 @@ const (
 	turnWindow = 100 * time.Millisecond
 )
 
-// takeTurns runs the jobs 0 to count-1, one at a time. A job calls yield to give each other unfinished job a turn.
-func takeTurns(count int, job func(i int, yield func())) {
-	var queue []func() (struct{}, bool)
+// resumeJob runs a job until it yields or ends. It reports whether the job has yielded.
+type resumeJob = func() (struct{}, bool)
+
+// takeTurns runs the jobs 0 to count-1, one at a time. A job calls yield to end its turn. Each unfinished job has one
+// turn in each cycle. The first cycle is in order, and the seed determines the order of the others.
+func takeTurns(count int, seed uint64, job func(i int, yield func())) {
+	var cycle []resumeJob
 	for i := range count {
 		resume, stop := iter.Pull(func(yield func(struct{}) bool) {
 			job(i, func() { yield(struct{}{}) })
 		})
 		defer stop()
-		queue = append(queue, resume)
+		cycle = append(cycle, resume)
 	}
-	for len(queue) > 0 {
-		resume := queue[0]
-		queue = queue[1:]
-		if _, unfinished := resume(); unfinished {
-			queue = append(queue, resume)
+	rnd := rand.New(rand.NewPCG(seed, 0))
+	for len(cycle) > 0 {
+		var next []resumeJob
+		for _, resume := range cycle {
+			if _, yielded := resume(); yielded {
+				next = append(next, resume)
+			}
 		}
+		reorder(next, rnd)
+		cycle = next
 	}
+}
+
+// reorder shuffles a cycle, because a store's delayed work disturbs the turns that follow its own. In a fixed order,
+// it would always disturb the same store. The last job never becomes the first, so two jobs simply alternate.
+func reorder(cycle []resumeJob, rnd *rand.Rand) {
+	if len(cycle) == 0 {
+		return
+	}
+	shuffle := func(jobs []resumeJob) {
+		rnd.Shuffle(len(jobs), func(i, j int) { jobs[i], jobs[j] = jobs[j], jobs[i] })
+	}
+	shuffle(cycle[:len(cycle)-1]) // chooses the first job
+	shuffle(cycle[1:])
 }
 
 // endTurn waits until the servers are idle, and then lets the other stores have their turns.

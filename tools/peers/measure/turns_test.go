@@ -2,27 +2,51 @@ package measure
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"runtime"
-	"strings"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-func TestTakeTurnsUntilTheLastJobEnds(t *testing.T) {
-	var got []string
-	turns := []int{2, 0, 4}
-	takeTurns(len(turns), func(i int, yield func()) {
-		for turn := range turns[i] {
-			got = append(got, fmt.Sprintf("%c%d", 'a'+i, turn))
+// turnOrder returns the jobs in the order of their turns. Job i takes turns[i] turns.
+func turnOrder(seed uint64, turns ...int) (order []int) {
+	takeTurns(len(turns), seed, func(i int, yield func()) {
+		for range turns[i] {
+			order = append(order, i)
 			yield()
 		}
 	})
-	if want := "a0 c0 a1 c1 c2 c3"; strings.Join(got, " ") != want {
-		t.Errorf("turns = %v, want %s", got, want)
+	return order
+}
+
+func TestTakeTurnsUntilTheLastJobEnds(t *testing.T) {
+	if got, want := turnOrder(0, 2, 0, 4), []int{0, 2, 0, 2, 2, 2}; !slices.Equal(got, want) {
+		t.Errorf("turns = %v, want %v", got, want)
+	}
+}
+
+func TestEachJobFollowsEachOtherEquallyOften(t *testing.T) {
+	const cycles = 3000
+	for jobs := 2; jobs <= 5; jobs++ {
+		order := turnOrder(uint64(jobs), slices.Repeat([]int{cycles}, jobs)...)
+		for cycle := range slices.Chunk(order, jobs) {
+			if distinct := slices.Compact(slices.Sorted(slices.Values(cycle))); len(distinct) != jobs {
+				t.Fatalf("a cycle has the turns %v, want one of each of %d jobs", cycle, jobs)
+			}
+		}
+		follows := map[[2]int]int{}
+		for i := 1; i < len(order); i++ {
+			follows[[2]int{order[i], order[i-1]}]++
+		}
+		want := cycles / (jobs - 1)
+		for pair, got := range follows {
+			if pair[0] == pair[1] || got < want*9/10 || got > want*11/10 {
+				t.Errorf("of %d jobs, %d follows %d in %d turns; want about %d for each other job", jobs, pair[0], pair[1], got, want)
+			}
+		}
 	}
 }
 
