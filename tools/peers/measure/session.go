@@ -75,9 +75,7 @@ func (s *session) use(ctx context.Context, k keyspace) error {
 	if !ok {
 		return nil
 	}
-	for _, c := range s.clients {
-		c.conn.(*dynamoConn).keyspace = k
-	}
+	s.selectKeyspace(k)
 	if !k.merges() {
 		return nil
 	}
@@ -85,6 +83,13 @@ func (s *session) use(ctx context.Context, k keyspace) error {
 		return fmt.Errorf("failed to create the keyspace %s: %w", k.name, err)
 	}
 	return nil
+}
+
+// selectKeyspace directs dynamo's clients to a keyspace that exists.
+func (s *session) selectKeyspace(k keyspace) {
+	for _, c := range s.clients {
+		c.conn.(*dynamoConn).keyspace = k
+	}
 }
 
 // loadKeys writes every key of the data set, unless an earlier mode has done so.

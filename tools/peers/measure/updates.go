@@ -212,7 +212,8 @@ func carts(ctx context.Context, s *session) (figures, error) {
 		return f, err
 	}
 
-	withMerges := inKeyspace(cartKeyspace("cart"), shop(l))
+	merging := cartKeyspace("cart")
+	withMerges := inKeyspace(merging, shop(l))
 	// The last write wins here, so updates are lost and there is no result to check.
 	withoutMerges := inKeyspace(keyspace{name: plainKeyspace}, shop(newLedger(cartDocument("cart"), count)))
 	if err := s.warmUp(ctx, s.clients, s.warmUpDuration(), withoutMerges); err != nil {
@@ -220,13 +221,16 @@ func carts(ctx context.Context, s *session) (figures, error) {
 	}
 	both, err := s.measureAlternately(ctx, s.clients, s.Duration, withMerges, withoutMerges)
 	if err != nil {
-		return nil, fmt.Errorf("plain keyspace: %w", err)
+		return nil, fmt.Errorf("comparison with the plain keyspace: %w", err)
 	}
 	merged, plain := both[0], both[1]
 	f[plainOpsPerSecond], f[plainCPUPerOp] = plain[opsPerSecond], plain[cpuPerOp]
 	f[failedRequests] += merged[failedRequests] + plain[failedRequests]
 	f.divide(cpuToPlain, merged[cpuPerOp], plain[cpuPerOp])
-	return f, nil
+
+	// The comparison has added more items to the carts.
+	s.selectKeyspace(merging)
+	return f, l.check(ctx, s.clients)
 }
 
 // inKeyspace returns a step that a client of dynamo takes in the given keyspace.
