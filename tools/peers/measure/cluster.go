@@ -90,7 +90,12 @@ func withoutGoTuning(env []string) []string {
 
 // checkRunning returns an error if a process has exited.
 func (c *cluster) checkRunning() error {
-	return subprocess.CheckRunning(c.processes...)
+	for i, p := range c.processes {
+		if err := subprocess.CheckRunning(p); err != nil {
+			return fmt.Errorf("node %d of %d: %w", i+1, len(c.processes), err)
+		}
+	}
+	return nil
 }
 
 // ready retries f until it succeeds. It fails if a process has exited.

@@ -53,8 +53,8 @@ func TestRestartRunsTheSameCommand(t *testing.T) {
 		if err := errors.Join(err, c.end(t.Context(), syscall.SIGTERM, []int{0})); err != nil {
 			t.Fatal(err)
 		}
-		if c.checkRunning() == nil {
-			t.Fatal("the process is still running")
+		if err := c.checkRunning(); err == nil || !strings.HasPrefix(err.Error(), "node 1 of 1: ") {
+			t.Fatalf("checkRunning = %v, want an error that names the node", err)
 		}
 		if err := c.restart([]int{0}); err != nil {
 			t.Fatal(err)

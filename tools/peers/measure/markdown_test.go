@@ -136,6 +136,19 @@ func TestBadSavedRunsAndPages(t *testing.T) {
 	}
 }
 
+func TestSavedInterruptedRunLeavesThePageUnchanged(t *testing.T) {
+	saved := writeFile(t, `{"interrupted": true, "settings": {"rounds": 2}, "results": [
+		{"mode": "mixed", "group": "synced", "store": "dynamo", "rounds": [{"ops_per_second": 1}, null]}]}`)
+	page := writeFile(t, beginMark+endMark)
+	err := run(t.Context(), []string{"-from", saved, "-page", page}, nil, io.Discard, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "interrupted") {
+		t.Errorf("run = %v, want an error about the interruption", err)
+	}
+	if got := readFile(t, page); got != beginMark+endMark {
+		t.Errorf("the page has changed to\n%s", got)
+	}
+}
+
 func TestBenchmarksPageHasItsMarks(t *testing.T) {
 	if _, err := replaceTables(readFile(t, "../../../docs/reference/benchmarks.md"), ""); err != nil {
 		t.Error(err)

@@ -20,6 +20,8 @@ type report struct {
 	Missing  []missingStore    `json:"missing"`
 	Failures []failure         `json:"failures"`
 	Results  []result          `json:"results"`
+	// Interrupted means that a signal has ended the run, so that rounds are missing without a failure.
+	Interrupted bool `json:"interrupted,omitempty"`
 }
 
 // readReport reads the output of -o json.

@@ -193,7 +193,7 @@ func run(ctx context.Context, args []string, etcd DialEtcd, stdout, stderr io.Wr
 	if err := printReports(stdout, reports, o.output); err != nil {
 		return err
 	}
-	if ctx.Err() != nil {
+	if slices.ContainsFunc(reports, func(r report) bool { return r.Interrupted }) {
 		return errors.New("interrupted: the results cover only the completed rounds")
 	}
 	if err := writeDocs(reports, o.chart, o.page); err != nil {
@@ -245,6 +245,7 @@ func measure(ctx context.Context, o options, etcd DialEtcd, stderr io.Writer) (r
 	b := bench{settings: o.settings, data: o.data, profiles: o.profiles, progress: stderr}
 	b.measure(ctx, o.chosenModes(), rows)
 	r.Results, r.Failures = b.results, b.failures
+	r.Interrupted = ctx.Err() != nil
 	return r, nil
 }
 
