@@ -13,6 +13,7 @@ type bench struct {
 	data     string // directory for the data of the stores
 	profiles string // directory for CPU profiles, or empty
 	progress io.Writer
+	running  map[*session]bool // the open sessions
 	results  []result
 	failures []failure
 }
@@ -39,6 +40,7 @@ type result struct {
 
 // measure runs all rounds of the modes.
 func (b *bench) measure(ctx context.Context, modes []mode, rows []contender) {
+	b.running = map[*session]bool{}
 	for _, m := range modes {
 		for _, row := range rows {
 			if m.supports(row.open()) {

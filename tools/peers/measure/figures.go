@@ -31,6 +31,7 @@ const (
 	settleSeconds  metric = "settle_seconds"
 
 	backgroundPercent metric = "server_cpu_between_turns_percent"
+	othersCores       metric = "other_stores_cores_during_turns"
 
 	saturatedPutsPerSecond metric = "saturated_puts_per_second"
 	offeredPutsPerSecond   metric = "offered_puts_per_second"

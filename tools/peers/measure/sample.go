@@ -11,14 +11,16 @@ type sample struct {
 	traffic
 	serverCPU     time.Duration // including backgroundCPU
 	backgroundCPU time.Duration // of the servers, between their turns
+	othersCPU     time.Duration // of the other stores, during the turns
 	peakBytes     int
 }
 
-// sustainedRate returns the operations per second. Without pauses, the background work would have competed with the
-// requests, so the time that it needs on all cores is added to the time of the turns.
+// sustainedRate returns the operations per second that the store would reach alone and without pauses. Its background
+// work would then compete with the requests, and that of the other stores would not. Both are converted to the time
+// that they need on all cores.
 func (m *sample) sustainedRate() float64 {
-	background := m.backgroundCPU / time.Duration(runtime.NumCPU())
-	return float64(m.ops()) / (m.elapsed + background).Seconds()
+	correction := (m.backgroundCPU - m.othersCPU) / time.Duration(runtime.NumCPU())
+	return float64(m.ops()) / (m.elapsed + correction).Seconds()
 }
 
 // summarize returns the rate, latencies and costs of a load.
@@ -37,6 +39,7 @@ func (s *session) summarize(sum sample) (figures, error) {
 	f.divide(cpuPerOp, micros(sum.serverCPU), float64(sum.ops()))
 	f.divide(clientCPUPerOp, micros(sum.clientCPU), float64(sum.ops()))
 	f.divide(backgroundPercent, 100*micros(sum.backgroundCPU), micros(sum.serverCPU))
+	f.divide(othersCores, micros(sum.othersCPU), micros(sum.elapsed))
 	f.latencies(sum.reads, readP50, readP99, readP999)
 	f.latencies(sum.writes, writeP50, writeP99, writeP999)
 	return f, nil

@@ -17,6 +17,8 @@ type session struct {
 	clients  []*client
 	progress io.Writer
 	yield    func() // lets the other stores have their turns; see takeTurns
+	// running has all open sessions of the bench, including this one. Only the store that has its turn uses it.
+	running map[*session]bool
 
 	data   *dataset
 	loaded bool    // the store has every key of data
@@ -29,7 +31,8 @@ func (b *bench) openSession(ctx context.Context, row contender, data *dataset) (
 	if err != nil {
 		return nil, err
 	}
-	s := &session{settings: b.settings, store: row.open(), dir: dir, progress: b.progress, data: data}
+	s := &session{settings: b.settings, store: row.open(), dir: dir, progress: b.progress, running: b.running, data: data}
+	b.running[s] = true
 	if err := s.store.start(ctx, dir); err != nil {
 		return nil, errors.Join(fmt.Errorf("failed to start: %w", err), s.close())
 	}
@@ -45,6 +48,7 @@ func (b *bench) openSession(ctx context.Context, row contender, data *dataset) (
 
 // close stops the store and removes its data.
 func (s *session) close() (err error) {
+	delete(s.running, s)
 	for _, c := range s.clients {
 		c.close()
 	}

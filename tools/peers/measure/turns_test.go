@@ -87,10 +87,16 @@ func TestEqualStoresAreLevelOnADriftingMachine(t *testing.T) {
 	}
 }
 
-// deferringStore works for the given CPU time in the background, 200 ms after the last request of a turn. It looks
-// idle until then, so that work falls into the turn of the next store. It supports one client.
+// sharedCores delays all requests while background work occupies every core.
+type sharedCores struct{ busyUntil atomic.Int64 } // in Unix nanoseconds
+
+func (c *sharedCores) waitUntilFree() { time.Sleep(time.Until(time.Unix(0, c.busyUntil.Load()))) }
+
+// deferringStore occupies all cores for the given time, 200 ms after the last request of a turn. It looks idle until
+// then, so that work falls into the turn of the next store. It supports one client.
 type deferringStore struct {
 	memoryStore
+	cores *sharedCores
 	work  time.Duration
 	cpu   atomic.Int64
 	timer *time.Timer
@@ -106,21 +112,28 @@ func (d *deferringStore) get(ctx context.Context, key string) error {
 	if d.timer != nil {
 		d.timer.Stop()
 	}
+	d.cores.waitUntilFree()
 	err := d.memoryStore.get(ctx, key)
-	d.timer = time.AfterFunc(200*time.Millisecond, func() { d.cpu.Add(int64(d.work)) })
+	if d.work > 0 {
+		d.timer = time.AfterFunc(200*time.Millisecond, func() {
+			d.cpu.Add(int64(d.work) * int64(runtime.NumCPU()))
+			d.cores.busyUntil.Store(time.Now().Add(d.work).UnixNano())
+		})
+	}
 	return err
 }
 
 func TestWorkBetweenTurnsLowersOnlyItsStoresRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// The work would occupy all cores for as long as a turn.
-		work := time.Duration(runtime.NumCPU()) * turnLength
-		b := runModesOn(t, "ycsb-c -clients 1 -duration 100s", &deferringStore{work: work}, &memoryStore{})
+		const work = turnLength / 4
+		cores := &sharedCores{}
+		b := runModesOn(t, "ycsb-c -clients 1 -duration 100s", &deferringStore{cores: cores, work: work}, &deferringStore{cores: cores})
 		deferring, prompt := b.results[0].Medians, b.results[1].Medians
-		if got := math.Round(deferring[opsPerSecond]); got != 50 || prompt[opsPerSecond] != 100 {
-			t.Errorf("%v and %v reads a second, want 50 and 100; failures: %v", got, prompt[opsPerSecond], b.failures)
+		if math.Abs(deferring[opsPerSecond]-80) > 2 || math.Abs(prompt[opsPerSecond]-100) > 2 {
+			t.Errorf("%v and %v reads a second, want 80 and 100; failures: %v", deferring[opsPerSecond], prompt[opsPerSecond], b.failures)
 		}
-		if got, want := deferring[cpuPerOp], micros(work)/100; math.Abs(got/want-1) > 0.02 {
+		want := micros(work) * float64(runtime.NumCPU()) / 100
+		if got := deferring[cpuPerOp]; math.Abs(got/want-1) > 0.02 {
 			t.Errorf("%v µs of CPU time for a read, want %v", got, want)
 		}
 	})
