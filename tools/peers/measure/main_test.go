@@ -31,7 +31,7 @@ func TestParseBuilds(t *testing.T) {
 func TestUsageErrors(t *testing.T) {
 	for _, args := range []string{
 		"-stores riak", "-modes slow", "-rounds 0", "-duration 1ms", "-clients 0", "-keys 10", "-value-bytes 0", "-o yaml", "rest", "-nonsense",
-		"-memory 4", "-memory 0GiB", "-settle -1s", "-cart-history -1",
+		"-memory 4", "-memory 0GiB", "-settle -1s", "-cart-history -1", "-batch-duration 1s",
 	} {
 		if _, err := parse(strings.Fields(args), io.Discard); !errors.As(err, new(usageError)) {
 			t.Errorf("parse(%q) = %v, want a usage error", args, err)

@@ -1,6 +1,7 @@
 package measure
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 )
@@ -111,7 +112,8 @@ func batchesAndSingles(ctx context.Context, s *session) (figures, error) {
 		}
 		f[singleKeysPerSecond], f[cpuPerPut], f[failedRequests] = singles[opsPerSecond], singles[cpuPerOp], singles[failedRequests]
 	}
-	batches, err := s.settleAndMeasure(ctx, s.clients[:min(s.BatchClients, len(s.clients))], s.Duration, s.data.batches())
+	senders := s.clients[:min(s.BatchClients, len(s.clients))]
+	batches, err := s.settleAndMeasure(ctx, senders, cmp.Or(s.BatchDuration, s.Duration), s.data.batches())
 	if err != nil {
 		return nil, fmt.Errorf("batches: %w", err)
 	}

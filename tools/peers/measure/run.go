@@ -108,6 +108,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	modes := f.String("modes", "mixed,large", "comma-separated `names` of the measurements: "+strings.Join(modeNames(), ", ")+" or all")
 	f.IntVar(&o.Rounds, "rounds", 3, "number of rounds; each measures every store once")
 	f.DurationVar(&o.Duration, "duration", 15*time.Second, "measured time of each load; half reads in the mode large take four times as long")
+	f.DurationVar(&o.BatchDuration, "batch-duration", 0, "longer measured time for the batches of the mode batch, whose rate varies most (default: -duration)")
 	f.DurationVar(&o.Settle, "settle", 30*time.Second, "longest wait before a load for the servers to become idle; 0 does not wait")
 	f.BoolVar(&o.Brief, "brief", false, "skip the loads of only GETs and only PUTs in the modes mixed, large and batch")
 	f.StringVar(&o.Memory, "memory", "", "GOMEMLIMIT of each dynamo node, as a `size` such as 512MiB (default: the node's own, and "+defaultLargeMemory+" in the mode large)")

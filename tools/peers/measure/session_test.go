@@ -124,6 +124,20 @@ func TestModesShareAStoreAndItsKeys(t *testing.T) {
 	})
 }
 
+func TestBatchDurationLengthensTheBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		usual, longer := &memoryStore{}, &memoryStore{}
+		runModes(t, usual, "batch")
+		b := runModes(t, longer, "batch -batch-duration 5s")
+		if got := longer.batches - usual.batches; got != 300 {
+			t.Errorf("%d more batches in 3 s more, want 300", got)
+		}
+		if got, want := b.describe("batch"), "1 × 5 s (2 s for single PUTs)"; !strings.Contains(got, want) {
+			t.Errorf("description = %q, want it to contain %q", got, want)
+		}
+	})
+}
+
 func TestWrongResultsFailTheRound(t *testing.T) {
 	for _, name := range []string{"ycsb-f", "update", "cas", "cart", "cart-op", "counter"} {
 		for fault, m := range map[string]*memoryStore{"none": {}, "lost": {ignoresConditions: true}, "doubled": {repeatsWrites: true}} {

@@ -26,6 +26,9 @@ type settings struct {
 	Brief        bool          `json:"brief"`
 	Memory       string        `json:"memory,omitempty"` // of each dynamo node
 
+	// BatchDuration replaces Duration for the batches of the mode batch, unless it is zero.
+	BatchDuration time.Duration `json:"batch_duration_ns,omitempty"`
+
 	// The mode large uses these instead of Duration and Memory. Saved reports may lack them.
 	LargeDuration time.Duration `json:"large_duration_ns,omitempty"`
 	LargeMemory   string        `json:"large_memory,omitempty"`
@@ -52,6 +55,9 @@ func (s settings) describe(mode string) string {
 		rounds = fmt.Sprintf("One load, then medians of %d × %g s (%g s for only reads)", s.Rounds, s.LargeDuration.Seconds(), s.Duration.Seconds())
 		values = "JSON values"
 	}
+	if mode == "batch" && s.BatchDuration > 0 {
+		rounds = fmt.Sprintf("Medians of %d × %g s (%g s for single PUTs)", s.Rounds, s.BatchDuration.Seconds(), s.Duration.Seconds())
+	}
 	text := fmt.Sprintf("%s, with %d clients and %s of %s bytes", rounds, s.Clients, values, thousands(float64(s.ValueBytes)))
 	if mode == "batch" {
 		text += fmt.Sprintf("; the batches come from %d of the clients", s.BatchClients)
@@ -68,6 +74,8 @@ func (s settings) check() error {
 		return errors.New("-rounds must be at least 1")
 	case s.Duration < 100*time.Millisecond:
 		return errors.New("-duration must be at least 100ms: server CPU is counted in steps of 10ms")
+	case s.BatchDuration != 0 && s.BatchDuration < s.Duration:
+		return errors.New("-batch-duration must be at least as long as -duration")
 	case s.Clients < 1 || s.BatchClients < 1:
 		return errors.New("-clients and -batch-clients must be at least 1")
 	case min(s.Keys, s.LargeKeys) < batchKeys:
