@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 )
 
 // bench measures stores in turn.
@@ -13,7 +14,7 @@ type bench struct {
 	data     string // directory for the data of the stores
 	profiles string // directory for CPU profiles, or empty
 	progress io.Writer
-	running  map[*session]bool // the open sessions
+	sessions []*session // of the running stores
 	results  []result
 	failures []failure
 }
@@ -40,7 +41,6 @@ type result struct {
 
 // measure runs all rounds of the modes.
 func (b *bench) measure(ctx context.Context, modes []mode, rows []contender) {
-	b.running = map[*session]bool{}
 	for _, m := range modes {
 		for _, row := range rows {
 			if m.supports(row.open()) {
@@ -127,9 +127,25 @@ func (b *bench) recordFailure(mode string, row contender, round int, err error) 
 }
 
 func (b *bench) closeSession(s *session, row contender) {
+	b.sessions = slices.DeleteFunc(b.sessions, func(other *session) bool { return other == s })
 	if err := s.close(); err != nil {
 		fmt.Fprintf(b.progress, "WARNING: failed to remove the data of %s: %v\n", row.name, err)
 	}
+}
+
+// cpuExcept returns the CPU time of all running stores except that of s.
+func (b *bench) cpuExcept(s *session) time.Duration {
+	var sum time.Duration
+	for _, other := range b.sessions {
+		if other == s {
+			continue
+		}
+		// A crashed store reports its error in its own turn.
+		if u, err := other.store.usage(); err == nil {
+			sum += u.cpu
+		}
+	}
+	return sum
 }
 
 // compare fills in medians and ratios. Each store's ratios are relative to the first store of its

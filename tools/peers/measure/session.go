@@ -17,8 +17,8 @@ type session struct {
 	clients  []*client
 	progress io.Writer
 	yield    func() // lets the other stores have their turns; see takeTurns
-	// running has all open sessions of the bench, including this one. Only the store that has its turn uses it.
-	running map[*session]bool
+	// othersCPU returns the CPU time that the other running stores have used since their start.
+	othersCPU func() time.Duration
 
 	data   *dataset
 	loaded bool    // the store has every key of data
@@ -31,8 +31,8 @@ func (b *bench) openSession(ctx context.Context, row contender, data *dataset) (
 	if err != nil {
 		return nil, err
 	}
-	s := &session{settings: b.settings, store: row.open(), dir: dir, progress: b.progress, running: b.running, data: data}
-	b.running[s] = true
+	s := &session{settings: b.settings, store: row.open(), dir: dir, progress: b.progress, data: data}
+	s.othersCPU = func() time.Duration { return b.cpuExcept(s) }
 	if err := s.store.start(ctx, dir); err != nil {
 		return nil, errors.Join(fmt.Errorf("failed to start: %w", err), s.close())
 	}
@@ -43,12 +43,12 @@ func (b *bench) openSession(ctx context.Context, row contender, data *dataset) (
 		}
 		s.clients = append(s.clients, newClient(i, c))
 	}
+	b.sessions = append(b.sessions, s)
 	return s, nil
 }
 
 // close stops the store and removes its data.
 func (s *session) close() (err error) {
-	delete(s.running, s)
 	for _, c := range s.clients {
 		c.close()
 	}

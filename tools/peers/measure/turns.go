@@ -67,21 +67,6 @@ func (s *session) endTurn(ctx context.Context) error {
 	return nil
 }
 
-// othersCPU returns the CPU time that the other running stores have used since their start.
-func (s *session) othersCPU() time.Duration {
-	var sum time.Duration
-	for other := range s.running {
-		if other == s {
-			continue
-		}
-		// A crashed store reports its error in its own turn.
-		if u, err := other.store.usage(); err == nil {
-			sum += u.cpu
-		}
-	}
-	return sum
-}
-
 // measureTurns measures a closed loop that runs for d in total.
 func (s *session) measureTurns(ctx context.Context, clients []*client, d time.Duration, do step) (figures, error) {
 	f, err := s.measureAlternately(ctx, clients, d, do)
