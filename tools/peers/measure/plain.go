@@ -120,6 +120,7 @@ func batchesAndSingles(ctx context.Context, s *session) (figures, error) {
 	f[settleSeconds] = batches[settleSeconds]
 	f[failedRequests] += batches[failedRequests]
 	f[peakMemory] = batches[peakMemory]
+	f[backgroundPercent], f[othersCores] = batches[backgroundPercent], batches[othersCores]
 	f[batchKeysPerSecond] = batches[opsPerSecond] * batchKeys
 	f[cpuPerBatchKey] = batches[cpuPerOp] / batchKeys
 	f.divide(batchToSingle, f[batchKeysPerSecond], f[singleKeysPerSecond])
