@@ -92,7 +92,7 @@ func withoutGoTuning(env []string) []string {
 func (c *cluster) checkRunning() error {
 	for i, p := range c.processes {
 		if err := subprocess.CheckRunning(p); err != nil {
-			return fmt.Errorf("node %d of %d: %w", i+1, len(c.processes), err)
+			return fmt.Errorf("node %d of %d (pid %d): %w", i+1, len(c.processes), p.Pid(), err)
 		}
 	}
 	return nil

@@ -53,7 +53,7 @@ func TestRestartRunsTheSameCommand(t *testing.T) {
 		if err := errors.Join(err, c.end(t.Context(), syscall.SIGTERM, []int{0})); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.checkRunning(); err == nil || !strings.HasPrefix(err.Error(), "node 1 of 1: ") {
+		if err := c.checkRunning(); err == nil || !strings.HasPrefix(err.Error(), "node 1 of 1 (pid ") {
 			t.Fatalf("checkRunning = %v, want an error that names the node", err)
 		}
 		if err := c.restart([]int{0}); err != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -35,6 +36,15 @@ func TestUsageErrors(t *testing.T) {
 	} {
 		if _, err := parse(strings.Fields(args), io.Discard); !errors.As(err, new(usageError)) {
 			t.Errorf("parse(%q) = %v, want a usage error", args, err)
+		}
+	}
+}
+
+func TestDirectoriesBecomeAbsolute(t *testing.T) {
+	for _, args := range []string{"-cache stores", "-cache stores -data ../disk"} {
+		o, err := parse(strings.Fields(args), io.Discard)
+		if err != nil || !filepath.IsAbs(o.cache) || !filepath.IsAbs(o.data) {
+			t.Errorf("parse(%q) has the directories %q and %q, %v; want absolute paths", args, o.cache, o.data, err)
 		}
 	}
 }

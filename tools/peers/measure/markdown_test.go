@@ -142,7 +142,11 @@ func TestSavedInterruptedRunLeavesThePageUnchanged(t *testing.T) {
 	saved := writeFile(t, `{"interrupted": true, "settings": {"rounds": 2}, "results": [
 		{"mode": "mixed", "group": "synced", "store": "dynamo", "rounds": [{"ops_per_second": 1}, null]}]}`)
 	page := writeFile(t, beginMark+endMark)
-	err := run(t.Context(), []string{"-from", saved, "-page", page}, nil, io.Discard, io.Discard)
+	var table strings.Builder
+	err := run(t.Context(), []string{"-from", saved, "-page", page}, nil, &table, io.Discard)
+	if !strings.Contains(table.String(), "INTERRUPTED") {
+		t.Errorf("the table does not mention the interruption:\n%s", &table)
+	}
 	if err == nil || !strings.Contains(err.Error(), "interrupted") {
 		t.Errorf("run = %v, want an error about the interruption", err)
 	}

@@ -120,6 +120,12 @@ func (r *report) writeTable(w io.Writer) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d cores, load before %s; values of %d bytes, %d keys; medians of %d round(s), %s for each load\n",
 		r.Machine.Cores, r.Machine.Load, r.Settings.ValueBytes, r.Settings.Keys, r.Settings.Rounds, r.Settings.Duration)
+	if r.Settings.BatchDuration > 0 {
+		fmt.Fprintf(&b, "the batches of the mode batch run for %s\n", r.Settings.BatchDuration)
+	}
+	if r.Interrupted {
+		b.WriteString("INTERRUPTED: the medians cover only the completed rounds\n")
+	}
 	for _, name := range slices.Sorted(maps.Keys(r.Versions)) {
 		fmt.Fprintf(&b, "%s: %s\n", name, r.Versions[name])
 	}

@@ -93,6 +93,12 @@ func (o *options) parseSetup(f *flag.FlagSet, args []string) (err error) {
 	if o.data == "" {
 		o.data = o.cache
 	}
+	// The servers run in their own directories, where a relative path would name another file.
+	for _, dir := range []*string{&o.cache, &o.data} {
+		if *dir, err = filepath.Abs(*dir); err != nil {
+			return err
+		}
+	}
 	if o.builds, err = parseBuilds(o.dynamo); err != nil {
 		return usageError{err}
 	}
