@@ -127,7 +127,10 @@ func fillInBatches(ctx context.Context, clients []*client, keys int, newEntry en
 		}
 		return retry(ctx, func() error {
 			err := c.putAll(ctx, batch)
-			if err != nil && ctx.Err() == nil && failed.Add(1) == 1 {
+			if err == nil || ctx.Err() != nil {
+				return err // an interruption is not a failure of the store
+			}
+			if failed.Add(1) == 1 {
 				fmt.Fprintf(progress, "WARNING: a batch failed at key %d, and is repeated: %v\n", first, err)
 			}
 			return err
