@@ -129,7 +129,8 @@ func TestWorkBetweenTurnsLowersOnlyItsStoresRate(t *testing.T) {
 		cores := &sharedCores{}
 		b := runModesOn(t, "ycsb-c -clients 1 -duration 100s", &deferringStore{cores: cores, work: work}, &deferringStore{cores: cores})
 		deferring, prompt := b.results[0].Medians, b.results[1].Medians
-		if math.Abs(deferring[opsPerSecond]-80) > 2 || math.Abs(prompt[opsPerSecond]-100) > 2 {
+		// One request of a turn may begin just as the work does, and is then not delayed.
+		if math.Round(deferring[opsPerSecond]) != 80 || math.Abs(prompt[opsPerSecond]-100) > 1.4 {
 			t.Errorf("%v and %v reads a second, want 80 and 100; failures: %v", deferring[opsPerSecond], prompt[opsPerSecond], b.failures)
 		}
 		want := micros(work) * float64(runtime.NumCPU()) / 100
