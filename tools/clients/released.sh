@@ -45,13 +45,14 @@ test_release() {
 	"$tree/tools/clients/test.sh"
 }
 
-[ $# != 0 ] || set -- 0.4 0.5 0.6 0.7
+[ $# != 0 ] || set -- 0.4 0.5 0.6 0.7 0.8
 for version; do
 	case $version in
 	0.4) test_release 0.4 d20be2e8 ;;
 	0.5) test_release 0.5 fd55dd2e ;;
 	0.6) test_release 0.6 18a6e278 ;;
 	0.7) test_release 0.7 7991b275 ;;
+	0.8) test_release 0.8 8a51090b ;;
 	*) echo "unknown release $version" >&2 && exit 2 ;;
 	esac
 done
