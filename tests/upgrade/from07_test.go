@@ -63,15 +63,7 @@ func TestRollingUpgradeFrom07(t *testing.T) {
 	checkActivated()
 	retryOf07()
 	retryOfMixed()
-	for _, id := range c.IDs() {
-		got := keys.write("activated", id)
-		for _, h := range overlappingHistories() {
-			if got[h.name] != h.want {
-				t.Errorf("%s via %s: got %+v, want %+v", h.name, id, got[h.name], h.want)
-			}
-		}
-	}
-	keys.wantUnchanged()
+	keys.wantResultsOfFormat7("activated")
 	c.wantNoErrorsLogged()
 
 	c.wantLockedOut("n3", previous, 7)
@@ -155,6 +147,20 @@ func (o *overlappingKeys) write(phase, via string) map[string]result {
 		results[h.name] = o.states[k.name].result
 	}
 	return results
+}
+
+// wantResultsOfFormat7 plays the histories through each node, and checks the new keys and the earlier ones.
+func (o *overlappingKeys) wantResultsOfFormat7(phase string) {
+	o.c.t.Helper()
+	for _, id := range o.c.IDs() {
+		got := o.write(phase, id)
+		for _, h := range overlappingHistories() {
+			if got[h.name] != h.want {
+				o.c.t.Errorf("%s, %s via %s: got %+v, want %+v", phase, h.name, id, got[h.name], h.want)
+			}
+		}
+	}
+	o.wantUnchanged()
 }
 
 // wantUnchanged checks that every node returns each key as it was read first.
