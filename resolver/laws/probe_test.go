@@ -37,7 +37,16 @@ func dropOwner(newer []byte) []byte {
 
 func newProbeChecker(ctx context.Context, body func([]byte) []byte) *checker {
 	merge := bytewiseMerge3(body)
-	return &checker{ctx: ctx, merge: merge, opts: Options{Quick: true, Features: resolver.FeatureMerge3, MergeNew: merge}}
+	o := Options{Quick: true, Features: resolver.FeatureMerge3, MergeNew: merge, ownSamples: samplesFrom(`{"n":1}`, `{"n":2}`)}
+	return &checker{ctx: ctx, merge: merge, opts: o}
+}
+
+// hiddenLoss describes the data of v that the resolver loses in probes, or returns "".
+func hiddenLoss(c *checker, v value) string {
+	if broken := c.findHiddenLoss(v, c.findSuspects(v)); broken != nil {
+		return broken.change.String()
+	}
+	return ""
 }
 
 func TestProbeGetsPastComparisonOfBytes(t *testing.T) {
@@ -48,12 +57,12 @@ func TestProbeGetsPastComparisonOfBytes(t *testing.T) {
 		`{"open":true,"paid":false,"owner":"ann"}`,
 	} {
 		v := newValue([]byte(text))
-		if loss, _ := newProbeChecker(t.Context(), dropOwner).probeValue(v); !strings.Contains(loss, "owner was") {
+		if loss := hiddenLoss(newProbeChecker(t.Context(), dropOwner), v); !strings.Contains(loss, "owner was") {
 			t.Errorf("%s: got the loss %q", text, loss)
 		}
 		right := newProbeChecker(t.Context(), keepAll)
-		if loss, err := right.probeValue(v); loss != "" || err != nil || right.merges != 1 {
-			t.Errorf("%s: a right resolver got %q and %v after %d calls, want neither after one", text, loss, err, right.merges)
+		if err := right.findRefusal(v); err != nil || right.merges != 1 {
+			t.Errorf("%s: a right resolver got %v after %d calls, want no error after one", text, err, right.merges)
 		}
 	}
 }
@@ -71,9 +80,10 @@ func FuzzProbeValue(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		v := newValue(text)
-		if loss, err := newProbeChecker(t.Context(), keepAll).probeValue(v); loss != "" || err != nil {
+		right := newProbeChecker(t.Context(), keepAll)
+		if loss, err := hiddenLoss(right, v), right.findRefusal(v); loss != "" || err != nil {
 			t.Errorf("got %q and %v", loss, err)
 		}
-		_, _ = newProbeChecker(t.Context(), dropOwner).probeValue(v)
+		hiddenLoss(newProbeChecker(t.Context(), dropOwner), v)
 	})
 }

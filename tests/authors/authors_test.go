@@ -82,11 +82,10 @@ func (s subject) checkPut(value string) string {
 	if reason := s.checkEqualValues(value); reason != "" {
 		return reason
 	}
-	loss, err := laws.Probe(s.Context(), s.module, "ks", []byte("k"), maxValueBytes, sibling(value, 0))
-	if err != nil {
+	if err := laws.Refusal(s.Context(), s.module, "ks", []byte("k"), maxValueBytes, sibling(value, 0)); err != nil {
 		return err.Error()
 	}
-	return loss
+	return ""
 }
 
 func (s subject) checkEqualValues(value string) string {

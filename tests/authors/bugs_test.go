@@ -14,7 +14,7 @@ import (
 // bug is a small change of the right resolver in testdata.
 type bug struct {
 	name string
-	// loss is part of the message with which the upload, a PUT and a merge are refused.
+	// loss is part of the message with which the upload and a merge are refused. So is a PUT, unless the function returns early.
 	loss string
 	// warning is part of the upload's warning. The check cannot find a bug that has neither.
 	warning string
@@ -96,7 +96,11 @@ func testBugs(t *testing.T, code []byte, configure func(bug string, returnsEarly
 				refusal, warnings := s.checkUpload()
 				s.expect("upload", refusal, b.loss)
 				s.expect("warnings", warnings, b.warning)
-				s.expect("PUT", s.checkPut(base), b.loss)
+				if returnsEarly {
+					s.expect("PUT", s.checkPut(base), "")
+				} else {
+					s.expect("PUT", s.checkPut(base), b.loss)
+				}
 				s.expect("merge", s.checkMerge(base, older, newer), b.loss)
 			})
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"dynamo/resolver/laws"
 )
 
 const helpers = `
@@ -193,7 +195,7 @@ func TestLossBehindEarlyReturns(t *testing.T) {
 				s.expect("upload", refusal, c.loss)
 				s.expect("the call in the message", refusal, "merge3(ancestor,a,b)")
 				base, older, newer := c.conflict.values()
-				s.expect("PUT", s.checkPut(base), c.loss)
+				s.expect("PUT", s.checkPut(base), "")
 				s.expect("merge", s.checkMerge(base, older, newer), c.loss)
 			})
 		}
@@ -206,7 +208,30 @@ func TestLossInLargeValue(t *testing.T) {
 	}
 	s := load(t, newRuntime(t), engine(t), script(twoEarlyReturns, "return without('owner', all())", ""))
 	lines := strings.Repeat(`"`+strings.Repeat("x", 1000)+`",`, 70)
-	s.expect("PUT", s.checkPut(`{"n":1,"owner":"ann","lines":[`+lines+`""]}`), "owner was")
+	value := func(n int) string { return fmt.Sprintf(`{"n":%d,"owner":"ann","lines":[%s""]}`, n, lines) }
+	s.expect("merge", s.checkMerge(value(1), value(2), value(3)), "owner was")
+}
+
+func TestInventedConflictRefusesNoWrite(t *testing.T) {
+	s := load(t, newRuntime(t), engine(t), script(twoEarlyReturns, "return without('approvedBy', all())", `{t:"a",n:1}, {t:"b",n:2}`))
+	const approved = `{"t":"a","n":1,"approvedBy":"ann"}`
+	s.expect("PUT", s.checkPut(approved), "")
+	loss := laws.Loss(t.Context(), s.module, "ks", nil, maxValueBytes, sibling(approved, 1), sibling(`{"t":"a","n":1}`, 2))
+	s.expect("operation that withdraws the approval", loss, "")
+}
+
+func TestCallsOfPutInOldSchema(t *testing.T) {
+	const body = `const convert = cart => Object.fromEntries(Object.entries(cart).map(([sku, { qty, ...line }]) => [sku, { quantity: qty, ...line }]))
+		return mergeFields([older, newer].map(convert), convert(base))`
+	s := load(t, newRuntime(t), engine(t), script("", body, `{tea:{qty:1}}, {tea:{quantity:2}}`))
+	var lines []string
+	for i := range 20 {
+		lines = append(lines, fmt.Sprintf(`"sku%d":{"name":"tea","price":4,"qty":%d}`, i, i+1))
+	}
+	s.expect("PUT", s.checkPut("{"+strings.Join(lines, ",")+"}"), "")
+	if calls := s.module.Calls(); calls > 11 {
+		t.Errorf("the PUT took %d calls, want at most 11", calls)
+	}
 }
 
 func TestValidationBehindEarlyReturns(t *testing.T) {
