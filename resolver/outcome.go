@@ -79,7 +79,7 @@ func failf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// Outcome is the resource usage of a successful or failed merge.
+// Outcome is the resource usage and the output of a successful or failed merge.
 type Outcome struct {
 	Duration time.Duration // excludes the wait for a slot; 0 without Options.Now
 	// Fuel is the fuel used, or the limit if it ran out. It excludes module initialization and is
@@ -87,6 +87,8 @@ type Outcome struct {
 	Fuel uint64
 	// MemoryBytes is the size of the linear memory at the end.
 	MemoryBytes uint64
+	// Output is the first 4 KiB that the module has printed, made valid UTF-8 and without final newlines.
+	Output string
 }
 
 // interruptError returns the error for an invocation that timed out or was canceled.

@@ -21,10 +21,11 @@ const (
 // modules caches this node's compiled modules by hash. Compilation runs in the background, and
 // continues after the request that started it has timed out.
 type modules struct {
-	opts Options
-	ctx  context.Context
-	stop context.CancelFunc
-	wg   sync.WaitGroup
+	opts    Options
+	observe callObserver
+	ctx     context.Context
+	stop    context.CancelFunc
+	wg      sync.WaitGroup
 	// Invariant: an entry's module, err and retry are written before done is closed and never after.
 	mu struct {
 		sync.Mutex
@@ -34,6 +35,9 @@ type modules struct {
 		closed   bool
 	}
 }
+
+// callObserver receives each call of the module with the hash sha.
+type callObserver func(ctx context.Context, sha [32]byte, c resolver.CallReport)
 
 type loaded struct {
 	done   chan struct{}
@@ -53,8 +57,8 @@ func (l *loaded) compiled() *resolver.Module {
 	}
 }
 
-func newModules(o Options) *modules {
-	m := &modules{opts: o}
+func newModules(o Options, observe callObserver) *modules {
+	m := &modules{opts: o, observe: observe}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.mu.byID = make(map[[32]byte]*loaded)
 	m.mu.unloaded = make(map[[32]byte]resolver.Features)
@@ -158,7 +162,12 @@ func (m *modules) load(sha [32]byte) (*resolver.Module, error) {
 	if err != nil {
 		return nil, err
 	}
-	return m.opts.Runtime.Load(m.ctx, module, config)
+	compiled, err := m.opts.Runtime.Load(m.ctx, module, config)
+	if err != nil {
+		return nil, err
+	}
+	compiled.SetObserver(func(ctx context.Context, c resolver.CallReport) { m.observe(ctx, sha, c) })
+	return compiled, nil
 }
 
 // Parts returns the module of a resolver version and its optional configuration. fetch must verify

@@ -208,8 +208,8 @@ func (s *Merger) shadowMerge(ctx context.Context, candidate [32]byte, j shadowJo
 	return s.dryRun(ctx, candidate, j.policy, j.key, j.in)
 }
 
-// dryRun returns the result that a read would have if module were active. It bypasses the cache and
-// the statistics. called is false if no merge was needed.
+// dryRun returns the result that a read would have if module were active. It bypasses the cache, and
+// counts as a check. called is false if no merge was needed.
 func (s *Merger) dryRun(ctx context.Context, module [32]byte, p Policy, key []byte, all siblings) (res Result, called bool) {
 	p.Conflict, p.Module = config.PolicyResolver, module
 	m, err := s.modules.get(ctx, module)

@@ -52,8 +52,8 @@ func TestShadow(t *testing.T) {
 	if e.Siblings != 2 || e.Active.Status != "value" || string(e.Active.Value) != both || e.Candidate.Status != "error" || e.Candidate.Error != "trap" {
 		t.Fatalf("unexpected result: %+v", e)
 	}
-	if f.Module(bad).Calls != 0 || f.Quarantined(p) != nil {
-		t.Error("the shadow affected the module statistics or caused a quarantine")
+	if f.merges(bad).Calls != 0 || f.Quarantined(p) != nil {
+		t.Error("the shadow counted as a merge or caused a quarantine")
 	}
 	assert.OK(t, f.StartShadow("carts", f.sha))
 	for i := range 5 {

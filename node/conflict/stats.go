@@ -1,19 +1,21 @@
 package conflict
 
 import (
+	"context"
 	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/schema"
 	"dynamo/resolver"
 )
 
 // stats counts the merges on this node.
 type stats struct {
 	paths [paths]atomic.Uint64
-	// failures counts failed module calls by path.
+	// failures counts failed merges by path.
 	failures  [paths]atomic.Uint64
 	collapsed atomic.Uint64
 	// missingAncestors counts the merges in keyspaces with ancestors. The index is the reason why an
@@ -26,18 +28,49 @@ type stats struct {
 	}
 }
 
-// ModuleStats counts one resolver version's merges since this node started.
+// CallStats counts resolver calls.
+type CallStats struct {
+	Calls, Failures uint64
+	Fuel            uint64
+	Time            time.Duration
+}
+
+func (c *CallStats) add(d CallStats) {
+	c.Calls += d.Calls
+	c.Failures += d.Failures
+	c.Fuel += d.Fuel
+	c.Time += d.Time
+}
+
+// ModuleStats counts all calls of one resolver version since this node started.
 type ModuleStats struct {
 	Calls, Failures uint64
 	// Errors counts failures by reason code.
 	Errors map[string]uint64
-	// Total and Max are merge times.
+	// Total and Max are the total and the maximum duration of calls.
 	Total, Max time.Duration
 	// Fuel and MaxFuel are the total and the maximum fuel used.
 	Fuel, MaxFuel uint64
+	// ByPurpose breaks the totals down.
+	ByPurpose [resolver.NumPurposes]CallStats
 }
 
-func (s *stats) merged(sha [32]byte, out resolver.Outcome, code string) {
+func (m *ModuleStats) addFailure(purpose resolver.Purpose, code string) {
+	m.Failures++
+	m.Errors[code]++
+	m.ByPurpose[purpose].Failures++
+}
+
+// observeCall counts a call. The modules report their calls themselves, so no caller can leave one out.
+func (s *Merger) observeCall(_ context.Context, sha [32]byte, c resolver.CallReport) {
+	c.Duration = max(0, c.Duration) // the wall clock may have stepped back
+	s.stats.addCall(sha, c)
+	if s.opts.OnCall != nil {
+		s.opts.OnCall(c.Keyspace, c.Duration)
+	}
+}
+
+func (s *stats) addCall(sha [32]byte, c resolver.CallReport) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.byModule == nil {
@@ -49,30 +82,36 @@ func (s *stats) merged(sha [32]byte, out resolver.Outcome, code string) {
 		s.mu.byModule[sha] = m
 	}
 	m.Calls++
-	m.Total += out.Duration
-	m.Max = max(m.Max, out.Duration)
-	m.Fuel += out.Fuel
-	m.MaxFuel = max(m.MaxFuel, out.Fuel)
-	if code != "" {
-		m.Failures++
-		m.Errors[code]++
+	m.Total += c.Duration
+	m.Max = max(m.Max, c.Duration)
+	m.Fuel += c.Fuel
+	m.MaxFuel = max(m.MaxFuel, c.Fuel)
+	m.ByPurpose[c.Purpose].add(CallStats{Calls: 1, Fuel: c.Fuel, Time: c.Duration})
+	if isFailure(c) {
+		m.addFailure(c.Purpose, string(c.Code))
 	}
 }
 
-// failedCheck adds a failed law check to the errors of a module.
-func (s *stats) failedCheck(sha [32]byte, code string) {
+// isFailure reports whether a call has ended with an error that is not a normal answer for its purpose.
+func isFailure(c resolver.CallReport) bool {
+	switch c.Purpose {
+	case resolver.PurposeCheck:
+		// A module may reject an invented value in any way, and a check cancels its last call when its time is up.
+		return c.Code == resolver.CodeTimeout || c.Code == resolver.CodeFuel
+	case resolver.PurposeValidate, resolver.PurposeUpdate:
+		isRefused := c.Code == resolver.CodeGuestError || c.Code == resolver.CodeKeep
+		return c.Code != "" && !isRefused
+	default:
+		return c.Code != ""
+	}
+}
+
+// failedCheck counts a merge as failed because its result has not passed the law check.
+func (s *stats) failedCheck(sha [32]byte, path Path, code string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if m := s.mu.byModule[sha]; m != nil {
-		m.Failures++
-		m.Errors[code]++
-	}
-}
-
-// reportCall passes the duration of a module call to Options.OnCall.
-func (s *Merger) reportCall(p Policy, out resolver.Outcome) {
-	if s.opts.OnCall != nil {
-		s.opts.OnCall(p.Keyspace, out.Duration)
+		m.addFailure(path.purpose(), code)
 	}
 }
 
@@ -115,7 +154,7 @@ func (s *Merger) Module(sha [32]byte) ModuleStats {
 // Totals are the counters of all resolver versions together.
 type Totals struct {
 	Paths map[string]uint64
-	// PathFailures breaks Failures down by path.
+	// PathFailures breaks Failures down by the path of a merge, and by the purpose of any other call.
 	PathFailures    map[string]uint64
 	Calls, Failures uint64
 	Collapsed       uint64
@@ -125,6 +164,16 @@ type Totals struct {
 	ViewBytes         int
 	MergeTime         time.Duration
 	FailuresByErrCode map[string]uint64
+	// ByPurpose breaks Calls, Failures and MergeTime down.
+	ByPurpose [resolver.NumPurposes]CallStats
+}
+
+// MergeCounts returns the counters of a health report. They omit calls other than merges, because the console takes
+// a failure to mean that clients get siblings.
+func (t Totals) MergeCounts() schema.MergeCounts {
+	merges := t.ByPurpose[resolver.PurposeMerge]
+	merges.add(t.ByPurpose[resolver.PurposeTry])
+	return schema.MergeCounts{Calls: merges.Calls, Failures: merges.Failures, Trials: t.Paths[PathTry.String()]}
 }
 
 // Totals returns the counters for metrics.
@@ -149,6 +198,12 @@ func (s *Merger) Totals() Totals {
 		for c, n := range m.Errors {
 			t.FailuresByErrCode[c] += n
 		}
+		for purpose, calls := range m.ByPurpose {
+			t.ByPurpose[purpose].add(calls)
+		}
+	}
+	for _, purpose := range []resolver.Purpose{resolver.PurposeUpdate, resolver.PurposeValidate, resolver.PurposeCheck} {
+		t.PathFailures[purpose.String()] += t.ByPurpose[purpose].Failures
 	}
 	return t
 }

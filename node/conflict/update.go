@@ -17,11 +17,10 @@ func (s *Merger) Update(ctx context.Context, p Policy, key []byte, value, operat
 		return causal.Value{}, failure
 	}
 	s.stats.paths[PathUpdate].Add(1)
-	resp, out, err := m.Update(ctx, resolver.UpdateRequest{
+	resp, _, err := m.Update(resolver.WithPurpose(ctx, resolver.PurposeUpdate), resolver.UpdateRequest{
 		Keyspace: p.Keyspace, Key: key, Value: SiblingOf(value),
 		Operation: operation.Bytes, ContentType: operation.ContentType, TimeMs: operation.TimeMs, ID: id,
 	}, p.MaxValueBytes)
-	s.reportCall(p, out)
 	switch {
 	case isRefusal(err):
 		return causal.Value{}, &Failure{codeOf(err), string(resp.Payload)}

@@ -73,7 +73,7 @@ func TestTryStored(t *testing.T) {
 		calls := func() uint64 {
 			status, err := resolvers.Status("carts")
 			assert.OK(t, err)
-			return status.Calls
+			return status.Purposes["merge"].Calls
 		}
 		before := calls()
 		expectRead("fork", 4)

@@ -22,7 +22,7 @@ func (c collector) keyspaces(m sink) {
 		m.counter("keyspace_body_bytes_total", bodyHelp, k.ReceivedBytes, "keyspace", k.Name, "direction", "in")
 		m.counter("keyspace_body_bytes_total", bodyHelp, k.SentBytes, "keyspace", k.Name, "direction", "out")
 		m.seconds("keyspace_request_seconds_total", "Duration of the requests for a keyspace, including the wait for a slot, without long polls.", k.RequestSeconds, "keyspace", k.Name)
-		m.seconds("keyspace_merge_seconds_total", "Time spent in the resolvers of a keyspace, for merges, operations, trials and shadow tests.", k.MergeSeconds, "keyspace", k.Name)
+		m.seconds("keyspace_merge_seconds_total", "Time spent in the resolvers of a keyspace, for any purpose.", k.MergeSeconds, "keyspace", k.Name)
 		m.counter("keyspace_merge_failures_total", "Merges of a keyspace that failed in a read, a write or a collapse.", k.MergeFailures, "keyspace", k.Name)
 		m.gauge("keyspace_stored_bytes", "Size of the keys of a keyspace that have a value on this node, before compression.", float64(k.StoredBytes), "keyspace", k.Name)
 		m.gauge("keyspace_stored_bytes_estimated", "1 if dynamo_keyspace_stored_bytes is the compressed size of the keyspace's tables instead, as it is after a restart.", boolValue(k.Estimated), "keyspace", k.Name)

@@ -3,6 +3,7 @@ package metrics
 import (
 	"dynamo/node/config"
 	"dynamo/node/replica"
+	"dynamo/resolver"
 )
 
 func (c collector) resolvers(m sink) {
@@ -10,14 +11,22 @@ func (c collector) resolvers(m sink) {
 	for path, v := range t.Paths {
 		m.counter("settle_total", "Conflicts resolved by a merge or a cached result, by caller, such as read or collapse.", v, "path", path)
 	}
-	m.counter("merge_calls_total", "Calls of resolvers.", t.Calls)
+	m.counter("merge_calls_total", "Calls of resolvers, for any purpose.", t.Calls)
+	// These are separate metrics, because a new label would break queries that combine the totals with other series.
+	for purpose := range resolver.NumPurposes {
+		calls, name := t.ByPurpose[purpose], purpose.String()
+		m.counter("resolver_calls_total", "Calls of resolvers, by purpose: merge, update, validate, check or try.", calls.Calls, "purpose", name)
+		m.counter("resolver_failures_total", "Calls of resolvers that failed. Refusing a written value or an operation is no failure, and a check fails only by time or fuel.", calls.Failures, "purpose", name)
+		m.counter("resolver_fuel_total", "Fuel used by resolvers.", calls.Fuel, "purpose", name)
+		m.seconds("resolver_seconds_total", "Time spent in resolvers.", calls.Time.Seconds(), "purpose", name)
+	}
 	for path, v := range t.PathFailures {
 		m.counter("merge_failures_total", "Calls of resolvers that failed, by caller; try is the playground of the console.", v, "path", path)
 	}
 	for code, v := range t.FailuresByErrCode {
 		m.counter("merge_failures_by_code_total", "Calls of resolvers that failed, by reason.", v, "code", code)
 	}
-	m.seconds("merge_seconds_total", "Time spent in resolvers.", t.MergeTime.Seconds())
+	m.seconds("merge_seconds_total", "Time spent in resolvers, for any purpose.", t.MergeTime.Seconds())
 	m.counter("collapses_total", "Keys whose siblings were replaced by their merged value.", t.Collapsed)
 	for why, v := range t.Lacks {
 		m.counter("merges_by_ancestor_total", "Merges in keyspaces with ancestors, by why one was missing: none, untraced (written before the option was on), forgotten (no node has it), away (a node did not answer) or costly (too many writes to replay).", v, "missing", why)
