@@ -5,6 +5,7 @@ package census
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 
@@ -108,9 +109,9 @@ func (c *Counter) Count(wanted func(keyspace uint64) bool) (out map[store.TreeID
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	out, complete = make(map[store.TreeID]schema.KeyspaceCounts), true
+	maps.DeleteFunc(c.mu.samples, func(id store.TreeID, _ sample) bool { return !wanted(id.Keyspace) })
 	for _, id := range c.store.Trees() {
 		if !wanted(id.Keyspace) {
-			delete(c.mu.samples, id)
 			continue
 		}
 		inTime := !c.now().After(deadline)

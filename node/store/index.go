@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -41,7 +42,30 @@ func (s *Store) Entries(id TreeID, from, to merkle.Position, after []byte, fn fu
 		lower = append(record.IndexKey(id, after), 0)
 	}
 	// Take the dirty records before the database is read. A concurrent write-back then cannot hide a key from both.
-	dirty := s.dirtyEntries(id, from, to, after)
+	return s.mergeEntries(id, s.dirtyEntries(id, from, to, after), lower, to, fn)
+}
+
+// spanEntries is like Entries for each of some ordered spans, but searches the tree's dirty records only once.
+func (s *Store) spanEntries(id TreeID, spans []leafSpan, fn func(Entry)) error {
+	dirty := s.dirtyEntries(id, spans[0].from, spans[len(spans)-1].to, nil)
+	countBefore := func(leaf merkle.Position) int {
+		return sort.Search(len(dirty), func(i int) bool { return dirty[i].position >= leaf })
+	}
+	for _, span := range spans {
+		inSpan := dirty[countBefore(span.from):countBefore(span.to)]
+		err := s.mergeEntries(id, inSpan, record.IndexScope(id, span.from), span.to, func(e Entry) bool {
+			fn(e)
+			return true
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mergeEntries is like scanIndex, but applies the dirty records of the same range, which are in index order.
+func (s *Store) mergeEntries(id TreeID, dirty []*dirtyRecord, lower []byte, to merkle.Position, fn func(Entry) bool) error {
 	more := true
 	var dirtyErr error
 	// emitDirty passes the first dirty record to fn, unless it is a removal.

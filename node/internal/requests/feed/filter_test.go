@@ -52,7 +52,7 @@ func TestLargeFilterIsShortened(t *testing.T) {
 func TestNextPollEndsAbandonedPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f Feed
-		log := changelog.New(nil, 1, 1)
+		log := changelog.New(nil, 1, 1, 8<<20)
 		defer log.Close()
 		poll := &wire.Poll{Since: positionOf(causal.NodeID{}, log.Head(0)), WaitMs: 5000, Prefixes: [][]byte{[]byte("a")}}
 		answered := make(chan string, 3)

@@ -33,16 +33,21 @@ type Change struct {
 	Stamp record.Stamp
 }
 
+func (c Change) size() int64 { return int64(changeBytes + len(c.Key)) }
+
 // Log assigns the stamps of one run of a node. It is safe for concurrent use.
 type Log struct {
 	index             Index
 	firstEpoch, epoch uint64
+	maxBytes          int64
 	mu                struct {
 		sync.Mutex
 		counter uint64
 		// pending has the counters of the changes that are not visible yet, in ascending order.
 		pending []uint64
 		buffers map[uint64]*buffer
+		// bytes is the size of all buffers.
+		bytes int64
 		// blocked lists the buffers that have both waiting readers and a change that Head has not
 		// reached yet. End wakes these readers when Head advances.
 		blocked []*buffer
@@ -56,15 +61,16 @@ type Log struct {
 type buffer struct {
 	start   record.Stamp
 	changes []Change
-	bytes   int
+	bytes   int64
 	expiry  *time.Timer
 	// wake is nil unless readers are waiting.
 	wake chan struct{}
 }
 
-// New returns the Log for an epoch. The disk has stamped all its changes since firstEpoch.
-func New(index Index, firstEpoch, epoch uint64) *Log {
-	l := &Log{index: index, firstEpoch: firstEpoch, epoch: epoch}
+// New returns the Log for an epoch. The disk has stamped all its changes since firstEpoch. maxBytes limits
+// the buffers of all keyspaces together.
+func New(index Index, firstEpoch, epoch uint64, maxBytes int64) *Log {
+	l := &Log{index: index, firstEpoch: firstEpoch, epoch: epoch, maxBytes: maxBytes}
 	l.mu.buffers = make(map[uint64]*buffer)
 	l.mu.highest = make(map[record.TreeID]*[merkle.Branches]record.Stamp)
 	return l
@@ -79,6 +85,14 @@ func (l *Log) Close() {
 		b.expiry.Stop()
 	}
 	clear(l.mu.buffers)
+	l.mu.bytes = 0
+}
+
+// RemoveTree frees the memory for a tree that has been removed from the index.
+func (l *Log) RemoveTree(tree record.TreeID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.mu.highest, tree)
 }
 
 // Begin returns the stamp for a new change. It retains key. The caller must call End once the change
@@ -91,7 +105,7 @@ func (l *Log) Begin(tree record.TreeID, branch int, key []byte, hash causal.Hash
 	l.mu.pending = append(l.mu.pending, stamp.Counter)
 	l.raiseLocked(tree, branch, stamp)
 	if b := l.mu.buffers[tree.Keyspace]; b != nil {
-		b.add(Change{key, hash, stamp})
+		l.addLocked(b, Change{key, hash, stamp})
 		l.wakeOnAdvanceLocked(b)
 	}
 	return stamp
@@ -146,7 +160,10 @@ func (l *Log) headLocked() record.Stamp {
 func (l *Log) dropBuffer(keyspace uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.mu.buffers, keyspace)
+	if b := l.mu.buffers[keyspace]; b != nil {
+		l.mu.bytes -= b.bytes
+		delete(l.mu.buffers, keyspace)
+	}
 }
 
 // Covers reports whether a reader can resume from stamp without missing changes. It is false if the
@@ -189,10 +206,31 @@ func countUpTo(changes []Change, stamp record.Stamp) int {
 	return sort.Search(len(changes), func(i int) bool { return changes[i].Stamp.After(stamp) })
 }
 
-func (b *buffer) add(c Change) {
+// addLocked appends c to b. The largest buffer makes room, so that a busy keyspace does not evict the changes of
+// a quiet one.
+func (l *Log) addLocked(b *buffer, c Change) {
 	b.changes = append(b.changes, c)
-	for b.bytes += changeBytes + len(c.Key); b.bytes > maxBufferBytes; b.changes = b.changes[1:] {
-		b.start = b.changes[0].Stamp
-		b.bytes -= changeBytes + len(b.changes[0].Key)
+	b.bytes += c.size()
+	l.mu.bytes += c.size()
+	for b.bytes > maxBufferBytes || l.mu.bytes > l.maxBytes {
+		largest := b
+		for _, other := range l.mu.buffers {
+			if other.bytes > largest.bytes {
+				largest = other
+			}
+		}
+		l.evictLocked(largest)
 	}
+}
+
+// evictLocked removes the oldest quarter of a buffer. It copies the rest, because the old array would keep the
+// evicted keys in memory, and readers may still use it.
+func (l *Log) evictLocked(b *buffer) {
+	n := max(len(b.changes)/4, 1)
+	for _, c := range b.changes[:n] {
+		b.bytes -= c.size()
+		l.mu.bytes -= c.size()
+	}
+	b.start = b.changes[n-1].Stamp
+	b.changes = slices.Clone(b.changes[n:])
 }

@@ -15,7 +15,7 @@ func begin(l *Log, keyspace uint64, key []byte) record.Stamp {
 
 func TestHeadWaitsForInvisibleChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := New(nil, 1, 1)
+		l := New(nil, 1, 1, 2*maxBufferBytes)
 		start := l.Head(1)
 		result := make(chan []Change, 1)
 		go func() {
@@ -39,7 +39,7 @@ func TestHeadWaitsForInvisibleChanges(t *testing.T) {
 
 func TestBufferIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, key := New(nil, 1, 1), make([]byte, maxBufferBytes/3)
+		l, key := New(nil, 1, 1, 2*maxBufferBytes), make([]byte, maxBufferBytes/3)
 		var heads []record.Stamp
 		for range 3 {
 			heads = append(heads, l.Head(1))
@@ -58,9 +58,40 @@ func TestBufferIsBounded(t *testing.T) {
 	})
 }
 
+func TestBuffersShareLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const maxChanges, busy, quiet = 100, 10, 99
+		l := New(nil, 1, 1, maxChanges*changeBytes)
+		start := l.Head(quiet)
+		l.End(begin(l, quiet, nil))
+		for keyspace := range uint64(busy) {
+			l.Head(keyspace)
+			for range maxChanges {
+				l.End(begin(l, keyspace, nil))
+			}
+		}
+		held := 0
+		for _, b := range l.mu.buffers {
+			held += len(b.changes)
+		}
+		if held > maxChanges || held < maxChanges/2 {
+			t.Errorf("the buffers have %d changes, want nearly %d", held, maxChanges)
+		}
+		if changes, _, _ := l.Recent(t.Context(), quiet, start); len(changes) != 1 {
+			t.Errorf("the quiet keyspace has %d changes, want 1", len(changes))
+		}
+		time.Sleep(2 * bufferTimeout)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.mu.bytes != 0 {
+			t.Errorf("expired buffers count as %d bytes", l.mu.bytes)
+		}
+	})
+}
+
 // BenchmarkStamp measures the work that a write adds on a disk that has been watched before.
 func BenchmarkStamp(b *testing.B) {
-	l, entry := New(nil, 1, 1_800_000_000), make([]byte, 24)
+	l, entry := New(nil, 1, 1_800_000_000, maxBufferBytes), make([]byte, 24)
 	for b.Loop() {
 		stamp := begin(l, 1, nil)
 		record.StampEntry(entry, stamp)
@@ -69,7 +100,7 @@ func BenchmarkStamp(b *testing.B) {
 }
 
 func TestCloseStopsTimers(t *testing.T) {
-	l := New(nil, 1, 1)
+	l := New(nil, 1, 1, 2*maxBufferBytes)
 	l.Head(1)
 	timer := l.mu.buffers[1].expiry
 	l.Close()
