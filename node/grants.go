@@ -15,10 +15,11 @@ import (
 // may add some.
 func (n *Node) openGrants() error {
 	n.grants = grants.New(grants.Options{
-		Now:       n.opts.Now,
-		Transport: n.opts.IssuerTransport,
-		Open:      func(path string) (io.ReadCloser, error) { return os.Open(path) },
-		Logger:    n.log,
+		Now:        n.opts.Now,
+		Transport:  n.opts.IssuerTransport,
+		Open:       func(path string) (io.ReadCloser, error) { return os.Open(path) },
+		Logger:     n.log,
+		CacheBytes: n.memory.TokenCacheBytes,
 	})
 	n.onClose(func(context.Context) error {
 		n.grants.Close()

@@ -2,6 +2,7 @@ package conflict
 
 import (
 	"context"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -120,4 +121,27 @@ func TestPanicDoesNotBlockLaterMerges(t *testing.T) {
 			t.Errorf("got %+v, want the result of a new merge", v)
 		}
 	})
+}
+
+// The size of the cache is what it keeps on the heap, also if its values are parts of larger records.
+func TestMergeCacheCountsItsMemory(t *testing.T) {
+	liveBytes := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC() // pools are emptied in two steps
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	cache := newMergeCache(8<<20, time.Now)
+	for i := range 40_000 {
+		cache.get(t.Context(), mergeID{byte(i), byte(i >> 8)}, func() (r mergeResult) {
+			r.value.Bytes = make([]byte, 1000)[:100:100]
+			return r
+		})
+	}
+	withCache := liveBytes()
+	counted := cache.bytes() // the last use of the cache
+	if held := withCache - liveBytes(); held > counted*11/10 || held < counted*3/4 {
+		t.Errorf("the cache counts %d bytes and holds %d", counted, held)
+	}
 }

@@ -55,7 +55,7 @@ func TestMemTablesGrowWithMemory(t *testing.T) {
 	}
 }
 
-func TestFitMemory(t *testing.T) {
+func TestInflightBytes(t *testing.T) {
 	for _, c := range []struct{ memoryMiB, configuredMiB, wantMiB int64 }{
 		{0, 256, 256},
 		{4096, 256, 256},
@@ -66,8 +66,35 @@ func TestFitMemory(t *testing.T) {
 	} {
 		l := config.DefaultLimits()
 		l.MaxInflightBytes = c.configuredMiB << 20
-		if got := FitMemory(l, c.memoryMiB<<20).MaxInflightBytes; got != c.wantMiB<<20 {
+		if got := Divide(Process{AvailableBytes: c.memoryMiB << 20}, l).InflightBytes; got != c.wantMiB<<20 {
 			t.Errorf("%+v: got %d MiB", c, got>>20)
+		}
+	}
+}
+
+func TestMergeCacheBytes(t *testing.T) {
+	for _, c := range []struct{ memoryMiB, configuredMiB, wantMiB int64 }{
+		{0, 64, 64},
+		{4096, 64, 64},
+		{256, 64, 16},
+		{256, 100, 100},
+		{256, 0, 0},
+	} {
+		l := config.DefaultLimits()
+		l.ViewCacheBytes = c.configuredMiB << 20
+		if got := Divide(Process{AvailableBytes: c.memoryMiB << 20}, l).MergeCacheBytes; got != c.wantMiB<<20 {
+			t.Errorf("%+v: got %d MiB", c, got>>20)
+		}
+	}
+}
+
+// These caches fill up with time alone, and must then leave most of the memory to requests and records.
+func TestFullCachesLeaveRoom(t *testing.T) {
+	for _, memory := range []int64{150 << 20, 256 << 20, 2 << 30, 64 << 30} {
+		m := Divide(Process{AvailableBytes: memory}, config.DefaultLimits())
+		total := m.ExpiryBytes + m.MergeCacheBytes + m.TokenCacheBytes + m.ChangeBufferBytes + m.SentEventBytes + m.DeltaSourceBytes
+		if total > memory*3/10 {
+			t.Errorf("the caches take %d of %d MiB", total>>20, memory>>20)
 		}
 	}
 }

@@ -63,6 +63,7 @@ func (r *Replayer) Rewind(ms uint64) (*Timeline, error) {
 
 func (r *Replayer) newTimeline(ms uint64) *Timeline {
 	t := &Timeline{r: r, ms: ms, loaded: make(map[causal.Dot]version), outlined: make(map[causal.Dot]bool)}
+	t.values.versions.MaxBytes = 2 * maxCachedValueBytes
 	r.decodePast(r.source.EncodedDots())
 	for v := range r.known() {
 		t.add(v)

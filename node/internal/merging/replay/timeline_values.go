@@ -5,6 +5,7 @@ import (
 
 	"dynamo/internal/delta"
 	"dynamo/node/causal"
+	"dynamo/node/internal/model/recent"
 )
 
 // The version log has a large value as a delta, so it can hold far more versions than fit into memory. A
@@ -93,7 +94,7 @@ func (t *Timeline) readValues(versions []version) map[causal.Dot]*causal.Version
 		if !t.isOutline(v) {
 			continue
 		}
-		if whole, ok := t.values.get(v.Dot()); ok {
+		if whole, _ := t.values.versions.Get(v.Dot()); whole != nil {
 			found[v.Dot()] = whole
 		} else {
 			wanted = append(wanted, v.Dot())
@@ -120,30 +121,18 @@ func (t *Timeline) readAhead(versions []version) int {
 	return n
 }
 
-// valueCache has the whole versions that were added most recently. The zero value is empty.
+// valueCache has the whole versions that were added most recently.
 type valueCache struct {
-	current, previous map[causal.Dot]*causal.Version
-	// bytes is the size of current, and largest that of the largest version so far.
-	bytes, largest int
+	versions recent.Cache[causal.Dot, *causal.Version]
+	// largest is the size of the largest version so far.
+	largest int
 }
 
 func (c *valueCache) add(v causal.Version) *causal.Version {
-	if c.current == nil || c.bytes >= maxCachedValueBytes {
-		c.current, c.previous, c.bytes = make(map[causal.Dot]*causal.Version), c.current, 0
-	}
 	size := len(v.Bytes) + v.Change().BaseBytes()
-	c.current[v.Dot()] = &v
-	c.bytes += size
+	c.versions.Put(v.Dot(), &v, size)
 	c.largest = max(c.largest, size)
 	return &v
-}
-
-func (c *valueCache) get(d causal.Dot) (*causal.Version, bool) {
-	if v, ok := c.current[d]; ok {
-		return v, true
-	}
-	v, ok := c.previous[d]
-	return v, ok
 }
 
 // replacements has the versions that a redo uses in place of stored ones. A nil map has none.

@@ -85,7 +85,7 @@ func (h *hub) recipientsLocked(key []byte, only *subscriber) []*subscriber {
 }
 
 func (h *hub) allSentLocked(subscribers []*subscriber, c wire.ChangedKey) bool {
-	return !slices.ContainsFunc(subscribers, func(s *subscriber) bool { return !h.mu.sent.isLast(s.id, string(c.Key), c.Hash) })
+	return !slices.ContainsFunc(subscribers, func(s *subscriber) bool { return !h.feed.sent.isLast(h.id, s.id, string(c.Key), c.Hash) })
 }
 
 // readAndQueue reads a changed key and queues an event for all matching subscribers or, if the
@@ -129,7 +129,7 @@ func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedK
 	var receivers []*subscriber
 	for _, s := range recipients {
 		switch {
-		case h.mu.sent.isLast(s.id, key, state.Hash):
+		case h.feed.sent.isLast(h.id, s.id, key, state.Hash):
 			continue
 		case asDelta != nil && h.feed.sources.holds(s, source):
 			s.pushLocked(asDelta, live)
@@ -142,7 +142,7 @@ func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedK
 			receivers = append(receivers, s)
 		}
 	}
-	h.mu.sent.record(audience, key, state.Hash, sequence)
+	h.feed.sent.record(h.id, audience, key, state.Hash, sequence)
 	h.feed.sources.update(source, &state, receivers, live)
 	return recipients, nil
 }

@@ -79,23 +79,28 @@ func TestPrefixIndex(t *testing.T) {
 }
 
 func TestSentCache(t *testing.T) {
+	const hubID, maxBytes = 1, 100 * sentEntryBytes
 	var c sentCache
+	c.mu.events.MaxBytes = maxBytes
 	shared, own := causal.Hash{1}, causal.Hash{2}
-	c.record(allSubscribers, "k", shared, 3)
-	c.record(2, "k", own, 5)
-	if !c.isLast(1, "k", shared) || !c.isLast(2, "k", own) {
+	c.record(hubID, allSubscribers, "k", shared, 3)
+	c.record(hubID, 2, "k", own, 5)
+	if !c.isLast(hubID, 1, "k", shared) || !c.isLast(hubID, 2, "k", own) {
 		t.Error("a repeated report is not recognized")
 	}
-	if c.isLast(4, "k", shared) {
+	if c.isLast(hubID, 4, "k", shared) {
 		t.Error("a later subscriber counts as having got the event")
 	}
-	for i := range 3 * maxSentBytes / sentEntryBytes {
-		if c.isLast(2, "k", shared) {
+	if c.isLast(hubID+1, 1, "k", shared) {
+		t.Error("a subscriber of another hub counts as having got the event")
+	}
+	for i := range 2 * maxBytes / sentEntryBytes {
+		if c.isLast(hubID, 2, "k", shared) {
 			t.Fatal("a superseded event counts as the last one")
 		}
-		c.record(allSubscribers, fmt.Sprint(i), shared, 6)
+		c.record(hubID, allSubscribers, fmt.Sprint(i), shared, 6)
 	}
-	if c.isLast(1, "k", shared) {
+	if c.isLast(hubID, 1, "k", shared) {
 		t.Error("the cache evicts nothing")
 	}
 }

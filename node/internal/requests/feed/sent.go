@@ -1,24 +1,31 @@
 package feed
 
-import "dynamo/node/causal"
+import (
+	"sync"
+
+	"dynamo/node/causal"
+	"dynamo/node/internal/model/recent"
+)
 
 const (
-	// maxSentBytes bounds each of the two maps of a sentCache. An entry counts as sentEntryBytes plus
-	// the length of its key.
-	maxSentBytes   = 4 << 20
-	sentEntryBytes = 96
+	// sentEntryBytes is the memory of an entry of a sentCache, apart from its key.
+	sentEntryBytes = 128
 	// allSubscribers is the audience of an event that went to every matching subscriber.
 	allSubscribers = 0
 )
 
 // sentCache remembers the last event of recently changed keys, so that the reports of N replicas
-// cause one read and one event. It never evicts an entry before an older one.
+// cause one read and one event. It never evicts an entry before an older one. All hubs share it.
 type sentCache struct {
-	current, previous map[sentKey]sentEvent
-	bytes             int
+	// mu is taken after hub.mu and Feed.mu.
+	mu struct {
+		sync.Mutex
+		events recent.Cache[sentKey, sentEvent]
+	}
 }
 
 type sentKey struct {
+	hubID uint64
 	// audience is the id of a subscriber, or allSubscribers.
 	audience uint64
 	key      string
@@ -31,26 +38,25 @@ type sentEvent struct {
 	sequence uint64
 }
 
-func (c *sentCache) record(audience uint64, key string, hash causal.Hash, sequence uint64) {
-	if c.current == nil || c.bytes > maxSentBytes {
-		c.current, c.previous, c.bytes = make(map[sentKey]sentEvent), c.current, 0
-	}
-	c.current[sentKey{audience, key}] = sentEvent{hash, sequence}
-	c.bytes += sentEntryBytes + len(key)
+func (c *sentCache) record(hubID, audience uint64, key string, hash causal.Hash, sequence uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.events.Put(sentKey{hubID, audience, key}, sentEvent{hash, sequence}, sentEntryBytes+len(key))
 }
 
 // isLast reports whether a subscriber's last event for the key is known to have this hash.
-func (c *sentCache) isLast(subscriber uint64, key string, hash causal.Hash) bool {
-	last := c.get(sentKey{allSubscribers, key})
-	if own := c.get(sentKey{subscriber, key}); own.sequence > last.sequence {
+func (c *sentCache) isLast(hubID, subscriber uint64, key string, hash causal.Hash) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last, _ := c.mu.events.Get(sentKey{hubID, allSubscribers, key})
+	if own, _ := c.mu.events.Get(sentKey{hubID, subscriber, key}); own.sequence > last.sequence {
 		last = own
 	}
 	return last.sequence > subscriber && last.hash == hash
 }
 
-func (c *sentCache) get(k sentKey) sentEvent {
-	if e, ok := c.current[k]; ok {
-		return e
-	}
-	return c.previous[k]
+func (c *sentCache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.events.Clear()
 }

@@ -20,12 +20,13 @@ const (
 
 // sourceCache keeps the values that subscribers with deltas have received last, so that the next event
 // of a key can be one delta for all of them. The least recently sent value is evicted first, and the
-// next event of its key is whole. The zero value is empty.
+// next event of its key is whole.
 //
 // A source exists only while it has a holder. The hub therefore reads every change of its key, also a
 // purge, and each read replaces or removes the source. A value that expires is removed by a timer,
 // because its event can come much later.
 type sourceCache struct {
+	maxBytes int
 	// mu is taken after hub.mu. It also guards the fields of all sources, and subscriber.sources.
 	mu struct {
 		sync.Mutex
@@ -134,7 +135,7 @@ func (c *sourceCache) addLocked(key sourceKey, state *coordinator.KeyState, hold
 	c.mu.byKey[key] = src
 	src.element = c.mu.order.PushBack(src)
 	c.mu.bytes += sourceBytes(key, state) + holderBytes*len(src.holders)
-	for c.mu.bytes > maxSourceBytes {
+	for c.mu.bytes > c.maxBytes {
 		c.removeLocked(c.mu.order.Front().Value.(*source))
 	}
 }

@@ -38,7 +38,7 @@ type sourcesTest struct {
 
 func newSourcesTest() *sourcesTest {
 	s := &sourcesTest{}
-	s.hub = &hub{feed: New(Options{Now: time.Now, Reader: &s.reader, Limits: config.Limits{RequestTimeout: time.Hour}})}
+	s.hub = &hub{feed: New(Options{Now: time.Now, Reader: &s.reader, SentBytes: 1 << 20, SourceBytes: maxSourceBytes, Limits: config.Limits{RequestTimeout: time.Hour}})}
 	s.hub.mu.reading = make(map[string]chan struct{})
 	return s
 }

@@ -3,22 +3,18 @@ package grants
 import (
 	"crypto/sha256"
 	"sync"
-)
 
-// maxCacheHalfBytes limits each of the two halves of the cache. That is about 12,000 tokens with two grants.
-const maxCacheHalfBytes = 8 << 20
+	"dynamo/node/internal/model/recent"
+)
 
 // Digest is the SHA-256 of a token's text.
 type Digest = [sha256.Size]byte
 
-// cache holds verified tokens, because checking a signature costs more than the rest of a request. When
-// the recent half is full it becomes the older half, and the tokens that were not used since the last such
-// change are dropped.
+// cache holds verified tokens, because checking a signature costs more than the rest of a request.
 type cache struct {
 	mu struct {
 		sync.RWMutex
-		recent, older map[Digest]cacheEntry
-		recentBytes   int
+		tokens recent.Cache[Digest, cacheEntry]
 	}
 }
 
@@ -31,15 +27,12 @@ type cacheEntry struct {
 // get returns a token that was verified in the given generation, or nil.
 func (c *cache) get(digest Digest, generation uint64) *Token {
 	c.mu.RLock()
-	e, isRecent := c.mu.recent[digest]
-	if !isRecent {
-		e = c.mu.older[digest]
-	}
+	e, isCurrent := c.mu.tokens.Get(digest)
 	c.mu.RUnlock()
 	if e.token == nil || e.generation != generation {
 		return nil
 	}
-	if !isRecent {
+	if !isCurrent {
 		c.put(digest, e)
 	}
 	return e.token
@@ -48,13 +41,7 @@ func (c *cache) get(digest Digest, generation uint64) *Token {
 func (c *cache) put(digest Digest, e cacheEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.recent == nil || c.mu.recentBytes > maxCacheHalfBytes {
-		c.mu.older = c.mu.recent
-		c.mu.recent = make(map[Digest]cacheEntry)
-		c.mu.recentBytes = 0
-	}
-	c.mu.recent[digest] = e
-	c.mu.recentBytes += e.token.estimateBytes()
+	c.mu.tokens.Put(digest, e, e.token.estimateBytes())
 }
 
 // estimateBytes returns roughly the memory of a token and its place in the cache.

@@ -36,6 +36,8 @@ type Options struct {
 	Transport http.RoundTripper
 	Open      func(path string) (io.ReadCloser, error)
 	Logger    *slog.Logger
+	// CacheBytes limits the cache of verified tokens. Each MiB keeps about 750 tokens with two grants.
+	CacheBytes int64
 }
 
 // Verifier verifies tokens. It is safe for concurrent use. The caller must close it.
@@ -68,6 +70,7 @@ type issuer struct {
 // New returns a Verifier without issuers.
 func New(o Options) *Verifier {
 	v := &Verifier{opts: o}
+	v.cache.mu.tokens.MaxBytes = o.CacheBytes
 	v.issuers.Store(&map[string]*issuer{})
 	v.ctx, v.stop = context.WithCancel(context.Background())
 	return v
