@@ -1,8 +1,10 @@
 package main
 
 import (
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -84,4 +86,33 @@ func TestApplyRemovesOnlyResolversFromFiles(t *testing.T) {
 		})
 		expect("node of release 0.6", withResolver, config.PolicyResolver)
 	})
+}
+
+func TestApplyOneKeyspace(t *testing.T) {
+	file := writeFile(t, "cluster.yaml", `cluster: test
+nodes: [{id: n1, http: 127.0.0.1:1, peer: 127.0.0.1:2, gossip: 127.0.0.1:3, data: n1}]
+keyspaces: [{name: other}, {name: carts, resolver: "builtin:cart", ttl: 1h}]`)
+	writes := make(chan string, 10)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			body, _ := io.ReadAll(r.Body)
+			writes <- r.URL.String() + " " + string(body)
+		}
+		w.Header().Set("X-Dynamo-Node", "n1")
+		_, _ = io.WriteString(w, "{}")
+	}))
+	defer server.Close()
+
+	if code, _, errs := cli(t, "keyspace", "apply", "cart", "-f", file, "--endpoint", server.URL); code != 1 || !strings.Contains(errs, "does not list") {
+		t.Errorf("unlisted keyspace: exit code %d, %s", code, errs)
+	}
+	if code, _, errs := cli(t, "keyspace", "apply", "carts", "-f", file, "--endpoint", server.URL); code != 0 || len(writes) != 2 {
+		t.Fatalf("exit code %d after %d writes, want 0 after 2: %s", code, len(writes), errs)
+	}
+	if got := <-writes; !strings.Contains(got, `"ttl":"1h`) || strings.Contains(got, `"n":`) {
+		t.Errorf("got %s, want the TTL, and no N from the file's single node", got)
+	}
+	if got := <-writes; !strings.HasPrefix(got, "/v1/keyspaces/carts/resolver?builtin=cart") {
+		t.Errorf("got %s, want the upload", got)
+	}
 }

@@ -69,8 +69,7 @@ func TestIgnoredSettingsAreReported(t *testing.T) {
 		}
 		h.Start("n1")
 		ignored := []string{
-			"update carts --n=3", "--r=2", "--w=2", "--conflict=resolver", "--durability=buffered", "--max-value-bytes=99",
-			"--ancestors=true", "--stale-writes=keep", "upload carts builtin:cart", "upload scores",
+			"keyspace carts: n is 1, not 3; r is 1, not 2", "builtin:cart", "dynamo keyspace apply scores -f FILE",
 		}
 		log.expect(t, ignored...)
 
@@ -89,6 +88,27 @@ func TestIgnoredSettingsAreReported(t *testing.T) {
 	})
 }
 
+func TestAddedKeyspaceDiffersUntilItHasItsOptions(t *testing.T) {
+	o := newOptions(1, 0)
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		file := *o.Config
+		file.Keyspaces = []config.Keyspace{file.NewKeyspace("added")}
+		file.Keyspaces[0].Conflict = config.PolicyLWW
+		assert.OK(t, h.Node("n1").Reload(&file))
+		const advice = `; run "dynamo keyspace apply added -f FILE"`
+		status := func() *fileWarnings { return &fileWarnings{lines: h.Node("n1").Cluster().Info().Warnings} }
+		status().expect(t, "was never created"+advice)
+
+		_, _, err := h.Node("n1").Keyspaces().PutKeyspace(h.Ctx, "added", schema.KeyspaceChange{})
+		assert.OK(t, err)
+		status().expect(t, "conflict is siblings, not lww"+advice)
+
+		_, _, err = h.Node("n1").Keyspaces().PutKeyspace(h.Ctx, "added", schema.KeyspaceChange{Conflict: new("lww")})
+		assert.OK(t, err)
+		status().expect(t)
+	})
+}
+
 // A warning about the default policy would advise switching the resolver off.
 func TestUploadedResolverDiffersOnlyFromExplicitPolicy(t *testing.T) {
 	o := newOptions(1, 0)
@@ -102,7 +122,7 @@ func TestUploadedResolverDiffersOnlyFromExplicitPolicy(t *testing.T) {
 			h.MustDo(h.Node("n1").Resolvers().Upload(h.Ctx, k.Name, schema.Upload{Builtin: "max", Check: schema.CheckOff}))
 		}
 		assert.OK(t, h.Node("n1").Reload(cfg))
-		log.expect(t, "update explicit --conflict=siblings")
+		log.expect(t, "explicit: conflict is resolver, not siblings")
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dynamo/internal/logrepeat"
+	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/jobs"
 	"dynamo/node/problem"
@@ -106,7 +107,7 @@ func (r *Resolvers) WarnDifferences(keyspaces []config.Keyspace) {
 		case ks.Resolver == config.BuiltinPrefix+active.Builtin: // its module may be from another release
 		case resolver.Identity(u.Module, u.Config) != active.SHA256:
 			logrepeat.Always(r.settings.Logger).Warn("resolver in the cluster file differs from the active one and is ignored",
-				"keyspace", ks.Name, "command", fmt.Sprintf("dynamo resolver upload %s %s", ks.Name, ks.Resolver))
+				"keyspace", ks.Name, "resolver", ks.Resolver, "advice", cluster.ApplyAdvice(ks.Name))
 			ignored = append(ignored, ignoredResolver{ks.Name, ks.Resolver, active.SHA256})
 		}
 	}
@@ -130,7 +131,7 @@ func (r *Resolvers) IgnoredSettings() (out []string) {
 	for _, i := range *ignored {
 		_, exists := v.Keyspace(i.keyspace)
 		if active, _ := v.Active(i.keyspace); exists && active.SHA256 == i.active {
-			out = append(out, fmt.Sprintf("keyspace %s: the resolver is not active until \"dynamo resolver upload %[1]s %s\"", i.keyspace, i.source))
+			out = append(out, fmt.Sprintf("keyspace %s: the resolver %s is not active; %s", i.keyspace, i.source, cluster.ApplyAdvice(i.keyspace)))
 		}
 	}
 	return out
