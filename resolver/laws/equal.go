@@ -1,0 +1,5 @@
+package laws
+
+// EqualJSON reports whether a and b are equal JSON values. As in the law check, white space, the order
+// of fields and the encoding of strings and numbers do not matter. It is false if either is not JSON.
+func EqualJSON(a, b []byte) bool { return sameJSON(a, b) }
