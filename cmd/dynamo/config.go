@@ -19,6 +19,7 @@ import (
 )
 
 func newConfig() *cobra.Command {
+	var file string
 	var format output
 	check := &cobra.Command{
 		Use:   "check FILE",
@@ -30,9 +31,12 @@ Warns of issuers whose tokens may get more access than intended, or none.
 Prints a summary if the file is valid.
 
   dynamo config check configs/local.yaml`,
-		Args: usageArgs(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, args []string) error {
-			cfg, err := config.Load(args[0], os.LookupEnv)
+		Args: fileArgument(&file),
+		RunE: func(c *cobra.Command, _ []string) error {
+			if file == "" {
+				return usageError{errors.New("config check needs FILE")}
+			}
+			cfg, err := config.Load(file, os.LookupEnv)
 			if err != nil {
 				return err
 			}
@@ -70,6 +74,7 @@ Prints a summary if the file is valid.
 		},
 	}
 	format.register(check)
+	check.Flags().StringVarP(&file, "file", "f", "", "the same as the argument FILE")
 	return group("config", "Check cluster files", check)
 }
 

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"os/exec"
 	"slices"
 	"strings"
 
@@ -28,7 +30,10 @@ library of its language, so it builds without a network, except that ts installs
   dynamo resolver new go poll`,
 		Args: usageArgs(cobra.ExactArgs(2)),
 		RunE: func(c *cobra.Command, args []string) error {
-			i := slices.Index(languages, strings.ToLower(args[0]))
+			i := slices.Index(languages, languageName(args[0]))
+			if i < 0 && slices.Contains(languages, languageName(args[1])) {
+				return usageError{fmt.Errorf("the language comes first: dynamo resolver new %s %s", args[1], args[0])}
+			}
 			if i < 0 {
 				return usageError{fmt.Errorf("unsupported language %q; use one of %s", args[0], strings.Join(languages, ", "))}
 			}
@@ -44,7 +49,19 @@ library of its language, so it builds without a network, except that ts installs
 				fmt.Fprintln(out, "  make")
 			}
 			fmt.Fprintf(out, "  dynamo resolver run %s samples/a.json samples/b.json --ancestor samples/ancestor.json\n", p.Resolver)
+			if _, err := exec.LookPath("dynamo"); err != nil {
+				fmt.Fprintln(out, "\nFirst add the directory of dynamo to the PATH, which \"make test\" also needs.")
+			}
 			return nil
 		},
 	}
+}
+
+// languageName returns the name that the projects use for a language.
+func languageName(word string) string {
+	aliases := map[string]string{
+		"golang": "go", "rs": "rust", "javascript": "js", "node": "js", "nodejs": "js", "typescript": "ts", "yaml": "rules", "yml": "rules",
+	}
+	word = strings.ToLower(word)
+	return cmp.Or(aliases[word], word)
 }

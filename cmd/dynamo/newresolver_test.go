@@ -75,10 +75,10 @@ func TestNewResolverProjects(t *testing.T) {
 			if code, out, errs := offlineCLI(t, "resolver", "check", p.Resolver, "-o", "json"); code != 0 || errs != "" || !strings.Contains(strings.ReplaceAll(out, " ", ""), `"three_way":true`) {
 				t.Errorf("check: exit code %d, %.300s%s", code, out, errs)
 			}
-			want, err := os.ReadFile("samples/merged.json")
-			_, got, errs := offlineCLI(t, "resolver", "run", p.Resolver, "samples/a.json", "samples/b.json", "--ancestor", "samples/ancestor.json")
-			if err != nil || got+"\n" != string(want) {
-				t.Errorf("run: got %s %s, want %s %v", got, errs, want, err)
+			code, _, errs := offlineCLI(t, "resolver", "run", p.Resolver, "samples/a.json", "samples/b.json",
+				"--ancestor", "samples/ancestor.json", "--expect", "samples/merged.json")
+			if code != 0 {
+				t.Errorf("run: exit code %d, %s", code, errs)
 			}
 		})
 	}
@@ -97,6 +97,9 @@ func TestNewResolverArguments(t *testing.T) {
 		{"Rules", ".", 0, "dynamo resolver run rules.yaml"},
 		{"js", ".", 1, "is not empty"},
 		{"js", "rules.yaml", 1, "not a directory"},
+		{"TypeScript", "t", 0, "merge.ts"},
+		{"golang", "g", 0, "main.go"},
+		{"poll", "go", 2, "dynamo resolver new go poll"},
 		{"js", "a/b", 0, "merge.js"},
 	} {
 		if code, out, errs := cli(t, "resolver", "new", c.language, c.dir); code != c.code || !strings.Contains(out+errs, c.want) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"dynamo/internal/slicesx"
 )
@@ -30,6 +31,7 @@ func commandSynonyms() map[string][]string {
 		"create": {"add", "new", "make"}, "show": {"get", "describe", "info", "status"}, "upload": {"set", "put", "add", "deploy", "install"},
 		"history": {"log", "versions", "list", "ls"}, "join": {"add"}, "leave": {"decommission"},
 		"export": {"dump"}, "import": {"load"}, "backup": {"snapshot"}, "watch": {"tail", "subscribe"}, "bench": {"benchmark"},
+		"check": {"test", "validate", "verify", "lint"}, "run": {"test", "try", "merge"}, "new": {"init", "create", "generate"},
 	}
 }
 
@@ -112,7 +114,44 @@ func flagError(c *cobra.Command, err error) error {
 	if words := c.Flags().Args(); takesOnlyCommands && len(words) > 0 {
 		return unknownCommand(c, words[0])
 	}
+	if e, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		if advice := unknownFlagAdvice(c, e); advice != "" {
+			err = fmt.Errorf("%w; %s", err, advice)
+		}
+	}
 	return usageError{err}
+}
+
+// unknownFlagAdvice returns the next step if an unknown flag may be meant as an argument, or "".
+func unknownFlagAdvice(c *cobra.Command, e *pflag.NotExistError) string {
+	names := positional(c.Use)
+	given := c.Flags().NArg() // the arguments before the flag
+	isFileFlag := e.GetSpecifiedShortnames() == "f" || e.GetSpecifiedName() == "file"
+	switch {
+	case given >= len(names):
+		return ""
+	case isFileFlag && strings.Contains(c.Use, "FILE"):
+		return "FILE is an argument, and needs no flag"
+	case isFileFlag && slices.Contains([]string{"VALUE", "OPERATION"}, names[given]):
+		return "to read a file, write @FILE"
+	case e.GetSpecifiedShortnames() != "":
+		return fmt.Sprintf(`if that is the %s, write "-- -%s", after all flags`, names[given], e.GetSpecifiedShortnames())
+	}
+	return ""
+}
+
+// fileArgument lets a command take its cluster file as the only argument, or else with -f.
+func fileArgument(file *string) cobra.PositionalArgs {
+	return func(c *cobra.Command, args []string) error {
+		switch {
+		case len(args) == 0:
+		case len(args) == 1 && *file == "":
+			*file = args[0]
+		default:
+			return usageError{fmt.Errorf("%q takes one cluster file, but also got %q", c.CommandPath(), args[len(args)-1])}
+		}
+		return nil
+	}
 }
 
 // usageArgs wraps the errors of f in usageError, and says which arguments are missing or too many.
@@ -125,6 +164,10 @@ func usageArgs(f cobra.PositionalArgs) cobra.PositionalArgs {
 		names := positional(c.Use)
 		if c.HasSubCommands() && len(names) == 0 {
 			return unknownCommand(c, args[0])
+		}
+		lacksFileFlag := strings.Contains(c.Use, "-f FILE") && !c.Flags().Changed("file")
+		if lacksFileFlag && len(args) > len(names) {
+			return usageError{fmt.Errorf("%q got too many arguments; name the cluster file with -f", c.CommandPath())}
 		}
 		if len(names) == 0 {
 			return usageError{fmt.Errorf("%q takes no arguments, but got %q", c.CommandPath(), args[0])}

@@ -98,7 +98,7 @@ func TestForeignDiskIsRefused(t *testing.T) {
 		return err
 	}
 	for _, f := range []*config.Cluster{other, wide} {
-		if err := open(f, d.load); !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), `cluster "demo" with 16 partitions`) {
+		if err := open(f, d.load); !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), `cluster "demo" with 16 partitions`) || !strings.Contains(err.Error(), "empty directory") {
 			t.Errorf("%s: %v", f.Name, err)
 		}
 	}
