@@ -11,6 +11,8 @@ type Problem struct {
 	Retryable   *bool  `json:"retryable,omitempty"`
 	MaybeStored *bool  `json:"maybe_stored,omitempty"`
 	RequestID   string `json:"request_id"`
+	// Hint is the next step, for errors whose Detail is fixed or comes from a resolver.
+	Hint string `json:"hint,omitempty"`
 	// Check is the law check that a resolver did not pass.
 	Check *ResolverCheck `json:"check,omitempty"`
 }
