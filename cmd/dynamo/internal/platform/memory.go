@@ -61,6 +61,7 @@ func (l memoryLimits) heap() int64 {
 func LimitMemory() (limitBytes, memoryBytes, heapBytes int64) {
 	l := memoryLimits{runtime: debug.SetMemoryLimit(-1)} // -1 only reads the limit
 	l.group, l.machine = systemMemory(os.DirFS("/"))
+	l.machine = min(l.machine, sysctlMemory())
 	debug.SetMemoryLimit(l.softLimit())
 	return l.hard(), l.available(), l.heap()
 }
