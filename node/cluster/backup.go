@@ -123,6 +123,9 @@ func (s *State) SetRestoreProgress(ctx context.Context, k Keyspace, p RestorePro
 // It assigns their Keyspace, Generation and Epoch.
 func (s *State) AppendHistory(ctx context.Context, k Keyspace, history []Binding) error {
 	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
+		if err := c.old.CheckSpace(); err != nil {
+			return err
+		}
 		for i, b := range history {
 			b.Keyspace, b.Generation, b.Epoch = k.Name, k.Generation, c.old.epochs[k.Name]+1+uint64(i)
 			if err := c.put(bindingKey(b), b.body()); err != nil {

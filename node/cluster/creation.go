@@ -29,6 +29,9 @@ func (c creation) valid() bool {
 
 // create starts a new generation of a keyspace.
 func (c *change) create(k Keyspace) error {
+	if err := c.old.CheckSpace(); err != nil {
+		return err
+	}
 	for _, d := range c.old.drops[k.Name] {
 		// Give each earlier generation a trash record if it has none. Otherwise it would look as if
 		// an older release had dropped it, and its data would be deleted.

@@ -144,7 +144,7 @@ func TestBounds(t *testing.T) {
 		many[hex.EncodeToString([]byte{byte(i >> 16), byte(i >> 8), byte(i)})] = record{version: 1}
 	}
 	big := make(records)
-	for i := range 17 {
+	for i := range maxStateBytes/maxBodyBytes + 1 {
 		big[hex.EncodeToString([]byte{byte(i)})] = record{version: 1, body: make([]byte, maxBodyBytes)}
 	}
 	for name, rs := range map[string]records{

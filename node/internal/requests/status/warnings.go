@@ -38,6 +38,9 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 	out = append(out, s.clockWarnings()...)
 	out = append(out, s.Horizon.Warnings()...)
 	out = append(out, s.TLSWarnings()...)
+	if warning := v.SizeWarning(); warning != "" {
+		out = append(out, warning)
+	}
 	for _, t := range v.Held() {
 		out = append(out, fmt.Sprintf("keyspace %s was created and deleted concurrently, and is held in the trash: purge it, or run \"dynamo keyspace undelete %[1]s --generation %d\"", t.Name, t.Generation))
 	}
