@@ -28,3 +28,15 @@ func TestStatusNamesFullDisks(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusWarnsOfEachCertificateOnce(t *testing.T) {
+	n := newFakeNode(t, map[string]http.HandlerFunc{
+		"GET /v1/cluster": respondWith(`{"name":"demo","node":"n1","warnings":["renew n1"]}`),
+		"GET /v1/cluster/health": respondWith(`{"nodes":[{"id":"n1","certificate_warnings":["renew n1"]},
+			{"id":"n2","certificate_warnings":["renew n2"]},{"id":"n3"}]}`),
+	})
+	_, out, errs := n.cli(t, "cluster", "status")
+	if strings.Count(out, "warning: renew n1") != 1 || strings.Count(out, "warning: renew n2") != 1 {
+		t.Errorf("stdout: %s\nstderr: %s", out, errs)
+	}
+}
