@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/rand"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dynamo/client"
 	"dynamo/internal/assert"
@@ -42,7 +44,7 @@ func TestProxies(t *testing.T) {
 		{heading: "Caddy", command: []string{"caddy", "run", "--adapter", "caddyfile", "--config", "proxy.conf"}, mainFile: caddyFile},
 		{heading: "HAProxy", command: haproxy, mainFile: asPrinted},
 		{heading: "HAProxy with TLS passed through", command: haproxy, mainFile: asPrinted, passesTLS: true},
-		{heading: "Apache", command: []string{"apache2", "-X", "-d", ".", "-f", "proxy.conf"}, mainFile: apacheFile},
+		{heading: "Apache", command: []string{"apache2", "-DNO_DETACH", "-d", ".", "-f", "proxy.conf"}, mainFile: apacheFile},
 	}
 	page, err := os.ReadFile(proxiesPage)
 	assert.OK(t, err)
@@ -71,6 +73,8 @@ func TestProxies(t *testing.T) {
 			t.Run("Watch", f.testWatch)
 			t.Run("Keys", f.testUnusualKeys)
 			t.Run("Restore", f.testRestore)
+			t.Run("ManyWatches", f.testManyWatches)
+			t.Run("RollingRestart", f.testRollingRestart)
 		})
 	}
 
@@ -142,9 +146,12 @@ func startProxy(t *testing.T, command []string, mainFile string) {
 
 func nginxCommand() []string { return []string{"nginx", "-p", ".", "-c", "proxy.conf"} }
 
-func nginxFile(_, settings, _ string) string {
-	return `daemon off; master_process off; pid nginx.pid; error_log stderr;
-events {}
+// nginxFile adds the directives that the section's text names for nginx.conf.
+func nginxFile(section, settings, _ string) string {
+	directive := func(name string) string { return regexp.MustCompile(name + ` \d+;`).FindString(section) }
+	return directive("worker_rlimit_nofile") + `
+daemon off; master_process off; pid nginx.pid; error_log stderr;
+events {` + directive("worker_connections") + `}
 http {
 access_log off;
 client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
@@ -251,6 +258,80 @@ func (f *front) testWatch(t *testing.T) {
 	s.change(key, 1)
 	result(http.StatusOK)
 	s.close()
+}
+
+// get sends one request on a connection of its own. Unlike our client, it does not repeat it. The response
+// stays open until the test ends.
+func (f *front) get(t *testing.T, path string) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, f.url+path, nil)
+	assert.OK(t, err)
+	c := http.Client{Transport: &http.Transport{TLSClientConfig: f.TLS, DisableKeepAlives: true}, Timeout: 3 * testcluster.Timeout}
+	resp, err := c.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	t.Cleanup(func() { _ = resp.Body.Close() })
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("GET %s: %s", path, resp.Status)
+	}
+	return resp, nil
+}
+
+// testManyWatches opens more watches than nginx and Apache allow by default. Each must see a write through the proxy.
+func (f *front) testManyWatches(t *testing.T) {
+	key := f.name + "-popular"
+	awaitLine := func(watch *bufio.Scanner, text string) {
+		for watch.Scan() {
+			if strings.Contains(watch.Text(), text) {
+				return
+			}
+		}
+		t.Fatalf("a watch has ended before %q: %v", text, watch.Err())
+	}
+	watches := make([]*bufio.Scanner, 500)
+	for i := range watches {
+		resp, err := f.get(t, "/v1/watch/latest?prefix="+key)
+		if err != nil {
+			t.Fatalf("watch %d: %v", i+1, err)
+		}
+		watches[i] = bufio.NewScanner(resp.Body)
+	}
+	for _, watch := range watches {
+		awaitLine(watch, "ready")
+	}
+	_, err := f.client.Put(t.Context(), "latest", key, []byte("v"), client.CallOptions{})
+	assert.OK(t, err)
+	for _, watch := range watches {
+		awaitLine(watch, key)
+	}
+}
+
+// testRollingRestart restarts the nodes as the manual says. A request that meets a stopped node may fail, but the
+// proxy must always have another node.
+func (f *front) testRollingRestart(t *testing.T) {
+	f.put(t, "latest", "steady", "v")
+	wantService := func(when string) {
+		// Enough requests to meet each node, even if the proxy chooses at random.
+		const requests = 20
+		var failures []error
+		for range requests {
+			if _, err := f.get(t, "/v1/kv/latest/steady"); err != nil {
+				failures = append(failures, err)
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+		if len(failures) == requests {
+			t.Errorf("all requests failed %s: %v", when, failures[0])
+		}
+	}
+	for _, id := range f.IDs() {
+		f.dynamo(t, "cluster", "can-stop", id, "--retry-for", testcluster.Timeout.String())
+		f.Stop(id)
+		wantService("while " + id + " was stopped")
+		f.Start(id)
+		f.WaitReady(id)
+	}
+	wantService("after the restart")
 }
 
 // testUnusualKeys writes through the proxy, and reads both through it and beside it, because a proxy that
