@@ -66,8 +66,8 @@ func TestFeatures(t *testing.T) {
 		return a.WithExport(exportFeatures, wasm.Func{Results: "i", Code: wasm.I32(bits)})
 	}
 	for name, c := range map[string]struct {
-		module                   wasm.Module
-		update, deletes, ignores bool
+		module                              wasm.Module
+		update, deletes, ignores, validates bool
 	}{
 		"none":                      {module: plain()},
 		"update export":             {module: updateModule(Response{}), update: true},
@@ -77,10 +77,12 @@ func TestFeatures(t *testing.T) {
 		"deletes export":            {module: plain().WithExport(exportWantsDeleted, wasm.Func{}), deletes: true},
 		"ancestor bit":              {module: declare(plain(), 4), ignores: true},
 		"ancestor export":           {module: plain().WithExport(exportIgnoresAncestor, wasm.Func{}), ignores: true},
+		"validates":                 {module: plain().WithExport(exportValidates, wasm.Func{Results: "i", Code: wasm.I32(1)}), validates: true},
+		"does not validate":         {module: plain().WithExport(exportValidates, wasm.Func{Results: "i", Code: wasm.I32(0)})},
 		"unknown bits":              {module: declare(updateModule(Response{}), -1), update: true, deletes: true, ignores: true},
 	} {
 		m := mustCompile(t, r, c.module.Encode())
-		if m.HasUpdate() != c.update || m.MergesDeletes() != c.deletes || m.IgnoresAncestor() != c.ignores {
+		if m.HasUpdate() != c.update || m.MergesDeletes() != c.deletes || m.IgnoresAncestor() != c.ignores || m.Validates() != c.validates {
 			t.Errorf("%s: features %b", name, m.Description().Features)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"dynamo/node/conflict"
+	"dynamo/node/internal/merging/replay"
+	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -70,6 +72,32 @@ func TestEarlyReturnDoesNotHideLoss(t *testing.T) {
 		p.Must(p.change(schema.KeyspaceChange{Strict: new(true)}))
 		// Only a real conflict loses the field, so the value can still be written.
 		p.Put(Call{Via: "n1", Keyspace: "polls", Key: "new", Value: `{"owner":"ann","votes":1}`})
+	})
+}
+
+func TestValidateFunction(t *testing.T) {
+	simulatePolls(t, func(p polls) {
+		p.uploadScript(`export const merge3 = ({ poll } = { poll: { votes: 0 } }, a, b) => ({ poll: { votes: a.poll.votes + b.poll.votes - poll.votes } })
+			merge3.validate = ({ poll }) => { if (!Number.isInteger(poll.votes) || poll.votes < 0) throw new Error('not a count') }`)
+		poll := func(votes string) string { return `{"poll":{"votes":` + votes + `}}` }
+		// Without validation, the merge would join the texts.
+		if got := p.Get(p.race("text", poll("1"), poll(`"2"`), poll("3"))).ResolverError; got != "guest_error" {
+			p.Errorf("a merge of an invalid value has the code %q", got)
+		}
+
+		p.Must(p.change(schema.KeyspaceChange{Strict: new(true)}))
+		_, err := p.TryPut(Call{Via: "n1", Keyspace: "polls", Key: "new", Value: poll("-1")})
+		if !isCode(err, problem.ValueRefused) || !strings.Contains(err.Error(), "not a count") {
+			p.Errorf("got %v, want a refusal with the function's message", err)
+		}
+		if got := p.Get(p.race("negative", poll("3"), poll("1"), poll("0"))).Inexact; got != replay.InexactInvalid {
+			p.Errorf("an invalid result has the mark %q", got)
+		}
+		// The PUTs run only validate, so the forgotten field shows in the merge.
+		const due = `,"due":"May"`
+		if got := p.Get(p.race("due", poll("1"+due), poll("2"+due), poll("3"+due))).ResolverError; got != conflict.CodeUnlawful {
+			p.Errorf("a merge that drops a field has the code %q", got)
+		}
 	})
 }
 

@@ -60,7 +60,11 @@ declare namespace Dynamo {
   }
 
   /** The export `merge3`. `base` is undefined for a new key. If it throws, readers get all siblings. */
-  type Merge3<T> = (base: T | undefined, older: T, newer: T) => Result<T> | typeof DELETE
+  type Merge3<T> = {
+    (base: T | undefined, older: T, newer: T): Result<T> | typeof DELETE
+    /** Throws or returns false for an invalid value, which it must not modify. Clients can send any JSON. */
+    validate?(value: T): unknown
+  }
 
   /** The export `merge`. If it throws, readers get all siblings. */
   type Merge<T> = (values: T[], about: MergeInfo<T>) => Result<T> | typeof DELETE

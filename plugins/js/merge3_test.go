@@ -59,3 +59,34 @@ func TestMerge3(t *testing.T) {
 		t.Errorf("new key without a default for base: %s", got)
 	}
 }
+
+func TestValidate(t *testing.T) {
+	r := newRuntime(t)
+	const merge3 = "export const merge3 = (base, older, newer) => newer\n"
+	for name, c := range map[string]struct{ validate, value, refusal string }{
+		"returns nothing":   {"v => {}", `{"n":1}`, ""},
+		"returns the value": {"v => v", `0`, ""},
+		"byte order mark":   {"v => v.n === 1", "\ufeff" + `{"n":1}`, ""},
+		"returns false":     {"v => v.n > 1", `{"n":1}`, "validate returned false"},
+		"throws":            {"v => { throw new Error('too few') }", `{}`, "too few"},
+		"async":             {"async v => { throw new Error('unseen') }", `{}`, "validate is async"},
+		"not JSON":          {"v => {}", `{"n":`, "value:1:"},
+		"rounded number":    {"v => {}", `{"n":9007199254740993}`, "cannot hold the number"},
+	} {
+		m := mustLoad(t, r, merge3+"merge3.validate = "+c.validate)
+		resp, _, err := m.Validate(t.Context(), "ks", nil, resolver.Sibling{Value: []byte(c.value), ContentType: "application/json"})
+		if (err == nil) != (c.refusal == "") || !strings.Contains(string(resp.Payload), c.refusal) {
+			t.Errorf("%s: got %v, want the refusal %q", name, err, c.refusal)
+		}
+	}
+	for validate, want := range map[string]string{"{}": "must be a function", "v => typo(v)": "typo is not defined"} {
+		if _, err := load(t, r, merge3+"merge3.validate = "+validate); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", validate, err, want)
+		}
+	}
+
+	m := mustLoad(t, r, merge3+"export function validate(operation) { throw new Error('not an operation') }")
+	if _, err := merge(t, m, "application/json", "0", "1", "2"); err != nil || m.Validates() {
+		t.Errorf("an export named validate is used: %v", err)
+	}
+}

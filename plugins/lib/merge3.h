@@ -11,6 +11,14 @@
 // does. If the plugin declares the feature MERGES_DELETES, a side that has deleted the key is NULL too.
 static u64 merge3(struct sibling *base, struct sibling *older, struct sibling *newer);
 
+// A plugin that defines HAS_VALIDATE before it includes this file also defines validate, which calls fail() for an
+// invalid value, and may overwrite the value. A strict keyspace calls it for each PUT, and merge3 gets only valid values.
+#ifdef HAS_VALIDATE
+static void validate(struct sibling *value);
+
+EXPORT("dynamo_validates_v1") int dynamo_validates_v1(void) { return 1; }
+#endif
+
 // The host only checks that this export exists.
 EXPORT("dynamo_merge3") void dynamo_merge3(void) {}
 
@@ -36,7 +44,23 @@ static u64 respond_with_sibling(const struct sibling *s) {
   return end_response(response);
 }
 
-// check_sibling lets merge3 refuse a value, which is how a strict keyspace validates a write.
+static u64 validate_and_merge3(struct sibling *base, struct sibling *older, struct sibling *newer) {
+#ifdef HAS_VALIDATE
+  const struct sibling *arguments[] = {base, older, newer};
+  for (u32 i = 0; i < 3; i++) {
+    if (!arguments[i]) continue;
+    struct sibling scratch = *arguments[i];
+    scratch.value = alloc(scratch.len);
+    if (error) return 0;
+    copy(scratch.value, arguments[i]->value, scratch.len);
+    validate(&scratch);
+    if (error) return 0;
+  }
+#endif
+  return merge3(base, older, newer);
+}
+
+// check_sibling lets the plugin refuse a value.
 static void check_sibling(const struct sibling *s) {
   struct sibling copies[3] = {*s, *s, *s};
   for (u32 i = 0; i < 3; i++) {
@@ -44,7 +68,7 @@ static void check_sibling(const struct sibling *s) {
     if (error) return;
     copy(copies[i].value, s->value, s->len);
   }
-  merge3(&copies[0], &copies[1], &copies[2]);
+  validate_and_merge3(&copies[0], &copies[1], &copies[2]);
 }
 
 // take_newest merges siblings whose changes are unknown.
@@ -59,6 +83,14 @@ static u64 take_newest(const struct sibling *siblings, u32 n) {
 }
 
 static u64 merge(struct sibling *siblings, u32 n) {
+#ifdef HAS_VALIDATE
+  if (n == 1) { // the store asks whether a value is valid
+    validate(siblings);
+    u8 *response = begin_response(SELECT, "");
+    put_u32(0);
+    return end_response(response);
+  }
+#endif
   if (!ancestor && !is_new_key) return take_newest(siblings, n);
   if (n != 2) {
     fail("a merge with an ancestor needs two siblings");
@@ -72,7 +104,7 @@ static u64 merge(struct sibling *siblings, u32 n) {
   int is_law_check = older_unchanged && newer_unchanged && newer->time_ms == 0;
   if (older_unchanged && !is_law_check) return respond_with_sibling(newer);
   if (newer_unchanged && !is_law_check) return respond_with_sibling(older);
-  return merge3(ancestor, has_value(older) ? older : NULL, has_value(newer) ? newer : NULL);
+  return validate_and_merge3(ancestor, has_value(older) ? older : NULL, has_value(newer) ? newer : NULL);
 }
 
 #endif

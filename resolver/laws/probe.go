@@ -307,7 +307,11 @@ func (c *checker) probeCase(p probe, v value) (testCase, error) {
 func (c *checker) mergeEqualValues(v value) (value, error) {
 	if c.opts.isMerge3() {
 		v.timeMs = 0 // makes the adapter call the function although no side has changed
-		return c.run(&v, []value{v, v})
+		out, err := c.run(&v, []value{v, v})
+		if err != nil {
+			c.noteFailedSelfMerge(v, err)
+		}
+		return out, err
 	}
 	// One copy gets an extra space, which gets past an early return for identical bytes.
 	w := v

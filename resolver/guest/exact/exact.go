@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"strconv"
 	"unicode/utf8"
 )
@@ -15,7 +16,32 @@ import (
 // Decode decodes a sibling's JSON into v without loss, or returns an error that the merge should return.
 // Untyped numbers become json.Number and keep all their digits. In addition to the errors of encoding/json,
 // Decode rejects unknown fields, invalid UTF-8, lone surrogates and any data after the value.
+// It is several times faster if v points to a value without data: zero, except for empty maps.
 func Decode(value []byte, v any) error {
+	pointer := reflect.ValueOf(v)
+	if pointer.Kind() == reflect.Pointer && !pointer.IsNil() {
+		target := pointer.Elem()
+		if shortcutFor(target.Type()).tryDecode(value, target) {
+			return nil
+		}
+	}
+	return decodeStandard(value, v)
+}
+
+// NewDecoder returns a function that has the effect of [Decode] on a zero T. It inspects the type only once,
+// so call it during the module's initialization.
+func NewDecoder[T any]() func(value []byte) (T, error) {
+	shortcut := shortcutFor(reflect.TypeFor[T]())
+	return func(value []byte) (v T, err error) {
+		if !shortcut.tryDecode(value, reflect.ValueOf(&v).Elem()) {
+			err = decodeStandard(value, &v)
+		}
+		return v, err
+	}
+}
+
+// decodeStandard is Decode with encoding/json alone.
+func decodeStandard(value []byte, v any) error {
 	if !utf8.Valid(value) || hasLoneSurrogate(value) {
 		return errors.New("decode JSON: text that is not valid Unicode")
 	}

@@ -6,3 +6,6 @@ package merge3
 //
 //go:wasmexport dynamo_merge3
 func marker() {}
+
+//go:wasmexport dynamo_validates_v1
+func validatesV1() uint32 { return validates }

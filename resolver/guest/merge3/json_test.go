@@ -1,6 +1,7 @@
 package merge3
 
 import (
+	"errors"
 	"maps"
 	"reflect"
 	"strings"
@@ -27,6 +28,13 @@ func mergeCarts(base, older, newer cart) (cart, error) {
 	return cart{ID: newer.ID, Items: items}, nil
 }
 
+func validateCart(c cart) error {
+	if c.Items["tea"] < 0 {
+		return errors.New("negative tea")
+	}
+	return nil
+}
+
 func TestJSON(t *testing.T) {
 	const none = "none"
 	sibling := func(value string, timeMs uint64) guest.Sibling {
@@ -44,6 +52,8 @@ func TestJSON(t *testing.T) {
 		"delete and addition":         {tea("2"), none, tea("3"), tea("1")},
 		"delete and removal":          {tea("2"), tea("1"), none, "Deleted()"},
 		"empty without a delete":      {tea("2"), tea("1"), tea("1"), `{"items":{}}`},
+		"invalid base":                {tea("-1"), tea("1"), tea("2"), "negative tea"},
+		"invalid side":                {tea("1"), tea("2"), tea("-1"), "negative tea"},
 		"unknown field":               {none, tea("1"), `{"note":1}`, `unknown field "note"`},
 		"empty value is not a delete": {tea("2"), tea("1"), "", "EOF"},
 	} {
@@ -51,7 +61,7 @@ func TestJSON(t *testing.T) {
 		if !r.New {
 			r.Ancestor = new(sibling(c.base, 0))
 		}
-		result, err := overJSON(mergeCarts).resolve(r)
+		result, err := overJSON(mergeCarts, newDecoder(validateCart)).resolve(r)
 		got := result.String()
 		if _, value, ok := result.Value(); ok {
 			got = string(value)

@@ -10,7 +10,16 @@ import (
 
 var _ = features.Enable(features.Options{MergesDeletes: true})
 
-var _ = merge3.Bytes(func(base, older, newer []byte) ([]byte, error) {
+var _ = merge3.ValidatedBytes(merge, validate)
+
+func validate(value []byte) error {
+	if string(value) == "#" || value == nil {
+		return errors.New("invalid")
+	}
+	return nil
+}
+
+func merge(base, older, newer []byte) ([]byte, error) {
 	switch string(older) {
 	case "!":
 		return nil, errors.New("refused")
@@ -18,7 +27,7 @@ var _ = merge3.Bytes(func(base, older, newer []byte) ([]byte, error) {
 		return nil, nil
 	}
 	return slices.Concat(show(base), show(older), show(newer)), nil
-})
+}
 
 func show(value []byte) []byte {
 	if value == nil {

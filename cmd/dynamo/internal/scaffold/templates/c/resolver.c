@@ -2,6 +2,7 @@
 //
 // There is no C library. dynamo/plugin.h and the headers that it includes provide memory, JSON and
 // the interface to the store. After fail() or refuse(), nothing is lost: readers get all siblings.
+#define HAS_VALIDATE
 #include "dynamo/decimal.h"
 #include "dynamo/merge3.h"
 #include "dynamo/update.h"
@@ -23,6 +24,9 @@ static struct node *poll_of(struct node *votes) {
   set_member(&poll.child, &name, NULL, votes);
   return &poll;
 }
+
+// validate fails for an invalid value. A strict keyspace calls it for each PUT.
+static void validate(struct sibling *value) { read_votes(value); }
 
 // Two clients have read base, and have written older and newer. base is NULL for a new key.
 static u64 merge3(struct sibling *base, struct sibling *older, struct sibling *newer) {

@@ -9,9 +9,18 @@
  * @type {Dynamo.Merge3<Poll>}
  */
 export function merge3(base = { votes: 0 }, older, newer) {
-  const votes = votesOf(older) + votesOf(newer) - votesOf(base)
+  const votes = older.votes + newer.votes - base.votes
   return mergeFields([older, newer], base, { votes }) // merges all other fields
 }
+
+/**
+ * Clients can send any JSON. A strict keyspace calls this for each PUT, and merge3 gets only valid polls.
+ * @param {Poll} poll
+ */
+function validate(poll) {
+  if (!Number.isSafeInteger(poll.votes)) throw new Error('votes must be an integer')
+}
+merge3.validate = validate
 
 /**
  * Runs the body of a POST. Remove this function if clients only read and write whole values.
@@ -19,14 +28,8 @@ export function merge3(base = { votes: 0 }, older, newer) {
  */
 export function update(poll = { votes: 0 }, operation) {
   if (!Number.isSafeInteger(operation.add)) throw new Error('expected {"add":integer}')
-  return { ...poll, votes: votesOf(poll) + operation.add }
-}
-
-/** @param {Poll} poll */
-function votesOf(poll) {
-  // If merge3 throws, nothing is lost: readers get both polls.
-  if (!Number.isSafeInteger(poll.votes)) throw new Error('votes must be an integer')
-  return poll.votes
+  validate(poll)
+  return { ...poll, votes: poll.votes + operation.add }
 }
 
 // Every upload tests the resolver on these.

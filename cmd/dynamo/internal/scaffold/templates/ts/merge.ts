@@ -8,20 +8,21 @@ interface Poll {
 
 /** Two clients have read base, and have written older and newer. base is undefined for a new key. */
 export function merge3(base: Poll = { votes: 0 }, older: Poll, newer: Poll): Poll {
-  const votes = votesOf(older) + votesOf(newer) - votesOf(base)
+  const votes = older.votes + newer.votes - base.votes
   return mergeFields([older, newer], base, { votes }) // merges all other fields
 }
+
+/** Clients can send any JSON. A strict keyspace calls this for each PUT, and merge3 gets only valid polls. */
+function validate(poll: Poll): void {
+  if (!Number.isSafeInteger(poll.votes)) throw new Error('votes must be an integer')
+}
+merge3.validate = validate
 
 /** Runs the body of a POST. Remove this function if clients only read and write whole values. */
 export function update(poll: Poll = { votes: 0 }, operation: { add: number }): Poll {
   if (!Number.isSafeInteger(operation.add)) throw new Error('expected {"add":integer}')
-  return { ...poll, votes: votesOf(poll) + operation.add }
-}
-
-function votesOf(poll: Poll): number {
-  // Clients can send any JSON. If merge3 throws, nothing is lost: readers get both polls.
-  if (!Number.isSafeInteger(poll.votes)) throw new Error('votes must be an integer')
-  return poll.votes
+  validate(poll)
+  return { ...poll, votes: poll.votes + operation.add }
 }
 
 // Every upload tests the resolver on these.

@@ -67,15 +67,26 @@ impl Response {
 
 /// Exports a `fn(base: Option<&[u8]>, older: &[u8], newer: &[u8]) -> Result<Vec<u8>, impl Display>`.
 ///
-/// Two optional arguments follow. Each upload tests the function on `samples`. `empty` is the value
-/// that stands for a side that has deleted the key, and a result equal to it then deletes the key.
+/// Three optional arguments follow, in this order:
+///
+/// - `validate` is a `fn(&[u8]) -> Result<_, impl Display>` that fails for an invalid value. A strict
+///   keyspace calls it for each PUT, and the merge gets only values that it accepts.
+/// - `samples` are the values on which each upload tests the function.
+/// - `empty` stands for a side that has deleted the key, and a result equal to it then deletes the key.
 macro_rules! export_merge3 {
-    ($merge3:path $(, samples = [$($sample:expr),* $(,)?])? $(, empty = $empty:expr)? $(,)?) => {
+    ($merge3:path $(, validate = $validate:path)? $(, samples = [$($sample:expr),* $(,)?])? $(, empty = $empty:expr)? $(,)?) => {
         const DYNAMO_EMPTY: &[&[u8]] = &[$($empty)?];
+        const DYNAMO_VALIDATE: &[$crate::dynamo::Validate] =
+            &[$(|value| $validate(value).map(drop).map_err(|e| e.to_string()))?];
 
         /// Tells the store that the module needs ancestors. It is never called.
         #[no_mangle]
         extern "C" fn dynamo_merge3() {}
+
+        #[no_mangle]
+        extern "C" fn dynamo_validates_v1() -> u32 {
+            DYNAMO_VALIDATE.len() as u32
+        }
 
         #[no_mangle]
         extern "C" fn dynamo_features_v1() -> u32 {
@@ -88,6 +99,7 @@ macro_rules! export_merge3 {
                 std::slice::from_raw_parts(frame, size),
                 DYNAMO_EMPTY.first().copied().unwrap_or_default(),
                 |base, older, newer| $merge3(base, older, newer).map_err(|e| e.to_string()),
+                DYNAMO_VALIDATE.first().copied(),
             )
         }
 
@@ -142,6 +154,7 @@ const RECORD_ANCESTOR: u32 = 2;
 const FEATURE_UPDATE: u32 = 1;
 const FEATURE_MERGES_DELETES: u32 = 2;
 const STATUS_VALUE: u32 = 0;
+const STATUS_SELECT: u32 = 4;
 
 #[no_mangle]
 extern "C" fn dynamo_alloc(size: usize) -> *mut u8 {
@@ -213,27 +226,38 @@ pub fn features(empty: Option<&[u8]>) -> u32 {
 
 type Merge3 = fn(Option<&[u8]>, &[u8], &[u8]) -> Result<Vec<u8>, String>;
 
+pub type Validate = fn(&[u8]) -> Result<(), String>;
+
 /// A content type and a value, or None for a delete.
 type Merged<'a> = Option<(&'a [u8], Vec<u8>)>;
 
-pub fn resolve_merge3(frame: &[u8], empty: &[u8], merge3: Merge3) -> u64 {
-    match decode_merge(frame).map(|request| adapt_merge3(request, empty, merge3)) {
-        Some(Ok(Some((content_type, value)))) => send(STATUS_VALUE.to_le_bytes().into(), &[content_type, &value]),
-        Some(Ok(None)) => respond(Some(Ok(Response::Deleted))),
-        Some(Err(message)) => respond(Some(Err(message))),
-        None => respond(None),
+pub fn resolve_merge3(frame: &[u8], empty: &[u8], merge3: Merge3, validate: Option<Validate>) -> u64 {
+    let Some(request) = decode_merge(frame) else {
+        return respond(None);
+    };
+    // With a single sibling, the store asks whether that value is valid.
+    if let (Some(validate), [sibling]) = (validate, &request.siblings[..]) {
+        return match validate(sibling.value) {
+            Ok(()) => send(STATUS_SELECT.to_le_bytes().into(), &[b"", &0u32.to_le_bytes()]),
+            Err(message) => respond(Some(Err(message))),
+        };
+    }
+    match adapt_merge3(request, empty, merge3, validate.unwrap_or(|_| Ok(()))) {
+        Ok(Some((content_type, value))) => send(STATUS_VALUE.to_le_bytes().into(), &[content_type, &value]),
+        Ok(None) => respond(Some(Ok(Response::Deleted))),
+        Err(message) => respond(Some(Err(message))),
     }
 }
 
 /// Makes a three-way function keep the merge laws.
-fn adapt_merge3<'a>(request: Request<'a>, empty: &[u8], merge3: Merge3) -> Result<Merged<'a>, String> {
+fn adapt_merge3<'a>(request: Request<'a>, empty: &[u8], merge3: Merge3, validate: Validate) -> Result<Merged<'a>, String> {
     let mut sides = request.siblings;
     // This is a total order, so all nodes pass two siblings to the function in the same roles.
     sides.sort_by_key(|s| (s.time_ms, !s.deleted, s.value, s.content_type));
     let base = match request.ancestor {
         Ancestor::Value(ancestor) => Some(ancestor.value),
         Ancestor::NoValue => None,
-        Ancestor::Unknown => return take_newest(&sides, merge3),
+        Ancestor::Unknown => return take_newest(&sides, merge3, validate),
     };
     let [older, newer] = &sides[..] else {
         return Err("a merge with an ancestor needs two siblings".into());
@@ -247,6 +271,8 @@ fn adapt_merge3<'a>(request: Request<'a>, empty: &[u8], merge3: Merge3) -> Resul
     if unchanged(newer) && !is_law_check {
         return Ok(take(older));
     }
+    let written = sides.iter().filter(|s| !s.deleted).map(|s| s.value);
+    base.into_iter().chain(written).try_for_each(validate)?;
     let value_of = |s: &Sibling<'a>| if s.deleted { empty } else { s.value };
     let merged = merge3(base, value_of(older), value_of(newer))?;
     if (older.deleted || newer.deleted) && merged == empty {
@@ -256,12 +282,12 @@ fn adapt_merge3<'a>(request: Request<'a>, empty: &[u8], merge3: Merge3) -> Resul
     Ok(Some((content_type, merged)))
 }
 
-/// Merges sorted siblings whose changes are unknown. It calls the function only so that it can refuse
-/// a value, which is how a strict keyspace validates a write.
-fn take_newest<'a>(siblings: &[Sibling<'a>], merge3: Merge3) -> Result<Merged<'a>, String> {
+/// Merges sorted siblings whose changes are unknown. It calls the functions only so that they can refuse a value.
+fn take_newest<'a>(siblings: &[Sibling<'a>], merge3: Merge3, validate: Validate) -> Result<Merged<'a>, String> {
     let mut values: Vec<_> = siblings.iter().map(|s| s.value).collect();
     values.dedup();
     for value in values {
+        validate(value)?;
         merge3(Some(value), value, value)?;
     }
     Ok(siblings.last().and_then(take))

@@ -8,9 +8,10 @@ mod dynamo;
 
 use dynamo::{Response, Update};
 
-// Every upload tests the resolver on the samples.
+// A strict keyspace refuses a value for which `validate` fails. Every upload tests the resolver on the samples.
 dynamo::export_merge3!(
     merge3,
+    validate = decode,
     samples = [
         include_bytes!("../samples/ancestor.json"),
         include_bytes!("../samples/a.json"),

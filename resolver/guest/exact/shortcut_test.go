@@ -1,4 +1,4 @@
-package merge3
+package exact
 
 import (
 	"encoding/json"
@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"dynamo/resolver/guest/exact"
 )
 
 type (
@@ -22,7 +20,7 @@ type (
 		Kids []node
 		N    int
 	}
-	// kinds has a field of each kind that the shortcut decodes, and of some that it leaves to exact.Decode.
+	// kinds has a field of each kind that the shortcut decodes, and of some that it leaves to decodeStandard.
 	kinds struct {
 		S       string `json:"s"`
 		B       bool   `json:"b,omitempty"`
@@ -82,24 +80,38 @@ func validKinds() []string {
 
 func TestShortcutDecodesOrdinaryValues(t *testing.T) {
 	for _, text := range validKinds() {
-		var v kinds
-		if !(decoders{}).of(reflect.TypeFor[kinds]()).decodeAll([]byte(text), reflect.ValueOf(&v).Elem()) || v.hidden != 0 {
+		v := kinds{M: map[label]*node{}}
+		if !shortcutFor(reflect.TypeFor[kinds]()).tryDecode([]byte(text), reflect.ValueOf(&v).Elem()) || v.hidden != 0 {
 			t.Errorf("the shortcut failed on %s", text)
 		}
 	}
 }
 
-func checkSameAsExact[T any](t *testing.T, decode func([]byte) (T, error), text []byte) {
+func checkSameAsStandard[T any](t *testing.T, decode func([]byte) (T, error), text []byte) {
 	t.Helper()
 	var want T
-	wantErr := exact.Decode(text, &want)
+	wantErr := decodeStandard(text, &want)
 	got, err := decode(text)
 	if fmt.Sprint(err) != fmt.Sprint(wantErr) || !reflect.DeepEqual(got, want) {
 		t.Errorf("%q as %T:\ngot  %+v, %v\nwant %+v, %v", text, got, got, err, want, wantErr)
 	}
 }
 
-// FuzzDecoder compares results and errors with those of exact.Decode, also for each deletion of one byte.
+// checkPreparedTargets decodes into values that are not zero. The caller's own reference to a map must see the same too.
+func checkPreparedTargets(t *testing.T, text []byte) {
+	t.Helper()
+	for _, defaultText := range []string{"", "default"} {
+		gotMap, wantMap := map[label]*node{}, map[label]*node{}
+		got := kinds{S: defaultText, M: gotMap, ByInt: map[int]string{}}
+		want := kinds{S: defaultText, M: wantMap, ByInt: map[int]string{}}
+		err, wantErr := Decode(text, &got), decodeStandard(text, &want)
+		if fmt.Sprint(err) != fmt.Sprint(wantErr) || !reflect.DeepEqual(got, want) || !reflect.DeepEqual(gotMap, wantMap) {
+			t.Errorf("%q:\ngot  %+v, %v\nwant %+v, %v", text, got, err, want, wantErr)
+		}
+	}
+}
+
+// FuzzDecoder compares results and errors with those of decodeStandard, also for each deletion of one byte.
 func FuzzDecoder(f *testing.F) {
 	for _, text := range validKinds() {
 		f.Add([]byte(text))
@@ -109,17 +121,18 @@ func FuzzDecoder(f *testing.F) {
 		`{"i":128}`, `{"i":1.0}`, `{"i":01}`, `{"i":+1}`, `{"i":1e1}`, `{"u":-0}`, `{"F":1e39}`, `{"F":.5}`, `{"F":1.}`, `{"F":-}`, `{"A":1e}`, `{"A":0x1}`,
 		`{"Skipped":1}`, `{"-":1}`, `{"hidden":1}`, `{"ſ":"folded"}`, `{"L":["a"],"L":[null]}`, `{"M":{"a":{}},"M":{"b":{}}}`, `{"b":truefalse}`,
 		`{"Anon":"2020-01-02T03:04:05Z"}`, `{"Anon":{}}`, `{"Raw":"\ud800"}`, `{"Raw":1 2}`, `{"Num":"1"}`, `[1,2,]`, `[[1],[2,3],null]`, `"a":`, `"\n",`,
-		strings.Repeat("[", 150) + strings.Repeat("]", 150),
+		`{"M":null,"ByInt":null,"s":null}`, strings.Repeat("[", 150) + strings.Repeat("]", 150),
 	} {
 		f.Add([]byte(text))
 	}
-	asKinds, asAny, asLists, asPointer := newDecoder[kinds](), newDecoder[any](), newDecoder[[][]int](), newDecoder[*kinds]()
+	asKinds, asAny, asLists, asPointer := NewDecoder[kinds](), NewDecoder[any](), NewDecoder[[][]int](), NewDecoder[*kinds]()
 	f.Fuzz(func(t *testing.T, text []byte) {
 		check := func(text []byte) {
-			checkSameAsExact(t, asKinds, text)
-			checkSameAsExact(t, asAny, text)
-			checkSameAsExact(t, asLists, text)
-			checkSameAsExact(t, asPointer, text)
+			checkSameAsStandard(t, asKinds, text)
+			checkSameAsStandard(t, asAny, text)
+			checkSameAsStandard(t, asLists, text)
+			checkSameAsStandard(t, asPointer, text)
+			checkPreparedTargets(t, text)
 		}
 		check(text)
 		for i := range min(len(text), 200) {

@@ -1,10 +1,8 @@
-package merge3
+package exact
 
 import (
 	"encoding/json"
 	"strings"
-
-	"dynamo/resolver/guest/exact"
 )
 
 // maxDepth is the nesting beyond which the scanner gives up, so that it stays within a module's call depth.
@@ -82,7 +80,7 @@ func (s *scanner) string() (string, bool) {
 			return rest[:i], true
 		case c == '\\' || c < ' ':
 			var unescaped string
-			err := exact.Decode([]byte(s.skipValue()), &unescaped)
+			err := decodeStandard([]byte(s.skipValue()), &unescaped)
 			return unescaped, err == nil
 		}
 	}
@@ -125,7 +123,7 @@ func (s *scanner) digits() bool {
 	return s.at > start
 }
 
-// value reads any value, as exact.Decode would into an empty interface.
+// value reads any value, as decodeStandard would into an empty interface.
 func (s *scanner) value() (any, bool) {
 	switch s.peek() {
 	case '"':

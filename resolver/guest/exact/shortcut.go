@@ -1,4 +1,4 @@
-package merge3
+package exact
 
 import (
 	"encoding"
@@ -8,30 +8,56 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
-
-	"dynamo/resolver/guest/exact"
 )
 
 // Package encoding/json makes several calls for each byte, and calls are expensive in WebAssembly: three values
 // of 1 MiB would take longer than a merge may. This file is a shortcut for ordinary types and valid input.
-// exact.Decode still defines the result. It gets each part that the shortcut does not know, such as a type with
+// decodeStandard still defines the result. It gets each part that the shortcut does not know, such as a type with
 // its own UnmarshalJSON, and the whole value after any failure, so it also words all errors.
 
-// newDecoder returns a function that has the effect of exact.Decode on a zero T.
-func newDecoder[T any]() func(encoded []byte) (T, error) {
-	shortcut := decoders{}.of(reflect.TypeFor[T]())
-	return func(encoded []byte) (T, error) {
-		var quick, v T
-		if shortcut != nil && shortcut.decodeAll(encoded, reflect.ValueOf(&quick).Elem()) {
-			return quick, nil
-		}
-		err := exact.Decode(encoded, &v)
-		return v, err
+// decoder reads the next value into v, which is addressable, and zero except for empty maps. It reports whether it succeeded.
+type decoder func(s *scanner, v reflect.Value) bool
+
+// shortcutFor returns the decoder of a type, or nil if there is no shortcut for it.
+func shortcutFor(t reflect.Type) decoder { return decoders{}.of(t) }
+
+// tryDecode decodes a whole text into v. If it returns false, v is unchanged.
+func (d decoder) tryDecode(encoded []byte, v reflect.Value) bool {
+	maps, isEmpty := appendEmptyMaps(nil, v)
+	if d == nil || !isEmpty {
+		return false
 	}
+	before := reflect.New(v.Type()).Elem()
+	before.Set(v)
+	if d.decodeAll(encoded, v) {
+		return true
+	}
+	v.Set(before)
+	for _, m := range maps {
+		m.Clear()
+	}
+	return false
 }
 
-// decoder reads the next value into v, which is zero and addressable. It reports whether it succeeded.
-type decoder func(s *scanner, v reflect.Value) bool
+// appendEmptyMaps appends the empty maps in v, and reports whether all the rest of v is zero. An update
+// function typically creates such maps before it decodes, because the key may have no value.
+func appendEmptyMaps(maps []reflect.Value, v reflect.Value) (_ []reflect.Value, isEmpty bool) {
+	switch {
+	case v.IsZero():
+		return maps, true
+	case v.Kind() == reflect.Map:
+		return append(maps, v), v.Len() == 0 && v.CanSet()
+	case v.Kind() != reflect.Struct:
+		return nil, false
+	}
+	numFields := v.NumField() // projects compile this file with Go 1.24, which has no Value.Fields
+	for i := range numFields {
+		if maps, isEmpty = appendEmptyMaps(maps, v.Field(i)); !isEmpty {
+			return nil, false
+		}
+	}
+	return maps, true
+}
 
 func (d decoder) decodeAll(encoded []byte, v reflect.Value) bool {
 	s := scanner{text: string(encoded)}
@@ -42,32 +68,34 @@ func (d decoder) decodeAll(encoded []byte, v reflect.Value) bool {
 	return s.at == len(s.text)
 }
 
-// decode calls d, unless the value is null, which leaves v zero. A nil decoder calls exact.Decode.
+// decode calls d, unless the value is null, which only sets a map to nil. A nil decoder calls decodeStandard.
 func (d decoder) decode(s *scanner, v reflect.Value) bool {
 	if d == nil {
 		// encoding/json ignores the methods of an unnamed struct, except at the top level.
 		isUnnamed := v.Kind() == reflect.Struct && v.Type().Name() == ""
-		return !isUnnamed && exact.Decode([]byte(s.skipValue()), v.Addr().Interface()) == nil
+		return !isUnnamed && decodeStandard([]byte(s.skipValue()), v.Addr().Interface()) == nil
 	}
 	if s.peek() == 'n' {
+		if v.Kind() == reflect.Map {
+			v.SetZero()
+		}
 		return s.word("null")
 	}
 	return d(s, v)
 }
 
-// decoders has the decoders that are being built, so that a type may contain itself.
-type decoders map[reflect.Type]*decoder
+// decoders has the decoders that have been built, or are being built.
+type decoders map[reflect.Type]decoder
 
-// of returns the decoder of a type, or nil if there is no shortcut for it.
 func (known decoders) of(t reflect.Type) decoder {
-	if d, ok := known[t]; ok {
-		return func(s *scanner, v reflect.Value) bool { return d.decode(s, v) }
+	d, ok := known[t]
+	if !ok {
+		// A type that contains itself refers to its decoder before that exists.
+		known[t] = func(s *scanner, v reflect.Value) bool { return d.decode(s, v) }
+		d = known.build(t)
+		known[t] = d
 	}
-	d := new(decoder)
-	known[t] = d
-	*d = known.build(t)
-	delete(known, t)
-	return *d
+	return d
 }
 
 func (known decoders) build(t reflect.Type) decoder {
@@ -174,7 +202,9 @@ func sliceDecoder(element decoder) decoder {
 
 func mapDecoder(t reflect.Type, element decoder) decoder {
 	return func(s *scanner, v reflect.Value) bool {
-		v.Set(reflect.MakeMap(t))
+		if v.IsNil() {
+			v.Set(reflect.MakeMap(t))
+		}
 		key, value := reflect.New(t.Key()).Elem(), reflect.New(t.Elem()).Elem()
 		return s.sequence('{', '}', func() bool {
 			name, ok := s.name()
