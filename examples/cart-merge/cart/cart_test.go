@@ -148,11 +148,23 @@ func FuzzMerge(f *testing.F) {
 	})
 }
 
-// FuzzFastPath checks that parseCompact never changes the result of parseCart.
+func TestFastPathAllowsWhiteSpace(t *testing.T) {
+	for _, text := range []string{
+		`{"items": {"a": 1, "b c": 20}}`,
+		"{\r\n\t\"items\" : {\r\n\t\t\"a\" : 1,\r\n\t\t\"b c\" : 20\r\n\t}\r\n}\r\n",
+	} {
+		if got, ok := parsePlain(text); !ok || !slices.Equal(got, cart{{"a", 1}, {"b c", 20}}) {
+			t.Errorf("%q: got %v, %t", text, got, ok)
+		}
+	}
+}
+
+// FuzzFastPath checks that parsePlain never changes the result of parseCart.
 func FuzzFastPath(f *testing.F) {
 	for _, items := range []string{
 		``, `"b":10,"a":0`, `"a":1,`, `"a":01`, `"a":`, `"a":1"b":2`, `"a":1,"b":1,"a":1`, `"a\":1`, `"":1e1`,
 		`"a":999999999999999`, `"a":9007199254740992`, `"a":18446744073709551617`,
+		` `, ` "a b" : 1 , "c": 2 `, `"a":1 2`, `"a":1, `, "\"a\t\":1", "\"a\":\f1",
 	} {
 		f.Add([]byte(prefix + items + suffix))
 	}

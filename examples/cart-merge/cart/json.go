@@ -58,26 +58,31 @@ func plainLength(s string) int {
 // parseCart decodes a cart. It refuses anything that it does not fully understand: guessing could
 // drop data, whereas after a failed merge the store keeps all versions.
 func parseCart(text []byte) (cart, error) {
-	if c, ok := parseCompact(string(text)); ok {
+	if c, ok := parsePlain(string(text)); ok {
 		return c.sorted()
 	}
 	return parseGeneral(text)
 }
 
-// parseCompact is a fast path for carts as programs write them: no whitespace, no escapes, and
-// quantities in plain digits. Without it, encoding/json takes most of the time of a merge.
-func parseCompact(s string) (c cart, ok bool) {
-	if s, ok = strings.CutPrefix(s, prefix); !ok {
+// parsePlain is a fast path for carts as programs write them: no escapes, and quantities in plain
+// digits. Without it, encoding/json takes most of the time of a merge.
+func parsePlain(s string) (c cart, ok bool) {
+	if s, ok = cutTokens(s, "{", `"items"`, ":", "{"); !ok {
 		return nil, false
 	}
 	c = make(cart, 0, len(s)/8)
-	for len(s) > 0 && s[0] == '"' {
-		quote := 1 + plainLength(s[1:])
-		if quote+2 > len(s) || s[quote] != '"' || s[quote+1] != ':' {
+	for hasMore := !strings.HasPrefix(s, "}"); hasMore; s, hasMore = cutByte(s, ',') {
+		if s, ok = cutByte(s, '"'); !ok {
 			return nil, false
 		}
-		it := item{sku: s[1:quote]}
-		s = s[quote+2:]
+		it := item{sku: s[:plainLength(s)]}
+		if s = s[len(it.sku):]; s == "" || s[0] != '"' {
+			return nil, false
+		}
+		if s, ok = cutByte(s[1:], ':'); !ok {
+			return nil, false
+		}
+		s = skipSpace(s)
 		digits := 0
 		for ; digits < len(s) && '0' <= s[digits] && s[digits] <= '9'; digits++ {
 			it.quantity = 10*it.quantity + int64(s[digits]-'0')
@@ -86,12 +91,34 @@ func parseCompact(s string) (c cart, ok bool) {
 			return nil, false
 		}
 		c, s = append(c, it), s[digits:]
-		if len(s) == 0 || s[0] != ',' {
-			return c, s == suffix
+	}
+	s, ok = cutTokens(s, "}", "}")
+	return c, ok && s == ""
+}
+
+// cutTokens removes the tokens from the start of s, with the white space around them.
+func cutTokens(s string, tokens ...string) (rest string, ok bool) {
+	for _, token := range tokens {
+		if s, ok = strings.CutPrefix(skipSpace(s), token); !ok {
+			return "", false
 		}
+	}
+	return skipSpace(s), true
+}
+
+// cutByte removes white space from the start of s, and then c if that follows.
+func cutByte(s string, c byte) (rest string, ok bool) {
+	if s = skipSpace(s); s != "" && s[0] == c {
+		return s[1:], true
+	}
+	return s, false
+}
+
+func skipSpace(s string) string {
+	for s != "" && s[0] <= ' ' && (s[0] == ' ' || s[0] == '\n' || s[0] == '\t' || s[0] == '\r') {
 		s = s[1:]
 	}
-	return c, len(c) == 0 && s == suffix
+	return s
 }
 
 // parseGeneral decodes a cart in any valid JSON encoding.
