@@ -76,7 +76,8 @@ func parsePlain(s string) (c cart, ok bool) {
 			return nil, false
 		}
 		it := item{sku: s[:plainLength(s)]}
-		if s = s[len(it.sku):]; s == "" || s[0] != '"' {
+		s = s[len(it.sku):]
+		if s == "" || s[0] != '"' {
 			return nil, false
 		}
 		if s, ok = cutByte(s[1:], ':'); !ok {
@@ -108,7 +109,8 @@ func cutTokens(s string, tokens ...string) (rest string, ok bool) {
 
 // cutByte removes white space from the start of s, and then c if that follows.
 func cutByte(s string, c byte) (rest string, ok bool) {
-	if s = skipSpace(s); s != "" && s[0] == c {
+	s = skipSpace(s)
+	if s != "" && s[0] == c {
 		return s[1:], true
 	}
 	return s, false
