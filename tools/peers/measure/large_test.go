@@ -31,10 +31,10 @@ func TestLargeLoadsOnceForAllRounds(t *testing.T) {
 		tables := markdown([]report{{Settings: b.settings, Results: b.results}})
 		for _, want := range []string{
 			"One load, then medians of 3 × 8 s (2 s for only reads), with 16 clients and JSON values of 200 bytes, and 400MiB for each dynamo node",
-			"| batch load, 7,500 keys | 375,000 |", // four clients send two batches of 10 ms each
-			"| half reads, 7,500 keys | 1,600 |",
-			"| only reads, 7,500 keys | 1,600 |",
-			"| only reads, 7,500 keys, less memory for dynamo | 1,600 |",
+			"| batch load, 7,500 keys | 375,000/s |", // four clients send two batches of 10 ms each
+			"| half reads, 7,500 keys | 1,600/s |",
+			"| only reads, 7,500 keys | 1,600/s |",
+			"| only reads, 7,500 keys, less memory for dynamo | 1,600/s |",
 		} {
 			if !strings.Contains(tables, want) {
 				t.Errorf("%q is missing from\n%s", want, tables)

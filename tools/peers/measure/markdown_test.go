@@ -52,18 +52,22 @@ func TestDocsFromSavedRuns(t *testing.T) {
 	if err := run(t.Context(), []string{"-from", older + "," + newer, "-o", "markdown", "-page", page, "-chart", svg}, nil, &out, io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	want := "Medians of 2 × 1 s, with 20 clients and values of 1,024 bytes: `mixed`.\n" +
-		"Medians of 2 × 1 s, with 2 clients and values of 1,024 bytes: `counter`.\n" +
-		`Beside another store's rate is dynamo's as a multiple of it, with the lowest and the highest round. "About level" means that each store won a round, and that the rates differ by at most a fifth.
+	want := `### etcd 3.6
 
-| operations per second | dynamo | etcd 3.6 | NATS |
+| | dynamo | etcd 3.6 | dynamo ÷ etcd 3.6 |
 | --- | --- | --- | --- |
-| half reads, 20,000 keys | 7,500 | 3,000; 2.50× (2.00–3.00) | |
-| increments of one counter | 6,000 | 100; 60.0× (50.0–70.0) | failed |
+| half reads, 20,000 keys | 7,500/s | 3,000/s | 2.50 (2.00–3.00) |
+| increments of one counter | 6,000/s | 100/s | 60.0 (50.0–70.0) |
+| p99 of reads, half reads | | 2.5 ms | |
 
-| all servers together, synced | dynamo | etcd 3.6 |
-| --- | --- | --- |
-| p99 of reads, half reads | | 2.5 ms |
+### NATS
+
+| | dynamo | NATS | dynamo ÷ NATS |
+| --- | --- | --- | --- |
+| increments of one counter | 6,000/s | failed | |
+
+- Medians of 2 × 1 s, with 20 clients and values of 1,024 bytes.
+- *increments of one counter:* Medians of 2 × 1 s, with 2 clients and values of 1,024 bytes.
 
 ` + "Failed requests of `etcd` in `mixed`: 2.\n"
 	if out.String() != want {
@@ -99,8 +103,8 @@ func TestRatioIsTheQuotientOfThePrintedRates(t *testing.T) {
 		{Store: "etcd", Rounds: []figures{{opsPerSecond: 1000}, {opsPerSecond: 800}, {opsPerSecond: 1000}}},
 	}
 	compare(results)
-	got := rateCell(line{metric: opsPerSecond, results: results}, results[1])
-	if want := "1,000; 1.20× (0.90–1.50), about level"; got != want {
+	got := line{metric: opsPerSecond}.ratioCell(results[0], results[1])
+	if want := "1.20 (0.90–1.50)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -115,12 +119,13 @@ func TestLargeRunsOfDifferentPairsKeepTheirLines(t *testing.T) {
 		return r
 	}
 	got := markdown([]report{pair("etcd", 1, 1), pair("etcd", 600, 300), pair("nats-sync", 400, 500)})
-	want := `| --- | --- | --- | --- |
-| half reads, 1,000 keys | 600 | 300; 2.00× | |
-| half reads, 1,000 keys | 400 | | 500; 0.80× |
-`
-	if !strings.HasSuffix(got, want) {
-		t.Errorf("got\n%swant it to end with\n%s", got, want)
+	for _, want := range []string{
+		"dynamo ÷ etcd |\n| --- | --- | --- | --- |\n| half reads, 1,000 keys | 600/s | 300/s | 2.00 |\n\n",
+		"dynamo ÷ NATS |\n| --- | --- | --- | --- |\n| half reads, 1,000 keys | 400/s | 500/s | 0.80 |\n\n",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("got\n%swant it to contain\n%s", got, want)
+		}
 	}
 }
 
@@ -166,7 +171,7 @@ func TestBenchmarksPageHasItsMarks(t *testing.T) {
 // A ratio whose rounds differ widely says little. Measure it again with a longer -duration.
 func TestPublishedRatiosAreCloseToTheirRounds(t *testing.T) {
 	const tolerance = 0.15
-	cell := regexp.MustCompile(`([\d.]+)× \(([\d.]+)–([\d.]+)\)(, about level)?`)
+	cell := regexp.MustCompile(`/s \| ([\d.]+) \(([\d.]+)–([\d.]+)\)`)
 	cells := cell.FindAllStringSubmatch(readFile(t, benchmarksPage), -1)
 	if len(cells) == 0 {
 		t.Fatal("the page has no ratio with a range")
@@ -176,8 +181,7 @@ func TestPublishedRatiosAreCloseToTheirRounds(t *testing.T) {
 		if _, err := fmt.Sscan(strings.Join(c[1:4], " "), &ratio, &lowest, &highest); err != nil {
 			t.Fatalf("%s: %v", c[0], err)
 		}
-		aboutLevel := c[4] != ""
-		if !aboutLevel && max(1-lowest/ratio, highest/ratio-1) > tolerance {
+		if max(1-lowest/ratio, highest/ratio-1) > tolerance {
 			t.Errorf("%s: a round differs from the ratio by more than %v %%", c[0], 100*tolerance)
 		}
 	}

@@ -27,7 +27,7 @@ func largeLabels(s settings) (cached, limited string) {
 // limitedSuffix marks the lines in which dynamo has less memory than the other stores use.
 const limitedSuffix = ", less memory for dynamo"
 
-// rateLines lists the loads of the first table and of the chart.
+// rateLines lists the loads of the tables and of the chart.
 func rateLines(s settings) []line {
 	keys := thousands(float64(s.Keys))
 	cached, limited := largeLabels(s)
@@ -54,7 +54,7 @@ func rateLines(s settings) []line {
 	})
 }
 
-// costLines lists the rows of the second table.
+// costLines lists the rows that follow the rates.
 func costLines(s settings) []line {
 	keys := thousands(float64(s.Keys))
 	cached, limited := largeLabels(s)
@@ -63,7 +63,7 @@ func costLines(s settings) []line {
 		{label: "CPU time per PUT", mode: "mixed", group: synced, metric: cpuPerPut, unit: "µs"},
 		{label: "CPU time per update of an own key", mode: "update", group: synced, metric: cpuPerOp, unit: "µs"},
 		{label: "CPU time per update of a cart", mode: "cart", group: synced, metric: cpuPerOp, unit: "µs"},
-		{label: "the same, divided by that in a plain keyspace", mode: "cart", group: synced, metric: cpuToPlain, unit: "×"},
+		{label: "CPU time of a cart update ÷ that in a plain keyspace", mode: "cart", group: synced, metric: cpuToPlain, unit: "×"},
 		{label: "reads of carts that merged a conflict", mode: "cart", group: synced, metric: mergedPercent, unit: "%"},
 		{label: "p99 of reads, half reads", mode: "mixed", group: synced, metric: readP99, unit: "ms"},
 		{label: "p99 of writes, half reads", mode: "mixed", group: synced, metric: writeP99, unit: "ms"},
@@ -76,7 +76,7 @@ func costLines(s settings) []line {
 		{label: "peak memory, " + keys + " keys", mode: "mixed", group: synced, metric: peakMemory, unit: "MiB"},
 		{label: "peak memory, " + cached, mode: cachedMode, group: synced, metric: peakMemory, unit: "MiB"},
 		{label: "peak memory, " + limited, mode: largeMode, group: synced, metric: peakMemory, unit: "MiB"},
-		{label: "in addition, CPU time of the client per request, half reads", mode: "mixed", group: synced, metric: clientCPUPerOp, unit: "µs"},
+		{label: "client CPU time per request, half reads", mode: "mixed", group: synced, metric: clientCPUPerOp, unit: "µs"},
 	}
 }
 
