@@ -7,6 +7,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 
 	"dynamo/tools/peers/measure"
 )
@@ -14,7 +16,19 @@ import (
 type etcdClient struct{ *clientv3.Client }
 
 func dialEtcd(url string, timeout time.Duration, requestBytes int) (measure.EtcdClient, error) {
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{url}, DialTimeout: timeout, MaxCallSendMsgSize: requestBytes, Logger: zap.NewNop()})
+	// By default, gRPC waits a second or more between attempts to reconnect, which would count in incidents.
+	const reconnectWait = 100 * time.Millisecond
+	reconnect := grpc.WithConnectParams(grpc.ConnectParams{
+		Backoff:           backoff.Config{BaseDelay: reconnectWait, Multiplier: 1, MaxDelay: reconnectWait},
+		MinConnectTimeout: timeout,
+	})
+	c, err := clientv3.New(clientv3.Config{
+		Endpoints:          []string{url},
+		DialTimeout:        timeout,
+		DialOptions:        []grpc.DialOption{reconnect},
+		MaxCallSendMsgSize: requestBytes,
+		Logger:             zap.NewNop(),
+	})
 	return etcdClient{c}, err
 }
 

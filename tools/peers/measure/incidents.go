@@ -6,94 +6,69 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"slices"
-	"syscall"
+	"strings"
 	"time"
 )
 
 // incidentsCommand is the first argument that selects runIncidents.
 const incidentsCommand = "incidents"
 
-const (
-	nodeCount = 3
-	// leadTime passes between the loss of the first node and the fault of the second.
-	leadTime = 2 * time.Second
-	// faultTime is how long the nodes of an incident are stopped or paused.
-	faultTime = time.Second
-	// calmTime is how long all kinds of request must succeed before an incident counts as over.
-	calmTime = 2 * time.Second
-	// healthTimeout bounds the wait until all nodes have caught up, which takes long after a large import.
-	healthTimeout = 10 * time.Minute
-	// importedValueBytes is the size of an imported value.
-	importedValueBytes = 100
-)
-
-// incident is a fault after which a quorum returns.
-type incident struct {
-	title string
-	// down is the number of nodes that are killed first, and stay down.
-	down int
-	// hit is the number of further nodes that get the signal, and return after faultTime.
-	hit    int
-	signal syscall.Signal
-}
-
-func incidents() []incident {
-	return []incident{
-		{title: "all are killed and restarted", hit: 3, signal: syscall.SIGKILL},
-		{title: "one is down, another restarts", down: 1, hit: 1, signal: syscall.SIGTERM},
-		{title: "one is down, another crashes", down: 1, hit: 1, signal: syscall.SIGKILL},
-		{title: "two pause for 1 s", hit: 2, signal: syscall.SIGSTOP},
-	}
-}
-
-func (in incident) isPause() bool { return in.signal == syscall.SIGSTOP }
-
-// incidentStore is a store whose processes can be interrupted. Node i is process i of its cluster.
-type incidentStore interface {
-	store
-	nodes() *cluster
-	// prepareProbes creates what probe needs, apart from the imported keys.
-	prepareProbes(ctx context.Context) error
-	// probe sends the request with the given number to one node. It opens a connection of its own, so that no
-	// client's pause between reconnects is measured.
-	probe(ctx context.Context, node int, kind requestKind, number int) error
-	// checkSynced returns an error unless a node has caught up with the others.
-	checkSynced(ctx context.Context, node int) error
-	// listenAddresses returns the addresses on which the nodes listen once they have opened their data, or nil
-	// if they listen before that.
-	listenAddresses() []string
-}
+// maxRate bounds -rate, because the load has goroutines and keys in proportion to it.
+const maxRate = 20000
 
 // incidentOptions holds the flags of runIncidents.
 type incidentOptions struct {
 	options
-	limit time.Duration
+	incidents []incident
+	// clients names the ways in which dynamo is called.
+	clients []string
+	// rate is in calls per second.
+	rate         int
+	fault, limit time.Duration
+	resolver     string
 }
 
 func parseIncidents(args []string, stderr io.Writer) (o incidentOptions, err error) {
 	f := flag.NewFlagSet("peers "+incidentsCommand, flag.ContinueOnError)
 	f.SetOutput(stderr)
 	o.registerSetup(f)
-	stores := f.String("stores", "dynamo,etcd", "comma-separated `names` of the stores to measure")
+	knownStores := []string{"dynamo", "etcd", "nats-sync"}
+	stores := f.String("stores", strings.Join(knownStores, ","), "comma-separated `names` of the stores to measure")
+	names := f.String("incidents", strings.Join(incidentNames(), ","), "comma-separated `names` of the incidents")
+	clients := f.String("clients", goClient, "comma-separated `names` of dynamo's clients: "+strings.Join(clientNames(), ", "))
+	f.IntVar(&o.rate, "rate", 500, "calls per second")
 	f.IntVar(&o.Keys, "keys", 200000, "number of keys to import first")
 	f.IntVar(&o.Rounds, "rounds", 3, "number of times that each incident occurs")
+	f.DurationVar(&o.fault, "fault", 10*time.Second, "how long one node is killed, silent or cut off")
 	f.DurationVar(&o.limit, "limit", 30*time.Second, "longest wait for requests to succeed after an incident")
+	f.DurationVar(&o.Settle, "settle", 30*time.Second, "longest wait after the import for the servers to become idle; 0 does not wait")
+	f.StringVar(&o.resolver, "resolver", "examples/cart-merge/cart.wasm", "`file` with the resolver of dynamo's carts, or builtin:cart")
 	if err := o.parseSetup(f, args); err != nil {
 		return o, err
 	}
 	if o.Keys < 1 || o.Rounds < 1 || o.limit <= calmTime {
 		return o, usageError{fmt.Errorf("-keys and -rounds must be at least 1, and -limit more than %s", calmTime)}
 	}
-	if o.stores, err = choose("store", *stores, []string{"dynamo", "etcd"}); err != nil {
+	if o.rate < 1 || o.rate > maxRate || o.fault <= 0 {
+		return o, usageError{fmt.Errorf("-rate must be from 1 to %d, and -fault must be positive", maxRate)}
+	}
+	if o.stores, err = choose("store", *stores, knownStores); err != nil {
 		return o, usageError{err}
 	}
+	if o.clients, err = choose("client", *clients, clientNames()); err != nil {
+		return o, usageError{err}
+	}
+	chosen, err := choose("incident", *names, incidentNames())
+	if err != nil {
+		return o, usageError{err}
+	}
+	o.incidents = slices.DeleteFunc(incidents(), func(in incident) bool { return !slices.Contains(chosen, in.name) })
 	return o, nil
 }
 
-// runIncidents measures for how long each kind of request fails in each incident, and prints a Markdown table.
+// runIncidents counts the late calls in each incident, and prints Markdown tables. It prints them also if some
+// runs have failed, or after an interruption.
 func runIncidents(ctx context.Context, args []string, etcd DialEtcd, stdout, stderr io.Writer) error {
 	o, err := parseIncidents(args, stderr)
 	if err != nil {
@@ -103,147 +78,94 @@ func runIncidents(ctx context.Context, args []string, etcd DialEtcd, stdout, std
 	if err != nil {
 		return err
 	}
-	if len(r.Missing) > 0 {
-		return fmt.Errorf("failed to install %s", r.Missing[0].Store)
+	var errs []error
+	for _, m := range r.Missing {
+		errs = append(errs, fmt.Errorf("failed to install %s", m.Store))
 	}
-	var results []storeOutages
+	var results []runResult
 	for _, row := range rows {
-		outages, err := measureIncidents(ctx, o, row, stderr)
-		if err != nil {
-			return fmt.Errorf("%s: %w", row.name, err)
-		}
-		results = append(results, storeOutages{productTitle(row.name, []report{r}), outages})
-	}
-	_, err = io.WriteString(stdout, incidentTable(o.Keys, o.Rounds, results))
-	return err
-}
-
-// measureIncidents starts a store, imports the keys, and returns the outage of each round by incident.
-func measureIncidents(ctx context.Context, o incidentOptions, row contender, progress io.Writer) (_ map[incident][]outage, err error) {
-	b := bench{settings: settings{Clients: 1}, data: o.data, progress: progress}
-	session, err := b.openSession(ctx, row, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, session.close()) }()
-	s := session.store.(incidentStore)
-	if err := s.prepareProbes(ctx); err != nil {
-		return nil, err
-	}
-	fmt.Fprintf(progress, "%s: importing %d keys\n", row.name, o.Keys)
-	if err := session.fill(ctx, o.Keys, importedEntry); err != nil {
-		return nil, err
-	}
-
-	p := startProber(ctx, s.probe)
-	defer p.stop()
-	outages := map[incident][]outage{}
-	for round := range o.Rounds {
-		for _, in := range incidents() {
-			if err := awaitHealth(ctx, s, p); err != nil {
-				return nil, fmt.Errorf("before %q: %w", in.title, err)
+		_, isDynamo := row.open().(*dynamoStore)
+		bed := &testbed{options: o, row: row, progress: stderr}
+		for _, run := range o.plan(productTitle(row.name, []report{r}), isDynamo) {
+			result := bed.measure(ctx, run)
+			if ctx.Err() != nil {
+				break
 			}
-			// Each round hits other nodes, because it matters whether etcd's leader is among them.
-			result, err := in.run(ctx, s, p, round, o.limit)
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", in.title, err)
-			}
-			fmt.Fprintf(progress, "%s: round %d, %s: %s\n", row.name, round+1, in.title, result)
-			outages[in] = append(outages[in], result)
-		}
-	}
-	return outages, nil
-}
-
-func importedKey(n int) string { return fmt.Sprintf("imported-%08d", n) }
-
-func importedEntry(n int, rnd *rand.Rand) entry {
-	value := make([]byte, importedValueBytes)
-	for i := range value {
-		value[i] = byte(rnd.Uint32())
-	}
-	return entry{key: importedKey(n), value: value}
-}
-
-// awaitHealth waits until all nodes have caught up, and all kinds of request succeed.
-func awaitHealth(ctx context.Context, s incidentStore, p *prober) error {
-	p.sendTo(0, 1, 2)
-	return s.nodes().readyWithin(ctx, healthTimeout, func(ctx context.Context) error {
-		for node := range nodeCount {
-			if err := s.checkSynced(ctx, node); err != nil {
-				return err
+			fmt.Fprintln(stderr, result)
+			results = append(results, result)
+			if result.err != nil {
+				errs = append(errs, fmt.Errorf("%s: %s: %w", run.subject(), run.title(), result.err))
 			}
 		}
-		return p.checkCalm(time.Time{})
-	})
-}
-
-// run causes the incident, beginning with the node first. It returns with all processes running again.
-func (in incident) run(ctx context.Context, s incidentStore, p *prober, first int, limit time.Duration) (outage, error) {
-	c := s.nodes()
-	order := []int{first % nodeCount, (first + 1) % nodeCount, (first + 2) % nodeCount}
-	down, up := order[:in.down], order[in.down:]
-	hit, spared := up[:in.hit], up[in.hit:]
-	if len(down) > 0 {
-		p.sendTo(up...)
-		if err := c.end(ctx, syscall.SIGKILL, down); err != nil {
-			return outage{}, err
-		}
-		pause(ctx, leadTime)
-	}
-
-	began := time.Now()
-	p.sendTo(spared...)
-	if err := in.interrupt(ctx, c, hit); err != nil {
-		return outage{}, err
-	}
-	pause(ctx, faultTime)
-	returned := time.Now()
-	if err := in.resume(c, hit); err != nil {
-		return outage{}, err
-	}
-	p.sendTo(up...)
-
-	waiting, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	var listening time.Time
-	if addresses := s.listenAddresses(); addresses != nil && !in.isPause() {
-		listening = awaitQuorum(waiting, addresses, up)
-	}
-	for p.checkCalm(returned) != nil && waiting.Err() == nil {
-		pause(waiting, probeInterval)
-	}
-	result := p.outage(began, returned, listening)
-	if err := c.restart(down); err != nil {
-		return result, err
-	}
-	return result, errors.Join(ctx.Err(), c.checkRunning())
-}
-
-func (in incident) interrupt(ctx context.Context, c *cluster, nodes []int) error {
-	if in.isPause() {
-		return c.signal(in.signal, nodes)
-	}
-	return c.end(ctx, in.signal, nodes)
-}
-
-func (in incident) resume(c *cluster, nodes []int) error {
-	if in.isPause() {
-		return c.signal(syscall.SIGCONT, nodes)
-	}
-	return c.restart(nodes)
-}
-
-// awaitQuorum returns the time at which a majority of all nodes accepts connections, or at which ctx has ended.
-func awaitQuorum(ctx context.Context, addresses []string, up []int) time.Time {
-	listens := func(node int) bool {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addresses[node])
-		return err == nil && conn.Close() == nil
-	}
-	for waiting := slices.Clone(up); ; pause(ctx, 5*time.Millisecond) {
-		waiting = slices.DeleteFunc(waiting, listens)
-		if len(up)-len(waiting) > nodeCount/2 || ctx.Err() != nil {
-			return time.Now()
+		errs = append(errs, bed.close())
+		if ctx.Err() != nil {
+			errs = append(errs, errors.New("interrupted: the tables have only the completed runs"))
+			break
 		}
 	}
+	_, err = io.WriteString(stdout, incidentTables(o, results))
+	return errors.Join(append(errs, err)...)
+}
+
+// role says which node an incident hits in a store with a leader.
+type role string
+
+const (
+	anyRole      role = ""
+	leaderRole   role = "leader"
+	followerRole role = "follower"
+)
+
+// incidentRun is one occurrence of an incident.
+type incidentRun struct {
+	incident      incident
+	store, client string
+	role          role
+	// round counts from 0.
+	round int
+}
+
+// plan returns the runs of one store.
+func (o incidentOptions) plan(store string, isDynamo bool) (runs []incidentRun) {
+	clients := []string{goClient}
+	if isDynamo {
+		clients = o.clients
+	}
+	for _, in := range o.incidents {
+		if in.addsNode && !isDynamo {
+			continue
+		}
+		roles := []role{anyRole}
+		if in.hitsOneNode && !isDynamo {
+			roles = []role{leaderRole, followerRole}
+		}
+		for _, client := range clients {
+			for _, role := range roles {
+				for round := range o.Rounds {
+					runs = append(runs, incidentRun{incident: in, store: store, client: client, role: role, round: round})
+				}
+			}
+		}
+	}
+	return runs
+}
+
+// subject names the store, and the client unless it is the Go client.
+func (r incidentRun) subject() string {
+	if r.client == goClient {
+		return r.store
+	}
+	return r.store + ", " + r.client
+}
+
+// title distinguishes the runs of one subject.
+func (r incidentRun) title() string {
+	title := r.incident.title
+	if r.role != anyRole {
+		title += ": " + string(r.role)
+	}
+	if r.round > 0 {
+		title += fmt.Sprintf(", round %d", r.round+1)
+	}
+	return title
 }

@@ -247,6 +247,9 @@ func openLoop(ctx context.Context, clients []*client, perSecond float64, d time.
 			}
 			due := begin.Add(offset)
 			pause(ctx, time.Until(due))
+			if ctx.Err() != nil {
+				return
+			}
 			since := startOf(due, time.Now())
 			read, err := do(ctx, c)
 			t.add(read, time.Since(since), err)
