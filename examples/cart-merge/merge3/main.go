@@ -1,9 +1,9 @@
-// This is a cart resolver as a plain three-way function. Unlike cart.wasm, it has no operations. Build it with
-//
-//	GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -ldflags=-s -o bin/merge3.wasm ./examples/cart-merge/merge3
+// This is a cart resolver as a plain three-way function. ../README.md shows how to build and upload it.
 package main
 
 import (
+	"fmt"
+
 	"dynamo/resolver/guest/features"
 	"dynamo/resolver/guest/merge3"
 )
@@ -12,11 +12,7 @@ type cart struct {
 	Items map[string]int64 `json:"items"`
 }
 
-var _ = merge3.JSON(merge)
-
-// A client that deletes a cart removes the items that it has seen.
-var _ = features.Enable(features.Options{MergesDeletes: true})
-
+// Two clients have read base, and have written older and newer. Both changes count.
 func merge(base, older, newer cart) (cart, error) {
 	merged := cart{Items: map[string]int64{}}
 	for _, side := range []cart{older, newer} {
@@ -28,5 +24,20 @@ func merge(base, older, newer cart) (cart, error) {
 	}
 	return merged, nil
 }
+
+// A strict keyspace refuses a cart for which validate fails.
+func validate(c cart) error {
+	for sku, quantity := range c.Items {
+		if quantity < 0 {
+			return fmt.Errorf("the quantity of %q is negative", sku)
+		}
+	}
+	return nil
+}
+
+var _ = merge3.ValidatedJSON(merge, validate)
+
+// A client that deletes a cart removes only the items that it has seen.
+var _ = features.Enable(features.Options{MergesDeletes: true})
 
 func main() {} // not called

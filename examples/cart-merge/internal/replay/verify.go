@@ -1,4 +1,4 @@
-package main
+package replay
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/examples/cart-merge/internal/shop"
 )
 
 const (
@@ -88,7 +89,7 @@ func (r *replayer) verifyCart(ctx context.Context, customer string, added map[st
 		if len(v.different)+len(v.missing)+len(v.wrong) == 0 || time.Now().After(deadline) || ctx.Err() != nil {
 			return v
 		}
-		pause := time.NewTimer(pollInterval)
+		pause := time.NewTimer(shop.PollInterval)
 		select {
 		case <-pause.C:
 		case <-ctx.Done():
@@ -112,7 +113,7 @@ func (r *replayer) checkQuantities(v *verdict, customer string, answers []answer
 type answer struct {
 	node     string
 	value    string
-	cart     cart
+	cart     shop.Cart
 	siblings int
 }
 
@@ -121,13 +122,13 @@ func (r *replayer) readEverywhere(ctx context.Context, customer string) ([]answe
 	defer cancel()
 	answers := make([]answer, 0, len(r.nodes))
 	for _, n := range r.nodes {
-		err := poll(ctx, func(ctx context.Context) error {
-			v, c, err := n.read(ctx, r.opts.keyspace, customer, client.CallOptions{})
+		err := shop.Poll(ctx, func(ctx context.Context) error {
+			v, c, err := n.Read(ctx, r.opts.keyspace, customer, client.CallOptions{})
 			if err != nil {
 				r.countUnmerged(err)
 				return err
 			}
-			answers = append(answers, answer{node: n.name, value: string(v.Bytes), cart: c, siblings: v.Count})
+			answers = append(answers, answer{node: n.Name, value: string(v.Bytes), cart: c, siblings: v.Count})
 			return nil
 		})
 		if err != nil {
@@ -142,7 +143,7 @@ func compare(customer string, added map[string]bool, answers []answer) verdict {
 	v := verdict{carts: 1, skus: len(added)}
 	merged := false
 	for i, a := range answers {
-		for _, sku := range a.cart.missing(added) {
+		for _, sku := range a.cart.Missing(added) {
 			v.missing = append(v.missing, fmt.Sprintf("cart %s via %s: %s", customer, a.node, sku))
 		}
 		if i > 0 && a.value != answers[0].value {
@@ -157,7 +158,7 @@ func compare(customer string, added map[string]bool, answers []answer) verdict {
 	return v
 }
 
-func (r *replayer) report(out io.Writer, events []event, took time.Duration, v verdict) {
+func (r *replayer) report(out io.Writer, events []event, took, nodesCPU time.Duration, v verdict) {
 	customers := make(map[string]bool)
 	for _, e := range events {
 		customers[e.customer] = true
@@ -208,6 +209,9 @@ func (r *replayer) report(out io.Writer, events []event, took time.Duration, v v
 	line("merged carts", "%d while writing, %d at the end", len(t.merged), v.merged)
 	line("duration", "%.1f s", took.Seconds())
 	line("writes/s", "%.0f", float64(t.acknowledged)/max(took.Seconds(), 1e-9))
+	if nodesCPU > 0 {
+		line("CPU of nodes", "%.1f s, from the first event to the end of the check", nodesCPU.Seconds())
+	}
 	if r.opts.removals {
 		line("compared", "%d responses while writing", t.compared)
 		printProblems(out, "wrong response", t.wrongResponses)

@@ -1,9 +1,11 @@
-package main
+package replay
 
 import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"dynamo/examples/cart-merge/internal/shop"
 )
 
 // lineItem identifies one SKU in one cart.
@@ -13,7 +15,7 @@ type lineItem struct{ customer, sku string }
 // from their contents before the replay, and adds each acknowledged event. With --removals, it has the
 // carts of the plan instead.
 type ledger struct {
-	carts map[string]cart
+	carts map[string]shop.Cart
 	// undecided items have a change of unknown outcome, so their quantity cannot be checked.
 	undecided map[lineItem]bool
 	// checksPresence distinguishes a missing SKU from one with the quantity 0.
@@ -21,11 +23,11 @@ type ledger struct {
 }
 
 // check describes each quantity of got that differs from the ledger.
-func (l *ledger) check(customer string, got cart) []string {
+func (l *ledger) check(customer string, got shop.Cart) []string {
 	if l.checksPresence {
 		return differences(got, l.carts[customer])
 	}
-	want, all := l.carts[customer], cart{}
+	want, all := l.carts[customer], shop.Cart{}
 	maps.Copy(all, want)
 	maps.Copy(all, got)
 	var wrong []string
@@ -38,7 +40,7 @@ func (l *ledger) check(customer string, got cart) []string {
 }
 
 // differences describes each line in which got differs from want, whose quantities are positive.
-func differences(got, want cart) (wrong []string) {
+func differences(got, want shop.Cart) (wrong []string) {
 	for sku, quantity := range want {
 		if got[sku] != quantity {
 			wrong = append(wrong, fmt.Sprintf("%s is %d, want %d", sku, got[sku], quantity))

@@ -1,17 +1,17 @@
-package main
+package replay
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
-	"os/exec"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"dynamo/client"
+	"dynamo/examples/cart-merge/internal/localcluster"
+	"dynamo/examples/cart-merge/internal/shop"
 	"dynamo/node/config"
 )
 
@@ -32,7 +32,7 @@ const (
 // older than the version log, and every disk is replaced. The second half runs during a network partition
 // in which the smaller side has no primary of some carts.
 type agedReplay struct {
-	cluster  *localCluster
+	cluster  *localcluster.Cluster
 	schedule *faultSchedule
 	keyspace string
 	events   []event
@@ -42,7 +42,7 @@ type agedReplay struct {
 
 // split describes the network partition of an aged replay.
 type split struct {
-	small, large []node
+	small, large []shop.Node
 	// withoutPrimary has the old carts that have no primary on the small side.
 	withoutPrimary map[string]bool
 }
@@ -58,8 +58,8 @@ func checkAgedConfig(c *config.Cluster) error {
 	return nil
 }
 
-func newAgedReplay(l *localCluster, o replayOptions, events []event) *agedReplay {
-	settleAfter := l.cluster.Limits.SettleAfter
+func newAgedReplay(l *localcluster.Cluster, o Options, events []event) *agedReplay {
+	settleAfter := l.Config.Limits.SettleAfter
 	// Retries must stay inside the horizon.
 	schedule := &faultSchedule{maxDuration: min(o.retryTimeout, settleAfter) / 2}
 	a := &agedReplay{cluster: l, schedule: schedule, keyspace: o.keyspace, events: events}
@@ -72,8 +72,8 @@ func newAgedReplay(l *localCluster, o replayOptions, events []event) *agedReplay
 			return ctx.Err()
 		}
 	})
-	for _, n := range l.cluster.Nodes {
-		a.addStep("replace the disk of "+n.ID, syncTimeout, func(ctx context.Context) error { return a.replaceDisk(ctx, n) })
+	for i, n := range l.Config.Nodes {
+		a.addStep("replace the disk of "+n.ID, syncTimeout, func(ctx context.Context) error { return l.ReplaceDisk(ctx, i, syncTimeout) })
 	}
 	a.addStep("wait for repair", syncTimeout, a.awaitSynced)
 	a.addStep("choose the sides of the partition", syncTimeout, func(ctx context.Context) error {
@@ -96,45 +96,26 @@ func (a *agedReplay) addStep(description string, timeout time.Duration, run func
 func (a *agedReplay) addPartition() {
 	s := a.split.Load()
 	cut := faultStep{
-		percent: halfway, startsFault: true, description: fmt.Sprintf("partition %s | %s", names(s.small), names(s.large)),
-		run: func(ctx context.Context) error { return partition(ctx, s.small, s.large) },
+		percent: halfway, startsFault: true, description: fmt.Sprintf("partition %s | %s", shop.Names(s.small), shop.Names(s.large)),
+		run: func(ctx context.Context) error { return shop.Partition(ctx, s.small, s.large) },
 	}
 	heal := faultStep{percent: 100, description: "heal the partition", run: func(ctx context.Context) error {
 		a.addStep("wait for repair", syncTimeout, a.awaitSynced)
 		a.addPartition()
-		return partition(ctx, a.cluster.nodes, nil)
+		return shop.Partition(ctx, a.cluster.Nodes, nil)
 	}}
 	a.schedule.steps = append(a.schedule.steps, cut, heal)
 }
 
-// replaceDisk restarts a node with an empty data directory, after the check that docs/reference/recovery.md asks for.
-func (a *agedReplay) replaceDisk(ctx context.Context, n config.Node) error {
-	token, err := adminToken(a.cluster.cluster)
-	if err != nil {
-		return err
-	}
-	check := exec.CommandContext(ctx, a.cluster.binary,
-		"cluster", "can-stop", n.ID, "--wipe", "--retry-for", syncTimeout.String(), "--endpoint", "http://"+n.HTTP)
-	check.Env = append(os.Environ(), "DYNAMO_TOKEN="+token)
-	if output, err := check.CombinedOutput(); err != nil {
-		return fmt.Errorf("dynamo cluster can-stop: %w: %s", err, output)
-	}
-	a.cluster.processes[n.ID].Kill()
-	if err := os.RemoveAll(n.Data); err != nil { // launch has moved it into a temporary directory
-		return err
-	}
-	return a.cluster.start(n.ID)
-}
-
 // awaitSynced waits until "dynamo health --synced" would succeed on every node.
 func (a *agedReplay) awaitSynced(ctx context.Context) error {
-	for _, n := range a.cluster.nodes {
-		err := poll(ctx, func(ctx context.Context) error {
-			_, err := n.c.Do(ctx, client.Request{Method: "GET", Path: "/readyz", Query: url.Values{"synced": {"true"}}})
+	for _, n := range a.cluster.Nodes {
+		err := shop.Poll(ctx, func(ctx context.Context) error {
+			_, err := n.Client.Do(ctx, client.Request{Method: "GET", Path: "/readyz", Query: url.Values{"synced": {"true"}}})
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("node %s is not synced: %w", n.name, err)
+			return fmt.Errorf("node %s is not synced: %w", n.Name, err)
 		}
 	}
 	return nil
@@ -152,9 +133,9 @@ func (a *agedReplay) chooseSides(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("primaries of cart %s: %w", customer, err)
 		}
-		isPrimary := func(n node) bool { return slices.Contains(primaries, n.name) }
+		isPrimary := func(n shop.Node) bool { return slices.Contains(primaries, n.Name) }
 		if i == 0 {
-			for _, n := range a.cluster.nodes {
+			for _, n := range a.cluster.Nodes {
 				if isPrimary(n) {
 					s.large = append(s.large, n)
 				} else {
@@ -194,12 +175,12 @@ func (a *agedReplay) primaries(ctx context.Context, customer string) ([]string, 
 		Nodes []string `json:"preference_list"`
 	}
 	request := client.Request{Method: "GET", Path: client.Path("cluster", "ring"), Query: url.Values{"keyspace": {a.keyspace}, "key": {customer}}}
-	err := poll(ctx, func(ctx context.Context) error { return a.cluster.nodes[0].c.JSON(ctx, request, &ring) })
-	return ring.Nodes[:min(a.cluster.cluster.Replication.N, len(ring.Nodes))], err
+	err := shop.Poll(ctx, func(ctx context.Context) error { return a.cluster.Nodes[0].Client.JSON(ctx, request, &ring) })
+	return ring.Nodes[:min(a.cluster.Config.Replication.N, len(ring.Nodes))], err
 }
 
 // lacksPrimary reports whether a node is now cut off from all primaries of an old cart. a may be nil.
-func (a *agedReplay) lacksPrimary(n node, customer string) bool {
+func (a *agedReplay) lacksPrimary(n shop.Node, customer string) bool {
 	if a == nil || a.schedule.active() == "" {
 		return false
 	}

@@ -1,4 +1,4 @@
-package main
+package replay
 
 // This file plans a replay with --removals. It works on plain maps before the first request, so the expected
 // carts depend on neither the store nor the resolver.
@@ -16,6 +16,8 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+
+	"dynamo/examples/cart-merge/internal/shop"
 )
 
 const (
@@ -49,9 +51,9 @@ type edit struct {
 	event
 	kind editKind
 	// lines has the device's lines after the edit or, if it affects the whole cart, all lines before it.
-	lines cart
+	lines shop.Cart
 	// resets has the cart that each device writes, or nil for a delete, if both write at once.
-	resets [devicesPerCart]cart
+	resets [devicesPerCart]shop.Cart
 	// position is the time of the edit within the replay, from 0 to 1.
 	position float64
 }
@@ -63,8 +65,8 @@ func (e *edit) resetsTwice() bool { return e.kind >= editReplaceTwice }
 func deviceOf(sku string) int { return int(crc32.ChecksumIEEE([]byte(sku)) % devicesPerCart) }
 
 // linesOf returns the lines that belong to a device.
-func (c cart) linesOf(device int) cart {
-	lines := cart{}
+func linesOf(c shop.Cart, device int) shop.Cart {
+	lines := shop.Cart{}
 	for sku, quantity := range c {
 		if deviceOf(sku) == device {
 			lines[sku] = quantity
@@ -74,28 +76,28 @@ func (c cart) linesOf(device int) cart {
 }
 
 // planEdits returns the edits for a file of events, and the carts that they must leave.
-func planEdits(events []event, seed uint64) ([]*edit, map[string]cart) {
+func planEdits(events []event, seed uint64) ([]*edit, map[string]shop.Cart) {
 	random := rand.New(rand.NewPCG(seed, 1))
-	carts := map[string]cart{}
+	carts := map[string]shop.Cart{}
 	var edits []*edit
 	for i, e := range events {
 		if carts[e.customer] == nil {
-			carts[e.customer] = cart{}
+			carts[e.customer] = shop.Cart{}
 		}
 		c := carts[e.customer]
-		edits = append(edits, c.changeLine(e))
+		edits = append(edits, changeLine(c, e))
 		switch number := i + 1; {
 		case len(c) == 0:
 		case number%(2*emptyingInterval) == 0:
-			edits = append(edits, c.empty(e.customer, editDelete))
+			edits = append(edits, empty(c, e.customer, editDelete))
 		case number%emptyingInterval == 0:
-			edits = append(edits, c.empty(e.customer, editEmpty))
+			edits = append(edits, empty(c, e.customer, editEmpty))
 		case number%emptyingInterval == emptyingInterval/2:
 			kinds := []editKind{editReplaceTwice, editReplaceAndDelete, editDeleteTwice}
-			edits = append(edits, c.resetTwice(e.customer, kinds[number/emptyingInterval%len(kinds)]))
+			edits = append(edits, resetTwice(c, e.customer, kinds[number/emptyingInterval%len(kinds)]))
 		case number%removalInterval == 0:
 			skus := slices.Sorted(maps.Keys(c))
-			edits = append(edits, c.removeLine(event{customer: e.customer, sku: skus[random.IntN(len(skus))]}))
+			edits = append(edits, removeLine(c, event{customer: e.customer, sku: skus[random.IntN(len(skus))]}))
 		}
 	}
 	interleave(edits, random)
@@ -103,24 +105,24 @@ func planEdits(events []event, seed uint64) ([]*edit, map[string]cart) {
 }
 
 // changeLine applies a purchase or a return to c. A return that leaves nothing removes the line.
-func (c cart) changeLine(e event) *edit {
+func changeLine(c shop.Cart, e event) *edit {
 	c[e.sku] += e.quantity
 	if c[e.sku] <= 0 {
-		return c.removeLine(e)
+		return removeLine(c, e)
 	}
 	kind := editAdd
 	if e.quantity < 0 {
 		kind = editTake
 	}
-	return &edit{event: e, kind: kind, lines: c.linesOf(deviceOf(e.sku))}
+	return &edit{event: e, kind: kind, lines: linesOf(c, deviceOf(e.sku))}
 }
 
-func (c cart) removeLine(e event) *edit {
+func removeLine(c shop.Cart, e event) *edit {
 	delete(c, e.sku)
-	return &edit{event: e, kind: editRemove, lines: c.linesOf(deviceOf(e.sku))}
+	return &edit{event: e, kind: editRemove, lines: linesOf(c, deviceOf(e.sku))}
 }
 
-func (c cart) empty(customer string, kind editKind) *edit {
+func empty(c shop.Cart, customer string, kind editKind) *edit {
 	before := maps.Clone(c)
 	clear(c)
 	return &edit{event: event{customer: customer}, kind: kind, lines: before}
@@ -128,14 +130,14 @@ func (c cart) empty(customer string, kind editKind) *edit {
 
 // resetTwice replaces c by a few of its lines, or deletes it. Those lines get new quantities, because the
 // resolver would get unchanged ones right even if the replacements added up.
-func (c cart) resetTwice(customer string, kind editKind) *edit {
-	e := c.empty(customer, kind)
+func resetTwice(c shop.Cart, customer string, kind editKind) *edit {
+	e := empty(c, customer, kind)
 	if kind == editDeleteTwice {
 		return e
 	}
 	candidates := e.lines
 	if kind == editReplaceAndDelete {
-		candidates = candidates.linesOf(0) // The device that deletes goes on with no lines.
+		candidates = linesOf(candidates, 0) // The device that deletes goes on with no lines.
 	}
 	skus := slices.Sorted(maps.Keys(candidates))
 	for _, sku := range skus[:min(savedLines, len(skus))] {

@@ -1,4 +1,4 @@
-package main
+package replay
 
 // This file sends the edits of plan.go, and compares the responses with the plan.
 
@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"dynamo/client"
+	"dynamo/examples/cart-merge/internal/shop"
 )
 
 // replicas is N of the keyspace in a replay with --removals.
@@ -20,7 +21,7 @@ type device struct {
 	// context is that of the device's last write, or empty before its first.
 	context string
 	// otherLines has the lines of other devices in the value that context stands for.
-	otherLines cart
+	otherLines shop.Cart
 }
 
 // turn is an edit with its place among the edits of its devices.
@@ -112,13 +113,13 @@ func (r *replayer) editByOperation(ctx context.Context, t task, o client.CallOpt
 	if err != nil || result.Value == nil { // a value that is unknown or gone is not returned
 		return err
 	}
-	got := cart{}
+	got := shop.Cart{}
 	if result.Value.Found {
-		if got, err = parseCart(result.Value.Bytes); err != nil {
+		if got, err = shop.ParseCart(result.Value.Bytes); err != nil {
 			return err
 		}
 	}
-	r.compareResponse(t, got.linesOf(deviceOf(t.sku)))
+	r.compareResponse(t, linesOf(got, deviceOf(t.sku)))
 	return nil
 }
 
@@ -127,7 +128,7 @@ func (r *replayer) editByOperation(ctx context.Context, t task, o client.CallOpt
 func (r *replayer) editByPut(ctx context.Context, t task, o client.CallOptions) error {
 	d := t.turn.devices[0]
 	if d.context == "" {
-		seen, c, err := r.readUntil(ctx, t, client.CallOptions{}, func(cart) bool { return true })
+		seen, c, err := r.readUntil(ctx, t, client.CallOptions{}, func(shop.Cart) bool { return true })
 		if err != nil {
 			return err
 		}
@@ -144,7 +145,7 @@ func (r *replayer) editByPut(ctx context.Context, t task, o client.CallOptions) 
 // edit would hide earlier losses.
 func (r *replayer) readWholeCart(ctx context.Context, t task) (client.Value, error) {
 	// With fallbacks, the devices may have written on different sides of a partition, so this waits for its end.
-	isComplete := func(c cart) bool { return !r.hasFallbacks() || maps.Equal(c, t.turn.lines) }
+	isComplete := func(c shop.Cart) bool { return !r.hasFallbacks() || maps.Equal(c, t.turn.lines) }
 	seen, c, err := r.readUntil(ctx, t, client.CallOptions{Strict: r.hasFallbacks()}, isComplete)
 	if err == nil {
 		r.compareResponse(t, c)
@@ -169,17 +170,17 @@ func (r *replayer) emptyCart(ctx context.Context, t task, o client.CallOptions) 
 	case r.opts.operations:
 		_, err = r.sendOperation(ctx, t, o)
 	default:
-		err = r.sendCart(ctx, t, cart{}, o)
+		err = r.sendCart(ctx, t, shop.Cart{}, o)
 	}
 	return err
 }
 
 // readUntil reads the cart of a task until isComplete is true for it.
-func (r *replayer) readUntil(ctx context.Context, t task, o client.CallOptions, isComplete func(cart) bool) (seen client.Value, c cart, err error) {
-	err = r.retry(ctx, t.readVia, func(ctx context.Context, n node) (err error) {
-		seen, c, err = n.read(ctx, r.opts.keyspace, t.customer, o)
+func (r *replayer) readUntil(ctx context.Context, t task, o client.CallOptions, isComplete func(shop.Cart) bool) (seen client.Value, c shop.Cart, err error) {
+	err = r.retry(ctx, t.readVia, func(ctx context.Context, n shop.Node) (err error) {
+		seen, c, err = n.Read(ctx, r.opts.keyspace, t.customer, o)
 		if err == nil && !isComplete(c) {
-			return fmt.Errorf("%w: via %s, %s", errNotYet, n.name, differences(c, t.turn.lines)[0])
+			return fmt.Errorf("%w: via %s, %s", shop.ErrNotYet, n.Name, differences(c, t.turn.lines)[0])
 		}
 		return err
 	})
@@ -190,7 +191,7 @@ func (r *replayer) readUntil(ctx context.Context, t task, o client.CallOptions, 
 }
 
 // compareResponse compares lines that a node has returned with those of the task's edit.
-func (r *replayer) compareResponse(t task, got cart) {
+func (r *replayer) compareResponse(t task, got shop.Cart) {
 	wrong := differences(got, t.turn.lines)
 	r.count(func(c *tally) {
 		c.compared++
@@ -200,8 +201,8 @@ func (r *replayer) compareResponse(t task, got cart) {
 	})
 }
 
-func (r *replayer) sendCart(ctx context.Context, t task, next cart, o client.CallOptions) error {
-	value, err := next.encode()
+func (r *replayer) sendCart(ctx context.Context, t task, next shop.Cart, o client.CallOptions) error {
+	value, err := next.Encode()
 	if err != nil {
 		return err
 	}
@@ -216,9 +217,9 @@ func (r *replayer) sendOperation(ctx context.Context, t task, o client.CallOptio
 	operation := map[string]any{}
 	switch t.turn.kind {
 	case editAdd:
-		operation["add"] = cart{t.sku: t.quantity}
+		operation["add"] = shop.Cart{t.sku: t.quantity}
 	case editTake:
-		operation["take"] = cart{t.sku: -t.quantity}
+		operation["take"] = shop.Cart{t.sku: -t.quantity}
 	case editRemove:
 		operation["remove"] = []string{t.sku}
 	default:
@@ -245,11 +246,11 @@ func (r *replayer) send(ctx context.Context, t task, write writeFunc) (client.Re
 // sendFor is like send, but gives the context to the given devices.
 func (r *replayer) sendFor(ctx context.Context, t task, devices []*device, write writeFunc) (client.Result, error) {
 	var result client.Result
-	err := r.write(ctx, t, func(ctx context.Context, n node, _ client.CallOptions) (err error) {
-		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	err := r.write(ctx, t, func(ctx context.Context, n shop.Node, _ client.CallOptions) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, shop.CallTimeout)
 		defer cancel()
-		if result, err = write(ctx, n.c); err != nil {
-			return fmt.Errorf("write via %s: %w", n.name, err)
+		if result, err = write(ctx, n.Client); err != nil {
+			return fmt.Errorf("write via %s: %w", n.Name, err)
 		}
 		return nil
 	})

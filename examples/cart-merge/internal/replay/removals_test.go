@@ -1,4 +1,4 @@
-package main
+package replay
 
 import (
 	"fmt"
@@ -15,6 +15,7 @@ import (
 
 	"dynamo/client"
 	resolver "dynamo/examples/cart-merge/cart"
+	"dynamo/examples/cart-merge/internal/shop"
 	"dynamo/internal/assert"
 	"dynamo/tests/memnet"
 	"dynamo/tests/testcluster"
@@ -30,7 +31,7 @@ func TestPlanEdits(t *testing.T) {
 		{"ann", "jam", -1},
 		{"bob", "tea", 1}, // the seventh event is followed by a removal
 	}, 1)
-	if want := (map[string]cart{"ann": {"tea": 3, "mug": 2}, "bob": {}}); !reflect.DeepEqual(carts, want) {
+	if want := (map[string]shop.Cart{"ann": {"tea": 3, "mug": 2}, "bob": {}}); !reflect.DeepEqual(carts, want) {
 		t.Errorf("got the carts %v, want %v", carts, want)
 	}
 	kinds := map[string][]editKind{}
@@ -48,17 +49,17 @@ func TestResetTwice(t *testing.T) {
 	if deviceOf(first) != 0 || deviceOf(second) != 1 {
 		t.Fatalf("the devices of the lines are %d and %d, want 0 and 1", deviceOf(first), deviceOf(second))
 	}
-	both, one := cart{first: 3, second: 6}, cart{first: 3}
+	both, one := shop.Cart{first: 3, second: 6}, shop.Cart{first: 3}
 	for kind, want := range map[editKind]struct {
-		resets [devicesPerCart]cart
-		after  cart
+		resets [devicesPerCart]shop.Cart
+		after  shop.Cart
 	}{
-		editReplaceTwice:     {[devicesPerCart]cart{both, both}, both},
-		editReplaceAndDelete: {[devicesPerCart]cart{one, nil}, one},
-		editDeleteTwice:      {after: cart{}},
+		editReplaceTwice:     {[devicesPerCart]shop.Cart{both, both}, both},
+		editReplaceAndDelete: {[devicesPerCart]shop.Cart{one, nil}, one},
+		editDeleteTwice:      {after: shop.Cart{}},
 	} {
-		c := cart{first: 2, second: 5}
-		if e := c.resetTwice("ann", kind); !reflect.DeepEqual(e.resets, want.resets) || !reflect.DeepEqual(c, want.after) {
+		c := shop.Cart{first: 2, second: 5}
+		if e := resetTwice(c, "ann", kind); !reflect.DeepEqual(e.resets, want.resets) || !reflect.DeepEqual(c, want.after) {
 			t.Errorf("kind %d writes %v and leaves %v, want %v", kind, e.resets, c, want)
 		}
 	}
@@ -124,9 +125,9 @@ func TestRemovalReplayFindsOneLostWrite(t *testing.T) {
 			var network memnet.Network
 			c, err := client.New(client.Options{Endpoints: []string{network.Serve(t, store.ServeHTTP)}, HTTP: network.HTTPClient()})
 			assert.OK(t, err)
-			o := replayOptions{keyspace: "carts", exact: true, operations: true, removals: true, clients: 4, retryTimeout: time.Second}
+			o := Options{keyspace: "carts", exact: true, operations: true, removals: true, clients: 4, retryTimeout: time.Second}
 			var out strings.Builder
-			err = newReplayer(o, []node{{"n1", c}}).run(t.Context(), recurringEvents(130, 1), &out, io.Discard)
+			err = newReplayer(o, []shop.Node{{Name: "n1", Client: c}}).run(t.Context(), recurringEvents(130, 1), &out, io.Discard)
 			wantsFailure := lose != ""
 			hasWrongResponse := reportValue(t, out.String(), "wrong response") > 0
 			if (err != nil) != wantsFailure || hasWrongResponse != wantsFailure {
@@ -142,7 +143,7 @@ func TestReplayWithRemovals(t *testing.T) {
 	t.Cleanup(builder.Remove)
 	binary := builder.Binary(t)
 	// This module merges as cart.wasm does, and is much quicker to compile.
-	const module = "../../plugins/wasm/cart.wasm"
+	const module = "../../../../plugins/wasm/cart.wasm"
 	text := []byte("customer,sku,quantity\n")
 	for _, e := range recurringEvents(360, 7) {
 		text = fmt.Appendf(text, "%s,%s,%d\n", e.customer, e.sku, e.quantity)
@@ -153,9 +154,9 @@ func TestReplayWithRemovals(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			c := testcluster.New(t, testcluster.Config{Nodes: testcluster.Nodes(t, 3), Limits: map[string]string{"request_timeout": "2s"}})
 			var out strings.Builder
-			err := run(t.Context(), []string{
-				"replay", mode, "--removals", "--file", file, "--resolver", module, "--dynamo", binary, "--config", c.File, "--patience", "3m",
-			}, &out, io.Discard)
+			err := runCommand(t, []string{
+				mode, "--removals", "--file", file, "--resolver", module, "--dynamo", binary, "--config", c.File, "--patience", "3m",
+			}, &out)
 			report := out.String()
 			hasAllEdits := reportValue(t, report, "emptied carts") == 6 && reportValue(t, report, "double resets") == 6
 			if err != nil || !strings.Contains(report, "restart all nodes") || !hasAllEdits {

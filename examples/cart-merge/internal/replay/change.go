@@ -1,4 +1,4 @@
-package main
+package replay
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/examples/cart-merge/internal/shop"
 )
 
 // errUndecided marks a write that was not acknowledged but may have been stored.
@@ -30,9 +31,9 @@ func (r *replayer) changeByPut(ctx context.Context, t task) error {
 
 func (r *replayer) readAndPut(ctx context.Context, t task) error {
 	var seen client.Value
-	var c cart
-	err := r.retry(ctx, t.readVia, func(ctx context.Context, n node) (err error) {
-		seen, c, err = n.read(ctx, r.opts.keyspace, t.customer, r.faults.callOptions(n))
+	var c shop.Cart
+	err := r.retry(ctx, t.readVia, func(ctx context.Context, n shop.Node) (err error) {
+		seen, c, err = n.Read(ctx, r.opts.keyspace, t.customer, r.faults.callOptions(n))
 		return err
 	})
 	if err != nil {
@@ -46,15 +47,15 @@ func (r *replayer) readAndPut(ctx context.Context, t task) error {
 	case r.opts.exact:
 		c[t.sku] += t.quantity
 	default:
-		c = c.plus(t.sku, t.quantity)
+		c = c.Plus(t.sku, t.quantity)
 	}
-	value, err := c.encode()
+	value, err := c.Encode()
 	if err != nil {
 		return err
 	}
-	err = r.write(ctx, t, func(ctx context.Context, n node, o client.CallOptions) error {
+	err = r.write(ctx, t, func(ctx context.Context, n shop.Node, o client.CallOptions) error {
 		o.Context = seen.Context
-		return n.write(ctx, r.opts.keyspace, t.customer, value, o)
+		return n.Write(ctx, r.opts.keyspace, t.customer, value, o)
 	})
 	if err == nil && remove {
 		r.count(func(t *tally) { t.removals++ })
@@ -69,18 +70,18 @@ func (r *replayer) changeByOperation(ctx context.Context, t task, idempotencyKey
 	if err != nil {
 		return fmt.Errorf("encode operation: %w", err)
 	}
-	return r.write(ctx, t, func(ctx context.Context, n node, o client.CallOptions) error {
+	return r.write(ctx, t, func(ctx context.Context, n shop.Node, o client.CallOptions) error {
 		o.IdempotencyKey = idempotencyKey
-		return n.apply(ctx, r.opts.keyspace, t.customer, operation, o)
+		return n.Apply(ctx, r.opts.keyspace, t.customer, operation, o)
 	})
 }
 
 // write repeats the same request until its outcome is known. Once an attempt may have been stored,
 // only an acknowledgement makes the outcome known, because a later refusal says nothing about the
 // earlier attempt.
-func (r *replayer) write(ctx context.Context, t task, send func(context.Context, node, client.CallOptions) error) error {
+func (r *replayer) write(ctx context.Context, t task, send func(context.Context, shop.Node, client.CallOptions) error) error {
 	undecided := false
-	return r.retry(ctx, t.writeVia, func(ctx context.Context, n node) error {
+	return r.retry(ctx, t.writeVia, func(ctx context.Context, n shop.Node) error {
 		o := r.faults.callOptions(n)
 		lacksPrimary := r.aged.lacksPrimary(n, t.customer)
 		err := send(ctx, n, o)

@@ -1,4 +1,4 @@
-package main
+package replay
 
 import (
 	"cmp"
@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/examples/cart-merge/internal/localcluster"
+	"dynamo/examples/cart-merge/internal/shop"
 )
 
 // faultSchedule disrupts a cluster as a replay progresses. The zero value injects no faults.
@@ -43,43 +45,43 @@ type faultStep struct {
 
 // newFaultSchedule isolates the first node, then splits the cluster in two, and finally kills and
 // restarts the second node.
-func newFaultSchedule(l *localCluster, maxDuration time.Duration) *faultSchedule {
+func newFaultSchedule(l *localcluster.Cluster, maxDuration time.Duration) *faultSchedule {
 	f := &faultSchedule{maxDuration: maxDuration}
 	split := func(percent, at int, isolated string) faultStep {
-		a, b := l.nodes[:at], l.nodes[at:]
-		description := fmt.Sprintf("partition %s | %s", names(a), names(b))
+		a, b := l.Nodes[:at], l.Nodes[at:]
+		description := fmt.Sprintf("partition %s | %s", shop.Names(a), shop.Names(b))
 		return faultStep{percent: percent, startsFault: true, description: description, run: func(ctx context.Context) error {
 			f.isolated.Store(isolated)
-			return partition(ctx, a, b)
+			return shop.Partition(ctx, a, b)
 		}}
 	}
 	heal := func(percent int) faultStep {
 		return faultStep{percent: percent, description: "heal the partition", run: func(ctx context.Context) error {
 			f.isolated.Store("")
-			return partition(ctx, l.nodes, nil)
+			return shop.Partition(ctx, l.Nodes, nil)
 		}}
 	}
-	victim := l.nodes[1].name
+	victim := l.Nodes[1].Name
 	f.steps = []faultStep{
-		split(10, 1, l.nodes[0].name), heal(30),
-		split(35, (len(l.nodes)+1)/2, ""), heal(60),
-		{percent: 70, startsFault: true, description: "kill -9 " + victim, run: func(context.Context) error {
-			l.processes[victim].Kill()
+		split(10, 1, l.Nodes[0].Name), heal(30),
+		split(35, (len(l.Nodes)+1)/2, ""), heal(60),
+		{percent: 70, startsFault: true, description: "kill -9 " + victim, run: func(ctx context.Context) error {
+			l.Kill(ctx, l.Nodes[1])
 			return nil
 		}},
-		{percent: 85, description: "restart " + victim, run: func(context.Context) error { return l.start(victim) }},
+		{percent: 85, description: "restart " + victim, run: func(context.Context) error { return l.Start(victim) }},
 	}
 	return f
 }
 
 // newCrashSchedule is like newFaultSchedule, but keeps the default quorums and ends with a crash of all nodes.
 // The second node is still down then, so it restarts with stale carts while the others are not ready.
-func newCrashSchedule(l *localCluster, maxDuration time.Duration) *faultSchedule {
+func newCrashSchedule(l *localcluster.Cluster, maxDuration time.Duration) *faultSchedule {
 	f := newFaultSchedule(l, maxDuration)
 	f.keepsQuorums = true
 	last := &f.steps[len(f.steps)-1]
 	last.description = "kill -9 and restart all nodes"
-	last.run = func(context.Context) error { return l.crash() }
+	last.run = l.Crash
 	return f
 }
 
@@ -118,21 +120,9 @@ func (f *faultSchedule) active() string {
 
 // callOptions lowers the quorums for half of the requests to the isolated node, so that both sides of
 // the partition acknowledge writes. The other half fail there, and are retried through any node.
-func (f *faultSchedule) callOptions(n node) client.CallOptions {
-	if !f.keepsQuorums && f.isolated.Load() == n.name && rand.IntN(2) == 0 {
+func (f *faultSchedule) callOptions(n shop.Node) client.CallOptions {
+	if !f.keepsQuorums && f.isolated.Load() == n.Name && rand.IntN(2) == 0 {
 		return client.CallOptions{R: "1", W: "1"}
 	}
 	return client.CallOptions{}
-}
-
-// partition drops all messages between the nodes of a and b. An empty b reconnects the nodes of a.
-func partition(ctx context.Context, a, b []node) error {
-	for _, side := range []struct{ here, there []node }{{a, b}, {b, a}} {
-		for _, n := range side.here {
-			if err := poll(ctx, func(ctx context.Context) error { return n.cutOff(ctx, side.there) }); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }

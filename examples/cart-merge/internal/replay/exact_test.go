@@ -1,4 +1,4 @@
-package main
+package replay
 
 import (
 	"encoding/json"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/examples/cart-merge/internal/shop"
 	"dynamo/internal/assert"
 	"dynamo/tests/memnet"
 	"dynamo/tests/testcluster"
@@ -23,8 +24,8 @@ type sumStore struct {
 	mu sync.Mutex
 	// script has one step for each write. The last step repeats. The step "siblings" is for a read.
 	script  []string
-	cart    cart
-	reads   []cart // indexed by context
+	cart    shop.Cart
+	reads   []shop.Cart // indexed by context
 	applied map[string]bool
 }
 
@@ -47,14 +48,14 @@ func (s *sumStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodGet {
 		w.Header().Set(client.HeaderContext, strconv.Itoa(len(s.reads)))
 		s.reads = append(s.reads, maps.Clone(s.cart))
-		_ = json.NewEncoder(w).Encode(cartJSON{s.cart})
+		_ = json.NewEncoder(w).Encode(map[string]shop.Cart{"items": s.cart})
 		return
 	}
 	step := s.script[0]
 	if len(s.script) > 1 {
 		s.script = s.script[1:]
 	}
-	var body struct{ Items, Add cart }
+	var body struct{ Items, Add shop.Cart }
 	_ = json.NewDecoder(r.Body).Decode(&body)
 	id := r.Header.Get(client.HeaderContext) + r.Header.Get(client.HeaderIdempotencyKey)
 	if step == "double" || (!s.applied[id] && step != "lose" && step != "stale" && step != "conflict") {
@@ -99,15 +100,15 @@ func TestExactReplay(t *testing.T) {
 		{"invent", false, false, "wrong quantity"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			store := &sumStore{script: strings.Fields(tc.script), cart: cart{"tea": 1}, applied: map[string]bool{}}
+			store := &sumStore{script: strings.Fields(tc.script), cart: shop.Cart{"tea": 1}, applied: map[string]bool{}}
 			var network memnet.Network
 			c, err := client.New(client.Options{
 				Endpoints: []string{network.Serve(t, store.ServeHTTP)}, HTTP: network.HTTPClient(), RetryTimeout: -1,
 			})
 			assert.OK(t, err)
-			o := replayOptions{keyspace: "carts", exact: true, operations: tc.operations, clients: 1, retryTimeout: time.Second}
+			o := Options{keyspace: "carts", exact: true, operations: tc.operations, clients: 1, retryTimeout: time.Second}
 			var out strings.Builder
-			err = newReplayer(o, []node{{"n1", c}}).run(t.Context(), []event{{"ann", "tea", 2}, {"ann", "tea", -7}}, &out, io.Discard)
+			err = newReplayer(o, []shop.Node{{Name: "n1", Client: c}}).run(t.Context(), []event{{"ann", "tea", 2}, {"ann", "tea", -7}}, &out, io.Discard)
 			if (err == nil) != tc.ok || reportValue(t, out.String(), tc.line) != 1 || (tc.ok && store.cart["tea"] != -4) {
 				t.Errorf("%+v: cart %v, error %v\n%s", tc, store.cart, err, &out)
 			}
@@ -116,7 +117,7 @@ func TestExactReplay(t *testing.T) {
 }
 
 func TestRemovableItems(t *testing.T) {
-	l := ledger{carts: map[string]cart{"ann": {"negative": -1}}}
+	l := ledger{carts: map[string]shop.Cart{"ann": {"negative": -1}}}
 	got := l.removableItems([]event{{"ann", "once", 1}, {"ann", "once", -1}, {"ann", "twice", -1}, {"ann", "twice", -1}, {"ann", "negative", -1}})
 	if want := (map[lineItem]bool{{"ann", "once"}: true, {"ann", "twice"}: false, {"ann", "negative"}: false}); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -132,9 +133,9 @@ func TestReplayWithFaults(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			c := testcluster.New(t, testcluster.Config{Nodes: testcluster.Nodes(t, 5), Limits: map[string]string{"request_timeout": "2s"}})
 			var out strings.Builder
-			err := run(t.Context(), []string{
-				"replay", mode, "--file", "sample.csv", "--faults", "--dynamo", binary, "--config", c.File, "--patience", "3m",
-			}, &out, io.Discard)
+			err := runCommand(t, []string{
+				mode, "--file", "../../sample.csv", "--faults", "--dynamo", binary, "--config", c.File, "--patience", "3m",
+			}, &out)
 			if report := out.String(); err != nil || strings.Count(report, "\nfault ") != 6 || reportValue(t, report, "verified") == 0 {
 				t.Errorf("%v\n%s", err, report)
 			}

@@ -1,4 +1,6 @@
-package main
+// Package replay replays purchases from many clients, optionally during faults, and checks every cart.
+// docs/internals/replay.md describes its modes and its report.
+package replay
 
 import (
 	"cmp"
@@ -12,6 +14,8 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/examples/cart-merge/internal/localcluster"
+	"dynamo/examples/cart-merge/internal/shop"
 )
 
 const (
@@ -31,27 +35,13 @@ const (
 	setupTimeout = 30 * time.Second
 )
 
-type replayOptions struct {
-	endpoints              []string
-	file, keyspace, module string
-	token                  string
-	clients, limit         int
-	seed                   uint64
-	retryTimeout           time.Duration
-	exact, operations      bool
-	// removals selects the edits of plan.go.
-	removals bool
-	// If faults is set, the replay starts its own cluster. dynamo and config are the paths of the
-	// binary and the cluster file for it. aged selects the faults of agedReplay.
-	faults, aged   bool
-	dynamo, config string
-}
-
 // replayer is the state that the clients of one replay share.
 type replayer struct {
-	opts   replayOptions
-	nodes  []node
+	opts   Options
+	nodes  []shop.Node
 	faults *faultSchedule
+	// cluster is nil unless the replay has launched it.
+	cluster *localcluster.Cluster
 	// aged is nil without --aged.
 	aged *agedReplay
 	// removable is the result of ledger.removableItems.
@@ -113,24 +103,24 @@ type tally struct {
 	firstUnmerged        error
 }
 
-func newReplayer(o replayOptions, nodes []node) *replayer {
+func newReplayer(o Options, nodes []shop.Node) *replayer {
 	r := &replayer{opts: o, nodes: nodes, faults: &faultSchedule{}}
 	r.mu.tally = tally{
 		merged: map[string]bool{}, added: map[string]map[string]bool{}, running: map[string]int{},
 		attemptsDuring: map[string]attempts{}, edits: map[editKind]int{},
-		ledger: ledger{carts: map[string]cart{}, undecided: map[lineItem]bool{}},
+		ledger: ledger{carts: map[string]shop.Cart{}, undecided: map[lineItem]bool{}},
 	}
 	return r
 }
 
-// replay replays a file of events and checks that nothing is missing.
-func replay(ctx context.Context, o replayOptions, out, errs io.Writer) error {
+// Run replays a file of events and checks that nothing is missing.
+func Run(ctx context.Context, o Options, out, errs io.Writer) error {
 	events, err := readEvents(o.file, o.limit)
 	if err != nil {
 		return err
 	}
 	if !o.faults {
-		nodes, err := connect(o.endpoints, o.endpoints, o.token)
+		nodes, err := shop.Connect(o.endpoints, o.endpoints, o.token)
 		if err != nil {
 			return err
 		}
@@ -138,12 +128,13 @@ func replay(ctx context.Context, o replayOptions, out, errs io.Writer) error {
 	}
 	launchCtx, cancel := context.WithTimeout(ctx, max(setupTimeout, o.retryTimeout))
 	defer cancel()
-	l, err := launch(launchCtx, o.dynamo, o.config)
+	l, err := localcluster.Launch(launchCtx, o.dynamo, o.config)
 	if err == nil && o.aged {
-		err = checkAgedConfig(l.cluster)
+		err = checkAgedConfig(l.Config)
 	}
 	if err == nil {
-		r := newReplayer(o, l.nodes)
+		r := newReplayer(o, l.Nodes)
+		r.cluster = l
 		switch {
 		case o.aged:
 			r.aged = newAgedReplay(l, o, events)
@@ -155,7 +146,7 @@ func replay(ctx context.Context, o replayOptions, out, errs io.Writer) error {
 		}
 		err = r.run(ctx, events, out, errs)
 	}
-	return errors.Join(err, l.stop())
+	return errors.Join(err, l.Stop())
 }
 
 // run sets up the keyspace, plays the events, verifies the carts and prints the report.
@@ -171,6 +162,7 @@ func (r *replayer) run(ctx context.Context, events []event, out, progress io.Wri
 			return err
 		}
 	}
+	setupCPU := r.nodesCPU(ctx)
 	began := time.Now()
 	err := r.work(ctx, tasks, progress)
 	took := time.Since(began)
@@ -184,8 +176,16 @@ func (r *replayer) run(ctx context.Context, events []event, out, progress io.Wri
 	if ctx.Err() != nil {
 		return errors.New("interrupted; not everything was verified")
 	}
-	r.report(out, events, took, v)
+	r.report(out, events, took, r.nodesCPU(ctx)-setupCPU, v)
 	return r.judge(len(tasks), v)
+}
+
+// nodesCPU returns the CPU time of the nodes so far, or 0 if the replay has not launched them.
+func (r *replayer) nodesCPU(ctx context.Context) time.Duration {
+	if r.cluster == nil {
+		return 0
+	}
+	return r.cluster.CPUTime(ctx)
 }
 
 // openLedger reads the initial contents of the carts, which an earlier replay may have filled.
@@ -195,8 +195,8 @@ func (r *replayer) openLedger(ctx context.Context, events []event) error {
 		if l.carts[e.customer] != nil {
 			continue
 		}
-		err := r.retry(ctx, 0, func(ctx context.Context, n node) (err error) {
-			_, l.carts[e.customer], err = n.read(ctx, r.opts.keyspace, e.customer, client.CallOptions{})
+		err := r.retry(ctx, 0, func(ctx context.Context, n shop.Node) (err error) {
+			_, l.carts[e.customer], err = n.Read(ctx, r.opts.keyspace, e.customer, client.CallOptions{})
 			return err
 		})
 		if err != nil {
@@ -209,34 +209,30 @@ func (r *replayer) openLedger(ctx context.Context, events []event) error {
 }
 
 // prepare creates the keyspace and uploads the resolver, if they are missing.
-func prepare(ctx context.Context, nodes []node, o replayOptions, out io.Writer) error {
+func prepare(ctx context.Context, nodes []shop.Node, o Options, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, max(setupTimeout, o.retryTimeout))
 	defer cancel()
 	n := nodes[0]
-	sha, err := n.activeResolver(ctx, o.keyspace)
-	if isCode(err, "keyspace_unknown") {
-		options := "{}"
-		if o.removals {
-			options = fmt.Sprintf(`{"n":%d,"r":2,"w":2,"ancestors":true}`, replicas)
-		}
-		_, err = n.c.Do(ctx, client.Request{Method: "PUT", Path: client.Path("keyspaces", o.keyspace), Body: []byte(options)})
+	sha, err := n.ActiveResolver(ctx, o.keyspace)
+	if shop.IsCode(err, "keyspace_unknown") {
+		_, err = n.Client.PutKeyspace(ctx, o.keyspace, o.keyspaceOptions())
 	}
 	if err != nil {
 		return fmt.Errorf("keyspace %s: %w", o.keyspace, err)
 	}
 	if sha == "" {
-		up, err := n.uploadResolver(ctx, o.keyspace, o.module)
-		for isCode(err, "not_ready") && ctx.Err() == nil { // on a busy machine, the nodes are still compiling it
-			time.Sleep(pollInterval)
-			up, err = n.uploadResolver(ctx, o.keyspace, o.module)
+		upload, err := o.upload()
+		if err != nil {
+			return err
 		}
+		up, err := n.UploadResolver(ctx, o.keyspace, upload)
 		if err != nil {
 			return err
 		}
 		sha = up.SHA256
 		fmt.Fprintf(out, "uploaded        %s, sha256 %.12s, check %s\n", cmp.Or(o.module, "sum.yaml"), sha, up.Check.Outcome)
 	}
-	return awaitResolver(ctx, nodes, o.keyspace, sha)
+	return shop.AwaitResolver(ctx, nodes, o.keyspace, sha)
 }
 
 // work feeds the tasks to the clients in order. It stops early if ctx is done or too many events have
@@ -368,7 +364,7 @@ func (r *replayer) countRead(customer string, v client.Value) {
 
 // retry tries the node with the index first, and then random nodes, until call succeeds, fails
 // permanently or the retry timeout expires.
-func (r *replayer) retry(ctx context.Context, first int, call func(context.Context, node) error) error {
+func (r *replayer) retry(ctx context.Context, first int, call func(context.Context, shop.Node) error) error {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.retryTimeout)
 	defer cancel()
 	backoff := firstBackoff
@@ -376,7 +372,8 @@ func (r *replayer) retry(ctx context.Context, first int, call func(context.Conte
 		fault := r.faults.active()
 		err := call(ctx, r.nodes[via])
 		r.countAttempt(fault, err)
-		if err == nil || !transient(err) || ctx.Err() != nil {
+		mayRetry := shop.Transient(err) || errors.Is(err, errUndecided)
+		if err == nil || !mayRetry || ctx.Err() != nil {
 			return err
 		}
 		r.countRetry(err)

@@ -1,4 +1,4 @@
-package main
+package shop
 
 import (
 	"bytes"
@@ -11,14 +11,15 @@ import (
 // maxQuantity is the largest quantity that the resolver accepts.
 const maxQuantity = 1<<53 - 1
 
-// A cart maps a SKU to a quantity: {"items":{"apple":3,"pear":1}}.
-type cart map[string]int64
+// A Cart maps a SKU to a quantity: {"items":{"apple":3,"pear":1}}.
+type Cart map[string]int64
 
 type cartJSON struct {
 	Items map[string]int64 `json:"items"`
 }
 
-func parseCart(b []byte) (cart, error) {
+// ParseCart decodes a stored cart.
+func ParseCart(b []byte) (Cart, error) {
 	var j cartJSON
 	if err := json.Unmarshal(b, &j); err != nil {
 		return nil, fmt.Errorf("%w: %w", errNotCart, err)
@@ -29,8 +30,8 @@ func parseCart(b []byte) (cart, error) {
 	return j.Items, nil
 }
 
-// encode returns the resolver's canonical form: sorted SKUs, no spaces.
-func (c cart) encode() ([]byte, error) {
+// Encode returns the resolver's canonical form: sorted SKUs, no spaces.
+func (c Cart) Encode() ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
@@ -40,19 +41,19 @@ func (c cart) encode() ([]byte, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
 }
 
-// plus returns a copy of the cart with quantity added to sku. As with the operation "take", a
+// Plus returns a copy of the cart with quantity added to sku. As with the operation "take", a
 // negative quantity cannot reduce the result below 0.
-func (c cart) plus(sku string, quantity int64) cart {
+func (c Cart) Plus(sku string, quantity int64) Cart {
 	next := maps.Clone(c)
 	if next == nil {
-		next = cart{}
+		next = Cart{}
 	}
 	next[sku] = min(max(next[sku]+quantity, 0), maxQuantity)
 	return next
 }
 
-// missing returns the sorted SKUs of added that are not in the cart.
-func (c cart) missing(added map[string]bool) []string {
+// Missing returns the sorted SKUs of added that are not in the cart.
+func (c Cart) Missing(added map[string]bool) []string {
 	var out []string
 	for _, sku := range slices.Sorted(maps.Keys(added)) {
 		if _, ok := c[sku]; !ok {

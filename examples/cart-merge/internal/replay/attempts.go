@@ -1,4 +1,4 @@
-package main
+package replay
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"dynamo/client"
+	"dynamo/examples/cart-merge/internal/shop"
 )
 
 // attempts counts requests, including retries.
@@ -52,8 +53,8 @@ func (r *replayer) countAttempt(fault string, err error) {
 
 // countUnmerged records err if it leaves a conflict to the client: siblings, or a refused operation.
 func (r *replayer) countUnmerged(err error) {
-	_, siblings := errors.AsType[*unmergedError](err)
-	if !siblings && !isCode(err, "conflict") {
+	_, siblings := errors.AsType[*shop.UnmergedError](err)
+	if !siblings && !shop.IsCode(err, "conflict") {
 		return
 	}
 	r.count(func(t *tally) {

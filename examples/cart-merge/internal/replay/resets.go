@@ -1,4 +1,4 @@
-package main
+package replay
 
 // This file sends the edits of plan.go in which both devices replace or delete a cart at once.
 
@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"dynamo/client"
+	"dynamo/examples/cart-merge/internal/shop"
 )
 
 // resetOnBothDevices lets each device read the cart, and then sends their writes at the same time. Neither has
@@ -60,8 +61,8 @@ func (r *replayer) resetOnDevice(ctx context.Context, t task, index int, o clien
 
 // replaceCart replaces the cart that came with o.Context. CallOptions.Replace would read the cart again for each
 // attempt, so the two devices would rarely overlap.
-func replaceCart(ctx context.Context, c *client.Client, keyspace, key string, next cart, o client.CallOptions) (client.Result, error) {
-	value, err := next.encode()
+func replaceCart(ctx context.Context, c *client.Client, keyspace, key string, next shop.Cart, o client.CallOptions) (client.Result, error) {
+	value, err := next.Encode()
 	if err != nil {
 		return client.Result{}, err
 	}

@@ -1,15 +1,15 @@
-package main
+package replay
 
 import (
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/examples/cart-merge/internal/shop"
 	"dynamo/internal/assert"
 	"dynamo/tests/memnet"
 )
@@ -30,7 +31,7 @@ type fakeStore struct {
 	mu    struct {
 		sync.Mutex
 		puts     int
-		carts    map[string]cart
+		carts    map[string]shop.Cart
 		versions map[string]int
 		keyspace bool
 		sha256   string
@@ -40,7 +41,7 @@ type fakeStore struct {
 func newFakeStore(t *testing.T, fault func(int) string) (*fakeStore, []string) {
 	t.Helper()
 	f := &fakeStore{fault: fault}
-	f.mu.carts, f.mu.versions = make(map[string]cart), make(map[string]int)
+	f.mu.carts, f.mu.versions = make(map[string]shop.Cart), make(map[string]int)
 	var endpoints []string
 	for range 3 {
 		s := httptest.NewServer(f)
@@ -71,12 +72,13 @@ func (f *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Dynamo-Context", strconv.Itoa(f.mu.versions[key]))
 		w.Header().Set("X-Dynamo-Siblings", "2")
 		w.Header().Set("X-Dynamo-Merged", "abc")
-		b, _ := c.encode()
+		b, _ := c.Encode()
 		_, _ = w.Write(b)
 	case isValue:
 		f.put(w, r, key)
 	case r.URL.Path == "/v1/keyspaces/carts":
 		f.mu.keyspace = true
+		fmt.Fprint(w, "{}")
 	case r.Method == http.MethodPut:
 		f.mu.sha256 = "abc"
 		fmt.Fprint(w, `{"sha256":"abc","version":1}`)
@@ -97,7 +99,7 @@ func (f *fakeStore) put(w http.ResponseWriter, r *http.Request, key string) {
 		return
 	}
 	b, err := io.ReadAll(r.Body)
-	var j cartJSON
+	var j struct{ Items shop.Cart }
 	if err == nil {
 		err = json.Unmarshal(b, &j)
 	}
@@ -127,8 +129,8 @@ func replaySample(t *testing.T, endpoints []string, retryTimeout time.Duration) 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var out strings.Builder
-	err := replay(ctx, replayOptions{
-		endpoints: endpoints, file: "sample.csv", keyspace: "carts", module: "cart.wasm", clients: 4, seed: 1, retryTimeout: retryTimeout,
+	err := Run(ctx, Options{
+		endpoints: endpoints, file: "../../sample.csv", keyspace: "carts", module: "../../cart.wasm", clients: 4, seed: 1, retryTimeout: retryTimeout,
 	}, &out, io.Discard)
 	return out.String(), err
 }
@@ -148,7 +150,7 @@ func reportValue(t *testing.T, report, name string) int {
 }
 
 func TestReplay(t *testing.T) {
-	events, err := readEvents("sample.csv", 0)
+	events, err := readEvents("../../sample.csv", 0)
 	assert.OK(t, err)
 	_, endpoints := newFakeStore(t, func(put int) string {
 		return map[int]string{0: "refuse", 3: "stored-unacked", 6: "lost-unacked"}[put%9]
@@ -178,9 +180,9 @@ func TestRetryDoesNotAddTwice(t *testing.T) {
 		}
 		return ""
 	})
-	nodes, err := connect(endpoints, endpoints, "")
+	nodes, err := shop.Connect(endpoints, endpoints, "")
 	assert.OK(t, err)
-	r := newReplayer(replayOptions{keyspace: "carts", clients: 1, retryTimeout: time.Minute}, nodes)
+	r := newReplayer(Options{keyspace: "carts", clients: 1, retryTimeout: time.Minute}, nodes)
 	assert.OK(t, r.work(t.Context(), assignNodes([]event{{"ann", "apple", 2}, {"ann", "apple", 3}}, len(nodes), 1), io.Discard))
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -201,8 +203,8 @@ func TestUnknownIsNotAcknowledged(t *testing.T) {
 		var network memnet.Network
 		c, err := client.New(client.Options{Endpoints: []string{network.Serve(t, f.ServeHTTP)}, HTTP: network.HTTPClient()})
 		assert.OK(t, err)
-		nodes := []node{{"n1", c}, {"n2", c}, {"n3", c}}
-		r := newReplayer(replayOptions{keyspace: "carts", clients: 1, retryTimeout: 200 * time.Millisecond}, nodes)
+		nodes := []shop.Node{{Name: "n1", Client: c}, {Name: "n2", Client: c}, {Name: "n3", Client: c}}
+		r := newReplayer(Options{keyspace: "carts", clients: 1, retryTimeout: 200 * time.Millisecond}, nodes)
 		events := []event{{"ann", "apple", 1}, {"ann", "pear", 1}, {"bob", "plum", 1}}
 		assert.OK(t, r.work(t.Context(), assignNodes(events, len(nodes), 1), io.Discard))
 		if r.mu.acknowledged != 1 || r.mu.unknown+r.mu.refused != 2 || r.mu.unknown == 0 || r.mu.failure == nil {
@@ -223,9 +225,9 @@ func TestReplayFindsLosses(t *testing.T) {
 		}
 		return ""
 	})
-	nodes, err := connect(endpoints, endpoints, "")
+	nodes, err := shop.Connect(endpoints, endpoints, "")
 	assert.OK(t, err)
-	r := newReplayer(replayOptions{keyspace: "carts", clients: 4, retryTimeout: time.Minute}, nodes)
+	r := newReplayer(Options{keyspace: "carts", clients: 4, retryTimeout: time.Minute}, nodes)
 	var events []event
 	for i := range 60 {
 		events = append(events, event{fmt.Sprint("customer", i/6), fmt.Sprint("sku", i), 1})
@@ -251,9 +253,9 @@ func TestReplayGivesUp(t *testing.T) {
 
 func TestCompare(t *testing.T) {
 	added := map[string]bool{"a": true, "b": true}
-	one := answer{node: "n1", value: "1", cart: cart{"a": 1, "b": 0, "c": 1}, siblings: 1}
+	one := answer{node: "n1", value: "1", cart: shop.Cart{"a": 1, "b": 0, "c": 1}, siblings: 1}
 	two := answer{node: "n2", value: "1", cart: one.cart, siblings: 2}
-	less := answer{node: "n3", value: "2", cart: cart{"a": 1}, siblings: 1}
+	less := answer{node: "n3", value: "2", cart: shop.Cart{"a": 1}, siblings: 1}
 	if v := compare("x", added, []answer{one, one}); v.carts != 1 || v.skus != 2 || v.merged != 0 || len(v.missing)+len(v.different) != 0 {
 		t.Errorf("equal answers: %+v", v)
 	}
@@ -265,27 +267,15 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-func TestUsage(t *testing.T) {
-	for _, args := range [][]string{
-		{},
-		{"sing"},
-		{"replay"},
-		{"replay", "--file", "x", "--clients", "0"},
-		{"replay", "--file", "x", "more"},
-		{"demo", "--loud"},
-		{"demo", "now"},
-		{"replay", "--file", "x", "--faults", "--endpoints", "http://127.0.0.1:1"},
-		{"replay", "--file", "x", "--config", "y"},
-		{"replay", "--file", "x", "--aged", "--faults"},
-		{"replay", "--file", "x", "--limit", "-1"},
-	} {
-		var errs strings.Builder
-		if err := run(t.Context(), args, io.Discard, &errs); err != errUsage || errs.Len() == 0 {
-			t.Errorf("%q: got %v, %q", args, err, errs.String())
-		}
-	}
-	missing := filepath.Join(t.TempDir(), "none.csv")
-	if err := run(t.Context(), []string{"replay", "--file", missing}, io.Discard, io.Discard); !os.IsNotExist(err) {
-		t.Errorf("got %v", err)
-	}
+// runCommand runs a replay with the given flags.
+func runCommand(t *testing.T, args []string, out io.Writer) error {
+	t.Helper()
+	rules, err := os.ReadFile("../../sum.yaml")
+	assert.OK(t, err)
+	o := Options{SumRules: string(rules)}
+	flags := flag.NewFlagSet("replay", flag.ContinueOnError)
+	o.RegisterFlags(flags, "../../cart.wasm")
+	assert.OK(t, flags.Parse(args))
+	assert.OK(t, o.ResolveFlags(flags))
+	return Run(t.Context(), o, out, io.Discard)
 }

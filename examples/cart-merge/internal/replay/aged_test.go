@@ -1,8 +1,7 @@
-package main
+package replay
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/node/config"
 	"dynamo/tests/testcluster"
 )
 
@@ -25,7 +25,8 @@ func TestReturningCustomers(t *testing.T) {
 }
 
 func TestCheckAgedConfig(t *testing.T) {
-	c := parseConfig(t, string(readFile(t, "aged.yaml")), "aged.yaml")
+	c, err := config.Load("../../aged.yaml", os.LookupEnv)
+	assert.OK(t, err)
 	if err := checkAgedConfig(c); err != nil {
 		t.Errorf("aged.yaml: %v", err)
 	}
@@ -63,9 +64,9 @@ func TestAgedReplay(t *testing.T) {
 				"request_timeout": "2s", "max_timeout": "10s", "context_lifetime": "30s", "settle_after": "40s",
 			}})
 			var out strings.Builder
-			err := run(t.Context(), []string{
-				"replay", mode, "--file", file, "--aged", "--dynamo", binary, "--config", c.File, "--patience", "3m",
-			}, &out, io.Discard)
+			err := runCommand(t, []string{
+				mode, "--file", file, "--aged", "--dynamo", binary, "--config", c.File, "--patience", "3m",
+			}, &out)
 			report := out.String()
 			if err != nil {
 				t.Fatalf("%v\n%s", err, report)

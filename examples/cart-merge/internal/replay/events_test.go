@@ -1,4 +1,4 @@
-package main
+package replay
 
 import (
 	"bytes"
@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"dynamo/examples/cart-merge/internal/shop"
 	"dynamo/internal/assert"
 )
 
@@ -70,9 +71,9 @@ func FuzzParseEvents(f *testing.F) {
 			return
 		}
 		for _, e := range events {
-			c, err := cart{}.plus(e.sku, e.quantity).encode()
+			c, err := shop.Cart{}.Plus(e.sku, e.quantity).Encode()
 			assert.OK(t, err)
-			back, err := parseCart(c)
+			back, err := shop.ParseCart(c)
 			if _, ok := back[e.sku]; err != nil || !ok || e.customer == "" {
 				t.Fatalf("%v became %s, %v", e, c, err)
 			}
@@ -82,7 +83,7 @@ func FuzzParseEvents(f *testing.F) {
 
 // sample.csv must match its description in the tutorial.
 func TestSample(t *testing.T) {
-	events, err := readEvents("sample.csv", 0)
+	events, err := readEvents("../../sample.csv", 0)
 	assert.OK(t, err)
 	returns := 0
 	for _, e := range events {
