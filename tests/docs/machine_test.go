@@ -63,7 +63,7 @@ func newMachine(t *testing.T) *machine {
 	if registry, err := exec.Command("npm", "config", "get", "registry").Output(); err == nil {
 		m.env = append(m.env, "npm_config_registry="+strings.TrimSpace(string(registry)))
 	}
-	m.env = append(m.env, "HOME="+m.home, "PATH="+filepath.Join(m.dir, "bin")+":"+os.Getenv("PATH")) // as the tutorial sets it
+	m.env = append(m.env, "HOME="+m.home, "PATH="+filepath.Join(m.dir, "bin")+":"+os.Getenv("PATH")) // as the README sets it
 	assert.OK(t, os.Mkdir(m.home, 0o700))
 	// Make curl fail on HTTP errors.
 	assert.OK(t, os.WriteFile(filepath.Join(m.home, ".curlrc"), []byte("silent\nshow-error\nfail\n"), 0o600))
