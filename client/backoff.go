@@ -97,14 +97,19 @@ type retryBudget struct {
 	}
 }
 
-func (b *retryBudget) take() bool {
+func (b *retryBudget) take() bool { return b.takeWithin(budgetTokens) }
+
+// takeForCopy takes a token for an early copy. It leaves half of the budget to retries, without which calls fail.
+func (b *retryBudget) takeForCopy() bool { return b.takeWithin(budgetTokens / 2) }
+
+func (b *retryBudget) takeWithin(limit float64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	// Time adds a few tokens too. Otherwise an empty budget would allow no retry that could refill it.
 	now := time.Now()
 	b.mu.spent = max(b.mu.spent-now.Sub(b.mu.refilledAt).Seconds()*budgetTokensPerSecond, 0)
 	b.mu.refilledAt = now
-	if b.mu.spent+1 > budgetTokens {
+	if b.mu.spent+1 > limit {
 		return false
 	}
 	b.mu.spent++
@@ -143,7 +148,9 @@ func (c *Client) Backoff() *Backoff {
 func (c *Client) startBackoff(ctx context.Context) *Backoff {
 	b := c.Backoff()
 	b.start()
-	b.fallbackAt = fallbackTime(ctx)
+	if !c.hasStatedRetryTimeout {
+		b.fallbackAt = fallbackTime(ctx)
+	}
 	return b
 }
 

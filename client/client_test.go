@@ -82,12 +82,15 @@ func newPausedClient(t *testing.T) (c *Client, paused, healthy *atomic.Int32) {
 	var network memnet.Network
 	c, err := New(Options{HTTP: network.HTTPClient(), Endpoints: []string{
 		network.Serve(t, asNode(func(http.ResponseWriter, *http.Request) { healthy.Add(1) })),
-		network.Serve(t, func(http.ResponseWriter, *http.Request) {
-			paused.Add(1)
+		network.Serve(t, func(_ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/readyz" {
+				paused.Add(1)
+			}
 			<-t.Context().Done()
 		}),
 	}})
 	assert.OK(t, err)
+	c.endpoints.turn.Store(0)
 	return c, paused, healthy
 }
 

@@ -27,6 +27,9 @@ func newScript(t *testing.T, endpoints int, steps ...string) (*Client, *script) 
 	t.Helper()
 	s := &script{}
 	return memoryClient(t, endpoints, func(w http.ResponseWriter, r *http.Request) {
+		if endpoints > 1 && r.URL.Path == "/readyz" {
+			return
+		}
 		_, _ = io.Copy(io.Discard, r.Body)
 		s.mu.Lock()
 		step := steps[min(len(s.keys), len(steps)-1)]

@@ -2,7 +2,7 @@ package client
 
 // A caller with a deadline often has a fallback: a page that has two seconds asks its database if the cache
 // fails. Retries that lasted until the deadline would leave no time for that. So the retries that only wait for
-// the end of an outage stop when half of the caller's time has passed.
+// the end of an outage stop when half of the caller's time has passed, unless the caller has set RetryTimeout.
 //
 // A write that may have been stored is repeated for the whole time, because its caller needs the outcome.
 

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -78,4 +79,22 @@ func TestOwnTimeoutIsUsedForRetries(t *testing.T) {
 		}}
 		assert.OK(t, errorOf(n.connect(t, "http://a").Get(t.Context(), "ks", "k", CallOptions{Timeout: 5 * time.Second})))
 	})
+}
+
+func TestStatedRetryTimeoutLeavesNoTimeForAFallback(t *testing.T) {
+	for _, call := range []string{"get", "put"} {
+		synctest.Test(t, func(t *testing.T) {
+			n := &timedNode{start: time.Now(), problem: func(elapsed time.Duration) string {
+				if elapsed < 7*time.Second {
+					return "not_ready"
+				}
+				return ""
+			}}
+			c, err := New(Options{Endpoints: []string{"http://a"}, HTTP: &http.Client{Transport: n}, RetryTimeout: defaultRetryTimeout})
+			assert.OK(t, err)
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			assert.OK(t, callByName(ctx, c, call))
+		})
+	}
 }

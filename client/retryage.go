@@ -64,6 +64,7 @@ func (r Request) asTooLate(err error, isUndecided bool) error {
 		Code:        string(problem.RetryTooLate),
 		Detail:      "an earlier attempt may have been stored, so read the key; the retry was refused with " + e.Error(),
 		MaybeStored: true,
+		RequestID:   e.RequestID,
 	}
 }
 

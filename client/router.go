@@ -25,8 +25,8 @@ const (
 	// routesLifetime is how long routes are used without a refresh. After that, their addresses may
 	// belong to other servers.
 	routesLifetime = time.Minute
-	// probeTimeout limits the check of one address, and maxProbes the checks that run at a time.
-	probeTimeout, maxProbes = 3 * time.Second, 32
+	// maxProbes limits the checks of addresses that run at a time.
+	maxProbes = 32
 	// maxProbePause bounds the pause between the checks of an address that does not lead to its member.
 	maxProbePause = 5 * time.Minute
 )
@@ -68,9 +68,10 @@ func newRouter(c Client) *router {
 	return r
 }
 
-// Close ends the background work of Options.RouteByKey and waits for it. Later requests are not routed.
-// Without that option it does nothing.
+// Close ends the client's background work and waits for it: the probes of failed endpoints, which otherwise end
+// within three seconds, and that of Options.RouteByKey. Later requests work, but are not routed.
 func (c *Client) Close() {
+	defer c.prober.stop()
 	if r := c.router; r != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -248,12 +249,9 @@ func (r *router) probe(ctx context.Context, a advertisement, c *candidate) {
 	c.due = time.Now().Add(c.pause)
 }
 
-// readiness returns the ID of the node at e, if any, and whether it accepts requests. It sends no
-// token, because the server is not known yet.
+// readiness returns the ID of the node at e, if any, and whether it accepts requests.
 func (r *router) readiness(ctx context.Context, e *endpoint) (node string, ready bool) {
-	anonymous := r.client
-	anonymous.opts.Token, anonymous.tokens = "", nil
-	resp, err := anonymous.do(ctx, e.url, Request{Path: "/readyz"})
+	resp, err := r.client.probe(ctx, e, nil)
 	if resp == nil {
 		return "", false
 	}

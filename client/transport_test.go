@@ -342,9 +342,10 @@ func TestHedgedReadEndsTheFirstAttempt(t *testing.T) {
 			})
 			c, err := New(Options{Endpoints: []string{healthy.Endpoints[0], stalling.Endpoints[0]}, AttemptTimeout: -1})
 			assert.OK(t, err)
+			c.endpoints.turn.Store(0)
 			resp, err := c.Do(t.Context(), Request{Path: "/v1/x", Query: url.Values{"timeout": {"1ms"}}})
 			assert.OK(t, err)
-			if string(resp.Body) != "ok" || c.endpoints.all[1].avoided.Load() == 0 {
+			if string(resp.Body) != "ok" || c.endpoints.all[1].health.state(time.Now()) == stateHealthy {
 				t.Errorf("got %q, or the first endpoint is not avoided", resp.Body)
 			}
 		})

@@ -47,7 +47,7 @@ func TestConcurrentOperationsUseDistinctNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		running, count := map[string]bool{}, map[string]int{}
-		c := memoryClient(t, 2, func(_ http.ResponseWriter, r *http.Request) {
+		c := memoryClient(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 			name, number, _ := strings.Cut(r.Header.Get(HeaderIdempotencyKey), "/")
 			mu.Lock()
 			count[name]++
