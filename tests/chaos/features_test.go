@@ -34,6 +34,7 @@ func newFeatures(r *run) []feature {
 		newBusyKey(r),
 		newVariables(r),
 		newConditions(r),
+		newEarlyCopies(r),
 		newSessions(r),
 		newWatchers(r),
 		newBackups(r),
