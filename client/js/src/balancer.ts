@@ -1,4 +1,5 @@
 // Finds working connections to a client's only endpoint. client/balancer.go explains why and how.
+import type { Endpoint } from './endpoints.js';
 import { DynamoError } from './errors.js';
 import { sleep } from './sleep.js';
 
@@ -25,7 +26,7 @@ export class Balancer {
   #suspendedUntil = -Infinity;
   #needsQuorum = false;
 
-  constructor(readonly endpoint: string) {}
+  constructor(readonly endpoint: Endpoint) {}
 
   get isProbing(): boolean {
     return performance.now() < this.#probeUntil;
@@ -50,26 +51,10 @@ export class Balancer {
     for (let probes = 0; probes < MAX_PROBES && performance.now() < deadline; probes++) {
       await connectionsReleased();
       if (signal?.aborted) return;
-      if (await this.#probe()) return connectionsReleased();
+      const state = await this.endpoint.probe(this.#needsQuorum ? '?quorum=true' : '', PROBE_TIMEOUT_MS);
+      if (state === 'healthy') return connectionsReleased();
     }
     this.#probeUntil = -Infinity;
     this.#suspendedUntil = performance.now() + SUSPENSION_MS;
-  }
-
-  /** Any status but 503 passes, because a proxy may not route the path. */
-  async #probe(): Promise<boolean> {
-    const url = `${this.endpoint}/readyz${this.#needsQuorum ? '?quorum=true' : ''}`;
-    const controller = new AbortController();
-    const { signal } = controller;
-    const timer = setTimeout(() => controller.abort(), PROBE_TIMEOUT_MS);
-    try {
-      const response = await fetch(url, { method: 'GET', signal, cache: 'no-store', redirect: 'manual' });
-      await response.arrayBuffer();
-      return response.status !== 503;
-    } catch {
-      return false;
-    } finally {
-      clearTimeout(timer);
-    }
   }
 }

@@ -208,7 +208,8 @@ test('Retry-After has seconds or a date', (t) => {
 });
 
 test('a slow transfer outlasts the timeout', async (t) => {
-  const times = serve(t, async (_, { signal }) => {
+  const times = serve(t, async (url, { signal }) => {
+    if (url.endsWith('/readyz')) return success();
     await pause(20000);
     let chunks = 10;
     const pull = async (stream) => {
@@ -221,5 +222,5 @@ test('a slow transfer outlasts the timeout', async (t) => {
   });
   const put = () => new Client({ endpoints }).put('ks', 'k', new Uint8Array(300000), { returnValue: true });
   assert.equal((await onVirtualTime(t, put)).value.text(), 'x'.repeat(10));
-  assert.equal(times.length, 1);
+  assert.equal(times.length, 2); // the probe and the write
 });
