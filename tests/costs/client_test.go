@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"testing/synctest"
 )
 
 // client sends HTTP requests without allocating, once its buffers have grown. A request is a call of begin,
@@ -18,12 +17,14 @@ type client struct {
 	conn    net.Conn
 	reader  *bufio.Reader
 	request []byte
+	// awaitIdle runs after each response.
+	awaitIdle func()
 	// context, etag and body are those of the latest response.
 	context, etag, body []byte
 }
 
-func newClient(t *testing.T, conn net.Conn) *client {
-	return &client{t: t, conn: conn, reader: bufio.NewReader(conn)}
+func newClient(t *testing.T, conn net.Conn, awaitIdle func()) *client {
+	return &client{t: t, conn: conn, reader: bufio.NewReader(conn), awaitIdle: awaitIdle}
 }
 
 func (c *client) begin(method, path string) {
@@ -82,7 +83,7 @@ func (c *client) send(body []byte, wantStatus int) {
 	if status != wantStatus {
 		c.t.Fatalf("got %d %s, want %d in the response to %.200q", status, c.body, wantStatus, c.request)
 	}
-	synctest.Wait()
+	c.awaitIdle()
 }
 
 func (c *client) line() []byte {

@@ -1,4 +1,4 @@
-// Package costs counts the work that three nodes do for a request, and compares it with testdata/costs.txt.
+// Package costs counts the work that three nodes do for a request, and compares it with the tables in testdata.
 // "make costs" runs it.
 //
 // The counts do not depend on the machine or its load: the nodes run on virtual time and on one thread, the garbage
@@ -20,7 +20,7 @@ import (
 
 var (
 	enabled  = flag.Bool("costs", false, "count the costs of requests")
-	update   = flag.Bool("update", false, "rewrite "+tablePath)
+	update   = flag.Bool("update", false, "rewrite the tables in testdata")
 	only     = flag.String("load", "", "run only this load")
 	profiles = flag.String("profiles", "", "write allocation profiles from before and after each load to this directory")
 )
@@ -49,22 +49,12 @@ func TestCosts(t *testing.T) {
 		printInstructions(t, got)
 		return
 	}
-	_, err := os.Stdout.Write(got.format())
+	_, err := os.Stdout.Write(got.format(columnNames))
 	assert.OK(t, err)
 	if *profiles != "" {
 		return // profiling changes the counts
 	}
-	if *update {
-		assert.OK(t, os.WriteFile(tablePath, got.format(), 0o644))
-		return
-	}
-	committed, err := os.ReadFile(tablePath)
-	assert.OK(t, err)
-	want, err := parseTable(committed)
-	assert.OK(t, err)
-	for _, excess := range got.exceeds(want) {
-		t.Errorf(`%s; if that is intended, run "make costs ARGS=-update"`, excess)
-	}
+	checkTable(t, tablePath, got, columnNames)
 }
 
 // measure warms a load up, and returns the costs of one of its operations.
@@ -89,7 +79,7 @@ func measure(t *testing.T, c *cluster, l load) row {
 	after := c.counts()
 	writeProfile(t, l.name+".after")
 
-	r := row{load: l.name, operations: l.steps * l.operationsPerStep}
+	r := row{load: l.name, counts: make([]float64, columns), operations: l.steps * l.operationsPerStep}
 	for i := range r.counts {
 		r.counts[i] = (after[i] - before[i]) / float64(r.operations)
 	}

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Prints the costs of requests, and compares them with testdata/costs.txt. Then prints the table of growth.
+# Prints the costs of requests and resolvers, and compares them with testdata. Then prints the table of growth.
 # Usage: tests/costs/run.sh [test flags]
 #
 # If valgrind is installed, it then counts instructions, unless INSTRUCTIONS is "no". If it is the name of a
@@ -9,7 +9,7 @@ cd "$(dirname "$0")"
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 ${GO:-go} test -c -o "$tmp/costs.test" .
-"$tmp/costs.test" -test.run '^Test(Costs|Growth)$' -costs "$@"
+"$tmp/costs.test" -test.run '^Test(Costs|ResolverCosts|Growth)$' -costs "$@"
 
 if [ "${INSTRUCTIONS:-}" != no ] && command -v valgrind >/dev/null; then
 	out=${INSTRUCTIONS:-$tmp}/callgrind
