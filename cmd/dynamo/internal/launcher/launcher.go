@@ -144,7 +144,9 @@ func (l *launcher) waitReady(ctx context.Context, children []*child) error {
 func (l *launcher) pollReadiness(ctx context.Context) (waiting []string) {
 	l.ready, l.inactive = nil, make(map[string]string)
 	for _, n := range l.Cluster.Nodes {
-		if _, err := l.clients[l.url(n)].Do(ctx, client.Request{Method: http.MethodGet, Path: "/readyz"}); err == nil {
+		resp, err := l.clients[l.url(n)].Do(ctx, client.Request{Method: http.MethodGet, Path: "/readyz"})
+		// Another node may have taken the port since checkFree.
+		if err == nil && resp.Header.Get(client.HeaderNode) == n.ID {
 			l.ready = append(l.ready, l.url(n))
 		} else {
 			waiting = append(waiting, n.ID)
