@@ -1,12 +1,12 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"dynamo/client"
 	"dynamo/node/jobs"
@@ -22,17 +22,17 @@ const (
 )
 
 // doWhenCompiled sends a request, and repeats it while it fails only because a node is still compiling its module.
-func doWhenCompiled(c *cobra.Command, cl *client.Client, req client.Request) (*client.Response, error) {
+func doWhenCompiled(ctx context.Context, progress io.Writer, cl *client.Client, req client.Request) (*client.Response, error) {
 	deadline := time.Now().Add(maxCompileWait)
 	for {
-		resp, err := cl.Do(c.Context(), req)
+		resp, err := cl.Do(ctx, req)
 		e, responded := errors.AsType[*client.Error](err)
 		isCompiling := responded && e.Code == string(problem.NotReady) && strings.Contains(e.Detail, versions.StillCompiling)
 		if !isCompiling || time.Now().After(deadline) {
 			return resp, err
 		}
-		fmt.Fprintln(c.ErrOrStderr(), "waiting for the nodes to compile the module")
-		if !jobs.Pause(c.Context(), compilePause) {
+		fmt.Fprintln(progress, "waiting for the nodes to compile the module")
+		if !jobs.Pause(ctx, compilePause) {
 			return resp, err
 		}
 	}

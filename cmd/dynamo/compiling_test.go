@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/node/versions"
 )
 
@@ -25,6 +27,13 @@ func TestUploadWaitsForCompilation(t *testing.T) {
 		code, out, errs := n.cli(t, "resolver", "upload", "ks", "builtin:cart")
 		if (code == 0) != waits || strings.Contains(errs, "waiting") != waits {
 			t.Errorf("%s: exit %d, want success: %t\n%s%s", detail, code, waits, out, errs)
+		}
+
+		attempts.Store(0)
+		cl, err := client.New(client.Options{Endpoints: []string{n.url}})
+		assert.OK(t, err)
+		if err := uploadFileResolver(t.Context(), cl, "ks", client.Upload{Builtin: "cart"}); (err == nil) != waits {
+			t.Errorf("%s: the upload of keyspace apply returned %v, want success: %t", detail, err, waits)
 		}
 	}
 }

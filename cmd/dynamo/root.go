@@ -257,7 +257,7 @@ func (r *remote) call(c *cobra.Command, req client.Request, v any, show func()) 
 	if err != nil {
 		return err
 	}
-	resp, err := doWhenCompiled(c, cl, req)
+	resp, err := doWhenCompiled(c.Context(), c.ErrOrStderr(), cl, req)
 	if err != nil {
 		return err
 	}
