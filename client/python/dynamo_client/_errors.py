@@ -12,10 +12,11 @@ class DynamoError(Exception):
 
     code is an error code of the HTTP API or of this client, such as "unreachable". status is the
     HTTP status, or 0 if there was no response. retry_after is the pause in seconds that the response
-    has asked for, or 0.
+    has asked for, or 0. request_id identifies the request in the node's log, if a response had one.
     """
 
     retry_after = 0.0
+    request_id: str | None = None
 
     def __init__(self, code: str, detail: str, status: int = 0, maybe_stored: bool = False) -> None:
         super().__init__(f"{code}: {detail}")
@@ -26,7 +27,11 @@ class DynamoError(Exception):
 
     def __reduce__(self) -> tuple[object, ...]:
         # Process pools pickle exceptions. A retry callback cannot move to another process.
-        return DynamoError, (self.code, self.detail, self.status, self.maybe_stored)
+        return (
+            DynamoError,
+            (self.code, self.detail, self.status, self.maybe_stored),
+            {"request_id": self.request_id},
+        )
 
 
 class ConflictError(DynamoError):
@@ -48,4 +53,5 @@ class UndecidedError(DynamoError):
 
     def __init__(self, cause: DynamoError, retry: Callable[[], Any]) -> None:
         super().__init__("undecided", f"the write may have been applied; last error: {cause}", 0, True)
+        self.request_id = cause.request_id
         self.retry = retry

@@ -17,6 +17,15 @@ _BUDGET_TOKENS = 32
 _BUDGET_TOKENS_PER_SECOND = 5
 
 
+def is_transient(error: DynamoError) -> bool:
+    return error.code == "unreachable" or error.status in (429, 502, 503, 504)
+
+
+def is_overload(error: DynamoError) -> bool:
+    """Reports whether a node or a proxy asks for fewer requests."""
+    return error.code == "overloaded" or error.status == 429
+
+
 class Backoff:
     """Pauses that double, and are never shorter than a Retry-After."""
 
@@ -28,7 +37,7 @@ class Backoff:
     def failed(self, error: DynamoError) -> None:
         """Records a failure, which can lengthen the next pause."""
         self.retry_after = max(self.retry_after, error.retry_after)
-        self.is_overloaded |= error.code == "overloaded" or error.status == 429
+        self.is_overloaded |= is_overload(error)
 
     def overloaded(self) -> None:
         """Records an overload that no node has reported."""
@@ -61,11 +70,11 @@ class RetryBudget:
         self._tokens: float = _BUDGET_TOKENS
         self._refilled_at = now
 
-    def take(self, now: float) -> bool:
+    def take(self, now: float, reserve: float = 0) -> bool:
         # Time adds a few tokens too. Otherwise an empty budget would allow no retry that could refill it.
         self.refill((now - self._refilled_at) * _BUDGET_TOKENS_PER_SECOND)
         self._refilled_at = now
-        if self._tokens < 1:
+        if self._tokens < 1 + reserve:
             return False
         self._tokens -= 1
         return True
@@ -118,6 +127,14 @@ class Retries:
             return True
         self._has_token = self._has_token or self._budget.take(self._now())
         return self._has_token
+
+    def may_copy(self) -> bool:
+        """Takes a token for an early copy. It leaves half of the budget to retries."""
+        return not self._backoff.is_overloaded and self._budget.take(self._now(), _BUDGET_TOKENS / 2)
+
+    def copy_won(self) -> None:
+        """Returns the token of an early copy."""
+        self._budget.refill(1)
 
     async def wait(self) -> bool:
         """Pauses after a failed pass, and reports whether to start another."""
