@@ -117,3 +117,14 @@ test('a condition without a vote gets no copy', async (t) => {
   await measure(clock, calls.create(client));
   assert.equal(writes, 2);
 });
+
+test('a slow refusal stays final while the other machines are off', async (t) => {
+  const clock = new VirtualClock(t);
+  let working;
+  replace(t, globalThis, 'fetch', async (url, { signal }) => {
+    working ??= url;
+    await sleep(url === working ? 1000 : 60000, signal);
+    return response(422);
+  });
+  assert.deepEqual(await measure(clock, calls.apply(new Client({ endpoints }))), ['422', 1000]);
+});
