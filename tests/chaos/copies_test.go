@@ -2,11 +2,18 @@ package chaos
 
 import (
 	"context"
+	"sync"
+	"testing"
+	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
+	"dynamo/node/schema"
 	"dynamo/tests/internal/earlycopies"
 	"dynamo/tests/testcluster"
 )
+
+const copyConnections = 8
 
 // earlyCopies is the workload of package earlycopies on real processes.
 type earlyCopies struct {
@@ -15,11 +22,10 @@ type earlyCopies struct {
 }
 
 func newEarlyCopies(r *run) earlyCopies {
-	const connections = 8
 	create := client.Request{Method: "PUT", Path: client.Path("keyspaces", earlycopies.Plain), Body: []byte(`{"conflict":"lww"}`)}
 	testcluster.Eventually(r.t, create.Path, func() error { return r.c.servers[0].client.JSON(r.t.Context(), create, nil) })
 	r.createCounters(earlycopies.Sums)
-	return earlyCopies{earlycopies.New(newTransport(r.t, r.c.Cluster, connections), r.c.hosts), r}
+	return earlyCopies{earlycopies.New(newTransport(r.t, r.c.Cluster, copyConnections), r.c.hosts), r}
 }
 
 func (c earlyCopies) work(ctx context.Context) { c.Run(ctx, c.r.seed) }
@@ -30,4 +36,40 @@ func (c earlyCopies) check(ctx context.Context) {
 	if err != nil {
 		c.r.violation("early copies: %v", err)
 	}
+}
+
+// TestEarlyCopiesThroughKills kills each node in turn. A short storm on a busy machine may skip its kills.
+func TestEarlyCopiesThroughKills(t *testing.T) {
+	c := testcluster.New(t, testcluster.Config{Binary: binaryToTest(t), Nodes: testcluster.Nodes(t, 3)})
+	c.Start()
+	c.WaitReady()
+	admin := c.Client("n1")
+	_, err := admin.CreateKeyspace(t.Context(), earlycopies.Plain, schema.KeyspaceChange{Conflict: new("lww")})
+	assert.OK(t, err)
+	_, err = admin.CreateKeyspace(t.Context(), earlycopies.Sums, schema.KeyspaceChange{Ancestors: new(true)})
+	assert.OK(t, err)
+	_, err = admin.UploadResolver(t.Context(), earlycopies.Sums, client.Upload{Rules: []byte("n: sum")})
+	assert.OK(t, err)
+
+	hosts := []string{c.Nodes[0].HTTP, c.Nodes[1].HTTP, c.Nodes[2].HTTP}
+	workload := earlycopies.New(newTransport(t, c, copyConnections), func() []string { return hosts })
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	wg.Go(func() { workload.Run(ctx, *seedFlag) })
+	for _, n := range c.Nodes {
+		<-time.After(2 * time.Second)
+		n.Kill()
+		<-time.After(time.Second)
+		c.Start(n.ID)
+		c.WaitReady(n.ID)
+	}
+	stop()
+	wg.Wait()
+	testcluster.Eventually(t, "exact counters", func() error {
+		summary, err := workload.Check(t.Context())
+		t.Log(summary)
+		return err
+	})
 }
