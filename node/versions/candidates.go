@@ -22,7 +22,7 @@ const (
 // recordCandidate lists an upload in the cluster metadata. Errors are only logged, because the
 // candidate is usable without the entry.
 func (r *Resolvers) recordCandidate(ctx context.Context, keyspace string, id [32]byte, up schema.ResolverUpload) {
-	check, err := json.Marshal(truncateCheck(up.Check))
+	check, err := encodeCheck(up.Check)
 	if err == nil {
 		err = r.settings.Bindings.Nominate(ctx, keyspace, cluster.Candidate{SHA256: id, Size: up.Size, Check: check})
 	}
@@ -35,13 +35,35 @@ func (r *Resolvers) recordCandidate(ctx context.Context, keyspace string, id [32
 // prevented its activation. The results can differ because there may have been no values to test
 // when the candidate was uploaded.
 func (r *Resolvers) updateCandidateCheck(ctx context.Context, keyspace string, id [32]byte, found schema.ResolverCheck) {
-	check, err := json.Marshal(truncateCheck(found))
+	check, err := encodeCheck(found)
 	if err == nil {
 		err = r.settings.Bindings.Recheck(ctx, keyspace, id, check)
 	}
 	if err != nil {
 		r.settings.Logger.Warn("failed to record the law check of a resolver candidate", "keyspace", keyspace, "sha256", hex.EncodeToString(id[:]), "err", err)
 	}
+}
+
+// encodeCheck returns a candidate's check as the cluster metadata has it.
+func encodeCheck(c schema.ResolverCheck) (json.RawMessage, error) {
+	if c.UsedStoredValues {
+		c = redactCheck(c)
+	}
+	return json.Marshal(truncateCheck(c))
+}
+
+// candidateCheck returns the recorded check of a candidate, with its example if this node has one for that outcome.
+func (r *Resolvers) candidateCheck(keyspace string, c cluster.Candidate) json.RawMessage {
+	var recorded schema.ResolverCheck
+	if r.settings.Example == nil || json.Unmarshal(c.Check, &recorded) != nil {
+		return c.Check
+	}
+	example, ok := r.settings.Example(keyspace, c.SHA256)
+	if !ok || example.Outcome != recorded.Outcome {
+		return c.Check
+	}
+	whole, _ := json.Marshal(example) // all its fields can be encoded
+	return whole
 }
 
 // truncateCheck drops the parts of c that are too large for the metadata.
@@ -78,7 +100,7 @@ func (r *Resolvers) candidates(v *cluster.View, keyspace string) []schema.Resolv
 				continue
 			}
 		}
-		out = append(out, schema.ResolverCandidate{SHA256: hex.EncodeToString(c.SHA256[:]), Time: at, Size: c.Size, Check: c.Check})
+		out = append(out, schema.ResolverCandidate{SHA256: hex.EncodeToString(c.SHA256[:]), Time: at, Size: c.Size, Check: r.candidateCheck(keyspace, c)})
 	}
 	return out
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"dynamo/node/cluster"
@@ -49,6 +50,7 @@ type Laws struct {
 	settings LawSettings
 	// violated wakes [Resolvers.Watch] after a violation.
 	violated concurrent.Signal
+	examples examples
 }
 
 // NewLaws returns a law checker for a node.
@@ -109,8 +111,10 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 		o.Budget = laws.DefaultBudget
 		r = checkValues(ctx, m, p, pooled(samples, stored.values...), o)
 	}
-	l.storeCertificate(m.SHA256(), r, false)
+	data := checkedData{keyspace: ks.Name, keys: slices.Concat(stored.conflicts, stored.values)}
+	l.storeCertificate(m.SHA256(), r, data)
 	result := checkResult(r)
+	result.UsedStoredValues = !data.isEmpty()
 	result.Warning = warning
 	if v := cmp.Or(r.Violation, r.Question); v != nil {
 		result.Explanation = Explain(v, m)

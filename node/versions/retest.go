@@ -91,7 +91,7 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 		r.retestSchedule.postpone(b, r.settings.Now())
 	}
 	for _, finding := range check.Findings {
-		r.settings.Logger.Warn("law check found a likely bug in a resolver", "keyspace", keyspace, "version", b.Version, "finding", finding)
+		r.settings.Logger.Warn("law check found a likely bug in a resolver", "keyspace", keyspace, "version", b.Version, "finding", findingWithoutValues(finding))
 	}
 	r.enableAncestors(ctx, b, check)
 	if !needsVerdict(b) {

@@ -48,7 +48,7 @@ func (l *Laws) Vet(ctx context.Context, p conflict.Policy, m *resolver.Module, k
 // handleViolation records a key violation, or else quarantines the version.
 func (l *Laws) handleViolation(ctx context.Context, p conflict.Policy, m *resolver.Module, key []byte, r laws.Report) {
 	if !l.settings.Merger.Exact(p) && !l.keepsLawsElsewhere(ctx, p, m, key) {
-		l.quarantine(p, m, r)
+		l.quarantine(p, m, key, r)
 		return
 	}
 	logrepeat.By(l.settings.Logger, p.Keyspace).Warn("resolver breaks a law on the values of a key, each merge is now checked", "keyspace", p.Keyspace,
@@ -82,10 +82,10 @@ func (l *Laws) keepsLawsElsewhere(ctx context.Context, p conflict.Policy, m *res
 func passed(r laws.Report) bool { return r.Outcome == laws.Lawful || r.Outcome == laws.Inconclusive }
 
 // quarantine disables a version that broke a law on stored values, and saves the evidence.
-func (l *Laws) quarantine(p conflict.Policy, m *resolver.Module, r laws.Report) {
+func (l *Laws) quarantine(p conflict.Policy, m *resolver.Module, key []byte, r laws.Report) {
 	l.settings.Logger.Error("a resolver breaks a law on values of the keyspace", "keyspace", p.Keyspace,
 		"resolver", hex.EncodeToString(p.Module[:8]), "violation", r.Violation.String())
-	l.storeCertificate(p.Module, r, true)
+	l.storeCertificate(p.Module, r, checkedData{keyspace: p.Keyspace, keys: []keyValues{l.localValues(p.Keyspace, key)}, live: true})
 	if err := l.settings.Merger.ForceQuarantine(p, conflict.CodeUnlawful, violationReason(r.Violation.Law, m)); err != nil {
 		l.settings.Logger.Error("failed to persist resolver quarantine", "keyspace", p.Keyspace, "err", err)
 	}

@@ -31,6 +31,8 @@ type Options struct {
 	// Scan reads a page of a partition, including tombstones, which listings leave out.
 	Scan   func(ctx context.Context, keyspace string, m *wire.BackupRead) (*wire.BackupPage, error)
 	Limits config.Limits
+	// RedactChecks is versions.Resolvers.RedactChecks.
+	RedactChecks func(ctx context.Context, keyspace string) error
 	// Horizon is horizon.Tracker.Horizon.
 	Horizon func() time.Duration
 	// ClusterNow returns the cluster's time. Timestamp returns the timestamp that this node would give a
@@ -191,7 +193,10 @@ func (s *Service) valueOf(ctx context.Context, k *coordinator.Snapshot, t *repla
 
 // Purge deletes a key and erases its earlier values.
 func (s *Service) Purge(ctx context.Context, req coordinator.ReadRequest) error {
-	return s.opts.Coordinator.Purge(ctx, req)
+	if err := s.opts.Coordinator.Purge(ctx, req); err != nil {
+		return err
+	}
+	return s.opts.RedactChecks(ctx, req.Keyspace)
 }
 
 // clientError converts an error of package replay or of a resolver. err may be nil.

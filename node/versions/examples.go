@@ -1,0 +1,124 @@
+package versions
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"slices"
+	"sync"
+
+	"dynamo/node/causal"
+	"dynamo/node/replica"
+	"dynamo/node/schema"
+	"dynamo/node/wire"
+)
+
+// maxExamples limits the examples that a node keeps. Each has at most maxCertificateBytes.
+const maxExamples = 16
+
+// example is the result of a check that quotes stored values. It is kept only in memory, and is shown only while
+// this node still stores all those values. It therefore does not outlast a purge, an expiry or a move.
+type example struct {
+	module      [32]byte
+	keyspace    string
+	sources     []valueDigest
+	certificate json.RawMessage
+	check       schema.ResolverCheck
+}
+
+// newExample returns nil if the result has nothing to show, is too large, or has no local values to depend on.
+func newExample(module [32]byte, c LawCertificate, check schema.ResolverCheck, data checkedData) *example {
+	if check.Outcome == schema.OutcomeLawful && len(check.Findings) == 0 {
+		return nil
+	}
+	sources := digestsOf(data.keys)
+	c.Evidence = c.Evidence[:0] // the tests that passed are not worth the memory
+	certificate, err := json.Marshal(c)
+	if err != nil || len(certificate) > maxCertificateBytes || len(sources) == 0 {
+		return nil
+	}
+	return &example{module: module, keyspace: data.keyspace, sources: sources, certificate: certificate, check: truncateCheck(check)}
+}
+
+// valueDigest identifies a value of a key.
+type valueDigest struct {
+	key    []byte
+	sha256 [32]byte
+}
+
+func digestsOf(keys []keyValues) (out []valueDigest) {
+	for _, k := range keys {
+		for _, v := range k.values {
+			out = append(out, valueDigest{bytes.Clone(k.key), sha256.Sum256(v.Bytes)})
+		}
+	}
+	return out
+}
+
+// examples holds the latest example of each module.
+type examples struct {
+	mu struct {
+		sync.Mutex
+		oldestFirst []*example
+	}
+}
+
+// set replaces the example of a module. e may be nil.
+func (s *examples) set(module [32]byte, e *example) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list := slices.DeleteFunc(s.mu.oldestFirst, func(old *example) bool { return old.module == module })
+	if e != nil {
+		list = append(list, e)
+	}
+	s.mu.oldestFirst = slices.Delete(list, 0, max(0, len(list)-maxExamples))
+}
+
+func (s *examples) get(module [32]byte) *example {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.mu.oldestFirst {
+		if e.module == module {
+			return e
+		}
+	}
+	return nil
+}
+
+// currentExample returns the example of a module, or nil if there is none or one of its values is gone.
+func (l *Laws) currentExample(module [32]byte) *example {
+	e := l.examples.get(module)
+	if e == nil {
+		return nil
+	}
+	for _, source := range e.sources {
+		isSource := func(v causal.Value) bool { return sha256.Sum256(v.Bytes) == source.sha256 }
+		if !slices.ContainsFunc(l.localValues(e.keyspace, source.key).values, isSource) {
+			return nil
+		}
+	}
+	return e
+}
+
+// localValues returns the values of a key on this node. It returns none if they cannot be read.
+func (l *Laws) localValues(keyspace string, key []byte) keyValues {
+	v := l.settings.View()
+	ks, ok := v.Keyspace(keyspace)
+	if !ok {
+		return keyValues{}
+	}
+	r, err := l.settings.Disk.Get(replica.Ref(v, wire.Target{Keyspace: keyspace, KeyspaceID: ks.ID(), Key: key}, ""))
+	if err != nil {
+		return keyValues{}
+	}
+	return valuesOfVersions(key, r.Object.Versions)
+}
+
+// Example returns this node's last check of a module with the stored values that it quotes, if it still has them.
+func (l *Laws) Example(keyspace string, module [32]byte) (schema.ResolverCheck, bool) {
+	e := l.currentExample(module)
+	if e == nil || e.keyspace != keyspace {
+		return schema.ResolverCheck{}, false
+	}
+	return e.check, true
+}
