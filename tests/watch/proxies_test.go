@@ -310,6 +310,8 @@ func (f *front) testManyWatches(t *testing.T) {
 // proxy must always have another node.
 func (f *front) testRollingRestart(t *testing.T) {
 	f.put(t, "latest", "steady", "v")
+	pace := time.NewTicker(50 * time.Millisecond)
+	defer pace.Stop()
 	wantService := func(when string) {
 		// Enough requests to meet each node, even if the proxy chooses at random.
 		const requests = 20
@@ -318,7 +320,7 @@ func (f *front) testRollingRestart(t *testing.T) {
 			if _, err := f.get(t, "/v1/kv/latest/steady"); err != nil {
 				failures = append(failures, err)
 			}
-			time.Sleep(50 * time.Millisecond)
+			<-pace.C
 		}
 		if len(failures) == requests {
 			t.Errorf("all requests failed %s: %v", when, failures[0])
