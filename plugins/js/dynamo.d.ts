@@ -60,11 +60,13 @@ declare namespace Dynamo {
   }
 
   /** The export `merge3`. `base` is undefined for a new key. If it throws, readers get all siblings. */
-  type Merge3<T> = {
-    (base: T | undefined, older: T, newer: T): Result<T> | typeof DELETE
-    /** Throws or returns false for an invalid value, which it must not modify. Clients can send any JSON. */
-    validate?(value: T): unknown
-  }
+  type Merge3<T> = (base: T | undefined, older: T, newer: T) => Result<T> | typeof DELETE
+
+  /**
+   * A constant `merge3` with the property `validate`, which throws or returns false for an invalid value, and must not
+   * modify it. A function declaration needs only `Merge3`, and takes the property by assignment.
+   */
+  type ValidatedMerge3<T> = Merge3<T> & { validate?(value: T): unknown }
 
   /** The export `merge`. If it throws, readers get all siblings. */
   type Merge<T> = (values: T[], about: MergeInfo<T>) => Result<T> | typeof DELETE
