@@ -17,12 +17,17 @@ import (
 type program struct {
 	runtime  *Runtime
 	prepared // code is nil after compilation
+	// entry is the name of its file in the cache.
+	entry string
 
 	engine   wazero.Runtime
 	compiled wazero.CompiledModule
 	cache    wazero.CompilationCache // nil without a cache
 	// machineCodeBytes is an estimate, because the engine does not report it.
 	machineCodeBytes int64
+
+	// hasWarned is set by warnIfUnguarded.
+	hasWarned bool
 
 	// users counts the Modules that hold the program. It is guarded by Runtime.mu.
 	users int
@@ -60,7 +65,14 @@ func (r *Runtime) acquireProgram(ctx context.Context, module, config []byte) (*p
 	}
 
 	p := &program{runtime: r, prepared: inspected, machineCodeBytes: machineCodeFactor * int64(len(inspected.code)), users: 1}
-	if err := p.compileOnTrial(ctx, module); err != nil {
+	p.entry = entryName(p.code, r.limits.pages())
+	wasCached := r.cache.has(p.entry)
+	if wasCached || r.trial == nil {
+		err = p.compile(ctx, r.cache)
+	} else {
+		err = p.compileOnTrial(ctx, module)
+	}
+	if err != nil {
 		if freeErr := p.free(ctx); freeErr != nil {
 			return nil, errors.Join(err, freeErr)
 		}
@@ -69,9 +81,28 @@ func (r *Runtime) acquireProgram(ctx context.Context, module, config []byte) (*p
 	p.code = nil
 	p.info.Warnings = slices.Clip(p.info.Warnings) // so that the users of Info can append to it
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	r.mu.programs[sha] = p
+	r.mu.Unlock()
+	if !wasCached {
+		r.pruneCache()
+	}
 	return p, nil
+}
+
+// pruneCache evicts machine code that no open module uses, if the cache is too large.
+func (r *Runtime) pruneCache() {
+	if r.cache.dir == "" || !r.allowsEviction() {
+		return
+	}
+	inUse := make(map[string]bool)
+	r.mu.Lock()
+	for _, p := range r.mu.programs {
+		inUse[p.entry] = true
+	}
+	r.mu.Unlock()
+	if err := r.cache.prune(inUse); err != nil {
+		r.log.Warn("failed to evict machine code from the cache", "dir", r.cache.dir, "err", err)
+	}
 }
 
 // shareProgram adds a user to the program of a module and returns it, or nil if there is none.
@@ -123,10 +154,10 @@ func (p *program) compile(ctx context.Context, cache codeCache) error {
 	if cache.dir == "" {
 		return p.compileIn(ctx, code, "")
 	}
-	entry := entryName(code, p.runtime.limits.pages())
-	cacheErr := p.compileCached(ctx, code, cache, entry)
+	cacheErr := p.compileCached(ctx, code, cache, p.entry)
 	if p.compiled == nil {
 		// The cache may have caused the failure, so retry without it.
+		p.warnIfUnguarded(cacheErr)
 		if err := p.compileIn(ctx, code, ""); err != nil {
 			return err
 		}
@@ -145,6 +176,9 @@ func (p *program) compileCached(ctx context.Context, code []byte, cache codeCach
 		return err
 	}
 	if err = p.compileIn(ctx, code, s.dir); err == nil {
+		if name, _, _ := s.newFile(); name != "" { // save reports the error
+			p.warnIfUnguarded(errCacheMiss)
+		}
 		err = cache.save(entry, s)
 	} else {
 		err = errors.Join(err, p.free(ctx), cache.drop(entry, s))

@@ -31,6 +31,12 @@ func (t Trial) freeBytes() int64 {
 	return max(t.FreeBytes(), 0)
 }
 
+// hasRoomFor reports whether the container seems to have the memory for compiling a rewritten module.
+func (t Trial) hasRoomFor(codeBytes int) bool {
+	free := t.freeBytes()
+	return free == 0 || free >= compilerBytes(codeBytes)
+}
+
 // affordableBytes returns the limit of a child's data segment.
 func (t Trial) affordableBytes(freeBytes int64) uint64 {
 	if freeBytes == 0 {

@@ -2,7 +2,10 @@
 
 package resolver
 
+import "time"
+
 // On other systems only the parent's timeout limits the child.
+const defaultTrialWall = 90 * time.Second
 
 func allowedLimits(memoryBytes, cpuSeconds uint64) (uint64, uint64) { return memoryBytes, cpuSeconds }
 

@@ -104,7 +104,7 @@ func TestTrialPasses(t *testing.T) {
 		if verdicts.numFailed() != 0 {
 			t.Error("a module that passed was recorded as failed")
 		}
-		// After a restart, no child is needed.
+		// After a restart, it is compiled even if no child can start.
 		mustCompile(t, trialRuntime(t, Trial{Command: []string{"/nonexistent"}}, verdicts, ""), module)
 	}
 	// Nor is one needed if the machine code is cached.

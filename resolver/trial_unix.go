@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"sync"
 	"syscall"
+	"time"
 )
 
 const (
@@ -16,6 +17,9 @@ const (
 	exitCPULimit = 3
 	// cpuGraceSeconds is the CPU time that a child gets to handle SIGXCPU before Linux kills it.
 	cpuGraceSeconds = 5
+	// defaultTrialWall only ends a child that is stuck. The CPU limit bounds its work, and on a busy machine, a
+	// second attempt would be no faster.
+	defaultTrialWall = 30 * time.Minute
 )
 
 // allowedLimits lowers the requested limits to the hard limits that a child inherits.
