@@ -6,6 +6,15 @@ import (
 	"dynamo/internal/logrepeat"
 )
 
+// isExpectedToBeQuick reports whether the request is one of an application that does not wait by design, as long
+// polls, watches and administrative requests do. It is false if the request was rejected before it got a deadline.
+func (c *request) isExpectedToBeQuick() bool {
+	if c.context == nil || c.keyspace == "" {
+		return false
+	}
+	return c.endpoint.wait != waitLong && !c.isLongPoll && !c.isAudited()
+}
+
 // logger returns the logger for the record of a completed request. Failures count as repeats if they have the
 // same route, keyspace, error code and token or issuer. The text of the error, the client's address and a token's
 // subject vary too much for that.

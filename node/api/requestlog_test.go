@@ -6,7 +6,9 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"dynamo/internal/logrepeat"
 	"dynamo/node/problem"
@@ -68,4 +70,31 @@ func countRecords(log, pattern string) (lines, records int) {
 		records += max(count, 1)
 	}
 	return len(matches), records
+}
+
+func TestSlowRequestsAreLogged(t *testing.T) {
+	var log logBuffer
+	var now, step atomic.Int64
+	repeats := logrepeat.NewHandler(slog.NewTextHandler(&log, nil))
+	h := start(t, func(o *Options) {
+		o.Logger = slog.New(repeats)
+		o.Now = func() time.Time { return time.Unix(1e9, now.Add(step.Load())) }
+	})
+	h.do(t, "PUT", "/v1/kv/ks/k", "v", "X-Request-Id: quick").want(t, 204)
+	step.Store(int64(2 * time.Second))
+	const requests = 20
+	for i := range requests {
+		h.do(t, "PUT", fmt.Sprint("/v1/kv/ks/k", i), "v", fmt.Sprint("X-Request-Id: r", i)).want(t, 204)
+	}
+	h.do(t, "GET", "/healthz", "").want(t, 200)
+	h.do(t, "GET", "/v1/keyspaces/ks/resolver", "").want(t, 200)
+	repeats.Close()
+
+	text := log.String()
+	if lines, records := countRecords(text, `WARN msg="slow request"`); records != requests || lines > requests/2 {
+		t.Errorf("%d lines account for %d of %d slow requests:\n%s", lines, records, requests, text)
+	}
+	if !regexp.MustCompile(`request_id=r0 .* keyspace=ks resolver_time=0s`).MatchString(text) {
+		t.Errorf("the first line lacks the ID, the keyspace or the resolver's time:\n%s", text)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/node/causal"
+	"dynamo/node/internal/model/reqtrace"
 	"dynamo/node/schema"
 	"dynamo/resolver"
 )
@@ -62,9 +63,10 @@ func (m *ModuleStats) addFailure(purpose resolver.Purpose, code string) {
 }
 
 // observeCall counts a call. The modules report their calls themselves, so no caller can leave one out.
-func (s *Merger) observeCall(_ context.Context, sha [32]byte, c resolver.CallReport) {
+func (s *Merger) observeCall(ctx context.Context, sha [32]byte, c resolver.CallReport) {
 	c.Duration = max(0, c.Duration) // the wall clock may have stepped back
 	s.stats.addCall(sha, c)
+	reqtrace.From(ctx).AddResolverCall(c.Duration)
 	if s.opts.OnCall != nil {
 		s.opts.OnCall(c.Keyspace, c.Duration)
 	}
