@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -12,9 +13,17 @@ import (
 	"github.com/spf13/cobra"
 
 	"dynamo/cmd/dynamo/internal/logqueue"
+	"dynamo/resolver"
 )
 
-type logFlags struct{ level, format string }
+// resolverOutputFlag is the flag of serve that sets logFlags.resolverOutput.
+const resolverOutputFlag = "log-resolver-output"
+
+type logFlags struct {
+	level, format string
+	// resolverOutput logs the output of resolvers even if the level is above info.
+	resolverOutput bool
+}
 
 func (l *logFlags) register(c *cobra.Command, level string) {
 	c.Flags().StringVar(&l.level, "log-level", level, "lowest level to log: debug, info, warn or error")
@@ -36,7 +45,11 @@ func (l *logFlags) open(c *cobra.Command) (*slog.Logger, *logqueue.Writer, error
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	queue := logqueue.New(c.ErrOrStderr(), l.droppedNotice)
 	c.SetErr(queue)
-	return l.newLogger(queue, level), queue, nil
+	logger := l.newLogger(queue, level)
+	if l.resolverOutput {
+		logger = slog.New(resolverOutputHandler{logger.Handler()})
+	}
+	return logger, queue, nil
 }
 
 func (l *logFlags) newLogger(w io.Writer, level slog.Level) *slog.Logger {
@@ -52,4 +65,30 @@ func (l *logFlags) droppedNotice(lines uint64) []byte {
 	var line bytes.Buffer
 	l.newLogger(&line, slog.LevelError).Error("dropped log lines: standard error was blocked or failed", "lines", lines)
 	return line.Bytes()
+}
+
+// resolverOutputHandler passes on the records that next has enabled, and the output of resolvers at the level info.
+type resolverOutputHandler struct{ next slog.Handler }
+
+// Enabled implements slog.Handler.
+func (h resolverOutputHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return level == slog.LevelInfo || h.next.Enabled(ctx, level)
+}
+
+// Handle implements slog.Handler.
+func (h resolverOutputHandler) Handle(ctx context.Context, r slog.Record) error {
+	if r.Message != resolver.OutputMessage && !h.next.Enabled(ctx, r.Level) {
+		return nil
+	}
+	return h.next.Handle(ctx, r)
+}
+
+// WithAttrs implements slog.Handler.
+func (h resolverOutputHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return resolverOutputHandler{h.next.WithAttrs(attrs)}
+}
+
+// WithGroup implements slog.Handler.
+func (h resolverOutputHandler) WithGroup(name string) slog.Handler {
+	return resolverOutputHandler{h.next.WithGroup(name)}
 }

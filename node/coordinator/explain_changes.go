@@ -45,8 +45,9 @@ func explainStep(o causal.Object, s conflict.Step) schema.ExplainStep {
 		base = cmp.Or(s.Base.Value, &causal.Value{Deleted: true})
 	}
 	out := schema.ExplainStep{
-		Base:  explainBase(o, base),
-		Sides: []schema.ExplainValue{explainValue(s.A.Value, s.A.Label, base), explainValue(s.B.Value, s.B.Label, base)},
+		Base:   explainBase(o, base),
+		Sides:  []schema.ExplainValue{explainValue(s.A.Value, s.A.Label, base), explainValue(s.B.Value, s.B.Label, base)},
+		Output: s.Output,
 	}
 	if !s.Failed {
 		out.Result = new(explainValue(s.Result, nil, base))

@@ -86,6 +86,8 @@ type ExplainMerge struct {
 	Inexact string `json:"inexact,omitempty"`
 	// Detail explains why the merge failed or is inexact.
 	Detail string `json:"detail,omitempty"`
+	// Output is what the resolver has printed in a merge without history. Otherwise, each ExplainStep has its own.
+	Output string `json:"output,omitempty"`
 }
 
 // ExplainChanges describes the changes that led to a key's value.
@@ -104,6 +106,8 @@ type ExplainStep struct {
 	Sides []ExplainValue `json:"sides"`
 	// Result is nil if the merge failed.
 	Result *ExplainValue `json:"result,omitempty"`
+	// Output is the first 4 KiB that the resolver has printed.
+	Output string `json:"output,omitempty"`
 }
 
 // ExplainWrite is one client's change.

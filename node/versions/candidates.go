@@ -100,7 +100,11 @@ func (r *Resolvers) candidates(v *cluster.View, keyspace string) []schema.Resolv
 				continue
 			}
 		}
-		out = append(out, schema.ResolverCandidate{SHA256: hex.EncodeToString(c.SHA256[:]), Time: at, Size: c.Size, Check: r.candidateCheck(keyspace, c)})
+		stored := r.contentsOf(c.SHA256)
+		out = append(out, schema.ResolverCandidate{
+			SHA256: hex.EncodeToString(c.SHA256[:]), Time: at, Size: c.Size, Kind: stored.kind, ConfigSize: stored.configBytes,
+			Check: r.candidateCheck(keyspace, c),
+		})
 	}
 	return out
 }

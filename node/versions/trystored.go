@@ -18,6 +18,10 @@ func (r *Resolvers) tryStored(ctx context.Context, keyspace string, key []byte, 
 	}
 	out := tryResult(res)
 	out.Inputs = tryInputs(res, versions)
+	out.Warning = r.tryWarning(ctx, module, res, *out.Inputs)
+	if len(res.Steps) > 0 {
+		out.Output = decidingStep(res).Output
+	}
 	return out, nil
 }
 

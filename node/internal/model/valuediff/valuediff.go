@@ -51,9 +51,6 @@ func preview(v causal.Value, limit int) string {
 // documents are compared field by field. Other values have one difference, from the first to the last changed byte.
 func Diff(before, after causal.Value) (first []schema.ExplainDifference, omitted int) {
 	var d differ
-	if !before.Deleted && !after.Deleted && before.ContentType != after.ContentType {
-		d.add("(content type)", clip(before.ContentType, excerptBytes), clip(after.ContentType, excerptBytes))
-	}
 	a, b := before.Bytes, after.Bytes
 	switch {
 	case before.Deleted == after.Deleted && bytes.Equal(a, b):
@@ -67,6 +64,10 @@ func Diff(before, after causal.Value) (first []schema.ExplainDifference, omitted
 	default:
 		prefix, suffix := commonEnds(a, b)
 		d.add(fmt.Sprintf("offset %d", prefix), toHex(a[prefix:len(a)-suffix], excerptBytes), toHex(b[prefix:len(b)-suffix], excerptBytes))
+	}
+	// This comes last, because a summary shows only the first difference.
+	if !before.Deleted && !after.Deleted && before.ContentType != after.ContentType {
+		d.add("(content type)", clip(before.ContentType, excerptBytes), clip(after.ContentType, excerptBytes))
 	}
 	return d.found, d.omitted
 }

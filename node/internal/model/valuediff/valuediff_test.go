@@ -71,6 +71,10 @@ func TestDiff(t *testing.T) {
 	if found, _ := Diff(causal.Value{ContentType: "a/b"}, causal.Value{ContentType: "a/c"}); len(found) != 1 || found[0].After != "a/c" {
 		t.Errorf("another content type gave %v", found)
 	}
+	changed := causal.Value{Bytes: []byte(`{"n":2}`), ContentType: "a/c"}
+	if found, _ := Diff(value(`{"n":1}`), changed); len(found) != 2 || found[0].Path != "n" {
+		t.Errorf("got %v, want the change of the value first", found)
+	}
 }
 
 func FuzzOutputIsBoundedAndPrintable(f *testing.F) {
