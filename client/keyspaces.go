@@ -97,6 +97,6 @@ func call[T any](ctx context.Context, c *Client, r Request, in any) (out T, err 
 			return out, notWrittenError{err}
 		}
 	}
-	err = c.jsonWithRetries(ctx, r, &out)
+	err = c.jsonWhenCompiled(ctx, r, &out)
 	return out, err
 }

@@ -23,7 +23,7 @@ func (r Request) withParameter(name, value string) Request {
 }
 
 // UploadResolver tests a resolver against the merge laws and activates it. It returns when every
-// reachable member has compiled it.
+// reachable member has compiled it, and waits about five minutes for that, unless FailFast is set.
 func (c *Client) UploadResolver(ctx context.Context, keyspace string, u Upload) (schema.ResolverUpload, error) {
 	r, err := u.Request(keyspace)
 	if err != nil {

@@ -15,8 +15,14 @@ import type {
 import { type Body, fromBase64, percentEncode, type Query, toBase64, toJSON, toText, withQuery } from './encoding.js';
 import { DynamoError } from './errors.js';
 import type { Abortable } from './options.js';
+import { sleep } from './sleep.js';
 import type { Call, Transport } from './transport.js';
 import { type CheckMode, encodeUpload, type Upload } from './upload.js';
+
+/** How long a call waits for nodes to compile a module. */
+const MAX_COMPILE_WAIT_MS = 5 * 60_000;
+/** The pause is short, because the node has already waited for as long as one request may. */
+const COMPILE_PAUSE_MS = 200;
 
 /** An input of `tryResolver`. A `Sibling` of a read can be passed as it is. */
 export interface TrySibling {
@@ -190,7 +196,7 @@ export class AdminCalls {
   }
 
   async #json<T>(method: string, path: string, call: Call): Promise<T> {
-    const body = await this.#transport.call(method, path, call);
+    const body = await this.#callWhenCompiled(method, path, call);
     try {
       return JSON.parse(toText(body));
     } catch {
@@ -198,6 +204,25 @@ export class AdminCalls {
       throw new DynamoError('bad_response', `the response to ${method} ${path} is not JSON`, 200, maybeStored);
     }
   }
+
+  /** Repeats a request while a node is compiling its module. */
+  async #callWhenCompiled(method: string, path: string, call: Call): Promise<Uint8Array> {
+    const deadline = performance.now() + MAX_COMPILE_WAIT_MS;
+    for (;;) {
+      try {
+        return await this.#transport.call(method, path, call);
+      } catch (error) {
+        if (!isCompiling(error) || performance.now() >= deadline) throw error;
+      }
+      await sleep(COMPILE_PAUSE_MS, call.signal);
+    }
+  }
+}
+
+/** Whether a request has changed nothing, because a node is still compiling its module. */
+function isCompiling(error: unknown): boolean {
+  if (!(error instanceof DynamoError) || error.maybeStored) return false;
+  return error.code === 'not_ready' && error.detail.includes('the module is still being compiled');
 }
 
 function target(keyspace: string, below = '', query: Query = {}): string {

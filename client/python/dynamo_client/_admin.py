@@ -7,6 +7,7 @@ from base64 import b64decode
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from time import monotonic
 from typing import TYPE_CHECKING, Any, Literal, cast
 
 from ._documents import (
@@ -36,6 +37,11 @@ if TYPE_CHECKING:
 CheckMode = Literal["strict", "samples", "same", "warn", "off"]
 
 _JSON = {"content-type": "application/json"}
+
+# The seconds for which a call waits for nodes to compile a module.
+_MAX_COMPILE_WAIT = 300.0
+# The pause is short, because the node has already waited for as long as one request may.
+_COMPILE_PAUSE = 0.2
 
 
 @dataclass(frozen=True)
@@ -245,12 +251,29 @@ class AdminCalls:
         )
 
     async def _json(self, request: Request) -> Any:
-        body = await self._transport.call(request)
+        body = await self._call_when_compiled(request)
         try:
             return json.loads(body)
         except ValueError as error:
             detail = f"the response to {request.method} {request.target()} is not JSON"
             raise DynamoError("bad_response", detail, 200, request.is_write) from error
+
+    async def _call_when_compiled(self, request: Request) -> bytes:
+        """Repeats a request while a node is compiling its module."""
+        deadline = monotonic() + _MAX_COMPILE_WAIT
+        while True:
+            try:
+                return await self._transport.call(request)
+            except DynamoError as error:
+                if not _is_compiling(error) or monotonic() >= deadline:
+                    raise
+            await self._transport.network.sleep(_COMPILE_PAUSE)
+
+
+def _is_compiling(error: DynamoError) -> bool:
+    """Returns whether a request has changed nothing, because a node is still compiling its module."""
+    is_refused = error.code == "not_ready" and not error.maybe_stored
+    return is_refused and "the module is still being compiled" in error.detail
 
 
 def _path(keyspace: str, *below: str) -> list[str]:

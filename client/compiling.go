@@ -1,0 +1,39 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"dynamo/node/problem"
+	"dynamo/node/schema"
+)
+
+const (
+	// maxCompileWait is how long a call waits for nodes to compile a module.
+	maxCompileWait = 5 * time.Minute
+	// compilePause is short, because the node has already waited for as long as one request may.
+	compilePause = 200 * time.Millisecond
+)
+
+// jsonWhenCompiled is like jsonWithRetries, but also repeats the request while a node is compiling its module.
+func (c *Client) jsonWhenCompiled(ctx context.Context, r Request, out any) error {
+	deadline := time.Now().Add(maxCompileWait)
+	for {
+		err := c.jsonWithRetries(ctx, r, out)
+		mayRepeat := isCompiling(err) && !c.opts.FailFast && time.Now().Before(deadline)
+		if !mayRepeat || !sleep(ctx, compilePause) {
+			return err
+		}
+	}
+}
+
+// isCompiling reports whether a request has changed nothing, because a node is still compiling its module.
+func isCompiling(err error) bool {
+	e, responded := errors.AsType[*Error](err)
+	if !responded || MaybeStored(err) {
+		return false
+	}
+	return e.Code == string(problem.NotReady) && strings.Contains(e.Detail, schema.StillCompiling)
+}
