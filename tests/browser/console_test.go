@@ -70,6 +70,7 @@ func TestConsole(t *testing.T) {
 	t.Run("FindingOfOtherNode", s.testFindingOfOtherNode)
 	t.Run("EditRules", s.testEditRules)
 	t.Run("WriteScript", s.testWriteScript)
+	t.Run("DebugScript", s.testDebugScript)
 	t.Run("Columns", s.testColumns)
 	t.Run("LargeKeyspace", s.testLargeKeyspace)
 	t.Run("NodeFailure", s.testNodeFailure)

@@ -1,6 +1,7 @@
 package browser
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -111,22 +112,49 @@ func (s *suite) testEditRules(t *testing.T) {
 // testWriteScript writes the first resolver of a keyspace, and tries it on a stored conflict.
 func (s *suite) testWriteScript(t *testing.T) {
 	s.createKeyspace(t, "stock", `{"conflict":"siblings","ancestors":true}`)
-	s.writeConcurrent(t, "stock", "tea", `{"stock":10}`)
-	s.writeConcurrent(t, "stock", "tea", `{"stock":9}`, `{"stock":7}`)
+	s.writeConcurrent(t, "stock", "tea", `{"items":{"tea":10}}`)
+	s.writeConcurrent(t, "stock", "tea", `{"items":{"tea":9}}`, `{"items":{"tea":7}}`)
 	p := open(t, s.browser, s.page("resolvers", "stock"))
 	p.waitForText("These are the stored siblings", "No resolver is active")
 	p.click(button("Write a script"))
-	// On a slow machine, the first upload can time out while the nodes compile the JavaScript engine.
-	for attempt := 0; attempt < 10 && p.count(activate()) == 0; attempt++ {
-		p.click(button("Test script"))
-		p.apply(button("Test script"), `function() { return this.ariaDisabled ? 'the test is still running' : ''; }`)
-	}
-	p.waitForContent(mergedValue(), `"stock": 6`)
+	p.click(button("Test script"))
+	p.waitForContent(mergedValue(), `"tea": 6`)
 	p.click(activate())
 	p.waitForText("script:merge.js version 1", "Script of version 1")
-	if got := s.get(t, "stock", "tea").Bytes; string(got) != `{"stock":6}` {
+	if got := s.get(t, "stock", "tea").Bytes; string(got) != `{"items":{"tea":6}}` {
 		t.Errorf("clients get %s, want the value that the playground showed", got)
 	}
+}
+
+// testDebugScript tries the template in an empty keyspace, and reads what a script prints.
+func (s *suite) testDebugScript(t *testing.T) {
+	s.createKeyspace(t, "debugged", `{"conflict":"siblings"}`)
+	p := open(t, s.browser, s.page("resolvers", "debugged"))
+	p.click(button("Write a script"))
+	p.waitForContent(field("Script"), "function merge3(")
+	p.click(button("Test script"))
+	p.waitForContent(mergedValue(), `"apples": 15`)
+	p.choose(element{"combobox", "Kind of base"}, "unknown")
+	p.waitForText("Without a base, merge3 cannot merge")
+	p.choose(element{"combobox", "Kind of base"}, "value")
+
+	const script = `export function merge3(base = { items: { apples: 0 } }, older, newer) {
+  console.log('<b>base</b>', base.items.apples)
+  return { items: { ...older.items, ...newer.items, apples: older.items.apples + newer.items.apples - base.items.apples } }
+}
+export const samples = [1, 3, 40].map(apples => ({ items: { apples } }))`
+	p.fill(field("Script"), script)
+	p.click(button("Test script"))
+	p.waitForText("Output of the resolver", "<b>base</b> 10")
+	p.click(activate())
+	p.waitForText("Script of version 1", fmt.Sprintf("Size %d B", len(script)), "Checks", "Trials")
+	p.checkLayout("output in the playground")
+
+	s.writeConcurrent(t, "debugged", "ann", `{"items":{"apples":7}}`)
+	s.writeConcurrent(t, "debugged", "ann", `{"items":{"apples":8}}`, `{"items":{"apples":9}}`)
+	p.visit(s.page("key", "debugged", "ann"))
+	p.waitForText("<b>base</b> 7")
+	p.checkLayout("output of a merge")
 }
 
 // testYjs shows a Yjs document and its history as text. The overview reports a document that cannot

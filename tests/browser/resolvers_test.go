@@ -29,7 +29,7 @@ func (s *suite) testResolver(t *testing.T) {
 		s.put(t, "baskets", "ann", value, asJSON)
 	}
 	s.Get("n1", "baskets", "ann", client.CallOptions{}) // the node that serves the page
-	p.refreshUntil("Merges on this node 1")
+	p.refreshUntil("Merges 1 ×")
 	p.waitForFocus(samples())
 	p.apply(samples(), `function(text) { return this.value === text ? '' : 'it has the text ' + this.value; }`, entered)
 

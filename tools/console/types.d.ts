@@ -258,6 +258,7 @@ declare namespace Api {
     base?: ExplainValue;
     sides: ExplainValue[];
     result?: ExplainValue;
+    output?: string;
   }
   interface Write {
     kind: string;
@@ -273,7 +274,14 @@ declare namespace Api {
     result: {
       status: number;
       siblings: number;
-      merge?: { resolver: string; outcome: string; micros?: number; inexact?: string; detail?: string };
+      merge?: {
+        resolver: string;
+        outcome: string;
+        micros?: number;
+        inexact?: string;
+        detail?: string;
+        output?: string;
+      };
       deferred?: string[];
       replay?: number;
     };
@@ -306,6 +314,7 @@ declare namespace Api {
     reconstructed?: boolean;
   }
   interface ResolverVersion {
+    config_size?: number;
     kind?: ResolverKind;
     name?: string;
     version: number;
@@ -317,6 +326,8 @@ declare namespace Api {
     check?: { outcome: Check['outcome']; detail?: string; findings?: string[] };
   }
   interface Candidate {
+    kind?: ResolverKind;
+    config_size?: number;
     sha256: string;
     time: string;
     size: number;
@@ -331,6 +342,7 @@ declare namespace Api {
     calls: number;
     failures: number;
     errors?: Record<string, number>;
+    purposes?: Record<string, { calls: number; failures: number; micros: number }>;
     latency_micros: { mean: number; max: number };
     quarantine?: { since: string; code: string; reason: string };
     certificate?: Check;
@@ -368,6 +380,8 @@ declare namespace Api {
     deleted: boolean;
   }
   interface Trial {
+    output?: string;
+    warning?: string;
     inputs?: { siblings: TrySibling[]; ancestor?: TrySibling; calls?: number };
     status: 'value' | 'deleted' | 'keep' | 'error';
     value_base64?: string;

@@ -1,25 +1,65 @@
 // Test of new resolver versions: upload, law check, shadow test, activation. An uploaded module is a candidate: every
 // node compiles it, and clients are not affected until it is activated.
 import { json, fromBase64, textOf, messageOf, sentence, encodeKey, utf8, Problem } from './api.js';
-import { h, button, panel, table, badge, size, since, act, say, sure, command } from './ui.js';
+import { h, button, panel, table, badge, since, act, say, sure, command } from './ui.js';
 import { counterexample, outcomeBadge, sampleCheck, warning } from './laws.js';
+import { ownSize } from './source.js';
 
 /**
- * Built-in resolvers: description and two example siblings.
- * @type {Record<string, [string, string, string]>}
+ * Built-in resolvers: description, two example siblings and their base, if the resolver uses one.
+ * @type {Record<string, [string, string, string, string?]>}
  */
 export const builtins = {
-  cart: ['{"items":{"tea":1}}: quantities merged per item', '{"items":{"tea":1,"mug":2}}', '{"items":{"tea":3}}'],
+  cart: [
+    '{"items":{"tea":1}}: quantities merged per item',
+    '{"items":{"apples":12,"mug":1}}',
+    '{"items":{"apples":13,"mug":1}}',
+    '{"items":{"apples":10,"mug":1}}',
+  ],
   'set-union': ['["a","b"]: union of all elements', '["red","blue"]', '["blue","green"]'],
   'or-set': ['set with removal', '{"adds":{"tea":["1"]}}', '{"adds":{"mug":["2"]},"removes":["1"]}'],
   'pn-counter': ['distributed counter', '{"p":{"ann":3}}', '{"p":{"ben":2},"n":{"ben":1}}'],
-  'json-merge': ['objects merged key by key', '{"name":"Ann","city":"Ulm"}', '{"name":"Ann","phone":"12"}'],
-  'json-union': ['objects merged key by key, lists as sets', '{"todos":["milk"]}', '{"todos":["bread"]}'],
+  'json-merge': [
+    'objects merged key by key',
+    '{"name":"Ann","city":"Ulm"}',
+    '{"name":"Ann","phone":"12"}',
+    '{"name":"Ann"}',
+  ],
+  'json-union': [
+    'objects merged key by key, lists as sets',
+    '{"todos":["milk"]}',
+    '{"todos":["bread"]}',
+    '{"todos":[]}',
+  ],
   max: ['largest number', '3', '7'],
   min: ['smallest number', '3', '7'],
   lww: ['last write wins', 'first', 'second'],
   yjs: ['Yjs documents, as binary updates', '\x01\x01\x01\0\x04\x01\0\x03tea\0', '\x01\x01\x02\0\x04\x01\0\x04milk\0'],
 };
+
+/** The example siblings of a built-in resolver, and their base. @param {string} name @returns {[string[], string?]} */
+export function exampleOf(name) {
+  const [, older, newer, base] = builtins[name];
+  return [[older, newer], base];
+}
+
+/** How long an upload waits for the nodes to compile its module, in milliseconds. */
+const maxCompileWait = 5 * 60_000;
+
+/** Repeats a request while a node is compiling its module. Each waits on the node, so they need no pause. @type {typeof json} */
+async function jsonWhenCompiled(method, path, request) {
+  const deadline = performance.now() + maxCompileWait;
+  for (;;) {
+    try {
+      return await json(method, path, request);
+    } catch (e) {
+      const isCompiling =
+        e instanceof Problem && e.code === 'not_ready' && e.message.includes('module is still being compiled');
+      if (!isCompiling || performance.now() >= deadline) throw e;
+    }
+  }
+}
+
 /** Nodes know candidates by their hash. This tab also remembers the file names of its own uploads. */
 const stored = 'modules';
 /** @type {Record<string, string>} */
@@ -45,7 +85,7 @@ const disposition = (name) => `attachment; filename*=UTF-8''${encodeKey(utf8(nam
  * @property {() => void} selection called when another candidate is selected
  * @property {() => Api.Resolver} info the latest GET …/resolver
  * @property {() => Promise<unknown>} changed called after an upload, an activation or the start of a shadow test
- * @property {(siblings: string[]) => void} example shows siblings in the playground
+ * @property {(siblings: string[], base?: string) => void} example shows siblings in the playground
  */
 
 /** @param {Options} options */
@@ -72,7 +112,9 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
   /** @param {Api.Candidate} c @param {Api.Check} check */
   function keepCheck(c, check) {
     own.set(c.sha256, { ...c, check });
-    if (check.inputs_base64) example(check.inputs_base64.map((b) => textOf(fromBase64(b)) ?? ''));
+    const decode = (/** @type {string | null} */ value) => textOf(fromBase64(value)) ?? '';
+    const base = check.ancestor_base64 && decode(check.ancestor_base64);
+    if (check.inputs_base64) example(check.inputs_base64.map(decode), base);
   }
 
   /** Returns the SHA-256 of the candidate, or '' if it is rejected. @param {File | undefined} file @param {string} [builtin] */
@@ -83,7 +125,7 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
     try {
       const query = `?activate=false&check=warn${builtin ? `&builtin=${builtin}` : ''}`; // warn stores unlawful modules too, to compare them
       /** @type {Omit<Api.Candidate, 'time'>} */
-      const answer = await json('PUT', path + query, {
+      const answer = await jsonWhenCompiled('PUT', path + query, {
         body: file,
         headers: file ? { 'Content-Type': mediaOf(name), 'Content-Disposition': disposition(name) } : {},
         timeout: 90_000,
@@ -93,7 +135,7 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
       sessionStorage.setItem(stored, JSON.stringify(names));
       selected = answer.sha256;
       keepCheck({ time: new Date().toISOString(), builtin, ...answer }, answer.check);
-      if (builtin && !answer.check.inputs_base64) example(builtins[builtin].slice(1));
+      if (builtin && !answer.check.inputs_base64) example(...exampleOf(builtin));
       await changed();
       if (answer.sha256 === info().active?.sha256) say('This is the active resolver. There is nothing to activate.');
       return answer.sha256;
@@ -160,7 +202,7 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
       ' or choose a file',
       file,
     );
-    const option = (/** @type {[string, string[]]} */ [name, [text]]) =>
+    const option = (/** @type {[string, unknown[]]} */ [name, [text]]) =>
       h('option', { value: name }, `${name}: ${text}`);
     const choice = h('select', { 'aria-label': 'Built-in resolver' }, Object.entries(builtins).map(option));
     return panel(
@@ -210,7 +252,7 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
     const rows = all.map((c) => [
       h('b', nameOf(c)),
       [outcomeBadge(c.check), c.sha256 === info().shadow ? [' ', badge('soft', 'shadow test')] : ''],
-      size(c.size),
+      ownSize(c),
       since(c.time),
       button(c.sha256 === selected ? 'Close' : 'Open', select(c.sha256), {
         id: `candidate-${c.sha256.slice(0, 8)}`,
@@ -247,7 +289,7 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
         nameOf(c),
         ' ',
         outcomeBadge(check),
-        h('span.soft', ` ${size(c.size)} · ${c.sha256.slice(0, 8)} · candidate`),
+        h('span.soft', ` ${ownSize(c)} · ${c.sha256.slice(0, 8)} · candidate`),
       ),
       check?.law ? counterexample(check) : h('p', `${detail} ${advice}`),
       objection ? h('p.note.bad', h('b', 'Not activated. '), objection) : [...warnings].map(warning),

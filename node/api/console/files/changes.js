@@ -30,13 +30,18 @@ export function differences({ diff, diff_omitted: omitted }) {
   return h('ul.diff.mono', diff.map(line), !!omitted && h('li.soft', `and ${count(omitted)} more`));
 }
 
+/** What a resolver has printed, if anything. @param {string | undefined} output */
+export const resolverOutput = (output) =>
+  output && h('div.output', h('h3', 'Output of the resolver'), h('pre', { tabindex: 0 }, output));
+
 /** The base and each side's change, for each call of the resolver. @param {Look} look */
 export function mergePanel({ explained, lineage }) {
   const { steps, steps_omitted: omitted = 0 } = explained.changes ?? {};
-  if (!steps) return null;
+  const outputWithoutSteps = resolverOutput(explained.result.merge?.output);
+  if (!steps) return outputWithoutSteps ? panel('Merge', outputWithoutSteps) : null;
   const name = (/** @type {Api.ExplainValue} */ value) => nameOf(lineage, explained.actors, value.dots ?? []);
   /** @param {Api.Step} step @param {number} i */
-  const draw = ({ base, sides, result }, i) => [
+  const draw = ({ base, sides, result, output }, i) => [
     steps.length > 1 && h('h3', `Step ${omitted + i + 1}`),
     base
       ? h('p', h('b', 'Base', base.dots && ` ${name(base)}`), ': ', preview(base, 'no value'))
@@ -46,6 +51,7 @@ export function mergePanel({ explained, lineage }) {
       sides.map((side) => h('div.card', h('h3', base && 'Change in ', name(side)), change(side, base))),
       h('div.card', h('h3', 'Result'), result ? change(result, base) : h('p.bad', 'The merge failed.')),
     ),
+    resolverOutput(output),
   ];
   return panel('Merge', omitted > 0 && h('p.soft', `${plural(omitted, 'earlier step')} not shown.`), steps.map(draw));
 }

@@ -1,5 +1,6 @@
 // Playground: merges a stored conflict, or values that the user edits. Nothing is stored.
-import { tryMerge, tryStored, read, keyText, textOf, utf8, messageOf, plain } from './api.js';
+import { tryMerge, tryStored, read, keyText, textOf, utf8, messageOf, plain, sentence } from './api.js';
+import { resolverOutput } from './changes.js';
 import { pretty } from './json.js';
 import { h, button, panel, valueView, forms, count, micros } from './ui.js';
 
@@ -103,7 +104,10 @@ export function playground(keyspace, signal, module, usesBase) {
     let trial = await attempt(siblings.slice(0, 2));
     for (const next of siblings.slice(2)) {
       if (trial.status !== 'value' && trial.status !== 'deleted') break;
-      trial = await attempt([trial.value, next]);
+      const earlier = trial;
+      trial = await attempt([earlier.value, next]);
+      trial.output = [earlier.output, trial.output].filter(Boolean).join('\n');
+      trial.warning ??= earlier.warning;
     }
     const unused = h('p.note.warn', 'This keyspace has no ancestors, so clients get the merge with an unknown base.');
     return [outcome(trial), !usesBase() && unused];
@@ -244,7 +248,13 @@ function describe({ siblings, calls }) {
 }
 
 /** @param {Trial} trial */
-function outcome({ status, value, detail, fuel, micros: duration }) {
+function outcome(trial) {
+  const warning = trial.warning && h('p.note.warn', `${sentence(trial.warning)}.`);
+  return [warning, mergeResult(trial), resolverOutput(trial.output)];
+}
+
+/** @param {Trial} trial */
+function mergeResult({ status, value, detail, fuel, micros: duration }) {
   const cost = h('p.soft', `${count(fuel)} fuel · ${micros(duration)}`);
   if (status === 'value') return [valueView(value, 'Merged value'), cost];
   if (status === 'deleted') return [h('p', 'The merge deletes the key.'), cost];
