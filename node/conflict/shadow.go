@@ -2,6 +2,7 @@ package conflict
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -172,7 +173,7 @@ func (s *Merger) enqueueShadow(p Policy, key []byte, in siblings, active Result)
 	if h.mu.seen[id] {
 		return
 	}
-	if h.mu.waiting+size > shadowBytes {
+	if h.mu.waiting+size > cmp.Or(s.opts.ShadowBytes, shadowBytes) {
 		h.mu.report.Dropped++
 		return
 	}
