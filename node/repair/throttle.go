@@ -44,8 +44,13 @@ type Throttle struct {
 		// resumeRate is the rate to restore after measuring the baseline.
 		resumeRate float64
 		p99        time.Duration
+		// own covers all calls of Observe.
+		own latencyTotals
 	}
 }
+
+// latencyTotals are the number of requests since a node has started, and the sum of their latencies.
+type latencyTotals struct{ requests, micros uint64 }
 
 // ThrottleOptions configures a Throttle. All fields are required.
 type ThrottleOptions struct {
@@ -93,6 +98,30 @@ func (t *Throttle) Observe(d time.Duration) {
 	}
 	t.mu.seen++
 	t.mu.sum += d
+	t.mu.own.requests++
+	t.mu.own.micros += uint64(max(d.Microseconds(), 0))
+}
+
+func (t *Throttle) ownLatencies() latencyTotals {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.own
+}
+
+// observeOthers records requests of another node's clients, and the sum of their latencies.
+func (t *Throttle) observeOthers(requests int, sum time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mu.seen += requests
+	t.mu.sum += sum
+}
+
+// lowerRate limits the current rate. Later adjustments may raise it again.
+func (t *Throttle) lowerRate(bytesPerSecond float64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.grantAccrued()
+	t.mu.rate = max(t.opts.Least, min(t.mu.rate, bytesPerSecond))
 }
 
 // Wait returns when n bytes may be moved, or when ctx ends.

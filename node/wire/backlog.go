@@ -76,7 +76,8 @@ type BacklogReply struct {
 	// GapsOpened is the sequence number of the latest gap in the member's version log. All gaps up to
 	// GapsClosed are closed.
 	GapsOpened, GapsClosed uint64
-	// MissingModules counts the resolver versions that the member must keep, and has yet to fetch.
+	// MissingModules counts the resolver versions that the member must keep, and has yet to fetch. It is at least 1
+	// while a starting member compiles the active ones.
 	MissingModules uint64
 }
 

@@ -81,6 +81,48 @@ func (d *Decoder) moveStateReply() *MoveStateReply {
 	return m
 }
 
+// MoveProgress asks a member for the figures by which a move is estimated and throttled. Releases before 0.9 do
+// not support it.
+type MoveProgress struct{}
+
+// AppendTo implements Message.
+func (*MoveProgress) AppendTo(dst []byte) []byte { return dst }
+
+// MoveProgressReply answers MoveProgress.
+//
+//	moveProgressReply := u8 flags(fetching)  uvarint logBytes  uvarint receiptBytes  uvarint fetchedBytes
+//	                     uvarint rate  uvarint requests  uvarint latencyMicros
+type MoveProgressReply struct {
+	// Fetching means that the member may still lack logged versions or receipts of the current move.
+	Fetching bool
+	// LogBytes and ReceiptBytes are the sizes of its version log and its receipts. FetchedBytes is how much of both
+	// it has received under the active rings.
+	LogBytes, ReceiptBytes, FetchedBytes uint64
+	// Rate is its limit for background transfers, in bytes per second.
+	Rate uint64
+	// Requests counts the requests of its clients since its start. LatencyMicros is the sum of their latencies.
+	Requests, LatencyMicros uint64
+}
+
+// AppendTo implements Message.
+func (m *MoveProgressReply) AppendTo(dst []byte) []byte {
+	dst = AppendFlags(dst, m.Fetching)
+	for _, n := range []uint64{m.LogBytes, m.ReceiptBytes, m.FetchedBytes, m.Rate, m.Requests, m.LatencyMicros} {
+		dst = binary.AppendUvarint(dst, n)
+	}
+	return dst
+}
+
+func (d *Decoder) moveProgressReply() *MoveProgressReply {
+	m := &MoveProgressReply{Fetching: d.Flags(1) != 0}
+	for _, n := range []*uint64{&m.LogBytes, &m.ReceiptBytes, &m.FetchedBytes, &m.Rate, &m.Requests, &m.LatencyMicros} {
+		*n = d.Uvarint()
+	}
+	return m
+}
+
 // Kind implements Message.
-func (*MoveState) Kind() Kind      { return KindMoveState }
-func (*MoveStateReply) Kind() Kind { return KindMoveStateReply }
+func (*MoveState) Kind() Kind         { return KindMoveState }
+func (*MoveStateReply) Kind() Kind    { return KindMoveStateReply }
+func (*MoveProgress) Kind() Kind      { return KindMoveProgress }
+func (*MoveProgressReply) Kind() Kind { return KindMoveProgressReply }
