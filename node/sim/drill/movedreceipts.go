@@ -2,15 +2,16 @@ package drill
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/sim"
 	"dynamo/node/sim/oracle"
+	"dynamo/node/store"
 	"dynamo/node/wire"
 )
 
@@ -54,24 +55,40 @@ func isCopyFor(r sim.Request, id string) bool {
 	return ok && (r.To == id || m.HintFor == id)
 }
 
-// expectMajorityReplays retries the writes once for each member, while that member answers no lookup. So every
-// majority of the owners must have each receipt.
-func (b *keyedBatch) expectMajorityReplays(reqs []coordinator.WriteRequest, after string) {
-	defer b.Intercept(nil)
-	for _, silent := range b.IDs {
-		b.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
-			if r.To == silent && isLookup(r.Message) {
-				return nil, errLost()
-			}
-			return r.Send()
-		})
-		b.Wait(detectionDelay)
-		for _, req := range reqs {
-			if resp, err := b.TryWrite(b.otherThan(silent), req); err != nil || !resp.Replayed {
-				b.Errorf("after %s, retry of %s without %s: got replayed=%t, %v; want a replay", after, req.Key, silent, resp.Replayed, err)
-				return
-			}
+// receiptHolders returns the owners of a key that have a receipt for it. It reads their disks, because a retry would
+// repair the others.
+func (b *keyedBatch) receiptHolders(key []byte) (holders []string) {
+	at, err := b.Node(b.IDs[0]).Requests().Locate(b.keyspace, key)
+	b.Must(err)
+	for _, id := range at.PreferenceList[:3] {
+		disk := b.storeOf(id)
+		for _, tree := range disk.Trees() {
+			b.Must(disk.ScanReceipts(store.Ref{Partition: tree.Partition, Keyspace: tree.Keyspace, Key: key}, func(causal.Receipt) bool {
+				holders = append(holders, id)
+				return false
+			}))
 		}
+	}
+	return holders
+}
+
+// expectReplayWithoutHolder retries a write while one owner that has its receipt answers no lookup.
+func (b *keyedBatch) expectReplayWithoutHolder(req coordinator.WriteRequest) {
+	holders := b.receiptHolders(req.Key)
+	if len(holders) == 0 {
+		b.Fatalf("no owner has the receipt of %s", req.Key)
+	}
+	silent := holders[0]
+	defer b.Intercept(nil)
+	b.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if r.To == silent && isLookup(r.Message) {
+			return nil, errLost()
+		}
+		return r.Send()
+	})
+	b.Wait(detectionDelay)
+	if resp, err := b.TryWrite(b.otherThan(silent), req); err != nil || !resp.Replayed {
+		b.Errorf("retry of %s without %s: got replayed=%t, %v; want a replay", req.Key, silent, resp.Replayed, err)
 	}
 }
 
@@ -111,7 +128,12 @@ func missedReceiptsOutlastMoves(b *keyedBatch) {
 	}
 	finish := func(change string) {
 		b.awaitMembers()
-		b.expectMajorityReplays(reqs, fmt.Sprint(change, " that led to ", b.IDs))
+		for _, req := range reqs {
+			if holders := b.receiptHolders(req.Key); len(holders) < 2 {
+				b.Errorf("after %s, only the owners %v have the receipt of %s", change, holders, req.Key)
+				return
+			}
+		}
 	}
 	changes := []func(){
 		func() {
@@ -137,6 +159,9 @@ func missedReceiptsOutlastMoves(b *keyedBatch) {
 	}
 	for _, i := range random.Perm(len(changes)) {
 		changes[i]()
+	}
+	for _, req := range reqs {
+		b.expectReplayWithoutHolder(req)
 	}
 	b.expectAll("later")
 }
@@ -168,5 +193,5 @@ func receiptArrivesDuringMove(b *keyedBatch) {
 	b.awaitMembers()
 	b.Intercept(nil)
 	b.replaceAll("n1", "later")
-	b.expectMajorityReplays(reqs[:1], "the replacement")
+	b.expectReplayWithoutHolder(reqs[0])
 }
