@@ -15,7 +15,7 @@ const (
 	// corsAllowed lists the request headers that every preflight allows, in addition to the requested ones.
 	// A browser caches one preflight for each URL, and would repeat it for each write with other headers.
 	// The wildcard covers metadata, except in old browsers. It never covers Authorization.
-	corsAllowed = "Authorization, Content-Type, Last-Event-ID, " + headerIfMatch + ", " + headerIfNoneMatch + ", " +
+	corsAllowed = "Authorization, Content-Type, Last-Event-ID, " + headerIfMatch + ", " + headerIfNoneMatch + ", " + headerIfGone + ", " +
 		headerIdempotencyKey + ", " + headerRetryAge + ", " + headerContext + ", " + headerKeep + ", " + headerReplace + ", " + headerTTL + ", *"
 	// corsMaxAgeSeconds is the longest time for which Chromium caches a preflight. An origin that is no
 	// longer listed gains nothing from it, because each request is checked again.

@@ -211,6 +211,22 @@ func TestReplaceHeader(t *testing.T) {
 	}
 }
 
+func TestIfGoneHeader(t *testing.T) {
+	const prefix = "X-Dynamo-Context: c\r\nX-Dynamo-If-Gone: "
+	h, writes := startRecording(t, coordinator.Response{})
+	for headers, refuses := range map[string]bool{"refuse": true, "Refuse": true, "mark": false, "refuse\r\nX-Dynamo-Retry-Age: 0": false} {
+		h.do(t, "PUT", "/v1/kv/ks/k", "", prefix+headers).want(t, 204)
+		if got := <-writes; got.RefuseIfGone != refuses || got.MarkIfGone == refuses {
+			t.Errorf("%q: got refuse %v and mark %v", headers, got.RefuseIfGone, got.MarkIfGone)
+		}
+	}
+	h.do(t, "PUT", "/v1/kv/ks/k", "", prefix+"true").problem(t, 400, "bad_request")
+	h.do(t, "PUT", "/v1/kv/ks/k", "", "X-Dynamo-If-Gone: refuse").problem(t, 400, "bad_request")
+	for _, method := range []string{"POST", "DELETE"} {
+		h.do(t, method, "/v1/kv/ks/k", "", prefix+"refuse").problem(t, 400, "bad_request")
+	}
+}
+
 func TestInexactAndPrivateResponses(t *testing.T) {
 	h, _ := startRecording(t, coordinator.Response{Token: "own", Private: true, Inexact: "legacy", ETag: `"e"`, Value: &causal.Value{}})
 	check := func(a testResponse, cacheControl string) {

@@ -25,6 +25,8 @@ func TestGoldenBytesOfDeltas(t *testing.T) {
 		{&Change{Write: Write{Target: target, Brief: true}}, "00000000000000" + "08" + targetHex + "0000000000000000"},
 		{&Change{Write: Write{Target: target, Flags: causal.Reset}}, "00000000000000" + "20" + targetHex + "0000000000000000" + "01"},
 		{&Change{Write: Write{Target: target, Late: true}}, "00000000000000" + "10" + targetHex + "0000000000000000"},
+		{&Change{Write: Write{Target: target, RefuseIfGone: true}}, "00000000000000" + "40" + targetHex + "0000000000000000"},
+		{&Change{Write: Write{Target: target, MarkIfGone: true}}, "00000000000000" + "80" + targetHex + "0000000000000000"},
 		{&ChangeReply{WriteReply: WriteReply{Object: []byte{7}}, Brief: &BriefResult{"e", 5}}, "01070000" + "10" + "0165" + "05"},
 	} {
 		b := tt.m.AppendTo(nil)

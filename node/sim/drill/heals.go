@@ -83,6 +83,11 @@ func writesDuringReplay(c *counter) {
 	if own.Deferred == 0 {
 		c.Errorf("the value %s of an unfinished merge is not marked", own.Body)
 	}
+	c.query = fmt.Sprint("?sloppy=false&timeout=", c.limits.MaxTimeout)
+	if strict := c.send(0, incrementRequest("c/2"), http.StatusNoContent); strict.Deferred > 0 {
+		c.Errorf("an operation with sloppy=false has not waited for the whole value")
+	}
+	count++
 	c.Intercept(nil)
 	c.heal()
 	c.expectHealed(count)

@@ -25,12 +25,14 @@ func intentDrills() []Drill {
 		accountDrill("kept-deadline-is-not-named", 3, func(a *account) { keptDeadlineIsNotNamed(a, 0, 2*time.Hour) }),
 		accountDrill("kept-deadline-is-not-forwarded", 3, func(a *account) { keptDeadlineIsNotNamed(a, 1, 0) }),
 		accountDrill("overwritten-deadline-stays-out", 3, overwrittenDeadlineStaysOut),
+		accountDrill("deadline-is-overwritten-in-minority", 3, deadlineIsOverwrittenInMinority),
 		accountDrill("keeper-after-deadline", 3, keeperAfterDeadline),
 		{"renewal-yields-to-own-ttl", oracle.ExactlyOnce, 3, withTTL, withInterceptionAndLongContexts},
 		accountDrill("context-is-reused", 3, contextIsReused),
 		accountDrill("context-is-reused-on-two-sides", 3, contextIsReusedOnTwoSides),
 		accountDrill("mark-outlasts-operations", 3, markOutlastsOperations),
-		accountDrill("refused-merge-is-marked", 3, refusedMergeIsMarked),
+		accountDrill("refused-merge-is-marked", 3, func(a *account) { refusedMergeIsMarked(a, correctByPut) }),
+		accountDrill("refused-merge-is-corrected", 3, func(a *account) { refusedMergeIsMarked(a, correctByOperation) }),
 		accountDrill("unkeyed-retry-outlasts-past", 3, unkeyedRetryOutlastsPast),
 		accountDrill("first-attempt-outlasts-404", 3, firstAttemptOutlasts404),
 		accountDrill("late-retry-outlasts-past", 3, lateRetryOutlastsPast),
@@ -165,6 +167,27 @@ func overwrittenDeadlineStaysOut(a *account) {
 	a.expect()
 }
 
+// deadlineIsOverwrittenInMinority is like overwrittenDeadlineStaysOut, but a read merges the writes, and none of them
+// has flags.
+func deadlineIsOverwrittenInMinority(a *account) {
+	a.create(countOf(1))
+	first := a.context(0)
+	a.write(0, a.change(a.context(0), 2), "")
+	second := a.context(0)
+	a.Wait(deliveryTime)
+	a.isolateFirst()
+	a.write(1, a.closing(first, time.Hour), "")
+	a.write(0, a.closing(second, 30*time.Minute), "")
+	a.loseRepairs()
+	a.Heal()
+	a.Wait(detectionDelay)
+	a.options.R = coordinator.QuorumAll
+	if a.Get(a.via(0)).ExpiresMs == 0 {
+		a.Errorf("the first read after the partition has no deadline")
+	}
+	a.Intercept(nil)
+}
+
 // keeperAfterDeadline goes on writing the key on one side of a partition, after it has expired on the other.
 func keeperAfterDeadline(a *account) {
 	a.create(countOf(1))
@@ -237,8 +260,9 @@ func markOutlastsOperations(a *account) {
 	a.expect(countOf(102))
 }
 
-// refusedMergeIsMarked makes the keyspace strict when two siblings have a field that does not fit its rule.
-func refusedMergeIsMarked(a *account) {
+// refusedMergeIsMarked makes the keyspace strict when two siblings have a field that does not fit its rule. correct
+// removes that field.
+func refusedMergeIsMarked(a *account, correct func(*account)) {
 	a.create(`{"count":1,"items":5}`)
 	for _, token := range []string{a.context(0), a.context(0)} {
 		put := a.put(`{"count":2,"items":5}`)
@@ -250,8 +274,17 @@ func refusedMergeIsMarked(a *account) {
 	a.Must(err)
 	a.Wait(detectionDelay)
 	a.expectMark("invalid-value")
-	a.write(0, a.change(a.context(0), 3), "")
+	correct(a)
 	a.expectMark("")
+}
+
+func correctByPut(a *account) { a.write(0, a.change(a.context(0), 3), "") }
+
+func correctByOperation(a *account) {
+	a.write(0, a.operation(`{"add":{"count":1}}`), "invalid-value")
+	removal := a.operation(countOf(4))
+	removal.Base = new(a.put(`{"count":4,"items":5}`).Value)
+	a.write(0, removal, "")
 }
 
 // unkeyedRetryOutlastsPast repeats a put without an idempotency key when the key has expired, and its object no longer

@@ -51,8 +51,8 @@ type Planned struct {
 	awaitsHistory bool
 }
 
-// storedDot returns the dot of the write's version, or zero for an operation.
-func (p Planned) storedDot(minted []causal.Version) causal.Dot {
+// StoredDot returns the dot of the write's version, or zero for an operation.
+func (p Planned) StoredDot(minted []causal.Version) causal.Dot {
 	if p.dot.Actor.IsZero() && p.dot.Counter > 0 { // a draft, numbered from 1
 		return minted[p.dot.Counter-1].Dot()
 	}
@@ -62,7 +62,7 @@ func (p Planned) storedDot(minted []causal.Version) causal.Dot {
 // Deferred returns the versions of which the client must be told that they are not merged yet: its own put or
 // delete, or the siblings without which its operation has run.
 func (p Planned) Deferred(minted []causal.Version) causal.Dots {
-	switch dot := p.storedDot(minted); {
+	switch dot := p.StoredDot(minted); {
 	case dot.Counter == 0:
 		return p.deferred
 	case p.awaitsHistory:
@@ -81,7 +81,7 @@ func (p Planned) asRetryOf(dot causal.Dot) Planned {
 // Token returns the client's next context, given the results of [causal.Object.PutBatch]. After a
 // put it stands for the value that was sent, not for the merged value, which the client has not seen.
 func (p Planned) Token(stored causal.Object, minted []causal.Version) causal.Token {
-	dot := p.storedDot(minted)
+	dot := p.StoredDot(minted)
 	if !dot.Actor.Defers() {
 		stored = stored.Without(p.leftOut(stored))
 	}

@@ -15,10 +15,11 @@ type Write struct {
 	Flags causal.WriteFlags
 	// GrowthErr, if not nil, refuses the write unless it is known not to make the value larger.
 	GrowthErr error
-	// searched are dots that are known to have no copy of the write. reusesContext means that they have another
-	// write with its context.
-	searched      causal.Dots
-	reusesContext bool
+	// RefuseIfGone and MarkIfGone apply if the value that the client has read is gone; see gone.go.
+	RefuseIfGone, MarkIfGone bool
+	// searched are dots that are known to have no copy of the write, and found is the result of that search.
+	searched causal.Dots
+	found    matches
 }
 
 // summary returns the summary of the write's version, as far as it is known before that is stored.
@@ -56,7 +57,7 @@ func (w *Write) Presearch(o causal.Object, log Log) {
 	} else if err == nil {
 		w.searched = behind
 	}
-	w.reusesContext = m.reused
+	w.found = m
 }
 
 // IsRetry reports whether o already contains an earlier attempt of w. It returns false unless w is

@@ -210,15 +210,10 @@ func clientError(ctx context.Context, k *coordinator.Snapshot, err error) error 
 		return retryable(problem.HistoryUnreachable, "earlier versions of the key may be on an unreachable node")
 	case errors.Is(err, replay.ErrHistory):
 		return fail(problem.HistoryMissing, "%s", strings.TrimPrefix(err.Error(), replay.ErrHistory.Error()+": "))
-	case isTransient(err):
+	case conflict.IsTransient(err):
 		return retryable(problem.NotReady, "the resolver is not ready on this node: "+err.Error())
 	}
 	return fail(problem.Conflict, "the active resolver fails on earlier values of the key: %v", err)
-}
-
-func isTransient(err error) bool {
-	f, ok := errors.AsType[*conflict.Failure](err)
-	return ok && f.Transient()
 }
 
 func fail(code problem.Code, format string, args ...any) error {
