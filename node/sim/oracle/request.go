@@ -34,6 +34,8 @@ type Request struct {
 	IfUnmodifiedSince, Keep string
 	// Replace is sent as X-Dynamo-Replace.
 	Replace bool
+	// IfGone, if set, is sent as X-Dynamo-If-Gone.
+	IfGone string
 	// Meta is the value's metadata.
 	Meta map[string]string
 	// RetryAge, if positive, is sent as X-Dynamo-Retry-Age.
@@ -110,6 +112,7 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 	for name, value := range map[string]string{
 		"X-Dynamo-Context": q.Context, "Idempotency-Key": q.IdempotencyKey, "X-Dynamo-TTL": q.TTL,
 		"If-Match": q.IfMatch, "If-None-Match": q.IfNoneMatch, "If-Unmodified-Since": q.IfUnmodifiedSince, "X-Dynamo-Keep": q.Keep,
+		"X-Dynamo-If-Gone": q.IfGone,
 	} {
 		if value != "" {
 			req.Header.Set(name, value)

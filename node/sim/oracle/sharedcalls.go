@@ -3,6 +3,7 @@ package oracle
 // This file has the calls of an application for a shared key. They send the same requests as the clients' methods.
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"dynamo/node/jobs"
 )
 
 const (
@@ -54,11 +57,32 @@ func (c *client) callSharedKey(ctx context.Context, k *sharedKey, s *sharedSnaps
 	}
 }
 
-// newCall begins a call with an entry of its own. It sets each of the attributes with the given probability. A call
-// that starts a value has none to keep, so it removes the attributes that it does not set.
+// callOrderedKey makes a random call of a client's method. The users write at multiples of one period, so that their
+// writes often meet.
+func (c *client) callOrderedKey(ctx context.Context, k *sharedKey, s *sharedSnapshot) {
+	period := c.w.sharedThink()
+	if !jobs.Pause(ctx, time.Duration(1+c.rng.IntN(2))*period-c.w.opts.Elapsed()%period) {
+		return
+	}
+	switch n := c.rng.IntN(100); {
+	case n < 30:
+		c.operate(ctx, k, s)
+	case n < 40:
+		c.replace(ctx, k, s)
+	case n < 55:
+		c.deleteAll(ctx, k)
+	default:
+		c.update(ctx, k, s)
+	}
+}
+
+// newCall begins a call with an entry of its own. It sets each of the attributes with the given probability. A
+// replacement removes the attributes that it does not set.
 func (c *client) newCall(k *sharedKey, name string, ca *call, setsAttribute float64) *call {
 	k.begin(ca, func() {
 		ca.label = fmt.Sprintf("#%d (%s)", ca.number, name)
+		ca.write = interval{c.w.opts.Elapsed(), unfinished}
+		ca.began = cmp.Or(ca.began, ca.write.from)
 		switch {
 		case ca.entries != nil, ca.kind == deletion:
 		case ca.kind == creation:
@@ -72,7 +96,11 @@ func (c *client) newCall(k *sharedKey, name string, ca *call, setsAttribute floa
 			if c.chance(setsAttribute) {
 				ca.sets[i], ca.gives[i] = true, own[i]
 			}
-			ca.sets[i] = ca.sets[i] || ca.kind == creation || ca.kind == replacement
+			ca.sets[i] = ca.sets[i] || ca.kind == replacement
+		}
+		if isOrdered(k.name) && c.w.opts.TTL > 0 && ca.gives[deadlineAttribute] > 0 && c.chance(0.5) {
+			ca.gives[deadlineAttribute] = shortDeadline
+			ca.ttl = (time.Duration(2+c.rng.IntN(7)) * c.w.sharedThink() / 4).Round(time.Millisecond)
 		}
 	})
 	return ca
@@ -83,6 +111,9 @@ func (c *client) newRequest(method string, ca *call, body any) Request {
 	q := Request{Method: method, IdempotencyKey: c.idempotencyKey(), Body: encode(body)}
 	if years := ca.gives[deadlineAttribute]; years > 0 {
 		q.TTL = (time.Duration(years) * year).String()
+	}
+	if ca.ttl > 0 {
+		q.TTL = ca.ttl.String()
 	}
 	if number := ca.gives[metaAttribute]; number > 0 {
 		q.Meta = map[string]string{metaName: strconv.Itoa(number)}
@@ -100,13 +131,13 @@ func (c *client) attempt(ctx context.Context, k *sharedKey, ca *call, b basis, q
 	q.Context = b.context
 	label := fmt.Sprintf("%s %s seeing %v and giving %v", k.name, ca.label, slices.Collect(ca.seen.all), ca.gives)
 	r := c.write(ctx, label, b, q)
-	k.noteMark(r.last)
+	c.w.noteMark(k, r.last)
 	k.record(r.log...)
 	return r
 }
 
 // perform sends the request of a call, and records the result. If a condition cannot be checked, it sends the
-// request again without the condition, as the clients do. They mark such a result.
+// request again without the condition, as the clients do after a partial read. They mark such a result.
 func (c *client) perform(ctx context.Context, k *sharedKey, ca *call, b basis, q Request) writeResult {
 	earlier := k.acknowledged()
 	b.hasFallback = q.isConditional() && b.context != ""
@@ -115,7 +146,7 @@ func (c *client) perform(ctx context.Context, k *sharedKey, ca *call, b basis, q
 		b.hasFallback, q.IfMatch, q.IfNoneMatch = false, "", ""
 		r = c.attempt(ctx, k, ca, b, q)
 	}
-	result := callResult{outcome: r.outcome, mayStillRun: r.mayStillRun}
+	result := callResult{outcome: r.outcome, mayStillRun: r.mayStillRun, ended: c.w.opts.Elapsed()}
 	isRevert := b.revertTo != ""
 	if isRevert && r.outcome == acknowledged && !hasReverted(r.last) {
 		result.outcome = unknown // Another attempt may have found something to change.
@@ -141,15 +172,25 @@ func (c *client) perform(ctx context.Context, k *sharedKey, ca *call, b basis, q
 // update adds an entry, and keeps the attributes that it does not set. If the key had a value, it returns the
 // snapshot for a write with the context of the response.
 func (c *client) update(ctx context.Context, k *sharedKey, s *sharedSnapshot) *sharedSnapshot {
-	for rereads := 0; !s.found(); rereads++ {
-		if _, r := c.create(ctx, k, s); !r.hasLost() || rereads == maxRereads {
-			return nil
+	for rereads := 0; s != nil; rereads++ {
+		var written *sharedSnapshot
+		var r writeResult
+		if s.found() {
+			written, r = c.changeValue(ctx, k, s)
+		} else {
+			_, r = c.create(ctx, k, s)
 		}
-		if s = c.readSharedKey(ctx, k, false); s == nil {
-			return nil
+		if !r.hasLost() || rereads == maxRereads {
+			return written
 		}
+		s = c.readSharedKey(ctx, k, false)
 	}
-	ca := c.newCall(k, "update", &call{kind: addition, view: s.view}, 0.25)
+	return nil
+}
+
+// changeValue is an update of a key with a value.
+func (c *client) changeValue(ctx context.Context, k *sharedKey, s *sharedSnapshot) (*sharedSnapshot, writeResult) {
+	ca := c.newCall(k, "update", &call{kind: addition, view: s.view, isUpdate: true, began: s.at}, 0.25)
 	q := c.putOf(ca, s.entries)
 	var keep []string
 	switch {
@@ -164,17 +205,21 @@ func (c *client) update(ctx context.Context, k *sharedKey, s *sharedSnapshot) *s
 	}
 	q.Keep = strings.Join(keep, ", ")
 	sent := c.w.opts.Elapsed()
-	r := c.perform(ctx, k, ca, s.basis, q)
+	b := s.basis
+	if isOrdered(k.name) || c.chance(0.5) { // Clients before release 0.9 do not ask for a refusal.
+		q.IfGone, b.mayBeGone = "refuse", k.mayHaveLostValue
+	}
+	r := c.perform(ctx, k, ca, b, q)
 	if r.last.outcome() != acknowledged {
-		return nil
+		return nil, r
 	}
 	next := basis{key: k.name, context: r.last.Context, at: sent, chained: true}
-	return &sharedSnapshot{entries: union(s.entries, ca.entries), view: k.viewAfter(ca), basis: next}
+	return &sharedSnapshot{entries: union(s.entries, ca.entries), view: k.viewAfter(ca), basis: next}, r
 }
 
 // create is an update of a key without a value.
 func (c *client) create(ctx context.Context, k *sharedKey, s *sharedSnapshot) (*call, writeResult) {
-	ca := c.newCall(k, "create", &call{kind: creation, view: s.view}, 0.5)
+	ca := c.newCall(k, "create", &call{kind: creation, view: s.view, isUpdate: true, began: s.at}, 0.5)
 	q := c.putOf(ca, nil)
 	q.IfNoneMatch = "*"
 	return ca, c.perform(ctx, k, ca, s.basis, q)
@@ -183,7 +228,7 @@ func (c *client) create(ctx context.Context, k *sharedKey, s *sharedSnapshot) (*
 // operate adds an entry with an operation.
 func (c *client) operate(ctx context.Context, k *sharedKey, s *sharedSnapshot) {
 	ca, b := &call{kind: addition}, basis{key: k.name}
-	if c.chance(0.5) {
+	if !isOrdered(k.name) && c.chance(0.5) {
 		ca.view, b = s.view, s.basis
 	}
 	c.newCall(k, "operation", ca, 0.15)
@@ -238,6 +283,20 @@ func (c *client) delete(ctx context.Context, k *sharedKey, s *sharedSnapshot) {
 		ca, name, b = &call{kind: deletion, isBlind: true}, "delete without a context", basis{key: k.name}
 	}
 	c.perform(ctx, k, c.newCall(k, name, ca, 0), b, Request{Method: http.MethodDelete, IdempotencyKey: c.idempotencyKey()})
+}
+
+// deleteAll deletes whatever the key has. It follows the advice for a marked response, and deletes the key again.
+func (c *client) deleteAll(ctx context.Context, k *sharedKey) {
+	ca := c.newCall(k, "delete without a context", &call{kind: deletion, isBlind: true}, 0)
+	q := Request{Method: http.MethodDelete}
+	if c.chance(0.3) {
+		q.IfMatch, q.IdempotencyKey = "*", c.idempotencyKey()
+	}
+	r := c.attempt(ctx, k, ca, basis{key: k.name}, q)
+	if r.last.Inexact == concurrentDelete {
+		c.attempt(ctx, k, ca, basis{key: k.name}, Request{Method: http.MethodDelete})
+	}
+	k.finish(ca, callResult{outcome: r.outcome, ended: c.w.opts.Elapsed()})
 }
 
 // revert returns to the first value. Each revert has its own time, or it would count as a retry.

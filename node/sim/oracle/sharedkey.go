@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -16,7 +17,8 @@ import (
 )
 
 const (
-	sharedPrefix = "shared-"
+	sharedPrefix  = "shared-"
+	orderedPrefix = sharedPrefix + "ordered-"
 	// Each shared key has sharedUsers clients, which take sharedSteps steps each. Its history is short, so that the
 	// report of a violation can be read.
 	sharedUsers, sharedSteps = 3, 4
@@ -33,12 +35,15 @@ type sharedKey struct {
 	// first, if not nil, is a creation that was the key's only call at the time firstAt. Reverts return to it.
 	first   *call
 	firstAt time.Time
-	// isClosed ends the calls and the checks. It is set by a violation, by siblings, and by the mark of a lost delete.
+	// isClosed ends the calls and the checks. It is set by a violation, by siblings, by the mark of a lost delete
+	// unless the key is ordered, and by a fault if it is.
 	isClosed atomic.Bool
 	sharedLedger
 }
 
 func isShared(key string) bool { return strings.HasPrefix(key, sharedPrefix) }
+
+func isOrdered(key string) bool { return strings.HasPrefix(key, orderedPrefix) }
 
 // sharedSnapshot is a value of a shared key that a client holds.
 type sharedSnapshot struct {
@@ -59,10 +64,17 @@ func (w *Workload) runSharedKeys(ctx context.Context) {
 		users = append(users, w.newClient(firstSharedUser+i, w.opts.Mix, w.active))
 	}
 	for ctx.Err() == nil {
-		k := &sharedKey{name: fmt.Sprint(sharedPrefix, len(w.sharedKeys)), began: w.opts.Elapsed()}
+		prefix, mix := sharedPrefix, w.opts.Mix
+		if w.opts.Healthy() && !w.opts.FewPrimaries && users[0].chance(mix.OrderedKeys) {
+			prefix, mix = orderedPrefix, Mix{Batches: mix.Batches} // Without a fault, the clients repeat no request.
+		}
+		for _, c := range users {
+			c.mix = mix
+		}
+		k := &sharedKey{name: fmt.Sprint(prefix, len(w.sharedKeys)), began: w.opts.Elapsed()}
 		w.sharedKeys = append(w.sharedKeys, k)
 		w.count(func(s *Stats) { s.SideKeys++ })
-		if users[0].chance(0.6) { // Otherwise the users compete for the creation.
+		if !isOrdered(k.name) && users[0].chance(0.6) { // Otherwise the users compete for the creation.
 			users[0].createFirstValue(ctx, k)
 		}
 		var wg sync.WaitGroup
@@ -99,7 +111,11 @@ func (c *client) useSharedKey(ctx context.Context, k *sharedKey) {
 			continue
 		}
 		steps--
-		if s := c.readSharedKey(ctx, k, false); s != nil && c.sleep(ctx, c.w.sharedThink()) {
+		switch s := c.readSharedKey(ctx, k, false); {
+		case s == nil:
+		case isOrdered(k.name):
+			c.callOrderedKey(ctx, k, s)
+		case c.sleep(ctx, c.w.sharedThink()):
 			c.callSharedKey(ctx, k, s)
 		}
 	}
@@ -123,7 +139,10 @@ func (c *client) tryReadSharedKey(ctx context.Context, k *sharedKey, converged b
 		return nil, 0
 	}
 	r := e.response
-	k.noteMark(r)
+	w.noteMark(k, r)
+	if isOrdered(k.name) && !w.opts.Healthy() {
+		k.isClosed.Store(true)
+	}
 	if r.Status == http.StatusMultipleChoices { // checkResponse decides whether a fault explains that.
 		k.isClosed.Store(true)
 	}
@@ -136,8 +155,13 @@ func (c *client) tryReadSharedKey(ctx context.Context, k *sharedKey, converged b
 	s := &sharedSnapshot{basis: e.nextBasis(), read: r}
 	o, err := w.observe(r)
 	o.required, o.trustsVotes = required, !w.opts.MayConflict()
-	if err == nil {
-		s.entries = o.entries
+	o.during = interval{e.at, w.opts.Elapsed()}
+	s.entries = o.entries
+	switch {
+	case err != nil:
+	case isOrdered(k.name):
+		err = w.checkOrderedRead(k, o, r.Inexact)
+	default:
 		s.view, err = k.explain(o)
 	}
 	k.record(fmt.Sprintf("%v %s: %v, attributes %v", &e, r.Inexact, o.entries, o.attributes))
@@ -151,9 +175,24 @@ func (c *client) tryReadSharedKey(ctx context.Context, k *sharedKey, converged b
 	return nil, r.Status
 }
 
-// noteMark closes the key if a response says that a delete has been lost.
-func (k *sharedKey) noteMark(r Response) {
-	if r.Inexact == concurrentDelete {
+// checkOrderedRead checks a read of an ordered key. A mark excuses that read, but no later one.
+func (w *Workload) checkOrderedRead(k *sharedKey, o observation, mark string) error {
+	isExcused, err := k.checkOrder(o)
+	if err != nil && mark != "" {
+		isExcused, err = true, nil
+	}
+	w.count(func(s *Stats) {
+		s.OrderedReads++
+		if isExcused {
+			s.ExcusedReads++
+		}
+	})
+	return err
+}
+
+// noteMark closes a key that is not ordered if a response says that the resolver could not merge a delete.
+func (w *Workload) noteMark(k *sharedKey, r Response) {
+	if r.Inexact == concurrentDelete && w.opts.DeletesConflict && !isOrdered(k.name) {
 		k.isClosed.Store(true)
 	}
 }
@@ -182,7 +221,8 @@ func (w *Workload) observe(r Response) (o observation, err error) {
 		return o, fmt.Errorf("the key has the empty value %s, which no call has written", r.Body)
 	}
 	if !r.Expires.IsZero() {
-		o.attributes[deadlineAttribute] = int(math.Round(float64(r.Expires.Sub(w.opts.Now())) / float64(year)))
+		years := int(math.Round(float64(r.Expires.Sub(w.opts.Now())) / float64(year)))
+		o.attributes[deadlineAttribute] = cmp.Or(years, shortDeadline)
 	}
 	if len(r.Meta) > 0 {
 		o.attributes[metaAttribute], err = strconv.Atoi(r.Meta[metaName])

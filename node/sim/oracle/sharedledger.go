@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // callKind is the effect that an application expects of a call.
@@ -52,7 +53,19 @@ type call struct {
 	outcome outcome
 	// isVoted is set if the call was acknowledged with a condition, and without a mark.
 	isVoted bool
+
+	// The remaining fields serve ordered keys. isUpdate is set if the call would start a missing key with the
+	// initial value.
+	isUpdate bool
+	// began is the time of the call's read, if it has one, and write the period of its other requests.
+	began time.Duration
+	write interval
+	// ttl is 0 unless the call gives a shortDeadline.
+	ttl time.Duration
 }
+
+// span returns the period of all requests of the call.
+func (c *call) span() interval { return interval{c.began, c.write.to} }
 
 func (c *call) isReset() bool { return c.kind == replacement || c.kind == deletion }
 
@@ -115,12 +128,14 @@ type callResult struct {
 	mayStillRun bool
 	// alsoSeen holds calls that the node must have found when it applied this one.
 	alsoSeen set
+	ended    time.Duration
 }
 
 func (l *sharedLedger) finish(c *call, r callResult) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c.outcome, c.isVoted = r.outcome, r.isVoted
+	c.write.to = r.ended
 	c.seen = c.seen.union(l.withSeen(r.alsoSeen))
 	if c.isBlind && !r.mayStillRun {
 		c.latest = len(l.calls)
@@ -163,6 +178,7 @@ func (l *sharedLedger) withSeen(numbers set) set {
 type observation struct {
 	entries    map[int]int
 	attributes attributes
+	during     interval
 	// required holds the calls that the read must reflect.
 	required set
 	// trustsVotes is set unless a fault may have made the primaries forget a vote.
@@ -297,8 +313,8 @@ func (l *sharedLedger) checkAttributes(o observation, seen set) error {
 			}
 		}
 		isSource := func(c *call) bool {
-			// After a delete, an operation starts a value without attributes.
-			givesIt := (c.sets[i] || c.kind == deletion) && c.gives[i] == o.attributes[i]
+			// After a delete, a creation or an operation starts a value without attributes.
+			givesIt := (c.sets[i] || c.kind == deletion || c.kind == creation) && c.gives[i] == o.attributes[i]
 			return givesIt && c.outcome != refused && !overwritten.has(c.number)
 		}
 		wasNeverSet := setters.empty() && o.attributes[i] == 0
@@ -316,6 +332,13 @@ func (l *sharedLedger) mayBeDeleted(c *call) bool {
 
 // first returns the first call of a set that is not empty.
 func (l *sharedLedger) first(numbers set) *call { return l.call(slices.Collect(numbers.all)[0]) }
+
+// mayHaveLostValue reports whether a call may have deleted or replaced a value, or may have let one expire.
+func (l *sharedLedger) mayHaveLostValue() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.calls, func(c *call) bool { return (c.isReset() || c.ttl > 0) && c.outcome != refused })
+}
 
 // hasDeletion reports whether a deletion may have taken effect.
 func (l *sharedLedger) hasDeletion() bool {

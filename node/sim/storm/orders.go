@@ -82,6 +82,7 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		o.PaddingBytes = paddingBytes
 	}
 	o.SharedKeys = drawsSharedKeys(r.plan)
+	o.OrderedKeys = 0.5
 	setup := oracle.Setup
 	if r.usesMerge3() {
 		setup = oracle.SetupMerge3

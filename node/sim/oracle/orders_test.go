@@ -1,0 +1,70 @@
+package oracle
+
+import (
+	"testing"
+	"time"
+)
+
+func TestOrders(t *testing.T) {
+	type entries = map[int]int
+	// at returns a call that reads at one time, and whose write takes one unit from another.
+	at := func(read, written time.Duration, c call) call {
+		c.began, c.write, c.outcome = read, interval{written, written + 1}, acknowledged
+		return c
+	}
+	first := at(0, 0, call{kind: replacement})
+	lateUpdate := at(10, 50, call{isUpdate: true, gives: attributes{7, 0}})
+	for _, tc := range []struct {
+		name         string
+		calls        []call
+		right, wrong []observation
+	}{
+		{
+			"an update around a delete",
+			[]call{first, lateUpdate, at(20, 20, call{kind: deletion})},
+			[]observation{{}, {entries: entries{0: 100, 2: 1}, attributes: attributes{7, 0}}},
+			[]observation{{entries: entries{2: 1}, attributes: attributes{7, 0}}, {entries: entries{1: 1, 2: 1}, attributes: attributes{7, 0}}},
+		},
+		{
+			"an update around a replacement",
+			[]call{first, lateUpdate, at(20, 20, call{kind: replacement})},
+			[]observation{{entries: entries{3: 1}}, {entries: entries{2: 1, 3: 1}, attributes: attributes{7, 0}}},
+			[]observation{{entries: entries{2: 1, 3: 1}}, {entries: entries{3: 1}, attributes: attributes{7, 0}}},
+		},
+		{
+			"an update around an expiry",
+			[]call{first, lateUpdate, at(20, 20, call{gives: attributes{shortDeadline, 0}, ttl: 10})},
+			[]observation{{}, {entries: entries{0: 100, 2: 1}, attributes: attributes{7, 0}}},
+			[]observation{
+				{entries: entries{1: 1, 2: 1}, attributes: attributes{7, 0}},
+				{entries: entries{1: 1, 2: 1, 3: 1}, attributes: attributes{shortDeadline, 0}},
+			},
+		},
+		{
+			"a creation beside a TTL",
+			[]call{at(0, 0, call{kind: creation, isUpdate: true}), at(0, 0, call{gives: attributes{7, 0}})},
+			[]observation{{entries: entries{0: 100, 1: 1, 2: 1}, attributes: attributes{7, 0}}},
+			[]observation{{entries: entries{0: 100, 1: 1, 2: 1}}},
+		},
+		{
+			"an operation after a delete",
+			[]call{first, at(10, 10, call{kind: deletion}), at(20, 20, call{})},
+			[]observation{{entries: entries{3: 1}}},
+			[]observation{{}, {entries: entries{1: 1, 3: 1}}},
+		},
+	} {
+		var l sharedLedger
+		for i, c := range tc.calls {
+			c.number = i + 1
+			l.calls = append(l.calls, &c)
+		}
+		for isRight, reads := range map[bool][]observation{true: tc.right, false: tc.wrong} {
+			for _, o := range reads {
+				o.during = interval{100, 101}
+				if isExcused, err := l.checkOrder(o); isExcused || (err == nil) != isRight {
+					t.Errorf("%s: %v with %v: got %v, want a right state: %t", tc.name, o.entries, o.attributes, err, isRight)
+				}
+			}
+		}
+	}
+}
