@@ -184,11 +184,30 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		}
 		node.ServeHTTP(w, r)
 	case "unconditional":
-		if r.Header.Get("If-None-Match") != "" || r.Header.Get("X-Dynamo-Replace") != "" {
+		if hasCondition(r) || r.Header.Get("X-Dynamo-Replace") != "" {
 			refuse(w, http.StatusBadRequest, "not a plain write")
 			return
 		}
 		node.ServeHTTP(w, r)
+	case "with-condition", "without-condition":
+		if hasCondition(r) != (fault == "with-condition") {
+			refuse(w, http.StatusBadRequest, "not a write "+fault)
+			return
+		}
+		node.ServeHTTP(w, r)
+	case "quorum-read":
+		if r.URL.Query().Get("r") != "quorum" {
+			refuse(w, http.StatusBadRequest, "not a read of a majority")
+			return
+		}
+		node.ServeHTTP(w, r)
+	case "deleted", "deleted-lose": // another client deletes the key first
+		other := httptest.NewRequestWithContext(r.Context(), http.MethodDelete, r.RequestURI, nil)
+		other.Host = r.Host
+		other.Header.Set("Authorization", authorization)
+		node.ServeHTTP(httptest.NewRecorder(), other)
+		_, then, _ := strings.Cut(fault, "-")
+		p.inject(then, node, w, r)
 	case "413":
 		refuse(w, http.StatusRequestEntityTooLarge, "too_large")
 	case "line-errors":
@@ -258,6 +277,10 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 	default:
 		injectIntoWatch(fault, node, w, r)
 	}
+}
+
+func hasCondition(r *http.Request) bool {
+	return r.Header.Get("If-Match") != "" || r.Header.Get("If-None-Match") != ""
 }
 
 func describeAge(r *http.Request) string {
