@@ -24,3 +24,24 @@ test('each write of a batch is safe if the browser resends it', async (t) => {
   await assert.rejects(batch, ({ results }) => results[0].error.maybeStored && results[5].error.maybeStored);
   assert.match(lines.map((line) => line.idempotency_key ?? '-').join(' '), /^(\S+)\/1 \1\/2 \S{3,}\/3 own - -$/);
 });
+
+for (const [name, maybe_stored, wantCalls, wantRetry] of [
+  ['runs again if the refusal rules out a resent request', false, 2, false],
+  ['is retried if the refusal may be that of a resent request', undefined, 1, true],
+]) {
+  test(`an update ${name}`, async (t) => {
+    const retries = [];
+    t.mock.method(globalThis, 'fetch', async (_, request) => {
+      const headers = { 'x-dynamo-node': 'n1', 'x-dynamo-context': 'Ag' };
+      if (request.method === 'GET') return new Response('1', { headers });
+      retries.push(request.headers.has('x-dynamo-retry-age'));
+      if (retries.length > 1) return new Response(null, { status: 204, headers });
+      headers['content-type'] = 'application/problem+json';
+      return Response.json({ code: 'stale_context', maybe_stored }, { status: 409, headers });
+    });
+    const change = t.mock.fn(() => '2');
+    await new Client({ endpoints: ['http://127.0.0.1:1'] }).update('ks', 'k', change);
+    assert.equal(change.mock.callCount(), wantCalls);
+    assert.deepEqual(retries, [false, wantRetry]);
+  });
+}
