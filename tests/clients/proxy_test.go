@@ -50,6 +50,10 @@ func startProxy(t *testing.T, c *testcluster.Cluster, awaitKill func()) *proxy {
 				refuse(w, http.StatusServiceUnavailable, "not_ready")
 				return
 			}
+			if r.URL.Path == "/readyz" {
+				node.ServeHTTP(w, r)
+				return
+			}
 			if via, rest, _ := strings.Cut(r.URL.Path[1:], "/"); via != "v1" {
 				r.URL.Path = "/" + rest
 				delay(via, node, w, r)
