@@ -23,12 +23,8 @@ var (
 	timedRounds = flag.Int("rounds", 5, "number of turns of each resolver in each load, with -binary")
 )
 
-const (
-	// turnCPU is the least CPU time that the nodes spend in a turn.
-	turnCPU = 60 * time.Millisecond
-	// turnPause lets the third replica finish the last write of a turn.
-	turnPause = 5 * time.Millisecond
-)
+// turnCPU is the least CPU time that the nodes spend in a turn.
+const turnCPU = 60 * time.Millisecond
 
 // TestResolverTime prints a table of docs/reference/benchmarks.md: the CPU time of three real nodes for the loads
 // of TestResolverCosts, as a multiple of that in a keyspace without a resolver.
@@ -72,14 +68,7 @@ func startTimedCluster(t *testing.T, resolvers []cartResolver) *timedCluster {
 		assert.OK(t, os.WriteFile(path, r.content, 0o600))
 		c.command("resolver", "upload", r.name, path, "--create")
 	}
-	testcluster.Eventually(t, "the nodes have finished their checks of the resolvers", func() error {
-		before := c.cpu()
-		time.Sleep(time.Second)
-		if used := c.cpu() - before; used > 100*time.Millisecond {
-			return fmt.Errorf("they use %s of CPU time a second", used)
-		}
-		return nil
-	})
+	c.awaitIdle(time.Second) // the nodes compile and check the resolvers in the background
 	for _, n := range c.Nodes {
 		conn, err := net.Dial("tcp", n.HTTP)
 		assert.OK(t, err)
@@ -129,8 +118,23 @@ func (c *timedCluster) turn(s *shopper, l cartLoad) float64 {
 	for ; steps == 0 || c.cpu()-before < turnCPU; steps++ {
 		l.step(s)
 	}
-	time.Sleep(turnPause)
+	c.awaitIdle(5 * time.Millisecond) // the third replica may still be writing
 	return (c.cpu() - before).Seconds() / float64(steps)
+}
+
+// awaitIdle waits until the nodes have used less than a tenth of a core during one window.
+func (c *timedCluster) awaitIdle(window time.Duration) {
+	deadline, before := time.Now().Add(testcluster.Timeout), c.cpu()
+	for now := range time.Tick(window) {
+		used := c.cpu() - before
+		if used < window/10 {
+			return
+		}
+		if now.After(deadline) {
+			c.t.Fatalf("the nodes still use %s of CPU time in %s", used, window)
+		}
+		before += used
+	}
 }
 
 // cpu returns the CPU time of all nodes. /proc has it only in steps of 10 ms, so it reads the processes' clocks.
