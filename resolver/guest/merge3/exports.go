@@ -8,4 +8,9 @@ package merge3
 func marker() {}
 
 //go:wasmexport dynamo_validates_v1
-func validatesV1() uint32 { return validates }
+func validatesV1() uint32 {
+	if validator == nil {
+		return 0
+	}
+	return 1
+}
