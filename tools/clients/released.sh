@@ -37,6 +37,9 @@ test_release() {
 		git archive "$2" ':(glob)client/*_test.go' | tar -x -C "$tree"
 		;;
 	esac
+	case $1 in
+	0.7 | 0.8) cp tests/clients/silent_test.go "$tree/tests/clients" ;; # it then uses their drivers
+	esac
 	changes=$PWD/tools/clients/released/$1.patch
 	if [ -f "$changes" ]; then
 		git -C "$tree" apply --unidiff-zero "$changes"
