@@ -63,10 +63,10 @@ declare namespace Dynamo {
   type Merge3<T> = (base: T | undefined, older: T, newer: T) => Result<T> | typeof DELETE
 
   /**
-   * A constant `merge3` with the property `validate`, which throws or returns false for an invalid value, and must not
+   * A constant `merge3` with the property `validate`, which throws for an invalid value, returns nothing, and must not
    * modify it. A function declaration needs only `Merge3`, and takes the property by assignment.
    */
-  type ValidatedMerge3<T> = Merge3<T> & { validate?(value: T): unknown }
+  type ValidatedMerge3<T> = Merge3<T> & { validate?(value: T): void | undefined }
 
   /** The export `merge`. If it throws, readers get all siblings. */
   type Merge<T> = (values: T[], about: MergeInfo<T>) => Result<T> | typeof DELETE

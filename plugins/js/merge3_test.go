@@ -63,11 +63,16 @@ func TestMerge3(t *testing.T) {
 func TestValidate(t *testing.T) {
 	r := newRuntime(t)
 	const merge3 = "export const merge3 = (base, older, newer) => newer\n"
+	const hasResult = "validate must return nothing"
 	for name, c := range map[string]struct{ validate, value, refusal string }{
 		"returns nothing":   {"v => {}", `{"n":1}`, ""},
-		"returns the value": {"v => v", `0`, ""},
-		"byte order mark":   {"v => v.n === 1", "\ufeff" + `{"n":1}`, ""},
-		"returns false":     {"v => v.n > 1", `{"n":1}`, "validate returned false"},
+		"returns the value": {"v => v", `0`, hasResult},
+		"returns null":      {"v => v.n && v.n > 0", `{"n":null}`, hasResult},
+		"returns NaN":       {"v => +v.n", `{}`, hasResult},
+		"returns an error":  {"v => new Error('negative')", `{}`, hasResult},
+		"returns a message": {"v => 'negative'", `{}`, hasResult},
+		"byte order mark":   {"v => { if (v.n !== 1) throw new Error('not 1') }", "\ufeff" + `{"n":1}`, ""},
+		"returns false":     {"v => v.n > 1", `{"n":1}`, hasResult},
 		"throws":            {"v => { throw new Error('too few') }", `{}`, "too few"},
 		"async":             {"async v => { throw new Error('unseen') }", `{}`, "validate is async"},
 		"not JSON":          {"v => {}", `{"n":`, "value:1:"},
@@ -79,8 +84,14 @@ func TestValidate(t *testing.T) {
 			t.Errorf("%s: got %v, want the refusal %q", name, err, c.refusal)
 		}
 	}
-	for validate, want := range map[string]string{"{}": "must be a function", "v => typo(v)": "typo is not defined"} {
-		if _, err := load(t, r, merge3+"merge3.validate = "+validate); err == nil || !strings.Contains(err.Error(), want) {
+	const samples = "export const samples = [{ n: 1 }, { n: 2 }]\n"
+	for validate, want := range map[string]string{
+		"{}":                          "must be a function",
+		"v => typo(v)":                "typo is not defined",
+		"v => v.n && v.n > 0":         hasResult,
+		"v => ({ success: v.n > 0 })": hasResult,
+	} {
+		if _, err := load(t, r, merge3+samples+"merge3.validate = "+validate); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", validate, err, want)
 		}
 	}
