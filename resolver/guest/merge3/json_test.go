@@ -61,7 +61,7 @@ func TestJSON(t *testing.T) {
 		if !r.New {
 			r.Ancestor = new(sibling(c.base, 0))
 		}
-		result, err := overJSON(mergeCarts, newDecoder(validateCart)).resolve(r)
+		result, err := overJSON(mergeCarts, newValidatingDecoder(validateCart)).resolve(r)
 		got := result.String()
 		if _, value, ok := result.Value(); ok {
 			got = string(value)
@@ -93,6 +93,24 @@ func TestExplicitZeroIsNotEmpty(t *testing.T) {
 	} {
 		if got := isEmpty(reflect.ValueOf(c.value)); got != c.want {
 			t.Errorf("%s: got %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+func TestNull(t *testing.T) {
+	accepts := func(_ any, err error) bool { return err == nil }
+	for _, text := range []string{"null", "\ufeff null\r\n"} {
+		null := []byte(text)
+		for name, c := range map[string]struct{ got, want bool }{
+			"struct":                    {accepts(newValidatingDecoder(validateCart)(null)), false},
+			"number":                    {accepts(newValidatingDecoder[int](nil)(null)), false},
+			"pointer":                   {accepts(newValidatingDecoder[*cart](nil)(null)), true},
+			"slice":                     {accepts(newValidatingDecoder[[]int](nil)(null)), true},
+			"struct without validation": {accepts(newDecoder[cart]()(null)), true},
+		} {
+			if c.got != c.want {
+				t.Errorf("%s: accepts %q: got %t, want %t", name, text, c.got, c.want)
+			}
 		}
 	}
 }
