@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -153,16 +154,33 @@ func TestUpRefusesTakenAddresses(t *testing.T) {
 }
 
 func TestSignals(t *testing.T) {
-	for count, want := range []string{"", "stop ", "stop abort "} {
-		signals := make(chan os.Signal, 2)
-		for range count {
+	steppingClock := func(step time.Duration) func() time.Time {
+		now := time.Unix(0, 0)
+		return func() time.Time {
+			now = now.Add(step)
+			return now
+		}
+	}
+	for _, c := range []struct {
+		count    int
+		interval time.Duration
+		want     string
+	}{
+		{0, time.Second, ""},
+		{1, time.Second, "stop "},
+		{2, time.Second, "stop abort "},
+		{2, time.Millisecond, "stop "},
+		{3, duplicateSignalWindow / 2, "stop abort "},
+	} {
+		signals := make(chan os.Signal, c.count)
+		for range c.count {
 			signals <- os.Interrupt
 		}
 		close(signals)
 		var got string
-		handleSignals(signals, &hangup{}, func() { got += "stop " }, func() { got += "abort " })
-		if got != want {
-			t.Errorf("%d signals: %q, want %q", count, got, want)
+		handleSignals(signals, &hangup{}, steppingClock(c.interval), func() { got += "stop " }, func() { got += "abort " })
+		if got != c.want {
+			t.Errorf("%d signals, %v apart: %q, want %q", c.count, c.interval, got, c.want)
 		}
 	}
 	for _, c := range []struct {
@@ -178,7 +196,7 @@ func TestSignals(t *testing.T) {
 		if c.reloads {
 			onReload(context.WithValue(t.Context(), hangupKey{}, h), func() { got += "reload " })
 		}
-		handleSignals(signals, h, func() { got += "stop " }, func() { got += "abort " })
+		handleSignals(signals, h, steppingClock(time.Second), func() { got += "stop " }, func() { got += "abort " })
 		if got != c.want {
 			t.Errorf("reloads=%t, closed=%t: got %q, want %q", c.reloads, c.closed, got, c.want)
 		}
