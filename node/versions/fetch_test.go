@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,4 +106,26 @@ func TestStartupRetriesFetch(t *testing.T) {
 			t.Errorf("the node boots without the module; n2 was asked %d times", asked)
 		}
 	})
+}
+
+func TestOnlyFailedLoadWarns(t *testing.T) {
+	for delay, want := range map[time.Duration]string{0: "level=WARN", 2 * loadTimeout: "level=INFO"} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t)
+			module := selectingModule(0)
+			sha := sha256.Sum256(module)
+			assert.OK(t, f.upload(t, module))
+			assert.OK(t, errors.Join(f.settings.Merger.Forget(t.Context(), sha), f.blobs.DeleteModule(sha)))
+			f.others.answers["n2"] = func(ctx context.Context, _ wire.Message) (wire.Message, error) {
+				jobs.Pause(ctx, delay)
+				return &wire.ModuleReply{}, nil
+			}
+			var log strings.Builder
+			f.settings.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			f.LoadActive(t.Context(), false)
+			if !strings.Contains(log.String(), want) {
+				t.Errorf("fetch of %v: got the log %q, want %s", delay, log.String(), want)
+			}
+		})
+	}
 }

@@ -162,7 +162,12 @@ func (r *Resolvers) LoadActive(ctx context.Context, booting bool) {
 				for booting && err != nil && resolver.CodeOf(err) == "" && jobs.Pause(limited, loadRetry) {
 					_, err = r.settings.Merger.Load(ctx, b.SHA256)
 				}
-				if err != nil {
+				switch {
+				case err == nil:
+				case errors.Is(err, ctx.Err()):
+					// Only the wait has ended. On a busy machine, a compilation often takes longer.
+					r.settings.Logger.Info("resolver is still loading", "keyspace", ks.Name)
+				default:
 					r.settings.Logger.Warn("resolver not loaded yet", "keyspace", ks.Name, "err", err)
 				}
 			})
