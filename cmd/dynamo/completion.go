@@ -126,7 +126,7 @@ func argumentCandidates(c *cobra.Command, args []string, prefix string) ([]strin
 		return fetchNames(c, memberNames), noFiles
 	case word == "DIR":
 		return nil, cobra.ShellCompDirectiveFilterDirs
-	case word == "SIBLING...":
+	case strings.HasPrefix(word, "SIBLING"):
 		return nil, cobra.ShellCompDirectiveDefault
 	case strings.HasPrefix(word, "FILE"):
 		if !strings.Contains(word, "builtin:") {

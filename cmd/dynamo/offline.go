@@ -74,7 +74,7 @@ func warn(stderr io.Writer, warnings []string) {
 func withResolver(ctx context.Context, stderr io.Writer, file string, configuration []byte, limits resolver.Limits, use func(m resolverfile.Loaded) error) error {
 	logger := slog.New(slog.NewTextHandler(stderr, nil))
 	return resolverfile.With(ctx, logger, file, configuration, limits, func(m resolverfile.Loaded) error {
-		warn(stderr, m.Info().Warnings)
+		warn(stderr, versions.ModuleWarnings(m.Module))
 		return use(m)
 	})
 }

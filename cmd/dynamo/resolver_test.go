@@ -72,12 +72,25 @@ func TestUploadCreatesKeyspace(t *testing.T) {
 			}
 			respondWith(`{}`)(w, r)
 		},
-		"PUT /v1/keyspaces/ks/resolver": respondWith(`{"sha256":"feed","version":1}`),
+		"PUT /v1/keyspaces/ks/resolver": func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Query().Get("check") == "same" {
+				http.Error(w, "the results differ", http.StatusUnprocessableEntity)
+				return
+			}
+			respondWith(`{"sha256":"feed","version":1}`)(w, r)
+		},
 	})
 	for _, isNew := range []bool{true, false} {
 		code, out, errs := n.cli(t, "resolver", "upload", "ks", "builtin:cart", "--create")
 		if code != 0 || !strings.Contains(out, "feed") || strings.Contains(errs, "created") != isNew {
 			t.Errorf("new keyspace: %t: exit %d\n%s%s", isNew, code, out, errs)
+		}
+	}
+	created.Store(false)
+	for _, isNew := range []bool{true, false} {
+		code, _, errs := n.cli(t, "resolver", "upload", "ks", "builtin:cart", "--create", "--check", "same")
+		if code != 1 || strings.Contains(errs, "keyspace ks remains, and has no resolver") != isNew {
+			t.Errorf("refused upload, new keyspace: %t: exit %d\n%s", isNew, code, errs)
 		}
 	}
 	if code, _, errs := n.cli(t, "resolver", "upload", "typo", "builtin:cart"); code == 0 || !strings.Contains(errs, "--create") {

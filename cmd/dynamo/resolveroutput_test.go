@@ -162,3 +162,25 @@ func TestAuthorSeesResolverRun(t *testing.T) {
 		}
 	}
 }
+
+func TestExportedValidateGetsWarning(t *testing.T) {
+	requireScripts(t)
+	c := testcluster.New(t, testcluster.Config{Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 1)})
+	c.Start()
+	c.WaitReady()
+	const exported = printingScript + "\nexport function validate(doc) {}\n"
+	const line = "merge3.validate = validate"
+	for script, wantWarning := range map[string]bool{exported: true, exported + line: false} {
+		file := writeFile(t, "merge.js", script)
+		for _, args := range [][]string{
+			{"resolver", "check", file},
+			{"resolver", "upload", "counts", file, "--create", "--endpoint", c.Node("n1").URL()},
+		} {
+			code, out, errs := cli(t, args...)
+			if code != 0 || strings.Contains(errs, line) != wantWarning {
+				t.Errorf("%s: exit %d, want a warning: %t\n%s", args[1], code, wantWarning, errs)
+			}
+			expectMatches(t, out, fmt.Sprintf(`size +%d bytes`, len(script)))
+		}
+	}
+}

@@ -122,12 +122,14 @@ func flagError(c *cobra.Command, err error) error {
 	return usageError{err}
 }
 
-// unknownFlagAdvice returns the next step if an unknown flag may be meant as an argument, or "".
+// unknownFlagAdvice returns the next step if an unknown flag may be meant as another flag or as an argument, or "".
 func unknownFlagAdvice(c *cobra.Command, e *pflag.NotExistError) string {
 	names := positional(c.Use)
 	given := c.Flags().NArg() // the arguments before the flag
 	isFileFlag := e.GetSpecifiedShortnames() == "f" || e.GetSpecifiedName() == "file"
 	switch {
+	case e.GetSpecifiedName() == "base" && c.Flags().Lookup("ancestor") != nil:
+		return "did you mean --ancestor?"
 	case given >= len(names):
 		return ""
 	case isFileFlag && strings.Contains(c.Use, "FILE"):

@@ -32,6 +32,8 @@ func TestMistakesNameTheNextStep(t *testing.T) {
 		"resolver upload ks -f merge.js":      "FILE is an argument",
 		"import ks --file a.csv":              "FILE is an argument",
 		"resolver test merge.js":              `"dynamo resolver check" or "dynamo resolver run"?`,
+		"resolver run merge.js a --new":       "SIBLING SIBLING...",
+		"resolver run merge.js a b --base o":  "did you mean --ancestor?",
 		"resolver init go poll":               `"dynamo resolver new"?`,
 		"config validate a.yaml":              `"dynamo config check"?`,
 		"config check -f missing.yaml":        "no such file",

@@ -15,17 +15,17 @@ import (
 func TestKindOfCurrentEngines(t *testing.T) {
 	rules, _ := plugins.Module(rulesModule)
 	cart, _ := plugins.Module("cart")
-	if got := kindOf(rules, []byte(`"sum"`)); got != schema.KindRules {
+	if got := KindOf(rules, []byte(`"sum"`)); got != schema.KindRules {
 		t.Errorf("json-merge with a configuration: got %s", got)
 	}
-	if got := kindOf(cart, []byte(`"sum"`)); got != schema.KindModule {
+	if got := KindOf(cart, []byte(`"sum"`)); got != schema.KindModule {
 		t.Errorf("another module with a configuration: got %s", got)
 	}
 	engine, err := js.Engine()
 	if err != nil {
 		t.Skip(err)
 	}
-	if got := kindOf(engine, []byte("export function merge() {}")); got != schema.KindScript {
+	if got := KindOf(engine, []byte("export function merge() {}")); got != schema.KindScript {
 		t.Errorf("the JavaScript engine: got %s", got)
 	}
 }
