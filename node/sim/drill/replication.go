@@ -348,3 +348,22 @@ func laggingNodeReplacesWrite(s *stage) {
 		s.Expect(notes, key, "new", "sibling")
 	}
 }
+
+func withFiveSummaries(o *sim.Options) { o.SummaryBytes = 400 }
+
+// summariesRunOut gives a sibling to more keys than the stores have summaries for.
+func summariesRunOut(s *stage) {
+	const keys = 10
+	for i := range keys {
+		s.Put(sim.Call{Via: "n1", Keyspace: notes, Key: fmt.Sprint(i), Value: "a"})
+	}
+	s.Stop(s.IDs...) // a record in memory needs no summary
+	s.StartAll()
+	s.Wait(detectionDelay)
+	for i := range keys {
+		s.Put(sim.Call{Via: "n2", Keyspace: notes, Key: fmt.Sprint(i), Value: "b"})
+	}
+	for i := range keys {
+		s.Expect(notes, fmt.Sprint(i), "a", "b")
+	}
+}
