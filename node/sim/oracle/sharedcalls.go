@@ -66,13 +66,23 @@ func (c *client) callOrderedKey(ctx context.Context, k *sharedKey, s *sharedSnap
 	}
 	switch n := c.rng.IntN(100); {
 	case n < 30:
-		c.operate(ctx, k, s)
+		c.operate(ctx, k, nil)
 	case n < 40:
 		c.replace(ctx, k, s)
 	case n < 55:
 		c.deleteAll(ctx, k)
 	default:
 		c.update(ctx, k, s)
+	}
+}
+
+// reactToMark follows a read that may show a lost delete. A write with its context would accept the value, and end the
+// mark. So the client sends none: an operation must keep the mark, and after a delete the key must be exact again.
+func (c *client) reactToMark(ctx context.Context, k *sharedKey) {
+	if c.chance(0.5) {
+		c.operate(ctx, k, nil)
+	} else {
+		c.delete(ctx, k, nil)
 	}
 }
 
@@ -225,10 +235,10 @@ func (c *client) create(ctx context.Context, k *sharedKey, s *sharedSnapshot) (*
 	return ca, c.perform(ctx, k, ca, s.basis, q)
 }
 
-// operate adds an entry with an operation.
+// operate adds an entry with an operation. If s is nil, that never has a context.
 func (c *client) operate(ctx context.Context, k *sharedKey, s *sharedSnapshot) {
 	ca, b := &call{kind: addition}, basis{key: k.name}
-	if !isOrdered(k.name) && c.chance(0.5) {
+	if s != nil && c.chance(0.5) {
 		ca.view, b = s.view, s.basis
 	}
 	c.newCall(k, "operation", ca, 0.15)
@@ -277,10 +287,11 @@ func (c *client) replaceWithoutVote(ctx context.Context, k *sharedKey, s *shared
 	c.perform(ctx, k, ca, s.basis, q)
 }
 
+// delete usually deletes the value s. Otherwise, or if s is nil, it sends no context.
 func (c *client) delete(ctx context.Context, k *sharedKey, s *sharedSnapshot) {
-	ca, name, b := &call{kind: deletion, view: s.view}, "delete", s.basis
-	if c.chance(0.15) {
-		ca, name, b = &call{kind: deletion, isBlind: true}, "delete without a context", basis{key: k.name}
+	ca, name, b := &call{kind: deletion, isBlind: true}, "delete without a context", basis{key: k.name}
+	if s != nil && !c.chance(0.15) {
+		ca, name, b = &call{kind: deletion, view: s.view}, "delete", s.basis
 	}
 	c.perform(ctx, k, c.newCall(k, name, ca, 0), b, Request{Method: http.MethodDelete, IdempotencyKey: c.idempotencyKey()})
 }

@@ -35,9 +35,10 @@ type sharedKey struct {
 	// first, if not nil, is a creation that was the key's only call at the time firstAt. Reverts return to it.
 	first   *call
 	firstAt time.Time
-	// isClosed ends the calls and the checks. It is set by a violation, by siblings, by the mark of a lost delete
-	// unless the key is ordered, and by a fault if it is.
+	// isClosed ends the calls and the checks. It is set by a violation, by siblings, and for an ordered key by a fault.
 	isClosed atomic.Bool
+	// wasMarked is set once a response has had the mark of a lost delete.
+	wasMarked atomic.Bool
 	sharedLedger
 }
 
@@ -53,6 +54,8 @@ type sharedSnapshot struct {
 	basis
 	// read is the response that had the value. It is zero if the client has written the value itself.
 	read Response
+	// isExcused means that the value may be wrong because of a lost delete. It has no view.
+	isExcused bool
 }
 
 func (s *sharedSnapshot) found() bool { return len(s.entries) > 0 }
@@ -121,9 +124,14 @@ func (c *client) useSharedKey(ctx context.Context, k *sharedKey) {
 	}
 }
 
-// readSharedKey is like read, but for a shared key. It also returns nil if the key is closed.
+// readSharedKey is like read, but for a shared key. It also returns nil if the key is closed, or if it has
+// reacted to a mark.
 func (c *client) readSharedKey(ctx context.Context, k *sharedKey, converged bool) *sharedSnapshot {
 	s, _ := c.tryReadSharedKey(ctx, k, converged)
+	if s != nil && s.isExcused {
+		c.reactToMark(ctx, k)
+		return nil
+	}
 	return s
 }
 
@@ -158,11 +166,16 @@ func (c *client) tryReadSharedKey(ctx context.Context, k *sharedKey, converged b
 	o.during = interval{e.at, w.opts.Elapsed()}
 	s.entries = o.entries
 	switch {
+	case w.mayShowLostDelete(k, r):
+		s.isExcused, err = true, nil
 	case err != nil:
 	case isOrdered(k.name):
 		err = w.checkOrderedRead(k, o, r.Inexact)
 	default:
 		s.view, err = k.explain(o)
+	}
+	if err != nil && k.wasMarked.Load() && k.showsRaceWithBlindReset(o) {
+		s.isExcused, err = true, nil
 	}
 	k.record(fmt.Sprintf("%v %s: %v, attributes %v", &e, r.Inexact, o.entries, o.attributes))
 	if err == nil {
@@ -170,7 +183,7 @@ func (c *client) tryReadSharedKey(ctx context.Context, k *sharedKey, converged b
 	}
 	if !k.isClosed.Swap(true) && !w.mayHaveLostMark(k) {
 		w.count(func(s *Stats) { s.Wrong++ })
-		w.violation(Meant, "%v: %v with the attributes %v: %v", &e, o.entries, o.attributes, err)
+		w.violation(Meant, "%v: %v with the attributes %v: %v\n%s", &e, o.entries, o.attributes, err, k.requests())
 	}
 	return nil, r.Status
 }
@@ -190,11 +203,17 @@ func (w *Workload) checkOrderedRead(k *sharedKey, o observation, mark string) er
 	return err
 }
 
-// noteMark closes a key that is not ordered if a response says that the resolver could not merge a delete.
 func (w *Workload) noteMark(k *sharedKey, r Response) {
-	if r.Inexact == concurrentDelete && w.opts.DeletesConflict && !isOrdered(k.name) {
-		k.isClosed.Store(true)
+	if w.mayShowLostDelete(k, r) && k.hasDeletion() {
+		k.wasMarked.Store(true)
 	}
+}
+
+// mayShowLostDelete reports whether the mark of a response excuses it from the ledger's check, because the resolver may
+// have failed to merge a delete. A key has only its latest mark, so that of a reused context can hide the other.
+func (w *Workload) mayShowLostDelete(k *sharedKey, r Response) bool {
+	isMarked := r.Inexact == concurrentDelete || r.Inexact == reusedContext
+	return isMarked && w.opts.DeletesConflict && !isOrdered(k.name)
 }
 
 // mayHaveLostMark reports whether the key may have had the mark of a lost delete, at a time when nobody read it.

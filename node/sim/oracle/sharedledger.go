@@ -166,6 +166,13 @@ func (l *sharedLedger) record(lines ...string) {
 	l.log = append(l.log, lines...)
 }
 
+// requests returns the recorded lines.
+func (l *sharedLedger) requests() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Join(l.log, "\n")
+}
+
 // withSeen returns the calls together with all that they had seen.
 func (l *sharedLedger) withSeen(numbers set) set {
 	for n := range numbers.all {
@@ -207,7 +214,7 @@ func (l *sharedLedger) explain(o observation) (view, error) {
 		v.seen, v.shown, isExplained = seen, v.shown.union(later), true
 	}
 	if !isExplained {
-		return v, errors.New("no order of the calls explains it:\n" + strings.Join(slices.Concat(reasons, l.log), "\n"))
+		return v, errors.New("no order of the calls explains it:\n" + strings.Join(reasons, "\n"))
 	}
 	return v, nil
 }
@@ -328,6 +335,21 @@ func (l *sharedLedger) checkAttributes(o observation, seen set) error {
 // mayBeDeleted reports whether a delete may have seen a call.
 func (l *sharedLedger) mayBeDeleted(c *call) bool {
 	return slices.ContainsFunc(l.calls, func(d *call) bool { return d.kind == deletion && d.outcome != refused && c.number <= d.latest })
+}
+
+// showsRaceWithBlindReset reports whether a read has the entry of a call that may be concurrent with a blind reset.
+//
+// If that reset has found the mark of a lost delete, it has ended the mark. But the delete may be lost in only some of
+// the three values of their merge, which then keeps the deleted value, or subtracts it twice. The manual lists that.
+func (l *sharedLedger) showsRaceWithBlindReset(o observation) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.calls, func(r *call) bool {
+		isShownRival := func(c *call) bool {
+			return c != r && o.entries[c.number] != 0 && !c.seen.has(r.number) && !r.seen.has(c.number)
+		}
+		return r.isBlind && r.outcome != refused && slices.ContainsFunc(l.calls, isShownRival)
+	})
 }
 
 // first returns the first call of a set that is not empty.
