@@ -141,7 +141,6 @@ func (c *client) attempt(ctx context.Context, k *sharedKey, ca *call, b basis, q
 	q.Context = b.context
 	label := fmt.Sprintf("%s %s seeing %v and giving %v", k.name, ca.label, slices.Collect(ca.seen.all), ca.gives)
 	r := c.write(ctx, label, b, q)
-	c.w.noteMark(k, r.last)
 	k.record(r.log...)
 	return r
 }

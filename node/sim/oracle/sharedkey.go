@@ -37,8 +37,6 @@ type sharedKey struct {
 	firstAt time.Time
 	// isClosed ends the calls and the checks. It is set by a violation, by siblings, and for an ordered key by a fault.
 	isClosed atomic.Bool
-	// wasMarked is set once a response has had the mark of a lost delete.
-	wasMarked atomic.Bool
 	sharedLedger
 }
 
@@ -147,7 +145,6 @@ func (c *client) tryReadSharedKey(ctx context.Context, k *sharedKey, converged b
 		return nil, 0
 	}
 	r := e.response
-	w.noteMark(k, r)
 	if isOrdered(k.name) && !w.opts.Healthy() {
 		k.isClosed.Store(true)
 	}
@@ -174,9 +171,6 @@ func (c *client) tryReadSharedKey(ctx context.Context, k *sharedKey, converged b
 	default:
 		s.view, err = k.explain(o)
 	}
-	if err != nil && k.wasMarked.Load() && k.showsRaceWithBlindReset(o) {
-		s.isExcused, err = true, nil
-	}
 	k.record(fmt.Sprintf("%v %s: %v, attributes %v", &e, r.Inexact, o.entries, o.attributes))
 	if err == nil {
 		return s, r.Status
@@ -201,12 +195,6 @@ func (w *Workload) checkOrderedRead(k *sharedKey, o observation, mark string) er
 		}
 	})
 	return err
-}
-
-func (w *Workload) noteMark(k *sharedKey, r Response) {
-	if w.mayShowLostDelete(k, r) && k.hasDeletion() {
-		k.wasMarked.Store(true)
-	}
 }
 
 // mayShowLostDelete reports whether the mark of a response excuses it from the ledger's check, because the resolver may

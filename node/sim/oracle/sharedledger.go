@@ -337,21 +337,6 @@ func (l *sharedLedger) mayBeDeleted(c *call) bool {
 	return slices.ContainsFunc(l.calls, func(d *call) bool { return d.kind == deletion && d.outcome != refused && c.number <= d.latest })
 }
 
-// showsRaceWithBlindReset reports whether a read has the entry of a call that may be concurrent with a blind reset.
-//
-// If that reset has found the mark of a lost delete, it has ended the mark. But the delete may be lost in only some of
-// the three values of their merge, which then keeps the deleted value, or subtracts it twice. The manual lists that.
-func (l *sharedLedger) showsRaceWithBlindReset(o observation) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.ContainsFunc(l.calls, func(r *call) bool {
-		isShownRival := func(c *call) bool {
-			return c != r && o.entries[c.number] != 0 && !c.seen.has(r.number) && !r.seen.has(c.number)
-		}
-		return r.isBlind && r.outcome != refused && slices.ContainsFunc(l.calls, isShownRival)
-	})
-}
-
 // first returns the first call of a set that is not empty.
 func (l *sharedLedger) first(numbers set) *call { return l.call(slices.Collect(numbers.all)[0]) }
 

@@ -105,18 +105,6 @@ func TestSharedLedger(t *testing.T) {
 	}
 }
 
-func TestSharedLedgerRaceWithBlindReset(t *testing.T) {
-	l := play(
-		script{kind: creation}, script{kind: deletion, saw: []int{1}, edit: func(c *call) { c.isBlind = true }},
-		script{kind: addition, saw: []int{1}}, script{kind: addition, saw: []int{2}},
-	)
-	for entry, want := range map[int]bool{1: false, 3: true, 4: false} {
-		if got := l.showsRaceWithBlindReset(observation{entries: map[int]int{entry: 1}}); got != want {
-			t.Errorf("entry %d: got %t, want %t", entry, got, want)
-		}
-	}
-}
-
 // A stale read may lack any call, but not one that a call in its value had seen.
 func TestSharedLedgerStaleRead(t *testing.T) {
 	l := play(script{kind: creation}, script{kind: replacement, saw: []int{1}}, script{kind: addition, saw: []int{2}})

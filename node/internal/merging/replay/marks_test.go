@@ -42,6 +42,29 @@ func TestMarkLastsUntilClientHasSeenIt(t *testing.T) {
 	c.want(0, 43)
 }
 
+func TestReplacementEndsMarkUnlessTooFarBehind(t *testing.T) {
+	for operations, want := range map[int]string{0: "", 3: "", longDots + 1: InexactDelete} {
+		c := startAt7(t, 10)
+		loseDelete(c)
+		marked := c.read(0)
+		for i := range operations {
+			assert.OK(t, c.update(0, incrementOperation(fmt.Sprint("a/", i), 0)))
+		}
+		c.mustSend(0, c.replacement(marked, 20))
+		c.want(0, byte(20+operations))
+		c.wantMark(0, want)
+	}
+}
+
+func TestDeleteEndsMark(t *testing.T) {
+	c := startAt7(t, 10)
+	loseDelete(c)
+	c.put(1, c.read(1)) // concurrent with the checkpoint
+	c.heal()
+	c.want(0)
+	c.wantMark(0, "")
+}
+
 func TestMarkEndsWithItsLifetime(t *testing.T) {
 	c := startAt7(t, 10)
 	c.options.NowMs = 1000
