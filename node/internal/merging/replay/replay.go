@@ -123,7 +123,7 @@ func (p *replayProgress) apply(w version) (causal.Value, error) {
 	p.index(w.Summary())
 	p.indexed = p.indexed.Union(unsearched).Union(w.Label)
 	if isCopy && w.kind() != causal.KindNoContext {
-		return s.Value, nil
+		return r.applyRetry(s, w)
 	}
 	if w.Expired { // on a replica that had missed its successor
 		value, err := r.recoverValue(w.seen)
