@@ -17,11 +17,11 @@ const (
 	compilePause = 200 * time.Millisecond
 )
 
-// jsonWhenCompiled is like jsonWithRetries, but also repeats the request while a node is compiling its module.
-func (c *Client) jsonWhenCompiled(ctx context.Context, r Request, out any) error {
+// repeatWhileCompiling calls send, and repeats it while it fails because a node is compiling a module.
+func (c *Client) repeatWhileCompiling(ctx context.Context, send func() error) error {
 	deadline := time.Now().Add(maxCompileWait)
 	for {
-		err := c.jsonWithRetries(ctx, r, out)
+		err := send()
 		mayRepeat := isCompiling(err) && !c.opts.FailFast && time.Now().Before(deadline)
 		if !mayRepeat || !sleep(ctx, compilePause) {
 			return err

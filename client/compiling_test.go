@@ -23,7 +23,7 @@ func TestUploadWaitsForCompilation(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			c := memoryClient(t, 2, func(w http.ResponseWriter, r *http.Request) {
-				if r.Method != http.MethodPut || time.Since(start) > tc.lasts {
+				if r.Method == http.MethodGet || time.Since(start) > tc.lasts {
 					fmt.Fprint(w, `{"version":1}`)
 					return
 				}
@@ -35,6 +35,12 @@ func TestUploadWaitsForCompilation(t *testing.T) {
 			_, err := c.UploadResolver(t.Context(), "ks", Upload{Builtin: "cart"})
 			if (err == nil) != tc.succeeds || (err != nil && MaybeStored(err)) {
 				t.Errorf("%+v: got %v after %v", tc, err, time.Since(start))
+			}
+
+			start = time.Now()
+			restore := Request{Method: http.MethodPost, Path: Path("restore", "ks"), Sequential: true}
+			if err := c.JSONIdempotent(t.Context(), restore, nil, nil); (err == nil) != tc.succeeds {
+				t.Errorf("restore, %+v: got %v after %v", tc, err, time.Since(start))
 			}
 		})
 	}

@@ -97,6 +97,6 @@ func call[T any](ctx context.Context, c *Client, r Request, in any) (out T, err 
 			return out, notWrittenError{err}
 		}
 	}
-	err = c.jsonWhenCompiled(ctx, r, &out)
+	err = c.repeatWhileCompiling(ctx, func() error { return c.jsonWithRetries(ctx, r, &out) })
 	return out, err
 }

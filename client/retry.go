@@ -17,14 +17,18 @@ func (c *Client) DoIdempotent(ctx context.Context, r Request) (*Response, error)
 }
 
 // JSONIdempotent calls DoIdempotent with in as the JSON body, and decodes the response into out. Both
-// may be nil.
+// may be nil. Like UploadResolver, it waits for nodes that are compiling a module of the request.
 func (c *Client) JSONIdempotent(ctx context.Context, r Request, in, out any) (err error) {
 	if in != nil {
 		if r.Body, err = json.Marshal(in); err != nil {
 			return notWrittenError{err}
 		}
 	}
-	resp, err := c.DoIdempotent(ctx, r)
+	var resp *Response
+	err = c.repeatWhileCompiling(ctx, func() (err error) {
+		resp, err = c.DoIdempotent(ctx, r)
+		return err
+	})
 	if err != nil || out == nil {
 		return err
 	}
