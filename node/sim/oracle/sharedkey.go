@@ -161,6 +161,7 @@ func (c *client) tryReadSharedKey(ctx context.Context, k *sharedKey, converged b
 	o, err := w.observe(r)
 	o.required, o.trustsVotes = required, !w.opts.MayConflict()
 	o.during = interval{e.at, w.opts.Elapsed()}
+	o.isDeferred = r.Deferred > 0
 	s.entries = o.entries
 	switch {
 	case w.mayShowLostDelete(k, r):

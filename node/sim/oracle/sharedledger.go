@@ -190,6 +190,8 @@ type observation struct {
 	required set
 	// trustsVotes is set unless a fault may have made the primaries forget a vote.
 	trustsVotes bool
+	// isDeferred is set if the response has the mark of a read that leaves out writes.
+	isDeferred bool
 }
 
 // explain returns the view of a read, or an error if no order of the calls explains it.
@@ -318,6 +320,10 @@ func (l *sharedLedger) checkAttributes(o observation, seen set) error {
 			if c := l.call(n); c.sets[i] && !l.mayBeDeleted(c) {
 				setters, overwritten = setters.with(n), overwritten.union(c.seen)
 			}
+		}
+		if i == deadlineAttribute && o.isDeferred {
+			// The value lives as long as a write that is left out. Only the merge shows if its deadline is overwritten.
+			overwritten = nil
 		}
 		isSource := func(c *call) bool {
 			// After a delete, a creation or an operation starts a value without attributes.

@@ -136,5 +136,9 @@ func TestSharedLedgerDeadline(t *testing.T) {
 		if _, err := l.explain(o); (err == nil) != isRight {
 			t.Errorf("deadline %d: got the error %v, want a right value: %t", deadline, err, isRight)
 		}
+		o.isDeferred = true
+		if _, err := l.explain(o); (err == nil) != (deadline != 0) {
+			t.Errorf("deadline %d in a deferred read: got the error %v, want any deadline that a call has set", deadline, err)
+		}
 	}
 }
