@@ -94,7 +94,22 @@ type retryBudget struct {
 		// spent is the number of tokens that are missing from budgetTokens.
 		spent      float64
 		refilledAt time.Time
+		// overloadedAt is when a node has last reported an overload.
+		overloadedAt time.Time
 	}
+}
+
+func (b *retryBudget) noteOverload() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.overloadedAt = time.Now()
+}
+
+// isOverloadRecent reports whether requests may still be waiting behind the backlog of an overload.
+func (b *retryBudget) isOverloadRecent() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Since(b.mu.overloadedAt) < defaultHedgeDelay
 }
 
 func (b *retryBudget) take() bool { return b.takeWithin(budgetTokens) }
@@ -160,6 +175,9 @@ func (b *Backoff) start() { b.deadline = time.Now().Add(b.timeout) }
 func (b *Backoff) failed(err error) {
 	b.pauses.failed(err)
 	e, responded := errors.AsType[*Error](err)
+	if responded && e.overloaded() {
+		b.budget.noteOverload()
+	}
 	if responded && e.Code == string(problem.QuorumUnmet) && time.Since(b.passStart) > slowPass {
 		b.pauses.isOverloaded = true
 		b.pauses.step = max(b.pauses.step, maxBackoff)

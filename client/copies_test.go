@@ -100,6 +100,32 @@ func TestSlowClusterGetsFewCopies(t *testing.T) {
 	})
 }
 
+func TestOverloadSuspendsCopies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, attempts := countingClient(t, func(n int, w http.ResponseWriter, _ *http.Request) {
+			if n == 2 {
+				w.WriteHeader(http.StatusTooManyRequests)
+				return
+			}
+			sleep(t.Context(), time.Second)
+		})
+		// One call begins before the overload is reported, one is refused and repeated, and one begins afterwards.
+		var calls sync.WaitGroup
+		for range 3 {
+			calls.Go(func() { assert.OK(t, callByName(t.Context(), c, "apply")) })
+			time.Sleep(10 * time.Millisecond)
+		}
+		calls.Wait()
+		if n := attempts.Load(); n != 4 {
+			t.Errorf("%d attempts for 3 calls and a retry", n)
+		}
+		time.Sleep(defaultHedgeDelay)
+		if c.toleratesDelays() {
+			t.Error("copies are still suspended after the overload")
+		}
+	})
+}
+
 func TestUnvotedConditionGetsNoCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, attempts := countingClient(t, func(n int, w http.ResponseWriter, _ *http.Request) {
