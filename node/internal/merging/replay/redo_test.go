@@ -321,6 +321,28 @@ func (c *testCluster) valueAt(ms uint64) (causal.Value, error) {
 	return v, err
 }
 
+// Replicas remove purged versions from their logs in the background. The error must not depend on how far they are.
+func TestValueAtTimeBeforePurge(t *testing.T) {
+	c := newCluster(t)
+	var times []uint64
+	for range 40 {
+		c.put(0, c.read(0), 1)
+		c.clock += 10
+		times = append(times, c.clock)
+	}
+	c.store(0, c.objects[0].Erase(c.clock))
+	check := func(when string) {
+		for _, ms := range times[:len(times)-1] {
+			if _, err := c.valueAt(ms); !errors.Is(err, errErased) {
+				t.Fatalf("%s, at %d: got %v, want %v", when, ms, err, errErased)
+			}
+		}
+	}
+	check("with the log")
+	clear(c.log.versions)
+	check("without the log")
+}
+
 // TestValueAtTimeOfErasedVersions checks that markers, which are tombstones, do not pass for a time at
 // which the key had no value.
 func TestValueAtTimeOfErasedVersions(t *testing.T) {

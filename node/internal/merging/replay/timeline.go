@@ -84,9 +84,7 @@ func (t *Timeline) rewind(o rewindOptions) (truncated bool, err error) {
 		}
 		truncated = !next.Empty() && read >= o.limit
 		if truncated || next.Empty() {
-			if !gaps.Empty() {
-				err = errMissing
-			}
+			err = t.gapError(gaps)
 			break
 		}
 		if t.bytes > maxTimelineBytes {
@@ -102,6 +100,18 @@ func (t *Timeline) rewind(o rewindOptions) (truncated bool, err error) {
 	}
 	slices.SortFunc(t.later, causalOrder)
 	return truncated, err
+}
+
+// gapError returns the reason why no log has these versions, or nil if there are none.
+func (t *Timeline) gapError(gaps causal.Dots) error {
+	switch {
+	case gaps.Empty():
+		return nil
+	case gaps.SubsetOf(t.erased):
+		return errErased
+	default:
+		return errMissing
+	}
 }
 
 // extendCut adds the old writes of a page to the cut, and returns the dots of the page.
