@@ -80,7 +80,7 @@ var reasons = []struct{ dimensions, events, columns, why string }{
 	{"keys tombstones", "crash", "sent", "anti-entropy lists a small tree instead of descending it"},
 	{"keyspaces", "idle restart crash", "calls sent allocated", "anti-entropy compares a root for each partition and keyspace"},
 	{"keyspaces", "restart crash", "blocks", "a start reads each tree separately"},
-	{"keyspaces", "join", "calls sent allocated", "each tree moves separately"},
+	{"keyspaces", "join", "calls sent blocks allocated", "each tree moves separately"},
 	{"nodes", "idle restart crash", "calls allocated", "each node compares trees and clocks with the others, and watchers poll all"},
 	{"nodes", "restart crash", "sent", "a start changes the metadata, which lists all members"},
 }
