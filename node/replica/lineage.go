@@ -13,6 +13,9 @@ const (
 	lineageCacheSize = 4096
 	// Siblings that replaced more than maxPastRanges dot ranges are not cached.
 	maxPastRanges = 64
+	// An entry takes about lineageEntryBytes, plus rangeBytes for each dot range.
+	lineageEntryBytes = 200
+	rangeBytes        = 48
 )
 
 // lineageCache records which dots each sibling had replaced. A single version has replaced
@@ -24,12 +27,14 @@ const (
 //
 // Only explain uses it, so it is not stored.
 type lineageCache struct {
-	mu struct {
+	// maxBytes, if not 0, limits the memory of the entries.
+	maxBytes int
+	mu       struct {
 		sync.Mutex
 		replaced map[causal.Dot]causal.Dots
-		// ring has the keys of replaced in the order of their addition. ring[next] is evicted first.
-		ring []causal.Dot
-		next int
+		// order has the keys of replaced, oldest first.
+		order []causal.Dot
+		bytes int
 	}
 }
 
@@ -49,18 +54,22 @@ func (c *lineageCache) add(d causal.Dot, past causal.Dots) {
 	if c.mu.replaced == nil {
 		c.mu.replaced = make(map[causal.Dot]causal.Dots)
 	}
-	_, known := c.mu.replaced[d]
+	if previous, known := c.mu.replaced[d]; known {
+		c.mu.bytes -= lineageBytes(previous)
+	} else {
+		c.mu.order = append(c.mu.order, d)
+	}
 	c.mu.replaced[d] = past
-	switch {
-	case known:
-	case len(c.mu.ring) < lineageCacheSize:
-		c.mu.ring = append(c.mu.ring, d)
-	default:
-		delete(c.mu.replaced, c.mu.ring[c.mu.next])
-		c.mu.ring[c.mu.next] = d
-		c.mu.next = (c.mu.next + 1) % lineageCacheSize
+	c.mu.bytes += lineageBytes(past)
+	for len(c.mu.order) > lineageCacheSize || (c.maxBytes > 0 && c.mu.bytes > c.maxBytes) {
+		oldest := c.mu.order[0]
+		c.mu.order = c.mu.order[1:]
+		c.mu.bytes -= lineageBytes(c.mu.replaced[oldest])
+		delete(c.mu.replaced, oldest)
 	}
 }
+
+func lineageBytes(past causal.Dots) int { return lineageEntryBytes + rangeBytes*cap(past) }
 
 func (c *lineageCache) get(d causal.Dot) (past causal.Dots, known bool) {
 	c.mu.Lock()

@@ -54,12 +54,27 @@ func TestLineageCacheEvictsOldest(t *testing.T) {
 		p.add(dot(n), causal.DotsOf(dot(n+1)))
 		p.add(dot(n), causal.DotsOf(dot(n+2)))
 	}
-	if len(p.mu.replaced) != lineageCacheSize || len(p.mu.ring) != lineageCacheSize {
-		t.Errorf("got %d map entries and %d ring entries, want lineageCacheSize", len(p.mu.replaced), len(p.mu.ring))
+	if len(p.mu.replaced) != lineageCacheSize || len(p.mu.order) != lineageCacheSize {
+		t.Errorf("got %d map entries and %d ordered keys, want lineageCacheSize", len(p.mu.replaced), len(p.mu.order))
 	}
 	for n, want := range map[int]bool{lineageCacheSize + 10: false, lineageCacheSize + 11: true, 2*lineageCacheSize + 10: true} {
 		if past, known := p.get(dot(n)); known != want || (known && !past.Contains(dot(n+2))) {
 			t.Errorf("sibling %d: %v, %v", n, past, known)
+		}
+	}
+}
+
+func TestLineageCacheLimitsBytes(t *testing.T) {
+	const fitting, added = 10, 25
+	long := make(causal.Dots, maxPastRanges)
+	p := lineageCache{maxBytes: fitting * lineageBytes(long)}
+	for n := range uint64(added) {
+		p.add(causal.Dot{Counter: n}, nil)
+		p.add(causal.Dot{Counter: n}, long)
+	}
+	for n := range uint64(added) {
+		if _, known := p.get(causal.Dot{Counter: n}); known != (n >= added-fitting) {
+			t.Errorf("sibling %d is cached: %v", n, known)
 		}
 	}
 }

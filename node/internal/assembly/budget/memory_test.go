@@ -5,6 +5,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dynamo/internal/assert"
 	"dynamo/node/config"
 )
 
@@ -88,11 +89,36 @@ func TestMergeCacheBytes(t *testing.T) {
 	}
 }
 
+func TestStatedDefaultsAreKept(t *testing.T) {
+	const file = "cluster: c\nnodes: [{id: n1, http: '127.0.0.1:1', peer: '127.0.0.1:2', gossip: '127.0.0.1:3', data: d}]\n"
+	for limits, wantMiB := range map[string][2]int64{
+		"":                           {64, 16},
+		"max_inflight_bytes: 256MiB": {256, 16},
+		"view_cache_bytes: 64MiB":    {64, 64},
+	} {
+		c, err := config.Parse([]byte(file+"limits: {"+limits+"}"), config.Options{})
+		assert.OK(t, err)
+		m := Divide(Process{AvailableBytes: 256 << 20}, c.Limits)
+		if got := [2]int64{m.InflightBytes >> 20, m.MergeCacheBytes >> 20}; got != wantMiB {
+			t.Errorf("%q: requests and merge results have %v MiB, want %v", limits, got, wantMiB)
+		}
+	}
+}
+
+func TestCachesFollowMemory(t *testing.T) {
+	for memoryMiB, wantMiB := range map[int64][2]int64{0: {64, 16}, 128: {4, 4}, 256: {8, 4}, 2048: {64, 16}} {
+		m := Divide(Process{AvailableBytes: memoryMiB << 20}, config.DefaultLimits())
+		if got := [2]int64{m.RedoCacheBytes >> 20, m.LineageBytes >> 20}; got != wantMiB {
+			t.Errorf("%d MiB: a redo and lineages have %v MiB, want %v", memoryMiB, got, wantMiB)
+		}
+	}
+}
+
 // These caches fill up with time alone, and must then leave most of the memory to requests and records.
 func TestFullCachesLeaveRoom(t *testing.T) {
 	for _, memory := range []int64{150 << 20, 256 << 20, 2 << 30, 64 << 30} {
 		m := Divide(Process{AvailableBytes: memory}, config.DefaultLimits())
-		total := m.ExpiryBytes + m.MergeCacheBytes + m.TokenCacheBytes + m.ChangeBufferBytes + m.SentEventBytes + m.DeltaSourceBytes
+		total := m.ExpiryBytes + m.MergeCacheBytes + m.TokenCacheBytes + m.ChangeBufferBytes + m.SentEventBytes + m.DeltaSourceBytes + m.LineageBytes
 		if total > memory*3/10 {
 			t.Errorf("the caches take %d of %d MiB", total>>20, memory>>20)
 		}

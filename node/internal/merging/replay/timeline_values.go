@@ -20,7 +20,8 @@ import (
 // For example, a key of 300 KB has had 100,000 edits since noon. Its value at noon takes 100,000 outlines
 // and one value. A redo since noon reads all values, but holds only the latest of them.
 
-// maxCachedValueBytes bounds each of the two generations of a valueCache.
+// maxCachedValueBytes bounds each of the two generations of a valueCache. Only a redo may have less. Other
+// requests are charged for each read of the log, so a smaller cache could make them fail.
 const maxCachedValueBytes = 32 << 20
 
 // OutlineLog is a Log that can find versions without building their values.
@@ -115,7 +116,8 @@ func (t *Timeline) readValues(versions []version) map[causal.Dot]*causal.Version
 // readAhead caches the values of the first versions, and returns their number, which is at least 1. To
 // read neighbors together is much cheaper, because they share most of their chain of deltas.
 func (t *Timeline) readAhead(versions []version) int {
-	fitting := maxCachedValueBytes / max(t.values.largest, t.r.source.ValueBytes(), 1)
+	generationBytes := int(t.values.versions.MaxBytes / 2)
+	fitting := generationBytes / max(t.values.largest, t.r.source.ValueBytes(), 1)
 	n := min(max(fitting, 1), causal.MaxChainLength, len(versions))
 	t.readValues(versions[:n])
 	return n

@@ -20,6 +20,8 @@ type longLog struct {
 	// The versions up to brokenUpTo have only their outlines. built counts the values that were returned.
 	brokenUpTo uint64
 	built      int
+	// largestRead is the most values that one call has returned.
+	largestRead int
 }
 
 const longLogValueBytes = 256 << 10
@@ -52,6 +54,7 @@ func (l *longLog) Versions(dots causal.Dots) (out []causal.Version) {
 		out = append(out, v)
 		l.built++
 	}
+	l.largestRead = max(l.largestRead, len(out))
 	return out
 }
 
@@ -82,6 +85,25 @@ func TestTimelineReachesAsFarAsTheLog(t *testing.T) {
 	redone, err := replayer().Redo(redoOptions(5, Activation{TimeMs: 5}))
 	if err != nil || !bytes.Equal(redone.Value.Bytes, o.Versions[0].Bytes) || log.built > len(log.outlines) {
 		t.Errorf("the redo reads %d values of %d, and gives error %v or another value", log.built, len(log.outlines), err)
+	}
+}
+
+func TestRedoWithSmallCache(t *testing.T) {
+	const versions = 40
+	log, o := newLongLog()
+	sinceMs := uint64(len(log.outlines) - versions)
+	for cacheBytes, wantRead := range map[int64]int{1: 1, 8 * longLogValueBytes: 4} {
+		log.largestRead = 0
+		options := redoOptions(sinceMs, Activation{TimeMs: sinceMs})
+		options.CacheBytes = cacheBytes
+		redone, err := New(o, log, Resolver{Merge: sumCounters}).Redo(options)
+		assert.OK(t, err)
+		if !bytes.Equal(redone.Value.Bytes, o.Versions[0].Bytes) {
+			t.Errorf("a cache of %d bytes changes the result", cacheBytes)
+		}
+		if log.largestRead != wantRead {
+			t.Errorf("a cache of %d bytes reads %d values at once, want %d", cacheBytes, log.largestRead, wantRead)
+		}
 	}
 }
 

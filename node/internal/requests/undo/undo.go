@@ -31,6 +31,8 @@ type Options struct {
 	// Scan reads a page of a partition, including tombstones, which listings leave out.
 	Scan   func(ctx context.Context, keyspace string, m *wire.BackupRead) (*wire.BackupPage, error)
 	Limits config.Limits
+	// RedoCacheBytes is replay.RedoOptions.CacheBytes.
+	RedoCacheBytes int64
 	// RedactChecks is versions.Resolvers.RedactChecks.
 	RedactChecks func(ctx context.Context, keyspace string) error
 	// Horizon is horizon.Tracker.Horizon.
