@@ -57,7 +57,8 @@ func mustBeFilled(v *cluster.View, node string, id store.TreeID) bool {
 }
 
 // exchangeOneWay continues an exchange that a full disk has ended with err. It copies from the full disk to the
-// other one, but only if a move or a refill waits for that. Otherwise each sweep would list all differing keys.
+// other one, but only if a move, a refill or a restart waits for that. Otherwise each sweep would list all
+// differing keys.
 func (r *Repairer) exchangeOneWay(v *cluster.View, node string, t wire.Tree, err error) (sendErr, fetchErr error) {
 	peerIsFull := fullNode(err) == node
 	switch {
@@ -67,7 +68,7 @@ func (r *Repairer) exchangeOneWay(v *cluster.View, node string, t wire.Tree, err
 	default:
 		sendErr = r.compareTree(node, t, r.pushKeys)
 	}
-	if peerIsFull && r.hasBacklog() {
+	if peerIsFull && (r.hasBacklog() || !r.HasSwept()) {
 		return sendErr, r.compareTree(node, t, r.fetchKeys)
 	}
 	return sendErr, err
