@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"slices"
 	"testing"
 	"time"
 
@@ -24,6 +25,7 @@ func TestSlowOperationsAreTraced(t *testing.T) {
 	o.Config.Limits.RequestTimeout = time.Microsecond // every round trip is slow
 	var log bytes.Buffer
 	o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	var forwardIDs []string
 	simulate(t, o, func(t *testing.T, h *Harness) {
 		time.Sleep(5 * time.Second)
 		ctx, cancel := context.WithTimeout(h.Ctx, time.Minute)
@@ -37,17 +39,24 @@ func TestSlowOperationsAreTraced(t *testing.T) {
 				Keyspace: "carts", Key: []byte("ann"), Operation: true, Value: causal.Value{Bytes: []byte(`{"add":{"tea":1}}`)},
 			})
 			h.Must(err)
-			want := "[resolver_time=0s resolver_calls=0 forwarded_to=" + host + "]"
-			if via == host {
-				want = "[resolver_time=0s resolver_calls=1]"
+			attrs := traced.Trace.LogAttrs()
+			want := "[resolver_time=0s resolver_calls=1]"
+			if via != host {
+				id := attrs[len(attrs)-1].Value.String()
+				forwardIDs = append(forwardIDs, id)
+				want = fmt.Sprintf("[resolver_time=0s resolver_calls=0 forwarded_to=%s forward_id=%s]", host, id)
 			}
-			if got := fmt.Sprint(traced.Trace.LogAttrs()); got != want {
+			if got := fmt.Sprint(attrs); got != want {
 				t.Errorf("via %s: got %s, want %s", via, got, want)
 			}
 		}
 	})
-	lines := regexp.MustCompile(`"slow forwarded write" .*keyspace=carts .*resolver_calls=1`).FindAll(log.Bytes(), -1)
-	if len(lines) != 2 {
-		t.Errorf("got %d lines about forwarded writes, want 2:\n%s", len(lines), log.String())
+	var logged []string
+	line := regexp.MustCompile(`"slow forwarded write" .* id=(\w+) keyspace=carts .*resolver_calls=1`)
+	for _, match := range line.FindAllStringSubmatch(log.String(), -1) {
+		logged = append(logged, match[1])
+	}
+	if len(logged) != 2 || !slices.Equal(logged, forwardIDs) {
+		t.Errorf("got lines about the forwarded writes %q, want two, about %q:\n%s", logged, forwardIDs, log.String())
 	}
 }

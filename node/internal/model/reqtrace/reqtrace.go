@@ -6,6 +6,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 )
@@ -23,6 +24,7 @@ type Trace struct {
 		resolverCalls int
 		resolverTime  time.Duration
 		forwardedTo   string
+		forwardID     uint64
 	}
 }
 
@@ -70,15 +72,20 @@ func (t *Trace) AddResolverCall(duration time.Duration) {
 	t.mu.resolverTime += duration
 }
 
-// SetForwardedTo records the node that has coordinated a write. That node has a Trace of its own.
-func (t *Trace) SetForwardedTo(node string) {
+// SetForwardedTo records the node that has coordinated a write. That node has a Trace of its own, and knows the
+// write by id, because messages between nodes have no request ID.
+func (t *Trace) SetForwardedTo(node string, id uint64) {
 	if t == nil {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mu.forwardedTo = node
+	t.mu.forwardID = id
 }
+
+// FormatForwardID returns the ID of a forwarded write as both nodes log it. Readers of JSON would round a number.
+func FormatForwardID(id uint64) string { return strconv.FormatUint(id, 16) }
 
 // LogAttrs returns what has been recorded so far.
 func (t *Trace) LogAttrs() []slog.Attr {
@@ -89,7 +96,7 @@ func (t *Trace) LogAttrs() []slog.Attr {
 	defer t.mu.Unlock()
 	attrs := []slog.Attr{slog.Duration("resolver_time", t.mu.resolverTime), slog.Int("resolver_calls", t.mu.resolverCalls)}
 	if t.mu.forwardedTo != "" {
-		attrs = append(attrs, slog.String("forwarded_to", t.mu.forwardedTo))
+		attrs = append(attrs, slog.String("forwarded_to", t.mu.forwardedTo), slog.String("forward_id", FormatForwardID(t.mu.forwardID)))
 	}
 	return attrs
 }
