@@ -17,6 +17,19 @@ const (
 	compilePause = 200 * time.Millisecond
 )
 
+// DoWhenCompiled is like [Client.Do], but repeats the request for up to five minutes while a node is compiling its
+// module, unless Options.FailFast is set. It calls onWait, which may be nil, after each response that says so.
+func (c *Client) DoWhenCompiled(ctx context.Context, r Request, onWait func()) (resp *Response, err error) {
+	err = c.repeatWhileCompiling(ctx, func() (err error) {
+		resp, err = c.Do(ctx, r)
+		if onWait != nil && isCompiling(err) {
+			onWait()
+		}
+		return err
+	})
+	return resp, err
+}
+
 // repeatWhileCompiling calls send, and repeats it while it fails because a node is compiling a module.
 func (c *Client) repeatWhileCompiling(ctx context.Context, send func() error) error {
 	deadline := time.Now().Add(maxCompileWait)

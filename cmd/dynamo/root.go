@@ -257,7 +257,9 @@ func (r *remote) call(c *cobra.Command, req client.Request, v any, show func()) 
 	if err != nil {
 		return err
 	}
-	resp, err := doWhenCompiled(c.Context(), c.ErrOrStderr(), cl, req)
+	resp, err := cl.DoWhenCompiled(c.Context(), req, func() {
+		fmt.Fprintln(c.ErrOrStderr(), "waiting for the nodes to compile the module")
+	})
 	if err != nil {
 		return err
 	}
