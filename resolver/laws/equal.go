@@ -1,5 +1,17 @@
 package laws
 
+import "bytes"
+
 // EqualJSON reports whether a and b are equal JSON values. As in the law check, white space, the order
 // of fields and the encoding of strings and numbers do not matter. It is false if either is not JSON.
-func EqualJSON(a, b []byte) bool { return sameJSON(a, b) }
+func EqualJSON(a, b []byte) bool {
+	x, err := parseLarge(a)
+	if err != nil {
+		return false
+	}
+	y, err := parseLarge(b)
+	if err != nil {
+		return false
+	}
+	return bytes.Equal(x.normalize().append(nil), y.normalize().append(nil))
+}
