@@ -21,32 +21,16 @@ import (
 // exampleOmitted replaces the counterexample of a redacted result.
 const exampleOmitted = "the example is not kept, because it may quote stored values; repeat the check to see it"
 
-// unrequestedChange begins the only finding that has values in its first line: "...: PATH was A and is B".
-const unrequestedChange = "the merge changes a field that neither side has changed"
-
-// findingWithoutValues returns the first line of a finding, up to any value.
+// findingWithoutValues returns the headline of a finding, shortened to maxFindingBytes.
 func findingWithoutValues(finding string) string {
-	line, _, _ := strings.Cut(finding, "\n")
-	if strings.HasPrefix(line, unrequestedChange) {
-		line, _, _ = strings.Cut(line, " was ")
-	}
-	return strings.ToValidUTF8(line[:min(len(line), maxFindingBytes)], "")
+	headline, _ := laws.RedactFinding(finding)
+	return strings.ToValidUTF8(headline[:min(len(headline), maxFindingBytes)], "")
 }
 
 // findingWithoutPaths returns only the kind of a finding.
 func findingWithoutPaths(finding string) string {
-	for _, kind := range []string{
-		unrequestedChange,
-		"changes are lost if the other side changes something else",
-		"the merge repeats elements",
-		"the merge drops fields that it does not know",
-		"the search for lost changes timed out",
-	} {
-		if strings.HasPrefix(finding, kind) {
-			return kind
-		}
-	}
-	return "a check has found a likely bug; repeat it for the details"
+	_, kind := laws.RedactFinding(finding)
+	return kind
 }
 
 func redactFindings(findings []string, redact func(string) string) (out []string) {

@@ -46,12 +46,12 @@ func (c *checker) testSum(v value, f field) string {
 	for _, bits := range []uint{8, 16, 32, 64} {
 		wrapped := new(big.Int).Lsh(big.NewInt(1), bits)
 		if has(wrapped.Sub(wrapped, big.NewInt(20)).String()) {
-			return fmt.Sprintf("%s wraps around if both sides together take more than it has\n%s%s", short(f.path), example,
+			return fmt.Sprintf(wrappedCounter+"\n%s%s", short(f.path), example,
 				"Use a signed type, stop at zero, or return an error.")
 		}
 	}
 	if has, example := sum(50, 53, 53); has("53") {
-		return fmt.Sprintf("two changes of %s add up, but two equal changes count only once\n%s%s", short(f.path), example,
+		return fmt.Sprintf(equalChangesLost+"\n%s%s", short(f.path), example,
 			"Equal sides are still two changes, so do not return early if older equals newer.")
 	}
 	return ""

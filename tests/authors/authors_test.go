@@ -65,6 +65,11 @@ func (s subject) checkUpload() (refusal, warnings string) {
 	if r.Violation != nil {
 		refusal = r.Violation.Explain()
 	}
+	for _, finding := range r.Findings {
+		if headline, _ := laws.RedactFinding(finding); !strings.HasPrefix(finding, headline) {
+			s.Errorf("RedactFinding does not know the finding %q", finding)
+		}
+	}
 	return refusal, strings.Join(r.Findings, "\n")
 }
 
