@@ -24,12 +24,15 @@ type keyCounts struct {
 	objectBytes uint64
 	// progress lacks the members that run a release before 0.9.
 	progress map[string]*wire.MoveProgressReply
+	// errs has the members that did not respond.
+	errs map[string]error
 }
 
 func (m *Mover) countKeys(v *cluster.View) keyCounts {
 	c := keyCounts{copies: make(map[string]map[ring.Partition]uint64), maxKeys: make(map[ring.Partition]uint64), elapsed: make(map[string]uint64)}
 	var objects, bytes uint64
-	replies, _ := m.askEach(v, &wire.MoveState{Rings: v.Rings(), Copies: true}) // unreachable members are left out
+	replies, errs := m.askEach(v, &wire.MoveState{Rings: v.Rings(), Copies: true})
+	c.errs = errs
 	for id, r := range replies {
 		c.copies[id], c.elapsed[id] = make(map[ring.Partition]uint64), r.ElapsedMs
 		for _, p := range r.Copies {
@@ -138,7 +141,9 @@ func (c keyCounts) setProgress(t *schema.Transfer) {
 	if ms := c.elapsed[t.To]; ms > 0 {
 		t.Rate = t.Bytes * 1000 / ms
 	}
-	if t.Rate > 0 {
+	// A move waits for a sender that is down. A removed sender has no error, and the other replicas send its data.
+	isStalled := t.State != "done" && c.errs[t.From] != nil
+	if t.Rate > 0 && !isStalled {
 		left := float64(t.BytesTotal-t.Bytes) / float64(t.Rate)
 		t.ETA = &left
 	}

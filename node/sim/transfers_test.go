@@ -58,6 +58,11 @@ func TestTransfersCountHistory(t *testing.T) {
 				if got.Keys != got.KeysTotal || got.State != "running" || !isPartial {
 					t.Errorf("got %+v, want a running transfer with all keys and part of the bytes", got)
 				}
+				h.Stop("n3")
+				if stalled := h.Node("n1").Membership().Transfers().Transfers[0]; got.ETA == nil || stalled.ETA != nil {
+					t.Errorf("got %+v and then %+v, want an ETA only while the sender is up", got, stalled)
+				}
+				h.Start("n3")
 				released.Store(true)
 				waitForStatuses(h, map[string]string{"n1": "up", "n2": "up", "n3": "removed", "n4": "up"})
 				if n := moved.Load(); plan.Bytes < n || plan.Bytes > 2*n {
