@@ -119,7 +119,7 @@ func (r *replayer) editByOperation(ctx context.Context, t task, o client.CallOpt
 			return err
 		}
 	}
-	r.compareResponse(t, linesOf(got, deviceOf(t.sku)))
+	r.compareResponse(t, *result.Value, linesOf(got, deviceOf(t.sku)))
 	return nil
 }
 
@@ -148,7 +148,7 @@ func (r *replayer) readWholeCart(ctx context.Context, t task) (client.Value, err
 	isComplete := func(c shop.Cart) bool { return !r.hasFallbacks() || maps.Equal(c, t.turn.lines) }
 	seen, c, err := r.readUntil(ctx, t, client.CallOptions{Strict: r.hasFallbacks()}, isComplete)
 	if err == nil {
-		r.compareResponse(t, c)
+		r.compareResponse(t, seen, c)
 	}
 	return seen, err
 }
@@ -190,13 +190,15 @@ func (r *replayer) readUntil(ctx context.Context, t task, o client.CallOptions, 
 	return seen, c, err
 }
 
-// compareResponse compares lines that a node has returned with those of the task's edit.
-func (r *replayer) compareResponse(t task, got shop.Cart) {
+// compareResponse compares lines of a response with those of the task's edit. A mark excuses no difference, but
+// the report shows it, because it leads to the cause.
+func (r *replayer) compareResponse(t task, response client.Value, got shop.Cart) {
 	wrong := differences(got, t.turn.lines)
 	r.count(func(c *tally) {
 		c.compared++
 		if len(wrong) > 0 {
-			c.wrongResponses = append(c.wrongResponses, fmt.Sprintf("cart %s: %s", t.customer, wrong[0]))
+			marks := fmt.Sprintf("inexact %q, deferred %d", response.Inexact, response.Deferred)
+			c.wrongResponses = append(c.wrongResponses, fmt.Sprintf("cart %s: %s (%s)", t.customer, wrong[0], marks))
 		}
 	})
 }
