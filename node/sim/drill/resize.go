@@ -8,6 +8,7 @@ import (
 
 	"dynamo/node/schema"
 	"dynamo/node/sim"
+	"dynamo/node/wire"
 )
 
 // resize starts changing N of the keyspace notes, without waiting for the transfers.
@@ -76,6 +77,33 @@ func replicationFactorChanges(s *stage) {
 	}
 	s.Expect(notes, idleKeys[7], "still")
 	s.Expect(notes, key, last)
+}
+
+// oldRingAwaitsTransfer raises N from 1 to 5 while no object can move. The new owners are a quorum by themselves
+// and answer first, so a read finds the value only as long as it also needs the old owner.
+func oldRingAwaitsTransfer(s *stage) {
+	key, at := s.pickKey(notes, 0)
+	awaitN := func(n int) {
+		for _, id := range at {
+			s.Until(sim.ConvergeTimeout, fmt.Sprint("N is ", n), func() bool { return s.resized(id, n) })
+		}
+	}
+	s.resize(at[0], 1)
+	awaitN(1)
+	s.Put(sim.Call{Via: at[0], Keyspace: notes, Key: key, Value: "v", Options: strict()})
+
+	s.lose(wire.KindObjectsGet, wire.KindObjectsPut)
+	s.resize(at[0], 5)
+	s.Wait(30 * time.Second)
+	s.slow(at[0], at[4], farLatency, farLatency, 0)
+	s.checkStrictRead(at[4], key, "v")
+	if s.resized(at[0], 5) {
+		s.Errorf("the change to N=5 has finished without its transfers")
+	}
+
+	s.lose()
+	awaitN(5)
+	s.Expect(notes, key, "v")
 }
 
 // checkStrictRead reports whether a strict read of a key in notes returns want, and records a
