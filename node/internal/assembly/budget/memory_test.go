@@ -73,6 +73,24 @@ func TestInflightBytes(t *testing.T) {
 	}
 }
 
+func TestCommitGroupAndPeerBytes(t *testing.T) {
+	for _, c := range []struct{ memoryMiB, configuredMiB, groupsMiB, peerMiB int64 }{
+		{0, 256, 256, 64},
+		{512, 256, 256, 64},
+		{256, 256, 128, 64},
+		{64, 256, 64, 32},
+		{128, 300, 300, 32},
+		{512, 8, 8, 64},
+	} {
+		l := config.DefaultLimits()
+		l.MaxInflightBytes = c.configuredMiB << 20
+		m := Divide(Process{AvailableBytes: c.memoryMiB << 20}, l)
+		if m.CommitGroupBytes != c.groupsMiB<<20 || m.PeerBytes != c.peerMiB<<20 {
+			t.Errorf("%+v: got %d and %d MiB", c, m.CommitGroupBytes>>20, m.PeerBytes>>20)
+		}
+	}
+}
+
 func TestMergeCacheBytes(t *testing.T) {
 	for _, c := range []struct{ memoryMiB, configuredMiB, wantMiB int64 }{
 		{0, 64, 64},
