@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -68,7 +69,16 @@ func TestEarlyCopies(t *testing.T) {
 				writeProblem(w, number(response), Error{Status: number(response), Code: "refused"})
 			})
 			start := time.Now()
-			err := callByName(t.Context(), c, words[0])
+			name, times, _ := strings.Cut(words[0], "@")
+			starts := strings.Split(cmp.Or(times, "0"), ",")
+			errs := make([]error, len(starts))
+			var calls sync.WaitGroup
+			for i, at := range starts {
+				time.Sleep(time.Duration(number(at))*time.Millisecond - time.Since(start))
+				calls.Go(func() { errs[i] = callByName(t.Context(), c, name) })
+			}
+			calls.Wait()
+			err := cmp.Or(errs...)
 			got := outcome(err)
 			if e, responded := errors.AsType[*Error](err); responded && !MaybeStored(err) {
 				got = e.RequestID
@@ -96,32 +106,6 @@ func TestSlowClusterGetsFewCopies(t *testing.T) {
 		calls.Wait()
 		if n := attempts.Load(); n > 1030 {
 			t.Errorf("%d attempts for 1000 calls", n)
-		}
-	})
-}
-
-func TestOverloadSuspendsCopies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, attempts := countingClient(t, func(n int, w http.ResponseWriter, _ *http.Request) {
-			if n == 2 {
-				w.WriteHeader(http.StatusTooManyRequests)
-				return
-			}
-			sleep(t.Context(), time.Second)
-		})
-		// One call begins before the overload is reported, one is refused and repeated, and one begins afterwards.
-		var calls sync.WaitGroup
-		for range 3 {
-			calls.Go(func() { assert.OK(t, callByName(t.Context(), c, "apply")) })
-			time.Sleep(10 * time.Millisecond)
-		}
-		calls.Wait()
-		if n := attempts.Load(); n != 4 {
-			t.Errorf("%d attempts for 3 calls and a retry", n)
-		}
-		time.Sleep(defaultHedgeDelay)
-		if c.toleratesDelays() {
-			t.Error("copies are still suspended after the overload")
 		}
 	})
 }

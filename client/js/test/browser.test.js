@@ -1,9 +1,32 @@
 // The client decides at import whether it runs in a browser, so these cases need their own process.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { replace, VirtualClock } from './simulation/clock.js';
 
 globalThis.document = {};
 const { Client } = await import('dynamo-client');
+
+test('an idle page sends nothing, even while an endpoint is down', async (t) => {
+  const clock = new VirtualClock(t);
+  const methods = [];
+  let down;
+  replace(t, globalThis, 'fetch', async (url, { method }) => {
+    methods.push(url.includes('/readyz') ? 'probe' : method);
+    down ??= new URL(url).origin;
+    if (url.startsWith(down)) throw new TypeError('Failed to fetch');
+    return new Response('', { headers: { 'x-dynamo-node': 'n1' } });
+  });
+  const client = new Client({ endpoints: [1, 2, 3].map((port) => `http://127.0.0.1:${port}`) });
+  const requestsWithin = async (ms, call) => {
+    await Promise.all([call, clock.advance(ms)]);
+    return methods.splice(0);
+  };
+  const hour = 3600000;
+  assert.deepEqual(await requestsWithin(hour, client.get('ks', 'k')), ['GET', 'GET']);
+  assert.deepEqual(await requestsWithin(hour, client.apply('ks', 'k', {})), ['POST']);
+  assert.deepEqual(await requestsWithin(20000, client.put('ks', 'k', '')), ['probe', 'PUT']);
+  assert.deepEqual(await requestsWithin(hour, client.put('ks', 'k', '')), ['PUT']);
+});
 
 test('each write of a batch is safe if the browser resends it', async (t) => {
   let lines;

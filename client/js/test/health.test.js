@@ -64,7 +64,10 @@ for (const line of readLines('copies.txt').filter(isCase)) {
       if (status === 'lost') throw new TypeError('fetch failed');
       return response(Number(status));
     });
-    const [outcome, ms] = await measure(clock, calls[call](new Client({ endpoints })));
+    const client = new Client({ endpoints });
+    const [name, times = '0'] = call.split('@');
+    const results = times.split(',').map((at) => sleep(Number(at)).then(() => calls[name](client)));
+    const [outcome, ms] = await measure(clock, Promise.all(results));
     assert.deepEqual([outcome, attempts], [want, steps.length]);
     assert.ok(ms <= Number(maxMs), `${ms} ms`);
   });
@@ -103,6 +106,26 @@ test('a slow cluster gets few copies, and a slow link none after the first call'
   assert.ok(first < 125, `${first} attempts`);
   await measure(clock, calls.apply(client));
   assert.equal(fetch.mock.callCount(), first + 1);
+});
+
+test('slow requests stay at their endpoint in an overload', async (t) => {
+  const clock = new VirtualClock(t);
+  const urls = [];
+  replace(t, globalThis, 'fetch', async (url, { signal }) => {
+    if (urls.push(url) === 1) return response(429);
+    await sleep(1000, signal);
+    return response();
+  });
+  const client = new Client({ endpoints });
+  await measure(clock, Promise.all([0, 300, 600].map((at) => sleep(at).then(() => calls.get(client)))));
+  assert.deepEqual(urls.slice(2), [urls[1], urls[1]]);
+});
+
+test('a slow request to one address gets no copy and no probe', async (t) => {
+  const clock = new VirtualClock(t);
+  const fetch = t.mock.method(globalThis, 'fetch', (_, { signal }) => sleep(2000, signal).then(() => response()));
+  for (const call of Object.values(calls)) await measure(clock, call(new Client({ endpoints: [endpoints[0]] })));
+  assert.equal(fetch.mock.callCount(), Object.keys(calls).length);
 });
 
 test('a condition without a vote gets no copy', async (t) => {

@@ -1,5 +1,6 @@
 """The retry policy. The clients for Go and TypeScript have the same one, with the same constants."""
 
+import math
 import random
 from collections.abc import Awaitable, Callable
 
@@ -12,6 +13,8 @@ MAX_PAUSE_SECONDS = 1.0
 _MAX_OVERLOAD_PAUSE_SECONDS = 8.0
 # After this time in a pass, quorum_unmet counts as an overload: the replicas were too slow, not down.
 _SLOW_PASS_SECONDS = 1.0
+# How long a request may wait behind the backlog of an overload. It exceeds a node's default request_timeout.
+BACKLOG_SECONDS = 3.0
 
 _BUDGET_TOKENS = 32
 _BUDGET_TOKENS_PER_SECOND = 5
@@ -69,6 +72,7 @@ class RetryBudget:
     def __init__(self, now: float) -> None:
         self._tokens: float = _BUDGET_TOKENS
         self._refilled_at = now
+        self.overloaded_at = -math.inf  # when a node has last reported an overload
 
     def take(self, now: float, reserve: float = 0) -> bool:
         # Time adds a few tokens too. Otherwise an empty budget would allow no retry that could refill it.
@@ -112,8 +116,14 @@ class Retries:
     def failed(self, error: DynamoError) -> None:
         """Records a failure that another attempt may cure."""
         self._backoff.failed(error)
+        if is_overload(error):
+            self._budget.overloaded_at = self._now()
         if error.code == "quorum_unmet" and self._now() - self._pass_start > _SLOW_PASS_SECONDS:
             self._backoff.overloaded()
+
+    def is_overload_recent(self) -> bool:
+        """Reports whether any call of the client has just met an overload, in which all nodes are slow."""
+        return self._now() - self._budget.overloaded_at < BACKLOG_SECONDS
 
     def served(self) -> None:
         """Records that a node has served the call, even if its answer is a refusal."""

@@ -29,6 +29,18 @@ CALLS: dict[str, Callable[[Any], Any]] = {
 }
 
 
+async def run_calls(calls: str) -> None:
+    """Makes the calls in the first column of copies.txt, with a new client."""
+    name, _, times = calls.partition("@")
+    client = AsyncClient(ENDPOINTS)
+
+    async def call_at(milliseconds: str) -> None:
+        await asyncio.sleep(int(milliseconds) / 1000)
+        await CALLS[name](client)
+
+    await asyncio.gather(*map(call_at, (times or "0").split(",")))
+
+
 def response(status: str) -> bytes:
     body = '{"code":"refused","detail":"","maybe_stored":false}'
     return (
@@ -112,7 +124,18 @@ class VirtualTimeTest(unittest.TestCase):
             if line[:1].isalpha():
                 call, want, max_ms, *self.steps = line.split()
                 with self.subTest(line):
-                    self.check(CALLS[call](AsyncClient(ENDPOINTS)), want, int(max_ms) / 1000, len(self.steps))
+                    self.check(run_calls(call), want, int(max_ms) / 1000, len(self.steps))
+
+    def test_slow_requests_stay_at_their_endpoint_in_an_overload(self) -> None:
+        self.steps = ["1:429", "1000:200", "1000:200", "1000:200"]
+        with mock.patch.object(self.loop, "create_connection", side_effect=self.connect) as connect:
+            self.check(run_calls("get@0,300,600"), "ok", 1.65, 4)
+        self.assertEqual(len({call.args[1:] for call in connect.call_args_list[1:]}), 1)
+
+    def test_slow_request_to_one_address_gets_no_copy(self) -> None:
+        for call in CALLS.values():
+            self.steps = ["2000:200"]
+            self.check(call(AsyncClient(ENDPOINTS[0])), "ok", 2.05, 1)
 
     def test_call_is_prompt_while_each_machine_in_turn_is_off(self) -> None:
         for call in CALLS.values():
