@@ -197,6 +197,55 @@ func TestOnlyProbesTestASilentEndpoint(t *testing.T) {
 	})
 }
 
+func TestProbeThatAllNodesFailDoesNotCount(t *testing.T) {
+	const sharedDetail = "reaches 3 of 4 nodes"
+	for detail, wantsRequests := range map[string]bool{sharedDetail: true, "reaches 1 of 4 nodes": false} {
+		synctest.Test(t, func(t *testing.T) {
+			var requests atomic.Int64
+			var c *Client
+			c = memoryClient(t, 3, func(w http.ResponseWriter, r *http.Request) {
+				isFirst := "http://"+r.Host == c.opts.Endpoints[0]
+				notReady := Error{Status: http.StatusServiceUnavailable, Code: "not_ready", Detail: sharedDetail}
+				if isFirst {
+					notReady.Detail = detail
+				}
+				if r.URL.Path == "/readyz" {
+					writeProblem(w, notReady.Status, notReady)
+				} else if isFirst && requests.Add(1) == 1 {
+					sleep(t.Context(), time.Second)
+				}
+			})
+			for range 30 {
+				assert.OK(t, callByName(t.Context(), c, "get"))
+				time.Sleep(time.Second)
+			}
+			if later := requests.Load() - 1; (later > 0) != wantsRequests {
+				t.Errorf("a node that %s got %d requests after its slow one", detail, later)
+			}
+		})
+	}
+}
+
+func TestSlowRequestStaysAtItsAddressOrZone(t *testing.T) {
+	for zone, endpoints := range map[string]int{"": 1, "a": 3} {
+		synctest.Test(t, func(t *testing.T) {
+			var requests atomic.Int64
+			c := memoryClient(t, endpoints, func(http.ResponseWriter, *http.Request) {
+				if requests.Add(1)%2 == 0 {
+					sleep(t.Context(), 2*time.Second)
+				}
+			})
+			c.opts.Zone = zone
+			for _, call := range []string{"get", "get", "apply", "apply", "create", "create"} {
+				assert.OK(t, callByName(t.Context(), c, call))
+			}
+			if n := requests.Load(); n != 6 {
+				t.Errorf("zone %q, %d endpoints: %d requests for 6 calls", zone, endpoints, n)
+			}
+		})
+	}
+}
+
 func TestNewClientsBeginAtDifferentEndpoints(t *testing.T) {
 	first := map[string]bool{}
 	for range 200 {
