@@ -21,3 +21,14 @@ for (const [name, ...args] of [
     assert.equal(stdout, 'done\n');
   });
 }
+
+for (const [code, ...args] of [
+  ['unreachable', 'put', 'http', 'new'],
+  ['unreachable', 'apply', 'https', 'new'],
+  ['undecided', 'put', 'http', 'reused'],
+]) {
+  test(`a write that times out is ${code}: ${args.join(', ')}`, { skip }, async () => {
+    const { stdout } = await promisify(execFile)(process.execPath, [program, ...args, 'alone'], { timeout: 120000 });
+    assert.equal(stdout, `${code}\n`);
+  });
+}

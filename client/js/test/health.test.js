@@ -121,6 +121,32 @@ test('slow requests stay at their endpoint in an overload', async (t) => {
   assert.deepEqual(urls.slice(2), [urls[1], urls[1]]);
 });
 
+test('concurrent writes do not all rely on one connection', async (t) => {
+  const clock = new VirtualClock(t);
+  const urls = [];
+  let off;
+  replace(t, globalThis, 'fetch', async (url, { signal }) => {
+    urls.push(new URL(url));
+    await sleep(url.startsWith(off) ? 60000 : 1, signal);
+    signal.throwIfAborted();
+    return response();
+  });
+  const client = new Client({ endpoints, token: async () => 'token' });
+  const failuresOfBurst = async (ms) => {
+    const results = Promise.allSettled(Array.from({ length: 20 }, () => client.put('ks', 'k', '')));
+    await clock.advance(ms);
+    return (await results).filter(({ reason }) => reason).map(({ reason }) => reason.code);
+  };
+  await Promise.all([calls.get(client), clock.advance(100)]);
+  off = urls[0].origin;
+  assert.deepEqual(await failuresOfBurst(20000), ['undecided']);
+
+  await failuresOfBurst(100);
+  urls.length = 0;
+  assert.deepEqual(await failuresOfBurst(100), []);
+  assert.equal(urls.length, 20, 'writes that have connections need no probes');
+});
+
 test('a slow request to one address gets no copy and no probe', async (t) => {
   const clock = new VirtualClock(t);
   const fetch = t.mock.method(globalThis, 'fetch', (_, { signal }) => sleep(2000, signal).then(() => response()));

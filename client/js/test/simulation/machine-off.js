@@ -1,7 +1,7 @@
-// Usage: node machine-off.js CALL SCHEME new|reused
+// Usage: node machine-off.js CALL SCHEME new|reused [alone]
 //
 // Makes one call whose first endpoint is off. fetch has no connect timeout here, so the process ends only if the
-// client closes its sockets.
+// client closes its sockets. With "alone", there is no other endpoint, and it prints the code of the error.
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { connect } from 'node:net';
@@ -33,7 +33,7 @@ async function powerOff(machine, port) {
   machine.unref();
 }
 
-async function runClient(call, scheme, connection) {
+async function runClient(call, scheme, connection, alone) {
   const { Client } = await import('dynamo-client');
   await fetch('data:,'); // creates the global dispatcher
   const dispatcher = Symbol.for('undici.globalDispatcher.1');
@@ -45,8 +45,15 @@ async function runClient(call, scheme, connection) {
   const endpoints = [`${scheme}://127.0.0.1:${port}`, `http://127.0.0.1:${await serve()}`];
   if (connection === 'reused') await (await fetch(endpoints[0])).arrayBuffer();
   await powerOff(machine, port);
-  await new Client({ endpoints, timeoutMs: 60000 })[call]('ks', 'k', call === 'get' ? {} : '{}');
-  console.log('done');
+  const options = alone
+    ? { endpoints: endpoints.slice(0, 1), timeoutMs: 300, retryTimeoutMs: 0 }
+    : { endpoints, timeoutMs: 60000 };
+  try {
+    await new Client(options)[call]('ks', 'k', call === 'get' ? {} : '{}');
+    console.log('done');
+  } catch (error) {
+    console.log(error.code);
+  }
 }
 
 await (isMainThread ? runClient(...process.argv.slice(2)) : runMachine());
