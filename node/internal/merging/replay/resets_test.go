@@ -72,6 +72,19 @@ func TestResetsOverlap(t *testing.T) {
 	}
 }
 
+// The third replacement has seen only the first, so its merge must find out again which of the two has won.
+func TestReplacementsWithEqualTimes(t *testing.T) {
+	c := startAt7(t, 50)
+	c.options.MaxSiblings = 1
+	first, second := c.replacement(c.read(0), 20), c.replacement(c.read(0), 30)
+	second.Value.TimeMs = first.Value.TimeMs
+	afterFirst := c.mustSend(0, first)
+	c.mustSend(0, second)
+	c.sell(0, 3)
+	c.mustSend(0, c.replacement(afterFirst, 100))
+	c.want(0, 100+3)
+}
+
 // The response to a put on a busy key has a detached context.
 func TestResetWithDetachedContext(t *testing.T) {
 	for _, test := range []struct {
