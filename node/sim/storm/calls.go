@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/node/causal"
 	"dynamo/node/coordinator"
 	"dynamo/node/jobs"
 	"dynamo/node/problem"
@@ -52,6 +53,8 @@ type keyWrites struct {
 	running, runningConditions int
 	// conditionEndedAt is when a conditional write last ended.
 	conditionEndedAt time.Duration
+	// expiredContextUntil is the deadline of the last write with an expired context.
+	expiredContextUntil time.Duration
 	// hasLoneVersion is set once a write may have been stored on one node only.
 	hasLoneVersion bool
 }
@@ -135,6 +138,7 @@ func (r *run) proposersOf(name keyName) []string {
 // RoundTrip implements http.RoundTripper for the workloads that use HTTP.
 func (r *run) RoundTrip(req *http.Request) (*http.Response, error) {
 	c := r.beginCall(callOf(req))
+	r.noteContext(c, req.Header.Get("X-Dynamo-Context"))
 	resp, err := r.c.RoundTrip(req)
 	if err != nil {
 		r.endCall(c, err)
@@ -143,6 +147,18 @@ func (r *run) RoundTrip(req *http.Request) (*http.Response, error) {
 	r.checkAnswerTime(c, req)
 	r.endCall(c, errorOf(req, resp))
 	return resp, nil
+}
+
+// noteContext records whether the context of a write has expired.
+func (r *run) noteContext(c call, token string) {
+	if !r.distant || !c.isWrite {
+		return
+	}
+	key := causal.NewTokenKey(r.cluster.Name, r.cluster.Secret)
+	t, err := key.OpenToken(token, c.name.keyspace, []byte(c.name.key), r.opts.Now(), r.limits.ContextLifetime)
+	if err == nil && t.Expired {
+		r.writes.update(c.name, func(w *keyWrites) { w.expiredContextUntil = c.began + r.limits.RequestTimeout })
+	}
 }
 
 func callOf(req *http.Request) call {
