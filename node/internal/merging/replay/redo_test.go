@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/node/causal"
 )
 
@@ -341,6 +342,32 @@ func TestValueAtTimeBeforePurge(t *testing.T) {
 	check("with the log")
 	clear(c.log.versions)
 	check("without the log")
+}
+
+// The end of a value drops the key's log, which has the markers of the values before it.
+func TestValueAtTimeAfterSeveralValues(t *testing.T) {
+	c := newCluster(t)
+	var times []uint64
+	for _, writes := range []int{1, 60, 5} { // the second value evicts the markers of the first from the object
+		c.store(0, c.objects[0].Erase(c.clock))
+		clear(c.log.versions)
+		c.clock += 10
+		c.sell(0, writes)
+		times = append(times, c.clock)
+		c.sell(0, 1)
+	}
+	for _, ms := range times[:2] {
+		if v, err := c.valueAt(ms); !errors.Is(err, ErrHistory) {
+			t.Errorf("at %d, before the last purge: got %+v, %v", ms, v, err)
+		}
+	}
+	v, err := c.valueAt(times[2])
+	assert.OK(t, err)
+	wantEqual(t, v.Bytes[0], 5)
+
+	c.log.incomplete = true // an unreachable node may have a marker of that time
+	_, err = c.valueAt(times[2])
+	wantError(t, err, ErrHistory)
 }
 
 // TestValueAtTimeOfErasedVersions checks that markers, which are tombstones, do not pass for a time at

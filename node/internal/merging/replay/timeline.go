@@ -58,6 +58,16 @@ type rewindOptions struct {
 func (r *Replayer) Rewind(ms uint64) (*Timeline, error) {
 	t := r.newTimeline(ms)
 	_, err := t.rewind(rewindOptions{within: r.all(), limit: math.MaxUint64})
+	if err == nil || r.lapsed.Empty() || r.log.Incomplete() {
+		return t, err
+	}
+	// Each expiry or purge drops the key's log, including the markers of earlier values. Those do not matter if the
+	// current value had begun by that time.
+	current := r.newTimeline(ms)
+	_, currentErr := current.rewind(rewindOptions{within: r.seen, limit: math.MaxUint64})
+	if hadBegun := !current.cut.Intersect(r.seen).Empty(); hadBegun {
+		return current, currentErr
+	}
 	return t, err
 }
 
