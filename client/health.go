@@ -87,12 +87,6 @@ func (h *health) overdueAfterLocked(kind requestKind) time.Duration {
 	return max(overdueFactor*h.usualLatencyLocked(kind), minOverdue)
 }
 
-func (h *health) setDueLocked(due time.Time) {
-	if h.mu.due.IsZero() || due.Before(h.mu.due) {
-		h.mu.due = due
-	}
-}
-
 // copyDelay returns how long a request waits for this endpoint alone.
 func (h *health) copyDelay(kind requestKind) time.Duration {
 	h.mu.Lock()
@@ -116,7 +110,10 @@ func (h *health) sent(now time.Time, kind requestKind) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.setDueLocked(now.Add(h.overdueAfterLocked(kind)))
+	due := now.Add(h.overdueAfterLocked(kind))
+	if h.mu.due.IsZero() || due.Before(h.mu.due) {
+		h.mu.due = due
+	}
 }
 
 // served records a response that shows a working node.
@@ -143,7 +140,7 @@ func (h *health) served(kind requestKind, took time.Duration) {
 func (h *health) failed(now time.Time, state healthState) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.setDueLocked(now)
+	h.mu.due = now // restarts the pause, or a probe could bring the endpoint back in time for the retry
 	h.mu.failure = state
 }
 

@@ -64,7 +64,7 @@ export class Health {
   }
 
   failed(now: number, state: State): void {
-    this.#due = Math.min(this.#due, now);
+    this.#due = now; // restarts the pause before a probe
     this.#failure = state;
   }
 

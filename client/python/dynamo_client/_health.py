@@ -75,7 +75,7 @@ class Health:
         self._samples[kind] = samples + 1
 
     def failed(self, now: float, state: State) -> None:
-        self._due = min(self._due, now)
+        self._due = now  # restarts the pause before a probe
         self._failure = state
 
     def start_probe(self, now: float) -> bool:
