@@ -88,10 +88,7 @@ func (o *operator) followMessages() bool {
 		if !strings.Contains(o.seen[m], "dynamo cluster join "+m.node) {
 			continue
 		}
-		err := o.changeMembers(via, cluster.Command{
-			Verb: cluster.VerbJoin, Node: cluster.NewMember(m.config()), DiscardData: strings.Contains(o.seen[m], "--discard-data"),
-		})
-		o.logf("join via %s: %v; because %s", via.name, err, o.seen[m])
+		err := o.join(via, m, o.seen[m])
 		delete(o.seen, m)
 		if err == nil || o.stopClone(err.Error()) {
 			return true
@@ -114,6 +111,19 @@ func (o *operator) followMessages() bool {
 	return false
 }
 
+// join runs the join command that a message suggests for m. A node that was removed from another
+// cluster reports only its removal, so the advice to add --discard-data may come from the command.
+func (o *operator) join(via, m *machine, message string) error {
+	const flag = "--discard-data"
+	discard := strings.Contains(message, flag)
+	err := o.changeMembers(via, cluster.Command{Verb: cluster.VerbJoin, Node: cluster.NewMember(m.config()), DiscardData: discard})
+	o.logf("join via %s: %v; because %s", via.name, err, message)
+	if err != nil && !discard && strings.Contains(err.Error(), flag) {
+		return o.join(via, m, err.Error())
+	}
+	return err
+}
+
 // checkMessage checks a message that a machine keeps reporting while all machines are connected.
 func (r *run) checkMessage(m *machine, message string) {
 	if strings.Contains(message, "database aside") && !strings.Contains(message, "nowhere else") {
@@ -128,6 +138,11 @@ func (r *run) checkMessage(m *machine, message string) {
 // than half of the initial ones.
 func (r *run) inMajority(m *machine) bool {
 	id := r.c.Node(m.name).Cluster().Info().ID
+	if id == "" {
+		// A restored node has no cluster ID until it is admitted. Neither has an empty node, but the two
+		// do not form a cluster.
+		return false
+	}
 	isMajority := func(machines []*machine) bool {
 		same := 0
 		for _, other := range machines {
