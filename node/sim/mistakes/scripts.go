@@ -24,6 +24,10 @@ func Scripts() map[string]Plan {
 			do(Crash, "n4", "n5"), do(Wipe, "n1", "n2", "n3"), do(Crash, "n1", "n2", "n3"), do(Foreign, "n4", "n5"),
 			{Kind: Start, Machines: names(3), Gap: 3 * time.Second},
 		}},
+		// n1 and n2 could keep their new writes in the cluster of n4, but not in that of n3.
+		"wiped-half-meets-two-clusters": {Nodes: 4, Steps: []Step{
+			do(Partition, "n1", "n2"), do(Wipe, "n1", "n2"), do(Foreign, "n3"), do(Start), do(Heal), do(Wipe, "n4"),
+		}},
 		"new-nodes-first": attended(Step{Kind: Grow, Gap: 4 * time.Second}, expect("dynamo cluster join", "n4", "n5"), ready("n1", "n2", "n3")),
 		"two-clusters":    attended(do(Crash, "n3"), do(Foreign, "n2"), do(Wipe, "n3"), expect("two clusters", "n3")),
 		"pinned": unattended(do(Pin, "n1"), do(Partition, "n3"), do(Wipe, "n3"), expect("waiting for cluster", "n3"),
