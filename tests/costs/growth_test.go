@@ -34,12 +34,22 @@ func (w work) times(factor float64) work {
 	return w
 }
 
+// leastWork returns the lower count of each column.
+func leastWork(a, b work) work {
+	for i := range a {
+		a[i] = min(a[i], b[i])
+	}
+	return a
+}
+
 var workNames = [workColumns]string{"calls", "sent", "blocks", "allocated"}
 
 const (
 	growthFactor = 10
 	// A count may grow by maxFactor. With a reason, it may grow by that much more than the dimension.
 	maxFactor = 2
+	// maxRuns limits how often a grown cluster is measured.
+	maxRuns = 5
 )
 
 // smallWork replaces base counts that are lower, so that a few more calls or blocks are not a large factor.
@@ -82,7 +92,7 @@ var reasons = []struct{ dimensions, events, columns, why string }{
 	{"keyspaces", "restart crash", "blocks", "a start reads each tree separately"},
 	{"keyspaces", "join", "calls sent blocks allocated", "each tree moves separately"},
 	{"nodes", "idle restart crash", "calls allocated", "each node compares trees and clocks with the others, and watchers poll all"},
-	{"nodes", "restart crash", "sent", "a start changes the metadata, which lists all members"},
+	{"nodes", "restart crash join", "sent", "a start or a join changes the metadata, which lists all members"},
 }
 
 // reasonFor returns "" for a cell that must not grow.
@@ -119,12 +129,32 @@ func TestGrowth(t *testing.T) {
 		}
 		grown := baseSize
 		*d.field(&grown) *= growthFactor
-		for i, w := range countEvents(t, grown) {
-			line, excesses := compareGrowth(d.name, events[i].name, base[i], w)
-			fmt.Println(line)
-			for _, excess := range excesses {
-				t.Error(excess)
-			}
+		lines, excesses := measureGrowth(d.name, base, func() []work { return countEvents(t, grown) })
+		fmt.Println(strings.Join(lines, "\n"))
+		for _, excess := range excesses {
+			t.Error(excess)
+		}
+	}
+}
+
+// measureGrowth is like compareGrowth for all events, whose work it gets from count.
+//
+// The scheduler decides whether a new node fetches a tree while its old owners also send it, which can double the work
+// of a join. Growth shows in every run. So after an excess the events run again, and the lowest counts are compared.
+func measureGrowth(dimension string, base []work, count func() []work) (lines, excesses []string) {
+	grown := count()
+	for run := 1; ; run++ {
+		lines, excesses = nil, nil
+		for i, w := range grown {
+			line, found := compareGrowth(dimension, events[i].name, base[i], w)
+			lines = append(lines, line)
+			excesses = append(excesses, found...)
+		}
+		if len(excesses) == 0 || run == maxRuns {
+			return lines, excesses
+		}
+		for i, w := range count() {
+			grown[i] = leastWork(grown[i], w)
 		}
 	}
 }
@@ -172,6 +202,26 @@ func TestGrowthComparison(t *testing.T) {
 		_, got := compareGrowth("keys", tc.event, work{workSentBytes: 1000}, work{workSentBytes: tc.sentBytes, workBlocks: 3})
 		if len(got) != tc.excesses {
 			t.Errorf("%+v: got %q", tc, got)
+		}
+	}
+}
+
+func TestGrowthMustShowInEveryRun(t *testing.T) {
+	for _, tc := range []struct {
+		callsByRun []float64
+		excesses   int
+	}{
+		{[]float64{150}, 0},
+		{[]float64{250, 300, 150}, 0},
+		{slices.Repeat([]float64{250}, maxRuns), 1},
+	} {
+		runs := 0
+		_, got := measureGrowth("keys", []work{{workCalls: 100}}, func() []work {
+			runs++
+			return []work{{workCalls: tc.callsByRun[runs-1]}}
+		})
+		if len(got) != tc.excesses || runs != len(tc.callsByRun) {
+			t.Errorf("%+v: got %q after %d runs", tc, got, runs)
 		}
 	}
 }

@@ -191,9 +191,7 @@ func (c *sizedCluster) countBrief(steps func()) work {
 	least := c.count(steps)
 	for range 8 {
 		wait(1100 * time.Millisecond)
-		for i, n := range c.count(steps) {
-			least[i] = min(least[i], n)
-		}
+		least = leastWork(least, c.count(steps))
 	}
 	return least
 }
