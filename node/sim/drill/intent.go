@@ -117,7 +117,7 @@ func keptDeadlineIsNotNamed(a *account, via int, old time.Duration) {
 	a.Wait(deliveryTime)
 
 	// The queue's node misses the base of the put, so it must fetch that after it has taken its snapshot.
-	a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+	a.interceptWithoutSweeps(func(_ context.Context, r sim.Request) (wire.Message, error) {
 		if _, isRead := r.Message.(*wire.Read); r.To == a.nodes[0] && !isRead {
 			return nil, errRefused()
 		}
@@ -133,7 +133,7 @@ func keptDeadlineIsNotNamed(a *account, via int, old time.Duration) {
 
 	var hasFetched atomic.Bool
 	lastStored := make(chan struct{})
-	a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+	a.interceptWithoutSweeps(func(_ context.Context, r sim.Request) (wire.Message, error) {
 		if _, isFetch := r.Message.(*wire.History); isFetch && r.From == a.nodes[0] {
 			if hasFetched.CompareAndSwap(false, true) {
 				a.write(1, last, "")
