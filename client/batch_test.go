@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -265,4 +266,15 @@ func TestBatchStopsRepeatingGets(t *testing.T) {
 			t.Errorf("got %v after %d requests", results[0].Err, len(node.requests))
 		}
 	})
+}
+
+func TestBatchItemErrorHasRequestID(t *testing.T) {
+	c := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(headerRequestID, "r1")
+		fmt.Fprint(w, `{"status":409,"code":"stale_context"}`)
+	})
+	results, _ := c.Batch(t.Context(), "ks", []BatchItem{{Op: BatchPut}}, BatchOptions{})
+	if e, ok := errors.AsType[*Error](results[0].Err); !ok || e.RequestID != "r1" {
+		t.Errorf("got %#v, want the request ID r1", results[0].Err)
+	}
 }

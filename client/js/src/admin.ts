@@ -210,7 +210,8 @@ export class AdminCalls {
     const deadline = performance.now() + MAX_COMPILE_WAIT_MS;
     for (;;) {
       try {
-        return await this.#transport.call(method, path, call);
+        const reply = await this.#transport.call(method, path, call);
+        return reply.body;
       } catch (error) {
         if (!isCompiling(error) || performance.now() >= deadline) throw error;
       }

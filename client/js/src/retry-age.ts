@@ -45,5 +45,5 @@ export function asTooLate(
   const staysRefused = isUndecided && refusesRequest(error) && Date.now() - firstAttempt >= FINAL_REFUSAL_AGE_MS;
   if (!hasExpired && !staysRefused) return undefined;
   const detail = `an earlier attempt may have been stored, so read the key; the retry was refused with ${error.message}`;
-  return Object.assign(new DynamoError('retry_too_late', detail, 409, true), { requestId: error.requestId });
+  return new DynamoError('retry_too_late', detail, 409, true, error.requestId);
 }

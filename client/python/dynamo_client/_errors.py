@@ -16,22 +16,25 @@ class DynamoError(Exception):
     """
 
     retry_after = 0.0
-    request_id: str | None = None
 
-    def __init__(self, code: str, detail: str, status: int = 0, maybe_stored: bool = False) -> None:
+    def __init__(
+        self,
+        code: str,
+        detail: str,
+        status: int = 0,
+        maybe_stored: bool = False,
+        request_id: str | None = None,
+    ) -> None:
         super().__init__(f"{code}: {detail}")
         self.code = code
         self.detail = detail
         self.status = status
         self.maybe_stored = maybe_stored
+        self.request_id = request_id
 
     def __reduce__(self) -> tuple[object, ...]:
         # Process pools pickle exceptions. A retry callback cannot move to another process.
-        return (
-            DynamoError,
-            (self.code, self.detail, self.status, self.maybe_stored),
-            {"request_id": self.request_id},
-        )
+        return DynamoError, (self.code, self.detail, self.status, self.maybe_stored, self.request_id)
 
 
 class ConflictError(DynamoError):

@@ -48,9 +48,7 @@ def as_too_late(error: DynamoError, first_attempt: float | None, is_undecided: b
     if not has_expired and not stays_refused:
         return None
     detail = f"an earlier attempt may have been stored, so read the key; the retry was refused with {error}"
-    too_late = DynamoError("retry_too_late", detail, 409, True)
-    too_late.request_id = error.request_id
-    return too_late
+    return DynamoError("retry_too_late", detail, 409, True, error.request_id)
 
 
 def _refuses_request(error: DynamoError) -> bool:
