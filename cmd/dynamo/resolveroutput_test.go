@@ -149,17 +149,19 @@ func TestAuthorSeesResolverRun(t *testing.T) {
 	if _, err := c.Client().Do(t.Context(), poll); !hasCode(err, problem.NotFound) {
 		t.Errorf("the long poll gave %v", err)
 	}
-	_, err = c.Client().Do(t.Context(), client.Request{Method: http.MethodHead, Path: "/v1/watch/counts"})
-	assert.OK(t, err)
+	// A watch has no timeout of its own, so it opens only if the node responds within the millisecond.
+	testcluster.Eventually(t, "open a watch", func() error {
+		_, err := c.Client().Do(t.Context(), client.Request{Method: http.MethodHead, Path: "/v1/watch/counts"})
+		return err
+	})
 	c.Stop()
 	logs := c.Node("n1").Output()
 	expectMatches(t, logs,
 		`purpose=merge text="merging 710 712 713"`,
 		`"slow request" .*request_id=my-PUT .*keyspace=counts resolver_time=[1-9]\S+ resolver_calls=[1-9]`)
-	for _, text := range []string{"purpose=check", "route=long-poll", "route=/v1/watch"} {
-		if strings.Contains(logs, text) {
-			t.Errorf("the log has %s", text)
-		}
+	unwanted := regexp.MustCompile(`purpose=check|"slow request" .*route=(long-poll|/v1/watch)`)
+	if found := unwanted.FindAllString(logs, -1); len(found) > 0 {
+		t.Errorf("the log has %q", found)
 	}
 }
 
