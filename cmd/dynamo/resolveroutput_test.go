@@ -159,7 +159,7 @@ func TestAuthorSeesResolverRun(t *testing.T) {
 	expectMatches(t, logs,
 		`purpose=merge text="merging 710 712 713"`,
 		`"slow request" .*request_id=my-PUT .*keyspace=counts resolver_time=[1-9]\S+ resolver_calls=[1-9]`)
-	unwanted := regexp.MustCompile(`purpose=check|"slow request" .*route=(long-poll|/v1/watch)`)
+	unwanted := regexp.MustCompile(`purpose=check|route=long-poll|"slow request" .*route=/v1/watch`)
 	if found := unwanted.FindAllString(logs, -1); len(found) > 0 {
 		t.Errorf("the log has %q", found)
 	}
