@@ -15,8 +15,9 @@ import type {
 import { type Body, fromBase64, percentEncode, type Query, toBase64, toJSON, toText, withQuery } from './encoding.js';
 import { DynamoError } from './errors.js';
 import type { Abortable } from './options.js';
+import type { Call } from './request.js';
 import { sleep } from './sleep.js';
-import type { Call, Transport } from './transport.js';
+import type { Transport } from './transport.js';
 import { type CheckMode, encodeUpload, type Upload } from './upload.js';
 
 /** How long a call waits for nodes to compile a module. */

@@ -1,6 +1,6 @@
 // Finds working connections to a client's only endpoint. client/balancer.go explains why and how.
 import type { Endpoint } from './endpoints.js';
-import { DynamoError } from './errors.js';
+import { type DynamoError, NodeFailure } from './errors.js';
 import { sleep } from './sleep.js';
 
 const MAX_PROBES = 8;
@@ -9,9 +9,6 @@ const PROBE_TIMEOUT_MS = 300;
 const PROBING_MS = 15000;
 /** The time without probes after none has passed. The endpoint is then probably one node, or far away. */
 const SUSPENSION_MS = 5000;
-
-/** The node behind one connection is silent, or has closed it because it cannot serve. */
-export class NodeFailure extends DynamoError {}
 
 /**
  * Node.js takes the first free connection, and releases one only in a later turn of its event loop. Without

@@ -1,4 +1,5 @@
-import { BatchError, DynamoError } from './errors.js';
+import { DynamoError } from './errors.js';
+import { BatchError } from './outcomes.js';
 
 /** Returns 96 random bits. crypto.randomUUID is missing on pages that are served without TLS. */
 export function randomKey(): string {

@@ -1,8 +1,8 @@
 // The option `replace` of put. client/replace.go explains the steps.
+import { FinalRefusal } from './errors.js';
 import { isExactContext, randomKey } from './idempotency.js';
 import { type Put, putWithOptionalCondition, Rereads } from './optional.js';
 import type { GetOptions, WriteOptions } from './options.js';
-import { FinalRefusal } from './transport.js';
 import type { Value, WriteResult } from './value.js';
 
 type Get = (options: GetOptions) => Promise<Value>;

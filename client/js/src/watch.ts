@@ -1,8 +1,9 @@
+import type { Attempt } from './attempt.js';
 import { Sources } from './delta.js';
 import { fromByteString, type Key, percentEncode, type Query, toByteString, withQuery } from './encoding.js';
 import { DynamoError } from './errors.js';
 import { Backoff, isTransient, PASS_PAUSES } from './retry.js';
-import type { Attempt, Transport } from './transport.js';
+import type { Transport } from './transport.js';
 import { decodeKey, ETAG_NO_VALUE, Value, type WireValue } from './value.js';
 
 /** A stream counts as broken after three missed heartbeats. */

@@ -1,8 +1,9 @@
 import * as Y from 'yjs';
 import type { Client } from '../client.js';
 import type { Key } from '../encoding.js';
-import { DynamoError, UndecidedError } from '../errors.js';
+import { DynamoError } from '../errors.js';
 import { follow, isRetryable } from '../follow.js';
+import { UndecidedError } from '../outcomes.js';
 import { Backoff } from '../retry.js';
 import { sleep } from '../sleep.js';
 import type { Value } from '../value.js';
