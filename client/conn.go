@@ -15,6 +15,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -53,6 +54,8 @@ type conn struct {
 	writeErr              error
 	// readLimit is the number of bytes that Read may still return.
 	readLimit int64
+	// hasUnansweredWrite makes close reset the connection; see reset.go.
+	hasUnansweredWrite atomic.Bool
 }
 
 func newConn(p *pool, socket, stream net.Conn) *conn {
@@ -65,6 +68,9 @@ func newConn(p *pool, socket, stream net.Conn) *conn {
 
 // close may be called at any time, and interrupts a read or a write. It sends no TLS alert, which could block.
 func (c *conn) close() {
+	if c.hasUnansweredWrite.Load() {
+		setResetOnClose(c.socket, true)
+	}
 	_ = c.socket.Close() // there is nothing left to do with the connection
 }
 
@@ -137,6 +143,7 @@ func (c *conn) write() {
 // closed. Otherwise it belongs to the body of the response.
 func (c *conn) roundTrip(ctx context.Context, limit *attemptLimit, r Request, token string) (*http.Response, error) {
 	body := &responseBody{conn: c, ctx: ctx, limit: limit}
+	c.hasUnansweredWrite.Store(!isRead(r.Method))
 	if !limit.setConn(c) {
 		c.close() // the write fails
 	}
@@ -154,6 +161,7 @@ func (c *conn) roundTrip(ctx context.Context, limit *attemptLimit, r Request, to
 	if err != nil {
 		return nil, body.fail(cmp.Or(c.writeErr, err))
 	}
+	c.hasUnansweredWrite.Store(false)
 	body.reusable = c.writeErr == nil && !resp.Close && resp.StatusCode != http.StatusSwitchingProtocols
 	body.decoder, body.remaining, body.fields = resp.Body, resp.ContentLength, plainFields
 	resp.Body = body

@@ -4,7 +4,7 @@ import { abortableFetch } from './fetch.js';
 import { isWrite, type Request } from './request.js';
 import { parseRetryAfter } from './retry.js';
 import { withRetryAge } from './retry-age.js';
-import { Scope } from './scope.js';
+import { Abandoned, Scope } from './scope.js';
 import type { Reply } from './value.js';
 
 /** Node.js and Bun report these before it has sent a request. Browsers give no cause. */
@@ -85,7 +85,7 @@ export class Attempt {
   async wait<T>(io: Promise<T>, timeoutMs: number): Promise<T> {
     const timer = setTimeout(() => {
       this.#hasTimedOut = true;
-      this.#scope.close(new Error(`no response in ${timeoutMs} ms`));
+      this.#scope.close(new Abandoned(`no response in ${timeoutMs} ms`));
     }, timeoutMs);
     try {
       return await io;

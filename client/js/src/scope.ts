@@ -1,5 +1,10 @@
+/** The reason with which the client aborts its own requests. */
+export class Abandoned extends Error {
+  override name = 'AbortError';
+}
+
 /** Without a reason, each abort would create an exception with a stack trace. */
-const CLOSED = Object.assign(new Error('This operation was aborted'), { name: 'AbortError' });
+const CLOSED = new Abandoned('This operation was aborted');
 
 /** A part of a call, whose signal is also aborted with that of its parent. The caller must close it. */
 export class Scope {
@@ -15,7 +20,7 @@ export class Scope {
     if (parent?.aborted) this.close();
   }
 
-  close(reason: Error = CLOSED): void {
+  close(reason: Abandoned = CLOSED): void {
     this.#parent?.removeEventListener('abort', this.#onAbort);
     this.#controller.abort(reason);
   }

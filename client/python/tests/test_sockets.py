@@ -1,6 +1,7 @@
 """The sockets of both clients. tests/clients has the conformance scenario."""
 
 import asyncio
+import itertools
 import queue
 import shutil
 import socket
@@ -10,8 +11,11 @@ import tempfile
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 from dynamo_client import AsyncClient, Client, DynamoError
+from dynamo_client._asyncio import _Socket
+from dynamo_client._endpoint import Attempt
 from dynamo_client._network import resolved
 
 TIMEOUT = 60
@@ -23,6 +27,19 @@ def read_head(connection):
     head = b""
     while not head.endswith(b"\r\n\r\n") and (byte := connection.recv(1)):
         head += byte
+
+
+def tls_contexts():
+    with tempfile.TemporaryDirectory() as directory:
+        command = (
+            "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert"
+            " -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
+        )
+        subprocess.run(command.split(), cwd=directory, check=True, capture_output=True)
+        server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        server.load_cert_chain(f"{directory}/cert", f"{directory}/key")
+        trust = ssl.create_default_context(cafile=f"{directory}/cert")
+    return server, trust
 
 
 class SocketCases:
@@ -66,20 +83,40 @@ class SocketCases:
 
     @unittest.skipUnless(shutil.which("openssl"), "needs openssl")
     async def test_tls(self):
-        with tempfile.TemporaryDirectory() as directory:
-            command = (
-                "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert"
-                " -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
-            )
-            subprocess.run(command.split(), cwd=directory, check=True, capture_output=True)
-            server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            server.load_cert_chain(f"{directory}/cert", f"{directory}/key")
-            trust = ssl.create_default_context(cafile=f"{directory}/cert")
+        server, trust = tls_contexts()
         await self.check_reuse(self.connect("https", trust), self.serve(2, 1, tls=server))
         self.serve(1, tls=server)
         with self.assertRaisesRegex(DynamoError, "CERTIFICATE_VERIFY_FAILED") as raised:
             await resolved(self.connect("https").put("ks", "k", ""))
         self.assertFalse(raised.exception.maybe_stored)
+
+    @unittest.skipUnless(shutil.which("openssl"), "needs openssl")
+    async def test_abandoned_write_is_not_delivered_later(self):
+        server, trust = tls_contexts()
+        self.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)  # the rest waits at the client
+
+        def accept(scheme):
+            connection = self.listener.accept()[0]
+            tcp = connection.dup()
+            with server.wrap_socket(connection, server_side=True) if scheme == "https" else connection:
+                return tcp
+
+        for scheme in ("http", "https"):
+            accepted = self.threads.submit(accept, scheme)
+
+            async def time_out(_, accepted=accepted):
+                accepted.result(TIMEOUT)
+                raise TimeoutError
+
+            with mock.patch.object(Attempt, "_receive", time_out), self.assertRaises(DynamoError):
+                await resolved(self.connect(scheme, trust).put("ks", "k", bytes(8000)))
+            await asyncio.sleep(0)  # the loop closes the socket
+            with (
+                accepted.result() as tcp,
+                tcp.makefile("rb") as request,
+                self.assertRaises(ConnectionResetError),
+            ):
+                request.read()
 
 
 class ClientTest(SocketCases, unittest.IsolatedAsyncioTestCase):
@@ -122,3 +159,18 @@ class AsyncClientTest(SocketCases, unittest.IsolatedAsyncioTestCase):
         call.cancel()
         self.assertEqual(await asyncio.wrap_future(end), b"")
         self.assertTrue(call.cancelled())
+
+    async def test_call_ends_in_whichever_turn_it_is_cancelled(self):
+        url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
+        spy = mock.patch.object(
+            _Socket, "connection_made", autospec=True, side_effect=_Socket.connection_made
+        )
+        with spy as connections:
+            for endpoints, turns in itertools.product((1, 2), range(1, 25)):
+                call = asyncio.create_task(AsyncClient([url] * endpoints, timeout=600).put("ks", "k", ""))
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+                call.cancel()
+                await asyncio.wait(asyncio.all_tasks() - {asyncio.current_task()}, timeout=TIMEOUT)
+                self.assertTrue(call.cancelled(), f"after {turns} turns")
+        self.assertEqual({made.args[1].is_closing() for made in connections.call_args_list}, {True})

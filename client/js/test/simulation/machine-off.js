@@ -36,8 +36,11 @@ async function powerOff(machine, port) {
 async function runClient(call, scheme, connection, alone) {
   const { Client } = await import('dynamo-client');
   await fetch('data:,'); // creates the global dispatcher
-  const dispatcher = Symbol.for('undici.globalDispatcher.1');
-  globalThis[dispatcher] = new globalThis[dispatcher].constructor({ connect: { timeout: 0 } });
+  // Node.js 26 uses version 2, and keeps a wrapper as version 1.
+  const versions = [2, 1].map((version) => Symbol.for(`undici.globalDispatcher.${version}`));
+  const dispatcher = versions.find((symbol) => globalThis[symbol]);
+  const agent = new globalThis[dispatcher].constructor({ connect: { timeout: 0 } });
+  for (const symbol of versions) globalThis[symbol] = agent;
   Math.random = () => 0; // the client begins at the first endpoint
 
   const machine = new Worker(new URL(import.meta.url));
