@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/valyala/fasthttp"
 
@@ -41,9 +42,27 @@ func (s *Server) clusterRoutes() []resource {
 	}
 }
 
-// showCluster handles GET /v1/cluster.
+// showCluster handles GET /v1/cluster. It omits keyspaces that the token does not cover.
 func (s *Server) showCluster(c *request) error {
-	return c.respondJSON(fasthttp.StatusOK, s.opts.Cluster.Info())
+	info := s.opts.Cluster.Info()
+	isHidden := func(keyspace string) bool { return !c.caller.covers(keyspace) }
+	info.Horizons = slices.DeleteFunc(info.Horizons, func(h schema.KeyspaceHorizon) bool { return isHidden(h.Keyspace) })
+	info.Warnings = slices.DeleteFunc(info.Warnings, func(w string) bool { return slices.ContainsFunc(keyspacesOfWarning(w), isHidden) })
+	return c.respondJSON(fasthttp.StatusOK, info)
+}
+
+// keyspacesOfWarning returns the keyspaces that a warning is about. It names them as "keyspace a" or as
+// "(keyspaces: a, b)".
+func keyspacesOfWarning(warning string) []string {
+	if _, rest, ok := strings.Cut(warning, "(keyspaces: "); ok {
+		list, _, _ := strings.Cut(rest, ")")
+		return strings.Split(list, ", ")
+	}
+	if _, rest, ok := strings.Cut(warning, "keyspace "); ok {
+		name, _, _ := strings.Cut(rest, " ")
+		return []string{strings.Trim(name, `":,;`)}
+	}
+	return nil
 }
 
 // showHealth handles GET /v1/cluster/health. It omits keyspaces that the token does not cover.

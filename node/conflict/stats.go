@@ -2,7 +2,6 @@ package conflict
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,8 +24,14 @@ type stats struct {
 	// mu guards byModule.
 	mu struct {
 		sync.Mutex
-		byModule map[[32]byte]*ModuleStats
+		byModule map[moduleUse]*ModuleStats
 	}
+}
+
+// moduleUse is a module in one keyspace. Keyspaces that share a module must not see each other's counts.
+type moduleUse struct {
+	keyspace string
+	module   [32]byte
 }
 
 // CallStats counts resolver calls.
@@ -56,6 +61,21 @@ type ModuleStats struct {
 	ByPurpose [resolver.NumPurposes]CallStats
 }
 
+func (m *ModuleStats) add(other *ModuleStats) {
+	m.Calls += other.Calls
+	m.Failures += other.Failures
+	m.Total += other.Total
+	m.Max = max(m.Max, other.Max)
+	m.Fuel += other.Fuel
+	m.MaxFuel = max(m.MaxFuel, other.MaxFuel)
+	for code, n := range other.Errors {
+		m.Errors[code] += n
+	}
+	for purpose, calls := range other.ByPurpose {
+		m.ByPurpose[purpose].add(calls)
+	}
+}
+
 func (m *ModuleStats) addFailure(purpose resolver.Purpose, code string) {
 	m.Failures++
 	m.Errors[code]++
@@ -76,12 +96,13 @@ func (s *stats) addCall(sha [32]byte, c resolver.CallReport) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.byModule == nil {
-		s.mu.byModule = make(map[[32]byte]*ModuleStats)
+		s.mu.byModule = make(map[moduleUse]*ModuleStats)
 	}
-	m := s.mu.byModule[sha]
+	use := moduleUse{c.Keyspace, sha}
+	m := s.mu.byModule[use]
 	if m == nil {
 		m = &ModuleStats{Errors: make(map[string]uint64)}
-		s.mu.byModule[sha] = m
+		s.mu.byModule[use] = m
 	}
 	m.Calls++
 	m.Total += c.Duration
@@ -109,10 +130,10 @@ func isFailure(c resolver.CallReport) bool {
 }
 
 // failedCheck counts a merge as failed because its result has not passed the law check.
-func (s *stats) failedCheck(sha [32]byte, path Path, code string) {
+func (s *stats) failedCheck(p Policy, path Path, code string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if m := s.mu.byModule[sha]; m != nil {
+	if m := s.mu.byModule[moduleUse{p.Keyspace, p.Module}]; m != nil {
 		m.addFailure(path.purpose(), code)
 	}
 }
@@ -139,18 +160,26 @@ func (s *Merger) Quarantines() map[string]Quarantine {
 	return out
 }
 
-// Module returns the counters of one resolver version.
+// Module returns the counters of one resolver version in all keyspaces.
 func (s *Merger) Module(sha [32]byte) ModuleStats {
-	s.stats.mu.Lock()
-	defer s.stats.mu.Unlock()
-	m := s.stats.mu.byModule[sha]
-	if m == nil {
-		return ModuleStats{}
+	return s.stats.sum(func(use moduleUse) bool { return use.module == sha })
+}
+
+// ModuleIn returns the counters of one resolver version in one keyspace.
+func (s *Merger) ModuleIn(keyspace string, sha [32]byte) ModuleStats {
+	return s.stats.sum(func(use moduleUse) bool { return use == moduleUse{keyspace, sha} })
+}
+
+func (s *stats) sum(selected func(moduleUse) bool) ModuleStats {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	total := ModuleStats{Errors: make(map[string]uint64)}
+	for use, m := range s.mu.byModule {
+		if selected(use) {
+			total.add(m)
+		}
 	}
-	out := *m
-	out.Errors = make(map[string]uint64, len(m.Errors))
-	maps.Copy(out.Errors, m.Errors)
-	return out
+	return total
 }
 
 // Totals are the counters of all resolver versions together.
@@ -182,7 +211,7 @@ func (t Totals) MergeCounts() schema.MergeCounts {
 func (s *Merger) Totals() Totals {
 	t := Totals{
 		Paths: make(map[string]uint64), PathFailures: make(map[string]uint64), Collapsed: s.stats.collapsed.Load(), ViewBytes: s.cache.bytes(),
-		FailuresByErrCode: make(map[string]uint64), Lacks: make(map[string]uint64),
+		Lacks: make(map[string]uint64),
 	}
 	for l := range causal.MissingReasons {
 		t.Lacks[l.String()] = s.stats.missingAncestors[l].Load()
@@ -191,19 +220,9 @@ func (s *Merger) Totals() Totals {
 		t.Paths[p.String()] = s.stats.paths[p].Load()
 		t.PathFailures[p.String()] = s.stats.failures[p].Load()
 	}
-	s.stats.mu.Lock()
-	defer s.stats.mu.Unlock()
-	for _, m := range s.stats.mu.byModule {
-		t.Calls += m.Calls
-		t.Failures += m.Failures
-		t.MergeTime += m.Total
-		for c, n := range m.Errors {
-			t.FailuresByErrCode[c] += n
-		}
-		for purpose, calls := range m.ByPurpose {
-			t.ByPurpose[purpose].add(calls)
-		}
-	}
+	all := s.stats.sum(func(moduleUse) bool { return true })
+	t.Calls, t.Failures, t.MergeTime = all.Calls, all.Failures, all.Total
+	t.FailuresByErrCode, t.ByPurpose = all.Errors, all.ByPurpose
 	for _, purpose := range []resolver.Purpose{resolver.PurposeUpdate, resolver.PurposeValidate, resolver.PurposeCheck} {
 		t.PathFailures[purpose.String()] += t.ByPurpose[purpose].Failures
 	}

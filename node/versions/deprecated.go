@@ -2,6 +2,7 @@ package versions
 
 import (
 	"context"
+	"encoding/json"
 
 	"dynamo/node/config"
 	"dynamo/node/wire"
@@ -39,4 +40,16 @@ func (r *Resolvers) Serve(ctx context.Context, m wire.Message) (reply wire.Messa
 	}
 	reply, err = mux.Handle(ctx, "", m)
 	return reply, true, err
+}
+
+// Certificate returns this node's last stored check result for a version as JSON, or nil.
+//
+// Deprecated: It can have the samples of any keyspace. Use [Laws.CertificateIn].
+func (l *Laws) Certificate(id [32]byte) json.RawMessage {
+	list := l.storedCertificates(id)
+	if len(list) == 0 {
+		return nil
+	}
+	b, _ := json.Marshal(list[0].LawCertificate) // it comes from JSON
+	return b
 }

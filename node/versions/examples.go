@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"dynamo/node/causal"
+	"dynamo/node/cluster"
 	"dynamo/node/replica"
 	"dynamo/node/schema"
 	"dynamo/node/wire"
@@ -20,7 +21,7 @@ const maxExamples = 16
 // this node still stores all those values. It therefore does not outlast a purge, an expiry or a move.
 type example struct {
 	module      [32]byte
-	keyspace    string
+	keyspaceID  uint64
 	sources     []valueDigest
 	certificate json.RawMessage
 	check       schema.ResolverCheck
@@ -37,7 +38,7 @@ func newExample(module [32]byte, c LawCertificate, check schema.ResolverCheck, d
 	if err != nil || len(certificate) > maxCertificateBytes || len(sources) == 0 {
 		return nil
 	}
-	return &example{module: module, keyspace: data.keyspace, sources: sources, certificate: certificate, check: truncateCheck(check)}
+	return &example{module: module, keyspaceID: data.keyspace.ID(), sources: sources, certificate: certificate, check: truncateCheck(check)}
 }
 
 // valueDigest identifies a value of a key.
@@ -55,7 +56,7 @@ func digestsOf(keys []keyValues) (out []valueDigest) {
 	return out
 }
 
-// examples holds the latest example of each module.
+// examples holds the latest example of each module in each keyspace.
 type examples struct {
 	mu struct {
 		sync.Mutex
@@ -63,22 +64,29 @@ type examples struct {
 	}
 }
 
-// set replaces the example of a module. e may be nil.
-func (s *examples) set(module [32]byte, e *example) {
+// set replaces the example of a module in a keyspace. e may be nil.
+func (s *examples) set(module [32]byte, keyspaceID uint64, e *example) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	list := slices.DeleteFunc(s.mu.oldestFirst, func(old *example) bool { return old.module == module })
+	list := slices.DeleteFunc(s.mu.oldestFirst, func(old *example) bool { return old.module == module && old.keyspaceID == keyspaceID })
 	if e != nil {
 		list = append(list, e)
 	}
 	s.mu.oldestFirst = slices.Delete(list, 0, max(0, len(list)-maxExamples))
 }
 
-func (s *examples) get(module [32]byte) *example {
+// forget removes all examples of a module.
+func (s *examples) forget(module [32]byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.oldestFirst = slices.DeleteFunc(s.mu.oldestFirst, func(e *example) bool { return e.module == module })
+}
+
+func (s *examples) get(module [32]byte, keyspaceID uint64) *example {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range s.mu.oldestFirst {
-		if e.module == module {
+		if e.module == module && e.keyspaceID == keyspaceID {
 			return e
 		}
 	}
@@ -86,14 +94,14 @@ func (s *examples) get(module [32]byte) *example {
 }
 
 // currentExample returns the example of a module, or nil if there is none or one of its values is gone.
-func (l *Laws) currentExample(module [32]byte) *example {
-	e := l.examples.get(module)
+func (l *Laws) currentExample(ks cluster.Keyspace, module [32]byte) *example {
+	e := l.examples.get(module, ks.ID())
 	if e == nil {
 		return nil
 	}
 	for _, source := range e.sources {
 		isSource := func(v causal.Value) bool { return sha256.Sum256(v.Bytes) == source.sha256 }
-		if !slices.ContainsFunc(l.localValues(e.keyspace, source.key).values, isSource) {
+		if !slices.ContainsFunc(l.localValues(ks.Name, source.key).values, isSource) {
 			return nil
 		}
 	}
@@ -116,8 +124,9 @@ func (l *Laws) localValues(keyspace string, key []byte) keyValues {
 
 // Example returns this node's last check of a module with the stored values that it quotes, if it still has them.
 func (l *Laws) Example(keyspace string, module [32]byte) (schema.ResolverCheck, bool) {
-	e := l.currentExample(module)
-	if e == nil || e.keyspace != keyspace {
+	ks, _ := l.settings.View().Keyspace(keyspace)
+	e := l.currentExample(ks, module)
+	if e == nil {
 		return schema.ResolverCheck{}, false
 	}
 	return e.check, true

@@ -51,6 +51,8 @@ type Laws struct {
 	// violated wakes [Resolvers.Watch] after a violation.
 	violated concurrent.Signal
 	examples examples
+	// certificateMu is held from reading the certificates of a module until they are written.
+	certificateMu concurrent.DiskMutex
 }
 
 // NewLaws returns a law checker for a node.
@@ -111,7 +113,7 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 		o.Budget = laws.DefaultBudget
 		r = checkValues(ctx, m, p, pooled(samples, stored.values...), o)
 	}
-	data := checkedData{keyspace: ks.Name, keys: slices.Concat(stored.conflicts, stored.values)}
+	data := checkedData{keyspace: ks, keys: slices.Concat(stored.conflicts, stored.values)}
 	l.storeCertificate(m.SHA256(), r, data)
 	result := checkResult(r)
 	result.UsedStoredValues = !data.isEmpty()

@@ -85,7 +85,8 @@ func passed(r laws.Report) bool { return r.Outcome == laws.Lawful || r.Outcome =
 func (l *Laws) quarantine(p conflict.Policy, m *resolver.Module, key []byte, r laws.Report) {
 	l.settings.Logger.Error("a resolver breaks a law on values of the keyspace", "keyspace", p.Keyspace,
 		"resolver", hex.EncodeToString(p.Module[:8]), "violation", r.Violation.String())
-	l.storeCertificate(p.Module, r, checkedData{keyspace: p.Keyspace, keys: []keyValues{l.localValues(p.Keyspace, key)}, live: true})
+	ks, _ := l.settings.View().Keyspace(p.Keyspace)
+	l.storeCertificate(p.Module, r, checkedData{keyspace: ks, keys: []keyValues{l.localValues(p.Keyspace, key)}, live: true})
 	if err := l.settings.Merger.ForceQuarantine(p, conflict.CodeUnlawful, violationReason(r.Violation.Law, m)); err != nil {
 		l.settings.Logger.Error("failed to persist resolver quarantine", "keyspace", p.Keyspace, "err", err)
 	}
