@@ -1,0 +1,14 @@
+package mutants
+
+func hosts() []Mutant {
+	const (
+		coordinator  = "node/coordinator.Coordinator."
+		promptQuorum = "a write waits for no node while a majority of the primaries is prompt"
+	)
+	return []Mutant{
+		drilled("primary-starts", "starting-node-takes-writes", "a node takes forwarded writes before it has its resolver", promptQuorum,
+			before(coordinator+"checkStarted", "", "return nil")),
+		drilled("all-primaries-start", "all-starting-nodes-refuse", "the last primary also refuses writes while it starts", quorumIsEnough,
+			never(coordinator+"checkStarted", "hasSuccessor")),
+	}
+}
