@@ -2,6 +2,7 @@ package replay
 
 import (
 	"errors"
+	"slices"
 
 	"dynamo/node/causal"
 )
@@ -65,9 +66,38 @@ func SurvivesDelete(o causal.Object, log Log, dot causal.Dot) bool {
 	unseen := earliest(h.seen.Minus(tombstone.seen), maxPageVersions)
 	h.fetch(unseen)
 	_, found = h.find(func(v version) bool {
-		changesValue := v.kind().IsWrite() && v.kind() != causal.KindFromNothing && !v.isReset()
 		isConcurrent := v.Label.SubsetOf(unseen) && !v.seen.Contains(dot)
-		return changesValue && isConcurrent && !v.seen.Intersect(tombstone.seen).Empty()
+		return isConcurrent && v.changesValueOf(tombstone)
 	})
 	return found
+}
+
+// changesValueOf reports whether v is a change of a value that shares some history with the one that tombstone removes.
+func (v version) changesValueOf(tombstone version) bool {
+	isChange := v.kind().IsWrite() && v.kind() != causal.KindFromNothing && !v.isReset()
+	return isChange && !v.seen.Intersect(tombstone.seen).Empty()
+}
+
+// MayRepeatDelete reports whether all writes that the delete with the given dot has missed can count as earlier than
+// it. That rules out each write whose client may have found the key deleted. The plan must have no drafts.
+func (p *Planner) MayRepeatDelete(dot causal.Dot) bool {
+	r := p.replayer
+	found, err := r.versions(causal.DotsOf(dot))
+	if err != nil {
+		return false
+	}
+	tombstone := found[0]
+	unseen := r.seen.Minus(tombstone.seen)
+	if unseen.Exceeds(maxPageVersions) {
+		return false // fetching them would hold up the key's queue
+	}
+	missed, err := r.versions(unseen)
+	return err == nil && !slices.ContainsFunc(missed, func(v version) bool {
+		if v.Deleted || !v.kind().IsWrite() {
+			return false
+		}
+		// If the resolver does not merge deletes, a survivor keeps the whole value, and its readers notice no delete.
+		sawDelete := v.seen.Contains(dot) && r.resolver.MergesDeletes
+		return sawDelete || !v.changesValueOf(tombstone)
+	})
 }
