@@ -30,6 +30,7 @@ func contests() []Drill {
 	}
 	return []Drill{
 		contestOf("one-node-down", 3, "", (*contest).stopEach),
+		contestOf("slow-node", 3, "", (*contest).slowEach),
 		contestOf("turmoil", 4, hasty, (*contest).turmoil),
 		contestOf("lost-disks", 3, hasty, (*contest).loseDisks),
 		contestOf("moves", 4, hasty, (*contest).move),
@@ -159,6 +160,16 @@ func (c *contest) stopEach() {
 		c.expectProgress(others)
 		c.Resume(id)
 		whilePaused(c.workload, c.Converge)
+	}
+}
+
+// slowEach makes one node after the other slow.
+func (c *contest) slowEach() {
+	for _, id := range c.IDs {
+		c.Slow(slowNode(), id)
+		c.Wait(8 * time.Second)
+		c.ClearSlow()
+		c.Wait(2 * time.Second)
 	}
 }
 

@@ -274,8 +274,24 @@ func DrawOf(seed uint64, nodes int, length time.Duration, only []Kind) Plan {
 	}
 	if len(only) == 0 {
 		p.addHang(rand.New(rand.NewPCG(seed, 0x68616e67)))
+		p.addSlowNode(rand.New(rand.NewPCG(seed, 0x736c6f77)))
 	}
 	return p
+}
+
+// addSlowNode gives a quarter of the plans one node whose round trips take at least 200 ms, for long enough that the
+// others adapt to it.
+func (p *Plan) addSlowNode(r *rand.Rand) {
+	if r.IntN(4) > 0 || p.Length < 2*time.Second {
+		return
+	}
+	slow := Fault{Kind: Slow, At: between(r, 0, p.Length/2), For: between(r, 4*time.Second, 8*time.Second), Percent: 100}
+	slow.Nodes = []string{fmt.Sprint("n", 1+r.IntN(p.Nodes))}
+	if p.Aged() {
+		slow.At = max(slow.At, p.Faults[0].At) // the cluster ages before its first fault
+	}
+	p.Faults = append(p.Faults, slow)
+	slices.SortStableFunc(p.Faults, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
 }
 
 // fillDisksDuringMove fills some disks in half of the plans with a join, leave or replacement. They fill up early
