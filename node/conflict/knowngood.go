@@ -78,7 +78,9 @@ func (s *Merger) retestKnownGood(ctx context.Context, p Policy, m *resolver.Modu
 	}
 	out := bad
 	for _, c := range known {
-		v := s.timed(p, func() mergeResult { return s.run(ctx, p, m, c.Key, siblings{c.Versions, c.Ancestor}) })
+		v := s.timed(p, func() mergeResult {
+			return s.run(ctx, p, m, c.Key, siblings{versions: c.Versions, ancestor: c.Ancestor})
+		})
 		switch got := classify(v.code); {
 		case got == good, v.code == string(resolver.CodeGuestError), v.code == string(resolver.CodeKeep):
 			return good // a deliberate rejection also shows that the module works
@@ -127,7 +129,7 @@ func (s *Merger) Regression(ctx context.Context, p Policy, candidate [32]byte, c
 		return Regression{}, false
 	}
 	for _, c := range slices.Concat(s.breakers.knownGood(p), conflicts) {
-		all := siblings{canonical(c.Versions), c.Ancestor}
+		all := siblings{versions: canonical(c.Versions), ancestor: c.Ancestor}
 		res, called := s.dryRun(ctx, candidate, p, c.Key, all)
 		if !called || classify(res.Code) != bad || res.Code == string(resolver.CodeTimeout) {
 			continue

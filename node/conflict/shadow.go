@@ -227,7 +227,8 @@ func (s *Merger) dryRun(ctx context.Context, module [32]byte, p Policy, key []by
 	if len(in) == 1 && !in[0].Deleted {
 		return unmerged(in), false
 	}
-	return outcome(p, s.run(ctx, p, m, key, siblings{in, all.ancestor}), in), true
+	all.versions = in
+	return outcome(p, s.run(ctx, p, m, key, all), in), true
 }
 
 // count adds the candidate's result to the report.

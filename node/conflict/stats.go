@@ -125,11 +125,12 @@ func isFailure(c resolver.CallReport) bool {
 		isRefused := c.Code == resolver.CodeGuestError || c.Code == resolver.CodeKeep
 		return c.Code != "" && !isRefused
 	default:
-		return c.Code != ""
+		// A refused merge may be repeated without validation, so Merger.merge counts it once it is final.
+		return c.Code != "" && c.Code != resolver.CodeGuestError
 	}
 }
 
-// failedCheck counts a merge as failed because its result has not passed the law check.
+// failedCheck counts a merge as failed because the module has refused its values, or the law check its result.
 func (s *stats) failedCheck(p Policy, path Path, code string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,7 +12,8 @@
 static u64 merge3(struct sibling *base, struct sibling *older, struct sibling *newer);
 
 // A plugin that defines HAS_VALIDATE before it includes this file also defines validate, which calls fail() for an
-// invalid value, and may overwrite the value. A strict keyspace calls it for each PUT, and merge3 gets only valid values.
+// invalid value, and may overwrite the value. A strict keyspace calls it for each PUT, and merge3 gets only valid values
+// and results that were computed from them.
 #ifdef HAS_VALIDATE
 static void validate(struct sibling *value);
 
@@ -48,7 +49,7 @@ static u64 validate_and_merge3(struct sibling *base, struct sibling *older, stru
 #ifdef HAS_VALIDATE
   const struct sibling *arguments[] = {base, older, newer};
   for (u32 i = 0; i < 3; i++) {
-    if (!arguments[i]) continue;
+    if (!arguments[i] || is_validated) continue;
     struct sibling scratch = *arguments[i];
     scratch.value = alloc(scratch.len);
     if (error) return 0;

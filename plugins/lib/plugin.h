@@ -14,6 +14,7 @@
 #define MAGIC 0x314d5944u
 enum flag { DELETED = 1, ANCESTOR = 2, OPERATION = 4, OPERATION_ID = 8 };
 enum { THREE_WAY = 2 }; // request flag: the ancestor may be used
+enum { VALIDATED = 8 }; // request flag: see is_validated
 enum status { VALUE = 0, DELETE = 1, UNCHANGED = 2, ERROR = 3, SELECT = 4 };
 enum feature { HAS_UPDATE = 1, MERGES_DELETES = 2, FIELDWISE = 8, WANTS_OPERATIONS = 32, COUNTS_PER_CLIENT = 64 };
 
@@ -143,6 +144,9 @@ static u64 merge(struct sibling *siblings, u32 n);
 static struct sibling *ancestor;
 static int is_new_key;
 
+// is_validated means that the values stem from valid writes, and must not be validated.
+static int is_validated;
+
 // reset_heap frees everything but the configuration, and clears the error.
 static void reset_heap(void) {
   heap_top = heap_start;
@@ -156,7 +160,7 @@ EXPORT("dynamo_alloc") u8 *dynamo_alloc(u32 size) {
   return at ? at : (u8 *)-1; // an address where the host cannot write
 }
 
-// read_request sets ancestor and is_new_key, and returns the other records of a request.
+// read_request sets ancestor, is_new_key and is_validated, and returns the other records of a request.
 static struct sibling *read_request(u8 *request, u32 size, u32 *records) {
   struct frame f = {request, request + size};
   u32 unused, n = 0;
@@ -182,6 +186,7 @@ static struct sibling *read_request(u8 *request, u32 size, u32 *records) {
       first = *s, ancestor = &first;
   }
   is_new_key = flags & THREE_WAY && !ancestor;
+  is_validated = flags & VALIDATED;
   if (f.at != f.end || !n) fail("malformed request frame");
   ancestor_records = n < count;
   *records = n;

@@ -23,9 +23,10 @@ const (
 	// Release 0.1 sent ancestors without this flag, and only while checking the laws of two-way
 	// merges. To pass those checks, a three-way resolver must ignore an ancestor unless the flag is
 	// set.
-	flagThreeWay = 1 << 1
-	flagDeleted  = 1 << 0
-	flagAncestor = 1 << 1
+	flagThreeWay  = 1 << 1
+	flagValidated = 1 << 3 // of the request
+	flagDeleted   = 1 << 0
+	flagAncestor  = 1 << 1
 )
 
 // headerMinBytes is the size of a request header with empty keyspace and key.
@@ -59,6 +60,8 @@ type Request struct {
 	// New is true if there is no ancestor because the key had no previous value. It is false if the
 	// ancestor is merely unknown.
 	New bool
+	// Validated tells a module not to validate the values. The store has found that they stem from valid writes.
+	Validated bool
 }
 
 // Status is the kind of a Response.
@@ -107,6 +110,9 @@ func AppendRequest(dst []byte, r Request) []byte {
 		flags |= flagRequestAncestor | flagThreeWay
 	} else if r.New {
 		flags |= flagThreeWay
+	}
+	if r.Validated {
+		flags |= flagValidated
 	}
 	dst = appendHeader(dst, flags, r.Keyspace, r.Key, len(r.Siblings))
 	for _, s := range r.Siblings {
@@ -197,6 +203,7 @@ func DecodeRequest(b []byte) (Request, error) {
 	}
 	flags := f.u32()
 	r := Request{Keyspace: string(f.bytes()), Key: slices.Clone(f.bytes()), New: flags&(flagThreeWay|flagRequestAncestor) == flagThreeWay}
+	r.Validated = flags&flagValidated != 0
 	count := uint64(f.u32())
 	if count*siblingMinBytes > uint64(len(f.rest)) {
 		return Request{}, fmt.Errorf("request: %w: %d siblings in %d bytes", ErrMalformed, count, len(f.rest))

@@ -12,9 +12,10 @@ const requestMagic = 0x314d5944
 
 // Request and sibling flags. Unknown flags are ignored.
 const (
-	flagThreeWay = 1 << 1
-	flagDeleted  = 1 << 0
-	flagAncestor = 1 << 1
+	flagThreeWay  = 1 << 1
+	flagValidated = 1 << 3
+	flagDeleted   = 1 << 0
+	flagAncestor  = 1 << 1
 )
 
 // siblingMinBytes is the size of a sibling with empty content type and value.
@@ -86,8 +87,9 @@ func decodeRequest(frame []byte) (Request, error) {
 	if f.u32() != requestMagic {
 		return Request{}, errFrame
 	}
-	threeWay := f.u32()&flagThreeWay != 0
-	r := Request{Keyspace: string(f.bytes()), Key: f.bytes()}
+	requestFlags := f.u32()
+	threeWay := requestFlags&flagThreeWay != 0
+	r := Request{Keyspace: string(f.bytes()), Key: f.bytes(), Validated: requestFlags&flagValidated != 0}
 	count := f.u32()
 	if uint64(count)*siblingMinBytes > uint64(len(f.rest)) {
 		return Request{}, errFrame

@@ -53,6 +53,8 @@ type Request struct {
 	Ancestor *Sibling
 	// New is true if the key had no previous value, as opposed to an unknown ancestor.
 	New bool
+	// Validated is true if the module must not validate the values. The store has found that they stem from valid writes.
+	Validated bool
 	// Siblings are in canonical order, the same on every node, at least two when the store calls.
 	Siblings []Sibling
 	// siblingOffset is the number of frame records that precede Siblings.

@@ -29,7 +29,7 @@ func (p *Planner) beginStep(s State) {
 	p.seen = s.Seen
 	p.isStep = true
 	value := r.withSetAttributes(s.Value, r.siblings())
-	r.findMark() // no later step repeats the merges of this one
+	r.findMark(false) // no later step repeats the merges of this one
 	p.setCurrent(s, nil)
 	p.addCheckpoint(value, s.Seen)
 }

@@ -33,6 +33,8 @@ pub struct Request<'a> {
     pub ancestor: Ancestor<'a>,
     /// At least two, in the same order on every node.
     pub siblings: Vec<Sibling<'a>>,
+    /// The values stem from valid writes, and must not be validated.
+    pub validated: bool,
 }
 
 /// One operation, which a client sent with POST or PATCH.
@@ -70,7 +72,7 @@ impl Response {
 /// Three optional arguments follow, in this order:
 ///
 /// - `validate` is a `fn(&[u8]) -> Result<_, impl Display>` that fails for an invalid value. A strict
-///   keyspace calls it for each PUT, and the merge gets only values that it accepts.
+///   keyspace calls it for each PUT, and the merge gets only valid values and results computed from them.
 /// - `samples` are the values on which each upload tests the function.
 /// - `empty` stands for a side that has deleted the key, and a result equal to it then deletes the key.
 macro_rules! export_merge3 {
@@ -149,6 +151,7 @@ pub(crate) use export_update;
 
 const MAGIC: u32 = 0x314d_5944;
 const REQUEST_THREE_WAY: u32 = 2;
+const REQUEST_VALIDATED: u32 = 8;
 const RECORD_DELETED: u32 = 1;
 const RECORD_ANCESTOR: u32 = 2;
 const FEATURE_UPDATE: u32 = 1;
@@ -208,7 +211,7 @@ pub fn decode_merge(frame: &[u8]) -> Option<Request<'_>> {
     if flags & REQUEST_THREE_WAY == 0 {
         ancestor = Ancestor::Unknown;
     }
-    Some(Request { keyspace, key, ancestor, siblings })
+    Some(Request { keyspace, key, ancestor, siblings, validated: flags & REQUEST_VALIDATED != 0 })
 }
 
 pub fn decode_update(frame: &[u8]) -> Option<Update<'_>> {
@@ -242,6 +245,7 @@ pub fn resolve_merge3(frame: &[u8], empty: &[u8], merge3: Merge3, validate: Opti
             Err(message) => respond(Some(Err(message))),
         };
     }
+    let validate = validate.filter(|_| !request.validated);
     match adapt_merge3(request, empty, merge3, validate.unwrap_or(|_| Ok(()))) {
         Ok(Some((content_type, value))) => send(STATUS_VALUE.to_le_bytes().into(), &[content_type, &value]),
         Ok(None) => respond(Some(Ok(Response::Deleted))),
