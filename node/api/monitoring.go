@@ -28,8 +28,8 @@ var errStopping = errors.New("the node is stopping")
 
 // readiness handles GET /readyz. It succeeds if the node can coordinate requests. With quorum=true,
 // enough nodes for reads and writes must also be reachable. quorum=majority also needs half of the
-// members, and fails while this node has withdrawn because its disk hangs. With synced=true, the node must
-// also have caught up with the members that it reaches.
+// members, and fails while this node is being refilled, or has withdrawn because its disk hangs. With synced=true,
+// the node must also have caught up with the members that it reaches.
 func (s *Server) readiness(c *request) error {
 	level, given := c.query.get("quorum")
 	majority := level == "majority" && s.opts.Majority != nil
@@ -49,6 +49,9 @@ func (s *Server) readiness(c *request) error {
 	}
 	if withdrawn := s.opts.Disk.Withdrawn(); majority && withdrawn != nil {
 		return withdrawn
+	}
+	if err == nil && majority && s.opts.Refilled != nil {
+		err = s.opts.Refilled(c.context)
 	}
 	if err == nil && synced {
 		err = s.opts.Cluster.CheckSynced(c.context)

@@ -27,7 +27,7 @@ func (t *TCP) dialTLS(h *handshake) error {
 	err := h.startTLS(tls.Client(h.conn.Conn, t.opts.TLS.PeerConfig()))
 	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
 	if plaintext {
-		return fmt.Errorf("%w; set tls on all nodes, or tls.peers: accept while moving to TLS (%v)", errNoTLS, err)
+		return fmt.Errorf("%w; set tls on all nodes, or tls.peers: accept while moving to TLS (%w)", errNoTLS, err)
 	}
 	// Release 0.2 closes the connection without a response, and so does a node that is killed.
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
@@ -106,4 +106,11 @@ func (t *TCP) certificateRefusal(h *handshake, err error) error {
 		return &Refused{Node: h.other.Node, Reason: reason, ByPeer: true}
 	}
 	return err
+}
+
+// IsRefusal reports whether a call has reached a running peer, but one of the two nodes has rejected the handshake.
+func IsRefusal(err error) bool {
+	_, isRefused := errors.AsType[*Refused](err)
+	_, lacksTLS := errors.AsType[tls.RecordHeaderError](err)
+	return isRefused || lacksTLS
 }

@@ -98,6 +98,8 @@ type Controller struct {
 		applicants   map[string]*applicant
 		dialFailures map[string]int
 		legacy       legacyState
+
+		failedHandshakes map[string]*failedHandshake
 	}
 }
 
@@ -115,6 +117,7 @@ func Open(o Options) (*Controller, error) {
 	}
 	c.mu.contacts, c.mu.sessions = make(map[string]*contact), make(map[string]*session)
 	c.mu.applicants, c.mu.dialFailures = make(map[string]*applicant), make(map[string]int)
+	c.mu.failedHandshakes = make(map[string]*failedHandshake)
 	c.mu.legacy.votes = make(map[string]string)
 	c.mu.empty, c.mu.surveying = o.State.Fresh(), true
 	if o.Disk.Restored() {
@@ -205,7 +208,10 @@ func (c *Controller) credentialsFor(other peer.Hello, stored []string) *credenti
 
 // allMembersAnswered reports whether every member that may store data has answered. c.mu must be held.
 func (c *Controller) allMembersAnswered() bool {
-	return slicesx.All(c.opts.State.View().Holders(), func(m cluster.Member) bool {
-		return m.ID == c.opts.Self || c.mu.contacts[m.ID] != nil || c.mu.sessions[m.ID] != nil
-	})
+	return slicesx.All(cluster.IDs(c.opts.State.View().Holders()), c.hasAnswered)
+}
+
+// hasAnswered reports whether a node is this one, or has completed a handshake with it. c.mu must be held.
+func (c *Controller) hasAnswered(id string) bool {
+	return id == c.opts.Self || c.mu.contacts[id] != nil || c.mu.sessions[id] != nil
 }
