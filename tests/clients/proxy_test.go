@@ -170,6 +170,9 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		refuse(w, http.StatusBadRequest, fault)
 	case "429":
 		w.WriteHeader(http.StatusTooManyRequests)
+	case "majority-read":
+		w.Header().Set("X-Dynamo-Quorum", "majority")
+		fallthrough
 	case "partial-read":
 		w.Header().Set("X-Dynamo-Inexact", "partial")
 		node.ServeHTTP(w, r)

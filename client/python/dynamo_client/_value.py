@@ -62,6 +62,8 @@ class Value:
     resolver_message: str | None
     deferred: int = 0
     """The number of siblings that are left out until unreachable nodes return."""
+    quorum: str | None = None
+    """The header X-Dynamo-Quorum of a get."""
 
     @property
     def found(self) -> bool:
@@ -167,6 +169,7 @@ def decode_value(reply: Reply) -> Value:
         etag=headers.get("etag") or ETAG_NO_VALUE,
         expires=parsedate_to_datetime(expires) if expires else None,
         inexact=headers.get("x-dynamo-inexact"),
+        quorum=headers.get("x-dynamo-quorum"),
         deferred=int(headers.get("x-dynamo-deferred", 0)),
         meta={
             name.removeprefix(META_PREFIX): text.encode("latin-1").decode()

@@ -93,6 +93,22 @@ func TestFirstValuesDoNotAddUp(t *testing.T) {
 	})
 }
 
+func TestFirstValuesDoNotAddUpWithALargeR(t *testing.T) {
+	withQuotas(t, 4, func(q quotas) {
+		q.take("n1", "first", client.UpdateOptions{}, nil) // activates the storage formats
+		q.MustDo(q.via("n1").Do(q.t.Context(), client.Request{Method: "PUT", Path: "/v1/keyspaces/ks", Body: []byte(`{"r":3}`)}))
+		q.Stop("n4")
+		q.Wait(10 * time.Second)
+		for _, r := range []string{"", "3", "all", "1"} {
+			o := client.UpdateOptions{R: r}
+			for _, key := range []string{"a" + r, "b" + r, "c" + r, "d" + r} {
+				q.take("n1", key, o, func() { q.take("n2", key, o, nil) })
+				q.want(key, `{"left":98}`)
+			}
+		}
+	})
+}
+
 func TestFirstValueWithoutAVoteIsMarked(t *testing.T) {
 	withQuotas(t, 3, func(q quotas) {
 		if r := q.take("n1", "k", client.UpdateOptions{W: "1"}, nil); r.Inexact != "condition" {

@@ -53,6 +53,11 @@ func (p *Plan) LacksMajority(answers []Answer) bool {
 	return !p.IsMajority(counts) && !hasAskedAll
 }
 
+// CanVote reports whether a majority of the primaries has answered with intact disks that have space.
+func (p *Plan) CanVote(answers []Answer) bool {
+	return p.Voters().Majority(nodesWith(answers, func(a Answer) bool { return !a.Recovering && !a.Full }))
+}
+
 // nodesWith returns a function that reports whether a node has given an answer that matches.
 func nodesWith(answers []Answer, matches func(Answer) bool) func(node string) bool {
 	return func(node string) bool {
