@@ -17,6 +17,7 @@ func TestFuelIsDeterministic(t *testing.T) {
 	down := slices.Concat(ops(0x20, 0, wasm.OpIf, 0x40, 0x20, 0), wasm.I32(1), ops(0x6b), wasm.Call(2), ops(wasm.OpEnd))
 	module := resolverModule(deleted, deep, wasm.Func{Params: "i", Code: down}).Encode()
 	l := testLimits()
+	l.CallDepth = 1000
 	m := mustCompile(t, newRuntime(t, l), module)
 	short, long := twoSiblings(), twoSiblings()
 	long.Siblings[0].Value = make([]byte, 300)

@@ -94,7 +94,7 @@ func DefaultLimits() Limits {
 		ModuleBytes: 16 << 20,
 		OutputBytes: 16 << 20,
 		Timeout:     2 * time.Second,
-		CallDepth:   1000,
+		CallDepth:   maxCallDepth,
 		Fuel:        50_000_000,
 	}
 }

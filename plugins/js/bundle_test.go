@@ -59,6 +59,7 @@ func TestBundles(t *testing.T) {
 	for file, c := range map[string]struct{ ancestor, a, b, want string }{
 		"balance.ts": {`{"balance":"1"}`, `{"balance":"1.1","x":1}`, `{"balance":"1.2"}`, `{"balance":"1.3","x":1}`},
 		"members.js": {`{"members":["a"]}`, `{"members":["c"],"x":1}`, `{"members":["a","b"]}`, `{"members":["b","c"],"x":1}`},
+		"schema.js":  {`{"count":1}`, `{"count":3,"x":1}`, `{"count":4}`, `{"count":6,"x":1}`},
 		"ydoc.js":    {"", string(docs[0]), string(docs[1]), string(docs[2])},
 	} {
 		m, err := load(t, r, run("npx", "esbuild", file, "--bundle", "--format=esm", "--target=es2023"))
