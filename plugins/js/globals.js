@@ -107,19 +107,136 @@
 		return array
 	}
 
-	const lines = []
-	const format = v => typeof v === 'object' && !(v instanceof Error) ? JSON.stringify(v) : String(v)
-	const log = (...values) => { lines.push(values.map(format).join(' ')) }
+	// Running out of fuel or stack cannot be caught, so printing must bound its own work. The host keeps only the
+	// first 4 KiB of a call's output anyway.
+	const MAX_OUTPUT = 4096, MAX_PRINTED_DEPTH = 20, MAX_PRINTED_ITEMS = 300
+	let output = '', printedItems = 0
+
+	// printList calls printItem for each item, until the output is full.
+	const printList = (open, items, close, printItem) => {
+		output += open
+		let separator = ''
+		for (const item of items) {
+			if (output.length >= MAX_OUTPUT) return
+			output += separator
+			separator = ','
+			if (++printedItems > MAX_PRINTED_ITEMS) {
+				output += '...'
+				break
+			}
+			printItem(item)
+		}
+		output += close
+	}
+
+	// printValue writes JSON values as JSON. parents are the objects that contain v.
+	const printValue = (v, parents) => {
+		if (typeof v?.toJSON === 'function') v = v.toJSON() ?? String(v) // an invalid Date gives null
+		if (typeof v === 'string') output += JSON.stringify(v.slice(0, MAX_OUTPUT))
+		else if (typeof v === 'bigint') output += `${v}n`
+		else if (typeof v !== 'object' || v === null || v instanceof Error || v instanceof RegExp) output += String(v)
+		else if (parents.includes(v)) output += '[Circular]'
+		else if (parents.length === MAX_PRINTED_DEPTH) output += '...'
+		else printObject(v, parents.concat([v]))
+	}
+
+	const printObject = (v, parents) => {
+		const printElement = element => printValue(element, parents)
+		const printEntry = (key, value) => {
+			printValue(key, parents)
+			output += ':'
+			printValue(value, parents)
+		}
+		if (Array.isArray(v)) printList('[', v, ']', printElement)
+		else if (v instanceof Set) printList('Set[', v, ']', printElement)
+		else if (v instanceof Map) printList('Map{', v.keys(), '}', key => printEntry(key, v.get(key)))
+		else if (ArrayBuffer.isView(v) && 'length' in v) printList(`${v.constructor.name}[`, v, ']', printElement)
+		else printList('{', Object.keys(v), '}', key => printEntry(key, v[key]))
+	}
+
+	const log = (...values) => {
+		for (let i = 0; i < values.length && output.length < MAX_OUTPUT; i++) {
+			if (i > 0) output += ' '
+			try {
+				if (typeof values[i] === 'string') output += values[i].slice(0, MAX_OUTPUT)
+				else printValue(values[i], [])
+			} catch { // from a getter, a Proxy or toJSON
+				output += '[cannot be printed]'
+			}
+		}
+		if (output.length < MAX_OUTPUT) output += '\n'
+	}
+
+	const counts = new Map()
+	const console = {
+		assert(holds, ...values) {
+			if (!holds) log('Assertion failed:', ...values)
+		},
+		count(label = 'default') {
+			counts.set(label, (counts.get(label) ?? 0) + 1)
+			log(label, counts.get(label))
+		},
+		countReset(label = 'default') {
+			counts.delete(label)
+		},
+	}
+	for (const name of 'log debug info warn error trace dir dirxml table group groupCollapsed timeLog'.split(' ')) {
+		console[name] = log
+	}
+	// There is no screen, and the clock stands still.
+	for (const name of 'clear groupEnd time timeEnd timeStamp profile profileEnd'.split(' ')) console[name] = () => {}
+
+	// Without Intl, some methods ignore their locale and options. They warn instead of throwing, because for many
+	// scripts that is harmless. warned has the names of those that have warned in this call.
+	let warned = Object.create(null)
+	const warnOfLocale = name => {
+		warned[name] = true
+		// The warning comes first, so that other output cannot displace it.
+		output = `warning: ${name} ignores its locale and options, because scripts have no Intl\n${output}`
+	}
+	const replaceMethod = (type, name, value) =>
+		Object.defineProperty(type.prototype, name, { value, writable: true, configurable: true })
+
+	const compareCodePoints = String.prototype.localeCompare
+	replaceMethod(String, 'localeCompare', function localeCompare(other, locale, options) {
+		if ((locale || options) && !warned.localeCompare) warnOfLocale('localeCompare')
+		return compareCodePoints.call(this, other)
+	})
+	for (const [name, ...types] of [
+		['toLocaleString', Number, BigInt, Date, Array],
+		['toLocaleDateString', Date],
+		['toLocaleTimeString', Date],
+		['toLocaleLowerCase', String],
+		['toLocaleUpperCase', String],
+	]) {
+		for (const type of types) {
+			const method = type.prototype[name]
+			replaceMethod(type, name, function (locale, options) {
+				if ((locale || options) && !warned[name]) warnOfLocale(name)
+				return method.call(this)
+			})
+		}
+	}
+
+	const takeLog = () => {
+		if (output === '') return ''
+		const text = output.slice(0, -1) // the host ends the last line
+		output = ''
+		printedItems = 0
+		warned = Object.create(null)
+		counts.clear()
+		return text
+	}
 
 	Object.assign(globalThis, {
 		TextEncoder,
 		TextDecoder,
 		structuredClone: v => clone(v, new Map()),
 		crypto: { getRandomValues },
-		console: { log, debug: log, info: log, warn: log, error: log },
+		console,
 		self: globalThis,
 	})
 	Math.random = () => { throw new Error('Math.random is not available: a merge must give the same result on every node') }
 
-	return { takeLog: () => lines.splice(0).join('\n'), setSeed: s => { seed = s } }
+	return { takeLog, setSeed: s => { seed = s } }
 })())
