@@ -25,6 +25,9 @@ func (e example) launchesCluster() bool {
 	return strings.HasPrefix(strings.TrimPrefix(e.command, "bin/"), "dynamo up")
 }
 
+// startsApplication reports whether the command is a web server, which also runs until it is interrupted.
+func (e example) startsApplication() bool { return slices.Equal(e.output, []string{"listening"}) }
+
 // savedFile matches a file that a page asks its reader to save: the name and the content.
 var savedFile = regexp.MustCompile("(?s)Save this as `([^`]+)`:\n\n```[a-z]+\n(.*?\n)```\n")
 

@@ -8,6 +8,7 @@ if command -v npm >/dev/null; then
 	make client/js/dist/index.js examples/node_modules/.package-lock.json
 	tsc -p examples/shopping-list
 	tsc -p examples/text-editor
+	tsc -p examples/express-session
 	tsc -p examples/internal/login
 	biome check --error-on-warnings
 else

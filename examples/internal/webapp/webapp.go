@@ -31,7 +31,9 @@ const exampleIssuer = "example-login"
 
 // Main runs the example in dir, which has cluster.yaml and the directory web. The working directory
 // must be the root of the repository.
-func Main(dir string) {
+func Main(dir string) { runWithFlags(dir, run) }
+
+func runWithFlags(dir string, run func(dir, binary, file string) error) {
 	binary := flag.String("dynamo", "bin/dynamo", "the dynamo binary; empty if the cluster is already running")
 	file := flag.String("config", dir+"/cluster.yaml", "the cluster file")
 	flag.Parse()
@@ -61,25 +63,32 @@ func run(dir, binary, file string) error {
 	}
 	fmt.Printf("Open %s in two windows.\n\n", origin)
 
+	return runWithCluster(binary, file, func(ctx context.Context, group *errgroup.Group) {
+		server := &http.Server{Handler: pageHandler(dir, cluster, origin), ReadHeaderTimeout: time.Minute}
+		context.AfterFunc(ctx, func() { _ = server.Close() })
+		group.Go(func() error { return server.Serve(listener) })
+		for _, issuer := range cluster.Issuers {
+			if issuer.Name != exampleIssuer {
+				continue
+			}
+			group.Go(func() error {
+				return runChild(ctx, "node", "examples/internal/login/main.mjs", issuer.Issuer, issuer.Audience, origin)
+			})
+		}
+	})
+}
+
+// runWithCluster runs the cluster, and the parts that start adds to the group, until a signal arrives.
+func runWithCluster(binary, file string, start func(context.Context, *errgroup.Group)) error {
 	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	// When one part ends, the others are stopped.
 	group, ctx := errgroup.WithContext(interrupted)
-	server := &http.Server{Handler: pageHandler(dir, cluster, origin), ReadHeaderTimeout: time.Minute}
-	context.AfterFunc(ctx, func() { _ = server.Close() })
-	group.Go(func() error { return server.Serve(listener) })
-	for _, issuer := range cluster.Issuers {
-		if issuer.Name != exampleIssuer {
-			continue
-		}
-		group.Go(func() error {
-			return runChild(ctx, "node", "examples/internal/login/main.mjs", issuer.Issuer, issuer.Audience, origin)
-		})
-	}
+	start(ctx, group)
 	if binary != "" {
 		group.Go(func() error { return runChild(ctx, binary, "up", "-f", file) })
 	}
-	err = group.Wait()
+	err := group.Wait()
 	if interrupted.Err() != nil || errors.Is(err, errExited) {
 		return nil
 	}
