@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 apidiff=$PWD/bin/linters/apidiff
 
 # The release is identified by its commit, because a clone may have no tags.
-version=0.8
-commit=8a51090bf769
+version=0.9
+commit=914ca559aa1f
 public='client|node|node/config|node/schema|plugins|resolver|resolver/laws|resolver/guest[a-z0-9/]*'
 
 if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then

@@ -18,7 +18,7 @@ import (
 // TestChartWithReleasedValues renders the chart with the values of each release that had one.
 func TestChartWithReleasedValues(t *testing.T) {
 	need(t, "helm", "git")
-	for release, commit := range map[string]string{"0.4": "d20be2e", "0.5": "fd55dd2", "0.6": "18a6e278", "0.7": "7991b275", "0.8": "8a51090b"} {
+	for release, commit := range map[string]string{"0.4": "d20be2e", "0.5": "fd55dd2", "0.6": "18a6e278", "0.7": "7991b275", "0.8": "8a51090b", "0.9": "914ca559"} {
 		t.Run(release, func(t *testing.T) {
 			p := &controlPlane{t: t, dir: t.TempDir()} // rendering needs no API server
 			defaults := p.releasedFile(commit, "configs/helm/dynamo/values.yaml")
@@ -54,6 +54,24 @@ backup: {enabled: true, s3Url: "s3://backups/shop"}`
 			p := &controlPlane{t: t, dir: t.TempDir()}
 			p.checkPods(chart, p.write("values.yaml", values), p.write("jobs.yaml", allJobs))
 		})
+	}
+}
+
+// YAML reads an unquoted 0.10 as the number 0.1, which must not become the tag of an image.
+func TestChartWithNumericTag(t *testing.T) {
+	need(t, "helm")
+	p := &controlPlane{t: t, dir: t.TempDir()}
+	quoted := p.write("quoted.yaml", `image: {tag: "0.10"}`)
+	for _, flag := range []string{"--set=image.tag=0.10", "--values=" + quoted} {
+		rendered := p.helm("template", "dynamo", chart, "--is-upgrade", flag)
+		if !strings.Contains(rendered, `"dynamo:0.10"`) || !strings.Contains(rendered, "internal-hook") {
+			t.Errorf("%s does not give the image dynamo:0.10 with its hooks", flag)
+		}
+	}
+	unquoted := p.write("unquoted.yaml", "image: {tag: 0.10}")
+	out, err := exec.Command("helm", "template", "dynamo", chart, "--values", unquoted).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "tag") {
+		t.Errorf("an unquoted tag gives %.200s, %v; want an error that names it", out, err)
 	}
 }
 

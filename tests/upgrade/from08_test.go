@@ -11,10 +11,13 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// Release 0.8 has the current storage format, so each node can change its release in either direction. With
+func TestRollingUpgradeFrom08(t *testing.T) { testUpgradeWithinFormat7(t, release08) }
+func TestRollingUpgradeFrom09(t *testing.T) { testUpgradeWithinFormat7(t, release09) }
+
+// These releases have the current storage format, so each node can change its release in either direction. With
 // four nodes, some writes are forwarded from one release to the other.
-func TestRollingUpgradeFrom08(t *testing.T) {
-	current, previous := builder.Binary(t), releaseBinary(t, release08)
+func testUpgradeWithinFormat7(t *testing.T, commit string) {
+	current, previous := builder.Binary(t), releaseBinary(t, commit)
 	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 4)})}
 	c.Start()
 	c.WaitReady()

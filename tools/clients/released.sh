@@ -38,7 +38,7 @@ test_release() {
 		;;
 	esac
 	case $1 in
-	0.7 | 0.8) cp tests/clients/silent_test.go "$tree/tests/clients" ;; # it then uses their drivers
+	0.7 | 0.8 | 0.9) cp tests/clients/silent_test.go "$tree/tests/clients" ;; # it then uses their drivers
 	esac
 	changes=$PWD/tools/clients/released/$1.patch
 	if [ -f "$changes" ]; then
@@ -48,7 +48,7 @@ test_release() {
 	"$tree/tools/clients/test.sh"
 }
 
-[ $# != 0 ] || set -- 0.4 0.5 0.6 0.7 0.8
+[ $# != 0 ] || set -- 0.4 0.5 0.6 0.7 0.8 0.9
 for version; do
 	case $version in
 	0.4) test_release 0.4 d20be2e8 ;;
@@ -56,6 +56,7 @@ for version; do
 	0.6) test_release 0.6 18a6e278 ;;
 	0.7) test_release 0.7 7991b275 ;;
 	0.8) test_release 0.8 8a51090b ;;
+	0.9) test_release 0.9 914ca559 ;;
 	*) echo "unknown release $version" >&2 && exit 2 ;;
 	esac
 done

@@ -15,6 +15,10 @@ func TestDebianVersionsAreInOrder(t *testing.T) {
 	ordered := []string{
 		debianVersion("3f0c1ab", "3f0c1ab", at),
 		debianVersion("1234567", "1234567", at.Add(time.Second)),
+		debianVersion("0.1", "x", at),
+		debianVersion("0.9", "x", at),
+		debianVersion("0.10-dev", "x", at),
+		debianVersion("0.10", "x", at),
 		debianVersion("1.2.0-dev", "b", at),
 		debianVersion("1.2.0-dev", "a-dirty", at.Add(time.Second)),
 		debianVersion("v1.2.0-rc1", "x", at),

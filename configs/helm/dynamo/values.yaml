@@ -6,7 +6,7 @@ replicaCount: 3
 image:
   # Build the image from configs/containers/Containerfile, and push it to your registry.
   repository: dynamo
-  # The default is the chart's appVersion.
+  # The default is the chart's appVersion. Quote it: YAML reads 0.10 as the number 0.1, which the chart refuses.
   tag: ""
   # "sha256:...", in place of the tag.
   digest: ""
