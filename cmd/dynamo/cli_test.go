@@ -51,6 +51,8 @@ func TestCommandLine(t *testing.T) {
 		{[]string{"help", "nonsense"}, 2, "nonsense"},
 		{[]string{"help", "kv", "nonsense"}, 2, "nonsense"},
 		{[]string{"help", "kv"}, 0, "Read and write keys"},
+		{[]string{"--help"}, 0, "  -h, --help      help for dynamo\n      --version   the same as"},
+		{[]string{"help", "serve"}, 0, "  -f, --file string           cluster file"},
 		{[]string{"version"}, 0, "go1."},
 		{[]string{"version", "-o", "json"}, 0, `"go": "go1.`},
 		{[]string{"version", "-o", "xml"}, 2, "must be raw or json"},

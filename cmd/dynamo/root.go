@@ -50,6 +50,7 @@ module that you upload per keyspace.
 	root.Flags().BoolVar(&showVersion, "version", false, `the same as "dynamo version"`)
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SetHelpCommand(newHelp())
+	root.SetUsageFunc(withoutBoolValues(root.UsageFunc()))
 	root.SetFlagErrorFunc(flagError)
 	root.AddCommand(
 		newServe(), newUp(), newConfig(), newKV(), newWatch(), newKeyspace(), newResolver(), newCluster(), newExplain(), newBench(), newSim(), newHealth(), newVersion(),
