@@ -48,7 +48,7 @@ const (
 	growthFactor = 10
 	// A count may grow by maxFactor. With a reason, it may grow by that much more than the dimension.
 	maxFactor = 2
-	// maxRuns limits how often a grown cluster is measured.
+	// maxRuns limits how often a join is measured.
 	maxRuns = 5
 )
 
@@ -140,23 +140,20 @@ func TestGrowth(t *testing.T) {
 // measureGrowth is like compareGrowth for all events, whose work it gets from count.
 //
 // The scheduler decides whether a new node fetches a tree while its old owners also send it, which can double the work
-// of a join. Growth shows in every run. So after an excess the events run again, and the lowest counts are compared.
+// of a join. Growth shows in every run. So a join with an excess is measured again, and its lowest counts are compared.
+// For all other events, only the first run counts.
 func measureGrowth(dimension string, base []work, count func() []work) (lines, excesses []string) {
-	grown := count()
-	for run := 1; ; run++ {
-		lines, excesses = nil, nil
-		for i, w := range grown {
-			line, found := compareGrowth(dimension, events[i].name, base[i], w)
-			lines = append(lines, line)
-			excesses = append(excesses, found...)
+	for i, grown := range count() {
+		event := events[i].name
+		line, found := compareGrowth(dimension, event, base[i], grown)
+		for run := 1; event == "join" && len(found) > 0 && run < maxRuns; run++ {
+			grown = leastWork(grown, count()[i])
+			line, found = compareGrowth(dimension, event, base[i], grown)
 		}
-		if len(excesses) == 0 || run == maxRuns {
-			return lines, excesses
-		}
-		for i, w := range count() {
-			grown[i] = leastWork(grown[i], w)
-		}
+		lines = append(lines, line)
+		excesses = append(excesses, found...)
 	}
+	return lines, excesses
 }
 
 func countEvents(t *testing.T, s size) (counts []work) {
@@ -206,19 +203,29 @@ func TestGrowthComparison(t *testing.T) {
 	}
 }
 
-func TestGrowthMustShowInEveryRun(t *testing.T) {
+func TestGrowthRepeatsOnlyJoins(t *testing.T) {
 	for _, tc := range []struct {
+		event      string
 		callsByRun []float64
 		excesses   int
 	}{
-		{[]float64{150}, 0},
-		{[]float64{250, 300, 150}, 0},
-		{slices.Repeat([]float64{250}, maxRuns), 1},
+		{"idle", []float64{250}, 1},
+		{"crash", []float64{250}, 1},
+		{"join", []float64{150}, 0},
+		{"join", []float64{250, 300, 150}, 0},
+		{"join", slices.Repeat([]float64{250}, maxRuns), 1},
 	} {
 		runs := 0
-		_, got := measureGrowth("keys", []work{{workCalls: 100}}, func() []work {
+		base := slices.Repeat([]work{{workCalls: 100}}, len(events))
+		_, got := measureGrowth("keys", base, func() []work {
+			grown := slices.Clone(base)
+			for i, e := range events {
+				if e.name == tc.event {
+					grown[i][workCalls] = tc.callsByRun[runs]
+				}
+			}
 			runs++
-			return []work{{workCalls: tc.callsByRun[runs-1]}}
+			return grown
 		})
 		if len(got) != tc.excesses || runs != len(tc.callsByRun) {
 			t.Errorf("%+v: got %q after %d runs", tc, got, runs)
