@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -44,6 +45,7 @@ func watchDrills() []Drill {
 		{"watch-recreated-keyspace", mirror.Promise, 3, watching(recreatedKeyspaceResets), noReset},
 		{"watch-reaped-delete", mirror.Promise, 3, watching(reapedDeleteResets), nil},
 		{"watch-without-primaries", mirror.Promise, 5, watching(watchWithoutPrimaries), nil},
+		{"watch-cut-off", mirror.Promise, 5, watching(cutOffNodeEndsStreams), noReset},
 		{"watch-during-pause", mirror.Promise, 3, watching(snapshotOutlastsPause), nil},
 		{"watch-write-during-subscribe", mirror.Promise, 3, watching(writeDuringSubscribeWakesPoll), oneCopy},
 		{"watch-deltas", mirror.Promise, 3, watching(deltasFollowEachConnection), noReset},
@@ -299,6 +301,31 @@ func watchWithoutPrimaries(w *watcher) {
 	w.put(w.at[0], "v", 0)
 	w.Wait(2 * contextLifetime)
 	w.expectReset()
+}
+
+// cutOffNodeEndsStreams expects a minority to end its streams, but only once while it has a read quorum.
+func cutOffNodeEndsStreams(w *watcher) {
+	// endsAfter reports whether a stream ends within 10 s of a fault.
+	endsAfter := func(fault func()) bool {
+		ctx, cancel := context.WithTimeout(w.Ctx, 11*time.Second)
+		defer cancel()
+		defer time.AfterFunc(time.Second, fault).Stop()
+		_ = w.mirror.Follow(ctx, w.Node(w.at[4])) // only the time matters
+		return ctx.Err() == nil
+	}
+	if endsAfter(func() { w.Cut(w.at[:2], w.at[2:]) }) {
+		w.Errorf("a node of the majority has ended its stream")
+	}
+	if !endsAfter(func() { w.Cut(w.at[:3], w.at[3:]) }) {
+		w.Errorf("a node of the minority has kept its stream")
+	}
+	if endsAfter(func() {}) {
+		w.Errorf("a minority with a read quorum has ended a resumed stream")
+	}
+	if !endsAfter(func() { w.Cut(w.at[:4], w.at[4:]) }) {
+		w.Errorf("a node without a read quorum has kept its stream")
+	}
+	w.connect(w.at[0])
 }
 
 // snapshotOutlastsPause opens watches of a key and of a prefix while a majority is paused, and already suspect.

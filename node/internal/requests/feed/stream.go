@@ -17,14 +17,7 @@ import (
 	"dynamo/node/wire"
 )
 
-const (
-	heartbeatInterval = 15 * time.Second
-	// maxIsolatedHeartbeats is the number of heartbeats after which a node that cannot reach most
-	// members ends a stream, so that the client tries another node.
-	maxIsolatedHeartbeats = 3
-)
-
-var errIsolated = errors.New("this node cannot reach most members")
+const heartbeatInterval = 15 * time.Second
 
 // ResetError ends a stream whose cursor is no longer valid.
 type ResetError struct{ Reason string }
@@ -91,25 +84,6 @@ func (f *Feed) Open(ctx context.Context, r Request) (s *Stream, err error) {
 	}
 	s.snapshot = newSnapshot(f, r, s.selection)
 	return s, s.snapshot.readPage(ctx)
-}
-
-// checkResume refuses to resume a watch on an isolated node. Behind a load balancer, a client whose stream has
-// ended with errIsolated can reach the same node again, and would wait for another maxIsolatedHeartbeats.
-// A minority that has a read quorum still serves watches, because the other members may be down.
-func (f *Feed) checkResume(keyspace string) error {
-	v := f.opts.Members.View()
-	reachable := 0
-	for _, m := range v.Members {
-		if f.opts.Members.Reachable(m.ID) {
-			reachable++
-		}
-	}
-	ks, _ := v.Keyspace(keyspace) // Run reports a keyspace that was dropped
-	if 2*reachable >= len(v.Members) || reachable >= ks.R {
-		return nil
-	}
-	detail := fmt.Sprintf("this node reaches %d of %d members, itself included; resume the watch on another node", reachable, len(v.Members))
-	return &problem.Error{Code: problem.QuorumUnmet, Detail: detail, Retryable: true}
 }
 
 // currentCursor returns a cursor that is positioned after the latest change of each member.
@@ -223,8 +197,11 @@ func (s *Stream) forward(ctx context.Context, sub *subscriber, sink Sink) (err e
 		// cursor of a client that connects only briefly would expire.
 		heartbeat.Reset(interval / 15)
 	}
+	cutOff := sub.hub.cutOff()
 	for isolated := 0; err == nil; {
 		select {
+		case <-cutOff:
+			return errIsolated
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-sub.hub.ctx.Done():
