@@ -9,6 +9,9 @@ import (
 	"io"
 )
 
+// pulseLine is a comment that a node sends every two seconds on request. eventReader returns it as an event's name.
+const pulseLine = ": pulse"
+
 // serverEvent is one server-sent event.
 type serverEvent struct {
 	name, id string
@@ -29,6 +32,9 @@ func (r eventReader) next() (serverEvent, error) {
 	var e serverEvent
 	for len(e.data) <= maxResponseBytes && r.lines.Scan() {
 		line := r.lines.Bytes()
+		if string(line) == pulseLine {
+			return serverEvent{name: pulseLine}, nil
+		}
 		if len(line) == 0 {
 			if e.data != nil {
 				e.data = e.data[:len(e.data)-1]

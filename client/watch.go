@@ -24,6 +24,9 @@ const (
 	// watchIdleTimeout is how long a stream may send nothing before it is considered broken. It is
 	// three of the server's heartbeat intervals.
 	watchIdleTimeout = 45 * time.Second
+	// watchFailoverTimeout replaces both in a client with several endpoints: the first unless the endpoint has just
+	// exceeded it, and the second once the node has sent a pulse.
+	watchFailoverTimeout = 5 * time.Second
 )
 
 var (
@@ -124,15 +127,20 @@ func (w *watch) run(ctx context.Context) error {
 		w.keys[key] = true
 	}
 	var pauses pauses
+	wasSilent := map[*endpoint]bool{}
 	for pass := 0; ; pass++ {
 		var failures transportErrors
-		mayReachAnotherNode := false
+		needsAnotherPass := false
 		for _, e := range w.client.endpoints.order() {
 			w.client.balancer.findConnection(ctx, &attemptLimit{}, w.request())
 			started := time.Now()
-			err := w.follow(ctx, e.url, w.request())
+			connectTimeout := watchConnectTimeout
+			if w.hasSeveralEndpoints() && !wasSilent[e] {
+				connectTimeout = watchFailoverTimeout
+			}
+			err := w.follow(ctx, e.url, w.request(), connectTimeout)
 			if isUnknownParameter(err) {
-				err = w.follow(ctx, e.url, w.requestForRelease04())
+				err = w.follow(ctx, e.url, w.requestForRelease04(), connectTimeout)
 			}
 			if ctx.Err() != nil && !errors.Is(err, errStopped) {
 				return ctx.Err()
@@ -141,7 +149,14 @@ func (w *watch) run(ctx context.Context) error {
 				return fatal
 			}
 			failures = append(failures, err)
-			mayReachAnotherNode = w.client.balancer.failed(err)
+			wasSilent[e] = errors.Is(err, errSilent)
+			if wasSilent[e] && w.hasSeveralEndpoints() {
+				e.health.failed(time.Now(), stateUnreachable) // so that the next pass does not begin with it
+				needsAnotherPass = true
+			}
+			if w.client.balancer.failed(err) {
+				needsAnotherPass = true
+			}
 			if time.Since(started) > maxBackoff {
 				pauses.reset()
 			}
@@ -150,7 +165,7 @@ func (w *watch) run(ctx context.Context) error {
 				break // another endpoint would not help
 			}
 		}
-		if !w.reached && (pass > 0 || !mayReachAnotherNode) {
+		if !w.reached && (pass > 0 || !needsAnotherPass) {
 			return failures
 		}
 		if !sleep(ctx, pauses.next()) {
@@ -158,6 +173,8 @@ func (w *watch) run(ctx context.Context) error {
 		}
 	}
 }
+
+func (w *watch) hasSeveralEndpoints() bool { return len(w.client.endpoints.all) > 1 }
 
 // prepareRetry returns nil if the watch can reconnect after err.
 func (w *watch) prepareRetry(err error) error {
@@ -200,7 +217,11 @@ func (w *watch) request() Request {
 	} else if w.opts.Snapshot {
 		q.Set("snapshot", "true")
 	}
-	return Request{Method: http.MethodGet, Path: Path("watch", w.keyspace), Query: q, Header: http.Header{"Accept": {"text/event-stream"}}}
+	accept := "text/event-stream"
+	if w.hasSeveralEndpoints() {
+		accept += "; pulse=1"
+	}
+	return Request{Method: http.MethodGet, Path: Path("watch", w.keyspace), Query: q, Header: http.Header{"Accept": {accept}}}
 }
 
 // requestForRelease04 returns a request without the parameters key and deltas, which that release lacks. It
@@ -225,10 +246,10 @@ func isUnknownParameter(err error) bool {
 }
 
 // follow yields the events of one connection, and returns the reason for its end.
-func (w *watch) follow(ctx context.Context, endpoint string, r Request) error {
+func (w *watch) follow(ctx context.Context, endpoint string, r Request, connectTimeout time.Duration) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timeout := time.AfterFunc(watchConnectTimeout, func() { cancel(errSilent) })
+	timeout := time.AfterFunc(connectTimeout, func() { cancel(errSilent) })
 	defer timeout.Stop()
 	httpClient := *w.client.opts.HTTP
 	httpClient.Timeout = 0 // it would limit the duration of the stream
@@ -251,10 +272,15 @@ func (w *watch) follow(ctx context.Context, endpoint string, r Request) error {
 		values = &sources{}
 	}
 	w.deltaFailed = false
-	for events := newEventReader(timedReader{resp.Body, timeout}); ; {
+	reader := &timedReader{resp.Body, timeout, watchIdleTimeout}
+	for events := newEventReader(reader); ; {
 		e, err := events.next()
 		if err != nil {
 			return fmt.Errorf("%s: the stream ended: %w", endpoint, err)
+		}
+		if e.name == pulseLine {
+			reader.limit = watchFailoverTimeout
+			continue
 		}
 		if err := w.handle(e, values); err != nil {
 			w.deltaFailed = errors.Is(err, errBadDelta)
@@ -267,10 +293,11 @@ func (w *watch) follow(ctx context.Context, endpoint string, r Request) error {
 type timedReader struct {
 	io.Reader
 	timer *time.Timer
+	limit time.Duration
 }
 
-func (r timedReader) Read(p []byte) (int, error) {
-	r.timer.Reset(watchIdleTimeout)
+func (r *timedReader) Read(p []byte) (int, error) {
+	r.timer.Reset(r.limit)
 	defer r.timer.Stop()
 	return r.Reader.Read(p)
 }

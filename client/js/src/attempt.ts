@@ -65,6 +65,17 @@ export class Attempt {
     this.#scope = new Scope(request.signal);
   }
 
+  /** Is aborted when the attempt ends. */
+  get signal(): AbortSignal {
+    return this.#scope.signal;
+  }
+
+  /** Ends the attempt because its node is silent. */
+  timeOut(detail: string): void {
+    this.#hasTimedOut = true;
+    this.#scope.close(new Abandoned(detail));
+  }
+
   close(): void {
     this.#scope.close();
   }
@@ -83,10 +94,7 @@ export class Attempt {
 
   /** Waits for network I/O, and converts its failure to a DynamoError. */
   async wait<T>(io: Promise<T>, timeoutMs: number): Promise<T> {
-    const timer = setTimeout(() => {
-      this.#hasTimedOut = true;
-      this.#scope.close(new Abandoned(`no response in ${timeoutMs} ms`));
-    }, timeoutMs);
+    const timer = setTimeout(() => this.timeOut(`no response in ${timeoutMs} ms`), timeoutMs);
     try {
       return await io;
     } catch (error) {

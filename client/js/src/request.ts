@@ -1,7 +1,7 @@
 import type { Body } from './encoding.js';
 import type { Marks } from './value.js';
 
-/** Decides what silence means for a batch with writes behind a balancer. */
+/** Decides what silence means for a batch with writes. */
 export interface BatchTraits {
   /** A node usually answers as soon as for a single write. */
   isSmall: boolean;

@@ -1,13 +1,15 @@
 import type { Attempt } from './attempt.js';
 import { Sources } from './delta.js';
 import { fromByteString, type Key, percentEncode, type Query, toByteString, withQuery } from './encoding.js';
-import { DynamoError } from './errors.js';
+import { DynamoError, NodeFailure } from './errors.js';
 import { Backoff, isTransient, PASS_PAUSES } from './retry.js';
 import type { Transport } from './transport.js';
 import { decodeKey, ETAG_NO_VALUE, Value, type WireValue } from './value.js';
 
 /** A stream counts as broken after three missed heartbeats. */
 const IDLE_TIMEOUT_MS = 45000;
+/** Replaces it once the node has sent a pulse, which it then does every two seconds. */
+const PULSE_TIMEOUT_MS = 5000;
 
 export interface WatchOptions {
   prefix?: Key;
@@ -57,7 +59,8 @@ function openStream(
   query: Query,
   signal?: AbortSignal,
 ): Promise<Stream> {
-  const headers = transport.headers({ accept: 'text/event-stream' });
+  const accept = transport.hasSeveralEndpoints ? 'text/event-stream; pulse=1' : 'text/event-stream';
+  const headers = transport.headers({ accept });
   const request = { method: 'GET', target: withQuery(path, query), headers, idempotent: true, signal };
   return transport.attempt(endpoint, request, async (attempt) => {
     try {
@@ -80,13 +83,15 @@ async function* readEvents({ attempt, body }: Stream): AsyncGenerator<Map<string
   const decoder = new TextDecoder();
   let fields = new Map<string, string>();
   let partialLine = '';
+  let timeoutMs = IDLE_TIMEOUT_MS;
   for (;;) {
-    const { done, value } = await attempt.wait(reader.read(), IDLE_TIMEOUT_MS);
+    const { done, value } = await attempt.wait(reader.read(), timeoutMs);
     if (done) throw new DynamoError('unreachable', `${attempt.endpoint}: the stream ended`);
     const lines = decoder.decode(value, { stream: true }).split('\n');
     lines[0] = partialLine + lines[0];
     partialLine = lines.pop() ?? '';
     for (const line of lines) {
+      if (line === ': pulse') timeoutMs = PULSE_TIMEOUT_MS;
       const colon = line.indexOf(':');
       if (colon > 0) fields.set(line.slice(0, colon), line.slice(colon + 1).trim());
       if (line.trim() === '') {
@@ -155,7 +160,7 @@ export async function* watch(
       let sawChange = false;
       const started = performance.now();
       try {
-        stream = await connect(endpoint);
+        stream = await connect(endpoint.url);
         deltaFailed = false;
         for await (const fields of readEvents(stream)) {
           const type = fields.get('event');
@@ -190,6 +195,8 @@ export async function* watch(
         deltaFailed ||= error.code === 'bad_delta';
         if (stream && performance.now() - started > PASS_PAUSES.maxMs) backoff.reset();
         backoff.failed(error);
+        // The next pass must not begin with a silent node.
+        if (error instanceof NodeFailure && !error.status) endpoint.health.failed(performance.now(), 'unreachable');
         options.onRetry?.(error);
         // A new snapshot would not report the deletion of a key that an interrupted one has listed.
         if (reset || (sawChange && !cursor)) {

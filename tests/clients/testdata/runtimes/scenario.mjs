@@ -11,8 +11,18 @@ async function firstChange(key) {
   }
 }
 
+/** Concurrent writes share their probes. The first caller leaves at once. */
+async function writeBurst(key) {
+  const caller = new AbortController();
+  const aborted = client.put('default', key, 'session', { signal: caller.signal }).catch(() => {});
+  const writes = Array.from({ length: 5 }, () => client.put('default', key, 'session'));
+  caller.abort();
+  await Promise.all([aborted, ...writes]);
+}
+
 /** Copies the metadata of default/source to a new cart, changes the cart, and returns what it read. */
 export async function runScenario(key) {
+  await writeBurst(`${key}-burst`);
   // A plain write cannot be repeated. About half of these clients begin with the node that is stopped.
   for (let i = 0; i < 10; i++) {
     const newClient = new Client({ endpoints: [stoppedEndpoint, endpoint] });
