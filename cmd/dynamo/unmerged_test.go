@@ -1,0 +1,29 @@
+package main
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestStatusShowsUnmergedKeys(t *testing.T) {
+	const failed = `{"count":2,"why":"guest_error"}`
+	for _, c := range []struct{ page, want string }{
+		{`{"conflicts":[]}`, ""},
+		{`{"conflicts":[{"count":2,"why":"pending"},{"count":0,"why":"quorum_unmet"}]}`, ""},
+		{`{"conflicts":[` + failed + `,` + failed + `]}`, "warning: keyspace shop has unmerged keys (2)"},
+		{`{"conflicts":[` + failed + `],"next":"k"}`, "warning: keyspace shop has unmerged keys (at least 1)"},
+		{`{"confl`, "in keyspace shop did not finish"},
+	} {
+		n := newFakeNode(t, map[string]http.HandlerFunc{
+			"GET /v1/cluster":        respondWith(`{"name":"demo","node":"n1"}`),
+			"GET /v1/cluster/health": respondWith(`{}`),
+			"GET /v1/keyspaces":      respondWith(`{"keyspaces":[{"name":"notes","conflict":"siblings"},{"name":"shop","conflict":"resolver"}]}`),
+			"GET /v1/conflicts/shop": respondWith(c.page),
+		})
+		code, out, errs := n.cli(t, "cluster", "status")
+		if code != 0 || !strings.Contains(out, c.want) || strings.Contains(out, "unmerged") != (c.want != "") {
+			t.Errorf("%s: exit code %d, want %q\n%s%s", c.page, code, c.want, out, errs)
+		}
+	}
+}
