@@ -28,10 +28,14 @@ static struct node *poll_of(struct node *votes) {
 // validate fails for an invalid value. A strict keyspace calls it for each PUT.
 static void validate(struct sibling *value) { read_votes(value); }
 
+// With MERGES_DELETES, a side that has deleted the key is NULL. It removes the votes that it has seen.
+EXPORT("dynamo_features_v1") u32 dynamo_features_v1(void) { return HAS_UPDATE | MERGES_DELETES; }
+
 // Two clients have read base, and have written older and newer. base is NULL for a new key.
 static u64 merge3(struct sibling *base, struct sibling *older, struct sibling *newer) {
   const struct node *before = base ? read_votes(base) : &zero;
-  const struct node *a = read_votes(older), *b = read_votes(newer);
+  const struct node *a = older ? read_votes(older) : &zero;
+  const struct node *b = newer ? read_votes(newer) : &zero;
   return error ? 0 : respond(poll_of(sum_changes(before, a, b)));
 }
 

@@ -10,17 +10,20 @@
  */
 export function merge3(base = { votes: 0 }, older, newer) {
   const votes = older.votes + newer.votes - base.votes
-  return mergeFields([older, newer], base, { votes }) // merges all other fields
+  return mergeFields([older, newer], base, { votes }) // merges other fields, but throws if both changed an array
 }
 
 /**
- * Clients can send any JSON. A strict keyspace calls this for each PUT, and merge3 gets only valid polls.
+ * Clients can send any JSON. A strict keyspace calls this for each PUT.
  * @param {Poll} poll
  */
 function validate(poll) {
   if (!Number.isSafeInteger(poll.votes)) throw new Error('votes must be an integer')
 }
 merge3.validate = validate
+
+// A delete counts as a change to this value, so it removes the votes that it has seen.
+export const empty = { votes: 0 }
 
 /**
  * Runs the body of a POST. Remove this function if clients only read and write whole values.

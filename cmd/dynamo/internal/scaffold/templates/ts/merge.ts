@@ -9,14 +9,17 @@ interface Poll {
 /** Two clients have read base, and have written older and newer. base is undefined for a new key. */
 export function merge3(base: Poll = { votes: 0 }, older: Poll, newer: Poll): Poll {
   const votes = older.votes + newer.votes - base.votes
-  return mergeFields([older, newer], base, { votes }) // merges all other fields
+  return mergeFields([older, newer], base, { votes }) // merges other fields, but throws if both changed an array
 }
 
-/** Clients can send any JSON. A strict keyspace calls this for each PUT, and merge3 gets only valid polls. */
+/** Clients can send any JSON. A strict keyspace calls this for each PUT. */
 function validate(poll: Poll): void {
   if (!Number.isSafeInteger(poll.votes)) throw new Error('votes must be an integer')
 }
 merge3.validate = validate
+
+// A delete counts as a change to this value, so it removes the votes that it has seen.
+export const empty: Poll = { votes: 0 }
 
 /** Runs the body of a POST. Remove this function if clients only read and write whole values. */
 export function update(poll: Poll = { votes: 0 }, operation: { add: number }): Poll {

@@ -9,6 +9,7 @@ mod dynamo;
 use dynamo::{Response, Update};
 
 // A strict keyspace refuses a value for which `validate` fails. Every upload tests the resolver on the samples.
+// A delete counts as a change to `empty`, so it removes the votes that it has seen.
 dynamo::export_merge3!(
     merge3,
     validate = decode,
@@ -16,7 +17,8 @@ dynamo::export_merge3!(
         include_bytes!("../samples/ancestor.json"),
         include_bytes!("../samples/a.json"),
         include_bytes!("../samples/b.json"),
-    ]
+    ],
+    empty = b"0"
 );
 dynamo::export_update!(update, operations = [b"1", b"-2"]);
 
