@@ -73,7 +73,7 @@ func explain(reason string) string {
 		consequence = "two different writes had the same context, so both count as changes from that read; " +
 			"give each write the context of the latest response, and set a wrong value with --replace"
 	case "invalid-value":
-		consequence = "the merge has given a value that the resolver would refuse in a write; correct it with --replace"
+		consequence = "a merge or an operation has given a value that the resolver would refuse in a write; correct it with --replace"
 	case "concurrent-delete":
 		consequence = "a value has won over a concurrent delete"
 	case "expired":
