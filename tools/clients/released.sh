@@ -38,7 +38,7 @@ test_release() {
 		;;
 	esac
 	case $1 in
-	0.7 | 0.8 | 0.9) cp tests/clients/silent_test.go "$tree/tests/clients" ;; # it then uses their drivers
+	0.7 | 0.8) cp tests/clients/silent_test.go "$tree/tests/clients" ;; # it then uses their drivers
 	esac
 	changes=$PWD/tools/clients/released/$1.patch
 	if [ -f "$changes" ]; then
