@@ -10,18 +10,22 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"net/http"
 	"net/url"
 	"sync"
 	"time"
 
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/marks"
+	"dynamo/node/jobs"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
 const (
-	workers = 8
+	// After a node has refused a request as overloaded, it is repeated every overloadPause, up to overloadTimeout.
+	overloadPause   = 2 * time.Second
+	overloadTimeout = 10 * time.Minute
 	// maxPasses bounds the redos of one key. Another one is needed if it raced with a redo of release 0.4.
 	maxPasses = 5
 )
@@ -37,7 +41,11 @@ func ChangedKeys(ctx context.Context, c *client.Client, keyspace, prefix string,
 		for {
 			var page schema.ChangedKeys
 			req := client.Request{Method: "GET", Path: client.Path("history", keyspace), Query: query, Sequential: true}
+			began := time.Now()
 			mark, err := marks.ReadPage(ctx, c, req, &page)
+			for isOverloaded(err) && pauseInOverload(ctx, began) {
+				mark, err = marks.ReadPage(ctx, c, req, &page)
+			}
 			if err != nil {
 				yield("", err)
 				return
@@ -93,20 +101,22 @@ func (t Task) Run(ctx context.Context, keys iter.Seq2[string, error]) error {
 	defer stop(nil)
 	var running sync.WaitGroup
 	var reporting sync.Mutex
-	slots := make(chan struct{}, workers)
+	w := newWindow()
 	var listErr error
 	for key, err := range keys {
 		listErr = err
 		if err != nil {
 			break
 		}
-		slots <- struct{}{}
+		w.enter()
 		if ctx.Err() != nil {
 			break
 		}
 		running.Go(func() {
-			defer func() { <-slots }()
-			r := t.correct(ctx, key)
+			began := time.Now()
+			r := t.correct(ctx, w, key)
+			took := time.Since(began)
+			defer w.leave(r.Outcome, took)
 			if r.Err != nil && !isAboutKey(r.Err) {
 				stop(fmt.Errorf("key %.100q: %w", key, r.Err))
 				if r.Outcome == "" {
@@ -142,33 +152,55 @@ func isAboutKey(err error) bool {
 }
 
 // correct corrects one key. It repeats a redo until that changes nothing, and returns the first result.
-func (t Task) correct(ctx context.Context, key string) Result {
+func (t Task) correct(ctx context.Context, w *window, key string) Result {
 	r := Result{Key: key}
-	r.Correction, r.Err = t.send(ctx, key)
+	r.Correction, r.Err = t.send(ctx, w, key)
 	last := r.Correction
 	for pass := 1; r.Err == nil && t.Query.Has("redo_since") && last.Outcome == schema.CorrectionChanged; pass++ {
 		if pass == maxPasses {
 			r.Err = errKeepsChanging
 			break
 		}
-		last, r.Err = t.send(ctx, key)
+		last, r.Err = t.send(ctx, w, key)
 		r.UnknownBases = max(r.UnknownBases, last.UnknownBases)
 		r.Inexact = cmp.Or(r.Inexact, last.Inexact)
 	}
 	return r
 }
 
-// send sends one request, and repeats it for as long as the node is working on it.
-func (t Task) send(ctx context.Context, key string) (out schema.Correction, err error) {
+// send sends one request, and repeats it for as long as the node is working on it, or is overloaded.
+func (t Task) send(ctx context.Context, w *window, key string) (out schema.Correction, err error) {
 	req := client.Request{Method: "POST", Path: client.Path("history", t.Keyspace, key), Query: maps.Clone(t.Query), Sequential: true}
+	acceptedAt := time.Now()
 	for {
 		resp, err := t.Client.DoIdempotent(ctx, req)
 		if err == nil {
 			err = json.Unmarshal(resp.Body, &out)
 			return out, err
 		}
-		if e, ok := errors.AsType[*client.Error](err); !ok || e.Detail != problem.RedoRunningDetail || ctx.Err() != nil {
+		e, responded := errors.AsType[*client.Error](err)
+		switch {
+		case responded && e.Detail == problem.RedoRunningDetail && ctx.Err() == nil:
+			acceptedAt = time.Now()
+		case isOverloaded(err):
+			w.halve()
+			if !pauseInOverload(ctx, acceptedAt) {
+				return out, err
+			}
+		default:
 			return out, err
 		}
 	}
+}
+
+// isOverloaded reports whether a node or a proxy asks for fewer requests.
+func isOverloaded(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && (problem.Code(e.Code) == problem.Overloaded || e.Status == http.StatusTooManyRequests)
+}
+
+// pauseInOverload waits before the repetition of a request that has been refused since a time. It reports false if
+// the caller should give up.
+func pauseInOverload(ctx context.Context, since time.Time) bool {
+	return time.Since(since) < overloadTimeout && jobs.Pause(ctx, overloadPause)
 }

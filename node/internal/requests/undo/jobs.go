@@ -14,8 +14,10 @@ import (
 )
 
 const (
-	// maxJobs bounds the redos that a node runs at once, each of which holds the history of a key.
-	maxJobs    = 16
+	// maxJobs bounds the redos that a node runs at once. Between distant nodes, most of them wait for the network.
+	maxJobs = 64
+	// maxReplays bounds those among them that hold the history of their key.
+	maxReplays = 16
 	jobTimeout = 30 * time.Minute
 	// resultLifetime is how long the result of a job waits for the retry of its request, which may try
 	// other nodes first.

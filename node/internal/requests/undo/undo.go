@@ -46,11 +46,13 @@ type Options struct {
 type Service struct {
 	opts  Options
 	redos jobs
+	// replays has an element for each running call of recompute.
+	replays chan struct{}
 }
 
 // New returns a Service. Its background work ends when the coordinator is closed.
 func New(o Options) *Service {
-	s := &Service{opts: o}
+	s := &Service{opts: o, replays: make(chan struct{}, maxReplays)}
 	s.redos.init(o.Coordinator.Go)
 	return s
 }
