@@ -76,7 +76,18 @@ func (ch *membershipFlags) run(c *cobra.Command, verb string, body any) error {
 	if err != nil || !ch.wait {
 		return err
 	}
-	return moving.Await(c.Context(), cl, moving.FinalStatuses(plan), c.ErrOrStderr())
+	return ch.await(c, cl, moving.FinalStatuses(plan))
+}
+
+// await returns when the members have the statuses in want.
+func (ch *membershipFlags) await(c *cobra.Command, cl *client.Client, want map[string]string) error {
+	dial := func(endpoint string) (*client.Client, error) {
+		other := ch.remote
+		other.endpoints = []string{endpoint}
+		return other.client()
+	}
+	source := moving.Source{Client: cl, Endpoints: ch.targets(), Dial: dial}
+	return source.Await(c.Context(), want, c.ErrOrStderr())
 }
 
 // confirm prompts on the terminal. Without a terminal, it returns an error that asks for --yes.

@@ -86,7 +86,7 @@ func (ch *membershipFlags) shrink(c *cobra.Command, keep []string) error {
 	if !ch.wait {
 		return nil
 	}
-	return moving.Await(c.Context(), cl, want, c.ErrOrStderr())
+	return ch.await(c, cl, want)
 }
 
 // splitMembers returns the members that are not in keep, and the number of those that stay.

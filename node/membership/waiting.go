@@ -19,6 +19,10 @@ const (
 	waitsForNodes = "other nodes to join"
 )
 
+// OutdatedStatePrefix begins the reason for a wait that a node reports while it takes no part in the cluster.
+// Commands recognize it, so it must not change.
+const OutdatedStatePrefix = "this state may be outdated, so ask another node; "
+
 // unfinishedChanges lists the changes of members and keyspaces. The list is not empty while data moves.
 func unfinishedChanges(v *cluster.View) []schema.WaitReason {
 	changes := []schema.WaitReason{}
@@ -62,7 +66,7 @@ func (m *Mover) explainWaits(v *cluster.View, changes []schema.WaitReason) {
 	if err := m.refusal(); err != nil {
 		for i := range changes {
 			changes[i].Blocked = true
-			changes[i].Now = "this state may be outdated, so ask another node; " + err.Error()
+			changes[i].Now = OutdatedStatePrefix + err.Error()
 		}
 		return
 	}

@@ -94,19 +94,23 @@ func Transfers(out io.Writer, t schema.Transfers) {
 
 // Statuses returns the status of each current and former member, by ID.
 func Statuses(ctx context.Context, cl *client.Client) (map[string]string, error) {
-	var info schema.ClusterInfo
-	if err := cl.JSON(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, &info); err != nil {
+	info, err := readInfo(ctx, cl)
+	if err != nil {
 		return nil, err
 	}
+	return statusesOf(info), nil
+}
+
+func statusesOf(info schema.ClusterInfo) map[string]string {
 	out := make(map[string]string)
 	for _, m := range info.Members {
 		out[m.ID] = m.Status
 	}
-	return out, nil
+	return out
 }
 
 const (
-	// Await polls every pollInterval, and fails after unreachableTimeout without a response.
+	// Await polls every pollInterval, and fails after unreachableTimeout without a current view.
 	pollInterval       = 500 * time.Millisecond
 	unreachableTimeout = 30 * time.Second
 )
@@ -136,43 +140,59 @@ func finalStatus(status string) string {
 	return status
 }
 
+// Await is like [Source.Await], but asks only cl.
+func Await(ctx context.Context, cl *client.Client, want map[string]string, out io.Writer) error {
+	return Source{Client: cl}.Await(ctx, want, out)
+}
+
 // Await prints progress until all transfers are complete and the members have the statuses in want.
 // It fails if the change is cancelled.
-func Await(ctx context.Context, cl *client.Client, want map[string]string, out io.Writer) error {
+func (s Source) Await(ctx context.Context, want map[string]string, out io.Writer) error {
 	meter := progress.New(out, "waiting")
 	defer meter.Stop()
-	lastResponse, last := time.Now(), ""
+	lastObstacle := ""
+	printObstacle := func(text string) {
+		if text != "" && text != lastObstacle {
+			lastObstacle = text
+			meter.Printf("now: %s", text)
+		}
+	}
+	var info schema.ClusterInfo // the latest from the source
+	lastCurrent := time.Now()
 	started := make(map[string]bool) // the first answers may come from a node that lags
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		var t schema.Transfers
-		statuses, err := Statuses(ctx, cl)
+		v, err := readView(ctx, s.Client)
+		t, statuses := v.transfers, statusesOf(v.info)
 		if err == nil {
-			err = cl.JSON(ctx, client.Request{Method: "GET", Path: client.Path("cluster", "transfers")}, &t)
-		}
-		switch {
-		case err == nil:
-			lastResponse = time.Now()
-			for id, status := range want {
-				if finalStatus(statuses[id]) == status {
-					started[id] = true
-				} else if started[id] {
-					return fmt.Errorf("the change was cancelled: %s is %s", id, statuses[id])
-				}
-			}
-			for _, m := range t.Waiting {
-				if m.Now != "" && m.Now != last {
-					last = m.Now
-					meter.Printf("now: %s", last)
-				}
+			info = v.info
+			if err := checkCancelled(statuses, want, started); err != nil {
+				return err
 			}
 			if !t.Moving && reached(statuses, want) && !isWaiting(t, want) {
 				meter.Printf("done: %s", memberStatuses(statuses, want))
 				return nil
 			}
+			err = v.checkCurrent(want)
+		}
+		switch {
+		case err == nil:
+			lastCurrent = time.Now()
+			for _, m := range t.Waiting {
+				printObstacle(m.Now)
+			}
 			meter.Status(transferredKeys(t) + ", " + memberStatuses(statuses, want))
-		case time.Since(lastResponse) > unreachableTimeout:
+		case want[info.Node] == "removed" && ctx.Err() == nil:
+			if staying := s.findStaying(ctx, info, want); staying != nil {
+				defer staying.Close()
+				s.Client = staying
+				lastCurrent = time.Now()
+			} else {
+				printObstacle(err.Error())
+			}
+		}
+		if err != nil && time.Since(lastCurrent) > unreachableTimeout {
 			return err
 		}
 		select {
@@ -181,6 +201,19 @@ func Await(ctx context.Context, cl *client.Client, want map[string]string, out i
 		case <-tick.C:
 		}
 	}
+}
+
+// checkCancelled returns an error if a member is no longer on its way to the status in want. It adds those that are
+// to started.
+func checkCancelled(statuses, want map[string]string, started map[string]bool) error {
+	for id, status := range want {
+		if finalStatus(statuses[id]) == status {
+			started[id] = true
+		} else if started[id] {
+			return fmt.Errorf("the change was cancelled: %s is %s", id, statuses[id])
+		}
+	}
+	return nil
 }
 
 // isWaiting reports whether a member in want still has a pending change.
