@@ -23,7 +23,7 @@ func batchDrills() []Drill {
 	drill := func(name string, nodes int, play func(*keyedBatch)) Drill {
 		return Drill{name, history.NoResurrection, nodes, func(s *stage) { play(s.newKeyedBatch()) }, withBatchKeyspaces}
 	}
-	return []Drill{
+	return append(runDrills(),
 		drill("batch-is-retried", 5, batchIsRetried),
 		drill("batch-of-deletes-is-retried", 5, batchOfDeletesIsRetried),
 		drill("batch-is-retried-at-stale-node", 3, batchIsRetriedAtStaleNode),
@@ -32,7 +32,7 @@ func batchDrills() []Drill {
 		drill("batch-stops-at-suspect", 5, batchStopsAtSuspect),
 		drill("batch-is-overtaken", 3, batchIsOvertaken),
 		drill("write-is-overtaken", 3, writeIsOvertaken),
-	}
+	)
 }
 
 // newest is a keyspace with the policy lww and the usual quorums.

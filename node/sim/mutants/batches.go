@@ -1,19 +1,23 @@
 package mutants
 
-import "dynamo/node/sim/history"
+import (
+	"dynamo/node/sim/history"
+	"dynamo/node/sim/oracle"
+)
 
 // batches returns a mutant for each rule of batches with idempotency keys.
 func batches() []Mutant {
 	const (
 		once   = history.NoResurrection
 		writer = "node/coordinator.batchWriter."
+		group  = "node/coordinator.commitGroup."
 		lookup = "node/coordinator.batchLookup."
 	)
 	return []Mutant{
 		drilled("batch-is-retried-at-stale-node", "batch-skips-lookup", "a batch asks no other node for receipts", once,
 			before(writer+"withoutRetries", "", "return writes")),
 		drilled("batch-is-retried-at-stale-node", "batch-lookup-without-quorum", "a batch takes a write for new although its lookup has failed", once,
-			before(writer+"withoutRetries", "needsHolder", "l.w.runsAlone = len(l.Holders) > 0")),
+			before(writer+"withoutRetries", "isLookedUp", "l.Partial = false")),
 		drilled("batch-stops-halfway", "batch-lookup-ends-at-quorum", "the lookup of a batch does not wait for the last primary", once,
 			before("node/coordinator/internal/replicas.lookupWait.waitsFor", "", "return false")),
 		drilled("batch-stops-at-slow-node", "repeated-batch-hurries", "a declared retry waits no longer for a slow primary than a first attempt", once,
@@ -36,5 +40,15 @@ func batches() []Mutant {
 			never(writer+"acceptMint", "hasID#2")),
 		drilled("batch-of-deletes-is-retried", "absent-key-leaves-no-receipt", "a batch does not store the keyed delete of an absent key", once,
 			after(writer+"readDeleteContexts", "nothingToDelete#1", "nothingToDelete = len(o.Versions) == 0")),
+		drilled("run-at-lagging-host", "run-trusts-copy", "a run is planned on a copy that lacks what its batch has read", oracle.ExactlyOnce,
+			never(group+"knowsEnoughFor", "lacksRunReceipts")),
+		drilled("run-is-retried", "run-skips-receipts", "the host of a run does not look for its receipts", oracle.ExactlyOnce,
+			before(group+"findRunReceipts", "", "return")),
+		drilled("run-loses-reply", "run-repeats-refused-write", "a refused write runs again after the later ones of its run", oracle.ExactlyOnce,
+			before("node/coordinator.stopAtLostRefusal", "", "return")),
+		drilled("run-is-handed-back", "run-passes-earlier-write", "a run goes on after a write that was handed back", oracle.ExactlyOnce,
+			after(group+"addInTurn", "isOutOfTurn#1", "isOutOfTurn = false")),
+		drilled("put-survives-batch-delete", "batch-delete-is-unchecked", "a batch does not look for puts that survive its deletes", oracle.ExactlyOnce,
+			before(writer+"markUndone", "", "return")),
 	}
 }

@@ -162,7 +162,7 @@ func (m *Monitor) Admit(request wire.Message) error {
 	switch request := request.(type) {
 	case *wire.Health, *wire.Claim, *wire.Clock, *wire.TrustedTime:
 		return nil // these need no disk
-	case *wire.Write, *wire.Change, *wire.Mint:
+	case *wire.Write, *wire.Change, *wire.Mint, *wire.Runs:
 		// The coordinator calls Hung, once it knows that the request is no duplicate of one that it has claimed.
 		return nil
 	case *wire.Read:

@@ -1,0 +1,278 @@
+// Package batch decides when the lines of a batch run, and which of them run together.
+//
+// A run is the consecutive gets, or the consecutive writes, of one key. A step takes the next run of each key, and
+// passes them to the coordinator in one call, so that they share their messages and syncs. For the lines
+//
+//	update a, update b, update a, get a, delete a
+//
+// the steps are the three updates, the get, and the delete.
+//
+// A step can hand lines back. If the nodes had no time for them, the next step is smaller, so the work in flight
+// follows what the nodes complete. If a line needs more than a step offers, it runs as a request of its own.
+//
+// Invariant: a line takes effect only after the earlier lines of its key have taken effect or failed.
+package batch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"dynamo/internal/fair"
+	"dynamo/node/coordinator"
+	"dynamo/node/internal/model/concurrent"
+	"dynamo/node/problem"
+)
+
+const (
+	// Lanes is the number of lines that run at a time as requests of their own.
+	Lanes = 16
+	// A step has at most MaxStepLines lines and about maxStepBytes of values, because several copies of each value
+	// are in memory while it runs.
+	MaxStepLines = 1024
+	maxStepBytes = 1 << 20
+	// smallStepBytes is the size up to which a step of at most Lanes writes waits for no other batch.
+	smallStepBytes = 64 << 10
+)
+
+// These results of a step mean that a line has done nothing.
+var (
+	ErrAlone     = errors.New("batch: the line must run as a request of its own")
+	ErrPostponed = errors.New("batch: the step had no time or room for the line")
+)
+
+// Line is one request of a batch.
+type Line struct {
+	// Index identifies the line for the Executor.
+	Index      int
+	Key        []byte
+	IsWrite    bool
+	ValueBytes int
+	// Err is set by Run if the line has failed.
+	Err error
+
+	done bool
+}
+
+// Executor runs lines, and keeps the results of those that succeed.
+type Executor interface {
+	// RunStep runs gets or writes together, and returns an error or nil for each. Those of a key are adjacent.
+	RunStep(ctx context.Context, lines []*Line, o coordinator.BatchOptions) []error
+	// RunLine runs one line as a request of its own. It is called concurrently.
+	RunLine(ctx context.Context, line *Line) error
+}
+
+// Scheduler runs one batch.
+type Scheduler struct {
+	Executor Executor
+	// Timeout is that of one line. It starts when the line does.
+	Timeout time.Duration
+	User    fair.User
+	// Lines limits the writes in the steps of all batches. Groups limits the steps that are storing writes without
+	// a queue, which no other node paces.
+	Lines, Groups *fair.Limiter
+
+	// stepLines is the current limit on the lines of a step.
+	stepLines       int
+	start, deadline time.Time
+}
+
+// key has the unfinished lines of one key, in order.
+type key struct {
+	lines []*Line
+	// inStep is the number of those that are in the current step.
+	inStep int
+	// alone is the number that have run alone after the last step. It doubles while the steps hand the key back.
+	// One such line then does not slow down a long run, and a run that no step can take wastes few steps.
+	alone int
+}
+
+// Run executes the lines. ctx must have the deadline of the whole batch.
+func (s *Scheduler) Run(ctx context.Context, lines []Line) {
+	s.stepLines = MaxStepLines
+	s.start = time.Now()
+	s.deadline, _ = ctx.Deadline()
+	keys := groupByKey(lines)
+	for isWrite := true; len(keys) > 0 && ctx.Err() == nil; isWrite = !isWrite {
+		s.step(ctx, keys, isWrite)
+		for i := range keys {
+			keys[i].lines = slices.DeleteFunc(keys[i].lines, func(l *Line) bool { return l.done })
+		}
+		keys = slices.DeleteFunc(keys, func(k key) bool { return len(k.lines) == 0 })
+	}
+	for _, k := range keys {
+		for _, l := range k.lines {
+			l.Err = notStarted(ctx)
+		}
+	}
+}
+
+func groupByKey(lines []Line) []key {
+	keys := make([]key, 0, len(lines))
+	positions := make(map[string]int, len(lines))
+	firsts := make([]*Line, len(lines)) // so that a key with one line needs no slice of its own
+	for i := range lines {
+		l := &lines[i]
+		if at, known := positions[string(l.Key)]; known {
+			keys[at].lines = append(keys[at].lines, l)
+			continue
+		}
+		positions[string(l.Key)] = len(keys)
+		keys = append(keys, key{lines: append(firsts[i:i:i+1], l)})
+	}
+	return keys
+}
+
+// step runs the next writes or the next gets of the keys. It finishes at least one of them, unless ctx ends.
+func (s *Scheduler) step(ctx context.Context, keys []key, isWrite bool) {
+	lines, valueBytes := s.choose(keys, isWrite)
+	if len(lines) == 0 {
+		return
+	}
+	s.runTogether(ctx, lines, valueBytes)
+
+	finished := 0
+	for _, l := range lines {
+		if l.done {
+			finished++
+		}
+	}
+	s.stepLines = min(2*s.stepLines, MaxStepLines)
+	if slices.ContainsFunc(lines, func(l *Line) bool { return errors.Is(l.Err, ErrPostponed) }) {
+		s.stepLines = min(max(2*finished, Lanes), MaxStepLines)
+	}
+
+	var runs [][]*Line
+	for i := range keys {
+		if run := keys[i].takeAlone(finished == 0); len(run) > 0 {
+			runs = append(runs, run)
+		}
+	}
+	concurrent.ForEach(len(runs), Lanes, func(i int) {
+		for _, l := range runs[i] {
+			s.runAlone(ctx, l)
+		}
+	})
+}
+
+// choose returns the lines of the next step.
+func (s *Scheduler) choose(keys []key, isWrite bool) (lines []*Line, valueBytes int) {
+	for i := range keys {
+		k := &keys[i]
+		k.inStep = 0
+		for _, l := range k.lines {
+			isFull := len(lines) == s.stepLines || valueBytes >= maxStepBytes
+			if l.IsWrite != isWrite || isFull {
+				break
+			}
+			lines = append(lines, l)
+			valueBytes += l.ValueBytes
+			k.inStep++
+		}
+	}
+	return lines, valueBytes
+}
+
+// takeAlone returns the lines that must run alone after a step. isStuck means that the step has finished nothing.
+func (k *key) takeAlone(isStuck bool) []*Line {
+	if k.inStep == 0 {
+		return nil
+	}
+	run := k.lines[:k.inStep]
+	first := slices.IndexFunc(run, func(l *Line) bool { return !l.done })
+	if first != 0 {
+		k.alone = 0
+	}
+	if first < 0 || (errors.Is(run[first].Err, ErrPostponed) && !isStuck) {
+		return nil
+	}
+	k.alone = min(max(2*k.alone, 1), len(run)-first)
+	return run[first : first+k.alone]
+}
+
+// runTogether waits for the user's turn, and runs a step. The lines stay as they are if ctx ends before that.
+func (s *Scheduler) runTogether(ctx context.Context, lines []*Line, valueBytes int) {
+	options := coordinator.BatchOptions{Timeout: s.Timeout}
+	isSmall := len(lines) <= Lanes && valueBytes <= smallStepBytes
+	if lines[0].IsWrite && !isSmall {
+		// A step of a few large values counts as a full one.
+		weight := max(len(lines), min(valueBytes, maxStepBytes)/(maxStepBytes/MaxStepLines))
+		share, err := s.Lines.Acquire(ctx, s.User, int64(weight))
+		if err != nil {
+			return
+		}
+		defer share.Release()
+		slot, err := s.Groups.Acquire(ctx, s.User, 1)
+		if err != nil {
+			return
+		}
+		defer slot.Release()
+		options.OnDirectWritesDone = slot.Release
+	}
+	defer failOnPanic(lines...)
+	began := time.Now()
+	for i, err := range s.Executor.RunStep(ctx, lines, options) {
+		lines[i].Err = s.explain(err, began)
+		lines[i].done = !errors.Is(err, ErrAlone) && !errors.Is(err, ErrPostponed)
+	}
+}
+
+func (s *Scheduler) runAlone(ctx context.Context, l *Line) {
+	if l.done || ctx.Err() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+	defer failOnPanic(l)
+	began := time.Now()
+	l.Err = s.explain(s.Executor.RunLine(ctx, l), began)
+	l.done = true
+}
+
+// failOnPanic must be deferred. It limits the effect of a panic to the lines that were running.
+func failOnPanic(lines ...*Line) {
+	v := recover()
+	if v == nil {
+		return
+	}
+	err := fmt.Errorf("panic: %v\n%s", v, debug.Stack())
+	for _, l := range lines {
+		l.Err = err
+		l.done = true
+	}
+}
+
+// explain replaces the error of a line that the end of the batch has cut short. It would blame healthy nodes.
+func (s *Scheduler) explain(err error, began time.Time) error {
+	e, ok := errors.AsType[*problem.Error](err)
+	mayBeTimeout := ok && slices.Contains([]problem.Code{problem.QuorumUnmet, problem.NotReady, problem.HistoryUnreachable}, e.Code)
+	if !mayBeTimeout {
+		return err
+	}
+	available := s.deadline.Sub(began)
+	// With a timeout as long as max_timeout, no line gets all of it.
+	startedLate := available < min(s.Timeout, s.deadline.Sub(s.start)/2)
+	// Some waits give up before their deadline.
+	usedItsTime := time.Since(began) >= available/2
+	// A step waits several times, so it can reach the deadline although it has started in time.
+	wasInterrupted := available > s.Timeout && time.Until(s.deadline) <= 0
+	if (startedLate && usedItsTime) || wasInterrupted {
+		return outOfTime("while this line was running", e.MaybeStored)
+	}
+	return err
+}
+
+func notStarted(ctx context.Context) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return &problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true}
+	}
+	return outOfTime("before this line started", false)
+}
+
+func outOfTime(when string, maybeStored bool) error {
+	detail := "the batch ran out of time (max_timeout) " + when + "; send the remaining lines in smaller batches"
+	return &problem.Error{Code: problem.Overloaded, Detail: detail, Retryable: true, MaybeStored: maybeStored}
+}
