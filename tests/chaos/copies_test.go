@@ -8,24 +8,24 @@ import (
 
 	"dynamo/client"
 	"dynamo/internal/assert"
+	"dynamo/internal/goclient"
 	"dynamo/node/schema"
-	"dynamo/tests/internal/earlycopies"
 	"dynamo/tests/testcluster"
 )
 
 const copyConnections = 8
 
-// earlyCopies is the workload of package earlycopies on real processes.
+// earlyCopies runs goclient.Counters on real processes.
 type earlyCopies struct {
-	*earlycopies.Workload
+	*goclient.Counters
 	r *run
 }
 
 func newEarlyCopies(r *run) earlyCopies {
-	create := client.Request{Method: "PUT", Path: client.Path("keyspaces", earlycopies.Plain), Body: []byte(`{"conflict":"lww"}`)}
+	create := client.Request{Method: "PUT", Path: client.Path("keyspaces", goclient.Plain), Body: []byte(`{"conflict":"lww"}`)}
 	testcluster.Eventually(r.t, create.Path, func() error { return r.c.servers[0].client.JSON(r.t.Context(), create, nil) })
-	r.createCounters(earlycopies.Sums)
-	return earlyCopies{earlycopies.New(newTransport(r.t, r.c.Cluster, copyConnections), r.c.hosts), r}
+	r.createCounters(goclient.Sums)
+	return earlyCopies{goclient.NewCounters(newTransport(r.t, r.c.Cluster, copyConnections), r.c.hosts), r}
 }
 
 func (c earlyCopies) work(ctx context.Context) { c.Run(ctx, c.r.seed) }
@@ -44,15 +44,15 @@ func TestEarlyCopiesThroughKills(t *testing.T) {
 	c.Start()
 	c.WaitReady()
 	admin := c.Client("n1")
-	_, err := admin.CreateKeyspace(t.Context(), earlycopies.Plain, schema.KeyspaceChange{Conflict: new("lww")})
+	_, err := admin.CreateKeyspace(t.Context(), goclient.Plain, schema.KeyspaceChange{Conflict: new("lww")})
 	assert.OK(t, err)
-	_, err = admin.CreateKeyspace(t.Context(), earlycopies.Sums, schema.KeyspaceChange{Ancestors: new(true)})
+	_, err = admin.CreateKeyspace(t.Context(), goclient.Sums, schema.KeyspaceChange{Ancestors: new(true)})
 	assert.OK(t, err)
-	_, err = admin.UploadResolver(t.Context(), earlycopies.Sums, client.Upload{Rules: []byte("n: sum")})
+	_, err = admin.UploadResolver(t.Context(), goclient.Sums, client.Upload{Rules: []byte("n: sum")})
 	assert.OK(t, err)
 
 	hosts := []string{c.Nodes[0].HTTP, c.Nodes[1].HTTP, c.Nodes[2].HTTP}
-	workload := earlycopies.New(newTransport(t, c, copyConnections), func() []string { return hosts })
+	workload := goclient.NewCounters(newTransport(t, c, copyConnections), func() []string { return hosts })
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -6,6 +6,16 @@ const Merge3Script = Merge3ScriptWithoutEmpty + `
 export const empty = {}
 `
 
+const tooManyEntries = "too many entries"
+
+// validateScript limits the entries of a shared key. Concurrent calls can exceed the limit, and the store must go on
+// merging their result.
+const validateScript = `
+merge3.validate = ({ checksum, stock = {} }) => {
+  if (checksum === undefined && Object.keys(stock).length > 5) throw new Error('` + tooManyEntries + `')
+}
+`
+
 // Merge3ScriptWithoutEmpty is like Merge3Script, but cannot merge a delete with a change. The change then wins.
 const Merge3ScriptWithoutEmpty = `
 const byField = (base = {}, older = {}, newer = {}, rule) => {

@@ -199,8 +199,8 @@ func (w *Workload) send(ctx context.Context, e *exchange) Response {
 	return q.Send(ctx, w.opts.Transport, e.host)
 }
 
-// SendInBatch is like Send, but sends the request for a key as a line of a batch. Path is that of the batch.
-func (q Request) SendInBatch(ctx context.Context, transport http.RoundTripper, host, key string) Response {
+// encodeLine returns the request for a key as a line of a batch.
+func (q Request) encodeLine(key string) []byte {
 	line := map[string]any{"op": strings.ToLower(q.Method), "key": key}
 	if q.Method == http.MethodPost || q.Method == http.MethodPatch {
 		line["op"] = "update"
@@ -223,10 +223,15 @@ func (q Request) SendInBatch(ctx context.Context, transport http.RoundTripper, h
 	if len(q.Meta) > 0 {
 		line["meta"] = q.Meta
 	}
+	return append(encode(line), '\n')
+}
+
+// SendInBatch is like Send, but sends the request for a key as a line of a batch. Path is that of the batch.
+func (q Request) SendInBatch(ctx context.Context, transport http.RoundTripper, host, key string) Response {
 	// A node runs a lone line as a single request. A second write makes it take the path of batches. That write
 	// is refused for its context, before it has any effect.
 	refused := map[string]any{"op": "delete", "key": key + "-refused", "context": "invalid"}
-	body := slices.Concat(encode(line), []byte("\n"), encode(refused))
+	body := slices.Concat(q.encodeLine(key), encode(refused))
 	q = Request{Method: http.MethodPost, Path: q.Path, ContentType: "application/x-ndjson", Body: body, RetryAge: q.RetryAge}
 	r := q.Send(ctx, transport, host)
 	if r.Status != http.StatusOK {

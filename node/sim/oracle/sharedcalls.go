@@ -30,6 +30,8 @@ const (
 func (c *client) callSharedKey(ctx context.Context, k *sharedKey, s *sharedSnapshot) {
 	mayRevert := k.first != nil && !c.w.opts.WrongClocks && c.w.opts.ContextLifetime > 0
 	switch n := c.rng.IntN(100); {
+	case c.chance(c.mix.Batches / 2):
+		c.callBatch(ctx, k, c.sendBatch)
 	case n < 15:
 		c.operate(ctx, k, s)
 	case n < 27:
@@ -166,16 +168,20 @@ func (c *client) perform(ctx context.Context, k *sharedKey, ca *call, b basis, q
 	if nodeReads && c.w.opts.Healthy() {
 		result.alsoSeen = earlier
 	}
+	c.w.finishCall(k, ca, result)
+	return r
+}
+
+func (w *Workload) finishCall(k *sharedKey, ca *call, result callResult) {
 	k.finish(ca, result)
 	if result.outcome == acknowledged {
-		c.w.count(func(s *Stats) {
+		w.count(func(s *Stats) {
 			s.SideWrites++
 			if ca.isReset() {
 				s.Resets++
 			}
 		})
 	}
-	return r
 }
 
 // update adds an entry, and keeps the attributes that it does not set. If the key had a value, it returns the
@@ -241,8 +247,24 @@ func (c *client) operate(ctx context.Context, k *sharedKey, s *sharedSnapshot) {
 		ca.view, b = s.view, s.basis
 	}
 	c.newCall(k, "operation", ca, 0.15)
+	c.perform(ctx, k, ca, b, c.operationOf(ca))
+}
+
+func (c *client) operationOf(ca *call) Request {
 	operation := map[string]any{"add": map[string]int{"count": 1, fmt.Sprint("stock.", ca.number): 1}}
-	c.perform(ctx, k, ca, b, c.newRequest(http.MethodPost, ca, operation))
+	return c.newRequest(http.MethodPost, ca, operation)
+}
+
+// newBlindCall begins a delete, a replacement or an operation, which has neither a context nor attributes.
+func (c *client) newBlindCall(k *sharedKey, kind callKind) (*call, Request) {
+	ca := &call{kind: kind, isBlind: kind != addition}
+	switch kind {
+	case deletion:
+		return c.newCall(k, "delete without a context", ca, 0), Request{Method: http.MethodDelete, IdempotencyKey: c.idempotencyKey()}
+	case replacement:
+		return ca, c.putOf(c.newCall(k, "replace", ca, 0), nil)
+	}
+	return ca, c.operationOf(c.newCall(k, "operation", ca, 0))
 }
 
 // newReplacement begins a replacement. Some write the first value again, so that resets can have equal values.
@@ -303,8 +325,8 @@ func (c *client) deleteAll(ctx context.Context, k *sharedKey) {
 		q.IfMatch, q.IdempotencyKey = "*", c.idempotencyKey()
 	}
 	r := c.attempt(ctx, k, ca, basis{key: k.name}, q)
-	if r.last.Inexact == concurrentDelete {
-		c.attempt(ctx, k, ca, basis{key: k.name}, Request{Method: http.MethodDelete})
+	for last, attempts := r.last, 1; last.Inexact == concurrentDelete && attempts < maxAttempts; attempts++ {
+		last = c.attempt(ctx, k, ca, basis{key: k.name}, Request{Method: http.MethodDelete}).last
 	}
 	k.finish(ca, callResult{outcome: r.outcome, ended: c.w.opts.Elapsed()})
 }

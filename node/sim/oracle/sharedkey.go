@@ -37,6 +37,8 @@ type sharedKey struct {
 	firstAt time.Time
 	// isClosed ends the calls and the checks. It is set by a violation, by siblings, and for an ordered key by a fault.
 	isClosed atomic.Bool
+	// isCrowded selects one of the two kinds of library keys.
+	isCrowded bool
 	sharedLedger
 }
 
@@ -61,7 +63,7 @@ func (s *sharedSnapshot) found() bool { return len(s.entries) > 0 }
 // runSharedKeys lets the users work on one key after another until ctx is cancelled.
 func (w *Workload) runSharedKeys(ctx context.Context) {
 	var users []*client
-	for i := range sharedUsers {
+	for i := range libraryUsers {
 		users = append(users, w.newClient(firstSharedUser+i, w.opts.Mix, w.active))
 	}
 	for ctx.Err() == nil {
@@ -75,16 +77,25 @@ func (w *Workload) runSharedKeys(ctx context.Context) {
 		k := &sharedKey{name: fmt.Sprint(prefix, len(w.sharedKeys)), began: w.opts.Elapsed()}
 		w.sharedKeys = append(w.sharedKeys, k)
 		w.count(func(s *Stats) { s.SideKeys++ })
-		if !isOrdered(k.name) && users[0].chance(0.6) { // Otherwise the users compete for the creation.
-			users[0].createFirstValue(ctx, k)
+		if !isOrdered(k.name) && w.opts.Connect != nil && users[0].chance(mix.LibraryKeys) {
+			w.runLibraryKey(ctx, k, users)
+		} else {
+			w.runSharedKey(ctx, k, users[:sharedUsers])
 		}
-		var wg sync.WaitGroup
-		for _, c := range users {
-			wg.Go(func() { c.useSharedKey(ctx, k) })
-		}
-		wg.Wait()
 		users[0].readSharedKey(ctx, k, false)
 	}
+}
+
+// runSharedKey lets the users send their own requests.
+func (w *Workload) runSharedKey(ctx context.Context, k *sharedKey, users []*client) {
+	if !isOrdered(k.name) && users[0].chance(0.6) { // Otherwise the users compete for the creation.
+		users[0].createFirstValue(ctx, k)
+	}
+	var wg sync.WaitGroup
+	for _, c := range users {
+		wg.Go(func() { c.useSharedKey(ctx, k) })
+	}
+	wg.Wait()
 }
 
 // sharedThink is the longest pause of a user, whose pace does not depend on the number of the document's clients.
@@ -144,6 +155,12 @@ func (c *client) tryReadSharedKey(ctx context.Context, k *sharedKey, converged b
 	if !e.succeeded() {
 		return nil, 0
 	}
+	return w.checkSharedRead(k, &e, required, converged), e.response.Status
+}
+
+// checkSharedRead checks a successful read, and returns its value, or nil if the key is closed. Before the first fault,
+// or if converged is set, the value must reflect the required calls.
+func (w *Workload) checkSharedRead(k *sharedKey, e *exchange, required set, converged bool) *sharedSnapshot {
 	r := e.response
 	if isOrdered(k.name) && !w.opts.Healthy() {
 		k.isClosed.Store(true)
@@ -152,7 +169,7 @@ func (c *client) tryReadSharedKey(ctx context.Context, k *sharedKey, converged b
 		k.isClosed.Store(true)
 	}
 	if k.isClosed.Load() {
-		return nil, r.Status
+		return nil
 	}
 	if !converged && !w.opts.Healthy() {
 		required = nil
@@ -172,15 +189,15 @@ func (c *client) tryReadSharedKey(ctx context.Context, k *sharedKey, converged b
 	default:
 		s.view, err = k.explain(o)
 	}
-	k.record(fmt.Sprintf("%v %s: %v, attributes %v", &e, r.Inexact, o.entries, o.attributes))
+	k.record(fmt.Sprintf("%v %s: %v, attributes %v", e, r.Inexact, o.entries, o.attributes))
 	if err == nil {
-		return s, r.Status
+		return s
 	}
 	if !k.isClosed.Swap(true) && !w.mayHaveLostMark(k) {
 		w.count(func(s *Stats) { s.Wrong++ })
-		w.violation(Meant, "%v: %v with the attributes %v: %v\n%s", &e, o.entries, o.attributes, err, k.requests())
+		w.violation(Meant, "%v: %v with the attributes %v: %v\n%s", e, o.entries, o.attributes, err, k.requests())
 	}
-	return nil, r.Status
+	return nil
 }
 
 // checkOrderedRead checks a read of an ordered key. A mark excuses that read, but no later one.

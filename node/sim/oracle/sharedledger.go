@@ -359,3 +359,15 @@ func (l *sharedLedger) hasDeletion() bool {
 	defer l.mu.Unlock()
 	return slices.ContainsFunc(l.calls, func(c *call) bool { return c.kind == deletion && c.outcome != refused })
 }
+
+// resetDuring returns an acknowledged reset that has begun and ended within a period, or nil.
+func (l *sharedLedger) resetDuring(period interval) *call {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.calls {
+		if c.isReset() && c.outcome == acknowledged && period.from < c.write.from && c.write.to < period.to {
+			return c
+		}
+	}
+	return nil
+}

@@ -82,7 +82,9 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		o.PaddingBytes = paddingBytes
 	}
 	o.SharedKeys = drawsSharedKeys(r.plan)
-	o.OrderedKeys = 0.5
+	o.OrderedKeys, o.LibraryKeys = 0.5, 0.5
+	o.Connect = r.opts.Connect
+	o.ReplicationDelay = 2*r.longestRoundTrip + 50*time.Millisecond
 	setup := oracle.Setup
 	if r.usesMerge3() {
 		setup = oracle.SetupMerge3

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/internal/goclient"
 	"dynamo/internal/testenv"
 	"dynamo/internal/variable"
 	"dynamo/node/sim/plan"
@@ -182,7 +183,7 @@ func runRequest(t *testing.T, q Request) (out Report) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{
 			Request: q, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
-			Builtins: plugins.Module, ModuleCache: testenv.ModuleCache(),
+			Builtins: plugins.Module, ModuleCache: testenv.ModuleCache(), Connect: goclient.Connect,
 		}
 		if _, err := js.Engine(); err == nil {
 			o.JavaScript = js.Engine

@@ -11,10 +11,10 @@ import (
 
 	"dynamo/client"
 	"dynamo/internal/assert"
+	"dynamo/internal/goclient"
 	"dynamo/internal/testenv"
 	"dynamo/node/peer"
 	"dynamo/node/schema"
-	"dynamo/tests/internal/earlycopies"
 )
 
 func TestEarlyCopiesCountOnce(t *testing.T) {
@@ -29,11 +29,11 @@ func TestEarlyCopiesCountOnce(t *testing.T) {
 
 func stormWithCopies(q quotas, nodes []string, seed uint64) {
 	ctx, admin := q.t.Context(), q.via("n1")
-	q.MustDo(admin.CreateKeyspace(ctx, earlycopies.Plain, schema.KeyspaceChange{Conflict: new("lww")}))
-	q.MustDo(admin.CreateKeyspace(ctx, earlycopies.Sums, schema.KeyspaceChange{Ancestors: new(true)}))
-	q.MustDo(admin.UploadResolver(ctx, earlycopies.Sums, client.Upload{Rules: []byte("n: sum")}))
+	q.MustDo(admin.CreateKeyspace(ctx, goclient.Plain, schema.KeyspaceChange{Conflict: new("lww")}))
+	q.MustDo(admin.CreateKeyspace(ctx, goclient.Sums, schema.KeyspaceChange{Ancestors: new(true)}))
+	q.MustDo(admin.UploadResolver(ctx, goclient.Sums, client.Upload{Rules: []byte("n: sum")}))
 
-	workload := earlycopies.New(q.Cluster, func() []string { return nodes })
+	workload := goclient.NewCounters(q.Cluster, func() []string { return nodes })
 	working, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
