@@ -40,6 +40,8 @@ type call struct {
 // strictKeyspace has dynamo's carts during incidents.
 const strictKeyspace = "carts"
 
+const addAppleOperation = `{"add":{"apple":1}}`
+
 func (c call) keyspace() string {
 	if c.Kind == updateCall || c.Kind == operationCall {
 		return strictKeyspace
@@ -69,12 +71,16 @@ func clientNames() []string {
 	return []string{goClient, typeScriptClient, pythonClient, asyncioClient, balancedClient}
 }
 
+func (s *dynamoStore) endpoints() (urls []string) {
+	for _, address := range s.http {
+		urls = append(urls, "http://"+address)
+	}
+	return urls
+}
+
 // dialCaller returns one of dynamo's clients, with its default options. A driver writes its errors to stderr.
 func (s *dynamoStore) dialCaller(ctx context.Context, client string, stderr io.Writer) (caller, error) {
-	var endpoints []string
-	for _, address := range s.http {
-		endpoints = append(endpoints, "http://"+address)
-	}
+	endpoints := s.endpoints()
 	switch client {
 	case goClient:
 		return newGoCaller(endpoints...)
@@ -106,7 +112,7 @@ func (g goCaller) call(ctx context.Context, c call) (_ reply, err error) {
 		add := func(current dynamo.Value) ([]byte, error) { return addApple(current.Bytes, "") }
 		r, err = g.client.UpdateWithOptions(ctx, c.keyspace(), c.Key, add, dynamo.UpdateOptions{})
 	case operationCall:
-		r, err = g.client.Apply(ctx, c.keyspace(), c.Key, []byte(`{"add":{"apple":1}}`), defaults)
+		r, err = g.client.Apply(ctx, c.keyspace(), c.Key, []byte(addAppleOperation), defaults)
 	}
 	if dynamo.IsPreconditionFailed(err) {
 		err = errConflict
@@ -116,7 +122,7 @@ func (g goCaller) call(ctx context.Context, c call) (_ reply, err error) {
 
 func (g goCaller) close() { g.client.Close() }
 
-// haproxyConfig has the settings of docs/reference/proxies.md, without TLS and compression.
+// haproxyConfig has the settings of docs/reference/proxies.md, without TLS, compression and watches.
 const haproxyConfig = `defaults
     mode http
     timeout connect 2s
@@ -127,7 +133,7 @@ const haproxyConfig = `defaults
 
 listen nodes
     bind %s
-    balance roundrobin
+    balance leastconn
     option httpchk GET /readyz?quorum=majority
     default-server check inter 1s on-marked-down shutdown-sessions
     server n1 %s

@@ -12,6 +12,8 @@ const (
 	quorumLossTime = time.Second
 	// restartInterval passes in a rolling restart between the recovery of one node and the stop of the next.
 	restartInterval = time.Second
+	// slowRoundTrip is added to the round trips between a slow node and its peers.
+	slowRoundTrip = 200 * time.Millisecond
 
 	noIncident = "healthy"
 )
@@ -41,6 +43,7 @@ func incidents() []incident {
 		{name: "two-silent", title: "two pause for 1 s", cause: fault.pauseTwo},
 		{name: "join", title: "a fourth node joins", cause: fault.join, addsNode: true},
 		{name: "cut", title: "one node is cut off from its peers", cause: fault.cutOne, hitsOneNode: true, needsRelays: true},
+		{name: "slow", title: "one node is 200 ms slower", cause: fault.slowOne, hitsOneNode: true, needsRelays: true},
 	}
 }
 
@@ -81,6 +84,12 @@ func (f fault) pauseTwo(ctx context.Context) error {
 
 func (f fault) cutOne(ctx context.Context) error {
 	heal := f.store.nodes().relays.isolate(f.order[0])
+	defer heal()
+	return f.wait(ctx)
+}
+
+func (f fault) slowOne(ctx context.Context) error {
+	heal := f.store.nodes().relays.slowDown(f.order[0], slowRoundTrip/2)
 	defer heal()
 	return f.wait(ctx)
 }

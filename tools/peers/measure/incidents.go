@@ -27,6 +27,8 @@ type incidentOptions struct {
 	rate         int
 	fault, limit time.Duration
 	resolver     string
+	// batchLines is the size of the batches that run beside dynamo's load, or 0.
+	batchLines int
 }
 
 func parseIncidents(args []string, stderr io.Writer) (o incidentOptions, err error) {
@@ -40,10 +42,11 @@ func parseIncidents(args []string, stderr io.Writer) (o incidentOptions, err err
 	f.IntVar(&o.rate, "rate", 500, "calls per second")
 	f.IntVar(&o.Keys, "keys", 200000, "number of keys to import first")
 	f.IntVar(&o.Rounds, "rounds", 3, "number of times that each incident occurs")
-	f.DurationVar(&o.fault, "fault", 10*time.Second, "how long one node is killed, silent or cut off")
+	f.DurationVar(&o.fault, "fault", 10*time.Second, "how long one node is killed, silent, cut off or slow")
 	f.DurationVar(&o.limit, "limit", 30*time.Second, "longest wait for requests to succeed after an incident")
 	f.DurationVar(&o.Settle, "settle", 30*time.Second, "longest wait after the import for the servers to become idle; 0 does not wait")
 	f.StringVar(&o.resolver, "resolver", "examples/cart-merge/cart.wasm", "`file` with the resolver of dynamo's carts, or builtin:cart")
+	f.IntVar(&o.batchLines, "batches", 0, "also send dynamo one batch after the other, each with this `number` of operations")
 	if err := o.parseSetup(f, args); err != nil {
 		return o, err
 	}
@@ -52,6 +55,9 @@ func parseIncidents(args []string, stderr io.Writer) (o incidentOptions, err err
 	}
 	if o.rate < 1 || o.rate > maxRate || o.fault <= 0 {
 		return o, usageError{fmt.Errorf("-rate must be from 1 to %d, and -fault must be positive", maxRate)}
+	}
+	if o.batchLines < 0 || o.batchLines > maxBatchLines {
+		return o, usageError{fmt.Errorf("-batches must be from 0 to %d", maxBatchLines)}
 	}
 	if o.stores, err = choose("store", *stores, knownStores); err != nil {
 		return o, usageError{err}

@@ -201,6 +201,7 @@ func TestIncidentTables(t *testing.T) {
 func TestUsageErrorsOfIncidents(t *testing.T) {
 	for _, args := range []string{
 		"-stores redis", "-keys 0", "-rounds 0", "-limit 1s", "-modes mixed", "rest", "-rate 0", "-fault 0s", "-incidents flood", "-clients rust",
+		"-batches -1", "-batches 1001",
 	} {
 		if _, err := parseIncidents(strings.Fields(args), io.Discard); !errors.As(err, new(usageError)) {
 			t.Errorf("parseIncidents(%q) = %v, want a usage error", args, err)

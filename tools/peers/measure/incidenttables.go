@@ -74,6 +74,10 @@ func lateCell(runs []runResult) string {
 // runTable lists the runs of one subject.
 func runTable(runs []runResult) string {
 	header := []string{runs[0].subject(), "calls", "late", "of these, failed", "p99.9 of successes", "slowest success", "longest time without a write"}
+	hasBatches := slices.ContainsFunc(runs, func(r runResult) bool { return r.batches.took > 0 })
+	if hasBatches {
+		header = append(header, "batch lines a second", "failed lines")
+	}
 	count := func(n int) string { return thousands(float64(n)) }
 	var rows [][]string
 	var countedCalls, copies int
@@ -82,10 +86,14 @@ func runTable(runs []runResult) string {
 			rows = append(rows, []string{r.title(), failedCell})
 			continue
 		}
-		rows = append(rows, []string{
+		row := []string{
 			r.title(), count(r.calls), count(r.late), count(r.failed),
 			milliseconds(r.p999), milliseconds(r.slowest), milliseconds(r.writeGap),
-		})
+		}
+		if hasBatches {
+			row = append(row, thousands(float64(r.batches.stored)/r.batches.took.Seconds()), count(r.batches.failed))
+		}
+		rows = append(rows, row)
 		if r.answeredRequests > 0 {
 			countedCalls += r.calls
 			copies += r.answeredRequests - r.neededRequests

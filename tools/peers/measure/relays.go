@@ -1,6 +1,7 @@
 package measure
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,10 +12,11 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
-// relays carry the traffic between the nodes of a cluster, so that one node can be cut off from the others while
-// clients still reach it. Unlike a packet filter, they need no privileges.
+// relays carry the traffic between the nodes of a cluster, so that one node can be slowed or cut off while
+// clients reach it as before. Unlike a packet filter, they need no privileges.
 type relays struct {
 	// ctx ends with close.
 	ctx     context.Context
@@ -26,6 +28,8 @@ type relays struct {
 	nodeByAddress sync.Map
 	// partition is nil while all nodes are connected.
 	partition atomic.Pointer[networkPartition]
+	// delays has the time.Duration by which the messages from and to each node are delayed.
+	delays [nodeCount]atomic.Int64
 }
 
 type networkPartition struct {
@@ -57,6 +61,55 @@ func (r *relays) isolate(node int) (heal func()) {
 		r.partition.Store(nil)
 		close(p.healed)
 	}
+}
+
+// slowDown delays the messages between a node and the others until heal is called.
+func (r *relays) slowDown(node int, delay time.Duration) (heal func()) {
+	r.delays[node].Store(int64(delay))
+	return func() { r.delays[node].Store(0) }
+}
+
+// maxInTransit is the number of reads that a link holds before its sender must wait.
+const maxInTransit = 4096
+
+// link carries bytes between two nodes in one direction, and keeps their order. Its delays overlap, so they do not
+// lower the throughput.
+type link struct {
+	relays    *relays
+	from, to  int
+	inTransit chan parcel
+	// drained is closed when all parcels have been delivered.
+	drained chan struct{}
+}
+
+type parcel struct {
+	data []byte
+	due  time.Time
+}
+
+func (r *relays) openLink(from, to int, deliver func([]byte)) *link {
+	l := &link{relays: r, from: from, to: to, inTransit: make(chan parcel, maxInTransit), drained: make(chan struct{})}
+	r.running.Go(func() {
+		defer close(l.drained)
+		for p := range l.inTransit {
+			time.Sleep(time.Until(p.due))
+			deliver(p.data)
+		}
+	})
+	return l
+}
+
+func (l *link) send(data []byte) {
+	var delay time.Duration
+	if l.from != l.to {
+		delay = time.Duration(l.relays.delays[l.from].Load() + l.relays.delays[l.to].Load())
+	}
+	l.inTransit <- parcel{bytes.Clone(data), time.Now().Add(delay)}
+}
+
+func (l *link) close() {
+	close(l.inTransit)
+	<-l.drained
 }
 
 // add forwards TCP and UDP from address to target, on which a node listens.
@@ -98,6 +151,11 @@ func (r *relays) serve(socket io.Closer, f func()) {
 }
 
 func (r *relays) forwardPackets(packets net.PacketConn, to int, target net.Addr) {
+	var links [nodeCount]*link
+	for from := range links {
+		links[from] = r.openLink(from, to, func(data []byte) { _, _ = packets.WriteTo(data, target) }) // UDP may lose packets
+		defer links[from].close()
+	}
 	buffer := make([]byte, 64<<10)
 	for {
 		n, source, err := packets.ReadFrom(buffer)
@@ -106,7 +164,7 @@ func (r *relays) forwardPackets(packets net.PacketConn, to int, target net.Addr)
 		}
 		from, isNode := r.nodeByAddress.Load(source.String())
 		if isNode && from != to && !r.partition.Load().separates(from.(int), to) {
-			_, _ = packets.WriteTo(buffer[:n], target) // UDP may lose packets
+			links[from.(int)].send(buffer[:n])
 		}
 	}
 }
@@ -123,11 +181,18 @@ func (r *relays) forwardStream(in net.Conn, to int, target string) {
 		}
 	}
 	forward := func(dst, src net.Conn) {
+		l := r.openLink(from, to, func(data []byte) {
+			if _, err := dst.Write(data); err != nil {
+				_ = src.Close() // ends the loop below
+			}
+		})
+		defer l.close()
 		buffer := make([]byte, 32<<10)
 		for {
 			n, readErr := src.Read(buffer)
 			awaitLink()
-			if _, err := dst.Write(buffer[:n]); err != nil || readErr != nil {
+			l.send(buffer[:n])
+			if readErr != nil {
 				return
 			}
 		}

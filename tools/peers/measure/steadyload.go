@@ -97,6 +97,8 @@ type loadResult struct {
 	writeGap time.Duration
 	// answeredRequests is zero unless the nodes have counted. What exceeds neededRequests are copies and retries.
 	neededRequests, answeredRequests int
+	// batches is zero without the flag -batches.
+	batches batchResult
 }
 
 // run sends calls until during returns, and waits up to limit for those in progress. It fails if an answer is wrong.

@@ -132,11 +132,21 @@ func (b *testbed) runUnderLoad(ctx context.Context, run incidentRun) (result loa
 		}
 	}
 
+	stopBatches := func() batchResult { return batchResult{} }
+	if isDynamo && b.options.batchLines > 0 {
+		importer, err := newGoCaller(d.endpoints()...)
+		if err != nil {
+			return result, err
+		}
+		defer importer.close()
+		stopBatches = startBatches(ctx, importer.client, b.options.batchLines)
+	}
 	result, err = b.load.run(ctx, c, b.options.limit, func() error { return b.causeIncident(ctx, run, before) })
+	result.batches = stopBatches()
 	if err != nil {
 		return result, err
 	}
-	if isDynamo && run.incident.name == noIncident {
+	if isDynamo && run.incident.name == noIncident && b.options.batchLines == 0 {
 		answered, err := d.requestsSince(ctx, before)
 		if err != nil {
 			return result, err
