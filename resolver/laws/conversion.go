@@ -47,9 +47,40 @@ func (c *checker) isMoved(v, out value, d change) bool {
 		return (f.text == "false" || !f.blank()) && !mayFollowPivot
 	}
 	f := d.fieldIn(v)
-	if c.opts.Quick && d.before.kind == '"' && slices.ContainsFunc(added, mayStandForText) && !c.isUnknown(v, out, f) {
+	isQuickText := c.opts.Quick && d.before.kind == '"'
+	if isQuickText && slices.ContainsFunc(c.withoutOtherRenames(added, v, out, d), mayStandForText) && !c.isUnknown(v, out, f) {
 		return true
 	}
+	return c.decidesResult(v, out, f)
+}
+
+// withoutOtherRenames returns the added fields of out, except for one copy of each other value that v has lost.
+func (c *checker) withoutOtherRenames(added []field, v, out value, d change) []field {
+	lost := make(map[string]int)
+	for _, f := range c.addedFields(out, v) {
+		lost[f.normalKey()]++
+	}
+	lost[d.before.normalKey()]--
+	var rest []field
+	for _, f := range added {
+		if key := f.normalKey(); lost[key] > 0 {
+			lost[key]--
+		} else {
+			rest = append(rest, f)
+		}
+	}
+	return rest
+}
+
+// isRenamed reports whether out has the value that d has dropped at another path. An equal value there may also come
+// from another field.
+func (c *checker) isRenamed(v, out value, d change) bool {
+	hasValue := func(f field) bool { return f.normalKey() == d.before.normalKey() }
+	return slices.ContainsFunc(c.addedFields(v, out), hasValue) && c.decidesResult(v, out, d.fieldIn(v))
+}
+
+// decidesResult reports whether another value in f gives another result than out, or all other values are refused.
+func (c *checker) decidesResult(v, out value, f field) bool {
 	isIgnored := false
 	changesResult := func(other *tree) bool {
 		result, err := c.selfMerge(v.withField(f, other))
@@ -66,15 +97,16 @@ func (c *checker) isMoved(v, out value, d change) bool {
 	return !isIgnored
 }
 
-// maxOwnSampleValues bounds the calls that isMoved spends on an enumeration.
+// maxOwnSampleValues bounds the calls that decidesResult spends on an enumeration.
 const maxOwnSampleValues = 16
 
-// ownSampleValues returns the other values that the module's samples have at the path of a scalar field.
+// ownSampleValues returns the other values that the module's samples have for a scalar field. It compares only
+// names, because the records of a sample have other IDs.
 func (c *checker) ownSampleValues(f field) (values []*tree) {
 	seen := map[string]bool{f.normalKey(): true}
 	for _, sample := range c.opts.ownSamples {
 		for _, s := range fieldsOf(sample) {
-			isOtherValue := s.path == f.path && s.isScalar() && !seen[s.normalKey()]
+			isOtherValue := lastName(s.path) == lastName(f.path) && s.isScalar() && !seen[s.normalKey()]
 			if isOtherValue && len(values) < maxOwnSampleValues {
 				seen[s.normalKey()] = true
 				values = append(values, s.tree)

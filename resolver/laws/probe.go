@@ -202,7 +202,7 @@ func rankOf(t *tree, path string) pivotRank {
 
 // looksLikeIdentifier guesses from its name whether a field identifies its object or the object's schema.
 func looksLikeIdentifier(path string) bool {
-	name := path[strings.LastIndex(path, ".")+1:]
+	name := lastName(path)
 	hasSuffix := func(suffix string) bool { return strings.HasSuffix(name, suffix) }
 	return slices.ContainsFunc([]string{"Id", "ID", "_id", "[]"}, hasSuffix) ||
 		slices.Contains([]string{"id", "uuid", "key", "sku", "type", "kind", "schema", "version", "v"}, strings.ToLower(name))

@@ -1,0 +1,168 @@
+package laws
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// Explaining a change takes calls of the resolver, and a conversion changes every record of a value. So the check puts
+// the changes that the same code seems to have made into one group, and explains a few of each group:
+//
+//	books.b1.authors, books.b2.authors, ..., books.b900.authors    one group
+//	books.b417.note                                                another
+//
+// The number of groups depends on the schema, and not on the number of records.
+
+// maxFieldNames is the most fields of one type that a schema is expected to change in one way. More names than that
+// are taken for the keys of a map, such as the products of a cart.
+const maxFieldNames = 32
+
+// traits are what the changes of a group have in common.
+type traits struct {
+	// name is the last part of the path, or empty for the keys of a map. Any other part may be the ID of a record.
+	name  string
+	depth int
+	kind  byte
+
+	isDropped, isDamaged bool
+	// reappears is set if the result has gained the value at another path.
+	reappears bool
+	// hasParent is set if the result has the object around the field, and parentGrowth is the sign of the change of its
+	// size. They tell a record that has lost the field from those that have converted it or are removed.
+	hasParent    bool
+	parentGrowth int
+}
+
+// group is a list of changes with the same traits.
+type group struct {
+	traits
+	changes []change
+}
+
+// groupChanges groups some of the changes from in to out, and keeps their order.
+func (c *checker) groupChanges(in, out value, list []change) (groups []group) {
+	if len(list) == 0 {
+		return nil
+	}
+	all := c.traitsOf(in, out, list)
+	unnamed := func(t traits) traits {
+		t.name = ""
+		return t
+	}
+	seen, names := make(map[traits]bool), make(map[traits]int)
+	for _, t := range all {
+		if !seen[t] {
+			seen[t] = true
+			names[unnamed(t)]++
+		}
+	}
+	index := make(map[traits]int)
+	for i, t := range all {
+		if names[unnamed(t)] > maxFieldNames {
+			t = unnamed(t)
+		}
+		if _, ok := index[t]; !ok {
+			index[t] = len(groups)
+			groups = append(groups, group{traits: t})
+		}
+		g := &groups[index[t]]
+		g.changes = append(g.changes, list[i])
+	}
+	return groups
+}
+
+func (c *checker) traitsOf(in, out value, list []change) []traits {
+	addedValues := make(map[string]bool)
+	for _, f := range c.addedFields(in, out) {
+		addedValues[f.normalKey()] = true
+	}
+	before, after := in.outline(), out.outline()
+	all := make([]traits, len(list))
+	for i, d := range list {
+		parent, name := before.parents[d.at], lastName(d.at)
+		size, hasParent := after.sizes[parent.path]
+		all[i] = traits{
+			name: name, depth: parent.depth, kind: d.before.kind,
+			isDropped: d.after == nil, isDamaged: d.after != nil && d.isLoss(), reappears: addedValues[d.before.normalKey()],
+			hasParent: hasParent, parentGrowth: cmp.Compare(size, before.sizes[parent.path]),
+		}
+	}
+	return all
+}
+
+// lastName returns the end of a path, such as note for books.b1.note.
+func lastName(path string) string { return path[strings.LastIndex(path, ".")+1:] }
+
+// outline describes the objects and arrays of a value. Paths alone do not, because keys can have dots.
+type outline struct {
+	// sizes has the total number of members of the containers at each path.
+	sizes map[string]int
+	// parents has the container around each path.
+	parents map[string]container
+}
+
+type container struct {
+	path  string
+	depth int
+}
+
+func (v value) outline() outline {
+	o := outline{make(map[string]int), make(map[string]container)}
+	root, err := parseLarge(v.bytes)
+	if err != nil {
+		return o
+	}
+	root.walk("", func(t *tree, at string) {
+		o.sizes[at] += len(t.children)
+		self := container{at, o.parents[at].depth + 1}
+		for i := range t.children {
+			o.parents[t.childPath(at, i)] = self
+		}
+	})
+	return o
+}
+
+// representatives returns the changes to explain: the first and the last of each group. A group of three is more
+// likely made of separate objects than of records, so it is explained whole.
+func representatives(groups []group) (list []change) {
+	for _, g := range groups {
+		if n := len(g.changes); n > 3 {
+			list = append(list, g.changes[0], g.changes[n-1])
+		} else {
+			list = append(list, g.changes...)
+		}
+	}
+	return list
+}
+
+// withoutSimilarRecords returns v with only one of the records that have the same fields, and the record that d has
+// changed. It takes dozens of calls to confirm a loss, and they are quick on such a value.
+func (v value) withoutSimilarRecords(d change) value {
+	const minRecords = 4
+	root, _ := parseLarge(v.bytes) // it has a change, so it is valid
+	position := root.find("", d)
+	leadsToChange := make(map[*tree]bool)
+	for depth := range position {
+		leadsToChange[root.at(position[:depth+1])] = true
+	}
+	root.walk("", func(t *tree, _ string) {
+		kept := tree{kind: t.kind}
+		seen := make(map[string]bool)
+		for i, child := range t.children {
+			isRecord := len(t.children) > maxProbes || (child.kind == '{' && len(t.children) >= minRecords)
+			shape := string(child.kind) + strings.Join(slices.Sorted(slices.Values(child.fields)), ",")
+			if isRecord && seen[shape] && !leadsToChange[child] {
+				continue
+			}
+			seen[shape] = true
+			kept.children = append(kept.children, child)
+			if t.kind == '{' {
+				kept.fields = append(kept.fields, t.fields[i])
+			}
+		}
+		*t = kept
+	})
+	v.bytes = root.append(nil)
+	return v
+}

@@ -1,0 +1,112 @@
+package laws
+
+// Most conversions only rename or move fields, and one call can clear all of those. It repeats a merge with a new
+// value in one field of each group, and the result must follow:
+//
+//	{"n":1,"author":"ann"}     gives  {"visits":1,"by":"ann"}
+//	{"n":2,"author":"annz"}    gives  {"visits":2,"by":"annz"}
+
+// scalarID identifies the scalars that have one path and one normal key.
+type scalarID struct{ path, key string }
+
+func (d change) id() scalarID { return scalarID{d.at, d.before.normalKey()} }
+
+// replacements has new values for some scalars.
+type replacements map[scalarID]*tree
+
+// apply returns v with the new values.
+func (r replacements) apply(v value) value {
+	root, err := parseLarge(v.bytes)
+	if err != nil {
+		return v // a delete
+	}
+	root.walk("", func(t *tree, at string) {
+		for i, child := range t.children {
+			if other := r[scalarID{t.childPath(at, i), child.normalKey()}]; other != nil {
+				t.children[i] = other
+			}
+		}
+	})
+	v.bytes = root.append(nil)
+	return v
+}
+
+// replacementsFor chooses a new value for the first change of each group that may be a rename. The values differ
+// from each other and from the old ones, so that one field cannot clear another.
+func replacementsFor(groups []group) replacements {
+	taken := make(map[string]bool)
+	for _, g := range groups {
+		taken[g.changes[0].before.normalKey()] = true
+	}
+	r := replacements{}
+	for _, g := range groups {
+		if !g.isDropped || !g.reappears {
+			continue
+		}
+		other := g.changes[0].before
+		for range len(taken) { // there may be no free value, as for a second boolean
+			other = &tree{kind: other.kind, text: other.next()}
+			if key := other.normalKey(); !taken[key] {
+				taken[key] = true
+				r[g.changes[0].id()] = other
+				break
+			}
+		}
+	}
+	return r
+}
+
+// splitRenames separates the groups that a merge has only renamed from the rest. out is the result of that merge, and
+// mergeWith repeats it with new values in all its arguments.
+func splitRenames(groups []group, out value, mergeWith func(replacements) (value, error)) (renamed, rest []group) {
+	r := replacementsFor(groups)
+	if len(r) == 0 {
+		return nil, groups
+	}
+	again, err := mergeWith(r)
+	if err != nil {
+		return nil, groups
+	}
+	gains := make(map[scalarID]int)
+	for _, f := range fieldsOf(again.bytes) {
+		gains[scalarID{f.path, f.normalKey()}]++
+	}
+	for _, f := range fieldsOf(out.bytes) {
+		gains[scalarID{f.path, f.normalKey()}]--
+	}
+	hasFollowed := func(old scalarID, newKey string) bool {
+		for id, gain := range gains {
+			if gain > 0 && id.key == newKey && gains[scalarID{id.path, old.key}] < 0 {
+				return true
+			}
+		}
+		return false
+	}
+	for _, g := range groups {
+		if old := g.changes[0].id(); r[old] != nil && hasFollowed(old, r[old].normalKey()) {
+			renamed = append(renamed, g)
+		} else {
+			rest = append(rest, g)
+		}
+	}
+	return renamed, rest
+}
+
+// renamesIn returns the suspects of one side that a real merge has only renamed. Unlike a probe, that merge is known to
+// get past the resolver's early returns.
+func (c *checker) renamesIn(ancestor *value, inputs []value, result value, suspects []group) (list []change) {
+	renamed, _ := splitRenames(suspects, result, func(r replacements) (value, error) {
+		sides := make([]value, len(inputs))
+		for i, v := range inputs {
+			sides[i] = r.apply(v)
+		}
+		if ancestor == nil {
+			return c.run(nil, sides)
+		}
+		return c.run(new(r.apply(*ancestor)), sides)
+	})
+	for _, g := range renamed {
+		list = append(list, g.changes...)
+	}
+	return list
+}
