@@ -32,7 +32,9 @@ type modules struct {
 		byID map[[32]byte]*loaded
 		// unloaded has the features of the modules that UnloadUnused has ever unloaded.
 		unloaded map[[32]byte]resolver.Features
-		closed   bool
+		// checks are those that startCheck is running.
+		checks map[mergeID]*flight
+		closed bool
 	}
 }
 
@@ -62,6 +64,7 @@ func newModules(o Options, observe callObserver) *modules {
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.mu.byID = make(map[[32]byte]*loaded)
 	m.mu.unloaded = make(map[[32]byte]resolver.Features)
+	m.mu.checks = make(map[mergeID]*flight)
 	return m
 }
 
