@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
@@ -13,6 +14,32 @@ import (
 	"dynamo/node/schema"
 	"dynamo/resolver"
 )
+
+// checkUpload runs all checks of a translated upload. It returns their verdict, or the reason to refuse the upload.
+func (r *Resolvers) checkUpload(ctx context.Context, ks cluster.Keyspace, id [32]byte, m *resolver.Module, u schema.Upload) (v verdict, err error) {
+	check := schema.ResolverCheck{Outcome: schema.OutcomeUntested, Detail: "check=off"}
+	if u.Check != schema.CheckOff {
+		if check, err = r.runLawCheck(ctx, ks, m, u.Module, Samples{Values: u.Samples, Operations: u.Operations}); err != nil {
+			return verdict{}, err
+		}
+	}
+	v, err = judge(u, m, check)
+	if refusal, ok := errors.AsType[*problem.Error](err); ok && refusal.Check != nil {
+		r.updateCandidateCheck(ctx, ks.Name, id, *refusal.Check)
+	}
+	if err != nil {
+		return verdict{}, err
+	}
+	v.warnings = slices.Concat(ModuleWarnings(m), keyspaceWarnings(ks, m), v.warnings)
+	if isRules(u.Media) {
+		v.warnings = append(v.warnings, RuleWarnings(u.Config, slices.Concat(u.Samples, r.settings.Values(ks)))...)
+	}
+	warning, err := r.checkReplacement(ctx, ks, id, m, u)
+	if warning != "" {
+		v.warnings = append(v.warnings, warning)
+	}
+	return v, err
+}
 
 // runLawCheck runs the law check. It returns an error if shutdown interrupted the check.
 func (r *Resolvers) runLawCheck(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) (schema.ResolverCheck, error) {

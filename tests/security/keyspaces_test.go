@@ -94,6 +94,9 @@ func TestSharedModuleRevealsNothingOfAnotherKeyspace(t *testing.T) {
 	if staging.Purposes["merge"].Calls > 0 || staging.Errors["guest_error"] > 0 || staging.Paths != nil || staging.Certificate == nil {
 		t.Errorf("got the calls %v, errors %v and paths %v; want no merges, and a certificate", staging.Purposes, staging.Errors, staging.Paths)
 	}
+	if staging.Node != "n1" {
+		t.Errorf("the counts are those of node %q, want n1", staging.Node)
+	}
 	conflict("staging/k", "", 200)
 	tryEveryRoute(c, upload.SHA256)
 }

@@ -1,0 +1,75 @@
+package versions
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+
+	"dynamo/node/cluster"
+	"dynamo/node/problem"
+	"dynamo/node/schema"
+	"dynamo/resolver"
+)
+
+// verdict is what follows from the law check of an upload.
+type verdict struct {
+	// check is the result as the upload reports it.
+	check    schema.ResolverCheck
+	warnings []string
+	// binding has only the fields that say how far nodes trust the version.
+	binding cluster.Binding
+}
+
+// judge returns the verdict on an upload, or the reason to refuse it. It does not call the module.
+func judge(u schema.Upload, m *resolver.Module, check schema.ResolverCheck) (verdict, error) {
+	if check.Warning != "" && waivesCheck(u) {
+		check = withOddKeys(check)
+	}
+	warnings := append([]string{check.Warning}, check.Findings...)
+	if u.Check == schema.CheckSamples {
+		check = check.Answered()
+	}
+	if check.Outcome == schema.OutcomeUnlawful && u.Check != schema.CheckWarn {
+		explanation := strings.TrimSpace(cmp.Or(check.Explanation, check.Detail))
+		check.Detail = adviceFirst(check.Detail, m)
+		return verdict{}, &problem.Error{Code: problem.ResolverUnlawful, Detail: adviceFirst(explanation, m), Check: &check}
+	}
+	scriptWarning, err := checkScript(u, check)
+	if refusal, ok := errors.AsType[*problem.Error](err); ok {
+		refusal.Detail = adviceFirst(refusal.Detail, m)
+	}
+	if err != nil {
+		return verdict{}, err
+	}
+	if !check.Sound() {
+		warnings = append(warnings, SignatureAdvice(m))
+	}
+	warnings = slices.DeleteFunc(append(warnings, scriptWarning), func(w string) bool { return w == "" })
+	return verdict{check: check, warnings: warnings, binding: bindingAfter(u, m, check)}, nil
+}
+
+// waivesCheck reports whether the uploader accepts that the version may break the merge laws.
+func waivesCheck(u schema.Upload) bool {
+	return (u.Check == schema.CheckWarn || u.Check == schema.CheckOff) && !u.FromClusterFile
+}
+
+// bindingAfter returns verdict.binding for an accepted upload.
+func bindingAfter(u schema.Upload, m *resolver.Module, check schema.ResolverCheck) cluster.Binding {
+	outcome := check.Outcome
+	if u.Check == schema.CheckOff {
+		outcome = schema.CheckOff // also disables retesting
+	}
+	b := cluster.Binding{
+		Outcome: outcome,
+		Lawful:  check.Sound() || lawfulByConstruction(m, outcome),
+		Waived:  waivesCheck(u) && !check.Sound(),
+	}
+	if outcome == schema.OutcomeUnlawful && !b.Waived {
+		b = b.WithViolation(violationReason(check.Law, m))
+	}
+	if check.Warning != "" {
+		b = b.WithViolation(cluster.KeyViolation)
+	}
+	return b
+}
