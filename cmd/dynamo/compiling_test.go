@@ -32,7 +32,7 @@ func TestUploadWaitsForCompilation(t *testing.T) {
 		attempts.Store(0)
 		cl, err := client.New(client.Options{Endpoints: []string{n.url}})
 		assert.OK(t, err)
-		if err := uploadFileResolver(t.Context(), cl, "ks", client.Upload{Builtin: "cart"}); (err == nil) != waits {
+		if _, err := uploadFileResolver(t.Context(), cl, "ks", client.Upload{Builtin: "cart"}); (err == nil) != waits {
 			t.Errorf("%s: the upload of keyspace apply returned %v, want success: %t", detail, err, waits)
 		}
 	}

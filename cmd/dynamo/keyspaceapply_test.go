@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -114,5 +115,47 @@ keyspaces: [{name: other}, {name: carts, resolver: "builtin:cart", ttl: 1h}]`)
 	}
 	if got := <-writes; !strings.HasPrefix(got, "/v1/keyspaces/carts/resolver?builtin=cart") {
 		t.Errorf("got %s, want the upload", got)
+	}
+}
+
+func TestApplyReportsEachChange(t *testing.T) {
+	broken := writeFile(t, "broken.wasm", "\x00asm")
+	synctest.Test(t, func(t *testing.T) {
+		cl := clustertest.Start(t, 1, sim.Config(3, 16)).Client("n1")
+		for _, step := range []struct {
+			options, want string
+			fails         bool
+		}{
+			{options: "strict: true", want: "created"},
+			{options: "strict: true"},
+			{options: "w: 3", want: "changed w from 2 to 3; changed strict from true to false"},
+			{options: "resolver: " + broken, want: "changed w from 3 to 2", fails: true},
+			{options: `resolver: "builtin:lww"`, want: `changed conflict from siblings to resolver; changed resolver from none to \w{12}`},
+			{options: "conflict: siblings", want: `changed conflict from resolver to siblings; changed resolver from \w{12} to none`},
+		} {
+			result, err := applyKeyspace(t.Context(), cl, parseKeyspace(t, "{name: ks, "+step.options+"}"))
+			got := strings.Join(result.changes, "; ")
+			if !regexp.MustCompile("^"+step.want+"$").MatchString(got) || (err != nil) != step.fails {
+				t.Errorf("%s: got %q, %v; want %q", step.options, got, err, step.want)
+			}
+		}
+	})
+}
+
+func TestApplyPrintsWarnings(t *testing.T) {
+	n := newFakeNode(t, map[string]http.HandlerFunc{
+		"GET /v1/cluster":               respondWith(`{"name":"production"}`),
+		"GET /v1/keyspaces/ks":          respondWith(`{"name":"ks"}`),
+		"PUT /v1/keyspaces/ks":          respondWith(`{}`),
+		"PUT /v1/keyspaces/ks/resolver": respondWith(`{"warnings":["not strict"]}`),
+	})
+	for cluster, isOther := range map[string]bool{"production": false, "staging": true} {
+		file := writeFile(t, "cluster.yaml", "cluster: "+cluster+`
+nodes: [{id: n1, http: 127.0.0.1:1, peer: 127.0.0.1:2, gossip: 127.0.0.1:3, data: n1}]
+keyspaces: [{name: ks, resolver: "builtin:cart"}]`)
+		code, _, errs := n.cli(t, "keyspace", "apply", "-f", file)
+		if code != 0 || !strings.Contains(errs, "warning: not strict") || strings.Contains(errs, `"production"`) != isOther {
+			t.Errorf("file of %s: exit code %d, %s", cluster, code, errs)
+		}
 	}
 }
