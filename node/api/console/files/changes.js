@@ -64,14 +64,13 @@ export function writesPanel({ explained, lineage }) {
   if (!writes) return null;
   const row = (/** @type {Api.Write} */ { kind, time, base, value }) => [
     [h('b', nameOf(lineage, explained.actors, value.dots ?? [])), ' ', kind !== 'write' && badge('soft', kind)],
-    base ? preview(base, 'no value') : h('span.soft', 'unknown'),
     change(value, base),
     since(time),
   ];
-  const columns = [['Version'], ['Base'], ['Change'], ['Written', 'num']];
+  const columns = [['Version'], ['Change'], ['Written', 'num']];
   return panel(
     'Latest writes',
     h('div.writes', table('Latest writes, newest first', columns, writes.map(row))),
-    h('p.soft', 'The base is the value that the client had before its change.'),
+    h('p.soft', 'A change is shown against the value that its client had, if that is known.'),
   );
 }
