@@ -27,7 +27,7 @@ func TestDebianVersionsAreInOrder(t *testing.T) {
 		debianVersion("v1.2.0-10-g3f0c1ab-dirty", "x", at),
 		debianVersion("1.2.1", "x", at),
 	}
-	if want := "0~20260131120000.3f0c1ab 0~20260131120001.1234567 1.2.0~20260131120000.b 1.2.0~20260131120001.a.dirty 1.2.0~rc1 1.2.0 1.2.0+5.g3f0c1ab 1.2.0+10.g3f0c1ab.dirty 1.2.1"; strings.Join(ordered, " ") != want {
+	if want := "0~20260131120000.3f0c1ab 0~20260131120001.1234567 0.1 0.9 0.10~20260131120000.x 0.10 1.2.0~20260131120000.b 1.2.0~20260131120001.a.dirty 1.2.0~rc1 1.2.0 1.2.0+5.g3f0c1ab 1.2.0+10.g3f0c1ab.dirty 1.2.1"; strings.Join(ordered, " ") != want {
 		t.Errorf("got %v, want %s", ordered, want)
 	}
 	if _, err := exec.LookPath("dpkg"); err != nil {
