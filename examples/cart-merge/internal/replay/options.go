@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -42,7 +43,7 @@ func (o *Options) RegisterFlags(f *flag.FlagSet, module string) {
 	f.StringVar(&o.keyspace, "keyspace", "carts", "keyspace of the carts; created if it does not exist")
 	f.BoolVar(&o.strict, "strict", false, `create the keyspace with the option strict, as "dynamo resolver upload --create" does`)
 	f.IntVar(&o.limit, "limit", 0, "stop after that many events; 0 = all")
-	f.StringVar(&o.module, "resolver", module, "uploaded if the keyspace has no resolver yet")
+	f.StringVar(&o.module, "resolver", module, "a module or a script, uploaded if the keyspace has no resolver yet")
 	f.StringVar(&o.token, "token", os.Getenv("DYNAMO_TOKEN"), "bearer token of a cluster with authentication (default $DYNAMO_TOKEN)")
 	f.Uint64Var(&o.seed, "seed", 1, "random seed for choosing the first node of each request")
 	f.DurationVar(&o.retryTimeout, "patience", defaultRetryTimeout, "time limit for retrying one read or write")
@@ -109,6 +110,9 @@ func (o *Options) upload() (client.Upload, error) {
 	if o.module == "" {
 		return client.Upload{Rules: []byte(o.SumRules)}, nil
 	}
-	module, err := os.ReadFile(o.module)
-	return client.Upload{Module: module}, err
+	content, err := os.ReadFile(o.module)
+	if extension := filepath.Ext(o.module); extension == ".js" || extension == ".mjs" {
+		return client.Upload{Script: content}, err
+	}
+	return client.Upload{Module: content}, err
 }
