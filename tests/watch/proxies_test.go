@@ -73,6 +73,9 @@ func TestProxies(t *testing.T) {
 			t.Run("Watch", f.testWatch)
 			t.Run("Keys", f.testUnusualKeys)
 			t.Run("Restore", f.testRestore)
+			if !p.passesTLS {
+				t.Run("SilentNode", f.testSilentNode)
+			}
 			t.Run("ManyWatches", f.testManyWatches)
 			t.Run("RollingRestart", f.testRollingRestart)
 		})
