@@ -16,7 +16,7 @@ func ModuleWarnings(m *resolver.Module) []string {
 	if m.IsMerge3() && !m.Validates() && exportsValidate(m.Config()) {
 		warnings = append(warnings, unusedValidateWarning)
 	}
-	return warnings
+	return append(warnings, localeWarnings(m.Config())...)
 }
 
 // keyspaceWarnings lists the options of a keyspace that make a part of a resolver useless.
