@@ -32,9 +32,9 @@ func TestSessions(t *testing.T) {
 	c := testcluster.New(t, testcluster.Config{Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 3), YAML: keyspaces(t)})
 	var endpoints []string
 	for _, n := range c.Nodes {
-		assert.OK(t, n.Start("--fault-injection"))
 		endpoints = append(endpoints, n.URL())
 	}
+	c.Start()
 	c.WaitReady()
 	t.Setenv("DYNAMO_ENDPOINT", strings.Join(endpoints, ","))
 	// The test cache tracks only the files that this process reads.
