@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"net/http"
 	"net/url"
 	"sync"
 	"time"
@@ -193,10 +192,10 @@ func (t Task) send(ctx context.Context, w *window, key string) (out schema.Corre
 	}
 }
 
-// isOverloaded reports whether a node or a proxy asks for fewer requests.
+// isOverloaded reports whether a node asks for fewer requests.
 func isOverloaded(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
-	return ok && (problem.Code(e.Code) == problem.Overloaded || e.Status == http.StatusTooManyRequests)
+	return ok && problem.Code(e.Code) == problem.Overloaded
 }
 
 // pauseInOverload waits before the repetition of a request that has been refused since a time. It reports false if
