@@ -137,7 +137,8 @@ func (c *client) updateWithLibrary(ctx context.Context, k *sharedKey) {
 		e := c.libraryExchange(k, "update", Request{Method: http.MethodGet}, read)
 		w.checkResponse(e)
 		s := w.checkSharedRead(k, e, required, false)
-		if hasGivenUp = s == nil || s.isExcused || runs > 1+maxRereads; hasGivenUp {
+		hasGivenUp = s == nil || s.isExcused || runs > 1+maxRereads
+		if hasGivenUp {
 			return nil, errGivesUp
 		}
 		if !k.isCrowded {
