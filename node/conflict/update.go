@@ -6,6 +6,7 @@ import (
 
 	"dynamo/node/causal"
 	"dynamo/resolver"
+	"dynamo/resolver/laws"
 )
 
 // Update runs the resolver's update function on value and returns the new value. If the key has no
@@ -31,7 +32,7 @@ func (s *Merger) Update(ctx context.Context, p Policy, key []byte, value, operat
 	case resp.Status == resolver.StatusDeleted:
 		return value.Tombstone(), nil
 	}
-	if err := checkLoss(ctx, p, m, key, value, resp.Payload); err != nil {
+	if err := checkLoss(ctx, p, m, key, value, resp.Payload, laws.Loss); err != nil {
 		return causal.Value{}, err
 	}
 	return value.Merged(resp.Payload, resp.ContentType), nil

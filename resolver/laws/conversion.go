@@ -48,7 +48,10 @@ func (c *checker) isMoved(v, out value, d change) bool {
 	}
 	f := d.fieldIn(v)
 	isQuickText := c.opts.Quick && d.before.kind == '"'
-	if isQuickText && slices.ContainsFunc(c.withoutOtherRenames(added, v, out, d), mayStandForText) && !c.isUnknown(v, out, f) {
+	if isQuickText && !c.opts.isPut {
+		added = c.withoutOtherRenames(added, v, out, d)
+	}
+	if isQuickText && slices.ContainsFunc(added, mayStandForText) && !c.isUnknown(v, out, f) {
 		return true
 	}
 	return c.decidesResult(v, out, f)

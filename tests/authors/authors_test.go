@@ -99,7 +99,7 @@ func (s subject) checkEqualValues(value string) string {
 	if err != nil {
 		return err.Error()
 	}
-	return laws.Loss(s.Context(), s.module, "ks", []byte("k"), maxValueBytes, v, resolver.Sibling{Value: resp.Payload})
+	return laws.LossOfPut(s.Context(), s.module, "ks", []byte("k"), maxValueBytes, v, resolver.Sibling{Value: resp.Payload})
 }
 
 // checkMerge returns the reason for which readers get the siblings instead of their merge, or "".

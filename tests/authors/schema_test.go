@@ -119,3 +119,13 @@ func TestUploadWarnsIfValidateAcceptsDroppedField(t *testing.T) {
 		s.expect("warnings", warnings, c.want)
 	}
 }
+
+// Earlier releases accept these values, so only their merges may fail.
+func TestLossBesideConversionRefusesNoPut(t *testing.T) {
+	r, code := newRuntime(t), engine(t)
+	for _, c := range []conversion{conversions()[0], conversions()[2]} {
+		value, _, _ := c.conflict(20)
+		wrong := load(t, r, code, c.script("", true))
+		wrong.expect(c.name, wrong.checkEqualValues(value), "")
+	}
+}
