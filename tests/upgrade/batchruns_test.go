@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
@@ -39,13 +39,21 @@ func TestBatchOfOperationsAcrossReleases(t *testing.T) {
 		req, err := http.NewRequestWithContext(t.Context(), "POST", c.Node(round.via).URL()+"/v1/kv/carts", strings.NewReader(body.String()))
 		assert.OK(t, err)
 		req.Header.Set("Idempotency-Key", name)
+		before := c.send(round.repeatVia, "GET", "/v1/kv/carts/k0", "").Body
 		var first sync.WaitGroup
+		var hasEnded atomic.Bool
 		first.Go(func() {
+			defer hasEnded.Store(true)
 			if resp, err := http.DefaultClient.Do(req); err == nil { // any part of it may fail
 				resp.Body.Close()
 			}
 		})
-		time.Sleep(20 * time.Millisecond)
+		// Without a pause between the reads, the node is killed soon after the batch's first write.
+		for !hasEnded.Load() {
+			if !bytes.Equal(c.send(round.repeatVia, "GET", "/v1/kv/carts/k0", "").Body, before) {
+				break
+			}
+		}
 		killed := c.Node(round.killed)
 		killed.Kill()
 		first.Wait()

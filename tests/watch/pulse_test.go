@@ -68,8 +68,9 @@ func BenchmarkIdleWatches(b *testing.B) {
 				c.openLines(b, "HTTP/1.1", accept)
 			}
 			before := c.Metric("n1", "process_cpu_seconds_total")
+			periods := time.Tick(30 * time.Second) // two heartbeats each
 			for b.Loop() {
-				time.Sleep(30 * time.Second)
+				<-periods
 			}
 			used := c.Metric("n1", "process_cpu_seconds_total") - before
 			b.ReportMetric(0, "ns/op")
