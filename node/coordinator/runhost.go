@@ -8,6 +8,8 @@ package coordinator
 //   - A write is planned only after all earlier writes of its run have been planned, or refused for good. After one
 //     that is handed back, all later ones are too.
 //   - A write is planned only on a snapshot that includes what the batch has read.
+//   - At most maxRunChunk writes of a run lack their quorum. Their receipts may be on no other node, so the object
+//     itself must remember all of them for a retry.
 //   - A host starts writes only during a short part of its time, and postpones the rest. So on a slow machine a batch
 //     takes more steps, but its writes do not time out.
 
@@ -21,7 +23,6 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/coordinator/internal/calls"
 	"dynamo/node/internal/merging/replay"
-	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/replica"
 	"dynamo/node/store"
 	"dynamo/node/wire"
@@ -32,12 +33,15 @@ const (
 	// ahead of other requests. maxOpenRuns includes the runs that wait for their replicas.
 	runLanes    = 4
 	maxOpenRuns = 128
+	// maxRunChunk is the number of writes of a run that enter the queue together. The key's other clients get their
+	// turns in between.
+	maxRunChunk = min(maxGroupEntries, causal.MaxNumberRuns)
 	// maxStartPeriod limits the time during which a host starts the writes of one message.
 	maxStartPeriod = 500 * time.Millisecond
 	// maxReturnedBytes is the size up to which an object is returned to the batch's node for replication. For a larger
 	// one, the deltas that only its host can send save more than the shared messages do.
 	maxReturnedBytes = 2 * causal.MinPackedBytes
-	// maxOverlappedBytes is the size of a commit group up to which its run goes on during its replication. The queue
+	// maxOverlappedBytes is the size of a commit group up to which its lane is free during its replication. The queue
 	// then waits only for overlappedWait, because the next group is already complete.
 	maxOverlappedBytes = 64 << 10
 	overlappedWait     = 3 * time.Millisecond
@@ -55,9 +59,11 @@ type queuedRun struct {
 	keyRun
 	// startBy is the time after which writes are postponed.
 	startBy time.Time
+	// setsDeadline means that one of the writes has an expiry deadline.
+	setsDeadline bool
 	// planned is the number of writes that have had their turn. It belongs to the queue's goroutine.
 	planned int
-	// stopped is set when a write is handed back.
+	// stopped is set when a write is handed back, or has an unknown outcome.
 	stopped atomic.Bool
 }
 
@@ -65,7 +71,7 @@ type queuedRun struct {
 type runEntry struct {
 	*queuedRun
 	position int
-	// overlapped is closed if the run may go on while the write waits for its replicas.
+	// overlapped is closed if the run needs no lane while the write waits for its replicas.
 	overlapped chan struct{}
 	// written is set if the batch's node must replicate the write.
 	written *replica.Written
@@ -112,8 +118,9 @@ func (b batchWriter) hostRuns(runs []*keyRun) {
 
 		startBy := calls.Now().Add(min(available/8, maxStartPeriod))
 		lanes := make(chan struct{}, runLanes)
-		concurrent.ForEach(len(runs), maxOpenRuns, func(i int) {
+		forEach(len(runs), maxOpenRuns, func(i int) {
 			r := &queuedRun{keyRun: keyRun{writes: queuedPart(runs[i].writes), seen: runs[i].seen}, startBy: startBy}
+			r.setsDeadline = slices.ContainsFunc(r.writes, func(w *batchWrite) bool { return w.Value.ExpiresMs != 0 })
 			r.store(lanes)
 		})
 	}
@@ -137,27 +144,40 @@ func queuedPart(writes []*batchWrite) (queued []*batchWrite) {
 	return queued
 }
 
-// store passes the run through its queue, and sets the results. It holds one of lanes while it uses the CPU.
+// store passes the run through its queue, and sets the results.
 func (r *queuedRun) store(lanes chan struct{}) {
-	var replicating []*queueEntry
-	lanes <- struct{}{}
-	// One commit group at a time, so that the key's other clients get their turns.
-	for next := 0; next < len(r.writes) && !r.stopped.Load(); next += maxGroupEntries {
-		for _, e := range r.enqueue(next) {
-			select {
-			case <-e.run.overlapped:
-			case <-e.done:
-			case <-e.ctx.Done():
-			}
-			if e.isDone() && !e.needsReplicasAgain() {
-				r.setResult(e) // at once, to free its values
+	var unchecked []*queueEntry
+	for next := 0; next < len(r.writes) && !r.stopped.Load(); next += maxRunChunk {
+		for _, e := range r.plan(next, lanes) {
+			if _, err := e.wait(e.ctx); err == nil && e.needsReplicasAgain() {
+				unchecked = append(unchecked, e)
 			} else {
-				replicating = append(replicating, e)
+				r.setResult(e)
 			}
 		}
 	}
-	<-lanes
-	concurrent.ForEach(len(replicating), maxParallelRequests, func(i int) { r.setResult(replicating[i]) })
+	forEach(len(unchecked), maxParallelRequests, func(i int) { r.setResult(unchecked[i]) })
+}
+
+// plan enqueues a chunk of the run, and holds one of lanes while that uses the CPU. It returns the entries whose
+// results are not yet set.
+func (r *queuedRun) plan(from int, lanes chan struct{}) (open []*queueEntry) {
+	lanes <- struct{}{}
+	defer func() { <-lanes }()
+	for _, e := range r.enqueue(from) {
+		select {
+		case <-e.run.overlapped:
+		case <-e.done:
+		case <-e.ctx.Done():
+		}
+		if e.isDone() && !e.needsReplicasAgain() {
+			r.setResult(e)
+			e.out = outcome{} // a chunk of large values must not keep all its objects
+		} else {
+			open = append(open, e)
+		}
+	}
+	return open
 }
 
 // needsReplicasAgain reports whether the response to a finished entry takes a further read.
@@ -165,9 +185,9 @@ func (e *queueEntry) needsReplicasAgain() bool {
 	return e.err == nil && (e.deletesAll || e.out.fetchOwnVersion != nil)
 }
 
-// enqueue adds the writes of one commit group to the queue, beginning at a position of the run.
+// enqueue adds one chunk to the queue, beginning at a position of the run.
 func (r *queuedRun) enqueue(from int) (entries []*queueEntry) {
-	writes := r.writes[from:min(from+maxGroupEntries, len(r.writes))]
+	writes := r.writes[from:min(from+maxRunChunk, len(r.writes))]
 	for i, w := range writes {
 		if calls.Now().After(r.startBy) {
 			w.postponed = true
@@ -260,6 +280,10 @@ func (g *commitGroup) addInTurn(e *queueEntry) error {
 	if isParked := errors.Is(err, replay.ErrLong); !isParked {
 		r.planned++
 	}
+	// The response to a put has the deadline of the group's result, which a later write of the run could change.
+	if err == nil && !e.Operation && (r.setsDeadline || g.snapshot.Deadlines().NextMs != 0) {
+		g.closed = true
+	}
 	return err
 }
 
@@ -306,7 +330,7 @@ func (g *commitGroup) storeForBatch(update replica.Write) (stored bool) {
 	return result.Err == nil
 }
 
-// releaseRuns lets the runs of a small group go on, once it is visible on this node. It returns how long the queue
+// releaseRuns frees the lanes of a small group's runs, once it is visible on this node. It returns how long the queue
 // should wait for the group's replicas.
 func (g *commitGroup) releaseRuns() (wait time.Duration) {
 	hasRun := slices.ContainsFunc(g.accepted, func(e *queueEntry) bool { return e.run != nil })

@@ -16,17 +16,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/causal"
 	"dynamo/node/coordinator/internal/plan"
 	"dynamo/node/coordinator/internal/replicas"
-	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/peer"
 	"dynamo/node/wire"
+)
+
+const (
+	// maxFullReads is the number of keys up to which all replicas are read at once, so that a silent one costs no time.
+	maxFullReads = 16
+	// maxUnkeyedRun limits a run that cannot be repeated, because all of it is undecided if its host fails.
+	maxUnkeyedRun = 2 * maxRunChunk
 )
 
 // keyRun is a run on its way to its host, or on that node.
@@ -75,11 +81,8 @@ func (b batchWriter) storeRuns(keys [][]*batchWrite) {
 	// A host starts writes for a while, and the last of them must still have its timeout.
 	step, cancel := b.step(2*b.options.Timeout, writes)
 	defer cancel()
-	var hosts sync.WaitGroup
-	for host, runs := range byHost {
-		hosts.Go(func() { step.sendRuns(host, runs) })
-	}
-	hosts.Wait()
+	hosts := slices.Sorted(maps.Keys(byHost))
+	forEach(len(hosts), len(hosts), func(i int) { step.sendRuns(hosts[i], byHost[hosts[i]]) })
 	b.replicateForHosts(slicesx.Filter(writes, (*batchWrite).needsReplication))
 }
 
@@ -93,8 +96,9 @@ func nextRun(writes []*batchWrite) (run []*batchWrite) {
 		if w.runsAlone || w.postponed || !w.fitsRun() {
 			break
 		}
-		// The delete would take this put for one that has raced it, and be marked.
-		if followsDelete && !w.Operation && w.Token != "" {
+		// The delete would take such a put for one that has raced it, and be marked.
+		looksConcurrent := followsDelete && !w.Operation && w.Token != ""
+		if looksConcurrent || (!w.keyed && len(run) >= maxUnkeyedRun) {
 			w.postponed = true
 			break
 		}
@@ -113,11 +117,9 @@ func (w *write) fitsRun() bool {
 // prepareRuns learns what the hosts would have to ask other nodes. It returns the runs that are ready.
 func (b batchWriter) prepareRuns(runs []*keyRun) []*keyRun {
 	var unread []*keyRun
-	var reading sync.WaitGroup
-	reading.Go(func() { unread = b.readRuns(runs) })
 	writes := writesOf(runs)
-	b.withoutRetries(writes)
-	reading.Wait()
+	tasks := []func(){func() { unread = b.readRuns(runs) }, func() { b.withoutRetries(writes) }}
+	forEach(len(tasks), len(tasks), func(i int) { tasks[i]() })
 	if hasAnsweredRetry := slices.ContainsFunc(writes, (*batchWrite).isFinished); hasAnsweredRetry {
 		unread = b.readRuns(runs) // its first attempt may have reached a majority only now
 	}
@@ -151,7 +153,7 @@ func (b batchWriter) readRuns(runs []*keyRun) (unread []*keyRun) {
 	patience := time.Until(c.peers.Deadline(ctx)) / 2
 	queryOf := func(i int) replicas.Query {
 		q := c.query(&runs[i].writes[0].p, needs{quorum: quorumPreferred, majority: true}, patience)
-		q.Minimal = true
+		q.Minimal = len(runs) > maxFullReads
 		q.Memory = b.options.Memory
 		return q
 	}
@@ -306,7 +308,7 @@ func (b batchWriter) markUndone(batch *replicas.Batch, deletes []storedDelete) {
 	c.replicas.ReadMany(ctx, plans, func(int) replicas.Query { return replicas.Query{Patience: patience} }, func(i int, f replicas.Findings) {
 		isGone[i] = !f.Object.HasValue()
 	})
-	concurrent.ForEach(len(deletes), maxParallelRequests, func(i int) {
+	forEach(len(deletes), maxParallelRequests, func(i int) {
 		if isGone[i] {
 			return
 		}

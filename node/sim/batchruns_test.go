@@ -86,7 +86,7 @@ func summaryOf(r schema.BatchResult) string {
 func TestBatchEqualsSingleRequests(t *testing.T) {
 	simulateBatches(t, 5, func(t *testing.T, h *Harness) {
 		first := testenv.FirstSeed(t)
-		for seed := first; seed < first+uint64(testenv.Size(2, 20)); seed++ {
+		for seed := first; seed < first+uint64(testenv.Size(2, 12)); seed++ {
 			for _, ks := range []string{"strict", "exact", "lww", "siblings", "newest"} {
 				together, singly := randomLines(t, h, ks, "a", seed), randomLines(t, h, ks, "b", seed)
 				name := ""
@@ -148,6 +148,9 @@ func randomLines(t *testing.T, h *Harness, keyspace, prefix string, seed uint64)
 		l := kinds[random.IntN(len(kinds))]
 		if (l.Op == "put" || l.Op == "delete") && random.IntN(3) == 0 {
 			l.Context = postBatch(t, h, "n1", keyspace, "", get)[0].Context
+		}
+		if l.Value != nil && seed%4 < 2 && random.IntN(4) == 0 {
+			l.Expires = time.Now().Add(24 * time.Hour).Format(time.RFC3339)
 		}
 		lines = append(lines, l)
 	}

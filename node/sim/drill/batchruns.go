@@ -31,6 +31,7 @@ func runDrills() []Drill {
 		drill("run-at-lagging-host", runAtLaggingHost),
 		drill("run-is-retried", runIsRetried),
 		drill("run-loses-reply", runLosesReply),
+		drill("run-loses-replicas", runLosesReplicas),
 		drill("run-is-handed-back", runIsHandedBack),
 		drill("put-survives-batch-delete", putSurvivesBatchDelete),
 	}
@@ -130,6 +131,23 @@ func runLosesReply(c *counter) {
 	loseReply()
 	c.Node(c.nodes[1]).Requests().WriteMany(c.Ctx, []coordinator.WriteRequest{c.line("refused", addition(1)), c.line("d", "")})
 	c.get(2, 0)
+}
+
+// runLosesReplicas repeats a long run of which the other nodes have the value, but no receipts. The numbers of its
+// operations have gaps, so the object can remember only some of them.
+func runLosesReplicas(c *counter) {
+	var run []coordinator.WriteRequest
+	for i := range 2 * causal.MaxNumberRuns {
+		run = append(run, c.line(fmt.Sprint("batch/", 2*i), addition(1)))
+	}
+	c.loseUnless(0, wire.KindRuns, wire.KindClaim, wire.KindRead, wire.KindReadMany, wire.KindReceiptsCheck)
+	c.Node(c.nodes[1]).Requests().WriteMany(c.Ctx, run)
+	c.Get(sim.Call{Via: c.nodes[1], Keyspace: oracle.Keyspace, Key: path.Base(c.path), Options: coordinator.Options{R: coordinator.QuorumAll}})
+	c.Wait(time.Second) // for the read repair
+	c.Crash(c.nodes[0], 0)
+	c.Wait(detectionDelay)
+	c.sendRun(run...)
+	c.get(2, 1+len(run))
 }
 
 // runIsHandedBack has a host that cannot run the first write of a run. The delete after it must wait.

@@ -46,6 +46,8 @@ func batches() []Mutant {
 			before(group+"findRunReceipts", "", "return")),
 		drilled("run-loses-reply", "run-repeats-refused-write", "a refused write runs again after the later ones of its run", oracle.ExactlyOnce,
 			before("node/coordinator.stopAtLostRefusal", "", "return")),
+		drilled("run-loses-replicas", "run-outlasts-quorum", "a run goes on after writes that lack their quorum", oracle.ExactlyOnce,
+			never("node/coordinator.queueEntry.finish", "isHandedBack")),
 		drilled("run-is-handed-back", "run-passes-earlier-write", "a run goes on after a write that was handed back", oracle.ExactlyOnce,
 			after(group+"addInTurn", "isOutOfTurn#1", "isOutOfTurn = false")),
 		drilled("put-survives-batch-delete", "batch-delete-is-unchecked", "a batch does not look for puts that survive its deletes", oracle.ExactlyOnce,

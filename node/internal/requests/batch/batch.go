@@ -76,15 +76,18 @@ type Scheduler struct {
 	Lines, Groups *fair.Limiter
 
 	// stepLines is the current limit on the lines of a step.
-	stepLines       int
-	start, deadline time.Time
+	stepLines int
+	// deadline is that of the batch, which had totalTime at its start.
+	deadline  time.Time
+	totalTime time.Duration
 }
 
 // key has the unfinished lines of one key, in order.
 type key struct {
 	lines []*Line
-	// inStep is the number of those that are in the current step.
-	inStep int
+	// inStep is the number of those that are in the current step, and limit the most that may be. A step prepares
+	// all its lines, so a key of which it finishes few must not offer many.
+	inStep, limit int
 	// alone is the number that have run alone after the last step. It doubles while the steps hand the key back.
 	// One such line then does not slow down a long run, and a run that no step can take wastes few steps.
 	alone int
@@ -93,8 +96,8 @@ type key struct {
 // Run executes the lines. ctx must have the deadline of the whole batch.
 func (s *Scheduler) Run(ctx context.Context, lines []Line) {
 	s.stepLines = MaxStepLines
-	s.start = time.Now()
 	s.deadline, _ = ctx.Deadline()
+	s.totalTime = time.Until(s.deadline)
 	keys := groupByKey(lines)
 	for isWrite := true; len(keys) > 0 && ctx.Err() == nil; isWrite = !isWrite {
 		s.step(ctx, keys, isWrite)
@@ -121,7 +124,7 @@ func groupByKey(lines []Line) []key {
 			continue
 		}
 		positions[string(l.Key)] = len(keys)
-		keys = append(keys, key{lines: append(firsts[i:i:i+1], l)})
+		keys = append(keys, key{lines: append(firsts[i:i:i+1], l), limit: MaxStepLines})
 	}
 	return keys
 }
@@ -147,7 +150,7 @@ func (s *Scheduler) step(ctx context.Context, keys []key, isWrite bool) {
 
 	var runs [][]*Line
 	for i := range keys {
-		if run := keys[i].takeAlone(finished == 0); len(run) > 0 {
+		if run := keys[i].afterStep(finished == 0); len(run) > 0 {
 			runs = append(runs, run)
 		}
 	}
@@ -164,7 +167,7 @@ func (s *Scheduler) choose(keys []key, isWrite bool) (lines []*Line, valueBytes 
 		k := &keys[i]
 		k.inStep = 0
 		for _, l := range k.lines {
-			isFull := len(lines) == s.stepLines || valueBytes >= maxStepBytes
+			isFull := len(lines) == s.stepLines || valueBytes >= maxStepBytes || k.inStep == k.limit
 			if l.IsWrite != isWrite || isFull {
 				break
 			}
@@ -176,21 +179,29 @@ func (s *Scheduler) choose(keys []key, isWrite bool) (lines []*Line, valueBytes 
 	return lines, valueBytes
 }
 
-// takeAlone returns the lines that must run alone after a step. isStuck means that the step has finished nothing.
-func (k *key) takeAlone(isStuck bool) []*Line {
+// afterStep adapts the key to the result of a step, and returns the lines that must run alone. isStuck means that the
+// step has finished no line of any key.
+func (k *key) afterStep(isStuck bool) (alone []*Line) {
 	if k.inStep == 0 {
 		return nil
 	}
 	run := k.lines[:k.inStep]
-	first := slices.IndexFunc(run, func(l *Line) bool { return !l.done })
-	if first != 0 {
+	finished := slices.IndexFunc(run, func(l *Line) bool { return !l.done })
+	if finished != 0 {
 		k.alone = 0
 	}
-	if first < 0 || (errors.Is(run[first].Err, ErrPostponed) && !isStuck) {
+	if finished < 0 {
+		k.limit = max(k.limit, 4*len(run))
 		return nil
 	}
-	k.alone = min(max(2*k.alone, 1), len(run)-first)
-	return run[first : first+k.alone]
+	if isStuck || !errors.Is(run[finished].Err, ErrPostponed) {
+		k.alone = min(max(2*k.alone, 1), len(run)-finished)
+		alone = run[finished : finished+k.alone]
+	}
+	if progress := finished + len(alone); progress > 0 {
+		k.limit = 2 * progress
+	}
+	return alone
 }
 
 // runTogether waits for the user's turn, and runs a step. The lines stay as they are if ctx ends before that.
@@ -213,9 +224,9 @@ func (s *Scheduler) runTogether(ctx context.Context, lines []*Line, valueBytes i
 		options.OnDirectWritesDone = slot.Release
 	}
 	defer failOnPanic(lines...)
-	began := time.Now()
+	available := time.Until(s.deadline)
 	for i, err := range s.Executor.RunStep(ctx, lines, options) {
-		lines[i].Err = s.explain(err, began)
+		lines[i].Err = s.explain(err, available)
 		lines[i].done = !errors.Is(err, ErrAlone) && !errors.Is(err, ErrPostponed)
 	}
 }
@@ -227,8 +238,8 @@ func (s *Scheduler) runAlone(ctx context.Context, l *Line) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	defer failOnPanic(l)
-	began := time.Now()
-	l.Err = s.explain(s.Executor.RunLine(ctx, l), began)
+	available := time.Until(s.deadline)
+	l.Err = s.explain(s.Executor.RunLine(ctx, l), available)
 	l.done = true
 }
 
@@ -245,18 +256,18 @@ func failOnPanic(lines ...*Line) {
 	}
 }
 
-// explain replaces the error of a line that the end of the batch has cut short. It would blame healthy nodes.
-func (s *Scheduler) explain(err error, began time.Time) error {
+// explain replaces the error of a line that the end of the batch has cut short. It would blame healthy nodes. available
+// is the time that the batch had left when the line started.
+func (s *Scheduler) explain(err error, available time.Duration) error {
 	e, ok := errors.AsType[*problem.Error](err)
 	mayBeTimeout := ok && slices.Contains([]problem.Code{problem.QuorumUnmet, problem.NotReady, problem.HistoryUnreachable}, e.Code)
 	if !mayBeTimeout {
 		return err
 	}
-	available := s.deadline.Sub(began)
 	// With a timeout as long as max_timeout, no line gets all of it.
-	startedLate := available < min(s.Timeout, s.deadline.Sub(s.start)/2)
+	startedLate := available < min(s.Timeout, s.totalTime/2)
 	// Some waits give up before their deadline.
-	usedItsTime := time.Since(began) >= available/2
+	usedItsTime := time.Until(s.deadline) <= available/2
 	// A step waits several times, so it can reach the deadline although it has started in time.
 	wasInterrupted := available > s.Timeout && time.Until(s.deadline) <= 0
 	if (startedLate && usedItsTime) || wasInterrupted {

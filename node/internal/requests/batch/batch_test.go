@@ -99,9 +99,10 @@ func TestStepSizes(t *testing.T) {
 		reason    error
 		want      []int
 	}{
-		"one line runs alone": {func(_ int, l *Line) bool { return l.Index == 9 }, ErrAlone, []int{100, 90}},
-		"all lines run alone": {func(int, *Line) bool { return true }, ErrAlone, []int{100, 99, 97, 93, 85, 69, 37}},
-		"the nodes are slow":  {func(position int, _ *Line) bool { return position >= 20 }, ErrPostponed, []int{100, 40, 40, 40, 20}},
+		"one line runs alone":         {func(_ int, l *Line) bool { return l.Index == 9 }, ErrAlone, []int{100, 20, 70}},
+		"all lines run alone":         {func(int, *Line) bool { return true }, ErrAlone, []int{100, 2, 4, 8, 16, 32, 37}},
+		"every tenth line runs alone": {func(_ int, l *Line) bool { return l.Index%10 == 9 }, ErrAlone, []int{100, 20, 20, 20, 20, 20, 20, 20, 20, 10}},
+		"the nodes are slow":          {func(position int, _ *Line) bool { return position >= 20 }, ErrPostponed, []int{100, 40, 40, 40, 20}},
 	} {
 		r := &recorder{inStep: func(position int, l *Line) error {
 			if tc.handsBack(position, l) {
