@@ -201,7 +201,8 @@ func callByName(ctx context.Context, c *client.Client, name string, change clien
 	case "update":
 		_, err = c.Update(ctx, "ks", "k", change)
 	case "batch":
-		_, err = c.Batch(ctx, "ks", []client.BatchItem{{Op: client.BatchApply, Key: "k"}}, client.BatchOptions{})
+		item := client.BatchItem{Op: client.BatchApply, Key: "k"}
+		_, err = c.Batch(ctx, "ks", []client.BatchItem{item, item}, client.BatchOptions{})
 	case "watch":
 		for e, err := range c.Watch(ctx, "ks", client.WatchOptions{}) {
 			if err != nil || e.Type == client.EventReady {
@@ -270,7 +271,7 @@ func (s *scriptedNodes) serve(w http.ResponseWriter, r *http.Request) {
 	case response == "gone" && r.Header.Get(client.HeaderRetryAge) == "":
 		response, code = "409", "stale_context"
 	case response == "gone", response == "200":
-		_, _ = io.WriteString(w, `{"status":204}`) // the result of a batch
+		_, _ = io.WriteString(w, strings.Repeat(`{"status":204}`+"\n", 2)) // the results of a batch
 		return
 	}
 	status, err := strconv.Atoi(response)

@@ -14,7 +14,7 @@ const calls = {
   'exact-put': (client) => client.put('ks', 'k', '', { context: 'Ag' }),
   'plain-put': (client) => client.put('ks', 'k', '', { context: 'AQ' }),
   update: (client, change) => client.update('ks', 'k', change),
-  batch: (client) => client.batch('ks', [{ op: 'apply', key: 'k', operation: {} }]),
+  batch: (client) => client.batch('ks', Array(2).fill({ op: 'apply', key: 'k', operation: {} })),
   watch: (client) => client.watch('ks').next(),
 };
 
@@ -25,7 +25,7 @@ function reply(status, type, body) {
   });
 }
 
-const success = () => reply(200, 'text/plain', '{"status":204}');
+const success = () => reply(200, 'text/plain', '{"status":204}\n'.repeat(2));
 const refusal = (status, code) =>
   reply(status, 'application/problem+json', JSON.stringify({ code, maybe_stored: false }));
 

@@ -18,8 +18,8 @@ def head(status, content_type):
     return f"HTTP/1.1 {status} x\r\n{fields}"
 
 
-def reply(status, content_type, document):
-    body = json.dumps(document)
+def reply(status, content_type, *documents):
+    body = "\n".join(map(json.dumps, documents))
     return f"{head(status, content_type)}content-length: {len(body)}\r\n\r\n{body}"
 
 
@@ -54,7 +54,7 @@ class Case(VirtualTimeTest):
         if response == "gone" and b"x-dynamo-retry-age" not in request:
             return refusal(409, "stale_context")
         if response in ("gone", "200"):
-            return reply(200, "text/plain", {"status": 204})
+            return reply(200, "text/plain", {"status": 204}, {"status": 204})
         return refusal(response, "refused")
 
     def change(self, _):
@@ -67,7 +67,7 @@ class Case(VirtualTimeTest):
         self.probes, self.rerun_after, self.stopped_hosts = 0, 0, set()
         calls = CALLS | {
             "update": lambda client: client.update("ks", "k", self.change),
-            "batch": lambda client: client.batch("ks", [BatchApply("k", {})]),
+            "batch": lambda client: client.batch("ks", [BatchApply("k", {})] * 2),
             "watch": lambda client: anext(client.watch("ks")),
         }
         client, started, outcome = AsyncClient(ENDPOINTS), self.clock.now, "ok"
