@@ -16,7 +16,8 @@ func TestBatchTime(t *testing.T) {
 		t.Skip(`run by "make bench-batches"`)
 	}
 	const lines = 1000
-	c := startTimedCluster(t, []cartResolver{{name: "carts", extension: ".yaml", content: []byte("items.*: sum\n")}})
+	rules := resolverFile{content: []byte("items.*: sum\n"), extension: ".yaml"}
+	c := startTimedCluster(t, []cartResolver{{name: "carts", resolverFile: rules}})
 	user := c.Client(c.Nodes[0].ID)
 	add := dynamo.BatchItem{Op: dynamo.BatchApply, Value: []byte(`{"add":{"items.tea":1}}`)}
 	fmt.Println("| lines | a second | CPU time of each |\n| --- | --- | --- |")
