@@ -166,7 +166,7 @@ func moveApart(h *Harness) {
 
 func TestBatchSharesRoundTrips(t *testing.T) {
 	const value = `{"count":1}`
-	count, limit := testenv.Size(120, 1000), time.Duration(testenv.Size(20, 50))
+	count, limit := testenv.Size(120, 1000), time.Duration(testenv.Size(20, 80))
 	simulateBatches(t, 5, func(t *testing.T, h *Harness) {
 		moveApart(h)
 		for n, tc := range []struct {
@@ -235,6 +235,24 @@ func TestBatchRunsOutOfTime(t *testing.T) {
 		assert.OK(t, json.Unmarshal(*postBatch(t, h, "n2", "strict", "", get)[0].Value, &total))
 		if failed == 0 || undecided > 2 || total.Count < stored || total.Count > stored+undecided {
 			t.Errorf("the count is %d, after %d stored, %d undecided and %d failed lines", total.Count, stored, undecided, failed)
+		}
+	})
+}
+
+// The put is refused at first, because the key has a value. Its repetition comes after the delete.
+func TestBatchMarksLineOutOfOrder(t *testing.T) {
+	simulateBatches(t, 3, func(t *testing.T, h *Harness) {
+		twice := lineOf("update", "other", addOne)
+		twice.IdempotencyKey = "twice"
+		lines := []schema.BatchLine{lineOf("update", "k", addOne), lineOf("put", "k", `{"count":9}`), lineOf("delete", "k", ""), twice, twice}
+		for _, want := range []string{"[204 428 204 204 204]", "[204 204out-of-order 204 204 204]"} {
+			var got []string
+			for _, r := range postBatch(t, h, "n1", "strict", "batch", lines...) {
+				got = append(got, fmt.Sprint(r.Status, r.Inexact))
+			}
+			if fmt.Sprint(got) != want {
+				t.Errorf("got %v, want %s", got, want)
+			}
 		}
 	})
 }

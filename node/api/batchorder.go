@@ -1,0 +1,43 @@
+package api
+
+import (
+	"slices"
+
+	"github.com/valyala/fasthttp"
+
+	"dynamo/node/internal/requests/batch"
+)
+
+// inexactOutOfOrder marks a write that only the repetition of its batch has stored, although an earlier attempt had
+// stored a later write of its key.
+const inexactOutOfOrder = "out-of-order"
+
+// markOutOfOrder sets that mark. The write cannot be refused instead: a failure leaves no receipt, so a node cannot
+// tell a write that the resolver has refused from one that lacked a quorum, and that the client wants to have counted.
+func (b *batchRun) markOutOfOrder(lines []batch.Line) {
+	mayBeRepetition := b.keyName != "" || b.repeated
+	if !mayBeRepetition || !slices.ContainsFunc(b.results, func(r lineResult) bool { return r.Replayed }) {
+		return
+	}
+	type write struct{ key, idempotencyKey string }
+	seen := make(map[write]bool)
+	stored := make(map[string][]*lineResult)
+	for _, l := range lines {
+		r, w := &b.results[l.Index], write{string(l.Key), b.parsed[l.Index].IdempotencyKey}
+		// A line that repeats an earlier one of the same request shows no other attempt.
+		if r.Status != fasthttp.StatusNoContent || w.idempotencyKey == "" || seen[w] {
+			continue
+		}
+		seen[w] = true
+		if !r.Replayed {
+			stored[w.key] = append(stored[w.key], r)
+			continue
+		}
+		for _, earlier := range stored[w.key] {
+			if earlier.Inexact == "" {
+				earlier.Inexact = inexactOutOfOrder
+			}
+		}
+		delete(stored, w.key)
+	}
+}
