@@ -67,6 +67,9 @@ func explain(reason string) string {
 	case Partial:
 		return "inexact write (partial): it was stored without a majority of the key's primaries; " +
 			"check the value when they are reachable, and do not repeat the write"
+	case "out-of-order":
+		return "inexact write (out-of-order): it had failed, and a retry of its batch has stored it " +
+			"after a later write of its key; check the value"
 	case noContext:
 		consequence = "this value includes a put that had no context"
 	case "reused-context":
