@@ -2,6 +2,7 @@ package laws
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -49,7 +50,13 @@ func (c *checker) isMoved(v, out value, d change) bool {
 	f := d.fieldIn(v)
 	isQuickText := c.opts.Quick && d.before.kind == '"'
 	if isQuickText && !c.opts.isPut {
-		added = c.withoutOtherRenames(added, v, out, d)
+		// A renamed field does not stand for the text, but a new one may, as "level":0 does for "priority":"low".
+		rest := c.withoutOtherRenames(added, v, out, d)
+		hasOtherName := func(other field) bool { return lastName(other.path) != lastName(d.at) }
+		isNewBlank := func(other field) bool { return other.blank() && hasOtherName(other) }
+		if !slices.ContainsFunc(rest, isNewBlank) {
+			added = rest
+		}
 	}
 	if isQuickText && slices.ContainsFunc(added, mayStandForText) && !c.isUnknown(v, out, f) {
 		return true
@@ -97,7 +104,28 @@ func (c *checker) decidesResult(v, out value, f field) bool {
 	if slices.ContainsFunc(c.alternatives(f), changesResult) || slices.ContainsFunc(c.ownSampleValues(f), changesResult) {
 		return true
 	}
-	return !isIgnored
+	return !isIgnored || slices.ContainsFunc(c.scriptValues(f), changesResult)
+}
+
+// scriptValues returns the words that a script quotes shortly after the name of a text field, as in unit === 'kg'.
+// The default of such an enumeration may leave no trace in the result, and so does every invented value.
+func (c *checker) scriptValues(f field) (values []*tree) {
+	name := lastName(f.path)
+	if !c.opts.isScript() || f.kind != '"' || name == "" {
+		return nil
+	}
+	const maxDistance = 100
+	quotedWord := regexp.MustCompile(`["']([\pL\d_ -]+)["']`)
+	seen := map[string]bool{f.text: true}
+	for _, after := range strings.Split(string(c.opts.config), name)[1:] {
+		for _, match := range quotedWord.FindAllStringSubmatch(after[:min(len(after), maxDistance)], -1) {
+			if word := match[1]; !seen[word] && len(values) < maxOwnSampleValues {
+				seen[word] = true
+				values = append(values, &tree{kind: '"', text: word})
+			}
+		}
+	}
+	return values
 }
 
 // maxOwnSampleValues bounds the calls that decidesResult spends on an enumeration.

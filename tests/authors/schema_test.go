@@ -85,6 +85,24 @@ func TestCheckOfConversionIgnoresNumberOfRecords(t *testing.T) {
 	}
 }
 
+// No sample has another value of the enumeration, and its default leaves at most a blank in the result.
+func TestEnumerationBesideRenameIsNoLoss(t *testing.T) {
+	r, code := newRuntime(t), engine(t)
+	for _, book := range []string{
+		"move(b, 'cover', 'weight', c => ({ soft: 0, hard: 1 })[c] ?? 0)",
+		"move(b, 'cover', 'extras', c => c === 'hard' ? ['jacket'] : [])",
+		"if (b.cover === 'hard') b.bound = true; delete b.cover",
+		`switch (b.cover) { case "hard": b.page += 2 }; delete b.cover`,
+	} {
+		c := conversion{old: `"authors":"A#","cover":"soft"`, book: "move(b, 'authors', 'by'); " + book, note: "5"}
+		right, wrong := load(t, r, code, c.script("", false)), load(t, r, code, c.script("", true))
+		for _, books := range []int{1, 9} {
+			right.expect(book, right.checkMerge(c.conflict(books)), "")
+			wrong.expect(book, wrong.checkMerge(c.conflict(books)), "note was")
+		}
+	}
+}
+
 func TestConversionBehindEarlyReturns(t *testing.T) {
 	r, code := newRuntime(t), engine(t)
 	for _, c := range conversions()[:testenv.Size(1, len(conversions()))] {
