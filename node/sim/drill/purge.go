@@ -2,9 +2,11 @@ package drill
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
+	"sync"
 	"time"
 
 	"dynamo/node/sim"
@@ -34,6 +36,7 @@ func purgeDrills() []Drill {
 		{"write-after-purge", promise, 3, onCounter(withAncestors, writeAfterPurge), withLongContexts},
 		{"kept-write-after-purge", promise, 3, onCounter(keepingStaleWrites, writeAfterPurge), withLongContexts},
 		{"write-after-purge-on-empty-replica", promise, 3, onCounter(withAncestors, writeAfterPurgeOnEmptyReplica), withInterceptionAndLongContexts},
+		{"purge-reaches-new-owner", promise, 4, onCounter(withAncestors, purgeReachesNewOwner), withInterceptionAndLongContexts},
 		{"purge-rewrites-files", promise, 3, onCounter(withAncestors, purgeRewritesFiles), withLongContexts},
 		{"purge-rewrites-files-lww", promise, 3, onCounter(withAncestors, inKeyspace("lww", purgeRewritesFiles)), withLongContexts},
 	}
@@ -98,6 +101,35 @@ func writeAfterPurgeOnEmptyReplica(c *counter) {
 		c.block()
 		c.awaitSynced(id)
 	}
+	c.get(0, 0)
+}
+
+// purgeReachesNewOwner gives the key another primary while a purge is running. That node has received the value, and
+// would accept an earlier context unless it also gets the markers.
+func purgeReachesNewOwner(c *counter) {
+	const newOwner = 3
+	c.Wait(10 * time.Second) // new disks vote after their first anti-entropy pass
+	// A purge begins with a round only once a conditional write has activated their storage format.
+	c.send(0, oracle.Request{Method: http.MethodPut, IfNoneMatch: "*", Body: []byte(`{"count":1}`)}, http.StatusNoContent)
+	token := c.get(0, 1)
+
+	resized := make(chan struct{})
+	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if r.Message.Kind() == wire.KindComplete {
+			<-resized
+		}
+		return r.Send()
+	})
+	var purge sync.WaitGroup
+	purge.Go(func() { c.request(newOwner, http.MethodDelete, c.historyPath(), "", http.StatusNoContent) })
+	c.Wait(100 * time.Millisecond)
+	c.resizeKeyspace(c.nodes[newOwner], oracle.Keyspace, newOwner+1)
+	c.request(newOwner, http.MethodGet, c.path+"?r=all", "", http.StatusOK)
+	c.Wait(time.Second) // for the read repair
+	close(resized)
+	purge.Wait()
+
+	c.send(newOwner, putRequest(token, 1000), http.StatusConflict)
 	c.get(0, 0)
 }
 

@@ -12,10 +12,12 @@ import (
 )
 
 // resize starts changing N of the keyspace notes, without waiting for the transfers.
-func (s *stage) resize(via string, n int) {
+func (s *stage) resize(via string, n int) { s.resizeKeyspace(via, notes, n) }
+
+func (s *stage) resizeKeyspace(via, keyspace string, n int) {
 	ctx, cancel := context.WithTimeout(s.Ctx, 10*time.Millisecond)
 	defer cancel()
-	_, _, err := s.Node(via).Keyspaces().PutKeyspace(ctx, notes, schema.KeyspaceChange{N: &n})
+	_, _, err := s.Node(via).Keyspaces().PutKeyspace(ctx, keyspace, schema.KeyspaceChange{N: &n})
 	s.Must(err)
 }
 

@@ -15,6 +15,8 @@ func contexts() []Mutant {
 		drilled("write-after-purge-on-empty-replica", "purge-missed-by-new-disk", "a primary without the key stores a write unchecked", history.NoResurrection,
 			before("node/coordinator.write.requiredVersions", "Heads", "return causal.Basis{}"),
 			before("node/coordinator.write.mayOutliveFirstAttempt", "HasValue", "return false")),
+		drilled("purge-reaches-new-owner", "purge-keeps-its-plan", "a purge ignores a primary that is added meanwhile", history.NoResurrection,
+			instead("node/coordinator.Coordinator.Purge", "planForwarded", "")),
 		drilled("purge-rewrites-files", "purge-keeps-tables", "the tables of a purged key are not compacted", history.NoResurrection,
 			before("node/store.purgeEraser.compact", "", "return nil")),
 		drilled("purge-rewrites-files", "purge-does-not-warn", "a purge names no unreachable members", history.NoResurrection,
