@@ -17,6 +17,8 @@ type batchLine struct {
 	call    *call
 	request Request
 	result  writeResult
+	// mayBeLate means that a repetition may have stored the line after later ones, because it was refused at first.
+	mayBeLate bool
 }
 
 func requestsOf(lines []batchLine) (requests []Request) {
@@ -35,8 +37,6 @@ func (c *client) callBatch(ctx context.Context, k *sharedKey, send batchSender) 
 	earlier := k.acknowledged()
 	lines := c.newBatch(k)
 	isRepeated := send(ctx, k, lines)
-	// A line that was refused at first can succeed in a repetition, after the later lines.
-	isInOrder := !isRepeated || !w.opts.Validates
 	for i, l := range lines {
 		if l.call == nil {
 			c.checkBatchGet(k, lines[i:], earlier, isRepeated)
@@ -48,7 +48,7 @@ func (c *client) callBatch(ctx context.Context, k *sharedKey, send batchSender) 
 			result.alsoSeen = earlier
 		}
 		w.finishCall(k, l.call, result)
-		if result.outcome == acknowledged && isInOrder {
+		if result.outcome == acknowledged && !l.mayBeLate {
 			earlier = earlier.with(l.call.number)
 		}
 	}
@@ -117,6 +117,7 @@ func (c *client) attemptBatch(ctx context.Context, k *sharedKey, lines []batchLi
 			e.response = decodeResponse(line, Response{})
 		}
 		w.finishExchange(&e)
+		lines[i].mayBeLate = l.result.last.Status == http.StatusUnprocessableEntity
 		lines[i].result.add(&e)
 		k.record(e.String())
 	}

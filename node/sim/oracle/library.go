@@ -126,6 +126,7 @@ func (c *client) updateWithLibrary(ctx context.Context, k *sharedKey) {
 	var ca *call
 	var r Response
 	var readAt time.Duration
+	put := Request{Method: http.MethodPut}
 	runs, hasGivenUp := 0, false
 	required := k.acknowledged()
 	change := func(read Response) ([]byte, error) {
@@ -150,11 +151,12 @@ func (c *client) updateWithLibrary(ctx context.Context, k *sharedKey) {
 		}
 		c.newCall(k, "update", ca, 0)
 		required = k.acknowledged() // for the next read
-		return encode(sharedDocument(union(s.entries, ca.entries))), nil
+		put.Body = encode(sharedDocument(union(s.entries, ca.entries)))
+		return put.Body, nil
 	}
 	traffic := c.withLibrary(ctx, k, func(ctx context.Context, l Library) { r = l.Update(ctx, k.name, change) })
 	if !hasGivenUp {
-		c.checkLibraryResult(k, ca, Request{Method: http.MethodPut}, r, traffic)
+		c.checkLibraryResult(k, ca, put, r, traffic)
 	}
 	if ca == nil {
 		return
@@ -189,6 +191,7 @@ func (c *client) sendBatchWithLibrary(ctx context.Context, k *sharedKey, lines [
 	traffic := c.withLibrary(ctx, k, func(ctx context.Context, l Library) { responses = l.Batch(ctx, k.name, requestsOf(lines)) })
 	for i, r := range responses {
 		lines[i].result.add(c.checkLibraryResult(k, lines[i].call, lines[i].request, r, traffic))
+		lines[i].mayBeLate = c.w.opts.Validates && traffic.Writes > 1 && r.Inexact != ""
 	}
 	return traffic.Writes > 1
 }

@@ -1,5 +1,7 @@
 package oracle
 
+import "encoding/json"
+
 // Merge3Script does the work of Rules with a three-way function that is neither commutative nor associative:
 // the order of the items, and the winner of two overwrites, depend on the order and grouping of the merges.
 const Merge3Script = Merge3ScriptWithoutEmpty + `
@@ -15,6 +17,12 @@ merge3.validate = ({ checksum, stock = {} }) => {
   if (checksum === undefined && Object.keys(stock).length > 5) throw new Error('` + tooManyEntries + `')
 }
 `
+
+// hasTooManyEntries reports whether validateScript refuses a value of a shared key.
+func hasTooManyEntries(value []byte) bool {
+	var d sideDocument
+	return json.Unmarshal(value, &d) == nil && len(d.Stock) > 5
+}
 
 // Merge3ScriptWithoutEmpty is like Merge3Script, but cannot merge a delete with a change. The change then wins.
 const Merge3ScriptWithoutEmpty = `
