@@ -1,6 +1,8 @@
 package api
 
 import (
+	"context"
+	"errors"
 	"net"
 	"testing"
 	"time"
@@ -42,5 +44,37 @@ func TestAbandonedWrite(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestPauseCountsTowardTimeout pauses the node right after it has found that the client still waits.
+func TestPauseCountsTowardTimeout(t *testing.T) {
+	h := start(t, func(o *Options) {
+		o.ResumedWithin = func(time.Duration) bool {
+			time.Sleep(60 * time.Millisecond)
+			return false
+		}
+	})
+	h.kv.setBefore(func(ctx context.Context, _ []byte) error { return ctx.Err() })
+	w := dial(t, h.addr)
+	w.send("PUT /v1/kv/ks/k?timeout=50ms HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv")
+	if got := w.read("PUT").StatusCode; got != 503 || len(h.kv.objects) != 0 {
+		t.Errorf("got status %d and %d keys, want 503 and none", got, len(h.kv.objects))
+	}
+}
+
+func TestWriteAbandonedAfterPause(t *testing.T) {
+	h := start(t, func(o *Options) { o.ResumedWithin = func(time.Duration) bool { return true } })
+	w := dial(t, h.addr)
+	ended := make(chan error, 1)
+	h.kv.setBefore(func(ctx context.Context, _ []byte) error {
+		_ = w.Close()
+		<-ctx.Done()
+		ended <- ctx.Err()
+		return ctx.Err()
+	})
+	w.send("PUT /v1/kv/ks/k?timeout=20s HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv")
+	if err := <-ended; !errors.Is(err, context.Canceled) {
+		t.Errorf("the write has ended with %v, want its cancellation", err)
 	}
 }

@@ -10,5 +10,7 @@ func hosts() []Mutant {
 			before(coordinator+"checkStarted", "", "return nil")),
 		drilled("all-primaries-start", "all-starting-nodes-refuse", "the last primary also refuses writes while it starts", quorumIsEnough,
 			never(coordinator+"checkStarted", "hasSuccessor")),
+		drilled("creation-is-abandoned", "resumed-node-ignores-disconnect", "a write goes on after its client has left a resumed node",
+			"an abandoned attempt takes no lock", instead("node/api.request.handleUnlessAbandoned", "OnDisconnect", "")),
 	}
 }
