@@ -15,6 +15,11 @@ async function connect(t, timeoutMs = 60000) {
 }
 
 test('a write that times out is undecided', async (t) => {
+  // The first fetch of a process can take longer than the timeout to send anything.
+  const other = await connect(t);
+  other.server.on('request', (_, response) => response.writeHead(204, { 'X-Dynamo-Node': 'n1' }).end());
+  await other.client.delete('ks', 'k');
+
   const { client } = await connect(t, 100);
   await assert.rejects(client.apply('ks', 'k', {}), UndecidedError);
 });
