@@ -3,7 +3,9 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -63,18 +65,39 @@ func TestPauseCountsTowardTimeout(t *testing.T) {
 	}
 }
 
-func TestWriteAbandonedAfterPause(t *testing.T) {
-	h := start(t, func(o *Options) { o.ResumedWithin = func(time.Duration) bool { return true } })
-	w := dial(t, h.addr)
-	ended := make(chan error, 1)
-	h.kv.setBefore(func(ctx context.Context, _ []byte) error {
-		_ = w.Close()
-		<-ctx.Done()
-		ended <- ctx.Err()
-		return ctx.Err()
-	})
-	w.send("PUT /v1/kv/ks/k?timeout=20s HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv")
-	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Errorf("the write has ended with %v, want its cancellation", err)
+func TestRunningWriteIsAbandoned(t *testing.T) {
+	const line = `{"op":"put","key":"k","value_base64":""}`
+	for _, tc := range []struct {
+		name, request, body        string
+		pausedBefore, pausedDuring bool
+		want                       error
+	}{
+		{"put after a pause", "PUT /v1/kv/ks/k?timeout=20s", "v", true, false, context.Canceled},
+		{"paused batch", "POST /v1/kv/ks?timeout=20s", line, false, true, context.Canceled},
+		{"batch without a pause", "POST /v1/kv/ks?timeout=300ms", line, false, false, context.DeadlineExceeded},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			var isRunning atomic.Bool
+			h := start(t, func(o *Options) {
+				o.ResumedWithin = func(time.Duration) bool { return tc.pausedBefore || (tc.pausedDuring && isRunning.Load()) }
+			})
+			w := dial(t, h.addr)
+			ended := make(chan error, 1)
+			h.kv.setBefore(func(ctx context.Context, _ []byte) error {
+				isRunning.Store(true)
+				_ = w.Conn.(*net.TCPConn).CloseWrite()
+				<-ctx.Done()
+				ended <- ctx.Err()
+				return ctx.Err()
+			})
+			w.send(fmt.Sprintf("%s HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", tc.request, len(tc.body), tc.body))
+			w.read("POST")
+			if !isRunning.Load() {
+				t.Fatal("the write has not started")
+			}
+			if err := <-ended; !errors.Is(err, tc.want) {
+				t.Errorf("the write has ended with %v, want %v", err, tc.want)
+			}
+		})
 	}
 }

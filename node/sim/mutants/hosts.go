@@ -11,6 +11,6 @@ func hosts() []Mutant {
 		drilled("all-primaries-start", "all-starting-nodes-refuse", "the last primary also refuses writes while it starts", quorumIsEnough,
 			never(coordinator+"checkStarted", "hasSuccessor")),
 		drilled("creation-is-abandoned", "resumed-node-ignores-disconnect", "a write goes on after its client has left a resumed node",
-			"an abandoned attempt takes no lock", instead("node/api.request.handleUnlessAbandoned", "OnDisconnect", "")),
+			"an abandoned attempt takes no lock", never("node/api.request.handleUnlessAbandoned", "isSingleWrite")),
 	}
 }
