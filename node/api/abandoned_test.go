@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -49,19 +48,27 @@ func TestAbandonedWrite(t *testing.T) {
 	}
 }
 
-// TestPauseCountsTowardTimeout pauses the node right after it has found that the client still waits.
+// TestPauseCountsTowardTimeout checks that the timeout of a write is already running when the node looks for a pause.
+// The next pause could otherwise begin unnoticed between the two.
 func TestPauseCountsTowardTimeout(t *testing.T) {
+	checked := make(chan time.Time, 1)
 	h := start(t, func(o *Options) {
 		o.ResumedWithin = func(time.Duration) bool {
-			time.Sleep(60 * time.Millisecond)
+			checked <- time.Now()
 			return false
 		}
 	})
-	h.kv.setBefore(func(ctx context.Context, _ []byte) error { return ctx.Err() })
+	h.kv.setBefore(func(ctx context.Context, _ []byte) error {
+		deadline, _ := ctx.Deadline()
+		if left := deadline.Sub(<-checked); left > 20*time.Second {
+			t.Errorf("the write has %v after the check, want at most its timeout", left)
+		}
+		return nil
+	})
 	w := dial(t, h.addr)
-	w.send("PUT /v1/kv/ks/k?timeout=50ms HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv")
-	if got := w.read("PUT").StatusCode; got != 503 || len(h.kv.objects) != 0 {
-		t.Errorf("got status %d and %d keys, want 503 and none", got, len(h.kv.objects))
+	w.send("PUT /v1/kv/ks/k?timeout=20s HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv")
+	if got := w.read("PUT").StatusCode; got != 204 {
+		t.Errorf("got status %d, want 204", got)
 	}
 }
 
@@ -74,7 +81,7 @@ func TestRunningWriteIsAbandoned(t *testing.T) {
 	}{
 		{"put after a pause", "PUT /v1/kv/ks/k?timeout=20s", "v", true, false, context.Canceled},
 		{"paused batch", "POST /v1/kv/ks?timeout=20s", line, false, true, context.Canceled},
-		{"batch without a pause", "POST /v1/kv/ks?timeout=300ms", line, false, false, context.DeadlineExceeded},
+		{"batch without a pause", "POST /v1/kv/ks?timeout=1s", line, false, false, context.DeadlineExceeded},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var isRunning atomic.Bool
@@ -90,7 +97,7 @@ func TestRunningWriteIsAbandoned(t *testing.T) {
 				ended <- ctx.Err()
 				return ctx.Err()
 			})
-			w.send(fmt.Sprintf("%s HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", tc.request, len(tc.body), tc.body))
+			w.send("%s HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", tc.request, len(tc.body), tc.body)
 			w.read("POST")
 			if !isRunning.Load() {
 				t.Fatal("the write has not started")
