@@ -2,11 +2,15 @@ package api
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"dynamo/internal/assert"
+	"dynamo/tests/testcerts"
 )
 
 func TestAbandonedWrite(t *testing.T) {
@@ -72,16 +76,17 @@ func TestPauseCountsTowardTimeout(t *testing.T) {
 	}
 }
 
+const emptyPutLine = `{"op":"put","key":"k","value_base64":""}`
+
 func TestRunningWriteIsAbandoned(t *testing.T) {
-	const line = `{"op":"put","key":"k","value_base64":""}`
 	for _, tc := range []struct {
 		name, request, body        string
 		pausedBefore, pausedDuring bool
 		want                       error
 	}{
 		{"put after a pause", "PUT /v1/kv/ks/k?timeout=20s", "v", true, false, context.Canceled},
-		{"paused batch", "POST /v1/kv/ks?timeout=20s", line, false, true, context.Canceled},
-		{"batch without a pause", "POST /v1/kv/ks?timeout=1s", line, false, false, context.DeadlineExceeded},
+		{"paused batch", "POST /v1/kv/ks?timeout=20s", emptyPutLine, false, true, context.Canceled},
+		{"batch without a pause", "POST /v1/kv/ks?timeout=1s", emptyPutLine, false, false, context.DeadlineExceeded},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var isRunning atomic.Bool
@@ -104,6 +109,44 @@ func TestRunningWriteIsAbandoned(t *testing.T) {
 			}
 			if err := <-ended; !errors.Is(err, tc.want) {
 				t.Errorf("the write has ended with %v, want %v", err, tc.want)
+			}
+		})
+	}
+}
+
+func TestResetStopsBatch(t *testing.T) {
+	for _, name := range []string{"plain", "half-closed", "TLS"} {
+		t.Run(name, func(t *testing.T) {
+			var h *testServer
+			var w *rawConn
+			var socket net.Conn
+			if name == "TLS" {
+				ca := testcerts.New(t, time.Now)
+				h = start(t, func(o *Options) { o.TLS = ca.Source("n1") })
+				var secure *tls.Conn
+				w, secure = dialTLS(t, h.addr, ca)
+				socket = secure.NetConn()
+			} else {
+				h = start(t)
+				w = dial(t, h.addr)
+				socket = w.Conn
+			}
+			assert.OK(t, socket.(*net.TCPConn).SetLinger(0))
+			started, ended := make(chan struct{}), make(chan error, 1)
+			h.kv.setBefore(func(ctx context.Context, _ []byte) error {
+				close(started)
+				<-ctx.Done()
+				ended <- ctx.Err()
+				return ctx.Err()
+			})
+			w.send("POST /v1/kv/ks?timeout=20s HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", len(emptyPutLine), emptyPutLine)
+			<-started
+			if name == "half-closed" {
+				assert.OK(t, socket.(*net.TCPConn).CloseWrite())
+			}
+			assert.OK(t, w.Close())
+			if err := <-ended; !errors.Is(err, context.Canceled) {
+				t.Errorf("the write has ended with %v, want its cancellation", err)
 			}
 		})
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -30,6 +31,21 @@ func OnDisconnect(nc net.Conn, f func()) (stop func()) {
 		wg.Wait()
 		_ = c.SetReadDeadline(time.Time{})
 	}
+}
+
+// WasReset reports whether the client has reset the connection.
+func WasReset(nc net.Conn) bool {
+	c, ok := nc.(*conn)
+	if !ok {
+		return false
+	}
+	socket, ok := c.Conn.(*net.TCPConn)
+	if !ok {
+		return false
+	}
+	// A read would not show a reset that follows the end of the input. An empty write does, and sends nothing.
+	_, err := socket.Write(nil)
+	return errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
 }
 
 // Disconnected reports whether the client has closed the connection, or closes it within timeout.

@@ -2,20 +2,22 @@ package drill
 
 import (
 	"context"
+	"encoding/base64"
+	"fmt"
 	"net/http"
+	"path"
 	"strings"
 	"time"
 
-	"dynamo/node/jobs"
-	"dynamo/node/sim"
-	"dynamo/node/wire"
+	"dynamo/node/peer"
 )
 
 // abandonedDrills check that a node which resumes from a pause drops the writes whose clients give up.
 func abandonedDrills() []Drill {
-	const promise = "an abandoned attempt takes no lock"
+	const promise = "an abandoned write does not run later"
 	return []Drill{
-		{"creation-is-abandoned", promise, 3, onCounter(withAncestors, creationIsAbandoned), withInterceptionAndLongContexts},
+		{"creation-is-abandoned", promise, 3, onCounter(withAncestors, creationIsAbandoned), withLongContexts},
+		{"batch-is-abandoned", promise, 3, onCounter(withAncestors, batchIsAbandoned), withLongContexts},
 	}
 }
 
@@ -26,26 +28,32 @@ func (s *stage) skipTime(id string, d time.Duration) {
 	s.SetClock(id, 0, 0)
 }
 
-// creationIsAbandoned has a client give up a creation just after the resumed node has begun its round.
 func creationIsAbandoned(c *counter) {
+	c.abandonAfterPause(http.MethodPut, c.path, `{"count":1}`, http.Header{"If-None-Match": {"*"}})
+}
+
+func batchIsAbandoned(c *counter) {
+	operation := base64.StdEncoding.EncodeToString(incrementRequest("").Body)
+	line := fmt.Sprintf(`{"op":"update","key":%q,"value_base64":%q}`, path.Base(c.path), operation)
+	c.abandonAfterPause(http.MethodPost, path.Dir(c.path), line, http.Header{})
+}
+
+// abandonAfterPause sends a write to a node that has just resumed, and gives it up while that node reads the key.
+// The key must stay absent.
+func (c *counter) abandonAfterPause(method, target, body string, header http.Header) {
 	const clientTimeout = 50 * time.Millisecond
 	c.Wait(10 * time.Second) // new disks vote after their first anti-entropy pass
-	c.Intercept(func(ctx context.Context, r sim.Request) (wire.Message, error) {
-		if r.Message.Kind() == wire.KindPrepare {
-			jobs.Pause(ctx, 2*clientTimeout)
-		}
-		return r.Send()
-	})
+	c.Slow(peer.Faults{MinDelay: clientTimeout, MaxDelay: clientTimeout}, c.nodes[0])
 	c.skipTime(c.nodes[0], 1200*time.Millisecond)
 
 	ctx, cancel := context.WithTimeout(c.Ctx, clientTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+c.nodes[0]+c.path, strings.NewReader(`{"count":1}`))
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.nodes[0]+target, strings.NewReader(body))
 	c.Must(err)
-	req.Header.Set("If-None-Match", "*")
+	req.Header = header
 	if resp, err := c.RoundTrip(req); err == nil {
 		c.Must(resp.Body.Close())
-		c.Fatalf("the creation got %d before its client gave up", resp.StatusCode)
+		c.Fatalf("the write got %d before its client gave up", resp.StatusCode)
 	}
 	c.Wait(c.limits.RequestTimeout)
 	c.get(1, 0)

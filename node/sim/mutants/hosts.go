@@ -4,13 +4,16 @@ func hosts() []Mutant {
 	const (
 		coordinator  = "node/coordinator.Coordinator."
 		promptQuorum = "a write waits for no node while a majority of the primaries is prompt"
+		noLateWrite  = "an abandoned write does not run later"
 	)
 	return []Mutant{
 		drilled("primary-starts", "starting-node-takes-writes", "a node takes forwarded writes before it has its resolver", promptQuorum,
 			before(coordinator+"checkStarted", "", "return nil")),
 		drilled("all-primaries-start", "all-starting-nodes-refuse", "the last primary also refuses writes while it starts", quorumIsEnough,
 			never(coordinator+"checkStarted", "hasSuccessor")),
-		drilled("creation-is-abandoned", "resumed-node-ignores-disconnect", "a write goes on after its client has left a resumed node",
-			"an abandoned attempt takes no lock", never("node/api.request.handleUnlessAbandoned", "isSingleWrite")),
+		drilled("creation-is-abandoned", "abandoned-write-goes-on", "a write goes on after its client has left a resumed node", noLateWrite,
+			never("node/api.request.handleUnlessAbandoned", "isSingleWrite")),
+		drilled("batch-is-abandoned", "abandoned-batch-goes-on", "a batch goes on after its client has left", noLateWrite,
+			never("node/api.request.handleUnlessAbandoned", "bodyBatch")),
 	}
 }
