@@ -37,6 +37,9 @@ func NeedsQueue(o causal.Object, w Write, maxSiblings int) bool {
 	}
 	r := dryRun(o)
 	if t.Kind == causal.TokenNone {
+		if mayMergeToDelete(o.WithoutMarkers().Versions) {
+			return true // see Planner.CheckpointIfDeleted
+		}
 		// Queue the write if the object does not hold the key's whole history. The client's next write
 		// will have seen only this one, so merging it needs all of that history.
 		return r.scanWrites(r.seen, func(causal.Summary) {}) != nil
