@@ -80,18 +80,18 @@ const emptyPutLine = `{"op":"put","key":"k","value_base64":""}`
 
 func TestRunningWriteIsAbandoned(t *testing.T) {
 	for _, tc := range []struct {
-		name, request, body        string
-		pausedBefore, pausedDuring bool
-		want                       error
+		name, request, body string
+		paused              bool
+		want                error
 	}{
-		{"put after a pause", "PUT /v1/kv/ks/k?timeout=20s", "v", true, false, context.Canceled},
-		{"paused batch", "POST /v1/kv/ks?timeout=20s", emptyPutLine, false, true, context.Canceled},
-		{"batch without a pause", "POST /v1/kv/ks?timeout=1s", emptyPutLine, false, false, context.DeadlineExceeded},
+		{"put after a pause", "PUT /v1/kv/ks/k?timeout=20s", "v", true, context.Canceled},
+		{"batch after a pause", "POST /v1/kv/ks?timeout=20s", emptyPutLine, true, context.Canceled},
+		{"batch without a pause", "POST /v1/kv/ks?timeout=1s", emptyPutLine, false, context.DeadlineExceeded},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var isRunning atomic.Bool
 			h := start(t, func(o *Options) {
-				o.ResumedWithin = func(time.Duration) bool { return tc.pausedBefore || (tc.pausedDuring && isRunning.Load()) }
+				o.ResumedWithin = func(time.Duration) bool { return tc.paused }
 			})
 			w := dial(t, h.addr)
 			ended := make(chan error, 1)

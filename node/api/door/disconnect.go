@@ -33,17 +33,41 @@ func OnDisconnect(nc net.Conn, f func()) (stop func()) {
 	}
 }
 
-// WasReset reports whether the client has reset the connection.
-func WasReset(nc net.Conn) bool {
-	c, ok := nc.(*conn)
-	if !ok {
-		return false
+// resetCheckInterval is the pause between the checks of OnReset.
+const resetCheckInterval = 5 * time.Millisecond
+
+// OnReset calls f if the client resets its TCP connection before stop is called.
+func OnReset(nc net.Conn, f func()) (stop func()) {
+	if c, ok := nc.(*conn); ok {
+		nc = c.Conn
 	}
-	socket, ok := c.Conn.(*net.TCPConn)
+	socket, ok := nc.(*net.TCPConn)
 	if !ok {
-		return false
+		return func() {}
 	}
-	// A read would not show a reset that follows the end of the input. An empty write does, and sends nothing.
+	stopped := make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		ticker := time.NewTicker(resetCheckInterval)
+		defer ticker.Stop()
+		for !wasReset(socket) {
+			select {
+			case <-ticker.C:
+			case <-stopped:
+				return
+			}
+		}
+		f()
+	})
+	return func() {
+		close(stopped)
+		wg.Wait()
+	}
+}
+
+// wasReset makes an empty write, which sends nothing. A read would not show the reset of a client that ends its output
+// in order first, as the Python client does, and any client with TLS.
+func wasReset(socket *net.TCPConn) bool {
 	_, err := socket.Write(nil)
 	return errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
 }

@@ -12,8 +12,8 @@ func hosts() []Mutant {
 		drilled("all-primaries-start", "all-starting-nodes-refuse", "the last primary also refuses writes while it starts", quorumIsEnough,
 			never(coordinator+"checkStarted", "hasSuccessor")),
 		drilled("creation-is-abandoned", "abandoned-write-goes-on", "a write goes on after its client has left a resumed node", noLateWrite,
-			never("node/api.request.handleUnlessAbandoned", "isSingleWrite")),
+			after("node/api.request.handleUnlessAbandoned", "bodyBatch", "isSingleWrite = false")),
 		drilled("batch-is-abandoned", "abandoned-batch-goes-on", "a batch goes on after its client has left", noLateWrite,
-			never("node/api.request.handleUnlessAbandoned", "bodyBatch")),
+			after("node/api.request.handleUnlessAbandoned", "bodyBatch", "isBatch = false")),
 	}
 }
