@@ -49,7 +49,8 @@ func (c *checker) isMoved(v, out value, d change) bool {
 	}
 	f := d.fieldIn(v)
 	isQuickText := c.opts.Quick && d.before.kind == '"'
-	if isQuickText && !c.opts.isPut {
+	// Only the source of a script can tell a forgotten text from an enumeration's default; see scriptValues.
+	if isQuickText && !c.opts.isPut && c.opts.isScript() {
 		// A renamed field does not stand for the text, but a new one may, as "level":0 does for "priority":"low".
 		rest := c.withoutOtherRenames(added, v, out, d)
 		hasOtherName := func(other field) bool { return lastName(other.path) != lastName(d.at) }
@@ -107,18 +108,24 @@ func (c *checker) decidesResult(v, out value, f field) bool {
 	return !isIgnored || slices.ContainsFunc(c.scriptValues(f), changesResult)
 }
 
-// scriptValues returns the words that a script quotes shortly after the name of a text field, as in unit === 'kg'.
+// scriptValues returns the words that a script quotes, if it names a text field, as in unit === 'kg'.
 // The default of such an enumeration may leave no trace in the result, and so does every invented value.
 func (c *checker) scriptValues(f field) (values []*tree) {
 	name := lastName(f.path)
-	if !c.opts.isScript() || f.kind != '"' || name == "" {
+	source := string(c.opts.config)
+	if !c.opts.isScript() || f.kind != '"' || name == "" || !strings.Contains(source, name) {
 		return nil
 	}
+	// The number of words is limited, so those shortly after the name come first.
 	const maxDistance = 100
+	var passages []string
+	for _, after := range strings.Split(source, name)[1:] {
+		passages = append(passages, after[:min(len(after), maxDistance)])
+	}
 	quotedWord := regexp.MustCompile(`["']([\pL\d_ -]+)["']`)
 	seen := map[string]bool{f.text: true}
-	for _, after := range strings.Split(string(c.opts.config), name)[1:] {
-		for _, match := range quotedWord.FindAllStringSubmatch(after[:min(len(after), maxDistance)], -1) {
+	for _, passage := range append(passages, source) {
+		for _, match := range quotedWord.FindAllStringSubmatch(passage, -1) {
 			if word := match[1]; !seen[word] && len(values) < maxOwnSampleValues {
 				seen[word] = true
 				values = append(values, &tree{kind: '"', text: word})

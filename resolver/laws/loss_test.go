@@ -138,3 +138,32 @@ func TestCheckOfTypedMerge3(t *testing.T) {
 		t.Errorf("with a rounded ID: got %s: %s", r.Outcome, r.Summary())
 	}
 }
+
+// No sample has the state "paid", and a compiled module has no source in which to find it.
+func TestCompiledEnumerationBesideRename(t *testing.T) {
+	convert := func(v *invoice) {
+		if v.State != "" {
+			v.Items = map[string]int{"green tea": v.Items["tea"]}
+		}
+		if v.State == "paid" {
+			v.Rate = 1
+		}
+		v.State = ""
+	}
+	for value, lost := range map[string]string{
+		`{"id":1,"rate":2,"open":true,"state":"due","items":{"tea":3}}`:           "",
+		`{"id":1,"rate":2,"open":true,"state":"due","items":{"tea":3},"po":"X1"}`: "po",
+	} {
+		check := &checker{
+			ctx: t.Context(), merge: invoiceMerge3(convert),
+			opts: Options{Quick: true, Features: resolver.FeatureMerge3, ownSamples: samplesFrom(`{"state":"due"}`)},
+		}
+		check.opts.MergeNew = check.merge
+		v := newValue([]byte(value))
+		out, err := check.selfMerge(v)
+		assert.OK(t, err)
+		if got, _, _ := strings.Cut(check.lossOf(v, out), " "); got != lost {
+			t.Errorf("%s: got a loss of %q, want %q", value, got, lost)
+		}
+	}
+}

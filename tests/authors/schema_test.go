@@ -92,6 +92,7 @@ func TestEnumerationBesideRenameIsNoLoss(t *testing.T) {
 		"move(b, 'cover', 'weight', c => ({ soft: 0, hard: 1 })[c] ?? 0)",
 		"move(b, 'cover', 'extras', c => c === 'hard' ? ['jacket'] : [])",
 		"if (b.cover === 'hard') b.bound = true; delete b.cover",
+		"const HARD = 'hard'; if (b.cover === HARD) b.bound = true; delete b.cover",
 		`switch (b.cover) { case "hard": b.page += 2 }; delete b.cover`,
 	} {
 		c := conversion{old: `"authors":"A#","cover":"soft"`, book: "move(b, 'authors', 'by'); " + book, note: "5"}
