@@ -1,5 +1,7 @@
 package causal
 
+import "math"
+
 // A deferred write is stored while the versions that its client had read are on the other side of a
 // network partition. It waits beside the other siblings: it supersedes none of them, and its history
 // does not enter the object's context. It is thus plain from the object alone whether that history
@@ -63,13 +65,21 @@ func (o Object) Awaited() (siblings, missing Dots) {
 // Without returns o as it would be if the given siblings had not arrived. The others keep the
 // deadline that they share with them, and must have histories. The result must not be stored or
 // replicated.
-func (o Object) Without(siblings Dots) Object {
+func (o Object) Without(siblings Dots) Object { return o.WithoutAt(siblings, math.MaxUint64) }
+
+// WithoutAt is like Without, but a sibling gets the shared deadline only if its own has passed by nowMs. The full
+// merge may overrule the shared deadline, which it cannot do once an operation or a checkpoint has copied it.
+func (o Object) WithoutAt(siblings Dots, nowMs uint64) Object {
 	if siblings.Empty() {
 		return o
 	}
 	var seen Basis
 	out := Object{Past: o.Past, encoded: o.encoded}
-	for _, v := range o.withSharedDeadlines() {
+	shared := o.withSharedDeadlines()
+	for i, v := range withInheritedDeadlines(o.Versions) {
+		if v.expiring() && v.ExpiresMs <= nowMs {
+			v.ExpiresMs = shared[i].ExpiresMs
+		}
 		if !v.Label.SubsetOf(siblings) && !v.Expired && v.History != nil {
 			out.Versions, seen = append(out.Versions, v), seen.join(v.History.Seen)
 		}

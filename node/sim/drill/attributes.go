@@ -20,6 +20,8 @@ func attributeDrills() []Drill {
 	}
 	return []Drill{
 		drill("deferred-put-sets-deadline", deferredPutSetsDeadline),
+		drill("deferred-update-keeps-deadline", deferredUpdateKeepsDeadline),
+		drill("deferred-put-keeps-value-alive", deferredPutKeepsValueAlive),
 		drill("first-attempt-sets-no-deadline", firstAttemptSetsNoDeadline),
 		drill("merged-attempts-set-no-deadline", mergedAttemptsSetNoDeadline),
 		drill("first-attempt-expires-for-read", firstAttemptExpiresForRead),
@@ -64,6 +66,44 @@ func deferredPutSetsDeadline(a *account) {
 	want := a.putWithTTL(0, token, time.Hour)
 	a.options.W = 0
 	a.expectAttributes(want)
+}
+
+// deferBesideTTL gives a permanent value a TTL during a partition. It then sends a put without a TTL, whose client
+// has read on the other side. It returns the attributes that the first write has set.
+func (a *account) deferBesideTTL(ttl time.Duration, keep coordinator.Keep) causal.Value {
+	a.create(`{"count":1}`)
+	a.cutOff(0)
+	operation := a.operation(`{"add":{"count":1}}`)
+	operation.W = 1
+	put := a.put(`{"count":3}`)
+	put.Token = a.write(0, operation, "partial").Token
+	put.Keep = keep
+	attributes := a.putWithTTL(1, a.Get(a.via(1)).Token, ttl)
+	if a.write(1, put, "").Deferred.Empty() {
+		a.Fatalf("the put is not deferred")
+	}
+	return attributes
+}
+
+// deferredUpdateKeepsDeadline runs an operation beside a deferred update that has read no deadline. Neither sets one.
+func deferredUpdateKeepsDeadline(a *account) {
+	want := a.deferBesideTTL(time.Hour, coordinator.Keep{TTL: true, Metadata: true})
+	if resp := a.Get(a.via(1)); resp.ExpiresMs != want.ExpiresMs {
+		a.Errorf("a read during the partition has the deadline %d, want %d", resp.ExpiresMs, want.ExpiresMs)
+	}
+	a.write(1, a.operation(`{"add":{"count":1}}`), "")
+	a.expectAttributes(want)
+}
+
+// deferredPutKeepsValueAlive runs operations before and after a deadline that a deferred put has removed.
+func deferredPutKeepsValueAlive(a *account) {
+	const ttl = 5 * time.Second
+	a.deferBesideTTL(ttl, coordinator.Keep{})
+	a.write(1, a.operation(`{"add":{"count":1}}`), "")
+	a.Wait(ttl)
+	a.ExpectNow(a.via(1), `{"count":10}`)
+	a.write(1, a.operation(`{"add":{"count":1}}`), "")
+	a.expect(`{"count":13}`)
 }
 
 // leaveFirstAttempt stores a permanent value on an isolated node, and repeats that put on the others. It returns

@@ -52,7 +52,7 @@ func (r *Replayer) leaveOut(siblings causal.Dots) bool {
 	brief := r.Brief
 	r.Deferred = r.Deferred.Union(siblings)
 	r.lapsedInWhole = r.lapsedInWhole.Union(r.lapsed.Minus(r.expiredAttempts))
-	r.object = r.whole.Without(r.Deferred)
+	r.object = r.whole.WithoutAt(r.Deferred, r.ExpiryMs)
 	r.history = newHistory(r.object, r.log)
 	r.Brief = brief
 	return true
