@@ -22,6 +22,8 @@ func attributeDrills() []Drill {
 		drill("deferred-put-sets-deadline", deferredPutSetsDeadline),
 		drill("deferred-update-keeps-deadline", deferredUpdateKeepsDeadline),
 		drill("deferred-put-keeps-value-alive", deferredPutKeepsValueAlive),
+		drill("update-keeps-shared-deadline", updateKeepsSharedDeadline),
+		drill("update-after-expiry-starts-anew", updateAfterExpiryStartsAnew),
 		drill("first-attempt-sets-no-deadline", firstAttemptSetsNoDeadline),
 		drill("merged-attempts-set-no-deadline", mergedAttemptsSetNoDeadline),
 		drill("first-attempt-expires-for-read", firstAttemptExpiresForRead),
@@ -104,6 +106,31 @@ func deferredPutKeepsValueAlive(a *account) {
 	a.ExpectNow(a.via(1), `{"count":10}`)
 	a.write(1, a.operation(`{"add":{"count":1}}`), "")
 	a.expect(`{"count":13}`)
+}
+
+// updateKeepingTTL reads the key, and writes a value that keeps the deadline.
+func (a *account) updateKeepingTTL(via int, body string) {
+	put := a.put(body)
+	put.Token = a.Get(a.via(via)).Token
+	put.Keep.TTL = true
+	a.write(via, put, "")
+}
+
+// updateKeepsSharedDeadline changes a value that only a deferred write keeps alive.
+func updateKeepsSharedDeadline(a *account) {
+	const ttl = 5 * time.Second
+	a.deferBesideTTL(ttl, coordinator.Keep{TTL: true})
+	a.Wait(ttl)
+	a.updateKeepingTTL(1, `{"count":10}`)
+	a.expect(`{"count":12}`)
+}
+
+// updateAfterExpiryStartsAnew writes with the context of a 404, which has no deadline to keep.
+func updateAfterExpiryStartsAnew(a *account) {
+	a.putWithTTL(0, a.Get(a.via(0)).Token, time.Second)
+	a.Wait(2 * time.Second)
+	a.updateKeepingTTL(0, `{"count":1}`)
+	a.expect(`{"count":1}`)
 }
 
 // leaveFirstAttempt stores a permanent value on an isolated node, and repeats that put on the others. It returns
