@@ -15,7 +15,7 @@ import (
 
 // load is a plain HTTP client behind the Service. It writes new keys and reads them back, and never retries.
 type load struct {
-	// token is the clients' token. requests is held for reading during each request.
+	// token is the clients' token. requests is held for reading until a request's result is recorded.
 	token    atomic.Pointer[string]
 	requests sync.RWMutex
 	mu       struct {
@@ -39,6 +39,8 @@ func (l *load) start(ctx context.Context, wg *sync.WaitGroup, trust *tls.Config)
 }
 
 func (l *load) writeAndRead(c *http.Client, key string) {
+	l.requests.RLock()
+	defer l.requests.RUnlock()
 	status, body := l.request(c, "PUT", "/v1/kv/default/"+key, key)
 	if status != http.StatusNoContent {
 		l.record(&l.mu.failed, fmt.Sprintf("PUT %s: %d %s", key, status, body))
@@ -61,8 +63,6 @@ func (l *load) record(list *[]string, entry string) {
 
 // request sends a request to the Service. The status is 0 if there is no answer.
 func (l *load) request(c *http.Client, method, path, body string) (status int, response string) {
-	l.requests.RLock()
-	defer l.requests.RUnlock()
 	req, err := http.NewRequest(method, serviceURL+path, strings.NewReader(body))
 	if err != nil {
 		return 0, err.Error()
