@@ -120,6 +120,7 @@ func (n *Node) pollClocks(*jobs.Job) {
 		View:      n.state.View,
 		Transport: n.transport,
 		Reachable: n.state.Reachable,
+		AtStartup: n.adoptGeneration,
 		Now:       n.opts.Now,
 		Logger:    n.log,
 	}.Run(n.ctx, n.clocksRead)

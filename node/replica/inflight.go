@@ -121,8 +121,11 @@ func (f *InflightTracker) hasOlder(next uint64) (bool, <-chan struct{}) {
 }
 
 // RaiseGeneration sets the generation of new requests to at least g, after a peer has seen that
-// generation from this node.
+// generation from this node. It ignores a generation that no node can have reached.
 func (f *InflightTracker) RaiseGeneration(g uint64) {
+	if g >= maxGeneration {
+		return
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.generation = max(f.mu.generation, g)

@@ -96,3 +96,13 @@ func TestFencedReturnsMinGeneration(t *testing.T) {
 		}
 	}
 }
+
+// A generation near the limit of uint64 would overflow at the next barrier.
+func TestRaiseGenerationIgnoresImpossibleValue(t *testing.T) {
+	f := NewInflightTracker(5)
+	f.RaiseGeneration(7)
+	f.RaiseGeneration(maxGeneration)
+	if got := f.Begin(); got != 7 {
+		t.Errorf("the generation is %d, want 7", got)
+	}
+}

@@ -27,6 +27,12 @@ func (r *Replica) checkFence(from string, generation uint64) error {
 	return &problem.Error{Code: problem.Fenced, Detail: fmt.Sprintf("generation %d of node %s has ended"+minGenerationPrefix+"%d", generation, from, minimum), Retryable: true}
 }
 
+// MinGeneration returns the lowest generation that this node accepts from a peer.
+func (r *Replica) MinGeneration(from string) uint64 {
+	minimum, _ := r.fence.passes(from, 0)
+	return minimum
+}
+
 // minGenerationPrefix precedes the minimum generation in the error. Other nodes parse it, so it must
 // not change.
 const minGenerationPrefix = ", the least is "

@@ -9,6 +9,7 @@ import (
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
 	"dynamo/node/sim/oracle"
+	"dynamo/node/wire"
 )
 
 // clockStep is longer than any retention in these drills.
@@ -41,6 +42,7 @@ func retentionDrills() []Drill {
 		{"hint-outlasts-steps", history.NotLost, 4, hintOutlastsSteps, shortHints},
 		{"value-outlasts-restart-ahead", history.Expires, 3, valueOutlastsRestartAhead, nil},
 		{"value-outlasts-new-disk-ahead", history.Expires, 3, valueOutlastsNewDiskAhead, nil},
+		{"new-disk-starts-behind", "a quorum is enough", 3, newDiskStartsBehind, func(o *sim.Options) { o.Interceptable = true }},
 	}
 }
 
@@ -166,6 +168,34 @@ func valueOutlastsNewDiskAhead(s *stage) {
 		s.Wipe(s.IDs[0])
 		s.Start(s.IDs[0])
 	})
+}
+
+// newDiskStartsBehind gives a node a new disk and an earlier clock after a garbage collection. The others must not
+// take its first write for a delayed message, neither then nor after another restart.
+func newDiskStartsBehind(s *stage) {
+	id := s.IDs[0]
+	expectWrite := func(key string) {
+		if _, err := s.TryPut(sim.Call{Via: id, Keyspace: notes, Key: key, Value: "v"}); err != nil {
+			s.Errorf("the write of %s has failed: %v", key, err)
+		}
+	}
+	s.deleteNewKey()
+	s.expectKeys(2*s.limits.SettleAfter, 0)
+	s.Stop(id)
+	s.Wipe(id)
+	s.SetClock(id, -time.Hour, 0)
+	s.Start(id)
+	expectWrite("after-wipe")
+	s.Stop(id)
+	s.Start(id)
+	expectWrite("after-restart")
+
+	// Older releases do not answer, so the first write may be rejected. That must correct the node too.
+	s.lose(wire.KindFenceGet)
+	s.Stop(id)
+	s.Start(id)
+	_, _ = s.TryPut(sim.Call{Via: id, Keyspace: notes, Key: "rejected", Value: "v"})
+	expectWrite("after-rejection")
 }
 
 // expectValueOutlastsStep calls during while all clocks are beyond the deadline of a value. The value must

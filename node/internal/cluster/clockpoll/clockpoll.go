@@ -5,6 +5,7 @@ package clockpoll
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"dynamo/internal/slicesx"
@@ -26,7 +27,7 @@ const (
 	readTimeout = time.Second
 )
 
-// Poller keeps Clock up to date. All fields are required.
+// Poller keeps Clock up to date. All fields but AtStartup are required.
 type Poller struct {
 	Self      string
 	Clock     *clock.Clock
@@ -34,6 +35,9 @@ type Poller struct {
 	Transport peer.Transport
 	// Reachable reports whether a member seems to be up.
 	Reachable func(id string) bool
+	// AtStartup asks the members for whatever else the node needs before it serves. It runs beside each
+	// reading of the startup, with the same members and timeout, so it adds no round trip.
+	AtStartup func(ctx context.Context, members []string)
 	// Now is this node's wall clock.
 	Now    func() time.Time
 	Logger *slog.Logger
@@ -44,7 +48,7 @@ type Poller struct {
 func (p Poller) Run(ctx context.Context, initialized chan<- struct{}) {
 	startup, cancel := context.WithTimeout(ctx, startupTimeout)
 	defer cancel()
-	for startup.Err() == nil && !p.readClocks(ctx, p.Reachable) { // the node does not serve yet, so it waits for no suspect
+	for startup.Err() == nil && !p.readAtStartup(ctx) {
 		jobs.Pause(ctx, retryInterval)
 	}
 	close(initialized)
@@ -57,16 +61,28 @@ func (p Poller) Run(ctx context.Context, initialized chan<- struct{}) {
 	}
 }
 
+// readAtStartup is like readClocks, but waits for no suspect, because the node does not serve yet.
+func (p Poller) readAtStartup(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	if p.AtStartup != nil {
+		members := slicesx.Filter(p.otherMembers(), p.Reachable)
+		wg.Go(func() { p.AtStartup(ctx, members) })
+	}
+	return p.readClocks(ctx, p.Reachable)
+}
+
+func (p Poller) otherMembers() []string {
+	return slicesx.Filter(cluster.IDs(p.View().Members), func(id string) bool { return id != p.Self })
+}
+
 // readClocks reads the clocks of the other members that are worth asking, and reports whether a majority replied.
 func (p Poller) readClocks(ctx context.Context, isWorthAsking func(id string) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	var others []string
-	for _, m := range p.View().Members {
-		if m.ID != p.Self {
-			others = append(others, m.ID)
-		}
-	}
+	others := p.otherMembers()
 	answered := 0
 	for _, r := range peer.Broadcast[*wire.ClockReply](ctx, peer.TransportFunc(p.readClock), slicesx.Filter(others, isWorthAsking), &wire.Clock{}) {
 		// An older release that does not support the message counts as a reply.
