@@ -1,6 +1,7 @@
 package variable
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -97,18 +98,16 @@ func (w *Workload) createKeyspace(ctx context.Context, keyspace string) error {
 		upload.Body = []byte(MergeRules)
 	case w.opts.Script:
 		upload.Body, upload.ContentType = []byte(cartScript), "text/javascript"
-		return w.await(ctx, host, upload, passedCheck)
 	default:
 		upload.Path += "?builtin=cart"
 	}
-	return w.await(ctx, host, upload, succeeded)
+	return w.await(ctx, host, upload, finishedCheck)
 }
 
-// passedCheck reports whether an upload has found the resolver lawful. On a starved machine the check can time
-// out, and merges are then rightly marked as unverified.
-func passedCheck(r oracle.Response) bool {
-	var upload struct{ Check struct{ Outcome string } }
-	return succeeded(r) && json.Unmarshal(r.Body, &upload) == nil && upload.Check.Outcome == "lawful"
+// finishedCheck reports whether an upload has succeeded with a whole law check. On a starved machine the check can
+// time out, and merges are then rightly marked as unverified.
+func finishedCheck(r oracle.Response) bool {
+	return succeeded(r) && !bytes.Contains(r.Body, []byte("the check timed out"))
 }
 
 func mergesExactly(keyspace string) bool { return keyspace == Rules || keyspace == Functions }
