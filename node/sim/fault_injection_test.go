@@ -21,6 +21,7 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
 	"dynamo/node/peer"
+	"dynamo/node/problem"
 	"dynamo/node/store"
 	"dynamo/node/wire"
 )
@@ -160,7 +161,15 @@ func TestReading(t *testing.T) {
 func TestClockSetBackIsNotFencedOff(t *testing.T) {
 	o := newOptions(3, 46, keyspace("notes", config.PolicySiblings))
 	fastGC(&o.Config.Limits)
+	o.Interceptable = true
 	simulate(t, o, func(t *testing.T, h *Harness) {
+		// The peers answer like release 0.9, so the node cannot learn the fence at its start.
+		h.Intercept(func(_ context.Context, r Request) (wire.Message, error) {
+			if r.Message.Kind() == wire.KindFenceGet {
+				return nil, &problem.Error{Code: problem.BadRequest}
+			}
+			return r.Send()
+		})
 		all := coordinator.Options{W: coordinator.QuorumAll, PrimariesOnly: true}
 		writeAndCollect := func() {
 			h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "v", Options: all})

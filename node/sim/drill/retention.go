@@ -9,7 +9,6 @@ import (
 	"dynamo/node/sim"
 	"dynamo/node/sim/history"
 	"dynamo/node/sim/oracle"
-	"dynamo/node/wire"
 )
 
 // clockStep is longer than any retention in these drills.
@@ -42,7 +41,7 @@ func retentionDrills() []Drill {
 		{"hint-outlasts-steps", history.NotLost, 4, hintOutlastsSteps, shortHints},
 		{"value-outlasts-restart-ahead", history.Expires, 3, valueOutlastsRestartAhead, nil},
 		{"value-outlasts-new-disk-ahead", history.Expires, 3, valueOutlastsNewDiskAhead, nil},
-		{"new-disk-starts-behind", "a quorum is enough", 3, newDiskStartsBehind, func(o *sim.Options) { o.Interceptable = true }},
+		{"new-disk-starts-behind", "a quorum is enough", 3, newDiskStartsBehind, nil},
 	}
 }
 
@@ -189,13 +188,6 @@ func newDiskStartsBehind(s *stage) {
 	s.Stop(id)
 	s.Start(id)
 	expectWrite("after-restart")
-
-	// Older releases do not answer, so the first write may be rejected. That must correct the node too.
-	s.lose(wire.KindFenceGet)
-	s.Stop(id)
-	s.Start(id)
-	_, _ = s.TryPut(sim.Call{Via: id, Keyspace: notes, Key: "rejected", Value: "v"})
-	expectWrite("after-rejection")
 }
 
 // expectValueOutlastsStep calls during while all clocks are beyond the deadline of a value. The value must
