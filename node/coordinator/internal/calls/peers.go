@@ -88,11 +88,16 @@ func CheckDeadline(ctx context.Context) error {
 
 // HedgeDelay adds twice the minimum round-trip time of the farthest node to BaseHedgeDelay.
 func (ps *Peers) HedgeDelay(nodes ...string) time.Duration {
+	return BaseHedgeDelay + 2*ps.LongestRoundTrip(nodes...)
+}
+
+// LongestRoundTrip returns the round-trip time to the farthest of the nodes.
+func (ps *Peers) LongestRoundTrip(nodes ...string) time.Duration {
 	var rtt time.Duration
 	for _, node := range nodes {
 		rtt = max(rtt, ps.Members.Distance(node))
 	}
-	return BaseHedgeDelay + 2*rtt
+	return rtt
 }
 
 // StrikeInterval returns the time between two strikes, the reports of an unanswered request to the failure
