@@ -73,6 +73,7 @@ func testPowerCuts(t *testing.T, binary, kind string) {
 			c.Start(ids[2])
 		}
 		c.WaitReady()
+		l.checkWholeCounter()
 	}
 	t.Logf("%d files that were not synced have vanished", lostControls)
 	if lostControls == 0 {

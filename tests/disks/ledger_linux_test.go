@@ -10,6 +10,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,6 +51,12 @@ func (r response) number() int64 {
 	var document struct{ N int64 }
 	_ = json.Unmarshal([]byte(r.body), &document) // a 404 has no such field
 	return document.N
+}
+
+// deferred returns the number of writes that a read has left out.
+func (r response) deferred() int64 {
+	count, _ := strconv.ParseInt(r.header.Get("X-Dynamo-Deferred"), 10, 64) // 0 without the header
+	return count
 }
 
 func send(n *testcluster.Node, q request) response {
@@ -261,6 +268,7 @@ func (l *ledger) check() (acknowledged int) {
 			return nil
 		})
 	}
+	retried := int64(len(l.mu.undecided))
 	l.mu.undecided = nil
 	for path, want := range l.mu.statuses {
 		r := l.mustAnswer(request{method: http.MethodGet, path: path})
@@ -270,9 +278,20 @@ func (l *ledger) check() (acknowledged int) {
 		}
 	}
 	for path, want := range map[string]int64{counterPath: l.increments.Load(), registerPath: l.swaps.Load()} {
-		if r := l.mustAnswer(request{method: http.MethodGet, path: path}); r.number() != want {
-			l.t.Errorf("%s: got %d %s after %d acknowledged increments", path, r.status, r.body, want)
+		// A retried put may build on an unacknowledged version that only the stopped node has. Reads then leave
+		// that put out and say so, until the node returns; see checkWholeCounter.
+		r := l.mustAnswer(request{method: http.MethodGet, path: path})
+		if r.number()+r.deferred() != want || r.deferred() > retried {
+			l.t.Errorf("%s: got %d %s and %d deferred writes after %d acknowledged increments", path, r.status, r.body, r.deferred(), want)
 		}
 	}
 	return len(l.mu.statuses) + int(l.increments.Load()+l.swaps.Load())
+}
+
+// checkWholeCounter checks that the counter has every increment, once all nodes are up.
+func (l *ledger) checkWholeCounter() {
+	r := l.mustAnswer(request{method: http.MethodGet, path: counterPath + "?r=all"})
+	if want := l.increments.Load(); r.number() != want {
+		l.t.Errorf("with all nodes up: got %d %s after %d acknowledged increments", r.status, r.body, want)
+	}
 }
