@@ -160,6 +160,7 @@ func TestAncestorComesFirst(t *testing.T) {
 func FuzzDecodeRequest(f *testing.F) {
 	f.Add(frame.AppendRequest(nil, sampleRequest(true)))
 	f.Add(frame.AppendRequest(nil, frame.Request{New: true}))
+	f.Add(frame.AppendRequest(nil, frame.Request{Validated: true}))
 	f.Add(frame.AppendRequest(nil, sampleRequest(false)))
 	f.Add([]byte("DYM1"))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -171,7 +172,7 @@ func FuzzDecodeRequest(f *testing.F) {
 		if err != nil {
 			t.Fatalf("refused: %v", err)
 		}
-		back := frame.Request{Keyspace: got.Keyspace, Key: slices.Clone(got.Key), New: got.New}
+		back := frame.Request{Keyspace: got.Keyspace, Key: slices.Clone(got.Key), New: got.New, Validated: got.Validated}
 		if got.Ancestor == nil {
 			want.Siblings = want.Siblings[got.siblingOffset:]
 		}
