@@ -49,7 +49,7 @@ func (cs *coordinators) observe(r Request, resp *Response) {
 	}
 }
 
-// prefer moves the endpoint of the key's coordinator to the front, if it is healthy. If that
+// prefer moves the endpoint of the key's coordinator to the front, if it is healthy and not slow. If that
 // endpoint is not known, it takes one that has never responded, to learn its node.
 func (cs *coordinators) prefer(keyHash uint64, order []*endpoint) []*endpoint {
 	known := cs[keyHash%coordinatorSlots].Load()
@@ -60,7 +60,7 @@ func (cs *coordinators) prefer(keyHash uint64, order []*endpoint) []*endpoint {
 	if i < 0 {
 		i = slices.IndexFunc(order, func(e *endpoint) bool { return e.responder.Load() == nil })
 	}
-	if i <= 0 || order[i].health.state(time.Now()) != stateHealthy {
+	if i <= 0 || order[i].slow.isSet() || order[i].health.state(time.Now()) != stateHealthy {
 		return order
 	}
 	return slices.Concat(order[i:i+1], order[:i], order[i+1:])

@@ -1,0 +1,60 @@
+package client
+
+// A client cannot tell a slow node from a distant one, but the other members can. A node that they find slow hands
+// over its queues, and says so in each response. The client then prefers its other endpoints, and probes this one
+// until a response lacks the header. The clients for TypeScript and Python do the same.
+//
+// A slow node works, so this is no healthState: it still comes before an endpoint that is overdue or has failed.
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	headerSlow = "X-Dynamo-Slow"
+	// slowProbePause is the time from a response of a slow node to its next probe.
+	slowProbePause = time.Second
+)
+
+// slowMark records whether the latest response of an endpoint had headerSlow. It is safe for concurrent use.
+type slowMark struct {
+	// nextProbe is nil unless the endpoint is slow.
+	nextProbe atomic.Pointer[time.Time]
+}
+
+func (m *slowMark) isSet() bool { return m.nextProbe.Load() != nil }
+
+// observe records a response, which may be nil.
+func (m *slowMark) observe(resp *Response) {
+	switch {
+	case resp == nil:
+	case resp.fields.get(headerSlow) != "":
+		m.nextProbe.Store(new(time.Now().Add(slowProbePause)))
+	case m.isSet():
+		m.nextProbe.Store(nil)
+	}
+}
+
+// startProbe reports whether a probe is due. If so, the caller must send one.
+func (m *slowMark) startProbe(now time.Time) bool {
+	due := m.nextProbe.Load()
+	if due == nil || now.Before(*due) {
+		return false
+	}
+	return m.nextProbe.CompareAndSwap(due, new(now.Add(probeTimeout)))
+}
+
+// moveSlowLast sorts the slow endpoints to the end, and otherwise keeps the order.
+func moveSlowLast(order []*endpoint) {
+	slices.SortStableFunc(order, func(a, b *endpoint) int {
+		switch isSlow := a.slow.isSet(); {
+		case isSlow == b.slow.isSet():
+			return 0
+		case isSlow:
+			return 1
+		}
+		return -1
+	})
+}
