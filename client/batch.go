@@ -26,7 +26,8 @@ const (
 	maxBatchKeyBytes = 100
 )
 
-// ErrBatchStopped is the result of an item that was not sent, because an earlier request of its batch failed.
+// ErrBatchStopped is the result of an item that was not sent, because an earlier request of its batch failed, as a
+// whole or for the item's key.
 var ErrBatchStopped = errors.New("not sent, because an earlier request of the batch failed")
 
 // BatchOp is the kind of a BatchItem.
@@ -101,6 +102,10 @@ type BatchResult struct {
 // Options.RetryTimeout. It leaves out the keys whose items could get out of order. Only nodes of release 0.5
 // or later accept the repetition of a request that may have been stored.
 //
+// If a write still fails with 503 then, the key's writes in later requests get ErrBatchStopped, so that a
+// repetition of the call keeps their order. A write that a repeated call may have stored after a later one of
+// its key is marked as out-of-order. A put can fail with ErrTTLIgnored, as a single one can.
+//
 // There is always one result for each item. The error is not nil if any item failed; each result's
 // Err then tells which ones did, and whether they may have been stored. After a request has failed as a
 // whole, the remaining items get ErrBatchStopped. The error is an *Error only if that was the first request.
@@ -121,6 +126,7 @@ func (c *Client) Batch(ctx context.Context, keyspace string, items []BatchItem, 
 	for i := b.sent; i < len(items); i++ {
 		b.results[i].Err = notWrittenError{ErrBatchStopped}
 	}
+	b.reportIgnoredTTLs()
 	if failure != nil && !b.answered {
 		return b.results, errorFor(withContextError(ctx, failure), items[:b.sent]...)
 	}
@@ -156,6 +162,7 @@ type batch struct {
 	// sent is the number of items that have a result, and answered is true if a node has sent any of those.
 	sent     int
 	answered bool
+	order    keyOrder
 }
 
 // encode checks and encodes all items, so that an invalid one fails the call before anything is stored.
@@ -258,6 +265,7 @@ func (b *batch) endOfPart() int {
 // sendRange sends the items from b.sent up to end. It returns an error if the batch must stop.
 func (b *batch) sendRange(ctx context.Context, end int) error {
 	part := b.part(b.sent, end)
+	b.order.holdBack(part)
 	err := part.send(ctx)
 	if isTooLarge(err) && len(part.items) > 1 { // batch_lines or a proxy allows less
 		clear(part.results)
@@ -266,12 +274,35 @@ func (b *batch) sendRange(ctx context.Context, end int) error {
 		}
 		return b.sendRange(ctx, end)
 	}
+	if len(part.items) < len(b.items) {
+		b.order.record(part)
+	}
 	b.sent = end
 	b.answered = b.answered || part.answered
 	if isTooLarge(err) && len(b.items) > 1 {
 		return nil // like any other failure of one item
 	}
 	return err
+}
+
+// reportIgnoredTTLs fails the puts that were stored without the deadline that they asked for.
+func (b *batch) reportIgnoredTTLs() {
+	if !slices.ContainsFunc(b.items, func(item BatchItem) bool { return item.TTL > 0 }) {
+		return
+	}
+	// Writes that a node stores together all report the deadline that the last one has left.
+	isOverridden := map[string]bool{}
+	for i, item := range slices.Backward(b.items) {
+		r := &b.results[i]
+		keepsDeadline := item.Op == BatchGet || (item.Op == BatchApply && item.TTL == 0)
+		if keepsDeadline || r.Err != nil {
+			continue
+		}
+		if item.Op == BatchPut && item.TTL > 0 && r.Value.Expires.IsZero() && !isOverridden[item.Key] {
+			r.Err = ErrTTLIgnored
+		}
+		isOverridden[item.Key] = true
+	}
 }
 
 func onlyReads(items []BatchItem) bool {
