@@ -1,0 +1,141 @@
+package client
+
+// Of the conditional updates that have read one state of a key, one wins, and the others have lost their turn. This
+// file decides when those start again. The TypeScript and Python clients have the same rules and constants.
+//
+// The losers within one client wait in a queue, and only the first of them competes. Otherwise a burst of n updates would
+// make n*n/2 attempts. Against other clients, it pauses at random, for a time in proportion to its last attempt, which
+// suits any latency. The pause soon stops growing: the winner goes on without one, so a long pause would starve the loser.
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+const (
+	// An update makes its last attempt after maxLostTurns, or when it has competed for maxContestTime.
+	maxLostTurns   = 64
+	maxContestTime = 20 * time.Second
+	// A pause lasts at most as long as maxPauseAttempts attempts, and at most maxTurnPause.
+	maxPauseAttempts = 8
+	maxTurnPause     = time.Second
+)
+
+type turnKey struct{ keyspace, key string }
+
+// turns has a queue for each key in which an update of this client has lost its turn. It is safe for concurrent use.
+type turns struct {
+	mu struct {
+		sync.Mutex
+		queues map[turnKey]*turnQueue
+	}
+}
+
+type turnQueue struct {
+	// front has an element while an update is the first in the queue.
+	front chan struct{}
+	// members and wonAt are guarded by turns.mu. wonAt is when a member has last succeeded, or the queue was made.
+	members int
+	wonAt   time.Time
+}
+
+// contest is the part of one update in the competition for its key.
+type contest struct {
+	turns *turns
+	key   turnKey
+	// deadline, if not zero, ends the contest early.
+	deadline time.Time
+
+	losses int
+	// queue is nil until the first loss, and began is when the wait in it has ended.
+	queue     *turnQueue
+	isInFront bool
+	began     time.Time
+}
+
+// lost waits until the update should start again, or ctx ends. took is the duration of the lost attempt.
+func (c *contest) lost(ctx context.Context, took time.Duration) {
+	if !c.deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, c.deadline)
+		defer cancel()
+	}
+	c.losses++
+	if c.queue == nil {
+		c.join()
+		c.isInFront = c.awaitFront(ctx)
+		c.began = time.Now()
+		return
+	}
+	limit := min(took*time.Duration(min(c.losses, maxPauseAttempts)), maxTurnPause)
+	sleep(ctx, rand.N(limit+1))
+}
+
+// isOver reports whether the next attempt is the last.
+func (c *contest) isOver() bool {
+	isPastDeadline := !c.deadline.IsZero() && !time.Now().Before(c.deadline)
+	isTooLong := c.losses > 0 && time.Since(c.began) >= maxContestTime
+	return isPastDeadline || isTooLong || c.losses >= maxLostTurns
+}
+
+func (c *contest) join() {
+	mu := &c.turns.mu
+	mu.Lock()
+	defer mu.Unlock()
+	if mu.queues == nil {
+		mu.queues = map[turnKey]*turnQueue{}
+	}
+	if mu.queues[c.key] == nil {
+		mu.queues[c.key] = &turnQueue{front: make(chan struct{}, 1), wonAt: time.Now()}
+	}
+	c.queue = mu.queues[c.key]
+	c.queue.members++
+}
+
+// awaitFront waits for as long as the queue moves. In an outage, its members must not fail one after the other, and
+// the function of the first may itself be waiting for a later one.
+func (c *contest) awaitFront(ctx context.Context) bool {
+	for {
+		c.turns.mu.Lock()
+		patience := maxContestTime - time.Since(c.queue.wonAt)
+		c.turns.mu.Unlock()
+		if patience <= 0 {
+			return false
+		}
+		select {
+		case c.queue.front <- struct{}{}:
+			return true
+		case <-ctx.Done():
+			return false
+		case <-time.After(patience):
+		}
+	}
+}
+
+// won records the update's success.
+func (c *contest) won() {
+	if c.queue == nil {
+		return
+	}
+	c.turns.mu.Lock()
+	defer c.turns.mu.Unlock()
+	c.queue.wonAt = time.Now()
+}
+
+// leave must be called when the update ends.
+func (c *contest) leave() {
+	if c.queue == nil {
+		return
+	}
+	if c.isInFront {
+		<-c.queue.front
+	}
+	c.turns.mu.Lock()
+	defer c.turns.mu.Unlock()
+	c.queue.members--
+	if c.queue.members == 0 {
+		delete(c.turns.mu.queues, c.key)
+	}
+}
