@@ -78,6 +78,17 @@ export interface PutOptions extends WriteOptions {
 export interface UpdateOptions extends ValueOptions {
   /** Combines siblings, which may include deletes. Without it, siblings cause a ConflictError. */
   merge?: (siblings: Sibling[]) => Body | Promise<Body>;
+  /**
+   * Makes all updates of the key that have it count as one, in any keyspace. Use the ID of a job, for example. The
+   * call then needs a majority of the key's primaries.
+   *
+   * If an earlier call has stored its value, this one succeeds with `replayed`, and stores nothing. The function
+   * still runs, on the later value, but its result and its error are discarded. The other fields of the result may
+   * then be missing.
+   */
+  idempotencyKey?: string;
+  /** Belongs to `idempotencyKey`; see `DeleteOptions.firstAttempt`. */
+  firstAttempt?: Date | number;
 }
 
 export interface ScanOptions extends CallOptions {

@@ -31,7 +31,8 @@ export class UndecidedError extends DynamoError {
     override readonly cause: Error,
     /**
      * Resends the same request. Throws another UndecidedError if no node accepts it, or the final error
-     * retry_too_late if the cluster can no longer tell whether the write was stored.
+     * retry_too_late if the cluster can no longer tell whether the write was stored. For an update with an
+     * `idempotencyKey`, it repeats the whole call, including its function.
      */
     readonly retry: (signal?: AbortSignal) => Promise<WriteResult>,
   ) {

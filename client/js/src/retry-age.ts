@@ -26,7 +26,7 @@ export function withRetryAge(headers: Headers, firstAttempt: number | undefined)
 }
 
 /** Reports whether a node has refused the request itself, and not its token or its timing. */
-function refusesRequest({ code, status }: DynamoError): boolean {
+export function refusesRequest({ code, status }: DynamoError): boolean {
   return code !== 'bad_response' && status >= 400 && status < 500 && ![401, 403, 408, 429].includes(status);
 }
 

@@ -1,0 +1,206 @@
+// The method `update`. client/updateonce.go explains the steps for an idempotency key.
+import { FETCH_MAY_RESEND } from './attempt.js';
+import { type Body, toBytes } from './encoding.js';
+import { DynamoError } from './errors.js';
+import { isExactContext, randomKey } from './idempotency.js';
+import {
+  hasKeyChanged,
+  type InternalOptions,
+  type Put,
+  putPlainForm,
+  putUnderLww,
+  putWithOptionalCondition,
+  Rereads,
+} from './optional.js';
+import type { GetOptions, UpdateOptions, WriteOptions } from './options.js';
+import { UndecidedError } from './outcomes.js';
+import { parseFirstAttempt, refusesRequest } from './retry-age.js';
+import type { Contest } from './turns.js';
+import { ConflictError, decodeValue, ETAG_NO_VALUE, marksOf, type Reply, Value, type WriteResult } from './value.js';
+
+/** The key of an update, and the requests for it. */
+export interface UpdateTarget {
+  read(options: GetOptions): Promise<Reply>;
+  put(value: Body, options: WriteOptions, internal?: InternalOptions): Promise<WriteResult>;
+  delete(options: WriteOptions): Promise<WriteResult>;
+  newContest(): Contest;
+}
+
+type Change = (current: Value) => Body | Promise<Body>;
+
+export function update(target: UpdateTarget, change: Change, options: UpdateOptions): Promise<WriteResult> {
+  const call = new Update(target, change, options);
+  return options.idempotencyKey ? call.runOnce(false) : call.run();
+}
+
+/** A call of `Client.update`. */
+class Update {
+  readonly #target: UpdateTarget;
+  readonly #change: Change;
+  readonly #options: UpdateOptions;
+  readonly #rereads = new Rereads();
+  /** True if the latest write has had a condition that any concurrent write breaks. */
+  #takesTurns = false;
+  /** True if the latest attempt has read the key, but the caller's functions have given no value to write. */
+  #hasNoValue = false;
+  /** Sends the plain form of the latest write. It is set only if that was under lww. */
+  #overwrite?: () => Promise<WriteResult>;
+
+  constructor(target: UpdateTarget, change: Change, options: UpdateOptions) {
+    this.#target = target;
+    this.#change = change;
+    this.#options = options;
+  }
+
+  /** Makes attempts until one succeeds, or fails for a reason that a new read does not remove. */
+  async run(): Promise<WriteResult> {
+    const rereads = this.#rereads;
+    const contest = this.#target.newContest();
+    try {
+      for (;;) {
+        const started = performance.now();
+        try {
+          const result = await this.#attempt();
+          contest.won();
+          return result;
+        } catch (error) {
+          if (this.#hasNoValue) throw error;
+          if (this.#takesTurns && hasKeyChanged(error) && !rereads.isLast) {
+            await contest.lost(performance.now() - started, this.#options.signal);
+            rereads.needsQuorum = true; // a replica that is behind would make the call lose every time
+          } else if (!rereads.next(error)) {
+            throw error;
+          }
+        }
+        rereads.isExhausted = this.#takesTurns && contest.isOver;
+      }
+    } finally {
+      contest.leave();
+    }
+  }
+
+  /** Reads the key, calls the function and writes its result. */
+  async #attempt(): Promise<WriteResult> {
+    const options = this.#options;
+    const rereads = this.#rereads;
+    let reply: Reply;
+    try {
+      reply = await this.#target.read(rereads.readOptions(options));
+    } catch (error) {
+      // Fallback nodes take a write even if none of them can serve a read.
+      if (this.#overwrite && error instanceof DynamoError && error.status === 503) return this.#overwrite();
+      throw error;
+    }
+    const read = decodeValue(reply);
+    this.#hasNoValue = true;
+    const current = await mergeSiblings(read, options);
+    const value = await this.#change(current);
+    this.#hasNoValue = false;
+
+    const contentType = options.contentType ?? current.contentType;
+    const meta = options.meta ?? current.meta;
+    const identity = { context: current.context, idempotencyKey: randomKey(), firstAttempt: undefined };
+    const plain = { ...options, contentType, meta, ...identity };
+    const conditional = { ...plain, ifMatch: current.etag ?? ETAG_NO_VALUE };
+    const internal: InternalOptions = { keep: attributesToKeep(current, options), inherited: marksOf(read) };
+    const put: Put = (...settings) => this.#target.put(value, ...settings);
+    const forms = { conditional, plain, internal, current, rereads };
+    this.#takesTurns = Boolean(options.idempotencyKey) || reply.headers.get('x-dynamo-needs-condition') === 'true';
+    if (options.idempotencyKey) return put(this.#withCallersKey(conditional), internal);
+    if (this.#takesTurns) {
+      this.#overwrite = () => putPlainForm(put, forms);
+      return putUnderLww(put, forms);
+    }
+    if (!isExactContext(current.context ?? '')) return put(plain, internal);
+
+    internal.ifGone = rereads.isLast ? 'mark' : 'refuse';
+    if (!current.found) return putWithOptionalCondition(put, forms);
+    return put(plain, internal).catch((error) => retryIfResent(error, options.signal));
+  }
+
+  /** Like `run`, for the caller's idempotency key. `isUndecided` is true if an earlier call may have stored it. */
+  async runOnce(isUndecided: boolean): Promise<WriteResult> {
+    const firstAttempt = parseFirstAttempt(this.#options.firstAttempt) ?? Date.now();
+    this.#rereads.needsQuorum = true; // a read that is behind would only lose the vote
+    let failure: unknown;
+    try {
+      return await this.run();
+    } catch (error) {
+      failure = error;
+    }
+    if (this.#hasNoValue || isValueRefused(failure)) {
+      const lookupError = await this.#lookUpKey();
+      if (!lookupError || hasKeyChanged(lookupError)) throw failure;
+      failure = lookupError;
+    }
+
+    const cause = failure instanceof UndecidedError ? failure.cause : (failure as Error);
+    // If another request has left the receipt, an undecided attempt of this call has no effect.
+    if (cause instanceof DynamoError && cause.code === 'idempotency_key_reused') return { replayed: true, deferred: 0 };
+    const isFinal = cause instanceof DynamoError && (refusesRequest(cause) || cause.code === 'ttl_ignored');
+    if (!(failure instanceof UndecidedError) && (!isUndecided || isFinal)) throw failure;
+    // The same request could only be refused if another call has won meanwhile.
+    const repeat = (signal?: AbortSignal) =>
+      new Update(this.#target, this.#change, { ...this.#options, firstAttempt, signal }).runOnce(true);
+    throw new UndecidedError(cause, repeat);
+  }
+
+  /** Adapts the options of a conditional write. */
+  #withCallersKey(write: WriteOptions): WriteOptions {
+    const { idempotencyKey, firstAttempt } = this.#options;
+    // Without a context, the node reads the attributes that the put keeps.
+    const { r } = this.#rereads.readOptions(write);
+    // With sloppy: false, the write gets a vote whatever N and W are.
+    return { ...write, context: undefined, idempotencyKey, firstAttempt, r, sloppy: false };
+  }
+
+  /**
+   * Sends a write whose conditions contradict each other, so that it never takes effect, and returns its error. That is
+   * idempotency_key_reused if the key has a receipt. It is a delete, because a put needs a valid value.
+   */
+  #lookUpKey(): Promise<unknown> {
+    const { w, signal } = this.#options;
+    const never = this.#withCallersKey({ w, signal, ifMatch: '*', ifAbsent: true });
+    return this.#target.delete(never).then(
+      () => undefined,
+      (error) => error,
+    );
+  }
+}
+
+/** Reports whether a node has refused the value of a put, which it does before it looks for a receipt. */
+function isValueRefused(error: unknown): boolean {
+  return error instanceof DynamoError && (error.code === 'value_refused' || error.status === 413);
+}
+
+/**
+ * Sends the put of an update again if it was refused, but a browser may have sent it before. The function must
+ * not run again then. A retry is not refused because its value is gone.
+ */
+function retryIfResent(error: unknown, signal?: AbortSignal): Promise<WriteResult> {
+  if (!FETCH_MAY_RESEND || !(error instanceof UndecidedError)) throw error;
+  if (!(error.cause instanceof DynamoError) || error.cause.code !== 'stale_context') throw error;
+  return error.retry(signal);
+}
+
+/**
+ * Lists the attributes that the node must take from the current value. The request also carries them
+ * as they were read, for a node that cannot reach that value or runs a release before 0.4.
+ */
+function attributesToKeep({ found, expires }: Value, { ttlSeconds, meta }: UpdateOptions): string | undefined {
+  const names = [];
+  if (found && ttlSeconds == null) names.push(expires ? `ttl=${Math.floor(expires.getTime() / 1000)}` : 'ttl');
+  if (found && meta == null) names.push('meta');
+  return names.join(', ') || undefined;
+}
+
+async function mergeSiblings(value: Value, { merge }: UpdateOptions): Promise<Value> {
+  if (value.siblings.length === 0) return value;
+  if (!merge) throw new ConflictError(value);
+  const [newest] = value.siblings.filter((s) => !s.deleted).sort((a, b) => b.time.getTime() - a.time.getTime());
+  const merged = toBytes(await merge(value.siblings));
+  const { context, etag, inexact, deferred } = value;
+  const expires = value.expires?.toISOString();
+  const attributes = { expires, content_type: newest?.contentType, meta: newest?.meta };
+  return new Value({ context, etag, inexact, deferred, ...attributes }, merged);
+}

@@ -1,0 +1,163 @@
+// The decisions of update, on virtual time. tests/clients checks their effects on real nodes.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Client } from 'dynamo-client';
+import { sleep } from '../dist/sleep.js';
+import { replace, VirtualClock } from './simulation/clock.js';
+
+function refusal(status, code) {
+  const headers = { 'content-type': 'application/problem+json', 'x-dynamo-node': 'n1' };
+  return new Response(JSON.stringify({ code, detail: '', maybe_stored: false }), { status, headers });
+}
+
+/** A node with one counter under lww. `intercept` may answer a write in its place. */
+class Node {
+  count = 0;
+  version = 0;
+  needsCondition = true;
+  isReadable = true;
+  receipts = new Set();
+  writes = [];
+  intercept = () => undefined;
+
+  constructor(t) {
+    this.clock = new VirtualClock(t);
+    replace(t, globalThis, 'fetch', (url, init) => sleep(1).then(() => this.#respond(new URL(url), init)));
+    this.client = new Client({ endpoints: ['http://127.0.0.1:1'] });
+  }
+
+  #respond(url, { method, headers, body }) {
+    const common = { 'x-dynamo-node': 'n1', 'x-dynamo-context': 'AQ', etag: `"${this.version}"` };
+    if (method === 'GET') {
+      if (!this.isReadable) return refusal(503, 'quorum_unmet');
+      const needsCondition = this.needsCondition && url.searchParams.get('w') !== '1';
+      return new Response(`${this.count}`, { headers: { ...common, 'x-dynamo-needs-condition': needsCondition } });
+    }
+    const write = { method, query: url.searchParams, ...Object.fromEntries(headers) };
+    this.writes.push(write);
+    const intercepted = this.intercept(write);
+    if (intercepted) return intercepted;
+    if (this.receipts.has(write['idempotency-key'])) return refusal(422, 'idempotency_key_reused');
+    if (write['if-match'] && write['if-match'] !== common.etag) return refusal(412, 'precondition_failed');
+    this.receipts.add(write['idempotency-key']);
+    this.count = Number(Buffer.from(body));
+    this.version++;
+    return new Response(null, { status: 204, headers: common });
+  }
+
+  /** Returns the results or errors of some concurrent updates. */
+  async update(options, change = increment, calls = 1) {
+    const all = Array.from({ length: calls }, () => this.client.update('ks', 'k', change, options));
+    return this.settle(Promise.all(all.map((call) => call.catch((error) => error))));
+  }
+
+  async settle(promise) {
+    await this.clock.advance(100000);
+    return promise;
+  }
+}
+
+const increment = (current) => `${current.json() + 1}`;
+const conditionFails = (respond) => (write) => (write['if-match'] ? respond() : undefined);
+
+function loseResponse() {
+  throw new TypeError('fetch failed');
+}
+
+test('a burst of updates counts, with two attempts each', async (t) => {
+  const node = new Node(t);
+  const results = await node.update({}, increment, 100);
+  assert.ok(results.every(({ code, inexact }) => !code && !inexact));
+  assert.deepEqual([node.count, node.writes.length], [100, 199]);
+});
+
+test('an update has no condition unless its read asks for one', async (t) => {
+  const node = new Node(t);
+  await node.update({ w: 1 });
+  node.needsCondition = false;
+  await node.update({});
+  assert.deepEqual([node.count, node.writes.some((write) => write['if-match'])], [2, false]);
+});
+
+for (const [name, respond] of Object.entries({
+  'always fails': () => refusal(412, 'precondition_failed'),
+  'has no vote': () => refusal(503, 'quorum_unmet'),
+  'is overloaded': () => refusal(503, 'overloaded'),
+  'stays undecided': loseResponse,
+})) {
+  for (const sloppy of [undefined, false]) {
+    test(`an update is marked if its condition ${name}, with sloppy ${sloppy}`, async (t) => {
+      const node = new Node(t);
+      node.intercept = conditionFails(respond);
+      const [result] = await node.update({ sloppy });
+      assert.deepEqual([result.inexact, node.count], ['partial', 1]);
+    });
+  }
+}
+
+test('an update is marked if the key cannot be read again', async (t) => {
+  const node = new Node(t);
+  node.intercept = conditionFails(() => {
+    node.isReadable = false;
+    return refusal(503, 'quorum_unmet');
+  });
+  const [result] = await node.update({});
+  assert.deepEqual([result.inexact, node.count], ['partial', 1]);
+});
+
+test('an update stays undecided if its plain form is refused', async (t) => {
+  const node = new Node(t);
+  node.intercept = (write) => (write['if-match'] ? loseResponse() : refusal(403, 'forbidden'));
+  const [error] = await node.update({});
+  assert.equal(error.code, 'undecided');
+});
+
+test('an abort ends the wait for a turn', async (t) => {
+  const node = new Node(t);
+  const controller = new AbortController();
+  setTimeout(() => controller.abort('too late'), 5);
+  const results = await node.update({ signal: controller.signal }, increment, 8);
+  assert.equal(results.at(-1), 'too late');
+  await node.update({}, increment, 3);
+  assert.ok(node.count < 8, `${node.count}`);
+});
+
+test('updates with one idempotency key count once', async (t) => {
+  const node = new Node(t);
+  const results = await node.update({ idempotencyKey: 'job', w: 1 }, increment, 3);
+  assert.deepEqual([node.count, results.map(({ replayed }) => replayed)], [1, [false, true, true]]);
+  const [{ query, ...headers }] = node.writes;
+  assert.deepEqual(
+    [query.get('sloppy'), headers['if-match'], headers['x-dynamo-context']],
+    ['false', '"0"', undefined],
+  );
+});
+
+test('an update with an idempotency key never drops its condition', async (t) => {
+  const node = new Node(t);
+  node.intercept = conditionFails(() => refusal(412, 'precondition_failed'));
+  const [error] = await node.update({ idempotencyKey: 'job' });
+  assert.deepEqual([error.code, node.count], ['precondition_failed', 0]);
+});
+
+test('the error of the function counts only if the idempotency key is unused', async (t) => {
+  const node = new Node(t);
+  const soldOut = new Error('sold out');
+  const fail = () => Promise.reject(soldOut);
+  assert.deepEqual(await node.update({ idempotencyKey: 'job' }, fail), [soldOut]);
+  await node.update({ idempotencyKey: 'job' });
+  const [result] = await node.update({ idempotencyKey: 'job' }, fail);
+  assert.deepEqual([result.replayed, node.count], [true, 1]);
+});
+
+test('the retry of an undecided update with an idempotency key starts again', async (t) => {
+  const node = new Node(t);
+  node.intercept = loseResponse;
+  const [first] = await node.update({ idempotencyKey: 'job' });
+  node.intercept = () => refusal(503, 'not_ready');
+  const second = await node.settle(first.retry().catch((error) => error));
+  node.intercept = () => undefined;
+  await node.update({});
+  const result = await node.settle(second.retry());
+  assert.deepEqual([first.code, second.code, result.replayed, node.count], ['undecided', 'undecided', false, 2]);
+});
