@@ -4,7 +4,6 @@ from ._admin import CheckMode, SampleOperation, TrySibling
 from ._asyncio import AsyncClient
 from ._batch import BatchApply, BatchDelete, BatchError, BatchGet, BatchItem, BatchPut, BatchResult
 from ._blocking import Client
-from ._calls import Quorum
 from ._documents import (
     KeyspaceInfo,
     KeyspaceOptions,
@@ -23,6 +22,7 @@ from ._documents import (
 )
 from ._errors import ConflictError, DynamoError, UndecidedError
 from ._grant import Grant, sign_token
+from ._options import Quorum
 from ._value import ETAG_NO_VALUE, Entry, Sibling, Value, WriteResult
 from ._watch import Event
 

@@ -37,6 +37,12 @@ class DynamoError(Exception):
         return DynamoError, (self.code, self.detail, self.status, self.maybe_stored, self.request_id)
 
 
+def ttl_ignored() -> DynamoError:
+    """Returns the error of a put that has a TTL, but was stored without a deadline."""
+    cause = "a concurrent write without a TTL keeps the key alive, or the node is older than 0.3"
+    return DynamoError("ttl_ignored", f"stored without a deadline: {cause}", 204, True)
+
+
 class ConflictError(DynamoError):
     """The key has siblings where one value is needed."""
 
@@ -51,7 +57,8 @@ class UndecidedError(DynamoError):
 
     retry() resends the same request and returns its WriteResult, or raises another UndecidedError if no
     node accepts it. It raises the final error retry_too_late if the cluster can no longer tell whether the
-    write was stored. With AsyncClient, await it.
+    write was stored. For an update with an idempotency_key, it repeats the whole call, including its
+    function. With AsyncClient, await it.
     """
 
     def __init__(self, cause: DynamoError, retry: Callable[[], Any]) -> None:

@@ -44,14 +44,14 @@ def as_too_late(error: DynamoError, first_attempt: float | None, is_undecided: b
         return None
     has_expired = error.code == "bad_context"
     is_old = time.time() - first_attempt >= _FINAL_REFUSAL_AGE_SECONDS
-    stays_refused = is_undecided and is_old and _refuses_request(error)
+    stays_refused = is_undecided and is_old and refuses_request(error)
     if not has_expired and not stays_refused:
         return None
     detail = f"an earlier attempt may have been stored, so read the key; the retry was refused with {error}"
     return DynamoError("retry_too_late", detail, 409, True, error.request_id)
 
 
-def _refuses_request(error: DynamoError) -> bool:
+def refuses_request(error: DynamoError) -> bool:
     """Reports whether a node has refused the request itself, and not its token or its timing."""
     is_from_node = error.code != "bad_response"
     return is_from_node and 400 <= error.status < 500 and error.status not in (401, 403, 408, 429)

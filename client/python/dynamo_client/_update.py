@@ -1,0 +1,205 @@
+"""The method update. client/updateonce.go explains the steps for an idempotency key."""
+
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from functools import partial
+from typing import NamedTuple, cast
+
+from ._encoding import Body, Key, to_bytes
+from ._errors import ConflictError, DynamoError, UndecidedError
+from ._idempotency import is_exact_context, random_key
+from ._network import resolved
+from ._optional import (
+    ConditionUnavailableError,
+    OptionalCondition,
+    Rereads,
+    has_key_changed,
+    put_plain_form,
+    put_under_lww,
+    put_with_optional_condition,
+)
+from ._options import InternalOptions, Quorum, UpdateOptions, WriteOptions
+from ._retry_age import parse_first_attempt, refuses_request
+from ._turns import Contest, Turns
+from ._value import Reply, Sibling, Value, WriteResult, decode_value, marks_of
+
+Change = Callable[[Value], Body | Awaitable[Body]]
+Merge = Callable[[list[Sibling]], Body | Awaitable[Body]]
+
+
+class UpdateTarget(NamedTuple):
+    """The key of an update, and the requests for it. read takes its R."""
+
+    keyspace: str
+    key: Key
+    turns: Turns
+    read: Callable[[Quorum | None], Awaitable[Reply]]
+    put: Callable[[Body, WriteOptions, InternalOptions], Awaitable[WriteResult]]
+    delete: Callable[[WriteOptions], Awaitable[WriteResult]]
+
+
+class Update:
+    """A call of update."""
+
+    def __init__(
+        self, target: UpdateTarget, change: Change, merge: Merge | None, options: UpdateOptions
+    ) -> None:
+        self._target = target
+        self._network = target.turns.network
+        self._change = change
+        self._merge = merge
+        self._options = options
+        self._rereads = Rereads()
+        # The latest write has had a condition that any concurrent write breaks.
+        self._takes_turns = False
+        # The latest attempt has read the key, but the caller's functions have given no value to write.
+        self._has_no_value = False
+        # Sends the plain form of the latest write. It is None unless that was under lww.
+        self._overwrite: Callable[[], Awaitable[WriteResult]] | None = None
+
+    async def run(self) -> WriteResult:
+        """Makes attempts until one succeeds, or fails for a reason that a new read does not remove."""
+        rereads = self._rereads
+        contest = Contest(self._target.turns, self._target.keyspace, self._target.key)
+        try:
+            while True:
+                started = self._network.now()
+                try:
+                    result = await self._attempt()
+                except (DynamoError, ConditionUnavailableError) as error:
+                    if self._has_no_value:
+                        raise
+                    if self._takes_turns and has_key_changed(error) and not rereads.is_last:
+                        await contest.lost(self._network.now() - started)
+                        # A replica that is behind would make the call lose every time.
+                        rereads.needs_quorum = True
+                    elif not rereads.next(error):
+                        raise
+                else:
+                    contest.won()
+                    return result
+                rereads.is_exhausted = self._takes_turns and contest.is_over
+        finally:
+            contest.leave()
+
+    async def _attempt(self) -> WriteResult:
+        """Reads the key, calls the function and writes its result."""
+        options = self._options
+        try:
+            reply = await self._target.read(self._rereads.quorum(options.get("r")))
+        except DynamoError as error:
+            # Fallback nodes take a write even if none of them can serve a read.
+            if self._overwrite and error.status == 503:
+                return await self._overwrite()
+            raise
+        read = decode_value(reply)
+        self._has_no_value = True
+        current = await _merge_siblings(read, self._merge)
+        value: Body = await resolved(self._change(current))
+        self._has_no_value = False
+
+        identity = {"context": current.context, "idempotency_key": random_key(), "first_attempt": None}
+        plain = cast(WriteOptions, {**options, **identity})
+        plain["content_type"] = options.get("content_type") or current.content_type
+        if options.get("meta") is None:
+            plain["meta"] = current.meta
+        conditional: WriteOptions = {**plain, "if_match": current.etag}
+        internal = InternalOptions(keep=_attributes_to_keep(current, options), inherited=marks_of(read))
+        put = partial(self._target.put, value)
+        is_keyed, is_exact = bool(options.get("idempotency_key")), is_exact_context(current.context or "")
+        self._takes_turns = is_keyed or reply.headers.get("x-dynamo-needs-condition") == "true"
+        if is_keyed:
+            return await put(self._with_callers_key(conditional), internal)
+        if is_exact:
+            internal = internal._replace(if_gone="mark" if self._rereads.is_last else "refuse")
+        forms = OptionalCondition(conditional, plain, internal, current, self._rereads)
+        if self._takes_turns:
+            self._overwrite = partial(put_plain_form, put, forms)
+            return await put_under_lww(put, forms)
+        if is_exact and not current.found:
+            return await put_with_optional_condition(put, forms)
+        return await put(plain, internal)
+
+    async def run_once(self, is_undecided: bool = False) -> WriteResult:
+        """Like run, for the caller's idempotency key. With is_undecided, it may be stored already."""
+        first_attempt = parse_first_attempt(self._options.get("first_attempt")) or time.time()
+        self._rereads.needs_quorum = True  # a read that is behind would only lose the vote
+        try:
+            return await self.run()
+        except Exception as error:
+            if self._has_no_value or _is_value_refused(error):
+                failure = await self._look_up_key()
+            else:
+                failure = error if isinstance(error, DynamoError) else None
+            if failure is None:
+                raise
+
+        cause = failure.__cause__ if isinstance(failure, UndecidedError) else None
+        if not isinstance(cause, DynamoError):
+            cause = failure
+        if cause.code == "idempotency_key_reused":
+            # Another request has left the receipt, so an undecided attempt of this call has no effect.
+            return WriteResult(None, None, None, None, replayed=True)
+        is_final = refuses_request(cause) or cause.code == "ttl_ignored"
+        if not isinstance(failure, UndecidedError) and (not is_undecided or is_final):
+            raise failure
+        # The same request could only be refused if another call has won meanwhile.
+        options: UpdateOptions = {**self._options, "first_attempt": first_attempt}
+        again = partial(Update, self._target, self._change, self._merge, options)
+        raise UndecidedError(cause, lambda: self._network.call(again().run_once(True))) from cause
+
+    def _with_callers_key(self, write: WriteOptions) -> WriteOptions:
+        """Adapts the options of a conditional write."""
+        return {
+            **write,
+            "context": None,
+            "idempotency_key": self._options.get("idempotency_key"),
+            "first_attempt": self._options.get("first_attempt"),
+            # Without a context, the node reads the attributes that the put keeps.
+            "r": self._rereads.quorum(write.get("r")),
+            "sloppy": False,  # gets a vote whatever N and W are
+        }
+
+    async def _look_up_key(self) -> DynamoError | None:
+        """Sends a write whose conditions contradict each other, so that it never takes effect.
+
+        Returns None if the idempotency key is unused, and otherwise the error, which is
+        idempotency_key_reused if it has a receipt. The write is a delete, because a put needs a valid value.
+        """
+        never = WriteOptions(w=self._options.get("w"), if_match="*", if_absent=True)
+        try:
+            await self._target.delete(self._with_callers_key(never))
+        except DynamoError as error:
+            if not has_key_changed(error):
+                return error
+        return None
+
+
+def _is_value_refused(error: Exception) -> bool:
+    """Reports whether a node has refused the value of a put, which it does before it looks for a receipt."""
+    return isinstance(error, DynamoError) and (error.code == "value_refused" or error.status == 413)
+
+
+def _attributes_to_keep(current: Value, options: UpdateOptions) -> str | None:
+    """Lists the attributes that the node must take from the current value.
+
+    The request also carries them as they were read, for a node that cannot reach that value or runs a
+    release before 0.4.
+    """
+    names = []
+    if current.found and options.get("ttl") is None:
+        names.append(f"ttl={int(current.expires.timestamp())}" if current.expires else "ttl")
+    if current.found and options.get("meta") is None:
+        names.append("meta")
+    return ", ".join(names) or None
+
+
+async def _merge_siblings(value: Value, merge: Merge | None) -> Value:
+    if not value.siblings:
+        return value
+    if merge is None:
+        raise ConflictError(value)
+    newest = max(value.siblings, key=lambda sibling: (not sibling.deleted, sibling.time))
+    data = to_bytes(await resolved(merge(value.siblings)))
+    return replace(value, _data=data, siblings=[], content_type=newest.content_type, meta=newest.meta)

@@ -1,0 +1,143 @@
+"""The decisions of update. tests/clients checks their effects on real nodes."""
+
+import asyncio
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+from dynamo_client import AsyncClient, Client, DynamoError, UndecidedError, Value
+from dynamo_client._endpoint import Request
+from dynamo_client._transport import Transport
+from dynamo_client._value import Reply
+
+ENDPOINT = "http://127.0.0.1:1"
+LOST_TURN = DynamoError("precondition_failed", "", 412)
+UNDECIDED = UndecidedError(DynamoError("unreachable", "", 0, True), lambda: None)
+
+
+def increment(current: Value) -> str:
+    return str(current.json() + 1)
+
+
+class UpdateTest(unittest.TestCase):
+    """The node has one counter under lww. It fails writes with conditional_error or plain_error, if set."""
+
+    def setUp(self) -> None:
+        self.count = 0
+        self.needs_condition = True
+        self.receipts: set[str] = set()
+        self.writes: list[Request] = []
+        self.conditional_error: DynamoError | None = None
+        self.plain_error: DynamoError | None = None
+        self.lock = threading.Lock()
+        for patcher in mock.patch.object(Transport, "send", self.send), mock.patch("random.uniform", min):
+            patcher.start()
+            self.addCleanup(patcher.stop)
+        self.client = Client(ENDPOINT)
+
+    async def send(self, request: Request) -> Reply:
+        with self.lock:
+            return self.read(request) if request.method == "GET" else self.write(request)
+
+    def read(self, request: Request) -> Reply:
+        headers = {"x-dynamo-context": "AQ", "etag": f'"{self.count}"'}
+        if self.needs_condition and request.query["w"] != 1:
+            headers["x-dynamo-needs-condition"] = "true"
+        return Reply(200, headers, str(self.count).encode())
+
+    def write(self, request: Request) -> Reply:
+        self.writes.append(request)
+        condition, name = request.headers["if-match"], request.headers["idempotency-key"]
+        if error := self.conditional_error if condition else self.plain_error:
+            raise error
+        if name in self.receipts:
+            raise DynamoError("idempotency_key_reused", "", 422)
+        if condition and condition != f'"{self.count}"':
+            raise DynamoError("precondition_failed", "", 412)
+        self.receipts.add(name)
+        self.count = int(request.body)
+        return Reply(204, {}, b"")
+
+    def test_burst_of_tasks_counts_with_two_attempts_each(self) -> None:
+        async def change(current: Value) -> str:
+            await asyncio.sleep(0)
+            return increment(current)
+
+        async def burst() -> set[str | None]:
+            client = AsyncClient(ENDPOINT)
+            results = await asyncio.gather(*(client.update("ks", "k", change) for _ in range(100)))
+            return {result.inexact for result in results}
+
+        self.assertEqual((asyncio.run(burst()), self.count, len(self.writes)), ({None}, 100, 199))
+
+    def test_threads_take_turns(self) -> None:
+        barrier = threading.Barrier(8)
+
+        def change(current: Value) -> str:
+            if current.json() == 0:
+                barrier.wait()
+            return increment(current)
+
+        with ThreadPoolExecutor(8) as pool:
+            marks = set(pool.map(lambda _: self.client.update("ks", "k", change).inexact, range(8)))
+        self.assertEqual((marks, self.count, len(self.writes)), ({None}, 8, 15))
+
+    def test_no_condition_unless_the_read_asks_for_one(self) -> None:
+        self.client.update("ks", "k", increment, w=1)
+        self.needs_condition = False
+        self.client.update("ks", "k", increment)
+        self.assertEqual([write.headers["if-match"] for write in self.writes], [None, None])
+
+    def test_marked_if_the_condition_cannot_succeed(self) -> None:
+        unavailable = [DynamoError(code, "", 503) for code in ("quorum_unmet", "overloaded")]
+        for self.conditional_error in LOST_TURN, UNDECIDED, *unavailable:
+            for sloppy in None, False:
+                with self.subTest(error=self.conditional_error, sloppy=sloppy):
+                    self.count = 0
+                    result = self.client.update("ks", "k", increment, sloppy=sloppy)
+                    self.assertEqual((result.inexact, self.count), ("partial", 1))
+
+    def test_marked_if_the_key_cannot_be_read_again(self) -> None:
+        def lose_the_primaries(current: Value) -> str:
+            self.conditional_error = DynamoError("quorum_unmet", "", 503)
+            self.read = mock.Mock(side_effect=self.conditional_error)
+            return increment(current)
+
+        result = self.client.update("ks", "k", lose_the_primaries)
+        self.assertEqual((result.inexact, self.count), ("partial", 1))
+
+    def test_undecided_if_the_plain_form_is_refused(self) -> None:
+        self.conditional_error, self.plain_error = UNDECIDED, DynamoError("forbidden", "", 403)
+        self.assertRaises(UndecidedError, self.client.update, "ks", "k", increment)
+
+    def test_one_idempotency_key_counts_once(self) -> None:
+        results = [self.client.update("ks", "k", increment, idempotency_key="job", w=1) for _ in range(2)]
+        self.assertEqual((self.count, [result.replayed for result in results]), (1, [False, True]))
+        query, headers = self.writes[0].query, self.writes[0].headers
+        sent = query["sloppy"], headers["if-match"], headers["x-dynamo-context"]
+        self.assertEqual(sent, (False, '"0"', None))
+
+    def test_idempotency_key_keeps_the_condition(self) -> None:
+        self.conditional_error = LOST_TURN
+        with self.assertRaisesRegex(DynamoError, "precondition_failed"):
+            self.client.update("ks", "k", increment, idempotency_key="job")
+        self.assertEqual(self.count, 0)
+
+    def test_error_of_the_function_counts_only_if_the_idempotency_key_is_unused(self) -> None:
+        fail = mock.Mock(side_effect=LookupError("sold out"))
+        self.assertRaises(LookupError, self.client.update, "ks", "k", fail, idempotency_key="job")
+        self.client.update("ks", "k", increment, idempotency_key="job")
+        result = self.client.update("ks", "k", fail, idempotency_key="job")
+        self.assertEqual((result.replayed, self.count), (True, 1))
+
+    def test_retry_with_an_idempotency_key_starts_again(self) -> None:
+        self.conditional_error = UNDECIDED
+        with self.assertRaises(UndecidedError) as first:
+            self.client.update("ks", "k", increment, idempotency_key="job")
+        self.conditional_error = DynamoError("not_ready", "", 503)
+        with self.assertRaises(UndecidedError) as second:
+            first.exception.retry()
+        self.conditional_error = None
+        self.client.update("ks", "k", increment)
+        self.assertEqual((second.exception.retry().replayed, self.count), (False, 2))
