@@ -133,6 +133,11 @@ func (s *sender) request(ctx context.Context, items []client.BatchItem, o client
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	results, err := s.client.Batch(ctx, s.keyspace, items, o)
+	for i, r := range results {
+		if errors.Is(r.Err, client.ErrTTLIgnored) {
+			results[i].Err = nil // the record is stored, and merged with a value that never expires
+		}
+	}
 	switch {
 	case err == nil:
 		s.latency.Store(int64(time.Since(start)))
