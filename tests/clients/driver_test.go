@@ -210,6 +210,7 @@ func (d *goDriver) run(ctx context.Context, cmd command, r result) error {
 		written, err = d.undecided.Retry(ctx)
 	case "update":
 		options := client.UpdateOptions{ContentType: o.ContentType, TTL: o.TTL, Strict: o.Strict}
+		options.IdempotencyKey, options.FirstAttempt = o.IdempotencyKey, o.FirstAttempt
 		if cmd.Merge {
 			options.Merge = func(s []client.Sibling) ([]byte, error) { return []byte(slices.Max(texts(s))), nil }
 		}

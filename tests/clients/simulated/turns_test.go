@@ -179,7 +179,9 @@ func TestRedeliveredJobCountsOnce(t *testing.T) {
 		q.addKeyspace("lww", `{"conflict":"lww"}`)
 		q.addKeyspace("w1", `{"conflict":"lww","r":1,"w":1}`)
 		q.addKeyspace("siblings", `{"conflict":"siblings"}`)
-		for _, keyspace := range []string{"lww", "w1", "siblings"} {
+		q.addKeyspace("local", `{"conflict":"lww","r":"local","w":"local"}`)
+		q.addKeyspace("n2", `{"conflict":"lww","n":2}`)
+		for _, keyspace := range []string{"lww", "w1", "siblings", "local", "n2"} {
 			var replays atomic.Int64
 			deliver := func(node string, job int) {
 				o := client.UpdateOptions{IdempotencyKey: fmt.Sprint("job-", job)}

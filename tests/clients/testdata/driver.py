@@ -205,6 +205,7 @@ class Driver:
             case "update":
                 merge = command.get("merge") and (lambda siblings: max(texts(siblings)))
                 change = self.increment if self.blocking else self.increment_later
+                options["idempotency_key"] = command.get("idempotencyKey")
                 result = await client.update(ks, key, change, merge=merge, **options)
             case "scan":
                 marks = [""]
