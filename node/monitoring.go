@@ -40,6 +40,7 @@ func (n *Node) openStatus() error {
 		Transport:         n.transport,
 		Horizon:           n.horizon,
 		Clock:             n.clock,
+		Aside:             n.slow.Aside,
 		UnreachableReason: n.unreachableReason,
 		Readiness:         n.Readiness,
 		Format:            n.format.Info,
@@ -105,6 +106,7 @@ func (n *Node) metricSources() metrics.Sources {
 		DroppedLogLines: n.opts.DroppedLogLines,
 		Started:         n.isReady,
 		Readiness:       n.Readiness,
+		Aside:           n.slow.Aside,
 		Jobs: func() []map[string]jobs.State {
 			return []map[string]jobs.State{n.jobs.States(), n.repairer.Stats().Jobs, n.mover.Jobs()}
 		},

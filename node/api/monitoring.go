@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -28,8 +29,8 @@ var errStopping = errors.New("the node is stopping")
 
 // readiness handles GET /readyz. It succeeds if the node can coordinate requests. With quorum=true,
 // enough nodes for reads and writes must also be reachable. quorum=majority also needs half of the
-// members, and fails while this node is being refilled, or has withdrawn because its disk hangs. With synced=true,
-// the node must also have caught up with the members that it reaches.
+// members, and fails while this node is being refilled, is slow, or has withdrawn because its disk hangs. With
+// synced=true, the node must also have caught up with the members that it reaches.
 func (s *Server) readiness(c *request) error {
 	level, given := c.query.get("quorum")
 	majority := level == "majority" && s.opts.Majority != nil
@@ -45,7 +46,7 @@ func (s *Server) readiness(c *request) error {
 		err = s.opts.Quorum()
 	}
 	if err == nil && majority {
-		err = s.opts.Majority()
+		err = cmp.Or(s.opts.Majority(), s.checkPrompt())
 	}
 	if withdrawn := s.opts.Disk.Withdrawn(); majority && withdrawn != nil {
 		return withdrawn

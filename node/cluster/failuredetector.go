@@ -50,6 +50,8 @@ type failureDetector struct {
 	// probes is set if probeLoop runs. wake signals it that a member needs a probe.
 	probes bool
 	wake   concurrent.Signal
+	// lagSeen is notified after each answer of a member that lags; see lag.go.
+	lagSeen concurrent.Signal
 	// A member without an entry is reachable.
 	mu struct {
 		sync.Mutex
@@ -79,10 +81,15 @@ type memberHealth struct {
 	nextProbe time.Time
 	backoff   time.Duration
 	rtt       minRTT
+	// usualRTT is like rtt, but takes minutes to rise. lastPrompt is the time of the last answer that was not late for it.
+	usualRTT   recentMinimum
+	lastPrompt time.Time
+	// mayLag means that an answer was late, and that no probe has ended since.
+	mayLag bool
 }
 
 func newFailureDetector(now func() time.Time, probes bool) *failureDetector {
-	h := &failureDetector{now: now, probes: probes, wake: concurrent.NewSignal()}
+	h := &failureDetector{now: now, probes: probes, wake: concurrent.NewSignal(), lagSeen: concurrent.NewSignal()}
 	h.mu.members = make(map[string]memberHealth)
 	return h
 }
@@ -132,7 +139,7 @@ func (h *failureDetector) update(id string, f func(*memberHealth)) {
 // because only a probe can tell one slow request from an unresponsive member. After a slow probe,
 // further ones follow until it is clear whether the round trip has risen.
 func (v memberHealth) needsProbe() bool {
-	return v.down || v.suspect || v.strikes > 0 || v.rtt.slow.probes > 0
+	return v.down || v.suspect || v.strikes > 0 || v.rtt.slow.probes > 0 || v.mayLag
 }
 
 // markResponsive ends any suspicion of the member, unless its disk hangs.
@@ -160,6 +167,17 @@ func (h *failureDetector) recordRTT(id string, d time.Duration) {
 	v := h.mu.members[id]
 	v.rtt.add(now, d)
 	v.lastRoundTrip = now
+	if d > 0 {
+		v.usualRTT.record(now, d, usualRTTWindow)
+	}
+	if !v.isLate(d) {
+		v.lastPrompt = now
+	} else if v.checkForLag(now, d) {
+		h.wake.Notify()
+	}
+	if v.lags(now) {
+		h.lagSeen.Notify()
+	}
 	h.mu.members[id] = v
 }
 
@@ -169,6 +187,12 @@ func (h *failureDetector) recordProbeRTT(id string, d time.Duration) {
 	h.update(id, func(v *memberHealth) {
 		v.rtt.addProbe(now, d)
 		v.lastRoundTrip = now
+		if v.rtt.slow.probes == 1 {
+			v.backoff = 0 // the next probes show whether the member lags
+		}
+		if v.lags(now) {
+			h.lagSeen.Notify()
+		}
 	})
 }
 
@@ -210,6 +234,7 @@ func (h *failureDetector) recordResponse(id string) {
 func (h *failureDetector) recordOverdue(id string) {
 	now := h.now()
 	h.update(id, func(v *memberHealth) {
+		v.checkForLag(now, lagMargin)
 		if now.Sub(v.lastResponse) < minSilence+v.rtt.shortest() {
 			return
 		}
@@ -301,7 +326,7 @@ func (h *failureDetector) takeDueProbes() (due []string, wait time.Duration) {
 func (h *failureDetector) recordProbe(id string, err error) {
 	now := h.now()
 	h.update(id, func(v *memberHealth) {
-		v.probing = false
+		v.probing, v.mayLag = false, false
 		v.diskHung = errors.Is(err, ErrDiskHung)
 		v.failed = isDefinite(err) && !v.diskHung
 		if v.diskHung {

@@ -19,16 +19,32 @@ const (
 // A fast answer lowers it at once. Slow answers raise it after two windows, because a request may be slow
 // by nature, as a long merge is. A probe is never slow by nature, so slow probes raise it within seconds.
 type minRTT struct {
+	recentMinimum
+	slow slowRun
+}
+
+// recentMinimum is the shortest response time of the current and the previous window.
+type recentMinimum struct {
 	// The minimum of each window, or 0 if it has no samples.
 	current, previous time.Duration
 	windowStart       time.Time
-	slow              slowRun
 }
+
+func (w *recentMinimum) record(now time.Time, took, window time.Duration) {
+	if now.Sub(w.windowStart) >= window {
+		w.previous, w.current, w.windowStart = w.current, 0, now
+	}
+	w.current = minNonzero(w.current, took)
+}
+
+func (w recentMinimum) shortest() time.Duration { return minNonzero(w.current, w.previous) }
 
 // slowRun is a run of slow answers that began with a probe. The zero value means that there is none.
 type slowRun struct {
-	probes   int
-	since    time.Time
+	probes int
+	since  time.Time
+	// length is the time from the answer to the first probe until that to the latest.
+	length   time.Duration
 	shortest time.Duration
 }
 
@@ -37,10 +53,7 @@ func (w *minRTT) add(now time.Time, took time.Duration) {
 	if took <= 0 {
 		return // the clock was stepped
 	}
-	if now.Sub(w.windowStart) >= rttWindow {
-		w.previous, w.current, w.windowStart = w.current, 0, now
-	}
-	w.current = minNonzero(w.current, took)
+	w.record(now, took, rttWindow)
 	if w.isSlow(took) {
 		w.slow.shortest = min(w.slow.shortest, took)
 	} else {
@@ -58,14 +71,18 @@ func (w *minRTT) addProbe(now time.Time, took time.Duration) {
 		w.slow = slowRun{since: now, shortest: took}
 	}
 	w.slow.probes++
-	if w.slow.probes >= slowProbes && now.Sub(w.slow.since) >= slowPeriod {
-		*w = minRTT{current: w.slow.shortest, windowStart: now}
+	w.slow.length = now.Sub(w.slow.since)
+	if w.slow.probes >= slowProbes && w.slow.length >= slowPeriod {
+		w.raise(now, w.slow.shortest)
 	}
 }
 
-func (w minRTT) isSlow(took time.Duration) bool { return took > w.shortest()+slowMargin }
+// raise forgets the earlier response times.
+func (w *minRTT) raise(now time.Time, rtt time.Duration) {
+	*w = minRTT{recentMinimum: recentMinimum{current: rtt, windowStart: now}}
+}
 
-func (w minRTT) shortest() time.Duration { return minNonzero(w.current, w.previous) }
+func (w minRTT) isSlow(took time.Duration) bool { return took > w.shortest()+slowMargin }
 
 func minNonzero(a, b time.Duration) time.Duration {
 	if a == 0 || b == 0 {

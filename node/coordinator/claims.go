@@ -141,7 +141,11 @@ func (w *write) claim() error {
 
 // requestClaim asks the forwarding node for permission to apply a write.
 func (c *Coordinator) requestClaim(ctx context.Context, id forwardID) error {
-	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
+	timeout := claimTimeout
+	if id.from == c.aside() {
+		timeout += c.settings.Members.Distance(id.from) // it has no queues, however slow it is
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if _, err := c.settings.Transport.Call(ctx, id.from, &wire.Claim{ID: id.claimID}); err != nil {
 		return &problem.Error{Code: problem.NotReady, Detail: "failed to claim the write from the node that forwarded it", Retryable: true, Err: err}

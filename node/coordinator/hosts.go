@@ -8,8 +8,11 @@ import (
 )
 
 // queueHosts returns the reachable nodes that come before this one among nodes, and so should run
-// the key's queue in its place.
+// the key's queue in its place. If this node is aside, write.coordinate turns to those after it.
 func (c *Coordinator) queueHosts(nodes []string) (hosts []string) {
+	if aside := c.aside(); aside != c.settings.Self {
+		nodes = withLast(nodes, aside)
+	}
 	for _, node := range nodes {
 		if node == c.settings.Self {
 			break
@@ -23,7 +26,7 @@ func (c *Coordinator) queueHosts(nodes []string) (hosts []string) {
 
 // queueHost returns the one of nodes that should run the key's queue, or else this node.
 func (c *Coordinator) queueHost(nodes []string) string {
-	if hosts := c.queueHosts(nodes); len(hosts) > 0 {
+	if hosts := c.queueHosts(withLast(nodes, c.aside())); len(hosts) > 0 {
 		return hosts[0]
 	}
 	return c.settings.Self

@@ -109,6 +109,8 @@ func (b batchWriter) hostRuns(runs []*keyRun) {
 	// The reply must arrive in time even if one key uses all of its own.
 	b, cancel := b.step(available*3/4, writes)
 	defer cancel()
+	runs, leave := b.enterRuns(runs)
+	defer leave()
 	if b.c.checkDisk() == nil {
 		var direct []*batchWrite
 		for _, r := range runs {

@@ -3,11 +3,13 @@ package metrics
 // availability exports the metrics that must be current even while the disk hangs. It never waits for the disk.
 func (c collector) availability(m sink) {
 	isSlow := c.Store.Slow() != nil
+	aside := c.Aside()
 	m.gauge("ready", "1 if /readyz answers 200.", boolValue(c.Readiness() == nil))
 	for _, mem := range c.Members.View().Members {
 		isHung := c.Members.DiskHung(mem.ID) || (mem.ID == c.Self && isSlow)
 		m.gauge("member_reachable", "1 if the member has answered this node and is still reachable.", boolValue(isHung || c.Members.Responding(mem.ID)), "member", mem.ID)
 		m.gauge("member_disk_hung", "1 while the member answers, but its disk hangs or needs more than a second for one operation. Requests then avoid it.", boolValue(isHung), "member", mem.ID)
+		m.gauge("member_slow", "1 while the member has handed over its queues, because it answers most members much more slowly than it did.", boolValue(mem.ID == aside), "member", mem.ID)
 	}
 }
 

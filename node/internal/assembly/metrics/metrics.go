@@ -48,6 +48,8 @@ type Sources struct {
 	ClockOffsets func() map[string]time.Duration
 	// DroppedLogLines returns the number of lines that the log has lost.
 	DroppedLogLines func() uint64
+	// Aside returns the member that has handed over its queues because it is slow, or "".
+	Aside func() string
 	// Started reports whether startup has finished.
 	Started func() bool
 	// Readiness returns the error that /readyz reports, or nil.

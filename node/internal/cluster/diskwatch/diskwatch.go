@@ -160,7 +160,7 @@ func (m *Monitor) BecomesSlow() <-chan struct{} { return m.Disk.BecomesSlow() }
 // Admit returns an error if the node must refuse a request of another node.
 func (m *Monitor) Admit(request wire.Message) error {
 	switch request := request.(type) {
-	case *wire.Health, *wire.Claim, *wire.Clock, *wire.TrustedTime, *wire.FenceGet:
+	case *wire.Health, *wire.Claim, *wire.Clock, *wire.TrustedTime, *wire.FenceGet, *wire.QueueNotice:
 		return nil // these need no disk
 	case *wire.Write, *wire.Change, *wire.Mint, *wire.Runs:
 		// The coordinator calls Hung, once it knows that the request is no duplicate of one that it has claimed.

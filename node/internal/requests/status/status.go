@@ -22,7 +22,7 @@ import (
 	"dynamo/node/store"
 )
 
-// Reporter implements api.Cluster. All exported fields but UnreachableReason are required.
+// Reporter implements api.Cluster. All exported fields but Aside and UnreachableReason are required.
 type Reporter struct {
 	Self      string
 	File      *config.Cluster
@@ -33,6 +33,8 @@ type Reporter struct {
 	Horizon   Horizon
 	Transport peer.Transport
 	Clock     *clock.Clock
+	// Aside, if set, returns the member that has handed over its queues because it is slow, or "".
+	Aside func() string
 	// UnreachableReason explains why other machines cannot reach this node.
 	UnreachableReason string
 

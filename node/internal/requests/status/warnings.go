@@ -30,6 +30,7 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 	if why := s.stallReason(); why != "" {
 		out = append(out, health.StallWarning(s.Self, why))
 	}
+	out = append(out, s.slowNodeWarnings()...)
 	out = append(out, s.lastDamage.Get(s.isDiskSlow(), func() []string { return s.damageWarnings(v) })...)
 	out = append(out, unfilledWarnings(v)...)
 	out = append(out, s.resolverWarnings(v)...)
@@ -65,6 +66,16 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 		}
 	}
 	return out
+}
+
+func (s *Reporter) slowNodeWarnings() []string {
+	if s.Aside == nil {
+		return nil
+	}
+	if id := s.Aside(); id != "" {
+		return []string{"node " + id + " is slow, and has handed over its queues to the other members: check its network and CPU"}
+	}
+	return nil
 }
 
 // backlogWarnings names the members that are down, and that keep this node's replicas from counting.
