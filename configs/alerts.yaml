@@ -62,6 +62,14 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.member }} hangs, so the other nodes treat it as down"
           runbook: docs/troubleshooting.md#disk-too-slow
+      # After two to four minutes the members take the delay for the node's distance, and the alert ends.
+      - alert: DynamoNodeSlow
+        expr: max without (instance, pod) (dynamo_member_slow) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} answers slowly, so the other nodes run its queues"
+          runbook: docs/troubleshooting.md#slow-node
       - alert: DynamoDiskStalled
         expr: dynamo_store_stalled == 1
         for: 5m

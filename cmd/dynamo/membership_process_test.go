@@ -123,7 +123,7 @@ func TestJoinLeaveAndReplace(t *testing.T) {
 	p.checkKeys("n4", keys)
 	p.run("n4", "cluster", "leave", "n1", "--yes", "--wait")
 	keys = append(keys, stop()...)
-	t.Logf("%d keys written", len(keys))
+	t.Logf("%d keys written; a node has stepped aside as slow %d times", len(keys), p.HandOvers())
 	if out := p.run("n3", "cluster", "status"); !strings.Contains(out, "removed") {
 		t.Errorf("unexpected command output:\n%s", out)
 	}

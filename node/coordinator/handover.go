@@ -13,7 +13,6 @@ package coordinator
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -49,6 +48,8 @@ func (c *Coordinator) aside() string {
 	return c.settings.Handover.Aside()
 }
 
+func (c *Coordinator) isAside() bool { return c.aside() == c.settings.Self }
+
 // withLast returns nodes with one of them moved to the end. It does not change nodes.
 func withLast(nodes []string, last string) []string {
 	i := slices.Index(nodes, last)
@@ -66,8 +67,11 @@ func (w *write) coordinate() (outcome, error) {
 	}
 	sender := w.unclaimed.from
 	mayRefuse := sender != "" && !h.HasInformed(sender)
-	if mayRefuse && h.Aside() == w.c.settings.Self && len(w.successors()) > 0 {
+	if mayRefuse && w.c.isAside() && len(w.successors()) > 0 {
 		return outcome{}, handedOver()
+	}
+	if sender != "" && w.isOfferOf(sender) && w.mustStayOnSlowNode(w.c.settings.Members.Distance(sender)) {
+		return outcome{}, offerDeclined()
 	}
 	// The claim comes first, or a node that begins to drain would have to wait for it too.
 	if w.kind.alwaysQueued() {
@@ -117,62 +121,75 @@ func (c *Coordinator) enterQueues(ctx context.Context, roundTrip time.Duration) 
 	return c.settings.Handover.Enter(ctx)
 }
 
-// successors returns the reachable nodes that run the key's queue when this one does not, in their order.
-func (w *write) successors() []string {
-	nodes := w.p.Primaries()
+// hostOrder returns the nodes that may run the write's queue, in the order in which they do.
+func (w *write) hostOrder() []string {
 	if w.hintFor != "" {
-		nodes = w.p.Fallbacks()
+		return w.p.Fallbacks()
 	}
+	return w.p.Primaries()
+}
+
+// successors returns the reachable nodes that run the key's queue when this one does not.
+func (w *write) successors() []string {
+	nodes := w.hostOrder()
 	return w.c.peers.Reachable(nodes[slices.Index(nodes, w.c.settings.Self)+1:])
+}
+
+// isOfferOf reports whether a node has forwarded the write only because it is aside.
+func (w *write) isOfferOf(sender string) bool {
+	nodes := w.hostOrder()
+	return sender == w.c.aside() && slices.Contains(nodes[:slices.Index(nodes, w.c.settings.Self)+1], sender)
+}
+
+// mustStayOnSlowNode reports whether the write would miss its deadline on any other node. If its quorum needs the slow
+// node, each of its steps there takes a slow round trip too.
+func (w *write) mustStayOnSlowNode(roundTrip time.Duration) bool {
+	c, p := w.c, &w.p
+	isNeeded := len(c.peers.Reachable(p.Primaries())) <= max(p.R, p.W, p.majority())
+	return isNeeded && time.Until(c.peers.Deadline(w.ctx)) < (offerRoundTrips+ownRoundTrips)*roundTrip+deadlineMargin
+}
+
+// offerDeclined is the answer to an offer if mustStayOnSlowNode is true. The slow node is the last to learn that another
+// has failed. MaybeStored keeps it from asking that node next.
+func offerDeclined() error {
+	return &problem.Error{Code: problem.QuorumUnmet, Detail: "the quorum needs a node that is slow", Retryable: true, MaybeStored: true}
 }
 
 // offerToSuccessors forwards the write. If isTaken is false, no other node has stored it, and none still can.
 func (w *write) offerToSuccessors() (out outcome, isTaken bool, err error) {
 	c, p, nodes := w.c, &w.p, w.successors()
 	roundTrip := c.peers.LongestRoundTrip(nodes...)
-	timeLeft := time.Until(c.peers.Deadline(w.ctx))
-
-	// If the quorum needs this node, each step of the other one takes a slow round trip too.
-	isNeeded := len(c.peers.Reachable(p.Primaries())) <= max(p.R, p.W, p.majority())
-	if isNeeded && timeLeft < (offerRoundTrips+ownRoundTrips)*roundTrip+deadlineMargin {
+	if w.mustStayOnSlowNode(roundTrip) {
 		return outcome{}, false, nil
 	}
 	// A write that needs no other primary must succeed even if this node has just been cut off. Its read then takes
 	// a hedge delay to find that out.
-	patience := timeLeft
+	patience := time.Until(c.peers.Deadline(w.ctx))
 	mayUseFallbacks := p.Sloppy && len(p.Fallbacks()) > 0 && !needsVote(p, w.kind)
 	if p.W == 1 || mayUseFallbacks {
-		patience = max(timeLeft-c.peers.HedgeDelay(nodes...), roundTrip+calls.BaseHedgeDelay)
+		patience = max(patience-c.peers.HedgeDelay(nodes...), roundTrip+calls.BaseHedgeDelay)
 	}
 
 	claimID := c.claims.begin()
 	defer c.claims.end(claimID)
-	offer := *w
-	ctx, cancel := context.WithCancelCause(w.ctx)
-	defer cancel(nil)
-	offer.ctx = ctx
-	gaveUp := make(chan struct{})
+	ctx, cancel := context.WithCancel(w.ctx)
+	defer cancel()
+	checked := make(chan struct{})
 	timer := time.AfterFunc(patience, func() {
-		defer close(gaveUp)
+		defer close(checked)
 		if c.claims.denyIfUnclaimed(claimID, nodes) {
-			cancel(errUnclaimed)
+			cancel()
 		}
 	})
+	offer := *w
+	offer.ctx = ctx
 	out, err = offer.forward(nodes, claimID, true)
 	if !timer.Stop() {
-		<-gaveUp // the claim must stay open until then
+		<-checked // the claim must stay open until then
 	}
-	_, noneAccepted := errors.AsType[*forwardError](err)
-	if !noneAccepted && !errors.Is(context.Cause(ctx), errUnclaimed) {
-		return out, true, err
-	}
-	if !c.claims.take(claimID, c.settings.Self) {
-		return outcome{}, true, coordinatorLost()
-	}
-	return outcome{}, false, nil
+	isTaken = err == nil || !c.claims.take(claimID, c.settings.Self)
+	return out, isTaken, err
 }
-
-var errUnclaimed = errors.New("no node has claimed the write in time")
 
 // enterRuns returns the runs that this node should store, and a function to call afterwards. The batch leaves the
 // others to Write.

@@ -10,8 +10,8 @@ import (
 // queueHosts returns the reachable nodes that come before this one among nodes, and so should run
 // the key's queue in its place. If this node is aside, write.coordinate turns to those after it.
 func (c *Coordinator) queueHosts(nodes []string) (hosts []string) {
-	if aside := c.aside(); aside != c.settings.Self {
-		nodes = withLast(nodes, aside)
+	if !c.isAside() {
+		nodes = withLast(nodes, c.aside())
 	}
 	for _, node := range nodes {
 		if node == c.settings.Self {

@@ -87,6 +87,11 @@ func TestDistances(t *testing.T) {
 			if d == all[0] {
 				m.measureTransfers(spare)
 			}
+			t.Logf("a node has stepped aside as slow %d times", c.HandOvers())
+			// The short run shares its machine with other tests, which may starve one node.
+			if !short && c.HandOvers() > 0 {
+				t.Error("a distant node must not count as slow")
+			}
 		})
 	}
 }

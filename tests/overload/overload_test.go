@@ -48,7 +48,8 @@ func TestOverload(t *testing.T) {
 	if *spikeFlag <= 0 {
 		t.Skip("run with make bench-overload")
 	}
-	c := startCluster(t).Client()
+	cluster := startCluster(t)
+	c := cluster.Client()
 	createDocuments(t, c)
 	capacity := measureCapacity(t, c)
 	spike := period{beforeSpike, beforeSpike + *spikeFlag}
@@ -66,6 +67,11 @@ func TestOverload(t *testing.T) {
 		fmt.Printf("From %v after the spike, at least 90 %% of the new calls in every second succeeded in time.\n", took)
 	} else {
 		fmt.Printf("The cluster had not recovered %v after the spike.\n", afterSpike)
+	}
+	handOvers := cluster.HandOvers()
+	fmt.Printf("A node has stepped aside as slow %d times.\n", handOvers)
+	if handOvers > 0 {
+		t.Error("no node should step aside, because all have the same load")
 	}
 }
 

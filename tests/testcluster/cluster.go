@@ -223,6 +223,16 @@ func (c *Cluster) client(endpoints ...string) (_ *client.Client, err error) {
 	return c.mu.clients[key], err
 }
 
+// HandOvers returns how often a node has stepped aside as slow, according to the logs.
+func (c *Cluster) HandOvers() (count int) {
+	for _, n := range c.Nodes {
+		if n.Process != nil {
+			count += strings.Count(n.Output(), "this node is slow, and hands over its queues")
+		}
+	}
+	return count
+}
+
 // Close kills all nodes and reports unexpected exits. It runs when the test ends, and may be
 // called earlier.
 func (c *Cluster) Close() {

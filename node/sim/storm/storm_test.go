@@ -48,7 +48,7 @@ func TestStorm(t *testing.T) {
 			kinds = append(kinds, plan.Kind(k))
 		}
 	}
-	idle, runs, coverage := 0, 0, variable.Coverage{}
+	idle, runs, handOvers, coverage := 0, 0, 0, variable.Coverage{}
 	for seed := *first; seed < *first+count; seed++ {
 		p := plan.DrawOf(seed, 0, *length, kinds)
 		if (*busy && !drawsOrders(p)) || (*conditional && drawConditions(p) == "") || (*aged && !p.Aged()) || (*variables && !drawsVariables(p)) {
@@ -60,6 +60,7 @@ func TestStorm(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := checkPlan(t, p)
 			runs++
+			handOvers += r.HandOvers
 			coverage.Add(r.Coverage)
 			if r.Acked == 0 || r.Verified == 0 {
 				t.Log("nothing was acknowledged: the run tests nothing")
@@ -71,7 +72,10 @@ func TestStorm(t *testing.T) {
 		t.Errorf("%d of %d runs test nothing", idle, count)
 	}
 	if testing.Verbose() {
-		t.Logf("writes by fault:\n%v", coverage)
+		t.Logf("%d hand-overs of slow nodes; writes by fault:\n%v", handOvers, coverage)
+	}
+	if handOvers == 0 && runs >= CoverageSeeds && len(kinds) == 0 {
+		t.Errorf("no slow node has stepped aside in %d runs", runs)
 	}
 	if err := coverage.Check(); err != nil && runs >= CoverageSeeds {
 		t.Error(err)

@@ -42,6 +42,19 @@ tests:
       - {expr: *byMember, eval_time: 9m, exp_samples: *diskHung}
       - {expr: *byMember, eval_time: 12m, exp_samples: []}
 
+  - name: b is slow for one scrape, and later for three minutes
+    interval: 1m
+    input_series:
+      - *up
+      - {series: 'dynamo_member_slow{job="dynamo",namespace="shop",instance="a",pod="a",member="b"}', values: 0 1 0 0 0 1 1 1 0+0x9}
+      - {series: 'dynamo_member_slow{job="dynamo",namespace="shop",instance="b",pod="b",member="b"}', values: 0 1 0 0 0 1 1 1 0+0x9}
+    promql_expr_test:
+      - {expr: *byMember, eval_time: 2m, exp_samples: []}
+      - expr: *byMember
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="DynamoNodeSlow",member="b",severity="warning"}', value: 1}]
+      - {expr: *byMember, eval_time: 9m, exp_samples: []}
+
   - name: one keyspace is over its quota on two nodes
     interval: 1m
     input_series:

@@ -18,7 +18,7 @@ import (
 
 const (
 	// complaintEffect is how long after it was sent a complaint may keep a node aside, including the way there.
-	complaintEffect = callTimeout/2 + complaintLife + interval
+	complaintEffect = callTimeout + complaintLife + interval
 	// surveyPause is the time between a survey that has found the others late too, and the next one.
 	surveyPause = time.Second
 )

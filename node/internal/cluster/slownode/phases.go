@@ -102,7 +102,10 @@ func (m *Monitor) stepAside(ctx context.Context, complaints map[string]complaint
 	m.begin(aside)
 	var notices sync.WaitGroup
 	var hasOlderMember atomic.Bool
-	for isMajority := true; isMajority && !hasOlderMember.Load(); _, isMajority = m.currentComplaints() {
+	for !hasOlderMember.Load() {
+		if _, isMajority := m.currentComplaints(); !isMajority {
+			break
+		}
 		m.sendNotices(ctx, &notices, &hasOlderMember)
 		if !jobs.Pause(ctx, interval) {
 			break
