@@ -55,7 +55,7 @@ func TestConcurrentUpdatesAllCount(t *testing.T) {
 				var runs atomic.Int64
 				change := func(v client.Value) ([]byte, error) {
 					runs.Add(1)
-					time.Sleep(time.Millisecond)
+					q.Wait(time.Millisecond)
 					return increment(v)
 				}
 				var writers sync.WaitGroup
@@ -112,7 +112,8 @@ func TestWhichUpdatesTakeTurns(t *testing.T) {
 		} {
 			key, runs := strconv.Itoa(i), 0
 			r, err := q.via("n1").UpdateWithOptions(q.t.Context(), tc.keyspace, key, func(v client.Value) ([]byte, error) {
-				if runs++; runs == 1 {
+				runs++
+				if runs == 1 {
 					q.MustDo(q.via("n2").Put(q.t.Context(), tc.keyspace, key, []byte("5"), client.CallOptions{W: "all"}))
 				}
 				return increment(v)
@@ -128,7 +129,7 @@ func TestUpdateThatAlwaysLosesIsMarked(t *testing.T) {
 	withQuotas(t, 3, func(q quotas) {
 		q.addKeyspace("lww", `{"conflict":"lww"}`)
 		change := func(client.Value) ([]byte, error) {
-			time.Sleep(20 * time.Millisecond)
+			q.Wait(20 * time.Millisecond)
 			return []byte("1"), errorOf(q.via("n2").Put(q.t.Context(), "lww", "k", []byte("5"), client.CallOptions{}))
 		}
 		short, cancel := context.WithTimeout(q.t.Context(), time.Second)
