@@ -35,17 +35,21 @@ type proxy struct {
 	passesTLS bool
 }
 
-// TestProxies runs the settings that the manual prints for each proxy, and uses the cluster through it.
-func TestProxies(t *testing.T) {
+func printedProxies() []proxy {
 	haproxy := []string{"haproxy", "-db", "-f", "proxy.conf"}
 	asPrinted := func(_, settings, _ string) string { return settings }
-	proxies := []proxy{
+	return []proxy{
 		{heading: "nginx", command: nginxCommand(), mainFile: nginxFile},
 		{heading: "Caddy", command: []string{"caddy", "run", "--adapter", "caddyfile", "--config", "proxy.conf"}, mainFile: caddyFile},
 		{heading: "HAProxy", command: haproxy, mainFile: asPrinted},
 		{heading: "HAProxy with TLS passed through", command: haproxy, mainFile: asPrinted, passesTLS: true},
 		{heading: "Apache", command: []string{"apache2", "-DNO_DETACH", "-d", ".", "-f", "proxy.conf"}, mainFile: apacheFile},
 	}
+}
+
+// TestProxies runs the settings that the manual prints for each proxy, and uses the cluster through it.
+func TestProxies(t *testing.T) {
+	proxies := printedProxies()
 	page, err := os.ReadFile(proxiesPage)
 	assert.OK(t, err)
 	if printed := len(codeBlock.FindAll(page, -1)); printed != len(proxies) {
