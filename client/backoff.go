@@ -152,6 +152,8 @@ type Backoff struct {
 	hasToken bool
 	// passStart is when the current pass has started.
 	passStart time.Time
+	// hasPaused is true after the first pass.
+	hasPaused bool
 }
 
 // Backoff returns a Backoff that ends Options.RetryTimeout after its first Wait.
@@ -170,6 +172,17 @@ func (c *Client) startBackoff(ctx context.Context) *Backoff {
 }
 
 func (b *Backoff) start() { b.deadline = time.Now().Add(b.timeout) }
+
+// startPassAfterWait records that a pass has got its slot. The excused part of its wait is not retry time. b may be nil.
+func (b *Backoff) startPassAfterWait(now time.Time, excused time.Duration) {
+	if b == nil {
+		return
+	}
+	b.passStart = now
+	if !b.deadline.IsZero() {
+		b.deadline = b.deadline.Add(excused)
+	}
+}
 
 // failed records a failure that another attempt may cure.
 func (b *Backoff) failed(err error) {
@@ -215,7 +228,7 @@ func (b *Backoff) wait(ctx context.Context, leavesTime bool) bool {
 	}
 	retryAfter, isOverloaded := b.pauses.retryAfter, b.pauses.isOverloaded
 	pause := b.pauses.next()
-	b.hasToken = false
+	b.hasToken, b.hasPaused = false, true
 	for {
 		remaining := time.Until(deadline)
 		if remaining <= retryAfter || !sleep(ctx, min(pause, remaining)) {

@@ -1,0 +1,68 @@
+package client
+
+// This file decides how many requests a client has in progress. It does no I/O and reads no clock. The TypeScript
+// client has the same model.
+//
+// No fixed number fits. Near nodes are fully used by a few requests, and thousands only wait there until they time
+// out. Nodes that are 200 ms away need a thousand requests for 5,000 calls a second. The two differ in what further
+// requests do to the latency: it grows if they wait for each other, and stays if they are under way. So the limit
+// rises until the latency is twice that at the lowest limit.
+
+import "time"
+
+const (
+	// limitStep is the change of the limit with one response. So it changes by half within one round trip.
+	limitStep = 0.5
+	// coldStallTime allows for the handshakes before the first response.
+	coldStallTime = time.Second
+)
+
+// concurrency is the limit for the requests in progress.
+type concurrency struct {
+	limit, lowest, highest float64
+	// maxLatency keeps requests away from their timeouts if the latency is high even at the lowest limit.
+	maxLatency time.Duration
+	// recent is the latency of all requests, and unloaded that of those which have started within the lowest limit.
+	recent, unloaded averageLatency
+}
+
+type averageLatency struct {
+	value   time.Duration
+	samples int
+}
+
+func (a *averageLatency) add(took time.Duration, maxSamples int) {
+	a.samples = min(a.samples+1, maxSamples)
+	a.value += (took - a.value) / time.Duration(a.samples)
+}
+
+// served records a response. load is the number of requests that were in progress after this one had started.
+func (c *concurrency) served(load int, took time.Duration) {
+	// An average covers one response for each slot, because requests can differ widely, for example in the
+	// distance to their replicas.
+	c.recent.add(took, int(c.limit))
+	if float64(load) <= c.lowest {
+		c.unloaded.add(took, int(c.lowest))
+	} else if c.recent.value < c.unloaded.value {
+		c.unloaded.add(c.recent.value, int(c.lowest)) // the first requests were slow for another reason, such as handshakes
+	}
+	switch {
+	case c.recent.value > min(2*c.unloaded.value, c.maxLatency):
+		c.lower()
+	case c.limit < float64(2*load): // the response says nothing about a much higher load
+		c.raise(limitStep)
+	}
+}
+
+func (c *concurrency) lower() { c.limit = max(c.limit-limitStep, c.lowest) }
+
+func (c *concurrency) raise(requests float64) { c.limit = min(c.limit+requests, c.highest) }
+
+// stallTime returns the time without any response after which the requests in progress count as stuck. By then, a
+// silent endpoint is overdue, and further requests go to another.
+func (c *concurrency) stallTime() time.Duration {
+	if c.recent.samples == 0 {
+		return coldStallTime
+	}
+	return max(overdueFactor*c.recent.value, minOverdue)
+}
