@@ -1,7 +1,7 @@
 // The model of an endpoint's health. client/health.go explains it, and client/testdata/health.txt tests it.
 
-const OVERDUE_FACTOR = 4;
-const MIN_OVERDUE_MS = 25;
+export const OVERDUE_FACTOR = 4;
+export const MIN_OVERDUE_MS = 25;
 const COPY_FACTOR = 8;
 const MIN_COPY_DELAY_MS = 100;
 const ASSUMED_LATENCY_MS = 25;

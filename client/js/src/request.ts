@@ -31,14 +31,17 @@ export interface Request {
   /** The time, as of `Date.now()`, of the first attempt that may have been stored. */
   firstAttempt?: number;
   batch?: BatchTraits;
+  /** Is called with each wait in the client's queue that has moved the deadline. */
+  onWait?(ms: number): void;
 }
 
 /** The optional parts of a batch or an administrative request. */
-export interface Call extends Pick<Request, 'readOnly' | 'signal' | 'deadline' | 'firstAttempt' | 'batch'> {
+export interface Call extends Pick<Request, 'readOnly' | 'signal' | 'deadline' | 'firstAttempt' | 'batch' | 'onWait'> {
   headers?: Record<string, string | undefined>;
   body?: Body;
 }
 
 export const isWrite = ({ method, readOnly }: Request): boolean => method !== 'GET' && !readOnly;
 export const isConditional = ({ headers }: Request): boolean => headers.has('if-match') || headers.has('if-none-match');
+export const isLongPoll = ({ target }: Request): boolean => /[?&]wait=/.test(target);
 export const keyspaceOf = ({ target }: Request): string => target.split('/')[3] ?? '';

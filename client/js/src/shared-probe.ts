@@ -7,7 +7,7 @@ const TAKEOVER_MS = 1000;
 /** The pause after an aborted probe. Without it, calls that end in turn would each start one. */
 const RESTART_MS = 25;
 /** In Cloudflare Workers, one request must not settle the promise of another, so calls poll for the result. */
-const MUST_POLL = globalThis.navigator?.userAgent === 'Cloudflare-Workers';
+export const IS_WORKERD = globalThis.navigator?.userAgent === 'Cloudflare-Workers';
 const POLL_MS = 10;
 
 /** Lets concurrent calls use one probe. It belongs to the call that has started it, and is aborted with that. */
@@ -45,7 +45,7 @@ export class SharedProbe {
   }
 
   async #wait(ms: number, signal: AbortSignal): Promise<void> {
-    if (MUST_POLL) return sleep(POLL_MS);
+    if (IS_WORKERD) return sleep(POLL_MS);
     const scope = new Scope(signal);
     await new Promise<void>((wake) => {
       this.#waiting.add(wake);

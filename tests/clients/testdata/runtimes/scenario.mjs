@@ -20,6 +20,13 @@ async function writeBurst(key) {
   await Promise.all([aborted, ...writes]);
 }
 
+/** Makes more calls than the client sends at once. The caller leaves while some of a second burst still wait. */
+async function readBurst(key) {
+  const read = () => client.get('default', key);
+  await Promise.all(Array.from({ length: 200 }, read));
+  await Promise.race(Array.from({ length: 200 }, () => read().catch(() => {})));
+}
+
 /** Copies the metadata of default/source to a new cart, changes the cart, and returns what it read. */
 export async function runScenario(key) {
   await writeBurst(`${key}-burst`);
@@ -36,8 +43,10 @@ export async function runScenario(key) {
   await client.apply('carts', key, { add: { apples: 4 } });
   const [line] = await client.batch('carts', [{ op: 'get', key }]);
   const values = [await client.get('carts', key), line.value, await firstChange(key)];
+  const { deleted } = await client.get('default', key);
+  await readBurst(key);
   return {
-    deleted: (await client.get('default', key)).deleted,
+    deleted,
     apples: values.map((value) => value.json().items.apples),
     meta,
   };
