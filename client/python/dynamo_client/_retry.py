@@ -113,6 +113,11 @@ class Retries:
         """Records the start of a pass. A wait for a connection before it is no sign of slow replicas."""
         self._pass_start = self._now()
 
+    def waited(self, seconds: float) -> None:
+        """Records a wait for a connection in which other calls were served. It is no retry time."""
+        self.deadline += seconds
+        self.start_pass()
+
     def failed(self, error: DynamoError) -> None:
         """Records a failure that another attempt may cure."""
         self._backoff.failed(error)
