@@ -17,9 +17,28 @@ func TestMerge3Export(t *testing.T) {
 		merge3 + "export default merge3": true,
 		merge3 + mergeGreatest:           false,
 		merge3 + "export default v => greatest(v)": false,
+
+		"export default function merge3(base, older, newer) { return newer }":      true,
+		"export default function merge3(base = {}, older, newer) { return newer }": true,
+		"const merge3 = (base, older, newer) => newer; export default merge3":      true,
+		"export default function merge3(values, about) { return values[0] }":       false,
+		"export default (values, about, depth) => values[0]":                       false,
 	} {
 		if got := mustLoad(t, r, script).IsMerge3(); got != want {
 			t.Errorf("%s: IsMerge3() = %t", script, got)
+		}
+	}
+}
+
+func TestUnnamedThreeWayDefaultGetsAdvice(t *testing.T) {
+	r := newRuntime(t)
+	for _, script := range []string{
+		"export default (base, older, newer) => newer",
+		"export default function (base = {}, older, newer) { return { n: older.n + newer.n } }",
+	} {
+		_, err := merge(t, mustLoad(t, r, script), "application/json", "", `{"n":1}`, `{"n":2}`)
+		if err == nil || !strings.Contains(err.Error(), "unless it is named merge3") {
+			t.Errorf("%s: got %v", script, err)
 		}
 	}
 }

@@ -23,6 +23,56 @@ func isPreserved(number string) bool {
 	return exact.Cmp(printed) == 0
 }
 
+// isDouble reports whether a script must accept a number.
+func isDouble(number string) bool {
+	f, err := strconv.ParseFloat(number, 64)
+	if err != nil || f == 0 {
+		return isPreserved(number)
+	}
+	exact, _ := new(big.Rat).SetString(number)
+	mantissa, _, isScientific := strings.Cut(strings.ToLower(number), "e")
+	digits := len(strings.Trim(strings.NewReplacer("-", "", ".", "").Replace(mantissa), "0"))
+	rounded, _ := new(big.Rat).SetString(strconv.FormatFloat(f, 'e', digits-1, 64))
+	// If f is halfway between two decimals, strconv prints the even one, and other writers the larger one.
+	opposite := new(big.Rat).Sub(new(big.Rat).Mul(new(big.Rat).SetFloat64(f), big.NewRat(2, 1)), rounded)
+	isRounding := exact.Cmp(rounded) == 0 || exact.Cmp(opposite) == 0
+	if exact.IsInt() {
+		return isPreserved(number) || (isScientific && isRounding)
+	}
+	hasFractions := math.Abs(f) > 1e-270 && math.Abs(f) < 1<<52
+	return isPreserved(number) || isRounding || (digits <= 17 && hasFractions)
+}
+
+func TestPrintsOfDoubles(t *testing.T) {
+	m := mustLoad(t, newRuntime(t), "export const merge = values => values[0]")
+	for number, want := range map[string]string{
+		"19.989999999999998":       "19.99", // %.17g
+		"-0.10000000000000001":     "-0.1",
+		"9.199999999999999":        "9.2",                 // %.16g
+		"0.30000000000000007":      "0.30000000000000004", // not the nearest decimal
+		"1.998999999999999844e+01": "19.99",               // %.18e
+		"19.989999771118164062":    "19.989999771118164",  // a tie, rounded to even
+		"19.989999771118164063":    "19.989999771118164",  // the same, rounded up
+		"9.9999999999999992e+22":   "1e+23",
+		"4.9E-324":                 "5e-324",
+		"4.9406564584124654e-324":  "5e-324",
+		"0.1000000000000000055511151231257827021181583404541015625": "0.1",
+
+		"9007199254740993":          "",
+		"9007199254740993.0":        "",
+		"9.007199254740993e15":      "",
+		"9007199254740993.5":        "",
+		"1152921504606846976":       "", // a double, but JavaScript prints other digits
+		"0.12345678901234567890123": "",
+		"1.000000000000000001":      "",
+	} {
+		got, err := merge(t, m, "application/json", "", number, "0")
+		if isRefused := err != nil && strings.Contains(err.Error(), "cannot hold the number"); isRefused != (want == "") || (!isRefused && got != want) {
+			t.Errorf("%s: got %q, %v; want %q", number, got, err, want)
+		}
+	}
+}
+
 func TestLongNumbersAgreeWithStrconv(t *testing.T) {
 	m := mustLoad(t, newRuntime(t), "export const merge = () => 0")
 	numbers := strings.Fields(`0 -0.0e999 9007199254740992 9007199254740993 9007199254740994 1e23 9.999999999999999e22 1e308 1e309 5e-324 4e-324 1e-400
@@ -35,12 +85,12 @@ func TestLongNumbersAgreeWithStrconv(t *testing.T) {
 			f = math.Float64frombits(math.Float64bits(math.Ldexp(1, rng.IntN(70)-14)) + rng.Uint64N(12) - 6)
 		}
 		shortest := strconv.FormatFloat(f, 'f', -1, 64)
-		numbers = append(numbers, shortest, shortest[:len(shortest)-1]+fmt.Sprint(rng.IntN(10)), strconv.FormatFloat(f, 'e', 15+rng.IntN(2), 64))
+		numbers = append(numbers, shortest, shortest[:len(shortest)-1]+fmt.Sprint(rng.IntN(10)), strconv.FormatFloat(f, 'e', 15+rng.IntN(6), 64))
 	}
 	for _, number := range numbers {
 		_, err := merge(t, m, "application/json", "", `{"a \"1e999\" \\":[`+number+"]}", "0")
-		if refused := err != nil && strings.Contains(err.Error(), "cannot hold the number "+number); refused == isPreserved(number) || (err != nil && !refused) {
-			t.Errorf("%s: %v, want preserved = %v", number, err, isPreserved(number))
+		if refused := err != nil && strings.Contains(err.Error(), "cannot hold the number "+number); refused == isDouble(number) || (err != nil && !refused) {
+			t.Errorf("%s: %v, want accepted = %v", number, err, isDouble(number))
 		}
 	}
 }

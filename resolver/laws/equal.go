@@ -4,7 +4,9 @@ import "bytes"
 
 // EqualJSON reports whether a and b are equal JSON values. As in the law check, white space, the order
 // of fields and the encoding of strings and numbers do not matter. It is false if either is not JSON.
-func EqualJSON(a, b []byte) bool {
+func EqualJSON(a, b []byte) bool { return equalJSON(a, b, decimal) }
+
+func equalJSON(a, b []byte, number func(string) string) bool {
 	x, err := parseLarge(a)
 	if err != nil {
 		return false
@@ -13,5 +15,5 @@ func EqualJSON(a, b []byte) bool {
 	if err != nil {
 		return false
 	}
-	return bytes.Equal(x.normalize().append(nil), y.normalize().append(nil))
+	return bytes.Equal(x.normalize(number).append(nil), y.normalize(number).append(nil))
 }

@@ -3,6 +3,7 @@ package laws
 import (
 	"math/big"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -82,7 +83,8 @@ func (t *tree) neighbors() (out []*tree) {
 	return out
 }
 
-// adjacentNumbers adds 1 to the last digit of a JSON number, and subtracts 1 from it.
+// adjacentNumbers adds 1 to the last digit of a JSON number, and subtracts 1 from it. In a long fraction it
+// takes an earlier digit, or all three numbers could be the same double.
 func adjacentNumbers(text string) []string {
 	const maxDigits = 40
 	if len(text) > maxDigits || strings.ContainsAny(text, "eE") {
@@ -90,7 +92,12 @@ func adjacentNumbers(text string) []string {
 	}
 	_, fraction, _ := strings.Cut(text, ".")
 	number, _ := new(big.Rat).SetString(text)
-	step, _ := new(big.Rat).SetString("1/1" + strings.Repeat("0", len(fraction)))
+	exponent := -len(fraction)
+	if fraction != "" {
+		digits := strings.TrimLeft(strings.Replace(text, ".", "", 1), "-0")
+		exponent += max(0, len(digits)-maxExactDigits)
+	}
+	step, _ := new(big.Rat).SetString("1e" + strconv.Itoa(exponent))
 	return []string{
 		new(big.Rat).Add(number, step).FloatString(len(fraction)),
 		new(big.Rat).Sub(number, step).FloatString(len(fraction)),

@@ -240,7 +240,7 @@ func matchesByField(merged, x, y value) bool {
 		if err != nil {
 			return false
 		}
-		trees[i] = t.normalize()
+		trees[i] = t.normalize(normalNumber)
 	}
 	return fieldMatches(trees[0], trees[1], trees[2])
 }

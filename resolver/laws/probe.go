@@ -184,13 +184,12 @@ const (
 )
 
 func rankOf(t *tree, path string) pivotRank {
-	const maxExactDigits = 15 // beyond that, the neighbor of a number may be the same float64
 	switch {
 	case !t.isScalar() || (t.kind == 'v' && t.text == "null"):
 		return rankUnusable
 	case t.kind == 'v':
 		return rankBoolean
-	case t.kind == '0' && (len(t.text) > maxExactDigits || strings.ContainsAny(t.text, "eE")):
+	case t.kind == '0' && (len(t.text) > maxExactDigits || strings.ContainsAny(t.text, "eE")): // its neighbor may be the same float64
 		return rankUnusable
 	case looksLikeIdentifier(path):
 		return rankIdentifier
