@@ -3,11 +3,9 @@ package main
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
-	"dynamo/internal/assert"
 	"dynamo/plugins/js"
 	"dynamo/tests/testcluster"
 )
@@ -15,9 +13,6 @@ import (
 // The resolver of sessions gets the conflicts of TestPrintedResolvers. It adds up no numbers, so its writers add and
 // remove items instead.
 func TestPrintedSessionResolver(t *testing.T) {
-	if _, err := js.Engine(); errors.Is(err, js.ErrMissing) {
-		t.Skip("SKIPPED: ", err)
-	}
 	c := testcluster.New(t, testcluster.Config{Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 1)})
 	c.Start()
 	c.WaitReady()
@@ -29,7 +24,7 @@ func TestPrintedSessionResolver(t *testing.T) {
 		}
 		return out + errs
 	}
-	const file = "../../examples/express-session/merge.js"
+	const file = "../../examples/express-session/rules.yaml"
 	if out := upload(file); strings.Contains(out, "warning") {
 		t.Errorf("the upload warns: %s", out)
 	}
@@ -45,9 +40,12 @@ func TestPrintedSessionResolver(t *testing.T) {
 	}
 
 	// A locale gets its warning also where no sample reaches it.
-	script, err := os.ReadFile(file)
-	assert.OK(t, err)
-	edited := writeFile(t, "merge.js", string(script)+"const byName = (a, b) => a.localeCompare(b, 'de')")
+	if _, err := js.Engine(); errors.Is(err, js.ErrMissing) {
+		t.Skip("SKIPPED: ", err)
+	}
+	edited := writeFile(t, "merge.js", `export const merge3 = (base, older, newer) => mergeFields([older, newer], base)
+		export const samples = [{ user: 'ann' }, { user: 'bob' }]
+		const byName = (a, b) => a.localeCompare(b, 'de')`)
 	if out := upload(edited); !strings.Contains(out, "localeCompare ignores its locale") {
 		t.Errorf("the upload does not warn of a locale: %s", out)
 	}

@@ -4,7 +4,7 @@ import express from 'express';
 import session from 'express-session';
 import { DynamoStore } from './store.mjs';
 
-/** @type {(request: express.Request) => session.Session & { user?: string, cart?: string[] }} */
+/** @type {(request: express.Request) => session.Session & { user?: string, cart?: Record<string, number> }} */
 const sessionOf = (request) => request.session;
 
 const { DYNAMO_ENDPOINT = 'http://127.0.0.1:7101', PORT = '7430', SESSION_SECRET } = process.env;
@@ -34,7 +34,7 @@ app.post('/login/:user', (request, _response, next) => {
 
 app.post('/cart/:item', (request, _response, next) => {
   const current = sessionOf(request);
-  current.cart = [...(current.cart ?? []), request.params.item];
+  current.cart = { ...current.cart, [request.params.item]: 1 };
   current.save(next);
 });
 
@@ -43,8 +43,8 @@ app.post('/logout', (request, _response, next) => {
 });
 
 app.use((request, response) => {
-  const { user = null, cart = [] } = sessionOf(request) ?? {};
-  response.json({ user, cart: [...cart].sort() });
+  const { user = null, cart = {} } = sessionOf(request) ?? {};
+  response.json({ user, cart: Object.keys(cart).sort() });
 });
 
 app.listen(Number(PORT), '127.0.0.1', (error) => {

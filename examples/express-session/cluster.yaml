@@ -4,4 +4,4 @@ nodes:
   - {id: n2, zone: b, http: 127.0.0.1:7432, peer: 127.0.0.1:7435, gossip: 127.0.0.1:7438, data: ../../data/express-session/n2}
   - {id: n3, zone: c, http: 127.0.0.1:7433, peer: 127.0.0.1:7436, gossip: 127.0.0.1:7439, data: ../../data/express-session/n3}
 keyspaces:
-  - {name: sessions, resolver: merge.js, strict: true}
+  - {name: sessions, resolver: rules.yaml, strict: true}

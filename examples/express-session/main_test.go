@@ -15,15 +15,11 @@ import (
 
 	"dynamo/client"
 	"dynamo/internal/assert"
-	"dynamo/plugins/js"
 	"dynamo/tests/ports"
 	"dynamo/tests/testcluster"
 )
 
 func TestSessions(t *testing.T) {
-	if _, err := js.Engine(); err != nil {
-		t.Skip("SKIPPED: ", err)
-	}
 	if _, err := os.Stat("../node_modules/dynamo-client/dist"); err != nil {
 		t.Skip(`SKIPPED: needs Express and the client: run "make js-examples"`)
 	}
@@ -38,7 +34,7 @@ func TestSessions(t *testing.T) {
 	c.WaitReady()
 	t.Setenv("DYNAMO_ENDPOINT", strings.Join(endpoints, ","))
 	// The test cache tracks only the files that this process reads.
-	for _, file := range []string{"app.mjs", "store.mjs", "merge.js", "testdata/store.test.mjs"} {
+	for _, file := range []string{"app.mjs", "store.mjs", "rules.yaml", "testdata/store.test.mjs"} {
 		read(t, file)
 	}
 	t.Run("shop", testShop)
@@ -51,12 +47,12 @@ func read(t *testing.T, file string) string {
 	return string(text)
 }
 
-// keyspaces returns that section of the example's cluster file.
+// keyspaces returns that section of the example's cluster file, and a keyspace in which no conflict is merged.
 func keyspaces(t *testing.T) string {
-	resolver, err := filepath.Abs("merge.js")
+	resolver, err := filepath.Abs("rules.yaml")
 	assert.OK(t, err)
 	_, list, _ := strings.Cut(read(t, "cluster.yaml"), "keyspaces:")
-	return "keyspaces:" + strings.Replace(list, "merge.js", fmt.Sprintf("%q", resolver), 1)
+	return "keyspaces:" + strings.Replace(list, "rules.yaml", fmt.Sprintf("%q", resolver), 1) + "  - {name: unmerged, conflict: siblings}\n"
 }
 
 // testShop runs the commands of the README.

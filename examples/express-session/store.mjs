@@ -1,10 +1,15 @@
-// A store for express-session. Its keyspace needs the resolver merge.js.
+// A store for express-session. Its keyspace needs the merge rules in rules.yaml.
 import session from 'express-session';
 
 /**
- * @import { Client, DynamoError } from 'dynamo-client'
+ * @import { Client, DynamoError, UndecidedError, Value } from 'dynamo-client'
  * @import { SessionData, Store } from 'express-session'
  * @typedef {{ context?: string, expires?: Date }} Version
+ * @typedef {object} State What the store knows about one session object.
+ * @property {string} id
+ * @property {Version} [version] The last read or write. Its context tells the nodes what the object has seen.
+ * @property {UndecidedError} [undecided] The error of a later write that may be stored.
+ * @property {Promise<unknown>} [saving] The last save, which the next one waits for.
  */
 
 /** The lifetime of a session whose cookie has no maxAge. */
@@ -15,11 +20,8 @@ const RENEWAL_SHARE = 0.05;
 export class DynamoStore extends session.Store {
   #client;
   #keyspace;
-  /**
-   * The last read or write of each request's session object. Its context tells the nodes what that request has seen.
-   * @type {WeakMap<SessionData, Version | Promise<Version> | undefined>}
-   */
-  #versions = new WeakMap();
+  /** @type {WeakMap<SessionData, State>} */
+  #states = new WeakMap();
 
   /**
    * @param {Client} client
@@ -33,13 +35,14 @@ export class DynamoStore extends session.Store {
 
   /** @type {Store['get']} */
   get(id, done) {
-    this.#read(id).then((data) => done(null, data), done);
+    this.#load(id).then((data) => done(null, data), done);
   }
 
   /** @type {Store['createSession']} */
   createSession(request, data) {
     const copy = super.createSession(request, data);
-    this.#versions.set(copy, this.#versions.get(data));
+    const state = this.#states.get(data);
+    if (state) this.#states.set(copy, state);
     return copy;
   }
 
@@ -57,47 +60,133 @@ export class DynamoStore extends session.Store {
   destroy(id, done = () => {}) {
     this.#client
       .delete(this.#keyspace, id, { ifMatch: '*' })
-      .catch(ignoreEnded)
+      .catch(ignoreFailedCondition)
       .then(() => done(), done);
   }
 
-  /** @type {(id: string) => Promise<SessionData | null>} */
-  async #read(id) {
+  /** @type {(id: string) => Promise<Value>} */
+  #read(id) {
     // An ordinary read could miss a logout on the other side of a network partition.
-    const value = await this.#client.get(this.#keyspace, id, { sloppy: false });
-    const data = value.found ? JSON.parse(value.text()) : null;
-    // A delete without a condition leaves the fields that a parallel request has added, but not the cookie.
-    if (!data?.cookie) return null;
-    this.#versions.set(data, value);
+    return this.#client.get(this.#keyspace, id, { sloppy: false });
+  }
+
+  /** @type {(id: string) => Promise<SessionData | null>} */
+  async #load(id) {
+    const version = await this.#read(id);
+    const data = decode(version);
+    if (data) this.#states.set(data, { id, version });
     return data;
+  }
+
+  /** @type {(id: string, data: SessionData) => State} */
+  #stateOf(id, data) {
+    const known = this.#states.get(data);
+    const state = known?.id === id ? known : { id };
+    this.#states.set(data, state);
+    return state;
   }
 
   /** @type {(id: string, data: SessionData) => Promise<void>} */
   async #renew(id, data) {
-    const version = await this.#versions.get(data);
-    const leftMs = (version?.expires?.getTime() ?? 0) - Date.now();
+    const state = this.#stateOf(id, data);
+    await state.saving;
+    if (!state.version) {
+      // This object was not read from the store, so only its cookie counts.
+      const stored = await this.#load(id);
+      if (stored) await this.#renew(id, Object.assign(stored, { cookie: data.cookie }));
+      return;
+    }
+    const leftMs = (state.version.expires?.getTime() ?? 0) - Date.now();
     if (Math.abs(leftMs / lifetimeMs(data) - 1) > RENEWAL_SHARE) await this.#save(id, data);
   }
 
-  /** @type {(id: string, data: SessionData) => Promise<Version>} */
+  /** @type {(id: string, data: SessionData) => Promise<void>} */
   #save(id, data) {
-    // If a request saves twice, its second write needs the context of the first.
-    const saved = Promise.resolve(this.#versions.get(data)).then((version) => this.#write(id, data, version));
-    this.#versions.set(data, saved);
+    // If an object is saved twice, its second write needs the context of the first.
+    const state = this.#stateOf(id, data);
+    const saved = Promise.resolve(state.saving).then(async () => {
+      await this.#finishUndecided(state);
+      await record(state, this.#write(state, data));
+    });
+    // A WebSocket keeps its session object, so one failure must not fail its later saves.
+    state.saving = saved.catch(() => {});
     return saved;
   }
 
-  /** @type {(id: string, data: SessionData, version?: Version) => Promise<Version>} */
-  async #write(id, data, version) {
-    const body = JSON.stringify(data);
-    const options = { contentType: 'application/json', ttlSeconds: lifetimeMs(data) / 1000 };
-    if (!version) return this.#client.create(this.#keyspace, id, body, options);
-
-    // Without the condition, a slow request would bring the session back after a logout.
-    const change = { ...options, context: version.context, ifMatch: '*' };
-    const written = await this.#client.put(this.#keyspace, id, body, change).catch(ignoreEnded);
-    return written ?? version;
+  /**
+   * If an undecided write was stored, only its response has the context for the next one.
+   * @type {(state: State) => Promise<void>}
+   */
+  async #finishUndecided(state) {
+    if (!state.undecided) return;
+    await record(state, state.undecided.retry()).catch((error) => {
+      if (state.undecided) throw error;
+    });
   }
+
+  /** @type {(state: State, data: SessionData) => Promise<Version | undefined>} */
+  async #write({ id, version }, data) {
+    const body = encode(data);
+    const options = { contentType: 'application/json', ttlSeconds: lifetimeMs(data) / 1000 };
+    const create = () => this.#client.create(this.#keyspace, id, body, options).catch(ignoreFailedCondition);
+    // Without the condition, a slow request would bring the session back after a logout.
+    const change = (/** @type {Version} */ { context }) =>
+      this.#client.put(this.#keyspace, id, body, { ...options, context, ifMatch: '*' }).catch(ignoreFailedCondition);
+    const replace = (/** @type {Value} */ stored) => (decode(stored) ? change(stored) : undefined);
+
+    if (version) {
+      return change(version).catch(async (/** @type {DynamoError} */ error) => {
+        if (error.code !== 'stale_context') throw error;
+        return replace(await this.#read(id)); // the object has not been saved for a day
+      });
+    }
+    // express-session has just generated this session. Any other object may be a copy of one that has ended.
+    const isGenerated = data instanceof session.Session && data.id === id;
+    if (!isGenerated) {
+      const stored = await this.#read(id);
+      if (stored.found || stored.deleted) return replace(stored);
+    }
+    return (await create()) ?? replace(await this.#read(id));
+  }
+}
+
+/**
+ * Stores the outcome of a write in state. A write without a version has found that the session has ended.
+ * @type {(state: State, write: Promise<Version | undefined>) => Promise<void>}
+ */
+async function record(state, write) {
+  state.undecided = undefined;
+  try {
+    state.version = (await write) ?? state.version;
+  } catch (error) {
+    const failure = /** @type {UndecidedError} */ (error);
+    if (failure.code === 'undecided') state.undecided = failure;
+    throw error;
+  }
+}
+
+/**
+ * A delete without a condition leaves the fields that a parallel request has changed, such as cookie.expires. So every
+ * stored session has cookie.path, which requests do not change, and a value without it is what a delete has left.
+ * @type {(data: SessionData) => string}
+ */
+function encode(data) {
+  const fields = JSON.parse(JSON.stringify(data));
+  return JSON.stringify({ ...fields, cookie: { path: null, ...fields.cookie } });
+}
+
+/**
+ * Returns the session in a value, or null if it has ended.
+ * @type {(value: Value) => SessionData | null}
+ */
+function decode(value) {
+  if (!value.found || value.siblings.some((sibling) => sibling.deleted)) return null;
+  // If the merge has failed, the newest write wins, as in other stores. The next save replaces all siblings.
+  const [newest] = [...value.siblings].sort((a, b) => b.time.getTime() - a.time.getTime());
+  const data = JSON.parse(new TextDecoder().decode(newest?.bytes ?? value.bytes()));
+  if (data?.cookie?.path === undefined) return null;
+  if (data.cookie.path === null) delete data.cookie.path;
+  return data;
 }
 
 /**
@@ -105,14 +194,11 @@ export class DynamoStore extends session.Store {
  * @type {(data: SessionData) => number}
  */
 function lifetimeMs({ cookie }) {
-  if (!cookie.expires) return DEFAULT_LIFETIME_MS;
+  if (!cookie?.expires) return DEFAULT_LIFETIME_MS;
   return Math.max(new Date(cookie.expires).getTime() - Date.now(), 1);
 }
 
-/**
- * Rethrows an error unless it means that the session has ended.
- * @type {(error: DynamoError) => undefined}
- */
-function ignoreEnded(error) {
+/** @type {(error: DynamoError) => undefined} */
+function ignoreFailedCondition(error) {
   if (error.code !== 'precondition_failed') throw error;
 }

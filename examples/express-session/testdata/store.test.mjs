@@ -1,6 +1,7 @@
 // Tests the store and its resolver under express-session. testStore provides the nodes, and injects faults on request.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { createServer, request as forward } from 'node:http';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -14,8 +15,8 @@ const client = new Client({ endpoints, retryTimeoutMs: 60_000 });
 const HOUR_MS = 3_600_000;
 const handlers = [];
 
-async function startServer(options) {
-  const store = new DynamoStore(new Client({ retryTimeoutMs: 60_000, ...options }), 'sessions');
+async function startServer(options, keyspace = 'sessions') {
+  const store = new DynamoStore(new Client({ retryTimeoutMs: 60_000, ...options }), keyspace);
   const cookie = { maxAge: HOUR_MS };
   const app = express().set('env', 'test');
   app.use(session({ store, cookie, secret: 'test', resave: false, saveUninitialized: false, rolling: true }));
@@ -36,8 +37,8 @@ class Browser {
   cookie = '';
   servers = oneForEachNode;
 
-  static async login(fields = { user: 'ann' }) {
-    const browser = new Browser();
+  static async login(fields = { user: 'ann' }, servers = oneForEachNode) {
+    const browser = Object.assign(new Browser(), { servers });
     await browser.visit((data) => {
       browser.id = data.id;
       Object.assign(data, structuredClone(fields));
@@ -71,6 +72,13 @@ class Browser {
     await Promise.all(ends.map((end) => end()));
   }
 
+  // As inParallel, but each write is newer than the one before it.
+  async inOrder(...changes) {
+    const ends = await Promise.all(changes.map((change) => this.begin(change)));
+    for (const end of ends) await end().then(() => sleep(5));
+    return this.visit();
+  }
+
   async leftMs() {
     return (await client.get('sessions', this.id)).expires - Date.now();
   }
@@ -80,17 +88,16 @@ const set = (fields) => (data) => Object.assign(data, fields);
 const logout = (data) => call(data, 'destroy');
 
 async function checkShopping(servers, meanwhile) {
-  const browser = await Browser.login({ user: 'ann', coupon: 'x', cart: {}, flash: ['old'] });
+  const browser = await Browser.login({ user: 'ann', coupon: 'x', cart: {}, flash: { info: ['old'] } });
   browser.servers = servers;
   const items = ['jam', 'milk', 'tea'];
   const additions = items.map((item) => (data) => {
     data.cart[item] = 1;
-    data.flash.push(item);
+    data.flash.info.push(item);
   });
-  await browser.inParallel([...additions, (data) => delete data.coupon, (data) => data.flash.shift()], meanwhile);
-  const merged = await browser.visit();
-  merged.flash.sort();
-  assert.deepEqual(merged, { user: 'ann', cart: { jam: 1, milk: 1, tea: 1 }, flash: items });
+  const removals = [(data) => delete data.coupon, (data) => data.flash.info.shift()];
+  await browser.inParallel([...additions, ...removals], meanwhile);
+  assert.deepEqual(await browser.visit(), { user: 'ann', cart: { jam: 1, milk: 1, tea: 1 }, flash: { info: items } });
   await browser.inParallel([set({ a: 1 }), logout, set({ b: 1 })]);
   assert.deepEqual(await browser.visit(), {});
 }
@@ -99,28 +106,122 @@ test('parallel requests keep all changes', async () => {
   for (let i = 0; i < 10; i++) await checkShopping(oneForEachNode);
 });
 
-test('two changes of one field give the same result in either order', async () => {
-  const many = Array.from({ length: 300 }, (_, id) => ({ name: `item ${id}`, id }));
+test('a field that is not a collection is merged in one piece', async () => {
   // biome-ignore format: one case on each line
-  for (const [base, first, second, want] of [
-    [undefined, { a: 1 }, { constructor: 2 }, { a: 1, constructor: 2 }],
-    [{ a: 1 }, undefined, { a: 2, b: 1 }, { b: 1 }],
-    [{ id: 7, seen: 1 }, null, { id: 7, seen: 2 }, null],
-    ['ann', undefined, 'bob', undefined],
-    [['a'], undefined, ['a', 'b'], ['b']],
-    [['a', 'b'], ['a', 'b', 'a'], ['a'], ['a', 'a']],
-    [[], ['a'], ['a', 'b'], ['a', 'b']],
-    [[{ x: 1, y: 2 }], [], [{ y: 2, x: 1 }, 3], [3]],
-    [many, many.slice(1), [...many, 1], [...many.slice(1), 1]],
+  for (const [base, older, newer] of [
+    [{ id: 1, role: 'viewer' }, { id: 2, role: 'admin' }, { id: 3, role: 'viewer' }],
+    [undefined, { a: 1 }, { constructor: 2 }],
+    [{ id: 7 }, { id: 7, seen: 5 }, null],
+    ['sent', undefined, 'paid'],
+    [[52, 13], [48, 11], [50, 8]],
+    [{ id: 7, seen: 1 }, { id: 7, seen: 2 }, undefined],
   ]) {
-    for (const values of [[first, second], [second, first]]) {
-      const browser = await Browser.login({ user: 'ann', field: base });
-      const ends = await Promise.all(values.map((field) => browser.begin(set({ field }))));
-      for (const end of ends) await end();
-      const { user, field } = await browser.visit();
-      assert.deepEqual([user, field], ['ann', want]);
-    }
+    const browser = await Browser.login({ user: 'ann', field: base });
+    const { user, field } = await browser.inOrder(set({ field: older }), set({ field: newer }));
+    assert.deepEqual([user, field], ['ann', newer]);
   }
+});
+
+test('a session of 100 kB is merged', async () => {
+  const line = (i) => ({ sku: `SKU-${10000 + i}`, name: `Product ${i}`, qty: 1, price: 4.5, tags: ['sale', 'new'] });
+  const cart = Object.fromEntries(Array.from({ length: 1100 }, (_, i) => [`SKU-${10000 + i}`, line(i)]));
+  assert.ok(JSON.stringify(cart).length > 100_000);
+  const browser = await Browser.login({ user: 'ann', cart });
+  const add = (name) => (data) => Object.assign(data.cart, { [name]: line(0) });
+  assert.deepEqual((await browser.inOrder(add('a'), add('b'))).cart, { ...cart, a: line(0), b: line(0) });
+  assert.deepEqual(await browser.visit(logout), {});
+});
+
+test('if the merge fails, the newest write wins and the next save ends the conflict', async () => {
+  const servers = [await startServer({ endpoints }, 'unmerged')];
+  for (const [next, want] of [
+    [set({ c: 1 }), { user: 'ann', b: 1, c: 1 }],
+    [logout, {}],
+  ]) {
+    const browser = await Browser.login({ user: 'ann' }, servers);
+    assert.deepEqual(await browser.inOrder(set({ a: 1 }), set({ b: 1 })), { user: 'ann', b: 1 });
+    assert.equal((await client.get('unmerged', browser.id)).siblings.length, 2);
+    await browser.visit(next);
+    assert.deepEqual(await browser.visit(), want);
+    assert.equal((await client.get('unmerged', browser.id)).siblings.length, 0);
+  }
+});
+
+test('a failed save does not affect the next one', async (t) => {
+  let fault;
+  const proxy = createServer((request, response) => {
+    if (fault === 'request is lost') return request.socket.destroy();
+    const { method, headers, url } = request;
+    const relay = (reply) => {
+      if (fault !== 'response is lost') return reply.pipe(response.writeHead(reply.statusCode, reply.headers));
+      reply.destroy();
+      request.socket.destroy();
+    };
+    request.pipe(forward(endpoints[1] + url, { method, headers }, relay));
+  });
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => proxy.close().closeAllConnections());
+  const options = { endpoints: [`http://127.0.0.1:${proxy.address().port}`], retryTimeoutMs: 0, timeoutMs: 60_000 };
+  const servers = [await startServer(options)];
+
+  for (const kind of ['request is lost', 'response is lost']) {
+    const browser = await Browser.login({ user: 'ann', draft: 'one' }, servers);
+    let held; // as by a WebSocket
+    await browser.visit((data) => {
+      held = data;
+    });
+    const save = (fields) => call(Object.assign(held, fields), 'save');
+    fault = kind;
+    await assert.rejects(save({ draft: 'two' }));
+    await assert.rejects(save({ draft: 'three' }));
+    fault = undefined;
+    await browser.visit(set({ theme: 'dark' }));
+    await save({ draft: 'one', sent: 1 });
+    assert.deepEqual(await browser.visit(), { user: 'ann', draft: 'one', sent: 1, theme: 'dark' });
+  }
+});
+
+test('set creates or replaces a session, but does not undo a logout', async () => {
+  const store = new DynamoStore(client, 'sessions');
+  const run = (method, ...args) => promisify(store[method]).call(store, ...args);
+  const cookie = { originalMaxAge: null };
+  await run('touch', 'plain', { cookie, user: 'ann' });
+  await run('destroy', 'plain');
+  assert.equal(await run('get', 'plain'), null);
+
+  await Promise.all([1, 2].map(() => run('set', 'plain', { cookie, user: 'ann', draft: 1 })));
+  await run('set', 'plain', { cookie, user: 'bob' });
+  await run('touch', 'plain', { cookie: { ...cookie, expires: new Date(Date.now() + HOUR_MS) } });
+  const stored = await run('get', 'plain');
+  assert.deepEqual({ ...stored, cookie }, { cookie, user: 'bob' });
+  assert.ok((await client.get('sessions', 'plain')).expires - Date.now() < 2 * HOUR_MS);
+
+  await run('set', 'other', stored);
+  assert.deepEqual(await run('get', 'other'), stored);
+
+  await run('destroy', 'plain');
+  await run('set', 'plain', { ...stored });
+  assert.equal(await run('get', 'plain'), null);
+});
+
+test('an object whose context has expired can still be saved', async (t) => {
+  const store = new DynamoStore(client, 'sessions');
+  const run = (method, ...args) => promisify(store[method]).call(store, ...args);
+  const data = { cookie: { path: '/' }, user: 'ann' };
+  await run('set', 'aged', data);
+  const expired = Object.assign(new Error('the context has expired'), { code: 'stale_context' });
+  t.mock.method(client, 'put', () => Promise.reject(expired), { times: 1 });
+  await run('set', 'aged', Object.assign(data, { user: 'bob' }));
+  assert.deepEqual(await run('get', 'aged'), data);
+});
+
+test('the fields that a delete without a condition leaves are no session', async () => {
+  const browser = await Browser.login({ user: { id: 7 } });
+  const { context } = await client.get('sessions', browser.id);
+  await browser.visit(set({ user: { id: 7, seen: 1 } }));
+  await client.delete('sessions', browser.id, { context });
+  assert.ok((await client.get('sessions', browser.id)).found);
+  assert.deepEqual(await browser.visit(), {});
 });
 
 test('a request that saves twice keeps the changes of others', async () => {
