@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"dynamo/internal/logrepeat"
 	"dynamo/node/causal"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
@@ -32,10 +33,30 @@ func (s *Merger) Update(ctx context.Context, p Policy, key []byte, value, operat
 	case resp.Status == resolver.StatusDeleted:
 		return value.Tombstone(), nil
 	}
-	if err := checkLoss(ctx, p, m, key, value, resp.Payload, laws.Loss); err != nil {
+	if err := s.checkOperation(ctx, p, m, key, value, resp.Payload); err != nil {
 		return causal.Value{}, err
 	}
 	return value.Merged(resp.Payload, resp.ContentType), nil
+}
+
+// checkOperation returns a *Failure if the result of an operation lacks data of v that the resolver cannot keep. It only
+// logs a loss that may be intended, because a refusal would stop all operations on the values of an old schema.
+func (s *Merger) checkOperation(ctx context.Context, p Policy, m *resolver.Module, key []byte, v causal.Value, result []byte) error {
+	if !checksLoss(p, m, v) {
+		return nil
+	}
+	loss, isCertain := laws.LossOfOperation(ctx, m, p.Keyspace, key, p.MaxValueBytes, SiblingOf(v), resolver.Sibling{Value: result})
+	if isCertain {
+		return lossFailure(loss)
+	}
+	if err := interruption(ctx); err != nil {
+		return err
+	}
+	if loss != "" {
+		logrepeat.By(s.opts.Logger, p.Keyspace).Warn("operation dropped a text beside a renamed field; correct the resolver unless that is intended",
+			"keyspace", p.Keyspace, "key", string(key), "loss", loss)
+	}
+	return nil
 }
 
 // ExpectedWait estimates how long Update would wait for other merges of the same user.

@@ -20,7 +20,7 @@ func (c *checker) isConverted(v, out value, d change) bool {
 		return false
 	}
 	// The number of the schema is overwritten, so it decides nothing. It never changes alone.
-	if d.increases() && len(c.addedFields(v, out)) > 1 {
+	if d.increases() && len(c.convertedFields(v, out)) > 1 {
 		return true
 	}
 	f := d.fieldIn(v)
@@ -33,7 +33,7 @@ func (c *checker) isConverted(v, out value, d change) bool {
 // isMoved reports whether a field that out lacks has gone into other fields.
 func (c *checker) isMoved(v, out value, d change) bool {
 	// An encoder of structs writes zero values for the fields that the resolver has forgotten.
-	added := slices.DeleteFunc(c.addedFields(v, out), func(f field) bool { return f.blank() && f.path == d.at })
+	added := slices.DeleteFunc(c.convertedFields(v, out), func(f field) bool { return f.blank() && f.path == d.at })
 	isRounded := func(f field) bool {
 		return f.kind == '0' && f.normalKey() != d.before.normalKey() && change{before: d.before, after: f.tree}.isDamage()
 	}
@@ -50,7 +50,7 @@ func (c *checker) isMoved(v, out value, d change) bool {
 	f := d.fieldIn(v)
 	isQuickText := c.opts.Quick && d.before.kind == '"'
 	// Only the source of a script can tell a forgotten text from an enumeration's default; see scriptValues.
-	if isQuickText && !c.opts.isPut && c.opts.isScript() {
+	if isQuickText && !c.opts.excusesTexts && c.opts.isScript() {
 		// A renamed field does not stand for the text, but a new one may, as "level":0 does for "priority":"low".
 		rest := c.withoutOtherRenames(added, v, out, d)
 		hasOtherName := func(other field) bool { return lastName(other.path) != lastName(d.at) }
@@ -186,6 +186,19 @@ func (c *checker) addedFields(in, out value) []field {
 	}
 	return slices.DeleteFunc(fieldsOf(out.bytes), func(f field) bool {
 		return len(f.children) > 0 || c.probe.hasPivot(f.path) || known[[2]string{f.path, f.normalKey()}]
+	})
+}
+
+// convertedFields returns the added fields of out that may be the result of a conversion. In an excerpt, a field that the
+// whole value has too may have changed only because records are missing, as a total does.
+func (c *checker) convertedFields(in, out value) []field {
+	added := c.addedFields(in, out)
+	if c.whole == nil {
+		return added
+	}
+	return slices.DeleteFunc(added, func(f field) bool {
+		_, isInWhole := c.whole().parents[f.path]
+		return isInWhole
 	})
 }
 

@@ -2,7 +2,6 @@ package laws
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 )
 
@@ -134,35 +133,4 @@ func representatives(groups []group) (list []change) {
 		}
 	}
 	return list
-}
-
-// withoutSimilarRecords returns v with only one of the records that have the same fields, and the record that d has
-// changed. It takes dozens of calls to confirm a loss, and they are quick on such a value.
-func (v value) withoutSimilarRecords(d change) value {
-	const minRecords = 4
-	root, _ := parseLarge(v.bytes) // it has a change, so it is valid
-	position := root.find("", d)
-	leadsToChange := make(map[*tree]bool)
-	for depth := range position {
-		leadsToChange[root.at(position[:depth+1])] = true
-	}
-	root.walk("", func(t *tree, _ string) {
-		kept := tree{kind: t.kind}
-		seen := make(map[string]bool)
-		for i, child := range t.children {
-			isRecord := len(t.children) > maxProbes || (child.kind == '{' && len(t.children) >= minRecords)
-			shape := string(child.kind) + strings.Join(slices.Sorted(slices.Values(child.fields)), ",")
-			if isRecord && seen[shape] && !leadsToChange[child] {
-				continue
-			}
-			seen[shape] = true
-			kept.children = append(kept.children, child)
-			if t.kind == '{' {
-				kept.fields = append(kept.fields, t.fields[i])
-			}
-		}
-		*t = kept
-	})
-	v.bytes = root.append(nil)
-	return v
 }

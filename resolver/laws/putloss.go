@@ -18,7 +18,7 @@ const (
 // LossOfPut is like Loss for a value that a client writes. It may overlook a loss beside a conversion.
 func LossOfPut(ctx context.Context, m *resolver.Module, keyspace string, key []byte, maxValueBytes int, v, result resolver.Sibling) string {
 	c := newCallChecker(ctx, m, resolver.Request{Keyspace: keyspace, Key: key}, maxValueBytes)
-	c.opts.isPut = true
+	c.opts.isPut, c.opts.excusesTexts = true, true
 	return c.lossOf(valueOf(v), valueOf(result))
 }
 

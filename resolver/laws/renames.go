@@ -92,10 +92,10 @@ func splitRenames(groups []group, out value, mergeWith func(replacements) (value
 	return renamed, rest
 }
 
-// renamesIn returns the suspects of one side that a real merge has only renamed. Unlike a probe, that merge is known to
+// splitRenamesOfMerge is splitRenames for the suspects of one side of a real merge. Unlike a probe, that merge is known to
 // get past the resolver's early returns.
-func (c *checker) renamesIn(ancestor *value, inputs []value, result value, suspects []group) (list []change) {
-	renamed, _ := splitRenames(suspects, result, func(r replacements) (value, error) {
+func (c *checker) splitRenamesOfMerge(ancestor *value, inputs []value, result value, groups []group) (renamed, rest []group) {
+	return splitRenames(groups, result, func(r replacements) (value, error) {
 		sides := make([]value, len(inputs))
 		for i, v := range inputs {
 			sides[i] = r.apply(v)
@@ -105,8 +105,4 @@ func (c *checker) renamesIn(ancestor *value, inputs []value, result value, suspe
 		}
 		return c.run(new(r.apply(*ancestor)), sides)
 	})
-	for _, g := range renamed {
-		list = append(list, g.changes...)
-	}
-	return list
 }

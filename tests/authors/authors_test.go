@@ -3,6 +3,7 @@
 package authors
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -46,13 +47,17 @@ type subject struct {
 	testing.TB
 	code   []byte
 	module *resolver.Module
+	// fuel is the total of all calls.
+	fuel *uint64
 }
 
 func load(t testing.TB, r *resolver.Runtime, code []byte, configuration string) subject {
 	t.Helper()
 	m, err := r.Load(t.Context(), code, []byte(configuration))
 	assert.OK(t, err)
-	return subject{t, code, m}
+	var fuel uint64
+	m.SetObserver(func(_ context.Context, call resolver.CallReport) { fuel += call.Fuel })
+	return subject{t, code, m, &fuel}
 }
 
 // checkUpload returns the reason for which an upload is refused, and its warnings.

@@ -9,7 +9,7 @@ cd "$(dirname "$0")"
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 ${GO:-go} test -c -o "$tmp/costs.test" .
-"$tmp/costs.test" -test.run '^Test(Costs|ResolverCosts|RoundTrips|Growth)$' -costs "$@"
+"$tmp/costs.test" -test.run '^Test(Costs|ResolverCosts|DropCosts|RoundTrips|Growth)$' -costs "$@"
 
 if [ "${INSTRUCTIONS:-}" != no ] && command -v valgrind >/dev/null; then
 	out=${INSTRUCTIONS:-$tmp}/callgrind
