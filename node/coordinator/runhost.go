@@ -88,7 +88,9 @@ func (c *Coordinator) HandleRuns(ctx context.Context, from string, m *wire.Runs)
 				w := &batchWrite{write: accepted, earlier: r.writes}
 				w.isLookedUp = true
 				w.ReturnValue = false // the reply has only the responses
-				w.runsAlone = err != nil || !w.p.IsPrimary(c.settings.Self) || !w.isOrdinary()
+				if err != nil || !w.p.IsPrimary(c.settings.Self) || !w.isOrdinary() {
+					w.leaveAlone()
+				}
 				r.writes = append(r.writes, w)
 			}
 			runs[i] = r
@@ -127,18 +129,18 @@ func (b batchWriter) hostRuns(runs []*keyRun) {
 		})
 	}
 	for _, w := range writes {
-		w.runsAlone = !w.hasResult
+		w.leaveAlone()
 	}
 }
 
 // queuedPart returns the writes of a run that go through the key's queue, after the direct ones have been stored.
 func queuedPart(writes []*batchWrite) (queued []*batchWrite) {
 	for _, w := range writes {
-		if w.hasResult {
+		if w.isFinished() {
 			continue
 		}
 		needsQueue := len(queued) > 0 || w.boundForQueue() || w.deletesAll
-		if w.runsAlone || w.postponed || !w.exact || !needsQueue {
+		if !w.isOpen() || !w.exact || !needsQueue {
 			break
 		}
 		queued = append(queued, w)
@@ -192,7 +194,7 @@ func (r *queuedRun) enqueue(from int) (entries []*queueEntry) {
 	writes := r.writes[from:min(from+maxRunChunk, len(r.writes))]
 	for i, w := range writes {
 		if calls.Now().After(r.startBy) {
-			w.postponed = true
+			w.postpone()
 			break
 		}
 		w.hasFreshCopy = false
@@ -219,8 +221,10 @@ func (r *queuedRun) setResult(e *queueEntry) {
 	case errors.Is(err, errNothingToDelete):
 		w.succeed(w.response(outcome{token: e.Token}))
 		return
+	case errors.Is(err, errPostponed):
+		w.postpone()
+		return
 	case isHandedBack(err):
-		w.postponed = errors.Is(err, errPostponed)
 		return
 	case err != nil:
 		w.fail(err)

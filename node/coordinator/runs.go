@@ -33,6 +33,8 @@ const (
 	maxFullReads = 16
 	// maxUnkeyedRun limits a run that cannot be repeated, because all of it is undecided if its host fails.
 	maxUnkeyedRun = 2 * maxRunChunk
+	// maxRunAttempts allows one more attempt for the runs whose hosts have failed.
+	maxRunAttempts = 2
 )
 
 // keyRun is a run on its way to its host, or on that node.
@@ -90,16 +92,16 @@ func (b batchWriter) storeRuns(keys [][]*batchWrite) {
 func nextRun(writes []*batchWrite) (run []*batchWrite) {
 	followsDelete := false
 	for _, w := range writes {
-		if w.hasResult {
+		if w.isFinished() {
 			continue
 		}
-		if w.runsAlone || w.postponed || !w.fitsRun() {
+		if !w.isOpen() || !w.fitsRun() {
 			break
 		}
 		// The delete would take such a put for one that has raced it, and be marked.
 		looksConcurrent := followsDelete && !w.Operation && w.Token != ""
 		if looksConcurrent || (!w.keyed && len(run) >= maxUnkeyedRun) {
-			w.postponed = true
+			w.postpone()
 			break
 		}
 		followsDelete = followsDelete || w.deletesAll
@@ -126,9 +128,11 @@ func (b batchWriter) prepareRuns(runs []*keyRun) []*keyRun {
 
 	for _, r := range unread {
 		for _, w := range r.writes {
-			// If other reads have succeeded, there was probably no room for this one.
-			w.postponed = len(unread) < len(runs)
-			w.runsAlone = true
+			if len(unread) < len(runs) {
+				w.postpone() // other reads have succeeded, so there was probably no room for this one
+			} else {
+				w.leaveAlone()
+			}
 		}
 	}
 	for _, r := range runs {
@@ -213,9 +217,10 @@ func (b batchWriter) sendRuns(host string, runs []*keyRun) {
 		}
 	case notAccepted || c.claims.denyIfUnclaimed(m.Claim, f.nodes):
 		// Nothing was stored. A node that has refused, as one of an older release does, would do so again.
-		hasRefused := !notAccepted || f.failed.reason != ""
-		for _, w := range writes {
-			w.runsAlone = hasRefused
+		if hasRefused := !notAccepted || f.failed.reason != ""; hasRefused {
+			for _, w := range writes {
+				w.leaveAlone()
+			}
 		}
 	default:
 		for _, r := range runs {
@@ -223,7 +228,9 @@ func (b batchWriter) sendRuns(host string, runs []*keyRun) {
 			for _, w := range r.writes {
 				w.lostErr = coordinatorLost()
 				w.wasNew = !w.hasReceipt
-				w.runsAlone = !countsOnce
+				if !countsOnce {
+					w.leaveAlone()
+				}
 			}
 		}
 	}
@@ -235,8 +242,11 @@ func (w *batchWrite) setRunResult(m *wire.RunResult) {
 	if m.Complete {
 		w.succeed(responseOf(&m.Minted))
 	}
-	w.runsAlone = !w.hasResult
-	w.postponed = m.Postponed
+	if m.Postponed {
+		w.postpone()
+	} else {
+		w.leaveAlone()
+	}
 	w.result.Answer.Replayed = m.Replayed
 	w.result.Answer.Quorum = m.Quorum
 	w.result.Answer.Deferred = m.Deferred
@@ -249,7 +259,7 @@ func (w *batchWrite) setRunResult(m *wire.RunResult) {
 func (w *batchWrite) runResult() *wire.RunResult {
 	resp := &w.result.Answer
 	return &wire.RunResult{
-		Minted: *w.minted(), Complete: w.hasSucceeded() && !w.needsReplication(), Postponed: w.postponed,
+		Minted: *w.minted(), Complete: w.hasSucceeded() && !w.needsReplication(), Postponed: w.state == statePostponed,
 		Replayed: resp.Replayed, Quorum: resp.Quorum, Deferred: resp.Deferred, Receipts: w.receipts(),
 	}
 }
