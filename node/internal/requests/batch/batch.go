@@ -10,7 +10,11 @@
 // A step can hand lines back. If the nodes had no time for them, the next step is smaller, so the work in flight
 // follows what the nodes complete. If a line needs more than a step offers, it runs as a request of its own.
 //
-// Invariant: a line takes effect only after the earlier lines of its key have taken effect or failed.
+// Invariants:
+//
+//   - A line takes effect only after the earlier lines of its key have taken effect or failed.
+//   - A step waits for the clock before it takes its part of Scheduler.Lines and Scheduler.Groups, and gives them back
+//     before it waits for the return of a silent node.
 package batch
 
 import (
@@ -19,6 +23,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
+	"sync"
 	"time"
 
 	"dynamo/internal/fair"
@@ -34,6 +39,9 @@ const (
 	// are in memory while it runs.
 	MaxStepLines = 1024
 	maxStepBytes = 1 << 20
+	// maxStepTimestamps limits the puts and deletes of one key in a step. They are stored one after the other, and so
+	// hold a slot for much longer than as many keys do.
+	maxStepTimestamps = 256
 	// smallStepBytes is the size up to which a step of at most Lanes writes waits for no other batch.
 	smallStepBytes = 64 << 10
 )
@@ -51,6 +59,8 @@ type Line struct {
 	Key        []byte
 	IsWrite    bool
 	ValueBytes int
+	// NeedsTimestamp marks a put or delete, which must get a later millisecond than the key's previous write.
+	NeedsTimestamp bool
 	// Err is set by Run if the line has failed.
 	Err error
 
@@ -74,6 +84,8 @@ type Scheduler struct {
 	// Lines limits the writes in the steps of all batches. Groups limits the steps that are storing writes without
 	// a queue, which no other node paces.
 	Lines, Groups *fair.Limiter
+	// Sleep waits for d, or until ctx ends. It is called only for lines with NeedsTimestamp.
+	Sleep func(ctx context.Context, d time.Duration)
 
 	// stepLines is the current limit on the lines of a step.
 	stepLines int
@@ -91,6 +103,8 @@ type key struct {
 	// alone is the number that have run alone after the last step. It doubles while the steps hand the key back.
 	// One such line then does not slow down a long run, and a run that no step can take wastes few steps.
 	alone int
+	// hasWritten means that the key has had a write in an earlier step, perhaps in this very millisecond.
+	hasWritten bool
 }
 
 // Run executes the lines. ctx must have the deadline of the whole batch.
@@ -135,7 +149,12 @@ func (s *Scheduler) step(ctx context.Context, keys []key, isWrite bool) {
 	if len(lines) == 0 {
 		return
 	}
-	s.runTogether(ctx, lines, valueBytes)
+	// With a short max_timeout, a longer wait could leave no time to store anything.
+	wait := min(clockWait(keys), s.Timeout/2)
+	if wait > 0 {
+		s.Sleep(ctx, wait)
+	}
+	s.runTogether(ctx, lines, valueBytes, wait)
 
 	finished := 0
 	for _, l := range lines {
@@ -166,9 +185,13 @@ func (s *Scheduler) choose(keys []key, isWrite bool) (lines []*Line, valueBytes 
 	for i := range keys {
 		k := &keys[i]
 		k.inStep = 0
+		timestamps := 0
 		for _, l := range k.lines {
 			isFull := len(lines) == s.stepLines || valueBytes >= maxStepBytes || k.inStep == k.limit
-			if l.IsWrite != isWrite || isFull {
+			if l.NeedsTimestamp {
+				timestamps++
+			}
+			if l.IsWrite != isWrite || isFull || timestamps > maxStepTimestamps {
 				break
 			}
 			lines = append(lines, l)
@@ -179,6 +202,24 @@ func (s *Scheduler) choose(keys []key, isWrite bool) (lines []*Line, valueBytes 
 	return lines, valueBytes
 }
 
+// clockWait returns the time that must pass before each of the chosen lines can have its own timestamp.
+func clockWait(keys []key) (longest time.Duration) {
+	for _, k := range keys {
+		// After two steps have handed the key back, the next one probably does so too.
+		if k.inStep == 0 || k.alone > 1 {
+			continue
+		}
+		var wait time.Duration
+		for i, l := range k.lines[:k.inStep] {
+			if l.NeedsTimestamp && (i > 0 || k.hasWritten) {
+				wait += time.Millisecond
+			}
+		}
+		longest = max(longest, wait)
+	}
+	return longest
+}
+
 // afterStep adapts the key to the result of a step, and returns the lines that must run alone. isStuck means that the
 // step has finished no line of any key.
 func (k *key) afterStep(isStuck bool) (alone []*Line) {
@@ -186,6 +227,7 @@ func (k *key) afterStep(isStuck bool) (alone []*Line) {
 		return nil
 	}
 	run := k.lines[:k.inStep]
+	k.hasWritten = k.hasWritten || run[0].IsWrite
 	finished := slices.IndexFunc(run, func(l *Line) bool { return !l.done })
 	if finished != 0 {
 		k.alone = 0
@@ -205,8 +247,11 @@ func (k *key) afterStep(isStuck bool) (alone []*Line) {
 }
 
 // runTogether waits for the user's turn, and runs a step. The lines stay as they are if ctx ends before that.
-func (s *Scheduler) runTogether(ctx context.Context, lines []*Line, valueBytes int) {
-	options := coordinator.BatchOptions{Timeout: s.Timeout}
+func (s *Scheduler) runTogether(ctx context.Context, lines []*Line, valueBytes int, waited time.Duration) {
+	if ctx.Err() != nil {
+		return
+	}
+	options := coordinator.BatchOptions{Timeout: s.Timeout, Waited: &waited}
 	isSmall := len(lines) <= Lanes && valueBytes <= smallStepBytes
 	if lines[0].IsWrite && !isSmall {
 		// A step of a few large values counts as a full one.
@@ -215,13 +260,19 @@ func (s *Scheduler) runTogether(ctx context.Context, lines []*Line, valueBytes i
 		if err != nil {
 			return
 		}
-		defer share.Release()
+		releaseShare := sync.OnceFunc(share.Release)
+		defer releaseShare()
 		slot, err := s.Groups.Acquire(ctx, s.User, 1)
 		if err != nil {
 			return
 		}
-		defer slot.Release()
-		options.OnDirectWritesDone = slot.Release
+		releaseSlot := sync.OnceFunc(slot.Release)
+		defer releaseSlot()
+		options.OnDirectWritesDone = releaseSlot
+		options.OnSilence = func() {
+			releaseSlot()
+			releaseShare()
+		}
 	}
 	defer failOnPanic(lines...)
 	available := time.Until(s.deadline)

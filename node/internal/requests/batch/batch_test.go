@@ -139,3 +139,24 @@ func TestBatchOutOfTime(t *testing.T) {
 		}
 	})
 }
+
+func TestStepSleepsWithoutSlots(t *testing.T) {
+	r := &recorder{inStep: func(int, *Line) error { return nil }}
+	options := fair.Options{Capacity: MaxStepLines, MaxWaiting: math.MaxInt, Now: time.Now}
+	s := Scheduler{Executor: r, Timeout: time.Minute, Lines: fair.NewLimiter(options), Groups: fair.NewLimiter(options)}
+	var sleptMs []int64
+	s.Sleep = func(_ context.Context, d time.Duration) {
+		sleptMs = append(sleptMs, d.Milliseconds())
+		lines, _ := s.Lines.Load()
+		groups, _ := s.Groups.Load()
+		if lines+groups > 0 {
+			t.Errorf("the step sleeps with %d lines and %d groups", lines, groups)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	s.Run(ctx, slices.Repeat([]Line{{Key: []byte("k"), IsWrite: true, NeedsTimestamp: true}}, 600))
+	if !slices.Equal(r.steps, []int{256, 256, 88}) || !slices.Equal(sleptMs, []int64{255, 256, 88}) {
+		t.Errorf("got steps of %v lines, after sleeps of %v ms", r.steps, sleptMs)
+	}
+}
