@@ -56,7 +56,8 @@ func newImport() *cobra.Command {
 		Use:   "import KEYSPACE FILE",
 		Short: "Load JSON, CSV or the export of another store into a keyspace; - is standard input",
 		Long: `With --key, each row or object is stored as a JSON object. Without it, the file must be
-an export. Format, gzip, encoding, delimiter and header are detected, also in the output
+an export, CouchDB's _all_docs, or one object whose records are named by their IDs, as from
+Firebase. Format, gzip, encoding, delimiter and header are detected, also in the output
 of psql, pg_dump, sqlite3, cqlsh, mongoexport and DynamoDB.
 
 Imported values replace the current ones. Keys that already have their value are not

@@ -49,7 +49,7 @@ func (d *documentReader) record(raw []byte, line int) (Record, error) {
 	for i, name := range d.keys {
 		field, spelling, err := d.keyField(object, name)
 		if err != nil {
-			return Record{}, withNestedRecordsHint(err, object, name)
+			return Record{}, withNestedRecordsHint(err, raw, name)
 		}
 		if err := d.checkSpelling(name, spelling); err != nil {
 			return Record{}, err
@@ -104,7 +104,7 @@ func (d *documentReader) preview(raw []byte) bool {
 
 func (d *documentReader) detect(first []byte) {
 	d.format = FormatJSON
-	if plain, err := rewriteJSON(first, plainDynamoDBItem); err == nil && string(plain) != "{}" {
+	if isDynamoDBItem(first) {
 		d.format = FormatDynamoDB
 		d.meter.Printf("reading DynamoDB JSON, and removing its type wrappers; --format ndjson keeps them")
 	}

@@ -3,47 +3,124 @@ package bulk
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 )
 
-// maxNestingDepth bounds the search for nested records. Elasticsearch has them at depth 2, in hits.hits.
-const maxNestingDepth = 3
+const (
+	// maxNestingDepth bounds the search for nested records. Elasticsearch has them at depth 2, in hits.hits.
+	maxNestingDepth = 3
+	// A hint has at most maxFilters filters, and leaves out those of more than maxFilterBytes.
+	maxFilters     = 3
+	maxFilterBytes = 200
+	// addIDs turns an object that is keyed by ID, or an array with gaps, into records that keep their IDs.
+	addIDs = " | to_entries[] | select(.value) | {id: .key} + .value"
+)
 
 // withNestedRecordsHint adds advice to the error for an object without the field key, if the records seem to be
-// inside that object, as in {"rows":[{"id":1},{"id":2}]}.
-func withNestedRecordsHint(err error, object jsonObject, key string) error {
-	filter := findNestedRecords(object, key, maxNestingDepth)
-	if filter == "" {
+// inside that object, as in {"rows":[{"id":1},{"id":2}]}. key is empty for an import without --key.
+func withNestedRecordsHint(err error, raw []byte, key string) error {
+	object, _ := parseObject(raw) // other values have no fields
+	if object.hasOnlyObjects() && isDynamoDBItem(raw) {
 		return err
 	}
-	if !strings.HasPrefix(filter, ".") {
-		filter = "." + filter
+	var commands []string
+	for _, filter := range findNestedRecords(object, key, maxNestingDepth) {
+		if !strings.HasPrefix(filter, ".") {
+			filter = "." + filter
+		}
+		if len(filter) <= maxFilterBytes && len(commands) < maxFilters {
+			commands = append(commands, "jq '"+filter+"'")
+		}
 	}
-	return fmt.Errorf("%w; the records seem to be inside this object: extract them with jq '%.200s'", err, filter)
+	if len(commands) > 0 {
+		err = fmt.Errorf("%w; the records seem to be inside this object: extract them with %s", err, strings.Join(commands, " or "))
+	}
+	if object.hasOnlyObjects() && (len(commands) == 0 || len(object.values) > 1) {
+		err = fmt.Errorf("%w; if the file is one object, and each member is a record, use --format firebase", err)
+	}
+	return err
 }
 
-// findNestedRecords returns the jq filter that yields the objects with the field key, or "" if there are none.
-// They are the elements of an array, or the members of an object.
-func findNestedRecords(object jsonObject, key string, depth int) (filter string) {
+// findNestedRecords returns a jq filter for each array or object of records within an object.
+func findNestedRecords(object jsonObject, key string, depth int) (filters []string) {
 	if depth == 0 {
-		return ""
+		return nil
 	}
 	for i, value := range object.values {
-		var elements []json.RawMessage
-		if json.Unmarshal(value, &elements) == nil && len(elements) > 0 && hasField(elements[0], key) {
-			return jqStep(object.names[i])
+		step := jqStep(object.names[i])
+		if len(filters) == maxFilters {
+			break
+		}
+		if filter, ok := elementsFilter(value, key); ok {
+			filters = append(filters, step+filter)
+			continue
+		}
+		inner, _ := parseObject(value)
+		if filter, ok := membersFilter(inner, key); ok {
+			filters = append(filters, step+filter)
+			continue
+		}
+		for _, rest := range findNestedRecords(inner, key, depth-1) {
+			filters = append(filters, step+rest)
 		}
 	}
-	if len(object.values) > 1 && hasField(object.values[0], key) && hasField(object.values[1], key) {
-		return "[]"
+	return filters
+}
+
+// elementsFilter returns the filter that yields the records of an array.
+func elementsFilter(array json.RawMessage, key string) (filter string, ok bool) {
+	var elements []json.RawMessage
+	if key == "" || json.Unmarshal(array, &elements) != nil {
+		return "", false
 	}
-	for i, value := range object.values {
-		inner, _ := parseObject(value) // other values have no fields
-		if rest := findNestedRecords(inner, key, depth-1); rest != "" {
-			return jqStep(object.names[i]) + rest
+	isNull := func(v json.RawMessage) bool { return string(v) == "null" }
+	hasGaps := slices.ContainsFunc(elements, isNull) // Firebase writes small numbers as IDs in this way
+	elements = slices.DeleteFunc(elements, isNull)
+	if len(elements) == 0 {
+		return "", false
+	}
+	first, _ := parseObject(elements[0])
+	has := func(name string) bool { return slices.Contains(first.names, name) }
+	hasKey := hasField(elements[0], key)
+	// inside reports whether the first element has an object in the field name, and one of the two has the key.
+	inside := func(name string) bool {
+		i := slices.Index(first.names, name)
+		return i >= 0 && first.values[i][0] == '{' && (hasKey || hasField(first.values[i], key))
+	}
+	switch {
+	case has("_id") && inside("_source"): // Elasticsearch
+		return "[] | {_id} + ._source", true
+	case has("id") && has("doc") && (has("changes") || has("value")) && (hasKey || inside("doc")): // CouchDB
+		return `[].doc | select(. and (._deleted | not) and (._id | startswith("_design/") | not))`, true
+	case has("id") && has("key") && len(first.names) == 3 && inside("value"): // a view of CouchDB
+		return "[] | {id} + .value", true
+	case hasGaps && !hasIDField(elements[0]) && (hasKey || key == idField):
+		return addIDs, true
+	case hasGaps && hasKey:
+		return "[] | values", true
+	case hasKey:
+		return "", true
+	}
+	for _, name := range []string{"node", "data"} { // the wrappers of GraphQL and of many listings
+		if inside(name) {
+			return "[]." + name, true
 		}
 	}
-	return ""
+	return "", false
+}
+
+// membersFilter returns the filter that yields the records of an object that is keyed by ID.
+func membersFilter(object jsonObject, key string) (filter string, ok bool) {
+	switch {
+	case !isKeyedByID(object):
+		return "", false
+	case key == "":
+		return "", true // the import takes this object as it is
+	case slices.ContainsFunc(object.values, hasIDField):
+		return "[]", hasField(object.values[0], key)
+	}
+	return addIDs, hasField(object.values[0], key) || key == idField
 }
 
 func hasField(value json.RawMessage, name string) bool {

@@ -35,11 +35,13 @@ const (
 	FormatCQLSH    = "cqlsh"
 	FormatDynamoDB = "dynamodb"
 	FormatMongoDB  = "mongodb"
+	// FormatFirebase is one object whose records are named by their IDs.
+	FormatFirebase = "firebase"
 )
 
 // ImportFormats returns the values of SourceOptions.Format.
 func ImportFormats() []string {
-	return []string{FormatNDJSON, FormatJSON, FormatCSV, FormatTSV, FormatPostgres, FormatCQLSH, FormatDynamoDB, FormatMongoDB}
+	return []string{FormatNDJSON, FormatJSON, FormatCSV, FormatTSV, FormatPostgres, FormatCQLSH, FormatDynamoDB, FormatMongoDB, FormatFirebase}
 }
 
 const (

@@ -21,7 +21,8 @@ type SourceOptions struct {
 	// Format turns off the detection of the format. Name is the file's name, which can suggest one.
 	Format, Name string
 	Encoding     encoding.Encoding
-	// Keys are the columns or fields that form the key. A field can be a path. Without them the file must be an export.
+	// Keys are the columns or fields that form the key. A field can be a path. Without them the file must be an export,
+	// or its records must have IDs; see container.go.
 	Keys []string
 	// KeySeparator joins the parts of a key that comes from several columns or fields.
 	KeySeparator string

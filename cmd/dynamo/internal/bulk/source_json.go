@@ -23,9 +23,14 @@ func openJSON(in io.Reader, o SourceOptions, meter *progress.Meter) (func() (Rec
 	if err != nil {
 		return nil, err
 	}
-	documents := &documentReader{keys: o.Keys, spellings: make(map[string]string), joiner: newKeyJoiner(o, meter), format: o.Format, meter: meter}
-	records := &jsonRecords{splitter: newJSONSplitter(text)}
-	if len(o.Keys) > 0 {
+	splitter := newJSONSplitter(text)
+	records := &jsonRecords{read: splitter.record}
+	keys, isContainer := openContainer(records, splitter, o, meter)
+	documents := &documentReader{keys: keys, spellings: make(map[string]string), joiner: newKeyJoiner(o, meter), format: o.Format, meter: meter}
+	if isContainer {
+		documents.format = FormatJSON
+	}
+	if len(keys) > 0 {
 		records.readAhead(documents.preview)
 	}
 	next := func() (r Record, err error) {
@@ -36,10 +41,13 @@ func openJSON(in io.Reader, o SourceOptions, meter *progress.Meter) (func() (Rec
 		if !json.Valid(j.raw) {
 			return r, recordError{syntaxError(j.raw, j.start)}
 		}
-		if len(o.Keys) > 0 {
+		switch {
+		case len(keys) > 0:
 			r, err = documents.record(j.raw, j.start.Line)
-		} else {
-			r, err = batchRecord(j.raw)
+		case isContainer:
+			r, err = namedRecord(j)
+		default:
+			r, err = exportRecord(j.raw)
 		}
 		r.Line = j.start.Line
 		switch {
@@ -50,7 +58,7 @@ func openJSON(in io.Reader, o SourceOptions, meter *progress.Meter) (func() (Rec
 		}
 		return r, nil
 	}
-	if len(o.Keys) == 0 {
+	if len(keys) == 0 && !isContainer {
 		return groupSiblings(next), nil
 	}
 	return next, nil
@@ -59,8 +67,10 @@ func openJSON(in io.Reader, o SourceOptions, meter *progress.Meter) (func() (Rec
 // readAheadBytes bounds the search for a field that is spelled exactly like --key.
 const readAheadBytes = 4 << 20
 
-// jsonRecord is a result of jsonSplitter.next.
+// jsonRecord is the text of a record, which may be invalid.
 type jsonRecord struct {
+	// id is the name of a member of an object that is keyed by ID, and otherwise nil.
+	id    *string
 	raw   []byte
 	start textfile.Position
 	err   error
@@ -68,23 +78,28 @@ type jsonRecord struct {
 
 // jsonRecords lets a caller see the first records of a stream before it reads them.
 type jsonRecords struct {
-	splitter *jsonSplitter
-	ahead    []jsonRecord
+	// read returns a record that is valid until the next call.
+	read  func() jsonRecord
+	ahead []jsonRecord
 }
 
-func (r *jsonRecords) read() jsonRecord {
-	raw, err := r.splitter.next()
-	return jsonRecord{raw, r.splitter.start, err}
+// peek returns a record that next has yet to return, counted from 0. Those before it must have been peeked at.
+func (r *jsonRecords) peek(i int) jsonRecord {
+	if i == len(r.ahead) {
+		j := r.read()
+		j.raw = bytes.Clone(j.raw)
+		r.ahead = append(r.ahead, j)
+	}
+	return r.ahead[i]
 }
 
 // readAhead passes records to enough until it returns true, or up to readAheadBytes.
 func (r *jsonRecords) readAhead(enough func(raw []byte) bool) {
 	const overheadBytes = 64 // of a jsonRecord
-	for size := 0; size < readAheadBytes; {
-		j := r.read()
-		j.raw = bytes.Clone(j.raw)
-		r.ahead = append(r.ahead, j)
-		if j.err != nil || enough(j.raw) {
+	for i, size := 0, 0; size < readAheadBytes; i++ {
+		j := r.peek(i)
+		_, isDefective := errors.AsType[recordError](j.err)
+		if (j.err != nil && !isDefective) || (j.err == nil && enough(j.raw)) {
 			return
 		}
 		size += len(j.raw) + overheadBytes
@@ -96,6 +111,7 @@ func (r *jsonRecords) next() jsonRecord {
 		return r.read()
 	}
 	j := r.ahead[0]
+	r.ahead[0] = jsonRecord{} // it may be large
 	r.ahead = r.ahead[1:]
 	return j
 }
@@ -136,7 +152,12 @@ func newJSONSplitter(in *textfile.Reader) *jsonSplitter {
 	return &jsonSplitter{in: in, array: array, lines: !array && !indented}
 }
 
-// next returns a record that is valid until the next call.
+func (s *jsonSplitter) record() jsonRecord {
+	raw, err := s.next()
+	return jsonRecord{raw: raw, start: s.start, err: err}
+}
+
+// next returns a record that is valid until the next call. With errRecordTooLong, it returns all that it has read of it.
 func (s *jsonSplitter) next() ([]byte, error) {
 	for {
 		s.start = s.in.Position()
@@ -161,28 +182,21 @@ func (s *jsonSplitter) next() ([]byte, error) {
 
 func (s *jsonSplitter) readRecord(c rune) (_ []byte, err error) {
 	s.buf = s.buf[:0]
-	depth, inString, escaped := 0, false, false
+	var n nesting
 	for ; err == nil; c, err = s.in.Next() {
 		switch {
 		case len(s.buf) > textfile.MaxRecordBytes:
-			const advice = "if the records are inside one object, extract their array with jq"
-			return nil, s.start.Errorf("the record is longer than %d MiB; %s", textfile.MaxRecordBytes>>20, advice)
+			const advice = "if the records are inside one object, extract them with jq, or use --format firebase if they are its members"
+			return utf8.AppendRune(s.buf, c), s.start.Errorf("%w; %s", errRecordTooLong, advice)
 		case s.lines:
 			if c == '\n' || c == '\r' {
 				return s.buf, nil
 			}
-		case inString:
-			inString, escaped = escaped || c != '"', !escaped && c == '\\'
-		case c == '"':
-			inString = true
-		case s.array && depth == 0 && (c == ',' || c == ']'):
+		case s.array && n.isOutside() && (c == ',' || c == ']'):
 			s.closed = c == ']'
 			return s.buf, nil
-		case c == '{' || c == '[':
-			depth++
-		case c == '}' || c == ']':
-			depth--
-			if depth == 0 && !s.array {
+		default:
+			if closes := n.add(c); closes && n.depth == 0 && !s.array {
 				return append(s.buf, byte(c)), nil
 			}
 		}
@@ -199,6 +213,15 @@ func (s *jsonSplitter) readRecord(c rune) (_ []byte, err error) {
 func lostSurrogate(key string, raw []byte) bool {
 	n := strings.Count(key, "\ufffd")
 	return n > 0 && n > bytes.Count(raw, []byte("\ufffd"))+bytes.Count(bytes.ToLower(raw), []byte(`\ufffd`))
+}
+
+// exportRecord is like batchRecord, but adds advice if the records may be inside the object.
+func exportRecord(raw []byte) (Record, error) {
+	r, err := batchRecord(raw)
+	if err != nil {
+		err = withNestedRecordsHint(err, raw, "")
+	}
+	return r, err
 }
 
 // batchRecord decodes a line of an export or a batch. Its context is ignored.

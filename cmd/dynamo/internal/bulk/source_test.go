@@ -155,11 +155,15 @@ func FuzzSource(f *testing.F) {
 	for _, seed := range []string{
 		"t\nid;n\n\"a\";1,5\n", `[{"id":1}]`, "{\"id\":\"a\"}\n", "\xff\xfei\x00d\x00",
 		"id\tn\n\"a\t\\N\n\\.\n", `id,n` + "\n" + `a,\"\\n`, `{"Item":{"id":{"N":"1"},"l":{"L":[{"SS":["a"]}]}}}`, `{"id":{"$date":{"$numberLong":"1"}}}`,
+		`{"rows":[{"id":"a","key":"a","value":{"rev":"1"},"doc":{"_id":"a"}},{"key":"b","error":"not_found"}],"offset":0}`,
+		`{"a":{"n":1},"b":{"n":{}},"c":{}}`, `{"u":{"a":{"n":1},"b":{"n":2}},"l":[null,{"id":1,"doc":{}}]}`,
 	} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, file string) {
 		parse(file, SourceOptions{})
+		parse(file, SourceOptions{Format: FormatFirebase})
+		parse(file, SourceOptions{Keys: []string{"n"}, Format: FormatFirebase})
 		parse(file, SourceOptions{Keys: []string{"id"}, Columns: []string{"id", "n"}})
 		parse(file, SourceOptions{Keys: []string{"id.0"}, Format: FormatMongoDB})
 		src, err := NewSource(strings.NewReader(file), SourceOptions{Keys: []string{"id"}}, progress.New(io.Discard, ""))

@@ -40,6 +40,11 @@ func wrapper(v any) (string, any) {
 	return "", nil
 }
 
+func isDynamoDBItem(raw []byte) bool {
+	plain, err := rewriteJSON(raw, plainDynamoDBItem)
+	return err == nil && string(plain) != "{}"
+}
+
 // plainDynamoDBItem converts an item, which an export wraps in the field Item.
 func plainDynamoDBItem(v any) (any, error) {
 	if name, item := wrapper(v); name == "Item" {
