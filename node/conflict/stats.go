@@ -2,6 +2,7 @@ package conflict
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -85,6 +86,9 @@ func (m *ModuleStats) addFailure(purpose resolver.Purpose, code string) {
 // observeCall counts a call. The modules report their calls themselves, so no caller can leave one out.
 func (s *Merger) observeCall(ctx context.Context, sha [32]byte, c resolver.CallReport) {
 	c.Duration = max(0, c.Duration) // the wall clock may have stepped back
+	if isAbandoned(ctx, string(c.Code)) {
+		c.Code = ""
+	}
 	s.stats.addCall(sha, c)
 	reqtrace.From(ctx).AddResolverCall(c.Duration)
 	if s.opts.OnCall != nil {
@@ -113,6 +117,12 @@ func (s *stats) addCall(sha [32]byte, c resolver.CallReport) {
 	if isFailure(c) {
 		m.addFailure(c.Purpose, string(c.Code))
 	}
+}
+
+// isAbandoned reports whether a call or merge has ended with this code only because its caller has gone, as when a client
+// resets its connection. A deadline is different: a client then gets an error, perhaps because the resolver is slow.
+func isAbandoned(ctx context.Context, code string) bool {
+	return errors.Is(ctx.Err(), context.Canceled) && (&Failure{Code: code}).Transient()
 }
 
 // isFailure reports whether a call has ended with an error that is not a normal answer for its purpose.

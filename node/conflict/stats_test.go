@@ -1,6 +1,9 @@
 package conflict
 
 import (
+	"bytes"
+	"context"
+	"log/slog"
 	"os"
 	"testing"
 	"time"
@@ -84,5 +87,28 @@ func TestValidationOutOfFuelIsCounted(t *testing.T) {
 	err := f.CheckValue(t.Context(), f.policy(config.PolicyResolver), []byte("k"), causal.Value{Bytes: []byte(apples)})
 	if got := f.Module(f.sha); err == nil || got.Errors["fuel"] != 1 || got.Fuel < limits.Fuel {
 		t.Errorf("got %v and %+v, want one failure by fuel", err, got)
+	}
+}
+
+func TestAbandonedMergeIsNoFailure(t *testing.T) {
+	limits := resolver.DefaultLimits()
+	limits.Fuel, limits.Timeout = 1<<50, time.Hour
+	f := newFixtureOf(t, loopingModule(), limits)
+	var log bytes.Buffer
+	f.opts.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	f.opts.OnFailure = func(string) { t.Error("the merge was reported as failed") }
+	p := f.policy(config.PolicyResolver)
+	_, err := f.Load(t.Context(), f.sha)
+	assert.OK(t, err)
+	for i := range 2 * maxConsecutiveFailures {
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Duration(i%3)*time.Millisecond, cancel)
+		if res := f.Merge(ctx, PathRead, p, []byte{byte(i)}, blindWrites(apples, pears)); res.Kind != Conflict {
+			t.Fatalf("got %+v, want the siblings", res)
+		}
+	}
+	totals := f.Totals()
+	if totals.Failures > 0 || totals.PathFailures["read"] > 0 || log.Len() > 0 || f.Quarantined(p) != nil {
+		t.Errorf("got %+v, the quarantine %v and the log %q", totals, f.Quarantined(p), &log)
 	}
 }
