@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -16,15 +17,14 @@ import (
 	"dynamo/node/schema"
 )
 
-// These bound the search of "cluster status", which has to merge each conflict that it looks at.
+// These bound the requests of "cluster status" for unmerged keys.
 const (
 	unmergedTimeout   = 3 * time.Second
 	unmergedLimit     = 100
 	unmergedKeyspaces = 4 // at a time
 )
 
-// printUnmerged warns of keys that a resolver fails to merge. It searches for them as the web console does, because
-// the counters of the nodes miss those that nobody reads at the moment.
+// printUnmerged warns of the keys that the nodes have failed to merge.
 func (r *remote) printUnmerged(c *cobra.Command) {
 	cl, err := r.client()
 	if err != nil {
@@ -57,12 +57,19 @@ func (r *remote) printUnmerged(c *cobra.Command) {
 // describeUnmerged returns a line about the unmerged keys of a keyspace, or "" if it has none.
 func describeUnmerged(ctx context.Context, cl *client.Client, keyspace string) string {
 	command := "dynamo resolver conflicts " + keyspace + " --unmerged"
-	query := url.Values{"unmerged": {"true"}, "limit": {strconv.Itoa(unmergedLimit)}, "timeout": {unmergedTimeout.String()}}
-	var page conflictPage
-	if err := cl.JSON(ctx, client.Request{Method: http.MethodGet, Path: client.Path("conflicts", keyspace), Query: query}, &page); err != nil {
+	list := func(filter string) (page conflictPage, err error) {
+		query := url.Values{filter: {"true"}, "limit": {strconv.Itoa(unmergedLimit)}, "timeout": {unmergedTimeout.String()}}
+		err = cl.JSON(ctx, client.Request{Method: http.MethodGet, Path: client.Path("conflicts", keyspace), Query: query}, &page)
+		return page, err
+	}
+	page, err := list("known")
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusBadRequest {
+		page, err = list("unmerged") // a node of an older release can only search
+	}
+	if err != nil {
 		return fmt.Sprintf("The search for unmerged keys in keyspace %s did not finish; run %q.", keyspace, command)
 	}
-	// These are intended, end by themselves, or have their own warning.
+	// Only a search lists these. They are intended, end by themselves, or have their own warning.
 	harmless := []string{"keep", "no_resolver", "pending", "canceled", "history_unreachable", "quarantined"}
 	n := 0
 	for _, e := range page.Conflicts {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -24,6 +25,31 @@ func TestStatusShowsUnmergedKeys(t *testing.T) {
 		code, out, errs := n.cli(t, "cluster", "status")
 		if code != 0 || !strings.Contains(out, c.want) || strings.Contains(out, "unmerged") != (c.want != "") {
 			t.Errorf("%s: exit code %d, want %q\n%s%s", c.page, code, c.want, out, errs)
+		}
+	}
+}
+
+func TestStatusSearchesOnlyOlderNodes(t *testing.T) {
+	for _, isOlder := range []bool{false, true} {
+		n := newFakeNode(t, map[string]http.HandlerFunc{
+			"GET /v1/cluster":        respondWith(`{"name":"demo","node":"n1"}`),
+			"GET /v1/cluster/health": respondWith(`{}`),
+			"GET /v1/keyspaces":      respondWith(`{"keyspaces":[{"name":"shop","conflict":"resolver"}]}`),
+			"GET /v1/conflicts/shop": func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Query().Has("known") == isOlder {
+					if !isOlder {
+						t.Errorf("got the search %s", r.URL)
+					}
+					w.Header().Set("Content-Type", "application/problem+json")
+					w.WriteHeader(http.StatusBadRequest)
+					fmt.Fprint(w, `{"status":400,"code":"bad_request","detail":"unknown query parameter"}`)
+					return
+				}
+				respondWith(`{"conflicts":[{"count":2,"why":"trap"}]}`)(w, r)
+			},
+		})
+		if code, out, errs := n.cli(t, "cluster", "status"); code != 0 || !strings.Contains(out, "has unmerged keys (1)") {
+			t.Errorf("older node: %t; exit code %d\n%s%s", isOlder, code, out, errs)
 		}
 	}
 }

@@ -13,7 +13,7 @@ func (s *Server) conflictRoutes() []resource {
 	return []resource{
 		{pattern: "/v1/explain/{keyspace}/{key}", endpoints: []endpoint{{method: get, role: config.RoleRead, params: []string{"key", "timeout"}, handle: s.explain}}},
 		{pattern: "/v1/conflicts/{keyspace}", endpoints: []endpoint{
-			{method: get, role: config.RoleRead, params: []string{"timeout", "after", "limit", "unmerged"}, wait: waitLong, handle: s.listConflicts},
+			{method: get, role: config.RoleRead, params: []string{"timeout", "after", "limit", "unmerged", "known"}, wait: waitLong, handle: s.listConflicts},
 		}},
 	}
 }
@@ -26,6 +26,9 @@ func (s *Server) listConflicts(c *request) error {
 		return err
 	}
 	if r.Unmerged, err = c.query.boolean("unmerged", false); err != nil {
+		return err
+	}
+	if r.Known, err = c.query.boolean("known", false); err != nil {
 		return err
 	}
 	after, _ := c.query.get("after")
