@@ -206,6 +206,6 @@ func (b batchWriter) enterRuns(runs []*keyRun) (hosted []*keyRun, leave func()) 
 		return runs, h.Leave
 	}
 	return slicesx.Filter(runs, func(r *keyRun) bool {
-		return len(r.writes) > 0 && !r.writes[0].runsAlone && len(r.writes[0].successors()) == 0
+		return len(r.writes) > 0 && r.writes[0].isOpen() && len(r.writes[0].successors()) == 0
 	}), func() {}
 }
