@@ -45,6 +45,16 @@ test('the client leaves a slow endpoint, and returns to it', async (t) => {
   assert.deepEqual(await countCalls(), { [n1]: 30 });
 });
 
+test('the client leaves a slow endpoint for one that has failed earlier', async (t) => {
+  const { faults, countCalls } = simulate(t, [n1, n2]);
+  await countCalls();
+  faults[n1] = 'down';
+  await countCalls();
+  Object.assign(faults, { [n1]: undefined, [n2]: 'slow' });
+  await countCalls();
+  assert.deepEqual(await countCalls(), { [n1]: 30 });
+});
+
 for (const endpoints of [[n1], [n1, n2]]) {
   test(`a slow endpoint serves if no other of ${endpoints.length} does`, async (t) => {
     const { faults, countCalls } = simulate(t, endpoints);

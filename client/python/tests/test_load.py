@@ -136,11 +136,23 @@ class LoadTest(unittest.TestCase):
         self.count_calls(client)
         self.assertEqual(self.count_calls(client), {N1: 30})
 
+    def test_client_leaves_a_slow_endpoint_for_one_that_has_failed_earlier(self) -> None:
+        client = AsyncClient([N1, N2])
+        self.network.connect_seconds = {N1: 60}
+        self.assertEqual(self.count_calls(client), {N2: 30})
+        self.network.connect_seconds, self.slow = {}, {N2}
+        self.count_calls(client)
+        self.assertEqual(self.count_calls(client), {N1: 30})
+
     def test_slow_endpoint_serves_if_no_other_does(self) -> None:
         self.slow = {N1}
         self.network.connect_seconds = {N2: 60}
         for endpoints in ([N1], [N1, N2]):
-            self.assertEqual(self.count_calls(AsyncClient(endpoints)), {N1: 30})
+            client = AsyncClient(endpoints)
+            self.assertEqual(self.count_calls(client), {N1: 30})
+            self.network.loop.run_until_complete(client.close())
+            self.network.loop.run_until_complete(asyncio.sleep(0.001))
+            self.assertEqual(asyncio.all_tasks(self.network.loop), set(), "close ends the probe of n2")
 
 
 class BlockingTest(unittest.TestCase):
