@@ -52,6 +52,7 @@ func slowNodeDrills() []Drill {
 		drill("slow-node-beside-older-release", notFelt, 5, slowNodeBesideOlderRelease),
 		drill("others-are-slow-too", noFalseAlarm, 5, othersAreSlowToo),
 		drill("paused-node-is-not-slow", noFalseAlarm, 3, pausedNodeIsNotSlow),
+		drill("node-lacks-processor-time", noFalseAlarm, 3, nodeLacksProcessorTime),
 		drill("slowness-moves", noFalseAlarm, 5, slownessMoves),
 	}
 }
@@ -432,6 +433,24 @@ func pausedNodeIsNotSlow(n *slowCluster) {
 		n.ClearSlow()
 		n.expectAside("", time.Second)
 	}
+}
+
+// nodeLacksProcessorTime has a short lag, and then a long one.
+func nodeLacksProcessorTime(n *slowCluster) {
+	lag := func() {
+		n.SetClock(n.sick, 0, 1) // at twice the speed, the node's heartbeat seems late
+		n.Wait(200 * time.Millisecond)
+		n.SetClock(n.sick, 0, 0)
+		n.slowDown(200*time.Millisecond, n.sick)
+	}
+	lag()
+	n.expectAside("", handOverTime)
+	n.ClearSlow()
+	n.expectAside("", time.Second)
+	lag()
+	n.expectAside("", handOverTime)
+	lag()
+	n.awaitAside(n.sick, handOverTime)
 }
 
 // slownessMoves makes a second node slow just when the first recovers.

@@ -58,6 +58,8 @@ func slowNodes() []Mutant {
 			always(monitor+"currentComplaints", "Majority")),
 		drilled("paused-node-is-not-slow", "pause-counts-as-lag", "probes that are answered at once show a lag", noFalseAlarm,
 			always("node/cluster.memberHealth.presentRTT", "lagPeriod")),
+		drilled("node-lacks-processor-time", "burst-counts-as-lag", "a node steps aside for a burst of work", noFalseAlarm,
+			before(monitor+"mayBeBurst", "", "return false")),
 		drilled("slowness-moves", "two-nodes-step-aside", "a member complains about a node while another may be aside", noFalseAlarm,
 			after(monitor+"complainWhileSlow", "shouldComplain", "if !isSlow { return }")),
 	}

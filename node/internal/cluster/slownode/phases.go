@@ -17,6 +17,11 @@ import (
 )
 
 const (
+	// burstLength is how long the members must complain about a node that is short of processor time. A burst of work
+	// can make one node of a busy cluster late for a second or two, and the others would be no better off with it.
+	burstLength = 2 * time.Second
+	// seriesGap is the time without a complaint that ends a series.
+	seriesGap = 3 * interval
 	// maxDraining, plus two round trips, keeps a long merge from holding up the other keys.
 	maxDraining = time.Second
 	// drainingCheck is how often a draining node looks for running writes.
@@ -48,15 +53,21 @@ func newPhase(kind phaseKind) *phase { return &phase{kind: kind, ended: make(cha
 func (m *Monitor) begin(kind phaseKind) { close(m.phase.Swap(newPhase(kind)).ended) }
 
 type complaint struct {
-	at  time.Time
-	rtt time.Duration
+	// since is the time of the first one in an unbroken series.
+	since, at time.Time
+	rtt       time.Duration
 }
 
 // HandleComplaint records that this node is slow for a member.
 func (m *Monitor) HandleComplaint(_ context.Context, from string, c *wire.Complaint) (wire.Message, error) {
 	rtt := time.Duration(min(c.RoundTripMs, uint64(callTimeout.Milliseconds()))) * time.Millisecond
+	now := m.opts.Now()
 	m.mu.Lock()
-	m.mu.complaints[from] = complaint{at: m.opts.Now(), rtt: rtt}
+	last := m.mu.complaints[from]
+	if !m.isYounger(last.at, seriesGap) {
+		last.since = now
+	}
+	m.mu.complaints[from] = complaint{since: last.since, at: now, rtt: rtt}
 	m.mu.Unlock()
 	if m.phase.Load().kind == hosting {
 		m.complained.Notify()
@@ -84,10 +95,23 @@ func (m *Monitor) runPhases(ctx context.Context) {
 			return
 		case <-m.complained:
 		}
-		if complaints, isMajority := m.currentComplaints(); isMajority {
+		if complaints, isMajority := m.currentComplaints(); isMajority && !m.mayBeBurst(complaints) {
 			m.stepAside(ctx, complaints)
 		}
 	}
+}
+
+// mayBeBurst reports whether too few complaints remain without those that a short lack of processor time explains.
+func (m *Monitor) mayBeBurst(complaints map[string]complaint) bool {
+	// An answer waits for a processor several times, and the heartbeat sees only some of these waits.
+	explained := 4 * m.opts.CPUDelay()
+	remaining := 0
+	for _, c := range complaints {
+		if c.rtt > explained || c.at.Sub(c.since) >= burstLength {
+			remaining++
+		}
+	}
+	return remaining < quorum.Majority(len(m.owners()))
 }
 
 // stepAside goes through the phases, and returns when the node runs its queues again.

@@ -66,6 +66,8 @@ type Options struct {
 	Transport peer.Transport
 	// CheckFit returns an error if this node could not take over the queues and the clients of another.
 	CheckFit func(context.Context) error
+	// CPUDelay returns the longest time that this process has recently waited for a processor.
+	CPUDelay func() time.Duration
 	Now      func() time.Time
 	Logger   *slog.Logger
 }

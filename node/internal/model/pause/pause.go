@@ -4,6 +4,7 @@
 package pause
 
 import (
+	"slices"
 	"sync"
 	"time"
 )
@@ -13,6 +14,8 @@ import (
 const (
 	heartbeatInterval = 100 * time.Millisecond
 	minPause          = time.Second
+	// recentHeartbeats is the number of heartbeats that LongestDelay covers.
+	recentHeartbeats = 30
 )
 
 // Detector is safe for concurrent use. It misses pauses shorter than a second, and pauses of a virtual
@@ -25,6 +28,8 @@ type Detector struct {
 		sync.Mutex
 		lastTick, resumedAt time.Time
 		gap                 time.Duration
+		// delays is a ring with the lateness of the recent heartbeats.
+		delays [recentHeartbeats]time.Duration
 	}
 }
 
@@ -36,10 +41,14 @@ func Start(now func() time.Time) *Detector {
 	d.wg.Go(func() {
 		heartbeat := time.NewTicker(heartbeatInterval)
 		defer heartbeat.Stop()
-		for {
+		for i, last := 0, now(); ; i++ {
 			select {
 			case <-heartbeat.C:
 				d.Recent(0)
+				d.mu.Lock()
+				d.mu.delays[i%recentHeartbeats] = d.mu.lastTick.Sub(last) - heartbeatInterval
+				last = d.mu.lastTick
+				d.mu.Unlock()
 			case <-d.stop:
 				return
 			}
@@ -68,6 +77,13 @@ func (d *Detector) Recent(window time.Duration) time.Duration {
 		return 0
 	}
 	return d.mu.gap
+}
+
+// LongestDelay returns the longest time that the heartbeat has waited for a processor in the last seconds.
+func (d *Detector) LongestDelay() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Max(d.mu.delays[:])
 }
 
 // ResumedWithin reports whether the process resumed from a pause less than window ago.
