@@ -47,6 +47,7 @@ func TestContainersInAllForms(t *testing.T) {
 			"compact":    compact.String(),
 			"indented":   indented.String(),
 			"CRLF":       "\r\n" + strings.ReplaceAll(indented.String(), "\n", "\r\n"),
+			"CR":         strings.ReplaceAll(indented.String(), "\n", "\r"),
 			"BOM":        "\ufeff" + file,
 			"gzip":       gzipped(file),
 			"UTF-16":     encoded(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), indented.String()),

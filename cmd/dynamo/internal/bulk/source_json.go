@@ -144,7 +144,7 @@ type jsonSplitter struct {
 
 func newJSONSplitter(in *textfile.Reader) *jsonSplitter {
 	sample := strings.TrimSpace(in.Sample())
-	first, rest, _ := strings.Cut(sample, "\n")
+	first, rest, _ := strings.Cut(strings.ReplaceAll(sample, "\r", "\n"), "\n")
 	array := strings.HasPrefix(sample, "[")
 	// CouchDB writes the start of an object on the first line, and then the elements of an array within it.
 	isOpen := strings.HasSuffix(strings.TrimSpace(first), "{") || strings.HasSuffix(strings.TrimSpace(first), "[")
