@@ -41,15 +41,21 @@ func pruners() []pruner {
 		{name: "records of many shapes", body: newest + result, record: func(i int) string {
 			return fmt.Sprintf(`"e%d":%s`, i, event(i, fmt.Sprintf(`,"extra%d":true`, i)))
 		}},
-		{name: "array", isArray: true, record: func(i int) string { return event(i, "") },
+		{
+			name: "array", isArray: true, record: func(i int) string { return event(i, "") },
 			body: "const events = [...new Map([...older.events, ...newer.events].map(e => [e.id, e])).values()]" +
-				".sort((a, b) => a.at - b.at).slice(-LIMIT)\n" + result},
-		{name: "pruned by a flag", body: "const events = Object.fromEntries(" + union + ".filter(e => !e[1].done))\n" + result,
+				".sort((a, b) => a.at - b.at).slice(-LIMIT)\n" + result,
+		},
+		{
+			name: "pruned by a flag", body: "const events = Object.fromEntries(" + union + ".filter(e => !e[1].done))\n" + result,
 			record: func(i int) string {
 				return fmt.Sprintf(`"e%d":%s`, i, event(i, fmt.Sprintf(`,"done":%t`, i%3 == 0)))
-			}},
-		{name: "leaderboard", record: func(i int) string { return fmt.Sprintf(`"player%d":%d`, i, 10*i+5) },
-			body: "const events = Object.fromEntries(" + union + ".sort((a, b) => b[1] - a[1]).slice(0, LIMIT))\n" + result},
+			},
+		},
+		{
+			name: "leaderboard", record: func(i int) string { return fmt.Sprintf(`"player%d":%d`, i, 10*i+5) },
+			body: "const events = Object.fromEntries(" + union + ".sort((a, b) => b[1] - a[1]).slice(0, LIMIT))\n" + result,
+		},
 	}
 }
 
