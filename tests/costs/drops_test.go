@@ -29,7 +29,7 @@ type feed struct {
 
 func feedEvent(i int) string {
 	var fields strings.Builder
-	for _, name := range strings.Fields("user title city note lang code tag url") {
+	for name := range strings.FieldsSeq("user title city note lang code tag url") {
 		fmt.Fprintf(&fields, `,"%s":"%s of %d","%sCount":%d`, name, name, i, name, 31*i+len(name))
 	}
 	return fmt.Sprintf(`{"id":"e%d","at":%d%s}`, i, i, fields.String())
