@@ -73,6 +73,7 @@ func allKinds() []kind {
 		{"patch-null", needsRules, operation(patchNull)},
 		{"operation-attributes", needsRules | needsOwnKey, withoutContext((*writer).newOperationWithAttributes)},
 		{"change-document", needsExact, withoutContext((*writer).newChange)},
+		{"change-after-recreation", needsExact | needsContext | needsOwnKey, (*writer).changeAfterRecreation},
 		{"function-add", needsFunction, operation(addToCart)},
 		{"function-take", needsFunction, operation(takeFromCart)},
 		{"function-remove", needsFunction, operation(removeFromCart)},
@@ -266,8 +267,20 @@ func (c *writer) newOperationWithAttributes() write {
 }
 
 // newChange returns a change document whose base is the copy.
-func (c *writer) newChange() write {
-	wr, base := c.newPut(), c.current()
+func (c *writer) newChange() write { return c.asChange(c.newPut()) }
+
+// newRemovingChange returns a change document that only removes an item, and so makes no value of a tombstone. It asks
+// for the result, and during a fault for no majority.
+func (c *writer) newRemovingChange() write {
+	wr := write{next: state{exists: true, document: c.current().document.clone()}, prefersSloppy: true}
+	removeFromCart(&wr.next.document, c.rng)
+	wr.Body, wr.parameter = c.value(wr.next.document), returnValue
+	return c.asChange(wr)
+}
+
+// asChange turns a write of the whole value into a change document.
+func (c *writer) asChange(wr write) write {
+	base := c.current()
 	wr.next.meta, wr.next.deadline = base.meta, base.deadline
 	change := object{"value_base64": wr.Body, "content_type": "application/json"}
 	if base.exists || c.isShared() {
@@ -275,6 +288,30 @@ func (c *writer) newChange() write {
 	}
 	wr.Method, wr.ContentType, wr.Body = http.MethodPost, "application/vnd.dynamo.change+json", encode(change)
 	return wr
+}
+
+// maxDeletedTime is how long changeAfterRecreation leaves its key deleted. A fault that begins meanwhile leaves the
+// tombstone on some replicas.
+const maxDeletedTime = time.Second
+
+// changeAfterRecreation deletes the key with a context, creates it again, reads and writes it, and sends a change
+// document. No replica's tombstone may show in the answer to that.
+func (c *writer) changeAfterRecreation(ctx context.Context) {
+	step := func(name string, n needs, run func(*writer, context.Context)) bool {
+		k := kind{name, n, run}
+		return c.canMake(k) && c.step(ctx, k)
+	}
+	if !step("delete", needsContext, withContext((*writer).newDelete)) {
+		return
+	}
+	jobs.Pause(ctx, time.Duration(c.rng.Int64N(int64(maxDeletedTime))))
+	if !step("recreation", needsContext, withContext((*writer).newPut)) || !c.isAvailable() {
+		return
+	}
+	c.read(ctx)
+	if step("put", needsContext, withContext((*writer).newPut)) && c.current().exists {
+		step("change-after-recreation", 0, withoutContext((*writer).newRemovingChange))
+	}
 }
 
 // putWithoutContext sends a PUT that is concurrent with all other writes. With exact merges, a second copy of it

@@ -80,6 +80,8 @@ type write struct {
 	ttl  time.Duration
 	// refusal is the status with which the store must refuse the write, or 0.
 	refusal int
+	// prefersSloppy makes an operation during a fault go without sloppy=false more often.
+	prefersSloppy bool
 }
 
 type sentWrite struct {
@@ -191,7 +193,7 @@ func (c *writer) complete(wr *write) {
 	// Most applications send operations with neither a context nor sloppy=false. The store must then be exact
 	// or mark its answer. A majority may miss such a write, so it is the writer's last.
 	maySkipMajority := wr.quorums == majorityQuorums && wr.isOperation() && !wr.isConditional() && wr.refusal == 0
-	if maySkipMajority && c.w.opts.Disturbed() && oneIn(c.rng, 6) {
+	if maySkipMajority && c.w.opts.Disturbed() && (oneIn(c.rng, 6) || (wr.prefersSloppy && oneIn(c.rng, 2))) {
 		wr.quorums, c.retired = defaultQuorums, true
 	}
 }
@@ -210,6 +212,10 @@ func (c *writer) write(ctx context.Context, wr write) answer {
 	c.checkMarks(wr.request, a)
 	if wr.refusal != 0 && a.Deferred == 0 && !c.mayHaveDuplicates() {
 		c.violation(isVariable, "%s got %v, want %d: the copy is %v", wr.label, a, wr.refusal, c.current())
+	}
+	// The mark partial excuses an outdated value, but not the claim that there is none.
+	if a.Status == http.StatusNotFound && a.Inexact == partial && wr.isOperation() && wr.next.exists {
+		c.violation(isVariable, "%s got %v, but the copy is %v", wr.label, a, wr.next)
 	}
 	c.record(wr, a)
 	ranOnPart := a.Deferred > 0 || (a.Inexact == partial && !c.w.opts.NoFallbacks)
