@@ -123,7 +123,7 @@ func inexactDetail(reason string) string {
 	case replay.InexactDelete:
 		return "the resolver does not merge deletes, so a concurrent value won over a delete; or a delete on a busy key overlaps with another one"
 	case replay.InexactReused:
-		return "two writes had the same context, so a change that both contain counts twice"
+		return "two writes had the same context, so a change that both contain counts twice; if they also had the same idempotency key, only one counts"
 	case replay.InexactInvalid:
 		return "the writes are valid, but the keyspace would refuse their merge as a written value"
 	case replay.InexactUnverified:

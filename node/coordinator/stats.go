@@ -34,6 +34,7 @@ type mergeCounters struct {
 	historyMissing, queued, checkpoints                           atomic.Uint64
 	deferredWrites, deferredReads, replaySteps                    atomic.Uint64
 	unvoted, partial, unverified, reused, invalid                 atomic.Uint64
+	notStored                                                     atomic.Uint64
 	merging                                                       atomic.Int64
 }
 
@@ -52,6 +53,7 @@ func (c *Coordinator) MergeStats() MergeStats {
 			replay.InexactUnverified: s.unverified.Load(),
 			inexactCondition:         s.unvoted.Load(),
 			inexactPartial:           s.partial.Load(),
+			inexactNotStored:         s.notStored.Load(),
 		},
 		Refused: map[problem.Code]uint64{
 			problem.StaleContext:       s.stale.Load(),
@@ -87,6 +89,8 @@ func (s *mergeCounters) countInexact(reason string) {
 		s.unvoted.Add(1)
 	case inexactPartial:
 		s.partial.Add(1)
+	case inexactNotStored:
+		s.notStored.Add(1)
 	}
 }
 

@@ -42,7 +42,7 @@ func accountDrill(name string, nodes int, play func(*account)) Drill {
 // inBatches repeats the drills of lagging and new replicas, with each write as the line of a batch. The answers
 // must be the same.
 func inBatches(all []Drill) []Drill {
-	drills := slices.Concat(laggingDrills(), minorityDrills(), lateRetryDrills(), attributeDrills(), contextDrills())
+	drills := slices.Concat(laggingDrills(), minorityDrills(), lateRetryDrills(), attributeDrills(), contextDrills(), reusedKeyDrills())
 	others := []string{
 		"wiped-disk-writes", "token-of-a-write", "lagging-node-replaces-a-write", "slow-clock-overwrites", "replica-lacks-past",
 		"ancestor-is-elsewhere", "receipt-holder-is-slow", "receipt-holder-is-down", "receipt-holder-has-no-hints",

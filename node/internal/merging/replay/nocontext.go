@@ -118,7 +118,8 @@ func sortByTime(writes []version) {
 
 // applyBlind is like apply, but for a write without a context.
 func (r *Replayer) applyBlind(s State, w version) (causal.Value, error) {
-	if _, found := r.findBlindDuplicate(w.History.ID, s.Seen); found {
+	if attempt, found := r.findBlindDuplicate(w.History.ID, s.Seen); found {
+		r.markIfAttemptsDiffer(InexactNoContext, attempt, w.Dot())
 		return s.Value, nil
 	}
 	return r.mergeBlind(s, w)

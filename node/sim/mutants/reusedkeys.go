@@ -1,0 +1,24 @@
+package mutants
+
+import "dynamo/node/sim/oracle"
+
+// reusedKeys returns a mutant for each rule on a second write under a used idempotency key.
+func reusedKeys() []Mutant {
+	const (
+		once     = oracle.ExactlyOnce
+		change   = "node/coordinator.change."
+		replayer = "node/internal/merging/replay.Replayer."
+	)
+	return []Mutant{
+		drilled("key-is-reused", "other-body-is-unmarked", "a put that is dropped for its idempotency key has no mark", once,
+			before(change+"markOtherBody", "", "return out")),
+		drilled("key-is-reused", "delete-repeats-put", "a delete counts as the retry of a put, and the reverse", once,
+			always(change+"compareWithFirst", "isOtherMethod")),
+		drilled("key-is-reused-without-receipt", "other-body-needs-receipt", "a node without the receipt takes any body for a retry", once,
+			before(change+"compareWithVersion", "", "return nil")),
+		drilled("key-is-reused-on-two-sides", "other-body-is-merged-away", "a merge drops one of two writes with one id, and has no mark", once,
+			instead(replayer+"apply", "markIfAttemptsDiffer", "")),
+		drilled("key-is-reused-on-two-sides", "other-body-is-combined-away", "so does the merge of two sides with further writes", once,
+			instead(replayer+"combine", "markIfAttemptsDiffer", "")),
+	}
+}
