@@ -47,6 +47,13 @@ func (l library) Update(ctx context.Context, key string, change func(oracle.Resp
 	return writeResponse(l.client.UpdateWithOptions(ctx, oracle.Keyspace, key, changeValue, client.UpdateOptions{ContentType: jsonType}))
 }
 
+// RunJob implements oracle.JobLibrary.
+func (l library) RunJob(ctx context.Context, j oracle.Job, change func(oracle.Response) ([]byte, error)) oracle.Response {
+	changeValue := func(v client.Value) ([]byte, error) { return change(readResponse(v)) }
+	o := client.UpdateOptions{ContentType: jsonType, IdempotencyKey: j.IdempotencyKey, FirstAttempt: j.FirstAttempt}
+	return writeResponse(l.client.UpdateWithOptions(ctx, j.Keyspace, j.Key, changeValue, o))
+}
+
 // Write implements oracle.Library.
 func (l library) Write(ctx context.Context, key string, q oracle.Request) oracle.Response {
 	switch q.Method {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/goclient"
 	"dynamo/node/sim/oracle"
 	"dynamo/tests/testcluster"
 )
@@ -39,7 +40,10 @@ func newOrders(t testing.TB, c *testcluster.Cluster, hosts func() []string, keys
 	assert.OK(t, oracle.Setup(t.Context(), transport, hosts(), keyspace))
 	o.Mix, o.LateBy, o.RetryFor, o.ContextLifetime = oracle.FullMix(), 30*o.Think, contextLifetime/2, contextLifetime-time.Second
 	o.Transport, o.Hosts = transport, func(int) []string { return hosts() }
-	return orders{oracle.New(o), t, hosts}
+	o.Jobs, o.Connect, o.Now = true, goclient.Connect, time.Now
+	workload := oracle.New(o)
+	assert.OK(t, workload.Prepare(t.Context()))
+	return orders{workload, t, hosts}
 }
 
 func (o orders) work(ctx context.Context) { o.Run(ctx) }

@@ -92,13 +92,13 @@ func (c *client) useLibraryKey(ctx context.Context, k *sharedKey) {
 }
 
 // withLibrary makes a call with a new client, which has not got used to any delays. Like Request.Send, it goes on if
-// ctx is cancelled.
-func (c *client) withLibrary(ctx context.Context, k *sharedKey, call func(context.Context, Library)) Traffic {
+// ctx is cancelled. mayDisturb allows a fault of the link.
+func (c *client) withLibrary(ctx context.Context, mayDisturb bool, call func(context.Context, Library)) Traffic {
 	w := c.w
 	c.active <- struct{}{}
 	defer func() { <-c.active }()
 	var faults *rand.Rand
-	if !k.isCrowded && c.chance(0.7) {
+	if mayDisturb && c.chance(0.7) {
 		faults = c.rng
 	}
 	library, err := w.opts.Connect(w.opts.Transport, w.opts.Hosts(c.id), faults)
@@ -154,7 +154,7 @@ func (c *client) updateWithLibrary(ctx context.Context, k *sharedKey) {
 		put.Body = encode(sharedDocument(union(s.entries, ca.entries)))
 		return put.Body, nil
 	}
-	traffic := c.withLibrary(ctx, k, func(ctx context.Context, l Library) { r = l.Update(ctx, k.name, change) })
+	traffic := c.withLibrary(ctx, !k.isCrowded, func(ctx context.Context, l Library) { r = l.Update(ctx, k.name, change) })
 	if !hasGivenUp {
 		c.checkLibraryResult(k, ca, put, r, traffic)
 	}
@@ -176,7 +176,7 @@ func (c *client) writeWithLibrary(ctx context.Context, k *sharedKey, kind callKi
 	earlier := k.acknowledged()
 	ca, q := c.newBlindCall(k, kind)
 	var r Response
-	traffic := c.withLibrary(ctx, k, func(ctx context.Context, l Library) { r = l.Write(ctx, k.name, q) })
+	traffic := c.withLibrary(ctx, !k.isCrowded, func(ctx context.Context, l Library) { r = l.Write(ctx, k.name, q) })
 	c.checkLibraryResult(k, ca, q, r, traffic)
 	result := c.w.resultOf(r, kind == replacement)
 	if c.w.opts.Healthy() {
@@ -188,7 +188,7 @@ func (c *client) writeWithLibrary(ctx context.Context, k *sharedKey, kind callKi
 // sendBatchWithLibrary is a batchSender.
 func (c *client) sendBatchWithLibrary(ctx context.Context, k *sharedKey, lines []batchLine) (isRepeated bool) {
 	var responses []Response
-	traffic := c.withLibrary(ctx, k, func(ctx context.Context, l Library) { responses = l.Batch(ctx, k.name, requestsOf(lines)) })
+	traffic := c.withLibrary(ctx, !k.isCrowded, func(ctx context.Context, l Library) { responses = l.Batch(ctx, k.name, requestsOf(lines)) })
 	for i, r := range responses {
 		lines[i].result.add(c.checkLibraryResult(k, lines[i].call, lines[i].request, r, traffic))
 		lines[i].mayBeLate = c.w.opts.Validates && traffic.Writes > 1 && r.Inexact != ""

@@ -82,6 +82,7 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		o.PaddingBytes = paddingBytes
 	}
 	o.SharedKeys = drawsSharedKeys(r.plan)
+	o.Jobs = true
 	o.OrderedKeys, o.LibraryKeys = 0.5, 0.5
 	o.Connect = r.opts.Connect
 	o.ReplicationDelay = 2*r.longestRoundTrip + 50*time.Millisecond

@@ -1,0 +1,73 @@
+package drill
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/internal/assert"
+	"dynamo/internal/goclient"
+	"dynamo/node/sim/oracle"
+	"dynamo/plugins"
+)
+
+// withoutAdvice hides from a client that its update needs a condition. It then writes as in release 0.10.
+type withoutAdvice struct{ http.RoundTripper }
+
+func (t withoutAdvice) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := t.RoundTripper.RoundTrip(req)
+	if err == nil {
+		resp.Header.Del("X-Dynamo-Needs-Condition")
+	}
+	return resp, err
+}
+
+// withoutKeys is a client that ignores the idempotency keys of its jobs.
+type withoutKeys struct{ oracle.Library }
+
+func (l withoutKeys) RunJob(ctx context.Context, j oracle.Job, change func(oracle.Response) ([]byte, error)) oracle.Response {
+	j.IdempotencyKey = ""
+	return l.Library.(oracle.JobLibrary).RunJob(ctx, j, change)
+}
+
+// The checks of jobs must fail with a client that lacks either rule. The scenario jobs runs the shipped one.
+func TestJobsFindWrongClients(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: runs two scenarios")
+	}
+	for _, tc := range []struct {
+		name    string
+		connect oracle.ConnectFunc
+		// want is a part of a violation.
+		want string
+	}{
+		{"no-condition", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
+			return goclient.Connect(withoutAdvice{transport}, hosts, faults)
+		}, "is lost"},
+		{"no-key", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
+			l, err := goclient.Connect(transport, hosts, faults)
+			return withoutKeys{l}, err
+		}, "counts 2 times"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				d := scenario{clients: 1, mix: oracle.Mix{Jobs: true}, think: 100 * time.Millisecond}.drill()
+				broken, err := d.Run(t.Context(), Options{
+					Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Builtins: plugins.Module, ModuleCache: moduleCache(),
+					Connect: tc.connect, Changes: 400,
+				})
+				assert.OK(t, err)
+				if !slices.ContainsFunc(broken, func(v string) bool { return strings.Contains(v, tc.want) }) {
+					t.Errorf("got violations %q, want %q", broken, tc.want)
+				}
+			})
+		})
+	}
+}
