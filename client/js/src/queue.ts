@@ -25,10 +25,14 @@ const IS_BROWSER = 'document' in globalThis || 'WorkerNavigator' in globalThis;
 
 const RAMP_INTERVAL_MS = 5;
 const RAMP_STEP = 32;
+/** If a step of the ramp is this late, the responses wait for the event loop, and more requests would delay them. */
+const BUSY_MS = 50;
 const MAX_SHORT_LATENCY_MS = 1250;
 const MAX_LONG_LATENCY_MS = 10000;
 const MAX_STALL_FACTOR = 64;
 const MIN_OUTAGE_MS = 5000;
+/** A timer that is this late shows that the event loop was blocked, for example by the start of a burst. */
+const BLOCKED_MS = 1000;
 
 /** Allows one pass over the endpoints. */
 export interface Slot {
@@ -92,6 +96,9 @@ export class Queue {
   #stallFactor = 1;
   #servedAt = -Infinity;
   #failedAt = -Infinity;
+  /** When the event loop has last resumed. No call could be served before, so that time is no outage. */
+  #resumedAt = -Infinity;
+  #timerSetAt = -Infinity;
 
   constructor({ lowest, ramp, highest }: Bounds, maxLatencyMs: number) {
     this.#maxRampSlots = ramp;
@@ -116,7 +123,7 @@ export class Queue {
         this.#rampStart = now;
         this.#movedAt = now;
         this.#stallFactor = 1;
-        this.#timer = setTimeout(this.#onSilence, RAMP_INTERVAL_MS);
+        this.#schedule(now, RAMP_INTERVAL_MS);
       }
       const waiter = { since: now, patienceMs: Math.max(deadline - now, MIN_OUTAGE_MS), signal, end };
       (isRetry ? this.#retries : this.#firstPasses).push(waiter);
@@ -149,8 +156,9 @@ export class Queue {
 
   /** Hands out the free slots, and ends the calls that have waited through an outage. */
   #admit(now: number): void {
+    if (now - this.#timerSetAt > MIN_OVERDUE_MS + BLOCKED_MS) this.#resumedAt = now;
     for (let waiter = this.#next; waiter; waiter = this.#next) {
-      const unservedSince = Math.max(waiter.since, this.#servedAt);
+      const unservedSince = Math.max(waiter.since, this.#servedAt, this.#resumedAt);
       const isOutage = this.#failedAt > unservedSince && now - unservedSince >= waiter.patienceMs;
       const slot = isOutage ? undefined : this.take(now, unservedSince - waiter.since);
       if (!slot && !isOutage) return;
@@ -175,6 +183,11 @@ export class Queue {
     this.#admit(performance.now());
   };
 
+  #schedule(now: number, delayMs: number): void {
+    this.#timerSetAt = now;
+    this.#timer = setTimeout(this.#onSilence, delayMs);
+  }
+
   /** Applies the rules for times without responses. */
   readonly #onSilence = (): void => {
     const now = performance.now();
@@ -183,7 +196,8 @@ export class Queue {
     const rampRoom = this.#maxRampSlots - writtenOff - concurrency.limit;
     let isRamping = this.#rampStart !== undefined && rampRoom > 0;
     if (isRamping) {
-      concurrency.raise(Math.min(RAMP_STEP, rampRoom));
+      const isBusy = now - this.#timerSetAt > BUSY_MS;
+      if (!isBusy) concurrency.raise(Math.min(RAMP_STEP, rampRoom));
       this.#movedAt = now;
     } else if (now - this.#movedAt >= this.#stallFactor * concurrency.stallMs) {
       this.#generation++;
@@ -194,8 +208,8 @@ export class Queue {
       isRamping = true;
       this.#stallFactor = Math.min(2 * this.#stallFactor, MAX_STALL_FACTOR);
     }
-    this.#timer = setTimeout(this.#onSilence, isRamping ? RAMP_INTERVAL_MS : MIN_OVERDUE_MS);
     this.#admit(now);
+    if (this.#next) this.#schedule(now, isRamping ? RAMP_INTERVAL_MS : MIN_OVERDUE_MS);
   };
 }
 

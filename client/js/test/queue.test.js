@@ -44,6 +44,27 @@ test('a burst waits its turn, for longer than the timeout', async (t) => {
   assert.ok(nodes.peak < 300 && ms < 3500, `${nodes.peak} at a time, in ${ms} ms`);
 });
 
+test('the slow start of a burst counts toward no timeout, and is no outage', async (t) => {
+  let requests = 0;
+  const { clock, burst, put } = simulate(t, { endpoints: endpoints.slice(0, 1) }, () =>
+    ++requests === 1 ? REFUSED : 50,
+  );
+  // Unlike the virtual clock's own timers, these cannot turn back the time that has passed.
+  const { setTimeout } = globalThis;
+  let blockedUntil = 0;
+  const catchUp = (run) => () => {
+    clock.now = Math.max(clock.now, blockedUntil);
+    run();
+  };
+  replace(t, globalThis, 'setTimeout', (run, ms) => setTimeout(catchUp(run), ms));
+  const { errors } = await burst(300, () => {
+    clock.now += 100; // the processor time of a call on a very busy machine
+    blockedUntil = clock.now;
+    return put();
+  });
+  assert.deepEqual(errors, []);
+});
+
 test('slow first requests do not pass for distance', async (t) => {
   let requests = 0;
   const { nodes, burst, put } = simulate(t, { endpoints: endpoints.slice(0, 1) }, (_, running) =>
