@@ -90,10 +90,7 @@ func (p *encodedPast) sourcesFor(logged []Version) []Version {
 	if n == 0 {
 		return nil
 	}
-	oldest := p.oldest
-	if oldest == nil {
-		oldest = p.decode(nil, n-1, n)
-	}
+	oldest := p.decodeOldest()
 	if len(oldest) == 1 && oldest[0].isSourceForAll(logged) {
 		return oldest
 	}

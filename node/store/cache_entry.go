@@ -24,6 +24,8 @@ type decodedRecord struct {
 	// parts estimates the memory of rec; see partsOf.
 	parts int
 	rec   atomic.Pointer[Record]
+	// ahead is set by the write, before the entry is cached.
+	ahead *loggedAhead
 }
 
 const (
@@ -97,6 +99,13 @@ func (d *decodedRecord) get() *Record {
 		return nil
 	}
 	return d.rec.Load()
+}
+
+func (d *decodedRecord) loggedAhead() *loggedAhead {
+	if d == nil {
+		return nil
+	}
+	return d.ahead
 }
 
 func (d *decodedRecord) set(r Record) {

@@ -13,6 +13,8 @@ func horizons() []Mutant {
 			before("node/store.absenceLog.observe", "", "absent = true")),
 		drilled("absence-overflows-log", "log-loss-unnoticed", "an overflow of the version log does not shorten the horizon", oracle.Available,
 			before("node/store.versionLog.noteLoss", "", "reason = trimAge")),
+		drilled("log-has-every-version", "versions-ahead-not-logged", "versions count as logged ahead although the log lacks them", oracle.ExactlyOnce,
+			after("node/store.versionLog.logAhead", "DotsOf", "c.evicted = c.evicted[:1]")),
 		drilled("receipts-shorten-horizon", "receipt-loss-unreported", "receipts are removed early without shortening the horizon", oracle.ExactlyOnce,
 			before("node/store.receiptCarry.reportLoss", "", "return nil")),
 		drilled("idle-key-knows-retry", "idle-key-forgets-operations", "garbage collection removes the operation keys of an idle key", oracle.ExactlyOnce,
