@@ -3,6 +3,8 @@ package drill
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"sync/atomic"
 	"time"
 
 	"dynamo/node/causal"
@@ -23,6 +25,7 @@ func receiptDrills() []Drill {
 		drill("receipt-holder-is-down", receiptHolderIsDown),
 		drill("receipt-holder-has-crashed", receiptHolderHasCrashed),
 		drill("receipt-holder-has-no-hints", receiptHolderHasNoHints),
+		counterDrill("operation-asks-majority", operationAsksMajority, withInterceptionAndLongContexts),
 		drill("slow-replica-delays-no-lookup", slowReplicaDelaysNoLookup),
 	}
 }
@@ -140,6 +143,61 @@ func receiptHolderHasNoHints(r *retries) {
 	r.overwrite()
 	r.delayLookups(3 * time.Millisecond)
 	r.expectReplays()
+}
+
+// operationAsksMajority counts the peers that the queue's node asks for the receipt of an operation. One suffices, unless
+// a receipt on the other one could change the value or the response.
+func operationAsksMajority(c *counter) {
+	var lookups atomic.Int64
+	c.Intercept(func(_ context.Context, q sim.Request) (wire.Message, error) {
+		if isLookup(q.Message) {
+			lookups.Add(1)
+		}
+		return q.Send()
+	})
+	sent := 0
+	next := func() oracle.Request {
+		sent++
+		return incrementRequest(fmt.Sprint("order-", sent))
+	}
+	expect := func(situation string, via int, change func(*oracle.Request), want int64) {
+		fewest := int64(len(c.nodes))
+		for range 2 { // now and then, a read asks all replicas
+			q := next()
+			change(&q)
+			c.Wait(10 * time.Millisecond) // until the replicas are equal
+			lookups.Store(0)
+			c.send(via, q, http.StatusNoContent)
+			fewest = min(fewest, lookups.Load())
+		}
+		if fewest != want {
+			c.Errorf("%s: an operation asked %d peers for its receipt, want %d", situation, fewest, want)
+		}
+	}
+	unchanged := func(*oracle.Request) {}
+
+	c.send(0, next(), http.StatusNoContent)
+	expect("usual", 0, unchanged, 1)
+	expect("declared retry", 0, func(q *oracle.Request) { q.RetryAge = time.Second }, 2)
+	expect("forwarded", 1, unchanged, 2)
+	c.query = "?w=1"
+	expect("w=1", 0, unchanged, 2)
+	c.query = ""
+	for range causal.MaxClients {
+		c.send(0, next(), http.StatusNoContent)
+	}
+	expect("the key has forgotten operations", 0, unchanged, 2)
+	c.get(0, sent)
+
+	key, nodes := c.pickKey(oracle.Keyspace, 1)
+	c.path, c.nodes = "/v1/kv/"+oracle.Keyspace+"/"+key, nodes
+	c.send(0, next(), http.StatusNoContent)
+	expect("another key", 0, unchanged, 1)
+	expect("with a deadline", 0, func(q *oracle.Request) { q.TTL = "5s" }, 2)
+	expect("the key has a deadline", 0, unchanged, 2)
+	c.Wait(6 * time.Second)
+	c.send(0, next(), http.StatusNoContent)
+	expect("the key has expired before", 0, unchanged, 2)
 }
 
 // loseOwnHints keeps coordinators from storing hints for their receipts, until the next call of Intercept.
