@@ -1,7 +1,9 @@
 package measure
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -59,5 +61,39 @@ func TestCheapAnswersOfDynamoAreWrong(t *testing.T) {
 			_, err = c.tryUpdate(t.Context(), "k", func(old []byte) ([]byte, error) { return old, nil })
 			check("tryUpdate", err, test.wrongUpdate)
 		})
+	}
+}
+
+func TestEqualTermsGiveUpDefaultsOfDynamo(t *testing.T) {
+	var request string
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		request = fmt.Sprintf("r=%s keyed=%t", r.URL.Query().Get("r"), r.Header.Get("Idempotency-Key") != "")
+		w.Header().Set(dynamo.HeaderNode, "n1")
+		_, _ = io.Copy(io.Discard, r.Body)
+		_, _ = io.WriteString(w, `{"status":204}`+"\n")
+	}))
+	defer server.Close()
+	conn, err := dialDynamo(server.Listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.close()
+	get := newDataset(1, 1).mixed(1, uniform(1))
+	batch := func(ctx context.Context, c *client) (bool, error) {
+		return false, c.putAll(ctx, []entry{{key: "k", value: []byte("v")}})
+	}
+	c := newClient(0, conn)
+	for _, test := range []struct {
+		do   step
+		want string
+	}{
+		{withStaleReads(get), "r=1 keyed=false"},
+		{get, "r= keyed=false"},
+		{withoutIdempotencyKeys(batch), "r= keyed=false"},
+		{batch, "r= keyed=true"},
+	} {
+		if _, err := test.do(t.Context(), c); err != nil || request != test.want {
+			t.Errorf("the request has %s, %v; want %s", request, err, test.want)
+		}
 	}
 }

@@ -29,6 +29,7 @@ const (
 	attemptsPerOp  metric = "attempts_per_op"
 	mergedPercent  metric = "merged_reads_percent"
 	settleSeconds  metric = "settle_seconds"
+	checkpoints    metric = "checkpoints"
 
 	backgroundPercent metric = "server_cpu_between_turns_percent"
 	othersCores       metric = "other_stores_cores_during_turns"

@@ -19,7 +19,7 @@ const (
 	defaultLargeMemory = "400MiB"
 	// cachedMemory is about what a node of etcd uses for them.
 	cachedMemory = "2300MiB"
-	// largeDurationFactor is the length of a round of half reads, as a multiple of -duration.
+	// largeDurationFactor is the length of a round of half reads, as a multiple of a given -duration.
 	largeDurationFactor = 4
 	// largeLoaders is the number of clients that load the keys. With one, the servers would wait for it.
 	largeLoaders = 4

@@ -109,7 +109,9 @@ func (l *ledger) update(ctx context.Context, c *client, n int) error {
 // measure measures a load that increments through l, and checks its result.
 func (l *ledger) measure(ctx context.Context, s *session, do step) (figures, error) {
 	updates, attempts, merges := l.updates.Load(), l.attempts.Load(), l.merges.Load()
+	waitForProfile := s.startProfile(ctx, s.mode, s.Duration)
 	f, err := s.measureSteps(ctx, do)
+	waitForProfile()
 	if err != nil {
 		return nil, err
 	}

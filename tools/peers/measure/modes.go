@@ -16,7 +16,7 @@ type mode struct {
 }
 
 // modes returns the modes in the order in which they run on a store. mixed is first, because it reports
-// the peak memory since the start. batch writes the most data, and would burden the modes after it.
+// the peak memory since the start. The batches write the most data, and would burden the modes after them.
 func modes() []mode {
 	latencies := table{columns: []column{
 		{"read p50 ms", readP50, millis},
@@ -63,6 +63,15 @@ func modes() []mode {
 			run:      mixedLoad,
 			supports: anyStore,
 			tables:   mixedTables,
+		},
+		{
+			name: "mixed-one",
+			title: func(s settings) string {
+				return fmt.Sprintf("mixed-one: half reads, each answered by one replica, and half writes; %d clients", s.Clients)
+			},
+			run:      mixedOneReplica,
+			supports: anyStore,
+			tables:   []table{rates(), latencies},
 		},
 		{
 			name: "paced",
@@ -171,6 +180,20 @@ func modes() []mode {
 				{"batch keys/s", batchKeysPerSecond, whole},
 				{"ratio", batchKeysPerSecond, ratio},
 				{"batch/single", batchToSingle, quotient},
+				{"server CPU us/batch key", cpuPerBatchKey, tenths},
+				{"failed", failedRequests, whole},
+			}}},
+		},
+		{
+			name: "batch-unkeyed",
+			title: func(s settings) string {
+				return fmt.Sprintf("batch-unkeyed: keys written by %d client(s) in batches of %d, without idempotency keys in any store", s.BatchClients, batchKeys)
+			},
+			run:      unkeyedBatches,
+			supports: isDatabase,
+			tables: []table{{perRound: batchKeysPerSecond, columns: []column{
+				{"batch keys/s", batchKeysPerSecond, whole},
+				{"ratio", batchKeysPerSecond, ratio},
 				{"server CPU us/batch key", cpuPerBatchKey, tenths},
 				{"failed", failedRequests, whole},
 			}}},

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+
+	dynamo "dynamo/client"
 )
 
 // This file has the loads of plain reads and writes on the session's data set.
@@ -52,19 +54,64 @@ type quorumReader interface {
 	getFromOneReplica(ctx context.Context, key string) error
 }
 
-// readOneReplica is YCSB's workload C with reads that one replica answers, as NATS and Redis always do.
+// withStaleReads returns a step in which one replica answers each read, as in NATS and Redis.
+func withStaleReads(do step) step {
+	return withConn(do, func(c conn) conn {
+		if r, ok := c.(quorumReader); ok {
+			return staleReader{c, r}
+		}
+		return c
+	})
+}
+
+type staleReader struct {
+	conn
+	reader quorumReader
+}
+
+func (r staleReader) get(ctx context.Context, key string) error {
+	return r.reader.getFromOneReplica(ctx, key)
+}
+
+// withoutIdempotencyKeys returns a step in which dynamo's batches cannot be repeated safely, as in the other stores.
+func withoutIdempotencyKeys(do step) step {
+	return withConn(do, func(c conn) conn {
+		if d, ok := c.(*dynamoConn); ok {
+			return unkeyedWriter{d}
+		}
+		return c
+	})
+}
+
+type unkeyedWriter struct{ *dynamoConn }
+
+func (w unkeyedWriter) putAll(ctx context.Context, batch []entry) error {
+	return w.putBatch(ctx, batch, dynamo.BatchOptions{NoRetry: true})
+}
+
+// withConn returns a step whose client uses a variant of its connection.
+func withConn(do step, variant func(conn) conn) step {
+	return func(ctx context.Context, c *client) (bool, error) {
+		changed := *c
+		changed.conn = variant(c.conn)
+		return do(ctx, &changed)
+	}
+}
+
+// mixedOneReplica is the mixed load with reads that one replica answers.
+func mixedOneReplica(ctx context.Context, s *session) (figures, error) {
+	if err := s.loadKeys(ctx); err != nil {
+		return nil, err
+	}
+	return s.measureSteps(ctx, withStaleReads(s.data.mixed(s.Reads, uniform(s.data.keys))))
+}
+
+// readOneReplica is YCSB's workload C with reads that one replica answers.
 func readOneReplica(ctx context.Context, s *session) (figures, error) {
 	if err := s.loadKeys(ctx); err != nil {
 		return nil, err
 	}
-	draw := scrambledZipfian(s.data.keys)
-	return s.measureSteps(ctx, func(ctx context.Context, c *client) (bool, error) {
-		key := s.data.entry(draw(c.rnd), c.rnd).key
-		if r, ok := c.conn.(quorumReader); ok {
-			return true, r.getFromOneReplica(ctx, key)
-		}
-		return true, c.get(ctx, key)
-	})
+	return s.measureSteps(ctx, withStaleReads(s.data.mixed(1, scrambledZipfian(s.data.keys))))
 }
 
 func pacedWrites(ctx context.Context, s *session) (figures, error) {
@@ -112,10 +159,27 @@ func batchesAndSingles(ctx context.Context, s *session) (figures, error) {
 		}
 		f[singleKeysPerSecond], f[cpuPerPut], f[failedRequests] = singles[opsPerSecond], singles[cpuPerOp], singles[failedRequests]
 	}
+	if err := s.measureBatches(ctx, s.data.batches(), f); err != nil {
+		return nil, err
+	}
+	f.divide(batchToSingle, f[batchKeysPerSecond], f[singleKeysPerSecond])
+	return f, nil
+}
+
+func unkeyedBatches(ctx context.Context, s *session) (figures, error) {
+	if err := s.loadKeys(ctx); err != nil {
+		return nil, err
+	}
+	f := figures{}
+	return f, s.measureBatches(ctx, withoutIdempotencyKeys(s.data.batches()), f)
+}
+
+// measureBatches measures a load of batches, and adds its figures to f.
+func (s *session) measureBatches(ctx context.Context, do step, f figures) error {
 	senders := s.clients[:min(s.BatchClients, len(s.clients))]
-	batches, err := s.settleAndMeasure(ctx, senders, cmp.Or(s.BatchDuration, s.Duration), s.data.batches())
+	batches, err := s.settleAndMeasure(ctx, senders, cmp.Or(s.BatchDuration, s.Duration), do)
 	if err != nil {
-		return nil, fmt.Errorf("batches: %w", err)
+		return fmt.Errorf("batches: %w", err)
 	}
 	f[settleSeconds] = batches[settleSeconds]
 	f[failedRequests] += batches[failedRequests]
@@ -123,6 +187,5 @@ func batchesAndSingles(ctx context.Context, s *session) (figures, error) {
 	f[backgroundPercent], f[othersCores] = batches[backgroundPercent], batches[othersCores]
 	f[batchKeysPerSecond] = batches[opsPerSecond] * batchKeys
 	f[cpuPerBatchKey] = batches[cpuPerOp] / batchKeys
-	f.divide(batchToSingle, f[batchKeysPerSecond], f[singleKeysPerSecond])
-	return f, nil
+	return nil
 }

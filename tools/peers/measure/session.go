@@ -16,6 +16,7 @@ type session struct {
 	dir      string
 	clients  []*client
 	progress io.Writer
+	mode     string // the name of the running mode
 	yield    func() // lets the other stores have their turns; see takeTurns
 	// othersCPU returns the CPU time that the other running stores have used since their start.
 	othersCPU func() time.Duration
@@ -32,6 +33,9 @@ func (b *bench) openSession(ctx context.Context, row contender, data *dataset) (
 		return nil, err
 	}
 	s := &session{settings: b.settings, store: row.open(), dir: dir, progress: b.progress, data: data}
+	if d, ok := s.store.(*dynamoStore); ok && d.profiler.store == "" {
+		d.profiler = profiler{dir: b.profiles, store: row.name}
+	}
 	s.othersCPU = func() time.Duration { return b.cpuExcept(s) }
 	if err := s.store.start(ctx, dir); err != nil {
 		return nil, errors.Join(fmt.Errorf("failed to start: %w", err), s.close())
@@ -65,7 +69,7 @@ func (s *session) close() (err error) {
 
 // runMode runs one round of a mode, in turns with other stores.
 func (s *session) runMode(ctx context.Context, m mode, yield func()) (figures, error) {
-	s.yield = yield
+	s.mode, s.yield = m.name, yield
 	if err := s.use(ctx, keyspace{name: plainKeyspace}); err != nil {
 		return nil, err
 	}
@@ -189,11 +193,37 @@ func (s *session) settleAndMeasure(ctx context.Context, clients []*client, d tim
 	if err := s.warmUp(ctx, clients, s.warmUpDuration(), do); err != nil {
 		return nil, err
 	}
-	f, err := s.measureTurns(ctx, clients, d, do)
+	f, err := s.measureWithCheckpoints(ctx, clients, d, do)
 	if err != nil {
 		return nil, err
 	}
 	f[settleSeconds] = waited.Seconds()
+	return f, nil
+}
+
+// measureWithCheckpoints is like measureTurns, and counts the checkpoints of dynamo's first node. Until a checkpoint,
+// writes go only to the journal, so a round without one leaves out a part of their cost.
+func (s *session) measureWithCheckpoints(ctx context.Context, clients []*client, d time.Duration, do step) (figures, error) {
+	cluster, ok := s.store.(*dynamoStore)
+	if !ok {
+		return s.measureTurns(ctx, clients, d, do)
+	}
+	before, err := cluster.countCheckpoints(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f, err := s.measureTurns(ctx, clients, d, do)
+	if err != nil {
+		return nil, err
+	}
+	after, err := cluster.countCheckpoints(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f[checkpoints] = after - before
+	if _, hasWrites := f[writeP50]; hasWrites && after == before {
+		fmt.Fprintf(s.progress, "WARNING: a load of %s had no checkpoint, which favours dynamo; use a longer -duration\n", s.mode)
+	}
 	return f, nil
 }
 

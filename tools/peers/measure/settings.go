@@ -26,7 +26,10 @@ type settings struct {
 	Brief        bool          `json:"brief"`
 	Memory       string        `json:"memory,omitempty"` // of each dynamo node
 
-	// BatchDuration replaces Duration for the batches of the mode batch, unless it is zero.
+	// Turn is the longest time for which a store has its load before the next store's turn, or 0 for turnLength.
+	Turn time.Duration `json:"turn_ns,omitempty"`
+
+	// BatchDuration replaces Duration for the batches of the modes batch and batch-unkeyed, unless it is zero.
 	BatchDuration time.Duration `json:"batch_duration_ns,omitempty"`
 
 	// The mode large uses these instead of Duration and Memory. Saved reports may lack them.
@@ -55,12 +58,16 @@ func (s settings) describe(mode string) string {
 		rounds = fmt.Sprintf("One load, then medians of %d × %g s (%g s for only reads)", s.Rounds, s.LargeDuration.Seconds(), s.Duration.Seconds())
 		values = "JSON values"
 	}
-	if mode == "batch" && s.BatchDuration > 0 {
+	isBatch := mode == "batch" || mode == "batch-unkeyed"
+	if isBatch && s.BatchDuration > 0 {
 		rounds = fmt.Sprintf("Medians of %d × %g s (%g s for single PUTs)", s.Rounds, s.BatchDuration.Seconds(), s.Duration.Seconds())
 	}
 	text := fmt.Sprintf("%s, with %d clients and %s of %s bytes", rounds, s.Clients, values, thousands(float64(s.ValueBytes)))
-	if mode == "batch" {
+	if isBatch {
 		text += fmt.Sprintf("; the batches come from %d of the clients", s.BatchClients)
+	}
+	if s.Turn > turnLength {
+		text += fmt.Sprintf("; turns of up to %g s", s.Turn.Seconds())
 	}
 	if memory := s.memoryIn(mode); memory != "" {
 		text += ", and " + memory + " for each dynamo node"
@@ -74,6 +81,8 @@ func (s settings) check() error {
 		return errors.New("-rounds must be at least 1")
 	case s.Duration < 100*time.Millisecond:
 		return errors.New("-duration must be at least 100ms: server CPU is counted in steps of 10ms")
+	case s.Turn < 100*time.Millisecond:
+		return errors.New("-turn must be at least 100ms")
 	case s.BatchDuration != 0 && s.BatchDuration < s.Duration:
 		return errors.New("-batch-duration must be at least as long as -duration")
 	case s.Clients < 1 || s.BatchClients < 1:

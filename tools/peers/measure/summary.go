@@ -44,13 +44,16 @@ func rateLines(s settings) []line {
 		{label: "YCSB A: 50 % reads", mode: "ycsb-a", metric: opsPerSecond},
 		{label: "YCSB B: 95 % reads", mode: "ycsb-b", metric: opsPerSecond},
 		{label: "YCSB C: only reads", mode: "ycsb-c", metric: opsPerSecond},
-		{label: "YCSB C from one replica", mode: "read-one", metric: opsPerSecond},
 		{label: "YCSB F: read-modify-write", mode: "ycsb-f", metric: opsPerSecond},
 		{label: "updates of own keys", mode: "update", metric: opsPerSecond},
 		{label: "compare-and-set, own keys", mode: "cas", metric: opsPerSecond},
 		{label: "updates of carts", mode: "cart", metric: opsPerSecond},
 		{label: "updates of carts, by operations in dynamo", mode: "cart-op", metric: opsPerSecond},
 		{label: "increments of one counter", mode: "counter", metric: opsPerSecond},
+		// The remaining rows give up a default of dynamo that some other store lacks.
+		{label: "half reads from one replica", mode: "mixed-one", metric: opsPerSecond},
+		{label: "YCSB C from one replica", mode: "read-one", metric: opsPerSecond},
+		{label: "keys in batches without idempotency keys", mode: "batch-unkeyed", metric: batchKeysPerSecond},
 	})
 }
 

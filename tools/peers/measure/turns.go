@@ -1,6 +1,7 @@
 package measure
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"math/rand/v2"
@@ -11,7 +12,7 @@ import (
 // one has a load at any moment, and each load is split into short turns. A slow period then affects all alike.
 
 const (
-	// turnLength is the longest time for which a store has its load before the next store's turn.
+	// turnLength is the default of settings.Turn.
 	turnLength = time.Second
 	// turnWindow is the time over which the servers must be idle to end a turn. It is short, because work that
 	// it misses still counts; see measureTurn.
@@ -79,7 +80,8 @@ func (s *session) measureTurns(ctx context.Context, clients []*client, d time.Du
 // measureAlternately is like measureTurns for several loads, which follow each other turn by turn. Each runs for d.
 func (s *session) measureAlternately(ctx context.Context, clients []*client, d time.Duration, loads ...step) ([]figures, error) {
 	samples := make([]sample, len(loads))
-	turns := (d + turnLength - 1) / turnLength
+	longest := cmp.Or(s.Turn, turnLength)
+	turns := (d + longest - 1) / longest
 	for range turns {
 		for i, do := range loads {
 			err := s.measureTurn(ctx, &samples[i], func() traffic { return closedLoop(ctx, clients, d/turns, do) })

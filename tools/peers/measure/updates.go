@@ -146,7 +146,10 @@ func (c *client) anyCart(count int) int {
 	return c.number*cartsPerClient + c.rnd.IntN(cartsPerClient)
 }
 
-func cartKeyspace(name string) keyspace { return keyspace{name: name + "s", rules: cartRules} }
+// cartKeyspace is strict, as "dynamo resolver upload --create" makes it.
+func cartKeyspace(name string) keyspace {
+	return keyspace{name: name + "s", rules: cartRules, strict: true}
+}
 
 // prepareCarts returns the ledger for new carts. In dynamo, it gives each of them a history.
 func prepareCarts(ctx context.Context, s *session, name string) (*ledger, error) {
@@ -208,7 +211,7 @@ func carts(ctx context.Context, s *session) (figures, error) {
 	}
 	_, merges := s.store.(*dynamoStore)
 	f, err := l.measure(ctx, s, shop(l))
-	if err != nil || !merges {
+	if err != nil || !merges || s.Brief {
 		return f, err
 	}
 
