@@ -19,8 +19,8 @@ type client struct {
 	request []byte
 	// awaitIdle runs after each response.
 	awaitIdle func()
-	// context, etag and body are those of the latest response.
-	context, etag, body []byte
+	// context, etag, coordinator and body are those of the latest response.
+	context, etag, coordinator, body []byte
 }
 
 func newClient(t *testing.T, conn net.Conn, awaitIdle func()) *client {
@@ -65,12 +65,15 @@ func (c *client) send(body []byte, wantStatus int) {
 
 	status := c.number(c.line()[len("HTTP/1.1 "):][:3])
 	length := 0
+	c.coordinator = c.coordinator[:0]
 	for line := c.line(); len(line) > 0; line = c.line() {
 		switch name, value, _ := bytes.Cut(line, []byte(": ")); string(name) {
 		case "Content-Length":
 			length = c.number(value)
 		case "X-Dynamo-Context":
 			c.context = append(c.context[:0], value...)
+		case "X-Dynamo-Coordinator":
+			c.coordinator = append(c.coordinator, value...)
 		case "Etag", "ETag":
 			c.etag = append(c.etag[:0], value...)
 		case "X-Dynamo-Inexact", "Idempotent-Replayed", "Transfer-Encoding":

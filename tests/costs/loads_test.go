@@ -37,6 +37,7 @@ func loads() []load {
 		{"cart", startCarts, warmUpSteps, steps, 1},
 		{"cart-conflict", startCartConflicts, warmUpSteps / 2, steps / 2, 2},
 		{"operation", startOperations, warmUpSteps, steps, 1},
+		{"operation-routed", startRoutedOperations, warmUpSteps, steps, 1},
 		{"compare-and-set", startCompareAndSet, warmUpSteps, steps, 1},
 		{"batch-key", startBatches, 30, 30, batchKeys},
 	}
@@ -157,15 +158,33 @@ func addItem(c *client, dst []byte) []byte {
 	return append(dst, c.body[to:]...)
 }
 
-// startOperations adds an item to a cart on the server.
+// startOperations adds an item to a cart on the server. Two thirds of the requests have to be forwarded.
 func startOperations(c *cluster) func(int) {
-	paths := createCarts(c, "operation")
+	return addOnServer(createCarts(c, "operation"), c.clientFor)
+}
+
+// startRoutedOperations is like startOperations, but follows X-Dynamo-Coordinator as the Go client does.
+func startRoutedOperations(c *cluster) func(int) {
+	var clients [keys]*client
+	for key := range clients {
+		clients[key] = c.clientFor(key)
+	}
+	step := addOnServer(createCarts(c, "routed"), func(n int) *client { return clients[n%keys] })
+	return func(n int) {
+		step(n)
+		if node := clients[n%keys].coordinator; len(node) > 0 {
+			clients[n%keys] = c.clientOf(string(node))
+		}
+	}
+}
+
+func addOnServer(paths [keys]string, clientFor func(n int) *client) func(int) {
 	var operations [products][]byte
 	for sku := range operations {
 		operations[sku] = fmt.Appendf(nil, `{"add":{"lines.%d.qty":1}}`, sku)
 	}
 	return func(n int) {
-		client := c.clientFor(n)
+		client := clientFor(n)
 		client.begin(http.MethodPost, paths[n%keys])
 		client.header("Content-Type", "application/json")
 		client.numberHeader("Idempotency-Key", "OPERATIONSCLIENT/", n+1)
