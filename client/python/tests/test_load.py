@@ -136,6 +136,50 @@ class LoadTest(unittest.TestCase):
         self.count_calls(client)
         self.assertEqual(self.count_calls(client), {N1: 30})
 
+    def overtake_n1(self) -> AsyncClient:
+        """Returns a client whose read from n1 was so late that its early copy has won."""
+        client = AsyncClient([N1, N2])
+        self.count_calls(client)
+        self.node = lambda endpoint, _: (0.5 if endpoint == N1 else 0.001, response())
+        self.network.loop.run_until_complete(client.get("ks", "k"))
+        self.node = self.prompt_node
+        return client
+
+    def test_client_returns_to_a_slow_endpoint_that_an_early_copy_has_overtaken(self) -> None:
+        client = self.overtake_n1()
+        self.assertEqual(self.count_calls(client), {N2: 30})
+        self.slow = {N1}  # the other members have noticed it
+        for _ in range(5):
+            self.assertEqual(self.count_calls(client), {N2: 30})
+        self.slow = set()
+        self.count_calls(client)
+        self.assertEqual(self.count_calls(client), {N1: 30})
+
+    def test_client_returns_to_a_slow_endpoint_whose_connection_was_late(self) -> None:
+        client = AsyncClient([N1, N2])
+        self.network.connect_seconds, self.slow = {N1: 0.5}, {N1}
+        self.assertEqual(self.count_calls(client), {N2: 30})
+        self.network.connect_seconds, self.slow = {}, set()
+        self.count_calls(client)
+        self.assertEqual(self.count_calls(client), {N1: 30})
+
+    def test_client_stays_away_from_an_overtaken_endpoint_that_was_only_late(self) -> None:
+        client = self.overtake_n1()
+        for _ in range(4):
+            self.assertEqual(self.count_calls(client), {N2: 30})
+        connections = self.network.connections
+        self.assertEqual(self.count_calls(client), {N2: 30})
+        self.assertEqual(self.network.connections, connections, "the probes have ended")
+
+    def test_client_stays_away_from_an_overtaken_endpoint_that_was_off(self) -> None:
+        client = self.overtake_n1()
+        self.network.connect_seconds = {N1: 60}
+        self.count_calls(client)
+        self.network.connect_seconds, connections = {}, self.network.connections
+        for _ in range(4):
+            self.assertEqual(self.count_calls(client), {N2: 30})
+        self.assertEqual(self.network.connections, connections, "one silent probe is the last")
+
     def test_client_leaves_a_slow_endpoint_for_one_that_has_failed_earlier(self) -> None:
         client = AsyncClient([N1, N2])
         self.network.connect_seconds = {N1: 60}
