@@ -149,6 +149,13 @@ func (w *write) mustStayOnSlowNode(roundTrip time.Duration) bool {
 	return isNeeded && time.Until(c.peers.Deadline(w.ctx)) < (offerRoundTrips+ownRoundTrips)*roundTrip+deadlineMargin
 }
 
+// isTooUrgentToOffer reports whether the write has no time for the round trips of an offer, but may succeed on this node,
+// which can be its whole write quorum.
+func (w *write) isTooUrgentToOffer(roundTrip time.Duration) bool {
+	mayNeedNoOther := w.p.W == 1 || w.p.LocalW
+	return mayNeedNoOther && time.Until(w.c.peers.Deadline(w.ctx)) < offerRoundTrips*roundTrip+deadlineMargin
+}
+
 // offerDeclined is the answer to an offer if mustStayOnSlowNode is true. The slow node is the last to learn that another
 // has failed. MaybeStored keeps it from asking that node next.
 func offerDeclined() error {
@@ -159,7 +166,7 @@ func offerDeclined() error {
 func (w *write) offerToSuccessors() (out outcome, isTaken bool, err error) {
 	c, p, nodes := w.c, &w.p, w.successors()
 	roundTrip := c.peers.LongestRoundTrip(nodes...)
-	if w.mustStayOnSlowNode(roundTrip) {
+	if w.mustStayOnSlowNode(roundTrip) || w.isTooUrgentToOffer(roundTrip) {
 		return outcome{}, false, nil
 	}
 	// A write that needs no other primary must succeed even if this node has just been cut off. Its read then takes

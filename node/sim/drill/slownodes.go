@@ -45,6 +45,7 @@ func slowNodeDrills() []Drill {
 		drill("member-misses-hand-over", createdOnce, 5, memberMissesHandOver),
 		drill("slow-node-is-needed", quorum, 3, slowNodeIsNeeded),
 		drill("slow-node-is-cut-off", quorum, 3, slowNodeIsCutOff),
+		drill("slow-node-has-little-time", quorum, 3, slowNodeHasLittleTime),
 		drill("slow-node-is-last-resort", quorum, 5, slowNodeIsLastResort),
 		drill("node-is-very-slow", quorum, 3, nodeIsVerySlow),
 		drill("slow-node-joins-the-others", quorum, 3, slowNodeJoinsTheOthers),
@@ -347,6 +348,13 @@ func slowNodeIsCutOff(n *slowCluster) {
 	n.Cut(n.nodes[:1], n.nodes[1:])
 	n.increment(n.sick, "?w=1", n.limits.RequestTimeout)
 	n.awaitAside("", returnTime)
+}
+
+// slowNodeHasLittleTime sends a write that needs one round trip on the sick node, and has no time for a second.
+func slowNodeHasLittleTime(n *slowCluster) {
+	const roundTrip = 400 * time.Millisecond
+	n.handOver(roundTrip)
+	n.increment(n.sick, "?w=1&timeout=700ms", roundTrip+promptly)
 }
 
 // slowNodeIsLastResort fills the disks of the other primaries, which then refuse to coordinate.

@@ -39,6 +39,8 @@ func slowNodes() []Mutant {
 			before(write+"isOfferOf", "", "return false")),
 		drilled("slow-node-is-cut-off", "cut-off-node-keeps-offering", "a node that is aside and cut off waits too long for the others", quorumIsEnough,
 			never(write+"offerToSuccessors", "W")),
+		drilled("slow-node-has-little-time", "urgent-write-is-passed-on", "a node that is aside passes on a write that only it can store in time", quorumIsEnough,
+			before(write+"isTooUrgentToOffer", "", "return false")),
 		drilled("slow-node-is-last-resort", "slow-node-refuses-all", "a node that is aside refuses a write that no other can take", quorumIsEnough,
 			before(monitor+"HasInformed", "", "return false")),
 		drilled("node-is-very-slow", "claim-from-slow-node-times-out", "no node can claim the writes of a very slow one", quorumIsEnough,
