@@ -83,6 +83,12 @@ func (h *health) usualLatencyLocked(kind requestKind) time.Duration {
 	return max(assumedLatency, slices.Max(h.mu.latency[:]))
 }
 
+func (h *health) usualLatency(kind requestKind) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.usualLatencyLocked(kind)
+}
+
 func (h *health) overdueAfterLocked(kind requestKind) time.Duration {
 	return max(overdueFactor*h.usualLatencyLocked(kind), minOverdue)
 }

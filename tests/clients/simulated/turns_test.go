@@ -285,6 +285,65 @@ func (q quotas) losingResponses(arrives bool, matches func(*http.Request) bool) 
 	return c
 }
 
+// Between distant nodes, a read takes one round trip, a plain write two, and a conditional one three.
+func TestUpdateMeetsEachDeadlineThatAPlainOneMeets(t *testing.T) {
+	const roundTrip = 80 * time.Millisecond
+	withQuotas(t, 3, func(q quotas) {
+		q.addKeyspace("lww", `{"conflict":"lww"}`)
+		distant := roundTripper(func(r *http.Request) (*http.Response, error) {
+			delay := roundTrip
+			if r.Header.Get("If-Match") != "" || r.Header.Get("If-None-Match") != "" {
+				delay *= 3
+			} else if r.Method == http.MethodPut {
+				delay *= 2
+			}
+			select {
+			case <-time.After(delay):
+				return q.Cluster.RoundTrip(r)
+			case <-r.Context().Done():
+				return nil, r.Context().Err()
+			}
+		})
+		c, err := client.New(client.Options{Endpoints: []string{"http://n1"}, HTTP: &http.Client{Transport: distant}})
+		assert.OK(t, err)
+		for limit := 4 * roundTrip; limit <= 20*roundTrip; limit += roundTrip / 2 {
+			for _, hasRival := range []bool{false, true} {
+				ctx, cancel := context.WithTimeout(q.t.Context(), limit)
+				r, err := c.Update(ctx, "lww", "k", func(v client.Value) ([]byte, error) {
+					if hasRival {
+						q.MustDo(q.via("n2").Put(q.t.Context(), "lww", "k", []byte("5"), client.CallOptions{}))
+					}
+					return increment(v)
+				})
+				cancel()
+				isMarked := r.Inexact == "partial"
+				isMarkNeedless := isMarked && !hasRival && limit >= 8*roundTrip
+				if err != nil || (hasRival && !isMarked) || isMarkNeedless {
+					t.Errorf("within %v, rival %t: got the mark %q and %v", limit, hasRival, r.Inexact, err)
+				}
+			}
+		}
+	})
+}
+
+func TestUpdateDoesNotRunASlowFunctionPastItsDeadline(t *testing.T) {
+	withQuotas(t, 3, func(q quotas) {
+		q.addKeyspace("lww", `{"conflict":"lww"}`)
+		for took := 100 * time.Millisecond; took < time.Second; took += 100 * time.Millisecond {
+			ctx, cancel := context.WithTimeout(q.t.Context(), time.Second)
+			r, err := q.via("n1").Update(ctx, "lww", "k", func(v client.Value) ([]byte, error) {
+				q.MustDo(q.via("n2").Put(q.t.Context(), "lww", "k", []byte("5"), client.CallOptions{}))
+				q.Wait(took)
+				return increment(v)
+			})
+			cancel()
+			if err != nil || r.Inexact != "partial" {
+				t.Errorf("a function of %v: got the mark %q and %v", took, r.Inexact, err)
+			}
+		}
+	})
+}
+
 func TestUndecidedUpdates(t *testing.T) {
 	withQuotas(t, 3, func(q quotas) {
 		q.addKeyspace("lww", `{"conflict":"lww"}`)
