@@ -20,8 +20,13 @@ func openContainer(records *jsonRecords, splitter *jsonSplitter, o SourceOptions
 	if !isForced && (splitter.array || (o.Format != "" && o.Format != FormatJSON)) {
 		return o.Keys, false
 	}
+	if isForced && splitter.array {
+		elements := &indexedReader{splitter: splitter}
+		*records = jsonRecords{read: withIDFields(elements.next, o.Keys, false, meter)}
+		return o.Keys, true
+	}
 	if isForced {
-		splitter.array, splitter.lines = false, false // the first value ends with its closing bracket
+		splitter.lines = false // the first value ends with its closing bracket
 	}
 	first := records.peek(0)
 	isCutOff := errors.Is(first.err, errRecordTooLong)
@@ -50,12 +55,17 @@ func openContainer(records *jsonRecords, splitter *jsonSplitter, o SourceOptions
 		meter.Printf("reading one object whose records are named by their IDs, such as %.100q", sample.names[0])
 	}
 	members := &keyedReader{scanner: scanner}
-	*records = jsonRecords{read: members.next}
-	if len(o.Keys) > 0 {
-		ids := &idKeeper{keys: o.Keys, meter: meter, hasOwnIDs: slices.ContainsFunc(sample.values, hasIDField)}
-		records.read = func() jsonRecord { return ids.keep(members.next()) }
-	}
+	*records = jsonRecords{read: withIDFields(members.next, o.Keys, slices.ContainsFunc(sample.values, hasIDField), meter)}
 	return o.Keys, true
+}
+
+// withIDFields gives the records their IDs as a field if the keys come from fields; see idKeeper.
+func withIDFields(read func() jsonRecord, keys []string, hasOwnIDs bool, meter *progress.Meter) func() jsonRecord {
+	if len(keys) == 0 {
+		return read
+	}
+	ids := &idKeeper{keys: keys, meter: meter, hasOwnIDs: hasOwnIDs}
+	return func() jsonRecord { return ids.keep(read()) }
 }
 
 // isOrdinaryRecord reports whether valid JSON is meant as one record: it has the key fields, or comes from DynamoDB.

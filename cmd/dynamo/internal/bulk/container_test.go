@@ -105,7 +105,10 @@ func TestKeyedByID(t *testing.T) {
 		{file: "{\"a\":1,\r\"b\":[2],\n\"c\":x}", o: forced, want: "a=1 b=[2]", message: "line 3, column 5: invalid JSON"},
 		{file: `{"a":1} {}`, o: forced, want: "a=1", message: "text follows"},
 		{file: `{"a":1,"b":{`, o: forced, want: "a=1", message: "ends inside"},
-		{file: `[1]`, o: forced, message: "expected '{'"},
+		{file: `1`, o: forced, message: "expected '{'"},
+		// Firebase writes small numbers as IDs in this way.
+		{file: `[null,{"n":1},null,{"n":3}]`, o: forced, want: `1={"n":1} 3={"n":3}`},
+		{file: `[{"n":0},null]`, o: SourceOptions{Keys: []string{"id"}, Format: FormatFirebase}, want: `0={"id":"0","n":0}`},
 		// These are ordinary records.
 		{file: users, o: keys("a.mail"), want: "x=" + users},
 		{file: users + "\n" + `{"id":1}`, want: `1={"id":1}`, message: `line 1, column 1: there is no field "id"`},

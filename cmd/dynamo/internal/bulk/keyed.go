@@ -12,6 +12,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 
 	"dynamo/cmd/dynamo/internal/progress"
@@ -59,6 +60,24 @@ func (r *keyedReader) next() jsonRecord {
 		err = at.Errorf("text follows the JSON object")
 	}
 	return jsonRecord{err: err}
+}
+
+// indexedReader returns the elements of an array, with their indexes as IDs. Firebase writes an array if the IDs are
+// small numbers, and null for each that is missing.
+type indexedReader struct {
+	splitter *jsonSplitter
+	index    int
+}
+
+func (r *indexedReader) next() jsonRecord {
+	for {
+		j := r.splitter.record()
+		j.id = new(strconv.Itoa(r.index))
+		r.index++
+		if j.err != nil || string(bytes.TrimSpace(j.raw)) != "null" {
+			return j
+		}
+	}
 }
 
 // sampleMembers returns the first members of the object in text, which may be cut off.
