@@ -1,7 +1,7 @@
 package client
 
 // This file decides how many requests a client has in progress. It does no I/O and reads no clock. The TypeScript
-// client has the same model.
+// client has the same model, except for lateStep and cautiousStep, because it uses one endpoint at a time.
 //
 // No fixed number fits. Near nodes are fully used by a few requests, and thousands only wait there until they time
 // out. Nodes that are 200 ms away need a thousand requests for 5,000 calls a second. The two differ in what further
@@ -13,6 +13,12 @@ import "time"
 const (
 	// limitStep is the change of the limit with one response. So it changes by half within one round trip.
 	limitStep = 0.5
+	// The average latency hides a node at which requests pile up, because that sends the fewest responses. So above
+	// maxRampSlots, each response that has taken longer than maxLatency lowers the limit by lateStep.
+	lateStep = 16 * limitStep
+	// Such responses come only after a while. If the latency is already a third of maxLatency, the limit therefore
+	// rises by cautiousStep there, or the requests would time out first.
+	cautiousStep = limitStep / 8
 	// coldStallTime allows for the handshakes before the first response.
 	coldStallTime = time.Second
 )
@@ -46,10 +52,17 @@ func (c *concurrency) served(load int, took time.Duration) {
 	} else if c.recent.value < c.unloaded.value {
 		c.unloaded.add(c.recent.value, int(c.lowest)) // the first requests were slow for another reason, such as handshakes
 	}
+	floor := max(c.lowest, maxRampSlots)
+	isHigh := c.limit > floor
 	switch {
+	case isHigh && took > c.maxLatency:
+		c.limit = max(c.limit-lateStep, floor)
 	case c.recent.value > min(2*c.unloaded.value, c.maxLatency):
 		c.lower()
-	case c.limit < float64(2*load): // the response says nothing about a much higher load
+	case c.limit >= float64(2*load): // the response says nothing about a much higher load
+	case isHigh && c.recent.value > c.maxLatency/3:
+		c.raise(cautiousStep)
+	default:
 		c.raise(limitStep)
 	}
 }

@@ -101,6 +101,27 @@ func TestBurstWaitsItsTurn(t *testing.T) {
 	})
 }
 
+func TestBurstDoesNotPileUpAtOneNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// All nodes are busy, and n1 serves only 500 requests a second, one after the other.
+		var freeAt time.Time
+		var longest time.Duration
+		c, _ := newLoadedClient(t, Options{}, func(r *http.Request, _ int) time.Duration {
+			if r.URL.Host != "n1" {
+				return 650 * time.Millisecond
+			}
+			backlog := max(time.Until(freeAt), 0) + 2*time.Millisecond
+			freeAt = time.Now().Add(backlog)
+			longest = max(longest, backlog)
+			return max(backlog, 650*time.Millisecond)
+		})
+		failures, _ := burst(15000, plainPut(t.Context(), c))
+		if len(failures) > 0 || longest > 2*time.Second {
+			t.Errorf("%d calls failed, and one has waited %v at n1", len(failures), longest)
+		}
+	})
+}
+
 func TestDistantNodesGetManyRequests(t *testing.T) {
 	const roundTrip, callers = 200 * time.Millisecond, 1000
 	for _, tc := range []struct {
