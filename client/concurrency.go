@@ -71,6 +71,14 @@ func (c *concurrency) lower() { c.limit = max(c.limit-limitStep, c.lowest) }
 
 func (c *concurrency) raise(requests float64) { c.limit = min(c.limit+requests, c.highest) }
 
+// seemsDistant reports whether a time without responses calls for maxRampSlots. Fully used nodes answer in a steady
+// stream, and distant ones in waves. In case they are only busy, that many requests must still stay within maxLatency.
+func (c *concurrency) seemsDistant(silence time.Duration) bool {
+	isGap := c.recent.samples > 0 && silence >= max(c.recent.value/2, minOverdue)
+	latencyIfBusy := time.Duration(float64(c.recent.value) * maxRampSlots / c.limit)
+	return isGap && latencyIfBusy < c.maxLatency
+}
+
 // stallTime returns the time without any response after which the requests in progress count as stuck. By then, a
 // silent endpoint is overdue, and further requests go to another.
 func (c *concurrency) stallTime() time.Duration {

@@ -4,14 +4,16 @@ package client
 // the endpoints needs a slot, and waits for it in the order of arrival. A call has none while it pauses between
 // passes, or while the function of an update runs. Retries go first, because nodes recognize them only for some time.
 //
-// Responses adjust the number of slots; see concurrency.go. Two rules cover the times without responses:
+// Responses adjust the number of slots; see concurrency.go. Three rules cover the times without responses:
 //
 //   - When calls begin to wait, slots are added at a steady rate until the first of the burst is answered. That adds
 //     few for near nodes, and spares distant ones the round trips in which the limit would have to double.
 //   - If nothing ends for unusually long, the slots in use are written off. Their requests are at a silent node, or
 //     are slow by nature, and must not hold up the others. The waiting calls then count as a new burst.
+//   - If nothing ends for half of the recent latency, slots are added as for a new burst. The limit can be too low
+//     after a mix of near and distant keys.
 //
-// The TypeScript client does the same.
+// The TypeScript client does the same, except for the last rule.
 
 import (
 	"container/list"
@@ -255,6 +257,8 @@ func (q *queue) onSilence() {
 		q.mu.rampStart, q.mu.movedAt = now, now
 		isRamping = true
 		q.mu.stallFactor = min(2*q.mu.stallFactor, maxStallFactor)
+	case rampRoom > 0 && q.mu.seemsDistant(now.Sub(q.mu.movedAt)):
+		q.mu.rampStart, isRamping = now, true
 	}
 	q.admitLocked(now)
 	if isRamping {
