@@ -1,6 +1,10 @@
 package store
 
-import "dynamo/node/causal"
+import (
+	"sync/atomic"
+
+	"dynamo/node/causal"
+)
 
 // Each write of a key with a full past evicts one version. Logging that version applies all deltas of the past and
 // commits a batch to pebble, which costs little more for sixteen versions than for one. So a write that logs also takes
@@ -32,6 +36,8 @@ type loggedAhead struct {
 	dots causal.Dots
 	// position is a place in the keyspace's age index that is not after the record of any of the dots.
 	position uint64
+	// erasures is the result of erasureCounts.sum for the dots, from before they were logged.
+	erasures uint64
 	// total is the number of versions that the replica has logged since it was cached.
 	total int
 }
@@ -43,9 +49,39 @@ func (a *loggedAhead) loggedDots() causal.Dots {
 	return a.dots
 }
 
+// erasureCounts counts how often log entries were removed or replaced by markers, other than by age. A node can have a
+// key both as a replica and as a hint, and they share their entries. If the hint expires, it thus erases entries that
+// the replica has logged ahead. Each actor writes only one key, so few keys share a count.
+type erasureCounts [1024]atomic.Uint64
+
+func (e *erasureCounts) of(a causal.Actor) *atomic.Uint64 { return &e[a.Seq%uint64(len(e))] }
+
+func (e *erasureCounts) sum(dots causal.Dots) (total uint64) {
+	for _, r := range dots {
+		total += e.of(r.Actor).Load()
+	}
+	return total
+}
+
+// add counts an erasure of these dots. It must follow the erasure.
+func (e *erasureCounts) add(dots causal.Dots) {
+	for _, r := range dots {
+		e.of(r.Actor).Add(1)
+	}
+}
+
+// addMarkers counts the markers that a change has logged.
+func (e *erasureCounts) addMarkers(c *change) {
+	for i := range c.evicted {
+		if v := &c.evicted[i]; v.Expired {
+			e.add(v.Label)
+		}
+	}
+}
+
 // stillLogged returns a, or nil if the log may have lost some of its versions.
 func (l *versionLog) stillLogged(keyspace uint64, a *loggedAhead) *loggedAhead {
-	if a == nil || l.queue(keyspace).start.Bytes > a.position {
+	if a == nil || l.queue(keyspace).start.Bytes > a.position || l.erasures.sum(a.dots) != a.erasures {
 		return nil
 	}
 	return a
@@ -83,6 +119,7 @@ func (l *versionLog) logAhead(c *change, before *loggedAhead) {
 		after.total++
 	}
 	after.dots = causal.DotsOf(dots...)
+	after.erasures = l.erasures.sum(after.dots)
 }
 
 // spareEntries returns how many entries for values of this size fit into the first half of the log. Beyond that,

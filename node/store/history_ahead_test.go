@@ -116,11 +116,13 @@ func TestEvictedVersionIsAlwaysInTheLog(t *testing.T) {
 		k.write(50)
 		earlier := k.object
 		for step := range 8 {
-			switch rapid.SampledFrom([]string{"uncache", "lose log", "concurrent write", "none"}).Draw(r, "event") {
+			switch rapid.SampledFrom([]string{"uncache", "lose log", "erase entries", "concurrent write", "none"}).Draw(r, "event") {
 			case "uncache":
 				k.s.cache.clear()
 			case "lose log":
 				assert.OK(t, k.s.history.drop(k.ref.Keyspace))
+			case "erase entries": // as the expiry of a hint for the same key does
+				assert.OK(t, k.s.dropLog(k.ref.Keyspace, k.object.Basis().All()))
 			case "concurrent write":
 				late, _ := earlier.PutWithHistory(earlier.Basis(), testActor(byte(10+step)), causal.Value{Bytes: []byte("late")})
 				k.update(late.Join)

@@ -54,6 +54,8 @@ type versionLog struct {
 	bytes atomic.Int64
 	// removedBytes is the size of the entries that were trimmed or have expired since Open.
 	removedBytes atomic.Int64
+	// erasures tells whether versions that were logged ahead may be gone.
+	erasures erasureCounts
 	// receiptBytes returns the size of the receipts, which share the log's limit.
 	receiptBytes func() int64
 	// spaceLimit is the size for which the disk has room, and spaceNeeded reports that writes need
