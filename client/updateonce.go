@@ -61,7 +61,7 @@ func (u *update) runOnce(ctx context.Context, isUndecided bool) (Result, error) 
 		defer cancel()
 		return again.runOnce(ctx, true)
 	}
-	return Result{}, &UndecidedError{IdempotencyKey: u.options.IdempotencyKey, FirstAttempt: firstAttempt, Err: err, repeat: repeat}
+	return Result{}, &UndecidedError{IdempotencyKey: u.options.IdempotencyKey, FirstAttempt: firstAttempt, Err: err, repeat: &repeat}
 }
 
 // withCallersKey adapts the options of a conditional write.
