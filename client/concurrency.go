@@ -5,7 +5,7 @@ package client
 //
 // No fixed number fits. Near nodes are fully used by a few requests, and thousands only wait there until they time
 // out. Nodes that are 200 ms away need a thousand requests for 5,000 calls a second. The two differ in what further
-// requests do to the latency: it grows if they wait for each other, and stays if they are under way. So the limit
+// requests do to the latency: it grows if they wait for each other, and stays if they are only in transit. So the limit
 // rises until the latency is twice that at the lowest limit.
 
 import "time"

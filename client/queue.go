@@ -101,8 +101,8 @@ type slot struct {
 
 type waiter struct {
 	since time.Time
-	// patience is how long the call waits in an outage.
-	patience time.Duration
+	// outageTimeout is how long the call waits in an outage.
+	outageTimeout time.Duration
 	// slot or err is set when done is closed.
 	done chan struct{}
 	slot slot
@@ -142,7 +142,7 @@ func (q *queue) acquire(ctx context.Context, retryTime time.Duration, isRetry bo
 	if isRetry {
 		line = &q.mu.retries
 	}
-	w := &waiter{since: now, patience: max(retryTime, minOutage), done: make(chan struct{})}
+	w := &waiter{since: now, outageTimeout: max(retryTime, minOutage), done: make(chan struct{})}
 	place := line.PushBack(w)
 	q.mu.Unlock()
 
@@ -216,7 +216,7 @@ func (q *queue) admitLocked(now time.Time) {
 		excused := max(q.mu.servedAt.Sub(w.since), 0)
 		unservedSince := w.since.Add(excused)
 		switch {
-		case q.mu.failedAt.After(unservedSince) && now.Sub(unservedSince) >= w.patience:
+		case q.mu.failedAt.After(unservedSince) && now.Sub(unservedSince) >= w.outageTimeout:
 			w.err = errOutage
 		case q.hasFreeSlotLocked():
 			w.slot = q.takeLocked(now)

@@ -99,9 +99,9 @@ func (c *contest) join() {
 func (c *contest) awaitFront(ctx context.Context) bool {
 	for {
 		c.turns.mu.Lock()
-		patience := maxContestTime - time.Since(c.queue.wonAt)
+		timeLeft := maxContestTime - time.Since(c.queue.wonAt)
 		c.turns.mu.Unlock()
-		if patience <= 0 {
+		if timeLeft <= 0 {
 			return false
 		}
 		select {
@@ -109,7 +109,7 @@ func (c *contest) awaitFront(ctx context.Context) bool {
 			return true
 		case <-ctx.Done():
 			return false
-		case <-time.After(patience):
+		case <-time.After(timeLeft):
 		}
 	}
 }
