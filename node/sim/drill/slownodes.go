@@ -16,6 +16,7 @@ import (
 	"dynamo/node/jobs"
 	"dynamo/node/peer"
 	"dynamo/node/problem"
+	"dynamo/node/schema"
 	"dynamo/node/sim"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/wire"
@@ -48,6 +49,7 @@ func slowNodeDrills() []Drill {
 		drill("slow-node-has-little-time", quorum, 3, slowNodeHasLittleTime),
 		drill("slow-node-is-last-resort", quorum, 5, slowNodeIsLastResort),
 		drill("node-is-very-slow", quorum, 3, nodeIsVerySlow),
+		drill("only-slow-node-has-module", quorum, 3, onlySlowNodeHasModule),
 		drill("slow-node-joins-the-others", quorum, 3, slowNodeJoinsTheOthers),
 		drill("slow-node-refills-the-others", quorum, 3, slowNodeRefillsTheOthers),
 		drill("slow-node-beside-older-release", notFelt, 5, slowNodeBesideOlderRelease),
@@ -375,6 +377,29 @@ func nodeIsVerySlow(n *slowCluster) {
 	n.handOver(roundTrip)
 	n.expectAside(n.sick, detectionDelay)
 	n.increment(n.sick, "?timeout=5s", 2*roundTrip+promptly)
+}
+
+// onlySlowNodeHasModule activates a resolver that the others must fetch from the sick node. They have not yet measured
+// its new distance, so they take it for silent between its answers.
+func onlySlowNodeHasModule(n *slowCluster) {
+	n.slowDown(400*time.Millisecond, n.sick)
+	rules := strings.Replace(oracle.Rules, "{", `{"unused":"max",`, 1)
+	upload := schema.Upload{Module: []byte(rules), Media: "application/json", Check: schema.CheckOff, Alone: true}
+	n.requests.Go(func() {
+		if _, err := n.Node(n.sick).Resolvers().Upload(n.Ctx, oracle.Keyspace, upload); err != nil {
+			n.Errorf("upload: %v", err)
+		}
+	})
+	for range handOverTime / trafficInterval {
+		n.sendTraffic()
+		q := incrementRequest("")
+		q.Path = keyPath(n.newKey()) + "?timeout=5s"
+		n.requests.Go(func() {
+			if r := q.Send(n.Ctx, n.Cluster, n.next); r.Status != http.StatusNoContent {
+				n.Errorf("an operation via %s: got %v, want 204", n.next, r)
+			}
+		})
+	}
 }
 
 // slowNodeJoinsTheOthers cuts the link between the other two nodes, each of which then needs the sick one.

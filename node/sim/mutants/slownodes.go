@@ -45,6 +45,8 @@ func slowNodes() []Mutant {
 			before(monitor+"HasInformed", "", "return false")),
 		drilled("node-is-very-slow", "claim-from-slow-node-times-out", "no node can claim the writes of a very slow one", quorumIsEnough,
 			never("node/coordinator.Coordinator.requestClaim", "aside")),
+		drilled("only-slow-node-has-module", "fetch-skips-slow-node", "a node does not wait for a module from a slow one", quorumIsEnough,
+			before("node/cluster.State.Answers", "", "return s.Reachable(id)")),
 		drilled("slow-node-joins-the-others", "complaint-without-majority", "a member complains although it needs the slow node", quorumIsEnough,
 			never(monitor+"shouldComplain", "Majority")),
 		drilled("slow-node-refills-the-others", "unfit-member-complains", "the last node of a load balancer steps aside", quorumIsEnough,
