@@ -6,6 +6,9 @@ package client
 // The losers within one client wait in a queue, and only the first of them competes. Otherwise a burst of n updates would
 // make n*n/2 attempts. Against other clients, it pauses at random, for a time in proportion to its last attempt, which
 // suits any latency. The pause soon stops growing: the winner goes on without one, so a long pause would starve the loser.
+//
+// If the first gives up and writes without its condition, the others would fare no better. So each of them makes only
+// one more attempt, until one wins.
 
 import (
 	"context"
@@ -36,9 +39,13 @@ type turns struct {
 type turnQueue struct {
 	// front has an element while an update is the first in the queue.
 	front chan struct{}
-	// members and wonAt are guarded by turns.mu. wonAt is when a member has last succeeded, or the queue was made.
+
+	// The other fields are guarded by turns.mu.
 	members int
-	wonAt   time.Time
+	// wonAt is when the condition of a member has last held, or the queue was made.
+	wonAt time.Time
+	// hasGivenUp means that a member has used up its turns since then.
+	hasGivenUp bool
 }
 
 // contest is the part of one update in the competition for its key.
@@ -47,6 +54,8 @@ type contest struct {
 	key   turnKey
 	// deadline, if not zero, ends the contest early.
 	deadline time.Time
+	// isKeyed means that the update has an idempotency key. It fails if it gives up, so it uses all its turns.
+	isKeyed bool
 
 	losses int
 	// queue is nil until the first loss, and began is when the wait in it has ended.
@@ -76,8 +85,23 @@ func (c *contest) lost(ctx context.Context, took time.Duration) {
 // isOver reports whether the next attempt is the last.
 func (c *contest) isOver() bool {
 	isPastDeadline := !c.deadline.IsZero() && !time.Now().Before(c.deadline)
-	isTooLong := c.losses > 0 && time.Since(c.began) >= maxContestTime
-	return isPastDeadline || isTooLong || c.losses >= maxLostTurns
+	if c.queue == nil {
+		return isPastDeadline
+	}
+	c.turns.mu.Lock()
+	defer c.turns.mu.Unlock()
+	return isPastDeadline || c.hasUsedAllTurns() || (c.queue.hasGivenUp && !c.isKeyed)
+}
+
+func (c *contest) hasUsedAllTurns() bool {
+	return c.losses >= maxLostTurns || time.Since(c.began) >= maxContestTime
+}
+
+// endBy moves the deadline forward, if there is one.
+func (c *contest) endBy(deadline time.Time) {
+	if !c.deadline.IsZero() && deadline.Before(c.deadline) {
+		c.deadline = deadline
+	}
 }
 
 func (c *contest) join() {
@@ -114,14 +138,19 @@ func (c *contest) awaitFront(ctx context.Context) bool {
 	}
 }
 
-// won records the update's success.
-func (c *contest) won() {
+// stored records the update's success. A write without its condition is not a win.
+func (c *contest) stored(hasDroppedCondition bool) {
 	if c.queue == nil {
 		return
 	}
 	c.turns.mu.Lock()
 	defer c.turns.mu.Unlock()
-	c.queue.wonAt = time.Now()
+	if !hasDroppedCondition {
+		c.queue.wonAt = time.Now()
+		c.queue.hasGivenUp = false
+	} else if c.hasUsedAllTurns() {
+		c.queue.hasGivenUp = true
+	}
 }
 
 // leave must be called when the update ends.

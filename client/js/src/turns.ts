@@ -1,4 +1,5 @@
 // When an update that has lost its turn starts again. client/turns.go explains the rules.
+import { IS_WORKERD } from './shared-probe.js';
 import { sleep } from './sleep.js';
 
 /** An update makes its last attempt after this many lost turns, or when it has competed for this time. */
@@ -11,16 +12,33 @@ const MAX_PAUSE_MS = 1000;
 interface TurnQueue {
   /** The updates in the order of their first loss. Only the first of them competes. */
   members: Set<Contest>;
-  /** When a member has last succeeded, or the queue was made. */
+  /** When the condition of a member has last held, or the queue was made. */
   wonAt: number;
+  /** True if a member has used up its turns since then. */
+  hasGivenUp?: boolean;
 }
 
 /** Has a queue for each key in which an update of a client has lost its turn. */
-export type Turns = Map<string, TurnQueue>;
+export class Turns {
+  #queues?: Map<string, TurnQueue>;
+
+  /** Must be called when the update starts. `key` returns the name of the queue. Most updates never need it. */
+  newContest(key: () => string): Contest {
+    // In Cloudflare Workers, one request must not settle the promise of another, and one that ends would never leave
+    // its queue. So only calls that start in the same turn of the event loop share queues. They belong to one request.
+    if (IS_WORKERD && !this.#queues) {
+      queueMicrotask(() => {
+        this.#queues = undefined;
+      });
+    }
+    this.#queues ??= new Map();
+    return new Contest(this.#queues, key);
+  }
+}
 
 /** The part of one update in the competition for its key. */
 export class Contest {
-  readonly #turns: Turns;
+  readonly #queues: Map<string, TurnQueue>;
   readonly #key: () => string;
   #losses = 0;
   #queue?: TurnQueue;
@@ -28,14 +46,21 @@ export class Contest {
   #began = Infinity;
   #wake?: () => void;
 
-  /** `key` returns the name of the queue. Most updates never need it. */
-  constructor(turns: Turns, key: () => string) {
-    this.#turns = turns;
+  constructor(queues: Map<string, TurnQueue>, key: () => string) {
+    this.#queues = queues;
     this.#key = key;
   }
 
-  /** True if the next attempt is the last. */
-  get isOver(): boolean {
+  get hasLost(): boolean {
+    return this.#losses > 0;
+  }
+
+  /** Reports whether the next attempt is the last. An update with an idempotency key uses all its turns. */
+  isOver(isKeyed: boolean): boolean {
+    return this.#hasUsedAllTurns || (Boolean(this.#queue?.hasGivenUp) && !isKeyed);
+  }
+
+  get #hasUsedAllTurns(): boolean {
     return this.#losses >= MAX_LOST_TURNS || performance.now() - this.#began >= MAX_CONTEST_MS;
   }
 
@@ -47,8 +72,8 @@ export class Contest {
       return sleep(Math.random() * limitMs, signal);
     }
     const key = this.#key();
-    const queue = this.#turns.get(key) ?? { members: new Set(), wonAt: performance.now() };
-    this.#turns.set(key, queue);
+    const queue = this.#queues.get(key) ?? { members: new Set(), wonAt: performance.now() };
+    this.#queues.set(key, queue);
     this.#queue = queue;
     queue.members.add(this);
     await this.#awaitFront(queue, signal);
@@ -77,9 +102,15 @@ export class Contest {
     }
   }
 
-  /** Records the update's success. */
-  won(): void {
-    if (this.#queue) this.#queue.wonAt = performance.now();
+  /** Records the update's success. A write without its condition is not a win. */
+  stored(hasDroppedCondition: boolean): void {
+    if (!this.#queue) return;
+    if (!hasDroppedCondition) {
+      this.#queue.wonAt = performance.now();
+      this.#queue.hasGivenUp = false;
+    } else if (this.#hasUsedAllTurns) {
+      this.#queue.hasGivenUp = true;
+    }
   }
 
   /** Must be called when the update ends. */
@@ -88,7 +119,7 @@ export class Contest {
     this.#queue.members.delete(this);
     const next = frontOf(this.#queue);
     if (next) next.#wake?.();
-    else this.#turns.delete(this.#key());
+    else this.#queues.delete(this.#key());
   }
 }
 

@@ -38,6 +38,7 @@ class Update {
   readonly #target: UpdateTarget;
   readonly #change: Change;
   readonly #options: UpdateOptions;
+  readonly #contest: Contest;
   readonly #rereads = new Rereads();
   /** True if the latest write has had a condition that any concurrent write breaks. */
   #takesTurns = false;
@@ -50,18 +51,19 @@ class Update {
     this.#target = target;
     this.#change = change;
     this.#options = options;
+    this.#contest = target.newContest();
   }
 
   /** Makes attempts until one succeeds, or fails for a reason that a new read does not remove. */
   async run(): Promise<WriteResult> {
     const rereads = this.#rereads;
-    const contest = this.#target.newContest();
+    const contest = this.#contest;
     try {
       for (;;) {
         const started = performance.now();
         try {
           const result = await this.#attempt();
-          contest.won();
+          contest.stored(rereads.hasDroppedCondition);
           return result;
         } catch (error) {
           if (this.#hasNoValue) throw error;
@@ -72,7 +74,7 @@ class Update {
             throw error;
           }
         }
-        rereads.isExhausted = this.#takesTurns && contest.isOver;
+        rereads.isExhausted = this.#takesTurns && contest.isOver(Boolean(this.#options.idempotencyKey));
       }
     } finally {
       contest.leave();
@@ -85,10 +87,10 @@ class Update {
     const rereads = this.#rereads;
     let reply: Reply;
     try {
-      reply = await this.#target.read(rereads.readOptions(options));
+      reply = await this.#read();
     } catch (error) {
       // Fallback nodes take a write even if none of them can serve a read.
-      if (this.#overwrite && error instanceof DynamoError && error.status === 503) return this.#overwrite();
+      if (this.#overwrite && isUnreadable(error)) return this.#overwrite();
       throw error;
     }
     const read = decodeValue(reply);
@@ -116,6 +118,20 @@ class Update {
     internal.ifGone = rereads.isLast ? 'mark' : 'refuse';
     if (!current.found) return putWithOptionalCondition(put, forms);
     return put(plain, internal).catch((error) => retryIfResent(error, options.signal));
+  }
+
+  /**
+   * Reads the key. If that fails after a lost turn, the last attempt uses the value of any one primary, because the
+   * update's own value lacks all changes since its previous read.
+   */
+  async #read(): Promise<Reply> {
+    try {
+      return await this.#target.read(this.#rereads.readOptions(this.#options));
+    } catch (error) {
+      if (!isUnreadable(error) || !this.#overwrite || !this.#contest.hasLost) throw error;
+    }
+    this.#rereads.isExhausted = true;
+    return this.#target.read({ ...this.#options, r: 1, sloppy: false });
   }
 
   /** Like `run`, for the caller's idempotency key. `isUndecided` is true if an earlier call may have stored it. */
@@ -166,6 +182,10 @@ class Update {
       (error) => error,
     );
   }
+}
+
+function isUnreadable(error: unknown): boolean {
+  return error instanceof DynamoError && error.status === 503;
 }
 
 /** Reports whether a node has refused the value of a put, which it does before it looks for a receipt. */

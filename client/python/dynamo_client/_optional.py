@@ -29,6 +29,8 @@ class Rereads:
         self.needs_quorum = False
         # Ends the call after the next attempt, whatever the count is.
         self.is_exhausted = False
+        # The call has sent the plain form.
+        self.has_dropped_condition = False
 
     @property
     def is_last(self) -> bool:
@@ -114,6 +116,7 @@ async def _try_condition(put: Put, write: OptionalCondition) -> WriteResult | No
 
 
 async def put_plain_form(put: Put, write: OptionalCondition) -> WriteResult:
+    write.rereads.has_dropped_condition = True
     marks = Marks("partial", write.internal.inherited.deferred)
     return await put(write.plain, write.internal._replace(inherited=marks))
 

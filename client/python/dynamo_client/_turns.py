@@ -22,7 +22,9 @@ class _Queue:
     front: Semaphore
     """Held by the update that is the first in the queue."""
     won_at: float
-    """When a member has last succeeded, or the queue was made."""
+    """When the condition of a member has last held, or the queue was made."""
+    has_given_up: bool = False
+    """Whether a member has used up its turns since then."""
 
 
 class Turns:
@@ -52,8 +54,15 @@ class Contest:
         self._began = math.inf  # when the wait in the queue has ended
 
     @property
-    def is_over(self) -> bool:
-        """Whether the next attempt is the last."""
+    def has_lost(self) -> bool:
+        return self._losses > 0
+
+    def is_over(self, is_keyed: bool) -> bool:
+        """Reports whether the next attempt is the last. An update with an idempotency key uses all turns."""
+        has_given_up = self._queue is not None and self._queue.has_given_up
+        return self._has_used_all_turns() or (has_given_up and not is_keyed)
+
+    def _has_used_all_turns(self) -> bool:
         return self._losses >= _MAX_LOST_TURNS or self._network.now() - self._began >= _MAX_CONTEST_SECONDS
 
     async def lost(self, took: float) -> None:
@@ -73,10 +82,15 @@ class Contest:
         self._is_in_front = await queue.front.acquire(patience)
         self._began = self._network.now()
 
-    def won(self) -> None:
-        """Records the update's success."""
-        if self._queue:
+    def stored(self, has_dropped_condition: bool) -> None:
+        """Records the update's success. A write without its condition is not a win."""
+        if not self._queue:
+            return
+        if not has_dropped_condition:
             self._queue.won_at = self._network.now()
+            self._queue.has_given_up = False
+        elif self._has_used_all_turns():
+            self._queue.has_given_up = True
 
     def leave(self) -> None:
         """Must be called when the update ends."""

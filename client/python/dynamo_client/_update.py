@@ -29,12 +29,12 @@ Merge = Callable[[list[Sibling]], Body | Awaitable[Body]]
 
 
 class UpdateTarget(NamedTuple):
-    """The key of an update, and the requests for it. read takes its R."""
+    """The key of an update, and the requests for it. read takes its R and sloppy."""
 
     keyspace: str
     key: Key
     turns: Turns
-    read: Callable[[Quorum | None], Awaitable[Reply]]
+    read: Callable[[Quorum | None, bool | None], Awaitable[Reply]]
     put: Callable[[Body, WriteOptions, InternalOptions], Awaitable[WriteResult]]
     delete: Callable[[WriteOptions], Awaitable[WriteResult]]
 
@@ -51,6 +51,8 @@ class Update:
         self._merge = merge
         self._options = options
         self._rereads = Rereads()
+        self._contest = Contest(target.turns, target.keyspace, target.key)
+        self._is_keyed = bool(options.get("idempotency_key"))
         # The latest write has had a condition that any concurrent write breaks.
         self._takes_turns = False
         # The latest attempt has read the key, but the caller's functions have given no value to write.
@@ -61,7 +63,7 @@ class Update:
     async def run(self) -> WriteResult:
         """Makes attempts until one succeeds, or fails for a reason that a new read does not remove."""
         rereads = self._rereads
-        contest = Contest(self._target.turns, self._target.keyspace, self._target.key)
+        contest = self._contest
         try:
             while True:
                 started = self._network.now()
@@ -77,9 +79,9 @@ class Update:
                     elif not rereads.next(error):
                         raise
                 else:
-                    contest.won()
+                    contest.stored(rereads.has_dropped_condition)
                     return result
-                rereads.is_exhausted = self._takes_turns and contest.is_over
+                rereads.is_exhausted = self._takes_turns and contest.is_over(self._is_keyed)
         finally:
             contest.leave()
 
@@ -87,7 +89,7 @@ class Update:
         """Reads the key, calls the function and writes its result."""
         options = self._options
         try:
-            reply = await self._target.read(self._rereads.quorum(options.get("r")))
+            reply = await self._read()
         except DynamoError as error:
             # Fallback nodes take a write even if none of them can serve a read.
             if self._overwrite and error.status == 503:
@@ -107,9 +109,9 @@ class Update:
         conditional: WriteOptions = {**plain, "if_match": current.etag}
         internal = InternalOptions(keep=_attributes_to_keep(current, options), inherited=marks_of(read))
         put = partial(self._target.put, value)
-        is_keyed, is_exact = bool(options.get("idempotency_key")), is_exact_context(current.context or "")
-        self._takes_turns = is_keyed or reply.headers.get("x-dynamo-needs-condition") == "true"
-        if is_keyed:
+        is_exact = is_exact_context(current.context or "")
+        self._takes_turns = self._is_keyed or reply.headers.get("x-dynamo-needs-condition") == "true"
+        if self._is_keyed:
             return await put(self._with_callers_key(conditional), internal)
         if is_exact:
             internal = internal._replace(if_gone="mark" if self._rereads.is_last else "refuse")
@@ -120,6 +122,21 @@ class Update:
         if is_exact and not current.found:
             return await put_with_optional_condition(put, forms)
         return await put(plain, internal)
+
+    async def _read(self) -> Reply:
+        """Reads the key.
+
+        If that fails after a lost turn, the last attempt uses the value of any one primary, because the
+        update's own value lacks all changes since its previous read.
+        """
+        options = self._options
+        try:
+            return await self._target.read(self._rereads.quorum(options.get("r")), options.get("sloppy"))
+        except DynamoError as error:
+            if error.status != 503 or not self._overwrite or not self._contest.has_lost:
+                raise
+        self._rereads.is_exhausted = True
+        return await self._target.read(1, False)
 
     async def run_once(self, is_undecided: bool = False) -> WriteResult:
         """Like run, for the caller's idempotency key. With is_undecided, it may be stored already."""
