@@ -14,6 +14,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,6 +25,10 @@ const (
 	// A pause lasts at most as long as maxPauseAttempts attempts, and at most maxTurnPause.
 	maxPauseAttempts = 8
 	maxTurnPause     = time.Second
+	// A queue shares turns once it has existed for shareAfter. Until then, each call gets the ETag of its own write.
+	shareAfter = time.Second
+	// A shared turn takes further changes for at most maxOpenTime.
+	maxOpenTime = 500 * time.Millisecond
 )
 
 type turnKey struct{ keyspace, key string }
@@ -38,7 +43,12 @@ type turns struct {
 
 type turnQueue struct {
 	// front has an element while an update is the first in the queue.
-	front chan struct{}
+	front  chan struct{}
+	madeAt time.Time
+	// shared is the shared turn that may still be in progress, or nil. Only the first in the queue uses this field.
+	shared *sharedTurn
+	// waiting is the number of members that wait for the front.
+	waiting atomic.Int64
 
 	// The other fields are guarded by turns.mu.
 	members int
@@ -62,24 +72,86 @@ type contest struct {
 	queue     *turnQueue
 	isInFront bool
 	began     time.Time
+	// hasPassedFront means that the update has left the front for a shared turn, and has not queued again.
+	hasPassedFront bool
 }
 
 // lost waits until the update should start again, or ctx ends. took is the duration of the lost attempt.
 func (c *contest) lost(ctx context.Context, took time.Duration) {
-	if !c.deadline.IsZero() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, c.deadline)
-		defer cancel()
-	}
+	ctx, cancel := c.withDeadline(ctx)
+	defer cancel()
 	c.losses++
 	if c.queue == nil {
 		c.join()
-		c.isInFront = c.awaitFront(ctx)
+		c.isInFront = c.awaitFront(ctx, time.Time{})
 		c.began = time.Now()
 		return
 	}
+	c.regainFront(ctx)
+	if c.isInFront && c.queue.shared != nil && !c.queue.shared.isDone() {
+		return // the update that has opened that turn has paused for all
+	}
 	limit := min(took*time.Duration(min(c.losses, maxPauseAttempts)), maxTurnPause)
 	sleep(ctx, rand.N(limit+1))
+}
+
+func (c *contest) withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	if c.deadline.IsZero() {
+		return ctx, func() {}
+	}
+	return context.WithDeadline(ctx, c.deadline)
+}
+
+// shouldOpenTurn reports whether the update is the first in a queue that is slow, and others wait behind it.
+func (c *contest) shouldOpenTurn() bool {
+	return c.isInFront && c.queue.waiting.Load() > 0 && time.Since(c.queue.madeAt) >= shareAfter
+}
+
+// closingTime returns the end of a shared turn that opens now. A long turn is likely to lose, so losses shorten it.
+func (c *contest) closingTime() time.Time {
+	return time.Now().Add(maxOpenTime / time.Duration(c.losses))
+}
+
+// passFront lets the next update join t.
+func (c *contest) passFront(t *sharedTurn) {
+	c.queue.shared = t
+	if c.queue.waiting.Load() == 0 {
+		t.flush()
+	}
+	c.isInFront = false
+	c.hasPassedFront = true
+	<-c.queue.front
+}
+
+// regainFront queues again after a shared turn. The wait starts afresh, so that members that never win also share their
+// last attempt, and do not overwrite each other.
+func (c *contest) regainFront(ctx context.Context) {
+	if c.hasPassedFront {
+		c.hasPassedFront = false
+		c.isInFront = c.awaitFront(ctx, time.Now())
+	}
+}
+
+// turnToJoin returns the shared turn for the next attempt, or nil. It waits for the end of one that the update
+// may not join, because their writes would compete.
+func (c *contest) turnToJoin(ctx context.Context, mayJoin func(*sharedTurn) bool) *sharedTurn {
+	ctx, cancel := c.withDeadline(ctx)
+	defer cancel()
+	c.regainFront(ctx)
+	if !c.isInFront || c.queue.shared == nil {
+		return nil
+	}
+	t := c.queue.shared
+	if mayJoin(t) {
+		return t
+	}
+	t.flush()
+	select {
+	case <-t.done:
+		c.queue.shared = nil
+	case <-ctx.Done():
+	}
+	return nil
 }
 
 // isOver reports whether the next attempt is the last.
@@ -112,18 +184,20 @@ func (c *contest) join() {
 		mu.queues = map[turnKey]*turnQueue{}
 	}
 	if mu.queues[c.key] == nil {
-		mu.queues[c.key] = &turnQueue{front: make(chan struct{}, 1), wonAt: time.Now()}
+		mu.queues[c.key] = &turnQueue{front: make(chan struct{}, 1), madeAt: time.Now(), wonAt: time.Now()}
 	}
 	c.queue = mu.queues[c.key]
 	c.queue.members++
 }
 
 // awaitFront waits for as long as the queue moves. In an outage, its members must not fail one after the other, and
-// the function of the first may itself be waiting for a later one.
-func (c *contest) awaitFront(ctx context.Context) bool {
+// the function of the first may itself be waiting for a later one. movedAt counts like a win.
+func (c *contest) awaitFront(ctx context.Context, movedAt time.Time) bool {
+	c.queue.waiting.Add(1)
+	defer c.queue.waiting.Add(-1)
 	for {
 		c.turns.mu.Lock()
-		timeLeft := maxContestTime - time.Since(c.queue.wonAt)
+		timeLeft := maxContestTime - min(time.Since(c.queue.wonAt), time.Since(movedAt))
 		c.turns.mu.Unlock()
 		if timeLeft <= 0 {
 			return false

@@ -74,6 +74,13 @@ func withCounter(t *testing.T, latency time.Duration, test func(*testing.T, *cou
 	})
 }
 
+func refuseConditions(r *http.Request, _ string) (int, string) {
+	if r.Header.Get("If-Match") != "" {
+		return 412, "precondition_failed"
+	}
+	return 0, ""
+}
+
 func addOne(v Value) ([]byte, error) {
 	count, err := strconv.Atoi(string(v.Bytes))
 	return []byte(strconv.Itoa(count + 1)), err
@@ -93,12 +100,7 @@ func inParallel(calls int, call func(i int)) time.Duration {
 
 func TestQueueGivesUpTogether(t *testing.T) {
 	withCounter(t, 5*time.Millisecond, func(t *testing.T, n *counterNode, c *Client) {
-		n.refuse = func(r *http.Request, _ string) (int, string) {
-			if r.Header.Get("If-Match") != "" {
-				return 412, "precondition_failed"
-			}
-			return 0, ""
-		}
+		n.refuse = refuseConditions
 		took := inParallel(60, func(int) {
 			if r, err := c.Update(t.Context(), "ks", "k", addOne); err != nil || r.Inexact != "partial" {
 				t.Errorf("got %+v, %v", r, err)

@@ -1,5 +1,6 @@
 // When an update that has lost its turn starts again. client/turns.go explains the rules.
 import { IS_WORKERD } from './shared-probe.js';
+import type { SharedTurn } from './shared-turn.js';
 import { sleep } from './sleep.js';
 
 /** An update makes its last attempt after this many lost turns, or when it has competed for this time. */
@@ -8,10 +9,19 @@ const MAX_CONTEST_MS = 20000;
 /** A pause lasts at most as long as this many attempts, and at most this time. */
 const MAX_PAUSE_ATTEMPTS = 8;
 const MAX_PAUSE_MS = 1000;
+/** A queue shares turns once it has existed for this time. Until then, each call gets the ETag of its own write. */
+const SHARE_AFTER_MS = 1000;
+/** A shared turn takes further changes for at most this time. */
+const MAX_OPEN_MS = 500;
 
 interface TurnQueue {
-  /** The updates in the order of their first loss. Only the first of them competes. */
+  /** The updates in the order of their arrival. Only the first of them competes. */
   members: Set<Contest>;
+  /** The updates that have left `members` for a shared turn. */
+  sharing: Set<Contest>;
+  /** The latest shared turn. */
+  shared?: SharedTurn;
+  madeAt: number;
   /** When the condition of a member has last held, or the queue was made. */
   wonAt: number;
   /** True if a member has used up its turns since then. */
@@ -68,11 +78,14 @@ export class Contest {
   async lost(tookMs: number, signal?: AbortSignal): Promise<void> {
     this.#losses++;
     if (this.#queue) {
+      await this.#regainFront(this.#queue, signal);
+      if (this.#turnInProgress) return; // the update that has opened it has paused for all
       const limitMs = Math.min(tookMs * Math.min(this.#losses, MAX_PAUSE_ATTEMPTS), MAX_PAUSE_MS);
       return sleep(Math.random() * limitMs, signal);
     }
     const key = this.#key();
-    const queue = this.#queues.get(key) ?? { members: new Set(), wonAt: performance.now() };
+    const now = performance.now();
+    const queue = this.#queues.get(key) ?? { members: new Set(), sharing: new Set(), madeAt: now, wonAt: now };
     this.#queues.set(key, queue);
     this.#queue = queue;
     queue.members.add(this);
@@ -80,14 +93,65 @@ export class Contest {
     this.#began = performance.now();
   }
 
+  /** True if the update is the first in a queue that is slow, and others wait behind it. */
+  get shouldOpenTurn(): boolean {
+    const queue = this.#queue;
+    if (!queue || frontOf(queue) !== this || this.#turnInProgress) return false;
+    return queue.members.size > 1 && performance.now() - queue.madeAt >= SHARE_AFTER_MS;
+  }
+
+  /** How long a new shared turn stays open. A long turn is likely to lose, so losses shorten it. */
+  get openMs(): number {
+    return MAX_OPEN_MS / this.#losses;
+  }
+
+  /** Lets the next update join a shared turn. */
+  passFront(turn: SharedTurn): void {
+    const queue = this.#queue;
+    if (!queue) return;
+    queue.shared = turn;
+    queue.members.delete(this);
+    queue.sharing.add(this);
+    const next = frontOf(queue);
+    if (next) next.#wake?.();
+    else turn.flush();
+  }
+
+  /**
+   * Returns the shared turn for the next attempt, if any. It waits for the end of one that the update may not join,
+   * because their writes would compete.
+   */
+  async turnToJoin(mayJoin: (turn: SharedTurn) => boolean, signal?: AbortSignal): Promise<SharedTurn | undefined> {
+    if (this.#queue) await this.#regainFront(this.#queue, signal);
+    const turn = this.#turnInProgress;
+    if (!turn || mayJoin(turn)) return turn;
+    turn.flush();
+    await turn.ended(signal);
+    signal?.throwIfAborted();
+    return undefined;
+  }
+
+  /** Only the first in the queue sees it. */
+  get #turnInProgress(): SharedTurn | undefined {
+    const queue = this.#queue;
+    return queue && frontOf(queue) === this && !queue.shared?.isDone ? queue.shared : undefined;
+  }
+
+  /** The wait starts afresh, so that members that never win also share their last attempt. */
+  async #regainFront(queue: TurnQueue, signal?: AbortSignal): Promise<void> {
+    if (!queue.sharing.delete(this)) return;
+    queue.members.add(this);
+    await this.#awaitFront(queue, signal, performance.now());
+  }
+
   /**
    * Waits for as long as the queue moves. In an outage, its members must not fail one after the other, and the
-   * function of the first may itself be waiting for a later one.
+   * function of the first may itself be waiting for a later one. `movedAt` counts like a win.
    */
-  async #awaitFront(queue: TurnQueue, signal?: AbortSignal): Promise<void> {
+  async #awaitFront(queue: TurnQueue, signal?: AbortSignal, movedAt = -Infinity): Promise<void> {
     while (frontOf(queue) !== this) {
       signal?.throwIfAborted();
-      const patienceMs = queue.wonAt + MAX_CONTEST_MS - performance.now();
+      const patienceMs = Math.max(queue.wonAt, movedAt) + MAX_CONTEST_MS - performance.now();
       if (patienceMs <= 0) return;
       await new Promise<void>((resolve) => {
         const wake = () => {
@@ -117,9 +181,10 @@ export class Contest {
   leave(): void {
     if (!this.#queue) return;
     this.#queue.members.delete(this);
+    this.#queue.sharing.delete(this);
     const next = frontOf(this.#queue);
     if (next) next.#wake?.();
-    else this.#queues.delete(this.#key());
+    else if (this.#queue.sharing.size === 0) this.#queues.delete(this.#key());
   }
 }
 

@@ -4,8 +4,10 @@ import { type Body, toBytes } from './encoding.js';
 import { DynamoError } from './errors.js';
 import { isExactContext, randomKey } from './idempotency.js';
 import {
+  ConditionUnavailable,
   hasKeyChanged,
   type InternalOptions,
+  type OptionalCondition,
   type Put,
   putPlainForm,
   putUnderLww,
@@ -15,6 +17,7 @@ import {
 import type { GetOptions, UpdateOptions, WriteOptions } from './options.js';
 import { UndecidedError } from './outcomes.js';
 import { parseFirstAttempt, refusesRequest } from './retry-age.js';
+import { copyValue, SharedTurn, TurnMissed } from './shared-turn.js';
 import type { Contest } from './turns.js';
 import { ConflictError, decodeValue, ETAG_NO_VALUE, marksOf, type Reply, Value, type WriteResult } from './value.js';
 
@@ -46,23 +49,29 @@ class Update {
   #hasNoValue = false;
   /** Sends the plain form of the latest write. It is set only if that was under lww. */
   #overwrite?: () => Promise<WriteResult>;
+  /** True with an idempotency key, or if the put of a shared turn has failed, perhaps because of another value. */
+  #mustWriteAlone: boolean;
+  /** How long the caller's function has taken after the latest read. */
+  #changeMs = 0;
 
   constructor(target: UpdateTarget, change: Change, options: UpdateOptions) {
     this.#target = target;
     this.#change = change;
     this.#options = options;
     this.#contest = target.newContest();
+    this.#mustWriteAlone = Boolean(options.idempotencyKey);
   }
 
   /** Makes attempts until one succeeds, or fails for a reason that a new read does not remove. */
   async run(): Promise<WriteResult> {
     const rereads = this.#rereads;
     const contest = this.#contest;
+    let turn: SharedTurn | undefined;
     try {
       for (;;) {
         const started = performance.now();
         try {
-          const result = await this.#attempt();
+          const result = await (turn ? this.#joinTurn(turn) : this.#attempt());
           contest.stored(rereads.hasDroppedCondition);
           return result;
         } catch (error) {
@@ -70,10 +79,11 @@ class Update {
           if (this.#takesTurns && hasKeyChanged(error) && !rereads.isLast) {
             await contest.lost(performance.now() - started, this.#options.signal);
             rereads.needsQuorum = true; // a replica that is behind would make the call lose every time
-          } else if (!rereads.next(error)) {
+          } else if (!(error instanceof TurnMissed) && !rereads.next(error)) {
             throw error;
           }
         }
+        turn = await contest.turnToJoin((open) => this.#mayJoin(open), this.#options.signal);
         rereads.isExhausted = this.#takesTurns && contest.isOver(Boolean(this.#options.idempotencyKey));
       }
     } finally {
@@ -96,7 +106,9 @@ class Update {
     const read = decodeValue(reply);
     this.#hasNoValue = true;
     const current = await mergeSiblings(read, options);
+    const started = performance.now();
     const value = await this.#change(current);
+    this.#changeMs = performance.now() - started;
     this.#hasNoValue = false;
 
     const contentType = options.contentType ?? current.contentType;
@@ -111,13 +123,66 @@ class Update {
     if (options.idempotencyKey) return put(this.#withCallersKey(conditional), internal);
     if (this.#takesTurns) {
       this.#overwrite = () => putPlainForm(put, forms);
-      return putUnderLww(put, forms);
+      const shouldShare = current.found && !this.#mustWriteAlone && this.#contest.shouldOpenTurn;
+      return shouldShare ? this.#openTurn(toBytes(value), forms) : putUnderLww(put, forms);
     }
     if (!isExactContext(current.context ?? '')) return put(plain, internal);
 
     internal.ifGone = rereads.isLast ? 'mark' : 'refuse';
     if (!current.found) return putWithOptionalCondition(put, forms);
     return put(plain, internal).catch((error) => retryIfResent(error, options.signal));
+  }
+
+  /** Writes a value together with the changes of the next updates in the queue. */
+  #openTurn(value: Uint8Array, forms: OptionalCondition): Promise<WriteResult> {
+    this.#options.signal?.throwIfAborted();
+    const { contentType, meta } = forms.plain;
+    const base = copyValue(forms.current, value, { contentType, meta });
+    const turn = new SharedTurn(base, this.#options, this.#contest.openMs, async (latest, isLast, signal) => {
+      const rereads = forms.rereads.forSharedTurn(isLast);
+      const conditional = { ...forms.conditional, signal };
+      const plain = { ...forms.plain, signal };
+      const put: Put = (...settings) => this.#target.put(latest, ...settings);
+      const result = await putUnderLww(put, { ...forms, conditional, plain, rereads });
+      return { result, hasDroppedCondition: rereads.hasDroppedCondition };
+    });
+    return this.#share(turn, value);
+  }
+
+  #mayJoin(turn: SharedTurn): boolean {
+    return !this.#mustWriteAlone && turn.accepts(this.#options, this.#changeMs);
+  }
+
+  /** An attempt that takes its value from a shared turn instead of a read. */
+  async #joinTurn(turn: SharedTurn): Promise<WriteResult> {
+    let value: Uint8Array;
+    try {
+      value = toBytes(await this.#change(turn.current));
+    } catch (error) {
+      await this.#share(turn, undefined); // the error counts only if the changes before it are stored
+      this.#hasNoValue = true;
+      throw error;
+    }
+    return this.#share(turn, value);
+  }
+
+  /** Adds a value to a shared turn, lets the next update join, and returns the outcome of the attempt. */
+  async #share(turn: SharedTurn, value: Uint8Array | undefined): Promise<WriteResult> {
+    const { signal } = this.#options;
+    signal?.throwIfAborted();
+    turn.add(value, this.#rereads.isLast);
+    this.#contest.passFront(turn);
+    try {
+      const { result, hasDroppedCondition } = await turn.outcomeFor(value, signal);
+      this.#rereads.hasDroppedCondition = hasDroppedCondition;
+      return result;
+    } catch (error) {
+      const needsNewRead = error instanceof TurnMissed || error instanceof ConditionUnavailable || hasKeyChanged(error);
+      const maybeStored = value && error instanceof DynamoError && error.maybeStored;
+      if (needsNewRead || maybeStored || signal?.aborted) throw error;
+      this.#mustWriteAlone = true;
+      throw new TurnMissed();
+    }
   }
 
   /**

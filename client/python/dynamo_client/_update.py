@@ -21,6 +21,7 @@ from ._optional import (
 )
 from ._options import InternalOptions, Quorum, UpdateOptions, WriteOptions
 from ._retry_age import parse_first_attempt, refuses_request
+from ._shared_turn import Share, SharedTurn, TurnMissedError
 from ._turns import Contest, Turns
 from ._value import Reply, Sibling, Value, WriteResult, decode_value, marks_of
 
@@ -59,16 +60,23 @@ class Update:
         self._has_no_value = False
         # Sends the plain form of the latest write. It is None unless that was under lww.
         self._overwrite: Callable[[], Awaitable[WriteResult]] | None = None
+        # Is also set when the put of a shared turn has failed, perhaps because of another update's value.
+        self._must_write_alone = self._is_keyed
+        # How long the caller's function has taken after the latest read.
+        self._change_seconds = 0.0
 
     async def run(self) -> WriteResult:
         """Makes attempts until one succeeds, or fails for a reason that a new read does not remove."""
         rereads = self._rereads
         contest = self._contest
+        turn: SharedTurn | None = None
         try:
             while True:
                 started = self._network.now()
                 try:
-                    result = await self._attempt()
+                    result = await (self._join_turn(turn) if turn else self._attempt())
+                except TurnMissedError:
+                    pass
                 except (DynamoError, ConditionUnavailableError) as error:
                     if self._has_no_value:
                         raise
@@ -81,6 +89,7 @@ class Update:
                 else:
                     contest.stored(rereads.has_dropped_condition)
                     return result
+                turn = await contest.turn_to_join(self._may_join)
                 rereads.is_exhausted = self._takes_turns and contest.is_over(self._is_keyed)
         finally:
             contest.leave()
@@ -98,7 +107,9 @@ class Update:
         read = decode_value(reply)
         self._has_no_value = True
         current = await _merge_siblings(read, self._merge)
+        started = self._network.now()
         value: Body = await resolved(self._change(current))
+        self._change_seconds = self._network.now() - started
         self._has_no_value = False
 
         identity = {"context": current.context, "idempotency_key": random_key(), "first_attempt": None}
@@ -118,10 +129,46 @@ class Update:
         forms = OptionalCondition(conditional, plain, internal, current, self._rereads)
         if self._takes_turns:
             self._overwrite = partial(put_plain_form, put, forms)
+            if current.found and not self._must_write_alone and self._contest.should_open_turn:
+                return await self._open_turn(to_bytes(value), forms)
             return await put_under_lww(put, forms)
         if is_exact and not current.found:
             return await put_with_optional_condition(put, forms)
         return await put(plain, internal)
+
+    async def _open_turn(self, value: bytes, forms: OptionalCondition) -> WriteResult:
+        """Writes a value together with the changes of the next updates in the queue."""
+        turn = SharedTurn(self._network, forms, self._options, self._contest.open_seconds)
+        share = turn.add(value, self._rereads.is_last)
+        turn.start(self._target.put)
+        return await self._await_share(turn, share)
+
+    def _may_join(self, turn: SharedTurn) -> bool:
+        return not self._must_write_alone and turn.accepts(self._options, self._change_seconds)
+
+    async def _join_turn(self, turn: SharedTurn) -> WriteResult:
+        """An attempt that takes its value from a shared turn instead of a read."""
+        try:
+            value = to_bytes(await resolved(self._change(turn.current())))
+        except Exception:
+            # The error counts only if the changes before it are stored.
+            await self._await_share(turn, turn.add(None, self._rereads.is_last))
+            self._has_no_value = True
+            raise
+        return await self._await_share(turn, turn.add(value, self._rereads.is_last))
+
+    async def _await_share(self, turn: SharedTurn, share: Share) -> WriteResult:
+        """Lets the next update join, and returns the outcome of the attempt."""
+        self._contest.pass_front(turn)
+        try:
+            result = await turn.result_for(share)
+        except DynamoError as error:
+            if has_key_changed(error) or (error.maybe_stored and share.value is not None):
+                raise
+            self._must_write_alone = True
+            raise TurnMissedError from error
+        self._rereads.has_dropped_condition = turn.has_dropped_condition
+        return result
 
     async def _read(self) -> Reply:
         """Reads the key.

@@ -2,12 +2,24 @@
 
 import asyncio
 import selectors
+import threading
+import time
 import unittest
 from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
-from dynamo_client import AsyncClient, DynamoError, Value, _asyncio
+from dynamo_client import (
+    AsyncClient,
+    Client,
+    DynamoError,
+    UndecidedError,
+    Value,
+    WriteResult,
+    _asyncio,
+    _turns,
+)
 from dynamo_client._endpoint import Request
 from dynamo_client._transport import Transport
 from dynamo_client._value import Reply
@@ -17,6 +29,15 @@ ENDPOINT = "http://127.0.0.1:1"
 
 def increment(current: Value) -> str:
     return str(current.json() + 1)
+
+
+def refuse_conditions(request: Request) -> None:
+    if request.method == "PUT" and request.headers["if-match"]:
+        raise DynamoError("precondition_failed", "", 412)
+
+
+def failed_calls(results: list[Any]) -> list[int]:
+    return [i for i, result in enumerate(results) if isinstance(result, Exception) or result.inexact]
 
 
 class VirtualClock(selectors.SelectSelector):
@@ -79,11 +100,7 @@ class TurnsTest(unittest.TestCase):
         return self.loop.run_until_complete(run())
 
     def test_queue_gives_up_together(self) -> None:
-        def check(request: Request) -> None:
-            if request.method == "PUT" and request.headers["if-match"]:
-                raise DynamoError("precondition_failed", "", 412)
-
-        self.check = check
+        self.check = refuse_conditions
         self.latency = 0.005
         results = self.burst(60, 8, lambda _: self.update())
         self.assertEqual(({result.inexact for result in results}, self.count), ({"partial"}, 60))
@@ -100,3 +117,109 @@ class TurnsTest(unittest.TestCase):
         self.check = check
         self.burst(1, 60, lambda _: self.update(change))
         self.assertEqual(self.count, 101)
+
+    # Calls 0 to 2 of a burst write alone. Call 3 opens a shared turn at 2.1 s, which ends at 2.4 s.
+
+    def test_shared_turn_gives_each_call_its_own_result(self) -> None:
+        for i, result in enumerate(self.burst(60, 3, lambda _: self.update(return_value=True))):
+            got = result.value.json(), result.value.etag, result.etag == '"60"', result.inexact
+            self.assertEqual(got, (i + 1, result.etag, i == 59, None))
+
+    def check_odd_call(self, in_second_run: Callable[[], Any], count: int, failed: list[int]) -> None:
+        tasks = []
+
+        async def odd(current: Value) -> str:
+            tasks.append(asyncio.current_task())
+            if len(tasks) == 2:
+                await in_second_run()
+            return increment(current)
+
+        results = self.burst(10, 60, lambda i: self.update(odd if i == 5 else increment))
+        self.assertEqual((self.count, failed_calls(results), len(set(tasks))), (count, failed, 1))
+
+    def test_shared_turn_with_a_function_that_fails(self) -> None:
+        self.check_odd_call(mock.Mock(side_effect=LookupError), 9, [5])
+
+    def test_shared_turn_with_a_failure_on_a_value_that_is_never_stored(self) -> None:
+        def fail_beside_rival() -> None:
+            self.count += 100
+            raise LookupError
+
+        self.check_odd_call(fail_beside_rival, 110, [])
+
+    def test_shared_turn_with_a_slow_function(self) -> None:
+        self.check_odd_call(lambda: asyncio.sleep(5), 10, [])
+
+    def test_shared_turn_with_a_function_that_updates_the_key(self) -> None:
+        self.check_odd_call(self.update, 11, [])
+
+    def test_shared_turn_with_a_refused_value(self) -> None:
+        def check(request: Request) -> None:
+            if len(request.body or b"") > 3:
+                raise DynamoError("too_large", "", 413)
+
+        def odd(current: Value) -> str:
+            return "1000" if current.json() else "1"
+
+        self.check = check
+        results = self.burst(10, 60, lambda i: self.update(odd if i == 5 else increment))
+        self.assertEqual((self.count, failed_calls(results)), (9, [5]))
+
+    def test_shared_turn_needs_equal_options(self) -> None:
+        results = self.burst(10, 60, lambda i: self.update(meta={"odd": str(i == 5)}))
+        self.assertEqual((self.count, results[4].etag, results[5].etag), (10, '"5"', '"6"'))
+
+    def check_cancellation(self, seconds: float, count: int) -> None:
+        async def change(current: Value) -> str:
+            if current.json() == 5:
+                await asyncio.sleep(0.1)
+            return increment(current)
+
+        results = self.burst(10, 4, lambda i: asyncio.wait_for(self.update(change), seconds if i == 3 else 9))
+        self.assertEqual((self.count, failed_calls(results)), (count, [3]))
+
+    def test_shared_turn_outlives_a_cancellation_before_its_put(self) -> None:
+        self.check_cancellation(2.15, 9)
+
+    def test_shared_turn_outlives_a_cancellation_after_its_put(self) -> None:
+        self.check_cancellation(2.3, 10)
+
+    def test_shared_turn_stays_undecided(self) -> None:
+        def check(request: Request) -> None:
+            if request.body == b"10":
+                stored = WriteResult("AQ", None, None, None, '"10"')
+                raise UndecidedError(DynamoError("timeout", "", 504, True), lambda: asyncio.sleep(0, stored))
+
+        self.check = check
+        errors = self.burst(10, 60, lambda _: self.update())
+        results = self.burst(7, 60, lambda i: errors[3 + i].retry())
+        self.assertEqual((results[0].etag, results[6].etag), ('"3"', '"10"'))
+
+    def test_shared_turn_that_never_wins_keeps_all_its_changes(self) -> None:
+        self.check = refuse_conditions
+        results = self.burst(10, 30, lambda _: self.update())
+        self.assertEqual(({result.inexact for result in results}, self.count), ({"partial"}, 10))
+
+    def test_shared_turn_of_threads(self) -> None:
+        client = Client(ENDPOINT)
+        barrier = threading.Barrier(8)
+        lock = threading.Lock()
+
+        async def send(_: Transport, request: Request) -> Reply:
+            with lock:
+                return self.respond(request)
+
+        def change(current: Value) -> str:
+            if current.json() == 0:
+                barrier.wait()
+            while current.json() == 1 and len(client._calls._turns.queue("ks", "k").waiting) < 6:
+                time.sleep(0.001)
+            return increment(current)
+
+        with (
+            mock.patch.object(Transport, "send", send),
+            mock.patch.multiple(_turns, _SHARE_AFTER_SECONDS=0, _MAX_OPEN_SECONDS=60),
+            ThreadPoolExecutor(8) as pool,
+        ):
+            etags = set(pool.map(lambda _: client.update("ks", "k", change).etag, range(8)))
+        self.assertEqual((self.count, etags), (8, {'"1"', '"8"'}))
