@@ -134,7 +134,7 @@ func (u *update) joinTurn(ctx context.Context, t *sharedTurn) (Result, error) {
 	t.mu.Lock()
 	current.Bytes = bytes.Clone(t.mu.value)
 	t.mu.Unlock()
-	value, err := u.change(current)
+	_, value, err := u.newValue(current)
 	if ctx.Err() != nil {
 		return Result{}, notWrittenError{ctx.Err()}
 	}

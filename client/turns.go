@@ -7,11 +7,15 @@ package client
 // make n*n/2 attempts. Against other clients, it pauses at random, for a time in proportion to its last attempt, which
 // suits any latency. The pause soon stops growing: the winner goes on without one, so a long pause would starve the loser.
 //
+// While the first keeps losing, new updates of the client join the queue without a write. Otherwise a caller that
+// updates the key in a loop could win every time.
+//
 // If the first gives up and writes without its condition, the others would fare no better. So each of them makes only
 // one more attempt, until one wins.
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -31,6 +35,9 @@ const (
 	maxOpenTime = 500 * time.Millisecond
 )
 
+// errYielded makes a new update join the queue, as if it had lost. Its caller never gets it.
+var errYielded = errors.New("earlier updates are waiting for the key")
+
 type turnKey struct{ keyspace, key string }
 
 // turns has a queue for each key in which an update of this client has lost its turn. It is safe for concurrent use.
@@ -49,6 +56,10 @@ type turnQueue struct {
 	shared *sharedTurn
 	// waiting is the number of members that wait for the front.
 	waiting atomic.Int64
+	// changing is the number of members whose function is running.
+	changing atomic.Int64
+	// isLosing means that a member has lost again since the latest win.
+	isLosing atomic.Bool
 
 	// The other fields are guarded by turns.mu.
 	members int
@@ -87,6 +98,7 @@ func (c *contest) lost(ctx context.Context, took time.Duration) {
 		c.began = time.Now()
 		return
 	}
+	c.queue.isLosing.Store(true)
 	c.regainFront(ctx)
 	if c.isInFront && c.queue.shared != nil && !c.queue.shared.isDone() {
 		return // the update that has opened that turn has paused for all
@@ -100,6 +112,18 @@ func (c *contest) withDeadline(ctx context.Context) (context.Context, context.Ca
 		return ctx, func() {}
 	}
 	return context.WithDeadline(ctx, c.deadline)
+}
+
+// shouldYield reports whether a new update should join the queue without a write. It must not while the function of a
+// member is running, which may be waiting for it.
+func (c *contest) shouldYield() bool {
+	if c.queue != nil {
+		return false
+	}
+	c.turns.mu.Lock()
+	defer c.turns.mu.Unlock()
+	queue := c.turns.mu.queues[c.key]
+	return queue != nil && queue.isLosing.Load() && queue.changing.Load() == 0
 }
 
 // shouldOpenTurn reports whether the update is the first in a queue that is slow, and others wait behind it.
@@ -222,6 +246,7 @@ func (c *contest) stored(hasDroppedCondition bool) {
 	if !hasDroppedCondition {
 		c.queue.wonAt = time.Now()
 		c.queue.hasGivenUp = false
+		c.queue.isLosing.Store(false)
 	} else if c.hasUsedAllTurns() {
 		c.queue.hasGivenUp = true
 	}

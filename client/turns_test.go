@@ -149,3 +149,39 @@ func TestUpdateReadsAgainAfterItsWait(t *testing.T) {
 		}
 	})
 }
+
+func TestNewUpdatesDoNotStarveTheQueue(t *testing.T) {
+	withCounter(t, 5*time.Millisecond, func(t *testing.T, n *counterNode, c *Client) {
+		inParallel(2, func(i int) {
+			for range []int{700, 1}[i] {
+				r, err := c.Update(t.Context(), "ks", "k", func(v Value) ([]byte, error) {
+					time.Sleep(time.Duration(i) * 6 * time.Millisecond)
+					return addOne(v)
+				})
+				if err != nil || r.Inexact != "" {
+					t.Errorf("got %+v, %v", r, err)
+				}
+			}
+		})
+		if n.count != 701 {
+			t.Errorf("counted %d", n.count)
+		}
+	})
+}
+
+func TestNestedUpdateDoesNotWaitForItsCaller(t *testing.T) {
+	withCounter(t, time.Millisecond, func(t *testing.T, n *counterNode, c *Client) {
+		started := time.Now()
+		_, err := c.Update(t.Context(), "ks", "k", func(v Value) ([]byte, error) {
+			if string(v.Bytes) != "4" {
+				if _, err := c.Update(t.Context(), "ks", "k", addOne); err != nil {
+					return nil, err
+				}
+			}
+			return addOne(v)
+		})
+		if took := time.Since(started); err != nil || n.count != 5 || took > time.Second {
+			t.Errorf("counted %d in %v: %v", n.count, took, err)
+		}
+	})
+}

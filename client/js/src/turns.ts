@@ -26,6 +26,10 @@ interface TurnQueue {
   wonAt: number;
   /** True if a member has used up its turns since then. */
   hasGivenUp?: boolean;
+  /** True if a member has lost again since then. */
+  isLosing?: boolean;
+  /** The number of members whose function is running. */
+  changing: number;
 }
 
 /** Has a queue for each key in which an update of a client has lost its turn. */
@@ -78,6 +82,7 @@ export class Contest {
   async lost(tookMs: number, signal?: AbortSignal): Promise<void> {
     this.#losses++;
     if (this.#queue) {
+      this.#queue.isLosing = true;
       await this.#regainFront(this.#queue, signal);
       if (this.#turnInProgress) return; // the update that has opened it has paused for all
       const limitMs = Math.min(tookMs * Math.min(this.#losses, MAX_PAUSE_ATTEMPTS), MAX_PAUSE_MS);
@@ -85,12 +90,38 @@ export class Contest {
     }
     const key = this.#key();
     const now = performance.now();
-    const queue = this.#queues.get(key) ?? { members: new Set(), sharing: new Set(), madeAt: now, wonAt: now };
+    const queue = this.#queues.get(key) ?? {
+      members: new Set(),
+      sharing: new Set(),
+      madeAt: now,
+      wonAt: now,
+      changing: 0,
+    };
     this.#queues.set(key, queue);
     this.#queue = queue;
     queue.members.add(this);
     await this.#awaitFront(queue, signal);
     this.#began = performance.now();
+  }
+
+  /**
+   * True if a new update should join the queue without a write. It must not while the function of a member is running,
+   * which may be waiting for it.
+   */
+  get shouldYield(): boolean {
+    if (this.#queue || this.#queues.size === 0) return false;
+    const queue = this.#queues.get(this.#key());
+    return Boolean(queue?.isLosing && queue.changing === 0);
+  }
+
+  /** Runs a function of the update's caller. */
+  async changing<T>(run: () => T | Promise<T>): Promise<T> {
+    if (this.#queue) this.#queue.changing++;
+    try {
+      return await run();
+    } finally {
+      if (this.#queue) this.#queue.changing--;
+    }
   }
 
   /** True if the update is the first in a queue that is slow, and others wait behind it. */
@@ -172,6 +203,7 @@ export class Contest {
     if (!hasDroppedCondition) {
       this.#queue.wonAt = performance.now();
       this.#queue.hasGivenUp = false;
+      this.#queue.isLosing = false;
     } else if (this.#hasUsedAllTurns) {
       this.#queue.hasGivenUp = true;
     }

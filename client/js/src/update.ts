@@ -107,7 +107,7 @@ class Update {
     this.#hasNoValue = true;
     const current = await mergeSiblings(read, options);
     const started = performance.now();
-    const value = await this.#change(current);
+    const value = await this.#contest.changing(() => this.#change(current));
     this.#changeMs = performance.now() - started;
     this.#hasNoValue = false;
 
@@ -123,6 +123,9 @@ class Update {
     if (options.idempotencyKey) return put(this.#withCallersKey(conditional), internal);
     if (this.#takesTurns) {
       this.#overwrite = () => putPlainForm(put, forms);
+      if (this.#contest.shouldYield && !rereads.isLast) {
+        throw new DynamoError('precondition_failed', 'earlier updates are waiting for the key', 412); // a lost turn
+      }
       const shouldShare = current.found && !this.#mustWriteAlone && this.#contest.shouldOpenTurn;
       return shouldShare ? this.#openTurn(toBytes(value), forms) : putUnderLww(put, forms);
     }
@@ -157,7 +160,7 @@ class Update {
   async #joinTurn(turn: SharedTurn): Promise<WriteResult> {
     let value: Uint8Array;
     try {
-      value = toBytes(await this.#change(turn.current));
+      value = toBytes(await this.#contest.changing(() => this.#change(turn.current)));
     } catch (error) {
       await this.#share(turn, undefined); // the error counts only if the changes before it are stored
       this.#hasNoValue = true;

@@ -111,3 +111,28 @@ test('a shared turn that never wins keeps all its changes', async (t) => {
   assert.ok(results.every(({ inexact }) => inexact === 'partial'));
   assert.equal(node.count, 10);
 });
+
+test('new updates do not starve the queue', async (t) => {
+  const node = new CounterNode(t, 5);
+  let isDone = false;
+  let calls = 1;
+  const loop = async () => {
+    for (; !isDone; calls++) await node.update();
+  };
+  const slow = async () => {
+    await node.update((current) => sleep(6).then(() => increment(current)));
+    isDone = true;
+  };
+  await node.burst(2, 1000, (i) => (i === 0 ? loop() : slow()));
+  assert.equal(node.count, calls);
+});
+
+test('a nested update does not wait for its caller', async (t) => {
+  const node = new CounterNode(t, 1);
+  const change = async (current) => {
+    if (current.json() < 4) await node.update();
+    return increment(current);
+  };
+  await node.burst(1, 1000, () => node.update(change));
+  assert.equal(node.count, 5);
+});

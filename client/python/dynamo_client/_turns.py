@@ -4,7 +4,8 @@ import asyncio
 import math
 import os
 import random
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from weakref import WeakValueDictionary
 
@@ -33,6 +34,10 @@ class _Queue:
     """When the condition of a member has last held, or the queue was made."""
     has_given_up: bool = False
     """Whether a member has used up its turns since then."""
+    is_losing: bool = False
+    """Whether a member has lost again since then."""
+    changing: set["Contest"] = field(default_factory=set)
+    """The members whose function is running."""
     waiting: set["Contest"] = field(default_factory=set)
     """The members that wait for the front."""
     shared: SharedTurn | None = None
@@ -46,6 +51,11 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
+def _queue_name(keyspace: str, key: Key) -> Hashable:
+    # An update cannot wait for a shared turn of another process or event loop.
+    return os.getpid(), _running_loop(), keyspace, key if isinstance(key, str) else bytes(key)
+
+
 class Turns:
     """Has a queue for each key in which an update of a client has lost its turn."""
 
@@ -54,9 +64,11 @@ class Turns:
         # A queue ends with its last member. Threads that race for a new one may get two, which does no harm.
         self._queues: WeakValueDictionary[Hashable, _Queue] = WeakValueDictionary()
 
+    def existing_queue(self, keyspace: str, key: Key) -> _Queue | None:
+        return self._queues.get(_queue_name(keyspace, key)) if self._queues else None
+
     def queue(self, keyspace: str, key: Key) -> _Queue:
-        # An update cannot wait for a shared turn of another process or event loop.
-        name = os.getpid(), _running_loop(), keyspace, key if isinstance(key, str) else bytes(key)
+        name = _queue_name(keyspace, key)
         now = self.network.now()
         return self._queues.setdefault(name, _Queue(self.network.semaphore(1), now, now))
 
@@ -91,6 +103,7 @@ class Contest:
         """Waits until the update should start again. took is the duration of the lost attempt."""
         self._losses += 1
         if self._queue:
+            self._queue.is_losing = True
             await self._regain_front()
             if self._turn_in_progress():
                 return  # the update that has opened it has paused for all
@@ -122,6 +135,25 @@ class Contest:
     def _turn_in_progress(self) -> SharedTurn | None:
         turn = self._queue.shared if self._queue and self._is_in_front else None
         return turn if turn and not turn.is_done() else None
+
+    @property
+    def should_yield(self) -> bool:
+        """Whether a new update should join the queue without a write.
+
+        It must not while the function of a member is running, which may be waiting for it.
+        """
+        queue = None if self._queue else self._turns.existing_queue(self._keyspace, self._key)
+        return queue is not None and queue.is_losing and not queue.changing
+
+    @contextmanager
+    def changing(self) -> Iterator[None]:
+        """Surrounds a run of the update's function."""
+        members = self._queue.changing if self._queue else set()
+        members.add(self)
+        try:
+            yield
+        finally:
+            members.remove(self)
 
     @property
     def should_open_turn(self) -> bool:
@@ -165,6 +197,7 @@ class Contest:
         if not has_dropped_condition:
             self._queue.won_at = self._network.now()
             self._queue.has_given_up = False
+            self._queue.is_losing = False
         elif self._has_used_all_turns():
             self._queue.has_given_up = True
 

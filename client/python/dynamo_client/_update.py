@@ -108,7 +108,8 @@ class Update:
         self._has_no_value = True
         current = await _merge_siblings(read, self._merge)
         started = self._network.now()
-        value: Body = await resolved(self._change(current))
+        with self._contest.changing():
+            value: Body = await resolved(self._change(current))
         self._change_seconds = self._network.now() - started
         self._has_no_value = False
 
@@ -129,6 +130,9 @@ class Update:
         forms = OptionalCondition(conditional, plain, internal, current, self._rereads)
         if self._takes_turns:
             self._overwrite = partial(put_plain_form, put, forms)
+            if self._contest.should_yield and not self._rereads.is_last:
+                # This counts as a lost turn.
+                raise DynamoError("precondition_failed", "earlier updates are waiting for the key", 412)
             if current.found and not self._must_write_alone and self._contest.should_open_turn:
                 return await self._open_turn(to_bytes(value), forms)
             return await put_under_lww(put, forms)
@@ -149,7 +153,8 @@ class Update:
     async def _join_turn(self, turn: SharedTurn) -> WriteResult:
         """An attempt that takes its value from a shared turn instead of a read."""
         try:
-            value = to_bytes(await resolved(self._change(turn.current())))
+            with self._contest.changing():
+                value = to_bytes(await resolved(self._change(turn.current())))
         except Exception:
             # The error counts only if the changes before it are stored.
             await self._await_share(turn, turn.add(None, self._rereads.is_last))

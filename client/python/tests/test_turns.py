@@ -223,3 +223,25 @@ class TurnsTest(unittest.TestCase):
         ):
             etags = set(pool.map(lambda _: client.update("ks", "k", change).etag, range(8)))
         self.assertEqual((self.count, etags), (8, {'"1"', '"8"'}))
+
+    def test_new_updates_do_not_starve_the_queue(self) -> None:
+        async def loop() -> None:
+            for _ in range(700):
+                await self.update()
+
+        def slow(current: Value) -> Awaitable[str]:
+            return asyncio.sleep(0.006, increment(current))
+
+        self.latency = 0.005
+        results = self.burst(2, 60, lambda i: self.update(slow) if i else loop())
+        self.assertEqual((self.count, results[1].inexact), (701, None))
+
+    def test_nested_update_does_not_wait_for_its_caller(self) -> None:
+        async def change(current: Value) -> str:
+            if current.json() < 4:
+                await self.update()
+            return increment(current)
+
+        self.latency = 0.001
+        self.burst(1, 1, lambda _: self.update(change))
+        self.assertEqual(self.count, 5)
