@@ -40,6 +40,7 @@ func horizonDrills() []Drill {
 		counterDrill("absence-overflows-log", absenceOverflowsLog, smallHistory),
 		counterDrill("expired-contexts-return-together", expiredContextsReturnTogether, nil),
 		counterDrill("idle-key-knows-retry", idleKeyKnowsRetry, shortReceipts),
+		counterDrill("job-outlives-receipt", jobOutlivesReceipt, shortReceipts),
 		{"late-retries", oracle.ExactlyOnce, 4, onCounter(withAncestors, lateRetriesOfAllKinds), withInterceptionAndLongContexts},
 		counterDrill("late-retry-at-old-release", lateRetryAtOldRelease, withInterceptionAndLongContexts),
 		counterDrill("receipts-shorten-horizon", receiptsShortenHorizon, smallHistory),
@@ -183,6 +184,27 @@ func idleKeyKnowsRetry(c *counter) {
 	c.Wait(weekend)
 	c.send(2, incrementRequest("order-17"), http.StatusNoContent)
 	c.expectHealed(2)
+}
+
+// jobOutlivesReceipt repeats a conditional put with the key's current ETag and no context, as an update with an
+// idempotency key does. An absent member makes the version of the first attempt outlast its receipt.
+func jobOutlivesReceipt(c *counter) {
+	job := func(count int) oracle.Request {
+		q := putRequest("", count)
+		q.IdempotencyKey = "job-17"
+		q.IfMatch = c.send(0, oracle.Request{Method: http.MethodGet}, http.StatusOK).ETag
+		return q
+	}
+	c.put(0, c.get(0, 0), 1)
+	c.query = "?sloppy=false"
+	c.send(0, job(2), http.StatusNoContent)
+	c.increment(0, 2, 1)
+	c.Stop(c.nodes[2])
+	c.Wait(weekend)
+	c.send(1, retried(job(4), weekend), http.StatusUnprocessableEntity)
+	c.send(1, retried(job(2), weekend), http.StatusNoContent)
+	c.Start(c.nodes[2])
+	c.expectHealed(3)
 }
 
 // lateRetriesOfAllKinds sends each kind of write with an age beyond the horizon, through all nodes and in a batch. It must be

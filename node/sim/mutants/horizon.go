@@ -25,6 +25,8 @@ func horizons() []Mutant {
 			before("node/coordinator.Coordinator.acceptForwarded", "", "m.Late = false")),
 		drilled("idle-key-knows-retry", "late-retry-needs-receipt", "a late retry is refused although the key shows its first attempt", oracle.Available,
 			before("node/coordinator.commitGroup.remembers", "", "return false")),
+		drilled("job-outlives-receipt", "late-condition-is-checked", "a late retry is stored again if its condition holds", oracle.ExactlyOnce,
+			before("node/coordinator.commitGroup.putIf", "", "e.late = false")),
 		drilled("late-retry-at-old-release", "late-retry-is-bad-request", "a client gets the error with which an old node rejects a late retry", oracle.Available,
 			before("node/coordinator.rejectsLateRetry", "", "return false")),
 		drilled("ttl-counts-from-first-attempt", "retry-age-extends-ttl", "the TTL of a retry counts from its own arrival", oracle.Expires,
