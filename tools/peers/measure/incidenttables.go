@@ -17,6 +17,9 @@ type runResult struct {
 // String returns the line of progress for a run.
 func (r runResult) String() string {
 	text := fmt.Sprintf("%s: %s: %d of %d calls were late", r.subject(), r.title(), r.late, r.calls)
+	if r.late > 0 {
+		text += fmt.Sprintf(", %d of them after the first %g s", r.stillLate, reactionTime.Seconds())
+	}
 	if r.failed > 0 {
 		text += fmt.Sprintf("; %d failed, such as %v", r.failed, r.firstFailure)
 	}

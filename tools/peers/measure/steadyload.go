@@ -17,6 +17,8 @@ import (
 const (
 	// lateAfter is the latency that the Dynamo paper demands of 99.9 % of the calls.
 	lateAfter = 300 * time.Millisecond
+	// reactionTime is how long a store may take to notice a slow node.
+	reactionTime = 2 * time.Second
 	// backlogSeconds is how many seconds of calls can be in progress. Further calls wait, which counts as latency.
 	backlogSeconds = 8
 	// steadyValueBytes is the size of the values that are not carts.
@@ -91,6 +93,8 @@ type loadResult struct {
 	// late includes failed.
 	calls, late, failed int
 	firstFailure        error
+	// stillLate counts the late calls that have begun more than reactionTime into the incident.
+	stillLate int
 	// p999 and slowest are latencies of the successful calls.
 	p999, slowest time.Duration
 	// writeGap is the longest time without a successful write.
@@ -124,10 +128,22 @@ func (l *steadyLoad) run(ctx context.Context, c caller, limit time.Duration, dur
 		return kind == getCall, nil
 	}
 
+	var stillLate atomic.Int64
+	reactedAt := time.Now().Add(calmTime + reactionTime)
+	timedStep := func(ctx context.Context, worker *client) (read bool, err error) {
+		began := time.Now()
+		read, err = step(ctx, worker)
+		isLate := err != nil || time.Since(began) >= lateAfter
+		if isLate && began.After(reactedAt) {
+			stillLate.Add(1)
+		}
+		return read, err
+	}
+
 	var t traffic
 	var loop sync.WaitGroup
 	loop.Go(func() {
-		t = openLoop(scheduling, newWorkers(backlogSeconds*l.rate), float64(l.rate), math.MaxInt64, step)
+		t = openLoop(scheduling, newWorkers(backlogSeconds*l.rate), float64(l.rate), math.MaxInt64, timedStep)
 	})
 	err := during()
 	stopScheduling()
@@ -137,6 +153,7 @@ func (l *steadyLoad) run(ctx context.Context, c caller, limit time.Duration, dur
 	loop.Wait()
 
 	result := countLate(t)
+	result.stillLate = int(stillLate.Load())
 	result.writeGap, result.neededRequests = writeGap, int(l.requests.Load())
 	return result, errors.Join(err, t.check())
 }
