@@ -14,6 +14,8 @@ from dynamo_client._value import Reply
 ENDPOINT = "http://127.0.0.1:1"
 LOST_TURN = DynamoError("precondition_failed", "", 412)
 UNDECIDED = UndecidedError(DynamoError("unreachable", "", 0, True), lambda: None)
+# On a busy machine, a queue could grow old enough to share turns, and so make fewer writes.
+WITHOUT_SHARED_TURNS = mock.patch("dynamo_client._turns._SHARE_AFTER_SECONDS", float("inf"))
 
 
 def increment(current: Value) -> str:
@@ -59,6 +61,7 @@ class UpdateTest(unittest.TestCase):
         self.count = int(request.body)
         return Reply(204, {}, b"")
 
+    @WITHOUT_SHARED_TURNS
     def test_burst_of_tasks_counts_with_two_attempts_each(self) -> None:
         async def change(current: Value) -> str:
             await asyncio.sleep(0)
@@ -71,6 +74,7 @@ class UpdateTest(unittest.TestCase):
 
         self.assertEqual((asyncio.run(burst()), self.count, len(self.writes)), ({None}, 100, 199))
 
+    @WITHOUT_SHARED_TURNS
     def test_threads_take_turns(self) -> None:
         barrier = threading.Barrier(8)
 
