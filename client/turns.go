@@ -8,7 +8,7 @@ package client
 // suits any latency. The pause soon stops growing: the winner goes on without one, so a long pause would starve the loser.
 //
 // While the first keeps losing, new updates of the client join the queue without a write. Otherwise a caller that
-// updates the key in a loop could win every time.
+// updates the key in a loop could win every time. They also do so in a large burst, whose refusals would take seconds.
 //
 // If the first gives up and writes without its condition, the others would fare no better. So each of them makes only
 // one more attempt, until one wins.
@@ -33,6 +33,8 @@ const (
 	shareAfter = time.Second
 	// A shared turn takes further changes for at most maxOpenTime.
 	maxOpenTime = 500 * time.Millisecond
+	// New updates join the queue while maxRivals writes of their key are in progress. A node refuses 64 in one vote.
+	maxRivals = 128
 )
 
 // errYielded makes a new update join the queue, as if it had lost. Its caller never gets it.
@@ -45,6 +47,8 @@ type turns struct {
 	mu struct {
 		sync.Mutex
 		queues map[turnKey]*turnQueue
+		// rivals counts the conditional writes in progress, for each key that has any.
+		rivals map[turnKey]int
 	}
 }
 
@@ -123,7 +127,25 @@ func (c *contest) shouldYield() bool {
 	c.turns.mu.Lock()
 	defer c.turns.mu.Unlock()
 	queue := c.turns.mu.queues[c.key]
-	return queue != nil && queue.isLosing.Load() && queue.changing.Load() == 0
+	isCrowded := c.turns.mu.rivals[c.key] >= maxRivals
+	if queue == nil {
+		return isCrowded
+	}
+	return (isCrowded || queue.isLosing.Load()) && queue.changing.Load() == 0
+}
+
+// countRivals records the start or the end of a conditional write.
+func (c *contest) countRivals(change int) {
+	mu := &c.turns.mu
+	mu.Lock()
+	defer mu.Unlock()
+	if mu.rivals == nil {
+		mu.rivals = map[turnKey]int{}
+	}
+	mu.rivals[c.key] += change
+	if mu.rivals[c.key] == 0 {
+		delete(mu.rivals, c.key)
+	}
 }
 
 // shouldOpenTurn reports whether the update is the first in a queue that is slow, and others wait behind it.

@@ -98,6 +98,26 @@ func inParallel(calls int, call func(i int)) time.Duration {
 	return time.Since(started)
 }
 
+func TestLargeBurstSendsFewWrites(t *testing.T) {
+	withCounter(t, 300*time.Millisecond, func(t *testing.T, n *counterNode, c *Client) {
+		writes := 0
+		n.refuse = func(r *http.Request, _ string) (int, string) {
+			if r.Method == http.MethodPut {
+				writes++
+			}
+			return 0, ""
+		}
+		inParallel(600, func(int) {
+			if r, err := c.Update(t.Context(), "ks", "k", addOne); err != nil || r.Inexact != "" {
+				t.Errorf("got %+v, %v", r, err)
+			}
+		})
+		if n.count != 600 || writes > 300 {
+			t.Errorf("counted %d with %d writes", n.count, writes)
+		}
+	})
+}
+
 func TestQueueGivesUpTogether(t *testing.T) {
 	withCounter(t, 5*time.Millisecond, func(t *testing.T, n *counterNode, c *Client) {
 		n.refuse = refuseConditions

@@ -13,6 +13,8 @@ const MAX_PAUSE_MS = 1000;
 const SHARE_AFTER_MS = 1000;
 /** A shared turn takes further changes for at most this time. */
 const MAX_OPEN_MS = 500;
+/** New updates join the queue while this many writes of their key are in progress. */
+const MAX_RIVALS = 128;
 
 interface TurnQueue {
   /** The updates in the order of their arrival. Only the first of them competes. */
@@ -34,25 +36,27 @@ interface TurnQueue {
 
 /** Has a queue for each key in which an update of a client has lost its turn. */
 export class Turns {
-  #queues?: Map<string, TurnQueue>;
+  #byKey?: { queues: Map<string, TurnQueue>; rivals: Map<string, number> };
 
-  /** Must be called when the update starts. `key` returns the name of the queue. Most updates never need it. */
+  /** Must be called when the update starts. `key` returns the name of the queue. Exact merges rarely need it. */
   newContest(key: () => string): Contest {
     // In Cloudflare Workers, one request must not settle the promise of another, and one that ends would never leave
     // its queue. So only calls that start in the same turn of the event loop share queues. They belong to one request.
-    if (IS_WORKERD && !this.#queues) {
+    if (IS_WORKERD && !this.#byKey) {
       queueMicrotask(() => {
-        this.#queues = undefined;
+        this.#byKey = undefined;
       });
     }
-    this.#queues ??= new Map();
-    return new Contest(this.#queues, key);
+    this.#byKey ??= { queues: new Map(), rivals: new Map() };
+    return new Contest(this.#byKey.queues, this.#byKey.rivals, key);
   }
 }
 
 /** The part of one update in the competition for its key. */
 export class Contest {
   readonly #queues: Map<string, TurnQueue>;
+  /** Counts the conditional writes in progress, for each key that has any. */
+  readonly #rivals: Map<string, number>;
   readonly #key: () => string;
   #losses = 0;
   #queue?: TurnQueue;
@@ -60,8 +64,9 @@ export class Contest {
   #began = Infinity;
   #wake?: () => void;
 
-  constructor(queues: Map<string, TurnQueue>, key: () => string) {
+  constructor(queues: Map<string, TurnQueue>, rivals: Map<string, number>, key: () => string) {
     this.#queues = queues;
+    this.#rivals = rivals;
     this.#key = key;
   }
 
@@ -109,9 +114,27 @@ export class Contest {
    * which may be waiting for it.
    */
   get shouldYield(): boolean {
-    if (this.#queue || this.#queues.size === 0) return false;
-    const queue = this.#queues.get(this.#key());
-    return Boolean(queue?.isLosing && queue.changing === 0);
+    if (this.#queue) return false;
+    const key = this.#key();
+    const queue = this.#queues.get(key);
+    const isCrowded = (this.#rivals.get(key) ?? 0) >= MAX_RIVALS;
+    return (isCrowded || Boolean(queue?.isLosing)) && !queue?.changing;
+  }
+
+  /** Runs a conditional write. */
+  async competing<T>(write: () => Promise<T>): Promise<T> {
+    const key = this.#key();
+    const count = (change: number) => {
+      const rivals = (this.#rivals.get(key) ?? 0) + change;
+      if (rivals > 0) this.#rivals.set(key, rivals);
+      else this.#rivals.delete(key);
+    };
+    count(1);
+    try {
+      return await write();
+    } finally {
+      count(-1);
+    }
   }
 
   /** Runs a function of the update's caller. */

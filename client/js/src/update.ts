@@ -127,7 +127,8 @@ class Update {
         throw new DynamoError('precondition_failed', 'earlier updates are waiting for the key', 412); // a lost turn
       }
       const shouldShare = current.found && !this.#mustWriteAlone && this.#contest.shouldOpenTurn;
-      return shouldShare ? this.#openTurn(toBytes(value), forms) : putUnderLww(put, forms);
+      if (shouldShare) return this.#openTurn(toBytes(value), forms);
+      return this.#contest.competing(() => putUnderLww(put, forms));
     }
     if (!isExactContext(current.context ?? '')) return put(plain, internal);
 

@@ -28,6 +28,17 @@ const DISTANT_MS = 300;
 
 const failedCalls = (results) => results.flatMap((result, i) => (result instanceof Error || result.inexact ? [i] : []));
 
+test('a large burst sends few writes', async (t) => {
+  const node = new CounterNode(t, DISTANT_MS);
+  let writes = 0;
+  node.refuse = ({ condition }) => {
+    if (condition) writes++;
+  };
+  const results = await node.burst(600, 10000);
+  assert.deepEqual([failedCalls(results), node.count], [[], 600]);
+  assert.ok(writes <= 300, `${writes} writes`);
+});
+
 test('a shared turn gives each call its own result', async (t) => {
   const node = new CounterNode(t, DISTANT_MS);
   const call = () => node.update(increment, { returnValue: true, signal: new AbortController().signal });

@@ -5,7 +5,7 @@ import math
 import os
 import random
 from collections.abc import Callable, Hashable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from weakref import WeakValueDictionary
 
@@ -23,6 +23,8 @@ _MAX_PAUSE_SECONDS = 1.0
 _SHARE_AFTER_SECONDS = 1.0
 # A shared turn takes further changes for at most this time.
 _MAX_OPEN_SECONDS = 0.5
+# New updates join the queue while this many writes of their key are in progress.
+_MAX_RIVALS = 128
 
 
 @dataclass
@@ -63,6 +65,11 @@ class Turns:
         self.network = network
         # A queue ends with its last member. Threads that race for a new one may get two, which does no harm.
         self._queues: WeakValueDictionary[Hashable, _Queue] = WeakValueDictionary()
+        self._rivals: WeakValueDictionary[Hashable, set[Contest]] = WeakValueDictionary()
+
+    def rivals(self, keyspace: str, key: Key) -> set["Contest"]:
+        """Returns the updates of a key whose conditional writes are in progress."""
+        return self._rivals.setdefault(_queue_name(keyspace, key), set())
 
     def existing_queue(self, keyspace: str, key: Key) -> _Queue | None:
         return self._queues.get(_queue_name(keyspace, key)) if self._queues else None
@@ -142,13 +149,24 @@ class Contest:
 
         It must not while the function of a member is running, which may be waiting for it.
         """
-        queue = None if self._queue else self._turns.existing_queue(self._keyspace, self._key)
-        return queue is not None and queue.is_losing and not queue.changing
+        if self._queue:
+            return False
+        queue = self._turns.existing_queue(self._keyspace, self._key)
+        is_crowded = len(self._turns.rivals(self._keyspace, self._key)) >= _MAX_RIVALS
+        if queue is None:
+            return is_crowded
+        return (is_crowded or queue.is_losing) and not queue.changing
+
+    def changing(self) -> AbstractContextManager[None]:
+        """Surrounds a run of the update's function."""
+        return self._among(self._queue.changing if self._queue else set())
+
+    def competing(self) -> AbstractContextManager[None]:
+        """Surrounds a conditional write."""
+        return self._among(self._turns.rivals(self._keyspace, self._key))
 
     @contextmanager
-    def changing(self) -> Iterator[None]:
-        """Surrounds a run of the update's function."""
-        members = self._queue.changing if self._queue else set()
+    def _among(self, members: set["Contest"]) -> Iterator[None]:
         members.add(self)
         try:
             yield

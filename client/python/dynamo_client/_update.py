@@ -135,7 +135,8 @@ class Update:
                 raise DynamoError("precondition_failed", "earlier updates are waiting for the key", 412)
             if current.found and not self._must_write_alone and self._contest.should_open_turn:
                 return await self._open_turn(to_bytes(value), forms)
-            return await put_under_lww(put, forms)
+            with self._contest.competing():
+                return await put_under_lww(put, forms)
         if is_exact and not current.found:
             return await put_with_optional_condition(put, forms)
         return await put(plain, internal)

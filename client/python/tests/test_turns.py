@@ -99,6 +99,13 @@ class TurnsTest(unittest.TestCase):
 
         return self.loop.run_until_complete(run())
 
+    def test_large_burst_sends_few_writes(self) -> None:
+        methods: list[str] = []
+        self.check = lambda request: methods.append(request.method)
+        results = self.burst(600, 10, lambda _: self.update())
+        self.assertEqual((failed_calls(results), self.count), ([], 600))
+        self.assertLessEqual(methods.count("PUT"), 300)
+
     def test_queue_gives_up_together(self) -> None:
         self.check = refuse_conditions
         self.latency = 0.005
