@@ -41,6 +41,8 @@ type sharedTurn struct {
 	closesAt       time.Time
 	// flush sends the put before closesAt, and cancel interrupts it.
 	flush, cancel context.CancelFunc
+	// sender runs the put. The last member to leave waits for it.
+	sender sync.WaitGroup
 
 	// Once isClosed is set, only members changes.
 	mu struct {
@@ -96,7 +98,7 @@ func (u *update) openTurn(ctx context.Context, pinned *Client, value []byte, for
 
 	s := t.add(ctx, value, nil, u.rereads.isLast())
 	keyspace, key := u.keyspace, u.key
-	go func() {
+	t.sender.Go(func() {
 		defer close(t.done)
 		<-open.Done()
 		if !t.close(true) {
@@ -107,7 +109,7 @@ func (u *update) openTurn(ctx context.Context, pinned *Client, value []byte, for
 		forms.deadline = t.mu.deadline
 		t.result, t.err = pinned.putUnderLWW(detached, keyspace, key, t.mu.value, forms)
 		t.hasDroppedCondition = forms.rereads.hasDroppedCondition
-	}()
+	})
 	return u.awaitShare(ctx, s)
 }
 
@@ -204,10 +206,12 @@ func (t *sharedTurn) close(shouldSend bool) bool {
 
 func (t *sharedTurn) leave() {
 	t.mu.Lock()
-	defer t.mu.Unlock()
 	t.mu.members--
-	if t.mu.members == 0 {
+	isEmpty := t.mu.members == 0
+	t.mu.Unlock()
+	if isEmpty {
 		t.cancel()
+		t.sender.Wait()
 	}
 }
 
