@@ -3,7 +3,7 @@ package client
 // The writes of a key cost least if they all go to one node. The key's context then has one actor, its
 // replicas get the writes in order, and a primary can decide conditions by itself. Clients agree on that node by
 // hashing the key. If it forwards a write, its response names the node that took it, and the key's next writes
-// go there directly.
+// go there directly. So do the operations and conditional writes of the other keys in its partition.
 //
 // This only orders the configured endpoints. Any node serves any request, so a wrong guess costs a hop.
 
@@ -20,10 +20,15 @@ const (
 	headerCoordinator = "X-Dynamo-Coordinator"
 	// coordinatorSlots bounds the keys whose coordinator a client remembers. Keys with the same slot replace each other.
 	coordinatorSlots = 1024
+	// assumedPartitions is the default size of a ring. On a larger one, a key's first write is forwarded more often.
+	assumedPartitions = 256
 )
 
 // coordinators remembers the nodes to which the writes of some keys were forwarded. It is safe for concurrent use.
-type coordinators [coordinatorSlots]atomic.Pointer[coordinatorOfKey]
+type coordinators struct {
+	byKey       [coordinatorSlots]atomic.Pointer[coordinatorOfKey]
+	byPartition [assumedPartitions]atomic.Pointer[coordinatorOfKey]
+}
 
 type coordinatorOfKey struct {
 	keyHash uint64
@@ -45,15 +50,34 @@ func (cs *coordinators) observe(r Request, resp *Response) {
 		return
 	}
 	if keyHash, ok := hashOfKey(r); ok {
-		cs[keyHash%coordinatorSlots].Store(&coordinatorOfKey{keyHash, node})
+		known := &coordinatorOfKey{keyHash, node}
+		cs.byKey[keyHash%coordinatorSlots].Store(known)
+		cs.byPartition[keyhash.Partition(keyHash, assumedPartitions)].Store(known)
+	}
+}
+
+// find returns the coordinator of a key, or nil.
+func (cs *coordinators) find(keyHash uint64) *coordinatorOfKey {
+	known := cs.byKey[keyHash%coordinatorSlots].Load()
+	if known == nil || known.keyHash != keyHash {
+		return nil
+	}
+	return known
+}
+
+// guess gives a key without a known coordinator that of another key in its partition.
+func (cs *coordinators) guess(keyHash uint64) {
+	other := cs.byPartition[keyhash.Partition(keyHash, assumedPartitions)].Load()
+	if other != nil && cs.find(keyHash) == nil {
+		cs.byKey[keyHash%coordinatorSlots].Store(&coordinatorOfKey{keyHash, other.node})
 	}
 }
 
 // prefer moves the endpoint of the key's coordinator to the front, if it is healthy and not slow. If that
 // endpoint is not known, it takes one that has never responded, to learn its node.
 func (cs *coordinators) prefer(keyHash uint64, order []*endpoint) []*endpoint {
-	known := cs[keyHash%coordinatorSlots].Load()
-	if known == nil || known.keyHash != keyHash {
+	known := cs.find(keyHash)
+	if known == nil {
 		return order
 	}
 	i := slices.IndexFunc(order, func(e *endpoint) bool { return e.hasRespondedAs(known.node) })

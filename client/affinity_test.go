@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/keyhash"
 )
 
 // forwardingNodes answers as nodes that forward all writes to coordinator.
@@ -38,5 +39,23 @@ func TestOperationsFollowTheirCoordinator(t *testing.T) {
 				t.Errorf("%d operations of key %d were forwarded to %s", nodes.forwarded, key, coordinator)
 			}
 		}
+	}
+}
+
+func TestOperationsFollowTheCoordinatorOfTheirPartition(t *testing.T) {
+	const keys, endpoints = 2000, 3
+	var nodes forwardingNodes
+	c, err := New(Options{Endpoints: []string{"http://n0", "http://n1", "http://n2"}, HTTP: &http.Client{Transport: &nodes}})
+	assert.OK(t, err)
+	for i := range keys {
+		key := strconv.Itoa(i)
+		partition := keyhash.Partition(keyhash.Hash("ks", []byte(key)), assumedPartitions)
+		nodes.coordinator = "n" + strconv.Itoa(partition%endpoints)
+		_, err := c.Apply(t.Context(), "ks", key, []byte("{}"), CallOptions{})
+		assert.OK(t, err)
+	}
+	// The client must also learn which node each endpoint is.
+	if nodes.forwarded > assumedPartitions+endpoints {
+		t.Errorf("the first operations of %d of %d keys were forwarded", nodes.forwarded, keys)
 	}
 }

@@ -2,21 +2,37 @@ package client
 
 import (
 	"crypto/rand"
+	"hash/crc32"
 	"strconv"
 	"sync"
 )
+
+// namePool identifies a set of names. Each key uses one of keyPools sets, and batches have their own.
+type namePool int
+
+const (
+	keyPools           = 1024
+	batchPool namePool = keyPools
+)
+
+// poolOf returns the pool of the key with the given URL path.
+func poolOf(path string) namePool { return namePool(crc32.ChecksumIEEE([]byte(path)) % keyPools) }
 
 // operationKeys issues the idempotency keys of operations, in the form NAME/NUMBER with a random NAME.
 //
 // Nodes recognize a retry by any key. But resolvers such as pn-counter keep an entry for each name
 // permanently, so a new name for each operation would grow the value without limit. They also need
 // the operations of a name to be sequential, so a name is reused only after its operation has ended.
+//
+// A key stores the names of its operations with their ranges of numbers, and each write copies them. If all keys
+// shared the names, each would collect every name, and a range for every operation. So a name stays in one pool.
 type operationKeys struct {
 	mu   sync.Mutex
-	idle []operationKey
+	idle map[namePool][]operationKey
 }
 
 type operationKey struct {
+	pool   namePool
 	name   string
 	number uint64
 }
@@ -24,20 +40,25 @@ type operationKey struct {
 func (k operationKey) String() string { return k.name + "/" + strconv.FormatUint(k.number, 10) }
 
 // take returns a key that has never been used.
-func (o *operationKeys) take() operationKey {
+func (o *operationKeys) take(pool namePool) operationKey {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.idle) == 0 {
-		return operationKey{rand.Text()[:16], 1} // 80 random bits
+	idle := o.idle[pool]
+	if len(idle) == 0 {
+		return operationKey{pool, rand.Text()[:16], 1} // 80 random bits
 	}
-	k := o.idle[len(o.idle)-1]
-	o.idle = o.idle[:len(o.idle)-1]
-	return operationKey{k.name, k.number + 1}
+	k := idle[len(idle)-1]
+	o.idle[pool] = idle[:len(idle)-1]
+	k.number++
+	return k
 }
 
 // release allows the reuse of k's name. Its operation must not be undecided.
 func (o *operationKeys) release(k operationKey) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.idle = append(o.idle, k)
+	if o.idle == nil {
+		o.idle = map[namePool][]operationKey{}
+	}
+	o.idle[k.pool] = append(o.idle[k.pool], k)
 }

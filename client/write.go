@@ -129,7 +129,7 @@ func (c *Client) operate(ctx context.Context, method, path string, body []byte, 
 	if o.IdempotencyKey != "" {
 		return c.write(ctx, method, path, body, o)
 	}
-	key := c.keys.take()
+	key := c.keys.take(poolOf(path))
 	o.IdempotencyKey = key.String()
 	r, err := c.write(ctx, method, path, body, o)
 	if !MaybeStored(err) {

@@ -1,3 +1,5 @@
+import { crc32 } from './delta.js';
+import { type Key, toBytes } from './encoding.js';
 import { DynamoError } from './errors.js';
 import { BatchError } from './outcomes.js';
 
@@ -20,19 +22,32 @@ function isUndecided(error: unknown): boolean {
   return error instanceof DynamoError && error.maybeStored;
 }
 
+/** Each key uses one of this many sets of names, and batches have their own. */
+const KEY_POOLS = 1024;
+export const BATCH_POOL = KEY_POOLS;
+
+export function poolOf(keyspace: string, key: Key): number {
+  return (crc32(toBytes(`${keyspace}/`)) + crc32(toBytes(key))) % KEY_POOLS;
+}
+
 /**
  * Issues the idempotency keys of operations, in the form NAME/NUMBER with a random NAME.
  *
  * Nodes recognize a retry by any key. But resolvers such as pn-counter keep an entry for each name
  * permanently, so a new name for each operation would grow the value without limit. They also need
  * the operations of a name to be sequential, so a name is reused only after its operation has ended.
+ *
+ * A key stores the names of its operations with their ranges of numbers, and each write copies them. If all keys
+ * shared the names, each would collect every name, and a range for every operation. So a name stays in one pool.
  */
 export class OperationKeys {
-  readonly #idle: [name: string, number: number][] = [];
+  readonly #idleByPool = new Map<number, [name: string, number: number][]>();
 
   /** Calls `send` with a source of keys that have never been used, all with one name. */
-  async use<T>(send: (nextKey: () => string) => Promise<T>): Promise<T> {
-    let [name, number] = this.#idle.pop() ?? [randomKey(), 1];
+  async use<T>(pool: number, send: (nextKey: () => string) => Promise<T>): Promise<T> {
+    const idle = this.#idleByPool.get(pool) ?? [];
+    this.#idleByPool.set(pool, idle);
+    let [name, number] = idle.pop() ?? [randomKey(), 1];
     let undecided = false;
     try {
       return await send(() => `${name}/${number++}`);
@@ -40,7 +55,7 @@ export class OperationKeys {
       undecided = isUndecided(error);
       throw error;
     } finally {
-      if (!undecided) this.#idle.push([name, number]);
+      if (!undecided) idle.push([name, number]);
     }
   }
 }
