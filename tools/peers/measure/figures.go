@@ -45,6 +45,7 @@ const (
 	plainOpsPerSecond metric = "plain_ops_per_second"
 	plainCPUPerOp     metric = "plain_server_cpu_us_per_op"
 	cpuToPlain        metric = "server_cpu_to_plain"
+	cpuToUpdate       metric = "server_cpu_to_update"
 )
 
 // figures holds a store's measurements from one round, or their medians over several rounds.

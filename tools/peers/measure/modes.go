@@ -148,7 +148,7 @@ func modes() []mode {
 			},
 			run:      cartsByOperation,
 			supports: isDatabase,
-			tables:   []table{rates(attempts, p50, p99)},
+			tables:   []table{rates(attempts, p50, p99), {columns: []column{{"CPU of operation/update", cpuToUpdate, quotient}}}},
 		},
 		{
 			name: "counter",

@@ -68,6 +68,7 @@ func costLines(s settings) []line {
 		{label: "CPU time per update of a cart", mode: "cart", group: synced, metric: cpuPerOp, unit: "µs"},
 		{label: "CPU time per update of a cart, by operation in dynamo", mode: "cart-op", group: synced, metric: cpuPerOp, unit: "µs"},
 		{label: "CPU time of a cart update ÷ that in a plain keyspace", mode: "cart", group: synced, metric: cpuToPlain, unit: "×"},
+		{label: "CPU time of an operation ÷ that of a GET and a PUT", mode: "cart-op", group: synced, metric: cpuToUpdate, unit: "×"},
 		{label: "reads of carts that merged a conflict", mode: "cart", group: synced, metric: mergedPercent, unit: "%"},
 		{label: "p99 of reads, half reads", mode: "mixed", group: synced, metric: readP99, unit: "ms"},
 		{label: "p99 of writes, half reads", mode: "mixed", group: synced, metric: writeP99, unit: "ms"},

@@ -173,18 +173,17 @@ func prepareCarts(ctx context.Context, s *session, name string) (*ledger, error)
 	return l, nil
 }
 
-// cartsByOperation is like carts, but dynamo adds each item on the server. The other stores cannot, and get updates.
-func cartsByOperation(ctx context.Context, s *session) (figures, error) {
-	l, err := prepareCarts(ctx, s, "cart-op")
-	if err != nil {
-		return nil, err
+// addByUpdate returns the step that adds an item to a cart with a read and a write.
+func addByUpdate(s *session, l *ledger) step {
+	return func(ctx context.Context, c *client) (bool, error) {
+		return false, l.update(ctx, c, c.anyCart(len(s.clients)*cartsPerClient))
 	}
-	return l.measure(ctx, s, func(ctx context.Context, c *client) (bool, error) {
+}
+
+// addByOperation returns the step in which dynamo adds an item to a cart on the server.
+func addByOperation(s *session, l *ledger) step {
+	return func(ctx context.Context, c *client) (bool, error) {
 		n := c.anyCart(len(s.clients) * cartsPerClient)
-		conn, ok := c.conn.(*dynamoConn)
-		if !ok {
-			return false, l.update(ctx, c, n)
-		}
 		sku := c.rnd.IntN(cartProducts)
 		// Inserting a line that exists adds to its quantity.
 		operation, err := json.Marshal(map[string]cart{"insert": {Lines: []cartLine{newCartLine(sku)}}})
@@ -193,32 +192,62 @@ func cartsByOperation(ctx context.Context, s *session) (figures, error) {
 		}
 		l.updates.Add(1)
 		l.attempts.Add(1)
-		return false, l.record(n, sku, conn.apply(ctx, l.key(n), operation))
-	})
+		return false, l.record(n, sku, c.conn.(*dynamoConn).apply(ctx, l.key(n), operation))
+	}
+}
+
+// cartsByOperation is like carts, but dynamo adds each item on the server. The other stores cannot, and get updates.
+// dynamo then compares its operations with updates.
+func cartsByOperation(ctx context.Context, s *session) (figures, error) {
+	l, err := prepareCarts(ctx, s, "cart-op")
+	if err != nil {
+		return nil, err
+	}
+	if _, hasOperations := s.store.(*dynamoStore); !hasOperations {
+		return l.measure(ctx, s, addByUpdate(s, l))
+	}
+	f, err := l.measure(ctx, s, addByOperation(s, l))
+	if err != nil || s.Brief {
+		return f, err
+	}
+
+	// The updates get their own carts, or they would pay for the idempotency keys of the operations.
+	other, err := prepareCarts(ctx, s, "cart-update")
+	if err != nil {
+		return nil, err
+	}
+	operations := inKeyspace(cartKeyspace("cart-op"), addByOperation(s, l))
+	updates := inKeyspace(cartKeyspace("cart-update"), addByUpdate(s, other))
+	both, err := s.measureAlternately(ctx, s.clients, s.Duration, operations, updates)
+	if err != nil {
+		return nil, fmt.Errorf("comparison with updates: %w", err)
+	}
+	byOperation, byUpdate := both[0], both[1]
+	f[failedRequests] += byOperation[failedRequests] + byUpdate[failedRequests]
+	f.divide(cpuToUpdate, byOperation[cpuPerOp], byUpdate[cpuPerOp])
+
+	// The comparison has added more items to the carts.
+	s.selectKeyspace(cartKeyspace("cart-op"))
+	return f, l.check(ctx, s.clients)
 }
 
 // carts has clients add items to shopping carts. dynamo then compares the load with one without merges.
 func carts(ctx context.Context, s *session) (figures, error) {
 	count := len(s.clients) * cartsPerClient
-	shop := func(l *ledger) step {
-		return func(ctx context.Context, c *client) (bool, error) {
-			return false, l.update(ctx, c, c.anyCart(count))
-		}
-	}
 	l, err := prepareCarts(ctx, s, "cart")
 	if err != nil {
 		return nil, err
 	}
 	_, merges := s.store.(*dynamoStore)
-	f, err := l.measure(ctx, s, shop(l))
+	f, err := l.measure(ctx, s, addByUpdate(s, l))
 	if err != nil || !merges || s.Brief {
 		return f, err
 	}
 
 	merging := cartKeyspace("cart")
-	withMerges := inKeyspace(merging, shop(l))
+	withMerges := inKeyspace(merging, addByUpdate(s, l))
 	// The last write wins here, so updates are lost and there is no result to check.
-	withoutMerges := inKeyspace(keyspace{name: plainKeyspace}, shop(newLedger(cartDocument("cart"), count)))
+	withoutMerges := inKeyspace(keyspace{name: plainKeyspace}, addByUpdate(s, newLedger(cartDocument("cart"), count)))
 	if err := s.warmUp(ctx, s.clients, s.warmUpDuration(), withoutMerges); err != nil {
 		return nil, fmt.Errorf("plain keyspace: %w", err)
 	}
