@@ -68,6 +68,25 @@ func TestDecodeWrittenReusesTheIndex(t *testing.T) {
 	}
 }
 
+func TestDecodeWrittenReusesTheOperations(t *testing.T) {
+	before, _ := decodeBothWays(t, afterWrites(5))
+	rapid.Check(t, func(t *rapid.T) {
+		written := successor(before, writer(1))
+		v := &written.Versions[0]
+		for range rapid.IntRange(1, 200).Draw(t, "operations") {
+			k := OperationKey{Client: rapid.Uint64().Draw(t, "client"), Number: rapid.Uint64Max(1<<61).Draw(t, "number")}
+			v.Operations = v.Operations.With(k, rapid.Uint64Max(1<<50).Draw(t, "time"))
+		}
+		got, ok := DecodeWritten(AppendObject(nil, written), written)
+		if want, _ := decodeBothWays(t, written); !ok || !reflect.DeepEqual(got, want) {
+			t.Fatalf("got %+v, want %+v", got, want)
+		}
+		if &got.Versions[0].Operations[0] != &v.Operations[0] {
+			t.Error("the operations were decoded again")
+		}
+	})
+}
+
 // drawStep draws a change of an object. states are those that clients and other replicas may hold.
 func drawStep(t *rapid.T, states []Object) func(Object) Object {
 	own := writer(rapid.IntRange(1, 4).Draw(t, "writer"))
