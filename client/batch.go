@@ -218,7 +218,7 @@ func (b *batch) lineKey(i int) string {
 		return item.IdempotencyKey
 	case item.Op == BatchApply && !isGiven:
 		if b.operationKey.name == "" {
-			b.operationKey = b.client.keys.take(batchPool)
+			b.operationKey = b.client.keys.take(sharedPool)
 		} else {
 			b.operationKey.number++
 		}

@@ -7,12 +7,12 @@ import (
 	"sync"
 )
 
-// namePool identifies a set of names. Each key uses one of keyPools sets, and batches have their own.
+// namePool identifies a set of names. A key hashes to one of keyPools pools, which have one name each.
 type namePool int
 
 const (
-	keyPools           = 1024
-	batchPool namePool = keyPools
+	keyPools            = 1024
+	sharedPool namePool = keyPools
 )
 
 // poolOf returns the pool of the key with the given URL path.
@@ -25,7 +25,8 @@ func poolOf(path string) namePool { return namePool(crc32.ChecksumIEEE([]byte(pa
 // the operations of a name to be sequential, so a name is reused only after its operation has ended.
 //
 // A key stores the names of its operations with their ranges of numbers, and each write copies them. If all keys
-// shared the names, each would collect every name, and a range for every operation. So a name stays in one pool.
+// shared the names, each would collect every name, and a range for every operation. So an operation
+// takes the name in its key's pool. If that is in use, it takes a shared one, as a batch does.
 type operationKeys struct {
 	mu   sync.Mutex
 	idle map[namePool][]operationKey
@@ -43,9 +44,17 @@ func (k operationKey) String() string { return k.name + "/" + strconv.FormatUint
 func (o *operationKeys) take(pool namePool) operationKey {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	idle := o.idle[pool]
+	if o.idle == nil {
+		o.idle = map[namePool][]operationKey{}
+	}
+	idle, hasName := o.idle[pool]
+	if hasName && len(idle) == 0 {
+		pool = sharedPool
+		idle = o.idle[pool]
+	}
 	if len(idle) == 0 {
-		return operationKey{pool, rand.Text()[:16], 1} // 80 random bits
+		o.idle[pool] = nil
+		return operationKey{pool, randomName(), 1}
 	}
 	k := idle[len(idle)-1]
 	o.idle[pool] = idle[:len(idle)-1]
@@ -57,8 +66,11 @@ func (o *operationKeys) take(pool namePool) operationKey {
 func (o *operationKeys) release(k operationKey) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.idle == nil {
-		o.idle = map[namePool][]operationKey{}
-	}
 	o.idle[k.pool] = append(o.idle[k.pool], k)
 }
+
+// retire replaces the name of k, whose operation is undecided.
+func (o *operationKeys) retire(k operationKey) { o.release(operationKey{k.pool, randomName(), 0}) }
+
+// randomName returns 80 random bits.
+func randomName() string { return rand.Text()[:16] }

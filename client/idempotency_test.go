@@ -35,3 +35,31 @@ func TestOperationsOfAKeyHaveConsecutiveNumbers(t *testing.T) {
 		t.Errorf("idempotency keys: %q", sent)
 	}
 }
+
+func TestBurstsOnDifferentKeysShareTheirNames(t *testing.T) {
+	const pools, burst = 10, 50
+	var keys operationKeys
+	names := map[string]bool{}
+	for pool := range namePool(pools) {
+		var taken []operationKey
+		for range burst {
+			taken = append(taken, keys.take(pool))
+		}
+		for _, k := range taken {
+			names[k.name] = true
+			keys.release(k)
+		}
+	}
+	if want := pools + burst - 1; len(names) != want {
+		t.Errorf("%d names, want %d", len(names), want)
+	}
+}
+
+func TestPoolReplacesARetiredName(t *testing.T) {
+	var keys operationKeys
+	retired := keys.take(1)
+	keys.retire(retired)
+	if next := keys.take(1); next.pool != 1 || next.name == retired.name {
+		t.Errorf("got %+v after %+v", next, retired)
+	}
+}

@@ -132,7 +132,9 @@ func (c *Client) operate(ctx context.Context, method, path string, body []byte, 
 	key := c.keys.take(poolOf(path))
 	o.IdempotencyKey = key.String()
 	r, err := c.write(ctx, method, path, body, o)
-	if !MaybeStored(err) {
+	if MaybeStored(err) {
+		c.keys.retire(key)
+	} else {
 		c.keys.release(key)
 	}
 	return r, err

@@ -22,9 +22,9 @@ function isUndecided(error: unknown): boolean {
   return error instanceof DynamoError && error.maybeStored;
 }
 
-/** Each key uses one of this many sets of names, and batches have their own. */
+/** A key hashes to one of this many pools, which have one name each. */
 const KEY_POOLS = 1024;
-export const BATCH_POOL = KEY_POOLS;
+export const SHARED_POOL = KEY_POOLS;
 
 export function poolOf(keyspace: string, key: Key): number {
   return (crc32(toBytes(`${keyspace}/`)) + crc32(toBytes(key))) % KEY_POOLS;
@@ -38,13 +38,16 @@ export function poolOf(keyspace: string, key: Key): number {
  * the operations of a name to be sequential, so a name is reused only after its operation has ended.
  *
  * A key stores the names of its operations with their ranges of numbers, and each write copies them. If all keys
- * shared the names, each would collect every name, and a range for every operation. So a name stays in one pool.
+ * shared the names, each would collect every name, and a range for every operation. So an operation
+ * takes the name in its key's pool. If that is in use, it takes a shared one, as a batch does.
  */
 export class OperationKeys {
   readonly #idleByPool = new Map<number, [name: string, number: number][]>();
 
   /** Calls `send` with a source of keys that have never been used, all with one name. */
-  async use<T>(pool: number, send: (nextKey: () => string) => Promise<T>): Promise<T> {
+  async use<T>(preferredPool: number, send: (nextKey: () => string) => Promise<T>): Promise<T> {
+    const isInUse = this.#idleByPool.get(preferredPool)?.length === 0;
+    const pool = isInUse ? SHARED_POOL : preferredPool;
     const idle = this.#idleByPool.get(pool) ?? [];
     this.#idleByPool.set(pool, idle);
     let [name, number] = idle.pop() ?? [randomKey(), 1];
@@ -55,7 +58,7 @@ export class OperationKeys {
       undecided = isUndecided(error);
       throw error;
     } finally {
-      if (!undecided) idle.push([name, number]);
+      idle.push(undecided ? [randomKey(), 1] : [name, number]);
     }
   }
 }

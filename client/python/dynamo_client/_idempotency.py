@@ -5,16 +5,17 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from ._encoding import Key, to_bytes
+from ._encoding import Key
 from ._errors import DynamoError
 
-# Each key uses one of this many sets of names, and batches have their own.
+# A key hashes to one of this many pools, which have one name each.
 KEY_POOLS = 1024
-BATCH_POOL = KEY_POOLS
+SHARED_POOL = KEY_POOLS
 
 
 def pool_of(keyspace: str, key: Key) -> int:
-    return zlib.crc32(to_bytes(keyspace) + b"/" + to_bytes(key)) % KEY_POOLS
+    # ascii also takes the surrogate escapes in the keys of a scan.
+    return zlib.crc32(ascii((keyspace, key)).encode()) % KEY_POOLS
 
 
 def random_key() -> str:
@@ -51,8 +52,8 @@ class OperationKeys:
     the operations of a name to be sequential, so a name is reused only after its operation has ended.
 
     A key stores the names of its operations with their ranges of numbers, and each write copies them. If
-    all keys shared the names, each would collect every name, and a range for every operation. So a name
-    stays in one pool.
+    all keys shared the names, each would collect every name, and a range for every operation. So an
+    operation takes the name in its key's pool. If that is in use, it takes a shared one, as a batch does.
     """
 
     def __init__(self) -> None:
@@ -61,23 +62,29 @@ class OperationKeys:
 
     def take(self, pool: int) -> OperationName:
         """Returns a name that no other operation is using."""
+        place = (os.getpid(), pool)
+        idle = self._idle.get(place)
+        if idle is None:
+            idle = self._idle.setdefault(place, [OperationName(pool, random_key())])
         try:
-            return self._idle.get((os.getpid(), pool), []).pop()  # atomic, so threads need no lock
+            return idle.pop()  # atomic, so threads need no lock
         except IndexError:
-            return OperationName(pool, random_key())
+            return OperationName(pool, random_key()) if pool == SHARED_POOL else self.take(SHARED_POOL)
 
     def release(self, name: OperationName) -> None:
         """Allows the reuse of a name. None of its operations may be undecided."""
         self._idle.setdefault((os.getpid(), name.pool), []).append(name)
 
     @contextmanager
-    def use(self, pool: int = 0) -> Iterator[str]:
+    def use(self, pool: int = SHARED_POOL) -> Iterator[str]:
         """Yields a key that has never been used."""
         name = self.take(pool)
         try:
             yield name.next_key()
-        except DynamoError as error:
-            if not error.maybe_stored:
-                self.release(name)
+        except BaseException as error:
+            is_refused = isinstance(error, DynamoError) and not error.maybe_stored
+            if not is_refused:
+                name = OperationName(name.pool, random_key())
             raise
-        self.release(name)
+        finally:
+            self.release(name)
