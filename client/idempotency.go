@@ -25,7 +25,7 @@ func poolOf(path string) namePool { return namePool(crc32.ChecksumIEEE([]byte(pa
 // the operations of a name to be sequential, so a name is reused only after its operation has ended.
 //
 // A key stores the names of its operations with their ranges of numbers, and each write copies them. If all keys
-// shared the names, each would collect every name, and a range for every operation. So an operation
+// shared the names, each would store every name, and a range for every operation. So an operation
 // takes the name in its key's pool. If that is in use, it takes a shared one, as a batch does.
 type operationKeys struct {
 	mu   sync.Mutex
@@ -53,7 +53,7 @@ func (o *operationKeys) take(pool namePool) operationKey {
 		idle = o.idle[pool]
 	}
 	if len(idle) == 0 {
-		o.idle[pool] = nil
+		o.idle[pool] = nil // records that the pool has a name, which is in use
 		return operationKey{pool, randomName(), 1}
 	}
 	k := idle[len(idle)-1]

@@ -52,7 +52,7 @@ class OperationKeys:
     the operations of a name to be sequential, so a name is reused only after its operation has ended.
 
     A key stores the names of its operations with their ranges of numbers, and each write copies them. If
-    all keys shared the names, each would collect every name, and a range for every operation. So an
+    all keys shared the names, each would store every name, and a range for every operation. So an
     operation takes the name in its key's pool. If that is in use, it takes a shared one, as a batch does.
     """
 
