@@ -18,6 +18,7 @@ func snapshotDrills() []Drill {
 		scripted("snapshot-has-loser", linear.OneWinner, snapshotHasLoser),
 		scripted("restart-beside-failure", linear.Available, restartBesideFailure),
 		scripted("failure-during-restart", linear.Available, failureDuringRestart),
+		scripted("loss-during-restart", linear.Available, lossDuringRestart),
 		scripted("restart-beside-new-disk", linear.Available, restartBesideNewDisk),
 		scripted("two-primaries-return", linear.Available, twoPrimariesReturn),
 		scripted("majority-pauses", linear.Available, majorityPauses),
@@ -125,6 +126,25 @@ func failureDuringRestart(x *script) {
 			x.Errorf("%s: a write has waited %v for an unanswered %v", linear.Available, waited, step)
 		}
 		x.Resume(x.id('a'))
+		x.Converge()
+	}
+}
+
+// lossDuringRestart is like failureDuringRestart, but a keeps running, and only one message to it is lost.
+func lossDuringRestart(x *script) {
+	var v linear.Version
+	for _, step := range []wire.Kind{wire.KindVoteBarrier, wire.KindVotesGet} {
+		v = x.must(linear.Acknowledged, x.key.Put(v), 'c', route{prepare: "abc", accept: "abc", apply: "abc"})
+		x.kill('b')
+		lost := x.hold('b', step, 'a')
+		x.Boot(x.id('b'))
+		x.await(lost)
+		x.Wait(time.Second)
+		began := x.opts.Now()
+		v = x.expectDecided(x.key.Put(v), 'c', "bc")
+		if waited := x.opts.Now().Sub(began); waited > time.Second {
+			x.Errorf("%s: a write has waited %v for a lost %v", linear.Available, waited, step)
+		}
 		x.Converge()
 	}
 }
