@@ -22,6 +22,8 @@ type NodeStats struct {
 	Inflight atomic.Int64
 	// latency is a moving average in nanoseconds, or 0 before the first reply.
 	latency atomic.Int64
+	// NeedsOthers means that the node's last reply to a read could not complete a quorum without the other replicas.
+	NeedsOthers atomic.Bool
 	// LookupTime is how long a lookup of receipts usually takes, in nanoseconds.
 	LookupTime atomic.Int64
 	// WholeUntil has, for each group of keys, the Unix time in nanoseconds until which the node
@@ -63,15 +65,16 @@ func (ps *Peers) StatsOf(node string) *NodeStats {
 // RankForRead returns the primaries in the order in which a read asks them, and the time after which
 // a read that needs the given number of replies is overdue.
 //
-// Nodes whose average reply would be overdue come last. The rest are ordered by proximity, then by
-// reads in flight, and ties rotate with turn. A slow node cannot raise the limit that it is measured
-// against, as long as a quorum exists without it.
+// Nodes whose average reply would be overdue come last. The rest are ordered by proximity, then by the
+// round trips that their last reply has cost, then by reads in flight, and ties rotate with turn. A slow node
+// cannot raise the limit that it is measured against, as long as a quorum exists without it.
 func (ps *Peers) RankForRead(primaries []string, need int, turn uint64) (ranked []string, overdue time.Duration) {
 	type candidate struct {
-		node     string
-		latency  time.Duration
-		farness  int
-		inflight int64
+		node       string
+		latency    time.Duration
+		farness    int
+		roundTrips int
+		inflight   int64
 	}
 	candidates := make([]candidate, 0, 8)
 	latencies := make([]time.Duration, 0, 8)
@@ -85,7 +88,11 @@ func (ps *Peers) RankForRead(primaries []string, need int, turn uint64) (ranked 
 		if latency == 0 {
 			latency = ps.Members.Distance(node)
 		}
-		candidates = append(candidates, candidate{node, latency, ps.Members.Farness(node), s.Inflight.Load()})
+		roundTrips := 1
+		if s.NeedsOthers.Load() {
+			roundTrips = 2
+		}
+		candidates = append(candidates, candidate{node, latency, ps.Members.Farness(node), roundTrips, s.Inflight.Load()})
 		latencies = append(latencies, latency)
 	}
 	slices.Sort(latencies)
@@ -100,6 +107,7 @@ func (ps *Peers) RankForRead(primaries []string, need int, turn uint64) (ranked 
 		return cmp.Or(
 			cmp.Compare(max(a.latency, overdue), max(b.latency, overdue)), // equal unless one would be overdue
 			cmp.Compare(a.farness, b.farness),
+			cmp.Compare(a.roundTrips, b.roundTrips),
 			cmp.Compare(a.inflight, b.inflight),
 		)
 	})
