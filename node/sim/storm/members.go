@@ -210,7 +210,12 @@ func (r *run) stopFormerMembers(ctx context.Context) error {
 // anyReadyNode returns a ready member, or nil.
 func (r *run) anyReadyNode() *node.Node {
 	for _, id := range r.memberIDs() {
-		if n := r.c.Node(id); n != nil && isReady(n) {
+		n := r.c.Node(id)
+		if n == nil || !isReady(n) {
+			continue
+		}
+		// If the response to its leave was lost, a node can have left while memberIDs still has it.
+		if self := memberInfo(n, id); self.ID != "" && self.Status != string(cluster.Removed) {
 			return n
 		}
 	}
