@@ -22,8 +22,8 @@ type NodeStats struct {
 	Inflight atomic.Int64
 	// latency is a moving average in nanoseconds, or 0 before the first reply.
 	latency atomic.Int64
-	// NeedsOthers means that the node's last reply to a read could not complete a quorum without the other replicas.
-	NeedsOthers atomic.Bool
+	// Full means that the node's last reply to a read came from a full disk. Such a read asks the other replicas too.
+	Full atomic.Bool
 	// LookupTime is how long a lookup of receipts usually takes, in nanoseconds.
 	LookupTime atomic.Int64
 	// WholeUntil has, for each group of keys, the Unix time in nanoseconds until which the node
@@ -89,7 +89,7 @@ func (ps *Peers) RankForRead(primaries []string, need int, turn uint64) (ranked 
 			latency = ps.Members.Distance(node)
 		}
 		roundTrips := 1
-		if s.NeedsOthers.Load() {
+		if s.Full.Load() {
 			roundTrips = 2
 		}
 		candidates = append(candidates, candidate{node, latency, ps.Members.Farness(node), roundTrips, s.Inflight.Load()})

@@ -295,7 +295,7 @@ func (r *quorumRead) addReply(from *replicaRead, m *wire.ReadReply) error {
 	from.hash = m.Hash
 	from.recovering = m.Unsure
 	from.full = m.Full
-	from.stats.NeedsOthers.Store(m.Unsure || m.CatchingUp || m.Full)
+	from.stats.Full.Store(m.Full)
 	r.catchingUp = r.catchingUp || m.CatchingUp
 	return nil
 }
