@@ -37,6 +37,8 @@ type Options struct {
 	Node  func(id string) *node.Node
 	Since func() time.Duration
 	Now   func() time.Time
+	// MajoritySkew is how far the majority of the clocks, by which values expire, may be from Now. It is usually 0.
+	MajoritySkew time.Duration
 	// Violation is called for each violated guarantee. key may be empty.
 	Violation func(promise, key, format string, args ...any)
 	Keyspaces []Keyspace
@@ -514,7 +516,7 @@ func (w *Watcher) checkVersion(id string, k keyID, v causal.Version) {
 		if w.keyspaces[k.keyspace].Purged {
 			return // The marker of a purge has the time of one node's clock.
 		}
-		if early := time.UnixMilli(int64(v.ExpiresMs)).Sub(w.opts.Now()); early > clockSlack/2 {
+		if early := time.UnixMilli(int64(v.ExpiresMs)).Sub(w.opts.Now()); early > clockSlack/2+w.opts.MajoritySkew {
 			w.opts.Violation(history.Expires, w.name(k), "%s has dropped %v %v before its deadline", id, v.Label, early)
 		}
 		return
