@@ -240,6 +240,7 @@ func (r *run) submitChange(ctx context.Context, at *node.Node, c *memberChange) 
 		case plan.Remove:
 			return at.Membership().Remove(ctx, c.leaving, false)
 		default:
+			r.noteJoin(c.joining)
 			return at.Membership().Join(ctx, r.c.Member(c.joining), c.leaving, false)
 		}
 	})

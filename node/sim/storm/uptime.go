@@ -45,6 +45,8 @@ type nodeUptime struct {
 	// boots counts its starts, the last of which was at bootedAt.
 	boots    int
 	bootedAt time.Duration
+	// joinedAt is when the operator last asked the cluster to add it. A new node cannot finish its start before that.
+	joinedAt time.Duration
 	// failedAt is when the node, or one of its links, last stopped working. For a disk that hangs, it is when the
 	// node must have noticed that.
 	failedAt time.Duration
@@ -112,6 +114,15 @@ func (r *run) noteBoot(id string) {
 	n.boots++
 	n.hung.update(false, r.elapsed()) // the new process has to notice a hang by itself
 	r.uptime.fixedAt[selfLink(id)] = r.elapsed()
+}
+
+// noteJoin records that the operator is about to add a node.
+func (r *run) noteJoin(id string) {
+	r.uptime.Lock()
+	defer r.uptime.Unlock()
+	if n := r.uptime.nodes[id]; n != nil {
+		n.joinedAt = r.elapsed()
+	}
 }
 
 // noteStop records that a node is about to stop.
