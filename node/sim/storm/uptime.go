@@ -34,6 +34,8 @@ type uptime struct {
 	hasFailed bool
 	// movingUntil is a second after partitions were last seen moving. A move may end during a request.
 	movingUntil time.Duration
+	// forgotAt is when a former member was last removed from nodes. An earlier request may still depend on it.
+	forgotAt time.Duration
 	// recreation lasts from the drop of the keyspace fleeting until all nodes have the new one.
 	recreation period
 }
@@ -139,7 +141,12 @@ func (r *run) noteStop(id string) {
 func (r *run) forgetFormerMembers() {
 	r.uptime.Lock()
 	defer r.uptime.Unlock()
-	maps.DeleteFunc(r.uptime.nodes, func(id string, _ *nodeUptime) bool { return r.members.lost[id] })
+	for id := range r.uptime.nodes {
+		if r.members.lost[id] {
+			delete(r.uptime.nodes, id)
+			r.uptime.forgotAt = r.elapsed()
+		}
+	}
 }
 
 // noteFatalError records that a node has just stopped working. Its disk may have had the fault for a while.
