@@ -99,6 +99,23 @@ func TestMixed(t *testing.T) {
 	}
 }
 
+// A value may expire early only by as much as the majority of the clocks is wrong.
+func TestEarlyExpiry(t *testing.T) {
+	now := time.Unix(1000, 0)
+	var marker causal.Version
+	marker.Expired = true
+	marker.ExpiresMs = uint64(now.Add(time.Hour).UnixMilli())
+	for skew, wantViolation := range map[time.Duration]bool{0: true, 30 * time.Minute: true, time.Hour: false} {
+		b := newFixture(false)
+		b.opts.Now = func() time.Time { return now }
+		b.opts.MajoritySkew = skew
+		b.checkVersion("n1", b.key, marker)
+		if got := b.violations.Len() > 0; got != wantViolation {
+			t.Errorf("with a skew of %v: violation = %v, want %v", skew, got, wantViolation)
+		}
+	}
+}
+
 // The watcher reports each kind of violation and accepts correct histories.
 func TestViolations(t *testing.T) {
 	a1, _ := causal.Object{}.Put(nil, actor(1), value("a1"))
