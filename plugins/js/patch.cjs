@@ -23,8 +23,9 @@ replace('41949ec700' + '4130360200', '41fc878000' + '4130360200')
 // very large frames get here before they reach the host's call depth limit.
 replace('41fa96c100', '0001010101')
 
-// Add a slot to the function table, for equal_data of engine.c. host.sh passes its index, 533, to the linker.
-replace('040501700095' + '04', '040501700096' + '04')
+// Add four slots to the function table, for the functions that engine.c gives to JavaScript. host.sh passes the
+// first index, 533, to the linker.
+replace('040501700095' + '04', '040501700099' + '04')
 
 // QuickJS's parser for times that are not in ISO form skips any "-" after a token. So in "2026-03-01 17:30:10-05:00"
 // it takes the offset for a second time of day. It also refuses any offset right after the minutes. Unlike a wrapper
