@@ -2,7 +2,10 @@ package exact
 
 import (
 	"encoding/json"
+	"strconv"
 	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
 )
 
 // maxDepth is the nesting beyond which the scanner gives up, so that it stays within a module's call depth.
@@ -79,12 +82,64 @@ func (s *scanner) string() (string, bool) {
 			s.at += i + 2
 			return rest[:i], true
 		case c == '\\' || c < ' ':
-			var unescaped string
-			err := decodeStandard([]byte(s.skipValue()), &unescaped)
-			return unescaped, err == nil
+			s.at += 1 + i
+			return s.restOfString([]byte(rest[:i]))
 		}
 	}
 	return "", false
+}
+
+// The bytes that have an escape of one letter, and those letters.
+const escapedBytes, escapeLetters = "\"\\\b\f\n\r\t/", `"\bfnrt/`
+
+// restOfString appends the rest of a string to text, and consumes the closing quote.
+func (s *scanner) restOfString(text []byte) (string, bool) {
+	for s.at < len(s.text) {
+		switch c := s.text[s.at]; {
+		case c == '"':
+			s.at++
+			return string(text), true
+		case c == '\\':
+			r := s.escape()
+			if utf16.IsSurrogate(r) {
+				if r = utf16.DecodeRune(r, s.escape()); r == utf8.RuneError {
+					return "", false
+				}
+			}
+			if r < 0 {
+				return "", false
+			}
+			text = utf8.AppendRune(text, r)
+		case c < ' ':
+			return "", false
+		default:
+			text = append(text, c)
+			s.at++
+		}
+	}
+	return "", false
+}
+
+// escape reads an escape, and returns its UTF-16 unit, or -1 if there is none.
+func (s *scanner) escape() rune {
+	rest := s.text[s.at:]
+	if len(rest) < 2 || rest[0] != '\\' {
+		return -1
+	}
+	if rest[1] == 'u' && len(rest) >= 6 {
+		unit, err := strconv.ParseUint(rest[2:6], 16, 16)
+		if err != nil {
+			return -1
+		}
+		s.at += 6
+		return rune(unit)
+	}
+	i := strings.IndexByte(escapeLetters, rest[1])
+	if i < 0 {
+		return -1
+	}
+	s.at += 2
+	return rune(escapedBytes[i])
 }
 
 // number reads a number. It returns "" if there is none.
@@ -154,6 +209,25 @@ func (s *scanner) value() (any, bool) {
 	}
 	number := s.number()
 	return json.Number(number), number != ""
+}
+
+// skipValid reads any value, and reports whether it is valid.
+func (s *scanner) skipValid() bool {
+	switch s.peek() {
+	case '"':
+		_, ok := s.string()
+		return ok
+	case 't', 'f', 'n':
+		return s.word("true") || s.word("false") || s.word("null")
+	case '[':
+		return s.sequence('[', ']', s.skipValid)
+	case '{':
+		return s.sequence('{', '}', func() bool {
+			_, ok := s.name()
+			return ok && s.skipValid()
+		})
+	}
+	return s.number() != ""
 }
 
 // skipValue returns the text up to the delimiter after the next value. It does not validate that text.

@@ -1,6 +1,7 @@
 package merge3
 
 import (
+	"encoding/json"
 	"errors"
 	"maps"
 	"reflect"
@@ -112,5 +113,34 @@ func TestNull(t *testing.T) {
 				t.Errorf("%s: accepts %q: got %t, want %t", name, text, c.got, c.want)
 			}
 		}
+	}
+}
+
+func TestEqualDataHasEqualBytes(t *testing.T) {
+	type settings struct {
+		Window json.RawMessage
+		Extra  map[string]any
+	}
+	var validated []string
+	validate := func(s settings) error {
+		validated = append(validated, string(s.Window))
+		return nil
+	}
+	merge := overJSON(func(base, older, newer settings) (settings, error) {
+		if !reflect.DeepEqual(base, older) || !reflect.DeepEqual(base, newer) {
+			t.Errorf("the arguments differ: %s, %s, %s", base, older, newer)
+		}
+		return newer, nil
+	}, newValidatingDecoder(validate))
+	windows := []string{`{"w":1,"t":"é"}`, `{"w": 1.0, "t": "\u00e9"}`, `{"t":"é","w":1}`}
+	value := func(window, zoom string) []byte {
+		return []byte(`{"Window":` + window + `,"Extra":{"price":2.00,"zoom":` + zoom + `}}`)
+	}
+	got, err := merge(value(windows[0], "2"), value(windows[1], "2.0"), value(windows[2], "2e0"))
+	if want := value(windows[2], "2"); err != nil || string(got) != string(want) {
+		t.Errorf("got %s, %v; want %s", got, err, want)
+	}
+	if !reflect.DeepEqual(validated, windows) {
+		t.Errorf("validate saw %s, want %s", validated, windows)
 	}
 }

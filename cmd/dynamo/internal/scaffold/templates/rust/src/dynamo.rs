@@ -147,6 +147,186 @@ macro_rules! export_update {
 }
 pub(crate) use export_update;
 
+/// Returns a JSON text in a form that is the same for all texts with equal data: without spaces, with sorted
+/// fields, with as few escapes as possible, and with 1.50 and 15e-1 as 1.5. Of several fields with one name, the
+/// last stays. No number is rounded.
+///
+/// The functions get values as their writers spelled them, so use this before you compare bytes or a `RawValue`.
+/// It fails for invalid JSON or Unicode, and for more than 100 levels of nesting.
+pub fn canonical_json(value: &[u8]) -> Result<Vec<u8>, String> {
+    let text = std::str::from_utf8(value).map_err(|e| format!("invalid JSON: {e}"))?;
+    let mut json = Json(text.strip_prefix('\u{feff}').unwrap_or(text));
+    let mut out = String::with_capacity(text.len());
+    if json.value(&mut out, 0).is_none() || json.peek().is_some() {
+        return Err(format!("invalid or too deeply nested JSON at byte {}", text.len() - json.0.len()));
+    }
+    Ok(out.into())
+}
+
+/// The unread part of a JSON text. Its methods return None if that is invalid.
+struct Json<'a>(&'a str);
+
+impl<'a> Json<'a> {
+    const MAX_DEPTH: usize = 100;
+    /// A number that needs more zeros gets an exponent.
+    const MAX_PLAIN_ZEROS: i64 = 20;
+    /// The letters of short escapes, and the characters that they stand for.
+    const ESCAPES: [(char, char); 8] =
+        [('"', '"'), ('\\', '\\'), ('b', '\u{8}'), ('f', '\u{c}'), ('n', '\n'), ('r', '\r'), ('t', '\t'), ('/', '/')];
+
+    /// Skips spaces, and returns the next byte.
+    fn peek(&mut self) -> Option<u8> {
+        self.0 = self.0.trim_start_matches([' ', '\t', '\n', '\r']);
+        self.0.bytes().next()
+    }
+
+    fn take(&mut self, prefix: &str) -> bool {
+        self.0.strip_prefix(prefix).map(|rest| self.0 = rest).is_some()
+    }
+
+    fn token(&mut self, token: &str) -> Option<()> {
+        self.peek()?;
+        self.take(token).then_some(())
+    }
+
+    fn take_while(&mut self, accepts: impl Fn(u8) -> bool) -> &'a str {
+        let taken;
+        (taken, self.0) = self.0.split_at(self.0.bytes().take_while(|&c| accepts(c)).count());
+        taken
+    }
+
+    fn value(&mut self, out: &mut String, depth: usize) -> Option<()> {
+        match self.peek()? {
+            b'[' | b'{' if depth == Self::MAX_DEPTH => return None,
+            b'[' => {
+                out.push('[');
+                let start = out.len();
+                self.sequence("[", "]", |json| {
+                    out.extend((out.len() > start).then_some(','));
+                    json.value(out, depth + 1)
+                })?;
+                out.push(']');
+            }
+            b'{' => self.object(out, depth + 1)?,
+            b'"' => Self::write_string(out, &self.string()?),
+            b'-' | b'0'..=b'9' => self.number(out)?,
+            _ => out.push_str(["true", "false", "null"].into_iter().find(|word| self.take(word))?),
+        }
+        Some(())
+    }
+
+    fn sequence(&mut self, open: &str, close: &str, mut element: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
+        self.token(open)?;
+        if self.token(close).is_some() {
+            return Some(());
+        }
+        loop {
+            element(self)?;
+            if self.token(",").is_none() {
+                return self.token(close);
+            }
+        }
+    }
+
+    fn object(&mut self, out: &mut String, depth: usize) -> Option<()> {
+        let mut fields = std::collections::BTreeMap::new();
+        self.sequence("{", "}", |json| {
+            let (name, mut value) = (json.string()?, String::new());
+            json.token(":")?;
+            json.value(&mut value, depth)?;
+            fields.insert(name, value);
+            Some(())
+        })?;
+        out.push('{');
+        for (i, (name, value)) in fields.iter().enumerate() {
+            out.extend((i > 0).then_some(','));
+            Self::write_string(out, name);
+            out.push(':');
+            out.push_str(value);
+        }
+        out.push('}');
+        Some(())
+    }
+
+    fn string(&mut self) -> Option<String> {
+        self.token("\"")?;
+        let mut text = String::new();
+        loop {
+            text.push_str(self.take_while(|c| c >= b' ' && c != b'"' && c != b'\\'));
+            if self.take("\"") {
+                return Some(text);
+            }
+            let first = self.escape()?;
+            let second = if (0xd800..0xdc00).contains(&first) { Some(self.escape()?) } else { None };
+            text.push(char::decode_utf16([first].into_iter().chain(second)).next()?.ok()?);
+        }
+    }
+
+    /// Returns the UTF-16 unit of an escape.
+    fn escape(&mut self) -> Option<u16> {
+        if self.take("\\u") {
+            let digits = self.0.get(..4).filter(|digits| !digits.starts_with('+'))?;
+            self.0 = &self.0[4..];
+            return u16::from_str_radix(digits, 16).ok();
+        }
+        let rest = self.0.strip_prefix('\\')?;
+        let (_, c) = Self::ESCAPES.into_iter().find(|&(letter, _)| rest.starts_with(letter))?;
+        self.0 = &rest[1..];
+        Some(c as u16)
+    }
+
+    fn write_string(out: &mut String, text: &str) {
+        out.push('"');
+        for c in text.chars() {
+            if c >= ' ' && c != '"' && c != '\\' {
+                out.push(c);
+            } else if let Some((letter, _)) = Self::ESCAPES.into_iter().find(|&(_, escaped)| escaped == c) {
+                out.extend(['\\', letter]);
+            } else {
+                out.push_str(&format!("\\u{:04x}", c as u32));
+            }
+        }
+        out.push('"');
+    }
+
+    fn digits(&mut self) -> Option<&'a str> {
+        Some(self.take_while(|c| c.is_ascii_digit())).filter(|digits| !digits.is_empty())
+    }
+
+    fn number(&mut self, out: &mut String) -> Option<()> {
+        let start = self.0;
+        let sign = if self.take("-") { "-" } else { "" };
+        let whole = if self.take("0") { "" } else { self.digits()? };
+        let fraction = if self.take(".") { self.digits()? } else { "" };
+        let mut exponent = 0;
+        if self.take("e") || self.take("E") {
+            let sign = if self.take("+") || !self.take("-") { "" } else { "-" };
+            let Ok(written) = [sign, self.digits()?].concat().parse::<i32>() else {
+                out.push_str(&start[..start.len() - self.0.len()]); // no program computes with it
+                return Some(());
+            };
+            exponent = i64::from(written);
+        }
+        let all = [whole, fraction].concat();
+        let padded = all.trim_start_matches('0');
+        let digits = padded.trim_end_matches('0');
+        exponent += (padded.len() - digits.len()) as i64 - fraction.len() as i64;
+        let point = digits.len() as i64 + exponent;
+        out.push_str(&if digits.is_empty() {
+            "0".into()
+        } else if exponent > Self::MAX_PLAIN_ZEROS || -point > Self::MAX_PLAIN_ZEROS {
+            format!("{sign}{digits}e{exponent}")
+        } else if exponent >= 0 {
+            [sign, digits, &"0".repeat(exponent as usize)].concat()
+        } else if point > 0 {
+            [sign, &digits[..point as usize], ".", &digits[point as usize..]].concat()
+        } else {
+            [sign, "0.", &"0".repeat(-point as usize), digits].concat()
+        });
+        Some(())
+    }
+}
+
 // The rest of this file serves the macros.
 
 const MAGIC: u32 = 0x314d_5944;

@@ -3,6 +3,7 @@
 //! For JSON documents, run `cargo add serde_json --features float_roundtrip`. Without that feature,
 //! parsing can change the last digit of a float. Mark your types `#[serde(deny_unknown_fields)]`.
 //! Equal values must give equal bytes, so do not write a `HashMap`, whose order varies.
+//! Clients spell equal data differently, so pass JSON through `dynamo::canonical_json` before you compare its text.
 
 mod dynamo;
 
