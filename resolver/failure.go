@@ -36,6 +36,20 @@ func callError(t *invocation, what string, err error) *Error {
 	return failf(CodeTrap, "%s: %s%s%s%s", what, guestText([]byte(text)), t.stackTrace(err), t.exitMessage(), t.warningSuffix())
 }
 
+// withWebAssemblyCause names the likely cause if a script fails to load, and has a library that runs WebAssembly. The
+// engine cannot do that, because such a library often spends all fuel on unpacking its module, or hides the error.
+func withWebAssemblyCause(e *Error, script []byte) *Error {
+	usesWebAssembly := regexp.MustCompile(`\bWebAssembly\.(instantiate|compile|Module|Instance)`).Match
+	if e.Code == CodeTimeout || strings.Contains(e.Message, "WebAssembly") || !usesWebAssembly(script) {
+		return e
+	}
+	const cause = "some of its code uses WebAssembly, which scripts cannot run"
+	if e.Code == CodeFuel {
+		return &Error{Code: e.Code, Message: e.Message, Err: fmt.Errorf("%w; %s; more fuel helps only if that code is optional", fuel.ErrExhausted, cause)}
+	}
+	return &Error{Code: e.Code, Message: e.Message + "; " + cause, Err: e.Err}
+}
+
 // warningSuffix formats the module's load warnings for an error message.
 func (t *invocation) warningSuffix() string {
 	if len(t.warnings) == 0 {

@@ -53,15 +53,23 @@ static char *put_utf8(char *to, uint32_t c) {
 	return to;
 }
 
+static bool has_backslash(text t) {
+	for (; t.size >= 8; t.at += 8, t.size -= 8) {
+		uint64_t word = load_word(t.at) ^ LOW_BITS * '\\';
+		if ((word - LOW_BITS) & ~word & HIGH_BITS)
+			return true;
+	}
+	while (t.size && *t.at != '\\')
+		t.at++, t.size--;
+	return t.size;
+}
+
 // unescape returns the UTF-8 of the text between the quotes of a string.
 static text unescape(text t) {
-	const char *p = t.at, *end = p + t.size;
-	while (p < end && *p != '\\')
-		p++;
-	char *start = p == end ? 0 : checked_allocate(2 * t.size), *to = start;
+	char *start = has_backslash(t) ? checked_allocate(2 * t.size) : 0, *to = start;
 	if (!start)
 		return t;
-	for (p = t.at; p < end;) {
+	for (const char *p = t.at, *end = p + t.size; p < end;) {
 		if (*p != '\\' || p + 1 == end) {
 			*to++ = *p++;
 			continue;
@@ -153,8 +161,10 @@ static bool rewrite_members(size_t first) {
 // ordering is the state of order_fields.
 typedef struct {
 	const char *end;
-	bool has_choice;  // an object has several fields
-	bool has_changed; // the text has changed
+	bool has_escapes;
+	bool has_choice;      // an object has several fields
+	bool has_changed;     // the text has changed
+	bool has_long_number; // a number has an exponent or more than 15 bytes. Noting that saves a second pass
 } ordering;
 
 static const char *order_object(ordering *o, const char *p, int depth);
@@ -165,14 +175,20 @@ static const char *order_value(ordering *o, const char *p, int depth) {
 	const char *end = o->end;
 	for (int open = 0; p < end; p++) {
 		char c = *p, bracket = c | 0x20;
-		if (c == '"')
+		if (c == '"') {
 			p = skip_string(p, end) - 1;
-		else if (c == '{' && depth < MAX_DEPTH)
+		} else if (is_digit(c)) {
+			const char *from = p;
+			while (is_digit(p[1]) || p[1] == '.')
+				p++;
+			o->has_long_number |= p - from >= 15 || (p[1] | 0x20) == 'e';
+		} else if (c == '{' && depth < MAX_DEPTH) {
 			p = order_object(o, p + 1, depth + 1);
-		else if (bracket == '{')
+		} else if (bracket == '{') {
 			open++;
-		else if (bracket == '}' ? !open-- : c == ',' && !open)
+		} else if (bracket == '}' ? !open-- : c == ',' && !open) {
 			return p;
+		}
 	}
 	return end;
 }
@@ -186,12 +202,13 @@ static const char *order_object(ordering *o, const char *p, int depth) {
 			p++;
 		if (p == end || *p != '"')
 			break;
-		const char *name = p + 1, *colon = skip_string(p, end);
+		const char *colon = skip_string(p, end);
+		text name = {p + 1, colon - p - 2};
 		p = order_value(o, colon, depth);
 		const char *stop = p;
 		while (p < end && *p != ',' && is_space(stop[-1])) // the indentation of the brace stays at the end
 			stop--;
-		if (p == end || !push_member(unescape((text){name, colon - 1 - name}), (text){start, stop - start}) || *p != ',')
+		if (p == end || !push_member(o->has_escapes ? unescape(name) : name, (text){start, stop - start}) || *p != ',')
 			break;
 	}
 	if (members.count - first > 1) {
@@ -202,10 +219,10 @@ static const char *order_object(ordering *o, const char *p, int depth) {
 	return p;
 }
 
-// order_fields orders all objects of a JSON text in place. It only exchanges whole fields, so the size stays the
-// same, and an invalid text stays invalid.
+// order_fields orders all objects of a JSON text in place, which a zero byte must follow. It only exchanges whole
+// fields, so the size stays the same, and an invalid text stays invalid.
 static ordering order_fields(char *json, size_t size) {
-	ordering o = {.end = json + size};
+	ordering o = {.end = json + size, .has_escapes = has_backslash((text){json, size})};
 	order_value(&o, json, 0);
 	return o;
 }

@@ -62,6 +62,8 @@ type Request struct {
 	New bool
 	// Validated tells a module not to validate the values. The store has found that they stem from valid writes.
 	Validated bool
+	// ClockMs sets the module's clock if it is later than all siblings. It is not encoded.
+	ClockMs uint64
 }
 
 // Status is the kind of a Response.
