@@ -88,3 +88,17 @@ func TestSource(t *testing.T) {
 		}
 	}
 }
+
+func TestOldEngine(t *testing.T) {
+	script := []byte("export function merge() {}")
+	if old := []byte(scriptEngineMark); !contentsFrom(old, script).isOldEngine || contentsFrom(old, nil).isOldEngine {
+		t.Error("an engine without the mark must be old, and a module without a script must not")
+	}
+	engine, err := js.Engine()
+	if err != nil {
+		t.Skip(err)
+	}
+	if contentsFrom(engine, script).isOldEngine {
+		t.Errorf("the current engine lacks %q", fieldOrderMark)
+	}
+}

@@ -323,7 +323,9 @@ declare namespace Api {
     time: string;
     builtin?: string;
     active?: boolean;
-    check?: { outcome: Check['outcome']; detail?: string; findings?: string[] };
+    old_engine?: boolean;
+    from_file?: boolean;
+    check?: { outcome: Check['outcome'] | 'off'; detail?: string; findings?: string[] };
   }
   interface Candidate {
     kind?: ResolverKind;

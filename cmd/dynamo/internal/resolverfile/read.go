@@ -69,10 +69,15 @@ func ReadUpload(file, configFile, samplesDir string) (u client.Upload, err error
 			return u, err
 		}
 	}
-	if u.Samples, err = ReadSamples(samplesDir); err != nil {
+	return WithSamples(u, samplesDir)
+}
+
+// WithSamples adds the sample values and operations of a directory to u. An empty name adds none.
+func WithSamples(u client.Upload, dir string) (_ client.Upload, err error) {
+	if u.Samples, err = ReadSamples(dir); err != nil {
 		return u, err
 	}
-	operations, err := ReadOperations(samplesDir)
+	operations, err := ReadOperations(dir)
 	for _, op := range operations {
 		u.Operations = append(u.Operations, schema.SampleOperation(op))
 	}

@@ -14,9 +14,9 @@ export const laws = {
   preserving: 'fields that are equal in all siblings must not change',
 };
 
-/** @param {Pick<Api.Check, 'outcome'>} check */
+/** @param {{outcome: Api.Check['outcome'] | 'off'}} check */
 export function outcomeBadge(check) {
-  const kind = { lawful: 'good', unlawful: 'bad', untested: 'warn', inconclusive: 'warn' }[check.outcome];
+  const kind = { lawful: 'good', unlawful: 'bad', untested: 'warn', inconclusive: 'warn', off: 'warn' }[check.outcome];
   return badge(kind ?? 'warn', check.outcome);
 }
 

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestShowNamesOldEngine(t *testing.T) {
+	for fields, want := range map[string]string{
+		`"old_engine":true`:                           "  dynamo resolver upload ks --renew\n",
+		`"old_engine":true,"check":{"outcome":"off"}`: "  dynamo resolver upload ks --renew --check off\n",
+		`"old_engine":true,"from_file":true`:          "  dynamo keyspace apply ks -f FILE\n",
+		`"version":2`:                                 "",
+	} {
+		n := newFakeNode(t, map[string]http.HandlerFunc{"GET /v1/keyspaces/ks/resolver": respondWith(`{"active":{"kind":"script",` + fields + `}}`)})
+		code, out, errs := n.cli(t, "resolver", "show", "ks")
+		if code != 0 || !strings.HasSuffix(out, want) || strings.Contains(out, "old engine") != (want != "") {
+			t.Errorf("%s: exit code %d, %s%s", fields, code, out, errs)
+		}
+	}
+}
+
+func TestRenewUploadsActiveScript(t *testing.T) {
+	const script = "export const merge = values => values[0]"
+	n := newFakeNode(t, map[string]http.HandlerFunc{
+		"GET /v1/keyspaces/ks/resolver/source":    respondWith(`{"kind":"script","name":"mine.js","text":"` + script + `"}`),
+		"GET /v1/keyspaces/rules/resolver/source": respondWith(`{"kind":"rules","text":"n: sum"}`),
+		"PUT /v1/keyspaces/ks/resolver":           respondWith(`{"version":2,"check":{"outcome":"lawful"}}`),
+	})
+	for args, want := range map[string]int{"rules": 1, "ks merge.js": 2, "ks --create": 2} {
+		if code, _, errs := n.cli(t, strings.Fields("resolver upload --renew "+args)...); code != want {
+			t.Errorf("%s: got exit code %d, want %d: %s", args, code, want, errs)
+		}
+	}
+	code, _, errs := n.cli(t, "resolver", "upload", "ks", "--renew")
+	if code != 0 || !strings.HasPrefix(n.request, "PUT ") || !strings.Contains(n.body, script) {
+		t.Errorf("exit code %d after %s %q: %s", code, n.request, n.body, errs)
+	}
+}
+
+func TestResolverRunHasPresentTime(t *testing.T) {
+	requireScripts(t)
+	if testing.Short() {
+		t.Skip("compiles the JavaScript engine")
+	}
+	script, value := writeFile(t, "merge.js", "export const merge = () => Date.now()"), writeFile(t, "value.json", "1")
+	before := time.Now().UnixMilli()
+	_, out, errs := offlineCLI(t, "resolver", "run", script, value, value)
+	if got, err := strconv.ParseInt(out, 10, 64); err != nil || got < before || got > time.Now().UnixMilli() {
+		t.Errorf("got %q, want a time from %d on: %s", out, before, errs)
+	}
+}
