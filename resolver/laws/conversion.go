@@ -14,7 +14,7 @@ import (
 // isConverted reports whether d is part of a conversion of v to out, the merge of v with itself.
 func (c *checker) isConverted(v, out value, d change) bool {
 	if d.after == nil {
-		return c.isMoved(v, out, d) || c.isFiltered(v, out, d)
+		return c.isMoved(v, out, d)
 	}
 	if d.isDamage() || !c.isStable(out, d.at) {
 		return false
@@ -152,22 +152,6 @@ func (c *checker) ownSampleValues(f field) (values []*tree) {
 		}
 	}
 	return values
-}
-
-// isFiltered reports whether merge3 drops a field because of its value, as with a negative quantity.
-func (c *checker) isFiltered(v, out value, d change) bool {
-	if !c.opts.isMerge3() {
-		return false
-	}
-	f := d.fieldIn(v)
-	others := f.neighbors()
-	if positive, isNegative := strings.CutPrefix(f.text, "-"); isNegative && f.kind == '0' {
-		others = append(others, &tree{kind: '0', text: positive})
-	}
-	return slices.ContainsFunc(others, func(other *tree) bool {
-		result, err := c.selfMerge(v.withField(f, other))
-		return err == nil && !result.sameBytes(out) && len(contentsOf(result.bytes)[d.at]) > 0
-	})
 }
 
 // isStable reports whether another merge leaves a path of v as it is. A value is converted only once,

@@ -34,6 +34,55 @@ func fieldsOf(b []byte) (out []field) {
 	return out
 }
 
+// containersOf returns the objects and arrays of v in preorder. The first is v itself.
+func containersOf(v value) []field {
+	root, err := parseLarge(v.bytes)
+	if err != nil {
+		return nil
+	}
+	all := slices.Concat([]field{{tree: root}}, fieldsOf(v.bytes))
+	return slices.DeleteFunc(all, field.isScalar)
+}
+
+// fieldsAround returns a new copy of v, and of its fields on the way to the position of f. The index of each is its depth.
+func (v value) fieldsAround(f field) []field {
+	root, _ := parseLarge(v.bytes) // it has a field, so it is valid
+	list := []field{{tree: root}}
+	for depth, i := range f.position {
+		outer := list[depth]
+		list = append(list, field{outer.children[i], outer.childPath(outer.path, i), f.position[:depth+1]})
+	}
+	return list
+}
+
+// parentOf returns a new copy of the object or array of v that has a member in the position of f, and the index of that member.
+func (v value) parentOf(f field) (parent field, index int) {
+	last := len(f.position) - 1
+	return v.fieldsAround(f)[last], f.position[last]
+}
+
+// contains reports whether inner is f or a part of it.
+func (f field) contains(inner field) bool { return sharedDepth(f, inner) == len(f.position) }
+
+// hasPath reports whether a path leads into f.
+func (f field) hasPath(path string) bool {
+	return strings.HasPrefix(path, f.path+".") || strings.HasPrefix(path, f.path+"[]")
+}
+
+// hasField reports whether v has a field other than null at a path.
+func (v value) hasField(path string) bool {
+	return slices.ContainsFunc(fieldsOf(v.bytes), func(f field) bool { return f.path == path && (f.kind != 'v' || f.text != "null") })
+}
+
+// set replaces or adds a member of an object.
+func (t *tree) set(name string, member *tree) {
+	if i := slices.Index(t.fields, name); i >= 0 {
+		t.children[i] = member
+		return
+	}
+	t.fields, t.children = append(t.fields, name), append(t.children, member)
+}
+
 func (t *tree) isScalar() bool { return t.kind != '{' && t.kind != '[' }
 
 func (t *tree) isFloat() bool { return t.kind == '0' && strings.ContainsAny(t.text, ".eE") }
@@ -49,8 +98,12 @@ func (v value) valuesAt(path string) (keys []string) {
 	return keys
 }
 
-// withField returns v with its field f replaced, or removed if replacement is nil.
+// withField returns v with its field f replaced, or removed if replacement is nil. The whole value can only be replaced.
 func (v value) withField(f field, replacement *tree) value {
+	if len(f.position) == 0 {
+		v.bytes = replacement.append(nil)
+		return v
+	}
 	root, _ := parseLarge(v.bytes) // it has a field, so it is valid
 	last := len(f.position) - 1
 	parent := root.at(f.position[:last])

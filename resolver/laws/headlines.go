@@ -2,7 +2,7 @@ package laws
 
 import "strings"
 
-// The first line of a finding has one of these formats, in which %s stands for the paths of fields. Only that of
+// The first line of a finding has one of these formats, in which %s stands for the paths of fields or for fixed text. Only that of
 // unrequestedChange goes on with values, after valueSeparator. Nodes store these lines, so a line of an earlier
 // release becomes unknown if its format changes.
 const (
@@ -12,6 +12,8 @@ const (
 	droppedUnknownFields = "the merge drops fields that it does not know, such as %s"
 	wrappedCounter       = "%s wraps around if both sides together take more than it has"
 	equalChangesLost     = "two changes of %s add up, but two equal changes count only once"
+	otherShape           = "the result of merge3 has another shape than its arguments"
+	dependsOnSpelling    = "the merge depends on the spelling of JSON: %s"
 	incompleteValidate   = "validate accepts a value on which merge3 fails"
 	searchTimedOut       = `the search for lost changes timed out; run "dynamo resolver check" with a few small samples`
 )
@@ -36,6 +38,8 @@ func RedactFinding(finding string) (headline, kind string) {
 		{droppedUnknownFields, "the merge drops fields that it does not know"},
 		{wrappedCounter, "a counter wraps around"},
 		{equalChangesLost, "two equal changes count only once"},
+		{otherShape, otherShape},
+		{dependsOnSpelling, "the merge depends on the spelling of JSON"},
 		{incompleteValidate, incompleteValidate},
 		{searchTimedOut, searchTimedOut},
 	} {

@@ -15,6 +15,8 @@ func TestRedactFinding(t *testing.T) {
 		{"the merge drops fields that it does not know, such as PATH", example},
 		{"PATH wraps around if both sides together take more than it has", example},
 		{"two changes of PATH add up, but two equal changes count only once", example},
+		{"the result of merge3 has another shape than its arguments", example},
+		{"the merge depends on the spelling of JSON: PATH", example},
 		{"validate accepts a value on which merge3 fails", example},
 		{searchTimedOut, ""},
 	} {

@@ -18,12 +18,16 @@ const (
 
 // setBudget limits the check of a merge of these values.
 func (c *checker) setBudget(inputs []value) {
-	const arguments = 3 // of each call
 	largest := 0
 	for _, v := range inputs {
 		largest = max(largest, len(v.bytes))
 	}
-	c.budgetBytes = c.spentBytes + budgetMerges*arguments*largest + minBudgetBytes
+	c.budgetBytes = c.spentBytes + budgetFor(largest)
+}
+
+func budgetFor(valueBytes int) int {
+	const arguments = 3 // of each call
+	return budgetMerges*arguments*valueBytes + minBudgetBytes
 }
 
 // mayExamine reports whether the check may begin with another suspect of v, and charges it for reading v. The budget
