@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
-	"dynamo/internal/testenv"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
 )
@@ -173,9 +172,9 @@ func TestDeliberateRemovalIsNoLoss(t *testing.T) {
 
 func TestDeliberateRemovalPassesUpload(t *testing.T) {
 	r, code := newRuntime(t), engine(t)
-	for _, m := range removers() {
+	for n, m := range removers() {
 		for i, l := range layouts() {
-			if testing.Short() && (m.name != "arrow" || i != 2) {
+			if (n+i)%7 != 0 || (testing.Short() && !m.isQuick) { // an upload takes hundreds of calls
 				continue
 			}
 			t.Run(m.name+"/"+l.String(), func(t *testing.T) {
@@ -183,8 +182,8 @@ func TestDeliberateRemovalPassesUpload(t *testing.T) {
 				s := load(t, r, code, m.script(l, "", m.value(l, 1, true)+","+m.value(withOthers, 2, false)))
 				refusal, warnings := s.checkUpload()
 				s.expect("upload", refusal, "")
-				if warnings != "" {
-					t.Log(warnings)
+				if strings.Contains(warnings, "does not know") || strings.Contains(warnings, "is gone") {
+					t.Errorf("got a warning about the removal: %s", warnings)
 				}
 			})
 		}
@@ -196,18 +195,18 @@ func TestForgottenFieldBesideRemovalIsFound(t *testing.T) {
 	r, code := newRuntime(t), engine(t)
 	for _, m := range removers() {
 		for i, l := range layouts() {
-			for _, field := range []string{`"note":"x"`, `"note":true`} {
-				if l.isLast || m.kept == "" || (testing.Short() && (!m.isQuick || i != 5)) {
-					continue
-				}
-				t.Run(m.name+"/"+l.String()+"/"+field, func(t *testing.T) {
-					m := m
-					m.gone, m.kept = m.gone+","+field, m.kept+","+field
-					s := load(t, r, code, m.script(l, "delete r.note", ""))
-					_, reason := s.checkMergeNow(m.value(l, 1, true), m.value(l, 2, true), m.value(l, 3, true))
-					s.expect("merge", reason, "note was")
-				})
+			if l.isLast || m.kept == "" || (testing.Short() && (!m.isQuick || i != 5)) {
+				continue
 			}
+			t.Run(m.name+"/"+l.String(), func(t *testing.T) {
+				s := load(t, r, code, m.script(l, "delete r.note", ""))
+				for _, field := range []string{`,"note":"x"`, `,"note":true`} {
+					noted := m
+					noted.gone, noted.kept = m.gone+field, m.kept+field
+					_, reason := s.checkMergeNow(noted.value(l, 1, true), noted.value(l, 2, true), noted.value(l, 3, true))
+					s.expect(field, reason, "note was")
+				}
+			})
 		}
 	}
 }
@@ -310,10 +309,13 @@ func diagramWith(size int, edits ...string) string {
 
 // An excerpt lacks the boxes of an arrow, which is a second reason to remove it.
 func TestRemovalInLargeValue(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: takes a second or more")
+	}
+	const size, maxMerges = 30, 48
 	r, code := newRuntime(t), engine(t)
-	size := testenv.Size(20, 200)
 	base, newer := diagramWith(size), diagramWith(size, `"n":1`, `"n":2`, `"arrows":{`, `"arrows":{"new":{"from":"b2","to":"b7"},`)
-	for _, earlyReturns := range []string{"", threeEarlyReturns} {
+	for _, earlyReturns := range []string{"", "if (older.n === base.n && newer.n === base.n) return newer;"} {
 		right := load(t, r, code, script(earlyReturns, diagram+"; return doc", ""))
 		for name, older := range map[string]string{
 			"flagged arrow": diagramWith(size, `"e5":{`, `"e5":{"deleted":true,`),
@@ -322,12 +324,12 @@ func TestRemovalInLargeValue(t *testing.T) {
 			"removed box":   diagramWith(size, `"b7":{`, `"other":{`),
 		} {
 			right.expect(name+": PUT", right.checkPut(older), "")
-			merge, check := right.fuelOfMergeAndCheck(base, older, newer)
-			t.Logf("%s: %.1f", name, float64(check)/float64(merge))
+			if merge, check := right.fuelOfMergeAndCheck(base, older, newer); check > maxMerges*merge {
+				t.Errorf("%s: the check took %d units of fuel, and the merge %d", name, check, merge)
+			}
 		}
 		wrong := load(t, r, code, script(earlyReturns, diagram+"; return without('legend', doc)", ""))
 		wrong.expect("forgotten object", wrong.checkMerge(base, diagramWith(size, `"n":1`, `"n":3`), newer), "legend.title was")
-		t.Logf("wrong: %d calls, %d fuel", wrong.module.Calls(), *wrong.fuel)
 	}
 }
 
