@@ -49,7 +49,7 @@ func (c *checker) examples() []value {
 	for _, sample := range c.opts.ownSamples {
 		list = append(list, value{bytes: sample})
 	}
-	return list
+	return list[:min(len(list), maxExamples)]
 }
 
 // missingAround returns the outermost field of v that contains f and that out lacks, or else f.
@@ -142,7 +142,8 @@ func (r removal) isUndoneBy(variations iter.Seq[value]) bool {
 // isRecordKept judges a variation whose result lacks the scalar. If the record is back, the scalar may have been the
 // reason for its removal, as "deleted":true is. But the resolver may also remove some records, and forget a field of all.
 func (r removal) isRecordKept(v, out value) bool {
-	if r.record.isScalar() || !out.hasField(r.record.path) {
+	// A variation that is nested too deeply has no fields.
+	if r.record.isScalar() || !out.hasField(r.record.path) || !v.hasField(r.record.path) {
 		return false
 	}
 	if restored := r.withScalarRestored(v); !restored.sameBytes(v) {

@@ -16,7 +16,7 @@ import (
 // maxSpellingTests limits the merges that are repeated, and maxSpellingTestsPerSample those of one sample.
 const (
 	maxSpellingTests          = 24
-	maxSpellingTestsPerSample = 12
+	maxSpellingTestsPerSample = 8
 )
 
 // spelling is a way to write JSON. The zero value has sorted fields, no spaces, and only the necessary escapes.
@@ -129,10 +129,10 @@ func (c *checker) conflictsOf(bases []value) iter.Seq[mergeArguments] {
 	}
 	return func(yield func(mergeArguments) bool) {
 		// A merge3 breaks ties by time. This merge needs no invented value, and no second field.
-		if n := len(bases); c.opts.isMerge3() && n > 2 && !yield(mergeArguments{bases[n-1], bases[n-2], bases[n-3]}) {
+		if c.opts.isMerge3() && len(bases) > 2 && !yield(slices.Clone(bases[:3])) {
 			return
 		}
-		for _, base := range slices.Backward(bases) { // the longest have the most sections
+		for _, base := range bases {
 			edits := slices.DeleteFunc(editsOf(base), func(e edit) bool { return e.action == addsField })
 			for i := 0; i < len(edits); i += 1 + (len(edits)-1)/maxSpellingTestsPerSample {
 				partners := partnersOf(edits[i], edits)
@@ -188,7 +188,7 @@ func (c *checker) testSpelling(uniform mergeArguments, i int, s spelling, want v
 	result := excerptUpTo(got.bytes, "no value", maxExampleBytes)
 	if err != nil {
 		// A resolver that refuses the spelling altogether, for example because of a checksum, mistakes nothing for a change.
-		if _, errAlone := c.mergeEqualValues(arguments[i]); errAlone != nil || isExhausted(err) {
+		if _, errAlone := c.mergeEqualValues(arguments[i]); errAlone != nil || isExhausted(err) || c.ctx.Err() != nil {
 			return ""
 		}
 		result = "error: " + errorText(err)

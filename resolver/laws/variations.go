@@ -12,9 +12,9 @@ import (
 // of its type, because a resolver may have forgotten all arrays. The resolver may refuse any of them.
 
 const (
-	// maxExamples limits the records that are taken from other values, and maxExampleValues those values.
-	maxExamples      = 8
-	maxExampleValues = 12
+	// maxExampleRecords limits the records that are taken from other values, and maxExamples those values.
+	maxExampleRecords = 8
+	maxExamples       = 12
 	// maxNames limits the scalars of a record that are taken for its ID or for references.
 	maxNames = 16
 	// maxCollections limits the objects and arrays in which markers and the targets of references are expected.
@@ -59,7 +59,7 @@ func (r removal) exampleContents(yield func(value) bool) {
 		if member.kind != r.record.kind || (!member.isScalar() && len(member.children) == 0) {
 			continue
 		}
-		if found++; found > maxExamples || !yield(r.v.withField(r.record, member)) {
+		if found++; found > maxExampleRecords || !yield(r.v.withField(r.record, member)) {
 			return
 		}
 	}
@@ -69,7 +69,7 @@ func (r removal) exampleContents(yield func(value) bool) {
 // name and the depth of the collection, because the records around it may have other IDs.
 func (r removal) exampleMembers(collection field) iter.Seq[*tree] {
 	return func(yield func(*tree) bool) {
-		for _, example := range r.examples[:min(len(r.examples), maxExampleValues)] {
+		for _, example := range r.examples {
 			all := containersOf(example)
 			i := slices.IndexFunc(all, func(f field) bool {
 				return len(f.children) > 0 && len(f.position) == len(collection.position) && lastName(f.path) == lastName(collection.path)
@@ -167,6 +167,7 @@ func (r removal) withoutMarkers(yield func(value) bool) {
 // withTargets adds the members to which the record may refer to one collection at a time.
 func (r removal) withTargets(yield func(value) bool) {
 	names := r.names()
+	r.v = r.withOmittedCollections()
 	for _, collection := range r.collections() {
 		// Without an example, the members may be objects or scalars.
 		models := []*tree{{kind: '{'}, {kind: '"', text: "a"}}
@@ -189,6 +190,24 @@ func (r removal) withTargets(yield func(value) bool) {
 			}
 		}
 	}
+}
+
+// withOmittedCollections returns the value with an empty member for each top-level collection that only examples have.
+func (r removal) withOmittedCollections() value {
+	root, _ := parseLarge(r.v.bytes) // it has a field, so it is valid
+	for _, example := range r.examples {
+		other, err := parseLarge(example.bytes)
+		// The members of a large object are records, and not collections.
+		if err != nil || root.kind != '{' || len(other.fields) > maxFieldNames {
+			continue
+		}
+		for i, name := range other.fields {
+			if member := other.children[i]; !member.isScalar() && !slices.Contains(root.fields, name) {
+				root.set(name, &tree{kind: member.kind})
+			}
+		}
+	}
+	return r.v.withField(field{}, root)
 }
 
 // withID returns an element of an array that is like t, and that id identifies.

@@ -65,7 +65,7 @@ func TestUploadWarnsOfSpelling(t *testing.T) {
 	r, code := newRuntime(t), engine(t)
 	for _, c := range []struct{ form, refuses, want string }{
 		{"String", "false", "spaces\n" +
-			`  base    {"editor": {"font": "sans", "size": 14}, "window": {"height": 5, "width": 6}}`},
+			`  base    {"editor": {"font": "mono", "size": 12}, "window": {"height": 3, "width": 4}}`},
 		{"String", "true", "spaces\n"},
 		{"withoutSpaces", "false", "order of fields\n"},
 		{"sorted", "false", "escapes\n"},
