@@ -6,7 +6,8 @@ import (
 )
 
 // A feed drops its oldest events, and a leaderboard its worst players. All fields of such a record are missing for
-// the same reason, so one of them can stand for the others.
+// the same reason, so one of them can stand for the others. That only saves calls: removal.go decides whether
+// the record is lost.
 
 // minRecords is the number of similar members from which an object is taken for a collection of records.
 const minRecords = 4

@@ -76,6 +76,9 @@ func (v value) withoutOtherElements(f field) value {
 	return v.withField(around[0], around[0].tree)
 }
 
+// isRecord reports whether a whole object or array is gone.
+func (r removal) isRecord() bool { return !r.record.isScalar() }
+
 // isKeptIn reports whether a result has data in the place of the scalar.
 func (r removal) isKeptIn(out value) bool { return len(contentsOf(out.bytes)[r.d.at]) > 0 }
 
@@ -92,7 +95,7 @@ func (r removal) isDeliberate() bool {
 	if len(excerpt.bytes) < len(r.v.bytes)/2 {
 		if out, err := r.c.selfMerge(excerpt); err == nil {
 			small := r.c.removalOf(excerpt, out, r.d)
-			if isUndone := small.isKeptIn(out) || small.isUndone(); isUndone || r.record.isScalar() {
+			if isUndone := small.isKeptIn(out) || small.isUndone(); isUndone || !r.isRecord() {
 				return isUndone
 			}
 		}
@@ -100,6 +103,7 @@ func (r removal) isDeliberate() bool {
 	return r.isUndone()
 }
 
+// isUndone is isDeliberate without an excerpt.
 func (r removal) isUndone() bool {
 	r.maxSpentBytes = r.c.spentBytes + budgetFor(len(r.v.bytes))
 	// If the resolver omits empty collections, the outermost missing field is the collection, and the record is the next.
@@ -142,8 +146,8 @@ func (r removal) isUndoneBy(variations iter.Seq[value]) bool {
 // isRecordKept judges a variation whose result lacks the scalar. If the record is back, the scalar may have been the
 // reason for its removal, as "deleted":true is. But the resolver may also remove some records, and forget a field of all.
 func (r removal) isRecordKept(v, out value) bool {
-	// A variation that is nested too deeply has no fields.
-	if r.record.isScalar() || !out.hasField(r.record.path) || !v.hasField(r.record.path) {
+	isTooDeep := contentsOf(v.bytes) == nil
+	if !r.isRecord() || !out.hasField(r.record.path) || isTooDeep {
 		return false
 	}
 	if restored := r.withScalarRestored(v); !restored.sameBytes(v) {
@@ -199,7 +203,8 @@ func (r removal) followsName() bool {
 func (c *checker) isRemovedForPivot(v value, w witness) bool {
 	d := w.change
 	record := missingAround(d.fieldIn(v), v, w.out)
-	if d.after != nil || record.isScalar() || !(record.hasPath(w.probe.older) || record.hasPath(w.probe.newer)) {
+	hasPivot := record.hasPath(w.probe.older) || record.hasPath(w.probe.newer)
+	if d.after != nil || record.isScalar() || !hasPivot {
 		return false
 	}
 	_, older, newer, _ := w.probe.arguments(v) // the probe has run on v

@@ -88,7 +88,7 @@ func (r removal) exampleMembers(collection field) iter.Seq[*tree] {
 // extremeContents changes many fields of a record at once: it empties the record, clears or sets its flags, and moves
 // its times and numbers to one end.
 func (r removal) extremeContents(yield func(value) bool) {
-	if r.record.isScalar() || (r.record.kind == '{' && !yield(r.v.withField(r.record, &tree{kind: '{'}))) {
+	if !r.isRecord() || (r.record.kind == '{' && !yield(r.v.withField(r.record, &tree{kind: '{'}))) {
 		return
 	}
 	for end, flag := range []string{"false", "true"} {
@@ -119,12 +119,12 @@ func (r removal) otherValues(yield func(value) bool) {
 	}
 	scalars := r.scalars()
 	if source := string(r.c.opts.config); r.c.opts.isScript() {
-		scalars = slices.DeleteFunc(scalars, func(f field) bool { return !r.record.isScalar() && !strings.Contains(source, lastName(f.path)) })
+		scalars = slices.DeleteFunc(scalars, func(f field) bool { return r.isRecord() && !strings.Contains(source, lastName(f.path)) })
 	}
 	for _, valuesFor := range []func(field) []*tree{
 		func(f field) []*tree { return slices.Concat(f.extremes(), r.c.ownSampleValues(f)) },
 		func(field) []*tree {
-			if r.record.isScalar() {
+			if !r.isRecord() {
 				return nil
 			}
 			return []*tree{nil, {kind: 'v', text: "null"}}
