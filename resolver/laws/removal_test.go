@@ -53,7 +53,9 @@ func TestRemovalByTypedModule(t *testing.T) {
 		for _, id := range d.Removed {
 			delete(d.Arrows, id)
 		}
-		maps.DeleteFunc(d.Arrows, func(_ string, a arrow) bool { return a.Deleted || a.Tries > 3 || d.Boxes[a.From] == 0 || d.Boxes[a.To] == 0 })
+		maps.DeleteFunc(d.Arrows, func(_ string, a arrow) bool {
+			return a.Deleted || a.Tries > 3 || d.Boxes[a.From] == 0 || d.Boxes[a.To] == 0
+		})
 		d.Legend = nil
 		return json.Marshal(d)
 	}

@@ -17,7 +17,10 @@ func (c *checker) findOtherShape(samples []value) string {
 		return ""
 	}
 	equalSides := func(value) []probe { return []probe{{kind: equalValues}} }
-	differentSides := func(v value) []probe { return probesOf(pivotsNear(v, field{})) }
+	differentSides := func(v value) []probe {
+		// A flag that the probe clears would look like a missing field.
+		return probesOf(slices.DeleteFunc(pivotsNear(v, field{}), func(p pivot) bool { return p.rank == rankBoolean }))
+	}
 	for _, v := range samples[:min(len(samples), maxSelfMerges)] {
 		for _, probesFor := range []func(value) []probe{equalSides, differentSides} {
 			p, once, err := c.runFirst(probesFor(v), v)

@@ -261,7 +261,9 @@ func (r removal) names() (names []*tree) {
 
 // extremes returns a very late and a very early value of the same form as t, if t is a number or begins with a date.
 func (t *tree) extremes() []*tree {
-	both := func(late, early string) []*tree { return []*tree{{kind: t.kind, text: late}, {kind: t.kind, text: early}} }
+	both := func(late, early string) []*tree {
+		return []*tree{{kind: t.kind, text: late}, {kind: t.kind, text: early}}
+	}
 	date := t.text[:min(len(t.text), len(time.DateOnly))]
 	if _, err := time.Parse(time.DateOnly, date); err == nil {
 		return both("2999-01-01"+t.text[len(date):], "1970-01-01"+t.text[len(date):])
