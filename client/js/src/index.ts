@@ -6,6 +6,7 @@ export type { Body, Key } from './encoding.js';
 export { DynamoError } from './errors.js';
 export { type FollowEvent, type FollowOptions, follow } from './follow.js';
 export * from './grant.js';
+export type { Notice } from './notice.js';
 export type * from './options.js';
 export * from './outcomes.js';
 export type { TokenFunction } from './token.js';

@@ -22,6 +22,7 @@ from ._documents import (
 )
 from ._errors import ConflictError, DynamoError, UndecidedError
 from ._grant import Grant, sign_token
+from ._notice import Notice
 from ._options import Quorum
 from ._value import ETAG_NO_VALUE, Entry, Sibling, Value, WriteResult
 from ._watch import Event
@@ -45,6 +46,7 @@ __all__ = [
     "Grant",
     "KeyspaceInfo",
     "KeyspaceOptions",
+    "Notice",
     "Quorum",
     "ResolverCandidate",
     "ResolverCheck",
