@@ -268,6 +268,7 @@ func (b *batch) sendRange(ctx context.Context, end int) error {
 	b.order.holdBack(part)
 	err := part.send(ctx)
 	if isTooLarge(err) && len(part.items) > 1 { // batch_lines or a proxy allows less
+		b.client.notify(Notice{Kind: NoticeRetry, Keyspace: b.keyspace, Cause: err})
 		clear(part.results)
 		if err := b.sendRange(ctx, b.sent+len(part.items)/2); err != nil {
 			return err

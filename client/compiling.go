@@ -39,6 +39,7 @@ func (c *Client) repeatWhileCompiling(ctx context.Context, send func() error) er
 		if !mayRepeat || !sleep(ctx, compilePause) {
 			return err
 		}
+		c.notify(Notice{Kind: NoticeRetry, Cause: err})
 	}
 }
 

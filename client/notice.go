@@ -127,7 +127,7 @@ func (l *attemptLog) started(endpoint, path string) {
 
 // ended records the outcome of an attempt. That the client has canceled one is no cause of the next.
 func (l *attemptLog) ended(endpoint string, err error) {
-	if l == nil || err == nil || (errors.Is(err, context.Canceled) && !errors.Is(err, errSilent)) {
+	if l == nil || err == nil || errors.Is(err, context.Canceled) {
 		return
 	}
 	l.mu.Lock()

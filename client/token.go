@@ -108,5 +108,6 @@ func (c *Client) open(ctx context.Context, limit *attemptLimit, endpoint string,
 	if err != nil {
 		return nil, err
 	}
+	c.notifyRetry(r.Path, endpoint, endpoint, &Error{Status: resp.StatusCode, Detail: "the token was refused"})
 	return c.openWithToken(ctx, limit, endpoint, r, *token)
 }

@@ -127,11 +127,13 @@ func (w *watch) run(ctx context.Context) error {
 		w.keys[key] = true
 	}
 	var pauses pauses
+	attempts := w.client.newAttemptLog()
 	wasSilent := map[*endpoint]bool{}
 	for pass := 0; ; pass++ {
 		var failures transportErrors
 		needsAnotherPass := false
 		for _, e := range w.client.endpoints.order() {
+			attempts.started(e.url, Path("watch", w.keyspace))
 			w.client.balancer.findConnection(ctx, &attemptLimit{}, w.request())
 			started := time.Now()
 			connectTimeout := watchConnectTimeout
@@ -148,10 +150,11 @@ func (w *watch) run(ctx context.Context) error {
 			if fatal := w.prepareRetry(err); fatal != nil {
 				return fatal
 			}
+			attempts.ended(e.url, err)
 			failures = append(failures, err)
 			wasSilent[e] = errors.Is(err, errSilent)
 			if wasSilent[e] && w.hasSeveralEndpoints() {
-				e.health.failed(time.Now(), stateUnreachable) // so that the next pass does not begin with it
+				w.client.markSilent(e) // so that the next pass does not begin with it
 				needsAnotherPass = true
 			}
 			if w.client.balancer.failed(err) {

@@ -215,6 +215,7 @@ export class AdminCalls {
         return reply.body;
       } catch (error) {
         if (!isCompiling(error) || performance.now() >= deadline) throw error;
+        this.#transport.notify({ kind: 'retry', cause: error });
       }
       await sleep(COMPILE_PAUSE_MS, call.signal);
     }
@@ -222,7 +223,7 @@ export class AdminCalls {
 }
 
 /** Whether a request has changed nothing, because a node is still compiling its module. */
-function isCompiling(error: unknown): boolean {
+function isCompiling(error: unknown): error is DynamoError {
   if (!(error instanceof DynamoError) || error.maybeStored) return false;
   return error.code === 'not_ready' && error.detail.includes('the module is still being compiled');
 }

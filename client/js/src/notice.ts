@@ -1,5 +1,5 @@
 // The option `onNotice`. The clients for Go and Python report the same notices.
-import type { Key } from './encoding.js';
+import { type Key, percentDecode } from './encoding.js';
 import { DynamoError } from './errors.js';
 
 /** Something that a client does by itself. Fields that do not apply are missing. */
@@ -24,9 +24,6 @@ export interface Notice {
   cause?: Error;
 }
 
-/** What a call is about. An administrative call has neither field. */
-export type Subject = Pick<Notice, 'keyspace' | 'key'>;
-
 /** Reports a notice, and never throws. */
 export type Notify = (notice: Notice) => void;
 
@@ -40,24 +37,28 @@ export function guarded(onNotice?: (notice: Notice) => unknown): Notify {
 /** The cause of a notice about an attempt that has not failed yet. */
 export const noResponseYet = (endpoint: string) => new DynamoError('unreachable', `${endpoint}: no response yet`);
 
+/** Returns the keyspace and the key of a request, as far as it has them. */
+function subjectOf(target: string): Pick<Notice, 'keyspace' | 'key'> {
+  const [, keyspace, key] = /^\/v1\/(?:kv|watch)\/([^/?]+)(?:\/\?key=([^&]*))?/.exec(target) ?? [];
+  return { ...(keyspace && { keyspace: decodeURIComponent(keyspace) }), ...(key && { key: percentDecode(key) }) };
+}
+
 /** Follows the attempts of one request, batch part or watch, and reports each but the first as a retry. */
 export class AttemptLog {
   /** That of the latest attempt to start or to fail. */
   #endpoint?: string;
   #failure?: Error;
 
-  constructor(
-    readonly notify: Notify,
-    readonly subject?: Subject,
-  ) {}
+  constructor(readonly notify: Notify) {}
 
-  started(nextEndpoint: string): void {
+  started(nextEndpoint: string, target: string): void {
     const endpoint = this.#endpoint;
     const failure = this.#failure;
     this.#endpoint = nextEndpoint;
     this.#failure = undefined;
     if (!endpoint) return;
-    this.notify({ kind: 'retry', ...this.subject, endpoint, nextEndpoint, cause: failure ?? noResponseYet(endpoint) });
+    const cause = failure ?? noResponseYet(endpoint);
+    this.notify({ kind: 'retry', ...subjectOf(target), endpoint, nextEndpoint, cause });
   }
 
   /** Records the failure of an attempt, or of an item in the response to the latest one. */

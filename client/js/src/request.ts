@@ -1,4 +1,5 @@
 import type { Body } from './encoding.js';
+import type { AttemptLog } from './notice.js';
 import type { Marks } from './value.js';
 
 /** Decides what silence means for a batch with writes. */
@@ -33,10 +34,13 @@ export interface Request {
   batch?: BatchTraits;
   /** Is called with each wait in the client's queue that has moved the deadline. */
   onWait?(ms: number): void;
+  /** Has the earlier attempts of the call. */
+  attempts?: AttemptLog;
 }
 
 /** The optional parts of a batch or an administrative request. */
-export interface Call extends Pick<Request, 'readOnly' | 'signal' | 'deadline' | 'firstAttempt' | 'batch' | 'onWait'> {
+export interface Call
+  extends Pick<Request, 'readOnly' | 'signal' | 'deadline' | 'firstAttempt' | 'batch' | 'onWait' | 'attempts'> {
   headers?: Record<string, string | undefined>;
   body?: Body;
 }

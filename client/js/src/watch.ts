@@ -2,6 +2,7 @@ import type { Attempt } from './attempt.js';
 import { Sources } from './delta.js';
 import { fromByteString, type Key, percentEncode, type Query, toByteString, withQuery } from './encoding.js';
 import { DynamoError, NodeFailure } from './errors.js';
+import { AttemptLog } from './notice.js';
 import { Backoff, isTransient, PASS_PAUSES } from './retry.js';
 import type { Transport } from './transport.js';
 import { decodeKey, ETAG_NO_VALUE, Value, type WireValue } from './value.js';
@@ -57,11 +58,12 @@ function openStream(
   endpoint: string,
   path: string,
   query: Query,
+  attempts: AttemptLog,
   signal?: AbortSignal,
 ): Promise<Stream> {
   const accept = transport.hasSeveralEndpoints ? 'text/event-stream; pulse=1' : 'text/event-stream';
   const headers = transport.headers({ accept });
-  const request = { method: 'GET', target: withQuery(path, query), headers, idempotent: true, signal };
+  const request = { method: 'GET', target: withQuery(path, query), headers, idempotent: true, signal, attempts };
   return transport.attempt(endpoint, request, async (attempt) => {
     try {
       const response = await attempt.wait(attempt.open(), transport.timeoutMs);
@@ -140,15 +142,16 @@ export async function* watch(
   let ready = false;
   // After a delta has failed, the next connection has whole values, so that it cannot fail at the same event.
   let deltaFailed = false;
+  const attempts = new AttemptLog(transport.notify);
 
   const connect = (endpoint: string) => {
     const query = { prefix, snapshot, values, since: cursor };
     const deltas = values && !deltaFailed ? true : undefined;
-    return openStream(transport, endpoint, path, { ...query, key: keys, deltas }, signal).catch((error) => {
+    return openStream(transport, endpoint, path, { ...query, key: keys, deltas }, attempts, signal).catch((error) => {
       if (!isUnknownParameter(error)) throw error;
       // Release 0.4 lacks key and deltas. The cursors of the keys' common prefix are valid for the keys too.
       const oldQuery = { ...query, prefix: watched ? commonPrefix(watched) : prefix };
-      return openStream(transport, endpoint, path, oldQuery, signal);
+      return openStream(transport, endpoint, path, oldQuery, attempts, signal);
     });
   };
 
@@ -196,7 +199,8 @@ export async function* watch(
         if (stream && performance.now() - started > PASS_PAUSES.maxMs) backoff.reset();
         backoff.failed(error);
         // The next pass must not begin with a silent node.
-        if (error instanceof NodeFailure && !error.status) endpoint.health.failed(performance.now(), 'unreachable');
+        if (error instanceof NodeFailure && !error.status) endpoint.wasSilent(error);
+        attempts.failed(error);
         options.onRetry?.(error);
         // A new snapshot would not report the deletion of a key that an interrupted one has listed.
         if (reset || (sawChange && !cursor)) {

@@ -28,6 +28,7 @@ from ._encoding import Body, encode_operation, encode_ttl, to_base64, to_bytes, 
 from ._endpoint import Query, Request
 from ._errors import DynamoError
 from ._idempotency import random_key
+from ._notice import Notice
 from ._transport import Transport
 from ._value import Sibling
 
@@ -267,6 +268,7 @@ class AdminCalls:
             except DynamoError as error:
                 if not _is_compiling(error) or monotonic() >= deadline:
                     raise
+                self._transport.notify(Notice("retry", cause=error))
             await self._transport.network.sleep(_COMPILE_PAUSE)
 
 
