@@ -10,6 +10,9 @@ const AVERAGED_SAMPLES = 8;
 export const PROBE_TIMEOUT_MS = 3000;
 const MIN_PROBE_PAUSE_MS = 500;
 const MAX_PROBE_PAUSE_MS = 16000;
+/** A call waits for the probe of an endpoint that the client has left, so the time for that is short. */
+const MIN_PROMPT_LIMIT_MS = 50;
+const MAX_PROMPT_LIMIT_MS = 250;
 
 /** Groups requests of similar latency. The duration of an untimed one says nothing about its node. */
 export type RequestKind = 'untimed' | 'read' | 'write' | 'queued' | 'bulk';
@@ -40,6 +43,12 @@ export class Health {
   /** Returns how long a request waits for this endpoint alone. */
   copyDelay(kind: RequestKind): number {
     return Math.max(COPY_FACTOR * this.#usualLatency(kind), MIN_COPY_DELAY_MS);
+  }
+
+  /** Returns the time in which a recovered node answers a probe on a new connection. */
+  promptLimit(): number {
+    const fastest = this.#latency.size > 0 ? Math.min(...this.#latency.values()) : ASSUMED_LATENCY_MS;
+    return Math.min(Math.max(OVERDUE_FACTOR * fastest, MIN_PROMPT_LIMIT_MS), MAX_PROMPT_LIMIT_MS);
   }
 
   state(now: number): State {

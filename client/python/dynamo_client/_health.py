@@ -14,6 +14,9 @@ _AVERAGED_SAMPLES = 8
 PROBE_TIMEOUT_SECONDS = 3.0
 _MIN_PROBE_PAUSE_SECONDS = 0.5
 _MAX_PROBE_PAUSE_SECONDS = 16.0
+# A call waits for the probe of an endpoint that the client has left, so the time for that is short.
+_MIN_PROMPT_LIMIT_SECONDS = 0.05
+_MAX_PROMPT_LIMIT_SECONDS = 0.25
 
 # Groups requests of similar latency. The duration of an untimed one says nothing about its node.
 RequestKind = Literal["untimed", "read", "write", "queued", "bulk"]
@@ -54,6 +57,11 @@ class Health:
     def copy_delay(self, kind: RequestKind) -> float:
         """Returns how long a request waits for this endpoint alone."""
         return max(_COPY_FACTOR * self._usual_latency(kind), _MIN_COPY_DELAY_SECONDS)
+
+    def prompt_limit(self) -> float:
+        """Returns the time in which a recovered node answers a probe on a new connection."""
+        fastest = min(self._latency.copy().values(), default=_ASSUMED_LATENCY_SECONDS)
+        return min(max(_OVERDUE_FACTOR * fastest, _MIN_PROMPT_LIMIT_SECONDS), _MAX_PROMPT_LIMIT_SECONDS)
 
     def state(self, now: float) -> State:
         return State.HEALTHY if now < self._due else max(self._failure, State.OVERDUE)

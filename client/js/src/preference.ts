@@ -1,0 +1,67 @@
+// Chooses the endpoint that gets a client's requests.
+import { type Endpoint, probeAroundSlowNode, sortByHealth } from './endpoints.js';
+
+/** The shortest time between two calls that probe for a return. */
+const PROBE_INTERVAL_MS = 1000;
+/** An attempt that fails after this time has delayed its call. */
+const LATE_FAILURE_MS = 1000;
+
+/**
+ * Uses one endpoint until it fails, because a context merges best on the node that issued it. Each client ranks the
+ * endpoints at random, so that the clients of a failed node spread over all others. It returns to an endpoint of a
+ * higher rank when that has recovered.
+ */
+export class Preference {
+  readonly #ranking: Endpoint[];
+  /** The index of the endpoint in use. */
+  #preferred = 0;
+  #probeAt = -Infinity;
+
+  constructor(endpoints: Endpoint[]) {
+    const unranked = [...endpoints];
+    this.#ranking = endpoints.flatMap(() => unranked.splice(Math.floor(Math.random() * unranked.length), 1));
+  }
+
+  /** Returns all endpoints, the best first. */
+  order(): Endpoint[] {
+    this.#leaveIfFailed();
+    const order = this.#sorted();
+    probeAroundSlowNode(order);
+    return order;
+  }
+
+  /** Moves on after an attempt has failed. */
+  leave(endpoint: Endpoint, tookMs: number): void {
+    endpoint.recovery.failed(performance.now(), tookMs >= LATE_FAILURE_MS);
+    this.#preferred = (this.#ranking.indexOf(endpoint) + 1) % this.#ranking.length;
+  }
+
+  /**
+   * Starts the probes for a return, if any are due. They run beside the call that has `signal`, and the call must await
+   * the result, so that nothing outlasts it. To abort them instead would end most probes early, because they need a
+   * new connection, and the call does not.
+   */
+  probeForReturn(signal?: AbortSignal): Promise<unknown> | undefined {
+    const now = performance.now();
+    if (now < this.#probeAt) return undefined;
+    this.#probeAt = now + PROBE_INTERVAL_MS;
+    this.#leaveIfFailed();
+    const due = this.#ranking.slice(0, this.#preferred).filter(({ recovery }) => recovery.needsProbe(now));
+    const returnIfRecovered = async (endpoint: Endpoint) => {
+      if (!(await endpoint.hasRecovered(signal))) return;
+      this.#preferred = Math.min(this.#preferred, this.#ranking.indexOf(endpoint));
+    };
+    return due.length > 0 ? Promise.all(due.map(returnIfRecovered)) : undefined;
+  }
+
+  #sorted(): Endpoint[] {
+    return sortByHealth([...this.#ranking.slice(this.#preferred), ...this.#ranking.slice(0, this.#preferred)]);
+  }
+
+  /** An endpoint that is only slow or overdue keeps its place, and gets the requests back when it has recovered. */
+  #leaveIfFailed(): void {
+    const { state, mayBeSlow } = this.#ranking[this.#preferred] as Endpoint;
+    const hasFailed = state !== 'healthy' && state !== 'overdue' && !mayBeSlow;
+    if (hasFailed) this.#preferred = this.#ranking.indexOf(this.#sorted()[0] as Endpoint);
+  }
+}
