@@ -3,9 +3,11 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/plugins/js"
 	"dynamo/tests/testcluster"
 )
@@ -24,9 +26,14 @@ func TestPrintedSessionResolver(t *testing.T) {
 		}
 		return out + errs
 	}
-	const file = "../../examples/express-session/rules.yaml"
-	if out := upload(file); strings.Contains(out, "warning") {
-		t.Errorf("the upload warns: %s", out)
+	const shipped = "../../examples/express-session/rules.yaml"
+	rules, err := os.ReadFile(shipped)
+	assert.OK(t, err)
+	withCart := writeFile(t, "rules.yaml", string(rules)+"cart.*: latest\n") // as the recipe says
+	for _, file := range []string{shipped, withCart} {
+		if out := upload(file); strings.Contains(out, "warning") {
+			t.Errorf("the upload of %s warns: %s", file, out)
+		}
 	}
 
 	session := func(cart string) []byte { return fmt.Appendf(nil, `{"user":"ann","cart":{%s}}`, cart) }

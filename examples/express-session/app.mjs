@@ -1,4 +1,5 @@
 // A shop that keeps its login and cart in the session. It accepts any name without a password.
+import { readFileSync } from 'node:fs';
 import { Client } from 'dynamo-client';
 import express from 'express';
 import session from 'express-session';
@@ -11,6 +12,11 @@ const { DYNAMO_ENDPOINT = 'http://127.0.0.1:7101', PORT = '7430', SESSION_SECRET
 if (!SESSION_SECRET) throw new Error('set SESSION_SECRET to a long random text');
 
 const client = new Client({ endpoints: DYNAMO_ENDPOINT.split(',') });
+
+// The cart is a collection: if parallel requests add products, all of them count. The general rules do not know that.
+const generalRules = readFileSync(new URL('rules.yaml', import.meta.url), 'utf8');
+await client.uploadResolver('sessions', { rules: `${generalRules}\ncart.*: latest\n` });
+
 const app = express();
 app.use(
   session({

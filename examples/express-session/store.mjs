@@ -7,9 +7,10 @@ import session from 'express-session';
  * @typedef {{ context?: string, expires?: Date }} Version
  * @typedef {object} State What the store knows about one session object.
  * @property {string} id
+ * @property {boolean} isGenerated express-session has made the object for this ID.
  * @property {Version} [version] The last read or write. Its context tells the nodes what the object has seen.
  * @property {UndecidedError} [undecided] The error of a later write that may be stored.
- * @property {Promise<unknown>} [saving] The last save, which the next one waits for.
+ * @property {Promise<unknown>} [saving] The last save or renewal, which the next one waits for.
  */
 
 /** The lifetime of a session whose cookie has no maxAge. */
@@ -22,6 +23,11 @@ export class DynamoStore extends session.Store {
   #keyspace;
   /** @type {WeakMap<SessionData, State>} */
   #states = new WeakMap();
+  /**
+   * The end of the saves and renewals that are in progress, by session ID.
+   * @type {Map<string, Promise<unknown>>}
+   */
+  #pending = new Map();
 
   /**
    * @param {Client} client
@@ -48,18 +54,19 @@ export class DynamoStore extends session.Store {
 
   /** @type {Store['set']} */
   set(id, data, done = () => {}) {
-    this.#save(id, data).then(() => done(), done);
+    this.#enqueue(id, data, (state, copy) => this.#save(state, copy)).then(() => done(), done);
   }
 
   /** @type {Store['set']} */
   touch(id, data, done = () => {}) {
-    this.#renew(id, data).then(() => done(), done);
+    this.#enqueue(id, data, (state, copy) => this.#renew(state, copy)).then(() => done(), done);
   }
 
   /** @type {Store['destroy']} */
   destroy(id, done = () => {}) {
-    this.#client
-      .delete(this.#keyspace, id, { ifMatch: '*' })
+    // If the delete overtook the first save of a session, it would find nothing, and the session would stay.
+    Promise.resolve(this.#pending.get(id))
+      .then(() => this.#client.delete(this.#keyspace, id, { ifMatch: '*' }))
       .catch(ignoreFailedCondition)
       .then(() => done(), done);
   }
@@ -74,43 +81,52 @@ export class DynamoStore extends session.Store {
   async #load(id) {
     const version = await this.#read(id);
     const data = decode(version);
-    if (data) this.#states.set(data, { id, version });
+    if (data) this.#states.set(data, { id, version, isGenerated: false });
     return data;
   }
 
   /** @type {(id: string, data: SessionData) => State} */
   #stateOf(id, data) {
     const known = this.#states.get(data);
-    const state = known?.id === id ? known : { id };
+    const state = known?.id === id ? known : { id, isGenerated: data instanceof session.Session && data.id === id };
     this.#states.set(data, state);
     return state;
   }
 
-  /** @type {(id: string, data: SessionData) => Promise<void>} */
-  async #renew(id, data) {
+  /**
+   * Runs write with a copy of the session as it is now. If an object is saved twice, its second write needs the context
+   * of the first, and so waits for it.
+   * @type {(id: string, data: SessionData, write: (state: State, copy: SessionData) => Promise<void>) => Promise<void>}
+   */
+  async #enqueue(id, data, write) {
+    const copy = JSON.parse(JSON.stringify(data));
     const state = this.#stateOf(id, data);
-    await state.saving;
+    const written = Promise.resolve(state.saving).then(() => write(state, copy));
+    // A WebSocket keeps its session object, so one failure must not fail its later saves.
+    state.saving = written.catch(() => {});
+    const pending = Promise.all([this.#pending.get(id), state.saving]).then(() => {
+      if (this.#pending.get(id) === pending) this.#pending.delete(id);
+    });
+    this.#pending.set(id, pending);
+    return written;
+  }
+
+  /** @type {(state: State, data: SessionData) => Promise<void>} */
+  async #renew(state, data) {
     if (!state.version) {
       // This object was not read from the store, so only its cookie counts.
-      const stored = await this.#load(id);
-      if (stored) await this.#renew(id, Object.assign(stored, { cookie: data.cookie }));
+      const stored = await this.#load(state.id);
+      if (stored) await this.#renew(this.#stateOf(state.id, stored), { ...stored, cookie: data.cookie });
       return;
     }
     const leftMs = (state.version.expires?.getTime() ?? 0) - Date.now();
-    if (Math.abs(leftMs / lifetimeMs(data) - 1) > RENEWAL_SHARE) await this.#save(id, data);
+    if (Math.abs(leftMs / lifetimeMs(data) - 1) > RENEWAL_SHARE) await this.#save(state, data);
   }
 
-  /** @type {(id: string, data: SessionData) => Promise<void>} */
-  #save(id, data) {
-    // If an object is saved twice, its second write needs the context of the first.
-    const state = this.#stateOf(id, data);
-    const saved = Promise.resolve(state.saving).then(async () => {
-      await this.#finishUndecided(state);
-      await record(state, this.#write(state, data));
-    });
-    // A WebSocket keeps its session object, so one failure must not fail its later saves.
-    state.saving = saved.catch(() => {});
-    return saved;
+  /** @type {(state: State, data: SessionData) => Promise<void>} */
+  async #save(state, data) {
+    await this.#finishUndecided(state);
+    await record(state, this.#write(state, data));
   }
 
   /**
@@ -125,7 +141,7 @@ export class DynamoStore extends session.Store {
   }
 
   /** @type {(state: State, data: SessionData) => Promise<Version | undefined>} */
-  async #write({ id, version }, data) {
+  async #write({ id, version, isGenerated }, data) {
     const body = encode(data);
     const options = { contentType: 'application/json', ttlSeconds: lifetimeMs(data) / 1000 };
     const create = () => this.#client.create(this.#keyspace, id, body, options).catch(ignoreFailedCondition);
@@ -140,8 +156,7 @@ export class DynamoStore extends session.Store {
         return replace(await this.#read(id)); // the object has not been saved for a day
       });
     }
-    // express-session has just generated this session. Any other object may be a copy of one that has ended.
-    const isGenerated = data instanceof session.Session && data.id === id;
+    // A generated session is new. Any other object may be a copy of one that has ended.
     if (!isGenerated) {
       const stored = await this.#read(id);
       if (stored.found || stored.deleted) return replace(stored);
@@ -171,8 +186,7 @@ async function record(state, write) {
  * @type {(data: SessionData) => string}
  */
 function encode(data) {
-  const fields = JSON.parse(JSON.stringify(data));
-  return JSON.stringify({ ...fields, cookie: { path: null, ...fields.cookie } });
+  return JSON.stringify({ ...data, cookie: { path: null, ...data.cookie } });
 }
 
 /**

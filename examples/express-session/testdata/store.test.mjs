@@ -1,6 +1,7 @@
 // Tests the store and its resolver under express-session. testStore provides the nodes, and injects faults on request.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { createServer, request as forward } from 'node:http';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -14,6 +15,12 @@ const endpoints = process.env.DYNAMO_ENDPOINT.split(',');
 const client = new Client({ endpoints, retryTimeoutMs: 60_000 });
 const HOUR_MS = 3_600_000;
 const handlers = [];
+
+// The keyspace "shipped" has the rules as they are, and "sessions" also the collections of these tests.
+const rules = readFileSync(new URL('../rules.yaml', import.meta.url), 'utf8');
+await client.putKeyspace('shipped');
+await client.uploadResolver('shipped', { rules });
+await client.uploadResolver('sessions', { rules: rules.replace(/^# (cart|flash)\./gm, '$1.') });
 
 async function startServer(options, keyspace = 'sessions') {
   const store = new DynamoStore(new Client({ retryTimeoutMs: 60_000, ...options }), keyspace);
@@ -120,6 +127,55 @@ test('a field that is not a collection is merged in one piece', async () => {
     const { user, field } = await browser.inOrder(set({ field: older }), set({ field: newer }));
     assert.deepEqual([user, field], ['ann', newer]);
   }
+});
+
+test('the shipped rules take any cart and flash, and merge them in one piece', async () => {
+  const servers = [await startServer({ endpoints }, 'shipped')];
+  const shapes = [[], [{ sku: 'tea' }], 'Saved', { type: 'info', message: 'Saved' }, { items: ['jam'], total: 5 }];
+  for (const shape of shapes) {
+    const fields = { cart: shape, flash: shape };
+    assert.deepEqual(await (await Browser.login(fields, servers)).visit(), fields);
+  }
+  const browser = await Browser.login({ cart: { items: ['tea'], total: 5 } }, servers);
+  const [older, newer] = [{ cart: { items: ['tea', 'pot'], total: 45 } }, { cart: { items: ['jam'], total: 5 } }];
+  assert.deepEqual(await browser.inOrder(set(older), set(newer)), newer);
+});
+
+test('destroy waits for the saves before it', async (t) => {
+  const store = new DynamoStore(client, 'sessions');
+  const run = (method, ...args) => promisify(store[method]).call(store, ...args);
+  const create = client.create.bind(client);
+  t.mock.method(client, 'create', (...args) => sleep(100).then(() => create(...args)));
+  const generated = new session.Session({ sessionID: 'generated' }, { cookie: { path: '/' }, user: 'ann' });
+  for (const [id, ...objects] of [
+    ['generated', generated],
+    ['two objects', { cookie: {}, user: 'ann' }, { cookie: {}, user: 'bob' }],
+  ]) {
+    await Promise.all([...objects.map((data) => run('set', id, data)), run('destroy', id)]);
+    assert.equal(await run('get', id), null);
+  }
+});
+
+test('a save or a renewal stores the session as it was at the call', async () => {
+  const store = new DynamoStore(client, 'sessions');
+  const run = (method, ...args) => promisify(store[method]).call(store, ...args);
+  const data = { cookie: { path: '/' }, steps: [] };
+  // Each call is followed by a change. The new deadline makes a renewal write.
+  const storedAfter = async (...methods) => {
+    const calls = methods.map((method) => {
+      data.cookie.expires = new Date(Date.now() + 2 ** data.steps.length * HOUR_MS);
+      const called = run(method, 'snapshot', data);
+      data.steps.push(data.steps.length);
+      return called;
+    });
+    await Promise.all(calls);
+    return (await run('get', 'snapshot')).steps;
+  };
+  assert.deepEqual(await storedAfter('set'), []);
+  assert.deepEqual(await storedAfter('set', 'set'), [0, 1]);
+  assert.deepEqual(await storedAfter('touch'), [0, 1, 2]);
+  assert.deepEqual(await storedAfter('touch', 'set'), [0, 1, 2, 3, 4]);
+  await assert.rejects(run('set', 'snapshot', { ...data, count: 1n }), TypeError);
 });
 
 test('a session of 100 kB is merged', async () => {
