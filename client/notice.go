@@ -43,7 +43,7 @@ var (
 	errNodeSlow      = errors.New("the other members find the node slow")
 )
 
-// notify calls Options.OnNotice, if it is set. The caller must not hold a lock, because the callback may use the client.
+// notify calls Options.OnNotice, if it is set. It runs the application's code, so the caller must hold no lock.
 func (c *Client) notify(n Notice) {
 	if c.opts.OnNotice == nil {
 		return

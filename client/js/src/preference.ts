@@ -46,7 +46,7 @@ export class Preference {
     if (now < this.#probeAt) return undefined;
     this.#probeAt = now + PROBE_INTERVAL_MS;
     this.#leaveIfFailed();
-    const due = this.#ranking.slice(0, this.#preferred).filter(({ recovery }) => recovery.needsProbe(now));
+    const due = this.#ranking.slice(0, this.#preferred).filter(({ recovery }) => recovery.startProbe(now));
     const returnIfRecovered = async (endpoint: Endpoint) => {
       if (!(await endpoint.hasRecovered(signal))) return;
       this.#preferred = Math.min(this.#preferred, this.#ranking.indexOf(endpoint));

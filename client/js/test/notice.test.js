@@ -10,7 +10,7 @@ const calls = {
   get: (client, key = 'k/é') => client.get('ks', key),
   put: (client) => client.put('ks', 'k/é', ''),
   batch: (client) => client.batch('ks', [{ op: 'apply', key: 'k/é', operation: {} }]),
-  split: (client) => client.batch('ks', [...'ab'].map((key) => ({ op: 'get', key }))),
+  split: (client) => client.batch('ks', Array(2).fill({ op: 'get', key: 'k' })),
   watch: async (client) => {
     for await (const { type } of client.watch('ks')) if (type === 'change') return;
   },

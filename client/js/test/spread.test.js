@@ -114,6 +114,19 @@ test('probes of a machine that stays off make no call late, and end with their c
   assert.equal(simulation.late, clientsOfN0);
 });
 
+test('clients do not return to a proxy that answers probes by itself', async (t) => {
+  const simulation = new Simulation(t, 2, 4);
+  const [clientsOfN0] = await simulation.count();
+  let failedCalls = 0;
+  const proxy = (_, isProbe) => {
+    if (!isProbe) failedCalls++;
+    return isProbe ? 404 : 502;
+  };
+  await simulation.fail([0], proxy, 100000);
+  assert.ok(clientsOfN0 > 0);
+  assert.equal(failedCalls, clientsOfN0);
+});
+
 // A stall that looks like an outage, and is rarer than the probation is long, shows only after one return.
 for (const [stallMs, periodMs, lateCalls] of [
   [300, 1700, 1],

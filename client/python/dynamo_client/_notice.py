@@ -35,7 +35,7 @@ class Notice:
 
 
 OnNotice = Callable[[Notice], object]
-# Reports a notice, and never raises. The caller must not hold a lock, because the callback may use the client.
+# Reports a notice, and never raises. It runs the application's code, so its caller must hold no lock.
 Notify = Callable[[Notice], None]
 
 

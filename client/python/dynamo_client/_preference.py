@@ -56,7 +56,7 @@ class Preference:
             return await call()
         self._probe_at = started + _PROBE_INTERVAL_SECONDS
         self._leave_if_failed()
-        due = [each for each in self._ranking[: self._preferred] if each.recovery.needs_probe(started)]
+        due = [each for each in self._ranking[: self._preferred] if each.recovery.start_probe(started)]
         probes = [(endpoint, self._network.start(endpoint.responds_promptly())) for endpoint in due]
         try:
             result = await call()

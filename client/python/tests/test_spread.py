@@ -132,12 +132,20 @@ class SpreadTest(unittest.TestCase):
             self.clock.now += 1
         self.assertEqual(self.late, clients_of_n0)
 
+    def test_clients_do_not_return_to_a_proxy_that_answers_probes_by_itself(self) -> None:
+        self.start(nodes=2, clients=4)
+        clients_of_n0 = self.count()[0]
+        proxy = mock.Mock(side_effect=lambda is_probe: (0, "404" if is_probe else "502"))
+        self.fail_for([0], proxy, 100)
+        self.assertGreater(clients_of_n0, 0)
+        self.assertEqual(proxy.call_args_list.count(mock.call(False)), clients_of_n0)
+
     def stutter(self, stall: float, period: float) -> Fault:
-        started = self.clock.now - 0.001  # a call at the start of a period must not miss it by a rounding error
+        started = self.clock.now - 0.001  # rounding must not move a call before the start of a period
         return lambda _: (max(stall - (self.clock.now - started) % period, 0), "200")
 
     def test_stuttering_node_makes_few_calls_late(self) -> None:
-        # A stall that looks like an outage, and is rarer than the probation is long, shows only after a return.
+        # A stall that looks like an outage, and is rarer than the probation is long, shows after a return.
         for stall, period, late_calls in ((0.3, 1.7, 1), (1, 31, 1), (4, 11, 1), (4, 101, 2)):
             with self.subTest(stall=stall, period=period):
                 self.start(nodes=2, clients=2, step=1)
