@@ -10,7 +10,7 @@
 //     it stutters, and gets calls again only if the others fail.
 
 /** The time from a failure, or from a probe that was not prompt, to the next probe. */
-const PAUSE_MS = 45000;
+const PAUSE_MS = 25000;
 /** A pause also lasts this many calls. Otherwise each call of a client that is mostly idle would have a probe. */
 const PAUSE_CALLS = 3;
 const PROBATION_MS = 20000;

@@ -3,7 +3,7 @@
 import math
 
 # The time from a failure, or from a probe that was not prompt, to the next probe.
-_PAUSE_SECONDS = 45.0
+_PAUSE_SECONDS = 25.0
 # A pause also lasts this many calls. Otherwise each call of a client that is mostly idle would have a probe.
 _PAUSE_CALLS = 3
 _PROBATION_SECONDS = 20.0
