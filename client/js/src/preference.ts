@@ -3,6 +3,8 @@ import { type Endpoint, probeAroundSlowNode, sortByHealth } from './endpoints.js
 
 /** The shortest time between two calls that probe for a return. */
 const PROBE_INTERVAL_MS = 1000;
+/** Limits the probes of one call, because after an outage of the whole cluster, a client has left most endpoints. */
+const MAX_PROBES = 4;
 /** An attempt that fails after this time has delayed its call. */
 const LATE_FAILURE_MS = 1000;
 
@@ -51,7 +53,7 @@ export class Preference {
       if (!(await endpoint.hasRecovered(signal))) return;
       this.#preferred = Math.min(this.#preferred, this.#ranking.indexOf(endpoint));
     };
-    return due.length > 0 ? Promise.all(due.map(returnIfRecovered)) : undefined;
+    return due.length > 0 ? Promise.all(due.slice(0, MAX_PROBES).map(returnIfRecovered)) : undefined;
   }
 
   #sorted(): Endpoint[] {

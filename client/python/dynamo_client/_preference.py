@@ -13,6 +13,8 @@ T = TypeVar("T")
 
 # The shortest time between two calls that probe for a return.
 _PROBE_INTERVAL_SECONDS = 1.0
+# Limits the probes of one call, because after an outage of the whole cluster, a client has left most nodes.
+_MAX_PROBES = 4
 # An attempt that fails after this time has delayed its call.
 _LATE_FAILURE_SECONDS = 1.0
 
@@ -57,7 +59,7 @@ class Preference:
         self._probe_at = started + _PROBE_INTERVAL_SECONDS
         self._leave_if_failed()
         due = [each for each in self._ranking[: self._preferred] if each.recovery.start_probe(started)]
-        probes = [(endpoint, self._network.start(endpoint.responds_promptly())) for endpoint in due]
+        probes = [(each, self._network.start(each.responds_promptly())) for each in due[:_MAX_PROBES]]
         try:
             result = await call()
             for endpoint, probe in probes:
