@@ -14,6 +14,7 @@ import (
 func TestRollingUpgradeFrom08(t *testing.T) { testUpgradeWithinFormat7(t, release08) }
 func TestRollingUpgradeFrom09(t *testing.T) { testUpgradeWithinFormat7(t, release09) }
 func TestRollingUpgradeFrom10(t *testing.T) { testUpgradeWithinFormat7(t, release10) }
+func TestRollingUpgradeFrom11(t *testing.T) { testUpgradeWithinFormat7(t, release11) }
 
 // These releases have the current storage format, so each node can change its release in either direction. With
 // four nodes, some writes are forwarded from one release to the other.
