@@ -1,12 +1,11 @@
 package client
 
-// A turn takes a read and a vote, so a long queue of updates is slow between distant nodes. Its members therefore
-// share turns. The TypeScript and Python clients do the same.
+// A turn takes a read and a vote, so the calls in a queue share turns. The TypeScript and Python clients do the same.
 //
-// Ann, Bob and Cy wait to increment a counter. Ann reads 10, and opens a shared turn with her 11. She passes the front of
-// the queue to Bob, who runs his function on the 11, and passes it to Cy. One put then writes Cy's 13 with the condition of
-// Ann's read. It is sent when nobody else waits, the next update cannot join, or the time is up. It belongs to none of the
-// calls, so that none fails because another has ended.
+// Ann, Bob and Cy wait to increment a counter. Ann reads 10, and opens a turn with her 11. She passes the front of the
+// queue to Bob, who runs his function on the 11, and passes it to Cy. One put then writes Cy's 13 with the condition of
+// Ann's read. It is sent when nobody else waits, the next call cannot join, or the time is up. It belongs to none of the
+// calls, so that none fails because another has ended. If it drops its condition, it does so for all three.
 //
 //   - If the put loses, all three have lost their turn. If it is refused for another reason, each goes on alone, which
 //     shows whose value was the cause.
@@ -14,11 +13,14 @@ package client
 //     the 11 may never count.
 //   - If Bob's call ends before the put is sent, Ann and Cy start again. If it ends later, it is undecided.
 //   - Only Cy gets the context and the ETag of the put. Ann and Bob have not seen the 13, so they get those of the read.
-//     The ETag of a missing key would match again after a delete, so a turn that creates the key is not shared.
+//     The ETag of a missing key would match again after a delete, so a condition that creates the key is not shared.
+//   - If Di's deadline does not let her wait for the put, her turn replaces it: she writes 14 without a condition. The
+//     first put may still succeed. Otherwise Ann, Bob and Cy get the outcome of Di's, which has their changes.
 
 import (
-	"bytes"
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"maps"
 	"net/http"
@@ -29,198 +31,299 @@ import (
 	"dynamo/node/problem"
 )
 
-// errTurnMissed makes an update start again, because a shared turn has not stored its change. Its caller never gets it.
-var errTurnMissed = errors.New("the shared turn has not stored the change")
+// A turn saves each of its calls about turnReads round trips, and a longer one would lose more often. So it takes further
+// changes for that long, plus minOpenTime, but at most for maxOpenTime.
+const (
+	turnReads   = 4
+	minOpenTime = 10 * time.Millisecond
+	maxOpenTime = 500 * time.Millisecond
+)
 
-// sharedTurn is one put for several updates under lww. It is safe for concurrent use.
-type sharedTurn struct {
-	options UpdateOptions
-	// base is the result of the read, with the attributes of the put.
-	base           Value
-	idempotencyKey string
-	closesAt       time.Time
-	// flush sends the put before closesAt, and cancel interrupts it.
-	flush, cancel context.CancelFunc
-	// sender runs the put. The last member to leave waits for it.
-	sender sync.WaitGroup
+// errTurnMissed makes an update start again, because no put has its change. Its caller never gets it.
+var errTurnMissed = errors.New("the turn has not stored the change")
 
-	// Once isClosed is set, only members changes.
-	mu struct {
-		sync.Mutex
-		isClosed bool
-		// isSent means that the turn was closed for its put, and not by a member that has left.
-		isSent bool
-		// value is the result of the latest function that has succeeded, and changes is the number of those.
-		value   []byte
-		changes int
-		members int
-		// isLast means that a member will not try again. deadline is the earliest of all members, or zero.
-		isLast   bool
-		deadline time.Time
-	}
-
-	// The fields after done are valid when it is closed.
-	done                chan struct{}
-	result              Result
-	err                 error
-	hasDroppedCondition bool
+// writeKind has all that must be equal for calls that share a put.
+type writeKind struct {
+	user                            user
+	r, w                            string
+	isKeyed, isStrict, returnsValue bool
 }
 
-// share is the part of one update in a shared turn.
+// sharedTurn is one put for one or more updates. The lock of its queue guards it. Once it is closed, only members,
+// previous, next and the outcome change.
+type sharedTurn struct {
+	basis
+	queue   *turnQueue
+	key     turnKey
+	kind    writeKind
+	options UpdateOptions
+	rereads rereads
+	// idempotencyKey is that of the put, unless the caller has given one.
+	idempotencyKey string
+	// value is the result of the latest function that has succeeded, and changes is the number of those.
+	value            []byte
+	changes, members int
+	// deadline is the earliest of all members, or zero.
+	deadline, closesAt time.Time
+	hasUsedAllTurns    bool
+	isClosed, isSent   bool
+	// previous is the turn that this one replaces, and next the one that has replaced this.
+	previous, next *sharedTurn
+
+	// flush sends the put in the background, and cancel interrupts it. The last member to leave waits for sender.
+	flush  func()
+	timer  *time.Timer
+	cancel context.CancelFunc
+	sender sync.WaitGroup
+
+	// result and err are valid when isDone is set, and done is closed.
+	isDone bool
+	done   chan struct{}
+	result Result
+	err    error
+}
+
+// share is the part of one update in a turn.
 type share struct {
-	turn *sharedTurn
-	// value and err are the result of the update's function.
+	turn  *sharedTurn
 	value []byte
-	err   error
 	// position counts the turn's changes up to this one.
 	position int
 }
 
-// openTurn writes a value together with the changes of the next updates in the queue.
-func (u *update) openTurn(ctx context.Context, pinned *Client, value []byte, forms optionalCondition) (Result, error) {
-	if ctx.Err() != nil {
-		return Result{}, notWrittenError{ctx.Err()}
-	}
-	t := &sharedTurn{options: u.options, base: forms.read, closesAt: u.contest.closingTime(), done: make(chan struct{})}
-	t.idempotencyKey = forms.plain.IdempotencyKey
-	t.base.ContentType = forms.plain.ContentType
-	t.base.Meta = maps.Clone(*forms.plain.Meta)
-	// The put may outlive this call, so it must not use the call's memory.
-	forms.rereads = new(u.rereads)
-	forms.plain.Meta = &t.base.Meta
-	forms.conditional.Meta = &t.base.Meta
-	if t.options.Meta != nil {
-		t.options.Meta = &t.base.Meta
-	}
-	var detached, open context.Context
-	detached, t.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	open, t.flush = context.WithDeadline(detached, t.closesAt)
-
-	s := t.add(ctx, value, nil, u.rereads.isLast())
-	keyspace, key := u.keyspace, u.key
-	t.sender.Go(func() {
-		defer close(t.done)
-		<-open.Done()
-		if !t.close(true) {
-			t.err = errTurnMissed
-			return
-		}
-		forms.rereads.isExhausted = t.mu.isLast
-		forms.deadline = t.mu.deadline
-		t.result, t.err = pinned.putUnderLWW(detached, keyspace, key, t.mu.value, forms)
-		t.hasDroppedCondition = forms.rereads.hasDroppedCondition
-	})
-	return u.awaitShare(ctx, s)
-}
-
-// mayShare reports whether the update may be part of a turn that closes at the given time.
-func (u *update) mayShare(closesAt time.Time) bool {
-	hasTime := u.contest.deadline.IsZero() || closesAt.Before(u.contest.deadline)
-	return hasTime && !u.contest.isKeyed && !u.mustWriteAlone
-}
-
-// mayJoin reports whether the update fits into t, and its function is likely to end in time.
-func (u *update) mayJoin(t *sharedTurn) bool {
-	own, other := u.options, t.options
-	own.Merge = nil // the siblings are merged already
-	other.Merge = nil
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return !t.mu.isClosed && u.mayShare(t.closesAt) && u.changeTime < time.Until(t.closesAt) && reflect.DeepEqual(own, other)
-}
-
-// joinTurn is an attempt that takes its value from t instead of a read.
-func (u *update) joinTurn(ctx context.Context, t *sharedTurn) (Result, error) {
-	current := t.base
-	current.Meta = maps.Clone(current.Meta)
-	t.mu.Lock()
-	current.Bytes = bytes.Clone(t.mu.value)
-	t.mu.Unlock()
-	_, value, err := u.newValue(current)
-	if ctx.Err() != nil {
-		return Result{}, notWrittenError{ctx.Err()}
-	}
-	s := t.add(ctx, value, err, u.rereads.isLast())
-	if s == nil {
+// takeTurn adds the result of the call's function to a turn, and returns the outcome of the attempt.
+func (u *update) takeTurn(ctx context.Context, d draft) (Result, error) {
+	q := u.queue
+	q.mu.Lock()
+	isHopeless := d.isLast || u.isAlone || q.hasGivenUp || hasPassed(u.lastAt)
+	u.rereads.isExhausted = u.hasUsedAllTurns() || (isHopeless && !u.isKeyed())
+	t := u.turnFor(d)
+	if t == nil {
+		q.mu.Unlock()
 		return Result{}, errTurnMissed
 	}
-	return u.awaitShare(ctx, s)
-}
-
-// awaitShare lets the next update join, and returns the outcome of the attempt.
-func (u *update) awaitShare(ctx context.Context, s *share) (Result, error) {
-	t := s.turn
-	u.contest.passFront(t)
+	s := t.add(u, d)
+	// A call with an idempotency key keeps the front, because it fails if it loses for too long.
+	isShared := q.front == u && !u.isKeyed() && q.passFront(t)
+	switch {
+	case t.members == 1 && !isShared:
+		// Most calls have no rival, and a goroutine would cost them more than the request.
+		own, cancel := context.WithCancel(ctx)
+		defer cancel()
+		t.cancel = cancel
+		if t.close(true) {
+			q.mu.Unlock()
+			t.send(own)
+			q.mu.Lock()
+		}
+	case t.members == 1:
+		t.keepOpen(context.WithoutCancel(ctx))
+	case isShared:
+		t.timer.Reset(time.Until(t.closesAt))
+	default:
+		t.flush()
+	}
+	q.mu.Unlock()
 	defer t.leave()
-	select {
-	case <-t.done:
-	case <-ctx.Done():
-		if s.err != nil || !t.close(false) {
+
+	final := t.await(ctx)
+	switch {
+	case final == nil:
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if d.err != nil || !t.close(false) {
 			return Result{}, notWrittenError{ctx.Err()}
 		}
 		return Result{}, s.undecided(ctx.Err())
-	}
-	u.rereads.hasDroppedCondition = t.hasDroppedCondition && t.err == nil
-	switch {
-	case t.needsNewRead():
-		return Result{}, t.err
-	case s.err != nil && t.err == nil:
-		return Result{}, notWrittenError{s.err}
-	case s.err == nil && (t.err == nil || MaybeStored(t.err)):
-		return s.ownOutcome(t.result, t.err)
+	case final.needsNewRead():
+		u.rereads.failure = final.rereads.failure
+		return Result{}, final.err
+	case d.err != nil && final.err == nil:
+		return Result{}, notWrittenError{d.err}
+	case d.err == nil && (final.err == nil || MaybeStored(final.err) || (t.changes == 1 && d.turn == nil)):
+		return s.ownOutcome(final, final.result, final.err)
 	}
 	u.mustWriteAlone = true
+	u.notifyRetry(final.err)
 	return Result{}, errTurnMissed
 }
 
-// add makes an update a member, with the result of its function. It returns nil if the turn is closed.
-func (t *sharedTurn) add(ctx context.Context, value []byte, err error, isLast bool) *share {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.mu.isClosed {
+// turnFor returns the turn that takes d, or nil if it is too late for that.
+func (u *update) turnFor(d draft) *sharedTurn {
+	q := u.queue
+	if q.front == nil && q.inProgress() == nil && d.turn == nil && d.base.ETag == q.newest.ETag {
+		q.front = u
+	}
+	joins := d.turn != nil && d.dropCause == nil
+	if (q.front != u && !u.isAlone) || (joins && d.turn.isClosed) {
 		return nil
 	}
-	t.mu.members++
-	t.mu.isLast = t.mu.isLast || isLast
-	if deadline, ok := ctx.Deadline(); ok && (t.mu.deadline.IsZero() || deadline.Before(t.mu.deadline)) {
-		t.mu.deadline = deadline
+	if joins {
+		return d.turn
 	}
-	if err == nil {
-		t.mu.value = bytes.Clone(value)
-		t.mu.changes++
+	openTime := min(turnReads*u.readTime+minOpenTime, maxOpenTime/time.Duration(max(q.losses, 1)))
+	t := &sharedTurn{
+		basis: d.basis, queue: q, key: u.key, kind: u.kind(), options: u.options, rereads: u.rereads,
+		idempotencyKey: rand.Text(), previous: d.turn, closesAt: time.Now().Add(openTime), done: make(chan struct{}),
 	}
-	return &share{turn: t, value: t.mu.value, err: err, position: t.mu.changes}
+	t.turn = nil
+	if d.turn != nil {
+		t.options, t.value = d.turn.options, d.turn.value
+	}
+	if u.mustWriteAlone || (!d.base.Found && d.dropCause == nil) {
+		t.closesAt = time.Now()
+	}
+	if !u.isAlone {
+		q.latest = t
+	}
+	return t
+}
+
+// basisForNext returns the basis of a call that joins or replaces t.
+func (t *sharedTurn) basisForNext(replaces bool) basis {
+	b := t.basis
+	b.turn, b.dropCause = t, nil
+	if replaces {
+		b.dropCause = errOutOfTime
+	}
+	return b
+}
+
+// canCarry reports whether the put may have the change of u.
+func (t *sharedTurn) canCarry(u *update) bool {
+	own, other := u.options, t.options
+	hasSameAttributes := own.ContentType == other.ContentType && own.TTL == other.TTL && reflect.DeepEqual(own.Meta, other.Meta)
+	return t.kind == u.kind() && !u.isKeyed() && !u.mustWriteAlone && (hasSameAttributes || hasPassed(u.lateAt))
+}
+
+// accepts reports whether u may join, and its function is likely to end in time.
+func (t *sharedTurn) accepts(u *update) bool {
+	return !t.isClosed && u.changeTime < time.Until(t.closesAt) && t.canCarry(u)
+}
+
+// add makes u a member. Its attributes prevail over the earlier ones, as if it had its own put.
+func (t *sharedTurn) add(u *update, d draft) share {
+	t.members++
+	t.hasUsedAllTurns = t.hasUsedAllTurns || u.hasUsedAllTurns()
+	t.rereads.isExhausted = t.rereads.isExhausted || u.rereads.isLast()
+	if !u.deadline.IsZero() {
+		t.deadline = earliest(t.deadline, u.deadline)
+		t.closesAt = earliest(t.closesAt, time.Now().Add(time.Until(u.deadline)/8))
+	}
+	if d.err == nil {
+		t.value = d.value
+		t.changes++
+		o := &t.options
+		o.ContentType, o.TTL = cmp.Or(u.options.ContentType, o.ContentType), cmp.Or(u.options.TTL, o.TTL)
+		if u.options.Meta != nil {
+			o.Meta = new(maps.Clone(*u.options.Meta)) // the put may outlive the call
+		}
+		if o.Timeout != u.options.Timeout {
+			o.Timeout = 0 // that of one call must not end the put for the others
+		}
+	}
+	return share{turn: t, value: t.value, position: t.changes}
+}
+
+// keepOpen arranges for the put to be sent at closesAt, or by flush.
+func (t *sharedTurn) keepOpen(ctx context.Context) {
+	ctx, t.cancel = context.WithCancel(ctx)
+	t.flush = func() {
+		if !t.isClosed && t.close(true) {
+			t.sender.Go(func() { t.send(ctx) })
+		}
+	}
+	t.timer = time.AfterFunc(time.Until(t.closesAt), func() {
+		t.queue.mu.Lock()
+		defer t.queue.mu.Unlock()
+		t.flush()
+	})
 }
 
 // close reports whether the put is sent. The first call decides that.
 func (t *sharedTurn) close(shouldSend bool) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !t.mu.isClosed {
-		t.mu.isClosed = true
-		t.mu.isSent = shouldSend
-		t.flush()
+	if t.isClosed {
+		return t.isSent
 	}
-	return t.mu.isSent
+	// If the previous put has failed already, its calls will make their changes again.
+	hasLostBasis := t.previous != nil && t.previous.isDone && t.previous.err != nil
+	t.isClosed, t.isSent = true, shouldSend && !hasLostBasis
+	if !t.isSent {
+		t.err, t.isDone = errTurnMissed, true
+		close(t.done)
+	} else if t.previous != nil {
+		t.previous.next = t
+	}
+	return t.isSent
+}
+
+// send makes the put. The caller must not hold the lock.
+func (t *sharedTurn) send(ctx context.Context) {
+	q, keyspace, key := t.queue, t.key.keyspace, t.key.key
+	forms := t.options.forms(t.basis, t.idempotencyKey, &t.rereads)
+	forms.deadline = t.deadline
+	forms.isReplaced = func() bool {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return t.next != nil
+	}
+	var r Result
+	err := errTurnMissed // if the caller's transport or token function panics
+	defer func() { t.finish(r, err) }()
+	switch {
+	case t.options.IdempotencyKey != "":
+		r, err = t.client.PutWithResult(ctx, keyspace, key, t.value, t.options.withCallersKey(forms.conditional, &t.rereads))
+	case t.dropCause != nil:
+		r, err = t.client.putPlainForm(ctx, keyspace, key, t.value, forms, t.dropCause)
+	case lacksTime(t.deadline, timeToCompete(0, t.readTime)):
+		r, err = t.client.putPlainForm(ctx, keyspace, key, t.value, forms, errOutOfTime)
+	default:
+		r, err = t.client.putUnderLWW(ctx, keyspace, key, t.value, forms)
+	}
+}
+
+func (t *sharedTurn) finish(r Result, err error) {
+	t.queue.mu.Lock()
+	defer t.queue.mu.Unlock()
+	t.result, t.err, t.isDone = r, err, true
+	t.queue.record(t)
+	close(t.done)
+	if err == nil {
+		for p := t.previous; p != nil; p = p.previous {
+			p.cancel() // a retry could overwrite this put
+		}
+		t.previous = nil
+	}
+}
+
+// await returns the turn whose outcome is that of t, or nil if ctx ends first.
+func (t *sharedTurn) await(ctx context.Context) *sharedTurn {
+	t.queue.mu.Lock()
+	t.queue.wait(ctx, t.done, time.Time{})
+	isDone, next := t.isDone, t.next
+	t.queue.mu.Unlock()
+	if !isDone {
+		return nil
+	}
+	if t.err != nil && next != nil {
+		if final := next.await(ctx); final == nil || final.err == nil || MaybeStored(final.err) {
+			return final
+		}
+	}
+	return t
 }
 
 func (t *sharedTurn) leave() {
-	t.mu.Lock()
-	t.mu.members--
-	isEmpty := t.mu.members == 0
-	t.mu.Unlock()
+	t.queue.mu.Lock()
+	t.members--
+	isEmpty := t.members == 0
+	if isEmpty {
+		t.close(false)
+	}
+	t.queue.mu.Unlock()
 	if isEmpty {
 		t.cancel()
 		t.sender.Wait()
-	}
-}
-
-func (t *sharedTurn) isDone() bool {
-	select {
-	case <-t.done:
-		return true
-	default:
-		return false
 	}
 }
 
@@ -229,45 +332,53 @@ func (t *sharedTurn) needsNewRead() bool {
 	return errors.Is(t.err, errTurnMissed) || errors.Is(t.err, errConditionUnavailable) || hasKeyChanged(t.err)
 }
 
-// ownOutcome adapts the outcome of the put, so that it covers no later change of the turn.
-func (s *share) ownOutcome(r Result, err error) (Result, error) {
+// current returns the value that the put leaves so far. It shares memory with t.
+func (t *sharedTurn) current() Value {
+	v := t.base
+	v.Found, v.Bytes = true, t.value
+	v.ContentType, v.Meta = cmp.Or(t.options.ContentType, v.ContentType), *cmp.Or(t.options.Meta, &v.Meta)
+	return v
+}
+
+// ownOutcome adapts the outcome of the put of final, so that it covers no later change.
+func (s share) ownOutcome(final *sharedTurn, r Result, err error) (Result, error) {
 	if undecided, ok := errors.AsType[*UndecidedError](err); ok {
 		own := *undecided
-		own.repeat = new(func(ctx context.Context) (Result, error) { return s.ownOutcome(undecided.Retry(ctx)) })
+		own.repeat = new(func(ctx context.Context) (Result, error) {
+			r, err := undecided.Retry(ctx)
+			return s.ownOutcome(final, r, err)
+		})
 		return Result{}, &own
 	}
-	if s.position < s.turn.mu.changes {
-		r.Context = s.turn.base.Context
-		r.ETag = s.turn.base.ETag
+	if final == s.turn && s.position == final.changes {
+		return r, err
 	}
+	r.Context, r.ETag = s.turn.base.Context, s.turn.base.ETag
 	if r.Value != nil {
-		r.Value = new(*r.Value)
-		r.Value.Bytes = bytes.Clone(s.value)
-		r.Value.Meta = maps.Clone(r.Value.Meta)
-		r.Value.Context = r.Context
-		r.Value.ETag = r.ETag
+		own := *r.Value
+		own.Bytes, own.Context, own.ETag = s.value, r.Context, r.ETag
+		r.Value = new(own.clone())
 	}
 	return r, err
 }
 
 // undecided returns the error of a call that has ended during the put.
-func (s *share) undecided(cause error) error {
+func (s share) undecided(cause error) error {
 	return &UndecidedError{IdempotencyKey: s.turn.idempotencyKey, Err: cause, repeat: new(s.retry)}
 }
 
-func (s *share) retry(ctx context.Context) (Result, error) {
-	t := s.turn
-	select {
-	case <-t.done:
-	case <-ctx.Done():
+func (s share) retry(ctx context.Context) (Result, error) {
+	t := s.turn.await(ctx)
+	if t == nil {
 		return Result{}, s.undecided(ctx.Err())
-	}
-	if undecided, ok := errors.AsType[*UndecidedError](t.err); ok {
-		return s.ownOutcome(undecided.Retry(ctx))
 	}
 	if t.needsNewRead() || (t.err != nil && !MaybeStored(t.err)) {
 		const detail = "the change was not stored; call Update again"
 		return Result{}, &Error{Status: http.StatusPreconditionFailed, Code: string(problem.PreconditionFailed), Detail: detail}
 	}
-	return s.ownOutcome(t.result, t.err)
+	r, err := s.ownOutcome(t, t.result, t.err)
+	if undecided, ok := errors.AsType[*UndecidedError](err); ok {
+		return undecided.Retry(ctx)
+	}
+	return r, err
 }

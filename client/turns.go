@@ -1,291 +1,298 @@
 package client
 
-// Of the conditional updates that have read one state of a key, one wins, and the others have lost their turn. This
-// file decides when those start again. The TypeScript and Python clients have the same rules and constants.
+// Of the conditional updates that have read one state of a key, only one wins. So the updates of a client do not compete
+// with each other: a key has one queue. The TypeScript and Python clients have the same rules and constants, but no deadlines.
 //
-// The losers within one client wait in a queue, and only the first of them competes. Otherwise a burst of n updates would
-// make n*n/2 attempts. Against other clients, it pauses at random, for a time in proportion to its last attempt, which
-// suits any latency. The pause soon stops growing: the winner goes on without one, so a long pause would starve the loser.
+// A call first reads the key and runs its function outside the queue, because only the read tells whether the key needs
+// a condition. If the queue is idle and the value is still the newest, the call writes. Otherwise it waits for the front,
+// and runs its function again there, in a turn that the next calls share; see sharedturn.go.
 //
-// While the first keeps losing, new updates of the client join the queue without a write. Otherwise a caller that
-// updates the key in a loop could win every time. They also do so in a large burst, whose refusals would take seconds.
+// A function at the front may be stuck, or may wait for a nested update of its key. So it loses the front if it takes much
+// longer than before. Its next run is outside again, where it blocks nobody, and shows how long it really needs.
 //
-// If the first gives up and writes without its condition, the others would fare no better. So each of them makes only
-// one more attempt, until one wins.
+// After a loss against another client, the front pauses at random, for a time in proportion to the lost turn, which suits
+// any latency. The pause soon stops growing: the winner goes on without one, so a long pause would starve the loser.
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"math/rand/v2"
+	"slices"
+	"sort"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
 const (
-	// An update makes its last attempt after maxLostTurns, or when it has competed for maxContestTime.
+	// A call makes its last attempt after maxLostTurns, or when it has competed for maxContestTime.
 	maxLostTurns   = 64
 	maxContestTime = 20 * time.Second
-	// A pause lasts at most as long as maxPauseAttempts attempts, and at most maxTurnPause.
-	maxPauseAttempts = 8
-	maxTurnPause     = time.Second
-	// A queue shares turns once it has existed for shareAfter. Until then, each call gets the ETag of its own write.
-	shareAfter = time.Second
-	// A shared turn takes further changes for at most maxOpenTime.
-	maxOpenTime = 500 * time.Millisecond
-	// New updates join the queue while maxRivals writes of their key are in progress. A node refuses 64 in one vote.
-	maxRivals = 128
+	// A call is late after lateAfter. It then goes first, and shares a write even with calls that have other attributes.
+	lateAfter = maxContestTime / 2
+	// A pause lasts at most as long as maxPauseTurns turns, and at most maxTurnPause.
+	maxPauseTurns = 8
+	maxTurnPause  = time.Second
+	// A function loses the front when it has taken stuckAfter longer than expected.
+	stuckAfter = 400 * time.Millisecond
+	// A queue remembers the ETags of the last maxReplaced values that it has replaced.
+	maxReplaced = 64
 )
-
-// errYielded makes a new update join the queue, as if it had lost. Its caller never gets it.
-var errYielded = errors.New("earlier updates are waiting for the key")
 
 type turnKey struct{ keyspace, key string }
 
-// turns has a queue for each key in which an update of this client has lost its turn. It is safe for concurrent use.
+// turns has a queue for each key that this client is updating. It is safe for concurrent use.
 type turns struct {
-	mu struct {
-		sync.Mutex
-		queues map[turnKey]*turnQueue
-		// rivals counts the conditional writes in progress, for each key that has any.
-		rivals map[turnKey]int
-	}
+	mu     sync.Mutex
+	queues map[turnKey]*turnQueue
 }
 
 type turnQueue struct {
-	// front has an element while an update is the first in the queue.
-	front  chan struct{}
-	madeAt time.Time
-	// shared is the shared turn that may still be in progress, or nil. Only the first in the queue uses this field.
-	shared *sharedTurn
-	// waiting is the number of members that wait for the front.
-	waiting atomic.Int64
-	// changing is the number of members whose function is running.
-	changing atomic.Int64
-	// isLosing means that a member has lost again since the latest win.
-	isLosing atomic.Bool
+	// calls counts the updates of the key, also those outside the queue. It is guarded by turns.mu.
+	calls int
 
-	// The other fields are guarded by turns.mu.
-	members int
-	// wonAt is when the condition of a member has last held, or the queue was made.
-	wonAt time.Time
-	// hasGivenUp means that a member has used up its turns since then.
+	// mu guards the other fields, and the queue's turns. Methods that do not lock it need it held.
+	mu sync.Mutex
+	// front is nil only if no call is waiting. Those are in the order of their lateAt.
+	front   *update
+	waiting []*update
+	latest  *sharedTurn
+	// newest is the newest value that the client has read or written. writes counts the latter.
+	newest   Value
+	writes   int
+	replaced []string
+	// movedAt is when the queue has last made progress.
+	movedAt time.Time
+	// losses counts the lost turns since the latest write, and pause is the longest pause before the next turn.
+	losses int
+	pause  time.Duration
+	// hasGivenUp means that a call has used all its turns, and none has won since. The others would fare no better.
 	hasGivenUp bool
 }
 
-// contest is the part of one update in the competition for its key.
-type contest struct {
-	turns *turns
-	key   turnKey
-	// deadline, if not zero, ends the contest early.
-	deadline time.Time
-	// isKeyed means that the update has an idempotency key. It fails if it gives up, so it uses all its turns.
-	isKeyed bool
-
-	losses int
-	// queue is nil until the first loss, and began is when the wait in it has ended.
-	queue     *turnQueue
-	isInFront bool
-	began     time.Time
-	// hasPassedFront means that the update has left the front for a shared turn, and has not queued again.
-	hasPassedFront bool
+// enter returns the queue of a key, which lasts until each call that has entered it has called exit.
+func (ts *turns) enter(key turnKey) *turnQueue {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	if ts.queues == nil {
+		ts.queues = map[turnKey]*turnQueue{}
+	}
+	if ts.queues[key] == nil {
+		ts.queues[key] = &turnQueue{}
+	}
+	ts.queues[key].calls++
+	return ts.queues[key]
 }
 
-// lost waits until the update should start again, or ctx ends. took is the duration of the lost attempt.
-func (c *contest) lost(ctx context.Context, took time.Duration) {
-	ctx, cancel := c.withDeadline(ctx)
-	defer cancel()
-	c.losses++
-	if c.queue == nil {
-		c.join()
-		c.isInFront = c.awaitFront(ctx, time.Time{})
-		c.began = time.Now()
+func (ts *turns) exit(key turnKey) {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	if ts.queues[key].calls--; ts.queues[key].calls == 0 {
+		delete(ts.queues, key)
+	}
+}
+
+// awaitTurn waits until the call may make its next attempt. It returns the turn that the call joins or replaces, if any.
+func (u *update) awaitTurn(ctx context.Context) (_ *sharedTurn, replaces bool) {
+	q := u.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	u.schedule = u.plan(ctx)
+	if u.wasOvertaken {
+		u.isAlone = u.isAlone || u.hasUsedAllTurns()
+		return nil, false
+	}
+	if !u.isAlone {
+		q.awaitFront(ctx, u)
+	}
+	for t := q.inProgress(); t != nil && q.front == u && ctx.Err() == nil; t = q.inProgress() {
+		switch {
+		case t.accepts(u):
+			return t, false
+		case !t.isClosed:
+			t.flush()
+		case !hasPassed(u.urgentAt):
+			q.wait(ctx, t.done, u.urgentAt)
+		case t.canCarry(u):
+			return t, true
+		case !hasPassed(u.aloneAt):
+			q.wait(ctx, t.done, u.aloneAt)
+		default:
+			u.isAlone = true
+			q.passFront(nil)
+		}
+	}
+	if q.pause > 0 {
+		q.wait(ctx, nil, earliest(time.Now().Add(rand.N(q.pause)), u.lastAt))
+	}
+	return nil, false
+}
+
+// beginChange returns the value for the function of u. If u is the front, it loses that when the function is overdue.
+// The result of end is true if that has happened, or an urgent call has taken the front.
+func (q *turnQueue) beginChange(u *update, b basis) (current Value, end func() bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	current = b.base
+	if b.turn != nil {
+		current = b.turn.current()
+	}
+	if u.takesTurns {
+		current = current.clone() // the queue keeps the value
+	}
+	if q.front != u {
+		return current, func() bool { return false }
+	}
+	patience := u.expectedChangeTime() + stuckAfter
+	if !u.aloneAt.IsZero() {
+		// If the function waits for a nested update, it must still end before its own deadline.
+		patience = min(patience, max(time.Until(u.aloneAt), u.expectedChangeTime()+minOpenTime))
+	}
+	overdue := time.AfterFunc(patience, func() { q.release(u) })
+	return current, func() bool {
+		overdue.Stop()
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return q.front != u
+	}
+}
+
+// awaitFront returns when u is the front, or must make its attempt outside the queue, or ctx has ended.
+func (q *turnQueue) awaitFront(ctx context.Context, u *update) {
+	if q.front == nil || q.front == u {
+		q.front = u
 		return
 	}
-	c.queue.isLosing.Store(true)
-	c.regainFront(ctx)
-	if c.isInFront && c.queue.shared != nil && !c.queue.shared.isDone() {
-		return // the update that has opened that turn has paused for all
-	}
-	limit := min(took*time.Duration(min(c.losses, maxPauseAttempts)), maxTurnPause)
-	sleep(ctx, rand.N(limit+1))
-}
-
-func (c *contest) withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
-	if c.deadline.IsZero() {
-		return ctx, func() {}
-	}
-	return context.WithDeadline(ctx, c.deadline)
-}
-
-// shouldYield reports whether a new update should join the queue without a write. It must not while the function of a
-// member is running, which may be waiting for it.
-func (c *contest) shouldYield() bool {
-	if c.queue != nil {
-		return false
-	}
-	c.turns.mu.Lock()
-	defer c.turns.mu.Unlock()
-	queue := c.turns.mu.queues[c.key]
-	isCrowded := c.turns.mu.rivals[c.key] >= maxRivals
-	if queue == nil {
-		return isCrowded
-	}
-	return (isCrowded || queue.isLosing.Load()) && queue.changing.Load() == 0
-}
-
-// countRivals records the start or the end of a conditional write.
-func (c *contest) countRivals(change int) {
-	mu := &c.turns.mu
-	mu.Lock()
-	defer mu.Unlock()
-	if mu.rivals == nil {
-		mu.rivals = map[turnKey]int{}
-	}
-	mu.rivals[c.key] += change
-	if mu.rivals[c.key] == 0 {
-		delete(mu.rivals, c.key)
+	u.isWaiting, u.wake = true, make(chan struct{})
+	i := sort.Search(len(q.waiting), func(i int) bool { return q.waiting[i].lateAt.After(u.lateAt) })
+	q.waiting = slices.Insert(q.waiting, i, u)
+	urgentAt, stallsAt := u.urgentAt, time.Now().Add(maxContestTime)
+	for {
+		q.wait(ctx, u.wake, earliest(urgentAt, u.aloneAt, stallsAt))
+		if !u.isWaiting {
+			return
+		}
+		i := slices.Index(q.waiting, u)
+		q.waiting = slices.Delete(q.waiting, i, i+1)
+		// A long queue is no reason to give up, as long as it serves calls like this one.
+		isServed := u.isKeyed() || q.latest == nil || q.latest.kind == u.kind()
+		switch {
+		case ctx.Err() != nil:
+			return
+		case hasPassed(urgentAt):
+			urgentAt, i = time.Time{}, 0
+			if q.front.urgentAt.IsZero() || q.front.urgentAt.After(earliest(u.aloneAt, u.deadline)) {
+				q.front = u
+				return
+			}
+		case hasPassed(u.aloneAt) || !isServed:
+			u.isAlone = true
+			return
+		case time.Since(q.movedAt) >= maxContestTime:
+			// In an outage, the calls must not fail one after the other. One whose read succeeds comes back.
+			u.isAlone = u.isKeyed() || u.mustWriteAlone
+			return
+		default:
+			stallsAt = q.movedAt.Add(maxContestTime)
+		}
+		q.waiting = slices.Insert(q.waiting, i, u)
 	}
 }
 
-// shouldOpenTurn reports whether the update is the first in a queue that is slow, and others wait behind it.
-func (c *contest) shouldOpenTurn() bool {
-	return c.isInFront && c.queue.waiting.Load() > 0 && time.Since(c.queue.madeAt) >= shareAfter
-}
-
-// closingTime returns the end of a shared turn that opens now. A long turn is likely to lose, so losses shorten it.
-func (c *contest) closingTime() time.Time {
-	return time.Now().Add(maxOpenTime / time.Duration(c.losses))
-}
-
-// passFront lets the next update join t.
-func (c *contest) passFront(t *sharedTurn) {
-	c.queue.shared = t
-	if c.queue.waiting.Load() == 0 {
-		t.flush()
+// wait unlocks q until done is closed, ctx has ended, or limit has come, unless that is zero.
+func (q *turnQueue) wait(ctx context.Context, done <-chan struct{}, limit time.Time) {
+	if !limit.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, limit)
+		defer cancel()
 	}
-	c.isInFront = false
-	c.hasPassedFront = true
-	<-c.queue.front
-}
-
-// regainFront queues again after a shared turn. The wait starts afresh, so that members that never win also share their
-// last attempt, and do not overwrite each other.
-func (c *contest) regainFront(ctx context.Context) {
-	if c.hasPassedFront {
-		c.hasPassedFront = false
-		c.isInFront = c.awaitFront(ctx, time.Now())
-	}
-}
-
-// turnToJoin returns the shared turn for the next attempt, or nil. It waits for the end of one that the update
-// may not join, because their writes would compete.
-func (c *contest) turnToJoin(ctx context.Context, mayJoin func(*sharedTurn) bool) *sharedTurn {
-	ctx, cancel := c.withDeadline(ctx)
-	defer cancel()
-	c.regainFront(ctx)
-	if !c.isInFront || c.queue.shared == nil {
-		return nil
-	}
-	t := c.queue.shared
-	if mayJoin(t) {
-		return t
-	}
-	t.flush()
+	q.mu.Unlock()
+	defer q.mu.Lock()
 	select {
-	case <-t.done:
-		c.queue.shared = nil
+	case <-done:
 	case <-ctx.Done():
 	}
-	return nil
 }
 
-// isOver reports whether the next attempt is the last.
-func (c *contest) isOver() bool {
-	isPastDeadline := !c.deadline.IsZero() && !time.Now().Before(c.deadline)
-	if c.queue == nil {
-		return isPastDeadline
-	}
-	c.turns.mu.Lock()
-	defer c.turns.mu.Unlock()
-	return isPastDeadline || c.hasUsedAllTurns() || (c.queue.hasGivenUp && !c.isKeyed)
+func (q *turnQueue) moved() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.movedAt = time.Now()
 }
 
-func (c *contest) hasUsedAllTurns() bool {
-	return c.losses >= maxLostTurns || time.Since(c.began) >= maxContestTime
+func (q *turnQueue) newestValue() (_ Value, writes int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.newest, q.writes
 }
 
-// endBy moves the deadline forward, if there is one.
-func (c *contest) endBy(deadline time.Time) {
-	if !c.deadline.IsZero() && deadline.Before(c.deadline) {
-		c.deadline = deadline
+// release gives up the front, if u has it.
+func (q *turnQueue) release(u *update) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.front == u {
+		q.passFront(nil)
 	}
 }
 
-func (c *contest) join() {
-	mu := &c.turns.mu
-	mu.Lock()
-	defer mu.Unlock()
-	if mu.queues == nil {
-		mu.queues = map[turnKey]*turnQueue{}
+// passFront wakes the next call, and reports whether that can join open, which may be nil.
+func (q *turnQueue) passFront(open *sharedTurn) bool {
+	q.front = nil
+	if len(q.waiting) == 0 {
+		return false
 	}
-	if mu.queues[c.key] == nil {
-		mu.queues[c.key] = &turnQueue{front: make(chan struct{}, 1), madeAt: time.Now(), wonAt: time.Now()}
-	}
-	c.queue = mu.queues[c.key]
-	c.queue.members++
-}
-
-// awaitFront waits for as long as the queue moves. In an outage, its members must not fail one after the other, and
-// the function of the first may itself be waiting for a later one. movedAt counts like a win.
-func (c *contest) awaitFront(ctx context.Context, movedAt time.Time) bool {
-	c.queue.waiting.Add(1)
-	defer c.queue.waiting.Add(-1)
-	for {
-		c.turns.mu.Lock()
-		timeLeft := maxContestTime - min(time.Since(c.queue.wonAt), time.Since(movedAt))
-		c.turns.mu.Unlock()
-		if timeLeft <= 0 {
-			return false
-		}
-		select {
-		case c.queue.front <- struct{}{}:
-			return true
-		case <-ctx.Done():
-			return false
-		case <-time.After(timeLeft):
+	next := 0
+	for i := 0; i < len(q.waiting) && hasPassed(q.waiting[i].lateAt); i++ {
+		if u := q.waiting[i]; !u.isKeyed() && (open == nil || open.accepts(u)) {
+			next = i
+			break
 		}
 	}
+	q.front = q.waiting[next]
+	copy(q.waiting[1:], q.waiting[:next]) // Delete would move the whole tail
+	q.waiting = q.waiting[1:]
+	q.front.isWaiting = false
+	close(q.front.wake)
+	return open != nil && open.accepts(q.front)
 }
 
-// stored records the update's success. A write without its condition is not a win.
-func (c *contest) stored(hasDroppedCondition bool) {
-	if c.queue == nil {
-		return
+// inProgress returns the turn whose put may still be stored, or nil.
+func (q *turnQueue) inProgress() *sharedTurn {
+	t := q.latest
+	for t != nil && t.isDone {
+		t = t.previous
 	}
-	c.turns.mu.Lock()
-	defer c.turns.mu.Unlock()
-	if !hasDroppedCondition {
-		c.queue.wonAt = time.Now()
-		c.queue.hasGivenUp = false
-		c.queue.isLosing.Store(false)
-	} else if c.hasUsedAllTurns() {
-		c.queue.hasGivenUp = true
-	}
+	return t
 }
 
-// leave must be called when the update ends.
-func (c *contest) leave() {
-	if c.queue == nil {
+// observe records a read that has begun when the queue had made the given number of writes. It reports whether the read
+// is the newest value. Without a majority, a read can show a value that the client has already replaced.
+func (q *turnQueue) observe(read Value, writes int, hasMajority bool) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	isNewest := writes == q.writes && (hasMajority || !slices.Contains(q.replaced, read.ETag))
+	if isNewest {
+		q.newest = read
+	}
+	return isNewest
+}
+
+// record takes note of a turn that has ended.
+func (q *turnQueue) record(t *sharedTurn) {
+	if hasKeyChanged(t.err) {
+		if q.losses++; q.losses > 1 {
+			q.pause = min(time.Since(t.started)*time.Duration(min(q.losses, maxPauseTurns)), maxTurnPause)
+		}
+	}
+	if t.err != nil {
 		return
 	}
-	if c.isInFront {
-		<-c.queue.front
-	}
-	c.turns.mu.Lock()
-	defer c.turns.mu.Unlock()
-	c.queue.members--
-	if c.queue.members == 0 {
-		delete(c.turns.mu.queues, c.key)
+	q.movedAt, q.losses, q.pause = time.Now(), 0, 0
+	q.hasGivenUp = t.rereads.hasDroppedCondition && (q.hasGivenUp || t.hasUsedAllTurns)
+	isOutdated := (t.next != nil && t.next.isDone) || (t.result.Replayed && t.options.IdempotencyKey != "")
+	if !isOutdated {
+		q.writes++
+		q.replaced = append(q.replaced[max(len(q.replaced)+1-maxReplaced, 0):], t.base.ETag)
+		q.newest = t.current()
+		q.newest.Context, q.newest.ETag, q.newest.Expires = cmp.Or(t.result.Context, t.base.Context), t.result.ETag, t.result.Expires
 	}
 }

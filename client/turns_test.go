@@ -18,6 +18,8 @@ type counterNode struct {
 	latency time.Duration
 	// refuse returns the status and the code with which a request fails, or 0. It runs with mu held.
 	refuse func(r *http.Request, body string) (int, string)
+	// delay returns the time that a request takes in addition to latency.
+	delay func(r *http.Request) time.Duration
 
 	mu    sync.Mutex
 	count int
@@ -25,6 +27,9 @@ type counterNode struct {
 
 func (n *counterNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	sleep(r.Context(), n.latency)
+	if n.delay != nil {
+		sleep(r.Context(), n.delay(r))
+	}
 	if err := r.Context().Err(); err != nil {
 		return nil, err
 	}
@@ -85,6 +90,13 @@ func refuseConditions(r *http.Request, _ string) (int, string) {
 func addOne(v Value) ([]byte, error) {
 	count, err := strconv.Atoi(string(v.Bytes))
 	return []byte(strconv.Itoa(count + 1)), err
+}
+
+func addOneAfter(work time.Duration) UpdateFunc {
+	return func(v Value) ([]byte, error) {
+		time.Sleep(work)
+		return addOne(v)
+	}
 }
 
 // inParallel starts calls in the order of their numbers, and returns the time that they took.
@@ -154,17 +166,13 @@ func TestLoserReadsOnePrimaryBeforeItOverwrites(t *testing.T) {
 
 func TestUpdateReadsAgainAfterItsWait(t *testing.T) {
 	withCounter(t, time.Millisecond, func(t *testing.T, n *counterNode, c *Client) {
-		front := contest{turns: c.turns, key: turnKey{"ks", "k"}}
-		front.lost(t.Context(), 0)
-		defer front.leave()
+		key := turnKey{"ks", "k"}
+		c.turns.enter(key).front = &update{}
 		time.AfterFunc(time.Second, func() { n.add(100) })
 		time.AfterFunc(3500*time.Millisecond, func() { n.add(100) })
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		_, err := c.Update(ctx, "ks", "k", func(v Value) ([]byte, error) {
-			time.Sleep(3 * time.Second)
-			return addOne(v)
-		})
+		_, err := c.Update(ctx, "ks", "k", addOneAfter(3*time.Second))
 		if err != nil || n.count != 201 {
 			t.Errorf("counted %d: %v", n.count, err)
 		}
@@ -207,7 +215,7 @@ func TestNestedUpdateDoesNotWaitForItsCaller(t *testing.T) {
 	})
 }
 
-// With this latency, calls 0 to 2 of a burst write alone. Call 3 opens a shared turn at 2.1 s, which ends at 2.4 s.
+// With this latency, call 0 of a burst writes alone. Call 1 opens a shared turn at 0.9 s, which ends at 1.2 s.
 const distantLatency = 300 * time.Millisecond
 
 func TestSharedTurnGivesEachCallItsOwnResult(t *testing.T) {
@@ -292,15 +300,15 @@ func TestSharedTurnWithOneOddCall(t *testing.T) {
 func TestSharedTurnOutlivesItsFirstCall(t *testing.T) {
 	for _, isSent := range []bool{false, true} {
 		withCounter(t, distantLatency, func(t *testing.T, n *counterNode, c *Client) {
-			abortAfter, want := 2150*time.Millisecond, 9
+			abortAfter, want := 950*time.Millisecond, 9
 			if isSent {
-				abortAfter, want = 2300*time.Millisecond, 10
+				abortAfter, want = 1100*time.Millisecond, 10
 			}
 			pause := sync.OnceFunc(func() { time.Sleep(100 * time.Millisecond) })
 			inParallel(10, func(i int) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				if i == 3 {
+				if i == 1 {
 					time.AfterFunc(abortAfter, cancel)
 				}
 				_, err := c.Update(ctx, "ks", "k", func(v Value) ([]byte, error) {
@@ -309,7 +317,7 @@ func TestSharedTurnOutlivesItsFirstCall(t *testing.T) {
 					}
 					return addOne(v)
 				})
-				if (err != nil) != (i == 3) || MaybeStored(err) != (i == 3 && isSent) {
+				if (err != nil) != (i == 1) || MaybeStored(err) != (i == 1 && isSent) {
 					t.Errorf("sent %t: call %d got %v", isSent, i, err)
 				}
 				if undecided, ok := errors.AsType[*UndecidedError](err); ok {
@@ -363,7 +371,7 @@ func TestSharedTurnMeetsTheEarliestDeadline(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			defer cancel()
-			if r, err := c.Update(ctx, "ks", "k", addOne); err != nil || (r.Inexact == "partial") != (i >= 3) {
+			if r, err := c.Update(ctx, "ks", "k", addOne); err != nil || (r.Inexact == "partial") != (i >= 1) {
 				t.Errorf("call %d: got %+v, %v", i, r, err)
 			}
 		})

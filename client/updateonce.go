@@ -55,7 +55,7 @@ func (u *update) runOnce(ctx context.Context, isUndecided bool) (Result, error) 
 	}
 	// The same request could only be refused if another call has won meanwhile.
 	repeat := func(ctx context.Context) (Result, error) {
-		again := update{client: u.client, keyspace: u.keyspace, key: u.key, change: u.change, options: u.options}
+		again := update{client: u.client, key: u.key, change: u.change, options: u.options}
 		again.options.FirstAttempt = firstAttempt
 		ctx, cancel := withCallTimeout(ctx, u.options.Timeout)
 		defer cancel()
@@ -65,19 +65,19 @@ func (u *update) runOnce(ctx context.Context, isUndecided bool) (Result, error) 
 }
 
 // withCallersKey adapts the options of a conditional write.
-func (u *update) withCallersKey(o CallOptions) CallOptions {
-	o.Context = ""
-	o.IdempotencyKey, o.FirstAttempt = u.options.IdempotencyKey, u.options.FirstAttempt
-	o.R = u.rereads.quorum(o.R) // without a context, the node reads the attributes that the put keeps
-	o.Strict = true             // gets a vote whatever N and W are
-	return o
+func (o UpdateOptions) withCallersKey(write CallOptions, again *rereads) CallOptions {
+	write.Context = ""
+	write.IdempotencyKey, write.FirstAttempt = o.IdempotencyKey, o.FirstAttempt
+	write.R = again.quorum(write.R) // without a context, the node reads the attributes that the put keeps
+	write.Strict = true             // gets a vote whatever N and W are
+	return write
 }
 
 // lookUpKey sends a write whose conditions contradict each other, so that it never takes effect. It gets
 // idempotency_key_reused if the key has a receipt, and otherwise 412. It is a delete, because a put needs a valid value.
 func (u *update) lookUpKey(ctx context.Context) error {
 	never := CallOptions{IfMatch: "*", IfNoneMatch: true, W: u.options.W, Timeout: u.options.Timeout}
-	_, err := u.client.DeleteWithResult(ctx, u.keyspace, u.key, u.withCallersKey(never))
+	_, err := u.client.DeleteWithResult(ctx, u.key.keyspace, u.key.key, u.options.withCallersKey(never, &u.rereads))
 	return err
 }
 
