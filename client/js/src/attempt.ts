@@ -125,7 +125,8 @@ export class Attempt {
   async read(response: Response, timeoutMs: number): Promise<Reply> {
     this.hasResponse = true;
     const { status, headers } = response;
-    const reply = { status, headers, body: await this.#readBody(response, timeoutMs) };
+    const authorization = this.request.headers.get('authorization');
+    const reply = { status, headers, body: await this.#readBody(response, timeoutMs), authorization };
     const withHeaders = (error: DynamoError) =>
       Object.assign(error, {
         retryAfterMs: parseRetryAfter(headers.get('retry-after')),

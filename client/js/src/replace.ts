@@ -1,6 +1,7 @@
 // The option `replace` of put. client/replace.go explains the steps.
 import { FinalRefusal } from './errors.js';
 import { isExactContext, randomKey } from './idempotency.js';
+import type { Notify } from './notice.js';
 import { type Put, putWithOptionalCondition, Rereads } from './optional.js';
 import type { GetOptions, WriteOptions } from './options.js';
 import type { Value, WriteResult } from './value.js';
@@ -15,12 +16,12 @@ interface ReplaceAttempt {
   rereads: Rereads;
 }
 
-export async function replace(get: Get, put: Put, options: WriteOptions): Promise<WriteResult> {
+export async function replace(get: Get, put: Put, notify: Notify, options: WriteOptions): Promise<WriteResult> {
   if (options.context || options.ifMatch || options.ifAbsent) {
     throw new TypeError('replace cannot be combined with a context or a condition');
   }
   let hasVotes = false;
-  const rereads = new Rereads();
+  const rereads = new Rereads(notify);
   for (;;) {
     const current = await get(rereads.readOptions(options));
     try {

@@ -1,67 +1,76 @@
-// One put for several updates under lww. client/sharedturn.go explains the rules.
+// One put for one or more updates. client/sharedturn.go explains the rules.
 import { DynamoError } from './errors.js';
 import type { UpdateOptions } from './options.js';
 import { UndecidedError } from './outcomes.js';
+import type { Place } from './place.js';
 import { Value, type WriteResult } from './value.js';
 
-/** Makes an update start again, because a shared turn has not stored its change. Its caller never gets it. */
+/** Makes an update start again, because no put has its change. Its caller never gets it. */
 export class TurnMissed extends Error {}
 
-interface Stored {
-  result: WriteResult;
-  hasDroppedCondition: boolean;
-}
-
-/** Sends the put. `isLast` is true if a member will not try again. */
-type Send = (value: Uint8Array, isLast: boolean, signal: AbortSignal) => Promise<Stored>;
-
 export class SharedTurn {
+  readonly kind: string;
+  readonly outcome: Promise<WriteResult>;
+  /** Has the attributes of the last member that has set them, as if each had its own put. */
+  options: UpdateOptions;
+  /** The result of the latest function that has succeeded. */
+  value: Uint8Array = new Uint8Array();
+  /** True if a member will not try again, or has even used all its turns. */
+  isLast = false;
+  hasUsedAllTurns = false;
+  isDone = false;
   readonly #base: Value;
-  readonly #options: string;
   readonly #closesAt: number;
-  readonly #controller = new AbortController();
-  readonly #outcome: Promise<Stored>;
   /** Ends the time in which updates can join. It is undefined afterwards. */
   #close?: (shouldSend: boolean) => void;
-  /** The result of the latest function that has succeeded. */
-  #value: Uint8Array = new Uint8Array();
+  #timer?: ReturnType<typeof setTimeout>;
+  #controller?: AbortController;
   #members = 0;
-  #isLast = false;
   #isSent = false;
-  #isDone = false;
 
-  /** `base` is the result of the read, with the attributes of the put. */
-  constructor(base: Value, options: UpdateOptions, openMs: number, send: Send) {
+  /** `send` runs in the asynchronous context of the first call, from which a token function may take its user. */
+  constructor(base: Value, first: Place, openMs: number, send: (turn: SharedTurn) => Promise<WriteResult>) {
+    this.kind = first.kind;
+    this.options = first.options;
     this.#base = base;
-    this.#options = describe(options);
     this.#closesAt = performance.now() + openMs;
-    const timer = setTimeout(() => this.flush(), openMs);
-    this.#outcome = new Promise<Stored>((resolve, reject) => {
+    this.outcome = new Promise<void>((resolve, reject) => {
       this.#close = (shouldSend) => {
-        clearTimeout(timer);
+        clearTimeout(this.#timer);
         this.#close = undefined;
         this.#isSent = shouldSend;
-        if (shouldSend) resolve(send(this.#value, this.#isLast, this.#controller.signal));
+        if (shouldSend) resolve();
         else reject(new TurnMissed());
       };
-    }).finally(() => {
-      this.#isDone = true;
-    });
+    })
+      .then(() => send(this))
+      .finally(() => {
+        this.isDone = true;
+      });
   }
 
-  get isDone(): boolean {
-    return this.#isDone;
-  }
-
-  /** The value for the next function. */
+  /** The value that the put leaves so far. */
   get current(): Value {
-    return copyValue(this.#base, this.#value);
+    const { contentType, meta } = this.options;
+    return copyValue(
+      this.#base,
+      { contentType: contentType ?? this.#base.contentType, meta: meta ?? this.#base.meta },
+      this.value,
+    );
   }
 
-  /** Reports whether an update fits into the turn, and its function is likely to end in time. */
-  accepts(options: UpdateOptions, changeMs: number): boolean {
-    const hasTime = performance.now() + changeMs < this.#closesAt;
-    return Boolean(this.#close) && hasTime && describe(options) === this.#options;
+  /** Reports whether a call may join, and its function is likely to end in time. */
+  accepts(place: Place): boolean {
+    const isOpen = Boolean(this.#close) && performance.now() + place.changeMs < this.#closesAt;
+    if (!isOpen || place.mustWriteAlone || place.kind !== this.kind) return false;
+    return place.isLate || attributesOf(place.options) === attributesOf(this.options);
+  }
+
+  /** Lets other calls join. The put then belongs to none of them, so they must wait with `outcomeFor`. */
+  keepOpen(): void {
+    this.#controller = new AbortController();
+    this.options.signal = this.#controller.signal;
+    this.#timer = setTimeout(() => this.flush(), this.#closesAt - performance.now());
   }
 
   /** Sends the put now, if the turn is still open. */
@@ -69,12 +78,18 @@ export class SharedTurn {
     this.#close?.(true);
   }
 
-  /** Makes an update a member, which must then call `outcomeFor`. It has no value if its function has failed. */
-  add(value: Uint8Array | undefined, isLast: boolean): void {
+  /** Makes a call a member. It has no value if its function has failed. */
+  add(place: Place, value: Uint8Array | undefined, isLast: boolean): void {
     if (!this.#close) throw new TurnMissed();
     this.#members++;
-    this.#isLast ||= isLast;
-    this.#value = value ?? this.#value;
+    this.isLast ||= isLast;
+    this.hasUsedAllTurns ||= place.hasUsedAllTurns;
+    if (!value) return;
+    this.value = value;
+    const [own, earlier] = [place.options, this.options];
+    const contentType = own.contentType ?? earlier.contentType;
+    const meta = own.meta ? { ...own.meta } : earlier.meta;
+    this.options = { ...earlier, contentType, meta, ttlSeconds: own.ttlSeconds ?? earlier.ttlSeconds };
   }
 
   /** Waits for the end of the turn, and reports whether that has come before an abort. */
@@ -87,34 +102,26 @@ export class SharedTurn {
       };
       if (signal?.aborted) onAbort();
       signal?.addEventListener('abort', onAbort);
-      this.#outcome.then(onEnd, onEnd);
+      this.outcome.then(onEnd, onEnd);
     });
   }
 
   /** Waits for the put on behalf of the member that has added `value`. */
-  async outcomeFor(value: Uint8Array | undefined, signal?: AbortSignal): Promise<Stored> {
-    if (await this.ended(signal)) {
-      if (!value) return this.#outcome;
-      const result = await this.#ownResult(value, this.#result());
-      return { ...(await this.#outcome), result };
-    }
+  async outcomeFor(value: Uint8Array | undefined, signal?: AbortSignal): Promise<WriteResult> {
+    if (await this.ended(signal)) return value ? this.#ownResult(value, this.outcome) : this.outcome;
     this.#members--;
     if (value) this.#close?.(false);
-    if (this.#members === 0) this.#controller.abort(signal?.reason);
+    if (this.#members === 0) this.#controller?.abort(signal?.reason);
     throw value && this.#isSent ? this.#undecided(value, signal?.reason) : signal?.reason;
-  }
-
-  async #result(): Promise<WriteResult> {
-    return (await this.#outcome).result;
   }
 
   /** Adapts the outcome of the put, so that it covers no later change of the turn. */
   async #ownResult(own: Uint8Array, put: Promise<WriteResult>): Promise<WriteResult> {
     try {
       const result = await put;
-      if (own === this.#value) return result;
+      if (own === this.value) return result;
       const { context, etag } = this.#base;
-      return { ...result, context, etag, value: result.value && copyValue(result.value, own, { context, etag }) };
+      return { ...result, context, etag, value: result.value && copyValue(result.value, { context, etag }, own) };
     } catch (error) {
       if (!(error instanceof UndecidedError)) throw error;
       throw new UndecidedError(error.cause, (signal) => this.#ownResult(own, error.retry(signal)));
@@ -125,7 +132,7 @@ export class SharedTurn {
   #undecided(own: Uint8Array, cause: Error): UndecidedError {
     return new UndecidedError(cause, async (signal) => {
       if (!(await this.ended(signal))) throw this.#undecided(own, signal?.reason);
-      return this.#ownResult(own, this.#result()).catch((error) => {
+      return this.#ownResult(own, this.outcome).catch((error) => {
         if (error instanceof UndecidedError) return error.retry(signal);
         if (error instanceof DynamoError && error.maybeStored) throw error;
         throw new DynamoError('precondition_failed', 'the change was not stored; call update again', 412);
@@ -134,15 +141,14 @@ export class SharedTurn {
   }
 }
 
-/** Returns a text that is equal for updates that would send the same requests. */
-function describe(options: UpdateOptions): string {
-  const { r, w, sloppy, contentType, ttlSeconds, meta, returnValue } = options;
-  return JSON.stringify([r, w, sloppy, contentType, ttlSeconds, meta, returnValue]);
+function attributesOf({ contentType, ttlSeconds, meta }: UpdateOptions): string {
+  return JSON.stringify([contentType, ttlSeconds, meta]);
 }
 
-/** Returns a value with other bytes, and perhaps other attributes. It shares no memory with the arguments. */
-export function copyValue(value: Value, bytes: Uint8Array, changes: Partial<Value> = {}): Value {
+/** Returns a value without siblings, perhaps with other attributes or bytes. It shares no memory with the arguments. */
+export function copyValue(value: Value, changes: Partial<Value> = {}, bytes?: Uint8Array): Value {
   const { context, etag, inexact, deferred, quorum, expires, contentType, meta } = { ...value, ...changes };
   const attributes = { expires: expires?.toISOString(), content_type: contentType, meta: { ...meta } };
-  return new Value({ context, etag, inexact, deferred, quorum, ...attributes }, new Uint8Array(bytes));
+  const own = bytes ?? (value.found && value.siblings.length === 0 ? value.bytes() : undefined);
+  return new Value({ context, etag, inexact, deferred, quorum, ...attributes }, own && new Uint8Array(own));
 }

@@ -3,12 +3,13 @@ import { FETCH_MAY_RESEND } from './attempt.js';
 import { type Body, toBytes } from './encoding.js';
 import { DynamoError } from './errors.js';
 import { isExactContext, randomKey } from './idempotency.js';
+import type { Notify } from './notice.js';
 import {
   ConditionUnavailable,
   hasKeyChanged,
   type InternalOptions,
-  type OptionalCondition,
   type Put,
+  partialRead,
   putPlainForm,
   putUnderLww,
   putWithOptionalCondition,
@@ -16,120 +17,203 @@ import {
 } from './optional.js';
 import type { GetOptions, UpdateOptions, WriteOptions } from './options.js';
 import { UndecidedError } from './outcomes.js';
+import { Place } from './place.js';
 import { parseFirstAttempt, refusesRequest } from './retry-age.js';
 import { copyValue, SharedTurn, TurnMissed } from './shared-turn.js';
-import type { Contest } from './turns.js';
+import type { TurnQueue } from './turns.js';
 import { ConflictError, decodeValue, ETAG_NO_VALUE, marksOf, type Reply, Value, type WriteResult } from './value.js';
+
+/**
+ * A turn saves each of its calls about this many round trips, and a longer one would lose more often. So it takes further
+ * changes for that long, plus the minimum, but at most for the maximum.
+ */
+const TURN_READS = 4;
+const MIN_OPEN_MS = 10;
+const MAX_OPEN_MS = 500;
+
+const OVERTAKEN = 'the function has held up other updates of the key for too long';
 
 /** The key of an update, and the requests for it. */
 export interface UpdateTarget {
   read(options: GetOptions): Promise<Reply>;
   put(value: Body, options: WriteOptions, internal?: InternalOptions): Promise<WriteResult>;
   delete(options: WriteOptions): Promise<WriteResult>;
-  newContest(): Contest;
+  withQueue(run: (queue: TurnQueue) => Promise<WriteResult>): Promise<WriteResult>;
+  notify: Notify;
 }
 
 type Change = (current: Value) => Body | Promise<Body>;
 
+/** The value that an attempt changes. */
+interface Basis {
+  read: Value;
+  /** Why the put has no condition. */
+  dropCause?: Error;
+  /** True if it drops one that fails. */
+  isLast?: boolean;
+}
+
 export function update(target: UpdateTarget, change: Change, options: UpdateOptions): Promise<WriteResult> {
-  const call = new Update(target, change, options);
-  return options.idempotencyKey ? call.runOnce(false) : call.run();
+  return target.withQueue((queue) => {
+    const call = new Update(target, queue, change, options);
+    return options.idempotencyKey ? call.runOnce(false) : call.run();
+  });
 }
 
 /** A call of `Client.update`. */
 class Update {
   readonly #target: UpdateTarget;
+  readonly #queue: TurnQueue;
   readonly #change: Change;
   readonly #options: UpdateOptions;
-  readonly #contest: Contest;
-  readonly #rereads = new Rereads();
-  /** True if the latest write has had a condition that any concurrent write breaks. */
+  readonly #place: Place;
+  readonly #rereads: Rereads;
+  /** True if the key needs a condition that any concurrent write breaks. */
   #takesTurns = false;
   /** True if the latest attempt has read the key, but the caller's functions have given no value to write. */
   #hasNoValue = false;
-  /** Sends the plain form of the latest write. It is set only if that was under lww. */
-  #overwrite?: () => Promise<WriteResult>;
-  /** True with an idempotency key, or if the put of a shared turn has failed, perhaps because of another value. */
-  #mustWriteAlone: boolean;
-  /** How long the caller's function has taken after the latest read. */
-  #changeMs = 0;
+  #readMs = 0;
 
-  constructor(target: UpdateTarget, change: Change, options: UpdateOptions) {
+  constructor(target: UpdateTarget, queue: TurnQueue, change: Change, options: UpdateOptions) {
     this.#target = target;
+    this.#queue = queue;
     this.#change = change;
     this.#options = options;
-    this.#contest = target.newContest();
-    this.#mustWriteAlone = Boolean(options.idempotencyKey);
+    this.#place = new Place(options);
+    this.#rereads = new Rereads(target.notify);
   }
 
   /** Makes attempts until one succeeds, or fails for a reason that a new read does not remove. */
   async run(): Promise<WriteResult> {
-    const rereads = this.#rereads;
-    const contest = this.#contest;
-    let turn: SharedTurn | undefined;
     try {
       for (;;) {
-        const started = performance.now();
         try {
-          const result = await (turn ? this.#joinTurn(turn) : this.#attempt());
-          contest.stored(rereads.hasDroppedCondition);
-          return result;
+          return await this.#attempt();
         } catch (error) {
           if (this.#hasNoValue) throw error;
-          if (this.#takesTurns && hasKeyChanged(error) && !rereads.isLast) {
-            await contest.lost(performance.now() - started, this.#options.signal);
-            rereads.needsQuorum = true; // a replica that is behind would make the call lose every time
-          } else if (!(error instanceof TurnMissed) && !rereads.next(error)) {
-            throw error;
-          }
+          if (this.#takesTurns && hasKeyChanged(error) && !this.#rereads.isLast) this.#lose(error as DynamoError);
+          else if (!(error instanceof TurnMissed) && !this.#rereads.next(error)) throw error;
+          else if (this.#place.wasOvertaken) this.#lose(new Error(OVERTAKEN));
         }
-        turn = await contest.turnToJoin((open) => this.#mayJoin(open), this.#options.signal);
-        rereads.isExhausted = this.#takesTurns && contest.isOver(Boolean(this.#options.idempotencyKey));
       }
     } finally {
-      contest.leave();
+      this.#queue.passFront(this.#place);
     }
   }
 
-  /** Reads the key, calls the function and writes its result. */
+  #lose(cause: Error): void {
+    this.#place.lose();
+    this.#target.notify({ kind: 'retry', cause });
+  }
+
+  /** Waits for the call's turn, if it has had its first attempt, calls the function and writes its result. */
   async #attempt(): Promise<WriteResult> {
-    const options = this.#options;
-    const rereads = this.#rereads;
-    let reply: Reply;
+    const [queue, place] = [this.#queue, this.#place];
+    if (this.#takesTurns) {
+      this.#rereads.needsQuorum = true; // a replica that is behind would make the call lose every time
+      const turn = await queue.awaitTurn(place);
+      if (turn) return this.#joinTurn(turn);
+    }
+    const started = performance.now();
+    const basis = await this.#nextBasis();
+    let current = basis.read;
+    this.#hasNoValue = true;
+    const value = await queue.change(place, async () => {
+      current = await mergeSiblings(current, this.#options);
+      return this.#change(current);
+    });
+    this.#hasNoValue = false;
+    if (!this.#takesTurns) return this.#put(value, current, basis, this.#options, this.#rereads);
+
+    this.#options.signal?.throwIfAborted();
+    const bytes = toBytes(value);
+    if (!queue.claim(place, current)) throw new TurnMissed();
+    const mayShare = !place.mustWriteAlone && (current.found || basis.dropCause);
+    const openMs = Math.min(TURN_READS * this.#readMs + MIN_OPEN_MS, MAX_OPEN_MS / Math.max(queue.losses, 1));
+    const turn = new SharedTurn(current, place, mayShare ? openMs : 0, (own) =>
+      this.#send(own, current, basis, started),
+    );
+    if (!place.isAlone) queue.latest = turn;
+    if (this.#add(turn, bytes, basis.isLast)) {
+      turn.keepOpen();
+      return this.#share(turn, bytes);
+    }
+    turn.flush();
+    return turn.outcome;
+  }
+
+  /** An attempt that takes its value from a shared turn instead of a read. */
+  async #joinTurn(turn: SharedTurn): Promise<WriteResult> {
+    let bytes: Uint8Array | undefined;
+    let failure: unknown;
     try {
-      reply = await this.#read();
+      bytes = toBytes(await this.#queue.change(this.#place, () => this.#change(turn.current)));
     } catch (error) {
-      // Fallback nodes take a write even if none of them can serve a read.
-      if (this.#overwrite && isUnreadable(error)) return this.#overwrite();
+      failure = error;
+    }
+    this.#options.signal?.throwIfAborted();
+    if (this.#place.wasOvertaken) throw new TurnMissed();
+    if (!this.#add(turn, bytes)) turn.flush();
+    const result = await this.#share(turn, bytes); // an error counts only if the changes before it are stored
+    this.#hasNoValue = !bytes;
+    if (!bytes) throw failure;
+    return result;
+  }
+
+  /** Adds the call's value to a turn, and reports whether the next call joins that. */
+  #add(turn: SharedTurn, bytes: Uint8Array | undefined, isLast = false): boolean {
+    const place = this.#place;
+    const isHopeless = isLast || place.isAlone || this.#queue.hasGivenUp;
+    this.#rereads.isExhausted = place.hasUsedAllTurns || (isHopeless && !place.isKeyed);
+    turn.add(place, bytes, this.#rereads.isLast);
+    // A call with an idempotency key keeps the front, because it fails if it loses for too long.
+    return !place.isKeyed && this.#queue.passFront(place, turn);
+  }
+
+  /** Returns the outcome of the attempt for a member of a turn that several calls share. */
+  async #share(turn: SharedTurn, bytes: Uint8Array | undefined): Promise<WriteResult> {
+    const { signal } = this.#options;
+    try {
+      return await turn.outcomeFor(bytes, signal);
+    } catch (error) {
+      const needsNewRead = error instanceof TurnMissed || error instanceof ConditionUnavailable || hasKeyChanged(error);
+      const maybeStored = bytes && error instanceof DynamoError && error.maybeStored;
+      if (needsNewRead || maybeStored || signal?.aborted) throw error;
+      this.#place.mustWriteAlone = true;
+      this.#target.notify({ kind: 'retry', cause: error as Error });
+      throw new TurnMissed();
+    }
+  }
+
+  /** Makes the put of a turn that this call has opened, and records its outcome. */
+  async #send(turn: SharedTurn, current: Value, basis: Basis, started: number): Promise<WriteResult> {
+    const queue = this.#queue;
+    const rereads = this.#rereads.forSharedTurn(turn.isLast);
+    try {
+      const result = await this.#put(turn.value, current, basis, turn.options, rereads);
+      const { context = current.context, etag, expires, replayed } = result;
+      const value = replayed && this.#place.isKeyed ? undefined : copyValue(turn.current, { context, etag, expires });
+      queue.stored(current, value, rereads.hasDroppedCondition && (queue.hasGivenUp || turn.hasUsedAllTurns));
+      return result;
+    } catch (error) {
+      queue.failed(error, performance.now() - started);
       throw error;
     }
-    const read = decodeValue(reply);
-    this.#hasNoValue = true;
-    const current = await mergeSiblings(read, options);
-    const started = performance.now();
-    const value = await this.#contest.changing(() => this.#change(current));
-    this.#changeMs = performance.now() - started;
-    this.#hasNoValue = false;
+  }
 
+  /** Writes a change of `current`, which is the value of `basis` with its siblings merged. */
+  #put(value: Body, current: Value, basis: Basis, options: UpdateOptions, rereads: Rereads): Promise<WriteResult> {
     const contentType = options.contentType ?? current.contentType;
     const meta = options.meta ?? current.meta;
     const identity = { context: current.context, idempotencyKey: randomKey(), firstAttempt: undefined };
     const plain = { ...options, contentType, meta, ...identity };
     const conditional = { ...plain, ifMatch: current.etag ?? ETAG_NO_VALUE };
-    const internal: InternalOptions = { keep: attributesToKeep(current, options), inherited: marksOf(read) };
+    const internal: InternalOptions = { keep: attributesToKeep(current, options), inherited: marksOf(basis.read) };
     const put: Put = (...settings) => this.#target.put(value, ...settings);
     const forms = { conditional, plain, internal, current, rereads };
-    this.#takesTurns = Boolean(options.idempotencyKey) || reply.headers.get('x-dynamo-needs-condition') === 'true';
     if (options.idempotencyKey) return put(this.#withCallersKey(conditional), internal);
-    if (this.#takesTurns) {
-      this.#overwrite = () => putPlainForm(put, forms);
-      if (this.#contest.shouldYield && !rereads.isLast) {
-        throw new DynamoError('precondition_failed', 'earlier updates are waiting for the key', 412); // a lost turn
-      }
-      const shouldShare = current.found && !this.#mustWriteAlone && this.#contest.shouldOpenTurn;
-      if (shouldShare) return this.#openTurn(toBytes(value), forms);
-      return this.#contest.competing(() => putUnderLww(put, forms));
-    }
+    if (basis.dropCause) return putPlainForm(put, forms, basis.dropCause);
+    if (this.#takesTurns) return putUnderLww(put, forms);
     if (!isExactContext(current.context ?? '')) return put(plain, internal);
 
     internal.ifGone = rereads.isLast ? 'mark' : 'refuse';
@@ -137,70 +221,38 @@ class Update {
     return put(plain, internal).catch((error) => retryIfResent(error, options.signal));
   }
 
-  /** Writes a value together with the changes of the next updates in the queue. */
-  #openTurn(value: Uint8Array, forms: OptionalCondition): Promise<WriteResult> {
-    this.#options.signal?.throwIfAborted();
-    const { contentType, meta } = forms.plain;
-    const base = copyValue(forms.current, value, { contentType, meta });
-    const turn = new SharedTurn(base, this.#options, this.#contest.openMs, async (latest, isLast, signal) => {
-      const rereads = forms.rereads.forSharedTurn(isLast);
-      const conditional = { ...forms.conditional, signal };
-      const plain = { ...forms.plain, signal };
-      const put: Put = (...settings) => this.#target.put(latest, ...settings);
-      const result = await putUnderLww(put, { ...forms, conditional, plain, rereads });
-      return { result, hasDroppedCondition: rereads.hasDroppedCondition };
-    });
-    return this.#share(turn, value);
-  }
-
-  #mayJoin(turn: SharedTurn): boolean {
-    return !this.#mustWriteAlone && turn.accepts(this.#options, this.#changeMs);
-  }
-
-  /** An attempt that takes its value from a shared turn instead of a read. */
-  async #joinTurn(turn: SharedTurn): Promise<WriteResult> {
-    let value: Uint8Array;
+  /** Reads the key. If that fails under lww, it tries any one primary, and then takes the newest known value. */
+  async #nextBasis(isLast = false): Promise<Basis> {
+    const [queue, options, rereads] = [this.#queue, this.#options, this.#rereads];
+    const [writes, started] = [queue.writes, performance.now()];
+    const fromNewest = (dropCause: Error) => ({ read: copyValue(queue.newest as Value), dropCause });
+    let reply: Reply;
     try {
-      value = toBytes(await this.#contest.changing(() => this.#change(turn.current)));
+      reply = await this.#target.read(isLast ? { ...options, r: 1, sloppy: false } : rereads.readOptions(options));
     } catch (error) {
-      await this.#share(turn, undefined); // the error counts only if the changes before it are stored
-      this.#hasNoValue = true;
-      throw error;
+      if (!isUnreadable(error) || !this.#takesTurns || this.#place.isKeyed) throw error;
+      // Fallback nodes take a write even if none of them can serve a read.
+      if (isLast || rereads.wasUnavailable) return fromNewest(error);
+      queue.movedAt = performance.now();
+      this.#target.notify({ kind: 'retry', cause: error });
+      return this.#nextBasis(true);
     }
-    return this.#share(turn, value);
-  }
-
-  /** Adds a value to a shared turn, lets the next update join, and returns the outcome of the attempt. */
-  async #share(turn: SharedTurn, value: Uint8Array | undefined): Promise<WriteResult> {
-    const { signal } = this.#options;
-    signal?.throwIfAborted();
-    turn.add(value, this.#rereads.isLast);
-    this.#contest.passFront(turn);
-    try {
-      const { result, hasDroppedCondition } = await turn.outcomeFor(value, signal);
-      this.#rereads.hasDroppedCondition = hasDroppedCondition;
-      return result;
-    } catch (error) {
-      const needsNewRead = error instanceof TurnMissed || error instanceof ConditionUnavailable || hasKeyChanged(error);
-      const maybeStored = value && error instanceof DynamoError && error.maybeStored;
-      if (needsNewRead || maybeStored || signal?.aborted) throw error;
-      this.#mustWriteAlone = true;
-      throw new TurnMissed();
-    }
-  }
-
-  /**
-   * Reads the key. If that fails after a lost turn, the last attempt uses the value of any one primary, because the
-   * update's own value lacks all changes since its previous read.
-   */
-  async #read(): Promise<Reply> {
-    try {
-      return await this.#target.read(this.#rereads.readOptions(this.#options));
-    } catch (error) {
-      if (!isUnreadable(error) || !this.#overwrite || !this.#contest.hasLost) throw error;
-    }
-    this.#rereads.isExhausted = true;
-    return this.#target.read({ ...this.#options, r: 1, sloppy: false });
+    this.#readMs = performance.now() - started;
+    const read = decodeValue(reply);
+    const { isKeyed } = this.#place;
+    this.#takesTurns = isKeyed || reply.headers.get('x-dynamo-needs-condition') === 'true';
+    if (!this.#takesTurns) return { read };
+    this.#place.kind ||= JSON.stringify([
+      reply.authorization,
+      options.r,
+      options.w,
+      options.sloppy,
+      options.returnValue,
+      isKeyed,
+    ]);
+    const lacksMajority = isLast || rereads.isPartial(read);
+    const isNewest = queue.observe(read, writes, rereads.needsQuorum && !lacksMajority);
+    return !isNewest && lacksMajority && !isKeyed ? fromNewest(partialRead()) : { read, isLast };
   }
 
   /** Like `run`, for the caller's idempotency key. `isUndecided` is true if an earlier call may have stored it. */
@@ -226,7 +278,9 @@ class Update {
     if (!(failure instanceof UndecidedError) && (!isUndecided || isFinal)) throw failure;
     // The same request could only be refused if another call has won meanwhile.
     const repeat = (signal?: AbortSignal) =>
-      new Update(this.#target, this.#change, { ...this.#options, firstAttempt, signal }).runOnce(true);
+      this.#target.withQueue((queue) =>
+        new Update(this.#target, queue, this.#change, { ...this.#options, firstAttempt, signal }).runOnce(true),
+      );
     throw new UndecidedError(cause, repeat);
   }
 
@@ -253,8 +307,8 @@ class Update {
   }
 }
 
-function isUnreadable(error: unknown): boolean {
-  return error instanceof DynamoError && error.status === 503;
+function isUnreadable(error: unknown): error is DynamoError {
+  return error instanceof DynamoError && [429, 502, 503, 504].includes(error.status);
 }
 
 /** Reports whether a node has refused the value of a put, which it does before it looks for a receipt. */

@@ -1,7 +1,9 @@
 // Updates of one client that compete for a key, on virtual time.
 import assert from 'node:assert/strict';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { test } from 'node:test';
 import { sleep } from '../dist/sleep.js';
+import { replace } from './simulation/clock.js';
 import { CounterNode, increment } from './simulation/counter.js';
 
 test('a queue gives up together', async (t) => {
@@ -23,7 +25,7 @@ test('a loser reads one primary before it overwrites', async (t) => {
   assert.equal(node.count, 101);
 });
 
-/** With this latency, calls 0 to 2 of a burst write alone. Call 3 opens a shared turn at 2.1 s, which ends at 2.4 s. */
+/** With this latency, call 0 of a burst writes alone. Call 1 opens a shared turn at 0.9 s, which ends at 1.2 s. */
 const DISTANT_MS = 300;
 
 const failedCalls = (results) => results.flatMap((result, i) => (result instanceof Error || result.inexact ? [i] : []));
@@ -92,17 +94,17 @@ for (const isSent of [false, true]) {
   test(`a shared turn outlives an abort ${isSent ? 'after' : 'before'} its put`, async (t) => {
     const node = new CounterNode(t, DISTANT_MS);
     const controller = new AbortController();
-    setTimeout(() => controller.abort(new Error('too late')), isSent ? 2300 : 2150);
+    setTimeout(() => controller.abort(new Error('too late')), isSent ? 1100 : 950);
     const change = async (current) => {
       if (current.json() === 5) await sleep(100);
       return increment(current);
     };
     const results = await node.burst(10, 4000, (i) =>
-      node.update(change, i === 3 ? { signal: controller.signal } : {}),
+      node.update(change, i === 1 ? { signal: controller.signal } : {}),
     );
-    assert.deepEqual([node.count, failedCalls(results)], [isSent ? 10 : 9, [3]]);
-    if (isSent) assert.equal((await results[3].retry()).etag, '"3"');
-    else assert.equal(results[3], controller.signal.reason);
+    assert.deepEqual([node.count, failedCalls(results)], [isSent ? 10 : 9, [1]]);
+    if (isSent) assert.equal((await results[1].retry()).etag, '"1"');
+    else assert.equal(results[1], controller.signal.reason);
   });
 }
 
@@ -112,7 +114,7 @@ test('a shared turn stays undecided', async (t) => {
   const errors = await node.burst(10, 100000);
   node.refuse = () => undefined;
   const results = await node.burst(7, 10000, (i) => errors[3 + i].retry());
-  assert.deepEqual([node.count, results[0].etag, results[6].etag], [10, '"3"', '"10"']);
+  assert.deepEqual([node.count, results[0].etag, results[6].etag], [10, '"1"', '"10"']);
 });
 
 test('a shared turn that never wins keeps all its changes', async (t) => {
@@ -146,4 +148,133 @@ test('a nested update does not wait for its caller', async (t) => {
   };
   await node.burst(1, 1000, () => node.update(change));
   assert.equal(node.count, 5);
+});
+
+/** Runs an update beside one every 100 ms. Also returns their number, and the longest time of one. */
+async function besideSteadyUpdates(node, change, limitMs) {
+  const timed = async () => {
+    const started = performance.now();
+    await node.update();
+    return performance.now() - started;
+  };
+  const run = async () => {
+    let result;
+    const others = [];
+    node.update(change).then((stored) => {
+      result = stored;
+    });
+    while (!result) {
+      await sleep(100);
+      others.push(timed());
+    }
+    return { result, others: others.length, longestMs: Math.max(...(await Promise.all(others))) };
+  };
+  const [outcome] = await node.burst(1, limitMs, run);
+  return outcome;
+}
+
+// The last duration of a function repeats.
+for (const [durations, limitMs] of [
+  [[3000], 3100],
+  [[150, 10000, 0], 1000],
+  [[150, 2000], 2100],
+]) {
+  test(`a function whose runs take ${durations} ms holds up others briefly`, async (t) => {
+    const node = new CounterNode(t, 1);
+    let runs = 0;
+    const change = (current) => sleep(durations[runs++] ?? durations.at(-1)).then(() => increment(current));
+    const { result, others, longestMs } = await besideSteadyUpdates(node, change, 15000);
+    assert.deepEqual([result.inexact, node.count], [undefined, others + 1]);
+    assert.ok(longestMs < limitMs, `${longestMs} ms`);
+  });
+}
+
+test('a function that always updates its key overwrites', async (t) => {
+  const node = new CounterNode(t, 1);
+  const change = (current) => node.update().then(() => increment(current));
+  const { result, longestMs } = await besideSteadyUpdates(node, change, 22000);
+  assert.deepEqual([result.inexact, longestMs < 1000], ['partial', true]);
+});
+
+async function assertBuildsOnLastWrite(node) {
+  const results = await node.burst(10, 30000);
+  assert.deepEqual([results.map(({ inexact }) => inexact), node.count], [[undefined, ...Array(9).fill('partial')], 10]);
+}
+
+test("a put without a read builds on the client's last write", async (t) => {
+  const node = new CounterNode(t, 5);
+  node.refuse = ({ r }) => (r ? [503, 'quorum_unmet'] : undefined);
+  await assertBuildsOnLastWrite(node);
+});
+
+test("a partial read does not undo the client's last write", async (t) => {
+  const node = new CounterNode(t, 5);
+  const original = fetch;
+  replace(t, globalThis, 'fetch', async (url, init) => {
+    const response = await original(url, init);
+    const headers = { ...Object.fromEntries(response.headers), etag: '"0"', 'x-dynamo-inexact': 'partial' };
+    return url.includes('r=quorum') ? new Response('0', { headers }) : response;
+  });
+  await assertBuildsOnLastWrite(node);
+});
+
+for (const [name, fails] of Object.entries({
+  'reads and writes': ({ r, value }) => r || value,
+  writes: ({ value }) => value,
+})) {
+  test(`waiting calls do not fail one after the other if ${name} fail`, async (t) => {
+    const node = new CounterNode(t, 5);
+    node.refuse = (request) => {
+      if (fails(request)) throw new TypeError('fetch failed', { cause: { syscall: 'connect' } });
+    };
+    const errors = await node.burst(10, 61000);
+    assert.ok(errors.every(({ code }) => code === 'unreachable'));
+  });
+}
+
+test('late calls share a put with the last attributes', async (t) => {
+  const node = new CounterNode(t, DISTANT_MS);
+  let author;
+  node.refuse = ({ headers }) => {
+    author = headers.get('x-dynamo-meta-by');
+  };
+  const results = await node.burst(100, 12000, (i) => node.update(increment, { meta: { by: `${i}` } }));
+  assert.deepEqual([failedCalls(results), node.count, author], [[], 100, '99']);
+});
+
+test('users never share a put', async (t) => {
+  const user = new AsyncLocalStorage();
+  const node = new CounterNode(t, DISTANT_MS, { token: () => user.getStore(), tokenMaxAgeMs: 0 });
+  /** Has the user whose function has last turned a count into the next. */
+  const authors = [];
+  const foreign = [];
+  node.refuse = ({ value = 0, headers }) => {
+    const written = node.count > 0 ? authors.slice(node.count, value) : [];
+    foreign.push(...written.filter((author) => `Bearer ${author}` !== headers.get('authorization')));
+  };
+  const change = (current) => {
+    authors[current.json()] = user.getStore();
+    return increment(current);
+  };
+  const call = (i) => sleep(i).then(() => user.run(`user-${i % 2}`, () => node.update(change)));
+  const results = await node.burst(60, 13000, call);
+  assert.deepEqual([failedCalls(results), node.count, foreign], [[], 60, []]);
+});
+
+test('calls that cannot share wait for 20 s', async (t) => {
+  const node = new CounterNode(t, DISTANT_MS);
+  const results = await node.burst(60, 22000, (i) => node.update(increment, { r: i + 2 }));
+  assert.ok(results.every((result) => !(result instanceof Error)));
+});
+
+test('retries and dropped conditions are reported', async (t) => {
+  const notices = [];
+  const node = new CounterNode(t, 1, { onNotice: ({ kind, key, cause }) => notices.push([kind, key, cause.code]) });
+  node.refuse = ({ condition }) => (condition ? [412, 'precondition_failed'] : undefined);
+  await node.burst(1, 30000);
+  const kinds = [...Array(64).fill('retry'), 'condition_dropped'];
+  assert.deepEqual(
+    notices,
+    kinds.map((kind) => [kind, 'k', 'precondition_failed']),
+  );
 });

@@ -64,11 +64,11 @@ function loseResponse() {
   throw new TypeError('fetch failed');
 }
 
-test('a burst of updates counts, with two attempts each', async (t) => {
+test('a burst of updates counts, with two writes', async (t) => {
   const node = new Node(t);
   const results = await node.update({}, increment, 100);
   assert.ok(results.every(({ code, inexact }) => !code && !inexact));
-  assert.deepEqual([node.count, node.writes.length], [100, 199]);
+  assert.deepEqual([node.count, node.writes.length], [100, 2]);
 });
 
 test('an update has no condition unless its read asks for one', async (t) => {
@@ -115,7 +115,7 @@ test('an update stays undecided if its plain form is refused', async (t) => {
 test('an abort ends the wait for a turn', async (t) => {
   const node = new Node(t);
   const controller = new AbortController();
-  setTimeout(() => controller.abort('too late'), 5);
+  setTimeout(() => controller.abort('too late'), 2);
   const results = await node.update({ signal: controller.signal }, increment, 8);
   assert.equal(results.at(-1), 'too late');
   await node.update({}, increment, 3);

@@ -10,16 +10,21 @@ export class CounterNode {
   /** Returns the status and the code with which a request fails, if any. */
   refuse = () => undefined;
 
-  constructor(t, latencyMs) {
+  constructor(t, latencyMs, options = {}) {
     this.clock = new VirtualClock(t);
     replace(t, globalThis, 'fetch', (url, init) => sleep(latencyMs, init.signal).then(() => this.#respond(url, init)));
-    this.client = new Client({ endpoints: ['http://127.0.0.1:1'] });
+    this.client = new Client({ endpoints: ['http://127.0.0.1:1'], ...options });
   }
 
   #respond(url, { method, headers, body }) {
     const condition = new Headers(headers).get('if-match');
     const value = method === 'PUT' ? Number(Buffer.from(body)) : undefined;
-    let refusal = this.refuse({ condition, value, r: new URL(url).searchParams.get('r') });
+    let refusal = this.refuse({
+      condition,
+      value,
+      r: new URL(url).searchParams.get('r'),
+      headers: new Headers(headers),
+    });
     if (condition && condition !== `"${this.count}"`) refusal ??= [412, 'precondition_failed'];
     const common = { 'x-dynamo-node': 'n1', 'x-dynamo-context': 'AQ', 'x-dynamo-needs-condition': 'true' };
     if (refusal) {
