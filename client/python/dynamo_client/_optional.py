@@ -4,7 +4,9 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
+from ._encoding import Key
 from ._errors import DynamoError, UndecidedError
+from ._notice import Notice, Notify
 from ._options import InternalOptions, Quorum, WriteOptions
 from ._transport import is_condition_unavailable
 from ._value import Marks, Value, WriteResult
@@ -18,13 +20,18 @@ Put = Callable[[WriteOptions, InternalOptions], Awaitable[WriteResult]]
 class ConditionUnavailableError(Exception):
     """Makes an update or a replacement read again. Their callers never get it."""
 
+    def __init__(self, cause: DynamoError) -> None:
+        super().__init__(cause)
+        self.cause = cause
+
 
 class Rereads:
     """What an update or a replacement knows from its earlier attempts."""
 
-    def __init__(self) -> None:
+    def __init__(self, notify: Notify, keyspace: str, key: Key) -> None:
+        self._notify, self._keyspace, self._key = notify, keyspace, key
         self._count = 0
-        self._was_unavailable = False  # a node could not check a condition
+        self.was_unavailable = False  # a node could not check a condition
         # The next read must reach a majority, even if the caller or the keyspace asks for less.
         self.needs_quorum = False
         # Ends the call after the next attempt, whatever the count is.
@@ -41,11 +48,19 @@ class Rereads:
         """Reports whether the call should read again after an attempt has failed."""
         if isinstance(error, ConditionUnavailableError):
             # An R below a majority would never show that there is none.
-            self._was_unavailable = self.needs_quorum = True
+            self.was_unavailable = self.needs_quorum = True
         elif self.is_last or not has_key_changed(error):
             return False
+        self.notify_retry(error.cause if isinstance(error, ConditionUnavailableError) else error)
         self._count += 1
         return True
+
+    def notify_retry(self, cause: DynamoError) -> None:
+        self._notify(Notice("retry", self._keyspace, self._key, cause=cause))
+
+    def drop_condition(self, cause: DynamoError) -> None:
+        self._notify(Notice("condition_dropped", self._keyspace, self._key, cause=cause))
+        self.has_dropped_condition = True
 
     def quorum(self, asked: Quorum | None) -> Quorum | None:
         """Returns the R of the next read."""
@@ -55,7 +70,7 @@ class Rereads:
         """Reports whether a read has lacked a majority. A value's own mark hides the mark partial."""
         if read.quorum == "majority":  # only its R was larger
             return False
-        return read.inexact == "partial" or (self._was_unavailable and bool(read.inexact))
+        return read.inexact == "partial" or (self.was_unavailable and bool(read.inexact))
 
 
 class OptionalCondition(NamedTuple):
@@ -76,19 +91,19 @@ async def put_with_optional_condition(put: Put, write: OptionalCondition) -> Wri
     """
     if write.plain.get("sloppy") is False:
         return await put(write.conditional, write.internal)
-    return await _try_condition(put, write) or await put_plain_form(put, write)
+    outcome = await _try_condition(put, write)
+    return await put_plain_form(put, write, outcome) if isinstance(outcome, DynamoError) else outcome
 
 
 async def put_under_lww(put: Put, write: OptionalCondition) -> WriteResult:
     """Like put_with_optional_condition, but ends with the plain form whenever that might still succeed."""
     first_attempt = time.time()
     try:
-        if result := await _try_condition(put, write):
-            return result
+        outcome = await _try_condition(put, write)
     except UndecidedError as undecided:
         try:
             retry = write._replace(plain={**write.plain, "first_attempt": first_attempt})
-            return await put_plain_form(put, retry)
+            return await put_plain_form(put, retry, undecided)
         except DynamoError as error:
             if error.maybe_stored:
                 raise
@@ -97,28 +112,35 @@ async def put_under_lww(put: Put, write: OptionalCondition) -> WriteResult:
         # The queue of the key's conditional writes can be full while plain ones succeed.
         if error.code != "overloaded":
             raise
-    return await put_plain_form(put, write)
+        outcome = error
+    return await put_plain_form(put, write, outcome) if isinstance(outcome, DynamoError) else outcome
 
 
-async def _try_condition(put: Put, write: OptionalCondition) -> WriteResult | None:
-    """Sends the conditional form. Returns None if the plain form must take its place."""
+async def _try_condition(put: Put, write: OptionalCondition) -> WriteResult | DynamoError:
+    """Sends the conditional form. If the plain form must take its place, returns the reason."""
     if write.rereads.is_partial(write.current):
-        return None
+        return partial_read()
     try:
         return await put(write.conditional, write.internal._replace(has_alternative=True))
     except DynamoError as error:
         is_unavailable = is_condition_unavailable(error)
         if write.rereads.is_last and (is_unavailable or error.code == "precondition_failed"):
-            return None
+            return error
         if is_unavailable:
-            raise ConditionUnavailableError from error
+            raise ConditionUnavailableError(error) from error
         raise
 
 
-async def put_plain_form(put: Put, write: OptionalCondition) -> WriteResult:
-    write.rereads.has_dropped_condition = True
+async def put_plain_form(put: Put, write: OptionalCondition, cause: DynamoError) -> WriteResult:
+    """Sends the form without the condition, and reports cause as the reason."""
+    write.rereads.drop_condition(cause)
     marks = Marks("partial", write.internal.inherited.deferred)
     return await put(write.plain, write.internal._replace(inherited=marks))
+
+
+def partial_read() -> DynamoError:
+    """Returns the reason why a write has no condition from the start."""
+    return DynamoError("quorum_unmet", "the read has reached no majority of the primaries")
 
 
 def has_key_changed(error: Exception) -> bool:

@@ -1,30 +1,26 @@
-"""One put for several updates under lww. client/sharedturn.go explains the rules."""
+"""One put for one or more updates. client/sharedturn.go explains the rules."""
 
 import threading
 from collections.abc import Awaitable, Callable
-from copy import copy
 from dataclasses import replace
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from ._errors import DynamoError, UndecidedError
-from ._network import Network, Task, resolved
-from ._optional import OptionalCondition, put_under_lww
-from ._options import InternalOptions, UpdateOptions, WriteOptions
+from ._network import Network, Task, forever, resolved
+from ._options import UpdateOptions
+from ._place import Place
 from ._value import Value, WriteResult
 
-# A wait for a task needs a limit. It is repeated until the task is done.
-_WAIT_SECONDS = 60.0
-
-PutValue = Callable[[bytes, WriteOptions, InternalOptions], Awaitable[WriteResult]]
+_ATTRIBUTES = "content_type", "ttl", "meta"
 
 
 class TurnMissedError(Exception):
-    """Makes an update start again, because a shared turn has not stored its change. Callers never get it."""
+    """Makes an update start again, because no put has its change. Callers never get it."""
 
 
 class Share(NamedTuple):
-    """The part of one update in a shared turn."""
+    """The part of one update in a turn."""
 
     value: bytes | None
     """None if the update's function has failed."""
@@ -33,80 +29,93 @@ class Share(NamedTuple):
 
 
 class SharedTurn:
-    """Threads or tasks may use it concurrently."""
+    """Threads or tasks may use it concurrently. Once it is closed, only _members and the outcome change."""
 
-    _task: Task[WriteResult]
+    _task: Task[None]
 
-    def __init__(
-        self, network: Network, forms: OptionalCondition, options: UpdateOptions, open_seconds: float
-    ) -> None:
+    def __init__(self, network: Network, base: Value, first: Place, open_seconds: float) -> None:
         self._network = network
-        self._forms = forms._replace(rereads=copy(forms.rereads))
-        self._options = options
-        self._closes_at = network.now() + open_seconds
-        self._flushed = network.semaphore(0)
-        # Guards the fields below. Once _is_closed is set, only _members changes.
-        self._lock = threading.Lock()
-        self._is_closed = False
-        self._value = b""  # the result of the latest function that has succeeded
-        self._changes = 0
-        self._members = 0
+        self._lock = threading.Lock()  # guards the other fields
+        self._base = base
+        self._closes_at = self._network.now() + open_seconds
+        self._flushed, self._ended = self._network.semaphore(0), self._network.semaphore(0)
+        self._is_closed = self.is_done = False
+        self._changes = self._members = 0
+        self._outcome: WriteResult | BaseException = TurnMissedError()
+        self.kind = first.kind
+        # Has the attributes of the last member that has set them, as if each had its own put.
+        self.options = first.options
+        self.value = b""  # the result of the latest function that has succeeded
+        # A member will not try again, or has even used all its turns.
+        self.is_last = self.has_used_all_turns = False
 
-    def start(self, put: PutValue) -> None:
-        """Must be called after the first add, and before other updates see the turn."""
-        self._task = self._network.start(self._send(put))
+    def current(self) -> Value:
+        """Returns the value that the put leaves so far."""
+        base, meta = self._base, self.options.get("meta")
+        content_type = self.options.get("content_type") or base.content_type
+        meta = dict(base.meta if meta is None else meta)
+        return replace(base, _data=self.value, content_type=content_type, meta=meta)
 
-    async def _send(self, put: PutValue) -> WriteResult:
-        await self._flushed.acquire(lambda: self._closes_at - self._network.now())
-        if not self._close():
-            raise TurnMissedError
-        return await put_under_lww(partial(put, self._value), self._forms)
+    def accepts(self, place: Place) -> bool:
+        """Reports whether a call may join, and its function is likely to end in time."""
+        is_open = not self._is_closed and self._network.now() + place.change_seconds < self._closes_at
+        if not is_open or place.must_write_alone or place.kind != self.kind:
+            return False
+        return place.is_late() or all(place.options.get(a) == self.options.get(a) for a in _ATTRIBUTES)
 
-    def _close(self) -> bool:
-        """Reports whether the turn was still open. If a member closes it, the put is not sent."""
+    def add(self, place: Place, value: bytes | None, is_last: bool) -> Share:
+        """Makes a call a member."""
+        with self._lock:
+            if self._is_closed:
+                raise TurnMissedError
+            self._members += 1
+            self.is_last |= is_last
+            self.has_used_all_turns |= place.has_used_all_turns()
+            if value is not None:
+                self.value = value
+                self._changes += 1
+                own = {a: v for a, v in place.options.items() if a in _ATTRIBUTES and v is not None}
+                self.options = cast(UpdateOptions, {**self.options, **own})
+            return Share(value, self._changes)
+
+    def keep_open(self, send: Callable[[], Awaitable[WriteResult]]) -> None:
+        """Lets other calls join. The put then belongs to none of them, so they must wait with result_for."""
+        self._task = self._network.start(self._send_later(send))
+
+    async def _send_later(self, send: Callable[[], Awaitable[WriteResult]]) -> None:
+        try:
+            await self._flushed.acquire(lambda: self._closes_at - self._network.now())
+            if self.close():
+                self._outcome = await send()
+        except BaseException as error:
+            self._outcome = error  # the members raise it
+        self.end()
+
+    def close(self) -> bool:
+        """Reports whether the turn was still open. Its put is then up to the caller, who must call end."""
         with self._lock:
             was_open = not self._is_closed
             self._is_closed = True
         return was_open
 
+    def end(self) -> None:
+        self._is_closed = self.is_done = True
+        self._ended.release()
+
     def flush(self) -> None:
         """Sends the put now, if the turn is still open."""
         self._flushed.release()
 
-    @property
-    def has_dropped_condition(self) -> bool:
-        return self._forms.rereads.has_dropped_condition
-
-    def current(self) -> Value:
-        """Returns the value for the next function."""
-        write = self._forms.plain
-        meta = dict(write.get("meta") or {})
-        return replace(self._forms.current, _data=self._value, content_type=write["content_type"], meta=meta)
-
-    def accepts(self, options: UpdateOptions, change_seconds: float) -> bool:
-        """Reports whether an update fits into the turn, and its function is likely to end in time."""
-        has_time = self._network.now() + change_seconds < self._closes_at
-        return not self._is_closed and has_time and options == self._options
-
-    def add(self, value: bytes | None, is_last: bool) -> Share:
-        """Makes an update a member, which must then call result_for. With is_last, it will not try again."""
-        with self._lock:
-            if self._is_closed:
-                raise TurnMissedError
-            self._members += 1
-            self._forms.rereads.is_exhausted |= is_last
-            if value is not None:
-                self._value = value
-                self._changes += 1
-            return Share(value, self._changes)
-
-    def is_done(self) -> bool:
-        return self._task.done()
-
     async def wait(self) -> None:
         """Returns when the turn has ended."""
-        while not self._task.done():
-            await self._task.wait(_WAIT_SECONDS)
+        if not self.is_done:
+            await self._ended.acquire(forever)
+            self._ended.release()  # for the next call that waits
+
+    def _result(self) -> WriteResult:
+        if isinstance(self._outcome, BaseException):
+            raise self._outcome
+        return self._outcome
 
     async def result_for(self, share: Share) -> WriteResult:
         """Waits for the put on behalf of a member."""
@@ -115,11 +124,11 @@ class SharedTurn:
         except BaseException:
             self._withdraw(share)
             raise
-        return await self._own_result(share, self._task.result)
+        return await self._own_result(share, self._result)
 
     def _withdraw(self, share: Share) -> None:
-        if share.value is not None and self._close():
-            self.flush()
+        if share.value is not None and self.close():
+            self.end()
         with self._lock:
             self._members -= 1
             if self._members == 0:
@@ -135,7 +144,7 @@ class SharedTurn:
             raise UndecidedError(cause, lambda: self._network.call(again())) from cause
         if share.position == self._changes:
             return result
-        read = self._forms.current
+        read = self._base
         value = result.value
         if value is not None:
             meta = dict(value.meta)

@@ -1,49 +1,173 @@
-"""When an update that has lost its turn starts again. client/turns.go explains the rules."""
+"""The queue of a client's updates of one key. client/turns.go explains the rules."""
 
 import asyncio
+import bisect
+import itertools
 import math
 import os
 import random
-from collections.abc import Callable, Hashable, Iterator
-from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass, field
-from weakref import WeakValueDictionary
+import threading
+from collections import deque
+from collections.abc import Hashable, Iterator
+from contextlib import contextmanager
 
 from ._encoding import Key
-from ._network import Network, Semaphore
+from ._network import Network
+from ._place import MAX_CONTEST_SECONDS, Place
 from ._shared_turn import SharedTurn
+from ._value import Value
 
-# An update makes its last attempt after this many lost turns, or when it has competed for this time.
-_MAX_LOST_TURNS = 64
-_MAX_CONTEST_SECONDS = 20.0
-# A pause lasts at most as long as this many attempts, and at most this time.
-_MAX_PAUSE_ATTEMPTS = 8
+# A pause lasts at most as long as this many turns, and at most this time.
+_MAX_PAUSE_TURNS = 8
 _MAX_PAUSE_SECONDS = 1.0
-# A queue shares turns once it is this old. Until then, each call gets the ETag of its own write.
-_SHARE_AFTER_SECONDS = 1.0
-# A shared turn takes further changes for at most this time.
-_MAX_OPEN_SECONDS = 0.5
-# New updates join the queue while this many writes of their key are in progress.
-_MAX_RIVALS = 128
+# A function loses the front when it has taken this much longer than expected.
+_STUCK_AFTER_SECONDS = 0.4
+# A queue remembers the ETags of this many values that it has replaced.
+_MAX_REPLACED = 64
 
 
-@dataclass
-class _Queue:
-    front: Semaphore
-    """Held by the update that is the first in the queue."""
-    made_at: float
-    won_at: float
-    """When the condition of a member has last held, or the queue was made."""
-    has_given_up: bool = False
-    """Whether a member has used up its turns since then."""
-    is_losing: bool = False
-    """Whether a member has lost again since then."""
-    changing: set["Contest"] = field(default_factory=set)
-    """The members whose function is running."""
-    waiting: set["Contest"] = field(default_factory=set)
-    """The members that wait for the front."""
-    shared: SharedTurn | None = None
-    """The latest shared turn. Only the first in the queue uses this field."""
+class TurnQueue:
+    """Threads or tasks may use it concurrently."""
+
+    def __init__(self, network: Network) -> None:
+        self.network = network
+        self.calls = 0  # counts the updates of the key, also those outside the queue
+        # Guards the other fields. Nothing is awaited while it is held.
+        self.lock = threading.RLock()
+        self._front: Place | None = None  # is None only if no call is waiting
+        self._overdue_at = math.inf  # when the function of the front loses it
+        self._waiting: list[Place] = []  # in the order of their start
+        self.latest: SharedTurn | None = None
+        self.newest: Value | None = None  # the newest value that the client has read or written
+        self.writes = 0
+        self._replaced: deque[str | None] = deque(maxlen=_MAX_REPLACED)
+        self.moved_at = -math.inf  # when the queue has last made progress
+        self.losses = 0  # since the latest write
+        self._max_pause = 0.0
+        # A call has used all its turns, and none has won since. The others would fare no better.
+        self.has_given_up = False
+
+    async def await_turn(self, place: Place) -> SharedTurn | None:
+        """Waits until a call may make its next attempt, and returns the turn that it joins, if any."""
+        if place.was_overtaken:
+            place.is_alone = place.is_alone or place.has_used_all_turns()
+            return None
+        if not place.is_alone and await self._await_front(place) and (turn := self.latest):
+            if turn.accepts(place):
+                return turn
+            turn.flush()
+            await turn.wait()
+        if self._max_pause:
+            await self.network.sleep(random.uniform(0, self._max_pause))
+        return None
+
+    async def _await_front(self, place: Place) -> bool:
+        """Returns False if the call must make its attempt outside the queue."""
+        now = self.network.now
+        stalls_at = now() + MAX_CONTEST_SECONDS
+        with self.lock:
+            if self._front in (None, place):
+                self._front = place
+                return True
+            bisect.insort(self._waiting, place, key=lambda other: other.late_at)
+        try:
+            while True:
+                with self.lock:
+                    if self._front and now() >= self._overdue_at:
+                        self.pass_front(self._front)
+                    if self._front is place:
+                        return True
+                    if now() >= stalls_at:
+                        # A long queue is no reason to give up, as long as it serves calls like this one.
+                        is_served = place.is_keyed or not self.latest or self.latest.kind == place.kind
+                        stalls_at = self.moved_at + MAX_CONTEST_SECONDS
+                        if not is_served or now() >= stalls_at:
+                            # In an outage, the calls must not fail one after the other. One whose read
+                            # succeeds comes back.
+                            place.is_alone = not is_served or place.must_write_alone
+                            self._leave(place)
+                            return False
+                    # The first waiting call watches the function of the front. A timer would need a thread.
+                    wakes_at = stalls_at
+                    if self._waiting[0] is place:
+                        wakes_at = min(stalls_at, self._overdue_at, now() + _STUCK_AFTER_SECONDS)
+                await place.wake.acquire(lambda: wakes_at - now())  # noqa: B023
+        except BaseException:
+            with self.lock:
+                if place in self._waiting:
+                    self._leave(place)
+            raise
+
+    def _leave(self, place: Place) -> None:
+        self._waiting.remove(place)
+        if self._waiting:
+            self._waiting[0].wake.release()
+
+    @contextmanager
+    def changing(self, place: Place) -> Iterator[None]:
+        """Surrounds a run of the caller's functions. The front loses its place when they are overdue."""
+        started = self.network.now()
+        with self.lock:
+            if was_front := self._front is place:
+                self._overdue_at = started + 1.25 * place.change_seconds + _STUCK_AFTER_SECONDS
+        try:
+            yield
+        finally:
+            place.change_seconds = self.network.now() - started
+            with self.lock:
+                place.was_overtaken = was_front and self._front is not place
+                if self._front is place:
+                    self._overdue_at = math.inf
+
+    def claim(self, place: Place, base: Value) -> bool:
+        """Reports whether a call may write its change of base. It takes the front if the queue is idle."""
+        with self.lock:
+            is_idle = not self._front and (not self.latest or self.latest.is_done)
+            if is_idle and self.newest and self.newest.etag == base.etag:
+                self._front = place
+            return self._front is place or place.is_alone
+
+    def pass_front(self, place: Place, turn: SharedTurn | None = None) -> bool:
+        """Gives up the front, if the call has it, and reports whether the next one can join turn."""
+        with self.lock:
+            if self._front is not place:
+                return False
+            self._front, self._overdue_at = None, math.inf
+            if not self._waiting:
+                return False
+            late = itertools.takewhile(Place.is_late, self._waiting)
+            preferred = (other for other in late if not other.is_keyed and (not turn or turn.accepts(other)))
+            self._front = next(preferred, self._waiting[0])
+            self._front.wake.release()
+            self._leave(self._front)
+            return bool(turn and turn.accepts(self._front))
+
+    def observe(self, read: Value, writes: int, has_majority: bool) -> bool:
+        """Records a read that has begun after that many writes, and reports whether it is the newest value.
+
+        Without a majority, a read can show a value that the client has already replaced.
+        """
+        with self.lock:
+            is_newest = writes == self.writes and (has_majority or read.etag not in self._replaced)
+            if is_newest:
+                self.newest = read
+            return is_newest
+
+    def stored(self, base: Value, value: Value | None, has_given_up: bool) -> None:
+        """Records a put that has replaced base. value is None if an earlier call has stored it."""
+        with self.lock:
+            self.moved_at, self.losses, self._max_pause = self.network.now(), 0, 0
+            self.has_given_up = has_given_up
+            if value:
+                self.writes += 1
+                self._replaced.append(base.etag)
+                self.newest = value
+
+    def lost(self, took: float) -> None:
+        with self.lock:
+            self.losses += 1
+            if self.losses > 1:
+                self._max_pause = min(took * min(self.losses, _MAX_PAUSE_TURNS), _MAX_PAUSE_SECONDS)
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:
@@ -53,174 +177,27 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
-def _queue_name(keyspace: str, key: Key) -> Hashable:
-    # An update cannot wait for a shared turn of another process or event loop.
-    return os.getpid(), _running_loop(), keyspace, key if isinstance(key, str) else bytes(key)
-
-
 class Turns:
-    """Has a queue for each key in which an update of a client has lost its turn."""
+    """Has a queue for each key that a client is updating."""
 
     def __init__(self, network: Network) -> None:
         self.network = network
-        # A queue ends with its last member. Threads that race for a new one may get two, which does no harm.
-        self._queues: WeakValueDictionary[Hashable, _Queue] = WeakValueDictionary()
-        self._rivals: WeakValueDictionary[Hashable, set[Contest]] = WeakValueDictionary()
-
-    def rivals(self, keyspace: str, key: Key) -> set["Contest"]:
-        """Returns the updates of a key whose conditional writes are in progress."""
-        return self._rivals.setdefault(_queue_name(keyspace, key), set())
-
-    def existing_queue(self, keyspace: str, key: Key) -> _Queue | None:
-        return self._queues.get(_queue_name(keyspace, key)) if self._queues else None
-
-    def queue(self, keyspace: str, key: Key) -> _Queue:
-        name = _queue_name(keyspace, key)
-        now = self.network.now()
-        return self._queues.setdefault(name, _Queue(self.network.semaphore(1), now, now))
-
-
-class Contest:
-    """The part of one update in the competition for its key."""
-
-    def __init__(self, turns: Turns, keyspace: str, key: Key) -> None:
-        self._turns = turns
-        self._network = turns.network
-        self._keyspace = keyspace
-        self._key = key
-        self._losses = 0
-        self._queue: _Queue | None = None
-        self._is_in_front = False
-        self._has_passed_front = False  # it has left the front for a shared turn, and has not queued again
-        self._began = math.inf  # when the wait in the queue has ended
-
-    @property
-    def has_lost(self) -> bool:
-        return self._losses > 0
-
-    def is_over(self, is_keyed: bool) -> bool:
-        """Reports whether the next attempt is the last. An update with an idempotency key uses all turns."""
-        has_given_up = self._queue is not None and self._queue.has_given_up
-        return self._has_used_all_turns() or (has_given_up and not is_keyed)
-
-    def _has_used_all_turns(self) -> bool:
-        return self._losses >= _MAX_LOST_TURNS or self._network.now() - self._began >= _MAX_CONTEST_SECONDS
-
-    async def lost(self, took: float) -> None:
-        """Waits until the update should start again. took is the duration of the lost attempt."""
-        self._losses += 1
-        if self._queue:
-            self._queue.is_losing = True
-            await self._regain_front()
-            if self._turn_in_progress():
-                return  # the update that has opened it has paused for all
-            limit = min(took * min(self._losses, _MAX_PAUSE_ATTEMPTS), _MAX_PAUSE_SECONDS)
-            await self._network.sleep(random.uniform(0, limit))
-            return
-        self._queue = self._turns.queue(self._keyspace, self._key)
-        await self._await_front(self._queue)
-        self._began = self._network.now()
-
-    async def _await_front(self, queue: _Queue, moved_at: float = -math.inf) -> None:
-        # The update waits only for as long as the queue moves. In an outage, its members must not fail one
-        # after the other, and the function of the first may itself be waiting for a later one.
-        def patience() -> float:
-            return max(queue.won_at, moved_at) + _MAX_CONTEST_SECONDS - self._network.now()
-
-        queue.waiting.add(self)
-        try:
-            self._is_in_front = await queue.front.acquire(patience)
-        finally:
-            queue.waiting.remove(self)
-
-    async def _regain_front(self) -> None:
-        if self._queue and self._has_passed_front:
-            self._has_passed_front = False
-            # The wait starts afresh, so that members that never win also share their last attempt.
-            await self._await_front(self._queue, self._network.now())
-
-    def _turn_in_progress(self) -> SharedTurn | None:
-        turn = self._queue.shared if self._queue and self._is_in_front else None
-        return turn if turn and not turn.is_done() else None
-
-    @property
-    def should_yield(self) -> bool:
-        """Whether a new update should join the queue without a write.
-
-        It must not while the function of a member is running, which may be waiting for it.
-        """
-        if self._queue:
-            return False
-        queue = self._turns.existing_queue(self._keyspace, self._key)
-        is_crowded = len(self._turns.rivals(self._keyspace, self._key)) >= _MAX_RIVALS
-        if queue is None:
-            return is_crowded
-        return (is_crowded or queue.is_losing) and not queue.changing
-
-    def changing(self) -> AbstractContextManager[None]:
-        """Surrounds a run of the update's function."""
-        return self._among(self._queue.changing if self._queue else set())
-
-    def competing(self) -> AbstractContextManager[None]:
-        """Surrounds a conditional write."""
-        return self._among(self._turns.rivals(self._keyspace, self._key))
+        self._queues: dict[Hashable, TurnQueue] = {}
+        self._lock_by_process: dict[int, threading.Lock] = {}  # a fork may copy a lock that is held
 
     @contextmanager
-    def _among(self, members: set["Contest"]) -> Iterator[None]:
-        members.add(self)
+    def queue(self, keyspace: str, key: Key) -> Iterator[TurnQueue]:
+        """Surrounds an update."""
+        # An update cannot wait for one of another process or event loop.
+        name = os.getpid(), _running_loop(), keyspace, key if isinstance(key, str) else bytes(key)
+        lock = self._lock_by_process.setdefault(os.getpid(), threading.Lock())
+        with lock:
+            queue = self._queues[name] = self._queues.get(name) or TurnQueue(self.network)
+            queue.calls += 1
         try:
-            yield
+            yield queue
         finally:
-            members.remove(self)
-
-    @property
-    def should_open_turn(self) -> bool:
-        """Whether the update is the first in a queue that is slow, and others wait behind it."""
-        if not self._queue or not self._is_in_front or not self._queue.waiting:
-            return False
-        return self._network.now() - self._queue.made_at >= _SHARE_AFTER_SECONDS
-
-    @property
-    def open_seconds(self) -> float:
-        """How long a new shared turn stays open. A long turn is likely to lose, so losses shorten it."""
-        return _MAX_OPEN_SECONDS / self._losses
-
-    def pass_front(self, turn: SharedTurn) -> None:
-        """Lets the next update join a shared turn."""
-        assert self._queue
-        self._queue.shared = turn
-        if not self._queue.waiting:
-            turn.flush()
-        self._is_in_front = False
-        self._has_passed_front = True
-        self._queue.front.release()
-
-    async def turn_to_join(self, may_join: Callable[[SharedTurn], bool]) -> SharedTurn | None:
-        """Returns the shared turn for the next attempt, if any.
-
-        It waits for the end of one that the update may not join, because their writes would compete.
-        """
-        await self._regain_front()
-        turn = self._turn_in_progress()
-        if not turn or may_join(turn):
-            return turn
-        turn.flush()
-        await turn.wait()
-        return None
-
-    def stored(self, has_dropped_condition: bool) -> None:
-        """Records the update's success. A write without its condition is not a win."""
-        if not self._queue:
-            return
-        if not has_dropped_condition:
-            self._queue.won_at = self._network.now()
-            self._queue.has_given_up = False
-            self._queue.is_losing = False
-        elif self._has_used_all_turns():
-            self._queue.has_given_up = True
-
-    def leave(self) -> None:
-        """Must be called when the update ends."""
-        if self._queue and self._is_in_front:
-            self._queue.front.release()
-        self._queue = None  # a traceback may keep this object
+            with lock:
+                queue.calls -= 1
+                if queue.calls == 0:
+                    del self._queues[name]

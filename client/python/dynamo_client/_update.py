@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Awaitable, Callable
+from copy import copy
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, cast
@@ -10,23 +11,32 @@ from ._encoding import Body, Key, to_bytes
 from ._errors import ConflictError, DynamoError, UndecidedError
 from ._idempotency import is_exact_context, random_key
 from ._network import resolved
+from ._notice import Notify
 from ._optional import (
     ConditionUnavailableError,
     OptionalCondition,
     Rereads,
     has_key_changed,
+    partial_read,
     put_plain_form,
     put_under_lww,
     put_with_optional_condition,
 )
 from ._options import InternalOptions, Quorum, UpdateOptions, WriteOptions
+from ._place import Place
 from ._retry_age import parse_first_attempt, refuses_request
 from ._shared_turn import Share, SharedTurn, TurnMissedError
-from ._turns import Contest, Turns
+from ._turns import TurnQueue, Turns
 from ._value import Reply, Sibling, Value, WriteResult, decode_value, marks_of
 
 Change = Callable[[Value], Body | Awaitable[Body]]
 Merge = Callable[[list[Sibling]], Body | Awaitable[Body]]
+
+# A turn saves each of its calls about this many round trips, and a longer one would lose more often. So it
+# takes further changes for that long, plus the minimum, but at most for the maximum.
+_TURN_READS = 4
+_MIN_OPEN_SECONDS = 0.01
+_MAX_OPEN_SECONDS = 0.5
 
 
 class UpdateTarget(NamedTuple):
@@ -35,13 +45,26 @@ class UpdateTarget(NamedTuple):
     keyspace: str
     key: Key
     turns: Turns
+    notify: Notify
     read: Callable[[Quorum | None, bool | None], Awaitable[Reply]]
     put: Callable[[Body, WriteOptions, InternalOptions], Awaitable[WriteResult]]
     delete: Callable[[WriteOptions], Awaitable[WriteResult]]
 
 
+class _Basis(NamedTuple):
+    """The value that an attempt changes."""
+
+    read: Value
+    drop_cause: DynamoError | None = None
+    """Why the put has no condition."""
+    is_last: bool = False
+    """Whether it drops one that fails."""
+
+
 class Update:
     """A call of update."""
+
+    _queue: TurnQueue
 
     def __init__(
         self, target: UpdateTarget, change: Change, merge: Merge | None, options: UpdateOptions
@@ -51,145 +74,190 @@ class Update:
         self._change = change
         self._merge = merge
         self._options = options
-        self._rereads = Rereads()
-        self._contest = Contest(target.turns, target.keyspace, target.key)
-        self._is_keyed = bool(options.get("idempotency_key"))
-        # The latest write has had a condition that any concurrent write breaks.
+        self._rereads = Rereads(target.notify, target.keyspace, target.key)
+        self._place = Place(self._network, options)
+        # The key needs a condition that any concurrent write breaks.
         self._takes_turns = False
         # The latest attempt has read the key, but the caller's functions have given no value to write.
         self._has_no_value = False
-        # Sends the plain form of the latest write. It is None unless that was under lww.
-        self._overwrite: Callable[[], Awaitable[WriteResult]] | None = None
-        # Is also set when the put of a shared turn has failed, perhaps because of another update's value.
-        self._must_write_alone = self._is_keyed
-        # How long the caller's function has taken after the latest read.
-        self._change_seconds = 0.0
+        self._read_seconds = 0.0
 
     async def run(self) -> WriteResult:
         """Makes attempts until one succeeds, or fails for a reason that a new read does not remove."""
-        rereads = self._rereads
-        contest = self._contest
-        turn: SharedTurn | None = None
-        try:
-            while True:
-                started = self._network.now()
-                try:
-                    result = await (self._join_turn(turn) if turn else self._attempt())
-                except TurnMissedError:
+        with self._target.turns.queue(self._target.keyspace, self._target.key) as self._queue:
+            try:
+                while not (result := await self._try_attempt()):
                     pass
-                except (DynamoError, ConditionUnavailableError) as error:
-                    if self._has_no_value:
-                        raise
-                    if self._takes_turns and has_key_changed(error) and not rereads.is_last:
-                        await contest.lost(self._network.now() - started)
-                        # A replica that is behind would make the call lose every time.
-                        rereads.needs_quorum = True
-                    elif not rereads.next(error):
-                        raise
-                else:
-                    contest.stored(rereads.has_dropped_condition)
-                    return result
-                turn = await contest.turn_to_join(self._may_join)
-                rereads.is_exhausted = self._takes_turns and contest.is_over(self._is_keyed)
-        finally:
-            contest.leave()
+                return result
+            finally:
+                self._queue.pass_front(self._place)
+
+    async def _try_attempt(self) -> WriteResult | None:
+        try:
+            return await self._attempt()
+        except TurnMissedError:
+            if self._place.was_overtaken:
+                self._lose(DynamoError("precondition_failed", "the function has held up other updates"))
+        except (DynamoError, ConditionUnavailableError) as error:
+            if self._has_no_value:
+                raise
+            if self._takes_turns and has_key_changed(error) and not self._rereads.is_last:
+                self._lose(cast(DynamoError, error))
+            elif not self._rereads.next(error):
+                raise
+        return None
+
+    def _lose(self, cause: DynamoError) -> None:
+        self._place.lose()
+        self._rereads.notify_retry(cause)
 
     async def _attempt(self) -> WriteResult:
-        """Reads the key, calls the function and writes its result."""
-        options = self._options
-        try:
-            reply = await self._read()
-        except DynamoError as error:
-            # Fallback nodes take a write even if none of them can serve a read.
-            if self._overwrite and error.status == 503:
-                return await self._overwrite()
-            raise
-        read = decode_value(reply)
-        self._has_no_value = True
-        current = await _merge_siblings(read, self._merge)
+        """Waits for the call's turn, if it has had its first attempt, calls the function and writes."""
+        queue, place = self._queue, self._place
+        if self._takes_turns:
+            self._rereads.needs_quorum = True  # a replica that is behind would make the call lose every time
+            if turn := await queue.await_turn(place):
+                return await self._join_turn(turn)
         started = self._network.now()
-        with self._contest.changing():
+        basis = await self._next_basis()
+        self._has_no_value = True
+        with queue.changing(place):
+            current = await _merge_siblings(basis.read, self._merge)
             value: Body = await resolved(self._change(current))
-        self._change_seconds = self._network.now() - started
         self._has_no_value = False
+        if not self._takes_turns:
+            return await self._put(value, current, basis, self._options, self._rereads)
 
+        data = to_bytes(value)
+        may_share = not place.must_write_alone and (current.found or basis.drop_cause)
+        open_seconds = _TURN_READS * self._read_seconds + _MIN_OPEN_SECONDS
+        open_seconds = min(open_seconds, _MAX_OPEN_SECONDS / max(queue.losses, 1))
+        if not queue.claim(place, current):
+            raise TurnMissedError
+        turn = SharedTurn(self._network, current, place, open_seconds if may_share else 0)
+        send = partial(self._send, turn, current, basis, started)
+        if not place.is_alone:
+            queue.latest = turn
+        with queue.lock:  # a call that arrives now must not join a put that this one makes alone
+            share, is_shared = self._add(turn, data, basis.is_last)
+            if not is_shared:
+                turn.close()
+        if is_shared:
+            turn.keep_open(send)
+            return await self._await_share(turn, share)
+        try:
+            return await send()  # most calls have no rival, and need no thread
+        finally:
+            turn.end()
+
+    async def _join_turn(self, turn: SharedTurn) -> WriteResult:
+        """An attempt that takes its value from a shared turn instead of a read."""
+        data, failure = None, None
+        try:
+            with self._queue.changing(self._place):
+                data = to_bytes(await resolved(self._change(turn.current())))
+        except Exception as error:
+            failure = error  # it counts only if the changes before it are stored
+        if self._place.was_overtaken:
+            raise TurnMissedError
+        share, is_shared = self._add(turn, data)
+        if not is_shared:
+            turn.flush()
+        result = await self._await_share(turn, share)
+        if failure:
+            self._has_no_value = True
+            raise failure
+        return result
+
+    def _add(self, turn: SharedTurn, data: bytes | None, is_last: bool = False) -> tuple[Share, bool]:
+        """Adds the call's value to a turn, and also reports whether the next call joins that."""
+        place = self._place
+        is_hopeless = is_last or place.is_alone or self._queue.has_given_up
+        self._rereads.is_exhausted = place.has_used_all_turns() or (is_hopeless and not place.is_keyed)
+        share = turn.add(place, data, self._rereads.is_last)
+        # A call with an idempotency key keeps the front, because it fails if it loses for too long.
+        return share, not place.is_keyed and self._queue.pass_front(place, turn)
+
+    async def _await_share(self, turn: SharedTurn, share: Share) -> WriteResult:
+        """Returns the outcome of the attempt for a member of a turn that several calls share."""
+        try:
+            return await turn.result_for(share)
+        except DynamoError as error:
+            if has_key_changed(error) or (error.maybe_stored and share.value is not None):
+                raise
+            self._place.must_write_alone = True
+            self._rereads.notify_retry(error)
+            raise TurnMissedError from error
+
+    async def _send(self, turn: SharedTurn, current: Value, basis: _Basis, started: float) -> WriteResult:
+        """Makes the put of a turn that this call has opened, and records its outcome."""
+        queue, rereads = self._queue, copy(self._rereads)
+        rereads.is_exhausted = turn.is_last
+        try:
+            result = await self._put(turn.value, current, basis, turn.options, rereads)
+        except DynamoError as error:
+            if has_key_changed(error):
+                queue.lost(self._network.now() - started)
+            raise
+        context = result.context or current.context
+        value = replace(turn.current(), context=context, etag=result.etag, expires=result.expires)
+        has_given_up = rereads.has_dropped_condition and (queue.has_given_up or turn.has_used_all_turns)
+        queue.stored(current, None if result.replayed and self._place.is_keyed else value, has_given_up)
+        return result
+
+    async def _put(
+        self, value: Body, current: Value, basis: _Basis, options: UpdateOptions, rereads: Rereads
+    ) -> WriteResult:
+        """Writes a change of current, which is the value of basis with its siblings merged."""
         identity = {"context": current.context, "idempotency_key": random_key(), "first_attempt": None}
         plain = cast(WriteOptions, {**options, **identity})
         plain["content_type"] = options.get("content_type") or current.content_type
         if options.get("meta") is None:
             plain["meta"] = current.meta
         conditional: WriteOptions = {**plain, "if_match": current.etag}
-        internal = InternalOptions(keep=_attributes_to_keep(current, options), inherited=marks_of(read))
+        internal = InternalOptions(keep=_attributes_to_keep(current, options), inherited=marks_of(basis.read))
         put = partial(self._target.put, value)
-        is_exact = is_exact_context(current.context or "")
-        self._takes_turns = self._is_keyed or reply.headers.get("x-dynamo-needs-condition") == "true"
-        if self._is_keyed:
+        if self._place.is_keyed:
             return await put(self._with_callers_key(conditional), internal)
-        if is_exact:
-            internal = internal._replace(if_gone="mark" if self._rereads.is_last else "refuse")
-        forms = OptionalCondition(conditional, plain, internal, current, self._rereads)
+        if is_exact := is_exact_context(current.context or ""):
+            internal = internal._replace(if_gone="mark" if rereads.is_last else "refuse")
+        forms = OptionalCondition(conditional, plain, internal, current, rereads)
+        if basis.drop_cause:
+            return await put_plain_form(put, forms, basis.drop_cause)
         if self._takes_turns:
-            self._overwrite = partial(put_plain_form, put, forms)
-            if self._contest.should_yield and not self._rereads.is_last:
-                # This counts as a lost turn.
-                raise DynamoError("precondition_failed", "earlier updates are waiting for the key", 412)
-            if current.found and not self._must_write_alone and self._contest.should_open_turn:
-                return await self._open_turn(to_bytes(value), forms)
-            with self._contest.competing():
-                return await put_under_lww(put, forms)
+            return await put_under_lww(put, forms)
         if is_exact and not current.found:
             return await put_with_optional_condition(put, forms)
         return await put(plain, internal)
 
-    async def _open_turn(self, value: bytes, forms: OptionalCondition) -> WriteResult:
-        """Writes a value together with the changes of the next updates in the queue."""
-        turn = SharedTurn(self._network, forms, self._options, self._contest.open_seconds)
-        share = turn.add(value, self._rereads.is_last)
-        turn.start(self._target.put)
-        return await self._await_share(turn, share)
-
-    def _may_join(self, turn: SharedTurn) -> bool:
-        return not self._must_write_alone and turn.accepts(self._options, self._change_seconds)
-
-    async def _join_turn(self, turn: SharedTurn) -> WriteResult:
-        """An attempt that takes its value from a shared turn instead of a read."""
+    async def _next_basis(self, is_last: bool = False) -> _Basis:
+        """Reads the key. If that fails under lww, it tries any one primary, then the newest known value."""
+        queue, place, options, rereads = self._queue, self._place, self._options, self._rereads
+        writes, started = queue.writes, self._network.now()
+        r, sloppy = (1, False) if is_last else (rereads.quorum(options.get("r")), options.get("sloppy"))
         try:
-            with self._contest.changing():
-                value = to_bytes(await resolved(self._change(turn.current())))
-        except Exception:
-            # The error counts only if the changes before it are stored.
-            await self._await_share(turn, turn.add(None, self._rereads.is_last))
-            self._has_no_value = True
-            raise
-        return await self._await_share(turn, turn.add(value, self._rereads.is_last))
-
-    async def _await_share(self, turn: SharedTurn, share: Share) -> WriteResult:
-        """Lets the next update join, and returns the outcome of the attempt."""
-        self._contest.pass_front(turn)
-        try:
-            result = await turn.result_for(share)
+            reply = await self._target.read(r, sloppy)
         except DynamoError as error:
-            if has_key_changed(error) or (error.maybe_stored and share.value is not None):
+            if error.status not in (429, 502, 503, 504) or not self._takes_turns or place.is_keyed:
                 raise
-            self._must_write_alone = True
-            raise TurnMissedError from error
-        self._rereads.has_dropped_condition = turn.has_dropped_condition
-        return result
-
-    async def _read(self) -> Reply:
-        """Reads the key.
-
-        If that fails after a lost turn, the last attempt uses the value of any one primary, because the
-        update's own value lacks all changes since its previous read.
-        """
-        options = self._options
-        try:
-            return await self._target.read(self._rereads.quorum(options.get("r")), options.get("sloppy"))
-        except DynamoError as error:
-            if error.status != 503 or not self._overwrite or not self._contest.has_lost:
-                raise
-        self._rereads.is_exhausted = True
-        return await self._target.read(1, False)
+            if is_last or rereads.was_unavailable:
+                # Fallback nodes take a write even if none of them can serve a read.
+                return _Basis(cast(Value, queue.newest), error)
+            queue.moved_at = self._network.now()
+            rereads.notify_retry(error)
+            return await self._next_basis(is_last=True)
+        self._read_seconds = self._network.now() - started
+        read = decode_value(reply)
+        self._takes_turns = place.is_keyed or reply.headers.get("x-dynamo-needs-condition") == "true"
+        if not self._takes_turns:
+            return _Basis(read)
+        settings = [options.get(name) for name in ("r", "w", "sloppy", "return_value")]
+        place.kind = place.kind or (reply.authorization, place.is_keyed, settings)
+        lacks_majority = is_last or rereads.is_partial(read)
+        is_newest = queue.observe(read, writes, rereads.needs_quorum and not lacks_majority)
+        if not is_newest and lacks_majority and not place.is_keyed:
+            return _Basis(cast(Value, queue.newest), partial_read())
+        return _Basis(read, is_last=is_last)
 
     async def run_once(self, is_undecided: bool = False) -> WriteResult:
         """Like run, for the caller's idempotency key. With is_undecided, it may be stored already."""

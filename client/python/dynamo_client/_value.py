@@ -122,6 +122,7 @@ class Reply(NamedTuple):
     status: int
     headers: dict[str, str]  # names in lower case
     body: bytes
+    authorization: str | None = None  # that of the request, which tells the users of a token function apart
 
 
 def _parse_time(text: str) -> datetime:
@@ -162,7 +163,7 @@ def value_from_json(wire: dict[str, Any]) -> Value:
 
 
 def decode_value(reply: Reply) -> Value:
-    status, headers, body = reply
+    status, headers, body, _ = reply
     expires = headers.get("x-dynamo-expires")
     return replace(
         value_from_json(json.loads(body) if status == 300 else {}),

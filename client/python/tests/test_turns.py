@@ -1,24 +1,28 @@
 """Updates of one client that compete for a key, on virtual time."""
 
 import asyncio
+import itertools
 import selectors
 import threading
 import time
 import unittest
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from contextvars import ContextVar
+from typing import Any, cast
 from unittest import mock
 
 from dynamo_client import (
     AsyncClient,
     Client,
     DynamoError,
+    Notice,
     UndecidedError,
     Value,
     WriteResult,
     _asyncio,
     _turns,
+    _update,
 )
 from dynamo_client._endpoint import Request
 from dynamo_client._transport import Transport
@@ -125,7 +129,7 @@ class TurnsTest(unittest.TestCase):
         self.burst(1, 60, lambda _: self.update(change))
         self.assertEqual(self.count, 101)
 
-    # Calls 0 to 2 of a burst write alone. Call 3 opens a shared turn at 2.1 s, which ends at 2.4 s.
+    # Call 0 of a burst writes alone. Call 1 opens a shared turn at 0.9 s, which ends at 1.2 s.
 
     def test_shared_turn_gives_each_call_its_own_result(self) -> None:
         for i, result in enumerate(self.burst(60, 3, lambda _: self.update(return_value=True))):
@@ -182,14 +186,14 @@ class TurnsTest(unittest.TestCase):
                 await asyncio.sleep(0.1)
             return increment(current)
 
-        results = self.burst(10, 4, lambda i: asyncio.wait_for(self.update(change), seconds if i == 3 else 9))
-        self.assertEqual((self.count, failed_calls(results)), (count, [3]))
+        results = self.burst(10, 4, lambda i: asyncio.wait_for(self.update(change), seconds if i == 1 else 9))
+        self.assertEqual((self.count, failed_calls(results)), (count, [1]))
 
     def test_shared_turn_outlives_a_cancellation_before_its_put(self) -> None:
-        self.check_cancellation(2.15, 9)
+        self.check_cancellation(0.95, 9)
 
     def test_shared_turn_outlives_a_cancellation_after_its_put(self) -> None:
-        self.check_cancellation(2.3, 10)
+        self.check_cancellation(1.1, 10)
 
     def test_shared_turn_stays_undecided(self) -> None:
         def check(request: Request) -> None:
@@ -200,7 +204,7 @@ class TurnsTest(unittest.TestCase):
         self.check = check
         errors = self.burst(10, 60, lambda _: self.update())
         results = self.burst(7, 60, lambda i: errors[3 + i].retry())
-        self.assertEqual((results[0].etag, results[6].etag), ('"3"', '"10"'))
+        self.assertEqual((results[0].etag, results[6].etag), ('"1"', '"10"'))
 
     def test_shared_turn_that_never_wins_keeps_all_its_changes(self) -> None:
         self.check = refuse_conditions
@@ -219,13 +223,15 @@ class TurnsTest(unittest.TestCase):
         def change(current: Value) -> str:
             if current.json() == 0:
                 barrier.wait()
-            while current.json() == 1 and len(client._calls._turns.queue("ks", "k").waiting) < 6:
-                time.sleep(0.001)
+            with client._calls._turns.queue("ks", "k") as queue:
+                while current.json() == 1 and len(queue._waiting) < 6:
+                    time.sleep(0.001)
             return increment(current)
 
         with (
             mock.patch.object(Transport, "send", send),
-            mock.patch.multiple(_turns, _SHARE_AFTER_SECONDS=0, _MAX_OPEN_SECONDS=60),
+            mock.patch.multiple(_turns, _STUCK_AFTER_SECONDS=60),
+            mock.patch.multiple(_update, _MIN_OPEN_SECONDS=60, _MAX_OPEN_SECONDS=60),
             ThreadPoolExecutor(8) as pool,
         ):
             etags = set(pool.map(lambda _: client.update("ks", "k", change).etag, range(8)))
@@ -252,3 +258,117 @@ class TurnsTest(unittest.TestCase):
         self.latency = 0.001
         self.burst(1, 1, lambda _: self.update(change))
         self.assertEqual(self.count, 5)
+
+    def beside_steady_updates(self, change: Callable[[Value], Any]) -> tuple[WriteResult, int, float]:
+        """Runs an update beside one every 0.1 s. Also returns their number, and the longest time of one."""
+
+        async def timed() -> float:
+            started = self.clock.now
+            await self.update()
+            return self.clock.now - started
+
+        async def run(_: int) -> tuple[WriteResult, int, float]:
+            call, others = asyncio.ensure_future(self.update(change)), []
+            while not call.done():
+                await asyncio.sleep(0.1)
+                others.append(asyncio.ensure_future(timed()))
+            return call.result(), len(others), max(await asyncio.gather(*others))
+
+        self.count, self.latency = 0, 0.001
+        return cast(tuple[WriteResult, int, float], self.burst(1, 70, run)[0])
+
+    def test_one_function_holds_up_others_briefly(self) -> None:
+        # The last duration of a function repeats.
+        for durations, limit in ([3], 3.1), ([0.15, 60, 0], 1), ([0.15, 2], 2.1):
+            with self.subTest(durations):
+                runs = itertools.chain(durations, itertools.repeat(durations[-1]))
+                result, others, longest = self.beside_steady_updates(
+                    lambda current, runs=runs: asyncio.sleep(next(runs), increment(current))
+                )
+                self.assertEqual((result.inexact, self.count), (None, others + 1))
+                self.assertLess(longest, limit)
+
+    def test_function_that_always_updates_its_key_overwrites(self) -> None:
+        async def change(current: Value) -> str:
+            await self.update()
+            return increment(current)
+
+        result, _, longest = self.beside_steady_updates(change)
+        self.assertEqual(result.inexact, "partial")
+        self.assertLess(longest, 1)
+        self.assertLess(self.clock.now, 22)
+
+    def check_builds_on_the_last_write(self) -> None:
+        results = self.burst(10, 30, lambda _: self.update())
+        self.assertEqual(([result.inexact for result in results], self.count), ([None] + ["partial"] * 9, 10))
+
+    def test_put_without_a_read_builds_on_the_last_write(self) -> None:
+        def check(request: Request) -> None:
+            if request.method == "GET" and self.count > 0:
+                raise DynamoError("quorum_unmet", "", 503)
+
+        self.check = check
+        self.check_builds_on_the_last_write()
+
+    def test_partial_read_does_not_undo_the_last_write(self) -> None:
+        def respond(request: Request) -> Reply:
+            reply = TurnsTest.respond(self, request)
+            if request.query.get("r") != "quorum":
+                return reply
+            return Reply(200, {**reply.headers, "etag": '"0"', "x-dynamo-inexact": "partial"}, b"0")
+
+        with mock.patch.object(self, "respond", respond):
+            self.check_builds_on_the_last_write()
+
+    def test_waiting_calls_do_not_fail_one_after_the_other(self) -> None:
+        for failing in ["GET", "PUT"], ["PUT"]:
+
+            async def send(_: Transport, request: Request, failing: list[str] = failing) -> Reply:
+                if request.method in failing and (request.method == "PUT" or request.query["r"]):
+                    await asyncio.sleep(10)
+                    raise DynamoError("unreachable", "")
+                return await self.send(request)
+
+            with self.subTest(failing), mock.patch.object(Transport, "send", send):
+                errors = self.burst(30, 61, lambda _: self.update())
+                self.assertEqual({error.code for error in errors}, {"unreachable"})
+
+    def test_late_calls_share_a_put_with_the_last_attributes(self) -> None:
+        requests: list[Request] = []
+        self.check = requests.append
+        results = self.burst(100, 12, lambda i: self.update(meta={"by": str(i)}))
+        self.assertEqual((failed_calls(results), self.count), ([], 100))
+        self.assertEqual(requests[-1].headers["x-dynamo-meta-by"], "99")
+
+    def test_users_never_share_a_put(self) -> None:
+        user: ContextVar[int] = ContextVar("user")
+        authors: dict[int, int] = {}  # the user whose function has last turned a count into the next
+
+        def respond(request: Request) -> Reply:
+            if request.method == "PUT" and self.count > 0:
+                written = {authors[count] for count in range(self.count, int(request.body))}
+                self.assertEqual(written, {user.get()})
+            return TurnsTest.respond(self, request)._replace(authorization=f"Bearer {user.get()}")
+
+        def change(current: Value) -> str:
+            authors[current.json()] = user.get()
+            return increment(current)
+
+        def call(i: int) -> Awaitable[Any]:
+            user.set(i % 2)
+            return self.update(change)
+
+        with mock.patch.object(self, "respond", respond):
+            self.assertEqual((failed_calls(self.burst(100, 13, call)), self.count), ([], 100))
+
+    def test_calls_that_cannot_share_wait_for_20_seconds(self) -> None:
+        results = self.burst(100, 22, lambda i: self.update(r=i + 2))
+        self.assertTrue(all(isinstance(result, WriteResult) for result in results))
+
+    def test_retries_and_dropped_conditions_are_reported(self) -> None:
+        notices: list[Notice] = []
+        self.client = AsyncClient(ENDPOINT, on_notice=notices.append)
+        self.check, self.latency = refuse_conditions, 0.001
+        self.burst(1, 30, lambda _: self.update())
+        expected = [(kind, "k", "precondition_failed") for kind in ["retry"] * 64 + ["condition_dropped"]]
+        self.assertEqual([(notice.kind, notice.key, notice.cause.code) for notice in notices], expected)

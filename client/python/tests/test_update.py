@@ -14,8 +14,6 @@ from dynamo_client._value import Reply
 ENDPOINT = "http://127.0.0.1:1"
 LOST_TURN = DynamoError("precondition_failed", "", 412)
 UNDECIDED = UndecidedError(DynamoError("unreachable", "", 0, True), lambda: None)
-# On a busy machine, a queue could grow old enough to share turns, and so make fewer writes.
-WITHOUT_SHARED_TURNS = mock.patch("dynamo_client._turns._SHARE_AFTER_SECONDS", float("inf"))
 
 
 def increment(current: Value) -> str:
@@ -61,8 +59,7 @@ class UpdateTest(unittest.TestCase):
         self.count = int(request.body)
         return Reply(204, {}, b"")
 
-    @WITHOUT_SHARED_TURNS
-    def test_burst_of_tasks_counts_with_two_attempts_each(self) -> None:
+    def test_burst_of_tasks_counts_with_at_most_one_write_each(self) -> None:
         async def change(current: Value) -> str:
             await asyncio.sleep(0)
             return increment(current)
@@ -72,9 +69,9 @@ class UpdateTest(unittest.TestCase):
             results = await asyncio.gather(*(client.update("ks", "k", change) for _ in range(100)))
             return {result.inexact for result in results}
 
-        self.assertEqual((asyncio.run(burst()), self.count, len(self.writes)), ({None}, 100, 199))
+        self.assertEqual((asyncio.run(burst()), self.count), ({None}, 100))
+        self.assertLessEqual(len(self.writes), 100)
 
-    @WITHOUT_SHARED_TURNS
     def test_threads_take_turns(self) -> None:
         barrier = threading.Barrier(8)
 
@@ -85,7 +82,8 @@ class UpdateTest(unittest.TestCase):
 
         with ThreadPoolExecutor(8) as pool:
             marks = set(pool.map(lambda _: self.client.update("ks", "k", change).inexact, range(8)))
-        self.assertEqual((marks, self.count, len(self.writes)), ({None}, 8, 15))
+        self.assertEqual((marks, self.count), ({None}, 8))
+        self.assertLessEqual(len(self.writes), 8)
 
     def test_no_condition_unless_the_read_asks_for_one(self) -> None:
         self.client.update("ks", "k", increment, w=1)

@@ -1,0 +1,39 @@
+"""The part of one update in the queue of its key."""
+
+import math
+
+from ._network import Network
+from ._options import UpdateOptions
+
+# A call makes its last attempt after this many lost turns, or when it has competed for this time.
+_MAX_LOST_TURNS = 64
+MAX_CONTEST_SECONDS = 20.0
+# A late call goes first, and shares a write even with calls that have other attributes.
+_LATE_AFTER_SECONDS = MAX_CONTEST_SECONDS / 2
+
+
+class Place:
+    def __init__(self, network: Network, options: UpdateOptions) -> None:
+        self._now = network.now
+        self.options = options
+        self.late_at = network.now() + _LATE_AFTER_SECONDS
+        self.is_keyed = bool(options.get("idempotency_key"))
+        self.kind: object = None  # is equal for calls that may share a put
+        # Is also set when a shared put has failed, perhaps because of another update's value.
+        self.must_write_alone = self.is_keyed
+        self.is_alone = False  # it has left the queue
+        self.was_overtaken = False  # its next attempt does not wait for the front
+        self.change_seconds = 0.0  # how long the caller's functions have taken in the latest attempt
+        self.wake = network.semaphore(0)
+        self._losses = 0
+        self._first_loss_at = math.inf
+
+    def is_late(self) -> bool:
+        return self._now() >= self.late_at
+
+    def has_used_all_turns(self) -> bool:
+        return self._losses >= _MAX_LOST_TURNS or self._now() - self._first_loss_at >= MAX_CONTEST_SECONDS
+
+    def lose(self) -> None:
+        self._losses += 1
+        self._first_loss_at = min(self._first_loss_at, self._now())
