@@ -17,10 +17,8 @@ import (
 	"dynamo/node/peer"
 )
 
-const ms = time.Millisecond
-
-// load is a number of increments that one client starts at random times, whether or not earlier ones have ended.
-type load struct {
+// randomCalls is a number of increments that one client starts at random times, whether or not earlier ones have ended.
+type randomCalls struct {
 	name      string
 	roundTrip time.Duration
 	calls     int
@@ -54,9 +52,9 @@ func mostlyJobs(call int) client.UpdateOptions {
 
 func TestClientKeepsAllItsUpdates(t *testing.T) {
 	type times = []time.Duration
-	const s = time.Second
+	const ms, s = time.Millisecond, time.Second
 	rarely := func(d time.Duration) times { return append(make(times, 19), d) }
-	for _, l := range []load{
+	for _, l := range []randomCalls{
 		{name: "burst", roundTrip: 2 * ms, calls: 200, deadlines: times{s}, longest: 50 * ms},
 		{name: "distant burst", roundTrip: 80 * ms, calls: 100, deadlines: times{s}, longest: s, allowsMarks: true},
 		{name: "awaiting functions", roundTrip: 2 * ms, calls: 100, gap: 100 * ms, work: times{50 * ms}, longest: s},
@@ -95,7 +93,7 @@ func TestClientKeepsAllItsUpdates(t *testing.T) {
 	}
 }
 
-func (l load) run(q quotas, seed uint64) {
+func (l randomCalls) run(q quotas, seed uint64) {
 	key := fmt.Sprint("k", seed)
 	q.MustDo(q.via("n1").Create(q.t.Context(), "lww", key, []byte("0"), client.CallOptions{}))
 	c := q.hangingFrom(l.hangingWrite)
