@@ -114,7 +114,7 @@ func (c *credentials) refuseIfHasData(code code) verdict {
 // It may do so if its cluster is unused, because nothing is lost. It may also do so if its cluster
 // is partial ([cluster.Lineage.Partial]), which happens when members lose their disks and start
 // while the others are unreachable. The writes that a accepted were then meant for b's cluster, so
-// a keeps them, provided that their keyspaces exist there.
+// a keeps them, provided that their keyspaces exist there, and have not been created again.
 func abandonsCluster(a, b *credentials) bool {
 	switch {
 	case b.Quarantine.Code != admitted, a.ClusterID != "" && !b.Cluster.Has(a.ClusterID):
@@ -133,15 +133,7 @@ func abandonsCluster(a, b *credentials) bool {
 		return a.fitsInto(b)
 	}
 	// If a keyspace has another ID in b's cluster, it was dropped there, and a would lose its data.
-	// That is acceptable if a's cluster has a minority of the founders: it has missed the drop like
-	// any node behind a network partition. Half of them may be a real cluster, whose data must not be
-	// deleted because of one foreign disk.
-	minority := 2*len(a.Cluster.Members()) < len(a.Cluster.Founders)
-	return slicesx.All(a.Stored, func(name string) bool {
-		id, known := b.Keyspaces[name]
-		knownToBoth := known && a.Keyspaces[name] != 0
-		return knownToBoth && (id == a.Keyspaces[name] || minority)
-	})
+	return slicesx.All(a.Stored, func(name string) bool { return a.Keyspaces[name] != 0 && a.Keyspaces[name] == b.Keyspaces[name] })
 }
 
 // compareClusters ranks two different clusters. A node may abandon its cluster only for a cluster

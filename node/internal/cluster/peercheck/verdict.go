@@ -60,6 +60,10 @@ const (
 	foreignDataWarning  = " (this gives up all its data, which may exist nowhere else)"
 )
 
+// rescueAdvice is for a node that has founded a cluster on an empty disk, and has taken writes there.
+const rescueAdvice = `; to keep its writes, first start it at other addresses, apart from this cluster, and run "dynamo export" there ` +
+	`(see "Writes on a quarantined node" in Troubleshooting)`
+
 func (v verdict) predicate(node string) string {
 	join := fmt.Sprintf(`"dynamo cluster join %s -f FILE"`, node)
 	refill := "run " + join + " to set its database aside and refill it" + latestWritesWarning
@@ -70,7 +74,7 @@ func (v verdict) predicate(node string) string {
 	case removed:
 		return "was removed from the cluster: stop it, or add it again with " + join + ", which sets its database aside" + latestWritesWarning
 	case foreign:
-		return "has the data directory of another cluster than " + v.Detail + ": start it with the right directory, or " + discard
+		return "has the data directory of another cluster than " + v.Detail + ": start it with the right directory, or " + discard + rescueAdvice
 	case wrongCluster:
 		return "has the data directory of cluster " + v.Detail + ", which does not match cluster_id: correct the directory or the setting, or " + discard
 	case clusterNotFound:
