@@ -42,6 +42,10 @@ const (
 
 	// AllWriteFlags has every flag. A summary has no room for more.
 	AllWriteFlags = SawMark<<1 - 1
+
+	// DeletesAll means that a delete had no context, and was meant to leave nothing. It is valid only on a tombstone,
+	// where releases 0.9 to 0.11 never set this bit, and ignore it.
+	DeletesAll = RenewsDeadline
 )
 
 // Has reports whether f has any of the given flags.

@@ -121,7 +121,8 @@ func inexactDetail(reason string) string {
 	case replay.InexactNoContext:
 		return "a write had no context, so its base is unknown and it can override other changes"
 	case replay.InexactDelete:
-		return "the resolver does not merge deletes, so a concurrent value won over a delete; or a delete on a busy key overlaps with another one"
+		return "a change has survived a delete without a context; or the resolver does not merge deletes, so a concurrent value won over a delete; " +
+			"or a delete on a busy key overlaps with another one"
 	case replay.InexactReused:
 		return "two writes had the same context, so a change that both contain counts twice; if they also had the same idempotency key, only one counts"
 	case replay.InexactInvalid:

@@ -73,18 +73,27 @@ func (r *Replayer) fetchParents(writes []version) {
 
 // valueOf returns the value of a history whose heads are not known.
 func (r *Replayer) valueOf(seen causal.Dots) (causal.Value, error) {
-	start := r.largestWithin(seen)
+	heads, err := r.headDots(seen)
+	if err != nil {
+		return causal.Value{}, err
+	}
+	return r.valueOfHeads(heads, seen)
+}
+
+// headDots returns the dots of versions that together have seen a history.
+func (h *history) headDots(seen causal.Dots) (causal.Dots, error) {
+	start := h.largestWithin(seen)
 	heads := latest(start.label, 1)
 	for rest := seen.Minus(start.Seen); !rest.Empty(); {
-		found, err := r.versions(latest(rest, 1))
+		found, err := h.versions(latest(rest, 1))
 		if err != nil {
-			return causal.Value{}, err
+			return nil, err
 		}
 		head := slices.MinFunc(found, largestFirst)
 		heads = heads.Union(head.Label.Intersect(rest))
 		rest = rest.Minus(head.seen)
 	}
-	return r.valueOfHeads(heads, seen)
+	return heads, nil
 }
 
 // valueOfHeads merges the versions with these dots, and the collapsed versions that have replaced

@@ -9,6 +9,6 @@
 // [Replayer.Merge] computes the value that readers see; start reading in merge.go. [Planner] plans new
 // versions on top of that value (planner.go), and [NeedsQueue] decides which writes are merged when they are
 // stored. resets.go has the rule for deletes, replacements and reverts, attributes.go those for deadlines and
-// metadata, and marks.go those for merges that are not exact. deferred.go has the rules for network partitions,
-// step.go those for long merges, and old.go those for keys that are older than the version log.
+// metadata, and marks.go and survivors.go those for merges that are not exact. deferred.go has the rules for network
+// partitions, step.go those for long merges, and old.go those for keys that are older than the version log.
 package replay

@@ -14,7 +14,8 @@ import (
 //	          └─ b:1 = 75        The merge is 5. A client that starts a missing key at 100 would have written 105.
 //
 // So a client that can compute its value again may ask for a refusal. That works on a node that has a:2. If b:1 is
-// stored before a:2 arrives, only the coordinator of the delete can notice; see SurvivesDelete.
+// stored before a:2 arrives, the coordinator of the delete may notice (SurvivesDelete). Otherwise the merge is marked;
+// see survivors.go.
 
 var errBaseGone = errors.New("the value that was read has been deleted or replaced, or has expired")
 

@@ -35,11 +35,72 @@ func TestMarkLastsUntilClientHasSeenIt(t *testing.T) {
 
 	c.join(1, 0)
 	assert.OK(t, c.update(1, incrementOperation("a/2", 0)))
-	c.put(0, marked, 40)
+	c.put(0, marked, 40) // it is merged into concurrent writes, which may have applied the delete
+	c.wantMark(0, InexactDelete)
+	c.put(0, c.read(0), 42)
 	c.wantMark(0, "")
 	c.heal() // with an operation that has taken over the mark
 	c.wantMark(0, "")
 	c.want(0, 43)
+}
+
+// A correction of 13 to 3 meets writes that have applied the lost delete, and subtracts the 10 from their value again.
+func TestCorrectionOfLostDeleteIsMarked(t *testing.T) {
+	for _, maxSiblings := range []int{16, 1} {
+		c := startAt7(t, 10)
+		c.resolver.MergesDeletes, c.options.MaxSiblings = false, maxSiblings
+		bob := c.read(0)
+		c.put(0, c.read(0))
+		carol := c.read(0)
+		c.put(0, bob, 13)
+		marked := c.read(0)
+		c.put(0, carol, 5)
+		c.sell(0, 1)
+		c.put(0, marked, 3)
+		if h := c.read(0); h.value[0] != 3+5+1 && h.inexact != InexactDelete {
+			t.Errorf("got %v with the mark %q", h.value, h.inexact)
+		}
+		c.put(0, c.read(0), 9)
+		c.wantMark(0, "")
+	}
+}
+
+func TestConcurrentCorrectionKeepsNameOfMark(t *testing.T) {
+	for mergesDeletes, want := range map[bool]string{false: InexactNoContext, true: ""} {
+		for _, isStored := range []bool{false, true} {
+			c := startAt7(t, 10)
+			c.resolver.MergesDeletes = mergesDeletes
+			c.put(0, held{}, 7)
+			if isStored {
+				assert.OK(t, c.update(0, incrementOperation("a/1", 0)))
+			}
+			first, second := c.read(0), c.read(0)
+			wantEqual(t, first.inexact, InexactNoContext)
+			c.put(0, first, 20)
+			c.sell(0, 2)
+			c.wantMark(0, "")
+			c.put(0, second, 30)
+			c.wantMark(0, want)
+		}
+	}
+}
+
+// Ann has read a value before its deadline, and Bob has found it missing. Both write it after the deadline.
+func TestExpiredValueBesideItsSuccessorIsMarked(t *testing.T) {
+	for bobsNode := range 2 {
+		c := newCluster7(t)
+		c.ttlMs = 1000
+		c.put(0, c.read(0), 5)
+		c.heal()
+		ann := c.read(0)
+		c.nowMs, c.clock = 2000, 2000
+		bob := c.read(bobsNode)
+		c.put(0, ann, 6)
+		c.put(bobsNode, bob, 1)
+		c.heal()
+		c.want(0, 7)
+		c.wantMark(0, InexactExpired)
+	}
 }
 
 func TestReplacementEndsMarkUnlessTooFarBehind(t *testing.T) {

@@ -16,14 +16,30 @@ import (
 // of each actor's latest dots are searched.
 const blindWindow = 256
 
-// findRecentDuplicate is like findDuplicate, but searches only the window, which may have gaps.
-func (h *history) findRecentDuplicate(id causal.WriteID, seen causal.Dots) (dot causal.Dot, found bool) {
-	_ = h.scanPages(latest(seen, blindWindow), func(s causal.Summary) {
+// findRecentDuplicate is like findDuplicate, but searches only the window, which may have gaps. Asking all nodes for
+// the versions that were superseded before forgottenMs would be in vain, so it leaves those out unless the object has them.
+func (h *history) findRecentDuplicate(id causal.WriteID, seen causal.Dots, forgottenMs uint64) (dot causal.Dot, found bool) {
+	window := latest(seen, blindWindow)
+	_ = h.scanPages(window.Minus(h.droppedAmong(window, forgottenMs)), func(s causal.Summary) {
 		if s.ID == id {
 			dot, found = s.Dot, true
 		}
 	})
 	return dot, found
+}
+
+// droppedAmong returns those dots that the object lacks, and that one of its writes from before ms has seen.
+func (h *history) droppedAmong(dots causal.Dots, ms uint64) causal.Dots {
+	h.decodePast(dots)
+	var superseded, held causal.Dots
+	for v := range h.known() {
+		held = held.Union(v.Label)
+		// The time of a checkpoint is not that of its creation.
+		if v.kind().IsWrite() && v.TimeMs != 0 && v.TimeMs < ms {
+			superseded = superseded.Union(v.seen)
+		}
+	}
+	return superseded.Minus(held)
 }
 
 // findBlindDuplicate is like findDuplicate, but for a write without a context, whose id is only a

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/internal/slicesx"
 	"dynamo/internal/testenv"
 	"dynamo/node/causal"
 )
@@ -61,6 +62,8 @@ type randomRun struct {
 	counterOf    map[causal.WriteID]int
 	counterAt    map[causal.Dot]int
 	acknowledged []int
+	// stored has the versions of all writes.
+	stored []causal.Version
 }
 
 type request struct {
@@ -138,14 +141,33 @@ func (r *randomRun) changesOf(dots causal.Dots) []byte {
 }
 
 // unionOf returns the changes in the values of the siblings. It does not depend on their histories.
-func (r *randomRun) unionOf(o causal.Object) []byte {
+func (r *randomRun) unionOf(siblings []causal.Version) []byte {
 	value := make([]byte, len(r.counterOf))
-	for _, v := range o.Versions {
+	for _, v := range siblings {
 		for counter, n := range v.Bytes {
 			value[counter] |= min(n, 1)
 		}
 	}
 	return value
+}
+
+// checkHidden checks, by values and deadlines alone, that each change of a sibling that is not shown has expired in
+// another version. If a sibling is shown although it should not be, checkStored finds its changes in the next write.
+func (r *randomRun) checkHidden(siblings, shown []causal.Version) {
+	hasLabelIn := func(versions []causal.Version, v causal.Version) bool {
+		return slices.ContainsFunc(versions, func(w causal.Version) bool { return w.Label.Equal(v.Label) })
+	}
+	for _, v := range siblings {
+		if hasLabelIn(shown, v) {
+			continue
+		}
+		expired := r.unionOf(slicesx.Filter(r.stored, func(w causal.Version) bool { return w.ExpiresMs <= r.nowMs && !hasLabelIn(shown, w) }))
+		for counter, n := range v.Bytes {
+			if n > 0 && expired[counter] == 0 {
+				r.t.Fatalf("%v is hidden, although its change %d has not expired", v.Label, counter)
+			}
+		}
+	}
 }
 
 // checkStored checks that each new version has the changes of its history, and that a checkpoint
@@ -169,7 +191,9 @@ func (r *randomRun) checkedRead(node int) held {
 	want := r.changesOf(r.objects[node].Basis().All())
 	r.reads++
 	if r.expiry {
-		want = r.unionOf(r.visible(node))
+		shown := WithoutExpiredAttempts(r.visible(node))
+		r.checkHidden(r.visible(node).Versions, shown)
+		want = r.unionOf(shown)
 	}
 	h, err := r.tryRead(node)
 	switch got := slices.Concat(h.value, make([]byte, len(want)-len(h.value))); {
@@ -227,6 +251,7 @@ func (r *randomRun) send(node int) {
 		}
 	}
 	r.checkStored(minted)
+	r.stored = append(r.stored, minted...)
 	for i, req := range requests {
 		if errs[i] != nil {
 			continue

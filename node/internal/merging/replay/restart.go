@@ -41,6 +41,13 @@ func (h *history) dropExpiredAttempts() {
 	h.lapsed = all.Minus(h.seen)
 }
 
+// WithoutExpiredAttempts returns the siblings of o that merges and contexts count. A client that was shown the others
+// could bring their changes back.
+func WithoutExpiredAttempts(o causal.Object) []causal.Version {
+	expired := newHistory(o, nil).expiredAttempts
+	return slicesx.Without(o.Versions, func(v causal.Version) bool { return v.Label.SubsetOf(expired) })
+}
+
 func (h *history) isExpiredAttempt(v version) bool {
 	restartMs := h.latestUnrelatedMs(v)
 	return v.HasChange() && restartMs > 0 && h.objectHasAttempts(h.expiredBy(restartMs, h.lapsed), v)
@@ -111,15 +118,28 @@ func startsAfter(v version, lapsed causal.Dots) bool {
 	})
 }
 
-// mayRevive is like mayBeExpiredAttempt, for a write with the context t that is merged into the current value. A head
-// may have arrived since its client saw that the key had expired.
+// mayRevive reports whether a write with the context t is added to a value that its client has seen expire. Another
+// client has then written that value again, or an attempt of one of its writes has arrived since.
 func (r *Replayer) mayRevive(t causal.Token) bool {
 	if t.Kind != causal.TokenNothing || t.Lapsed.Empty() {
 		return false
 	}
-	return slices.ContainsFunc(r.heads, func(v version) bool {
-		return !v.seen.Intersect(t.Lapsed).Empty() && r.mayHaveExpiredWith(v, t.Lapsed)
+	return slices.ContainsFunc(r.heads, func(v version) bool { return !v.Deleted && !v.seen.Intersect(t.Lapsed).Empty() })
+}
+
+// revivesBesideNewValue is like mayRevive, for two writes whose nodes did not know of each other. It reports whether the
+// head v has changed a value after its deadline, while another head has started the key anew.
+func (r *Replayer) revivesBesideNewValue(v version) bool {
+	isNewValue := func(w version) bool { return !w.Deleted && w.HasChange() && w.seen.Intersect(v.seen).Empty() }
+	if r.resolver.IgnoresAncestor || v.Deleted || !v.kind().IsWrite() || !slices.ContainsFunc(r.heads, isNewValue) {
+		return false
+	}
+	before := v.seen.Minus(v.Label)
+	r.decodePast(latest(before, 1))
+	_, found := r.find(func(parent version) bool {
+		return parent.ExpiresMs != 0 && parent.ExpiresMs <= v.TimeMs && parent.seen.Equal(before)
 	})
+	return found
 }
 
 // mayHaveExpiredWith reports whether v may have to expire with the candidates: because it has a retry among them, or

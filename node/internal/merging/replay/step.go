@@ -29,7 +29,8 @@ func (p *Planner) beginStep(s State) {
 	p.seen = s.Seen
 	p.isStep = true
 	value := r.withSetAttributes(s.Value, r.siblings())
-	r.findMark(false) // no later step repeats the merges of this one
+	_ = r.markSurvivors(s.Value, r.heads) // a queue is not brief
+	r.findMark(false)                     // no later step repeats the merges of this one
 	p.setCurrent(s, nil)
 	p.addCheckpoint(value, s.Seen)
 }

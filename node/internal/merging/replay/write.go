@@ -17,9 +17,14 @@ type Write struct {
 	GrowthErr error
 	// RefuseIfGone and MarkIfGone apply if the value that the client has read is gone; see gone.go.
 	RefuseIfGone, MarkIfGone bool
+	// ForgottenMs, if not 0, is a time before which no node remembers a write. A keyed write without a context is
+	// not searched for among the versions that were superseded by then.
+	ForgottenMs uint64
 	// searched are dots that are known to have no copy of the write, and found is the result of that search.
 	searched causal.Dots
 	found    matches
+	// blindDeletes is history.blindDeletes after that search.
+	blindDeletes causal.Dots
 }
 
 // summary returns the summary of the write's version, as far as it is known before that is stored.
@@ -57,7 +62,7 @@ func (w *Write) Presearch(o causal.Object, log Log) {
 	} else if err == nil {
 		w.searched = behind
 	}
-	w.found = m
+	w.found, w.blindDeletes = m, h.blindDeletes
 }
 
 // IsRetry reports whether o already contains an earlier attempt of w. It returns false unless w is
