@@ -127,7 +127,7 @@ func (c *client) updateWithLibrary(ctx context.Context, k *sharedKey) {
 	var r Response
 	var readAt time.Duration
 	put := Request{Method: http.MethodPut}
-	runs, hasGivenUp := 0, false
+	runs, hasGivenUp, began := 0, false, w.opts.Elapsed()
 	required := k.acknowledged()
 	change := func(read Response) ([]byte, error) {
 		if ca != nil {
@@ -145,7 +145,7 @@ func (c *client) updateWithLibrary(ctx context.Context, k *sharedKey) {
 		if !k.isCrowded {
 			c.sleep(ctx, 2*w.sharedThink())
 		}
-		ca = &call{kind: creation, view: s.view}
+		ca = &call{kind: creation, view: s.view, began: began}
 		if s.found() {
 			ca.kind = addition
 		}

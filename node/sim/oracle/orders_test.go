@@ -68,3 +68,28 @@ func TestOrders(t *testing.T) {
 		}
 	}
 }
+
+func TestRaceWithDelete(t *testing.T) {
+	during := func(from, to time.Duration, c call) *call {
+		c.began, c.write, c.outcome = from, interval{from, to}, acknowledged
+		return &c
+	}
+	blind := call{kind: deletion, isBlind: true}
+	for _, tc := range []struct {
+		name                string
+		first, second       *call
+		ifHealthy, ifFaulty bool
+	}{
+		{"a change around the delete", during(0, 9, call{}), during(3, 5, blind), true, true},
+		{"a change before it", during(0, 1, call{}), during(3, 5, blind), false, true},
+		{"a change that has seen it", during(3, 5, blind), during(4, 9, call{view: view{seen: set(nil).with(1)}}), false, false},
+		{"a delete with a context", during(0, 9, call{}), during(3, 5, call{kind: deletion}), false, false},
+		{"a creation", during(0, 9, call{kind: creation}), during(3, 5, blind), false, false},
+	} {
+		tc.first.number, tc.second.number = 1, 2
+		l := sharedLedger{calls: []*call{tc.first, tc.second}}
+		if healthy, faulty := l.hasRaceWithDelete(true), l.hasRaceWithDelete(false); healthy != tc.ifHealthy || faulty != tc.ifFaulty {
+			t.Errorf("%s: got %t and %t, want %t and %t", tc.name, healthy, faulty, tc.ifHealthy, tc.ifFaulty)
+		}
+	}
+}

@@ -81,9 +81,12 @@ func (c *client) callOrderedKey(ctx context.Context, k *sharedKey, s *sharedSnap
 // reactToMark follows a read that may show a lost delete. A write with its context would accept the value, and end the
 // mark. So the client sends none: an operation must keep the mark, and after a delete the key must be exact again.
 func (c *client) reactToMark(ctx context.Context, k *sharedKey) {
-	if c.chance(0.5) {
+	switch {
+	case c.chance(0.5):
 		c.operate(ctx, k, nil)
-	} else {
+	case isOrdered(k.name):
+		c.deleteAll(ctx, k)
+	default:
 		c.delete(ctx, k, nil)
 	}
 }
@@ -351,7 +354,7 @@ func hasReverted(r Response) bool {
 // the first write can tell, so all primaries must store it.
 func (c *client) saveTwice(ctx context.Context, k *sharedKey, s *sharedSnapshot) {
 	save := func(name string, b basis) (*call, writeResult) {
-		ca := c.newCall(k, name, &call{kind: addition, view: s.view, sets: [attributeCount]bool{true, true}}, 0)
+		ca := c.newCall(k, name, &call{kind: addition, view: s.view, began: s.at, sets: [attributeCount]bool{true, true}}, 0)
 		return ca, c.perform(ctx, k, ca, b, c.putOf(ca, s.entries))
 	}
 	b := s.basis

@@ -54,7 +54,7 @@ type sharedSnapshot struct {
 	basis
 	// read is the response that had the value. It is zero if the client has written the value itself.
 	read Response
-	// isExcused means that the value may be wrong because of a lost delete. It has no view.
+	// isExcused means that the value may be wrong because a change has survived a delete. It has no view.
 	isExcused bool
 }
 
@@ -76,6 +76,9 @@ func (w *Workload) runSharedKeys(ctx context.Context) {
 		}
 		k := &sharedKey{name: fmt.Sprint(prefix, len(w.sharedKeys)), began: w.opts.Elapsed()}
 		w.sharedKeys = append(w.sharedKeys, k)
+		w.mu.Lock()
+		w.mu.sharedByName[k.name] = k
+		w.mu.Unlock()
 		w.count(func(s *Stats) { s.SideKeys++ })
 		if !isOrdered(k.name) && w.opts.Connect != nil && users[0].chance(mix.LibraryKeys) {
 			w.runLibraryKey(ctx, k, users)
@@ -186,6 +189,7 @@ func (w *Workload) checkSharedRead(k *sharedKey, e *exchange, required set, conv
 	case err != nil:
 	case isOrdered(k.name):
 		err = w.checkOrderedRead(k, o, r.Inexact)
+		s.isExcused = r.Inexact == concurrentDelete
 	default:
 		s.view, err = k.explain(o)
 	}

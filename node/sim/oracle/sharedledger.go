@@ -54,7 +54,7 @@ type call struct {
 	// isVoted is set if the call was acknowledged with a condition, and without a mark.
 	isVoted bool
 
-	// The remaining fields serve ordered keys. isUpdate is set if the call would start a missing key with the
+	// The remaining fields serve the checks in real time. isUpdate is set if the call would start a missing key with the
 	// initial value.
 	isUpdate bool
 	// began is the time of the call's read, if it has one, and write the period of its other requests.
@@ -358,6 +358,20 @@ func (l *sharedLedger) hasDeletion() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.ContainsFunc(l.calls, func(c *call) bool { return c.kind == deletion && c.outcome != refused })
+}
+
+// hasRaceWithDelete reports whether a change and a delete without a context may each have missed the other. If isHealthy
+// is set, a call has seen all that have ended before it began.
+func (l *sharedLedger) hasRaceWithDelete(isHealthy bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.calls, func(d *call) bool {
+		races := func(c *call) bool {
+			isOrdered := c.seen.has(d.number) || d.seen.has(c.number) || (isHealthy && !c.span().overlaps(d.span()))
+			return c.kind == addition && c.outcome != refused && !isOrdered
+		}
+		return d.kind == deletion && d.isBlind && d.outcome != refused && slices.ContainsFunc(l.calls, races)
+	})
 }
 
 // resetDuring returns an acknowledged reset that has begun and ended within a period, or nil.
