@@ -12,7 +12,7 @@ import (
 	"dynamo/node/sim/oracle"
 )
 
-// library is a client for one call, with its link.
+// library is a client for one call or one round of jobs, with its link.
 type library struct {
 	client *client.Client
 	link   *link

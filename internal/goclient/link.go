@@ -17,7 +17,7 @@ import (
 // maxDelay is twice the time after which a new client sends a copy.
 const maxDelay = 400 * time.Millisecond
 
-// fault is what happens to the first write of a call.
+// fault is what happens to the first write of a library.
 type fault int
 
 const (
@@ -31,7 +31,7 @@ const (
 	noFault
 )
 
-// link is the transport of one call. As behind a proxy, a write arrives even if the client has abandoned it.
+// link is the transport of one library. As behind a proxy, a write arrives even if the client has abandoned it.
 type link struct {
 	transport http.RoundTripper
 	fault     fault

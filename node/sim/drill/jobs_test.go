@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -58,16 +59,61 @@ func TestJobsFindWrongClients(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				d := scenario{clients: 1, mix: oracle.Mix{Jobs: true}, think: 100 * time.Millisecond}.drill()
-				broken, err := d.Run(t.Context(), Options{
-					Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Builtins: plugins.Module, ModuleCache: moduleCache(),
-					Connect: tc.connect, Changes: 400,
-				})
-				assert.OK(t, err)
+				broken := runJobs(t, tc.connect)
 				if !slices.ContainsFunc(broken, func(v string) bool { return strings.Contains(v, tc.want) }) {
 					t.Errorf("got violations %q, want %q", broken, tc.want)
 				}
 			})
 		})
 	}
+}
+
+// savingLibrary records whether a client has acknowledged more jobs than it has sent writes.
+type savingLibrary struct {
+	oracle.Library
+	stored    *atomic.Int64
+	hasShared *atomic.Bool
+}
+
+func (l savingLibrary) RunJob(ctx context.Context, j oracle.Job, change func(oracle.Response) ([]byte, error)) oracle.Response {
+	r := l.Library.(oracle.JobLibrary).RunJob(ctx, j, change)
+	if r.Status == http.StatusNoContent && !r.Replayed {
+		l.stored.Add(1)
+	}
+	return r
+}
+
+func (l savingLibrary) Close() oracle.Traffic {
+	traffic := l.Library.Close()
+	if int(l.stored.Load()) > traffic.Writes {
+		l.hasShared.Store(true)
+	}
+	return traffic
+}
+
+func TestJobsShareWrites(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: runs a scenario")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		var hasShared atomic.Bool
+		connect := func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
+			l, err := goclient.Connect(transport, hosts, faults)
+			return savingLibrary{l, new(atomic.Int64), &hasShared}, err
+		}
+		if broken := runJobs(t, connect); len(broken) > 0 || !hasShared.Load() {
+			t.Errorf("got violations %q; calls have shared a write: %t", broken, hasShared.Load())
+		}
+	})
+}
+
+// runJobs runs a scenario of jobs on a healthy cluster, and returns its violations.
+func runJobs(t *testing.T, connect oracle.ConnectFunc) []string {
+	d := scenario{clients: 1, mix: oracle.Mix{Jobs: true}, think: 100 * time.Millisecond}.drill()
+	broken, err := d.Run(t.Context(), Options{
+		Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Builtins: plugins.Module, ModuleCache: moduleCache(),
+		Connect: connect, Changes: 400,
+	})
+	assert.OK(t, err)
+	return broken
 }

@@ -1,8 +1,9 @@
 package oracle
 
-// A job adds 1 to an entry of its own, by the update of a shipped client. The users of a job key call that at the same
-// moment, in some rounds. A job with an idempotency key is delivered again: by another user, with a new client, and
-// during or after its first call. There are job keys under lww, and in Keyspace, where all jobs have such a key.
+// A job adds 1 to an entry of its own, by the update of a shipped client. The users of a job key call that in some rounds,
+// at random times. They share a few clients, as the requests of application servers do, so their calls also share writes.
+// Some calls have a deadline, and some functions are slow. A job with an idempotency key is delivered again, through any
+// client, and during or after its first call. There are job keys under lww, and in Keyspace, where all jobs have such a key.
 //
 // No key is reset, so the checks need no ledger of what each user had seen:
 //
@@ -11,7 +12,8 @@ package oracle
 //   - It has each job of which a call has succeeded, unless the key may have got a write without a vote. Only an update
 //     without an idempotency key sends one, and its call is then marked or undecided. Under lww that write can erase any
 //     other, so keys are short-lived.
-//   - Before the first fault, a call succeeds without a mark, unless it has run out of time.
+//   - Before the first fault, such a write erases no job of its own client.
+//   - Before the first fault, a call succeeds unless it has run out of time, and has no mark unless a call of its client has.
 
 import (
 	"context"
@@ -19,21 +21,28 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"dynamo/node/jobs"
 )
 
 // LWWKeyspace is the keyspace of the job keys that have no resolver.
 const LWWKeyspace = "tallies"
 
 const (
-	// Each job key has jobUsers clients, which make one call in each of jobRounds rounds.
-	jobUsers, jobRounds = 3, 3
+	// Each job key has jobUsers users, who make one call in each of jobRounds rounds, through up to maxJobServers clients.
+	jobUsers, jobRounds, maxJobServers = 6, 2, 3
 	// firstJobUser is the id of the first of these clients.
 	firstJobUser = 2000
-	// maxJobWork is the longest time that the function of a job takes.
-	maxJobWork = 10 * time.Millisecond
+	// The calls of a round arrive within maxJobDelay.
+	maxJobDelay = 100 * time.Millisecond
+	// maxJobWork is the longest time that the function of a job usually takes, and maxSlowJobWork that of a slow one.
+	maxJobWork, maxSlowJobWork = 10 * time.Millisecond, 300 * time.Millisecond
+	// shortJobTimeout is so short that a client may give up the condition at once.
+	shortJobTimeout = time.Second
 )
 
 // Job is a call of a client's update.
@@ -46,7 +55,7 @@ type Job struct {
 
 // JobLibrary is a Library that Mix.Jobs can use.
 type JobLibrary interface {
-	// RunJob is like Library.Update.
+	// RunJob is like Library.Update, but safe for concurrent use.
 	RunJob(ctx context.Context, j Job, change func(read Response) ([]byte, error)) Response
 }
 
@@ -58,17 +67,34 @@ type job struct {
 	outcome outcome
 }
 
+// delivery is one call of a job.
+type delivery struct {
+	*job
+	// delay is the time before the call, and work the time that its function takes. A timeout of 0 means no deadline.
+	delay, work, timeout time.Duration
+
+	response    Response
+	began, took time.Duration
+}
+
 // jobKey is a key whose value is a sideDocument, with the entries of jobs in Stock.
 type jobKey struct {
 	keyspace, name string
 	// keyedShare is the probability that a job has an idempotency key.
 	keyedShare float64
+	// servers is the number of clients in each round.
+	servers int
+	// isHurried means that some calls have the shortJobTimeout.
+	isHurried bool
 	// jobs grows between the rounds.
 	jobs []*job
 	mu   struct {
 		sync.Mutex
 		// mayHaveUnvotedWrite is set by a call that has not ruled that out.
 		mayHaveUnvotedWrite bool
+		// mayHaveUnknownWrite is set if a client may have missed a write: one of another client, an undecided one, or
+		// any during a fault.
+		mayHaveUnknownWrite bool
 		log                 []string
 	}
 }
@@ -80,6 +106,9 @@ func (k *jobKey) calls() string {
 	defer k.mu.Unlock()
 	return strings.Join(k.mu.log, "\n")
 }
+
+// mayHaveLostJobs reports whether a write without a vote may have erased another. All calls must have ended.
+func (k *jobKey) mayHaveLostJobs() bool { return k.mu.mayHaveUnvotedWrite && k.mu.mayHaveUnknownWrite }
 
 func (w *Workload) hasJobs() bool { return w.opts.Jobs && w.opts.Connect != nil && !w.opts.WrongClocks }
 
@@ -105,15 +134,15 @@ func (w *Workload) prepareJobs(ctx context.Context) error {
 
 // runJobKeys lets the users work on one key after another until ctx is cancelled.
 func (w *Workload) runJobKeys(ctx context.Context) {
-	var users []*client
-	for i := range jobUsers {
-		users = append(users, w.newClient(firstJobUser+i, Mix{}, w.active))
+	var servers []*client
+	for i := range maxJobServers {
+		servers = append(servers, w.newClient(firstJobUser+i, Mix{}, w.active))
 	}
 	for ctx.Err() == nil {
-		k := w.newJobKey(users[0].rng)
-		for rounds := 0; rounds < jobRounds && users[0].sleep(ctx, 4*w.sharedThink()); {
-			if !users[0].skipsStep() {
-				w.runJobRound(ctx, k, users)
+		k := w.newJobKey(servers[0].rng)
+		for rounds := 0; rounds < jobRounds && servers[0].sleep(ctx, 4*w.sharedThink()); {
+			if !servers[0].skipsStep() {
+				w.runJobRound(ctx, k, servers)
 				rounds++
 			}
 		}
@@ -122,6 +151,7 @@ func (w *Workload) runJobKeys(ctx context.Context) {
 
 func (w *Workload) newJobKey(rng *rand.Rand) *jobKey {
 	k := &jobKey{keyspace: LWWKeyspace, name: fmt.Sprint("jobs-", len(w.jobKeys)), keyedShare: 1}
+	k.servers, k.isHurried = 1+rng.IntN(maxJobServers), rng.IntN(3) == 0
 	switch n := rng.IntN(5); {
 	case n == 0 && !w.opts.Validates: // That resolver would refuse the entries.
 		k.keyspace = Keyspace
@@ -133,28 +163,51 @@ func (w *Workload) newJobKey(rng *rand.Rand) *jobKey {
 }
 
 // runJobRound gives each user a new job, or an earlier one again.
-func (w *Workload) runJobRound(ctx context.Context, k *jobKey, users []*client) {
-	var jobs []*job
-	for _, c := range users {
-		if len(k.jobs) > 0 && c.chance(0.6) {
-			if earlier := k.jobs[c.rng.IntN(len(k.jobs))]; w.mayRedeliver(earlier) {
-				jobs = append(jobs, earlier)
-				w.count(func(s *Stats) { s.Redeliveries++ })
-				continue
-			}
-		}
-		j := &job{Job: Job{Keyspace: k.keyspace, Key: k.name}, entry: len(k.jobs) + 1, outcome: refused}
-		if c.chance(k.keyedShare) {
-			j.IdempotencyKey, j.FirstAttempt = fmt.Sprint("job-", j.entry), w.opts.Now()
-		}
-		k.jobs = append(k.jobs, j)
-		jobs = append(jobs, j)
+func (w *Workload) runJobRound(ctx context.Context, k *jobKey, servers []*client) {
+	deliveries := make([][]*delivery, k.servers)
+	for user := range jobUsers {
+		i := user % k.servers
+		deliveries[i] = append(deliveries[i], servers[i].newDelivery(k))
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for i, c := range users {
-		wg.Go(func() { c.deliver(ctx, k, jobs[i]) })
+	for i, calls := range deliveries {
+		wg.Go(func() { servers[i].serve(ctx, k, calls) })
 	}
+}
+
+func (c *client) newDelivery(k *jobKey) *delivery {
+	upTo := func(limit time.Duration) time.Duration { return time.Duration(c.rng.Int64N(int64(limit))) }
+	d := &delivery{job: c.nextJob(k), work: upTo(maxJobWork)}
+	if c.chance(0.5) { // The others arrive together.
+		d.delay = upTo(maxJobDelay)
+	}
+	if c.chance(0.15) {
+		d.work = upTo(maxSlowJobWork)
+	}
+	switch {
+	case k.isHurried && c.chance(0.5):
+		d.timeout = shortJobTimeout
+	case c.chance(0.5):
+		d.timeout = c.w.opts.RetryFor
+	}
+	return d
+}
+
+func (c *client) nextJob(k *jobKey) *job {
+	w := c.w
+	if len(k.jobs) > 0 && c.chance(0.6) {
+		if earlier := k.jobs[c.rng.IntN(len(k.jobs))]; w.mayRedeliver(earlier) {
+			w.count(func(s *Stats) { s.Redeliveries++ })
+			return earlier
+		}
+	}
+	j := &job{Job: Job{Keyspace: k.keyspace, Key: k.name}, entry: len(k.jobs) + 1, outcome: refused}
+	if c.chance(k.keyedShare) {
+		j.IdempotencyKey, j.FirstAttempt = fmt.Sprint("job-", j.entry), w.opts.Now()
+	}
+	k.jobs = append(k.jobs, j)
+	return j
 }
 
 // mayRedeliver reports whether another call of a job must not count. Nodes allow only a second for a request in transit, so
@@ -163,60 +216,85 @@ func (w *Workload) mayRedeliver(j *job) bool {
 	return j.IdempotencyKey != "" && w.opts.Now().Sub(j.FirstAttempt) < w.opts.RetryFor/2
 }
 
-// deliver makes one call of a job.
-func (c *client) deliver(ctx context.Context, k *jobKey, j *job) {
+// serve makes some calls through one client, and checks their results.
+func (c *client) serve(ctx context.Context, k *jobKey, calls []*delivery) {
 	w := c.w
-	change := func(read Response) ([]byte, error) {
-		entries, err := jobEntries(read)
-		if err != nil {
-			w.count(func(s *Stats) { s.Wrong++ })
-			w.violation(ExactlyOnce, "job %d has read %v: %v\n%s", j.entry, k, err, k.calls())
-			return nil, err
-		}
-		c.sleep(context.WithoutCancel(ctx), maxJobWork)
-		entries[j.entry]++
-		return encode(sharedDocument(entries)), nil
-	}
-	var r Response
-	var began, took time.Duration
 	traffic := c.withLibrary(ctx, true, func(ctx context.Context, l Library) {
 		library, ok := l.(JobLibrary)
 		if !ok {
 			w.violation(Available, "the client %T cannot run jobs", l)
 			return
 		}
-		began = w.opts.Elapsed()
-		r = library.RunJob(ctx, j.Job, change)
-		took = w.opts.Elapsed() - began
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		for _, d := range calls {
+			wg.Go(func() { w.deliver(context.WithoutCancel(ctx), library, k, d) })
+		}
 	})
 
-	line := fmt.Sprintf("%v: job %d %q from %v for %v with %+v: %v %s", k, j.entry, j.IdempotencyKey, began, took, traffic, r, r.Inexact)
-	if w.opts.Trace != nil {
-		w.opts.Trace(line)
-	}
-	if w.opts.Healthy() && !w.isHealthyResult(j, r, took) {
-		w.violation(Available, "%s", line)
-	}
+	isHealthy := w.opts.Healthy()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.mu.log = append(k.mu.log, line)
-	j.outcome = max(j.outcome, r.outcome())
-	if j.IdempotencyKey == "" && (r.outcome() == unknown || r.Inexact != "") {
-		k.mu.mayHaveUnvotedWrite = true
+	for _, d := range calls {
+		r := d.response
+		line := fmt.Sprintf("%v: job %d %q via c%d from %v for %v, with work of %v, a timeout of %v and %+v: %v %s",
+			k, d.entry, d.IdempotencyKey, c.id, d.began, d.took, d.work, d.timeout, traffic, r, r.Inexact)
+		if w.opts.Trace != nil {
+			w.opts.Trace(line)
+		}
+		if isHealthy && !w.isHealthyResult(d, calls) {
+			w.violation(Available, "%s", line)
+		}
+		k.mu.log = append(k.mu.log, line)
+		d.outcome = max(d.outcome, r.outcome())
+		if d.IdempotencyKey == "" && (r.outcome() == unknown || r.Inexact != "") {
+			k.mu.mayHaveUnvotedWrite = true
+		}
+		if k.servers > 1 || r.outcome() == unknown || !isHealthy {
+			k.mu.mayHaveUnknownWrite = true
+		}
 	}
 }
 
-// isHealthyResult reports whether a call may end with r on a cluster without faults. Between distant zones, the rivals
-// of a call can use up its time. An update without an idempotency key then gives up its condition at half of that.
-func (w *Workload) isHealthyResult(j *job, r Response, took time.Duration) bool {
+// deliver makes one call of a job.
+func (w *Workload) deliver(ctx context.Context, library JobLibrary, k *jobKey, d *delivery) {
+	change := func(read Response) ([]byte, error) {
+		entries, err := jobEntries(read)
+		if err != nil {
+			w.count(func(s *Stats) { s.Wrong++ })
+			w.violation(ExactlyOnce, "job %d has read %v: %v\n%s", d.entry, k, err, k.calls())
+			return nil, err
+		}
+		jobs.Pause(ctx, d.work)
+		entries[d.entry]++
+		return encode(sharedDocument(entries)), nil
+	}
+	jobs.Pause(ctx, d.delay)
+	callCtx := ctx
+	if d.timeout > 0 {
+		var cancel context.CancelFunc
+		callCtx, cancel = context.WithTimeout(ctx, d.timeout)
+		defer cancel()
+	}
+	d.began = w.opts.Elapsed()
+	d.response = library.RunJob(callCtx, d.Job, change)
+	d.took = w.opts.Elapsed() - d.began
+}
+
+// isHealthyResult reports whether a call may end as it has on a cluster without faults. Between distant zones, its rivals
+// can use up its time. The client then gives up the condition, for all calls without an idempotency key that share the write.
+func (w *Workload) isHealthyResult(d *delivery, callsOfClient []*delivery) bool {
 	const timerSlack = 10 * time.Millisecond
-	switch {
+	wasShortOfTime := func(d *delivery) bool {
+		return d.IdempotencyKey == "" && (d.timeout == shortJobTimeout || d.took >= w.opts.RetryFor/2-timerSlack)
+	}
+	switch r := d.response; {
 	case r.Code == retryTooLate:
-		return j.IdempotencyKey != "" && w.opts.Now().Sub(j.FirstAttempt) > w.opts.MinHorizon
+		return d.IdempotencyKey != "" && w.opts.Now().Sub(d.FirstAttempt) > w.opts.MinHorizon
 	case r.outcome() != acknowledged:
-		return took >= w.opts.RetryFor-timerSlack
+		return d.timeout > 0 && d.took >= d.timeout-timerSlack
 	case r.Inexact != "":
-		return j.IdempotencyKey == "" && took >= w.opts.RetryFor/2-timerSlack
+		return d.IdempotencyKey == "" && slices.ContainsFunc(callsOfClient, wasShortOfTime)
 	}
 	return true
 }
@@ -255,7 +333,7 @@ func (w *Workload) verifyJobKey(ctx context.Context, k *jobKey, host string) {
 	}
 	w.count(func(s *Stats) {
 		s.JobKeys++
-		if k.mu.mayHaveUnvotedWrite {
+		if k.mayHaveLostJobs() {
 			s.ExcusedJobKeys++
 		}
 	})
@@ -273,8 +351,8 @@ func (k *jobKey) checkJobs(entries map[int]int) error {
 		switch hasCounted := entries[j.entry] > 0; {
 		case hasCounted && j.outcome == refused:
 			return fmt.Errorf("job %d counts, although its calls were refused", j.entry)
-		case !hasCounted && j.outcome == acknowledged && !k.mu.mayHaveUnvotedWrite:
-			return fmt.Errorf("job %d is lost, although no call was marked: the entries are %v", j.entry, entries)
+		case !hasCounted && j.outcome == acknowledged && !k.mayHaveLostJobs():
+			return fmt.Errorf("job %d is lost, although no other client has written without a vote: the entries are %v", j.entry, entries)
 		}
 	}
 	return nil

@@ -20,7 +20,7 @@ import (
 // libraryUsers is the number of users of a library key.
 const libraryUsers = 4
 
-// Library is a client with its default settings, for one call on a key of Keyspace.
+// Library is a client with its default settings, for one call on a key of Keyspace, or for one round of jobs.
 type Library interface {
 	// Update reads the key and writes the result of change, which may run several times.
 	Update(ctx context.Context, key string, change func(read Response) ([]byte, error)) Response
