@@ -42,12 +42,13 @@ func accountDrill(name string, nodes int, play func(*account)) Drill {
 // inBatches repeats the drills of lagging and new replicas, with each write as the line of a batch. The answers
 // must be the same.
 func inBatches(all []Drill) []Drill {
-	drills := slices.Concat(laggingDrills(), minorityDrills(), lateRetryDrills(), attributeDrills(), contextDrills(), reusedKeyDrills())
+	drills := slices.Concat(laggingDrills(), minorityDrills(), lateRetryDrills(), attributeDrills(), contextDrills(), reusedKeyDrills(), lateJobDrills())
 	others := []string{
 		"wiped-disk-writes", "token-of-a-write", "lagging-node-replaces-a-write", "slow-clock-overwrites", "replica-lacks-past",
 		"ancestor-is-elsewhere", "receipt-holder-is-slow", "receipt-holder-is-down", "receipt-holder-has-no-hints",
 		"write-after-purge-on-empty-replica", "put-after-expiry-at-stale-node", "replica-lacks-source",
-		"replacement-is-forwarded", "context-is-reused", "unkeyed-retry-outlasts-past",
+		"replacement-is-forwarded", "context-is-reused", "unkeyed-retry-outlasts-past", "survivor-is-marked",
+		"delete-of-old-key-asks-no-log",
 	}
 	drills = append(drills, slicesx.Filter(all, func(d Drill) bool { return slices.Contains(others, d.Name) })...)
 	for i, d := range drills {
