@@ -10,6 +10,7 @@ import (
 	"dynamo/node/schema"
 	"dynamo/node/sim"
 	"dynamo/node/sim/mirror"
+	"dynamo/resolver/laws"
 )
 
 // quarantineDrills lists the drills on a quarantined resolver.
@@ -23,7 +24,7 @@ func watchFollowsRelease(w *watcher) {
 	via := w.IDs[0]
 	// A node does not quarantine a resolver that has passed a check, or that can merge its own samples.
 	module, _ := w.opts.Builtins("cart")
-	module = bytes.ReplaceAll(module, []byte("dynamo_samples"), []byte("hidden_samples"))
+	module = bytes.ReplaceAll(module, []byte(laws.SectionName), []byte("hidden.samples"))
 	w.MustDo(w.Node(via).Resolvers().Upload(w.Ctx, notes, schema.Upload{Module: module, Check: schema.CheckOff}))
 	w.Wait(detectionDelay)
 	// readSiblings gives a key two values with that many items, and reads it.
@@ -41,7 +42,7 @@ func watchFollowsRelease(w *watcher) {
 	q := sim.Call{Via: via, Keyspace: notes, Options: coordinator.Options{W: coordinator.QuorumAll}}
 	for i, isQuarantined := 0, false; !isQuarantined; i++ {
 		q.Key = fmt.Sprint("large-", i)
-		resp := readSiblings(q, 4000)
+		resp := readSiblings(q, 2000)
 		isQuarantined = resp.ResolverError == conflict.CodeQuarantined
 		if !isQuarantined && (resp.ResolverError != "fuel" || i == 10) {
 			w.Fatalf("merge %d has the error %q, and the resolver is not quarantined", i, resp.ResolverError)
