@@ -23,7 +23,7 @@ func doubtfulMerges() []Mutant {
 		in("new-value-is-no-survivor", "deleted-retry-is-survivor", "the second attempt of a deleted change is marked",
 			always(replay+"history.hasSurvivor", "isAttemptWiped")),
 		in("expired-value-is-added", "queue-adds-expired-value", "a write after a 404 is added to the expired value without a mark",
-			before(replay+"Replayer.mayRevive", "", "return false")),
+			before(replay+"mayRevive", "", "return false")),
 		in("expired-value-is-added", "read-adds-expired-value", "a read adds an expired value to its successor without a mark",
 			before(replay+"Replayer.revivesBesideNewValue", "", "return false")),
 		in("correction-meets-applied-delete", "correction-counts-twice", "a correction that subtracts a deleted value again ends the mark",

@@ -227,3 +227,19 @@ func TestPossibleRetryOfExpiredWriteIsMarked(t *testing.T) {
 		wantEqual(t, c.mustSend(0, w).inexact, want)
 	}
 }
+
+func TestExpiredValueInSameCommitGroupIsMarked(t *testing.T) {
+	c := newCluster7(t)
+	c.ttlMs = 1000
+	c.put(0, c.read(0), 5)
+	ann := c.read(0)
+	c.nowMs, c.clock = 2000, 2000
+	p := NewPlanner(c.replayer(0), c.options)
+	for _, w := range []Write{c.write(ann, []byte{6}), c.write(c.read(0), []byte{1})} {
+		_, err := p.Put(w)
+		assert.OK(t, err)
+	}
+	c.commit(0, p)
+	c.want(0, 7)
+	c.wantMark(0, InexactExpired)
+}

@@ -118,13 +118,10 @@ func startsAfter(v version, lapsed causal.Dots) bool {
 	})
 }
 
-// mayRevive reports whether a write with the context t is added to a value that its client has seen expire. Another
-// client has then written that value again, or an attempt of one of its writes has arrived since.
-func (r *Replayer) mayRevive(t causal.Token) bool {
-	if t.Kind != causal.TokenNothing || t.Lapsed.Empty() {
-		return false
-	}
-	return slices.ContainsFunc(r.heads, func(v version) bool { return !v.Deleted && !v.seen.Intersect(t.Lapsed).Empty() })
+// mayRevive reports whether a write with the context t is added to s although its client has seen that value expire.
+// Another client has then written the value again, or an attempt of one of its writes has arrived since.
+func mayRevive(t causal.Token, s State) bool {
+	return t.Kind == causal.TokenNothing && !s.Value.Deleted && !s.Seen.Intersect(t.Lapsed).Empty()
 }
 
 // revivesBesideNewValue is like mayRevive, for two writes whose nodes did not know of each other. It reports whether the
