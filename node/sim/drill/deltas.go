@@ -26,6 +26,7 @@ func deltaDrills(others []Drill) []Drill {
 	drills := []Drill{
 		{"changes-are-sent-as-deltas", oracle.ExactlyOnce, 4, onCounter(withAncestors, changesAreSentAsDeltas), withInterceptionAndLongContexts},
 		{"hints-are-sent-as-deltas", oracle.ExactlyOnce, 4, onCounter(withAncestors, hintsAreSentAsDeltas), withInterceptionAndLongContexts},
+		{"update-reads-one-replica", oracle.Expires, 4, updateReadsOneReplica, withInterceptionAndLongContexts},
 		counterDrill("replica-lacks-source", replicaLacksSource, withInterceptionAndLongContexts),
 		counterDrill("brief-reply-has-etag", briefReplyHasETag, withInterceptionAndLongContexts),
 		counterDrill("chain-is-damaged", chainIsDamaged, withInterceptionAndLongContexts),
