@@ -54,6 +54,8 @@ type versionLog struct {
 	bytes atomic.Int64
 	// removedBytes is the size of the entries that were trimmed or have expired since Open.
 	removedBytes atomic.Int64
+	// writtenLogBytes and writtenReceiptBytes are the totals of countWrite.
+	writtenLogBytes, writtenReceiptBytes atomic.Int64
 	// erasures tells whether versions that were logged ahead may be gone.
 	erasures erasureCounts
 	// receiptBytes returns the size of the receipts, which share the log's limit.
@@ -219,6 +221,17 @@ func (l *versionLog) appended(records []record.AgeRecord) {
 	l.wakeNearLimit()
 }
 
+// countWrite counts the history of a write that has changed a record. That leaves out the history that a new
+// disk copies from other nodes, which says nothing about the rate of writes.
+func (l *versionLog) countWrite(logged []record.AgeRecord, receipts []keyValue) {
+	for _, a := range logged {
+		l.writtenLogBytes.Add(int64(a.Bytes))
+	}
+	for _, r := range receipts {
+		l.writtenReceiptBytes.Add(int64(len(r.key) + len(r.value)))
+	}
+}
+
 // removed accounts for the removal of a queue's records before start. The caller holds trimMu.
 func (l *versionLog) removed(keyspace uint64, start record.LogPosition, oldestMs int64, reason trimReason) {
 	l.mu.Lock()
@@ -256,6 +269,11 @@ type HistoryStats struct {
 	Absence time.Duration
 	// Lost has the keyspaces that have lost entries for lack of space since Open, with the age of the newest such entry.
 	Lost map[uint64]time.Duration
+	// Written is the history that writes have added since Open.
+	Written HistorySize
+	// MaxBytes is the configured limit of the log and the receipts together, and RoomBytes the size for which the
+	// disk has room. The lower one applies.
+	MaxBytes, RoomBytes int64
 }
 
 // HistoryStats returns the current figures without reading the disk.
@@ -266,6 +284,8 @@ func (l *versionLog) stats() HistoryStats {
 	for _, q := range l.queues() {
 		stats.OldestAge = max(stats.OldestAge, l.age(q.oldestMs))
 	}
+	stats.Written = HistorySize{LogBytes: l.writtenLogBytes.Load(), ReceiptBytes: l.writtenReceiptBytes.Load()}
+	stats.MaxBytes, stats.RoomBytes = l.maxBytes, l.spaceLimit.Load()
 	stats.Absence = l.absences.current(l.now().UnixMilli())
 	stats.Lost = make(map[uint64]time.Duration)
 	l.mu.Lock()

@@ -51,6 +51,15 @@ func (l *versionLog) limit() int64 {
 	return total - min(l.receiptBytes(), total/receiptShare)
 }
 
+// HistorySize is an amount of history.
+type HistorySize struct{ LogBytes, ReceiptBytes int64 }
+
+// NeededBytes returns the lowest limit on history at which nothing is removed early, if writes add h in each HistoryAge.
+func (h HistorySize) NeededBytes() int64 {
+	receipts := 2 * h.ReceiptBytes // two periods are kept
+	return max(receipts*receiptShare, h.LogBytes+receipts)
+}
+
 // trimSlack returns the margin for trimming by size. Trimming starts when the log exceeds limit -
 // slack, and stops at limit - 2*slack.
 func trimSlack(limit int64) int64 { return min(limit/32, maxTrimSlackBytes) }

@@ -44,6 +44,10 @@ func horizonDrills() []Drill {
 		{"late-retries", oracle.ExactlyOnce, 4, onCounter(withAncestors, lateRetriesOfAllKinds), withInterceptionAndLongContexts},
 		counterDrill("late-retry-at-old-release", lateRetryAtOldRelease, withInterceptionAndLongContexts),
 		counterDrill("receipts-shorten-horizon", receiptsShortenHorizon, smallHistory),
+		counterDrill("rate-forecasts-horizon", rateForecastsHorizon, func(o *sim.Options) {
+			o.Config.Limits.ContextLifetime, o.Config.Limits.SettleAfter = 24*time.Hour, 25*time.Hour
+			o.Config.Limits.HistoryBytes = 8 << 20
+		}),
 		counterDrill("ttl-counts-from-first-attempt", ttlCountsFromFirstAttempt, nil),
 		counterDrill("random-keys-are-sent-as-deltas", randomKeysAreSentAsDeltas, withInterceptionAndLongContexts),
 	}
@@ -170,6 +174,40 @@ func absenceOverflowsLog(c *counter) {
 		c.Errorf("the list of conflicts is %s, want history_missing", list.Body)
 	}
 	c.expectWarning(0, "the horizon of keyspace "+oracle.Keyspace)
+}
+
+// rateForecastsHorizon writes faster than history_bytes allows for settle_after. Every member's report must say so
+// long before anything is removed, but not after a burst, and not once the writes have stopped.
+func rateForecastsHorizon(c *counter) {
+	count := 0
+	write := func(times int, pause time.Duration) {
+		for range times {
+			count++
+			c.send(0, incrementRequest(fmt.Sprint("order-", count)), http.StatusNoContent)
+			c.Wait(pause)
+		}
+	}
+	expect := func(when string, want int) {
+		var warnings []string
+		for _, n := range c.Node(c.nodes[1]).Cluster().Health(c.Ctx).Nodes {
+			warnings = append(warnings, n.HorizonWarnings...)
+		}
+		if len(warnings) != want {
+			c.Errorf("%s: got the warnings %q, want %d", when, warnings, want)
+		}
+	}
+	c.put(0, c.get(0, 0), 0)
+	c.Wait(time.Minute)
+	write(40, 0)
+	for range 8 {
+		c.Wait(5 * time.Second)
+		expect("after a burst", 0)
+	}
+	write(40, time.Second)
+	expect("during steady writes", len(c.nodes))
+	c.expectWarning(0, "raise limits.history_bytes")
+	c.Wait(30 * time.Second)
+	expect("after the writes", 0)
 }
 
 // idleKeyKnowsRetry repeats writes after their receipts and the key's history are gone.

@@ -57,6 +57,8 @@ type Tracker struct {
 	// channel because it is held while messages are sent.
 	reporting    chan struct{}
 	cachedLimits atomic.Pointer[limits]
+	// samples has the latest totals of written history, oldest first. Only Run replaces it.
+	samples atomic.Pointer[[]sample]
 }
 
 // New returns a Tracker. The caller must also start Run.
@@ -150,10 +152,11 @@ func (t *Tracker) ReportReceiptLoss(ctx context.Context, keyspaces []uint64, age
 	return t.report(ctx, lost, 0)
 }
 
-// Run reports this node's limits and the losses of its version log until ctx is done.
+// Run reports this node's limits and the losses of its version log until ctx is done. It also measures the rate of writes.
 func (t *Tracker) Run(ctx context.Context, j *jobs.Job) {
 	for running := true; running; running = jobs.Pause(ctx, reportInterval) {
 		j.Work(func() {
+			t.addSample()
 			if err := t.reportLimits(ctx); err != nil {
 				t.opts.Logger.Debug("failed to report the retention of history", "err", err)
 			}

@@ -2,13 +2,14 @@ package horizon
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"dynamo/node/internal/merging/replay"
 )
 
 // Warnings describes the history that is missing for lack of space, or soon will be. The texts have no figures that
-// change, because each distinct text is logged.
+// change often, because each distinct text is logged.
 func (t *Tracker) Warnings() []string {
 	var out []string
 	for _, h := range t.Keyspaces() {
@@ -17,7 +18,7 @@ func (t *Tracker) Warnings() []string {
 				"older retries and contexts are refused; raise limits.history_bytes or add disk space", h.Keyspace, h.ShortenedBy))
 		}
 	}
-	return append(out, t.absenceWarnings()...)
+	return slices.Concat(out, t.RateWarnings(), t.absenceWarnings())
 }
 
 // absenceWarnings names the absent members whose writes may not be mergeable when they return.

@@ -106,6 +106,8 @@ type Merger interface {
 type Horizon interface {
 	Keyspaces() []schema.KeyspaceHorizon
 	Warnings() []string
+	// RateWarnings returns those warnings that only this node can give.
+	RateWarnings() []string
 }
 
 // Locator finds the replicas of a key.
