@@ -29,6 +29,12 @@ func watchDrills() []Drill {
 		noReset(o)
 		o.Interceptable = true
 	}
+	filtered := func(name string, steps func(*watcher)) Drill {
+		return Drill{name, mirror.Promise, 4, watching(steps), func(o *sim.Options) {
+			oneCopy(o)
+			o.Interceptable = true
+		}}
+	}
 	return []Drill{
 		{"watch-repaired-key", mirror.Promise, 3, watching(repairedKeyIsReported), noReset},
 		{"watch-expiry", mirror.Promise, 3, watching(expiryEmitsDelete), noReset},
@@ -54,6 +60,19 @@ func watchDrills() []Drill {
 		{"watch-new-prefix", mirror.Promise, 4, watching(newWatcherWidensPolls), noReset},
 		{"watch-outdated-prefixes", mirror.Promise, 4, watching(replyOmitsNewWatcher), intercepted},
 		{"watch-older-members", mirror.Promise, 4, watching(olderMembersGetPlainPolls), intercepted},
+		{"watch-other-keys-by-prefixes", mirror.Promise, 4, withoutStoredFilters(otherKeysEndNoPolls), intercepted},
+		{"watch-new-prefix-by-prefixes", mirror.Promise, 4, withoutStoredFilters(newWatcherWidensPolls), intercepted},
+		{"watch-outdated-prefixes-by-prefixes", mirror.Promise, 4, withoutStoredFilters(replyOmitsNewWatcher), intercepted},
+		filtered("watch-arrivals", arrivalsKeepFilters),
+		filtered("watch-many-keys", manyWatchersKeepFilters),
+		filtered("watch-slow-addition", slowAdditionLosesNothing),
+		filtered("watch-failed-addition", failedAdditionLosesNothing),
+		filtered("watch-lost-filter", lostFilterIsSentAgain),
+		filtered("watch-departures", departedWatcherEndsNoPolls),
+		filtered("watch-overtaken-removal", additionOvertakesRemoval),
+		filtered("watch-moved-keys", filtersFollowMoves),
+		filtered("watch-unknown-partition", hubMissesMove),
+		filtered("watch-come-and-go", watchersComeAndGo),
 	}
 }
 

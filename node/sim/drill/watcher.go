@@ -11,6 +11,7 @@ import (
 	"dynamo/node/jobs"
 	"dynamo/node/sim"
 	"dynamo/node/sim/mirror"
+	"dynamo/node/wire"
 )
 
 // watcher runs the steps of a drill that mirrors the keyspace notes.
@@ -21,6 +22,10 @@ type watcher struct {
 	key, token string
 	at         []string
 	disconnect func()
+	// followers are stopped when the drill ends.
+	followers []*follower
+	// rejects, if not nil, selects the polls that the members of an earlier release would reject.
+	rejects func(*wire.Poll) bool
 	// shown has the values in the events of key.
 	shown struct {
 		sync.Mutex
@@ -34,7 +39,12 @@ func watching(steps func(*watcher)) func(*stage) {
 		w := &watcher{stage: s, disconnect: func() {}}
 		w.key, w.at = s.pickKey(notes, 0)
 		w.mirror = &mirror.Mirror{Keyspace: notes, OnChange: w.record}
-		defer func() { w.disconnect() }()
+		defer func() {
+			w.disconnect()
+			for _, f := range w.followers {
+				f.stop()
+			}
+		}()
 		w.heal()
 		steps(w)
 		w.heal()

@@ -34,15 +34,17 @@ func (f *Feed) Await(ctx context.Context, keyspace string, key []byte, check Che
 // await runs the loop of Feed.Await on this hub. It returns true if the hub stopped, in which case
 // the caller must continue on a new one.
 func (h *hub) await(ctx context.Context, key string, check Check) (stopped bool) {
-	changed := concurrent.NewSignal()
+	changed, term := concurrent.NewSignal(), h.termOfKey(key)
 	h.mu.Lock()
 	h.mu.waiters[key] = append(h.mu.waiters[key], changed)
+	h.watchLocked(term)
 	h.includeLocked(key)
 	h.mu.Unlock()
 	defer func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		removeValue(h.mu.waiters, key, changed)
+		h.unwatchLocked(term)
 		h.mu.filterOutdated = true
 	}()
 	for {

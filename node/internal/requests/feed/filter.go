@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// The polls of a hub carry the prefixes that it watches. Otherwise each write would end a poll of every node that has
-// a watcher, on each of its replicas.
+// If a member stores no filter for a hub (remotefilter.go), the polls carry the watched prefixes instead. That is the
+// case if its release is older than 0.12, and until it answers a first poll, also after a failure.
 //
 // Invariant: the hub accepts a reply only if the filter of its poll covers all current watchers. A later watcher
 // fetches the changes up to that reply itself, or reads its key.
@@ -66,8 +66,7 @@ func (h *hub) includeLocked(prefix string) {
 	}
 	for _, m := range h.mu.members {
 		if !m.filter.matches(key) {
-			m.abandonPoll()
-			m.abandoned = true
+			m.abandon()
 		}
 	}
 }
@@ -77,8 +76,9 @@ func (h *hub) updateFilter() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	count := len(h.mu.subscribers.byPrefix) + len(h.mu.keySubscribers) + len(h.mu.waiters)
+	isUsed := slices.ContainsFunc(h.mu.members, func(m *member) bool { return m.remote == nil })
 	// Without watchers, the filter stays, because a long poll is likely to be repeated.
-	if !h.mu.filterOutdated || count == 0 || count > maxFilteredPrefixes {
+	if !isUsed || !h.mu.filterOutdated || count == 0 || count > maxFilteredPrefixes {
 		return
 	}
 	prefixes := make([][]byte, 0, count)

@@ -53,6 +53,9 @@ func (p *poller) fetch(ctx context.Context) (*wire.PollReply, error) {
 	} else if len(p.failed) > 0 {
 		wait = 0
 	}
+	if request.Filter != nil && request.Filter.Whole {
+		wait = 0 // additions wait for this reply
+	}
 	if len(p.failed) >= maxFailedKeys {
 		if p.retryTimer != nil {
 			jobs.Pause(ctx, retryInterval)

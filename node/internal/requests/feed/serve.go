@@ -19,33 +19,79 @@ const (
 	maxSkippedChanges = 4096
 )
 
-// pollSender identifies the hub of a node.
+// pollSender identifies the hub of a node. hub is 0 for a poll without a stored filter.
 type pollSender struct {
-	node     string
-	keyspace uint64
+	node          string
+	keyspace, hub uint64
 }
 
-// ServePoll is like Serve, but first ends the poll that this node still holds for the same hub. The hub has
-// abandoned that one, and many of them would use up the request slots of its connection.
+// ServePoll answers a poll from the change log of this node's disk.
+//
+// If the poll may wait, it first ends the one that this node still holds for the same hub. The hub has abandoned
+// that one, and many of them would use up the request slots of its connection.
 func (f *Feed) ServePoll(ctx context.Context, from string, log *changelog.Log, disk causal.NodeID, m *wire.Poll) (*wire.PollReply, error) {
+	sender, matches := pollSender{node: from, keyspace: m.KeyspaceID}, prefixMatcher(m)
+	if m.Filter != nil {
+		sender.hub = m.Filter.Hub
+		stored := f.filters.update(sender, m.Filter)
+		if stored == nil {
+			return &wire.PollReply{UnknownFilter: true}, nil
+		}
+		if m.HeadOnly {
+			return serveAddition(ctx, log, disk, m), nil
+		}
+		matches = stored.matches
+	}
 	if m.WaitMs == 0 {
-		return Serve(ctx, log, disk, m)
+		return Serve(ctx, log, disk, m, matches)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	sender := pollSender{from, m.KeyspaceID}
 	if earlier, held := f.heldPolls.LoadAndDelete(sender); held {
 		(*earlier.(*context.CancelFunc))()
 	}
-	if len(m.Prefixes) > 0 { // other polls are never abandoned
+	if len(m.Prefixes) > 0 || m.Filter != nil { // other polls are never abandoned
 		f.heldPolls.Store(sender, &cancel)
 		defer f.heldPolls.CompareAndDelete(sender, &cancel)
 	}
-	return Serve(ctx, log, disk, m)
+	return Serve(ctx, log, disk, m, matches)
 }
 
-// Serve answers a poll from the change log of this node's disk.
-func Serve(ctx context.Context, log *changelog.Log, disk causal.NodeID, m *wire.Poll) (*wire.PollReply, error) {
+// prefixMatcher returns the test for the changes that a poll without a stored filter asks for.
+func prefixMatcher(m *wire.Poll) func(changelog.Change) bool {
+	prefixes := filter(m.Prefixes)
+	if len(prefixes) == 0 && len(m.Prefix) > 0 {
+		prefixes = filter{m.Prefix}
+	}
+	return func(c changelog.Change) bool { return prefixes.matches(c.Key) }
+}
+
+// serveAddition answers a poll whose terms have just been added to the filter. It reads the head after that, so no poll
+// can have tested a later change without them.
+func serveAddition(ctx context.Context, log *changelog.Log, disk causal.NodeID, m *wire.Poll) *wire.PollReply {
+	keys := make(map[uint64]bool)
+	for _, term := range m.Filter.Added {
+		if _, isPrefix := splitTerm(term); !isPrefix {
+			keys[term] = true
+		}
+	}
+	p := newPage(func(c changelog.Change) bool { return keys[keyTerm(c.Partition, c.Key)] })
+	p.Next = positionOf(disk, log.Head(m.KeyspaceID))
+	if len(keys) == 0 {
+		return &p.PollReply
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	cancel() // Recent must not wait
+	changes, _, buffered := log.Recent(ctx, m.KeyspaceID, stampOf(m.Since))
+	p.More = !buffered || !reached(p.Next, m.Since)
+	for i := 0; i < len(changes) && !p.More; i++ {
+		p.More = !p.add(changes[i])
+	}
+	return &p.PollReply
+}
+
+// Serve answers a poll with the changes that match.
+func Serve(ctx context.Context, log *changelog.Log, disk causal.NodeID, m *wire.Poll, matches func(changelog.Change) bool) (*wire.PollReply, error) {
 	head := positionOf(disk, log.Head(m.KeyspaceID))
 	if m.HeadOnly {
 		return &wire.PollReply{Next: head}, nil
@@ -53,10 +99,7 @@ func Serve(ctx context.Context, log *changelog.Log, disk causal.NodeID, m *wire.
 	valid := func(p wire.Position) bool {
 		return p.Disk == head.Disk && log.Covers(stampOf(p)) && !stampOf(p).After(stampOf(head))
 	}
-	p := page{filter: m.Prefixes, indexOf: make(map[string]int)}
-	if len(p.filter) == 0 && len(m.Prefix) > 0 {
-		p.filter = filter{m.Prefix}
-	}
+	p := newPage(matches)
 	if valid(m.Since) {
 		p.Next = m.Since // otherwise the disk is read from the beginning
 	}
@@ -89,13 +132,17 @@ func Serve(ctx context.Context, log *changelog.Log, disk causal.NodeID, m *wire.
 // page builds a reply with the latest change of each key.
 type page struct {
 	wire.PollReply
-	filter  filter
+	matches func(changelog.Change) bool
 	indexOf map[string]int
+}
+
+func newPage(matches func(changelog.Change) bool) *page {
+	return &page{matches: matches, indexOf: make(map[string]int)}
 }
 
 // add reports whether the page has room for another change.
 func (p *page) add(c changelog.Change) bool {
-	if !p.filter.matches(c.Key) {
+	if !p.matches(c) {
 		return true
 	}
 	if i, ok := p.indexOf[string(c.Key)]; ok {

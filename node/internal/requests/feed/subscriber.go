@@ -3,6 +3,7 @@ package feed
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"dynamo/internal/fair"
@@ -32,7 +33,10 @@ type subscriber struct {
 	hub            *hub
 	id             uint64
 	selection      selection
+	terms          []uint64
 	values, deltas bool
+	// isResumed means that start is from the client, so the members may not know its positions.
+	isResumed bool
 	// sources is guarded by sourceCache.mu.
 	sources map[*source]struct{}
 	// start is the cursor at the time of the subscription.
@@ -40,8 +44,9 @@ type subscriber struct {
 	abort context.CancelCauseFunc
 	wake  concurrent.Signal
 	// progress holds the subscriber's position on each member that the hub followed when it
-	// subscribed. No entries are added or removed later.
+	// subscribed. No entries are added or removed later. members has its keys, in the hub's order.
 	progress map[*member]*progress
+	members  []*member
 
 	closed bool
 	queue  []*Event
@@ -64,17 +69,21 @@ type progress struct {
 }
 
 func (h *hub) subscribe(r Request, start cursor, abort context.CancelCauseFunc) *subscriber {
+	watched := selectionOf(r)
+	terms := h.termsOf(watched)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.sequence++
 	s := &subscriber{
-		hub: h, id: h.mu.sequence, selection: selectionOf(r), values: r.Values, deltas: r.Deltas, start: start,
+		hub: h, id: h.mu.sequence, selection: watched, terms: terms, values: r.Values, deltas: r.Deltas,
+		start: start, isResumed: r.Cursor != "", members: slices.Clone(h.mu.members),
 		abort: abort, wake: concurrent.NewSignal(), progress: make(map[*member]*progress), memory: r.Memory.NewReservation(),
 	}
 	for _, m := range h.mu.members {
 		position, listed := start.find(m.hash)
 		s.progress[m] = &progress{position: position, deferred: listed && position == wire.Position{}}
 	}
+	h.watchLocked(terms...)
 	for _, key := range s.selection.keys {
 		h.mu.keySubscribers[key] = append(h.mu.keySubscribers[key], s)
 		h.includeLocked(key)
@@ -97,6 +106,7 @@ func (s *subscriber) closeLocked() {
 		return
 	}
 	s.closed = true
+	s.hub.unwatchLocked(s.terms...)
 	s.hub.mu.filterOutdated = true
 	for _, key := range s.selection.keys {
 		removeValue(s.hub.mu.keySubscribers, key, s)
@@ -116,18 +126,28 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 	h, own := s.hub, s.progress[m]
 	p := newPoller(h, m.id, s)
 	p.request.Prefix, p.request.Since, p.request.HeadOnly = []byte(s.selection.prefix), own.position, own.deferred
+	// The hub delivers the changes after target. That holds once the member has confirmed the subscriber's terms.
 	var target wire.Position
+	isConfirmed := false
+	// isFresh means that the member has just reported the position, to Open or to this loop.
+	isFresh := !s.isResumed
 	for !own.caughtUp {
-		fetched, err := h.awaitMember(ctx, m)
+		from, pending, err := h.awaitMember(ctx, m, s.terms)
 		if err != nil {
+			return
+		}
+		if !isConfirmed || !reached(from, target) { // the member's disk may have been replaced or restored
+			target, isConfirmed = from, pending == nil
+		}
+		if isConfirmed && isFresh && reached(own.position, target) {
+			h.mu.Lock()
+			own.caughtUp = true
+			h.mu.Unlock()
 			return
 		}
 		slot, err := acquireSlot(ctx, m.catchUpPolls, h.config.name)
 		if err != nil {
 			return
-		}
-		if !reached(fetched, target) {
-			target = fetched // at first, and after the member's disk was replaced or restored
 		}
 		skipping := p.request.HeadOnly
 		reply, err := p.fetch(ctx)
@@ -140,10 +160,16 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 			p.request.Since = wire.Position{}
 			continue
 		}
+		isFresh = false
 		p.deliver(ctx, reply.Changes, func() {
-			*own = progress{position: reply.Next, caughtUp: reached(reply.Next, target)}
+			isFresh = !reply.More
+			*own = progress{position: reply.Next, caughtUp: isConfirmed && reached(reply.Next, target)}
 		})
-		if !reply.More && (p.retryTimer != nil || !reached(reply.Next, target)) {
+		switch {
+		case reply.More:
+		case !isConfirmed:
+			_ = wait(ctx, pending.done) // awaitMember reports the end of ctx
+		case p.retryTimer != nil || !reached(reply.Next, target):
 			jobs.Pause(ctx, retryInterval) // for a read quorum, or for the hub to notice a new disk
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
 	"dynamo/node/record"
+	"dynamo/node/ring"
 )
 
 const (
@@ -28,9 +29,10 @@ const (
 
 // Change reports that a key's object got a new hash.
 type Change struct {
-	Key   []byte
-	Hash  causal.Hash
-	Stamp record.Stamp
+	Key       []byte
+	Hash      causal.Hash
+	Stamp     record.Stamp
+	Partition ring.Partition
 }
 
 func (c Change) size() int64 { return int64(changeBytes + len(c.Key)) }
@@ -105,7 +107,7 @@ func (l *Log) Begin(tree record.TreeID, branch int, key []byte, hash causal.Hash
 	l.mu.pending = append(l.mu.pending, stamp.Counter)
 	l.raiseLocked(tree, branch, stamp)
 	if b := l.mu.buffers[tree.Keyspace]; b != nil {
-		l.addLocked(b, Change{key, hash, stamp})
+		l.addLocked(b, Change{key, hash, stamp, tree.Partition})
 		l.wakeOnAdvanceLocked(b)
 	}
 	return stamp

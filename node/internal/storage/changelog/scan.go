@@ -82,7 +82,7 @@ func (s *scan) readBranches(tree record.TreeID, first, end int, after []byte) (l
 		}
 		s.scanned++
 		changed := s.since == record.Stamp{} || e.Stamp.After(s.since)
-		if (changed && !s.fn(Change{e.Key, e.Hash, e.Stamp})) || s.scanned >= maxScannedEntries {
+		if (changed && !s.fn(Change{e.Key, e.Hash, e.Stamp, tree.Partition})) || s.scanned >= maxScannedEntries {
 			last, end = e.Key, branch
 		}
 		return last == nil
