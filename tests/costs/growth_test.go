@@ -76,6 +76,8 @@ var events = []struct {
 }{
 	{"idle", (*sizedCluster).idle},
 	{"request", (*sizedCluster).request},
+	{"arrivals", (*sizedCluster).putBesideArrivals},
+	{"watches", (*sizedCluster).putBesideManyWatches},
 	{"reconnect", (*sizedCluster).reconnect},
 	{"restart", (*sizedCluster).restart},
 	{"crash", (*sizedCluster).crash},
@@ -92,6 +94,7 @@ var reasons = []struct{ dimensions, events, columns, why string }{
 	{"keyspaces", "restart crash", "blocks", "a start reads each tree separately"},
 	{"keyspaces", "join", "calls sent blocks allocated", "each tree moves separately"},
 	{"nodes", "idle restart crash", "calls allocated", "each node compares trees and clocks with the others, and watchers poll all"},
+	{"nodes", "arrivals watches", "allocated", "a replica tests each change against the filter of each node"},
 	{"nodes", "restart crash join", "sent", "a start or a join changes the metadata, which lists all members"},
 }
 

@@ -30,6 +30,8 @@ const (
 	// tombstone or receipt ends during the events.
 	growthSettleAfter = 25 * time.Minute
 	growthWarmUp      = growthSettleAfter/5 + time.Second
+	// pollsPerWatcher gives each node 1,000 long polls, and 10,000 with ten times the watchers.
+	pollsPerWatcher = 100
 	// restartedNode has no watchers.
 	restartedNode = "n3"
 )
@@ -37,6 +39,7 @@ const (
 // sizedCluster is a simulated cluster with the peer transport of real nodes.
 type sizedCluster struct {
 	*sim.Harness
+	t          *testing.T
 	size       size
 	spare      string
 	transports []*peer.TCP
@@ -48,7 +51,7 @@ type sizedCluster struct {
 }
 
 func startSizedCluster(t *testing.T, s size) *sizedCluster {
-	c := &sizedCluster{size: s, spare: fmt.Sprint("n", s.nodes+1)}
+	c := &sizedCluster{t: t, size: s, spare: fmt.Sprint("n", s.nodes+1)}
 	file := sim.Config(s.nodes+1, growthPartitions)
 	for i := range s.keyspaces {
 		file.Keyspaces = append(file.Keyspaces, config.Keyspace{
@@ -115,17 +118,14 @@ func (c *sizedCluster) listen(network *network, o peer.Options) (node.Transport,
 
 // startWatchers spreads long polls of keys that never change over the nodes. They end with the test.
 func (c *sizedCluster) startWatchers(t *testing.T) {
-	var wg sync.WaitGroup
-	t.Cleanup(wg.Wait)
-	ids := slices.DeleteFunc(slices.Clone(c.IDs), func(id string) bool { return id == restartedNode })
+	w, ids := newWatches(t, c.Harness), c.watchingNodes()
 	for i := range c.size.watchers {
-		wg.Go(func() {
-			err := c.Node(ids[i%len(ids)]).Feed().Await(c.Ctx, c.keyspaceOf(0), fmt.Append(nil, "quiet", i), func() (bool, time.Duration) { return false, 0 })
-			if err != nil {
-				c.Errorf("watcher %d: %v", i, err)
-			}
-		})
+		w.await(ids[i%len(ids)], c.keyspaceOf(0), fmt.Append(nil, "quiet", i))
 	}
+}
+
+func (c *sizedCluster) watchingNodes() []string {
+	return slices.DeleteFunc(slices.Clone(c.IDs), func(id string) bool { return id == restartedNode })
 }
 
 func (c *sizedCluster) keyspaceOf(key int) string { return fmt.Sprint("space", key%c.size.keyspaces) }
@@ -216,6 +216,47 @@ func (c *sizedCluster) request() work {
 		c.Write(at.PreferenceList[0], req)
 		c.Get(sim.Call{Via: at.PreferenceList[0], Keyspace: req.Keyspace, Key: string(req.Key)})
 	})
+}
+
+// putBesideArrivals counts a PUT of a key that nobody watches, just after each node has got a new watcher.
+func (c *sizedCluster) putBesideArrivals() work {
+	w, users := newWatches(c.t, c.Harness), 0
+	defer w.close()
+	return c.countUnwatchedPut(func() {
+		for _, id := range c.watchingNodes() {
+			users++
+			w.open(id, c.keyspaceOf(0), userKey(users))
+		}
+	})
+}
+
+// putBesideManyWatches counts such a PUT while each node has pollsPerWatcher long polls for each of size.watchers.
+func (c *sizedCluster) putBesideManyWatches() work {
+	w := newWatches(c.t, c.Harness)
+	defer w.close()
+	for _, id := range c.watchingNodes() {
+		for i := range c.size.watchers * pollsPerWatcher {
+			w.await(id, c.keyspaceOf(0), userKey(i))
+		}
+	}
+	return c.countUnwatchedPut(func() {})
+}
+
+// countUnwatchedPut is like countBrief for a PUT, but calls prepare before each. It waits for the polls that follow.
+func (c *sizedCluster) countUnwatchedPut(prepare func()) (least work) {
+	for i := range 4 {
+		wait(1100 * time.Millisecond)
+		prepare()
+		w := c.count(func() {
+			writeAtOwner(c.Harness, coordinator.WriteRequest{Keyspace: c.keyspaceOf(0), Key: userKey(-1 - i)})
+			wait(3 * time.Millisecond)
+		})
+		if i == 0 {
+			least = w
+		}
+		least = leastWork(least, w)
+	}
+	return least
 }
 
 // reconnect breaks the connections of a node, which then calls every member. It returns the work for one member.

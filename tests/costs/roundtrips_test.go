@@ -16,6 +16,7 @@ import (
 	dynamo "dynamo/client"
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
+	"dynamo/node/config"
 	"dynamo/node/peer"
 	"dynamo/node/schema"
 	"dynamo/node/sim"
@@ -165,11 +166,15 @@ func countTrips(t *testing.T, nodes int, places ...int) (trips [][]float64) {
 }
 
 func startDistantCluster(t *testing.T, nodes int) *sim.Harness {
-	file := sim.Config(nodes, 16)
+	return startTripCluster(t, sim.Config(nodes, 16), roundTrip)
+}
+
+// startTripCluster starts a cluster with the keyspaces of tripCases. It can be intercepted if its network has no delay.
+func startTripCluster(t *testing.T, file *config.Cluster, roundTrip time.Duration) *sim.Harness {
 	file.Limits.ResolverTimeout = time.Hour // it runs on the real clock
 	h := sim.NewHarness(t.Context(), t, sim.New(sim.Options{
 		Config: file, Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
-		ModuleCache: testenv.ModuleCache(), Builtins: plugins.Module, LawRounds: 1, TrustSummaries: true,
+		ModuleCache: testenv.ModuleCache(), Builtins: plugins.Module, LawRounds: 1, TrustSummaries: true, Interceptable: roundTrip == 0,
 	}))
 	t.Cleanup(h.Close)
 	h.Slow(peer.Faults{MinDelay: roundTrip / 2, MaxDelay: roundTrip / 2}, h.IDs...)
