@@ -85,6 +85,8 @@ tls:
   http: require
 
 persistence:
+  # To remember a day of writes, each of three nodes needs 250 MB for each update a second. So 10Gi suffices for 40 a
+  # second; at 500, the nodes remember only about two hours. See docs/deployment.md.
   # Kubernetes does not allow changing these three in an existing StatefulSet; see docs/kubernetes.md.
   size: 10Gi
   storageClass: ""
