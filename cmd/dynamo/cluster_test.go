@@ -40,3 +40,15 @@ func TestStatusWarnsOfEachCertificateOnce(t *testing.T) {
 		t.Errorf("stdout: %s\nstderr: %s", out, errs)
 	}
 }
+
+func TestStatusShowsHorizonWarningsOfAllMembers(t *testing.T) {
+	n := newFakeNode(t, map[string]http.HandlerFunc{
+		"GET /v1/cluster": respondWith(`{"name":"demo","node":"n1","warnings":["n1 is short"]}`),
+		"GET /v1/cluster/health": respondWith(`{"nodes":[{"id":"n1","horizon_warnings":["n1 is short"]},
+			{"id":"n2","horizon_warnings":["n2 is short"]}]}`),
+	})
+	_, out, _ := n.cli(t, "cluster", "status")
+	if strings.Count(out, "warning: n1 is short") != 1 || strings.Count(out, "warning: n2 is short") != 1 {
+		t.Errorf("want each warning once, got:\n%s", out)
+	}
+}

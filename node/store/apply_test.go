@@ -105,3 +105,59 @@ func TestCloseRunsAllCallbacks(t *testing.T) {
 		t.Errorf("got %d callbacks, want 500", n)
 	}
 }
+
+// While another writer holds the stripe of one key, a batch applies its other keys, and keeps the order of that key.
+func TestBusyStripeDelaysOnlyItsKey(t *testing.T) {
+	s := mustOpen(t, testOptions(vfs.NewMem(), 1))
+	defer mustClose(t, s)
+	const keys = 2 * maxGroupKeys
+	busy := own(0, 1, "0100")
+	others := make(chan struct{}, keys)
+	var order []int
+	var mutations []Mutation
+	for i := range keys {
+		ref := own(0, 1, fmt.Sprintf("%04d", i))
+		if i == 100 {
+			continue
+		}
+		mutations = append(mutations, Mutation{Ref: ref, Update: func(r Record) (Record, error) {
+			others <- struct{}{}
+			return write("v")(r)
+		}})
+	}
+	key, err := busy.Encode()
+	assert.OK(t, err)
+	s.stripe(key).Lock()
+	record := func(turn int) Mutation {
+		return Mutation{Ref: busy, Update: func(r Record) (Record, error) {
+			order = append(order, turn)
+			return write("v")(r)
+		}}
+	}
+	mutations = append(mutations, record(1))
+	var wg sync.WaitGroup
+	wg.Go(func() { s.Apply(t.Context(), mutations, Buffered, nil) })
+	awaitOthers := func(count int) {
+		for i := range count {
+			select {
+			case <-others:
+			case <-time.After(time.Minute):
+				t.Errorf("only %d of %d other keys were applied", i, count)
+				return
+			}
+		}
+	}
+	awaitOthers(keys - 1)
+	s.stripe(key).Unlock()
+	wg.Wait()
+
+	s.stripe(key).Lock()
+	mutations = append(mutations[:keys-1], record(2), record(3))
+	wg.Go(func() { s.Apply(t.Context(), mutations, Buffered, nil) })
+	awaitOthers(100)
+	s.stripe(key).Unlock()
+	wg.Wait()
+	if fmt.Sprint(order) != "[1 2 3]" || len(others) != keys-101 {
+		t.Errorf("the busy key had the order %v, and %d later keys were applied", order, len(others))
+	}
+}

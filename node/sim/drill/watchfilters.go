@@ -291,7 +291,7 @@ func withOtherFilter(m *wire.Poll) *wire.Poll {
 
 // lostFilterIsSentAgain lets a member lose the filter between two polls, as in a quick restart.
 func lostFilterIsSentAgain(w *watcher) {
-	f := w.followByPoll("n1", w.ownedBy("n2", 0))
+	f := w.followByStream("n1", w.ownedBy("n2", 0), false, "")
 	w.Wait(time.Second)
 	var isLost atomic.Bool
 	isLost.Store(true)
