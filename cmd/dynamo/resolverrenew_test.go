@@ -47,9 +47,9 @@ func TestResolverRunHasPresentTime(t *testing.T) {
 		t.Skip("compiles the JavaScript engine")
 	}
 	script, value := writeFile(t, "merge.js", "export const merge = () => Date.now()"), writeFile(t, "value.json", "1")
-	before := time.Now().UnixMilli()
 	_, out, errs := offlineCLI(t, "resolver", "run", script, value, value)
-	if got, err := strconv.ParseInt(out, 10, 64); err != nil || got < before || got > time.Now().UnixMilli() {
-		t.Errorf("got %q, want a time from %d on: %s", out, before, errs)
+	present := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // offlineCLI runs on the virtual clock of synctest
+	if want := strconv.FormatInt(present.UnixMilli(), 10); out != want {
+		t.Errorf("got %q, want %s: %s", out, want, errs)
 	}
 }
