@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -58,7 +60,7 @@ The keyspace must have ancestors.
 		},
 		RunE: f.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			fmt.Fprintf(c.ErrOrStderr(), "dynamo: the time of the values is --at %s\n", &at)
-			return f.correct(c, cl, args, at.Time, "revert_to", at.String())
+			return f.correct(c, cl, args, at.Time, url.Values{"revert_to": {at.String()}})
 		}),
 	}
 	f.register(c)
@@ -69,15 +71,18 @@ The keyspace must have ancestors.
 func newResolverRedo() *cobra.Command {
 	var f correctionFlags
 	var version int
+	var since pastTime
 	c := &cobra.Command{
 		Use:   "redo KEYSPACE [KEY] --since-version N",
 		Short: "Repeat the merges of a wrong resolver with the active one",
 		Long: `Recomputes the merges since version N was activated, applies the changes of clients to the
 results, and writes the difference. Clients can go on writing. The command can be
 interrupted and repeated. It sees changes, not intentions: a manual correction of the
-wrong value counts twice, so read the dry run first.
+wrong value counts twice, so read the dry run first. If the version is older than the
+history, --since redoes only the later merges.
 
-  dynamo resolver redo carts --since-version 2 --dry-run`,
+  dynamo resolver redo carts --since-version 2 --dry-run
+  dynamo resolver redo carts --since-version 1 --since -23h --dry-run`,
 		Args: usageArgs(cobra.RangeArgs(1, 2)),
 		PreRunE: func(c *cobra.Command, args []string) error {
 			switch {
@@ -100,11 +105,18 @@ wrong value counts twice, so read the dry run first.
 			case !slices.ContainsFunc(versions, func(v schema.ResolverVersion) bool { return v.Active && v.SHA256 != versions[i].SHA256 }):
 				fmt.Fprintf(c.ErrOrStderr(), "dynamo: warning: no other resolver than that of version %d is active; if it is wrong, roll it back first\n", version)
 			}
-			return f.correct(c, cl, args, versions[i].Time.Add(-schema.RedoMargin), "redo_since", strconv.Itoa(version))
+			start, query := versions[i].Time, url.Values{"redo_since": {strconv.Itoa(version)}}
+			if since.After(start) {
+				fmt.Fprintf(c.ErrOrStderr(), "dynamo: the merges before --since %s stay as they are\n", &since)
+				start = since.Time
+				query.Set("since", since.String())
+			}
+			return f.correct(c, cl, args, start.Add(-schema.RedoMargin), query)
 		}),
 	}
 	f.register(c)
 	c.Flags().IntVar(&version, "since-version", 0, "first version whose merges were wrong")
+	c.Flags().Var(&since, "since", "redo only the merges since this time, such as 2027-01-31T18:00:00Z or -23h")
 	return c
 }
 
@@ -142,9 +154,9 @@ func suggestRedo(c *cobra.Command, r *remote, keyspace string, restored schema.R
 }
 
 // correct reverts or redoes the key in args, or else the keys with the prefix that have changed since a time.
-func (f *correctionFlags) correct(c *cobra.Command, cl *client.Client, args []string, since time.Time, parameter, value string) error {
+func (f *correctionFlags) correct(c *cobra.Command, cl *client.Client, args []string, since time.Time, correction url.Values) error {
 	query := f.quorums.query()
-	query.Set(parameter, value)
+	maps.Copy(query, correction)
 	query.Set("dry_run", strconv.FormatBool(f.dryRun))
 	report := correctionReport{DryRun: f.dryRun, Keys: []correctedKey{}}
 	keys := undo.ChangedKeys(c.Context(), cl, args[0], f.prefix, since, &report.Inexact)

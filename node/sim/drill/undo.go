@@ -31,6 +31,7 @@ func undoDrills() []Drill {
 		counterDrill("redo-of-conditional-writes", redoOfConditionalWrites, long),
 		counterDrill("redo-outlives-request", redoOutlivesRequest, long),
 		counterDrill("redo-after-collapse", redoAfterCollapse, settle(time.Minute, 70*time.Second)),
+		counterDrill("redo-of-old-version", redoOfOldVersion, settle(10*time.Minute, 11*time.Minute)),
 		counterDrill("history-after-collection", historyAfterCollection, nil),
 		counterDrill("purge-covers-proposal", purgeCoversProposal, long),
 		{"history-of-leaving-owners", oracle.ExactlyOnce, 6, onCounter(withAncestors, historyOfLeavingOwners), long},
@@ -263,6 +264,30 @@ func redoAfterCollapse(c *counter) {
 	if r := c.request(0, http.MethodPost, c.historyPath()+"?redo_since=2", "", http.StatusGone); !strings.Contains(r.Detail, "replaced by their merge") {
 		c.Errorf("the redo has failed for another reason: %v", r)
 	}
+}
+
+// redoOfOldVersion corrects the recent merges of a version that was activated before the history begins.
+func redoOfOldVersion(c *counter) {
+	c.put(0, c.get(0, 0), 5)
+	c.breakRules()
+	c.Wait(c.limits.ContextLifetime - 5*schema.RedoMargin)
+	first := c.mark()
+	c.loseSales(5, 2)
+	c.put(0, c.get(0, 7), 10)
+	c.Wait(3 * schema.RedoMargin)
+	second := c.mark()
+	c.loseSales(10, 1)
+	c.put(0, c.get(0, 11), 20)
+	c.Wait(3 * schema.RedoMargin)
+	c.rollBack(0)
+
+	c.request(0, http.MethodPost, c.historyPath()+"?redo_since=2", "", http.StatusGone)
+	c.correct(0, "redo_since=2&since="+first, schema.CorrectionChanged)
+	c.get(0, 23)
+	c.correct(1, "redo_since=2&since="+first, schema.CorrectionUnchanged)
+	// A later start must not take back the correction of the first two sales.
+	c.request(1, http.MethodPost, c.historyPath()+"?redo_since=2&since="+second, "", http.StatusConflict)
+	c.get(1, 23)
 }
 
 // historyAfterCollection reads and reverts a key whose history and tombstone have been collected.

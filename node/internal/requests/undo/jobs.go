@@ -32,6 +32,7 @@ type jobID struct {
 	// epoch is that of the active resolver.
 	epoch   uint64
 	version int
+	sinceMs uint64
 	dryRun  bool
 }
 
