@@ -179,6 +179,9 @@ func (r removal) followsName() bool {
 		return false
 	}
 	name := &tree{kind: '"', text: parent.fields[i]}
+	if !r.isRecord() && name.extremes() == nil {
+		return false // the name of a single field belongs to the schema, unless it is a date or a number
+	}
 	var isKept, isDropped bool
 	for _, other := range slices.Concat(name.neighbors(), name.extremes()) {
 		if slices.Contains(parent.fields, other.text) || r.c.spentBytes > r.maxSpentBytes {

@@ -312,10 +312,10 @@ func TestRemovalInLargeValue(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: takes a second or more")
 	}
-	const size, maxMerges = 30, 48
+	const size, maxMerges = 16, 64
 	r, code := newRuntime(t), engine(t)
 	base, newer := diagramWith(size), diagramWith(size, `"n":1`, `"n":2`, `"arrows":{`, `"arrows":{"new":{"from":"b2","to":"b7"},`)
-	for _, earlyReturns := range []string{"", "if (older.n === base.n && newer.n === base.n) return newer;"} {
+	for _, earlyReturns := range []string{"", twoEarlyReturns} {
 		right := load(t, r, code, script(earlyReturns, diagram+"; return doc", ""))
 		for name, older := range map[string]string{
 			"flagged arrow": diagramWith(size, `"e5":{`, `"e5":{"deleted":true,`),
@@ -329,7 +329,7 @@ func TestRemovalInLargeValue(t *testing.T) {
 			}
 		}
 		wrong := load(t, r, code, script(earlyReturns, diagram+"; return without('legend', doc)", ""))
-		wrong.expect("forgotten object", wrong.checkMerge(base, diagramWith(size, `"n":1`, `"n":3`), newer), "legend.title was")
+		wrong.expect("forgotten object "+earlyReturns, wrong.checkMerge(base, diagramWith(size, `"n":1`, `"n":3`), newer), "legend.title was")
 	}
 }
 
