@@ -39,6 +39,11 @@ const (
 	maxOpenTime = 500 * time.Millisecond
 )
 
+// openTime returns how long a turn that u opens takes further changes. The losses of the queue shorten it.
+func (u *update) openTime(losses int) time.Duration {
+	return min(turnReads*u.readTime+minOpenTime, maxOpenTime/time.Duration(max(losses, 1)))
+}
+
 // errTurnMissed makes an update start again, because no put has its change. Its caller never gets it.
 var errTurnMissed = errors.New("the turn has not stored the change")
 
@@ -161,16 +166,15 @@ func (u *update) turnFor(d draft) *sharedTurn {
 	if joins {
 		return d.turn
 	}
-	openTime := min(turnReads*u.readTime+minOpenTime, maxOpenTime/time.Duration(max(q.losses, 1)))
 	t := &sharedTurn{
 		basis: d.basis, queue: q, key: u.key, kind: u.kind(), options: u.options, rereads: u.rereads,
-		idempotencyKey: rand.Text(), previous: d.turn, closesAt: time.Now().Add(openTime), done: make(chan struct{}),
+		idempotencyKey: rand.Text(), previous: d.turn, closesAt: time.Now().Add(u.openTime(q.losses)), done: make(chan struct{}),
 	}
 	t.turn = nil
 	if d.turn != nil {
 		t.options, t.value = d.turn.options, d.turn.value
 	}
-	if u.mustWriteAlone || (!d.base.Found && d.dropCause == nil) {
+	if u.mustWriteAlone || u.isSlowLoser() || (!d.base.Found && d.dropCause == nil) {
 		t.closesAt = time.Now()
 	}
 	if !u.isAlone {

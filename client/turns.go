@@ -52,7 +52,7 @@ type turnQueue struct {
 
 	// mu guards the other fields, and the queue's turns. Methods that do not lock it need it held.
 	mu sync.Mutex
-	// front is nil only if no call is waiting. Those are in the order of their lateAt.
+	// front is nil only if no call is waiting. Those are in the order of their rank.
 	front   *update
 	waiting []*update
 	latest  *sharedTurn
@@ -163,7 +163,10 @@ func (q *turnQueue) awaitFront(ctx context.Context, u *update) {
 		return
 	}
 	u.isWaiting, u.wake = true, make(chan struct{})
-	i := sort.Search(len(q.waiting), func(i int) bool { return q.waiting[i].lateAt.After(u.lateAt) })
+	if u.rank = u.lateAt; u.isSlowLoser() {
+		u.rank = time.Now().Add(lateAfter)
+	}
+	i := sort.Search(len(q.waiting), func(i int) bool { return q.waiting[i].rank.After(u.rank) })
 	q.waiting = slices.Insert(q.waiting, i, u)
 	urgentAt, stallsAt := u.urgentAt, time.Now().Add(maxContestTime)
 	for {
@@ -196,6 +199,12 @@ func (q *turnQueue) awaitFront(ctx context.Context, u *update) {
 		}
 		q.waiting = slices.Insert(q.waiting, i, u)
 	}
+}
+
+// isSlowLoser reports whether the call is likely to lose against other clients again. Until it is late, it then queues
+// behind the others and shares no turn, so that they neither wait for all its attempts nor lose with it.
+func (u *update) isSlowLoser() bool {
+	return u.losses > 0 && u.changeTime > u.openTime(0) && !hasPassed(u.lateAt)
 }
 
 // wait unlocks q until done is closed, ctx has ended, or limit has come, unless that is zero.

@@ -459,6 +459,29 @@ func TestOneFunctionHoldsUpOthersBriefly(t *testing.T) {
 	}
 }
 
+func TestSlowLosersDoNotHoldUpTheQueue(t *testing.T) {
+	withCounter(t, time.Millisecond, func(t *testing.T, n *counterNode, c *Client) {
+		const slowCalls, rivals = 2, 30
+		others, longest := besideSteadyUpdates(t, c, time.Hour, func() {
+			inParallel(slowCalls, func(int) {
+				runs := 0
+				r, err := c.Update(t.Context(), "ks", "k", func(v Value) ([]byte, error) {
+					if runs++; runs <= rivals/slowCalls {
+						n.add(1)
+					}
+					return addOneAfter(150 * time.Millisecond)(v)
+				})
+				if err != nil || r.Inexact != "" {
+					t.Errorf("got %+v, %v", r, err)
+				}
+			})
+		})
+		if n.count != others+slowCalls+rivals || longest > 1500*time.Millisecond {
+			t.Errorf("counted %d with %d others, of which the longest took %v", n.count, others, longest)
+		}
+	})
+}
+
 func TestFunctionThatAlwaysUpdatesItsKeyOverwrites(t *testing.T) {
 	for _, deadline := range []time.Duration{300 * time.Millisecond, time.Second, 25 * time.Second, time.Hour} {
 		withCounter(t, time.Millisecond, func(t *testing.T, _ *counterNode, c *Client) {

@@ -4,7 +4,14 @@ import type { UpdateOptions } from './options.js';
 const MAX_LOST_TURNS = 64;
 export const MAX_CONTEST_MS = 20000;
 /** A late call goes first, and shares a write even with calls that have other attributes. */
-const LATE_AFTER_MS = MAX_CONTEST_MS / 2;
+export const LATE_AFTER_MS = MAX_CONTEST_MS / 2;
+/**
+ * A turn saves each of its calls about this many round trips, and a longer one would lose more often. So it takes further
+ * changes for that long, plus the minimum, but at most for the maximum.
+ */
+const TURN_READS = 4;
+const MIN_OPEN_MS = 10;
+const MAX_OPEN_MS = 500;
 
 /** The part of one update in its queue. */
 export class Place {
@@ -20,6 +27,9 @@ export class Place {
   wasOvertaken = false;
   /** How long the caller's functions have taken in the latest attempt. */
   changeMs = 0;
+  readMs = 0;
+  /** Orders the waiting calls. */
+  rank = 0;
   wake?: () => void;
   #losses = 0;
   #firstLossAt = Infinity;
@@ -34,6 +44,19 @@ export class Place {
 
   get hasUsedAllTurns(): boolean {
     return this.#losses >= MAX_LOST_TURNS || performance.now() - this.#firstLossAt >= MAX_CONTEST_MS;
+  }
+
+  /**
+   * True if the call is likely to lose against other clients again. Until it is late, it then queues behind the others
+   * and shares no turn, so that they neither wait for all its attempts nor lose with it.
+   */
+  get isSlowLoser(): boolean {
+    return this.#losses > 0 && this.changeMs > this.openMs(0) && !this.isLate;
+  }
+
+  /** Returns how long a turn that the call opens takes further changes. The losses of the queue shorten it. */
+  openMs(losses: number): number {
+    return Math.min(TURN_READS * this.readMs + MIN_OPEN_MS, MAX_OPEN_MS / Math.max(losses, 1));
   }
 
   lose(): void {

@@ -1,6 +1,6 @@
 // The queue of a client's updates of one key. client/turns.go explains the rules.
 import { hasKeyChanged } from './optional.js';
-import { MAX_CONTEST_MS, type Place } from './place.js';
+import { LATE_AFTER_MS, MAX_CONTEST_MS, type Place } from './place.js';
 import { IS_WORKERD } from './shared-probe.js';
 import { copyValue, type SharedTurn } from './shared-turn.js';
 import { sleep } from './sleep.js';
@@ -43,7 +43,7 @@ export class Turns {
 export class TurnQueue {
   /** Counts the updates of the key, also those outside the queue. */
   calls = 0;
-  /** Is undefined only if no call is waiting. Those are in the order of their start. */
+  /** Is undefined only if no call is waiting. Those are in the order of their rank. */
   front?: Place;
   readonly #waiting: Place[] = [];
   latest?: SharedTurn;
@@ -80,8 +80,9 @@ export class TurnQueue {
   async #awaitFront(place: Place): Promise<void> {
     this.front ??= place;
     if (this.front === place) return;
+    place.rank = place.isSlowLoser ? performance.now() + LATE_AFTER_MS : place.lateAt;
     let i = this.#waiting.length;
-    while (i > 0 && (this.#waiting[i - 1] as Place).lateAt > place.lateAt) i--;
+    while (i > 0 && (this.#waiting[i - 1] as Place).rank > place.rank) i--;
     this.#waiting.splice(i, 0, place);
     try {
       for (let patienceMs = MAX_CONTEST_MS; patienceMs > 0; ) {

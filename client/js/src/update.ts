@@ -23,14 +23,6 @@ import { copyValue, SharedTurn, TurnMissed } from './shared-turn.js';
 import type { TurnQueue } from './turns.js';
 import { ConflictError, decodeValue, ETAG_NO_VALUE, marksOf, type Reply, Value, type WriteResult } from './value.js';
 
-/**
- * A turn saves each of its calls about this many round trips, and a longer one would lose more often. So it takes further
- * changes for that long, plus the minimum, but at most for the maximum.
- */
-const TURN_READS = 4;
-const MIN_OPEN_MS = 10;
-const MAX_OPEN_MS = 500;
-
 const OVERTAKEN = 'the function has held up other updates of the key for too long';
 
 /** The key of an update, and the requests for it. */
@@ -72,7 +64,6 @@ class Update {
   #takesTurns = false;
   /** True if the latest attempt has read the key, but the caller's functions have given no value to write. */
   #hasNoValue = false;
-  #readMs = 0;
 
   constructor(target: UpdateTarget, queue: TurnQueue, change: Change, options: UpdateOptions) {
     this.#target = target;
@@ -128,8 +119,8 @@ class Update {
     this.#options.signal?.throwIfAborted();
     const bytes = toBytes(value);
     if (!queue.claim(place, current)) throw new TurnMissed();
-    const mayShare = !place.mustWriteAlone && (current.found || basis.dropCause);
-    const openMs = Math.min(TURN_READS * this.#readMs + MIN_OPEN_MS, MAX_OPEN_MS / Math.max(queue.losses, 1));
+    const mayShare = !place.mustWriteAlone && !place.isSlowLoser && (current.found || basis.dropCause);
+    const openMs = place.openMs(queue.losses);
     const turn = new SharedTurn(current, place, mayShare ? openMs : 0, (own) =>
       this.#send(own, current, basis, started),
     );
@@ -237,7 +228,7 @@ class Update {
       this.#target.notify({ kind: 'retry', cause: error });
       return this.#nextBasis(true);
     }
-    this.#readMs = performance.now() - started;
+    this.#place.readMs = performance.now() - started;
     const read = decodeValue(reply);
     const { isKeyed } = this.#place;
     this.#takesTurns = isKeyed || reply.headers.get('x-dynamo-needs-condition') === 'true';

@@ -189,6 +189,17 @@ for (const [durations, limitMs] of [
   });
 }
 
+test('a slow function that keeps losing does not take the others with it', async (t) => {
+  const node = new CounterNode(t, 1);
+  let runs = 0;
+  const change = (current) => {
+    if (++runs <= 15) node.count++;
+    return sleep(150).then(() => increment(current));
+  };
+  const { result, others, longestMs } = await besideSteadyUpdates(node, change, 10000);
+  assert.deepEqual([result.inexact, node.count, longestMs < 1000], [undefined, others + 16, true]);
+});
+
 test('a function that always updates its key overwrites', async (t) => {
   const node = new CounterNode(t, 1);
   const change = (current) => node.update().then(() => increment(current));

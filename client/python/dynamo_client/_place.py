@@ -9,14 +9,19 @@ from ._options import UpdateOptions
 _MAX_LOST_TURNS = 64
 MAX_CONTEST_SECONDS = 20.0
 # A late call goes first, and shares a write even with calls that have other attributes.
-_LATE_AFTER_SECONDS = MAX_CONTEST_SECONDS / 2
+LATE_AFTER_SECONDS = MAX_CONTEST_SECONDS / 2
+# A turn saves each of its calls about this many round trips, and a longer one would lose more often. So it
+# takes further changes for that long, plus the minimum, but at most for the maximum.
+_TURN_READS = 4
+_MIN_OPEN_SECONDS = 0.01
+_MAX_OPEN_SECONDS = 0.5
 
 
 class Place:
     def __init__(self, network: Network, options: UpdateOptions) -> None:
         self._now = network.now
         self.options = options
-        self.late_at = network.now() + _LATE_AFTER_SECONDS
+        self.late_at = network.now() + LATE_AFTER_SECONDS
         self.is_keyed = bool(options.get("idempotency_key"))
         self.kind: object = None  # is equal for calls that may share a put
         # Is also set when a shared put has failed, perhaps because of another update's value.
@@ -24,6 +29,8 @@ class Place:
         self.is_alone = False  # it has left the queue
         self.was_overtaken = False  # its next attempt does not wait for the front
         self.change_seconds = 0.0  # how long the caller's functions have taken in the latest attempt
+        self.read_seconds = 0.0
+        self.rank = 0.0  # orders the waiting calls
         self.wake = network.semaphore(0)
         self._losses = 0
         self._first_loss_at = math.inf
@@ -33,6 +40,18 @@ class Place:
 
     def has_used_all_turns(self) -> bool:
         return self._losses >= _MAX_LOST_TURNS or self._now() - self._first_loss_at >= MAX_CONTEST_SECONDS
+
+    def is_slow_loser(self) -> bool:
+        """Reports whether the call is likely to lose against other clients again.
+
+        Until it is late, it then queues behind the others and shares no turn, so that they neither wait for
+        all its attempts nor lose with it.
+        """
+        return self._losses > 0 and self.change_seconds > self.open_seconds(0) and not self.is_late()
+
+    def open_seconds(self, losses: int) -> float:
+        """Returns how long a turn that the call opens takes changes. The losses of the queue shorten it."""
+        return min(_TURN_READS * self.read_seconds + _MIN_OPEN_SECONDS, _MAX_OPEN_SECONDS / max(losses, 1))
 
     def lose(self) -> None:
         self._losses += 1

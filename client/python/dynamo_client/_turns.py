@@ -13,7 +13,7 @@ from contextlib import contextmanager
 
 from ._encoding import Key
 from ._network import Network
-from ._place import MAX_CONTEST_SECONDS, Place
+from ._place import LATE_AFTER_SECONDS, MAX_CONTEST_SECONDS, Place
 from ._shared_turn import SharedTurn
 from ._value import Value
 
@@ -36,7 +36,7 @@ class TurnQueue:
         self.lock = threading.RLock()
         self._front: Place | None = None  # is None only if no call is waiting
         self._overdue_at = math.inf  # when the function of the front loses it
-        self._waiting: list[Place] = []  # in the order of their start
+        self._waiting: list[Place] = []  # in the order of their rank
         self.latest: SharedTurn | None = None
         self.newest: Value | None = None  # the newest value that the client has read or written
         self.writes = 0
@@ -69,7 +69,8 @@ class TurnQueue:
             if self._front in (None, place):
                 self._front = place
                 return True
-            bisect.insort(self._waiting, place, key=lambda other: other.late_at)
+            place.rank = now() + LATE_AFTER_SECONDS if place.is_slow_loser() else place.late_at
+            bisect.insort(self._waiting, place, key=lambda other: other.rank)
         try:
             while True:
                 with self.lock:

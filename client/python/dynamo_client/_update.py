@@ -32,12 +32,6 @@ from ._value import Reply, Sibling, Value, WriteResult, decode_value, marks_of
 Change = Callable[[Value], Body | Awaitable[Body]]
 Merge = Callable[[list[Sibling]], Body | Awaitable[Body]]
 
-# A turn saves each of its calls about this many round trips, and a longer one would lose more often. So it
-# takes further changes for that long, plus the minimum, but at most for the maximum.
-_TURN_READS = 4
-_MIN_OPEN_SECONDS = 0.01
-_MAX_OPEN_SECONDS = 0.5
-
 
 class UpdateTarget(NamedTuple):
     """The key of an update, and the requests for it. read takes its R and sloppy."""
@@ -80,7 +74,6 @@ class Update:
         self._takes_turns = False
         # The latest attempt has read the key, but the caller's functions have given no value to write.
         self._has_no_value = False
-        self._read_seconds = 0.0
 
     async def run(self) -> WriteResult:
         """Makes attempts until one succeeds, or fails for a reason that a new read does not remove."""
@@ -129,12 +122,12 @@ class Update:
             return await self._put(value, current, basis, self._options, self._rereads)
 
         data = to_bytes(value)
-        may_share = not place.must_write_alone and (current.found or basis.drop_cause)
-        open_seconds = _TURN_READS * self._read_seconds + _MIN_OPEN_SECONDS
-        open_seconds = min(open_seconds, _MAX_OPEN_SECONDS / max(queue.losses, 1))
+        may_share = not (place.must_write_alone or place.is_slow_loser()) and (
+            current.found or basis.drop_cause
+        )
         if not queue.claim(place, current):
             raise TurnMissedError
-        turn = SharedTurn(self._network, current, place, open_seconds if may_share else 0)
+        turn = SharedTurn(self._network, current, place, place.open_seconds(queue.losses) if may_share else 0)
         send = partial(self._send, turn, current, basis, started)
         if not place.is_alone:
             queue.latest = turn
@@ -246,7 +239,7 @@ class Update:
             queue.moved_at = self._network.now()
             rereads.notify_retry(error)
             return await self._next_basis(is_last=True)
-        self._read_seconds = self._network.now() - started
+        place.read_seconds = self._network.now() - started
         read = decode_value(reply)
         self._takes_turns = place.is_keyed or reply.headers.get("x-dynamo-needs-condition") == "true"
         if not self._takes_turns:

@@ -21,8 +21,8 @@ from dynamo_client import (
     Value,
     WriteResult,
     _asyncio,
+    _place,
     _turns,
-    _update,
 )
 from dynamo_client._endpoint import Request
 from dynamo_client._transport import Transport
@@ -231,7 +231,7 @@ class TurnsTest(unittest.TestCase):
         with (
             mock.patch.object(Transport, "send", send),
             mock.patch.multiple(_turns, _STUCK_AFTER_SECONDS=60),
-            mock.patch.multiple(_update, _MIN_OPEN_SECONDS=60, _MAX_OPEN_SECONDS=60),
+            mock.patch.multiple(_place, _MIN_OPEN_SECONDS=60, _MAX_OPEN_SECONDS=60),
             ThreadPoolExecutor(8) as pool,
         ):
             etags = set(pool.map(lambda _: client.update("ks", "k", change).etag, range(8)))
@@ -287,6 +287,17 @@ class TurnsTest(unittest.TestCase):
                 )
                 self.assertEqual((result.inexact, self.count), (None, others + 1))
                 self.assertLess(longest, limit)
+
+    def test_slow_function_that_keeps_losing_does_not_take_the_others_with_it(self) -> None:
+        runs = itertools.count()
+
+        def change(current: Value) -> Awaitable[str]:
+            self.count += next(runs) < 15
+            return asyncio.sleep(0.15, increment(current))
+
+        result, others, longest = self.beside_steady_updates(change)
+        self.assertEqual((result.inexact, self.count), (None, others + 16))
+        self.assertLess(longest, 1)
 
     def test_function_that_always_updates_its_key_overwrites(self) -> None:
         async def change(current: Value) -> str:
