@@ -174,7 +174,7 @@ func TestDeliberateRemovalPassesUpload(t *testing.T) {
 	r, code := newRuntime(t), engine(t)
 	for n, m := range removers() {
 		for i, l := range layouts() {
-			if (n+i)%7 != 0 || (testing.Short() && !m.isQuick) { // an upload takes hundreds of calls
+			if (n+i)%7 != 0 || (testing.Short() && m.name != "flag") { // an upload takes hundreds of calls
 				continue
 			}
 			t.Run(m.name+"/"+l.String(), func(t *testing.T) {
@@ -258,7 +258,7 @@ func TestForgottenObjectIsFound(t *testing.T) {
 		{"rounded to zero", "doc.rate = Math.round(doc.rate)", `"rate":0.19`, "rate was"},
 	} {
 		for _, earlyReturns := range []string{"", threeEarlyReturns} {
-			if testing.Short() && earlyReturns != "" {
+			if testing.Short() && (earlyReturns != "" || c.members != addresses) {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s/early=%t", c.name, earlyReturns != ""), func(t *testing.T) {

@@ -1,6 +1,7 @@
 package authors
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -31,6 +32,9 @@ func TestUploadWarnsOfOtherShape(t *testing.T) {
 		{"conversion into an object", "const convert = d => d.page ? d : { page: d }\nreturn mergeFields([older, newer].map(convert), convert(base))", pages, false},
 		{"conversion of a list", "const read = d => d.tags ?? d\nreturn { tags: [...new Set([...read(older), ...read(newer)])] }", `["a"], ["a","b"]`, false},
 	} {
+		if testing.Short() && !slices.Contains([]string{"report", "JSON text", "conversion into an object"}, c.name) {
+			continue
+		}
 		t.Run(c.name, func(t *testing.T) {
 			refusal, warnings := load(t, r, code, script("", c.body, c.samples)).checkUpload()
 			if refusal != "" || strings.Contains(warnings, warning) != c.warns {
@@ -71,6 +75,9 @@ func TestUploadWarnsOfSpelling(t *testing.T) {
 		{"sorted", "false", "escapes\n"},
 		{"decoded", "false", ""},
 	} {
+		if testing.Short() && c.refuses == "false" && c.form != "decoded" {
+			continue
+		}
 		refusal, warnings := load(t, r, code, strings.NewReplacer("FORM", c.form, "REFUSES", c.refuses).Replace(script)).checkUpload()
 		if refusal != "" || strings.Contains(warnings, warning+c.want) != (c.want != "") {
 			t.Errorf("%s: got the refusal %q and the warnings %s\nwant %q", c.form, refusal, warnings, c.want)
