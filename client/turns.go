@@ -86,7 +86,8 @@ func (ts *turns) enter(key turnKey) *turnQueue {
 func (ts *turns) exit(key turnKey) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	if ts.queues[key].calls--; ts.queues[key].calls == 0 {
+	ts.queues[key].calls--
+	if ts.queues[key].calls == 0 {
 		delete(ts.queues, key)
 	}
 }
@@ -163,7 +164,8 @@ func (q *turnQueue) awaitFront(ctx context.Context, u *update) {
 		return
 	}
 	u.isWaiting, u.wake = true, make(chan struct{})
-	if u.rank = u.lateAt; u.isSlowLoser() {
+	u.rank = u.lateAt
+	if u.isSlowLoser() {
 		u.rank = time.Now().Add(lateAfter)
 	}
 	i := sort.Search(len(q.waiting), func(i int) bool { return q.waiting[i].rank.After(u.rank) })
@@ -288,7 +290,8 @@ func (q *turnQueue) observe(read Value, writes int, hasMajority bool) bool {
 // record takes note of a turn that has ended.
 func (q *turnQueue) record(t *sharedTurn) {
 	if hasKeyChanged(t.err) {
-		if q.losses++; q.losses > 1 {
+		q.losses++
+		if q.losses > 1 {
 			q.pause = min(time.Since(t.started)*time.Duration(min(q.losses, maxPauseTurns)), maxTurnPause)
 		}
 	}

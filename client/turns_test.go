@@ -466,7 +466,8 @@ func TestSlowLosersDoNotHoldUpTheQueue(t *testing.T) {
 			inParallel(slowCalls, func(int) {
 				runs := 0
 				r, err := c.Update(t.Context(), "ks", "k", func(v Value) ([]byte, error) {
-					if runs++; runs <= rivals/slowCalls {
+					runs++
+					if runs <= rivals/slowCalls {
 						n.add(1)
 					}
 					return addOneAfter(150 * time.Millisecond)(v)

@@ -154,7 +154,8 @@ func (c *checker) findDependenceOnSpelling(bases []value) string {
 	single := []spelling{{name: "spaces", spaces: true}, {name: "order of fields", reversed: true}, {name: "escapes", escape: true}}
 	tests := 0
 	for arguments := range merges {
-		if tests++; tests > maxSpellingTests || c.ctx.Err() != nil {
+		tests++
+		if tests > maxSpellingTests || c.ctx.Err() != nil {
 			break
 		}
 		for i, v := range arguments {

@@ -59,7 +59,8 @@ func (r removal) exampleContents(yield func(value) bool) {
 		if member.kind != r.record.kind || (!member.isScalar() && len(member.children) == 0) {
 			continue
 		}
-		if found++; found > maxExampleRecords || !yield(r.v.withField(r.record, member)) {
+		found++
+		if found > maxExampleRecords || !yield(r.v.withField(r.record, member)) {
 			return
 		}
 	}
@@ -118,7 +119,8 @@ func (r removal) otherValues(yield func(value) bool) {
 		return
 	}
 	scalars := r.scalars()
-	if source := string(r.c.opts.config); r.c.opts.isScript() {
+	if r.c.opts.isScript() {
+		source := string(r.c.opts.config)
 		scalars = slices.DeleteFunc(scalars, func(f field) bool { return r.isRecord() && !strings.Contains(source, lastName(f.path)) })
 	}
 	for _, valuesFor := range []func(field) []*tree{

@@ -86,7 +86,8 @@ func TestUnifier(t *testing.T) {
 func TestUnifierFollowsCycleOnce(t *testing.T) {
 	h := &holder{Raw: json.RawMessage(`[ ]`)}
 	h.Next = h
-	if NewUnifier[*holder]()([]*holder{h, nil}); string(h.Raw) != "[]" {
+	NewUnifier[*holder]()([]*holder{h, nil})
+	if string(h.Raw) != "[]" {
 		t.Errorf("got %s", h.Raw)
 	}
 }
@@ -137,7 +138,8 @@ func FuzzSpelling(f *testing.F) {
 			t.Fatalf("%q gives other data: %s", text, canonical)
 		}
 		values := []json.RawMessage{text, canonical, reencoded}
-		if unify(values); !bytes.Equal(values[0], values[1]) || !bytes.Equal(values[0], values[2]) {
+		unify(values)
+		if !bytes.Equal(values[0], values[1]) || !bytes.Equal(values[0], values[2]) {
 			t.Fatalf("%q is unified to %s", text, values)
 		}
 	})

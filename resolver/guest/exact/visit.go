@@ -14,7 +14,8 @@ type visitor func(r *respeller, v reflect.Value, name string) bool
 // visits each json.Number, including those in interfaces.
 func visitorFor(t reflect.Type, numbers bool) visitor {
 	b := visitorBuilder{numbers: numbers, known: map[reflect.Type]visitor{}}
-	if visit := b.of(t); b.hasLeaf {
+	visit := b.of(t)
+	if b.hasLeaf {
 		return visit
 	}
 	return nil
