@@ -3,11 +3,12 @@
 // Results are written with sorted fields, and a client's value is stored as written. Both can be arguments of one
 // call. A script that compares JSON.stringify(older) with JSON.stringify(base) would take that for a change.
 //
-// The order is by name, unless a constant of the script has the same names. In
+// The order is by name, unless an object literal of the script has the same names. In
 //
 //	merge3(base = { title: '', done: false }, older, newer)
 //
-// the script compares its arguments with that constant, so they must have title before done too.
+// the script compares its arguments with that literal, so they must have title before done too. A literal with default
+// values also applies to objects with further names, because { ...defaults, ...older } has its names first.
 //
 // This file is part of engine.c, and uses its buffer out.
 
@@ -86,43 +87,58 @@ static text unescape(text t) {
 	return (text){start, to - start};
 }
 
-// constant is an object literal of the script. Its fields are sorted, and the source of each is one byte: its
-// position in the literal.
-typedef struct constant {
-	struct constant *next;
-	size_t count;
+// literal has the names of an object literal of the script. Its fields are sorted, and the source of each is one byte:
+// its position in the literal.
+typedef struct literal {
+	struct literal *next;
+	// has_defaults is true if the values are constants, or if a spread follows the names.
+	bool has_defaults;
+	size_t number, count;
 	field fields[];
-} constant;
+} literal;
 
-enum { MAX_CONSTANT_FIELDS = 255, CONSTANT_BUCKETS = 256 };
+enum { MAX_LITERAL_FIELDS = 255, LITERAL_BUCKETS = 256 };
 
-static constant *constants[CONSTANT_BUCKETS];
+static literal *literals[LITERAL_BUCKETS];
+static size_t literal_count;
 
-// constants_like returns the list that can have a constant with the names of n sorted fields.
-static constant **constants_like(const field *f, size_t n) {
-	text first = f->name, last = f[n - 1].name;
-	size_t hash = 31 * first.size + last.size + (first.size ? 7 * *first.at : 0) + (last.size ? 17 * *last.at : 0);
-	return &constants[hash % CONSTANT_BUCKETS];
+// literals_from returns the list that has the literals whose first sorted field has this name.
+static literal **literals_from(text name) {
+	size_t hash = name.size ? 31 * name.size + 7 * name.at[0] + name.at[name.size - 1] : 0;
+	return &literals[hash % LITERAL_BUCKETS];
 }
 
-// has_names reports whether n sorted fields have the names of c. A name may be repeated.
-static bool has_names(const constant *c, const field *f, size_t n) {
-	size_t i = 0;
-	for (size_t k = 0; k < c->count; k++) {
+// applies reports whether l gives an order to n sorted fields, which may repeat a name. The field first has its first name.
+static bool applies(const literal *l, const field *f, size_t first, size_t n) {
+	size_t i = first, matches = 0;
+	for (size_t k = 0; k < l->count; k++) {
+		while (i < n && sorts_after(&l->fields[k], &f[i]))
+			i++;
 		size_t before = i;
-		while (i < n && equal(f[i].name, c->fields[k].name))
+		while (i < n && equal(f[i].name, l->fields[k].name))
 			i++;
 		if (i == before)
 			return false;
+		matches += i - before;
 	}
-	return i == n;
+	return l->has_defaults || matches == n;
 }
 
-static const constant *find_constant(const field *f, size_t n) {
-	const constant *c = *constants_like(f, n);
-	while (c && !has_names(c, f, n))
-		c = c->next;
-	return c;
+// is_preferred ranks two literals: the one with more names, then one with defaults, then the earlier one.
+static bool is_preferred(const literal *a, const literal *b) {
+	if (a->count != b->count)
+		return a->count > b->count;
+	return a->has_defaults != b->has_defaults ? a->has_defaults : a->number < b->number;
+}
+
+// find_literal returns the literal that gives n sorted fields their order, if any.
+static const literal *find_literal(const field *f, size_t n) {
+	const literal *best = 0;
+	for (size_t i = 0; i < n && !(best && best->count > n - i); i++)
+		for (const literal *l = *literals_from(f[i].name); l; l = l->next)
+			if ((!best || is_preferred(l, best)) && equal(l->fields->name, f[i].name) && applies(l, f, i, n))
+				best = l;
+	return best;
 }
 
 // order_members orders the top of members, from first on. It is stable, because the last field of a name counts.
@@ -130,12 +146,14 @@ static void order_members(size_t first) {
 	field *f = members.at + first;
 	size_t n = members.count - first;
 	sort(f, n, f + n);
-	const constant *c = find_constant(f, n);
-	if (!c)
+	const literal *l = find_literal(f, n);
+	if (!l)
 		return;
+	// Each name is replaced by its position. The names that the literal lacks stay sorted, after all others.
 	for (size_t i = 0, k = 0; i < n; i++) {
-		k += !equal(f[i].name, c->fields[k].name);
-		f[i].name = c->fields[k].source;
+		while (k + 1 < l->count && sorts_after(&f[i], &l->fields[k]))
+			k++;
+		f[i].name = equal(f[i].name, l->fields[k].name) ? l->fields[k].source : TEXT("\xff");
 	}
 	sort(f, n, f + n);
 }
@@ -162,7 +180,6 @@ static bool rewrite_members(size_t first) {
 typedef struct {
 	const char *end;
 	bool has_escapes;
-	bool has_choice;      // an object has several fields
 	bool has_changed;     // the text has changed
 	bool has_long_number; // a number has an exponent or more than 15 bytes. Noting that saves a second pass
 } ordering;
@@ -211,10 +228,8 @@ static const char *order_object(ordering *o, const char *p, int depth) {
 		if (p == end || !push_member(o->has_escapes ? unescape(name) : name, (text){start, stop - start}) || *p != ',')
 			break;
 	}
-	if (members.count - first > 1) {
-		o->has_choice = true;
+	if (members.count - first > 1)
 		o->has_changed |= rewrite_members(first);
-	}
 	members.count = first;
 	return p;
 }
@@ -227,10 +242,10 @@ static ordering order_fields(char *json, size_t size) {
 	return o;
 }
 
-// The rest of this file finds the constants in the text of a script. It is not a JavaScript parser, and may take a
+// The rest of this file finds the object literals in the text of a script. It is not a JavaScript parser, and may take a
 // comment for code. That is harmless, because any order is right as long as all arguments get the same one.
 
-enum { MAX_CONSTANT_DEPTH = 20 };
+enum { MAX_CONSTANT_DEPTH = 20, MAX_EXPRESSION_BYTES = 256 };
 
 typedef struct {
 	const char *at, *end; // there is a zero byte at end
@@ -274,21 +289,22 @@ static text read_token(source *s) {
 	return (text){s->at > start ? start : 0, s->at - start};
 }
 
-// add_constant records the members from first on, unless an earlier constant has the same names.
-static void add_constant(size_t first) {
+// add_literal records the members from first on, unless an earlier literal with the same names is preferred.
+static void add_literal(size_t first, bool has_defaults) {
 	size_t n = members.count - first;
-	constant *c = checked_allocate(sizeof *c + n * sizeof(field) + n);
-	if (!c)
+	literal *l = n > !has_defaults ? checked_allocate(sizeof *l + n * sizeof(field) + n) : 0;
+	if (!l)
 		return;
-	char *positions = (char *)(c->fields + n);
+	char *positions = (char *)(l->fields + n);
 	for (size_t i = 0; i < n; i++) {
 		positions[i] = i;
-		c->fields[i] = (field){members.at[first + i].name, .source = {positions + i, 1}};
+		l->fields[i] = (field){members.at[first + i].name, .source = {positions + i, 1}};
 	}
-	c->count = n;
-	sort(c->fields, n, members.at + members.count);
-	if (!find_constant(c->fields, n))
-		c->next = *constants_like(c->fields, n), *constants_like(c->fields, n) = c;
+	l->has_defaults = has_defaults, l->number = literal_count++, l->count = n;
+	sort(l->fields, n, members.at + members.count);
+	const literal *rival = find_literal(l->fields, n);
+	if (!rival || is_preferred(l, rival))
+		l->next = *literals_from(l->fields->name), *literals_from(l->fields->name) = l;
 }
 
 static bool read_constant(source *s, int depth);
@@ -297,7 +313,7 @@ static bool read_constant(source *s, int depth);
 static bool read_constant_fields(source *s, int depth) {
 	for (int count = 0; !take(s, '}'); count++) {
 		text name = read_token(s);
-		if (!name.at || count == MAX_CONSTANT_FIELDS || !take(s, ':') || !read_constant(s, depth) || !push_member(unescape(name), name))
+		if (!name.at || count == MAX_LITERAL_FIELDS || !take(s, ':') || !read_constant(s, depth) || !push_member(unescape(name), name))
 			return false;
 		if (!take(s, ','))
 			return take(s, '}');
@@ -320,8 +336,8 @@ static bool read_constant(source *s, int depth) {
 	if (take(s, '{')) {
 		size_t first = members.count;
 		bool is_constant = read_constant_fields(s, depth + 1);
-		if (is_constant && s->records && members.count - first > 1)
-			add_constant(first);
+		if (is_constant && s->records)
+			add_literal(first, true);
 		members.count = first;
 		return is_constant;
 	}
@@ -330,16 +346,56 @@ static bool read_constant(source *s, int depth) {
 	return t.at && (!is_variable || equal(t, TEXT("true")) || equal(t, TEXT("false")) || equal(t, TEXT("null")));
 }
 
-// find_constants records the constant objects of a script, also those of JSON in strings. It leaves out other lists
-// of objects, so that the order does not depend on the samples.
-static void find_constants(const char *script, size_t size) {
-	source s = {script, script + size, true};
-	while (s.at < s.end) {
-		const char *p = s.at;
-		while (p < s.end && (*p | 0x20) != '{')
-			p++;
-		s.at = p;
-		s.records = *p == '{' || (p > script && is_quote(p[-1]));
-		read_constant(&s, 0);
+// skip_expression advances to the comma or the brace that ends a value. It gives up on a long one, such as a function.
+static bool skip_expression(source *s) {
+	const char *start = s->at;
+	for (int open = 0; peek(s) && s->at - start < MAX_EXPRESSION_BYTES;) {
+		char c = *s->at;
+		if (!open && (c == ',' || c == '}'))
+			return true;
+		open += (c == '(' || c == '[' || c == '{') - (c == ')' || c == ']' || c == '}');
+		if (!is_quote(c))
+			s->at++;
+		else if (!read_token(s).at)
+			return false;
+	}
+	return false;
+}
+
+// read_literal records an object literal with any values, such as { id, by: op.user }, or its names before a spread.
+static void read_literal(const char *brace, const char *end) {
+	source s = {.at = brace + 1, .end = end};
+	size_t first = members.count;
+	for (; members.count - first < MAX_LITERAL_FIELDS; take(&s, ',')) {
+		if (take(&s, '}')) {
+			bool is_pattern = peek(&s) == '=';
+			if (!is_pattern)
+				add_literal(first, false);
+			break;
+		}
+		if (peek(&s) == '.') {
+			add_literal(first, true);
+			break;
+		}
+		text name = read_token(&s);
+		bool is_field = name.at && (take(&s, ':') ? skip_expression(&s) : peek(&s) == ',' || peek(&s) == '}');
+		if (!is_field || !push_member(unescape(name), name))
+			break;
+	}
+	members.count = first;
+}
+
+// find_literals records the object literals of a script, also those of JSON in strings. It leaves out other lists
+// of constants, so that the order does not depend on the samples.
+static void find_literals(const char *script, size_t size) {
+	const char *end = script + size;
+	for (const char *p = script; p < end && !failed(); p++) {
+		if ((*p | 0x20) != '{')
+			continue;
+		source s = {p, end, *p == '{' || (p > script && is_quote(p[-1]))};
+		if (read_constant(&s, 0))
+			p = s.at - 1;
+		else if (*p == '{')
+			read_literal(p, end);
 	}
 }

@@ -62,7 +62,11 @@ func TestArgumentsEqualOwnObjects(t *testing.T) {
 		"text from loading":  {"const w = 1, T = JSON.stringify({ title: ''.trim(), done: false, size: { w, h: -2.5 } })", "JSON.stringify(v) === T"},
 		"built first":        {"", "JSON.stringify({ title: v.title, done: v.done, size: { w: 1 * 1, h: -2.5 } }) === JSON.stringify(v)"},
 		"built later":        {"", "JSON.stringify(v) === JSON.stringify({ ...{ title: '' }, ...v })"},
-		"two orders":         {"const A = { done: true, title: '', size: null }, D = " + literal, "JSON.stringify(v) === JSON.stringify(D)"},
+		"variables":          {entriesOf + "const title = '', done = false, w = 1, h = -2.5, D = { title, done, size: { w, h } }", "entries(v) === entries(D)"},
+		"factory":            {entriesOf + "const make = (w, h) => ({ title: ['', '}'][0], done: w < h, size: { w: Math.max(w, 0), h } })", "entries(v) === entries(make(1, -2.5))"},
+		"after a pattern":    {entriesOf + "const f = v => { const { done, size, title } = v; return { title, done, size } }", "entries(v) === entries(f(v))"},
+		"constant is first":  {entriesOf + "const f = ({ size, done, title }) => 0, D = " + literal, "entries(v) === entries(D)"},
+		"largest defaults":   {"const A = { size: null }, D = { title: '', size: null }", "JSON.stringify(v) === JSON.stringify({ ...D, ...v })"},
 		"indented":           {"const { stringify } = JSON", "stringify(v) && stringify(v, null, 2) === stringify({ title: '', ...v }, null, 2) && stringify(v, null, 2).endsWith('\\n}')"},
 		"map":                {"", "new Set([v, { title: '', ...v }].map(JSON.stringify)).size === 1"},
 	} {
@@ -75,13 +79,13 @@ func TestArgumentsEqualOwnObjects(t *testing.T) {
 	}
 }
 
-// A script may store or hash the text of an object that it has built.
-func TestStringifyKeepsOwnOrder(t *testing.T) {
+// A script may store or hash the text of an object that it has built, whatever it has printed before.
+func TestStringifyIsUnchanged(t *testing.T) {
 	r := newRuntime(t)
 	for _, c := range []struct{ contentType, expression, want string }{
-		{"application/json", "JSON.stringify({ b: v.b, a: v.a })", strconv.Quote(`{"b":1,"a":2}`)},
+		{"application/json", "JSON.stringify(v) && JSON.stringify({ b: v.b, a: v.a })", strconv.Quote(`{"b":1,"a":2}`)},
 		{"application/json", "JSON.stringify(v) && JSON.stringify(v, ['b', 'a'])", strconv.Quote(`{"b":1,"a":2}`)},
-		{"application/json", "JSON.stringify({ b: v.b, a: 3 * 1 }) && JSON.stringify(v)", strconv.Quote(`{"a":2,"b":1}`)},
+		{"application/json", "JSON.stringify({ b: 1, a: 2 }) && JSON.stringify(Object.fromEntries(Object.entries(v).sort()))", strconv.Quote(`{"a":2,"b":1}`)},
 		{"text/plain", "JSON.stringify(JSON.parse(v)) + JSON.stringify(JSON.parse(w))", `{"b":1,"a":2}{"a":2,"b":1}`},
 	} {
 		got, err := merge(t, mustLoad(t, r, "export const merge = ([v, w]) => "+c.expression), c.contentType, "", `{"b":1,"a":2}`, `{"a":2,"b":1}`)
@@ -153,9 +157,9 @@ func FuzzOrder(f *testing.F) {
 	})
 }
 
-// FuzzConstants passes any text to the search for constants. It must end, and leave the data of the arguments alone.
-func FuzzConstants(f *testing.F) {
-	for _, text := range []string{`{b:1,a:[{c:'\'',"\u12":X}],b:2}`, `'[{\"b\":1,\"a`, "{b:1,a:/*", "{b:1,a:'\\", strings.Repeat("[{a:", 2000)} {
+// FuzzLiterals passes any text to the search for object literals. It must end, and leave the data of the arguments alone.
+func FuzzLiterals(f *testing.F) {
+	for _, text := range []string{`{b:1,a:[{c:'\'',"\u12":X}],b:2}`, `'[{\"b\":1,\"a`, "{b:1,a:/*", "{b,a:f(x,'}", "{b,...a}{a:{b,a}}", "{b:1,a:'\\", strings.Repeat("[{a:", 2000)} {
 		f.Add(text)
 	}
 	r := newRuntime(f)
