@@ -7,8 +7,8 @@
 //
 //	merge3(base = { title: '', done: false }, older, newer)
 //
-// the script compares its arguments with that literal, so they must have title before done too. A literal with default
-// values also applies to objects with further names, because { ...defaults, ...older } has its names first.
+// the script compares its arguments with that literal, so they must have title before done too. A literal also
+// applies to objects with further names, because { ...defaults, ...older } has its names first.
 //
 // This file is part of engine.c, and uses its buffer out.
 
@@ -108,20 +108,15 @@ static literal **literals_from(text name) {
 	return &literals[hash % LITERAL_BUCKETS];
 }
 
-// applies reports whether l gives an order to n sorted fields, which may repeat a name. The field first has its first name.
-static bool applies(const literal *l, const field *f, size_t first, size_t n) {
-	size_t i = first, matches = 0;
-	for (size_t k = 0; k < l->count; k++) {
+// has_names reports whether n sorted fields have all names of l.
+static bool has_names(const field *f, size_t n, const literal *l) {
+	for (size_t i = 0, k = 0; k < l->count; i++, k++) {
 		while (i < n && sorts_after(&l->fields[k], &f[i]))
 			i++;
-		size_t before = i;
-		while (i < n && equal(f[i].name, l->fields[k].name))
-			i++;
-		if (i == before)
+		if (i == n || !equal(f[i].name, l->fields[k].name))
 			return false;
-		matches += i - before;
 	}
-	return l->has_defaults || matches == n;
+	return true;
 }
 
 // is_preferred ranks two literals: the one with more names, then one with defaults, then the earlier one.
@@ -136,7 +131,7 @@ static const literal *find_literal(const field *f, size_t n) {
 	const literal *best = 0;
 	for (size_t i = 0; i < n && !(best && best->count > n - i); i++)
 		for (const literal *l = *literals_from(f[i].name); l; l = l->next)
-			if ((!best || is_preferred(l, best)) && equal(l->fields->name, f[i].name) && applies(l, f, i, n))
+			if ((!best || is_preferred(l, best)) && equal(l->fields->name, f[i].name) && has_names(f + i, n - i, l))
 				best = l;
 	return best;
 }
@@ -289,7 +284,8 @@ static text read_token(source *s) {
 	return (text){s->at > start ? start : 0, s->at - start};
 }
 
-// add_literal records the members from first on, unless an earlier literal with the same names is preferred.
+// add_literal records the members from first on, unless an earlier literal with the same names is preferred. A single
+// name says something about the order only if it is a default.
 static void add_literal(size_t first, bool has_defaults) {
 	size_t n = members.count - first;
 	literal *l = n > !has_defaults ? checked_allocate(sizeof *l + n * sizeof(field) + n) : 0;
@@ -302,6 +298,9 @@ static void add_literal(size_t first, bool has_defaults) {
 	}
 	l->has_defaults = has_defaults, l->number = literal_count++, l->count = n;
 	sort(l->fields, n, members.at + members.count);
+	for (size_t i = 1; i < n; i++)
+		if (equal(l->fields[i - 1].name, l->fields[i].name))
+			return; // it would fit only texts that repeat the name too
 	const literal *rival = find_literal(l->fields, n);
 	if (!rival || is_preferred(l, rival))
 		l->next = *literals_from(l->fields->name), *literals_from(l->fields->name) = l;
