@@ -74,6 +74,10 @@ type sharedTurn struct {
 	isClosed, isSent   bool
 	// previous is the turn that this one replaces, and next the one that has replaced this.
 	previous, next *sharedTurn
+	// rival has replaced previous before this turn, and has failed. It may be stored all the same.
+	rival *sharedTurn
+	// held has the turns that have replaced this one, and count it as a member.
+	held []*sharedTurn
 
 	// flush sends the put in the background, and cancel interrupts it. The last member to leave waits for sender.
 	flush  func()
@@ -111,7 +115,7 @@ func (u *update) takeTurn(ctx context.Context, d draft) (Result, error) {
 	// A call with an idempotency key keeps the front, because it fails if it loses for too long.
 	isShared := q.front == u && !u.isKeyed() && q.passFront(t)
 	switch {
-	case t.members == 1 && !isShared:
+	case t.members == 1 && !isShared && t.previous == nil:
 		// Most calls have no rival, and a goroutine would cost them more than the request.
 		own, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -123,6 +127,9 @@ func (u *update) takeTurn(ctx context.Context, d draft) (Result, error) {
 		}
 	case t.members == 1:
 		t.keepOpen(context.WithoutCancel(ctx))
+		if !isShared {
+			t.flush()
+		}
 	case isShared:
 		t.timer.Reset(time.Until(t.closesAt))
 	default:
@@ -256,7 +263,11 @@ func (t *sharedTurn) close(shouldSend bool) bool {
 		t.err, t.isDone = errTurnMissed, true
 		close(t.done)
 	} else if t.previous != nil {
-		t.previous.next = t
+		t.rival, t.previous.next = t.previous.next, t
+		if t.previous.members > 0 {
+			t.members++ // the calls of previous need this put too, until the last of them leaves
+			t.previous.held = append(t.previous.held, t)
+		}
 	}
 	return t.isSent
 }
@@ -309,7 +320,7 @@ func (t *sharedTurn) await(ctx context.Context) *sharedTurn {
 	if !isDone {
 		return nil
 	}
-	if t.err != nil && next != nil {
+	for ; t.err != nil && next != nil; next = next.rival {
 		if final := next.await(ctx); final == nil || final.err == nil || MaybeStored(final.err) {
 			return final
 		}
@@ -328,6 +339,9 @@ func (t *sharedTurn) leave() {
 	if isEmpty {
 		t.cancel()
 		t.sender.Wait()
+		for _, next := range t.held {
+			next.leave()
+		}
 	}
 }
 

@@ -34,6 +34,8 @@ const (
 	maxTurnPause  = time.Second
 	// A function loses the front when it has taken stuckAfter longer than expected.
 	stuckAfter = 400 * time.Millisecond
+	// A function that has lost the front this often probably waits for the queue itself. So only its shortest run counts.
+	maxTrustedOvertakes = 2
 	// A queue remembers the ETags of the last maxReplaced values that it has replaced.
 	maxReplaced = 64
 )
@@ -144,6 +146,9 @@ func (q *turnQueue) beginChange(u *update, b basis) (current Value, end func() b
 		return current, func() bool { return false }
 	}
 	patience := u.expectedChangeTime() + stuckAfter
+	if u.overtakes >= maxTrustedOvertakes {
+		patience = u.shortestChangeTime + stuckAfter
+	}
 	if !u.aloneAt.IsZero() {
 		// If the function waits for a nested update, it must still end before its own deadline.
 		patience = min(patience, max(time.Until(u.aloneAt), u.expectedChangeTime()+minOpenTime))

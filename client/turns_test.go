@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -502,6 +503,73 @@ func TestFunctionThatAlwaysUpdatesItsKeyOverwrites(t *testing.T) {
 			})
 			if took := time.Since(started); longest > time.Second || took > 22*time.Second {
 				t.Errorf("within %v: took %v, and another call %v", deadline, took, longest)
+			}
+		})
+	}
+}
+
+// Each of these functions waits for the others' turns, which must not count as the time that it needs.
+func TestNestedFunctionsDoNotProlongEachOther(t *testing.T) {
+	withCounter(t, time.Millisecond, func(t *testing.T, _ *counterNode, c *Client) {
+		const calls = 3
+		started := time.Now()
+		_, longest := besideSteadyUpdates(t, c, time.Hour, func() {
+			inParallel(calls, func(int) {
+				_, err := c.Update(t.Context(), "ks", "k", func(v Value) ([]byte, error) {
+					if _, err := c.Update(t.Context(), "ks", "k", addOne); err != nil {
+						return nil, err
+					}
+					return addOne(v)
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		})
+		if took := time.Since(started); longest > 7*time.Second || took > 25*time.Second {
+			t.Errorf("took %v, and another call %v", took, longest)
+		}
+	})
+}
+
+// Ann has no deadline, and her put is slow. Di replaces it, but the response comes after her deadline. A third call may
+// then fail to replace it again.
+func TestReplacedPutCountsOnce(t *testing.T) {
+	const refusedValue = "refused"
+	for _, calls := range []int{2, 3} {
+		withCounter(t, time.Millisecond, func(t *testing.T, n *counterNode, _ *Client) {
+			n.refuse = func(_ *http.Request, body string) (int, string) {
+				if body == refusedValue {
+					return http.StatusRequestEntityTooLarge, "too_large"
+				}
+				return 0, ""
+			}
+			recovery := time.Now().Add(2800 * time.Millisecond)
+			c := wrapped(t, Options{}, func(r *http.Request) (*http.Response, error) {
+				if r.Header.Get("If-Match") != "" {
+					sleep(r.Context(), time.Until(recovery))
+				}
+				resp, err := n.RoundTrip(r)
+				if err == nil && r.Method == http.MethodPut && resp.StatusCode == http.StatusOK {
+					sleep(r.Context(), time.Until(recovery))
+				}
+				if err := cmp.Or(err, r.Context().Err()); err != nil {
+					return nil, err
+				}
+				return resp, nil
+			})
+			inParallel(calls, func(i int) {
+				time.Sleep([]time.Duration{0, 100 * time.Millisecond, 1200 * time.Millisecond}[i])
+				change, o := addOne, UpdateOptions{Timeout: time.Duration(min(i, 1)) * time.Second}
+				if i == 2 {
+					change = func(Value) ([]byte, error) { return []byte(refusedValue), nil }
+				}
+				if _, err := c.UpdateWithOptions(t.Context(), "ks", "k", change, o); (err == nil) != (i == 0) {
+					t.Errorf("%d calls: call %d got %v", calls, i, err)
+				}
+			})
+			if n.count != 2 {
+				t.Errorf("%d calls: counted %d, want 2", calls, n.count)
 			}
 		})
 	}

@@ -27,6 +27,9 @@ export class Place {
   wasOvertaken = false;
   /** How long the caller's functions have taken in the latest attempt. */
   changeMs = 0;
+  shortestChangeMs = Number.POSITIVE_INFINITY;
+  /** Counts the attempts in which the functions have lost the front. */
+  overtakes = 0;
   readMs = 0;
   /** Orders the waiting calls. */
   rank = 0;

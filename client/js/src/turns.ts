@@ -11,6 +11,8 @@ const MAX_PAUSE_TURNS = 8;
 const MAX_PAUSE_MS = 1000;
 /** A function loses the front when it has taken this much longer than expected. */
 const STUCK_AFTER_MS = 400;
+/** A function that has lost the front this often probably waits for the queue itself. So only its shortest run counts. */
+const MAX_TRUSTED_OVERTAKES = 2;
 /** A queue remembers the ETags of this many values that it has replaced. */
 const MAX_REPLACED = 64;
 
@@ -104,15 +106,16 @@ export class TurnQueue {
   async change<T>(place: Place, run: () => T | Promise<T>): Promise<T> {
     const started = performance.now();
     const wasFront = this.front === place;
-    const timer = wasFront
-      ? setTimeout(() => this.passFront(place), 1.25 * place.changeMs + STUCK_AFTER_MS)
-      : undefined;
+    const expectedMs = place.overtakes < MAX_TRUSTED_OVERTAKES ? 1.25 * place.changeMs : place.shortestChangeMs;
+    const timer = wasFront ? setTimeout(() => this.passFront(place), expectedMs + STUCK_AFTER_MS) : undefined;
     try {
       return await run();
     } finally {
       clearTimeout(timer);
       place.changeMs = performance.now() - started;
+      place.shortestChangeMs = Math.min(place.shortestChangeMs, place.changeMs);
       place.wasOvertaken = wasFront && this.front !== place;
+      if (place.wasOvertaken) place.overtakes++;
     }
   }
 

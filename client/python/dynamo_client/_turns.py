@@ -22,6 +22,8 @@ _MAX_PAUSE_TURNS = 8
 _MAX_PAUSE_SECONDS = 1.0
 # A function loses the front when it has taken this much longer than expected.
 _STUCK_AFTER_SECONDS = 0.4
+# A function that has lost the front this often probably waits for the queue itself. So only its shortest run counts.
+_MAX_TRUSTED_OVERTAKES = 2
 # A queue remembers the ETags of this many values that it has replaced.
 _MAX_REPLACED = 64
 
@@ -110,13 +112,17 @@ class TurnQueue:
         started = self.network.now()
         with self.lock:
             if was_front := self._front is place:
-                self._overdue_at = started + 1.25 * place.change_seconds + _STUCK_AFTER_SECONDS
+                is_trusted = place.overtakes < _MAX_TRUSTED_OVERTAKES
+                expected = 1.25 * place.change_seconds if is_trusted else place.shortest_change_seconds
+                self._overdue_at = started + expected + _STUCK_AFTER_SECONDS
         try:
             yield
         finally:
             place.change_seconds = self.network.now() - started
+            place.shortest_change_seconds = min(place.shortest_change_seconds, place.change_seconds)
             with self.lock:
                 place.was_overtaken = was_front and self._front is not place
+                place.overtakes += place.was_overtaken
                 if self._front is place:
                     self._overdue_at = math.inf
 

@@ -157,7 +157,7 @@ class Update:
         if not is_shared:
             turn.flush()
         result = await self._await_share(turn, share)
-        if failure:
+        if failure is not None:
             self._has_no_value = True
             raise failure
         return result

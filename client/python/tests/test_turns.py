@@ -151,6 +151,13 @@ class TurnsTest(unittest.TestCase):
     def test_shared_turn_with_a_function_that_fails(self) -> None:
         self.check_odd_call(mock.Mock(side_effect=LookupError), 9, [5])
 
+    def test_shared_turn_with_an_exception_that_is_false(self) -> None:
+        class EmptyError(LookupError):
+            def __len__(self) -> int:
+                return 0
+
+        self.check_odd_call(mock.Mock(side_effect=EmptyError), 9, [5])
+
     def test_shared_turn_with_a_failure_on_a_value_that_is_never_stored(self) -> None:
         def fail_beside_rival() -> None:
             self.count += 100
