@@ -15,6 +15,8 @@ func lateJobDrills() []Drill {
 	}
 	return []Drill{
 		drill("late-job-keeps-value", lateJobKeepsValue),
+		drill("late-put-keeps-other-writes", latePutKeepsOtherWrites),
+		drill("late-creation-keeps-later-writes", lateCreationKeepsLaterWrites),
 		drill("redelivery-revives-nothing", redeliveryRevivesNothing),
 		drill("repeated-lease-is-not-extended", repeatedLeaseIsNotExtended),
 	}
@@ -61,6 +63,30 @@ func lateJobKeepsValue(a *account) {
 			}
 		}
 	}
+}
+
+// latePutKeepsOtherWrites delivers a put whose TTL has passed, beside an operation that its client has not seen.
+func latePutKeepsOtherWrites(a *account) {
+	for _, via := range []int{0, atFallback} {
+		a.key, a.nodes = a.pickKey(oracle.Keyspace, a.requests)
+		a.create(countOf(5))
+		job := a.put(countOf(6))
+		job.Token, job.RetryAge = a.Get(a.via(0)).Token, 45*time.Minute
+		a.write(0, a.operation(`{"add":{"count":10}}`), "")
+		a.write(via, job, "")
+		a.ExpectNow(a.via(1), countOf(16))
+		a.expectLifetime(30 * time.Minute)
+	}
+}
+
+// lateCreationKeepsLaterWrites lets an operation create the key shortly before its TTL would have passed.
+func lateCreationKeepsLaterWrites(a *account) {
+	job := a.operation(`{"add":{"count":1}}`)
+	job.RetryAge = 29 * time.Minute
+	a.write(0, job, "")
+	a.write(1, a.operation(`{"add":{"count":10}}`), "")
+	a.ExpectNow(a.via(1), countOf(11))
+	a.expectLifetime(30 * time.Minute)
 }
 
 // redeliveryRevivesNothing repeats jobs after their value has expired: where the receipt is found, and where it is not.
