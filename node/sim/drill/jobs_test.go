@@ -9,11 +9,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"dynamo/internal/assert"
 	"dynamo/internal/goclient"
+	"dynamo/internal/seeded"
 	"dynamo/node/sim/oracle"
 	"dynamo/plugins"
 )
@@ -57,8 +57,8 @@ func TestJobsFindWrongClients(t *testing.T) {
 		}, "counts 2 times"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			seeded.Parallel(t)
+			seeded.Test(t, 1, func(t *testing.T) {
 				broken := runJobs(t, tc.connect)
 				if !slices.ContainsFunc(broken, func(v string) bool { return strings.Contains(v, tc.want) }) {
 					t.Errorf("got violations %q, want %q", broken, tc.want)
@@ -95,7 +95,7 @@ func TestJobsShareWrites(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped in short mode: runs a scenario")
 	}
-	synctest.Test(t, func(t *testing.T) {
+	seeded.Test(t, 1, func(t *testing.T) {
 		var hasShared atomic.Bool
 		connect := func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
 			l, err := goclient.Connect(transport, hosts, faults)
