@@ -22,7 +22,8 @@ _MAX_PAUSE_TURNS = 8
 _MAX_PAUSE_SECONDS = 1.0
 # A function loses the front when it has taken this much longer than expected.
 _STUCK_AFTER_SECONDS = 0.4
-# A function that has lost the front this often probably waits for the queue itself. So only its shortest run counts.
+# A function that has lost the front this often probably waits for the queue itself. So only its
+# shortest run counts.
 _MAX_TRUSTED_OVERTAKES = 2
 # A queue remembers the ETags of this many values that it has replaced.
 _MAX_REPLACED = 64
