@@ -70,6 +70,15 @@ func (r *Replayer) markSurvivors(value causal.Value, sides []version) error {
 	return nil
 }
 
+// markOfSurvivor returns the mark for the response to the draft v, which is stored beside the history before without a
+// merge. So its client learns of a delete that v survives, as it would in the key's queue.
+func (r *Replayer) markOfSurvivor(v version, before causal.Dots) string {
+	defer func(inexact string) { r.Inexact = inexact }(r.Inexact)
+	r.Inexact = ""
+	_ = r.markSurvivors(v.Value, []version{{&causal.Version{}, before}, v}) // only a dry run gets an error
+	return r.Inexact
+}
+
 // hasSurvivor reports whether a write among the candidates has survived a delete, in a value with the history all.
 func (h *history) hasSurvivor(tombstone causal.Dot, candidates, all causal.Dots) (bool, error) {
 	if candidates.Empty() {
