@@ -36,7 +36,7 @@ func measureUsage() usage {
 func (r *run) checkLeaks(ctx context.Context, before usage) {
 	r.c, r.watcher, r.recorder, r.orders, r.conditions, r.mirror = nil, nil, nil, nil, nil, nil
 	r.variables, r.nemesis.counted, r.uptime = nil, nil, nil
-	after := measureUsage()
+	after := usage{goroutines: runtime.NumGoroutine()}
 	for range 50 { // some goroutines exit shortly after Close
 		if after.goroutines <= before.goroutines {
 			break
@@ -44,12 +44,10 @@ func (r *run) checkLeaks(ctx context.Context, before usage) {
 		jobs.Pause(ctx, 100*time.Millisecond)
 		after.goroutines = runtime.NumGoroutine()
 	}
-	if after.heap-before.heap > maxExtraHeapBytes {
-		// The runtime can retain a stopped timer until its original deadline, and the timer's
-		// callback keeps the node in memory. Wait for such timers and measure again.
-		jobs.Pause(ctx, time.Minute)
-		after.heap = measureUsage().heap
-	}
+	// The runtime can retain a stopped timer until its original deadline, and the timer's callback keeps the node in
+	// memory. Every run waits for such timers, because a seed would not replay if that depended on the size of the heap.
+	jobs.Pause(ctx, time.Minute)
+	after.heap = measureUsage().heap
 	w := &r.report.Watched
 	if r.fatalCount.Load() > 0 || r.report.SetAside > 0 {
 		return // a failed database cannot be closed; a real node would exit
