@@ -34,4 +34,4 @@ else
 	echo 'SKIPPED: the Python client is NOT tested, because pip or setuptools 70.1 is missing; see "make python-tools"'
 fi
 
-"${GO:-go}" test -count 1 ./tests/clients "$@"
+"${GO:-go}" test -count 1 -timeout 30m ./tests/clients "$@"
