@@ -145,15 +145,15 @@ func (q *turnQueue) beginChange(u *update, b basis) (current Value, end func() b
 	if q.front != u {
 		return current, func() bool { return false }
 	}
-	patience := u.expectedChangeTime() + stuckAfter
+	timeLimit := u.expectedChangeTime() + stuckAfter
 	if u.overtakes >= maxTrustedOvertakes {
-		patience = u.shortestChangeTime + stuckAfter
+		timeLimit = u.shortestChangeTime + stuckAfter
 	}
 	if !u.aloneAt.IsZero() {
 		// If the function waits for a nested update, it must still end before its own deadline.
-		patience = min(patience, max(time.Until(u.aloneAt), u.expectedChangeTime()+minOpenTime))
+		timeLimit = min(timeLimit, max(time.Until(u.aloneAt), u.expectedChangeTime()+minOpenTime))
 	}
-	overdue := time.AfterFunc(patience, func() { q.release(u) })
+	overdue := time.AfterFunc(timeLimit, func() { q.release(u) })
 	return current, func() bool {
 		overdue.Stop()
 		q.mu.Lock()
