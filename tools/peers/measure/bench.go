@@ -76,7 +76,8 @@ func byGroup(rows []contender) (groups [][]contender) {
 	return groups
 }
 
-// measureRound runs one round of each mode. The stores take turns within a mode, and keep running for the next.
+// measureRound runs one round of each mode. The stores take turns within a mode, and keep running for the next,
+// unless the loads are lasting: a mode would then pay for the checkpoint of those before it.
 func (b *bench) measureRound(ctx context.Context, modes []mode, rows []contender, data *dataset, round int) {
 	sessions := make([]*session, len(rows)) // nil for a store that is not running
 	stop := func(i int) {
@@ -85,6 +86,12 @@ func (b *bench) measureRound(ctx context.Context, modes []mode, rows []contender
 			sessions[i] = nil
 		}
 	}
+	stopAll := func() {
+		for i := range rows {
+			stop(i)
+		}
+	}
+	defer stopAll()
 	for _, m := range modes {
 		takeTurns(len(rows), uint64(round), func(i int, yield func()) {
 			at := b.resultIndex(m.name, rows[i])
@@ -110,9 +117,9 @@ func (b *bench) measureRound(ctx context.Context, modes []mode, rows []contender
 				fmt.Fprintf(b.progress, "%s, round %d of %d, %s: %.1f %s\n", m.name, round+1, b.Rounds, rows[i].name, f[perRound], perRound)
 			}
 		})
-	}
-	for i := range rows {
-		stop(i)
+		if b.Lasting {
+			stopAll()
+		}
 	}
 }
 

@@ -30,6 +30,7 @@ const (
 	mergedPercent  metric = "merged_reads_percent"
 	settleSeconds  metric = "settle_seconds"
 	checkpoints    metric = "checkpoints"
+	loadSeconds    metric = "load_seconds"
 
 	backgroundPercent metric = "server_cpu_between_turns_percent"
 	othersCores       metric = "other_stores_cores_during_turns"

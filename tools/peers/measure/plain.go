@@ -181,10 +181,12 @@ func (s *session) measureBatches(ctx context.Context, do step, f figures) error 
 	if err != nil {
 		return fmt.Errorf("batches: %w", err)
 	}
-	f[settleSeconds] = batches[settleSeconds]
+	for _, m := range []metric{settleSeconds, loadSeconds, checkpoints, peakMemory, backgroundPercent, othersCores} {
+		if v, isMeasured := batches[m]; isMeasured {
+			f[m] = v
+		}
+	}
 	f[failedRequests] += batches[failedRequests]
-	f[peakMemory] = batches[peakMemory]
-	f[backgroundPercent], f[othersCores] = batches[backgroundPercent], batches[othersCores]
 	f[batchKeysPerSecond] = batches[opsPerSecond] * batchKeys
 	f[cpuPerBatchKey] = batches[cpuPerOp] / batchKeys
 	return nil

@@ -33,6 +33,7 @@ func (s *session) summarize(sum sample) (figures, error) {
 	}
 	f := figures{
 		failedRequests: float64(sum.failed),
+		loadSeconds:    sum.elapsed.Seconds(),
 		opsPerSecond:   sum.sustainedRate(),
 		peakMemory:     float64(sum.peakBytes) / (1 << 20),
 	}

@@ -20,6 +20,9 @@ type session struct {
 	yield    func() // lets the other stores have their turns; see takeTurns
 	// othersCPU returns the CPU time that the other running stores have used since their start.
 	othersCPU func() time.Duration
+	// isCheckpointAwaited reports whether awaitsCheckpoint is set for any running store.
+	isCheckpointAwaited func() bool
+	awaitsCheckpoint    bool // the running load ends only with a checkpoint of this store
 
 	data   *dataset
 	loaded bool    // the store has every key of data
@@ -37,6 +40,7 @@ func (b *bench) openSession(ctx context.Context, row contender, data *dataset) (
 		d.profiler = profiler{dir: b.profiles, store: row.name}
 	}
 	s.othersCPU = func() time.Duration { return b.cpuExcept(s) }
+	s.isCheckpointAwaited = b.isCheckpointAwaited
 	if err := s.store.start(ctx, dir); err != nil {
 		return nil, errors.Join(fmt.Errorf("failed to start: %w", err), s.close())
 	}
@@ -198,32 +202,6 @@ func (s *session) settleAndMeasure(ctx context.Context, clients []*client, d tim
 		return nil, err
 	}
 	f[settleSeconds] = waited.Seconds()
-	return f, nil
-}
-
-// measureWithCheckpoints is like measureTurns, and counts the checkpoints of dynamo's first node. Until a checkpoint,
-// writes go only to the journal, so a round without one leaves out a part of their cost.
-func (s *session) measureWithCheckpoints(ctx context.Context, clients []*client, d time.Duration, do step) (figures, error) {
-	cluster, ok := s.store.(*dynamoStore)
-	if !ok {
-		return s.measureTurns(ctx, clients, d, do)
-	}
-	before, err := cluster.countCheckpoints(ctx)
-	if err != nil {
-		return nil, err
-	}
-	f, err := s.measureTurns(ctx, clients, d, do)
-	if err != nil {
-		return nil, err
-	}
-	after, err := cluster.countCheckpoints(ctx)
-	if err != nil {
-		return nil, err
-	}
-	f[checkpoints] = after - before
-	if _, hasWrites := f[writeP50]; hasWrites && after == before {
-		fmt.Fprintf(s.progress, "WARNING: a load of %s had no checkpoint, which favours dynamo; use a longer -duration\n", s.mode)
-	}
 	return f, nil
 }
 

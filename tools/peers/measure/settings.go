@@ -1,6 +1,7 @@
 package measure
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -25,6 +26,9 @@ type settings struct {
 	Settle       time.Duration `json:"settle_ns"`
 	Brief        bool          `json:"brief"`
 	Memory       string        `json:"memory,omitempty"` // of each dynamo node
+
+	// Lasting starts the stores anew for each mode, and extends each load with writes until a checkpoint has finished.
+	Lasting bool `json:"lasting,omitempty"`
 
 	// Turn is the longest time for which a store has its load before the next store's turn, or 0 for turnLength.
 	Turn time.Duration `json:"turn_ns,omitempty"`
@@ -62,6 +66,9 @@ func (s settings) describe(mode string) string {
 	if isBatch && s.BatchDuration > 0 {
 		rounds = fmt.Sprintf("Medians of %d × %g s (%g s for single PUTs)", s.Rounds, s.BatchDuration.Seconds(), s.Duration.Seconds())
 	}
+	if s.Lasting && !isLarge(mode) {
+		rounds = s.describeLastingRounds(isBatch)
+	}
 	text := fmt.Sprintf("%s, with %d clients and %s of %s bytes", rounds, s.Clients, values, thousands(float64(s.ValueBytes)))
 	if isBatch {
 		text += fmt.Sprintf("; the batches come from %d of the clients", s.BatchClients)
@@ -73,6 +80,17 @@ func (s settings) describe(mode string) string {
 		text += ", and " + memory + " for each dynamo node"
 	}
 	return text
+}
+
+func (s settings) describeLastingRounds(isBatch bool) string {
+	shortest := s.Duration
+	if isBatch {
+		shortest = cmp.Or(s.BatchDuration, s.Duration)
+	}
+	if s.Rounds == 1 {
+		return fmt.Sprintf("One round of at least %g s", shortest.Seconds())
+	}
+	return fmt.Sprintf("Medians of %d rounds of at least %g s", s.Rounds, shortest.Seconds())
 }
 
 func (s settings) check() error {
