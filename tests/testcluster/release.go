@@ -51,7 +51,7 @@ func buildRelease(t testing.TB, commit string, withEngine bool) string {
 	if withEngine {
 		run(filepath.Join(sources, "plugins/js/build.sh"), filepath.Join(sources, "plugins/js/module"))
 	}
-	run("env", "CGO_ENABLED=0", "go", "build", "-C", sources, "-buildvcs=false", "-ldflags=-s -w", "./cmd/dynamo")
+	run("env", "CGO_ENABLED=0", "GOGC=400", "go", "build", "-C", sources, "-buildvcs=false", "-ldflags=-s -w", "./cmd/dynamo")
 	assert.OK(t, os.Rename(filepath.Join(sources, "dynamo"), binary))
 	return binary
 }
