@@ -10,7 +10,7 @@ const AVERAGED_SAMPLES = 8;
 export const PROBE_TIMEOUT_MS = 3000;
 const MIN_PROBE_PAUSE_MS = 500;
 const MAX_PROBE_PAUSE_MS = 16000;
-/** A call waits for the probe of an endpoint that the client has left, so the time for that is short. */
+/** The probe of an endpoint that the client has left can outlast its call, so the time for it is short. */
 const MIN_PROMPT_LIMIT_MS = 50;
 const MAX_PROMPT_LIMIT_MS = 250;
 

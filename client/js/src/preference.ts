@@ -3,6 +3,8 @@ import { type Endpoint, probeAroundSlowNode, sortByHealth } from './endpoints.js
 
 /** The shortest time between two calls that probe for a return. */
 const PROBE_INTERVAL_MS = 1000;
+/** A client is idle if its calls are further apart than this. */
+const IDLE_MS = 15000;
 /** Limits the probes of one call, because after an outage of the whole cluster, a client has left most endpoints. */
 const MAX_PROBES = 4;
 /** An attempt that fails after this time has delayed its call. */
@@ -17,7 +19,8 @@ export class Preference {
   readonly #ranking: Endpoint[];
   /** The index of the endpoint in use. */
   #preferred = 0;
-  #probeAt = -Infinity;
+  /** When a call has last looked for probes that are due. */
+  #checkedAt = -Infinity;
 
   constructor(endpoints: Endpoint[]) {
     const unranked = [...endpoints];
@@ -39,21 +42,22 @@ export class Preference {
   }
 
   /**
-   * Starts the probes for a return, if any are due. They run beside the call that has `signal`, and the call must await
-   * the result, so that nothing outlasts it. To abort them instead would end most probes early, because they need a
-   * new connection, and the call does not.
+   * Starts the probes for a return, if any are due. No call waits for them, because it could miss its deadline. So they
+   * may outlast the call, and a client that rarely calls has none.
    */
-  probeForReturn(signal?: AbortSignal): Promise<unknown> | undefined {
+  probeForReturn(): void {
     const now = performance.now();
-    if (now < this.#probeAt) return undefined;
-    this.#probeAt = now + PROBE_INTERVAL_MS;
+    const sinceMs = now - this.#checkedAt;
+    if (sinceMs < PROBE_INTERVAL_MS) return;
+    this.#checkedAt = now;
+    if (sinceMs > IDLE_MS) return;
     this.#leaveIfFailed();
-    const due = this.#ranking.slice(0, this.#preferred).filter(({ recovery }) => recovery.startProbe(now));
-    const returnIfRecovered = async (endpoint: Endpoint) => {
-      if (!(await endpoint.hasRecovered(signal))) return;
-      this.#preferred = Math.min(this.#preferred, this.#ranking.indexOf(endpoint));
-    };
-    return due.length > 0 ? Promise.all(due.slice(0, MAX_PROBES).map(returnIfRecovered)) : undefined;
+    const due = this.#ranking.slice(0, this.#preferred).filter(({ recovery }) => recovery.isDue(now));
+    for (const endpoint of due.slice(0, MAX_PROBES)) void this.#returnIfRecovered(endpoint);
+  }
+
+  async #returnIfRecovered(endpoint: Endpoint): Promise<void> {
+    if (await endpoint.hasRecovered()) this.#preferred = Math.min(this.#preferred, this.#ranking.indexOf(endpoint));
   }
 
   #sorted(): Endpoint[] {

@@ -11,8 +11,6 @@
 
 /** The time from a failure, or from a probe that was not prompt, to the next probe. */
 const PAUSE_MS = 25000;
-/** A pause also lasts this many calls. Otherwise each call of a client that is mostly idle would have a probe. */
-const PAUSE_CALLS = 3;
 const PROBATION_MS = 20000;
 /** A delay within this time after a return shows that the probation has missed a stutter. */
 const RELAPSE_MS = 600000;
@@ -20,7 +18,6 @@ const RELAPSE_MS = 600000;
 /** What a client knows about the way back to one endpoint. It does no I/O and reads no clock. */
 export class Recovery {
   #probeAt = -Infinity;
-  #callsToSkip = 0;
   #returnedAt = -Infinity;
   /** The time of the first of the probes that have all been prompt. */
   #promptSince?: number;
@@ -42,20 +39,15 @@ export class Recovery {
     this.#hasStayedUp = isUp && (this.#hasStayedUp ?? true);
   }
 
-  /** Counts a call, and reports whether it should probe the endpoint. */
-  startProbe(now: number): boolean {
-    this.#callsToSkip--;
-    return this.#callsToSkip < 0 && this.#isDue(now);
-  }
-
-  #isDue(now: number): boolean {
+  /** Reports whether the client should probe the endpoint. */
+  isDue(now: number): boolean {
     const stutters = this.#hasRelapsed || this.#hasStayedUp;
     return !stutters && now >= this.#probeAt;
   }
 
   /** Records a probe, and reports whether the client should return. */
   probed(now: number, isPrompt: boolean): boolean {
-    if (!this.#isDue(now)) return false; // the endpoint has failed during the probe
+    if (!this.isDue(now)) return false; // the endpoint has failed during the probe
     if (!isPrompt) {
       this.#pause(now);
       return false;
@@ -68,7 +60,6 @@ export class Recovery {
 
   #pause(now: number): void {
     this.#probeAt = now + PAUSE_MS;
-    this.#callsToSkip = PAUSE_CALLS;
     this.#promptSince = undefined;
   }
 }

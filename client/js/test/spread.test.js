@@ -100,18 +100,32 @@ test('clients also spread again while the first choice of some stays down', asyn
   assert.deepEqual(await simulation.count(), before);
 });
 
-test('probes of a machine that stays off make no call late, and end with their calls', async (t) => {
+test('probes of a machine that stays off make no call late, and end soon', async (t) => {
   const simulation = new Simulation(t, 2, 8);
   const [clientsOfN0] = await simulation.count();
   simulation.faults.set(0, FAULTS['is off']);
   await simulation.run(20000);
+  simulation.stepMs = 250;
   for (let i = 0; i < 100; i++) {
-    const calls = Promise.all(simulation.clients.map((client) => client.get('ks', 'k'))).then(() => simulation.open);
-    await simulation.clock.advance(60);
-    assert.equal(await Promise.race([calls, 'late']), 0);
+    await simulation.run(250);
+    assert.equal(simulation.open, 0);
     await simulation.clock.advance(1000);
   }
   assert.equal(simulation.late, clientsOfN0);
+});
+
+test('calls with short timeouts succeed beside a machine that stays off', async (t) => {
+  const simulation = new Simulation(t, 2, 8);
+  simulation.faults.set(0, FAULTS['is off']);
+  await simulation.run(20000);
+  const updateInAHurry = (client) => {
+    const timeout = new AbortController();
+    setTimeout(() => timeout.abort(), 20);
+    return client.update('ks', 'k', () => '1', { signal: timeout.signal });
+  };
+  for (let i = 0; i < 30; i++) {
+    await Promise.all([...simulation.clients.map(updateInAHurry), simulation.clock.advance(1000)]);
+  }
 });
 
 test('clients do not return to a proxy that answers probes by itself', async (t) => {

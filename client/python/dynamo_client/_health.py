@@ -14,7 +14,7 @@ _AVERAGED_SAMPLES = 8
 PROBE_TIMEOUT_SECONDS = 3.0
 _MIN_PROBE_PAUSE_SECONDS = 0.5
 _MAX_PROBE_PAUSE_SECONDS = 16.0
-# A call waits for the probe of an endpoint that the client has left, so the time for that is short.
+# The probe of an endpoint that the client has left can outlast its call, so the time for it is short.
 _MIN_PROMPT_LIMIT_SECONDS = 0.05
 _MAX_PROMPT_LIMIT_SECONDS = 0.25
 

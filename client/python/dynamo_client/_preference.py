@@ -2,17 +2,15 @@
 
 import math
 import random
-from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from ._endpoint import Endpoint
 from ._health import State
 from ._network import Network
 
-T = TypeVar("T")
-
 # The shortest time between two calls that probe for a return.
 _PROBE_INTERVAL_SECONDS = 1.0
+# A client is idle if its calls are further apart than this.
+_IDLE_SECONDS = 15.0
 # Limits the probes of one call, because after an outage of the whole cluster, a client has left most nodes.
 _MAX_PROBES = 4
 # An attempt that fails after this time has delayed its call.
@@ -31,7 +29,7 @@ class Preference:
         unranked = endpoints.copy()
         self._ranking = [unranked.pop(random.randrange(len(unranked))) for _ in endpoints]
         self._preferred = 0  # the index of the endpoint in use
-        self._probe_at = -math.inf
+        self._checked_at = -math.inf  # when a call has last looked for probes that are due
 
     def order(self) -> list[Endpoint]:
         """Returns all endpoints, the best first."""
@@ -47,34 +45,26 @@ class Preference:
             endpoint.recovery.failed(self._network.now(), took >= _LATE_FAILURE_SECONDS)
             self._preferred = (self._ranking.index(endpoint) + 1) % len(self._ranking)
 
-    async def with_probes(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Runs call, and beside it the probes for a return, if any are due.
+    def probe_for_return(self) -> None:
+        """Starts the probes for a return, if any are due.
 
-        It waits for the probes, so that nothing outlasts the call. To cancel them instead would end most
-        probes early, because they need a new connection, and the call does not.
+        No call waits for them, because it could miss its deadline. So they may outlast the call, and a client
+        that rarely calls has none.
         """
-        started = self._network.now()
-        if started < self._probe_at:
-            return await call()
-        self._probe_at = started + _PROBE_INTERVAL_SECONDS
-        self._leave_if_failed()
-        due = [each for each in self._ranking[: self._preferred] if each.recovery.start_probe(started)]
-        probes = [(each, self._network.start(each.responds_promptly())) for each in due[:_MAX_PROBES]]
-        try:
-            result = await call()
-            for endpoint, probe in probes:
-                await probe.wait(max(started + endpoint.health.prompt_limit() - self._network.now(), 0))
-                self._probed(endpoint, probe.done() and probe.result())
-            return result
-        finally:
-            for _, probe in probes:
-                probe.cancel()
-
-    def _probed(self, endpoint: Endpoint, is_prompt: bool) -> None:
         now = self._network.now()
-        if endpoint.recovery.probed(now, is_prompt):
-            endpoint.health.probed(now, State.HEALTHY)
-            self._preferred = min(self._preferred, self._ranking.index(endpoint))
+        since = now - self._checked_at
+        if since < _PROBE_INTERVAL_SECONDS:
+            return
+        self._checked_at = now
+        if since > _IDLE_SECONDS:
+            return
+        self._leave_if_failed()
+        due = [each for each in self._ranking[: self._preferred] if each.recovery.is_due(now)]
+        for endpoint in due[:_MAX_PROBES]:
+            endpoint.probe_for_return(self._return_to)
+
+    def _return_to(self, endpoint: Endpoint) -> None:
+        self._preferred = min(self._preferred, self._ranking.index(endpoint))
 
     def _sorted(self) -> list[Endpoint]:
         first = self._preferred

@@ -4,8 +4,6 @@ import math
 
 # The time from a failure, or from a probe that was not prompt, to the next probe.
 _PAUSE_SECONDS = 25.0
-# A pause also lasts this many calls. Otherwise each call of a client that is mostly idle would have a probe.
-_PAUSE_CALLS = 3
 _PROBATION_SECONDS = 20.0
 # A delay within this time after a return shows that the probation has missed a stutter.
 _RELAPSE_SECONDS = 600.0
@@ -19,7 +17,6 @@ class Recovery:
 
     def __init__(self) -> None:
         self._probe_at = -math.inf
-        self._calls_to_skip = 0
         self._returned_at = -math.inf
         self._prompt_since = math.inf  # the time of the first of the probes that have all been prompt
         self._has_delayed_call = False
@@ -38,18 +35,14 @@ class Recovery:
         """Records one of the checks that follow when an early copy has overtaken the endpoint."""
         self._has_stayed_up = is_up and self._has_stayed_up is not False
 
-    def start_probe(self, now: float) -> bool:
-        """Counts a call, and reports whether it should probe the endpoint."""
-        self._calls_to_skip -= 1
-        return self._calls_to_skip < 0 and self._is_due(now)
-
-    def _is_due(self, now: float) -> bool:
+    def is_due(self, now: float) -> bool:
+        """Reports whether the client should probe the endpoint."""
         stutters = self._has_relapsed or self._has_stayed_up
         return not stutters and now >= self._probe_at
 
     def probed(self, now: float, is_prompt: bool) -> bool:
         """Records a probe, and reports whether the client should return."""
-        if not self._is_due(now):  # the endpoint has failed during the probe
+        if not self.is_due(now):  # the endpoint has failed during the probe
             return False
         if not is_prompt:
             self._pause(now)
@@ -62,5 +55,4 @@ class Recovery:
 
     def _pause(self, now: float) -> None:
         self._probe_at = now + _PAUSE_SECONDS
-        self._calls_to_skip = _PAUSE_CALLS
         self._prompt_since = math.inf

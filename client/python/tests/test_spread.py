@@ -120,17 +120,27 @@ class SpreadTest(unittest.TestCase):
         self.run_for(60)
         self.assertEqual(self.count(), before)
 
-    def test_probes_of_a_machine_that_stays_off_make_no_call_late_and_end_with_their_calls(self) -> None:
+    def test_probes_of_a_machine_that_stays_off_make_no_call_late_and_end_soon(self) -> None:
         self.start(nodes=2, clients=4)
         clients_of_n0 = self.count()[0]
         self.faults = {0: FAULTS["is off"]}
         self.run_for(20)
         for _ in range(100):
-            self.loop.run_until_complete(self.read_all(0))
-            self.loop.run_until_complete(asyncio.sleep(0.001))
+            self.loop.run_until_complete(self.read_all(0.25))
             self.assertEqual(asyncio.all_tasks(self.loop), set())
             self.clock.now += 1
         self.assertEqual(self.late, clients_of_n0)
+
+    def test_calls_with_short_timeouts_succeed_beside_a_machine_that_stays_off(self) -> None:
+        async def read_in_a_hurry() -> None:
+            reads = (asyncio.wait_for(self.read(client), 0.02) for client in self.clients)
+            await asyncio.gather(*reads, asyncio.sleep(1))
+
+        self.start(nodes=2, clients=4)
+        self.faults = {0: FAULTS["is off"]}
+        self.run_for(20)
+        for _ in range(30):
+            self.loop.run_until_complete(read_in_a_hurry())
 
     def test_clients_do_not_return_to_a_proxy_that_answers_probes_by_itself(self) -> None:
         self.start(nodes=2, clients=4)
