@@ -64,6 +64,8 @@ type turnQueue struct {
 	replaced []string
 	// movedAt is when the queue has last made progress.
 	movedAt time.Time
+	// rivalAt is when it has last noticed a write of another client, and quickAt when a quick function has last ended.
+	rivalAt, quickAt time.Time
 	// losses counts the lost turns since the latest write, and pause is the longest pause before the next turn.
 	losses int
 	pause  time.Duration
@@ -104,6 +106,13 @@ func (u *update) awaitTurn(ctx context.Context) (_ *sharedTurn, replaces bool) {
 		u.isAlone = u.isAlone || u.hasUsedAllTurns()
 		return nil, false
 	}
+	if q.wouldHoldInVain(u) {
+		u.countLoss()
+		if q.front == u {
+			q.passFront(nil)
+		}
+		return nil, false
+	}
 	if !u.isAlone {
 		q.awaitFront(ctx, u)
 	}
@@ -130,6 +139,13 @@ func (u *update) awaitTurn(ctx context.Context) (_ *sharedTurn, replaces bool) {
 	return nil, false
 }
 
+// wouldHoldInVain reports whether a slow function should run outside the queue. If another client has written since its
+// latest run began, it would probably lose at the front too, and quick calls could miss their deadlines meanwhile.
+func (q *turnQueue) wouldHoldInVain(u *update) bool {
+	isLast := u.isAlone || u.hasUsedAllTurns() || hasPassed(u.lastAt)
+	return u.changeTime > stuckAfter && !isLast && q.rivalAt.After(u.changedAt) && q.quickAt.After(u.changedAt)
+}
+
 // beginChange returns the value for the function of u. If u is the front, it loses that when the function is overdue.
 // The result of end is true if that has happened, or an urgent call has taken the front.
 func (q *turnQueue) beginChange(u *update, b basis) (current Value, end func() bool) {
@@ -142,9 +158,27 @@ func (q *turnQueue) beginChange(u *update, b basis) (current Value, end func() b
 	if u.takesTurns {
 		current = current.clone() // the queue keeps the value
 	}
-	if q.front != u {
-		return current, func() bool { return false }
+	u.changedAt = time.Now()
+	var overdue *time.Timer
+	if q.front == u {
+		overdue = time.AfterFunc(u.timeAtFront(), func() { q.release(u) })
 	}
+	return current, func() bool {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if time.Since(u.changedAt) <= stuckAfter {
+			q.quickAt = time.Now()
+		}
+		if overdue == nil {
+			return false
+		}
+		overdue.Stop()
+		return q.front != u
+	}
+}
+
+// timeAtFront returns how long the next run of the function may hold the queue.
+func (u *update) timeAtFront() time.Duration {
 	timeLimit := u.expectedChangeTime() + stuckAfter
 	if u.overtakes >= maxTrustedOvertakes {
 		timeLimit = u.shortestChangeTime + stuckAfter
@@ -153,13 +187,7 @@ func (q *turnQueue) beginChange(u *update, b basis) (current Value, end func() b
 		// If the function waits for a nested update, it must still end before its own deadline.
 		timeLimit = min(timeLimit, max(time.Until(u.aloneAt), u.expectedChangeTime()+minOpenTime))
 	}
-	overdue := time.AfterFunc(timeLimit, func() { q.release(u) })
-	return current, func() bool {
-		overdue.Stop()
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		return q.front != u
-	}
+	return timeLimit
 }
 
 // awaitFront returns when u is the front, or must make its attempt outside the queue, or ctx has ended.
@@ -287,6 +315,9 @@ func (q *turnQueue) observe(read Value, writes int, hasMajority bool) bool {
 	defer q.mu.Unlock()
 	isNewest := writes == q.writes && (hasMajority || !slices.Contains(q.replaced, read.ETag))
 	if isNewest {
+		if read.ETag != q.newest.ETag && q.inProgress() == nil {
+			q.rivalAt = time.Now()
+		}
 		q.newest = read
 	}
 	return isNewest
@@ -295,6 +326,7 @@ func (q *turnQueue) observe(read Value, writes int, hasMajority bool) bool {
 // record takes note of a turn that has ended.
 func (q *turnQueue) record(t *sharedTurn) {
 	if hasKeyChanged(t.err) {
+		q.rivalAt = time.Now()
 		q.losses++
 		if q.losses > 1 {
 			q.pause = min(time.Since(t.started)*time.Duration(min(q.losses, maxPauseTurns)), maxTurnPause)

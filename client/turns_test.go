@@ -484,6 +484,30 @@ func TestSlowLosersDoNotHoldUpTheQueue(t *testing.T) {
 	})
 }
 
+func TestSlowFunctionDoesNotHoldTheQueueBesideAnotherClient(t *testing.T) {
+	withCounter(t, time.Millisecond, func(t *testing.T, n *counterNode, c *Client) {
+		const rivals = 4
+		runs := 0
+		others, longest := besideSteadyUpdates(t, c, time.Hour, func() {
+			r, err := c.Update(t.Context(), "ks", "k", func(v Value) ([]byte, error) {
+				runs++
+				if runs > rivals {
+					return addOne(v)
+				}
+				time.Sleep(1050 * time.Millisecond)
+				n.add(1)
+				return addOneAfter(950 * time.Millisecond)(v)
+			})
+			if err != nil || r.Inexact != "" {
+				t.Errorf("got %+v, %v", r, err)
+			}
+		})
+		if n.count != others+rivals+1 || longest > 100*time.Millisecond {
+			t.Errorf("counted %d with %d others, of which the longest took %v", n.count, others, longest)
+		}
+	})
+}
+
 func TestFunctionThatAlwaysUpdatesItsKeyOverwrites(t *testing.T) {
 	for _, deadline := range []time.Duration{300 * time.Millisecond, time.Second, 25 * time.Second, time.Hour} {
 		withCounter(t, time.Millisecond, func(t *testing.T, _ *counterNode, c *Client) {

@@ -25,8 +25,9 @@ export class Place {
   isAlone = false;
   /** True if its next attempt does not wait for the front. */
   wasOvertaken = false;
-  /** How long the caller's functions have taken in the latest attempt. */
+  /** How long the caller's functions have taken in the latest attempt, and when they began. */
   changeMs = 0;
+  changedAt = 0;
   shortestChangeMs = Number.POSITIVE_INFINITY;
   /** Counts the attempts in which the functions have lost the front. */
   overtakes = 0;

@@ -55,6 +55,9 @@ export class TurnQueue {
   #replaced: (string | undefined)[] = [];
   /** When the queue has last made progress. */
   movedAt = -Infinity;
+  /** When it has last noticed a write of another client, and when a quick function has last ended. */
+  #rivalAt = -Infinity;
+  #quickAt = -Infinity;
   /** Counts the lost turns since the latest write. */
   losses = 0;
   #maxPauseMs = 0;
@@ -68,6 +71,11 @@ export class TurnQueue {
       place.isAlone ||= place.hasUsedAllTurns;
       return undefined;
     }
+    if (this.#wouldHoldInVain(place)) {
+      place.lose();
+      this.passFront(place);
+      return undefined;
+    }
     if (!place.isAlone) await this.#awaitFront(place);
     if (this.front === place && this.latest) {
       if (this.latest.accepts(place)) return this.latest;
@@ -76,6 +84,12 @@ export class TurnQueue {
     }
     if (this.#maxPauseMs > 0) await sleep(Math.random() * this.#maxPauseMs, signal);
     return undefined;
+  }
+
+  /** Reports whether a slow function should run outside the queue, because it would probably lose at the front too. */
+  #wouldHoldInVain({ changeMs, changedAt, isAlone, hasUsedAllTurns }: Place): boolean {
+    const isLast = isAlone || hasUsedAllTurns;
+    return changeMs > STUCK_AFTER_MS && !isLast && this.#rivalAt > changedAt && this.#quickAt > changedAt;
   }
 
   /** Returns when the call is the front, or must make its attempt outside the queue. */
@@ -104,7 +118,7 @@ export class TurnQueue {
 
   /** Runs the caller's functions. If the call is the front, it loses that when they are overdue. */
   async change<T>(place: Place, run: () => T | Promise<T>): Promise<T> {
-    const started = performance.now();
+    place.changedAt = performance.now();
     const wasFront = this.front === place;
     const expectedMs = place.overtakes < MAX_TRUSTED_OVERTAKES ? 1.25 * place.changeMs : place.shortestChangeMs;
     const timer = wasFront ? setTimeout(() => this.passFront(place), expectedMs + STUCK_AFTER_MS) : undefined;
@@ -112,7 +126,8 @@ export class TurnQueue {
       return await run();
     } finally {
       clearTimeout(timer);
-      place.changeMs = performance.now() - started;
+      place.changeMs = performance.now() - place.changedAt;
+      if (place.changeMs <= STUCK_AFTER_MS) this.#quickAt = performance.now();
       place.shortestChangeMs = Math.min(place.shortestChangeMs, place.changeMs);
       place.wasOvertaken = wasFront && this.front !== place;
       if (place.wasOvertaken) place.overtakes++;
@@ -141,8 +156,10 @@ export class TurnQueue {
    */
   observe(read: Value, writes: number, hasMajority: boolean): boolean {
     const isNewest = writes === this.writes && (hasMajority || !this.#replaced.includes(read.etag));
-    if (isNewest) this.newest = copyValue(read);
-    return isNewest;
+    if (!isNewest) return false;
+    if (read.etag !== this.newest?.etag && this.latest?.isDone !== false) this.#rivalAt = performance.now();
+    this.newest = copyValue(read);
+    return true;
   }
 
   /** Records a put that has replaced `base`. `value` is undefined if an earlier call has stored it. */
@@ -157,7 +174,9 @@ export class TurnQueue {
   }
 
   failed(error: unknown, tookMs: number): void {
-    if (!hasKeyChanged(error) || ++this.losses === 1) return;
+    if (!hasKeyChanged(error)) return;
+    this.#rivalAt = performance.now();
+    if (++this.losses === 1) return;
     this.#maxPauseMs = Math.min(tookMs * Math.min(this.losses, MAX_PAUSE_TURNS), MAX_PAUSE_MS);
   }
 }

@@ -200,6 +200,21 @@ test('a slow function that keeps losing does not take the others with it', async
   assert.deepEqual([result.inexact, node.count, longestMs < 1000], [undefined, others + 16, true]);
 });
 
+test('a slow function does not hold the queue beside another client', async (t) => {
+  const node = new CounterNode(t, 1);
+  let runs = 0;
+  const change = async (current) => {
+    if (++runs <= 4) {
+      await sleep(1050);
+      node.count++;
+      await sleep(950);
+    }
+    return increment(current);
+  };
+  const { result, others, longestMs } = await besideSteadyUpdates(node, change, 10000);
+  assert.deepEqual([result.inexact, node.count, longestMs < 100], [undefined, others + 5, true]);
+});
+
 test('a function that always updates its key overwrites', async (t) => {
   const node = new CounterNode(t, 1);
   const change = (current) => node.update().then(() => increment(current));

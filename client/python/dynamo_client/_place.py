@@ -29,6 +29,7 @@ class Place:
         self.is_alone = False  # it has left the queue
         self.was_overtaken = False  # its next attempt does not wait for the front
         self.change_seconds = 0.0  # how long the caller's functions have taken in the latest attempt
+        self.changed_at = 0.0  # when they began
         self.shortest_change_seconds = math.inf
         self.overtakes = 0  # counts the attempts in which the functions have lost the front
         self.read_seconds = 0.0

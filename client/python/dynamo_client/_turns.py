@@ -45,6 +45,8 @@ class TurnQueue:
         self.writes = 0
         self._replaced: deque[str | None] = deque(maxlen=_MAX_REPLACED)
         self.moved_at = -math.inf  # when the queue has last made progress
+        self._rival_at = -math.inf  # when it has last noticed a write of another client
+        self._quick_at = -math.inf  # when a quick function has last ended
         self.losses = 0  # since the latest write
         self._max_pause = 0.0
         # A call has used all its turns, and none has won since. The others would fare no better.
@@ -55,6 +57,10 @@ class TurnQueue:
         if place.was_overtaken:
             place.is_alone = place.is_alone or place.has_used_all_turns()
             return None
+        if self._would_hold_in_vain(place):
+            place.lose()
+            self.pass_front(place)
+            return None
         if not place.is_alone and await self._await_front(place) and (turn := self.latest):
             if turn.accepts(place):
                 return turn
@@ -63,6 +69,12 @@ class TurnQueue:
         if self._max_pause:
             await self.network.sleep(random.uniform(0, self._max_pause))
         return None
+
+    def _would_hold_in_vain(self, place: Place) -> bool:
+        """Reports whether a slow function should run outside the queue, as it would lose at the front too."""
+        is_last = place.is_alone or place.has_used_all_turns()
+        is_contested = min(self._rival_at, self._quick_at) > place.changed_at
+        return place.change_seconds > _STUCK_AFTER_SECONDS and not is_last and is_contested
 
     async def _await_front(self, place: Place) -> bool:
         """Returns False if the call must make its attempt outside the queue."""
@@ -110,7 +122,7 @@ class TurnQueue:
     @contextmanager
     def changing(self, place: Place) -> Iterator[None]:
         """Surrounds a run of the caller's functions. The front loses its place when they are overdue."""
-        started = self.network.now()
+        place.changed_at = started = self.network.now()
         with self.lock:
             if was_front := self._front is place:
                 is_trusted = place.overtakes < _MAX_TRUSTED_OVERTAKES
@@ -122,6 +134,8 @@ class TurnQueue:
             place.change_seconds = self.network.now() - started
             place.shortest_change_seconds = min(place.shortest_change_seconds, place.change_seconds)
             with self.lock:
+                if place.change_seconds <= _STUCK_AFTER_SECONDS:
+                    self._quick_at = self.network.now()
                 place.was_overtaken = was_front and self._front is not place
                 place.overtakes += place.was_overtaken
                 if self._front is place:
@@ -158,6 +172,9 @@ class TurnQueue:
         with self.lock:
             is_newest = writes == self.writes and (has_majority or read.etag not in self._replaced)
             if is_newest:
+                is_writing = self.latest and not self.latest.is_done
+                if self.newest and self.newest.etag != read.etag and not is_writing:
+                    self._rival_at = self.network.now()
                 self.newest = read
             return is_newest
 
@@ -173,6 +190,7 @@ class TurnQueue:
 
     def lost(self, took: float) -> None:
         with self.lock:
+            self._rival_at = self.network.now()
             self.losses += 1
             if self.losses > 1:
                 self._max_pause = min(took * min(self.losses, _MAX_PAUSE_TURNS), _MAX_PAUSE_SECONDS)

@@ -306,6 +306,20 @@ class TurnsTest(unittest.TestCase):
         self.assertEqual((result.inexact, self.count), (None, others + 16))
         self.assertLess(longest, 1)
 
+    def test_slow_function_does_not_hold_the_queue_beside_another_client(self) -> None:
+        runs = itertools.count()
+
+        async def change(current: Value) -> str:
+            if next(runs) < 4:
+                await asyncio.sleep(1.05)
+                self.count += 1
+                await asyncio.sleep(0.95)
+            return increment(current)
+
+        result, others, longest = self.beside_steady_updates(change)
+        self.assertEqual((result.inexact, self.count), (None, others + 5))
+        self.assertLess(longest, 0.1)
+
     def test_function_that_always_updates_its_key_overwrites(self) -> None:
         async def change(current: Value) -> str:
             await self.update()
