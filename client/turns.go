@@ -36,6 +36,8 @@ const (
 	stuckAfter = 400 * time.Millisecond
 	// A function that has lost the front this often probably waits for the queue itself. So only its shortest run counts.
 	maxTrustedOvertakes = 2
+	// After maxOvertakes, a call that may overwrite makes its last attempt. Each further one would hold up the queue in vain.
+	maxOvertakes = 10
 	// A queue remembers the ETags of the last maxReplaced values that it has replaced.
 	maxReplaced = 64
 )

@@ -219,6 +219,21 @@ func TestNestedUpdateDoesNotWaitForItsCaller(t *testing.T) {
 	})
 }
 
+func TestFunctionThatAlwaysUpdatesItsKeyIsWrittenSoon(t *testing.T) {
+	withCounter(t, time.Millisecond, func(t *testing.T, _ *counterNode, c *Client) {
+		started := time.Now()
+		r, err := c.Update(t.Context(), "ks", "k", func(v Value) ([]byte, error) {
+			if _, err := c.Update(t.Context(), "ks", "k", addOne); err != nil {
+				return nil, err
+			}
+			return addOne(v)
+		})
+		if took := time.Since(started); err != nil || r.Inexact != "partial" || took > 5*time.Second {
+			t.Errorf("got %+v, %v after %v; want a marked result within 5 s", r, err, took)
+		}
+	})
+}
+
 // With this latency, call 0 of a burst writes alone. Call 1 opens a shared turn at 0.9 s, which ends at 1.2 s.
 const distantLatency = 300 * time.Millisecond
 

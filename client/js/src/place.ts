@@ -3,6 +3,8 @@ import type { UpdateOptions } from './options.js';
 /** A call makes its last attempt after this many lost turns, or when it has competed for this time. */
 const MAX_LOST_TURNS = 64;
 export const MAX_CONTEST_MS = 20000;
+/** So does a call that may overwrite and has lost the front this often. Each further attempt would hold up the queue in vain. */
+const MAX_OVERTAKES = 10;
 /** A late call goes first, and shares a write even with calls that have other attributes. */
 export const LATE_AFTER_MS = MAX_CONTEST_MS / 2;
 /**
@@ -47,6 +49,7 @@ export class Place {
   }
 
   get hasUsedAllTurns(): boolean {
+    if (this.overtakes >= MAX_OVERTAKES && !this.isKeyed) return true;
     return this.#losses >= MAX_LOST_TURNS || performance.now() - this.#firstLossAt >= MAX_CONTEST_MS;
   }
 

@@ -150,6 +150,16 @@ test('a nested update does not wait for its caller', async (t) => {
   assert.equal(node.count, 5);
 });
 
+test('a function that always updates its key is written soon', async (t) => {
+  const node = new CounterNode(t, 1);
+  const change = async (current) => {
+    await node.update();
+    return increment(current);
+  };
+  const [result] = await node.burst(1, 5000, () => node.update(change));
+  assert.equal(result.inexact, 'partial');
+});
+
 /** Runs an update beside one every 100 ms. Also returns their number, and the longest time of one. */
 async function besideSteadyUpdates(node, change, limitMs) {
   const timed = async () => {

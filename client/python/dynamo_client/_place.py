@@ -8,6 +8,9 @@ from ._options import UpdateOptions
 # A call makes its last attempt after this many lost turns, or when it has competed for this time.
 _MAX_LOST_TURNS = 64
 MAX_CONTEST_SECONDS = 20.0
+# So does a call that may overwrite and has lost the front this often. Each further attempt would hold up the
+# queue in vain.
+_MAX_OVERTAKES = 10
 # A late call goes first, and shares a write even with calls that have other attributes.
 LATE_AFTER_SECONDS = MAX_CONTEST_SECONDS / 2
 # A turn saves each of its calls about this many round trips, and a longer one would lose more often. So it
@@ -42,6 +45,8 @@ class Place:
         return self._now() >= self.late_at
 
     def has_used_all_turns(self) -> bool:
+        if self.overtakes >= _MAX_OVERTAKES and not self.is_keyed:
+            return True
         return self._losses >= _MAX_LOST_TURNS or self._now() - self._first_loss_at >= MAX_CONTEST_SECONDS
 
     def is_slow_loser(self) -> bool:

@@ -266,6 +266,14 @@ class TurnsTest(unittest.TestCase):
         self.burst(1, 1, lambda _: self.update(change))
         self.assertEqual(self.count, 5)
 
+    def test_function_that_always_updates_its_key_is_written_soon(self) -> None:
+        async def change(current: Value) -> str:
+            await self.update()
+            return increment(current)
+
+        self.latency = 0.001
+        self.assertEqual(self.burst(1, 5, lambda _: self.update(change))[0].inexact, "partial")
+
     def beside_steady_updates(self, change: Callable[[Value], Any]) -> tuple[WriteResult, int, float]:
         """Runs an update beside one every 0.1 s. Also returns their number, and the longest time of one."""
 
