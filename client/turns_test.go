@@ -219,6 +219,21 @@ func TestNestedUpdateDoesNotWaitForItsCaller(t *testing.T) {
 	})
 }
 
+func TestFunctionThatAlwaysUpdatesItsKeyIsWrittenSoon(t *testing.T) {
+	withCounter(t, time.Millisecond, func(t *testing.T, _ *counterNode, c *Client) {
+		started := time.Now()
+		r, err := c.Update(t.Context(), "ks", "k", func(v Value) ([]byte, error) {
+			if _, err := c.Update(t.Context(), "ks", "k", addOne); err != nil {
+				return nil, err
+			}
+			return addOne(v)
+		})
+		if took := time.Since(started); err != nil || r.Inexact != "partial" || took > 5*time.Second {
+			t.Errorf("got %+v, %v after %v; want a marked result within 5 s", r, err, took)
+		}
+	})
+}
+
 // With this latency, call 0 of a burst writes alone. Call 1 opens a shared turn at 0.9 s, which ends at 1.2 s.
 const distantLatency = 300 * time.Millisecond
 
@@ -479,6 +494,30 @@ func TestSlowLosersDoNotHoldUpTheQueue(t *testing.T) {
 			})
 		})
 		if n.count != others+slowCalls+rivals || longest > 1500*time.Millisecond {
+			t.Errorf("counted %d with %d others, of which the longest took %v", n.count, others, longest)
+		}
+	})
+}
+
+func TestSlowFunctionDoesNotHoldTheQueueBesideAnotherClient(t *testing.T) {
+	withCounter(t, time.Millisecond, func(t *testing.T, n *counterNode, c *Client) {
+		const rivals = 4
+		runs := 0
+		others, longest := besideSteadyUpdates(t, c, time.Hour, func() {
+			r, err := c.Update(t.Context(), "ks", "k", func(v Value) ([]byte, error) {
+				runs++
+				if runs > rivals {
+					return addOne(v)
+				}
+				time.Sleep(1050 * time.Millisecond)
+				n.add(1)
+				return addOneAfter(950 * time.Millisecond)(v)
+			})
+			if err != nil || r.Inexact != "" {
+				t.Errorf("got %+v, %v", r, err)
+			}
+		})
+		if n.count != others+rivals+1 || longest > 100*time.Millisecond {
 			t.Errorf("counted %d with %d others, of which the longest took %v", n.count, others, longest)
 		}
 	})

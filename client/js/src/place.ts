@@ -3,6 +3,8 @@ import type { UpdateOptions } from './options.js';
 /** A call makes its last attempt after this many lost turns, or when it has competed for this time. */
 const MAX_LOST_TURNS = 64;
 export const MAX_CONTEST_MS = 20000;
+/** So does a call that may overwrite and has lost the front this often. Each further attempt would hold up the queue in vain. */
+const MAX_OVERTAKES = 10;
 /** A late call goes first, and shares a write even with calls that have other attributes. */
 export const LATE_AFTER_MS = MAX_CONTEST_MS / 2;
 /**
@@ -25,8 +27,9 @@ export class Place {
   isAlone = false;
   /** True if its next attempt does not wait for the front. */
   wasOvertaken = false;
-  /** How long the caller's functions have taken in the latest attempt. */
+  /** How long the caller's functions have taken in the latest attempt, and when they began. */
   changeMs = 0;
+  changedAt = 0;
   shortestChangeMs = Number.POSITIVE_INFINITY;
   /** Counts the attempts in which the functions have lost the front. */
   overtakes = 0;
@@ -46,6 +49,7 @@ export class Place {
   }
 
   get hasUsedAllTurns(): boolean {
+    if (this.overtakes >= MAX_OVERTAKES && !this.isKeyed) return true;
     return this.#losses >= MAX_LOST_TURNS || performance.now() - this.#firstLossAt >= MAX_CONTEST_MS;
   }
 

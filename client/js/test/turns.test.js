@@ -150,6 +150,16 @@ test('a nested update does not wait for its caller', async (t) => {
   assert.equal(node.count, 5);
 });
 
+test('a function that always updates its key is written soon', async (t) => {
+  const node = new CounterNode(t, 1);
+  const change = async (current) => {
+    await node.update();
+    return increment(current);
+  };
+  const [result] = await node.burst(1, 5000, () => node.update(change));
+  assert.equal(result.inexact, 'partial');
+});
+
 /** Runs an update beside one every 100 ms. Also returns their number, and the longest time of one. */
 async function besideSteadyUpdates(node, change, limitMs) {
   const timed = async () => {
@@ -198,6 +208,21 @@ test('a slow function that keeps losing does not take the others with it', async
   };
   const { result, others, longestMs } = await besideSteadyUpdates(node, change, 10000);
   assert.deepEqual([result.inexact, node.count, longestMs < 1000], [undefined, others + 16, true]);
+});
+
+test('a slow function does not hold the queue beside another client', async (t) => {
+  const node = new CounterNode(t, 1);
+  let runs = 0;
+  const change = async (current) => {
+    if (++runs <= 4) {
+      await sleep(1050);
+      node.count++;
+      await sleep(950);
+    }
+    return increment(current);
+  };
+  const { result, others, longestMs } = await besideSteadyUpdates(node, change, 10000);
+  assert.deepEqual([result.inexact, node.count, longestMs < 100], [undefined, others + 5, true]);
 });
 
 test('a function that always updates its key overwrites', async (t) => {
