@@ -18,14 +18,12 @@ import (
 // Decode rejects unknown fields, invalid UTF-8, lone surrogates and any data after the value.
 // It is several times faster if v points to a value without data: zero, except for empty maps.
 //
-// A json.RawMessage in v gets sorted fields, no spaces and as few escapes as possible, so that its bytes do not
-// depend on who wrote it. Its numbers keep their digits. [NewVerbatimDecoder] leaves it as it is.
+// A json.RawMessage in v is as its writer has spelled it. To compare such messages, decode the result of [Canonical].
 func Decode(value []byte, v any) error {
 	pointer := reflect.ValueOf(v)
 	if pointer.Kind() == reflect.Pointer && !pointer.IsNil() {
 		target := pointer.Elem()
 		if shortcutFor(target.Type()).tryDecode(value, target) {
-			visitorFor(target.Type(), false).sortRawMessages(target)
 			return nil
 		}
 	}
@@ -35,42 +33,17 @@ func Decode(value []byte, v any) error {
 // NewDecoder returns a function that has the effect of [Decode] on a zero T. It inspects the type only once,
 // so call it during the module's initialization.
 func NewDecoder[T any]() func(value []byte) (T, error) {
-	decode, visit := NewVerbatimDecoder[T](), visitorFor(reflect.TypeFor[T](), false)
-	if visit == nil {
-		return decode
-	}
-	return func(value []byte) (T, error) {
-		v, err := decode(value)
-		if err == nil {
-			visit.sortRawMessages(reflect.ValueOf(&v).Elem())
-		}
-		return v, err
-	}
-}
-
-// NewVerbatimDecoder is like [NewDecoder], but each json.RawMessage gets the bytes that its writer has sent. Use
-// it to test a checksum or a signature.
-func NewVerbatimDecoder[T any]() func(value []byte) (T, error) {
 	shortcut := shortcutFor(reflect.TypeFor[T]())
 	return func(value []byte) (v T, err error) {
 		if !shortcut.tryDecode(value, reflect.ValueOf(&v).Elem()) {
-			err = unmarshal(value, &v)
+			err = decodeStandard(value, &v)
 		}
 		return v, err
 	}
 }
 
-// decodeStandard is Decode without the shortcut.
+// decodeStandard is Decode with encoding/json alone.
 func decodeStandard(value []byte, v any) error {
-	if err := unmarshal(value, v); err != nil {
-		return err
-	}
-	visitorFor(reflect.TypeOf(v), false).sortRawMessages(reflect.ValueOf(v))
-	return nil
-}
-
-// unmarshal decodes with encoding/json.
-func unmarshal(value []byte, v any) error {
 	if !utf8.Valid(value) || hasLoneSurrogate(value) {
 		return errors.New("decode JSON: text that is not valid Unicode")
 	}

@@ -12,7 +12,7 @@ import (
 
 // Package encoding/json makes several calls for each byte, and calls are expensive in WebAssembly: three values
 // of 1 MiB would take longer than a merge may. This file is a shortcut for ordinary types and valid input.
-// encoding/json still defines the result. It gets each part that the shortcut does not know, such as a type with
+// decodeStandard still defines the result. It gets each part that the shortcut does not know, such as a type with
 // its own UnmarshalJSON, and the whole value after any failure, so it also words all errors.
 
 // decoder reads the next value into v, which is addressable, and zero except for empty maps. It reports whether it succeeded.
@@ -68,12 +68,12 @@ func (d decoder) decodeAll(encoded []byte, v reflect.Value) bool {
 	return s.at == len(s.text)
 }
 
-// decode calls d, unless the value is null, which only sets a map to nil. A nil decoder calls unmarshal.
+// decode calls d, unless the value is null, which only sets a map to nil. A nil decoder calls decodeStandard.
 func (d decoder) decode(s *scanner, v reflect.Value) bool {
 	if d == nil {
 		// encoding/json ignores the methods of an unnamed struct, except at the top level.
 		isUnnamed := v.Kind() == reflect.Struct && v.Type().Name() == ""
-		return !isUnnamed && unmarshal([]byte(s.skipValue()), v.Addr().Interface()) == nil
+		return !isUnnamed && decodeStandard([]byte(s.skipValue()), v.Addr().Interface()) == nil
 	}
 	if s.peek() == 'n' && v.Type() != reflect.TypeFor[json.RawMessage]() {
 		if v.Kind() == reflect.Map {

@@ -19,7 +19,7 @@ import (
 // error for invalid JSON or Unicode, and for more than 100 levels of nesting.
 func Canonical(value []byte) ([]byte, error) {
 	value = bytes.TrimPrefix(value, []byte("\ufeff"))
-	r := respeller{sortsAll: true, rewritesAllNumbers: true}
+	r := respeller{isCanonical: true}
 	if !utf8.Valid(value) || !r.text(value, "") {
 		return nil, errors.New("decode JSON: the value is invalid, or nested more than 100 deep")
 	}
@@ -32,17 +32,27 @@ func Canonical(value []byte) ([]byte, error) {
 // The function removes spaces and needless escapes. It sorts the fields of an object only if another one has them
 // in a different order, and rewrites a number only if a field of the same name spells it differently. So values
 // whose writers agree keep their order and their digits, and still equal the constants of the program.
-func NewUnifier[T any]() func(values []T) {
-	visit := visitorFor(reflect.TypeFor[[]T](), true)
-	return func(values []T) {
+//
+// restore gives each json.RawMessage that a result has taken from the values the spelling of its writer again, on
+// which a checksum or a signature may depend.
+func NewUnifier[T any]() func(values []T) (restore func(result T) T) {
+	visit := visitorFor(reflect.TypeFor[[]T]())
+	return func(values []T) func(T) T {
 		if visit == nil {
-			return
+			return func(result T) T { return result }
 		}
-		r := respeller{orders: map[string]string{}, numbers: map[namedNumber]string{}}
+		r := respeller{orders: map[string]string{}, agreed: map[string]bool{}, numbers: map[namedNumber]string{}, respelled: map[*byte]respelling{}}
 		// A pass may find a disagreement with a part that it has already written. The third pass finds none.
 		for r.hasLearned = true; r.hasLearned; {
 			r.hasLearned, r.seen = false, nil
 			visit(&r, reflect.ValueOf(values), "")
+		}
+		return func(result T) T {
+			results := []T{result}
+			if len(r.respelled) > 0 {
+				visit(&respeller{isRestoring: true, respelled: r.respelled}, reflect.ValueOf(results), "")
+			}
+			return results[0]
 		}
 	}
 }
@@ -56,10 +66,16 @@ type namedNumber struct{ name, number string }
 
 // respeller rewrites JSON texts.
 type respeller struct {
-	sortsAll, rewritesAllNumbers bool
-	// orders has the order of fields that was seen for each set of names. It is nil if sortsAll is set.
+	// isCanonical sorts all objects and rewrites all numbers. The maps are then nil.
+	isCanonical bool
+	// isRestoring makes a visitor undo the rewrites in respelled.
+	isRestoring bool
+	respelled   map[*byte]respelling
+	// orders has the order of fields that was seen for each set of names. agreed has those that are not disputed,
+	// which saves sorting the names of most objects.
 	orders map[string]string
-	// numbers has the spellings that were seen and are not canonical. If it is nil, none are noted.
+	agreed map[string]bool
+	// numbers has the spellings that were seen and are not canonical.
 	numbers    map[namedNumber]string
 	hasLearned bool
 
@@ -145,8 +161,12 @@ func (r *respeller) object(s *scanner) bool {
 // order sorts the members at the end of r.out, which begin at start, if their order is disputed.
 func (r *respeller) order(members []member, start int) {
 	var written string
-	if !r.sortsAll {
-		written = r.namesOf(members)
+	if !r.isCanonical {
+		names := r.namesOf(members)
+		if r.agreed[string(names)] {
+			return
+		}
+		written = string(names)
 	}
 	// The later of two fields with one name comes first, so that it is the one that stays.
 	byName := func(a, b member) int {
@@ -164,11 +184,11 @@ func (r *respeller) order(members []member, start int) {
 		if len(members) < count {
 			written = disputed
 		}
-		if !r.sortsAll {
-			names = r.namesOf(members)
+		if !r.isCanonical {
+			names = string(r.namesOf(members))
 		}
 	}
-	mustSort := r.sortsAll || r.isOrderDisputed(names, written)
+	mustSort := r.isCanonical || r.isOrderDisputed(names, written)
 	if wasSorted || !mustSort {
 		return
 	}
@@ -180,13 +200,13 @@ func (r *respeller) order(members []member, start int) {
 	r.out = append(r.out[:start], r.out[end:]...)
 }
 
-// namesOf joins the names with a byte that UTF-8 does not have. It uses the space after r.out.
-func (r *respeller) namesOf(members []member) string {
+// namesOf joins the names with a byte that UTF-8 does not have. The result is in the space after r.out.
+func (r *respeller) namesOf(members []member) []byte {
 	end := len(r.out)
 	for _, m := range members {
 		r.out = append(append(r.out, m.name...), 0xff)
 	}
-	names := string(r.out[end:])
+	names := r.out[end:]
 	r.out = r.out[:end]
 	return names
 }
@@ -197,8 +217,9 @@ func (r *respeller) isOrderDisputed(names, written string) bool {
 	switch {
 	case !isKnown:
 		known = written
-		r.orders[names] = known
+		r.orders[names], r.agreed[known] = known, true
 	case known != written && known != disputed:
+		delete(r.agreed, known)
 		known = disputed
 		r.orders[names], r.hasLearned = known, true
 	}
@@ -232,11 +253,8 @@ func (r *respeller) string(s *scanner) (string, bool) {
 
 // number notes the spelling of a valid number, and returns the one to write.
 func (r *respeller) number(written, name string) string {
-	if r.numbers == nil && !r.rewritesAllNumbers {
-		return written
-	}
 	canonical := canonicalNumber(written)
-	if r.rewritesAllNumbers || (canonical == written && len(r.numbers) == 0) {
+	if r.isCanonical || (canonical == written && len(r.numbers) == 0) {
 		return canonical
 	}
 	key := namedNumber{name, canonical}

@@ -42,19 +42,48 @@ type (
 	}
 )
 
-func TestDecodeSortsRawMessages(t *testing.T) {
+// decodeHolder returns a holder that has the message in each place.
+func decodeHolder(t *testing.T, decode func([]byte, any) error, message string) (h holder) {
+	t.Helper()
 	const places = `{"Inner":X,"Raw":X,"Ptr":X,"Pair":[X],"ByID":{"1":{"List":[X,null]}},"Next":{"Raw":X}}`
-	written := []byte(strings.ReplaceAll(places, "X", `{"b": 1.50, "a": {"d": "\u00e9", "c": 0}}`))
-	var got, want, asWritten holder
-	if err := json.Unmarshal([]byte(strings.ReplaceAll(places, "X", `{"a":{"c":0,"d":"é"},"b":1.50}`)), &want); err != nil {
+	if err := decode([]byte(strings.ReplaceAll(places, "X", message)), &h); err != nil {
 		t.Fatal(err)
 	}
-	if err := Decode(written, &got); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("Decode: got %s, %v", got.Raw, err)
+	return h
+}
+
+const writtenMessage = `{"b": 1.50, "a": {"d": "\u00e9", "c": 0}}`
+
+// A module may test a checksum of the message, or pass it on to readers who do.
+func TestDecodeKeepsRawMessages(t *testing.T) {
+	if got := decodeHolder(t, Decode, writtenMessage); !reflect.DeepEqual(got, decodeHolder(t, json.Unmarshal, writtenMessage)) {
+		t.Errorf("got %s", got.Raw)
 	}
-	got, err := NewVerbatimDecoder[holder]()(written)
-	if err != nil || json.Unmarshal(written, &asWritten) != nil || !reflect.DeepEqual(got, asWritten) {
-		t.Errorf("NewVerbatimDecoder: got %s, %v", got.Raw, err)
+}
+
+func TestUnifierRestoresRawMessages(t *testing.T) {
+	messages := []string{writtenMessage, `{"a":{"c":0,"d":"é"},"b":1.5}`, `{"a": {"d":"é","c":0},"b":15e-1}`}
+	var values []holder
+	for _, message := range messages {
+		values = append(values, decodeHolder(t, Decode, message))
+	}
+	restore := NewUnifier[holder]()(values)
+	if !reflect.DeepEqual(values[0], values[1]) || !reflect.DeepEqual(values[0], values[2]) {
+		t.Fatalf("the values differ: %s, %s, %s", values[0].Raw, values[1].Raw, values[2].Raw)
+	}
+	for i, message := range messages {
+		if got := restore(values[i]); !reflect.DeepEqual(got, decodeHolder(t, Decode, message)) {
+			t.Errorf("got %s, want %s in each place", got.Raw, message)
+		}
+	}
+}
+
+func TestUnifierKeepsEditInPlace(t *testing.T) {
+	values := []json.RawMessage{[]byte(`[ 1 ]`)}
+	restore := NewUnifier[json.RawMessage]()(values)
+	values[0][1] = '2'
+	if got := restore(values[0]); string(got) != "[2]" {
+		t.Errorf("got %s", got)
 	}
 }
 
@@ -64,6 +93,7 @@ func TestUnifier(t *testing.T) {
 		"writers agree":      {`{"b":1.0,"a":1}|{"b":1.0,"a":2.50}`, `{"b":1.0,"a":1}|{"b":1.0,"a":2.50}`},
 		"spaces and escapes": {`{"b": "\u00e9", "a": [ ]}|{"b":"é","a":[]}`, `{"b":"é","a":[]}|{"b":"é","a":[]}`},
 		"nested order":       {`{"z":{"b":1,"a":2},"y":0}|[{"a":2,"b":1}]`, `{"z":{"a":2,"b":1},"y":0}|[{"a":2,"b":1}]`},
+		"late dispute":       {`{"b":1,"a":2}|{"b":1,"a":2}|{"a":2,"b":1}`, `{"a":2,"b":1}|{"a":2,"b":1}|{"a":2,"b":1}`},
 		"repeated name":      {`{"b":1,"a":2}|{"b":0,"a":2,"b":1}`, `{"a":2,"b":1}|{"a":2,"b":1}`},
 		"numbers":            {`{"n":1,"m":1e-7}|{"n":1.0,"m":1e-07}|{"n":[1.0]}`, `{"n":1,"m":0.0000001}|{"n":1,"m":0.0000001}|{"n":[1]}`},
 		"missing value":      {`|null`, `|null`},
@@ -122,7 +152,7 @@ func FuzzSpelling(f *testing.F) {
 		text = bytes.TrimLeft(text, "\ufeff")
 		var want, got any
 		canonical, err := Canonical(text)
-		wantErr := unmarshal(text, &want)
+		wantErr := decodeStandard(text, &want)
 		mayBeTooDeep := bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > maxDepth
 		if (err == nil) != (wantErr == nil) && (err == nil || !mayBeTooDeep) {
 			t.Fatalf("%q: got %v, want %v", text, err, wantErr)
@@ -134,7 +164,7 @@ func FuzzSpelling(f *testing.F) {
 		if other, _ := Canonical(reencoded); !bytes.Equal(other, canonical) {
 			t.Fatalf("%q gives %s, but %s gives %s", text, canonical, reencoded, other)
 		}
-		if unmarshal(canonical, &got) != nil || !reflect.DeepEqual(withFractions(got), withFractions(want)) {
+		if decodeStandard(canonical, &got) != nil || !reflect.DeepEqual(withFractions(got), withFractions(want)) {
 			t.Fatalf("%q gives other data: %s", text, canonical)
 		}
 		values := []json.RawMessage{text, canonical, reencoded}

@@ -10,10 +10,9 @@ import (
 // field that holds v. It reports whether v itself has changed, so that a copy must be written back.
 type visitor func(r *respeller, v reflect.Value, name string) bool
 
-// visitorFor returns the visitor of a type, or nil if the type holds no json.RawMessage. With numbers, it also
-// visits each json.Number, including those in interfaces.
-func visitorFor(t reflect.Type, numbers bool) visitor {
-	b := visitorBuilder{numbers: numbers, known: map[reflect.Type]visitor{}}
+// visitorFor returns the visitor of a type, or nil if the type holds no json.RawMessage, json.Number or interface.
+func visitorFor(t reflect.Type) visitor {
+	b := visitorBuilder{known: map[reflect.Type]visitor{}}
 	visit := b.of(t)
 	if b.hasLeaf {
 		return visit
@@ -21,16 +20,8 @@ func visitorFor(t reflect.Type, numbers bool) visitor {
 	return nil
 }
 
-// sortRawMessages rewrites each json.RawMessage in v as [Decode] describes.
-func (visit visitor) sortRawMessages(v reflect.Value) {
-	if visit != nil {
-		visit(&respeller{sortsAll: true}, v, "")
-	}
-}
-
 type visitorBuilder struct {
-	numbers bool
-	known   map[reflect.Type]visitor
+	known map[reflect.Type]visitor
 	// hasLeaf is needed because a type that contains itself always gets a visitor.
 	hasLeaf bool
 }
@@ -40,7 +31,7 @@ func (b *visitorBuilder) of(t reflect.Type) visitor {
 	case t == reflect.TypeFor[json.RawMessage]():
 		b.hasLeaf = true
 		return visitRawMessage
-	case b.numbers && (t == reflect.TypeFor[json.Number]() || (kind == reflect.Interface && t.NumMethod() == 0)):
+	case t == reflect.TypeFor[json.Number]() || (kind == reflect.Interface && t.NumMethod() == 0):
 		b.hasLeaf = true
 		return visitNumbers
 	case kind != reflect.Struct && kind != reflect.Map && kind != reflect.Slice && kind != reflect.Array && kind != reflect.Pointer:
@@ -139,14 +130,44 @@ func pointerVisitor(element visitor) visitor {
 
 // visitRawMessage leaves a missing message as it is, and one that is nested too deeply for the scanner.
 func visitRawMessage(r *respeller, v reflect.Value, name string) bool {
-	if !r.text(v.Bytes(), name) || bytes.Equal(r.out, v.Bytes()) {
+	message := v.Bytes()
+	if len(message) == 0 {
 		return false
 	}
-	v.SetBytes(bytes.Clone(r.out))
+	written, wasRespelled := r.writtenAs(message)
+	if r.isRestoring {
+		v.SetBytes(written)
+		return wasRespelled
+	}
+	if !r.text(message, name) || bytes.Equal(r.out, message) {
+		return false
+	}
+	respelled := bytes.Clone(r.out)
+	r.respelled[&respelled[0]] = respelling{written: written, text: string(respelled)}
+	v.SetBytes(respelled)
 	return true
 }
 
+// respelling is a message before and after a rewrite.
+type respelling struct {
+	written json.RawMessage
+	// text is a copy, because the merge function may edit the message in place.
+	text string
+}
+
+// writtenAs returns the original of a respelled message, or else the message. It goes by the address, because
+// messages with equal data may have different originals.
+func (r *respeller) writtenAs(message json.RawMessage) (_ json.RawMessage, wasRespelled bool) {
+	if known, ok := r.respelled[&message[0]]; ok && known.text == string(message) {
+		return known.written, true
+	}
+	return message, false
+}
+
 func visitNumbers(r *respeller, v reflect.Value, name string) bool {
+	if r.isRestoring {
+		return false
+	}
 	number, hasChanged := r.untyped(v.Interface(), name)
 	if hasChanged {
 		v.Set(reflect.ValueOf(number))

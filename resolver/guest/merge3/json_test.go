@@ -144,3 +144,17 @@ func TestEqualDataHasEqualBytes(t *testing.T) {
 		t.Errorf("validate saw %s, want %s", validated, windows)
 	}
 }
+
+// Readers may test a signature of each message.
+func TestResultKeepsSpellingOfRawMessages(t *testing.T) {
+	type events = map[string]json.RawMessage
+	merge := overJSON(func(_, older, newer events) (events, error) {
+		maps.Copy(newer, older)
+		return newer, nil
+	}, newDecoder[events]())
+	const first, second = `"a":{"to":"Zo\u00eb","amount":1.0}`, `"b":{"amount":1,"to":"https:\/\/example.com"}`
+	got, err := merge([]byte("{}"), []byte("{"+first+"}"), []byte("{"+second+"}"))
+	if want := "{" + first + "," + second + "}"; err != nil || string(got) != want {
+		t.Errorf("got %s, %v; want %s", got, err, want)
+	}
+}

@@ -81,10 +81,19 @@ func addTag(decode func([]byte, any) error, value, operation []byte) ([]byte, er
 	return json.Marshal(doc)
 }
 
+// decodeCanonical is the manual's advice for an update function that compares messages.
+func decodeCanonical(value []byte, v any) error {
+	canonical, err := exact.Canonical(value)
+	if err != nil {
+		return err
+	}
+	return exact.Decode(canonical, v)
+}
+
 var _ = merge3.ValidatedJSON(merge, nil)
 
 var _ = features.Enable(features.Options{Update: func(r guest.UpdateRequest) (guest.Result, error) {
-	value, err := addTag(exact.Decode, r.Value.Value, r.Operation)
+	value, err := addTag(decodeCanonical, r.Value.Value, r.Operation)
 	return guest.Value("application/json", value), err
 }})
 
