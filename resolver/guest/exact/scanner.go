@@ -16,6 +16,8 @@ type scanner struct {
 	text  string
 	at    int
 	depth int
+	// optionalEscapes counts the escapes \u and \/. A string without them has only one spelling.
+	optionalEscapes int
 }
 
 // peek skips white space and returns the next byte, or 0 at the end.
@@ -125,6 +127,9 @@ func (s *scanner) escape() rune {
 	rest := s.text[s.at:]
 	if len(rest) < 2 || rest[0] != '\\' {
 		return -1
+	}
+	if rest[1] == 'u' || rest[1] == '/' {
+		s.optionalEscapes++
 	}
 	if rest[1] == 'u' && len(rest) >= 6 {
 		unit, err := strconv.ParseUint(rest[2:6], 16, 16)

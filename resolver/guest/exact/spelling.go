@@ -229,9 +229,9 @@ func (r *respeller) isOrderDisputed(names, written string) bool {
 // string copies a string, with the escapes of JSON.stringify, and returns its text.
 func (r *respeller) string(s *scanner) (string, bool) {
 	s.peek()
-	start := s.at
+	start, before := s.at, s.optionalEscapes
 	text, ok := s.string()
-	if hasEscapes := s.at-start != len(text)+2; !hasEscapes {
+	if s.optionalEscapes == before {
 		r.out = append(r.out, s.text[start:s.at]...)
 		return text, ok
 	}
