@@ -22,18 +22,27 @@ func oldEngineNotice(keyspace string, v schema.ResolverVersion) string {
 	return "\nThis script has an old engine. If it compares JSON texts, its merges can lose changes. To renew it:\n  " + command + "\n"
 }
 
-// activeScript returns an upload of the script that a keyspace runs.
-func (r *remote) activeScript(c *cobra.Command, keyspace, samplesDir string) (client.Upload, error) {
+// renewal returns an upload of the script that a keyspace runs, and the hash that it has with its old engine.
+func (r *remote) renewal(c *cobra.Command, keyspace, samplesDir string) (u client.Upload, oldSHA256 string, err error) {
 	cl, err := r.client()
 	if err != nil {
-		return client.Upload{}, err
+		return u, "", err
 	}
 	source, err := cl.ResolverSource(c.Context(), keyspace, 0)
 	if err != nil {
-		return client.Upload{}, err
+		return u, "", err
 	}
 	if source.Kind != schema.KindScript {
-		return client.Upload{}, fmt.Errorf("--renew needs a script, but the resolver of %s is %s", keyspace, resolverLabel(source.Kind, source.Name))
+		return u, "", fmt.Errorf("--renew needs a script, but the resolver of %s is %s", keyspace, resolverLabel(source.Kind, source.Name))
 	}
-	return resolverfile.WithSamples(client.Upload{Script: append([]byte(source.Text), source.Config...), Name: source.Name}, samplesDir)
+	status, err := cl.ResolverStatus(c.Context(), keyspace)
+	if err != nil {
+		return u, "", err
+	}
+	// A node before 0.12 reports no engine as old. An upload to it would even replace a new engine with its own.
+	if status.Active == nil || !status.Active.OldEngine {
+		return u, "", fmt.Errorf("nothing was renewed: either the script of %s already has a new engine, or this node is older than release 0.12", keyspace)
+	}
+	u, err = resolverfile.WithSamples(client.Upload{Script: append([]byte(source.Text), source.Config...), Name: source.Name}, samplesDir)
+	return u, source.SHA256, err
 }

@@ -28,7 +28,8 @@ func TestRenewUploadsActiveScript(t *testing.T) {
 	n := newFakeNode(t, map[string]http.HandlerFunc{
 		"GET /v1/keyspaces/ks/resolver/source":    respondWith(`{"kind":"script","name":"mine.js","text":"` + script + `"}`),
 		"GET /v1/keyspaces/rules/resolver/source": respondWith(`{"kind":"rules","text":"n: sum"}`),
-		"PUT /v1/keyspaces/ks/resolver":           respondWith(`{"version":2,"check":{"outcome":"lawful"}}`),
+		"GET /v1/keyspaces/ks/resolver":           respondWith(`{"active":{"old_engine":true}}`),
+		"PUT /v1/keyspaces/ks/resolver":           respondWith(`{"version":2,"sha256":"new","check":{"outcome":"lawful"}}`),
 	})
 	for args, want := range map[string]int{"rules": 1, "ks merge.js": 2, "ks --create": 2} {
 		if code, _, errs := n.cli(t, strings.Fields("resolver upload --renew "+args)...); code != want {
@@ -38,6 +39,26 @@ func TestRenewUploadsActiveScript(t *testing.T) {
 	code, _, errs := n.cli(t, "resolver", "upload", "ks", "--renew")
 	if code != 0 || !strings.HasPrefix(n.request, "PUT ") || !strings.Contains(n.body, script) {
 		t.Errorf("exit code %d after %s %q: %s", code, n.request, n.body, errs)
+	}
+}
+
+func TestRenewThroughOldNodeFails(t *testing.T) {
+	for name, c := range map[string]struct {
+		active      string
+		wantsUpload bool
+	}{
+		"old node":                 {`{"kind":"script"}`, false},
+		"old node gets the upload": {`{"kind":"script","old_engine":true}`, true},
+	} {
+		n := newFakeNode(t, map[string]http.HandlerFunc{
+			"GET /v1/keyspaces/ks/resolver/source": respondWith(`{"kind":"script","sha256":"old","text":"export const merge = values => values[0]"}`),
+			"GET /v1/keyspaces/ks/resolver":        respondWith(`{"active":` + c.active + `}`),
+			"PUT /v1/keyspaces/ks/resolver":        respondWith(`{"version":1,"sha256":"old","check":{"outcome":"lawful"}}`),
+		})
+		code, _, errs := n.cli(t, "resolver", "upload", "ks", "--renew")
+		if code != 1 || !strings.Contains(errs, "nothing was renewed") || strings.HasPrefix(n.request, "PUT ") != c.wantsUpload {
+			t.Errorf("%s: exit code %d after %s: %s", name, code, n.request, errs)
+		}
 	}
 }
 
