@@ -17,7 +17,7 @@ var seeds = flag.Uint64("replay.seeds", 3, "number of random histories for each 
 
 // TestRandomHistories gives each change a counter of its own. Every read must show 1 for the changes
 // in its history and 0 for all others, however batches, retries and exchanges interleave. With
-// expiry it must show 1 for the changes that an unexpired sibling contains.
+// expiry it must show 1 for the changes that an unexpired sibling contains; see countedSiblings.
 func TestRandomHistories(t *testing.T) {
 	first, count := testenv.FirstSeed(t), *seeds
 	if testing.Short() {
@@ -62,8 +62,6 @@ type randomRun struct {
 	counterOf    map[causal.WriteID]int
 	counterAt    map[causal.Dot]int
 	acknowledged []int
-	// stored has the versions of all writes.
-	stored []causal.Version
 }
 
 type request struct {
@@ -151,23 +149,34 @@ func (r *randomRun) unionOf(siblings []causal.Version) []byte {
 	return value
 }
 
-// checkHidden checks, by values and deadlines alone, that each change of a sibling that is not shown has expired in
-// another version. If a sibling is shown although it should not be, checkStored finds its changes in the next write.
-func (r *randomRun) checkHidden(siblings, shown []causal.Version) {
-	hasLabelIn := func(versions []causal.Version, v causal.Version) bool {
-		return slices.ContainsFunc(versions, func(w causal.Version) bool { return w.Label.Equal(v.Label) })
-	}
+// countedSiblings returns the siblings whose changes a read must show. It leaves out each one whose changes had all expired
+// in other attempts when an unrelated sibling was written, as far as the replica still holds those attempts. It compares
+// the test's counters, and shares no code with the merge.
+func (r *randomRun) countedSiblings(node int) []causal.Version {
+	o := r.visible(node).DecodePast()
+	siblings := o.WithoutMarkers().Versions
+	var alive, held causal.Dots
 	for _, v := range siblings {
-		if hasLabelIn(shown, v) {
-			continue
-		}
-		expired := r.unionOf(slicesx.Filter(r.stored, func(w causal.Version) bool { return w.ExpiresMs <= r.nowMs && !hasLabelIn(shown, w) }))
-		for counter, n := range v.Bytes {
-			if n > 0 && expired[counter] == 0 {
-				r.t.Fatalf("%v is hidden, although its change %d has not expired", v.Label, counter)
+		alive = alive.Union(v.History.Seen.All())
+	}
+	for v := range o.All() {
+		held = held.Union(v.Label)
+	}
+	isExpiredAttempt := func(v causal.Version) bool {
+		own := v.History.Seen.All()
+		var expired causal.Dots
+		for _, restart := range siblings {
+			for _, old := range o.Past {
+				isRestart := restart.History.Seen.All().Intersect(own).Empty() && old.ExpiresMs != 0 && old.ExpiresMs <= restart.TimeMs
+				if isRestart && old.Label.Intersect(alive).Empty() {
+					expired = expired.Union(old.History.Seen.All())
+				}
 			}
 		}
+		rest, proof := own.Minus(expired), expired.Intersect(held)
+		return !expired.Empty() && rest.SubsetOf(held) && slices.Equal(r.changesOf(proof), r.changesOf(proof.Union(rest)))
 	}
+	return slicesx.Without(siblings, isExpiredAttempt)
 }
 
 // checkStored checks that each new version has the changes of its history, and that a checkpoint
@@ -191,9 +200,10 @@ func (r *randomRun) checkedRead(node int) held {
 	want := r.changesOf(r.objects[node].Basis().All())
 	r.reads++
 	if r.expiry {
-		shown := WithoutExpiredAttempts(r.visible(node))
-		r.checkHidden(r.visible(node).Versions, shown)
-		want = r.unionOf(shown)
+		want = r.unionOf(r.countedSiblings(node))
+		if listed := r.unionOf(WithoutExpiredAttempts(r.visible(node))); !slices.Equal(listed, want) {
+			r.t.Fatalf("replica %d lists siblings with other changes:\ngot  %v\nwant %v", node, listed, want)
+		}
 	}
 	h, err := r.tryRead(node)
 	switch got := slices.Concat(h.value, make([]byte, len(want)-len(h.value))); {
@@ -251,7 +261,6 @@ func (r *randomRun) send(node int) {
 		}
 	}
 	r.checkStored(minted)
-	r.stored = append(r.stored, minted...)
 	for i, req := range requests {
 		if errs[i] != nil {
 			continue
