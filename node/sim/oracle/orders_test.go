@@ -88,8 +88,37 @@ func TestRaceWithDelete(t *testing.T) {
 	} {
 		tc.first.number, tc.second.number = 1, 2
 		l := sharedLedger{calls: []*call{tc.first, tc.second}}
-		if healthy, faulty := l.hasRaceWithDelete(true), l.hasRaceWithDelete(false); healthy != tc.ifHealthy || faulty != tc.ifFaulty {
+		if healthy, faulty := l.hasRaceWithDelete(10, true), l.hasRaceWithDelete(10, false); healthy != tc.ifHealthy || faulty != tc.ifFaulty {
 			t.Errorf("%s: got %t and %t, want %t and %t", tc.name, healthy, faulty, tc.ifHealthy, tc.ifFaulty)
+		}
+	}
+}
+
+func TestUnmarkedReadEndsRaceWithDelete(t *testing.T) {
+	const replicationDelay = 2
+	for _, tc := range []struct {
+		name string
+		read interval
+		sent time.Duration
+		// hasLateChange adds a change after the read, with a context from before the delete.
+		hasLateChange, want bool
+	}{
+		{"a later request", interval{12, 13}, 14, false, false},
+		{"a request beside the read", interval{12, 13}, 12, false, true},
+		{"a read during the race", interval{6, 7}, 14, false, true},
+		{"a read before the replication", interval{10, 11}, 14, false, true},
+		{"a new race", interval{12, 13}, 16, true, true},
+	} {
+		l := sharedLedger{calls: []*call{
+			{number: 1, write: interval{0, 9}, outcome: acknowledged},
+			{number: 2, kind: deletion, isBlind: true, began: 3, write: interval{3, 5}, outcome: acknowledged},
+		}}
+		l.noteUnmarkedRead(tc.read, replicationDelay)
+		if tc.hasLateChange {
+			l.calls = append(l.calls, &call{number: 3, write: interval{14, 15}, outcome: acknowledged})
+		}
+		if got := l.hasRaceWithDelete(tc.sent, true); got != tc.want {
+			t.Errorf("%s: got %t, want %t", tc.name, got, tc.want)
 		}
 	}
 }

@@ -183,6 +183,9 @@ func (w *Workload) checkSharedRead(k *sharedKey, e *exchange, required set, conv
 	o.during = interval{e.at, w.opts.Elapsed()}
 	o.isDeferred = r.Deferred > 0
 	s.entries = o.entries
+	if r.Inexact == "" && w.opts.Healthy() {
+		k.noteUnmarkedRead(o.during, w.opts.ReplicationDelay)
+	}
 	switch {
 	case w.mayShowLostDelete(k, r):
 		s.isExcused, err = true, nil

@@ -104,6 +104,9 @@ type sharedLedger struct {
 	calls []*call
 	// log describes the requests, for violation reports.
 	log []string
+	// settledCalls is the number of calls that have left no mark, as a read has shown by the time settledAt.
+	settledCalls int
+	settledAt    time.Duration
 }
 
 func (l *sharedLedger) call(number int) *call { return l.calls[number-1] }
@@ -360,15 +363,30 @@ func (l *sharedLedger) hasDeletion() bool {
 	return slices.ContainsFunc(l.calls, func(c *call) bool { return c.kind == deletion && c.outcome != refused })
 }
 
-// hasRaceWithDelete reports whether a change and a delete without a context may each have missed the other. If isHealthy
-// is set, a call has seen all that have ended before it began.
-func (l *sharedLedger) hasRaceWithDelete(isHealthy bool) bool {
+// noteUnmarkedRead records a read without a mark, before the first fault. If every replica had all calls by then, no
+// race among those can explain a later mark.
+func (l *sharedLedger) noteUnmarkedRead(during interval, replicationDelay time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	mayBeMissing := func(c *call) bool { return c.outcome == unknown || c.write.to >= during.from-replicationDelay }
+	if len(l.calls) > l.settledCalls && !slices.ContainsFunc(l.calls, mayBeMissing) {
+		l.settledCalls, l.settledAt = len(l.calls), during.to
+	}
+}
+
+// hasRaceWithDelete reports whether a change and a delete without a context may each have missed the other, and a request
+// from the time sent may still find their mark. If isHealthy is set, a call has seen all that have ended before it began.
+func (l *sharedLedger) hasRaceWithDelete(sent time.Duration, isHealthy bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	settled := 0
+	if isHealthy && sent > l.settledAt {
+		settled = l.settledCalls
+	}
 	return slices.ContainsFunc(l.calls, func(d *call) bool {
 		races := func(c *call) bool {
 			isOrdered := c.seen.has(d.number) || d.seen.has(c.number) || (isHealthy && !c.span().overlaps(d.span()))
-			return c.kind == addition && c.outcome != refused && !isOrdered
+			return c.kind == addition && c.outcome != refused && !isOrdered && max(c.number, d.number) > settled
 		}
 		return d.kind == deletion && d.isBlind && d.outcome != refused && slices.ContainsFunc(l.calls, races)
 	})
