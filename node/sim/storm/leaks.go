@@ -36,7 +36,8 @@ func measureUsage() usage {
 func (r *run) checkLeaks(ctx context.Context, before usage) {
 	r.c, r.watcher, r.recorder, r.orders, r.conditions, r.mirror = nil, nil, nil, nil, nil, nil
 	r.variables, r.nemesis.counted, r.uptime = nil, nil, nil
-	after := usage{goroutines: runtime.NumGoroutine()}
+	// NumGoroutine counts ended goroutines while a garbage collection frees their stacks. measureUsage waits for that.
+	after := measureUsage()
 	for range 50 { // some goroutines exit shortly after Close
 		if after.goroutines <= before.goroutines {
 			break
