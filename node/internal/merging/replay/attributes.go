@@ -2,6 +2,7 @@ package replay
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"dynamo/internal/slicesx"
@@ -133,12 +134,12 @@ func (r *Replayer) overrules(w, v version, sets setsFunc) bool {
 		return false // the usual case needs no search
 	}
 	// Two attempts of one write cancel out.
-	settersOfV := make(map[causal.WriteID]bool)
+	settersOfV := make(map[causal.WriteID]causal.Dot)
 	hasFlags := false
 	err := r.scanOwnWrites(v, w, func(s causal.Summary) {
 		hasFlags = hasFlags || s.Flags != 0
 		if sets(s, &w.Value) {
-			settersOfV[s.ID] = true
+			settersOfV[s.ID] = s.Dot
 		}
 	})
 	if err != nil || !hasFlags {
@@ -148,13 +149,16 @@ func (r *Replayer) overrules(w, v version, sets setsFunc) bool {
 	retried := make(map[causal.WriteID]bool)
 	// If versions are missing, those that are found may still have a setter.
 	_ = r.scanOwnWrites(w, v, func(s causal.Summary) {
-		if settersOfV[s.ID] {
+		if _, isRetry := settersOfV[s.ID]; isRetry {
 			retried[s.ID] = true
 		} else {
 			hasSetter = hasSetter || sets(s, &v.Value)
 		}
 	})
-	return hasSetter && len(retried) == len(settersOfV)
+	maps.DeleteFunc(settersOfV, func(id causal.WriteID, _ causal.Dot) bool { return retried[id] })
+	unmatched := causal.DotsOf(slices.Collect(maps.Values(settersOfV))...)
+	// The other attempt can also be in the history that both sides share, but not that of v itself, which has seen all of it.
+	return hasSetter && unmatched.Intersect(v.Label).Empty() && r.hasAttemptsOf(w.seen, v.seen, unmatched)
 }
 
 // scanOwnWrites visits the writes that v has and other lacks. v may be a draft that is not part of the plan yet.
@@ -179,8 +183,10 @@ func (r *Replayer) asSeenByClient(v version, t causal.Token) version {
 
 // hasWritesOf reports whether the history w has an attempt of each write in the history v. An attempt from a
 // minority does not stand for one from a majority that has seen more, because it may have kept stale attributes.
-func (r *Replayer) hasWritesOf(w, v causal.Dots) bool {
-	onlyV := v.Minus(w)
+func (r *Replayer) hasWritesOf(w, v causal.Dots) bool { return r.hasAttemptsOf(w, v, v.Minus(w)) }
+
+// hasAttemptsOf is like hasWritesOf, for some of the writes that only v has.
+func (r *Replayer) hasAttemptsOf(w, v, onlyV causal.Dots) bool {
 	if onlyV.Empty() {
 		return true
 	}

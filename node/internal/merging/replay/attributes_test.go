@@ -58,6 +58,29 @@ func TestKeptAttributesHaveNoSay(t *testing.T) {
 	}
 }
 
+// A put without a deadline is stored twice. One client reads one attempt and sets a deadline, while another reads both
+// and keeps what it finds.
+func TestSecondAttemptDoesNotSetDeadlineAgain(t *testing.T) {
+	for name, keeperNode := range map[string]int{"in the queue": 0, "in a read": 1} {
+		t.Run(name, func(t *testing.T) {
+			c := startAt7(t, 0)
+			c.options.MaxSiblings = 1
+			twice := c.read(0)
+			c.saveWith(0, twice, 0, 0)
+			c.saveWith(1, twice, 0, 0)
+			c.join(1, 0)
+			keeper := c.read(1)
+			c.saveWith(0, c.read(0), 5000, 0)
+			c.saveWith(keeperNode, keeper, 0, keepsBoth)
+			c.heal()
+			s, err := c.replayer(0).Merge()
+			assert.OK(t, err)
+			wantEqual(t, s.Value.ExpiresMs, 5000)
+			wantEqual(t, s.Value.Metadata[0].Value, "5000")
+		})
+	}
+}
+
 // On a busy key, a client shortens the deadline that it has set itself, without a read in between.
 func TestDetachedPutSetsDeadline(t *testing.T) {
 	c := startAt7(t, 0)
