@@ -26,7 +26,8 @@ type journalStore interface {
 func (s *session) measureWithCheckpoints(ctx context.Context, clients []*client, d time.Duration, do step) (figures, error) {
 	journal, hasJournal := s.store.(journalStore)
 	if !hasJournal {
-		return s.measureTurnsWhile(ctx, clients, d, do, func(*sample) (bool, error) { return s.isCheckpointAwaited(), nil })
+		whileOthersWait := func(*sample) (bool, error) { return s.isCheckpointAwaited(), nil }
+		return s.measureTurns(ctx, clients, d, whileOthersWait, do)
 	}
 	atStart, err := journal.countCheckpoints(ctx)
 	if err != nil {
@@ -36,7 +37,7 @@ func (s *session) measureWithCheckpoints(ctx context.Context, clients []*client,
 	count := atStart
 	s.awaitsCheckpoint = s.Lasting
 	defer func() { s.awaitsCheckpoint = false }()
-	f, err := s.measureTurnsWhile(ctx, clients, d, do, func(sum *sample) (hasUnpaidWrites bool, err error) {
+	untilCheckpoint := func(sum *sample) (hasUnpaidWrites bool, err error) {
 		beforeTurn := count
 		if count, err = journal.countCheckpoints(ctx); err != nil {
 			return false, err
@@ -46,7 +47,8 @@ func (s *session) measureWithCheckpoints(ctx context.Context, clients []*client,
 			return false, fmt.Errorf("the load did not end with a checkpoint within %s", d+maxLastingDuration)
 		}
 		return hasUnpaidWrites, nil
-	})
+	}
+	f, err := s.measureTurns(ctx, clients, d, untilCheckpoint, do)
 	if err != nil {
 		return nil, err
 	}

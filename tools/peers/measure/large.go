@@ -111,7 +111,7 @@ func (s *session) largeRounds(ctx context.Context, name string) ([]figures, erro
 		return rounds, nil
 	}
 
-	puts, err := s.measureTurns(ctx, s.clients, s.sideDuration(), s.data.mixed(0, keys))
+	puts, err := s.measureTurns(ctx, s.clients, s.sideDuration(), noExtension, s.data.mixed(0, keys))
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +175,7 @@ func (s *session) measureRounds(ctx context.Context, name, load string, each tim
 	defer waitForProfile()
 	var rounds []figures
 	for round := 1; round <= s.Rounds; round++ {
-		f, err := s.measureTurns(ctx, s.clients, each, do)
+		f, err := s.measureTurns(ctx, s.clients, each, noExtension, do)
 		if err != nil {
 			return nil, fmt.Errorf("%s, round %d: %w", load, round, err)
 		}

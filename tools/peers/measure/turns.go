@@ -68,43 +68,31 @@ func (s *session) endTurn(ctx context.Context) error {
 	return nil
 }
 
-// splitIntoTurns returns the number and the length of the turns of a load that runs for d.
-func (s *session) splitIntoTurns(d time.Duration) (count int, length time.Duration) {
-	longest := cmp.Or(s.Turn, turnLength)
-	turns := (d + longest - 1) / longest
-	return int(turns), d / turns
-}
+// extension is called after each turn with the sum of that load. If it returns true, the loads go on after their duration.
+type extension func(*sample) (needsTurn bool, err error)
 
-// measureTurns measures a closed loop that runs for d in total.
-func (s *session) measureTurns(ctx context.Context, clients []*client, d time.Duration, do step) (figures, error) {
-	return s.measureTurnsWhile(ctx, clients, d, do, func(*sample) (bool, error) { return false, nil })
-}
+func noExtension(*sample) (bool, error) { return false, nil }
 
-// measureTurnsWhile is like measureTurns, but calls needsTurn after each turn, and goes on after d while that returns true.
-func (s *session) measureTurnsWhile(ctx context.Context, clients []*client, d time.Duration, do step, needsTurn func(*sample) (bool, error)) (figures, error) {
-	var sum sample
-	turns, length := s.splitIntoTurns(d)
-	for turn := 1; ; turn++ {
-		if err := s.measureTurn(ctx, &sum, func() traffic { return closedLoop(ctx, clients, length, do) }); err != nil {
-			return nil, err
-		}
-		isNeeded, err := needsTurn(&sum)
-		if err != nil {
-			return nil, err
-		}
-		if turn >= turns && !isNeeded {
-			return s.summarize(sum)
-		}
+// measureTurns measures a closed loop that runs for d in total, or for longer if extend asks for that.
+func (s *session) measureTurns(ctx context.Context, clients []*client, d time.Duration, extend extension, do step) (figures, error) {
+	f, err := s.measureAlternately(ctx, clients, d, extend, do)
+	if err != nil {
+		return nil, err
 	}
+	return f[0], nil
 }
 
 // measureAlternately is like measureTurns for several loads, which follow each other turn by turn. Each runs for d.
-func (s *session) measureAlternately(ctx context.Context, clients []*client, d time.Duration, loads ...step) ([]figures, error) {
+func (s *session) measureAlternately(ctx context.Context, clients []*client, d time.Duration, extend extension, loads ...step) ([]figures, error) {
 	samples := make([]sample, len(loads))
-	turns, length := s.splitIntoTurns(d)
-	for range turns {
+	longest := cmp.Or(s.Turn, turnLength)
+	turns := (d + longest - 1) / longest
+	for left, needsTurn := turns, false; left > 0 || needsTurn; left-- {
 		for i, do := range loads {
-			err := s.measureTurn(ctx, &samples[i], func() traffic { return closedLoop(ctx, clients, length, do) })
+			err := s.measureTurn(ctx, &samples[i], func() traffic { return closedLoop(ctx, clients, d/turns, do) })
+			if err == nil {
+				needsTurn, err = extend(&samples[i])
+			}
 			if err != nil {
 				return nil, err
 			}

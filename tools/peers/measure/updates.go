@@ -218,7 +218,7 @@ func cartsByOperation(ctx context.Context, s *session) (figures, error) {
 	}
 	operations := inKeyspace(cartKeyspace("cart-op"), addByOperation(s, l))
 	updates := inKeyspace(cartKeyspace("cart-update"), addByUpdate(s, other))
-	both, err := s.measureAlternately(ctx, s.clients, s.Duration, operations, updates)
+	both, err := s.measureAlternately(ctx, s.clients, s.Duration, noExtension, operations, updates)
 	if err != nil {
 		return nil, fmt.Errorf("comparison with updates: %w", err)
 	}
@@ -251,7 +251,7 @@ func carts(ctx context.Context, s *session) (figures, error) {
 	if err := s.warmUp(ctx, s.clients, s.warmUpDuration(), withoutMerges); err != nil {
 		return nil, fmt.Errorf("plain keyspace: %w", err)
 	}
-	both, err := s.measureAlternately(ctx, s.clients, s.Duration, withMerges, withoutMerges)
+	both, err := s.measureAlternately(ctx, s.clients, s.Duration, noExtension, withMerges, withoutMerges)
 	if err != nil {
 		return nil, fmt.Errorf("comparison with the plain keyspace: %w", err)
 	}
