@@ -119,6 +119,28 @@ func TestOverwrittenDeadlineDoesNotWinAgain(t *testing.T) {
 	}
 }
 
+// As above, but the write without a deadline is stored twice, and the third client has read only one attempt.
+func TestSecondAttemptOfOverwrittenDeadlineDoesNotWin(t *testing.T) {
+	for name, thirdNode := range map[string]int{"in the queue": 1, "in a read": 0} {
+		t.Run(name, func(t *testing.T) {
+			c := startAt7(t, 0)
+			c.options.MaxSiblings = 1
+			twice, second := c.read(0), c.read(0)
+			c.saveWith(0, twice, 0, 0)
+			c.saveWith(1, twice, 0, 0)
+			third := c.read(0)
+			c.join(1, 0)
+			c.saveWith(1, second, 9000, 0)
+			c.checkpoint(1)
+			c.saveWith(thirdNode, third, 5000, 0)
+			c.heal()
+			s, err := c.replayer(0).Merge()
+			assert.OK(t, err)
+			wantEqual(t, s.Value.ExpiresMs, 9000)
+		})
+	}
+}
+
 func TestWriteAfterNewDeadlineKeepsKey(t *testing.T) {
 	c := startAt7(t, 0)
 	c.saveWith(0, c.read(0), 5000, 0)
