@@ -2,7 +2,6 @@ package replay
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"dynamo/internal/slicesx"
@@ -134,12 +133,12 @@ func (r *Replayer) overrules(w, v version, sets setsFunc) bool {
 		return false // the usual case needs no search
 	}
 	// Two attempts of one write cancel out.
-	settersOfV := make(map[causal.WriteID]causal.Dot)
+	settersOfV := make(map[causal.WriteID][]causal.Dot)
 	hasFlags := false
 	err := r.scanOwnWrites(v, w, func(s causal.Summary) {
 		hasFlags = hasFlags || s.Flags != 0
 		if sets(s, &w.Value) {
-			settersOfV[s.ID] = s.Dot
+			settersOfV[s.ID] = append(settersOfV[s.ID], s.Dot)
 		}
 	})
 	if err != nil || !hasFlags {
@@ -149,16 +148,25 @@ func (r *Replayer) overrules(w, v version, sets setsFunc) bool {
 	retried := make(map[causal.WriteID]bool)
 	// If versions are missing, those that are found may still have a setter.
 	_ = r.scanOwnWrites(w, v, func(s causal.Summary) {
-		if _, isRetry := settersOfV[s.ID]; isRetry {
+		if len(settersOfV[s.ID]) > 0 {
 			retried[s.ID] = true
 		} else {
 			hasSetter = hasSetter || sets(s, &v.Value)
 		}
 	})
-	maps.DeleteFunc(settersOfV, func(id causal.WriteID, _ causal.Dot) bool { return retried[id] })
-	unmatched := causal.DotsOf(slices.Collect(maps.Values(settersOfV))...)
-	// The other attempt can also be in the history that both sides share, but not that of v itself, which has seen all of it.
-	return hasSetter && unmatched.Intersect(v.Label).Empty() && r.hasAttemptsOf(w.seen, v.seen, unmatched)
+	var unmatched []causal.Dot
+	for id, dots := range settersOfV {
+		if !retried[id] {
+			unmatched = append(unmatched, dots...)
+		}
+	}
+	return hasSetter && r.sharesAttemptsOf(w, v, causal.DotsOf(unmatched...))
+}
+
+// sharesAttemptsOf reports whether the history that w and v share has another attempt of each of some writes that only v
+// has. That cannot hold for v itself, which has seen all of that history. Either side may be a draft.
+func (r *Replayer) sharesAttemptsOf(w, v version, onlyV causal.Dots) bool {
+	return onlyV.Intersect(v.Label).Empty() && r.hasAttemptsOf(w.seen.Intersect(v.seen), v.seen, onlyV)
 }
 
 // scanOwnWrites visits the writes that v has and other lacks. v may be a draft that is not part of the plan yet.

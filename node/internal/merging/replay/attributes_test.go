@@ -81,6 +81,30 @@ func TestSecondAttemptDoesNotSetDeadlineAgain(t *testing.T) {
 	}
 }
 
+// A version that the log lacks makes the queue wait for all other replicas.
+func TestConcurrentDeadlinesLookUpOnlyStoredVersions(t *testing.T) {
+	for name, flags := range map[string][2]causal.WriteFlags{
+		"renewals":                  {causal.RenewsDeadline | causal.KeepsMetadata, causal.RenewsDeadline | causal.KeepsMetadata},
+		"updates with a TTL":        {causal.KeepsMetadata, causal.KeepsMetadata},
+		"updates with metadata":     {causal.KeepsDeadline, causal.KeepsDeadline},
+		"a keeper after a long TTL": {0, keepsBoth},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := startAt7(t, 0)
+			c.options.MaxSiblings = 1
+			first, second, third := c.read(0), c.read(0), c.read(0)
+			c.saveWith(0, first, 9000, flags[0])
+			c.saveWith(0, second, 5000, flags[1])
+			c.saveWith(0, third, 7000, flags[0])
+			for d := range c.log.asked.All() {
+				if _, ok := c.log.versions[d]; !ok {
+					t.Errorf("the log was asked for %v", d)
+				}
+			}
+		})
+	}
+}
+
 // On a busy key, a client shortens the deadline that it has set itself, without a read in between.
 func TestDetachedPutSetsDeadline(t *testing.T) {
 	c := startAt7(t, 0)

@@ -39,6 +39,8 @@ func increment(value []byte, counter int) []byte {
 type testLog struct {
 	versions   map[causal.Dot]causal.Version
 	incomplete bool
+	// asked has all dots that were looked up.
+	asked causal.Dots
 }
 
 func (l *testLog) Incomplete() bool { return l.incomplete }
@@ -51,6 +53,7 @@ const retryWindowMs = 1 << 30
 func (l *testLog) RetryWindow() time.Duration { return retryWindowMs * time.Millisecond }
 
 func (l *testLog) Versions(dots causal.Dots) (out []causal.Version) {
+	l.asked = l.asked.Union(dots)
 	for d := range dots.All() {
 		if v, ok := l.versions[d]; ok {
 			out = append(out, v)
