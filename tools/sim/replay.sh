@@ -16,18 +16,25 @@ if grep -q -- '--- SKIP' "$work/log"; then
 	exit 0 # seeded.sh has said why
 fi
 
-# schedules PACKAGE FLAG... prints a line "TEST DIGEST" for each run. Whether a run passes is left to other checks.
+# schedules PACKAGE FLAG... prints a line "TEST DIGEST" for each run. Whether a run passes is left to other checks, but it
+# fails if the process crashes, because the later runs are then missing.
 schedules() {
 	binary=$work/$1.test
 	shift
-	"$binary" -test.v -test.timeout 1h "$@" 2>&1 | sed -n 's/^ *[a-z_]*\.go:[0-9]*: schedule of \(.*\): \([0-9a-f]*\), .*/\1 \2/p'
+	"$binary" -test.v -test.timeout 1h "$@" >"$work/log" 2>&1 || true
+	sed -n 's/^ *[a-z_]*\.go:[0-9]*: schedule of \(.*\): \([0-9a-f]*\), .*/\1 \2/p' "$work/log"
+	grep -aqxE 'PASS|FAIL' "$work/log"
 }
 
 # compare PACKAGE TESTS FLAG... runs the tests that match a pattern twice.
 compare() {
 	package=$1 tests=$2
 	shift 2
-	GOGC=400 schedules "$package" -test.run "$tests" "$@" >"$work/batch"
+	if ! GOGC=400 schedules "$package" -test.run "$tests" "$@" >"$work/batch"; then
+		echo "--- FAIL: the batch of $package has crashed:"
+		grep -a -m 1 -A 30 -E '^(panic|fatal error):' "$work/log"
+		return 1
+	fi
 	differing=0
 	while read -r test digest; do
 		alone="^$(echo "$test" | sed 's|/|$/^|g')\$"
