@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/valyala/fasthttp"
+
+	dynamo "dynamo/client"
 )
 
 // bareCommand is the argument that runs this program as the bare server.
@@ -42,10 +44,16 @@ func (s *bareStore) start(ctx context.Context, dir string) error {
 
 func (s *bareStore) dial(context.Context, int) (conn, error) { return dialDynamo(s.address) }
 
-// serveBare serves GET and PUT of any path until it is killed.
+// serveBare serves until it is killed.
 func serveBare(address string) error {
+	return errors.Join(errors.New("the bare server ended"), fasthttp.ListenAndServe(address, bareHandler()))
+}
+
+// bareHandler serves GET and PUT of any path.
+func bareHandler() fasthttp.RequestHandler {
 	var values sync.Map // of path to []byte
-	err := fasthttp.ListenAndServe(address, func(r *fasthttp.RequestCtx) {
+	return func(r *fasthttp.RequestCtx) {
+		r.Response.Header.Set(dynamo.HeaderNode, "bare") // the client refuses a success that names no node
 		switch {
 		case r.IsPut():
 			values.Store(string(r.Path()), bytes.Clone(r.PostBody()))
@@ -60,6 +68,5 @@ func serveBare(address string) error {
 		default:
 			r.SetStatusCode(fasthttp.StatusMethodNotAllowed)
 		}
-	})
-	return errors.Join(errors.New("the bare server ended"), err)
+	}
 }
