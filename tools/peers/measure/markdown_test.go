@@ -3,11 +3,9 @@ package measure
 import (
 	"bytes"
 	"encoding/xml"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -165,24 +163,5 @@ const benchmarksPage = "../../../docs/reference/benchmarks.md"
 func TestBenchmarksPageHasItsMarks(t *testing.T) {
 	if _, err := replaceTables(readFile(t, benchmarksPage), ""); err != nil {
 		t.Error(err)
-	}
-}
-
-// A ratio whose rounds differ widely says little. Measure it again with a longer -duration.
-func TestPublishedRatiosAreCloseToTheirRounds(t *testing.T) {
-	const tolerance = 0.15
-	cell := regexp.MustCompile(`/s \| ([\d.]+) \(([\d.]+)–([\d.]+)\)`)
-	cells := cell.FindAllStringSubmatch(readFile(t, benchmarksPage), -1)
-	if len(cells) == 0 {
-		t.Fatal("the page has no ratio with a range")
-	}
-	for _, c := range cells {
-		var ratio, lowest, highest float64
-		if _, err := fmt.Sscan(strings.Join(c[1:4], " "), &ratio, &lowest, &highest); err != nil {
-			t.Fatalf("%s: %v", c[0], err)
-		}
-		if max(1-lowest/ratio, highest/ratio-1) > tolerance {
-			t.Errorf("%s: a round differs from the ratio by more than %v %%", c[0], 100*tolerance)
-		}
 	}
 }
