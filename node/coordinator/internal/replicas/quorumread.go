@@ -6,7 +6,7 @@ package replicas
 //
 //   - It asks only the R best replicas (calls.Peers.RankForRead), counting this node's own copy.
 //   - It gets the object from one of them. The others send only a hash if theirs is the same.
-//   - If a replica differs, fails, is recovering or is overdue, it asks all the others.
+//   - If a replica differs, fails, is recovering or is overdue, it asks all the others. If it expects a full disk, it does so at once.
 //
 // Invariants:
 //
@@ -130,13 +130,27 @@ func (c *Client) startRead(ctx context.Context, p *plan.Plan, q *Query, g *goal,
 		r.mu.Unlock()
 		return r
 	}
-	if minimal {
+	if minimal && !r.expectsFullDisk(rule.Primaries, need) {
 		r.tracker.AskQuorum()
 	} else {
 		r.tracker.AskAll()
 	}
 	r.startAndUnlock(overdue)
 	return r
+}
+
+// expectsFullDisk reports whether a read of the first replicas in ranked would probably meet a full disk. It would then
+// need a second round trip for the others.
+func (r *quorumRead) expectsFullDisk(ranked []string, need int) bool {
+	if !r.distrustsFullDisks {
+		return false
+	}
+	hasLocalCopy := len(r.replicas) > 0
+	if hasLocalCopy && r.replicas[0].full {
+		return true
+	}
+	first := ranked[:min(max(need-len(r.replicas), 0), len(ranked))]
+	return slices.ContainsFunc(first, func(node string) bool { return r.c.peers.StatsOf(node).Full.Load() })
 }
 
 // wait returns the result of the read. p and q are those of startRead.
