@@ -192,6 +192,7 @@ func staleReporterIsOutvoted(w *watcher) {
 	w.put(w.at[0], "new", 0)
 	w.connect(w.at[4])
 	w.isolate(w.at[2], w.at[4])
+	w.Wait(10 * time.Second) // the watch catches up with that replica only after a long poll has ended
 	w.expectShown("new")
 }
 
