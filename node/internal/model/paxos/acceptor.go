@@ -78,6 +78,10 @@ func (p *Promises) Accept(key, ballot uint64) (promised uint64, ok bool) {
 	return ballot, true
 }
 
+// IsShared reports whether a key has the promise that all keys have. That comes from a restart, from another acceptor or
+// from the rounds of other keys, so it does not show that a round of this key is running.
+func (p *Promises) IsShared(key uint64) bool { return p.get(key) == p.shared }
+
 // Highest returns a ballot that is at least the promise of every key.
 func (p *Promises) Highest() uint64 { return p.highest }
 
