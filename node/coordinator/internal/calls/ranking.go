@@ -65,12 +65,13 @@ func (ps *Peers) StatsOf(node string) *NodeStats {
 // RankForRead returns the primaries in the order in which a read asks them, and the time after which
 // a read that needs the given number of replies is overdue.
 //
-// Nodes whose average reply would be overdue come last. The rest are ordered by proximity, then by the
-// round trips that their last reply has cost, then by reads in flight, and ties rotate with turn. A slow node
-// cannot raise the limit that it is measured against, as long as a quorum exists without it.
+// Nodes that seem to be down come last, and those whose average reply would be overdue before them. The rest are
+// ordered by proximity, then by the round trips that their last reply has cost, then by reads in flight, and ties rotate
+// with turn. A slow node cannot raise the limit that it is measured against, as long as a quorum exists without it.
 func (ps *Peers) RankForRead(primaries []string, need int, turn uint64) (ranked []string, overdue time.Duration) {
 	type candidate struct {
 		node       string
+		isDown     bool
 		latency    time.Duration
 		farness    int
 		roundTrips int
@@ -92,7 +93,7 @@ func (ps *Peers) RankForRead(primaries []string, need int, turn uint64) (ranked 
 		if s.Full.Load() {
 			roundTrips = 2
 		}
-		candidates = append(candidates, candidate{node, latency, ps.Members.Farness(node), roundTrips, s.Inflight.Load()})
+		candidates = append(candidates, candidate{node, ps.Unreachable(node), latency, ps.Members.Farness(node), roundTrips, s.Inflight.Load()})
 		latencies = append(latencies, latency)
 	}
 	slices.Sort(latencies)
@@ -104,6 +105,12 @@ func (ps *Peers) RankForRead(primaries []string, need int, turn uint64) (ranked 
 		candidates = append(candidates, candidates[:turn%n]...)[turn%n:]
 	}
 	slices.SortStableFunc(candidates, func(a, b candidate) int {
+		switch {
+		case a.isDown && !b.isDown:
+			return 1
+		case b.isDown && !a.isDown:
+			return -1
+		}
 		return cmp.Or(
 			cmp.Compare(max(a.latency, overdue), max(b.latency, overdue)), // equal unless one would be overdue
 			cmp.Compare(a.farness, b.farness),
