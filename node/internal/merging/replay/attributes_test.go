@@ -165,6 +165,56 @@ func TestSecondAttemptOfOverwrittenDeadlineDoesNotWin(t *testing.T) {
 	}
 }
 
+// As above, but both attempts and the write that has overwritten one of them are on the same side.
+func TestSecondAttemptBehindCheckpointDoesNotWin(t *testing.T) {
+	for name, lastNode := range map[string]int{"in the queue": 0, "in a read": 1} {
+		t.Run(name, func(t *testing.T) {
+			c := startAt7(t, 0)
+			c.options.MaxSiblings = 1
+			twice, concurrent := c.read(0), c.read(2)
+			c.saveWith(0, twice, 0, 0)
+			c.saveWith(1, twice, 0, 0)
+			c.saveWith(0, c.read(0), 5000, 0)
+			c.saveWith(2, concurrent, 9000, 0)
+			last := c.read(2)
+			c.join(0, 1)
+			c.join(0, 2)
+			c.checkpoint(0)
+			c.saveWith(lastNode, last, 3000, 0)
+			c.heal()
+			s, err := c.replayer(0).Merge()
+			assert.OK(t, err)
+			wantEqual(t, s.Value.ExpiresMs, 5000)
+		})
+	}
+}
+
+// A checkpoint has two writes, and each of them is overwritten by another side.
+func TestCheckpointOverwrittenByTwoSidesHasNoSay(t *testing.T) {
+	for name, isRetried := range map[string]bool{"one attempt": false, "two attempts": true} {
+		t.Run(name, func(t *testing.T) {
+			c := startAt7(t, 0)
+			c.options.MaxSiblings = 1
+			permanent, late := c.read(2), c.read(1)
+			c.saveWith(2, permanent, 0, 0)
+			c.saveWith(1, late, 9000, 0)
+			c.join(0, 1)
+			if isRetried {
+				c.saveWith(1, permanent, 0, 0)
+			} else {
+				c.join(1, 2)
+				c.checkpoint(1)
+			}
+			c.saveWith(2, c.read(2), 3000, 0)
+			c.saveWith(0, c.read(0), 5000, 0)
+			c.heal()
+			s, err := c.replayer(0).Merge()
+			assert.OK(t, err)
+			wantEqual(t, s.Value.ExpiresMs, 5000)
+		})
+	}
+}
+
 func TestWriteAfterNewDeadlineKeepsKey(t *testing.T) {
 	c := startAt7(t, 0)
 	c.saveWith(0, c.read(0), 5000, 0)
