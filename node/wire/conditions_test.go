@@ -33,3 +33,20 @@ func TestGoldenConditionsAndCorrections(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusalsOfOldNodesMayHaveRival(t *testing.T) {
+	for name, test := range map[string]struct {
+		vote *Vote
+		want bool
+	}{
+		"a refusal as in 0.11": {&Vote{Refused: 7}, true},
+		"a shared promise":     {RefuseWithoutRival(7), false},
+		"no refusal":           {&Vote{}, false},
+	} {
+		back, err := Decode(KindVote, test.vote.AppendTo(nil))
+		assert.OK(t, err)
+		if got := back.(*Vote).MayHaveRival(); got != test.want {
+			t.Errorf("%s: got %t, want %t", name, got, test.want)
+		}
+	}
+}
