@@ -215,6 +215,39 @@ func TestCheckpointOverwrittenByTwoSidesHasNoSay(t *testing.T) {
 	}
 }
 
+// Two operations with a TTL are retried on each other's nodes, so each retry overwrites the other's first attempt. A
+// third client has read neither of them.
+func TestCrossedRetriesKeepTheirSay(t *testing.T) {
+	for name, lastNode := range map[string]int{"in the queue": 0, "in a read": 2} {
+		for _, hasOtherSetter := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s/%t", name, hasOtherSetter), func(t *testing.T) {
+				c := startAt7(t, 0)
+				c.options.MaxSiblings = 1
+				other, last := c.read(0), c.read(2)
+				for node, keys := range [][]string{{"x", "y"}, {"y", "x"}} {
+					for _, key := range keys {
+						op := incrementOperation(key, 0)
+						op.Apply = func(v causal.Value) (causal.Value, error) {
+							return causal.Value{Bytes: increment(v.Bytes, 0), ExpiresMs: 9000}, nil
+						}
+						assert.OK(t, c.update(node, op))
+					}
+				}
+				c.join(0, 1)
+				if hasOtherSetter {
+					c.saveWith(0, other, 3000, 0)
+				}
+				c.checkpoint(0)
+				c.saveWith(lastNode, last, 5000, 0)
+				c.heal()
+				s, err := c.replayer(0).Merge()
+				assert.OK(t, err)
+				wantEqual(t, s.Value.ExpiresMs, 9000)
+			})
+		}
+	}
+}
+
 func TestWriteAfterNewDeadlineKeepsKey(t *testing.T) {
 	c := startAt7(t, 0)
 	c.saveWith(0, c.read(0), 5000, 0)
