@@ -65,9 +65,10 @@ func (ps *Peers) StatsOf(node string) *NodeStats {
 // RankForRead returns the primaries in the order in which a read asks them, and the time after which
 // a read that needs the given number of replies is overdue.
 //
-// Nodes that seem to be down come last, and those whose average reply would be overdue before them. The rest are
-// ordered by proximity, then by the round trips that their last reply has cost, then by reads in flight, and ties rotate
-// with turn. A slow node cannot raise the limit that it is measured against, as long as a quorum exists without it.
+// The nodes that answer in time come first. They are ordered by proximity, then by the round trips that their last reply
+// has cost, then by reads in flight, and ties rotate with turn. Then come the nodes whose average reply would be overdue,
+// those that seem to be down, and this node. A slow node cannot raise the limit that it is measured against, as long as
+// a quorum exists without it.
 func (ps *Peers) RankForRead(primaries []string, need int, turn uint64) (ranked []string, overdue time.Duration) {
 	type candidate struct {
 		node       string
