@@ -53,8 +53,9 @@ type keyWrites struct {
 	running, runningConditions int
 	// conditionEndedAt is when a conditional write last ended.
 	conditionEndedAt time.Duration
-	// expiredContextUntil is the deadline of the last write with an expired context.
-	expiredContextUntil time.Duration
+	// expiredContextUntil is the deadline of the last write with an expired context, and earlierExpiredContextUntil
+	// that of the one before it.
+	expiredContextUntil, earlierExpiredContextUntil time.Duration
 	// hasLoneVersion is set once a write may have been stored on one node only.
 	hasLoneVersion bool
 }
@@ -157,7 +158,9 @@ func (r *run) noteContext(c call, token string) {
 	key := causal.NewTokenKey(r.cluster.Name, r.cluster.Secret)
 	t, err := key.OpenToken(token, c.name.keyspace, []byte(c.name.key), r.opts.Now(), r.limits.ContextLifetime)
 	if err == nil && t.Expired {
-		r.writes.update(c.name, func(w *keyWrites) { w.expiredContextUntil = c.began + r.limits.RequestTimeout })
+		r.writes.update(c.name, func(w *keyWrites) {
+			w.earlierExpiredContextUntil, w.expiredContextUntil = w.expiredContextUntil, c.began+r.limits.RequestTimeout
+		})
 	}
 }
 
