@@ -47,6 +47,8 @@ type hintQueue struct {
 	log    *slog.Logger
 	// maxBytes limits the size of all hints. It is 0 for no bound.
 	maxBytes int64
+	// isUndercounted is set by open if a corrupt file has kept it from counting all hints.
+	isUndercounted bool
 	// seq is the last sequence number assigned to a hint.
 	seq atomic.Uint64
 	mu  struct {
@@ -54,6 +56,8 @@ type hintQueue struct {
 		// byNode has no entry for a node without hints.
 		byNode map[string]hintTotal
 		bytes  int64
+		// byKeyspace has the number of hints of each keyspace that has any.
+		byKeyspace map[uint64]int64
 	}
 }
 
@@ -71,6 +75,7 @@ func (q *hintQueue) init(o Options, e engine, c *ageClock) {
 	q.log = o.Logger
 	q.maxBytes = o.HintMaxBytes
 	q.mu.byNode = make(map[string]hintTotal)
+	q.mu.byKeyspace = make(map[uint64]int64)
 }
 
 func (q *hintQueue) empty() bool {
@@ -79,9 +84,15 @@ func (q *hintQueue) empty() bool {
 	return len(q.mu.byNode) == 0
 }
 
-func (q *hintQueue) add(node string, count, size int64) {
+// add changes the totals that include the hint ref.
+func (q *hintQueue) add(ref Ref, count, size int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.mu.byKeyspace[ref.Keyspace] += count
+	if q.mu.byKeyspace[ref.Keyspace] <= 0 {
+		delete(q.mu.byKeyspace, ref.Keyspace)
+	}
+	node := ref.HintFor
 	t := q.mu.byNode[node]
 	t.count += count
 	t.bytes += size
@@ -104,8 +115,16 @@ func (q *hintQueue) changed(ref Ref, key, was, raw []byte) {
 		n++
 		size += int64(len(key) + len(raw))
 	}
-	q.add(ref.HintFor, n, size)
+	q.add(ref, n, size)
 	q.updateOldest(ref.HintFor, key, was, raw)
+}
+
+// HasHints reports whether the store may hold hints of a keyspace. It does not read the disk.
+func (s *Store) HasHints(keyspace uint64) bool {
+	q := &s.hints
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.byKeyspace[keyspace] > 0 || (q.isUndercounted && len(q.mu.byNode) > 0)
 }
 
 // HintStats returns the totals by node ID. It does one database lookup for each node whose oldest

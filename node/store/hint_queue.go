@@ -209,12 +209,13 @@ func (q *hintQueue) open() error {
 			return true, nil // ScanHints reports it
 		}
 		v := it.LazyValue()
-		q.add(ref.HintFor, 1, int64(len(it.Key())+v.Len()))
+		q.add(ref, 1, int64(len(it.Key())+v.Len()))
 		return true, nil
 	})
 	if err != nil && !errors.Is(err, ErrCorrupt) {
 		return err // corruption is counted and logged
 	}
+	q.isUndercounted = err != nil
 	// incomplete lists the nodes whose number of queue entries differs from their number of hints.
 	var incomplete []string
 	q.mu.Lock()
@@ -293,7 +294,7 @@ func (q *hintQueue) enqueue(node string) error {
 			if err := b.Set(key, record.Append(nil, key, r), nil); err != nil {
 				return false, err
 			}
-			q.add(node, 0, record.PlaceBytes)
+			q.add(Ref{HintFor: node}, 0, record.PlaceBytes)
 		}
 		k := record.QueueKey(node, r.Place.Seq)
 		if err := b.Set(k, record.QueueEntry(k, r.Place, key), nil); err != nil {

@@ -17,11 +17,13 @@ func rejoinDrills() []Drill {
 	return []Drill{
 		{"rejoining-nodes-keep-writes", history.NotLost, 5, rejoiningNodesKeepWrites, nil},
 		{"rejoining-nodes-need-no-operator", history.NotLost, 5, rejoiningNodesNeedNoOperator, nil},
+		{"rejoining-nodes-have-large-hints", history.NotLost, 5, rejoiningNodesHaveLargeHints, nil},
 	}
 }
 
-// writeOnEmptyDisks writes some keys of a keyspace through the two nodes, and then starts the others.
-func (s *stage) writeOnEmptyDisks(keyspace string) (wiped, keys []string) {
+// writeOnEmptyDisks writes count keys of a keyspace through the two nodes, and then starts the others. The value of
+// each is the key and a suffix.
+func (s *stage) writeOnEmptyDisks(keyspace string, count int, suffix string) (wiped, keys []string) {
 	keyspaces := s.Node(s.IDs[0]).Keyspaces()
 	s.Must(keyspaces.PurgeKeyspace(s.Ctx, notes, 0))
 	_, _, err := keyspaces.PutKeyspace(s.Ctx, notes, schema.KeyspaceChange{})
@@ -36,9 +38,9 @@ func (s *stage) writeOnEmptyDisks(keyspace string) (wiped, keys []string) {
 	}
 	s.Start(wiped...)
 	s.Wait(detectionDelay)
-	for i := range 20 {
+	for i := range count {
 		keys = append(keys, fmt.Sprint("new-", i))
-		s.Put(sim.Call{Via: wiped[0], Keyspace: keyspace, Key: keys[i], Value: keys[i]})
+		s.Put(sim.Call{Via: wiped[0], Keyspace: keyspace, Key: keys[i], Value: keys[i] + suffix})
 	}
 	s.Start(s.IDs[:3]...)
 	s.Wait(4 * detectionDelay)
@@ -46,7 +48,7 @@ func (s *stage) writeOnEmptyDisks(keyspace string) (wiped, keys []string) {
 }
 
 func rejoiningNodesKeepWrites(s *stage) {
-	wiped, keys := s.writeOnEmptyDisks(notes)
+	wiped, keys := s.writeOnEmptyDisks(notes, 20, "")
 	warnings := s.Node(s.IDs[0]).Cluster().Info().Warnings
 	for _, id := range wiped {
 		var hinted []string
@@ -66,9 +68,14 @@ func rejoiningNodesKeepWrites(s *stage) {
 	}
 }
 
-// rejoiningNodesNeedNoOperator writes only a keyspace that both clusters have. Some of the writes are hints.
-func rejoiningNodesNeedNoOperator(s *stage) {
-	wiped, keys := s.writeOnEmptyDisks(buffered)
+func rejoiningNodesNeedNoOperator(s *stage) { s.rejoinWithHints(20, "") }
+
+// rejoiningNodesHaveLargeHints leaves each of the two nodes with several megabytes of hints.
+func rejoiningNodesHaveLargeHints(s *stage) { s.rejoinWithHints(150, strings.Repeat("x", 60_000)) }
+
+// rejoinWithHints writes only a keyspace that both clusters have. Some of the writes are hints.
+func (s *stage) rejoinWithHints(count int, suffix string) {
+	wiped, keys := s.writeOnEmptyDisks(buffered, count, suffix)
 	for _, id := range wiped {
 		if err := s.Node(id).Readiness(); err != nil {
 			s.Errorf("%s has not joined: %v", id, err)
@@ -76,7 +83,7 @@ func rejoiningNodesNeedNoOperator(s *stage) {
 		}
 	}
 	for _, key := range keys {
-		s.Expect(buffered, key, key)
+		s.Expect(buffered, key, key+suffix)
 	}
 	s.Expect(notes, "old", "old")
 }
