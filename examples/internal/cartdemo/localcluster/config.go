@@ -1,12 +1,15 @@
 package localcluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"dynamo/node/config"
@@ -73,6 +76,39 @@ func adminToken(c *config.Cluster) (string, error) {
 		return "", errors.New("the cluster file has no token for all keyspaces with role: admin")
 	}
 	return "", nil
+}
+
+// avoidTakenPorts returns the text of a cluster file and its parsed form c. If a port is in use, as beside
+// "make run", it first raises all ports by the same amount. That amount is random, so that clusters which start at
+// the same time get different ports.
+func avoidTakenPorts(text, file string, c *config.Cluster) (string, *config.Cluster, error) {
+	const attempts, maxOffset = 20, 2000
+	taken := checkPorts(c)
+	if taken == nil {
+		return text, c, nil
+	}
+	for range attempts {
+		moved := raisePorts(text, c, 1+rand.IntN(maxOffset))
+		parsed, err := config.Parse([]byte(moved), config.Options{File: file, Lookup: os.LookupEnv})
+		if err == nil && checkPorts(parsed) == nil {
+			return moved, parsed, nil
+		}
+	}
+	return "", nil, taken
+}
+
+// raisePorts adds offset to the ports of c's nodes, wherever text has one of them after a colon.
+func raisePorts(text string, c *config.Cluster, offset int) string {
+	raised := make(map[string]string)
+	for _, n := range c.Nodes {
+		for _, address := range []string{n.HTTP, n.Peer, n.Gossip} {
+			suffix := address[strings.LastIndexByte(address, ':'):]
+			if port, err := strconv.Atoi(suffix[1:]); err == nil {
+				raised[suffix] = ":" + strconv.Itoa(port+offset)
+			}
+		}
+	}
+	return regexp.MustCompile(`:\d+\b`).ReplaceAllStringFunc(text, func(found string) string { return cmp.Or(raised[found], found) })
 }
 
 // checkPorts returns an error if an address of the cluster is in use.

@@ -1,6 +1,7 @@
 package localcluster
 
 import (
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/config"
+	"dynamo/tests/ports"
 )
 
 func parseConfig(t *testing.T, text, file string) *config.Cluster {
@@ -98,6 +100,24 @@ func TestCheckPorts(t *testing.T) {
 	c.Nodes[0].Peer = "127.0.0.1:0"
 	if err := checkPorts(c); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestAvoidTakenPorts(t *testing.T) {
+	free := ports.Free(t, 3)
+	text := fmt.Sprintf("cluster: x\nreplication: {n: 1, r: 1, w: 1}\nnodes: [{id: n1, http: %q, peer: %q, gossip: %q, data: d}]\n", free[0], free[1], free[2])
+	before := parseConfig(t, text, "x.yaml")
+	if got, _, err := avoidTakenPorts(text, "x.yaml", before); got != text || err != nil {
+		t.Errorf("with free ports: got %q, %v; want the same text", got, err)
+	}
+
+	taken, err := net.Listen("tcp", free[1])
+	assert.OK(t, err)
+	defer taken.Close()
+	moved, after, err := avoidTakenPorts(text, "x.yaml", before)
+	assert.OK(t, err)
+	if n := after.Nodes[0]; n != parseConfig(t, moved, "x.yaml").Nodes[0] || n.HTTP == free[0] || n.Peer == free[1] || n.Gossip == free[2] {
+		t.Errorf("with a taken port: got %+v from %q, want three other ports", n, moved)
 	}
 }
 

@@ -5,11 +5,11 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"dynamo/client"
+	"dynamo/examples/internal/cartdemo/shop"
 	"dynamo/node/schema"
 )
 
@@ -110,9 +110,5 @@ func (o *Options) upload() (client.Upload, error) {
 	if o.module == "" {
 		return client.Upload{Rules: []byte(o.SumRules)}, nil
 	}
-	content, err := os.ReadFile(o.module)
-	if extension := filepath.Ext(o.module); extension == ".js" || extension == ".mjs" {
-		return client.Upload{Script: content}, err
-	}
-	return client.Upload{Module: content}, err
+	return shop.ReadResolver(o.module)
 }

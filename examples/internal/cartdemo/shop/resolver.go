@@ -3,11 +3,22 @@ package shop
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"time"
 
 	"dynamo/client"
 	"dynamo/node/schema"
 )
+
+// ReadResolver reads a script or a module, as the file's extension says.
+func ReadResolver(file string) (client.Upload, error) {
+	content, err := os.ReadFile(file)
+	if extension := filepath.Ext(file); extension == ".js" || extension == ".mjs" {
+		return client.Upload{Script: content}, err
+	}
+	return client.Upload{Module: content}, err
+}
 
 // UploadResolver activates a resolver. It can take longer than CallTimeout, because the nodes compile and check it.
 func (n Node) UploadResolver(ctx context.Context, keyspace string, upload client.Upload) (schema.ResolverUpload, error) {
