@@ -33,7 +33,7 @@ func (b *Builder) Binary(t testing.TB) string {
 	return b.Build(t)
 }
 
-// Build is like Binary, but does not skip. It is for the few tests of real processes that "make test" runs.
+// Build is like Binary, but does not skip. It is for the few tests of real processes that run under -short.
 func (b *Builder) Build(t testing.TB) string {
 	t.Helper()
 	b.once.Do(func() { b.err = b.build() })
