@@ -17,7 +17,7 @@ interval=${PROGRESS_SECONDS:-15}
 		wait $!
 		kill -0 $$ 2>/dev/null || exit # the shell was killed
 		elapsed=$((elapsed + interval))
-		echo "make ${PROGRESS_TARGET-}: still running after $elapsed s" >&2
+		echo "make${PROGRESS_TARGET:+ $PROGRESS_TARGET}: still running after $elapsed s" >&2
 	done
 ) >/dev/null &
 reporter=$!
