@@ -11,6 +11,9 @@ import (
 	"dynamo/node/schema"
 )
 
+// CompileTimeout bounds a wait for nodes that compile a resolver, which takes minutes on a crowded machine.
+const CompileTimeout = 10 * time.Minute
+
 // ReadResolver reads a script or a module, as the file's extension says.
 func ReadResolver(file string) (client.Upload, error) {
 	content, err := os.ReadFile(file)
