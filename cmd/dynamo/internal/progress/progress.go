@@ -4,9 +4,10 @@ package progress
 import (
 	"fmt"
 	"io"
-	"os"
 	"sync"
 	"time"
+
+	"dynamo/cmd/dynamo/internal/terminal"
 )
 
 const (
@@ -36,10 +37,8 @@ type Meter struct {
 func New(out io.Writer, verb string) *Meter {
 	m := &Meter{out: out, verb: verb}
 	m.mu.interval = minLogInterval
-	if f, ok := out.(*os.File); ok {
-		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeCharDevice != 0 {
-			m.terminal, m.mu.interval = true, terminalInterval
-		}
+	if terminal.Is(out) {
+		m.terminal, m.mu.interval = true, terminalInterval
 	}
 	m.Start(0)
 	return m
@@ -114,7 +113,7 @@ func (m *Meter) Stop() {
 
 func (m *Meter) clear() {
 	if m.mu.drawn {
-		fmt.Fprint(m.out, "\r\x1b[K")
+		terminal.ClearLine(m.out)
 		m.mu.drawn = false
 	}
 }
