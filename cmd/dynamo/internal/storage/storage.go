@@ -37,12 +37,17 @@ type S3Options struct {
 	RetryFor time.Duration
 }
 
+// IsURL reports whether a location is meant as a URL, and not as a directory.
+func IsURL(location string) bool {
+	return strings.Contains(location, "://") || strings.HasPrefix(strings.ToLower(location), "s3:")
+}
+
 // Open returns the storage at a path or at s3://BUCKET/PREFIX. It does not access it yet.
 func Open(ctx context.Context, location string, o S3Options) (Storage, error) {
 	switch scheme, rest, isURL := strings.Cut(location, "://"); {
 	case isURL && strings.EqualFold(scheme, "s3"):
 		return openS3(ctx, rest, o)
-	case isURL, location == "", strings.HasPrefix(strings.ToLower(location), "s3:"):
+	case IsURL(location), location == "":
 		return nil, fmt.Errorf("%q is neither a directory nor s3://BUCKET/PREFIX", location)
 	case o.Endpoint != "":
 		return nil, fmt.Errorf("--s3-endpoint needs s3://BUCKET/PREFIX, and %q is a directory", location)
