@@ -39,11 +39,16 @@ func openContainer(records *jsonRecords, splitter *jsonSplitter, o SourceOptions
 	scanner := objectScanner{in: &rereader{text: first.raw, at: first.start, rest: splitter.in}}
 	if !isForced && isCouchExport(first.raw) {
 		meter.Printf("reading the documents in the rows of CouchDB's _all_docs")
-		*records = jsonRecords{read: (&couchReader{scanner: scanner, meter: meter}).next}
+		*records = jsonRecords{read: (&couchReader{rows: couchRows(scanner), meter: meter}).next}
 		if len(o.Keys) == 0 {
 			return []string{"_id"}, true
 		}
 		return o.Keys, true
+	}
+
+	if !isForced && isEtcdExport(first.raw) {
+		*records = jsonRecords{read: func() jsonRecord { return jsonRecord{err: otherStoreError(FormatEtcd)} }}
+		return o.Keys, false
 	}
 
 	sample := sampleMembers(first.raw)

@@ -184,3 +184,16 @@ func TestCSVRoundTripWithRetries(t *testing.T) {
 		})
 	}
 }
+
+func FuzzRevise(f *testing.F) {
+	f.Add("key,a,b,c\nk,TRUE,\"[1, 2]\",'=1", `{"a":false,"b":[],"c":"=2","key":"k"}`)
+	f.Fuzz(func(t *testing.T, file, stored string) {
+		got, _ := revised(file, stored, SourceOptions{Format: FormatCSV})
+		if got == "" || strings.Contains(file, "value_base64") {
+			return
+		}
+		if again, _ := revised(file, got, SourceOptions{Format: FormatCSV}); !json.Valid([]byte(got)) || again != got {
+			t.Errorf("the first import gives %s, and the second %s", got, again)
+		}
+	})
+}
