@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dynamo/cmd/dynamo/internal/archive"
@@ -32,6 +33,8 @@ type valueReader struct {
 	policy  conflict.Policy
 	now     time.Time
 	ttl     *time.Duration
+	// hasRenewed is set once ttl has replaced a deadline.
+	hasRenewed atomic.Bool
 }
 
 func newValueReader(ctx context.Context, k schema.BackupKeyspace, module *schema.BackupModule, now time.Time, ttl *time.Duration) (_ *valueReader, err error) {
@@ -107,12 +110,12 @@ func (r *valueReader) values(ctx context.Context, e archive.Entry) ([]bulk.Value
 // applyDeadlines renews the deadlines if a TTL is set, and drops the expired versions.
 func (r *valueReader) applyDeadlines(siblings []causal.Version) (live []causal.Version) {
 	for _, v := range siblings {
-		switch {
-		case v.ExpiresMs == 0 || r.ttl == nil:
-		case *r.ttl == 0:
+		if v.ExpiresMs != 0 && r.ttl != nil {
+			r.hasRenewed.Store(true)
 			v.ExpiresMs = 0
-		default:
-			v.ExpiresMs = uint64(r.now.Add(*r.ttl).UnixMilli())
+			if *r.ttl != 0 {
+				v.ExpiresMs = uint64(r.now.Add(*r.ttl).UnixMilli())
+			}
 		}
 		if !v.Expired && (v.ExpiresMs == 0 || v.ExpiresMs > uint64(r.now.UnixMilli())) {
 			live = append(live, v)

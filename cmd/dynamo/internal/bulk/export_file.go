@@ -33,6 +33,9 @@ func (e *Exporter) ExportFile(ctx context.Context, name string, resume bool) err
 		return err
 	}
 	if !replaceable {
+		if resume {
+			e.Meter.Warnf("--resume has no effect, because %s is not a regular file", name)
+		}
 		f, err := os.OpenFile(name, os.O_WRONLY|os.O_TRUNC, 0)
 		if err != nil {
 			return err
@@ -55,6 +58,9 @@ func (e *Exporter) ExportFile(ctx context.Context, name string, resume bool) err
 		if keep, err = e.findResumePoint(f); err != nil {
 			return fmt.Errorf("%s: %w", f.Name(), err)
 		}
+	}
+	if resume && keep == 0 {
+		e.Meter.Printf("starting from the first key, because there is nothing to resume in %s", f.Name())
 	}
 	if keep > 0 {
 		if recorded, err := os.ReadFile(sourceFile); err != nil {
