@@ -61,6 +61,8 @@ func TestPairs(t *testing.T) {
 	consul, etcd, cloudflare := inFormat(FormatConsul), inFormat(FormatEtcd), inFormat(FormatCloudflare)
 	checkSources(t, []sourceCase{
 		{file: `[]`, o: consul},
+		{file: "", o: consul, message: "the input is empty"},
+		{file: `[{"key":"a","flags":1.0,"value":"eA=="},{"key":"b","flags":1.5,"value":""}]`, o: consul, want: "a=x", message: "whole number, not 1.5"},
 		{file: consulPair + "\n" + `{"key":"b","value":"eA=="}`, o: consul, want: "a=db1 b=x"},
 		{file: `[{"LockIndex":1,"Key":"a/","Flags":0,"Value":null,"Session":"s","CreateIndex":1,"ModifyIndex":1}]`, o: consul, want: "a/=", message: "1 keys had a lease or a session"},
 		{file: `[{"key":"b","value":"db1"},` + consulPair + "]", o: consul, want: "a=db1", message: `key "b": the field "value" is not base64`},

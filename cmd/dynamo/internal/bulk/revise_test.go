@@ -46,6 +46,7 @@ func TestEditedCells(t *testing.T) {
 		{stored: `{"z":"1","b":false,"key":"k"}`, file: "key,b,z,new\nk,TRUE,2,3", want: `{"z":"2","b":true,"key":"k","new":3}`},
 		{stored: `{"a":[1],"o":{}}`, file: "key,a,o\nk,\"[1, 2]\",\"{\"\"x\"\":1}\"", want: `{"a":[1,2],"o":{"x":1}}`},
 		{stored: `{"t":"x","n":1,"b":true}`, file: "key,t,n,b\nk,,,", want: `{"t":""}`},
+		{stored: `{"b":true}`, file: "key,b\nk, \nl,x", want: `{}`},
 		{stored: `{"a":1,"gone":2,"key":"other"}`, file: "key,a\nk,1", want: `{"a":1}`},
 		{stored: `{"a":1,"a":2,"b":1}`, file: "key,a,b\nk,2,5", want: `{"a":2,"b":5}`},
 		{stored: `{"n":1}`, file: "key,n\nk,12345678901234567890", want: `{"n":12345678901234567890}`, message: "text where no stored field shows its type"},
