@@ -55,6 +55,7 @@ func TestEditedCells(t *testing.T) {
 		{stored: `{"a":[]}`, file: "key,a\nk,[1", want: `{"a":"[1"}`, message: "not an array"},
 		// A spreadsheet has saved these.
 		{stored: `{"n":1.5,"p":"+49 1","q":"=1"}`, file: "\ufeffn;key;p;q\r\n1,5;k;'+49 1;'=2\r\nx;l;;\r\ny;m;;\r\n", want: `{"n":1.5,"p":"+49 1","q":"=2"}`},
+		{stored: `{"n":1}`, file: "key;n\nk;1.234\nl;x\nm;y\n", want: `{"n":"1.234"}`, message: "is not a number"},
 		{stored: `{"b":false}`, file: "key\tb\nk\tFALSE\n", want: `{"b":false}`},
 		{stored: `{"a":"","b":"x"}`, file: "key,a,b,c\nk,,\"\",", want: `{"a":"","b":""}`},
 		// No stored field shows the type.
