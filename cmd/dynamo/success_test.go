@@ -103,6 +103,7 @@ func TestCommandsSayWhatTheyDidNotDo(t *testing.T) {
 		{"resolver upload s rules.yaml --check off --samples .", 0, "--samples has no effect on the laws"},
 		{"resolver upload s rules.yaml --check off --samples empty", 0, "has no files"},
 		{"resolver rollback s --version 1", 0, "was already active"},
+		{"resolver redo s --since-version 1 --since -1h --dry-run", 0, "--since has no effect"},
 		{"resolver release s", 0, "had the resolver in quarantine"},
 		{"resolver shadow s --stop", 0, "was running a shadow test"},
 		{"resolver get s --config settings", 0, "--config has no effect"},
