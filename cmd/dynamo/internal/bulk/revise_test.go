@@ -31,7 +31,7 @@ func revised(file, stored string, o SourceOptions) (value, messages string) {
 		return "", err.Error()
 	}
 	if r.row != nil {
-		r.Values = r.row.revise(r.Values, []client.Sibling{{Value: []byte(stored), Deleted: stored == ""}}, false)
+		r.Values = r.row.revise(r.Values, []client.Sibling{{Value: []byte(stored), Deleted: stored == ""}}, 0)
 	}
 	return string(r.Values[0].Bytes), log.String()
 }
@@ -139,7 +139,7 @@ func TestCSVRoundTripKeepsDeadlinesAndMetadata(t *testing.T) {
 	for layout, value := range map[string]string{"fields": `{"name":"%s","admin":false}`, "raw": "%s"} {
 		withCluster(t, "siblings", func(t *testing.T, c *clustertest.Cluster) {
 			c.Do("PUT", "/v1/keyspaces/ks", `{"ttl":"1h"}`)
-			for key, ttl := range map[string]time.Duration{"ann": time.Minute, "bob": client.NoExpiry, "cy": time.Minute, "dan": client.NoExpiry} {
+			for key, ttl := range map[string]time.Duration{"ann": 2 * time.Hour, "bob": client.NoExpiry, "cy": 2 * time.Hour, "dan": client.NoExpiry} {
 				o := client.CallOptions{TTL: ttl, Meta: &client.Metadata{"by": key}, ContentType: "text/x"}
 				_, err := c.Client("n1").Put(t.Context(), "ks", key, fmt.Appendf(nil, value, key+"!"), o)
 				c.Must(err)
@@ -156,6 +156,25 @@ func TestCSVRoundTripKeepsDeadlinesAndMetadata(t *testing.T) {
 			ann, bob := c.Get("ks", "ann"), c.Get("ks", "bob")
 			if string(ann.Bytes) != fmt.Sprintf(value, "Ann") || !ann.Expires.Equal(deadline) || ann.Meta["by"] != "ann" || ann.ContentType != "text/x" || !bob.Expires.IsZero() {
 				t.Errorf("%s: got %+v and %+v", layout, ann, bob)
+			}
+		})
+	}
+}
+
+// A table that is imported every night must keep its keys alive, although it looks like an export.
+func TestCSVImportRenewsDefaultTTL(t *testing.T) {
+	for ttl, wantsRenewal := range map[string]bool{"1h": true, "0s": false} {
+		withCluster(t, "lww", func(t *testing.T, c *clustertest.Cluster) {
+			c.Do("PUT", "/v1/keyspaces/ks", `{"ttl":"`+ttl+`"}`)
+			for _, key := range []string{"tea", "mug"} {
+				_, err := c.Client("n1").Put(t.Context(), "ks", key, []byte(`{"price":4}`), client.CallOptions{TTL: time.Minute})
+				c.Must(err)
+			}
+			importText(t, c.Retrying(nil), "ks", "key,price\ntea,4\nmug,5\n")
+			for _, key := range []string{"tea", "mug"} {
+				if left := time.Until(c.Get("ks", key).Expires); left <= 0 || (left > time.Minute) != wantsRenewal {
+					t.Errorf("ttl %s: %s expires in %v, want renewal = %t", ttl, key, left, wantsRenewal)
+				}
 			}
 		})
 	}
