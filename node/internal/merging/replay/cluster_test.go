@@ -248,7 +248,7 @@ func (c *testCluster) commit(node int, b *Planner) []causal.Version {
 	plan := b.Finish()
 	plan.ExpireMs = c.nowMs
 	o, minted := before.PutBatch(plan, c.actors[node])
-	for _, v := range slices.Concat(before.Versions, minted) {
+	for _, v := range slices.Concat(before.Versions, minted, causal.DocumentEntries(&plan, minted)) {
 		if v.History != nil {
 			c.log.versions[v.Dot()] = v
 		}
