@@ -44,7 +44,7 @@ func (s *Store) notePurge(m *Mutation, before, after causal.Object) error {
 		return nil
 	}
 	keys := record.MetaKeys(fmt.Sprintf("%s%x/%x", metaPurge, causal.HashOf(m.key), m.Hash))
-	raw := record.AppendBlob(nil, keys[0], append(causal.AppendDots(nil, dots), m.key...))
+	raw := record.AppendBlob(nil, keys[0], append(causal.AppendDots(nil, causal.WithDocuments(dots)), m.key...))
 	b := s.db.NewBatch()
 	if err := errors.Join(b.Set(keys[0], raw, nil), b.Set(keys[1], raw, nil)); err != nil {
 		return fmt.Errorf("store: recording a purge: %w", err)
