@@ -104,6 +104,10 @@ const (
 	// writes. They have no other effect.
 	RestoreBeginWrites  RestoreStep = "begin-writes"
 	RestoreFinishWrites RestoreStep = "finish-writes"
+
+	// RestoreHorizon records that the keyspace may get writes up to RestoreRequest.Horizon without their receipts. It
+	// precedes those writes in both kinds of restore. Releases before 0.13 do not have this step.
+	RestoreHorizon RestoreStep = "horizon"
 )
 
 // RestoreRequest runs a step of a restore.
@@ -115,6 +119,7 @@ type RestoreRequest struct {
 	Keyspace      *BackupKeyspace `json:"keyspace,omitempty"`
 	Module        *BackupModule   `json:"module,omitempty"`
 	NextPartition int             `json:"next_partition,omitempty"`
+	Horizon       time.Time       `json:"horizon,omitzero"`
 }
 
 // RestoreStatus is the response to a RestoreRequest.

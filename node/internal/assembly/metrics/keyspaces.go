@@ -8,8 +8,8 @@ func (c collector) keyspaces(m sink) {
 		bodyHelp     = "Bytes of request bodies (in) and response bodies (out) for a keyspace, without the events of watches."
 	)
 	for _, h := range c.Horizons() {
-		m.gauge("keyspace_horizon_seconds", "How far back the cluster remembers the writes of a keyspace: settle_after, or less if a node lacks the space.", h.Seconds, "keyspace", h.Keyspace)
-		m.gauge("keyspace_horizon_shortened", "1 if the horizon of a keyspace is shorter than settle_after.", boolValue(h.ShortenedBy != ""), "keyspace", h.Keyspace)
+		m.gauge("keyspace_horizon_seconds", "How far back the cluster remembers the writes of a keyspace: settle_after, or less after a restore or if a node lacks the space.", h.Seconds, "keyspace", h.Keyspace)
+		m.gauge("keyspace_horizon_shortened", "1 if the horizon of a keyspace is shorter than settle_after because a node lacks the space.", boolValue(h.ShortenedBy != ""), "keyspace", h.Keyspace)
 	}
 	for _, k := range c.Usage() {
 		m.counter("keyspace_requests_total", requestsHelp, k.Reads, "keyspace", k.Name, "kind", "read")

@@ -5,6 +5,8 @@
 // cannot tell that from its own disk: it may have missed the write, or have been filled after the others removed the
 // receipt. So each node reports its losses in the cluster metadata, and the newest loss sets the horizon for all.
 //
+// A backup has no receipts, so the horizon of a restored keyspace begins at its restore point.
+//
 // Invariant: a loss of receipts is reported before they are removed, because a retry inside the horizon that finds no
 // receipt is applied. A loss of log entries may be reported later, because a merge notices a missing entry by itself.
 package horizon
@@ -25,6 +27,11 @@ import (
 
 // reportInterval is how often the version log is checked for new losses, and the metadata for new limits.
 const reportInterval = 5 * time.Second
+
+// restoreMargin is how long after a restore point a first attempt may still be in the backup. It allows for the rounding
+// of the retry's age, for its time in transit, and for the clocks of two clusters. It does not grow with the age, or a
+// restore of yesterday's backup would refuse a quarter of an hour of jobs that the backup cannot have.
+const restoreMargin = 5 * time.Second
 
 // Options configure a Tracker. All fields are required.
 type Options struct {
@@ -124,13 +131,29 @@ func (t *Tracker) Keyspaces() []schema.KeyspaceHorizon {
 			h.Seconds = l.age.Truncate(time.Second).Seconds()
 			h.ShortenedBy = l.node
 		}
+		if age, ok := t.restorePointAge(ks); ok {
+			h.Seconds = min(h.Seconds, age.Truncate(time.Second).Seconds())
+		}
 		all = append(all, h)
 	}
 	return all
 }
 
+// restorePointAge reports false for a keyspace that has not been restored.
+func (t *Tracker) restorePointAge(ks cluster.Keyspace) (_ time.Duration, ok bool) {
+	timeMs := t.opts.Members.View().RestorePointMs(ks)
+	if timeMs == 0 {
+		return 0, false
+	}
+	return t.ageOf(timeMs)
+}
+
 // Covers reports whether a write from that long ago still has its receipt, if it was stored.
 func (t *Tracker) Covers(keyspace uint64, age time.Duration) bool {
+	ks, _ := t.opts.Members.View().KeyspaceByID(keyspace)
+	if pointAge, ok := t.restorePointAge(ks); ok && age+restoreMargin > pointAge {
+		return false
+	}
 	// Clients round the age down to seconds. One percent allows for the duration of the request, and for the clocks.
 	age += time.Second + age/100
 	if age > t.opts.SettleAfter {
