@@ -214,15 +214,22 @@ func redoOfLostDocument(c *counter) {
 	c.expectNamed(1)
 }
 
-// documentsReachNewDisks replaces all disks while some versions of documents are in the log, and others in the object.
+// documentsReachNewDisks replaces all disks. One key has all its versions in its object, and another has some in the log.
 func documentsReachNewDisks(c *counter) {
-	c.put(0, c.get(0, 0), 10)
+	short := *c
+	short.path = path.Dir(c.path) + "/short"
 	c.breakRules()
-	for i := range writesToEvictPast {
-		c.send(i%3, countDocument(10, 1, fmt.Sprint("till/", i)), http.StatusNoContent)
+	sell := func(key *counter, times int) {
+		key.put(0, key.get(0, 0), 10)
+		for i := range times {
+			key.send(i%3, countDocument(10, 1, fmt.Sprint("till/", i)), http.StatusNoContent)
+		}
 	}
+	sell(&short, 2)
+	sell(c, writesToEvictPast)
 	c.rollBack(0)
 	c.replaceDisks(c.nodes)
+	short.redo(0, 12)
 	c.redo(0, 10+writesToEvictPast)
 }
 

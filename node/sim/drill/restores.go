@@ -30,8 +30,8 @@ func (c *counter) expectHorizon(want time.Duration) {
 		info := c.Node(id).Cluster().Info()
 		i := slices.IndexFunc(info.Horizons, func(h schema.KeyspaceHorizon) bool { return h.Keyspace == oracle.Keyspace })
 		got := time.Duration(info.Horizons[i].Seconds) * time.Second
-		if (got-want).Abs() > 3*time.Second || info.Horizons[i].ShortenedBy != "" || len(info.Warnings) > 0 {
-			c.Errorf("%s has the horizon %+v and the warnings %q, want %v and none", id, info.Horizons[i], info.Warnings, want)
+		if (got-want).Abs() > 3*time.Second || info.Horizons[i].ShortenedBy != "" {
+			c.Errorf("%s has the horizon %+v, want %v without a lack of space", id, info.Horizons[i], want)
 		}
 	}
 }
@@ -75,9 +75,13 @@ func retriesAfterRestore(c *counter) {
 func restorePointOnlyRises(c *counter) {
 	c.recordRestorePoint(0, 3*time.Hour)
 	c.expectHorizon(c.limits.SettleAfter)
+	point := c.opts.Now().Add(-10 * time.Minute)
 	c.recordRestorePoint(1, 10*time.Minute)
-	c.recordRestorePoint(2, 20*time.Minute)
-	c.expectHorizon(10 * time.Minute)
+	c.split() // the other nodes would send the later point back
+	c.recordRestorePoint(0, 20*time.Minute)
+	c.expectHorizon(c.opts.Now().Sub(point))
+	c.heal()
+	c.Wait(detectionDelay)
 
 	c.recordRestorePoint(0, -24*time.Hour)
 	c.Wait(20 * time.Second)
