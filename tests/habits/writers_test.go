@@ -25,7 +25,7 @@ type style struct {
 
 // javaScript has the order of the application's declarations, which the scripts have too.
 func javaScript() style {
-	return style{order: strings.Fields("title done size name by theme font"), comma: ",", colon: ":"}
+	return style{order: strings.Fields("title done size effort priority name by theme font"), comma: ",", colon: ":"}
 }
 
 func randomStyle(r *rand.Rand) style {
