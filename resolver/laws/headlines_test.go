@@ -17,6 +17,7 @@ func TestRedactFinding(t *testing.T) {
 		{"two changes of PATH add up, but two equal changes count only once", example},
 		{"the result of merge3 has another shape than its arguments", example},
 		{"the merge depends on the spelling of JSON: PATH", example},
+		{"the result depends on a text that JSON.stringify has taken from an equal object", example},
 		{"validate accepts a value on which merge3 fails", example},
 		{searchTimedOut, ""},
 	} {
