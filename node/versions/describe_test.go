@@ -94,6 +94,9 @@ func TestOldEngine(t *testing.T) {
 	if old := []byte(scriptEngineMark); !contentsFrom(old, script).isOldEngine || contentsFrom(old, nil).isOldEngine {
 		t.Error("an engine without the mark must be old, and a module without a script must not")
 	}
+	if !contentsFrom([]byte(scriptEngineMark+"asWritten"), script).isOldEngine {
+		t.Error("an engine that only orders the arguments must be old")
+	}
 	engine, err := js.Engine()
 	if err != nil {
 		t.Skip(err)
