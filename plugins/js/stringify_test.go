@@ -100,7 +100,7 @@ func FuzzComments(f *testing.F) {
 	r := newRuntime(f)
 	f.Fuzz(func(t *testing.T, text string) {
 		_, err := load(t, r, "throw new Error('loaded')\n"+text)
-		if err == nil || !strings.Contains(err.Error(), "merge.js") && !strings.Contains(err.Error(), "module") {
+		if err == nil || (!strings.Contains(err.Error(), "merge.js") && !strings.Contains(err.Error(), "module")) {
 			t.Errorf("got %v, want an error of the script", err)
 		}
 	})
