@@ -7,6 +7,9 @@ import { compact } from './json.js';
 
 /** The number of characters in a line of a box. */
 const lineLength = 22;
+/** These bound the work for a caption: the end of a path that is read, and the versions with which a value is compared. */
+const maxPathLength = 400;
+const maxCompared = 8;
 
 /**
  * The first difference from the base in two lines, such as "items.tea" and "1 → 2".
@@ -19,7 +22,7 @@ export function captionOfChange(changed) {
   const more = changed.diff.length - 1 + (changed.diff_omitted ?? 0);
   const suffix = more ? ` +${more} more` : '';
   const room = lineLength - suffix.length;
-  const place = path.replace(/\[[^=\]]+="?([^"\]]*)"?\]/g, '[$1]'); // lines[sku="a"].qty becomes lines[a].qty
+  const place = path.slice(-maxPathLength).replace(/\[[^=\]]+="?([^"\]]*)"?\]/g, '[$1]'); // lines[sku="a"].qty becomes lines[a].qty
   let change = after ? `added ${after}` : `removed ${before}`;
   if (before && after) {
     const fits = before.length + after.length + 3 <= room;
@@ -39,17 +42,27 @@ export function captionOfChange(changed) {
  */
 export function captionOfExcerpt(value, others) {
   const text = comparable(value);
-  const different = others.map(comparable).filter((other) => other && other !== text);
+  const different = others
+    .slice(-maxCompared)
+    .map(comparable)
+    .filter((other) => other && other !== text);
   if (!text || !different.length) return undefined;
   const excerpt = fromDifference(text, different);
   return [excerpt.slice(0, lineLength), excerpt.slice(lineLength, 2 * lineLength + 1)];
 }
 
+/** The results of `comparable`, which each sibling needs for the others. @type {WeakMap<Value, string>} */
+const comparables = new WeakMap();
+
 /** The text of a value without white space and quotes that JSON does not need for reading. @param {Value} value */
 function comparable(value) {
+  const known = comparables.get(value);
+  if (known !== undefined) return known;
   const text = value.document ?? textOf(value.bytes) ?? '';
   const json = text.length < 1e6 && compact(text);
-  return json ? json.replaceAll('"', '') : text.replace(/\s+/g, ' ');
+  const result = json ? json.replaceAll('"', '') : text.replace(/\s+/g, ' ');
+  comparables.set(value, result);
+  return result;
 }
 
 /** Text from the field or word in which it first differs from the most similar other text. @param {string} text @param {string[]} others */

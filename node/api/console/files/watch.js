@@ -59,7 +59,8 @@ async function* events(path, signal) {
   let rest = '';
   let type = '';
   for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
-    const lines = (rest + chunk.value).split('\n');
+    const lines = chunk.value.split('\n');
+    lines[0] = rest + lines[0];
     rest = lines.pop() ?? '';
     for (const line of lines) {
       if (line.startsWith('event: ')) type = line.slice('event: '.length);
