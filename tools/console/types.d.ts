@@ -88,6 +88,7 @@ declare namespace Api {
     id: string;
     reachable: boolean;
     error?: string;
+    release?: string;
     ready?: boolean;
     reason?: string;
     disk?: {

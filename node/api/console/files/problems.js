@@ -1,7 +1,7 @@
 // Problems of the cluster, derived from `state`: each has its effect on clients and the next step.
 import { mayChangeCluster, keyOf, keyText } from './api.js';
 import { plural, size, duration, count } from './ui.js';
-import { state, hintsFor } from './health.js';
+import { state, hintsFor, releaseOf } from './health.js';
 
 /**
  * @typedef {object} Trouble
@@ -60,6 +60,8 @@ export function problems() {
   for (const w of transfers?.waiting ?? [])
     // A node that is not running is reported above.
     if (w.blocked && !starting.some((m) => m.id === w.node)) found.push(blocked(w));
+  const releases = new Set(cluster.members.flatMap((m) => releaseOf(m.id) ?? []));
+  if (releases.size > 1) found.push(mixedReleases([...releases].sort()));
   return found.sort((a, b) => Number(b.level === 'bad') - Number(a.level === 'bad'));
 }
 
@@ -90,6 +92,12 @@ const notStarted = (id) => ({
   title: `${id} is joining but not running`,
   text: 'It gets no data until it runs. Clients are not affected. Add the node to the cluster file and start it:',
   commands: [`dynamo serve -f cluster.yaml --node ${id}`],
+});
+/** @param {string[]} releases @returns {Trouble} */
+const mixedReleases = (releases) => ({
+  level: 'warn',
+  title: 'The nodes run different releases',
+  text: `They are ${releases.join(' and ')}. Clients are not affected. Finish the upgrade: the table of nodes has the release of each.`,
 });
 /** @param {Api.Horizon} horizon @returns {Trouble} */
 const shortened = (horizon) => ({

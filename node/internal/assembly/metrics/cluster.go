@@ -4,6 +4,7 @@ package metrics
 func (c collector) availability(m sink) {
 	isSlow := c.Store.Slow() != nil
 	aside := c.Aside()
+	m.gauge("build_info", "Always 1. The label is the release that this node runs.", 1, "release", c.Release)
 	m.gauge("ready", "1 if /readyz answers 200.", boolValue(c.Readiness() == nil))
 	for _, mem := range c.Members.View().Members {
 		isHung := c.Members.DiskHung(mem.ID) || (mem.ID == c.Self && isSlow)

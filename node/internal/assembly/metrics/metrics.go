@@ -27,6 +27,7 @@ import (
 // Sources are the components that a scrape reads. All fields but Certificates and DroppedLogLines are required.
 type Sources struct {
 	Self         string
+	Release      string
 	Store        Store
 	Members      Members
 	Merger       Merger
