@@ -89,7 +89,7 @@ func parseExamples(page string) []example {
 var variableOutput = regexp.MustCompile(`(Mon|Tue|Wed|Thu|Fri|Sat|Sun), .* GMT` + // a date
 	`|[0-9A-Za-z_-]{20,}` + // a context
 	`|[0-9a-f]{8,}` + // a hash
-	`|[0-9A-Za-z_]*[0-9][0-9A-Za-z_]*` +
+	`|[0-9A-Za-z_]*[0-9][0-9A-Za-z_]*(-dev)?` + // a number, or a part of a release
 	`|(/[\w. -]+)+/dynamo-data`)
 
 // timestamp matches HTTP dates and RFC 3339 times, the only variable output of an exact example.
