@@ -176,4 +176,13 @@ func (s *suite) testToken(t *testing.T) {
 	if status, err := evalJS[int](p, write); err != nil || status != http.StatusForbidden {
 		t.Errorf("write with a read-only token: got %d, %v; want 403", status, err)
 	}
+
+	// The overview must not wait for its next poll, which never comes here.
+	p = open(t, s.browser, c.Nodes[0].URL()+"/")
+	p.runBeforePages(`const later = setTimeout; setTimeout = (f, ms) => ms < 2000 ? later(f, ms) : 0`)
+	p.reload()
+	p.waitForText("This cluster requires a token")
+	p.fill(token(), "look-look-look-look-look-look-look")
+	p.click(setToken())
+	p.waitForText("1 node up", "Release")
 }
