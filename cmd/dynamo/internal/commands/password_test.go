@@ -30,8 +30,12 @@ func TestCommandsPrintNoPassword(t *testing.T) {
 	}
 	valid := endpoints[0]
 	endpoints = append(endpoints, valid+","+valid, valid+"?x", strings.TrimPrefix(valid, "http://"), strings.Replace(valid, ",", "/", 1))
+	commands := []string{"health", "health -o json", "cluster status"}
+	if !testing.Short() {
+		commands = append(commands, "keyspace list", "kv get ks k", "resolver show ks")
+	}
 	for _, endpoint := range endpoints {
-		for _, command := range []string{"health", "health -o json", "cluster status", "keyspace list", "kv get ks k", "resolver show ks"} {
+		for _, command := range commands {
 			code, out, errs := clitest.Run(t, append(strings.Fields(command), "--endpoint", endpoint)...)
 			if strings.Contains(out+errs, "SECRET") || (endpoint == valid && code != 0) {
 				t.Errorf("%s --endpoint %s: exit %d\n%s%s", command, endpoint, code, out, errs)
