@@ -76,6 +76,8 @@ export function applyDelta(source: Uint8Array, delta: Uint8Array): Uint8Array {
 export class Sources {
   readonly #values = new Map<string, Uint8Array>();
   #bytes = 0;
+  /** Is kept while values are evicted, because a new iterator would first pass the places of all removed keys. */
+  #oldest?: Iterator<string>;
 
   /** Returns the whole value of a change, if it has one, and keeps a copy. Call it for each change. */
   expand(key: string, change: { value_base64?: string; delta_base64?: string }): Uint8Array | undefined {
@@ -97,9 +99,11 @@ export class Sources {
   #add(key: string, value: Uint8Array): void {
     this.#values.set(key, value);
     this.#bytes += SOURCE_OVERHEAD_BYTES + key.length + value.length;
-    for (const oldest of this.#values.keys()) {
-      if (this.#bytes <= MAX_SOURCE_BYTES) break;
-      this.#take(oldest);
+    // An iterator that does not advance would keep each of the map's earlier tables in memory.
+    if (this.#bytes <= MAX_SOURCE_BYTES) this.#oldest = undefined;
+    while (this.#bytes > MAX_SOURCE_BYTES) {
+      this.#oldest ??= this.#values.keys();
+      this.#take(this.#oldest.next().value);
     }
   }
 }
