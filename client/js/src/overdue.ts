@@ -1,0 +1,83 @@
+// The queue goes on beside a conditional put that gets no response. client/overdue.go explains the rules.
+import { DynamoError } from './errors.js';
+import type { SharedTurn } from './shared-turn.js';
+
+/** A put is overdue after the margin, plus the time of this many reads or of this many puts, whichever is longer. */
+const OVERDUE_READS = 16;
+const OVERDUE_PUTS = 3;
+const OVERDUE_MARGIN_MS = 200;
+
+/** Knows how long the puts of a client's updates take. */
+export class PutTimer {
+  #putMs = 0;
+
+  patienceMs(readMs: number): number {
+    return OVERDUE_MARGIN_MS + Math.max(OVERDUE_READS * readMs, OVERDUE_PUTS * this.#putMs);
+  }
+
+  /** The limit keeps one long stall from hiding the next. */
+  record(tookMs: number, readMs: number): void {
+    this.#putMs = Math.min(tookMs, this.patienceMs(readMs));
+  }
+}
+
+/** What the put of a turn knows about those that run beside it. */
+export class Overlap {
+  /** Is Infinity if the queue waits for the put however long it takes. */
+  overdueAt = Infinity;
+  /** True if a later put has won. */
+  isOutdated = false;
+  #isPlain = false;
+  #hasWon = false;
+  /** Counts the later puts that may be stored, and says whether this one counts for `earlier`. */
+  #passers = 0;
+  #isPasser = false;
+
+  /** `earlier` is the overdue turn beside which this one has read the key. */
+  constructor(
+    readonly patienceMs: number,
+    public earlier?: SharedTurn,
+  ) {}
+
+  get mayBePassed(): boolean {
+    return !this.#isPlain && this.earlier?.isDone !== false;
+  }
+
+  /** Reports whether the put may be sent, and if so records that. */
+  begin(): boolean {
+    this.overdueAt = performance.now() + this.patienceMs;
+    const earlier = this.earlier?.overlap;
+    if (!earlier) return true;
+    if (earlier.#isPlain) return false;
+    earlier.#passers++;
+    this.#isPasser = true;
+    return true;
+  }
+
+  /** Reports whether the plain form may follow, and if so records that. It may wait for the earlier put. */
+  async mayDropCondition(isUndecided: boolean, signal?: AbortSignal): Promise<boolean> {
+    if (this.#isPlain) return true;
+    if (!isUndecided) this.#withdraw();
+    const { earlier } = this;
+    if (earlier && (!(await earlier.ended(signal)) || earlier.overlap.#hasWon)) return false;
+    this.#isPlain = this.#passers === 0;
+    return this.#isPlain;
+  }
+
+  /** `isEarlierCall` is true if an earlier call may have stored the value, which says nothing about the earlier put. */
+  won(isEarlierCall: boolean): void {
+    this.#hasWon = true;
+    if (!this.earlier || isEarlierCall) return;
+    this.earlier.overlap.isOutdated = true;
+    this.earlier = undefined;
+  }
+
+  failed(error: unknown): void {
+    if (!(error instanceof DynamoError && error.maybeStored)) this.#withdraw();
+  }
+
+  #withdraw(): void {
+    if (this.#isPasser && this.earlier) this.earlier.overlap.#passers--;
+    this.#isPasser = false;
+  }
+}
