@@ -1,6 +1,6 @@
 // The queue goes on beside a conditional put that gets no response. client/overdue.go explains the rules.
 import { DynamoError } from './errors.js';
-import type { SharedTurn } from './shared-turn.js';
+import type { Value, WriteResult } from './value.js';
 
 /** A put is overdue after the margin, plus the time of this many reads or of this many puts, whichever is longer. */
 const OVERDUE_READS = 16;
@@ -21,22 +21,35 @@ export class PutTimer {
   }
 }
 
+interface Passable<Turn extends Passable<Turn>> {
+  readonly overlap: Overlap<Turn>;
+  readonly isDone: boolean;
+  ended(signal?: AbortSignal): Promise<boolean>;
+}
+
 /** What the put of a turn knows about those that run beside it. */
-export class Overlap {
+export class Overlap<Turn extends Passable<Turn>> {
   /** Is Infinity if the queue waits for the put however long it takes. */
   overdueAt = Infinity;
   /** True if a later put has won. */
   isOutdated = false;
+  /** True if the earlier put has won with the same condition, so that this one cannot. `onDefeat` is called then. */
+  isDefeated = false;
+  onDefeat?: () => void;
   #isPlain = false;
   #hasWon = false;
   /** Counts the later puts that may be stored, and says whether this one counts for `earlier`. */
   #passers = 0;
   #isPasser = false;
+  /** The latest of the puts that have the same condition and have passed this one. */
+  #rival?: Overlap<Turn>;
+  #hasUsedCondition = false;
 
-  /** `earlier` is the overdue turn beside which this one has read the key. */
+  /** `earlier` is the overdue turn beside which this one has read `base`. */
   constructor(
     readonly patienceMs: number,
-    public earlier?: SharedTurn,
+    readonly base: Pick<Value, 'found' | 'etag'>,
+    public earlier?: Turn,
   ) {}
 
   get mayBePassed(): boolean {
@@ -48,7 +61,10 @@ export class Overlap {
     this.overdueAt = performance.now() + this.patienceMs;
     const earlier = this.earlier?.overlap;
     if (!earlier) return true;
-    if (earlier.#isPlain) return false;
+    // The condition of a missing key holds again after a delete.
+    const isRival = this.base.found && this.base.etag === earlier.base.etag;
+    if (earlier.#isPlain || (isRival && earlier.#hasUsedCondition)) return false;
+    if (isRival) earlier.#rival = this;
     earlier.#passers++;
     this.#isPasser = true;
     return true;
@@ -65,8 +81,13 @@ export class Overlap {
   }
 
   /** `isEarlierCall` is true if an earlier call may have stored the value, which says nothing about the earlier put. */
-  won(isEarlierCall: boolean): void {
+  won({ inexact }: WriteResult, isEarlierCall: boolean): void {
     this.#hasWon = true;
+    this.#hasUsedCondition = !this.#isPlain && !isEarlierCall && inexact !== 'condition';
+    if (this.#hasUsedCondition && this.#rival) {
+      this.#rival.isDefeated = true;
+      this.#rival.onDefeat?.();
+    }
     if (!this.earlier || isEarlierCall) return;
     this.earlier.overlap.isOutdated = true;
     this.earlier = undefined;

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from threading import RLock
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+
+from ._network import Network, forever
+from ._value import Value, WriteResult
 
 if TYPE_CHECKING:
     from ._shared_turn import SharedTurn
@@ -34,32 +37,61 @@ class Overlap:
     """What the put of a turn knows about those that run beside it. lock is that of their queue."""
 
     def __init__(
-        self, lock: RLock, now: Callable[[], float], patience: float, earlier: SharedTurn | None
+        self, lock: RLock, network: Network, patience: float, base: Value, earlier: SharedTurn | None
     ) -> None:
-        self._lock, self._now = lock, now
+        self._lock, self._network, self._now = lock, network, network.now
+        # That of a missing key is left out, because it holds again after a delete.
+        self._condition = base.etag if base.found else None
         self.patience = patience  # is infinite if the queue waits for the put however long it takes
-        self.earlier = earlier  # the overdue turn beside which this one has read the key
+        self.earlier = earlier  # the overdue turn beside which this one has read base
         self.is_outdated = False  # a later put has won
         self._sent_at = math.inf
-        self._is_plain = self._has_won = False
+        self._is_plain = self._has_won = self._has_used_condition = False
         self._passers = 0  # counts the later puts that may be stored
         self._is_passer = False  # this one counts for earlier
+        self._on_use: Callable[[], None] = lambda: None  # ends a later put that has the same condition
 
     def seconds_until_overdue(self) -> float:
-        return self.patience - max(self._now() - self._sent_at, 0)
+        now = self._now()
+        return min(self._sent_at, now) + self.patience - now
 
     def may_be_passed(self) -> bool:
         with self._lock:
             return not self._is_plain and (not self.earlier or self.earlier.is_done)
 
-    def begin(self) -> bool:
-        """Reports whether the put may be sent, and if so records that."""
+    async def run(self, put: Callable[[], Coroutine[Any, Any, WriteResult]]) -> WriteResult | None:
+        """Makes the put. Returns None if it has stored nothing because of the earlier one."""
+        self._sent_at = self._now()
+        if not self.earlier:
+            return await put()
+        earlier, ended = self.earlier.overlap, self._network.semaphore(0)
+        is_rival = self._condition is not None and self._condition == earlier._condition
         with self._lock:
-            self._sent_at = self._now()
-            if self.earlier and not self.earlier.overlap._is_plain:
-                self.earlier.overlap._passers += 1
-                self._is_passer = True
-            return self._is_passer or not self.earlier
+            if earlier._is_plain or (is_rival and earlier._has_used_condition):
+                return None
+            earlier._passers += 1
+            self._is_passer = True
+            if is_rival:
+                earlier._on_use = ended.release
+        outcomes: list[WriteResult | BaseException] = []
+
+        async def send() -> None:
+            try:
+                outcomes.append(await put())
+            except BaseException as error:
+                outcomes.append(error)
+            ended.release()
+
+        task = self._network.start(send())  # a thread could not leave its own request
+        try:
+            await ended.acquire(forever)
+        finally:
+            task.cancel()
+        if is_rival and earlier._has_used_condition:
+            return None
+        if isinstance(outcomes[0], BaseException):
+            raise outcomes[0]
+        return outcomes[0]
 
     async def may_drop_condition(self, is_undecided: bool) -> bool:
         """Reports whether the plain form may follow, and if so records that. It may wait for earlier."""
@@ -75,10 +107,13 @@ class Overlap:
             self._is_plain = self._passers == 0
             return self._is_plain
 
-    def won(self, is_earlier_call: bool) -> None:
+    def won(self, result: WriteResult, is_earlier_call: bool) -> None:
         """With is_earlier_call, such a call may have stored the value, which says nothing about earlier."""
         with self._lock:
             self._has_won = True
+            if not (self._is_plain or is_earlier_call or result.inexact == "condition"):
+                self._has_used_condition = True
+                self._on_use()
             if self.earlier and not is_earlier_call:
                 self.earlier.overlap.is_outdated = True
                 self.earlier = None

@@ -35,11 +35,13 @@ class FaultyNodes {
   fetch = (url, { method, headers, body, signal }) => {
     const [key, condition] = ['idempotency-key', 'if-match'].map((name) => new Headers(headers).get(name));
     const request = { host: new URL(url).host, isWrite: method === 'PUT', key, condition, body };
-    const fault = this.isHit(request) ? this.load.Fault : '';
-    const ms = this.load.RoundTripMs * (1 + request.isWrite + Boolean(condition)) + (fault ? this.load.DelayMs : 0);
+    const hit = (condition && this.load.Script?.shift()) || (this.isHit(request) && this.load);
+    const fault = hit ? hit.Fault : '';
+    const ms = this.load.RoundTripMs * (1 + request.isWrite + Boolean(condition)) + (fault ? hit.DelayMs : 0);
     const respond = () => (fault.includes('=') ? refusal(...fault.split('=')) : this.apply(request));
     // An abort does not stop the node.
-    if (fault !== 'node' && fault !== 'connection') setTimeout(() => Object.assign(request, { response: respond() }), ms);
+    if (fault !== 'node' && fault !== 'connection')
+      setTimeout(() => Object.assign(request, { response: respond() }), ms);
     const isSilent = ['node', 'connection', 'response'].includes(fault);
     return sleep(isSilent ? FOREVER_MS : ms, signal).then(() => request.response);
   };

@@ -42,11 +42,17 @@ class Case(VirtualTimeTest):
         head, _, body = message.decode().partition("\r\n\r\n")
         fields, is_write = dict(re.findall(r"\n(\S+): (\S+)", head)), head.startswith("PUT")
         key, condition = fields.get("idempotency-key"), fields.get("if-match")
-        fault = self.load["Fault"] if self.is_hit(is_write, fields["host"], key, condition) else ""
-        ms = self.load["RoundTripMs"] * (1 + is_write + bool(condition)) + bool(fault) * self.load["DelayMs"]
+        if condition and self.load.get("Script"):
+            hit = self.load["Script"].pop(0)
+        else:
+            hit = self.load if self.is_hit(is_write, fields["host"], key, condition) else {"Fault": ""}
+        fault = hit["Fault"]
+        ms = self.load["RoundTripMs"] * (1 + is_write + bool(condition)) + (hit["DelayMs"] if fault else 0)
 
         def serve():
-            answer = refusal(*fault.split("=")) if "=" in fault else self.apply(is_write, key, condition, body)
+            answer = (
+                refusal(*fault.split("=")) if "=" in fault else self.apply(is_write, key, condition, body)
+            )
             if fault != "response":
                 connection.data_received(answer.encode())
 
