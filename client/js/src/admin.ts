@@ -1,3 +1,4 @@
+import { checkOptions } from './check-options.js';
 import type {
   KeyspaceInfo,
   KeyspaceOptions,
@@ -61,12 +62,14 @@ export class AdminCalls {
   }
 
   /** Returns the keyspaces that the token may use, sorted by name. */
-  async keyspaces({ signal }: Abortable = {}): Promise<KeyspaceInfo[]> {
+  async keyspaces(options: Abortable = {}): Promise<KeyspaceInfo[]> {
+    const { signal } = checkOptions('keyspaces', options);
     return (await this.#json<{ keyspaces: KeyspaceInfo[] }>('GET', '/v1/keyspaces', { signal })).keyspaces;
   }
 
   /** Returns the options of a keyspace, or fails with keyspace_unknown. */
-  async keyspace(name: string, { signal }: Abortable = {}): Promise<KeyspaceInfo> {
+  async keyspace(name: string, options: Abortable = {}): Promise<KeyspaceInfo> {
+    const { signal } = checkOptions('keyspace', options);
     return this.#json('GET', target(name), { signal });
   }
 
@@ -86,31 +89,35 @@ export class AdminCalls {
   }
 
   /** Moves a keyspace to the trash. */
-  async deleteKeyspace(name: string, { signal }: Abortable = {}): Promise<void> {
+  async deleteKeyspace(name: string, options: Abortable = {}): Promise<void> {
+    const { signal } = checkOptions('deleteKeyspace', options);
     await this.#transport.call('DELETE', target(name), { signal });
   }
 
   /** Deletes a keyspace permanently, also if it is in the trash. */
-  async purgeKeyspace(name: string, { generation, signal }: TrashOptions = {}): Promise<void> {
+  async purgeKeyspace(name: string, options: TrashOptions = {}): Promise<void> {
+    const { generation, signal } = checkOptions('purgeKeyspace', options);
     await this.#transport.call('DELETE', target(name, '', { purge: true, generation }), { signal });
   }
 
   /** Restores the most recently deleted keyspace of this name. `acceptDataLoss` does so although nodes are down. */
   async undeleteKeyspace(
     name: string,
-    { generation, acceptDataLoss, signal }: TrashOptions & { acceptDataLoss?: boolean } = {},
+    options: TrashOptions & { acceptDataLoss?: boolean } = {},
   ): Promise<KeyspaceInfo> {
+    const { generation, acceptDataLoss, signal } = checkOptions('undeleteKeyspace', options);
     return this.#json('POST', target(name, '/undelete', { generation, accept_data_loss: acceptDataLoss }), { signal });
   }
 
   /** Returns the deleted keyspaces that can be restored. */
-  async trash({ signal }: Abortable = {}): Promise<Trash> {
+  async trash(options: Abortable = {}): Promise<Trash> {
+    const { signal } = checkOptions('trash', options);
     return this.#json('GET', '/v1/trash', { signal });
   }
 
   /** Tests a resolver against the merge laws and activates it, once every reachable member has compiled it. */
   async uploadResolver(keyspace: string, upload: Upload & Abortable): Promise<ResolverUpload> {
-    const { builtin, check, candidate, retry, signal } = upload;
+    const { builtin, check, candidate, retry, signal } = checkOptions('uploadResolver', upload);
     const { body, contentType } = await encodeUpload(upload);
     const query = { builtin: builtin || undefined, check, retry, activate: candidate ? false : undefined };
     const headers = { 'content-type': contentType };
@@ -118,60 +125,66 @@ export class AdminCalls {
   }
 
   /** Returns the versions of a keyspace's resolver, and the responding node's statistics. */
-  async resolverStatus(keyspace: string, { signal }: Abortable = {}): Promise<ResolverStatus> {
+  async resolverStatus(keyspace: string, options: Abortable = {}): Promise<ResolverStatus> {
+    const { signal } = checkOptions('resolverStatus', options);
     return this.#json('GET', target(keyspace, '/resolver'), { signal });
   }
 
   /** Returns the rules, the script or the module of a version, by default the active one. */
-  async resolverSource(
-    keyspace: string,
-    { version, signal }: Abortable & { version?: number } = {},
-  ): Promise<ResolverSource> {
+  async resolverSource(keyspace: string, options: Abortable & { version?: number } = {}): Promise<ResolverSource> {
+    const { version, signal } = checkOptions('resolverSource', options);
     return this.#json('GET', target(keyspace, '/resolver/source', { version }), { signal });
   }
 
   /** Activates an earlier version again, under a new number. */
-  async rollbackResolver(keyspace: string, version: number, { signal }: Abortable = {}): Promise<ResolverVersion> {
+  async rollbackResolver(keyspace: string, version: number, options: Abortable = {}): Promise<ResolverVersion> {
+    const { signal } = checkOptions('rollbackResolver', options);
     return this.#json('POST', target(keyspace, '/resolver/rollback'), { ...jsonBody({ version }), signal });
   }
 
   /** Deactivates the resolver, so that reads return siblings. The versions are kept. */
-  async removeResolver(keyspace: string, { signal }: Abortable = {}): Promise<void> {
+  async removeResolver(keyspace: string, options: Abortable = {}): Promise<void> {
+    const { signal } = checkOptions('removeResolver', options);
     await this.#transport.call('DELETE', target(keyspace, '/resolver'), { signal });
   }
 
   /** Ends the quarantine of the active version on all members. */
-  async releaseResolver(keyspace: string, { signal }: Abortable = {}): Promise<ResolverRelease> {
+  async releaseResolver(keyspace: string, options: Abortable = {}): Promise<ResolverRelease> {
+    const { signal } = checkOptions('releaseResolver', options);
     return this.#json('POST', target(keyspace, '/resolver/release'), { signal });
   }
 
   /** Makes the nodes run a candidate, given by its SHA-256, beside the active version. */
-  async startShadow(keyspace: string, candidate: string, { signal }: Abortable = {}): Promise<ShadowStart> {
+  async startShadow(keyspace: string, candidate: string, options: Abortable = {}): Promise<ShadowStart> {
+    const { signal } = checkOptions('startShadow', options);
     return this.#json('POST', target(keyspace, '/resolver/shadow'), { ...jsonBody({ sha256: candidate }), signal });
   }
 
   /** Compares the candidate of the shadow test with the active version, or fails with not_found. */
-  async shadowStatus(keyspace: string, { signal }: Abortable = {}): Promise<ShadowStatus> {
+  async shadowStatus(keyspace: string, options: Abortable = {}): Promise<ShadowStatus> {
+    const { signal } = checkOptions('shadowStatus', options);
     return this.#json('GET', target(keyspace, '/resolver/shadow'), { signal });
   }
 
   /** Ends the shadow test. */
-  async stopShadow(keyspace: string, { signal }: Abortable = {}): Promise<void> {
+  async stopShadow(keyspace: string, options: Abortable = {}): Promise<void> {
+    const { signal } = checkOptions('stopShadow', options);
     await this.#transport.call('DELETE', target(keyspace, '/resolver/shadow'), { signal });
   }
 
   /** Activates a candidate, by default that of the shadow test. */
   async promoteResolver(
     keyspace: string,
-    { candidate, check, signal }: CandidateOptions & { check?: CheckMode } = {},
+    options: CandidateOptions & { check?: CheckMode } = {},
   ): Promise<ResolverUpload> {
+    const { candidate, check, signal } = checkOptions('promoteResolver', options);
     const body = candidate ? jsonBody({ sha256: candidate }) : {};
     return this.#json('POST', target(keyspace, '/resolver/promote', { check }), { ...body, signal });
   }
 
   /** Merges siblings with the active version or a candidate, and stores nothing. */
   async tryResolver(keyspace: string, siblings: TrySibling[], options: TryOptions = {}): Promise<TryResult> {
-    const { key, ancestor } = options;
+    const { key, ancestor } = checkOptions('tryResolver', options);
     const merge = { key, siblings: siblings.map(encodeSibling), ancestor: ancestor && encodeSibling(ancestor) };
     type WireResult = TryResult & { value_base64?: string };
     const { value_base64 = '', ...result } = await this.#test<WireResult>(keyspace, 'try', merge, options);
@@ -180,6 +193,7 @@ export class AdminCalls {
 
   /** Tests the merge laws of the active version or a candidate on samples, its own samples and stored values. */
   async checkResolver(keyspace: string, samples: Body[] = [], options: CandidateOptions = {}): Promise<ResolverCheck> {
+    checkOptions('checkResolver', options);
     return this.#test(keyspace, 'check', { samples_base64: samples.map(toBase64) }, options);
   }
 

@@ -1,3 +1,4 @@
+import { checkOptions } from './check-options.js';
 import { type Body, toBase64, toBytes, toText } from './encoding.js';
 
 /** The size of the shortest key that a node accepts for HS256. */
@@ -52,7 +53,7 @@ function checkGrant({ keyspace, key, prefix, role }: Grant): Grant {
  * the key can sign any token.
  */
 export async function signToken(key: Body, claims: Claims): Promise<string> {
-  const { issuer, subject, audience, ttlSeconds, grants = [] } = claims;
+  const { issuer, subject, audience, ttlSeconds, grants = [] } = checkOptions('signToken', claims);
   const [firstLine = ''] = toText(toBytes(key)).trim().split('\n');
   const secret = toBytes(firstLine.trim());
   if (secret.length < MIN_KEY_BYTES) {

@@ -4,7 +4,9 @@ import json
 from base64 import b64encode
 from collections.abc import Mapping
 from datetime import timedelta
-from decimal import Decimal
+from decimal import Decimal, InvalidOperation
+
+from ._arguments import check_key, wrong_type
 
 Key = str | bytes
 Body = str | bytes
@@ -12,8 +14,13 @@ Body = str | bytes
 
 def to_bytes(body: object) -> bytes:
     if not isinstance(body, str | bytes | bytearray | memoryview):
-        raise TypeError(f"expected str or bytes, got {type(body).__name__}")
+        raise wrong_type("value", "a str or bytes", body)
     return body.encode() if isinstance(body, str) else bytes(body)
+
+
+def key_to_bytes(key: Key, name: str = "key") -> bytes:
+    check_key(name, key)
+    return key.encode(errors="surrogateescape") if isinstance(key, str) else bytes(key)
 
 
 def to_base64(body: object) -> str:
@@ -34,10 +41,7 @@ def encode_operation(operation: object) -> bytes:
 
 def encode_ttl(ttl: float | timedelta | None) -> str | None:
     seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
-    return None if seconds is None else f"{Decimal(str(seconds)):f}s"
-
-
-def check_metadata(meta: Mapping[str, str] | None) -> None:
-    for name, text in (meta or {}).items():
-        if not isinstance(text, str):
-            raise TypeError(f"metadata {name!r} must be a str, not {type(text).__name__}")
+    try:
+        return None if seconds is None else f"{Decimal(str(seconds)):f}s"
+    except InvalidOperation:
+        raise TypeError(f"ttl must be a number of seconds or a timedelta, not {ttl!r}") from None
