@@ -1,5 +1,6 @@
 // The queue goes on beside a conditional put that gets no response. client/overdue.go explains the rules.
 import { DynamoError } from './errors.js';
+import { Abandoned } from './scope.js';
 import type { Value, WriteResult } from './value.js';
 
 /** A put is overdue after the margin, plus the time of this many reads or of this many puts, whichever is longer. */
@@ -33,9 +34,9 @@ export class Overlap<Turn extends Passable<Turn>> {
   overdueAt = Infinity;
   /** True if a later put has won. */
   isOutdated = false;
-  /** True if the earlier put has won with the same condition, so that this one cannot. `onDefeat` is called then. */
+  /** True if the earlier put has won with the same condition, so that this one cannot. */
   isDefeated = false;
-  onDefeat?: () => void;
+  #controller?: AbortController;
   #isPlain = false;
   #hasWon = false;
   /** Counts the later puts that may be stored, and says whether this one counts for `earlier`. */
@@ -70,6 +71,16 @@ export class Overlap<Turn extends Passable<Turn>> {
     return true;
   }
 
+  /** Returns the signal for the put. Unlike that of a Scope, it keeps the reason of `parent`, which callers get. */
+  untilDefeat(parent?: AbortSignal): { signal?: AbortSignal; release(): void } {
+    if (!this.earlier || parent?.aborted) return { signal: parent, release() {} };
+    const controller = new AbortController();
+    this.#controller = controller;
+    const onAbort = () => controller.abort(parent?.reason);
+    parent?.addEventListener('abort', onAbort);
+    return { signal: controller.signal, release: () => parent?.removeEventListener('abort', onAbort) };
+  }
+
   /** Reports whether the plain form may follow, and if so records that. It may wait for the earlier put. */
   async mayDropCondition(isUndecided: boolean, signal?: AbortSignal): Promise<boolean> {
     if (this.#isPlain) return true;
@@ -86,7 +97,7 @@ export class Overlap<Turn extends Passable<Turn>> {
     this.#hasUsedCondition = !this.#isPlain && !isEarlierCall && inexact !== 'condition';
     if (this.#hasUsedCondition && this.#rival) {
       this.#rival.isDefeated = true;
-      this.#rival.onDefeat?.();
+      this.#rival.#controller?.abort(new Abandoned('an earlier write has won'));
     }
     if (!this.earlier || isEarlierCall) return;
     this.earlier.overlap.isOutdated = true;
