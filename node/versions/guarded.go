@@ -36,16 +36,12 @@ func (c LawCheckingMerger) Verify(ctx context.Context, p conflict.Policy, key []
 	if err != nil {
 		return false
 	}
-	merge := func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
-		resp, _, err := m.Merge(ctx, resolver.Request{Keyspace: p.Keyspace, Key: key, Siblings: in}, p.MaxValueBytes)
-		return resp, err
-	}
 	values, _ := conflict.Ordered(versions)
 	siblings := make([]resolver.Sibling, len(values))
 	for i, v := range values {
 		siblings[i] = conflict.SiblingOf(v)
 	}
-	broken, err := laws.Agree(ctx, merge, siblings, m.WantsDeleted())
+	broken, err := laws.AgreeModule(ctx, m, p.Keyspace, key, p.MaxValueBytes, siblings)
 	if broken != nil {
 		c.Laws.handleViolation(ctx, p, m, key, laws.Report{Outcome: laws.Unlawful, Violation: broken})
 	}

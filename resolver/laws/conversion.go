@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // A resolver may convert values of an old schema. Merged with itself, such a value changes, as it does if
@@ -33,9 +34,9 @@ func (c *checker) isConverted(v, out value, d change) bool {
 // isMoved reports whether a field that out lacks has gone into other fields.
 func (c *checker) isMoved(v, out value, d change) bool {
 	// An encoder of structs writes zero values for the fields that the resolver has forgotten.
-	added := slices.DeleteFunc(c.convertedFields(v, out), func(f field) bool { return f.blank() && f.path == d.at })
+	added := slices.DeleteFunc(c.convertedFields(v, out), func(f field) bool { return f.blank() && f.path.is(d.at) })
 	isRounded := func(f field) bool {
-		return f.kind == '0' && f.normalKey() != d.before.normalKey() && change{before: d.before, after: f.tree}.isDamage()
+		return f.kind == '0' && f.normalKey() != d.before.key && change{before: d.before, after: newDatum(f.tree)}.isDamage()
 	}
 	if len(added) == 0 || slices.ContainsFunc(added, isRounded) {
 		return false
@@ -43,8 +44,9 @@ func (c *checker) isMoved(v, out value, d change) bool {
 	// "status":"closed" becomes "open":false, and so does every invented status. Only a sample with
 	// "status":"open" shows that the resolver reads the field, and a check of one key may have no samples.
 	// In a probe with different sides, a field that v has too may just follow the pivot.
+	before := sync.OnceValue(v.outline)
 	mayStandForText := func(f field) bool {
-		mayFollowPivot := c.probe.kind != equalValues && len(v.valuesAt(f.path)) > 0
+		mayFollowPivot := c.probe.kind != equalValues && before().has(f.path)
 		return (f.text == "false" || !f.blank()) && !mayFollowPivot
 	}
 	f := d.fieldIn(v)
@@ -53,7 +55,7 @@ func (c *checker) isMoved(v, out value, d change) bool {
 	if isQuickText && !c.opts.excusesTexts && c.opts.isScript() {
 		// A renamed field does not stand for the text, but a new one may, as "level":0 does for "priority":"low".
 		rest := c.withoutOtherRenames(added, v, out, d)
-		hasOtherName := func(other field) bool { return lastName(other.path) != lastName(d.at) }
+		hasOtherName := func(other field) bool { return other.path.lastName() != d.at.lastName() }
 		isNewBlank := func(other field) bool { return other.blank() && hasOtherName(other) }
 		if !slices.ContainsFunc(rest, isNewBlank) {
 			added = rest
@@ -71,7 +73,7 @@ func (c *checker) withoutOtherRenames(added []field, v, out value, d change) []f
 	for _, f := range c.addedFields(out, v) {
 		lost[f.normalKey()]++
 	}
-	lost[d.before.normalKey()]--
+	lost[d.before.key]--
 	var rest []field
 	for _, f := range added {
 		if key := f.normalKey(); lost[key] > 0 {
@@ -86,7 +88,7 @@ func (c *checker) withoutOtherRenames(added []field, v, out value, d change) []f
 // isRenamed reports whether out has the value that d has dropped at another path. An equal value there may also come
 // from another field.
 func (c *checker) isRenamed(v, out value, d change) bool {
-	hasValue := func(f field) bool { return f.normalKey() == d.before.normalKey() }
+	hasValue := func(f field) bool { return f.normalKey() == d.before.key }
 	return slices.ContainsFunc(c.addedFields(v, out), hasValue) && c.decidesResult(v, out, d.fieldIn(v))
 }
 
@@ -94,6 +96,9 @@ func (c *checker) isRenamed(v, out value, d change) bool {
 func (c *checker) decidesResult(v, out value, f field) bool {
 	isIgnored := false
 	changesResult := func(other *tree) bool {
+		if c.ctx.Err() != nil {
+			return false
+		}
 		result, err := c.selfMerge(v.withField(f, other))
 		if err != nil {
 			return false
@@ -111,7 +116,7 @@ func (c *checker) decidesResult(v, out value, f field) bool {
 // scriptValues returns the words that a script quotes, if it names a text field, as in unit === 'kg'.
 // The default of such an enumeration may leave no trace in the result, and so does every invented value.
 func (c *checker) scriptValues(f field) (values []*tree) {
-	name := lastName(f.path)
+	name := f.path.lastName()
 	source := string(c.opts.config)
 	if !c.opts.isScript() || f.kind != '"' || name == "" || !strings.Contains(source, name) {
 		return nil
@@ -144,7 +149,7 @@ func (c *checker) ownSampleValues(f field) (values []*tree) {
 	seen := map[string]bool{f.normalKey(): true}
 	for _, sample := range c.opts.ownSamples {
 		for _, s := range fieldsOf(sample) {
-			isOtherValue := lastName(s.path) == lastName(f.path) && s.isScalar() && !seen[s.normalKey()]
+			isOtherValue := s.path.lastName() == f.path.lastName() && s.isScalar() && !seen[s.normalKey()]
 			if isOtherValue && len(values) < maxOwnSampleValues {
 				seen[s.normalKey()] = true
 				values = append(values, s.tree)
@@ -156,20 +161,20 @@ func (c *checker) ownSampleValues(f field) (values []*tree) {
 
 // isStable reports whether another merge leaves a path of v as it is. A value is converted only once,
 // but a counter that is added to itself doubles each time.
-func (c *checker) isStable(v value, path string) bool {
+func (c *checker) isStable(v value, at path) bool {
 	again, err := c.selfMerge(v)
-	return err == nil && slices.Equal(again.valuesAt(path), v.valuesAt(path))
+	return err == nil && slices.Equal(again.valuesAt(at), v.valuesAt(at))
 }
 
 // addedFields returns the scalars and the empty containers of out that in does not have at the same path.
 // It leaves out the pivots of the current probe.
 func (c *checker) addedFields(in, out value) []field {
-	known := make(map[[2]string]bool)
+	known := make(map[scalarID]bool)
 	for _, f := range fieldsOf(in.bytes) {
-		known[[2]string{f.path, f.normalKey()}] = true
+		known[f.id()] = true
 	}
 	return slices.DeleteFunc(fieldsOf(out.bytes), func(f field) bool {
-		return len(f.children) > 0 || c.probe.hasPivot(f.path) || known[[2]string{f.path, f.normalKey()}]
+		return len(f.children) > 0 || c.probe.hasPivot(f.path) || known[f.id()]
 	})
 }
 
@@ -180,10 +185,7 @@ func (c *checker) convertedFields(in, out value) []field {
 	if c.whole == nil {
 		return added
 	}
-	return slices.DeleteFunc(added, func(f field) bool {
-		_, isInWhole := c.whole().parents[f.path]
-		return isInWhole
-	})
+	return slices.DeleteFunc(added, func(f field) bool { return c.whole().has(f.path) })
 }
 
 // fieldIn returns the field of v that d has changed.
@@ -193,7 +195,7 @@ func (d change) fieldIn(v value) field {
 }
 
 func (d change) concerns(f field) bool {
-	return f.path == d.at && f.normalKey() == d.before.normalKey()
+	return f.path.is(d.at) && f.normalKey() == d.before.key
 }
 
 // increases reports whether d is a step such as from 9 to 10, or from "v1" to "v2".

@@ -18,6 +18,8 @@ const (
 	maxFloatDigits = 17
 	// maxExpansionDigits is the most digits that the exact value of a double has.
 	maxExpansionDigits = 767
+	// maxExponent exceeds that of the last of these digits. roundsTo computes its power of ten.
+	maxExponent = 1100
 )
 
 // normalNumber is like decimal, but gives the same text for all prints of a double.
@@ -25,7 +27,8 @@ func normalNumber(text string) string {
 	exact := decimal(text)
 	digits, exponent := splitDecimal(exact)
 	mayBeID := exponent >= 0 && !strings.ContainsAny(text, "eE")
-	if len(digits) <= maxExactDigits || len(digits) > maxExpansionDigits || mayBeID {
+	isOutOfRange := exponent < -maxExponent || exponent > maxExponent
+	if len(digits) <= maxExactDigits || len(digits) > maxExpansionDigits || mayBeID || isOutOfRange {
 		return exact
 	}
 	x, err := strconv.ParseFloat(text, 64)

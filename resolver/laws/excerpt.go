@@ -48,15 +48,15 @@ func (v value) excerpt(list []change) (value, error) {
 
 // leadingTo returns the first scalar of t that each change concerns, and the objects and arrays around it.
 func (t *tree) leadingTo(list []change) map[*tree]bool {
-	isPath, isWanted := make(map[string]bool), make(map[scalarID]bool)
+	isPath, isWanted := make(map[pathID]bool), make(map[scalarID]bool)
 	for _, d := range list {
-		isPath[d.at], isWanted[d.id()] = true, true
+		isPath[d.at.id()], isWanted[d.id()] = true, true
 	}
 	found := make(map[*tree]bool)
-	var search func(t *tree, at string) bool
-	search = func(t *tree, at string) bool {
-		if t.isScalar() && isPath[at] && isWanted[scalarID{at, t.normalKey()}] {
-			delete(isWanted, scalarID{at, t.normalKey()})
+	var search func(t *tree, at path) bool
+	search = func(t *tree, at path) bool {
+		if t.isScalar() && isPath[at.id()] && isWanted[scalarID{at.id(), t.normalKey()}] {
+			delete(isWanted, scalarID{at.id(), t.normalKey()})
 			found[t] = true
 		}
 		for i, child := range t.children {
@@ -66,13 +66,13 @@ func (t *tree) leadingTo(list []change) map[*tree]bool {
 		}
 		return found[t]
 	}
-	search(t, "")
+	search(t, path{})
 	return found
 }
 
 // dropSimilarRecords removes from t the records that are not needed, except for one of each shape.
 func (t *tree) dropSimilarRecords(isNeeded map[*tree]bool) {
-	t.walk("", func(t *tree, _ string) {
+	t.walk(path{}, func(t *tree, _ path) {
 		kept := tree{kind: t.kind}
 		seen := make(map[string]bool)
 		isLarge := len(t.children) > maxProbes

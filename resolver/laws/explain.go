@@ -283,26 +283,24 @@ func difference(a, b []byte) string {
 	if err != nil {
 		return ""
 	}
-	left, right := make(map[string]string), make(map[string]string)
-	x.leaves("", left)
-	y.leaves("", right)
+	left, right := make(map[pathID]field), make(map[pathID]field)
+	x.leaves(path{}, left)
+	y.leaves(path{}, right)
 	both := maps.Clone(left)
 	maps.Copy(both, right)
-	for _, at := range slices.Sorted(maps.Keys(both)) {
-		l, inLeft := left[at]
-		r, inRight := right[at]
-		name := excerpt([]byte(at), "")
-		switch {
-		case at == "" || (l == r && inLeft && inRight):
-		case !inLeft:
-			return name + " is on the right side only"
-		case !inRight:
-			return name + " is on the left side only"
-		default:
-			return fmt.Sprintf("%s is %s on the left and %s on the right", name, short(l), short(r))
-		}
+	maps.DeleteFunc(both, func(at pathID, f field) bool { return f.path.isRoot() || equalTrees(left[at].tree, right[at].tree) })
+	if len(both) == 0 {
+		return ""
 	}
-	return ""
+	at := slices.MinFunc(slices.Collect(maps.Values(both)), func(a, b field) int { return a.path.compare(b.path) }).path
+	name, l, r := excerpt([]byte(at.text()), ""), left[at.id()].tree, right[at.id()].tree
+	switch {
+	case l == nil:
+		return name + " is on the right side only"
+	case r == nil:
+		return name + " is on the left side only"
+	}
+	return fmt.Sprintf("%s is %s on the left and %s on the right", name, short(string(l.append(nil))), short(string(r.append(nil))))
 }
 
 // undoneChange returns a clause that says where result differs from the only side that has changed, or "".
@@ -326,10 +324,10 @@ func undoneChange(side, result value) string {
 	return fmt.Sprintf("the first difference is after %q", side.bytes[n-contextBytes:n])
 }
 
-// leaves adds the path and encoding of each leaf to out.
-func (t *tree) leaves(at string, out map[string]string) {
+// leaves adds each leaf to out. Here the elements of an array have their index as their name.
+func (t *tree) leaves(at path, out map[pathID]field) {
 	if len(t.children) == 0 {
-		out[at] = string(t.append(nil))
+		out[at.id()] = field{tree: t, path: at}
 		return
 	}
 	for i, child := range t.children {
@@ -337,6 +335,6 @@ func (t *tree) leaves(at string, out map[string]string) {
 		if t.kind == '{' {
 			name = t.fields[i]
 		}
-		child.leaves(strings.TrimPrefix(at+"."+name, "."), out)
+		child.leaves(at.member(name), out)
 	}
 }

@@ -11,27 +11,37 @@ import (
 // field is a member of an object or an element of an array, at any depth of a JSON value.
 type field struct {
 	*tree
-	// path has the form that contents uses, and position the form that tree.at takes.
-	path     string
-	position []int
+	path path
+	position
 }
 
+func (f field) id() scalarID { return scalarID{f.path.id(), f.normalKey()} }
+
 // fieldsOf returns the fields of a JSON object or array in preorder, or nil for any other value.
-func fieldsOf(b []byte) (out []field) {
+func fieldsOf(b []byte) []field {
 	root, err := parseLarge(b)
-	if err != nil {
+	if err != nil || len(root.children) == 0 {
 		return nil
 	}
-	var walk func(parent field)
-	walk = func(parent field) {
-		for i, child := range parent.children {
-			f := field{child, parent.childPath(parent.path, i), append(slices.Clone(parent.position), i)}
-			out = append(out, f)
-			walk(f)
+	return root.withFields()[1:]
+}
+
+// withFields returns the whole value t, and its fields in preorder.
+func (t *tree) withFields() []field {
+	list := make([]field, 0, 1+t.descendants())
+	var add func(f field)
+	add = func(f field) {
+		list = append(list, f)
+		if len(f.children) == 0 {
+			return
+		}
+		outer := new(f.position) // a pointer into list would keep the whole tree alive
+		for i, child := range f.children {
+			add(field{child, f.childPath(f.path, i), outer.child(i)})
 		}
 	}
-	walk(field{tree: root})
-	return out
+	add(field{tree: t, path: path{last: new(segment)}}) // with the zero path, each element of t would get its own segment
+	return list
 }
 
 // containersOf returns the objects and arrays of v in preorder. The first is v itself.
@@ -40,39 +50,58 @@ func containersOf(v value) []field {
 	if err != nil {
 		return nil
 	}
-	all := slices.Concat([]field{{tree: root}}, fieldsOf(v.bytes))
-	return slices.DeleteFunc(all, field.isScalar)
+	return slices.DeleteFunc(root.withFields(), field.isScalar)
 }
 
 // fieldsAround returns a new copy of v, and of its fields on the way to the position of f. The index of each is its depth.
 func (v value) fieldsAround(f field) []field {
 	root, _ := parseLarge(v.bytes) // it has a field, so it is valid
 	list := []field{{tree: root}}
-	for depth, i := range f.position {
+	for depth, i := range f.indexes() {
 		outer := list[depth]
-		list = append(list, field{outer.children[i], outer.childPath(outer.path, i), f.position[:depth+1]})
+		list = append(list, field{outer.children[i], outer.childPath(outer.path, i), new(outer.position).child(i)})
 	}
 	return list
 }
 
 // parentOf returns a new copy of the object or array of v that has a member in the position of f, and the index of that member.
 func (v value) parentOf(f field) (parent field, index int) {
-	last := len(f.position) - 1
-	return v.fieldsAround(f)[last], f.position[last]
+	return v.fieldsAround(f)[f.depth()-1], int(f.index)
 }
 
 // contains reports whether inner is f or a part of it.
-func (f field) contains(inner field) bool { return sharedDepth(f, inner) == len(f.position) }
+func (f field) contains(inner field) bool { return sharedDepth(f, inner) == f.depth() }
 
-// hasPath reports whether a path leads into f.
-func (f field) hasPath(path string) bool {
-	return strings.HasPrefix(path, f.path+".") || strings.HasPrefix(path, f.path+"[]")
+// sortedByDepth returns the fields in a stable order of a number from 0 to maxJSONDepth, in linear time.
+func sortedByDepth(list []field, depthOf func(field) int) []field {
+	var starts [maxJSONDepth + 2]int
+	for _, f := range list {
+		starts[depthOf(f)+1]++
+	}
+	for depth := range maxJSONDepth {
+		starts[depth+1] += starts[depth]
+	}
+	sorted := make([]field, len(list))
+	for _, f := range list {
+		depth := depthOf(f)
+		sorted[starts[depth]] = f
+		starts[depth]++
+	}
+	return sorted
+}
+
+// nearest returns up to n fields of a list. Those that share the most objects and arrays with f come first.
+func nearest(list []field, f field, n int) []field {
+	sorted := sortedByDepth(list, func(other field) int { return maxJSONDepth - sharedDepth(f, other) })
+	return slices.Clone(sorted[:min(len(sorted), n)])
 }
 
 // hasField reports whether v has a field other than null at a path.
-func (v value) hasField(path string) bool {
-	return slices.ContainsFunc(fieldsOf(v.bytes), func(f field) bool { return f.path == path && (f.kind != 'v' || f.text != "null") })
+func (v value) hasField(at path) bool {
+	return slices.ContainsFunc(fieldsOf(v.bytes), func(f field) bool { return f.path.is(at) && !f.isNull() })
 }
+
+func (t *tree) isNull() bool { return t.kind == 'v' && t.text == "null" }
 
 // set replaces or adds a member of an object.
 func (t *tree) set(name string, member *tree) {
@@ -88,9 +117,9 @@ func (t *tree) isScalar() bool { return t.kind != '{' && t.kind != '[' }
 func (t *tree) isFloat() bool { return t.kind == '0' && strings.ContainsAny(t.text, ".eE") }
 
 // valuesAt returns the sorted normal keys of all fields of v that have this path.
-func (v value) valuesAt(path string) (keys []string) {
+func (v value) valuesAt(at path) (keys []string) {
 	for _, f := range fieldsOf(v.bytes) {
-		if f.path == path {
+		if f.path.is(at) {
 			keys = append(keys, f.normalKey())
 		}
 	}
@@ -100,17 +129,16 @@ func (v value) valuesAt(path string) (keys []string) {
 
 // withField returns v with its field f replaced, or removed if replacement is nil. The whole value can only be replaced.
 func (v value) withField(f field, replacement *tree) value {
-	if len(f.position) == 0 {
+	if f.depth() == 0 {
 		v.bytes = replacement.append(nil)
 		return v
 	}
 	root, _ := parseLarge(v.bytes) // it has a field, so it is valid
-	last := len(f.position) - 1
-	parent := root.at(f.position[:last])
+	parent := root.at(f.outer.indexes())
 	if replacement == nil {
-		parent.drop(f.position[last])
+		parent.drop(int(f.index))
 	} else {
-		parent.children[f.position[last]] = replacement
+		parent.children[f.index] = replacement
 	}
 	v.bytes = root.append(nil)
 	return v
@@ -173,21 +201,31 @@ func adjacentTexts(text string) []string {
 // same path. A resolver that validates an enumeration accepts only the last.
 func (c *checker) alternatives(f field) []*tree {
 	if c.sampleScalars == nil {
-		c.sampleScalars = make(map[string][]*tree)
-		for _, v := range c.pool[:c.samples] {
-			for _, s := range fieldsOf(v.bytes) {
-				known := c.sampleScalars[s.path]
-				isWanted := len(known) == 0 || (len(known) == 1 && known[0].normalKey() != s.normalKey())
-				if s.isScalar() && isWanted {
-					c.sampleScalars[s.path] = append(known, s.tree)
-				}
-			}
-		}
+		c.readSampleScalars()
 	}
-	for _, other := range c.sampleScalars[f.path] {
-		if f.isScalar() && other.normalKey() != f.normalKey() {
-			return append(f.neighbors(), other)
+	for _, other := range c.sampleScalars[f.path.id()] {
+		if f.isScalar() && other.key != f.normalKey() {
+			return append(f.neighbors(), other.tree)
 		}
 	}
 	return f.neighbors()
+}
+
+// maxSamplePaths limits the paths of checker.sampleScalars. Stored values are samples too, and may share no path.
+const maxSamplePaths = 1 << 14
+
+func (c *checker) readSampleScalars() {
+	c.sampleScalars = make(map[pathID][]*datum)
+	for _, v := range c.pool[:c.samples] {
+		if c.ctx.Err() != nil {
+			return
+		}
+		for _, s := range fieldsOf(v.bytes) {
+			known := c.sampleScalars[s.path.id()]
+			isNewPath := len(known) == 0 && len(c.sampleScalars) < maxSamplePaths
+			if s.isScalar() && (isNewPath || (len(known) == 1 && known[0].key != s.normalKey())) {
+				c.sampleScalars[s.path.id()] = append(known, newDatum(s.tree))
+			}
+		}
+	}
 }

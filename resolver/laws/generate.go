@@ -201,6 +201,9 @@ func (c *checker) longLists(n int) ([]value, *testCase) {
 	return c.randomInputs(n)
 }
 
+// maxLongListBytes ends a generated list early if its elements are large.
+const maxLongListBytes = 512 << 10
+
 // longer fills one list or map in b with size copies of its elements, numbered starting at from.
 func longer(b []byte, at, from, size int, ties bool) []byte {
 	t, err := parseTree(b)
@@ -220,7 +223,7 @@ func longer(b []byte, at, from, size int, ties bool) []byte {
 	list := lists[at%len(lists)]
 	children, fields := list.children, list.fields
 	list.children, list.fields = nil, nil
-	for i := from; i < from+size; i++ {
+	for i, total := from, 0; i < from+size && total < maxLongListBytes; i++ {
 		child := children[i%len(children)].clone()
 		for _, n := range child.nodes() {
 			switch {
@@ -233,8 +236,10 @@ func longer(b []byte, at, from, size int, ties bool) []byte {
 			}
 		}
 		list.children = append(list.children, child)
+		total += len(child.append(nil))
 		if list.kind == '{' {
 			list.fields = append(list.fields, fields[i%len(fields)]+strconv.Itoa(i))
+			total += len(fields[i%len(fields)])
 		}
 	}
 	return t.append(nil)
@@ -250,8 +255,9 @@ func longerText(b []byte, from, size int) []byte {
 	last := bytes.HasSuffix(b, separator)
 	parts := bytes.Split(bytes.TrimSuffix(b, separator), separator)
 	var out [][]byte
-	for i := from; i < from+size; i++ {
+	for i, total := from, 0; i < from+size && total < maxLongListBytes; i++ {
 		out = append(out, strconv.AppendInt(slices.Clone(parts[i%len(parts)]), int64(i), 10))
+		total += len(parts[i%len(parts)])
 	}
 	if last {
 		out = append(out, nil)
@@ -287,12 +293,13 @@ func (c *checker) substituteScalars(n int, kind byte, others func(string) []stri
 		}
 		return nil, nil
 	}
-	floats := c.floatPaths()
-	seen := make(map[string]bool)
-	for i, node := range t.nodes() {
-		at := t.pathOf(i)
+	fields := t.withFields()
+	floats := c.floatPaths(fields)
+	seen := make(map[pathID]bool)
+	for i, node := range fields {
+		at := node.path.id()
 		isFloat := node.kind == '0' && floats[at]
-		if node.kind != kind || isFloat || seen[at] || len(seen) >= maxPaths {
+		if node.kind != kind || isFloat || seen[at] || len(seen) >= maxPaths || c.ctx.Err() != nil {
 			continue
 		}
 		seen[at] = true
@@ -301,7 +308,7 @@ func (c *checker) substituteScalars(n int, kind byte, others func(string) []stri
 			leaf := w.nodes()[i]
 			leaf.text = text
 			with := v.withBytes(w.append(nil))
-			if broken := c.checkPreserved(with, leaf); broken != nil {
+			if broken := c.checkPreserved(with, newDatum(leaf)); broken != nil {
 				return nil, broken
 			}
 			if broken := c.mergeAndCheckDamage([]value{with, v}); broken != nil {
@@ -312,14 +319,20 @@ func (c *checker) substituteScalars(n int, kind byte, others func(string) []stri
 	return nil, nil
 }
 
-// floatPaths returns the paths at which some sample has a number with a fraction or an exponent. Such a
-// field holds no IDs, so a resolver may read it as floating point.
-func (c *checker) floatPaths() map[string]bool {
-	paths := make(map[string]bool)
+// floatPaths reports for the paths of some fields whether a sample has a number with a fraction or an exponent there.
+// Such a field holds no IDs, so a resolver may read it as floating point.
+func (c *checker) floatPaths(fields []field) map[pathID]bool {
+	paths := make(map[pathID]bool)
+	for _, f := range fields {
+		paths[f.path.id()] = false
+	}
 	for _, v := range c.pool[:c.samples] {
+		if c.ctx.Err() != nil {
+			break
+		}
 		for _, f := range fieldsOf(v.bytes) {
-			if f.isFloat() {
-				paths[f.path] = true
+			if _, isAsked := paths[f.path.id()]; isAsked && f.isFloat() {
+				paths[f.path.id()] = true
 			}
 		}
 	}
@@ -332,5 +345,5 @@ func (c *checker) checkInvalidUTF8(v value) *testCase {
 	if err != nil || out.deleted || len(out.bytes) == 0 || !utf8.Valid(out.bytes) {
 		return nil
 	}
-	return &testCase{inputs: []value{v}, l: out, r: v, change: &change{"", scalar(v.bytes), scalar(out.bytes)}}
+	return &testCase{inputs: []value{v}, l: out, r: v, change: &change{before: newDatum(scalar(v.bytes)), after: newDatum(scalar(out.bytes))}}
 }

@@ -1,9 +1,6 @@
 package laws
 
-import (
-	"cmp"
-	"strings"
-)
+import "cmp"
 
 // Explaining a change takes calls of the resolver, and a conversion changes every record of a value. So the check puts
 // the changes that the same code seems to have made into one group, and explains a few of each group:
@@ -41,7 +38,7 @@ type group struct {
 
 // groupChanges groups some of the changes from in to out, and keeps their order.
 func (c *checker) groupChanges(in, out value, list []change) (groups []group) {
-	if len(list) == 0 {
+	if len(list) == 0 || c.ctx.Err() != nil {
 		return nil
 	}
 	all := c.traitsOf(in, out, list)
@@ -79,47 +76,49 @@ func (c *checker) traitsOf(in, out value, list []change) []traits {
 	before, after := in.outline(), out.outline()
 	all := make([]traits, len(list))
 	for i, d := range list {
-		parent, name := before.parents[d.at], lastName(d.at)
+		parent, name := before.parents[d.at.id()], d.at.lastName()
 		size, hasParent := after.sizes[parent.path]
 		all[i] = traits{
 			name: name, depth: parent.depth, kind: d.before.kind,
-			isDropped: d.after == nil, isDamaged: d.after != nil && d.isLoss(), reappears: addedValues[d.before.normalKey()],
+			isDropped: d.after == nil, isDamaged: d.after != nil && d.isLoss(), reappears: addedValues[d.before.key],
 			hasParent: hasParent, parentGrowth: cmp.Compare(size, before.sizes[parent.path]),
 		}
 	}
 	return all
 }
 
-// lastName returns the end of a path, such as note for books.b1.note.
-func lastName(path string) string { return path[strings.LastIndex(path, ".")+1:] }
-
 // outline describes the objects and arrays of a value. Paths alone do not, because keys can have dots.
 type outline struct {
 	// sizes has the total number of members of the containers at each path.
-	sizes map[string]int
+	sizes map[pathID]int
 	// parents has the container around each path.
-	parents map[string]container
+	parents map[pathID]container
 }
 
 type container struct {
-	path  string
+	path  pathID
 	depth int
 }
 
 func (v value) outline() outline {
-	o := outline{make(map[string]int), make(map[string]container)}
+	o := outline{make(map[pathID]int), make(map[pathID]container)}
 	root, err := parseLarge(v.bytes)
 	if err != nil {
 		return o
 	}
-	root.walk("", func(t *tree, at string) {
-		o.sizes[at] += len(t.children)
-		self := container{at, o.parents[at].depth + 1}
+	root.walk(path{}, func(t *tree, at path) {
+		o.sizes[at.id()] += len(t.children)
+		self := container{at.id(), o.parents[at.id()].depth + 1}
 		for i := range t.children {
-			o.parents[t.childPath(at, i)] = self
+			o.parents[t.childPath(at, i).id()] = self
 		}
 	})
 	return o
+}
+
+func (o outline) has(at path) bool {
+	_, ok := o.parents[at.id()]
+	return ok
 }
 
 // representatives returns the changes to explain: the first and the last of each group. A group of three is more

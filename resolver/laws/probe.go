@@ -38,17 +38,17 @@ const (
 // probe is a merge of one value in which the resolver should keep all fields but the pivots.
 type probe struct {
 	kind probeKind
-	// older and newer are paths, and usually equal.
-	older, newer string
+	// older and newer are usually equal.
+	older, newer path
 	// isOptional is set if some elements of an array may lack the pivot. Otherwise the probe fails, because it
 	// would not reach the merge of these elements.
 	isOptional bool
 }
 
-func pivotProbe(path string) probe { return probe{kind: namedPivots, older: path, newer: path} }
+func pivotProbe(at path) probe { return probe{kind: namedPivots, older: at, newer: at} }
 
-func (p probe) hasPivot(path string) bool {
-	return p.kind == namedPivots && (path == p.older || path == p.newer)
+func (p probe) hasPivot(at path) bool {
+	return p.kind == namedPivots && (at.is(p.older) || at.is(p.newer))
 }
 
 // String completes a sentence about the result of the probe.
@@ -58,10 +58,10 @@ func (p probe) String() string {
 		return ""
 	case p.kind == equalCreations:
 		return " if two clients create the value"
-	case p.older == p.newer:
-		return " if two clients change " + short(p.older)
+	case p.older.is(p.newer):
+		return " if two clients change " + p.older.String()
 	}
-	return " if one client changes " + short(p.older) + " and another " + short(p.newer)
+	return " if one client changes " + p.older.String() + " and another " + p.newer.String()
 }
 
 var errNoPivot = errors.New("laws: the value has no field that the probe can change")
@@ -87,7 +87,7 @@ func (p probe) arguments(v value) (base, older, newer value, err error) {
 		pivot.text = pivot.next()
 	}
 	older.bytes = root.append(nil)
-	if p.older != p.newer {
+	if !p.older.is(p.newer) {
 		root, _ = parseLarge(v.bytes) // newer starts from the base again
 		newerPivots = p.pivotsIn(root, p.newer)
 	}
@@ -99,33 +99,33 @@ func (p probe) arguments(v value) (base, older, newer value, err error) {
 }
 
 // pivotsIn returns the scalars of root that one side of the probe changes, at most one in each object or array.
-func (p probe) pivotsIn(root *tree, path string) (pivots []*tree) {
-	parents := make(map[string]bool) // the paths of the containers that have a pivot
-	others := make(map[string]bool)
-	root.walk("", func(container *tree, at string) {
-		if p.kind == pivotOutsideArrays && (container.kind == '[' || isInArray(at)) {
+func (p probe) pivotsIn(root *tree, named path) (pivots []*tree) {
+	parents := make(map[pathID]bool) // the paths of the containers that have a pivot
+	others := make(map[pathID]bool)
+	root.walk(path{}, func(container *tree, at path) {
+		if p.kind == pivotOutsideArrays && (container.kind == '[' || at.isInArray()) {
 			return
 		}
 		var best *tree
 		bestRank := rankUnusable
 		for i, child := range container.children {
 			childPath := container.childPath(at, i)
-			if p.kind == namedPivots && childPath != path {
+			if p.kind == namedPivots && !childPath.is(named) {
 				continue
 			}
 			rank := rankOf(child, childPath)
 			// A boolean has only one other value, so both sides would be equal. The scalars of an array are like IDs.
-			isUsable := rank != rankBoolean || p.older != p.newer
+			isUsable := rank != rankBoolean || !p.older.is(p.newer)
 			isWanted := p.kind == namedPivots || container.kind == '{'
 			if isUsable && isWanted && rank < bestRank {
 				best, bestRank = child, rank
 			}
 		}
 		if best == nil {
-			others[at] = true
+			others[at.id()] = true
 			return
 		}
-		parents[at] = true
+		parents[at.id()] = true
 		pivots = append(pivots, best)
 	})
 	for at := range parents {
@@ -137,7 +137,7 @@ func (p probe) pivotsIn(root *tree, path string) (pivots []*tree) {
 }
 
 // walk calls visit for t and each object and array in it, with their paths.
-func (t *tree) walk(at string, visit func(container *tree, at string)) {
+func (t *tree) walk(at path, visit func(container *tree, at path)) {
 	if t.isScalar() {
 		return
 	}
@@ -148,16 +148,6 @@ func (t *tree) walk(at string, visit func(container *tree, at string)) {
 		}
 	}
 }
-
-// childPath returns the path of a child of t, given that of t.
-func (t *tree) childPath(at string, i int) string {
-	if t.kind == '{' {
-		return strings.TrimPrefix(at+"."+t.fields[i], ".")
-	}
-	return at + "[]"
-}
-
-func isInArray(path string) bool { return strings.Contains(path, "[]") }
 
 // next returns the text of another value for a pivot. A number moves away from zero, because resolvers
 // remove or refuse quantities that are not positive.
@@ -183,15 +173,15 @@ const (
 	rankUnusable
 )
 
-func rankOf(t *tree, path string) pivotRank {
+func rankOf(t *tree, at path) pivotRank {
 	switch {
-	case !t.isScalar() || (t.kind == 'v' && t.text == "null"):
+	case !t.isScalar() || t.isNull():
 		return rankUnusable
 	case t.kind == 'v':
 		return rankBoolean
 	case t.kind == '0' && (len(t.text) > maxExactDigits || strings.ContainsAny(t.text, "eE")): // its neighbor may be the same float64
 		return rankUnusable
-	case looksLikeIdentifier(path):
+	case looksLikeIdentifier(at):
 		return rankIdentifier
 	case t.kind == '0':
 		return rankNumber
@@ -200,8 +190,8 @@ func rankOf(t *tree, path string) pivotRank {
 }
 
 // looksLikeIdentifier guesses from its name whether a field identifies its object or the object's schema.
-func looksLikeIdentifier(path string) bool {
-	name := lastName(path)
+func looksLikeIdentifier(at path) bool {
+	name := at.lastName()
 	hasSuffix := func(suffix string) bool { return strings.HasSuffix(name, suffix) }
 	return slices.ContainsFunc([]string{"Id", "ID", "_id", "[]"}, hasSuffix) ||
 		slices.Contains([]string{"id", "uuid", "key", "sku", "type", "kind", "schema", "version", "v"}, strings.ToLower(name))
@@ -209,29 +199,36 @@ func looksLikeIdentifier(path string) bool {
 
 // pivot is a field that a probe can change.
 type pivot struct {
-	path string
+	path path
 	rank pivotRank
 	// depth is the number of objects and arrays that the pivot shares with the field under test.
 	depth int
+	// order is the index of the field in its value.
+	order int
 }
 
 // pivotsNear returns one pivot for each path of v but that of f. Those next to f come first, because they
 // get past the most early returns on the way to f.
 func pivotsNear(v value, f field) (pivots []pivot) {
-	for _, other := range fieldsOf(v.bytes) {
-		if rank := rankOf(other.tree, other.path); rank != rankUnusable && other.path != f.path {
-			pivots = append(pivots, pivot{other.path, rank, sharedDepth(f, other)})
+	compare := func(a, b pivot) int {
+		return cmp.Or(cmp.Compare(b.depth, a.depth), cmp.Compare(a.path.arrays(), b.path.arrays()), cmp.Compare(a.rank, b.rank), cmp.Compare(a.order, b.order))
+	}
+	index := make(map[pathID]int)
+	for order, other := range fieldsOf(v.bytes) {
+		rank := rankOf(other.tree, other.path)
+		if rank == rankUnusable || other.path.is(f.path) {
+			continue
+		}
+		p := pivot{other.path, rank, sharedDepth(f, other), order}
+		if i, ok := index[p.path.id()]; !ok {
+			index[p.path.id()] = len(pivots)
+			pivots = append(pivots, p)
+		} else if compare(p, pivots[i]) < 0 {
+			pivots[i] = p
 		}
 	}
-	slices.SortStableFunc(pivots, func(a, b pivot) int {
-		return cmp.Or(cmp.Compare(b.depth, a.depth), cmp.Compare(strings.Count(a.path, "[]"), strings.Count(b.path, "[]")), cmp.Compare(a.rank, b.rank))
-	})
-	seen := make(map[string]bool)
-	return slices.DeleteFunc(pivots, func(p pivot) bool {
-		isRepeated := seen[p.path]
-		seen[p.path] = true
-		return isRepeated
-	})
+	slices.SortFunc(pivots, compare)
+	return pivots
 }
 
 // maxNamedProbes limits the pivots that are tried for one purpose.
@@ -275,13 +272,16 @@ func (c *checker) firstAccepted(v value, pivots []pivot) (_ probe, out value, ok
 // changesIdentifier reports whether the resolver tells the elements of an array apart by a pivot, given the result for v.
 // Both sides have then added new elements, which the resolver may copy without merging them.
 func (p probe) changesIdentifier(v, out value) bool {
-	return isInArray(p.older) && len(out.valuesAt(p.older)) > len(v.valuesAt(p.older))
+	return p.older.isInArray() && len(out.valuesAt(p.older)) > len(v.valuesAt(p.older))
 }
 
 // runProbe merges v as p describes.
 func (c *checker) runProbe(p probe, v value) (value, error) {
 	if p.kind == equalValues {
 		return c.mergeEqualValues(v)
+	}
+	if err := c.ctx.Err(); err != nil {
+		return value{}, err
 	}
 	t, err := c.probeCase(p, v)
 	if err != nil {

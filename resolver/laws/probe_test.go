@@ -28,7 +28,7 @@ func keepAll(newer []byte) []byte { return newer }
 
 func dropOwner(newer []byte) []byte {
 	for _, f := range fieldsOf(newer) {
-		if strings.HasSuffix(f.path, "owner") {
+		if strings.HasSuffix(f.path.text(), "owner") {
 			return dropOwner(value{bytes: newer}.withField(f, nil).bytes)
 		}
 	}

@@ -19,20 +19,20 @@ const (
 func LossOfPut(ctx context.Context, m *resolver.Module, keyspace string, key []byte, maxValueBytes int, v, result resolver.Sibling) string {
 	c := newCallChecker(ctx, m, resolver.Request{Keyspace: keyspace, Key: key}, maxValueBytes)
 	c.opts.isPut, c.opts.excusesTexts = true, true
-	return c.lossOf(valueOf(v), valueOf(result))
+	return c.reservedLossOf(m, keyspace, v, result)
 }
 
 // suspectsOfPut returns those changes from v to out that can make a PUT fail. A value that reappears counts as renamed.
 func (c *checker) suspectsOfPut(v, out value, all []change) (suspects []change) {
-	byPath := make(map[string]int)
+	byPath := make(map[pathID]int)
 	for _, d := range all {
-		if len(suspects) < maxPutChanges && byPath[d.at] < maxPutChangesPerPath {
-			byPath[d.at]++
+		if len(suspects) < maxPutChanges && byPath[d.at.id()] < maxPutChangesPerPath {
+			byPath[d.at.id()]++
 			suspects = append(suspects, d)
 		}
 	}
 	added := c.addedFields(v, out)
 	return slices.DeleteFunc(suspects, func(d change) bool {
-		return d.after == nil && slices.ContainsFunc(added, func(f field) bool { return f.normalKey() == d.before.normalKey() })
+		return d.after == nil && slices.ContainsFunc(added, func(f field) bool { return f.normalKey() == d.before.key })
 	})
 }

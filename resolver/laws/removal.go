@@ -54,8 +54,14 @@ func (c *checker) examples() []value {
 
 // missingAround returns the outermost field of v that contains f and that out lacks, or else f.
 func missingAround(f field, v, out value) field {
+	isKept := make(map[pathID]bool)
+	for _, other := range fieldsOf(out.bytes) {
+		if !other.isNull() {
+			isKept[other.path.id()] = true
+		}
+	}
 	for _, outer := range v.fieldsAround(f)[1:] {
-		if !out.hasField(outer.path) {
+		if !isKept[outer.path.id()] {
 			return outer
 		}
 	}
@@ -64,7 +70,7 @@ func missingAround(f field, v, out value) field {
 
 // withoutOtherElements returns v with only the element that contains f in each array around f.
 func (v value) withoutOtherElements(f field) value {
-	if !isInArray(f.path) {
+	if !f.path.isInArray() {
 		return v
 	}
 	around := v.fieldsAround(f)
@@ -80,7 +86,7 @@ func (v value) withoutOtherElements(f field) value {
 func (r removal) isRecord() bool { return !r.record.isScalar() }
 
 // isKeptIn reports whether a result has data in the place of the scalar.
-func (r removal) isKeptIn(out value) bool { return len(contentsOf(out.bytes)[r.d.at]) > 0 }
+func (r removal) isKeptIn(out value) bool { return contentsOf(out.bytes).has(r.d.at) }
 
 // isKeptForNearValue tries only the variations of the scalar itself, which are few and often enough.
 func (r removal) isKeptForNearValue() bool {
@@ -108,7 +114,7 @@ func (r removal) isUndone() bool {
 	r.maxSpentBytes = r.c.spentBytes + budgetFor(len(r.v.bytes))
 	// If the resolver omits empty collections, the outermost missing field is the collection, and the record is the next.
 	const levels = 2
-	missing := r.v.fieldsAround(r.scalar)[len(r.record.position):]
+	missing := r.v.fieldsAround(r.scalar)[r.record.depth():]
 	return r.isUndoneBy(r.earlierTime) || slices.ContainsFunc(missing[:min(len(missing), levels)], func(record field) bool {
 		r.record = record
 		variations := []iter.Seq[value]{r.exampleContents, r.extremeContents, r.withoutMarkers, r.withTargets, r.otherValues}
@@ -116,15 +122,23 @@ func (r removal) isUndone() bool {
 	})
 }
 
-// maxVariationCalls limits the calls for one kind of variation.
-const maxVariationCalls = 32
+const (
+	// maxVariationCalls limits the calls for one kind of variation.
+	maxVariationCalls = 32
+	// maxVariations also counts those that need no call, because they are repeated or the probe does not apply.
+	maxVariations = 4 * maxVariationCalls
+)
 
 // isUndoneBy reports whether the resolver keeps the data in one of the variations.
 func (r removal) isUndoneBy(variations iter.Seq[value]) bool {
-	start := r.c.merges
-	tried := map[string]bool{key([]value{r.v}): true}
+	if r.c.ctx.Err() != nil {
+		return false
+	}
+	start, made := r.c.merges, 0
+	tried := map[valuesKey]bool{key([]value{r.v}): true}
 	for v := range variations {
-		if r.c.merges-start >= maxVariationCalls || r.c.spentBytes > r.maxSpentBytes || r.c.ctx.Err() != nil {
+		made++
+		if made > maxVariations || r.c.merges-start >= maxVariationCalls || r.c.spentBytes > r.maxSpentBytes || r.c.ctx.Err() != nil {
 			break
 		}
 		id := key([]value{v})
@@ -166,7 +180,7 @@ func (r removal) withScalarRestored(v value) value {
 		return v.withField(r.record, r.record.tree)
 	}
 	parent, i := v.parentOf(r.record)
-	varied, member := parent.children[i], r.scalar.position[len(r.record.position)]
+	varied, member := parent.children[i], r.scalar.indexes()[r.record.depth()]
 	varied.set(r.record.fields[member], r.record.children[member])
 	return v.withField(r.record, varied)
 }
@@ -174,6 +188,9 @@ func (r removal) withScalarRestored(v value) value {
 // followsName reports whether the resolver keeps the record under some new names and drops it under others, as it does
 // if the names are dates. A resolver that forgets a field treats all new names alike.
 func (r removal) followsName() bool {
+	if r.c.ctx.Err() != nil {
+		return false
+	}
 	parent, i := r.v.parentOf(r.record)
 	if parent.kind != '{' {
 		return false
@@ -206,7 +223,7 @@ func (r removal) followsName() bool {
 func (c *checker) isRemovedForPivot(v value, w witness) bool {
 	d := w.change
 	record := missingAround(d.fieldIn(v), v, w.out)
-	hasPivot := record.hasPath(w.probe.older) || record.hasPath(w.probe.newer)
+	hasPivot := w.probe.older.isInside(record.path) || w.probe.newer.isInside(record.path)
 	if d.after != nil || record.isScalar() || !hasPivot {
 		return false
 	}
@@ -217,11 +234,11 @@ func (c *checker) isRemovedForPivot(v value, w witness) bool {
 			return err == nil && !out.hasField(record.path)
 		})
 	}
-	keeps := func(out value) bool { return len(contentsOf(out.bytes)[d.at]) > 0 }
+	keeps := func(out value) bool { return contentsOf(out.bytes).has(d.at) }
 	if out, err := c.mergeEqualValues(v); err == nil && keeps(out) && dropsInventedRecord(probe{kind: equalValues}) {
 		return true
 	}
-	outside := slices.DeleteFunc(pivotsNear(v, record), func(p pivot) bool { return record.hasPath(p.path) })
+	outside := slices.DeleteFunc(pivotsNear(v, record), func(p pivot) bool { return p.path.isInside(record.path) })
 	p, out, ok := c.firstAccepted(v, outside)
 	switch {
 	case !ok:

@@ -106,7 +106,7 @@ func dropping(isDropped func(parent *tree, i int) bool) func([]byte) ([]byte, er
 		if err != nil {
 			return nil, err
 		}
-		root.walk("", func(parent *tree, _ string) {
+		root.walk(path{}, func(parent *tree, _ path) {
 			for i := len(parent.children) - 1; i >= 0; i-- {
 				if isDropped(parent, i) {
 					parent.drop(i)

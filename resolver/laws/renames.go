@@ -1,5 +1,7 @@
 package laws
 
+import "slices"
+
 // Most conversions only rename or move fields, and one call can clear all of those. It repeats a merge with a new
 // value in one field of each group, and the result must follow:
 //
@@ -7,9 +9,12 @@ package laws
 //	{"n":2,"author":"annz"}    gives  {"visits":2,"by":"annz"}
 
 // scalarID identifies the scalars that have one path and one normal key.
-type scalarID struct{ path, key string }
+type scalarID struct {
+	path pathID
+	key  string
+}
 
-func (d change) id() scalarID { return scalarID{d.at, d.before.normalKey()} }
+func (d change) id() scalarID { return scalarID{d.at.id(), d.before.key} }
 
 // replacements has new values for some scalars.
 type replacements map[scalarID]*tree
@@ -20,9 +25,9 @@ func (r replacements) apply(v value) value {
 	if err != nil {
 		return v // a delete
 	}
-	root.walk("", func(t *tree, at string) {
+	root.walk(path{}, func(t *tree, at path) {
 		for i, child := range t.children {
-			if other := r[scalarID{t.childPath(at, i), child.normalKey()}]; other != nil {
+			if other := r[scalarID{t.childPath(at, i).id(), child.normalKey()}]; other != nil {
 				t.children[i] = other
 			}
 		}
@@ -31,20 +36,24 @@ func (r replacements) apply(v value) value {
 	return v
 }
 
+// maxRenames limits the groups that one call can clear, because each may have to step over the values of all others.
+const maxRenames = 256
+
 // replacementsFor chooses a new value for the first change of each group that may be a rename. The values differ
 // from each other and from the old ones, so that one field cannot clear another.
 func replacementsFor(groups []group) replacements {
 	taken := make(map[string]bool)
 	for _, g := range groups {
-		taken[g.changes[0].before.normalKey()] = true
+		taken[g.changes[0].before.key] = true
 	}
-	r := replacements{}
+	r, tried := replacements{}, 0
 	for _, g := range groups {
-		if !g.isDropped || !g.reappears {
+		if !g.isDropped || !g.reappears || tried == maxRenames {
 			continue
 		}
-		other := g.changes[0].before
-		for range len(taken) { // there may be no free value, as for a second boolean
+		tried++
+		other := g.changes[0].before.tree
+		for range min(len(taken), 2*maxRenames) { // there may be no free value, as for a second boolean
 			other = &tree{kind: other.kind, text: other.next()}
 			if key := other.normalKey(); !taken[key] {
 				taken[key] = true
@@ -69,18 +78,19 @@ func splitRenames(groups []group, out value, mergeWith func(replacements) (value
 	}
 	gains := make(map[scalarID]int)
 	for _, f := range fieldsOf(again.bytes) {
-		gains[scalarID{f.path, f.normalKey()}]++
+		gains[f.id()]++
 	}
 	for _, f := range fieldsOf(out.bytes) {
-		gains[scalarID{f.path, f.normalKey()}]--
+		gains[f.id()]--
+	}
+	gainedAt := make(map[string][]pathID)
+	for id, gain := range gains {
+		if gain > 0 {
+			gainedAt[id.key] = append(gainedAt[id.key], id.path)
+		}
 	}
 	hasFollowed := func(old scalarID, newKey string) bool {
-		for id, gain := range gains {
-			if gain > 0 && id.key == newKey && gains[scalarID{id.path, old.key}] < 0 {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(gainedAt[newKey], func(at pathID) bool { return gains[scalarID{at, old.key}] < 0 })
 	}
 	for _, g := range groups {
 		if old := g.changes[0].id(); r[old] != nil && hasFollowed(old, r[old].normalKey()) {

@@ -67,29 +67,39 @@ func hasMoved(v, out value) bool {
 	}
 	known := contentsOf(v.bytes)
 	return lacksShape(v, out) && slices.ContainsFunc(fieldsOf(out.bytes), func(f field) bool {
-		return f.isScalar() && !f.blank() && known[f.path] == nil
+		return f.isScalar() && !f.blank() && !known.has(f.path)
 	})
 }
 
 // lacksShape reports whether out has another type than v, or lacks most of its paths.
-func lacksShape(v, out value) bool {
+func lacksShape(v, out value) bool { return shapeOf(v).isLackingIn(out) }
+
+// shape is the type and the paths of a value.
+type shape struct {
+	kind     byte
+	contents contents
+}
+
+func shapeOf(v value) shape { return shape{scalar(v.bytes).kind, contentsOf(v.bytes)} }
+
+func (s shape) isLackingIn(out value) bool {
 	if out.deleted {
 		return false
 	}
-	before, after := contentsOf(v.bytes), contentsOf(out.bytes)
-	kept := 0
-	for path := range before {
-		if after[path] != nil {
+	after, kept := shapeOf(out), 0
+	for _, scalars := range after.contents {
+		if s.contents.has(scalars.path) {
 			kept++
 		}
 	}
-	return scalar(v.bytes).kind != scalar(out.bytes).kind || 2*kept < len(before)
+	return s.kind != after.kind || 2*kept < len(s.contents)
 }
 
 // hasAsText reports whether out is or contains a string with the JSON text of an object or array like v.
 func hasAsText(v, out value) bool {
+	before := shapeOf(v)
 	return slices.ContainsFunc(scalar(out.bytes).nodes(), func(t *tree) bool {
 		text := value{bytes: []byte(t.text)}
-		return t.kind == '"' && contentsOf(text.bytes) != nil && !lacksShape(v, text)
+		return t.kind == '"' && contentsOf(text.bytes) != nil && !before.isLackingIn(text)
 	})
 }

@@ -134,8 +134,9 @@ func (c *checker) conflictsOf(bases []value) iter.Seq[mergeArguments] {
 		}
 		for _, base := range bases {
 			edits := slices.DeleteFunc(editsOf(base), func(e edit) bool { return e.action == addsField })
+			scalars := changedScalars(edits)
 			for i := 0; i < len(edits); i += 1 + (len(edits)-1)/maxSpellingTestsPerSample {
-				partners := partnersOf(edits[i], edits)
+				partners := partnersOf(edits[i], scalars)
 				if len(partners) > 0 && !yield(mergeArguments{base, edited(base, edits[i]), edited(base, edit{field: partners[0]})}) {
 					return
 				}

@@ -34,7 +34,11 @@ func budgetFor(valueBytes int) int {
 // never ends an examination, because a loss counts as confirmed if no further call explains it.
 func (c *checker) mayExamine(v value) bool {
 	c.spentBytes += len(v.bytes)
-	return c.ctx.Err() == nil && (c.budgetBytes == 0 || c.spentBytes <= c.budgetBytes)
+	if c.budgetBytes > 0 && c.spentBytes > c.budgetBytes {
+		c.skipped++
+		return false
+	}
+	return c.ctx.Err() == nil
 }
 
 // suspects are the scalars of one input that the result of a merge lacks.
@@ -74,7 +78,7 @@ func (s clearedSet) add(list []change) {
 // gone, it removes them from an excerpt without that post too.
 func (c *checker) findLoss(v value, s suspects, groups []group, cleared clearedSet) *testCase {
 	chosen := representatives(groups)
-	if len(chosen) == 0 {
+	if len(chosen) == 0 || c.ctx.Err() != nil {
 		return nil
 	}
 	excerpt, err := v.excerpt(chosen)

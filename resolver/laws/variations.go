@@ -1,7 +1,6 @@
 package laws
 
 import (
-	"cmp"
 	"iter"
 	"slices"
 	"strings"
@@ -19,6 +18,10 @@ const (
 	maxNames = 16
 	// maxCollections limits the objects and arrays in which markers and the targets of references are expected.
 	maxCollections = 12
+	// maxRecordScalars limits the scalars of a record that are varied one at a time.
+	maxRecordScalars = 1024
+	// maxTargetBytes limits the copies of a large member that withTargets adds.
+	maxTargetBytes = 256 << 10
 )
 
 // nearValues changes the scalar a little, for a quantity below one.
@@ -71,9 +74,12 @@ func (r removal) exampleContents(yield func(value) bool) {
 func (r removal) exampleMembers(collection field) iter.Seq[*tree] {
 	return func(yield func(*tree) bool) {
 		for _, example := range r.examples {
+			if r.c.ctx.Err() != nil {
+				return
+			}
 			all := containersOf(example)
 			i := slices.IndexFunc(all, func(f field) bool {
-				return len(f.children) > 0 && len(f.position) == len(collection.position) && lastName(f.path) == lastName(collection.path)
+				return len(f.children) > 0 && f.depth() == collection.depth() && f.path.lastName() == collection.path.lastName()
 			})
 			if i < 0 {
 				continue
@@ -99,7 +105,7 @@ func (r removal) extremeContents(yield func(value) bool) {
 				t.text = flag
 			}
 		}
-		numbers.walk(r.record.path, func(t *tree, at string) {
+		numbers.walk(r.record.path, func(t *tree, at path) {
 			for i, child := range t.children {
 				if extremes := child.extremes(); extremes != nil && !looksLikeIdentifier(t.childPath(at, i)) {
 					t.children[i] = extremes[end]
@@ -121,7 +127,7 @@ func (r removal) otherValues(yield func(value) bool) {
 	scalars := r.scalars()
 	if r.c.opts.isScript() {
 		source := string(r.c.opts.config)
-		scalars = slices.DeleteFunc(scalars, func(f field) bool { return r.isRecord() && !strings.Contains(source, lastName(f.path)) })
+		scalars = slices.DeleteFunc(scalars, func(f field) bool { return r.isRecord() && !strings.Contains(source, f.path.lastName()) })
 	}
 	for _, valuesFor := range []func(field) []*tree{
 		func(f field) []*tree { return slices.Concat(f.extremes(), r.c.ownSampleValues(f)) },
@@ -134,6 +140,9 @@ func (r removal) otherValues(yield func(value) bool) {
 		r.c.scriptValues,
 	} {
 		for _, f := range scalars {
+			if r.c.ctx.Err() != nil {
+				return
+			}
 			for _, other := range valuesFor(f) {
 				if !yield(r.v.withField(f, other)) {
 					return
@@ -155,11 +164,9 @@ func (r removal) withoutMarkers(yield func(value) bool) {
 			continue
 		}
 		rest := collection.clone()
-		for i, member := range slices.Backward(collection.children) {
-			if (collection.kind == '{' && isMention(collection.fields[i])) || slices.ContainsFunc(member.nodes(), mentions) {
-				rest.drop(i)
-			}
-		}
+		rest.dropIf(func(i int) bool {
+			return (rest.kind == '{' && isMention(rest.fields[i])) || slices.ContainsFunc(rest.children[i].nodes(), mentions)
+		})
 		if !yield(r.v.withField(collection, rest)) {
 			return
 		}
@@ -179,7 +186,8 @@ func (r removal) withTargets(yield func(value) bool) {
 		}
 		for _, model := range models {
 			more := collection.clone()
-			for _, name := range names {
+			copies := 1 + maxTargetBytes/len(model.append(nil))
+			for _, name := range names[:min(len(names), copies)] {
 				switch {
 				case more.kind == '[':
 					more.children = append(more.children, model.withID(name))
@@ -198,6 +206,9 @@ func (r removal) withTargets(yield func(value) bool) {
 func (r removal) withOmittedCollections() value {
 	root, _ := parseLarge(r.v.bytes) // it has a field, so it is valid
 	for _, example := range r.examples {
+		if r.c.ctx.Err() != nil {
+			break
+		}
 		other, err := parseLarge(example.bytes)
 		// The members of a large object are records, and not collections.
 		if err != nil || root.kind != '{' || len(other.fields) > maxFieldNames {
@@ -220,7 +231,7 @@ func (t *tree) withID(id *tree) *tree {
 	element := t.clone()
 	i := slices.IndexFunc(t.fields, func(name string) bool { return strings.EqualFold(name, "id") })
 	if i < 0 {
-		i = slices.IndexFunc(t.fields, func(name string) bool { return name == "name" || looksLikeIdentifier(name) })
+		i = slices.IndexFunc(t.fields, func(name string) bool { return name == "name" || looksLikeIdentifier(path{}.member(name)) })
 	}
 	if i < 0 {
 		element.set("id", id)
@@ -232,16 +243,14 @@ func (t *tree) withID(id *tree) *tree {
 
 // collections returns the outermost objects and arrays of the value that are not part of the record.
 func (r removal) collections() []field {
-	list := slices.DeleteFunc(containersOf(r.v), r.record.contains)
-	slices.SortStableFunc(list, func(a, b field) int { return cmp.Compare(len(a.position), len(b.position)) })
-	return list[:min(len(list), maxCollections)]
+	list := sortedByDepth(slices.DeleteFunc(containersOf(r.v), r.record.contains), field.depth)
+	return slices.Clone(list[:min(len(list), maxCollections)])
 }
 
 // scalars returns the scalars of the record. Those nearest to the dropped one come first.
 func (r removal) scalars() []field {
 	list := slices.DeleteFunc(fieldsOf(r.v.bytes), func(f field) bool { return !f.isScalar() || !r.record.contains(f) })
-	slices.SortStableFunc(list, func(a, b field) int { return sharedDepth(r.scalar, b) - sharedDepth(r.scalar, a) })
-	return list
+	return nearest(list, r.scalar, maxRecordScalars)
 }
 
 // names returns the key, texts and numbers by which the record and the rest of the value may refer to each other.

@@ -1,0 +1,41 @@
+package laws
+
+import (
+	"bytes"
+
+	"dynamo/resolver"
+)
+
+// The entry points that have a module reserve the memory of their check; see [resolver.Module.ReserveForCheck]. The
+// estimate is that for a resolver which changes every field. TestMemoryEstimate compares it with the heap.
+
+const (
+	// memoryPerByte covers the copies of a text in trees, normal keys, probes and their results.
+	memoryPerByte = 12
+	// memoryPerField covers its nodes in trees, and its entries in contents, changes and groups.
+	memoryPerField = 400
+)
+
+// memoryOf estimates the memory that a check needs for one of its values.
+func memoryOf(b []byte) int64 {
+	// Each field follows one of these characters. Those in strings count too, which errs on the safe side.
+	fields := bytes.Count(b, []byte(",")) + bytes.Count(b, []byte("[")) + bytes.Count(b, []byte("{"))
+	return memoryPerByte*int64(len(b)) + memoryPerField*int64(fields)
+}
+
+func memoryOfSiblings(siblings ...resolver.Sibling) (total int64) {
+	for _, s := range siblings {
+		total += memoryOf(s.Value)
+	}
+	return total
+}
+
+// memoryOfSamples estimates the memory of Check, which has only the inputs and the result of one round parsed at a time.
+func memoryOfSamples(samples [][]byte) int64 {
+	const maxInputs = 5
+	var total, largest int64
+	for _, b := range samples {
+		total, largest = total+memoryOf(b), max(largest, memoryOf(b))
+	}
+	return 2 * min(total, maxInputs*largest) // the result may have the data of all inputs
+}
