@@ -21,6 +21,11 @@ type verdict struct {
 	binding cluster.Binding
 }
 
+// storedValuesAdvice explains why an upload can refuse a resolver that passes offline, or that is already active.
+const storedValuesAdvice = `The example may come from values stored in the keyspace. An upload tests them too, also with --renew, ` +
+	`but "dynamo resolver check" tests only samples. To activate the resolver without a correction, ` +
+	`repeat the upload with "--check warn" (in the API, check=warn); its merges can then lose data.`
+
 // judge returns the verdict on an upload, or the reason to refuse it. It does not call the module.
 func judge(u schema.Upload, m *resolver.Module, check schema.ResolverCheck) (verdict, error) {
 	if check.Warning != "" && waivesCheck(u) {
@@ -32,6 +37,9 @@ func judge(u schema.Upload, m *resolver.Module, check schema.ResolverCheck) (ver
 	}
 	if check.Outcome == schema.OutcomeUnlawful && u.Check != schema.CheckWarn {
 		explanation := strings.TrimSpace(cmp.Or(check.Explanation, check.Detail))
+		if check.UsedStoredValues {
+			explanation += "\n" + storedValuesAdvice
+		}
 		check.Detail = adviceFirst(check.Detail, m)
 		return verdict{}, &problem.Error{Code: problem.ResolverUnlawful, Detail: adviceFirst(explanation, m), Check: &check}
 	}

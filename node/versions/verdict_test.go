@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"dynamo/internal/assert"
@@ -48,6 +49,19 @@ func TestJudge(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("check=%s with the outcome %s: got %q, want %q", c.upload.Check, c.check.Outcome, got, c.want)
+		}
+	}
+}
+
+func TestRefusalNamesStoredValues(t *testing.T) {
+	f, module := newFixture(t), selectingModule(0)
+	m, err := f.storeAndCompile(t.Context(), sha256.Sum256(module), module, nil, false)
+	assert.OK(t, err)
+	for _, usedStoredValues := range []bool{false, true} {
+		check := schema.ResolverCheck{Outcome: schema.OutcomeUnlawful, Explanation: "example\n", UsedStoredValues: usedStoredValues}
+		_, err := judge(schema.Upload{Check: schema.CheckStrict}, m, check)
+		if err == nil || strings.Contains(err.Error(), "example\n"+storedValuesAdvice) != usedStoredValues {
+			t.Errorf("with stored values: %t: got %v", usedStoredValues, err)
 		}
 	}
 }

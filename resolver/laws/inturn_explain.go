@@ -62,14 +62,14 @@ func (e Equation) raceAdvice() string {
 
 func (e Equation) explainRace() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "broken law: %s, %s\n", e.Law, e.Text)
+	fmt.Fprintf(&b, "broken law: %s: the merge of two concurrent operations differs from running one after the other\n", e.Law)
 	fmt.Fprintf(&b, "  ancestor = %s\n", excerpt(e.Ancestor, noValue))
 	for i, op := range e.Operations {
 		fmt.Fprintf(&b, "  %c = %s  gives  %c = %s\n", 'p'+i, operationText(op), 'a'+i, excerpt(e.Inputs[i], noValue))
 	}
-	fmt.Fprintf(&b, "  f(a,b)    gives  %s\n", excerpt(e.Outputs[0], noValue))
-	fmt.Fprintf(&b, "  p then q  gives  %s\n", excerpt(e.Outputs[1], noValue))
-	fmt.Fprintf(&b, "  q then p  gives  %s\n", excerpt(e.OtherOrder, noValue))
+	fmt.Fprintf(&b, "  merging a and b  gives  %s\n", excerpt(e.Outputs[0], noValue))
+	fmt.Fprintf(&b, "  p then q         gives  %s\n", excerpt(e.Outputs[1], noValue))
+	fmt.Fprintf(&b, "  q then p         gives  %s\n", excerpt(e.OtherOrder, noValue))
 	return b.String() + e.raceAdvice() + "\n"
 }
 

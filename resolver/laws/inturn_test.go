@@ -143,13 +143,13 @@ func TestInTurn(t *testing.T) {
 func TestInTurnWithoutSampleValues(t *testing.T) {
 	rule := fieldRule(maxRule)
 	r := Check(t.Context(), rule.merge, nil, rule.options(0, "a+1 b+1"))
-	const want = `broken law: in turn, f(a,b) = p and q in turn
+	const want = `broken law: in turn: the merge of two concurrent operations differs from running one after the other
   ancestor = no value
   p = "a+1"  gives  a = {"a":1}
   q = "a+1"  gives  b = {"a":1}
-  f(a,b)    gives  {"a":1}
-  p then q  gives  {"a":2}
-  q then p  gives  {"a":2}
+  merging a and b  gives  {"a":1}
+  p then q         gives  {"a":2}
+  q then p         gives  {"a":2}
 `
 	if r.Violation == nil || !strings.HasPrefix(r.Violation.Explain(), want) {
 		t.Fatalf("%s: %v", r.Outcome, r.Violation)
