@@ -87,16 +87,3 @@ func (c *checker) checkShared(inputs []value, out value) *testCase {
 	broken, _ := c.findChange(inputs[0], func(d change) bool { return isChanged[d.before.key] }) // a failed call proves nothing
 	return broken
 }
-
-// commonWith returns the scalars of c that other has at the same path.
-func (c contents) commonWith(other contents) contents {
-	common := contents{}
-	for at, scalars := range c {
-		for d := range scalars.all {
-			if other[at].has(d.key) {
-				common.add(scalars.path, d)
-			}
-		}
-	}
-	return common
-}

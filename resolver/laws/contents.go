@@ -60,6 +60,19 @@ func (c contents) hasArray() bool {
 	return false
 }
 
+// commonWith returns the scalars of c that other has at the same path.
+func (c contents) commonWith(other contents) contents {
+	common := contents{}
+	for at, scalars := range c {
+		for d := range scalars.all {
+			if other[at].has(d.key) {
+				common.add(scalars.path, d)
+			}
+		}
+	}
+	return common
+}
+
 // scalars are those at one path, with one for each normal key. Most paths have only one, for which a map is too large.
 type scalars struct {
 	path   path
