@@ -36,7 +36,8 @@ func (c *checker) findRemovedData(samples []value) string {
 		// The function may have returned early for equal arguments.
 		older, newer := samples[(i+1)%len(samples)], samples[(i+2)%len(samples)]
 		if result, err := c.mergeInOrder(base, older, newer); err == nil {
-			if removed, hasNewPath := c.removedData(base, older, newer, result); len(removed) > 0 && !hasNewPath {
+			removed, hasNewPath := c.removedData(base, older, newer, result)
+			if removed = withoutRepeated(base, removed); len(removed) > 0 && !hasNewPath {
 				return removalFinding(removed[0], base, older, newer, result)
 			}
 		}
@@ -77,6 +78,16 @@ func (c *checker) removedData(base, older, newer, result value) (removed []chang
 	}
 	slices.SortFunc(removed, change.compare)
 	return removed, hasNewPath
+}
+
+// withoutRepeated leaves out the scalars that several elements of an array have in base. If two tasks are done, and
+// each side reopens another one, all arguments have "done":true, and a right result does not.
+func withoutRepeated(base value, list []change) []change {
+	copies := make(map[scalarID]int)
+	for _, f := range fieldsOf(base.bytes) {
+		copies[f.id()]++
+	}
+	return slices.DeleteFunc(list, func(d change) bool { return copies[d.id()] > 1 })
 }
 
 // withoutConversions returns the first of the changes from v to out, its merge with itself, that is not a conversion.

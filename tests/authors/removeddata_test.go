@@ -1,6 +1,7 @@
 package authors
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -55,6 +56,20 @@ func TestUploadShowsRemovedData(t *testing.T) {
 				t.Errorf("the warning lacks the call or its advice: %s", warning)
 			}
 		})
+	}
+}
+
+// All three samples have a task that is done, but each side reopens another one.
+func TestChangesOfDifferentElementsAreNoRemoval(t *testing.T) {
+	const (
+		body = `const byID = doc => Object.fromEntries((doc.tasks ?? []).map(task => [task.id, task]))
+			return all({ tasks: Object.values(mergeFields([older, newer].map(byID), byID(base))) })`
+		tasks = `{"tasks":[{"id":"a","done":%t},{"id":"b","done":%t}]},`
+	)
+	samples := fmt.Sprintf(tasks+tasks+tasks, true, true, true, false, false, true)
+	refusal, warnings := load(t, newRuntime(t), engine(t), script("", body, samples)).checkUpload()
+	if refusal != "" || strings.Contains(warnings, removalWarning) {
+		t.Errorf("got the refusal %q and the warnings %q", refusal, warnings)
 	}
 }
 
