@@ -83,7 +83,9 @@ func (c *checker) checkShared(inputs []value, out value) *testCase {
 	if len(isChanged) == 0 {
 		return nil
 	}
-	c.setBudget(inputs)
+	// No client waits for a collapse, and one that exceeds the budget never happens, so it gets that of many merges.
+	const budgets = 16
+	c.budgetBytes = c.spentBytes + budgets*budgetFor(len(inputs[0].bytes))
 	broken, _ := c.findChange(inputs[0], func(d change) bool { return isChanged[d.before.key] }) // a failed call proves nothing
 	return broken
 }

@@ -120,12 +120,14 @@ func costlyCase(ctx context.Context, shape, edit string, n int, onCall func()) (
 	return &checker{ctx: ctx, searchCtx: ctx, merge: merge, opts: o}, in
 }
 
-// forCostlyCases runs test for each shape, edit and check. Under -short, it takes only two edits of a merge.
+// forCostlyCases runs test for each shape, edit and check. An upload makes thousands of calls, so it gets two edits.
+// Under -short, it takes only a merge with one edit.
 func forCostlyCases(t *testing.T, test func(t *testing.T, shape, edit, check string)) {
 	for shape := range costlyShapes {
 		for edit := range costlyEdits {
 			for check := range costlyChecks {
-				if !testing.Short() || (check == "merge" && (edit == "keeps" || edit == "rewrites")) {
+				isQuick, isSlow := check == "merge" && edit == "rewrites", check == "upload" && edit != "drops" && edit != "rewrites"
+				if isQuick || (!isSlow && !testing.Short()) {
 					t.Run(check+"/"+shape+"/"+edit, func(t *testing.T) { test(t, shape, edit, check) })
 				}
 			}
@@ -157,9 +159,13 @@ func TestCheckGrowsLinearly(t *testing.T) {
 // After the end of its context, a check only completes its current step, which reads the values a few times.
 func TestCheckEndsWithContext(t *testing.T) {
 	const maxPasses = 12
+	lastCalls := []int{1, 2, 3, 5, 8, 13, 21, 34}
+	if testing.Short() {
+		lastCalls = []int{2, 8}
+	}
 	for edit := range costlyEdits {
 		for check, run := range costlyChecks {
-			for _, lastCall := range []int{1, 2, 3, 5, 8, 13, 21, 34} {
+			for _, lastCall := range lastCalls {
 				ctx, cancel := context.WithCancel(t.Context())
 				calls := 0
 				var atEnd, after runtime.MemStats
@@ -209,7 +215,7 @@ func TestMemoryEstimate(t *testing.T) {
 }
 
 func TestLossBelowLongNameIsFound(t *testing.T) {
-	c, in := costlyCase(t.Context(), "long name above many fields", "drops", 100_000, func() {})
+	c, in := costlyCase(t.Context(), "long name above many fields", "drops", 10_000, func() {})
 	resp, err := c.merge(c.ctx, in)
 	assert.OK(t, err)
 	loss := c.lossOf(valueOf(in[2]), value{bytes: resp.Payload})

@@ -13,7 +13,7 @@ const (
 	// memoryPerByte covers the copies of a text in trees, normal keys, probes and their results.
 	memoryPerByte = 12
 	// memoryPerField covers its nodes in trees, and its entries in contents, changes and groups.
-	memoryPerField = 400
+	memoryPerField = 500
 )
 
 // memoryOf estimates the memory that a check needs for one of its values.
