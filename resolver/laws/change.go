@@ -89,10 +89,16 @@ func isWrapped(before, after string) bool {
 
 // changes returns the scalars of in that out replaced or whose path it dropped, sorted by path.
 // Elements that are merely missing do not count, because merges drop duplicates and removed items.
-func changes(in, out contents) (list []change) {
+func changes(in, out contents) []change {
+	return selectedChanges(in, out, func(change) bool { return true })
+}
+
+// selectedChanges is like changes, but sorts only those that are selected. A merge may rightly change every field.
+func selectedChanges(in, out contents, selected func(change) bool) (list []change) {
 	for _, before := range in {
 		list = appendChanges(list, before, out.at(before.path))
 	}
+	list = slices.DeleteFunc(list, func(d change) bool { return !selected(d) })
 	slices.SortFunc(list, change.compare)
 	return list
 }
