@@ -170,7 +170,8 @@ func TestCheckEndsWithContext(t *testing.T) {
 				calls := 0
 				var atEnd, after runtime.MemStats
 				c, in := costlyCase(ctx, "tiny records", edit, 3_000, func() {
-					if calls++; calls == lastCall {
+					calls++
+					if calls == lastCall {
 						cancel()
 						runtime.ReadMemStats(&atEnd)
 					}
