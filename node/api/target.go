@@ -2,11 +2,11 @@ package api
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 	"strings"
 
 	"dynamo/node/api/httptext"
+	"dynamo/node/internal/model/excerpt"
 	"dynamo/node/problem"
 )
 
@@ -14,11 +14,11 @@ import (
 const maxKeyspaceName = 63
 
 func badRequest(format string, args ...any) error {
-	return &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf(format, args...)}
+	return &problem.Error{Code: problem.BadRequest, Detail: excerpt.Sprintf(format, args...)}
 }
 
 func badKey(format string, args ...any) error {
-	return &problem.Error{Code: problem.BadKey, Detail: fmt.Sprintf(format, args...)}
+	return &problem.Error{Code: problem.BadKey, Detail: excerpt.Sprintf(format, args...)}
 }
 
 // splitTarget splits a request target into path and query, both raw. It takes the origin form ("/v1/…")
@@ -55,7 +55,7 @@ func parseKey(raw string, maxBytes int) ([]byte, error) {
 	return key, checkKey(key, maxBytes)
 }
 
-func checkKey(key []byte, maxBytes int) error {
+func checkKey[T string | []byte](key T, maxBytes int) error {
 	if n := len(key); n == 0 || n > maxBytes {
 		return badKey("a key must have 1 to %d bytes, not %d", maxBytes, n)
 	}

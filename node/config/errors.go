@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"dynamo/node/internal/model/excerpt"
 )
 
 // Error is one error in a cluster file. It never contains a secret, a token, or the value of an
@@ -77,13 +79,7 @@ func (r *report) err() error {
 }
 
 // quote truncates and quotes text from the file for an error message.
-func quote(s string) string {
-	const longest = 80
-	if r := []rune(s[:min(len(s), 4*longest)]); len(r) > longest || len(s) > 4*longest {
-		return strconv.Quote(string(r[:min(len(r), longest)]) + "...")
-	}
-	return strconv.Quote(s)
-}
+func quote(s string) string { return strconv.Quote(excerpt.Of(s)) }
 
 // list writes words as "a, b or c".
 func list(words []string) string {

@@ -8,6 +8,8 @@ import (
 	"mime"
 	"mime/multipart"
 	"strings"
+
+	"dynamo/node/internal/model/excerpt"
 )
 
 // IsMultipart reports whether a Content-Type is multipart/form-data or multipart/mixed.
@@ -70,7 +72,7 @@ func ModuleParts(contentType string, body []byte, maxSamples int) (Parts, error)
 		case name == "operation":
 			out.Operations = append(out.Operations, Part{content, p.Header.Get("Content-Type")})
 		default:
-			return Parts{}, fmt.Errorf("a part named %q: expected one part module, at most one config, and otherwise sample or operation", name)
+			return Parts{}, fmt.Errorf("a part named %q: expected one part module, at most one config, and otherwise sample or operation", excerpt.Of(name))
 		}
 	}
 	if len(out.Module) == 0 {
