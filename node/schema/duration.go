@@ -3,7 +3,7 @@ package schema
 import (
 	"fmt"
 	"math"
-	"regexp"
+	"strings"
 	"time"
 )
 
@@ -14,11 +14,16 @@ func ParseDuration(text string) (time.Duration, error) {
 	if err == nil {
 		return d, nil
 	}
-	m := regexp.MustCompile(`^([+-]?)(\d+(?:\.\d+)?)([dw])(\d.*)?$`).FindStringSubmatch(text)
-	if m == nil {
+	unsigned := strings.TrimLeft(text, "+-")
+	sign, i := text[:len(text)-len(unsigned)], strings.IndexAny(unsigned, "dw")
+	if len(sign) > 1 || i < 0 {
 		return 0, err
 	}
-	sign, number, unit, rest := m[1], m[2], m[3], m[4]
+	number, unit, rest := unsigned[:i], unsigned[i:i+1], unsigned[i+1:]
+	whole, fraction, hasFraction := strings.Cut(number, ".")
+	if !isDigits(whole) || (hasFraction && !isDigits(fraction)) || (rest != "" && !isDigits(rest[:1])) {
+		return 0, err
+	}
 	hoursPerUnit := time.Duration(24)
 	if unit == "w" {
 		hoursPerUnit *= 7
@@ -34,3 +39,5 @@ func ParseDuration(text string) (time.Duration, error) {
 	}
 	return d, nil
 }
+
+func isDigits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }

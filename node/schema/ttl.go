@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -42,14 +43,14 @@ func (t TTL) MarshalJSON() ([]byte, error) { return json.Marshal(t.String()) }
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (t *TTL) UnmarshalJSON(b []byte) (err error) {
-	text := string(b)
-	if text == "null" {
+	if string(b) == "null" {
 		return nil
 	}
-	if strings.HasPrefix(text, `"`) {
-		if err := json.Unmarshal(b, &text); err != nil {
-			return err
-		}
+	var text string
+	if !bytes.HasPrefix(b, []byte(`"`)) {
+		text = string(b)
+	} else if err := json.Unmarshal(b, &text); err != nil {
+		return err
 	}
 	if *t, err = ParseTTL(text); err != nil {
 		return fmt.Errorf("ttl: %w", err)
