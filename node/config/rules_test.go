@@ -85,12 +85,39 @@ func TestRulesMessages(t *testing.T) {
 		"l: list by a, b":                "write list by FIELD",
 		"l: set by id":                   "only list and latest take a field",
 		"a: sum\n\tb: set":               "r.yaml:2:1: a tab in the indentation (indent with spaces)",
+		"$: list\nqty: sum":              "$ is a list, so * must stand for its entries (write *.qty)",
 		"tags set":                       `r.yaml:1:1: unknown rule "tags set"`,
 		"a: sum\nb: \xff":                "r.yaml:2:4: byte 0xff is not UTF-8",
 		strings.Repeat("a", 30) + ": sum\n" + manyRules(): "more than 1000 rules (use *",
 	} {
 		if got, err := Rules("r.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60q: %s, %v, want %s", text, got, err, want)
+		}
+	}
+}
+
+func TestRuleLimits(t *testing.T) {
+	nested := func(depth int) string { return strings.Repeat(`{"a":`, depth) + `"sum"` + strings.Repeat("}", depth) }
+	dotted := func(depth int) string { return strings.Repeat("a.", depth-1) + "a" }
+	belowLongName := func(rules string) string { return "? " + strings.Repeat("a", 400<<10) + "\n: {" + rules + "}" }
+	const tooDeep, tooLong = "the path has more than 64 names", "together are longer than 1MiB"
+	for text, want := range map[string]string{
+		nested(64):                              "",
+		nested(65):                              tooDeep,
+		nested(9000):                            tooDeep,
+		dotted(64) + ": {$: sum}":               "",
+		dotted(65) + ": sum":                    tooDeep,
+		dotted(60) + ": " + nested(5):           tooDeep,
+		"l: list by " + dotted(63):              "",
+		"l: list by " + dotted(64):              tooDeep,
+		"l: list by " + dotted(65):              tooDeep,
+		belowLongName("a: sum, b: sum"):         "",
+		belowLongName("a: sum, b: sum, c: sum"): tooLong,
+		belowLongName("$: list, b: sum"):        "is a list",
+	} {
+		_, err := Rules("r.yaml", []byte(text))
+		if (err == nil) != (want == "") || (err != nil && (!strings.Contains(err.Error(), want) || len(err.Error()) > 500)) {
+			t.Errorf("%.60q (%d bytes): got %.600v, want %q", text, len(text), err, want)
 		}
 	}
 }

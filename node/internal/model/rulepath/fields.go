@@ -2,7 +2,6 @@ package rulepath
 
 import (
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -20,8 +19,6 @@ type Fields []Field
 
 // ParseFields parses paths that are separated by commas. Each may follow "lowest" or "highest".
 func ParseFields(text string) (Fields, error) {
-	// These would be taken for parts of a name, and never match.
-	otherSyntax := regexp.MustCompile(`(?i)^-|(^|[^\\])\+|[^\\]\s+(asc|desc)(ending)?$`)
 	var fields Fields
 	for _, part := range splitFields(text) {
 		var f Field
@@ -37,12 +34,24 @@ func ParseFields(text string) (Fields, error) {
 			return nil, err
 		case len(f.Path) == 0 || slices.ContainsFunc(f.Path, func(n Name) bool { return n.Match == Wildcard }):
 			return nil, errors.New("it must name one field")
-		case !slices.ContainsFunc(f.Path, func(n Name) bool { return n.Match == Exact }) && otherSyntax.MatchString(part):
+		case !slices.ContainsFunc(f.Path, func(n Name) bool { return n.Match == Exact }) && hasOtherSyntax(part):
 			return nil, errors.New(`separate fields with commas, and put "lowest" before a field whose lower value wins`)
 		}
 		fields = append(fields, f)
 	}
 	return fields, nil
+}
+
+// hasOtherSyntax reports whether a field is written as in other languages: "-a", "a+b" or "a desc". The signs and
+// words would be taken for parts of a name, and never match.
+func hasOtherSyntax(field string) bool {
+	if strings.HasPrefix(field, "-") || strings.Count(field, "+") > strings.Count(field, `\+`) {
+		return true
+	}
+	const spaces = " \t\n\f\r"
+	i := strings.LastIndexAny(field, spaces)
+	isOrder := func(word string) bool { return strings.EqualFold(field[i+1:], word) }
+	return i > 0 && field[i-1] != '\\' && slices.ContainsFunc([]string{"asc", "ascending", "desc", "descending"}, isOrder)
 }
 
 // splitFields splits text at the commas that are neither escaped nor in a quoted name.
@@ -72,7 +81,7 @@ func (fields Fields) String() string {
 		for k, n := range f.Path {
 			names[k] = n.String()
 			if n.Match == IgnoreCase {
-				names[k] = regexp.MustCompile(`^-|[,+\s\v\x{85}\pZ]`).ReplaceAllString(names[k], `\$0`)
+				names[k] = escapeInField(names[k])
 			}
 		}
 		parts[i] = strings.Join(names, ".")
@@ -81,4 +90,16 @@ func (fields Fields) String() string {
 		}
 	}
 	return strings.Join(parts, ", ")
+}
+
+// escapeInField escapes the characters of a name that have a meaning in a list of fields.
+func escapeInField(name string) string {
+	var b strings.Builder
+	for i, c := range name {
+		if (i == 0 && c == '-') || c == ',' || c == '+' || unicode.IsSpace(c) {
+			b.WriteByte('\\')
+		}
+		b.WriteRune(c)
+	}
+	return b.String()
 }

@@ -4,11 +4,18 @@ package rulepath
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 )
 
 // Root is the path of the whole value.
 const Root = "$"
+
+// MaxDepth is the most names that a path may have. It is the deepest nesting that the resolver accepts in a value.
+const MaxDepth = 64
+
+// ErrTooDeep is the error for a path of more than MaxDepth names.
+var ErrTooDeep = fmt.Errorf("the path has more than %d names", MaxDepth)
 
 // Match says how a name is compared with field names.
 type Match int
@@ -31,7 +38,7 @@ func (n Name) Matches(field string) bool {
 	if n.Match == Wildcard || n.Text == field {
 		return true
 	}
-	return n.Match == IgnoreCase && n.Text == lower(field)
+	return n.Match == IgnoreCase && len(n.Text) == len(field) && n.Text == lower(field)
 }
 
 // String returns the canonical spelling of n.
@@ -83,6 +90,9 @@ func Parse(text string) (Path, error) {
 	}
 	var path Path
 	for {
+		if len(path) == MaxDepth {
+			return nil, ErrTooDeep
+		}
 		parse := parsePlain
 		if strings.HasPrefix(text, `["`) {
 			parse = parseQuoted
