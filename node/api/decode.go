@@ -3,6 +3,7 @@ package api
 import (
 	"github.com/valyala/fasthttp"
 
+	"dynamo/internal/fair"
 	"dynamo/node/config"
 	"dynamo/node/internal/model/valuediff/yjs"
 	"dynamo/node/schema"
@@ -18,6 +19,11 @@ func (s *Server) decodeRoutes() []resource {
 
 // decodeValue handles POST /v1/keyspaces/{keyspace}/decode, which makes a binary value readable.
 func (s *Server) decodeValue(c *request) error {
+	content := c.memory.account.NewReservation()
+	if err := content.Await(c.context, fair.MaxWait(c.context), yjs.MemoryBytes(len(c.body))); err != nil {
+		return err
+	}
+	defer content.Clear()
 	var out schema.DecodedValue
 	if roots, ok := yjs.Content(c.body); ok {
 		out = schema.DecodedValue{Format: "yjs", Content: roots}

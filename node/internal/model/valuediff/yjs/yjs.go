@@ -32,6 +32,15 @@ const (
 	typeUnknown
 )
 
+// MemoryBytes returns the most memory that Content needs for a document of some size. The worst case is nested
+// objects, in which three bytes become a map.
+func MemoryBytes(documentBytes int) int {
+	if documentBytes > maxBytes {
+		return 0
+	}
+	return 128 * documentBytes
+}
+
 // Content returns the root types of a document by name, as values that package json can encode. Maps
 // and arrays become objects and arrays. Text and XML become strings, without formats such as bold.
 //
