@@ -101,12 +101,16 @@ func indexBy(name string, entries []map[string]any) (index map[any]int, unique b
 	return index, true
 }
 
-// scalarsOf returns the strings and numbers of each entry, by path.
+// scalarsOf returns the strings and numbers of each entry, by path. It returns nil if an entry has none, and so no ID.
 func scalarsOf(entries []any) []map[string]any {
-	all := make([]map[string]any, len(entries))
-	for i, entry := range entries {
-		all[i] = make(map[string]any)
-		addScalars(all[i], "", entry, maxIDDepth)
+	var all []map[string]any
+	for _, entry := range entries {
+		scalars := make(map[string]any)
+		addScalars(scalars, "", entry, maxIDDepth)
+		if len(scalars) == 0 {
+			return nil
+		}
+		all = append(all, scalars)
 	}
 	return all
 }

@@ -42,8 +42,11 @@ func parse(v causal.Value) (doc any, ok bool) {
 
 // encode returns JSON with sorted fields, or "" for absent.
 func encode(v any) string {
-	if v == (absent{}) {
+	switch v := v.(type) {
+	case absent:
 		return ""
+	case json.Number:
+		return string(v)
 	}
 	var b strings.Builder
 	e := json.NewEncoder(&b)
@@ -87,17 +90,24 @@ func (d *differ) yjsDocuments(before, after causal.Value) bool {
 
 func (d *differ) values(path string, before, after any) {
 	switch b := after.(type) {
+	case json.Number, bool, nil:
+		if before == after {
+			return
+		}
 	case map[string]any:
 		if a, ok := before.(map[string]any); ok || (before == absent{} && len(b) > 0) {
 			d.objects(path, a, b)
 			return
 		}
 	case []any:
-		if a, ok := before.([]any); ok && (d.entries(path, a, b) || d.arrays(path, a, b)) {
+		if a, ok := before.([]any); ok && (isEqual(a, b) || d.entries(path, a, b) || d.arrays(path, a, b)) {
 			return
 		}
 	case string:
-		if a, ok := before.(string); ok && a != b && max(len(a), len(b)) > excerptBytes {
+		if before == after {
+			return
+		}
+		if a, ok := before.(string); ok && max(len(a), len(b)) > excerptBytes {
 			d.text(path, []byte(a), []byte(b))
 			return
 		}
@@ -105,6 +115,19 @@ func (d *differ) values(path string, before, after any) {
 	if a, b := encode(before), encode(after); a != b {
 		d.add(path, clip(a, excerptBytes), clip(b, excerptBytes))
 	}
+}
+
+// isEqual compares decoded values without allocating.
+func isEqual(before, after any) bool {
+	switch b := after.(type) {
+	case map[string]any:
+		a, ok := before.(map[string]any)
+		return ok && maps.EqualFunc(a, b, isEqual)
+	case []any:
+		a, ok := before.([]any)
+		return ok && slices.EqualFunc(a, b, isEqual)
+	}
+	return before == after
 }
 
 func (d *differ) objects(path string, before, after map[string]any) {
@@ -131,7 +154,8 @@ func field(object map[string]any, name string) any {
 
 // arrays adds the removed and the inserted elements, and reports whether there are any.
 func (d *differ) arrays(path string, before, after []any) bool {
-	removed, inserted := subtract(before, after), subtract(after, before)
+	a, b := encodeEach(before), encodeEach(after)
+	removed, inserted := subtract(a, b), subtract(b, a)
 	for _, e := range removed {
 		d.add(path+"[]", clip(e, excerptBytes), "")
 	}
@@ -141,14 +165,21 @@ func (d *differ) arrays(path string, before, after []any) bool {
 	return len(removed)+len(inserted) > 0
 }
 
-// subtract returns the encoded elements of the multiset a - b.
-func subtract(a, b []any) (rest []string) {
-	counts := make(map[string]int)
-	for _, v := range b {
-		counts[encode(v)]++
+func encodeEach(values []any) []string {
+	encoded := make([]string, len(values))
+	for i, v := range values {
+		encoded[i] = encode(v)
 	}
-	for _, v := range a {
-		e := encode(v)
+	return encoded
+}
+
+// subtract returns the multiset a - b.
+func subtract(a, b []string) (rest []string) {
+	counts := make(map[string]int)
+	for _, e := range b {
+		counts[e]++
+	}
+	for _, e := range a {
 		counts[e]--
 		if counts[e] < 0 {
 			rest = append(rest, e)
