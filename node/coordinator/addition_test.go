@@ -31,6 +31,8 @@ func TestIsEmpty(t *testing.T) {
 	for value, want := range map[string]bool{
 		`{}`: true, `[]`: true, `null`: true, `{"items":{},"tags":[]}`: true,
 		`0`: false, `{"n":0}`: false, `{"tags":[{}]}`: false, "\x00\x00": false,
+		` { "a\":1" : { "[1]" : [ ] , "b\\" : null } } `: true,
+		`""`: false, `{"a":"null"}`: false, `{"a":[null]}`: false, `{"a":false}`: false, `{`: false, ``: false,
 	} {
 		if got := isEmpty(causal.Value{Bytes: []byte(value)}); got != want {
 			t.Errorf("%q: got %t, want %t", value, got, want)
