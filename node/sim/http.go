@@ -22,6 +22,9 @@ import (
 // called from any goroutine.
 func (c *Cluster) RoundTrip(req *http.Request) (*http.Response, error) {
 	var raw bytes.Buffer
+	if req.ContentLength > 1<<20 {
+		raw.Grow(int(req.ContentLength) + 16<<10) // tests that measure a node's memory expect one copy
+	}
 	if err := req.Write(&raw); err != nil {
 		return nil, err
 	}
