@@ -278,14 +278,14 @@ func TestShapesInResolvers(t *testing.T) {
 		path     resolverPath
 		isQuick  bool
 	}{
-		{"rules/read", rules, mergeOnRead, true},
+		{"rules/read", rules, mergeOnRead, false},
 		{"rules/patch", rules, patch, true},
 		{"rules/operation", rules, add, false},
 		{"rules/change", rules, change, false},
 		{"rules/trial", rules, trialMerge, false},
 		{"rules/upload", rules, newRules, false},
 		{"builtin/read", builtin, mergeOnRead, false},
-		{"script/read", script, mergeOnRead, false},
+		{"script/read", script, mergeOnRead, true},
 		{"script/operation", script, add, false},
 		{"script/trial", script, trialMerge, false},
 		{"script/monitor", script, monitor, false},

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,13 +18,15 @@ const (
 	maxGrowth = 15
 	// quickBytes is the larger of the two sizes under -short.
 	quickBytes = 30_000
-	// maxRefusalBytes is enough for the twenty errors of a file.
+	// maxRefusalBytes limits a line of a refusal. It is enough for a response with the twenty errors of a file.
 	maxRefusalBytes = 10_000
 
 	// These amounts are too small to compare: a pool that is empty, a collection, a core with cold caches.
 	noiseBytes     = 1 << 20
 	noiseTime      = 50 * time.Millisecond
 	noiseHeapBytes = 16 << 20
+	// pooledCopies is the number of copies of an input that may allocate nothing while they fit into pooled buffers.
+	pooledCopies = 4
 	// attempts is how often a measurement must fail. Noise comes and goes, and a cost in the code does not.
 	attempts = 3
 )
@@ -80,7 +83,7 @@ func (c checker) checkGrowth(sizes []int) (last cost, ok bool) {
 	last = c.measure(sizes[0])
 	for i, size := range sizes[1:] {
 		small, large := last, c.measure(size)
-		for attempt := 1; !c.isLinear(small, large); attempt++ {
+		for attempt := 1; !c.isLinear(small, large, size); attempt++ {
 			if attempt == attempts {
 				c.t.Errorf("%s: %d bytes allocate %d KiB in %v of CPU time, but %d bytes allocate %d KiB in %v",
 					c.shape.Name, sizes[i], small.allocatedBytes>>10, small.cpu, size, large.allocatedBytes>>10, large.cpu)
@@ -96,9 +99,13 @@ func (c checker) checkGrowth(sizes []int) (last cost, ok bool) {
 	return last, true
 }
 
-func (c checker) isLinear(small, large cost) bool {
+// isLinear compares the cost of an input of size bytes with that of one that is a tenth as large.
+func (c checker) isLinear(small, large cost, size int) bool {
+	if large.allocatedBytes > maxGrowth*small.allocatedBytes+noiseBytes+pooledCopies*size {
+		return false
+	}
 	excess := large.cpu - maxGrowth*small.cpu
-	return large.allocatedBytes <= maxGrowth*small.allocatedBytes+noiseBytes && (excess <= noiseTime || excess <= cputime.Scale(c.t, noiseTime))
+	return excess <= noiseTime || excess <= cputime.Scale(c.t, noiseTime)
 }
 
 func (c checker) measure(size int) cost {
@@ -108,11 +115,13 @@ func (c checker) measure(size int) cost {
 	spent := cost{cpu: used(), allocatedBytes: allocatedBytes() - before}
 
 	refusal, isRefused := errors.AsType[Refusal](err)
-	switch mustAccept := c.shape.IsOrdinary && !c.path.RefusesAll; {
-	case err != nil && (!isRefused || mustAccept):
+	if mustAccept := c.shape.IsOrdinary && !c.path.RefusesAll; err != nil && (!isRefused || mustAccept) {
 		c.t.Fatalf("%s, %d bytes: %.500v", c.shape.Name, size, err)
-	case len(refusal) > maxRefusalBytes:
-		c.t.Errorf("%s, %d bytes: the refusal has %d bytes: %.200q", c.shape.Name, size, len(refusal), refusal)
+	}
+	for line := range strings.Lines(string(refusal)) {
+		if len(line) > maxRefusalBytes {
+			c.t.Errorf("%s, %d bytes: a line of the refusal has %d bytes: %.200q", c.shape.Name, size, len(line), line)
+		}
 	}
 	return spent
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"testing"
 
 	"dynamo/cmd/dynamo/internal/clitest"
@@ -50,7 +49,7 @@ func TestShapes(t *testing.T) {
 		{name: "import", args: importing(`{"id":1,"x":%s}`, "--key", "id"), isQuick: true},
 		{name: "import without the key", args: importing(`{"x":%s}`, "--key", "id"), refusesAll: true, isQuick: true},
 		{name: "import with the shape as key", args: importing(`{"id":%s}`, "--key", "id"), refusesAll: true},
-		{name: "import as an export", args: importing(`%s`), refusesAll: true, isQuick: true},
+		{name: "import as an export", args: importing(`%s`), refusesAll: true},
 		{name: "import of an export's metadata", args: importing(`{"key":"k","value_base64":"","meta":%s}`), refusesAll: true},
 		{name: "import from MongoDB", args: importing(`{"_id":1,"x":%s}`, "--key", "_id", "--format", "mongodb")},
 		{name: "import from DynamoDB", args: importing(`{"id":{"N":"1"},"x":{"M":%s}}`, "--key", "id", "--format", "dynamodb"), refusesAll: true},
@@ -58,7 +57,7 @@ func TestShapes(t *testing.T) {
 		{name: "import from CouchDB", args: importing(`{"total_rows":1,"rows":[{"id":"a","key":"a","value":{"rev":"1"},"doc":{"_id":"a","x":%s}}]}`)},
 		{name: "export", args: withValue("export", "ks")},
 		{name: "export as JSON", args: withValue("export", "ks", "--format", "json")},
-		{name: "export as CSV", args: withValue("export", "ks", filepath.Join(t.TempDir(), "out.csv")), isQuick: true},
+		{name: "export as CSV", args: withValue("export", "ks", "--format", "csv"), isQuick: true},
 		{name: "get", args: withValue("kv", "get", "ks", "k", "-o", "json")},
 		{name: "list", args: withValue("kv", "list", "ks", "--values")},
 		{name: "merge", args: merging},
