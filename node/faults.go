@@ -3,11 +3,11 @@ package node
 import (
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 
 	"dynamo/node/cluster"
+	"dynamo/node/internal/model/excerpt"
 	"dynamo/node/merkle"
 	"dynamo/node/problem"
 	"dynamo/node/ring"
@@ -33,7 +33,7 @@ type blocker interface{ Block(nodes []string) }
 func (f faultInjector) Cut(nodes []string) error {
 	for _, id := range nodes {
 		if _, ok := f.View().Member(id); !ok {
-			return &problem.Error{Code: problem.BadRequest, Detail: fmt.Sprintf("node %q is not a member of the cluster", id)}
+			return &problem.Error{Code: problem.BadRequest, Detail: excerpt.Sprintf("node %q is not a member of the cluster", id)}
 		}
 	}
 	done := false
