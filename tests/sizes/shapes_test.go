@@ -300,7 +300,9 @@ func TestShapesInResolvers(t *testing.T) {
 			mediaType, source := c.resolver(t)
 			withNode(t, func(n *testNode) {
 				assert.OK(n.t, n.upload(mediaType, source))
-				shapes.Check(n.t, shapes.Path{LargestBytes: valueBytes, MemoryBytes: resolverMemory, Prepare: func(s shapes.Shape, size int) func() error {
+				// On a real clock, a law check ends with its time budget. Here it makes all its merges.
+				isSlow := strings.HasSuffix(c.name, "law check")
+				shapes.Check(n.t, shapes.Path{LargestBytes: valueBytes, MemoryBytes: resolverMemory, IsSlow: isSlow, Prepare: func(s shapes.Shape, size int) func() error {
 					return c.path(n, s, size)
 				}})
 			})

@@ -37,6 +37,8 @@ type Path struct {
 	LargestBytes int
 	// MemoryBytes is the heap that the largest input may take.
 	MemoryBytes int
+	// IsSlow limits a path to the sizes of -short.
+	IsSlow bool
 	// RefusesAll means that no shape is valid at this place.
 	RefusesAll bool
 	// Prepare makes an input of about size bytes, and returns the work that is measured. That returns nil, or a Refusal.
@@ -56,12 +58,12 @@ func Check(t *testing.T, p Path) {
 	largest := p.LargestBytes - wrapperBytes
 	// A quadratic cost shows in the first step, before the largest size can exhaust the machine's memory.
 	sizes := []int{largest / 100, largest / 10, largest}
-	if testing.Short() {
+	if testing.Short() || p.IsSlow {
 		sizes = []int{quickBytes / 10, quickBytes}
 	}
 	for _, s := range All() {
 		c := checker{t, p, s}
-		if last, ok := c.checkGrowth(sizes); ok && !testing.Short() {
+		if last, ok := c.checkGrowth(sizes); ok && !testing.Short() && !p.IsSlow {
 			c.checkMemory(largest, last)
 		}
 	}

@@ -86,7 +86,8 @@ func closingQuote(b []byte, open int) int {
 			return len(b)
 		}
 		backslashes := n - len(bytes.TrimRight(b[i:i+n], `\`))
-		if i += n; backslashes%2 == 0 {
+		i += n
+		if backslashes%2 == 0 {
 			return i
 		}
 	}
