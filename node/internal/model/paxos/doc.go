@@ -11,6 +11,8 @@
 //  3. Apply. The object is replicated like that of any write.
 //  4. Release. The acceptors drop the proposal, and usually the whole record.
 //
+// With three primaries, a short round sends steps 1 and 2 in one message; short.go has its rules.
+//
 // There is no log: the replicas are the state, and a key at rest has no record. Clocks only help
 // ballots to grow. Safety needs neither them nor a single proposer.
 //

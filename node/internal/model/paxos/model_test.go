@@ -10,7 +10,7 @@ import (
 
 // This file runs the package in random schedules for one key, inside a model of the nodes around it.
 // Messages are lost, repeated, delayed and reordered, and any primary may start a round at any time.
-// Nodes crash, lose their disks and return from snapshots, the ring changes, and tombstones are collected.
+// Rounds are long or short. Nodes crash, lose their disks and return from snapshots, the ring changes, and tombstones are collected.
 
 // flaw turns off a rule that the model's nodes follow, to show that the checks notice.
 type flaw string
@@ -87,6 +87,9 @@ type proposal struct {
 	object  object
 	version version
 	request *request
+	// base is the replica from which an early proposal was made. withdrawn means that its round has gone on without it.
+	base      object
+	withdrawn bool
 }
 
 type request struct {
@@ -115,9 +118,10 @@ const (
 
 type node struct {
 	disk
-	name     string
-	promises *Promises
-	snapshot *disk
+	name       string
+	promises   *Promises
+	deliveries Deliveries
+	snapshot   *disk
 	// own and proposer are the actors of plain and of conditional writes, or -1.
 	own, proposer int
 	down          bool
@@ -148,6 +152,7 @@ const (
 	repair
 	copyRecord
 	copyObject
+	proposeEarly
 )
 
 type message struct {
@@ -164,6 +169,9 @@ type message struct {
 	// state and promised are the sender's, in a promise, a repair or a copy.
 	state    disk
 	promised uint64
+	// outcome and hasPromise belong to the reply to an early proposal.
+	outcome    Outcome
+	hasPromise bool
 }
 
 // round is the work of one node for one attempt of a request, or for a leftover record.
@@ -180,13 +188,15 @@ type round struct {
 	own, refusing bool
 	// undecided is the request's proposal if its accept step has failed.
 	undecided *proposal
+	// early is the request's proposal while that is neither confirmed nor withdrawn.
+	early *proposal
 }
 
 // weights is a mix of faults. Most are percentages of the steps that deliver no message.
 type weights struct {
 	loss, repeat, hold, recent                       int
 	crash, timeout, wipe, move, plain, collect, busy int
-	deletes, skew, moveAt                            int
+	deletes, skew, moveAt, short                     int
 }
 
 type world struct {
@@ -205,11 +215,11 @@ type world struct {
 	retired                         bool
 
 	// The state of the checks.
-	stored, collected, dead writes
-	names                   map[dot]int
-	winners                 map[writes]int
-	acknowledged            int
-	violation               string
+	stored, collected, dead            writes
+	names                              map[dot]int
+	winners                            map[writes]int
+	acknowledged, confirmed, withdrawn int
+	violation                          string
 }
 
 func (w *world) fail(violation string) {
@@ -240,15 +250,106 @@ func (w *world) enter(r *round, phase kind) {
 	r.phase = phase
 	if phase == prepare {
 		// Clocks only help progress, so a ballot is any number above those that the node knows.
-		r.ring, r.read, r.receipts, r.proposal, r.own, r.refusing = r.node.ring, object{}, 0, nil, false, false
+		isFirst := r.Ballot == 0
+		r.ring, r.read, r.receipts, r.proposal, r.own, r.refusing, r.early = r.node.ring, object{}, 0, nil, false, false, nil
 		r.Round = NewRound(w.voters(r.ring), max(r.node.promises.Highest(), r.Ballot)+1+w.Uint64N(uint64(w.skew)))
+		if w.short > 0 && isFirst && r.request != nil && w.voters(r.ring).AllowShortRound() && w.IntN(100) < w.short {
+			w.beginShort(r)
+		}
 	}
 	for _, to := range w.nodes {
-		if w.owns(to, r.ring) {
-			w.network = append(w.network, message{
-				kind: phase, from: r.node, to: to, round: r, ballot: r.Ballot, proposal: r.proposal,
-				unanimous: r.Unanimous(), ring: r.ring, generation: w.generation,
-			})
+		switch {
+		case r.early != nil && slices.Contains(r.receivers, to.name):
+			w.send(r, proposeEarly, to)
+		case w.owns(to, r.ring):
+			w.send(r, phase, to)
+		}
+	}
+}
+
+func (w *world) send(r *round, k kind, to *node) {
+	w.network = append(w.network, message{
+		kind: k, from: r.node, to: to, round: r, ballot: r.Ballot, proposal: r.proposal,
+		unanimous: r.Unanimous(), ring: r.ring, generation: w.generation,
+	})
+}
+
+// beginShort takes the proposer's own promise, and makes an early proposal if its replica allows that.
+func (w *world) beginShort(r *round) {
+	n, q := r.node, r.request
+	if !w.vote(n, message{ballot: r.Ballot, ring: r.ring}, n.promises.Prepare) {
+		return
+	}
+	r.OnPromise(n.name, n.record)
+	r.read, r.receipts = n.object, n.receipts
+	own := Promise{Record: n.record, HasNews: q.keyed && n.receipts>>q.id&1 != 0}
+	if !own.Confirms() || r.read.etag(w.IntN(2) == 0) != q.etag || w.writes == maxWrites || w.actors == maxActors {
+		return
+	}
+	r.OnConfirm(n.name)
+	r.proposal, r.own = w.propose(r), true
+	r.early = w.proposals[r.proposal[0]]
+	r.early.base = n.object
+	others := strings.Split(strings.Replace(w.owners(r.ring), n.name, "", 1), "")
+	r.OnProposeEarly([][]string{others, others, others[:1], others[1:]}[w.IntN(4)])
+}
+
+// promiseFor returns what a node's state means for an early proposal. Only the proposer can tell that a replica is older.
+func (p *proposal) promiseFor(state disk, byProposer bool) *Promise {
+	o := state.object
+	if byProposer {
+		o = o.join(p.base)
+	}
+	isOther := !o.equal(&p.base) && !o.equal(&object{})
+	return &Promise{Record: state.record, HasNews: isOther || (p.request.keyed && state.receipts>>p.request.id&1 != 0)}
+}
+
+// answerEarly fills in a node's reply to an early proposal.
+func (w *world) answerEarly(n *node, m message, reply *message) {
+	n.ceiling = max(n.ceiling, m.ballot)
+	isFirst := n.deliveries.Add(uint64(m.from.name[0])<<32, m.ballot)
+	var promise *Promise
+	if w.vote(n, m, n.promises.Prepare) {
+		promise = w.proposals[m.proposal[0]].promiseFor(n.disk, false)
+		reply.state, reply.hasPromise = n.disk, true
+	}
+	reply.outcome = Answer(promise, isFirst, !n.recovering && !n.lost)
+	if reply.outcome == Accepted && m.generation == w.generation && w.vote(n, m, n.promises.Accept) {
+		n.record = Record{m.ballot, m.proposal}
+	} else if reply.outcome == Accepted {
+		reply.outcome, reply.hasPromise = Unsure, false
+	}
+}
+
+// onEarlyReply takes a reply while the round's early proposal is open.
+func (w *world) onEarlyReply(r *round, m message) {
+	if m.outcome == Declined {
+		r.OnDecline(m.from.name)
+	}
+	switch {
+	case m.outcome == Accepted:
+		r.OnAccept(m.from.name)
+		r.OnConfirm(m.from.name)
+	case m.kind == prepare || m.hasPromise:
+		r.OnPromise(m.from.name, m.state.record)
+		r.read, r.receipts = r.read.join(m.state.object), r.receipts|m.state.receipts
+		if r.early.promiseFor(m.state, true).Confirms() {
+			r.OnConfirm(m.from.name)
+		}
+	default:
+		w.send(r, prepare, m.from)
+	}
+	switch {
+	case r.Confirmed():
+		r.early = nil
+		w.confirmed++
+		w.enter(r, accept)
+	case r.Withdrawn():
+		r.early.withdrawn = true
+		r.early, r.proposal, r.own = nil, nil, false
+		w.withdrawn++
+		if r.Prepared() {
+			w.prepared(r)
 		}
 	}
 }
@@ -343,7 +444,7 @@ func (w *world) propose(r *round) []byte {
 	o, q := r.read, r.request
 	v := version{w.nextDot(&r.node.proposer, &o), w.writes, q.deleted, q.expires}
 	o.live, o.history = []version{v}, o.history|1<<v.write
-	w.proposals[v.write] = &proposal{o, v, q}
+	w.proposals[v.write] = &proposal{object: o, version: v, request: q}
 	w.writes++
 	return []byte{byte(v.write)}
 }
@@ -352,6 +453,8 @@ func (w *world) propose(r *round) []byte {
 func (w *world) store(n *node, p *proposal) {
 	if write := writes(1) << p.version.write; w.stored&write == 0 {
 		switch _, used := w.names[p.version.dot]; {
+		case p.withdrawn:
+			w.fail("a withdrawn proposal took effect")
 		case used:
 			w.fail("one dot names two values")
 		case w.stored&^w.collected&^p.object.history != 0:
@@ -402,6 +505,8 @@ func (w *world) deliver(m message) {
 		reply.state = n.disk
 	case m.kind == accept && w.vote(n, m, n.promises.Accept):
 		n.record = Record{m.ballot, m.proposal}
+	case m.kind == proposeEarly:
+		w.answerEarly(n, m, &reply)
 	case m.kind == store:
 		w.store(n, w.proposals[m.proposal[0]])
 	default:
@@ -442,7 +547,12 @@ func (w *world) onReply(m message) {
 		return
 	}
 	switch {
-	case m.kind == accept:
+	case r.early != nil:
+		w.onEarlyReply(r, m)
+		return
+	case m.kind == proposeEarly && m.outcome != Accepted:
+		return
+	case m.kind == accept, m.kind == proposeEarly:
 		r.OnAccept(m.from.name)
 	case m.kind == store:
 		r.OnStore(m.from.name)
@@ -495,7 +605,7 @@ func (w *world) crash(n *node) {
 	} else {
 		n.own, n.proposer = -1, -1
 	}
-	n.promises = NewPromises(n.ceiling, 2)
+	n.promises, n.deliveries = NewPromises(n.ceiling, 2), NewDeliveries(n.ceiling, 2)
 	if w.flaw == noCeiling {
 		n.promises, n.recovering = NewPromises(n.record.Ballot, 2), n.lost
 	}
@@ -701,6 +811,7 @@ func (w *world) run(n *node, q *request) {
 	for _, other := range w.nodes {
 		n.promises.Raise(other.promises.Highest())
 	}
+	w.short = 0 // this does not continue an undecided round
 	r := w.begin(n, q)
 	for w.flush(); slices.Contains(w.rounds, r) && r.phase == prepare; w.flush() {
 		w.enter(r, prepare)
@@ -765,7 +876,7 @@ func play(seed uint64, f flaw, mix func(*weights)) *world {
 		names: make(map[dot]int), winners: make(map[writes]int), held: make(map[int][]message),
 	}
 	for _, name := range nodeNames {
-		w.nodes = append(w.nodes, &node{name: string(name), promises: NewPromises(0, 2), own: -1, proposer: -1})
+		w.nodes = append(w.nodes, &node{name: string(name), promises: NewPromises(0, 2), deliveries: NewDeliveries(0, 2), own: -1, proposer: -1})
 	}
 	some := func(options ...int) int { return options[w.IntN(len(options))] }
 	w.weights = weights{
@@ -786,11 +897,15 @@ func play(seed uint64, f flaw, mix func(*weights)) *world {
 
 var schedules = flag.Uint64("schedules", 500, "the number of schedules of TestModel")
 
-func TestModel(t *testing.T) {
+// playAll plays the schedules. short is the percentage of requests that try a short round.
+func playAll(t *testing.T, short int) (confirmed, withdrawn int) {
 	mixes, acknowledged := []func(*weights){mixed, racing, collecting, wiping, moving}, 0
 	for seed := range *schedules {
-		w := play(seed, "", mixes[seed%uint64(len(mixes))])
-		acknowledged += w.acknowledged
+		w := play(seed, "", func(w *weights) {
+			mixes[seed%uint64(len(mixes))](w)
+			w.short = short
+		})
+		acknowledged, confirmed, withdrawn = acknowledged+w.acknowledged, confirmed+w.confirmed, withdrawn+w.withdrawn
 		if w.violation != "" {
 			t.Fatalf("seed %d: %s", seed, w.violation)
 		}
@@ -798,6 +913,17 @@ func TestModel(t *testing.T) {
 	t.Logf("%d acknowledged writes", acknowledged)
 	if uint64(acknowledged) < *schedules {
 		t.Error("the schedules make too little progress to show anything")
+	}
+	return confirmed, withdrawn
+}
+
+func TestModel(t *testing.T) { playAll(t, 0) }
+
+func TestModelWithShortRounds(t *testing.T) {
+	confirmed, withdrawn := playAll(t, 75)
+	t.Logf("%d early proposals were confirmed, and %d withdrawn", confirmed, withdrawn)
+	if confirmed == 0 || withdrawn == 0 {
+		t.Error("want both")
 	}
 }
 

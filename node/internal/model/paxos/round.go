@@ -40,6 +40,8 @@ type Round struct {
 	// had a proposal.
 	highest Record
 	open    bool
+	// These list the nodes of an early proposal; see short.go.
+	receivers, confirmed, declined []string
 }
 
 // NewRound returns a round without replies.
