@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dynamo/node/causal"
+	"dynamo/node/internal/model/paxos"
 	"dynamo/node/merkle"
 	"dynamo/node/problem"
 )
@@ -107,6 +108,8 @@ func restrict(m any) {
 		}
 	case *MintReply:
 		m.Receipts = receiptsForEach(m.Receipts, len(m.Results))
+	case *ProposeReply:
+		m.Outcome %= paxos.Accepted + 1
 	case *ReceiptsCheckReply:
 		for i := range m.States {
 			m.States[i] %= ReceiptPresent + 1
