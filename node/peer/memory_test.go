@@ -159,6 +159,12 @@ func TestMemoryFaults(t *testing.T) {
 		if _, err := n2.Call(t.Context(), "n1", read("healed")); err != nil || <-handled != "healed" {
 			t.Errorf("healed: %v", err)
 		}
+		// Its duplicate could still find a listener.
+		n.SetLink("n1", "n9", Faults{MaxDelay: time.Millisecond, Duplicate: 1})
+		_, err = n1.Call(t.Context(), "n9", read("duplicated"))
+		if u, ok := errors.AsType[*UnreachableError](err); !ok || !u.MaybeSent {
+			t.Errorf("duplicated request to a node that is down: got %v, want MaybeSent", err)
+		}
 		n.CutGroups([][]string{{"n1"}, {"n2", "n3"}})
 		if _, err := n1.Call(t.Context(), "n2", read("groups")); !errors.Is(err, ErrUnreachable) {
 			t.Errorf("between groups: got %v, want ErrUnreachable", err)
