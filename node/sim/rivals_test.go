@@ -25,7 +25,7 @@ func TestDistantProposersTakeTurns(t *testing.T) {
 		h.Wait(3 * time.Minute) // until the nodes have forgotten the earlier, shorter round trips
 		h.Intercept(func(_ context.Context, r Request) (wire.Message, error) {
 			kind := r.Message.Kind()
-			isVote := kind == wire.KindPrepare || kind == wire.KindAccept
+			isVote := kind == wire.KindPrepare || kind == wire.KindAccept || kind == wire.KindPropose
 			isForQueueHost := kind == wire.KindChange || kind == wire.KindComplete
 			if isForQueueHost || (isVote && r.To == nodes[0]) {
 				return nil, &problem.Error{Code: problem.NotReady, Detail: "refused by the test"}

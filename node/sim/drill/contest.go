@@ -32,6 +32,7 @@ func contests() []Drill {
 		contestOf("one-node-down", 3, "", (*contest).stopEach),
 		contestOf("slow-node", 3, "", (*contest).slowEach),
 		contestOf("turmoil", 4, hasty, (*contest).turmoil),
+		withLongRounds(contestOf("turmoil-long", 4, hasty, (*contest).turmoil)),
 		contestOf("lost-disks", 3, hasty, (*contest).loseDisks),
 		contestOf("moves", 4, hasty, (*contest).move),
 		contestOf("garbage-collection", 3, hasty, (*contest).collect),
@@ -103,7 +104,9 @@ func (c *contest) setLoss(share float64) {
 	})
 	var mu sync.Mutex
 	rng := rand.New(rand.NewPCG(c.rng.Uint64(), 0))
-	disturbed := []wire.Kind{wire.KindPrepare, wire.KindAccept, wire.KindApply, wire.KindRelease, wire.KindReleaseMany, wire.KindSettleApply}
+	disturbed := []wire.Kind{
+		wire.KindPrepare, wire.KindAccept, wire.KindPropose, wire.KindApply, wire.KindRelease, wire.KindReleaseMany, wire.KindSettleApply,
+	}
 	c.Intercept(func(ctx context.Context, r sim.Request) (wire.Message, error) {
 		mu.Lock()
 		draw, delay := rng.Float64(), time.Duration(rng.Int64N(int64(100*time.Millisecond)))
