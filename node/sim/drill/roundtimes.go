@@ -38,7 +38,6 @@ func roundTimeDrills() []Drill {
 		return Drill{name, "a short round is no slower than a long one", 3, play, func(o *sim.Options) {
 			withInterceptionAndLongContexts(o)
 			switchRounds(o, &allowsShort)
-			o.Config.Limits.RequestTimeout = o.Config.Limits.MaxTimeout // two distant queues may outbid each other for long
 			o.Way = func(from, to string) time.Duration {
 				switch {
 				case from == to:
@@ -255,8 +254,10 @@ func (t *roundTimer) race(i int, nodes ...string) time.Duration {
 	for turn := range nodes {
 		via, req := nodes[(turn+i)%len(nodes)], t.creation(key)
 		clients.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Ctx, t.limits.MaxTimeout) // two distant queues may outbid each other for seconds
+			defer cancel()
 			began := t.opts.Now()
-			_, err := t.TryWrite(via, req)
+			_, err := t.Node(via).Requests().Write(ctx, req)
 			total.Add(int64(t.opts.Now().Sub(began)))
 			if err == nil {
 				winners.Add(1)
