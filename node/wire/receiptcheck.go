@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"dynamo/node/causal"
 )
@@ -37,7 +38,9 @@ func (m *ReceiptsCheck) AppendTo(dst []byte) []byte {
 
 func (d *Decoder) receiptsCheck() *ReceiptsCheck {
 	m := &ReceiptsCheck{}
-	for range d.Count(minKeyedWriteBytes) {
+	n := d.Count(minKeyedWriteBytes)
+	m.Writes = slices.Grow(m.Writes, min(n, MaxBatchItems))
+	for range n {
 		m.Writes = append(m.Writes, KeyedWrite{d.target(), causal.WriteID(d.hash())})
 	}
 	return m

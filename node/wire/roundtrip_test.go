@@ -11,6 +11,7 @@ import (
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
 	"dynamo/node/problem"
+	"dynamo/node/record"
 )
 
 // fill sets v, and every exported field below it, to a random value. A new field of a message is thus
@@ -94,6 +95,9 @@ func restrict(m any) {
 	case *ObjectsPut:
 		if m.Whole = slices.Repeat(m.Whole[:min(len(m.Whole), 1)], len(m.Entries)); len(m.Whole) == 0 {
 			m.Whole = nil
+		}
+		if m.Successions != nil {
+			m.Successions = append(m.Successions, make([]record.Succession, len(m.Entries))...)[:len(m.Entries)]
 		}
 		m.Receipts = receiptsForEach(m.Receipts, len(m.Entries))
 		if m.Receipts != nil && m.Whole != nil {
