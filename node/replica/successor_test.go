@@ -118,7 +118,7 @@ func (n *memoryNode) memoryState(t wire.Target) []any {
 
 // write stores w without a sync, and returns the message with which a batch would replicate it, or nil.
 func (n *memoryNode) write(w Write) *wire.ObjectsPut {
-	w.Durability = store.Buffered
+	w.Durability, w.WantsSuccession = store.Buffered, true
 	r := n.Write(n.t.Context(), []Write{w}, nil)[0]
 	if r.Err != nil {
 		return nil
