@@ -2,6 +2,7 @@ package drill
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -72,6 +73,23 @@ func (s *stage) putForged(q sim.Call, forge func(m *wire.ObjectsPut, held causal
 	return o
 }
 
+// requireEqualTrees compares the trees of all nodes, without waiting for anti-entropy.
+func (s *stage) requireEqualTrees() {
+	roots := func(id string) (all []string) {
+		for _, p := range s.Node(id).Partitions() {
+			if p.Keyspace == newest {
+				all = append(all, fmt.Sprint(p.Partition, p.Sum, p.Count))
+			}
+		}
+		return all
+	}
+	for _, id := range s.IDs[1:] {
+		if got, want := roots(id), roots(s.IDs[0]); len(got) == 0 || !slices.Equal(got, want) {
+			s.Fatalf("%s has the trees %v, want %v", id, got, want)
+		}
+	}
+}
+
 // replicaMissesABatch has n3 miss the first value of a key, so the next batch's change of the tree does not apply there.
 // n2 gets all values, and must keep its actor.
 func replicaMissesABatch(s *stage) {
@@ -89,6 +107,7 @@ func replicaMissesABatch(s *stage) {
 		q.Value += "0"
 		s.putInBatch(q)
 	}
+	s.requireEqualTrees()
 	s.Intercept(nil)
 	s.Expect(newest, q.Key, q.Value)
 	e, err := s.Node("n1").Requests().Explain(s.Ctx, newest, []byte(q.Key))
@@ -144,5 +163,6 @@ func wrongHashIsScrubbed(s *stage) {
 	s.Wait(10 * time.Second)
 	q.Value = "2"
 	s.putInBatch(q)
+	s.requireEqualTrees()
 	s.Expect(newest, q.Key, "2")
 }
