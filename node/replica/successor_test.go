@@ -251,7 +251,8 @@ func compareTwins(t *testing.T, seed uint64, ks cluster.Keyspace, coordinator, t
 		case action <= 2: // a write of the twins, which the coordinator may get
 			w := drawWrite(rng, trusting, ks, target)
 			trusting.write(w)
-			if m := joining.write(w); action == 2 {
+			m := joining.write(w)
+			if action == 2 {
 				coordinator.receive(m)
 			}
 		case action == 3: // as after garbage collection or a move, or after damage to all replicas
