@@ -22,6 +22,9 @@ export class PutTimer {
   }
 }
 
+/** Reports whether a second conditional put is safe, and the key's vote works. It never rejects. */
+export type Probe = (signal: AbortSignal) => Promise<boolean>;
+
 interface Passable<Turn extends Passable<Turn>> {
   readonly overlap: Overlap<Turn>;
   readonly isDone: boolean;
@@ -45,6 +48,7 @@ export class Overlap<Turn extends Passable<Turn>> {
   /** The latest of the puts that have the same condition and have passed this one. */
   #rival?: Overlap<Turn>;
   #hasUsedCondition = false;
+  #isStuck?: Promise<boolean>;
 
   /** `earlier` is the overdue turn beside which this one has read `base`. */
   constructor(
@@ -53,8 +57,15 @@ export class Overlap<Turn extends Passable<Turn>> {
     public earlier?: Turn,
   ) {}
 
-  get mayBePassed(): boolean {
-    return !this.#isPlain && this.earlier?.isDone !== false;
+  /** Decides about the overdue put of `own`. It has one probe for all waiting calls, which ends with it. */
+  async mayBePassed(own: Turn, probe: Probe, signal?: AbortSignal): Promise<boolean> {
+    if (this.#isPlain || this.earlier?.isDone === false) return false;
+    if (!this.#isStuck) {
+      const controller = new AbortController();
+      own.ended().then(() => controller.abort(new Abandoned('the overdue write has ended')));
+      this.#isStuck = probe(controller.signal);
+    }
+    return (await Promise.race([own.ended(signal).then(() => false), this.#isStuck])) && !this.#isPlain;
   }
 
   /** Reports whether the put may be sent, and if so records that. */

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from threading import RLock
 from typing import TYPE_CHECKING, Any
 
-from ._network import Network, forever
+from ._network import Network, Task, forever
 from ._value import Value, WriteResult
 
 if TYPE_CHECKING:
@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 _OVERDUE_READS = 16
 _OVERDUE_PUTS = 3
 _OVERDUE_MARGIN_SECONDS = 0.2
+
+# Reports whether a second conditional put is safe, and the key's vote works.
+Probe = Callable[[], Awaitable[bool]]
 
 
 class PutTimer:
@@ -50,14 +53,35 @@ class Overlap:
         self._passers = 0  # counts the later puts that may be stored
         self._is_passer = False  # this one counts for earlier
         self._on_use: Callable[[], None] = lambda: None  # ends a later put that has the same condition
+        self._probe: Task[None] | None = None
+        self._probed = network.semaphore(0)  # is released when the probe or the put has ended
+        self._is_stuck = False  # the vote has decided the probe
 
     def seconds_until_overdue(self) -> float:
         now = self._now()
         return min(self._sent_at, now) + self.patience - now
 
-    def may_be_passed(self) -> bool:
+    async def may_be_passed(self, probe: Probe) -> bool:
+        """Decides about the overdue put. It has one probe for all waiting calls; only the front may ask."""
+
+        async def run_probe() -> None:
+            try:
+                self._is_stuck = await probe()
+            finally:
+                self._probed.release()
+
         with self._lock:
-            return not self._is_plain and (not self.earlier or self.earlier.is_done)
+            if self._is_plain or (self.earlier and not self.earlier.is_done):
+                return False
+        self._probe = self._probe or self._network.start(run_probe())
+        await self._probed.acquire(forever)
+        self._probed.release()  # for the next call that asks
+        return self._is_stuck and not self._is_plain
+
+    def end(self) -> None:
+        self._probed.release()
+        if self._probe:
+            self._probe.cancel()
 
     async def run(self, put: Callable[[], Coroutine[Any, Any, WriteResult]]) -> WriteResult | None:
         """Makes the put. Returns None if it has stored nothing because of the earlier one."""
