@@ -73,7 +73,7 @@ async function run(clock, load) {
     return { i, result, ms: clock.now - started };
   };
   const [calls] = await Promise.all([Promise.all(Array.from({ length: CALLS }, call)), clock.advance(FOREVER_MS)]);
-  const stored = nodes.value.match(/\d+/g).map(Number);
+  const stored = (nodes.value.match(/\d+/g) ?? []).map(Number);
   const count = (test) => calls.filter(test).length;
   return {
     failed: count(({ result }) => !result),
