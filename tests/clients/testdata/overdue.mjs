@@ -28,6 +28,7 @@ class FaultyNodes {
     const isFirst = isWrite && ++this.writes === FAULTY_WRITE;
     if (isFirst) this.faulty = { host, key, end: Date.now() + FaultMs };
     if (Fault === 'node') return host === this.faulty.host;
+    if (Fault === 'disk') return host === this.faulty.host && Boolean(isWrite || condition);
     if (Fault === 'connection' || Fault === 'response') return isFirst;
     return condition && Date.now() < this.faulty.end && (HitsAll || key === this.faulty.key);
   }
@@ -40,9 +41,9 @@ class FaultyNodes {
     const ms = this.load.RoundTripMs * (1 + request.isWrite + Boolean(condition)) + (fault ? hit.DelayMs : 0);
     const respond = () => (fault.includes('=') ? refusal(...fault.split('=')) : this.apply(request));
     // An abort does not stop the node.
-    if (fault !== 'node' && fault !== 'connection')
+    if (!['node', 'disk', 'connection'].includes(fault))
       setTimeout(() => Object.assign(request, { response: respond() }), ms);
-    const isSilent = ['node', 'connection', 'response'].includes(fault);
+    const isSilent = ['node', 'disk', 'connection', 'response'].includes(fault);
     return sleep(isSilent ? FOREVER_MS : ms, signal).then(() => request.response);
   };
 

@@ -33,6 +33,8 @@ class Case(VirtualTimeTest):
             self.faulty = {"host": host, "key": key, "end": self.clock.now + self.load["FaultMs"] / 1000}
         if self.load["Fault"] == "node":
             return host == self.faulty["host"]
+        if self.load["Fault"] == "disk":
+            return host == self.faulty["host"] and (is_write or condition)
         if self.load["Fault"] in ("connection", "response"):
             return is_first
         is_lasting = condition and self.clock.now < self.faulty["end"]
@@ -56,7 +58,7 @@ class Case(VirtualTimeTest):
             if fault != "response":
                 connection.data_received(answer.encode())
 
-        if fault not in ("node", "connection"):
+        if fault not in ("node", "disk", "connection"):
             self.loop.call_later(ms / 1000, serve)
 
     def apply(self, is_write, key, condition, body):
