@@ -57,7 +57,10 @@ func TestEditedCells(t *testing.T) {
 		{stored: `{"n":1.5,"p":"+49 1","q":"=1"}`, file: "\ufeffn;key;p;q\r\n1,5;k;'+49 1;'=2\r\nx;l;;\r\ny;m;;\r\n", want: `{"n":1.5,"p":"+49 1","q":"=2"}`},
 		{stored: `{"n":1}`, file: "key;n\nk;1.234\nl;x\nm;y\n", want: `{"n":"1.234"}`, message: "is not a number"},
 		{stored: `{"b":false}`, file: "key\tb\nk\tFALSE\n", want: `{"b":false}`},
-		{stored: `{"a":"","b":"x"}`, file: "key,a,b,c\nk,,\"\",", want: `{"a":"","b":""}`},
+		{stored: `{"a":"","n":null}`, file: `"key","a","n","x"` + "\n" + `"k","","",""`, want: `{"a":"","n":null}`},
+		// A database has written these, and distinguishes null from "".
+		{stored: `{"a":"","b":"x"}`, file: "key,a,b,c\nk,,\"\",", want: `{"a":null,"b":""}`, message: `the stored "" becomes null`},
+		{stored: `{"a":null}`, file: "key,a\nk,\"\"", want: `{"a":""}`, message: `the stored null becomes ""`},
 		// No stored field shows the type.
 		{file: "key,b\nk,false", want: `{"b":"false"}`, message: `"false" and similar cells are stored as text`},
 		{stored: `{"b":null}`, file: "key,b\nk,[]", want: `{"b":"[]"}`, message: "stored as text"},
@@ -75,6 +78,37 @@ func TestEditedCells(t *testing.T) {
 		}
 		if again, _ := revised(tc.file, got, tc.o); again != got {
 			t.Errorf("%q over %s: a second import gives %s", tc.file, got, again)
+		}
+	}
+}
+
+func TestImportWarnsOfColumnWithTwoTypes(t *testing.T) {
+	for _, tc := range []struct {
+		file   string
+		stored []string
+		warns  bool
+	}{
+		{"key,n\na,1\nb,4\n", []string{`{"n":"1"}`, ""}, true},
+		{"key,n\na,4\nb,3\n", []string{`{}`, `{"n":"n/a"}`}, true},
+		{"key,n\na,1.10\nb,1.2.3\nc,x\n", []string{`{"n":2}`, "", ""}, true},
+		{"key,n\na,1\nb,4\n", []string{`{"n":"1"}`, `{"n":4}`}, false},
+		{"key,n\na,2\nb,\n", []string{`{"n":"1"}`, ""}, false},
+	} {
+		var log strings.Builder
+		src, err := NewSource(strings.NewReader(tc.file), SourceOptions{}, progress.New(&log, "import"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, stored := range tc.stored {
+			r, err := src.next()
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.row.revise(r.Values, []client.Sibling{{Value: []byte(stored), Deleted: stored == ""}}, 0)
+		}
+		src.Close()
+		if strings.Contains(log.String(), "as numbers in some rows and as text in others") != tc.warns {
+			t.Errorf("%q over %q: got %q", tc.file, tc.stored, log.String())
 		}
 	}
 }
