@@ -62,7 +62,7 @@ class ArgumentsTest(unittest.TestCase):
             for ttl in "60", Decimal(60), timedelta(minutes=1):
                 self.client.put("ks", bytearray(b"k"), memoryview(b"v"), ttl=ttl)
             self.client.create("ks", "k", "v", if_absent=True)
-            Client(f"{ENDPOINT}/a,b", timeout=None, tls=False)
+            Client(f"{ENDPOINT}/a,b", timeout=None, tls=False, token=b"secret")
         self.assertEqual(len(self.requests), 4)
 
     def test_replaced_option_gets_a_warning(self):
