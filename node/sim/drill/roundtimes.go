@@ -161,7 +161,8 @@ func (t *roundTimer) measure(c timedCase) (average time.Duration) {
 		defer t.endFaults()
 	}
 	for i := range 1 + timedWrites {
-		if took := c.write(i); i > 0 {
+		took := c.write(i)
+		if i > 0 {
 			average += took / timedWrites
 		}
 		t.Wait(3 * farRoundTrip)
