@@ -54,5 +54,5 @@ function measure(name, call) {
 for (const [shape, text] of Object.entries(shapes)) {
   for (const [view, draw] of Object.entries(views)) measure(`${view} with ${shape}`, () => draw(text));
 }
-const siblings = Array.from({ length: 200 }, (_, i) => valueOf(note(fill('x').slice(size / 2) + i)));
+const siblings = Array.from({ length: 200 }, (_, i) => valueOf(note('x'.repeat(size / 10) + i)));
 measure('captions of many siblings', () => siblings.forEach((value) => captions.captionOfExcerpt(value, siblings)));
