@@ -50,7 +50,7 @@ func TestRunPatternsSelectTests(t *testing.T) {
 		}
 		pattern, err := regexp.Compile(strings.TrimSpace(m[1]))
 		assert.OK(t, err)
-		for _, dir := range strings.Fields(line) {
+		for dir := range strings.FieldsSeq(line) {
 			if !packageArg.MatchString(dir) {
 				continue
 			}
