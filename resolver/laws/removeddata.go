@@ -59,9 +59,14 @@ func (c *checker) removedData(base, older, newer, result value) (removed []chang
 	}
 	arguments := []contents{allScalarsOf(base), allScalarsOf(older), allScalarsOf(newer)}
 	isReplaced, isMoved := make(map[pathID]bool), make(map[string]bool)
+	// hasCopy has the scalars of the result by the path of their object. After a rename, a value can have both names.
+	hasCopy := make(map[scalarID]bool)
 	for at, scalars := range after {
 		hasNewPath = hasNewPath || !slices.ContainsFunc(arguments, func(in contents) bool { return in.has(scalars.path) })
 		for d := range scalars.all {
+			if !d.blank() && !scalars.path.isInArray() {
+				hasCopy[scalarID{scalars.path.parent().id(), d.key}] = true
+			}
 			if !slices.ContainsFunc(arguments, func(in contents) bool { return in[at].has(d.key) }) {
 				isReplaced[at], isMoved[d.key] = true, true
 			}
@@ -71,7 +76,8 @@ func (c *checker) removedData(base, older, newer, result value) (removed []chang
 		for d := range scalars.all {
 			// The encoder of a compiled module may omit zero values, but a script drops them only by a condition.
 			mayBeOmitted := d.isNull() || (d.blank() && !c.opts.isScript())
-			if !after[at].has(d.key) && !isReplaced[at] && !isMoved[d.key] && !mayBeOmitted {
+			isKept := after[at].has(d.key) || hasCopy[scalarID{scalars.path.parent().id(), d.key}]
+			if !isKept && !isReplaced[at] && !isMoved[d.key] && !mayBeOmitted {
 				removed = append(removed, change{at: scalars.path, before: d})
 			}
 		}
