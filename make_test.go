@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"dynamo/internal/assert"
@@ -127,5 +128,55 @@ func TestProgressKeepsOutputAndExitCode(t *testing.T) {
 	}
 	if got := readAll(t, reports); !strings.HasPrefix(got, "make all: still running after 1 s\n") {
 		t.Errorf("reports: got %q", got)
+	}
+}
+
+// When make is terminated, it signals only its shell.
+func TestProgressPassesSignalsToProgram(t *testing.T) {
+	program := filepath.Join(t.TempDir(), "program")
+	script := "#!/bin/sh\ntrap 'exit 7' TERM\necho ready\nfor i in $(seq 600); do sleep 0.1; done\n"
+	assert.OK(t, os.WriteFile(program, []byte(script), 0o755))
+	cmd := exec.Command("tools/progress.sh", "-c", "sh '"+program+"' --flag=value")
+	stdout, err := cmd.StdoutPipe()
+	assert.OK(t, err)
+	assert.OK(t, cmd.Start())
+	_, err = stdout.Read(make([]byte, 1))
+	assert.OK(t, err)
+	assert.OK(t, cmd.Process.Signal(syscall.SIGTERM))
+	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 7 {
+		t.Errorf("got %v, want the exit code of the program's signal handler", err)
+	}
+}
+
+func TestProgressRunsWholeCommand(t *testing.T) {
+	// A pipe would stay open for a second after each command.
+	stderr, err := os.Create(filepath.Join(t.TempDir(), "reports"))
+	assert.OK(t, err)
+	defer stderr.Close()
+	for _, command := range []string{
+		"env true; echo done", "env true && echo done", "env false || echo done", "env true\necho done",
+		"A=done printenv A", "B=/bin A=done printenv A", "command echo done", "(echo done)",
+	} {
+		cmd := exec.Command("tools/progress.sh", "-c", command)
+		cmd.Stderr = stderr
+		if out, err := cmd.Output(); string(out) != "done\n" || err != nil {
+			t.Errorf("%q: got %q, %v", command, out, err)
+		}
+	}
+}
+
+// Some systems, such as Alpine Linux, have no bash.
+func TestBuildScriptNeedsOnlySh(t *testing.T) {
+	dir := t.TempDir()
+	for _, code := range []int{0, 2} {
+		fake := filepath.Join(dir, "go"+strconv.Itoa(code))
+		script := fmt.Sprintf("#!/bin/sh\necho dynamo/node >&2\necho 'a.go:1: message' >&2\nexit %d\n", code)
+		assert.OK(t, os.WriteFile(fake, []byte(script), 0o755))
+		cmd := exec.Command("tools/go-build.sh")
+		cmd.Env = []string{"GO=" + fake, "PATH=" + dir}
+		out, err := cmd.CombinedOutput()
+		if string(out) != "a.go:1: message\n" || cmd.ProcessState.ExitCode() != code {
+			t.Errorf("got %q, %v; want the compiler's message and exit code %d", out, err, code)
+		}
 	}
 }

@@ -6,21 +6,28 @@
 # such lines; servers are started that way.
 case $2 in exec\ *) exec /bin/sh "$@" ;; esac
 
-interval=${PROGRESS_SECONDS:-15}
-(
-	# A shell runs a trap at once only during "wait". The streams are closed, so that a sleep that is left
-	# over does not keep a pipe open.
-	trap 'kill $! 2>/dev/null; exit' TERM
+# report ends within a second after this process, which the command takes over.
+report() {
 	elapsed=0
-	while :; do
-		sleep "$interval" >/dev/null 2>&1 &
-		wait $!
-		kill -0 $$ 2>/dev/null || exit # the shell was killed
-		elapsed=$((elapsed + interval))
-		echo "make${PROGRESS_TARGET:+ $PROGRESS_TARGET}: still running after $elapsed s" >&2
+	while sleep 1 && kill -0 $$ 2>/dev/null; do
+		elapsed=$((elapsed + 1))
+		[ $((elapsed % ${PROGRESS_SECONDS:-15})) != 0 ] ||
+			echo "make${PROGRESS_TARGET:+ $PROGRESS_TARGET}: still running after $elapsed s" >&2
 	done
-) >/dev/null &
-reporter=$!
-trap 'kill $reporter 2>/dev/null' EXIT
-trap 'exit 130' INT
-/bin/sh "$@"
+}
+(report &) >/dev/null
+
+# is_one_program COMMAND fails for a list, a pipeline, an assignment and a built-in command.
+is_one_program() {
+	newline='
+'
+	case $1 in *[\;\&\|]* | *"$newline"*) return 1 ;; esac
+	case $(command -v "${1%% *}") in */*) return 0 ;; esac
+	return 1
+}
+
+# When make is terminated, it signals only this process. So a program must replace it, as with make's default shell.
+if is_one_program "$2"; then
+	exec /bin/sh -c "exec $2"
+fi
+exec /bin/sh "$@"
