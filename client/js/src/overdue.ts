@@ -12,13 +12,13 @@ const OVERDUE_MARGIN_MS = 200;
 export class PutTimer {
   #putMs = 0;
 
-  patienceMs(readMs: number): number {
+  overdueAfterMs(readMs: number): number {
     return OVERDUE_MARGIN_MS + Math.max(OVERDUE_READS * readMs, OVERDUE_PUTS * this.#putMs);
   }
 
   /** The limit keeps one long stall from hiding the next. */
   record(tookMs: number, readMs: number): void {
-    this.#putMs = Math.min(tookMs, this.patienceMs(readMs));
+    this.#putMs = Math.min(tookMs, this.overdueAfterMs(readMs));
   }
 }
 
@@ -52,7 +52,7 @@ export class Overlap<Turn extends Passable<Turn>> {
 
   /** `earlier` is the overdue turn beside which this one has read `base`. */
   constructor(
-    readonly patienceMs: number,
+    readonly overdueAfterMs: number,
     readonly base: Pick<Value, 'found' | 'etag'>,
     public earlier?: Turn,
   ) {}
@@ -70,7 +70,7 @@ export class Overlap<Turn extends Passable<Turn>> {
 
   /** Reports whether the put may be sent, and if so records that. */
   begin(): boolean {
-    this.overdueAt = performance.now() + this.patienceMs;
+    this.overdueAt = performance.now() + this.overdueAfterMs;
     const earlier = this.earlier?.overlap;
     if (!earlier) return true;
     // The condition of a missing key holds again after a delete.

@@ -28,24 +28,24 @@ class PutTimer:
 
     _put_seconds = 0.0
 
-    def patience(self, read_seconds: float) -> float:
+    def overdue_after(self, read_seconds: float) -> float:
         return _OVERDUE_MARGIN_SECONDS + max(_OVERDUE_READS * read_seconds, _OVERDUE_PUTS * self._put_seconds)
 
     def record(self, took: float, read_seconds: float) -> None:
         # The limit keeps one long stall from hiding the next.
-        self._put_seconds = min(took, self.patience(read_seconds))
+        self._put_seconds = min(took, self.overdue_after(read_seconds))
 
 
 class Overlap:
     """What the put of a turn knows about those that run beside it. lock is that of their queue."""
 
     def __init__(
-        self, lock: RLock, network: Network, patience: float, base: Value, earlier: SharedTurn | None
+        self, lock: RLock, network: Network, overdue_after: float, base: Value, earlier: SharedTurn | None
     ) -> None:
         self._lock, self._network, self._now = lock, network, network.now
         # That of a missing key is left out, because it holds again after a delete.
         self._condition = base.etag if base.found else None
-        self.patience = patience  # is infinite if the queue waits for the put however long it takes
+        self.overdue_after = overdue_after  # is infinite if the queue waits for the put however long it takes
         self.earlier = earlier  # the overdue turn beside which this one has read base
         self.is_outdated = False  # a later put has won
         self._sent_at = math.inf
@@ -59,7 +59,7 @@ class Overlap:
 
     def seconds_until_overdue(self) -> float:
         now = self._now()
-        return min(self._sent_at, now) + self.patience - now
+        return min(self._sent_at, now) + self.overdue_after - now
 
     async def may_be_passed(self, probe: Probe) -> bool:
         """Decides about the overdue put. It has one probe for all waiting calls; only the front may ask."""
