@@ -17,8 +17,8 @@ def check_key(name: str, key: object) -> None:
 
 
 def check_text(name: str, text: object) -> None:
-    """Allows a text to be missing."""
-    if text and not isinstance(text, str):
+    """Allows a text to be missing, or to be an object with the methods of a str."""
+    if text and not hasattr(text, "encode"):
         raise wrong_type(name, "a str", text)
 
 

@@ -3,10 +3,12 @@
 import json
 from base64 import b64encode
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import timedelta
 from decimal import Decimal, InvalidOperation
+from typing import SupportsIndex
 
-from ._arguments import check_key, wrong_type
+from ._arguments import wrong_type
 
 Key = str | bytes
 Body = str | bytes
@@ -19,8 +21,10 @@ def to_bytes(body: object) -> bytes:
 
 
 def key_to_bytes(key: Key, name: str = "key") -> bytes:
-    check_key(name, key)
-    return key.encode(errors="surrogateescape") if isinstance(key, str) else bytes(key)
+    if not isinstance(key, SupportsIndex):  # bytes(7) would be seven zeros
+        with suppress(TypeError):
+            return key.encode(errors="surrogateescape") if isinstance(key, str) else bytes(key)
+    raise wrong_type(name, "a str or bytes", key)
 
 
 def to_base64(body: object) -> str:

@@ -4,11 +4,14 @@ import asyncio
 import unittest
 import uuid
 import warnings
+from collections import UserString
 from datetime import timedelta
 from decimal import Decimal
+from pathlib import PurePosixPath
 from unittest import mock
 
 from dynamo_client import AsyncClient, BatchGet, BatchPut, Client
+from dynamo_client._encoding import key_to_bytes
 from dynamo_client._transport import Transport
 from dynamo_client._value import Reply
 
@@ -64,6 +67,10 @@ class ArgumentsTest(unittest.TestCase):
             self.client.create("ks", "k", "v", if_absent=True)
             Client(f"{ENDPOINT}/a,b", timeout=None, tls=False, token=b"secret")
         self.assertEqual(len(self.requests), 4)
+
+    def test_objects_that_act_as_text_or_bytes_are_accepted(self):
+        Client(ENDPOINT, token=UserString("secret"))
+        self.assertEqual(key_to_bytes(PurePosixPath("a/b")), b"a/b")
 
     def test_replaced_option_gets_a_warning(self):
         for name, call in [
