@@ -16,6 +16,7 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/progress"
+	"dynamo/cmd/dynamo/textfile"
 )
 
 // revised returns the value that the first row of file gives a key with the stored value, and all messages.
@@ -36,14 +37,16 @@ func revised(file, stored string, o SourceOptions) (value, messages string) {
 	return string(r.Values[0].Bytes), log.String()
 }
 
+const keptType = "stored fields keep their type"
+
 func TestEditedCells(t *testing.T) {
 	for _, tc := range []struct {
 		stored, file  string
 		o             SourceOptions
 		want, message string
 	}{
-		{stored: `{ "b": false, "a": "1", "n": null }`, file: "key,a,b,n,x\nk,1,false,,", want: `{ "b": false, "a": "1", "n": null }`},
-		{stored: `{"z":"1","b":false,"key":"k"}`, file: "key,b,z,new\nk,TRUE,2,3", want: `{"z":"2","b":true,"key":"k","new":3}`},
+		{stored: `{ "b": false, "a": "1", "n": null }`, file: "key,a,b,n,x\nk,1,false,,", want: `{ "b": false, "a": "1", "n": null }`, message: keptType},
+		{stored: `{"z":"1","b":false,"key":"k"}`, file: "key,b,z,new\nk,TRUE,2,3", want: `{"z":"2","b":true,"key":"k","new":3}`, message: keptType},
 		{stored: `{"a":[1],"o":{}}`, file: "key,a,o\nk,\"[1, 2]\",\"{\"\"x\"\":1}\"", want: `{"a":[1,2],"o":{"x":1}}`},
 		{stored: `{"t":"x","n":1,"b":true}`, file: "key,t,n,b\nk,,,", want: `{"t":""}`},
 		{stored: `{"b":true}`, file: "key,b\nk, \nl,x", want: `{}`},
@@ -54,7 +57,7 @@ func TestEditedCells(t *testing.T) {
 		{stored: `{"b":true}`, file: "key,b\nk,0", want: `{"b":0}`, message: "stored as a number"},
 		{stored: `{"a":[]}`, file: "key,a\nk,[1", want: `{"a":"[1"}`, message: "not an array"},
 		// A spreadsheet has saved these.
-		{stored: `{"n":1.5,"p":"+49 1","q":"=1"}`, file: "\ufeffn;key;p;q\r\n1,5;k;'+49 1;'=2\r\nx;l;;\r\ny;m;;\r\n", want: `{"n":1.5,"p":"+49 1","q":"=2"}`},
+		{stored: `{"n":1.5,"p":"+49 1","q":"=1"}`, file: "\ufeffn;key;p;q\r\n1,5;k;'+49 1;'=2\r\nx;l;;\r\ny;m;;\r\n", want: `{"n":1.5,"p":"+49 1","q":"=2"}`, message: keptType},
 		{stored: `{"n":1}`, file: "key;n\nk;1.234\nl;x\nm;y\n", want: `{"n":"1.234"}`, message: "is not a number"},
 		{stored: `{"b":false}`, file: "key\tb\nk\tFALSE\n", want: `{"b":false}`},
 		{stored: `{"a":"","n":null}`, file: `"key","a","n","x"` + "\n" + `"k","","",""`, want: `{"a":"","n":null}`},
@@ -67,6 +70,10 @@ func TestEditedCells(t *testing.T) {
 		{stored: `[1]`, file: "key,a\nk,1", want: `{"a":1}`},
 		{file: "key,b\nk,false", o: SourceOptions{Texts: []string{"b"}}, want: `{"b":"false"}`},
 		// Flags take precedence.
+		{stored: `{"a":"4,50","zip":"01"}`, file: "key,a,zip\nk,\"4,50\",01", o: SourceOptions{Decimal: ',', Texts: []string{"zip"}}, want: `{"a":4.50,"zip":"01"}`},
+		{stored: `{"a":"3","zip":"1"}`, file: "key,a,zip\nk,3,1\nl,\"4,50\",2", o: SourceOptions{Decimal: ','}, want: `{"a":3,"zip":"1"}`, message: keptType},
+		{stored: `{"a":1.234}`, file: "key,a\nk,1.234", o: SourceOptions{Decimal: ',', Numbers: []string{"a"}}, want: `{"a":1234}`},
+		{stored: `{"a":"","b":null}`, file: "key,a,b\nk,,\nl,1,1", o: SourceOptions{Numbers: []string{"a", "b"}}, want: `{"b":null}`},
 		{stored: `{"a":1,"b":"2"}`, file: "key,a,b,c\nk,1,2,", o: SourceOptions{Texts: []string{"a", "c"}, Numbers: []string{"b"}}, want: `{"a":"1","b":2}`},
 		{stored: `{"a":"1"}`, file: "key,a\nk,1", o: SourceOptions{Columns: []string{"key", "a"}, HeaderLine: 1}, want: `{"a":1}`},
 		{stored: `{"a":"1"}`, file: "key,a\nk,1", o: keys("key"), want: `{"a":1,"key":"k"}`},
@@ -82,7 +89,7 @@ func TestEditedCells(t *testing.T) {
 	}
 }
 
-func TestImportWarnsOfColumnWithTwoTypes(t *testing.T) {
+func TestImportWarnsOfKeptTypes(t *testing.T) {
 	for _, tc := range []struct {
 		file   string
 		stored []string
@@ -91,8 +98,12 @@ func TestImportWarnsOfColumnWithTwoTypes(t *testing.T) {
 		{"key,n\na,1\nb,4\n", []string{`{"n":"1"}`, ""}, true},
 		{"key,n\na,4\nb,3\n", []string{`{}`, `{"n":"n/a"}`}, true},
 		{"key,n\na,1.10\nb,1.2.3\nc,x\n", []string{`{"n":2}`, "", ""}, true},
-		{"key,n\na,1\nb,4\n", []string{`{"n":"1"}`, `{"n":4}`}, false},
-		{"key,n\na,2\nb,\n", []string{`{"n":"1"}`, ""}, false},
+		{"key,n\na,1\nb,4\n", []string{`{"n":"1"}`, `{"n":4}`}, true},
+		{"key,n\na,2\nb,\n", []string{`{"n":"1"}`, ""}, true},
+		// An earlier import has stored text because of a typo, or because the column was empty.
+		{"key,n\na,1\nb,2\n", []string{`{"n":"1"}`, `{"n":"2x"}`}, true},
+		{"key,n\na,1\n", []string{`{"n":""}`}, true},
+		{"key,n,t\na,2,1\nb,,x\n", []string{`{"n":1,"t":"y"}`, `{"n":""}`}, false},
 	} {
 		var log strings.Builder
 		src, err := NewSource(strings.NewReader(tc.file), SourceOptions{}, progress.New(&log, "import"))
@@ -107,9 +118,44 @@ func TestImportWarnsOfColumnWithTwoTypes(t *testing.T) {
 			r.row.revise(r.Values, []client.Sibling{{Value: []byte(stored), Deleted: stored == ""}}, 0)
 		}
 		src.Close()
-		if strings.Contains(log.String(), "as numbers in some rows and as text in others") != tc.warns {
+		if strings.Contains(log.String(), keptType) != tc.warns {
 			t.Errorf("%q over %q: got %q", tc.file, tc.stored, log.String())
 		}
+	}
+}
+
+func TestImportWarnsOfKeptDeadlines(t *testing.T) {
+	inOneHour := time.Now().Add(time.Hour)
+	for _, tc := range []struct {
+		stored     string
+		expires    time.Time
+		defaultTTL time.Duration
+		warns      bool
+	}{
+		{stored: "old"},
+		{stored: "old", expires: inOneHour, warns: true},
+		{stored: "new", expires: inOneHour, warns: true},
+		{stored: "old", expires: inOneHour, defaultTTL: time.Minute, warns: true},
+		{stored: "old", expires: inOneHour, defaultTTL: 2 * time.Hour},
+		{stored: "old", defaultTTL: time.Minute, warns: true},
+	} {
+		var log strings.Builder
+		row := exportedRow{exportedTable: &exportedTable{meter: progress.New(&log, "import")}}
+		row.revise([]Value{{Bytes: []byte("new")}}, []client.Sibling{{Value: []byte(tc.stored), Expires: tc.expires}}, tc.defaultTTL)
+		if strings.Contains(log.String(), "keep their expiry") != tc.warns {
+			t.Errorf("%+v: got %q", tc, log.String())
+		}
+	}
+}
+
+func TestEmptyCellsCountTowardBatchSize(t *testing.T) {
+	records := make(chan Record, batchRecords)
+	row := &exportedRow{Row: textfile.Row{Cells: make([]textfile.Cell, 2000)}}
+	for i := range batchRecords {
+		records <- Record{Key: fmt.Sprint(i), row: row}
+	}
+	if n := len(collectBatch(records)); n > 50 {
+		t.Errorf("a batch holds %d rows of %d cells", n, len(row.Cells))
 	}
 }
 
