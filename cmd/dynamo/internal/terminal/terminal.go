@@ -13,19 +13,14 @@ import (
 	"unicode/utf8"
 )
 
-// Is reports whether w leads to a character device other than /dev/null. A test can imitate one with a
-// method IsTerminal.
+// Is reports whether w leads to a terminal. A test can imitate one with a method IsTerminal.
 func Is(w io.Writer) bool {
 	switch w := Unwrap(w).(type) {
 	case interface{ IsTerminal() bool }:
 		return w.IsTerminal()
 	case *os.File:
 		info, err := w.Stat()
-		if err != nil || info.Mode()&os.ModeCharDevice == 0 {
-			return false
-		}
-		null, err := os.Stat(os.DevNull)
-		return err != nil || !os.SameFile(info, null)
+		return err == nil && info.Mode()&os.ModeCharDevice != 0 && isTerminalDevice(w)
 	}
 	return false
 }
