@@ -135,12 +135,15 @@ func (t Task) Run(ctx context.Context, keys iter.Seq2[string, error]) error {
 	return listErr
 }
 
-var errKeepsChanging = errors.New("each redo changes the key again; is another redo running?")
+var (
+	errKeepsChanging = errors.New("each redo changes the key again; is another redo running?")
+	errNodesDisagree = errors.New("the nodes disagree about the wrong merges, and have changed the key again; repeat the redo through an upgraded node")
+)
 
 func isAboutKey(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	if !ok {
-		return errors.Is(err, errKeepsChanging)
+		return errors.Is(err, errKeepsChanging) || errors.Is(err, errNodesDisagree)
 	}
 	switch problem.Code(e.Code) {
 	case problem.HistoryMissing, problem.HistoryUnreachable, problem.Conflict, problem.StaleContext, problem.TooManySiblings,
@@ -163,6 +166,10 @@ func (t Task) correct(ctx context.Context, w *window, key string) Result {
 		last, r.Err = t.send(ctx, w, key)
 		r.UnknownBases = max(r.UnknownBases, last.UnknownBases)
 		r.Inexact = cmp.Or(r.Inexact, last.Inexact)
+		// A node before release 0.13 does not see the merges of change documents, and takes their correction back.
+		if r.Err == nil && last.Outcome == schema.CorrectionChanged && last.Merges != r.Merges {
+			r.Err = errNodesDisagree
+		}
 	}
 	return r
 }
