@@ -27,12 +27,15 @@ const (
 type checkMemory struct{ small, large, full checkQueue }
 
 type checkQueue struct {
-	limiter  *fair.Limiter
-	capacity int64
+	limiter         *fair.Limiter
+	capacity, burst int64
 }
 
-// smallChecks is the least number of checks for which checkMemory.small has room.
-const smallChecks = 4
+// These are the least numbers of checks for which checkMemory.small has room. Full checks keep their memory for seconds.
+const (
+	smallChecks     = 4
+	smallFullChecks = 64
+)
 
 func newCheckMemory(o Options) checkMemory {
 	if o.CheckBytes == 0 {
@@ -40,7 +43,7 @@ func newCheckMemory(o Options) checkMemory {
 	}
 	eighth := max(int64(o.CheckBytes/8), 1)
 	queue := func(capacity, burst int64) checkQueue {
-		return checkQueue{fair.NewLimiter(fair.Options{Capacity: capacity, Burst: burst, MaxWaiting: math.MaxInt, Now: o.Now}), capacity}
+		return checkQueue{fair.NewLimiter(fair.Options{Capacity: capacity, Burst: burst, MaxWaiting: math.MaxInt, Now: o.Now}), capacity, burst}
 	}
 	return checkMemory{small: queue(eighth, 0), large: queue(4*eighth, 2*eighth), full: queue(eighth, 0)}
 }
@@ -50,16 +53,20 @@ func newCheckMemory(o Options) checkMemory {
 // An error means that ctx has ended.
 func (m *Module) ReserveForCheck(ctx context.Context, keyspace string, bytes int64, kind CheckKind) (release func(), _ error) {
 	memory := m.runtime.checkMemory
-	q := memory.large
-	if kind == FullCheck {
+	q, user := memory.large, fair.UserOf(ctx, keyspace)
+	switch {
+	case kind == FullCheck && bytes > memory.small.capacity/smallFullChecks:
 		q = memory.full
-	} else if bytes <= memory.small.capacity/smallChecks {
+	case bytes <= memory.small.capacity/smallChecks:
 		q = memory.small
+	case bytes > q.burst:
+		// These checks form a group of their own, so that all others can pass them and use the burst.
+		user = fair.User{Name: user.Group}
 	}
 	if q.limiter == nil {
 		return func() {}, nil
 	}
-	lease, err := q.limiter.Acquire(ctx, fair.UserOf(ctx, keyspace), max(min(bytes, q.capacity), 1))
+	lease, err := q.limiter.Acquire(ctx, user, max(min(bytes, q.capacity), 1))
 	if err != nil {
 		return nil, &Error{Code: CodeCanceled, Message: "waiting for memory that other checks use", Err: ctx.Err()}
 	}

@@ -31,7 +31,8 @@ func TestReserveForCheck(t *testing.T) {
 		}{
 			{"small value", "a", share / 64, BriefCheck, ""},
 			{"large value of another keyspace", "b", share / 4, BriefCheck, ""},
-			{"large value of the same keyspace", "a", share / 4, BriefCheck, CodeCanceled},
+			{"large value of the same keyspace", "a", share / 4, BriefCheck, ""},
+			{"upload with small samples", "b", share / 512, FullCheck, ""},
 			{"another value that exceeds the share", "b", 10 * share, BriefCheck, CodeCanceled},
 			{"another upload", "b", share, FullCheck, CodeCanceled},
 		} {
@@ -46,5 +47,22 @@ func TestReserveForCheck(t *testing.T) {
 		release()
 		_, err = reserve("a", 10*share, BriefCheck)
 		assert.OK(t, err)
+	})
+}
+
+func TestChecksPassWaitingHugeOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const share = 64 << 20
+		m := &Module{runtime: &Runtime{checkMemory: newCheckMemory(Options{CheckBytes: share, Now: time.Now})}}
+		for _, keyspace := range []string{"a", "a", "b"} {
+			go func() { _, _ = m.ReserveForCheck(t.Context(), keyspace, share, BriefCheck) }() // the first never ends
+			synctest.Wait()
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		for _, keyspace := range []string{"a", "a", "b", "c"} {
+			_, err := m.ReserveForCheck(ctx, keyspace, share/16, BriefCheck)
+			assert.OK(t, err)
+		}
 	})
 }
