@@ -41,11 +41,14 @@ func (r *Resolvers) checkUpload(ctx context.Context, ks cluster.Keyspace, id [32
 	return v, err
 }
 
-// runLawCheck runs the law check. It returns an error if shutdown interrupted the check.
+// runLawCheck runs the law check. It returns an error if shutdown interrupted the check, or if it got no memory.
 func (r *Resolvers) runLawCheck(ctx context.Context, ks cluster.Keyspace, m *resolver.Module, module []byte, more Samples) (schema.ResolverCheck, error) {
 	check := r.settings.Laws(ctx, ks, m, module, more)
 	if m.Closed() {
 		return schema.ResolverCheck{}, &problem.Error{Code: problem.NotReady, Detail: "the node is stopping", Retryable: true}
+	}
+	if check.Detail == noMemoryDetail {
+		return schema.ResolverCheck{}, &problem.Error{Code: problem.NotReady, Detail: check.Detail, Retryable: true}
 	}
 	return check, nil
 }

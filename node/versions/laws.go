@@ -66,6 +66,9 @@ const startupBudget = 2 * time.Second
 // does not use ancestors.
 const minThreeWayTests = 8
 
+// noMemoryDetail marks the result of a check that has got no memory. Its first words make clients repeat the request.
+const noMemoryDetail = StillCompiling + " or checked, and nothing was activated: other law checks are using the memory; repeat the request"
+
 // Samples are the inputs that a request adds to a law check.
 type Samples struct {
 	Values     [][]byte
@@ -97,8 +100,12 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 	r := l.checkAll(ctx, p, m, samples, stored, o)
 	var warning string
 	if r.Outcome == laws.Unlawful {
-		if rest, odd := l.withoutOddKeys(ctx, p, m, samples, stored, o); len(odd) > 0 {
-			if again := l.checkAll(ctx, p, m, samples, rest, o); passed(again) {
+		rest, odd, lackedMemory := l.withoutOddKeys(ctx, p, m, samples, stored, o)
+		r.LackedMemory = lackedMemory
+		if len(odd) > 0 {
+			again := l.checkAll(ctx, p, m, samples, rest, o)
+			r.LackedMemory = again.LackedMemory
+			if passed(again) {
 				warning = oddKeysWarning(odd, r.Violation.Law)
 				l.settings.Logger.Warn("law check passed without some stored keys", "keyspace", ks.Name, "reason", warning)
 				r, stored = again, rest
@@ -112,6 +119,9 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 	if undecided && o.Budget == startupBudget && ks.AutoAncestors && !m.IgnoresAncestor() {
 		o.Budget = laws.DefaultBudget
 		r = checkValues(ctx, m, p, pooled(samples, stored.values...), o)
+	}
+	if r.LackedMemory {
+		return schema.ResolverCheck{Outcome: schema.OutcomeUntested, Detail: noMemoryDetail}
 	}
 	data := checkedData{keyspace: ks, keys: slices.Concat(stored.conflicts, stored.values)}
 	l.storeCertificate(m.SHA256(), r, data)

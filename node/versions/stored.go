@@ -112,7 +112,7 @@ func (l *Laws) liveValues(ks cluster.Keyspace) (out []keyValues) {
 //
 // It returns no keys if it finds none, or more than one and more than half of them. The fault is then the
 // resolver's, because it cannot merge what the keyspace usually holds.
-func (l *Laws) withoutOddKeys(ctx context.Context, p conflict.Policy, m *resolver.Module, samples [][]byte, stored storedValues, o laws.Options) (rest storedValues, odd []string) {
+func (l *Laws) withoutOddKeys(ctx context.Context, p conflict.Policy, m *resolver.Module, samples [][]byte, stored storedValues, o laws.Options) (rest storedValues, odd []string, lackedMemory bool) {
 	if l.settings.Rounds == 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, oddKeyBudget)
@@ -120,7 +120,11 @@ func (l *Laws) withoutOddKeys(ctx context.Context, p conflict.Policy, m *resolve
 	}
 	o.Verbatim, o.Rounds = true, monitorRounds
 	o.Findings = false
-	breaksLaw := func(in keyValues) bool { return checkValues(ctx, m, p, in, o).Outcome == laws.Unlawful }
+	breaksLaw := func(in keyValues) bool {
+		r := checkValues(ctx, m, p, in, o)
+		lackedMemory = lackedMemory || r.LackedMemory
+		return r.Outcome == laws.Unlawful
+	}
 	all := distinctKeys(slices.Concat(stored.conflicts, stored.values))
 	for i, k := range all {
 		// The key is odd if it fails beside each partner, because a partner may be odd itself.
@@ -134,6 +138,8 @@ func (l *Laws) withoutOddKeys(ctx context.Context, p conflict.Policy, m *resolve
 		passesWith := func(partner keyValues) bool { return !breaksLaw(pooled(nil, k, partner)) }
 		isOdd := !slices.ContainsFunc(partners, passesWith)
 		switch {
+		case lackedMemory:
+			return storedValues{}, nil, true
 		case ctx.Err() != nil: // the key is untested, so it is left out too
 		case isOdd:
 			odd = append(odd, string(k.key))
@@ -142,9 +148,9 @@ func (l *Laws) withoutOddKeys(ctx context.Context, p conflict.Policy, m *resolve
 		}
 	}
 	if len(odd) > 1 && len(odd) > len(rest.values) {
-		return storedValues{}, nil
+		return storedValues{}, nil, false
 	}
-	return rest, odd
+	return rest, odd, false
 }
 
 // withOddKeys returns the result that a check has if the keys that it has left out count. They count for a version

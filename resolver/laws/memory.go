@@ -2,7 +2,9 @@ package laws
 
 import (
 	"bytes"
+	"context"
 
+	"dynamo/internal/fair"
 	"dynamo/resolver"
 )
 
@@ -38,4 +40,18 @@ func memoryOfSamples(samples [][]byte) int64 {
 		total, largest = total+memoryOf(b), max(largest, memoryOf(b))
 	}
 	return 2 * min(total, maxInputs*largest) // the result may have the data of all inputs
+}
+
+// reserveForSamples reserves the memory of Check. A full check gives up early, because one that begins just before its
+// deadline would test almost nothing.
+func reserveForSamples(ctx context.Context, m *resolver.Module, keyspace string, samples [][]byte, isQuick bool) (release func(), _ error) {
+	if isQuick {
+		return m.ReserveForCheck(ctx, keyspace, memoryOfSamples(samples), resolver.BriefCheck)
+	}
+	if _, hasDeadline := ctx.Deadline(); hasDeadline {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, fair.MaxWait(ctx))
+		defer cancel()
+	}
+	return m.ReserveForCheck(ctx, keyspace, memoryOfSamples(samples), resolver.FullCheck)
 }
