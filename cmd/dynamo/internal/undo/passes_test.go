@@ -22,7 +22,8 @@ func TestRedoFailsIfNodesDisagree(t *testing.T) {
 		{[]string{byNew, unchanged}, nil},
 		{[]string{byNew, byNew, unchanged}, nil},
 		{[]string{byNew, byOld, unchanged}, errNodesDisagree},
-		{[]string{byOld, byNew, unchanged}, errNodesDisagree},
+		{[]string{byOld, byNew, unchanged}, nil},
+		{[]string{byOld, byNew, byOld, unchanged}, errNodesDisagree},
 	} {
 		sent := 0
 		cl, err := client.New(client.Options{Endpoints: []string{"http://n1"}, HTTP: &http.Client{

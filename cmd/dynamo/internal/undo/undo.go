@@ -163,11 +163,13 @@ func (t Task) correct(ctx context.Context, w *window, key string) Result {
 			r.Err = errKeepsChanging
 			break
 		}
+		earlierMerges := last.Merges
 		last, r.Err = t.send(ctx, w, key)
 		r.UnknownBases = max(r.UnknownBases, last.UnknownBases)
 		r.Inexact = cmp.Or(r.Inexact, last.Inexact)
 		// A node before release 0.13 does not see the merges of change documents, and takes their correction back.
-		if r.Err == nil && last.Outcome == schema.CorrectionChanged && last.Merges != r.Merges {
+		// More merges are no sign of that: a client that had read a wrong merge may have written meanwhile.
+		if r.Err == nil && last.Outcome == schema.CorrectionChanged && last.Merges < earlierMerges {
 			r.Err = errNodesDisagree
 		}
 	}
