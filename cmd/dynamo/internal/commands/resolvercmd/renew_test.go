@@ -71,7 +71,7 @@ func TestResolverRunHasPresentTime(t *testing.T) {
 	}
 	script, value := clitest.WriteFile(t, "merge.js", "export const merge = () => Date.now()"), clitest.WriteFile(t, "value.json", "1")
 	_, out, errs := clitest.RunOffline(t, "resolver", "run", script, value, value)
-	present := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // offlineCLI runs on the virtual clock of synctest
+	present := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // RunOffline runs on the virtual clock of synctest
 	if want := strconv.FormatInt(present.UnixMilli(), 10); out != want {
 		t.Errorf("got %q, want %s: %s", out, want, errs)
 	}
