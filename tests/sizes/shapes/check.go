@@ -27,8 +27,9 @@ const (
 	noiseHeapBytes = 16 << 20
 	// pooledCopies is the number of copies of an input that may allocate nothing while they fit into pooled buffers.
 	pooledCopies = 4
-	// attempts is how often a measurement must fail. Noise comes and goes, and a cost in the code does not.
-	attempts = 3
+	// attempts is how often a measurement must fail. Noise comes and goes, and a cost in the code does not. A simulated
+	// disk allocates whenever a file grows and at each checkpoint, which can affect five measurements in a row.
+	attempts = 10
 )
 
 // Path is one way in which a user's document reaches code outside fuel.
