@@ -31,13 +31,18 @@ const (
 // roundTimeDrills compare the time of conditional writes with short and with long rounds, on n1, n2 and n3.
 func roundTimeDrills() []Drill {
 	drill := func(name string, roundTrip, thirdRoundTrip time.Duration) Drill {
-		var allowsShort atomic.Bool
+		var allowsShort, hasProposed atomic.Bool
 		play := func(s *stage) {
-			(&roundTimer{stage: s, allowsShort: &allowsShort, roundTrip: roundTrip}).compare()
+			(&roundTimer{stage: s, allowsShort: &allowsShort, hasProposed: &hasProposed, roundTrip: roundTrip}).compare()
 		}
 		return Drill{name, "a short round is no slower than a long one", 3, play, func(o *sim.Options) {
 			withInterceptionAndLongContexts(o)
 			switchRounds(o, &allowsShort)
+			o.OnMessage = func(_, _ string, m, _ wire.Message) {
+				if m.Kind() == wire.KindPropose {
+					hasProposed.Store(true)
+				}
+			}
 			o.Way = func(from, to string) time.Duration {
 				switch {
 				case from == to:
@@ -61,6 +66,8 @@ func roundTimeDrills() []Drill {
 type roundTimer struct {
 	*stage
 	allowsShort *atomic.Bool
+	// hasProposed is set when an early proposal is delivered.
+	hasProposed *atomic.Bool
 	// roundTrip is that between n1 and n2.
 	roundTrip time.Duration
 	keys      int
@@ -127,11 +134,16 @@ func (t *roundTimer) compare() {
 	t.Wait(10 * time.Second) // new disks vote after their first anti-entropy pass
 	cases := t.cases()
 	var times [2][]time.Duration
+	hadShortRound := make(map[string]bool)
 	for i, allowsShort := range []bool{true, false} {
 		t.allowsShort.Store(allowsShort)
 		t.endFaults()
 		for _, c := range cases {
+			t.hasProposed.Store(false)
 			times[i] = append(times[i], t.measure(c))
+			if t.hasProposed.Load() {
+				hadShortRound[c.name] = true
+			}
 		}
 	}
 	for i, c := range cases {
@@ -144,6 +156,8 @@ func (t *roundTimer) compare() {
 		switch {
 		case t.roundTrip == farRoundTrip && (c.name == "healthy" || c.name == "idle"):
 			limit = long * 7 / 10
+		case strings.HasPrefix(c.name, "race") && !hadShortRound[c.name]:
+			continue // the nodes have chosen long rounds in both runs, so the times differ only by chance
 		case strings.HasPrefix(c.name, "race"):
 			limit = long + long/4 // the pauses after lost rounds are random
 		}
