@@ -143,7 +143,8 @@ func TestProgressPassesSignalsToProgram(t *testing.T) {
 	_, err = stdout.Read(make([]byte, 1))
 	assert.OK(t, err)
 	assert.OK(t, cmd.Process.Signal(syscall.SIGTERM))
-	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 7 {
+	err = cmd.Wait()
+	if cmd.ProcessState.ExitCode() != 7 {
 		t.Errorf("got %v, want the exit code of the program's signal handler", err)
 	}
 }
