@@ -95,7 +95,7 @@ func TestBatchEqualsSingleRequests(t *testing.T) {
 				}
 				got := postBatch(t, h, "n1", ks, name, together...)
 				var history strings.Builder
-				marks := map[string]string{}
+				marks, earlierMarks := map[string]string{}, map[string][]string{}
 				for i, l := range singly {
 					if name != "" && l.Op != "get" {
 						l.IdempotencyKey = fmt.Sprint(name, "/", i+1)
@@ -105,6 +105,17 @@ func TestBatchEqualsSingleRequests(t *testing.T) {
 					marks[*l.Key] = cmp.Or(single.Inexact, marks[*l.Key])
 					if l.Context != "" && got[i].Inexact == marks[*l.Key] {
 						single.Inexact = got[i].Inexact
+					}
+					// A put that is stored without a merge is marked if its change may survive a delete. A merge can show that it does not.
+					isOneMarked := l.Op == "put" && single.Inexact+got[i].Inexact == "concurrent-delete"
+					if isOneMarked && postBatch(t, h, "n1", ks, "", lineOf("get", *l.Key, ""))[0].Status == http.StatusNotFound {
+						single.Inexact = got[i].Inexact
+					}
+					// A value with two reasons for a mark shows one. Which one depends on whether its writes were merged one by one.
+					if earlier := earlierMarks[*l.Key]; slices.Contains(earlier, single.Inexact) && slices.Contains(earlier, got[i].Inexact) {
+						single.Inexact = got[i].Inexact
+					} else if single.Inexact != "" {
+						earlierMarks[*l.Key] = append(earlier, single.Inexact)
 					}
 					want := summaryOf(single)
 					h.Wait(5 * time.Millisecond)
