@@ -259,6 +259,14 @@ func (u *uptime) hadTroubleSince(t time.Duration) bool {
 	})
 }
 
+// wasReconnectedAfter reports whether a link from a node to another has begun to work again after a given time.
+func (u *uptime) wasReconnectedAfter(id string, t time.Duration) bool {
+	ids := u.ids()
+	u.Lock()
+	defer u.Unlock()
+	return slices.ContainsFunc(ids, func(to string) bool { return to != id && u.fixedAt[sim.Link{From: id, To: to}] > t })
+}
+
 // ids lists the nodes that have started, and have not left the cluster.
 func (u *uptime) ids() []string {
 	u.Lock()
