@@ -107,14 +107,14 @@ func TestBatchEqualsSingleRequests(t *testing.T) {
 						single.Inexact = got[i].Inexact
 					}
 					// A put that is stored without a merge is marked if its change may survive a delete. A merge can show that it does not.
-					isOneMarked := l.Op == "put" && single.Inexact+got[i].Inexact == "concurrent-delete"
+					isOneMarked := l.Op == "put" && l.Context != "" && single.Inexact+got[i].Inexact == "concurrent-delete"
 					if isOneMarked && postBatch(t, h, "n1", ks, "", lineOf("get", *l.Key, ""))[0].Status == http.StatusNotFound {
 						single.Inexact = got[i].Inexact
 					}
 					// A value with two reasons for a mark shows one. Which one depends on whether its writes were merged one by one.
 					if earlier := earlierMarks[*l.Key]; slices.Contains(earlier, single.Inexact) && slices.Contains(earlier, got[i].Inexact) {
 						single.Inexact = got[i].Inexact
-					} else if single.Inexact != "" {
+					} else if single.Inexact == "no-context" || single.Inexact == "concurrent-delete" {
 						earlierMarks[*l.Key] = append(earlier, single.Inexact)
 					}
 					want := summaryOf(single)
