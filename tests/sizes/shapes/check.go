@@ -27,9 +27,11 @@ const (
 	noiseHeapBytes = 16 << 20
 	// pooledCopies is the number of copies of an input that may allocate nothing while they fit into pooled buffers.
 	pooledCopies = 4
-	// attempts is how often a measurement must fail. Noise comes and goes, and a cost in the code does not. A simulated
-	// disk allocates whenever a file grows and at each checkpoint, which can affect five measurements in a row.
-	attempts = 10
+	// attempts is how often a measurement must fail. Noise comes and goes, and a cost in the code does not.
+	attempts = 3
+	// allocationAttempts replaces that for allocated bytes. A simulated disk allocates whenever a file grows and at each
+	// checkpoint, which can affect five measurements in a row.
+	allocationAttempts = 10
 )
 
 // Path is one way in which a user's document reaches code outside fuel.
@@ -87,7 +89,7 @@ func (c checker) checkGrowth(sizes []int) (last cost, ok bool) {
 	for i, size := range sizes[1:] {
 		small, large := last, c.measure(size)
 		for attempt := 1; !c.isLinear(small, large, size); attempt++ {
-			if attempt == attempts {
+			if attempt == allocationAttempts || (attempt >= attempts && allocatesLinearly(small, large, size)) {
 				c.t.Errorf("%s: %d bytes allocate %d KiB in %v of CPU time, but %d bytes allocate %d KiB in %v",
 					c.shape.Name, sizes[i], small.allocatedBytes>>10, small.cpu, size, large.allocatedBytes>>10, large.cpu)
 				return large, false
@@ -104,11 +106,15 @@ func (c checker) checkGrowth(sizes []int) (last cost, ok bool) {
 
 // isLinear compares the cost of an input of size bytes with that of one that is a tenth as large.
 func (c checker) isLinear(small, large cost, size int) bool {
-	if large.allocatedBytes > maxGrowth*small.allocatedBytes+noiseBytes+pooledCopies*size {
+	if !allocatesLinearly(small, large, size) {
 		return false
 	}
 	excess := large.cpu - maxGrowth*small.cpu
 	return excess <= noiseTime || excess <= cputime.Scale(c.t, noiseTime)
+}
+
+func allocatesLinearly(small, large cost, size int) bool {
+	return large.allocatedBytes <= maxGrowth*small.allocatedBytes+noiseBytes+pooledCopies*size
 }
 
 func (c checker) measure(size int) cost {
