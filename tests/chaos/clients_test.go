@@ -256,16 +256,23 @@ type plainWriter struct {
 	*user
 	steps map[int]int
 	// pendingDeletes holds deletes with an unknown outcome. Each is retried unchanged until its
-	// outcome is known.
-	pendingDeletes map[keyName]func() history.Operation
+	// outcome is known, or its context is about to expire.
+	pendingDeletes map[keyName]pendingDelete
+}
+
+type pendingDelete struct {
+	retry func() history.Operation
+	// readAt is the start of the read that has returned the context.
+	readAt time.Time
 }
 
 func (w *plainWriter) step(context.Context) {
 	slot := w.r.IntN(plainKeys)
 	k := keyName{plain, fmt.Sprintf("%s-%d-%d", w.id, slot, w.steps[slot]/plainOperations)}
 	w.steps[slot]++
-	if retry := w.pendingDeletes[k]; retry != nil {
-		if retry().Outcome == history.Unknown {
+	if pending, ok := w.pendingDeletes[k]; ok {
+		isContextValid := time.Since(pending.readAt)+requestTimeout < contextLifetime
+		if isContextValid && pending.retry().Outcome == history.Unknown {
 			return
 		}
 		delete(w.pendingDeletes, k)
@@ -275,6 +282,7 @@ func (w *plainWriter) step(context.Context) {
 		w.put(k, v, []byte(v), nil, "")
 		return
 	}
+	readAt := time.Now()
 	values, token, ok := w.get(k)
 	if !ok {
 		return
@@ -282,7 +290,7 @@ func (w *plainWriter) step(context.Context) {
 	last := w.steps[slot]%plainOperations == 0 // leave most keys deleted
 	if len(values) > 0 && (w.r.IntN(3) == 0 || (last && w.r.IntN(4) > 0)) {
 		if w.del(k, values, token).Outcome == history.Unknown {
-			w.pendingDeletes[k] = func() history.Operation { return w.del(k, values, token) }
+			w.pendingDeletes[k] = pendingDelete{func() history.Operation { return w.del(k, values, token) }, readAt}
 		}
 		return
 	}
@@ -320,7 +328,7 @@ func (r *run) startClients(ctx context.Context, wg *sync.WaitGroup) {
 	}
 	add(setClients, "s", func(u *user) func(context.Context) { return u.addElement })
 	add(plainClients, "p", func(u *user) func(context.Context) {
-		w := &plainWriter{user: u, steps: map[int]int{}, pendingDeletes: map[keyName]func() history.Operation{}}
+		w := &plainWriter{user: u, steps: map[int]int{}, pendingDeletes: map[keyName]pendingDelete{}}
 		return w.step
 	})
 	add(newestClients, "l", func(u *user) func(context.Context) { return u.overwrite })
