@@ -120,6 +120,9 @@ func (r *release) runStep(s step) {
 		r.scale(s.nodes)
 		r.checkLoad("before "+s.name, retried)
 	}
+	if s.impact == unnoticed {
+		r.forgetUnansweredConnections(s.name)
+	}
 	r.t.Logf("%s: begins at %s", s.name, time.Now().Format(time.TimeOnly))
 	if s.impact == outage {
 		s.run(r)
