@@ -18,7 +18,7 @@ import (
 // TestChartWithReleasedValues renders the chart with the values of each release that had one.
 func TestChartWithReleasedValues(t *testing.T) {
 	need(t, "helm", "git")
-	for release, commit := range map[string]string{"0.4": "d20be2e", "0.5": "fd55dd2", "0.6": "18a6e278", "0.7": "7991b275", "0.8": "8a51090b", "0.9": "914ca559", "0.10": "22d7b9e8", "0.11": "10922bbd", "0.12": "93b2f81d"} {
+	for release, commit := range map[string]string{"0.4": "d20be2e", "0.5": "fd55dd2", "0.6": "18a6e278", "0.7": "7991b275", "0.8": "8a51090b", "0.9": "914ca559", "0.10": "22d7b9e8", "0.11": "10922bbd", "0.12": "93b2f81d", "0.13": "495591e3"} {
 		t.Run(release, func(t *testing.T) {
 			p := &controlPlane{t: t, dir: t.TempDir()} // rendering needs no API server
 			defaults := p.releasedFile(commit, "configs/helm/dynamo/values.yaml")

@@ -44,6 +44,7 @@ func TestClientBatchesWithEachRelease(t *testing.T) {
 		{name: "0.10", commit: release10, repeats: true},
 		{name: "0.11", commit: release11, repeats: true},
 		{name: "0.12", commit: release12, repeats: true},
+		{name: "0.13", commit: release13, repeats: true},
 		{name: "format 3", flags: []string{"--max-format", "3"}},
 		{name: "current", repeats: true},
 	} {

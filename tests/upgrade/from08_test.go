@@ -16,6 +16,7 @@ func TestRollingUpgradeFrom09(t *testing.T) { testUpgradeWithinFormat7(t, releas
 func TestRollingUpgradeFrom10(t *testing.T) { testUpgradeWithinFormat7(t, release10) }
 func TestRollingUpgradeFrom11(t *testing.T) { testUpgradeWithinFormat7(t, release11) }
 func TestRollingUpgradeFrom12(t *testing.T) { testUpgradeWithinFormat7(t, release12) }
+func TestRollingUpgradeFrom13(t *testing.T) { testUpgradeWithinFormat7(t, release13) }
 
 // These releases have the current storage format, so each node can change its release in either direction. With
 // four nodes, some writes are forwarded from one release to the other.

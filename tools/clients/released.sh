@@ -48,7 +48,7 @@ test_release() {
 	"$tree/tools/clients/test.sh"
 }
 
-[ $# != 0 ] || set -- 0.4 0.5 0.6 0.7 0.8 0.9 0.10 0.11 0.12
+[ $# != 0 ] || set -- 0.4 0.5 0.6 0.7 0.8 0.9 0.10 0.11 0.12 0.13
 for version; do
 	case $version in
 	0.4) test_release 0.4 d20be2e8 ;;
@@ -60,6 +60,7 @@ for version; do
 	0.10) test_release 0.10 22d7b9e8 ;;
 	0.11) test_release 0.11 10922bbd ;;
 	0.12) test_release 0.12 93b2f81d ;;
+	0.13) test_release 0.13 495591e3 ;;
 	*) echo "unknown release $version" >&2 && exit 2 ;;
 	esac
 done
