@@ -1,0 +1,219 @@
+// Three devices make random edits under faults, on the cluster of TestOfflineDocument in tests/clients. The seed
+// fixes the steps, but not the timing of the nodes. TEST_SEED is the first seed, and OFFLINE_SEEDS their number.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Client } from 'dynamo-client';
+import { OfflineDocument } from 'dynamo-client/offline';
+import { replace } from '../simulation/clock.js';
+
+const STEPS = 400;
+const TOKEN = 'token-of-the-admin';
+const EMPTY = { stock: 100, items: [], edits: {} };
+const WEEK_MS = 7 * 24 * 3600 * 1000;
+
+const endpoints = process.env.DYNAMO_ENDPOINTS.split(',');
+const admin = new Client({ endpoints, token: TOKEN, timeoutMs: 60000, retryTimeoutMs: 120000 });
+const realFetch = fetch;
+const noRoute = () => Promise.reject(new TypeError('Failed to fetch'));
+
+const pass = (send) => send();
+const loginPage = async () => new Response('<h1>Please log in</h1>', { headers: { 'content-type': 'text/html' } });
+
+/** Asks the Go test to kill a node, to cut two off, or to heal the cluster. */
+async function control(path) {
+  const response = await realFetch(`${process.env.DYNAMO_CONTROL}/${path}`, { method: 'POST' });
+  assert.ok(response.ok, await response.text());
+}
+
+function randomOf(seed) {
+  let state = Number(BigInt(seed) % 2n ** 32n);
+  const below = (n) => {
+    state = (Math.imul(state, 1664525) + 1013904223) >>> 0;
+    return Math.floor((state / 2 ** 32) * n);
+  };
+  return { below, pick: (list) => list[below(list.length)] };
+}
+
+/** What a device's network does with a request. `send` passes it to the node. */
+const NETWORKS = {
+  good: { read: pass, write: pass },
+  offline: { read: noRoute, write: noRoute },
+  hotel: { read: loginPage, write: loginPage },
+  lostResponses: { read: pass, write: (send) => send().then(noRoute) },
+  lostRequests: { read: pass, write: noRoute },
+  lateRequests: { read: pass, write: (send) => noRoute(send(300).catch(() => {})) },
+};
+
+class Device {
+  network = 'good';
+  hasExpiredToken = false;
+  isFull = false;
+  tabs = [];
+  #texts = new Map();
+  #storage = {
+    getItem: async (name) => this.#texts.get(name),
+    setItem: async (name, text) => {
+      await sleep(1);
+      if (this.isFull) throw new RangeError('the storage is full');
+      this.#texts.set(name, text);
+    },
+  };
+
+  constructor(name, key) {
+    Object.assign(this, { name, key });
+  }
+
+  /** The path of the endpoints tells the fetch of the test whose request it has. */
+  async openTab() {
+    const client = new Client({
+      endpoints: endpoints.map((url) => `${url}/${this.name}`),
+      token: () => (this.hasExpiredToken ? 'an-expired-token' : TOKEN),
+      tokenMaxAgeMs: 0,
+    });
+    this.tabs.push(await OfflineDocument.open(client, 'lists', this.key, { empty: EMPTY, storage: this.#storage }));
+  }
+}
+
+/** Records what the application has asked for and was told, and derives the value that the store must have. */
+class Ledger {
+  edits = [];
+  refused = [];
+
+  /** Each edit counts itself in `edits`, so the stored value shows how often it has taken effect. */
+  async edit(device, tab, kind, amount) {
+    const edit = { id: `${device.name}-${this.edits.length}`, kind, amount };
+    const isOwn = (id) => id.startsWith(device.name);
+    this.edits.push(edit);
+    const change = (value) => {
+      edit.buildsOn = Object.keys(value.edits).filter(isOwn);
+      value.edits[edit.id] = 1;
+      value.stock += amount;
+      if (kind === 'add') value.items.push({ id: edit.id });
+      if (kind === 'remove') edit.removes = value.items.find((item) => isOwn(item.id))?.id;
+      value.items = value.items.filter((item) => item.id !== edit.removes);
+      if (kind === 'wrongType') value.wrong = 'not a number';
+      if (kind === 'tooLarge') value.padding = 'x'.repeat(70000);
+      if (kind === 'repair') value.wrong = value.padding = undefined;
+    };
+    await tab.edit(change).catch((error) => {
+      assert.match(error.message, /storage is full/);
+      edit.hasFailed = true;
+    });
+  }
+
+  check(stored) {
+    const expected = { stock: EMPTY.stock, items: new Set() };
+    for (const { id, kind, amount, removes, buildsOn, hasFailed } of this.edits) {
+      const count = stored.edits[id] ?? 0;
+      const reports = this.refused.filter(({ value }) => value.edits[id]);
+      assert.ok(count === 0 || (count === 1 && !hasFailed), `${id} counts ${count} times`);
+      assert.ok(count === 1 || hasFailed || reports.length > 0, `${id} is lost without a report`);
+      if (count === 0) continue;
+      for (const earlier of buildsOn) assert.equal(stored.edits[earlier], 1, `${id} is stored without ${earlier}`);
+      expected.stock += amount;
+      if (kind === 'add') expected.items.add(id);
+      expected.items.delete(removes);
+    }
+    for (const { value, error } of this.refused) {
+      assert.ok(value.wrong || value.padding || error.code === 'retry_too_late', `a valid edit has got ${error}`);
+      const isStored = Object.keys(value.edits).every((id) => stored.edits[id]);
+      assert.ok(!isStored || error.maybeStored, `a stored edit is reported as ${error}`);
+    }
+    assert.deepEqual({ stock: stored.stock, items: new Set(stored.items.map((item) => item.id)) }, expected);
+  }
+}
+
+async function run(t, seed) {
+  const { below, pick } = randomOf(seed);
+  const key = `${seed}-${crypto.randomUUID()}`;
+  const devices = ['phone', 'laptop', 'tablet'].map((name) => new Device(name, key));
+  const allTabs = () => devices.flatMap((device) => device.tabs);
+  t.after(() => Promise.all(allTabs().map((tab) => tab.close())));
+  const writes = new Set();
+  replace(t, globalThis, 'fetch', (url, init) => {
+    const device = devices.find(({ name }) => url.includes(`/${name}/`));
+    if (!device) return realFetch(url, init);
+    const target = url.replace(`/${device.name}/`, '/');
+    if (init.method !== 'POST') return NETWORKS[device.network].read(() => realFetch(target, init));
+    return NETWORKS[device.network].write((delayMs = 0) => {
+      const write = sleep(delayMs).then(() => realFetch(target, { ...init, signal: undefined })); // outlives its tab
+      writes.add(write);
+      return write.finally(() => writes.delete(write));
+    });
+  });
+  const realNow = Date.now;
+  let weeks = 0;
+  replace(t, Date, 'now', () => realNow() + weeks * WEEK_MS);
+  // Only the devices' clocks jump. In a real week, all requests would end, and the replicas would be repaired.
+  const passWeek = async () => {
+    await control('heal');
+    do {
+      await Promise.allSettled(writes);
+      await admin.get('lists', key, { r: 'all', sloppy: false });
+    } while (writes.size > 0);
+    weeks++;
+  };
+
+  const ledger = new Ledger();
+  const edit = (kinds) => (device) => ledger.edit(device, pick(device.tabs), pick(kinds), below(19) - 9);
+  const reload = async (device) => {
+    await Promise.all(device.tabs.splice(0).map((tab) => tab.close()));
+    await device.openTab();
+  };
+  const dismiss = async ({ tabs: [tab], isFull }) => {
+    ledger.refused.push(...tab.refused);
+    if (!isFull) await tab.dismiss();
+  };
+  const recover = (device) => {
+    Object.assign(device, { network: 'good', hasExpiredToken: false, isFull: false });
+    device.tabs[0].whenSynced().catch(() => {}); // ends the pause between attempts
+  };
+  const weightedSteps = [
+    [40, edit(['add', 'add', 'remove', 'repair'])],
+    [3, edit(['wrongType', 'tooLarge'])],
+    [18, recover],
+    [10, (device) => (device.network = pick(Object.keys(NETWORKS)))],
+    [2, (device) => (device.hasExpiredToken = true)],
+    [2, (device) => (device.isFull = true)],
+    [5, reload],
+    [5, (device) => (device.tabs.length < 3 ? device.openTab() : device.tabs.shift().close())],
+    [2, dismiss],
+    [2, passWeek],
+    [1, () => control(`kill/${below(endpoints.length)}`)],
+    [1, () => control(`split/${below(endpoints.length)}`)],
+    [2, () => control('heal')],
+  ];
+  const steps = weightedSteps.flatMap(([weight, step]) => Array(weight).fill(step));
+
+  for (const device of devices) await device.openTab();
+  for (let i = 0; i < STEPS; i++) {
+    await pick(steps)(pick(devices));
+    await sleep(below(60));
+  }
+  for (const device of devices) {
+    recover(device);
+    await ledger.edit(device, device.tabs[0], 'repair', 1);
+  }
+  await passWeek(); // otherwise the refusal of a retry would take a minute to become final
+  await Promise.all(allTabs().map((tab) => tab.whenSynced()));
+  for (const device of devices) await dismiss(device);
+
+  const stored = await admin.get('lists', key, { r: 'all', sloppy: false });
+  assert.equal(stored.inexact, undefined);
+  ledger.check(stored.json());
+  await Promise.all(allTabs().map((tab) => tab.whenSynced()));
+  for (const tab of allTabs()) assert.deepEqual(tab.value, stored.json());
+  const codes = ledger.refused.map(({ error }) => error.code);
+  t.diagnostic(`${Object.keys(stored.json().edits).length} of ${ledger.edits.length} edits stored; refused: ${codes}`);
+}
+
+test('the keyspace merges', async () => {
+  await admin.putKeyspace('lists', { strict: true, ancestors: true, conflict: 'resolver', max_value_bytes: 65536 });
+  await admin.uploadResolver('lists', { rules: 'stock: sum\nwrong: sum\nitems: list by id\nedits.*: sum' });
+});
+
+const firstSeed = Number(process.env.TEST_SEED ?? Math.floor(Math.random() * 2 ** 31));
+for (let seed = firstSeed; seed < firstSeed + Number(process.env.OFFLINE_SEEDS ?? 2); seed++) {
+  test(`each edit counts once or is reported, with TEST_SEED=${seed}`, { timeout: 600000 }, (t) => run(t, seed));
+}
