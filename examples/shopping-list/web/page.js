@@ -1,21 +1,66 @@
-/** @import { Item } from './list.js' */
+/** @typedef {{ name: string, quantity: number, bought: boolean }} Item */
+/** @typedef {{ items?: Item[] }} List */
+import { Client } from 'dynamo-client';
+import { OfflineDocument } from 'dynamo-client/offline';
 import { element, startSession } from '../../internal/web/session.js';
-import { SharedList } from './list.js';
 
 const nameInput = /** @type {HTMLInputElement} */ (element('name'));
 const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
 
-const { client, user, noteError } = await startSession();
-const list = new SharedList(client, user ? `${user}/shopping` : 'shopping', render, noteError);
+/** @type {OfflineDocument<List>} */
+let list;
+let hasSynced = false;
 let renderedItems = '';
+/** @type {Error | undefined} */
+let notedError;
+
+const { client, user, noteError } = await startSession(forgetIfSaved);
+// "Work offline" uses this client, which sends nothing because it never gets a token.
+const offlineClient = new Client({ endpoints: [location.origin], token: () => Promise.reject(new Error('offline')) });
+const isOffline = () => localStorage.getItem('work-offline') === 'true';
+
+async function openList() {
+  const key = user ? `${user}/shopping` : 'shopping';
+  const empty = /** @type {List} */ ({ items: [] });
+  const opened = await OfflineDocument.open(isOffline() ? offlineClient : client, 'lists', key, { empty, user });
+  list?.close();
+  list = opened;
+  hasSynced = false;
+  list.subscribe(render);
+  list.whenSynced().then(showSynced, () => {}); // it fails only if the list is closed
+  render();
+}
+
+function showSynced() {
+  hasSynced = true;
+  render();
+}
+
+function forgetIfSaved() {
+  return list?.unsent === 0 && list.refused.length === 0 ? list.forget() : undefined;
+}
+
+/** @param {(items: Item[]) => Item[]} change */
+function editItems(change) {
+  list.edit((value) => ({ ...value, items: change(value.items ?? []) })).catch(showFailure);
+}
+
+/** @param {unknown} error */
+function showFailure(error) {
+  element('status').textContent = `This browser cannot store the list: ${error}`;
+}
+
+/** @param {string} name @param {(item: Item) => Partial<Item>} change */
+function editItem(name, change) {
+  editItems((items) => {
+    const all = items.some((item) => item.name === name) ? items : [...items, { name, quantity: 0, bought: false }];
+    return all.map((item) => (item.name === name ? { ...item, ...change(item) } : item));
+  });
+}
 
 /** @param {string} name */
 function add(name) {
-  const { items } = list;
-  const item = items.find((item) => item.name === name);
-  if (item) Object.assign(item, { quantity: Math.max(item.quantity, 0) + 1, bought: false });
-  else items.push({ name, quantity: 1, bought: false });
-  list.setItems(items);
+  editItem(name, ({ quantity }) => ({ quantity: Math.max(quantity, 0) + 1, bought: false }));
 }
 
 /** @param {string} text @param {string} ariaLabel @param {() => void} onclick */
@@ -30,29 +75,30 @@ function row({ name, quantity, bought }) {
     type: 'checkbox',
     checked: bought,
   });
-  box.onchange = () =>
-    list.setItems(list.items.map((item) => (item.name === name ? { ...item, bought: !bought } : item)));
+  box.onchange = () => editItem(name, () => ({ bought: !bought }));
   const label = document.createElement('label');
   label.append(box, ` ${quantity} ${name}`);
   const li = document.createElement('li');
   li.append(
     label,
     button('+', `More ${name}`, () => add(name)),
-    button('×', `Remove ${name}`, () => list.setItems(list.items.filter((item) => item.name !== name))),
+    button('×', `Remove ${name}`, () => editItems((items) => items.filter((item) => item.name !== name))),
   );
   return li;
 }
 
 function render() {
-  const { offline, outbox } = list.state;
-  const status = offline ? 'Offline' : list.error ? 'Retrying' : list.syncing ? 'Syncing' : 'Up to date';
-  element('status').textContent = outbox.length > 0 ? `${status}, ${outbox.length} unsent` : status;
-  element('status').title = list.error;
-  element('unconfirmed').hidden = !list.state.unconfirmed;
-  offlineInput.checked = offline;
+  const { value, unsent, error, refused } = list;
+  if (error !== notedError) noteError(error);
+  notedError = error;
+  const status = isOffline() ? 'Offline' : error ? 'Retrying' : unsent > 0 || !hasSynced ? 'Syncing' : 'Up to date';
+  element('status').textContent = unsent > 0 ? `${status}, ${unsent} unsent` : status;
+  element('status').title = String(error ?? '');
+  element('refused').hidden = refused.length === 0;
+  offlineInput.checked = isOffline();
 
   // An item that one window removed and another ticked remains with the quantity 0.
-  const items = list.items.filter((item) => item.quantity > 0);
+  const items = (value.items ?? []).filter((item) => item.quantity > 0);
   const visible = JSON.stringify(items, ['name', 'quantity', 'bought']);
   if (visible === renderedItems) return;
   renderedItems = visible;
@@ -67,7 +113,12 @@ element('add').onsubmit = (event) => {
   if (name) add(name);
   nameInput.value = '';
 };
-element('confirm').onclick = () => list.confirm();
-offlineInput.onchange = () => list.setOffline(offlineInput.checked);
+element('dismiss').onclick = () => list.dismiss().catch(showFailure);
+// Any tab would send the edits of all, so they go offline together.
+offlineInput.onchange = () => {
+  localStorage.setItem('work-offline', String(offlineInput.checked));
+  openList().catch(showFailure);
+};
+addEventListener('storage', ({ key }) => key === 'work-offline' && openList().catch(showFailure));
+await openList().catch(showFailure);
 element('app').hidden = false;
-list.follow();
