@@ -152,6 +152,10 @@ func TestPermanentErrors(t *testing.T) {
 		{withRange("bytes=0-1"), "does not honor the Range header"},
 		{withStatus(http.StatusForbidden), "Access Denied"},
 		{withStatus(http.StatusNotFound), "does not exist"},
+		{func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusBadRequest)
+			fmt.Fprint(w, "<Error><Code>AuthorizationHeaderMalformed</Code><Message>unexpected scope</Message><Region>garage</Region></Error>")
+		}, `unexpected scope; set AWS_REGION to "garage"`},
 	} {
 		_, err := open(t, serve(t, c.handler), time.Hour).Read(t.Context(), "file", 1, 2)
 		expectError(t, err, c.want)
