@@ -54,6 +54,12 @@ class ClientTest(unittest.TestCase):
         for url in ("127.0.0.1:1", "http://host/#/keys", "http://host?a=b", "http://user:password@host:1"):
             self.assertRaises(ValueError, Client, url)
 
+    def test_invalid_endpoint_shows_no_password(self):
+        for url in ("ci:secret@db:7101", "htp://ci:secret@db", "http://ci:secret/1@db", "http://ci:secret\u2100@db"):
+            with self.assertRaises(ValueError) as caught:
+                Client(url)
+            self.assertNotIn("secret", str(caught.exception))
+
     def test_buffer_as_operation_with_short_ttl(self):
         self.assertRaises(UndecidedError, self.client.apply, "ks", "k", bytearray(b"{}"), ttl=1e-5)
         with self.server.accept()[0] as connection, connection.makefile("rb") as request:
