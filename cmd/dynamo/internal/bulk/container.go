@@ -58,6 +58,9 @@ func openContainer(records *jsonRecords, splitter *jsonSplitter, o SourceOptions
 			return o.Keys, false
 		}
 		meter.Printf("reading one object whose records are named by their IDs, such as %.100q", sample.names[0])
+		if isWranglerOutput(sample) {
+			meter.Warnf(`each record is stored as {"value":…}, which --format firebase confirms; but %v`, errWranglerOutput)
+		}
 	}
 	members := &keyedReader{scanner: scanner}
 	*records = jsonRecords{read: withIDFields(members.next, o.Keys, slices.ContainsFunc(sample.values, hasIDField), meter)}
