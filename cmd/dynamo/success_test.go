@@ -53,7 +53,8 @@ func TestCommandsSayWhatTheyDidNotDo(t *testing.T) {
 		{"import default raw.csv --number value --dry-run", 0, "--number has no effect"},
 		{"import default 1.json --key id --header-line 2 --dry-run", 0, "--header-line has no effect"},
 		{"import default dump.sql --key id --columns id,m --dry-run", 0, "--columns has no effect"},
-		{"import default export.csv --dry-run", 0, "a dry run shows the values of new keys"},
+		{"import default export.csv --dry-run", 0, `changed cells in column "n": 1, such as 5 to 1`},
+		{"import absent export.csv --dry-run", 0, "a dry run shows the values of new keys"},
 
 		{"export default out --prefix x", 0, "exported 0 keys"},
 		{"export default out --prefix ''", 0, "--prefix has no effect"},
