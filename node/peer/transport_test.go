@@ -237,6 +237,7 @@ func TestConformance(t *testing.T) {
 		"cancellation": conformCancellation,
 		"failures":     conformFailures,
 		"overload":     conformOverload,
+		"polls":        conformPolls,
 		"close":        conformClose,
 		"unreachable":  conformUnreachable,
 		"refusals":     conformRefusals,
@@ -467,6 +468,53 @@ func conformOverload(t *testing.T, f fabric) {
 	}
 	if n1.Stats().Overloaded == 0 {
 		t.Error("overload is not counted")
+	}
+}
+
+// Held polls leave the slots of other requests free, up to a limit of their own.
+func conformPolls(t *testing.T, f fabric) {
+	const limit, polls = 2, 2 * pollsPerRequest
+	var running atomic.Int64
+	release := make(chan struct{})
+	handler := func(ctx context.Context, from string, m wire.Message) (wire.Message, error) {
+		if m.Kind() != wire.KindPoll {
+			return echo(ctx, from, m)
+		}
+		running.Add(1)
+		select {
+		case <-release:
+		case <-ctx.Done():
+		}
+		return &wire.PollReply{}, nil
+	}
+	n1 := f.start(t, nodeSpec{id: "n1", handler: handler, maxInflight: limit})
+	f.start(t, nodeSpec{id: "n2", handler: handler, maxInflight: limit})
+	for _, to := range []string{"n1", "n2"} {
+		running.Store(0)
+		errs := make(chan error, polls)
+		for range polls {
+			go func() {
+				_, err := n1.Call(t.Context(), to, &wire.Poll{})
+				errs <- err
+			}()
+		}
+		eventually(t, "all polls are held", func() bool { return running.Load() == polls })
+		_, err := n1.Call(timeoutContext(t, time.Minute), to, &wire.Poll{})
+		if pe, ok := errors.AsType[*problem.Error](err); !ok || pe.Code != problem.Overloaded {
+			t.Errorf("a poll to %s over the limit: got %v, want overloaded", to, err)
+		}
+		if _, err := n1.Call(t.Context(), to, read("k")); err != nil {
+			t.Errorf("a read from %s beside the polls: %v", to, err)
+		}
+		for range polls {
+			release <- struct{}{}
+			assert.OK(t, <-errs)
+		}
+		go func() { release <- struct{}{} }()
+		eventually(t, "a poll has a slot again", func() bool {
+			_, err := n1.Call(t.Context(), to, &wire.Poll{})
+			return err == nil
+		})
 	}
 }
 
