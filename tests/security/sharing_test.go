@@ -185,3 +185,77 @@ func TestConnectionsAndWatchesAreShared(t *testing.T) {
 	wantStatus(t, "another token", c.dial().send("light-token", "GET /v1/kv/notes/k"), 404)
 	waitForOutput(t, c.Node("n1").Process, 0, "token heavy/notes")
 }
+
+func TestWatchedKeysAreShared(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "96MiB")
+	const shareBytes = 96 << 20 / 3
+	c := startWithLimits(t, nil)
+	c.await(call{via: "n1", token: "light-token", request: "GET /v1/watch/notes"}, 200)
+	awaitWatchers := func(want int) {
+		t.Helper()
+		testcluster.Eventually(t, "the number of watchers", func() error {
+			if n := c.Metric("n1", "dynamo_watchers"); n != float64(want) {
+				return fmt.Errorf("%v watchers, want %d", n, want)
+			}
+			return nil
+		})
+	}
+	grant := testissuer.PrefixGrant("notes", "read", "")
+	var conns []rawClient
+	var readers sync.WaitGroup
+	t.Cleanup(readers.Wait) // after the connections are closed
+	ended := make(chan string, 1000)
+	// watch reports whether the watch is admitted.
+	watch := func(subject string, keys int) bool {
+		t.Helper()
+		var query strings.Builder
+		for i := range keys {
+			fmt.Fprintf(&query, "key=%04d-%03d&", len(conns), i)
+		}
+		conn := c.dial()
+		conns = append(conns, conn)
+		resp, err := conn.open(sign(subject, grant), "GET /v1/watch/notes?"+query.String())
+		assert.OK(t, err)
+		if resp.StatusCode != http.StatusOK {
+			wantStatus(t, "watch", response{status: resp.StatusCode}, 503)
+			return false
+		}
+		readers.Go(func() {
+			_, _ = io.Copy(io.Discard, resp.Body)
+			ended <- subject
+		})
+		return true
+	}
+	fill := func() (open int) {
+		t.Helper()
+		const least, most = shareBytes / 300_000, shareBytes / 200_000
+		for open <= most && watch("greedy", 1000) {
+			open++
+		}
+		if open < least || open > most {
+			t.Fatalf("%d watches of 1,000 keys were admitted, want %d to %d", open, least, most)
+		}
+		return open
+	}
+	open := fill()
+	waitForOutput(t, c.Node("n1").Process, 0, "the memory for watched keys is full (32 MiB")
+	awaitWatchers(open)
+
+	// The watch of a prefix lists no keys. Another subject takes the room of one watch.
+	if !watch("greedy", 0) || !watch("modest", 1000) {
+		t.Fatal("a watch within its share was refused")
+	}
+	if subject := <-ended; subject != "greedy" {
+		t.Errorf("a watch of %s has ended", subject)
+	}
+	awaitWatchers(open + 1)
+	waitForOutput(t, c.Node("n1").Process, 0, "memory for watched keys is full: ended a watch")
+
+	for _, conn := range conns {
+		assert.OK(t, conn.Close())
+	}
+	awaitWatchers(0)
+	if again := fill(); again != open {
+		t.Errorf("%d watches fit after all were closed, and %d before", again, open)
+	}
+}

@@ -39,8 +39,8 @@ func Admit(nc net.Conn, u fair.User) bool {
 	}
 	d := c.door
 	evicted, ok := d.place(c, u)
-	if evicted != nil && d.opts.OnEvicted != nil {
-		d.opts.OnEvicted(evicted.User, evicted.Held)
+	if len(evicted) > 0 && d.opts.OnEvicted != nil {
+		d.opts.OnEvicted(evicted[0].User, evicted[0].Held)
 	}
 	if ok || u.Kind == fair.Admin {
 		return true
@@ -56,8 +56,8 @@ func InReserve(nc net.Conn) bool {
 	return ok && c.inReserve.Load()
 }
 
-// place gives c a place on behalf of u, and reports whether there was one.
-func (d *Door) place(c *conn, u fair.User) (evicted *fair.Eviction[*conn], ok bool) {
+// place gives c a place on behalf of u, and reports whether there was one. It evicts one connection at most.
+func (d *Door) place(c *conn, u fair.User) (evicted []fair.Eviction[*conn], ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if _, isOpen := d.mu.conns[c]; !isOpen {
@@ -70,11 +70,11 @@ func (d *Door) place(c *conn, u fair.User) (evicted *fair.Eviction[*conn], ok bo
 	c.user = u
 	d.leaveReserveLocked(c)
 	switch {
-	case evicted == nil:
-	case evicted.Item.idleTime() >= leakedAfter:
-		d.closeLocked(evicted.Item)
+	case len(evicted) == 0:
+	case evicted[0].Item.idleTime() >= leakedAfter:
+		d.closeLocked(evicted[0].Item)
 	default:
-		d.enterReserveLocked(evicted.Item)
+		d.enterReserveLocked(evicted[0].Item)
 	}
 	return evicted, true
 }

@@ -52,7 +52,7 @@ func strictReadsBesideFullDisks(s *stage) {
 			check("listing", *page.Entries[0].Answer, err)
 		}
 		s.expectSnapshot(via, feed.Request{}, key, partialMark)
-		s.expectSnapshot(via, feed.Request{Keys: [][]byte{[]byte(key)}}, key, partialMark)
+		s.expectSnapshot(via, feed.Request{Keys: []string{key}}, key, partialMark)
 	}
 }
 

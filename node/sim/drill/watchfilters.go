@@ -72,7 +72,7 @@ func (w *watcher) follow(key string, run func(context.Context, *follower)) *foll
 
 // followByStream returns once a watch of the key is ready. It watches the key as a prefix if isPrefix is set.
 func (w *watcher) followByStream(via, key string, isPrefix bool, cursor string) *follower {
-	r := feed.Request{Keyspace: notes, Keys: [][]byte{[]byte(key)}, Values: true, Cursor: cursor}
+	r := feed.Request{Keyspace: notes, Keys: []string{key}, Values: true, Cursor: cursor}
 	if isPrefix {
 		r.Keys, r.Prefix = nil, []byte(key)
 	}
@@ -202,11 +202,11 @@ func manyWatchersKeepFilters(w *watcher) {
 	for i := range watches {
 		r := feed.Request{Keyspace: notes, Values: true}
 		for k := range keysOfEach {
-			r.Keys = append(r.Keys, fmt.Appendf(nil, "user:%d:key", i*keysOfEach+k))
+			r.Keys = append(r.Keys, fmt.Sprintf("user:%d:key", i*keysOfEach+k))
 		}
 		stream, err := w.Node("n1").Feed().Open(w.Ctx, r)
 		w.Must(err)
-		followers = append(followers, w.follow(string(r.Keys[i]), func(ctx context.Context, f *follower) {
+		followers = append(followers, w.follow(r.Keys[i], func(ctx context.Context, f *follower) {
 			_ = stream.Run(ctx, func(error) {}, f) // the follower's value shows any failure
 		}))
 	}

@@ -1,6 +1,7 @@
 package budget
 
 import (
+	"math"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -139,6 +140,21 @@ func TestFullCachesLeaveRoom(t *testing.T) {
 		total := m.ExpiryBytes + m.MergeCacheBytes + m.TokenCacheBytes + m.ChangeBufferBytes + m.SentEventBytes + m.DeltaSourceBytes + m.LineageBytes
 		if total > memory*3/10 {
 			t.Errorf("the caches take %d of %d MiB", total>>20, memory>>20)
+		}
+	}
+}
+
+func TestWatchedKeysGrowWithMemory(t *testing.T) {
+	for _, c := range []struct{ limitMiB, availableMiB, wantMiB int64 }{
+		{0, 0, math.MaxInt64 >> 20},
+		{512, 512, 138},
+		{2048, 2048, 552},
+		{65536, 65536, 17694},
+		{65536, 384, 128},
+	} {
+		m := Divide(Process{LimitBytes: c.limitMiB << 20, AvailableBytes: c.availableMiB << 20}, config.DefaultLimits())
+		if got := m.WatchedKeyBytes >> 20; got != c.wantMiB {
+			t.Errorf("%+v: got %d MiB", c, got)
 		}
 	}
 }

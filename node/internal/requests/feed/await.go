@@ -35,15 +35,16 @@ func (f *Feed) Await(ctx context.Context, keyspace string, key []byte, check Che
 // the caller must continue on a new one.
 func (h *hub) await(ctx context.Context, key string, check Check) (stopped bool) {
 	changed, term := concurrent.NewSignal(), h.termOfKey(key)
+	var place entry[concurrent.Signal]
 	h.mu.Lock()
-	h.mu.waiters[key] = append(h.mu.waiters[key], changed)
+	h.mu.waiters.add(key, changed, &place)
 	h.watchLocked(term)
 	h.includeLocked(key)
 	h.mu.Unlock()
 	defer func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		removeValue(h.mu.waiters, key, changed)
+		h.mu.waiters.remove(key, &place)
 		h.unwatchLocked(term)
 		h.mu.filterOutdated = true
 	}()
@@ -68,7 +69,7 @@ func (h *hub) await(ctx context.Context, key string, check Check) (stopped bool)
 }
 
 func (h *hub) wakeWaitersLocked(key string) {
-	for _, changed := range h.mu.waiters[key] {
+	for _, changed := range h.mu.waiters.appendValues(nil, key) {
 		changed.Notify()
 	}
 }

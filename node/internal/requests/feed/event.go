@@ -76,7 +76,7 @@ func (h *hub) filterChanges(changes []wire.ChangedKey, only *subscriber) []wire.
 
 func (h *hub) recipientsLocked(key []byte, only *subscriber) []*subscriber {
 	if only == nil {
-		return append(h.mu.subscribers.match(key), h.mu.keySubscribers[string(key)]...)
+		return h.mu.keySubscribers.appendValues(h.mu.subscribers.match(key), string(key))
 	}
 	if only.selection.contains(key) {
 		return []*subscriber{only}

@@ -67,10 +67,11 @@ func FuzzDecodeCursor(f *testing.F) {
 
 func TestPrefixIndex(t *testing.T) {
 	var x prefixIndex[int]
+	var entries [6]entry[int]
 	for i, prefix := range []string{"", "a", "ab", "ab", "ac", "abc"} {
-		x.add(prefix, i)
+		x.add(prefix, i, &entries[i])
 	}
-	x.remove("ab", 2)
+	x.remove("ab", &entries[2])
 	for key, want := range map[string][]int{"ab": {0, 1, 3}, "abcd": {0, 1, 3, 5}, "b": {0}} {
 		if got := slices.Sorted(slices.Values(x.match([]byte(key)))); !slices.Equal(got, want) {
 			t.Errorf("%q matches %v, want %v", key, got, want)

@@ -75,14 +75,14 @@ func (h *hub) includeLocked(prefix string) {
 func (h *hub) updateFilter() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	count := len(h.mu.subscribers.byPrefix) + len(h.mu.keySubscribers) + len(h.mu.waiters)
+	count := len(h.mu.subscribers.byPrefix.first) + len(h.mu.keySubscribers.first) + len(h.mu.waiters.first)
 	isUsed := slices.ContainsFunc(h.mu.members, func(m *member) bool { return m.remote == nil })
 	// Without watchers, the filter stays, because a long poll is likely to be repeated.
 	if !isUsed || !h.mu.filterOutdated || count == 0 || count > maxFilteredPrefixes {
 		return
 	}
 	prefixes := make([][]byte, 0, count)
-	for _, watched := range []iter.Seq[string]{maps.Keys(h.mu.subscribers.byPrefix), maps.Keys(h.mu.keySubscribers), maps.Keys(h.mu.waiters)} {
+	for _, watched := range []iter.Seq[string]{maps.Keys(h.mu.subscribers.byPrefix.first), maps.Keys(h.mu.keySubscribers.first), maps.Keys(h.mu.waiters.first)} {
 		for prefix := range watched {
 			prefixes = append(prefixes, []byte(prefix))
 		}

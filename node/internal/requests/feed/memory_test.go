@@ -76,7 +76,7 @@ func TestSnapshotHoldsMemoryUntilSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, account := newMemoryTest(t)
 		start := func() *snapshot {
-			r := Request{Keys: [][]byte{[]byte("k")}, Values: true, Memory: account()}
+			r := Request{Keys: []string{"k"}, Values: true, Memory: account()}
 			return newSnapshot(s.hub.feed, r, selectionOf(r))
 		}
 		first, second := start(), start()

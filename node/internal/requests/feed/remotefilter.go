@@ -40,6 +40,8 @@ type watchedTerms struct {
 	// watchers counts the watchers of each term. idle has those with none, and for how long.
 	watchers map[uint64]int
 	idle     map[uint64]time.Duration
+	// The peaks are for shrunk.
+	watchersPeak, idlePeak int
 }
 
 // remoteFilter is the hub's record of the filter that a member stores.
@@ -146,6 +148,7 @@ func (h *hub) expireTerms() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	w := &h.mu.terms
+	w.watchers, w.idle = shrunk(w.watchers, &w.watchersPeak), shrunk(w.idle, &w.idlePeak)
 	for term, idle := range w.idle {
 		if idle < termIdleTimeout {
 			w.idle[term] += hubCheckInterval
@@ -239,7 +242,7 @@ func (h *hub) wakePendingLocked(f *remoteFilter) {
 	if len(f.pending) == 0 {
 		return
 	}
-	for key := range h.mu.waiters {
+	for key := range h.mu.waiters.first {
 		if f.pending[h.termOfKey(key)] != nil {
 			h.wakeWaitersLocked(key)
 		}

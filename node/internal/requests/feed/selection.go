@@ -20,10 +20,7 @@ func selectionOf(r Request) selection {
 	if len(r.Keys) == 0 {
 		return selection{prefix: string(r.Prefix)}
 	}
-	keys := make([]string, len(r.Keys))
-	for i, key := range r.Keys {
-		keys[i] = string(key)
-	}
+	keys := slices.Clone(r.Keys)
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
 

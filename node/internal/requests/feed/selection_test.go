@@ -3,13 +3,14 @@ package feed
 import (
 	"bytes"
 	"reflect"
+	"strings"
 	"testing"
 
 	"dynamo/internal/assert"
 )
 
 func selectKeys(list string) selection {
-	return selectionOf(Request{Keys: bytes.Fields([]byte(list))})
+	return selectionOf(Request{Keys: strings.Fields(list)})
 }
 
 func TestSelection(t *testing.T) {

@@ -35,6 +35,8 @@ type subscriber struct {
 	selection      selection
 	terms          []uint64
 	values, deltas bool
+	// entries are the places in the hub's index: one for each key, or one for the prefix.
+	entries []entry[*subscriber]
 	// isResumed means that start is from the client, so the members may not know its positions.
 	isResumed bool
 	// sources is guarded by sourceCache.mu.
@@ -78,18 +80,19 @@ func (h *hub) subscribe(r Request, start cursor, abort context.CancelCauseFunc) 
 		hub: h, id: h.mu.sequence, selection: watched, terms: terms, values: r.Values, deltas: r.Deltas,
 		start: start, isResumed: r.Cursor != "", members: slices.Clone(h.mu.members),
 		abort: abort, wake: concurrent.NewSignal(), progress: make(map[*member]*progress), memory: r.Memory.NewReservation(),
+		entries: make([]entry[*subscriber], len(terms)),
 	}
 	for _, m := range h.mu.members {
 		position, listed := start.find(m.hash)
 		s.progress[m] = &progress{position: position, deferred: listed && position == wire.Position{}}
 	}
 	h.watchLocked(terms...)
-	for _, key := range s.selection.keys {
-		h.mu.keySubscribers[key] = append(h.mu.keySubscribers[key], s)
+	for i, key := range s.selection.keys {
+		h.mu.keySubscribers.add(key, s, &s.entries[i])
 		h.includeLocked(key)
 	}
 	if len(s.selection.keys) == 0 {
-		h.mu.subscribers.add(s.selection.prefix, s)
+		h.mu.subscribers.add(s.selection.prefix, s, &s.entries[0])
 		h.includeLocked(s.selection.prefix)
 	}
 	return s
@@ -108,11 +111,11 @@ func (s *subscriber) closeLocked() {
 	s.closed = true
 	s.hub.unwatchLocked(s.terms...)
 	s.hub.mu.filterOutdated = true
-	for _, key := range s.selection.keys {
-		removeValue(s.hub.mu.keySubscribers, key, s)
+	for i, key := range s.selection.keys {
+		s.hub.mu.keySubscribers.remove(key, &s.entries[i])
 	}
 	if len(s.selection.keys) == 0 {
-		s.hub.mu.subscribers.remove(s.selection.prefix, s)
+		s.hub.mu.subscribers.remove(s.selection.prefix, &s.entries[0])
 	}
 	s.hub.feed.sources.removeSubscriber(s)
 	s.releaseLocked(s.drainLocked())

@@ -64,6 +64,8 @@ type termFilter struct {
 		sync.Mutex
 		// terms has the sequence number of each term's latest addition.
 		terms map[uint64]uint64
+		// peak is for shrunk.
+		peak int
 		// lengths is sorted, and has those of all prefixes that were ever added.
 		lengths []int
 	}
@@ -93,6 +95,7 @@ func (f *termFilter) update(m *wire.PollFilter) int {
 			}
 		}
 	}
+	f.mu.terms = shrunk(f.mu.terms, &f.mu.peak)
 	return len(f.mu.terms)
 }
 
