@@ -55,7 +55,12 @@ class ClientTest(unittest.TestCase):
             self.assertRaises(ValueError, Client, url)
 
     def test_invalid_endpoint_shows_no_password(self):
-        for url in ("ci:secret@db:7101", "htp://ci:secret@db", "http://ci:secret/1@db", "http://ci:secret\u2100@db"):
+        for url in (
+            "ci:secret@db:7101",
+            "htp://ci:secret@db",
+            "http://ci:secret/1@db",
+            "http://ci:secret\u2100@db",
+        ):
             with self.assertRaises(ValueError) as caught:
                 Client(url)
             self.assertNotIn("secret", str(caught.exception))
