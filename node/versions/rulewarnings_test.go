@@ -1,11 +1,15 @@
 package versions
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dynamo/internal/assert"
 	"dynamo/node/config"
+	"dynamo/tests/cputime"
 )
 
 func TestRuleWarnings(t *testing.T) {
@@ -35,5 +39,24 @@ func TestRuleWarnings(t *testing.T) {
 		if got := RuleWarnings(rules, nil); got != nil {
 			t.Errorf("%q without values: %q", text, got)
 		}
+	}
+}
+
+func TestRuleWarningsForManyRulesAndFields(t *testing.T) {
+	var text, fields strings.Builder
+	for i := range 10_000 {
+		fmt.Fprintf(&fields, `"Metric_%04d":%d,`, i, i)
+		if i < 997 {
+			fmt.Fprintf(&text, "metric_%04d: sum\n", i)
+		}
+	}
+	rules, err := config.Rules("", []byte(text.String()+`metric_9999: set`+"\n"+`'["metric_9998"]': sum`+"\n"+`'["Metric_9997"]': sum`))
+	assert.OK(t, err)
+	values := slices.Repeat([][]byte{[]byte("{" + fields.String() + `"Last":1}`)}, 8)
+	check := cputime.Limit(t, time.Second)
+	got := RuleWarnings(rules, values)
+	check("comparing 1,000 rules with 10,000 fields")
+	if len(got) != 2 || !strings.Contains(got[0], `has the field ["metric_9998"]; found ["Last" "Metric_0000" `) || !strings.Contains(got[1], "not always an array") {
+		t.Errorf("got %q", got)
 	}
 }
