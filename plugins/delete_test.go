@@ -15,7 +15,7 @@ func TestDeletesAndRemovals(t *testing.T) {
 		{`{"items":{"tea":5}}`, `{"items":{}}`, `{"items":{"tea":7}}`, `{"items":{"tea":2}}`},
 		{`{"items":{"tea":5}}`, `{"items":{}}`, `{"items":{}}`, `{"items":{}}`},
 		{`{"items":{"tea":5}}`, `{"items":{"tea":6}}`, `{"items":{"tea":6}}`, `{"items":{"tea":7}}`},
-		{``, noValue, `{"items":{"tea":1}}`, `{"items":{"tea":1}}`}, // the ancestor is not a cart
+		{``, noValue, `{"items":{"tea":1}}`, `{"items":{"tea":1}}`}, // the ancestor has no data
 	}
 	r := newRuntime(t)
 	for name, cases := range map[string][]merge3{

@@ -231,12 +231,12 @@ func TestLastWriteWins(t *testing.T) {
 	}
 }
 
-// Removals are preserved, and an invalid ancestor is ignored.
+// Removals are preserved, and an ancestor without data counts as a missing value.
 func TestAncestors(t *testing.T) {
 	r := newRuntime(t)
 	for name, in := range map[string][4]string{
 		"max": {"9", "1", "2", "2"}, "min": {"0", "1", "2", "1"}, "set-union": {"[9]", "[1]", "[2]", "[1,2]"},
-		"cart": {"no cart", `{"items":{"a":1}}`, `{"items":{}}`, `{"items":{"a":1}}`}, "json-merge": {"[]", `{"a":1}`, `{"b":1}`, `{"a":1,"b":1}`},
+		"cart": {"{}", `{"items":{"a":1}}`, `{"items":{}}`, `{"items":{"a":1}}`}, "json-merge": {"[]", `{"a":1}`, `{"b":1}`, `{"a":1,"b":1}`},
 	} {
 		req := resolver.Request{Keyspace: "ks", Siblings: []resolver.Sibling{
 			{Value: []byte(in[0]), Ancestor: true}, {Value: []byte(in[1])}, {Value: []byte(in[2])},

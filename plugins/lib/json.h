@@ -28,6 +28,7 @@ struct node {
 #define MAX_DEPTH 64      // nesting of arrays and objects
 #define MAX_DIGITS 1000   // significant digits of a number
 #define MAX_EXP 100000    // magnitude of the exponent in scientific notation
+#define MAX_PLAIN_EXP 21  // digits before the point in canonical text without an exponent
 
 static i32 compare_keys(const struct node *a, const struct node *b) { return compare(a->key, a->key_len, b->key, b->key_len); }
 
@@ -130,6 +131,10 @@ static struct node *new_node(enum kind kind, int member) {
   return n;
 }
 
+// may_grow is set by a number whose canonical text can be longer than its input, such as 1e20. Only a
+// number that has an exponent in one of the two texts can be, and no other value.
+static int may_grow;
+
 static struct node *read_number(struct reader *r, int is_member) {
   struct node *n = new_node(NUMBER, is_member);
   if (!n) return NULL;
@@ -156,6 +161,7 @@ static struct node *read_number(struct reader *r, int is_member) {
     }
   }
   if (skip(r, 'e') || skip(r, 'E')) {
+    may_grow = 1;
     int minus = skip(r, '-');
     if (!minus) skip(r, '+');
     if (!is_digit(r)) return parse_error(r, "a digit is missing");
@@ -173,6 +179,7 @@ static struct node *read_number(struct reader *r, int is_member) {
   }
   if (n->len > MAX_DIGITS) return parse_error(r, "a number has more than 1000 digits");
   if (exp - 1 > MAX_EXP || exp - 1 < -MAX_EXP) return parse_error(r, "a number is beyond 1e100000, or closer to 0 than 1e-100000");
+  if (exp > MAX_PLAIN_EXP) may_grow = 1;
   n->exp = (i32)exp;
   return n;
 }
@@ -424,7 +431,7 @@ static void put_number(const struct node *n) {
     return;
   }
   if (n->negative) put('-');
-  if (n->exp > 0 && n->exp <= 21) {
+  if (n->exp > 0 && n->exp <= MAX_PLAIN_EXP) {
     i32 whole = n->exp < digits ? n->exp : digits;
     put_bytes(n->text, (u32)whole);
     put_zeros(n->exp - digits);

@@ -23,6 +23,8 @@ static u8 *heap_start = &__heap_base; // first byte after the configuration
 static u8 *heap_top;                  // first free byte
 static u32 heap_end;                  // end of the heap; SLACK bytes of memory follow
 
+#define OUT_OF_MEMORY "out of memory"
+
 static const char *error; // the first failure, or NULL
 static i32 error_sibling; // index of the sibling that caused the error, or -1
 static u32 error_offset;  // byte offset of the error in that sibling's value
@@ -46,7 +48,7 @@ static NOINLINE int grow(u32 n) {
     return 1;
   }
   if (__builtin_wasm_memory_grow(0, pages) == (u32)-1) {
-    fail("out of memory");
+    fail(OUT_OF_MEMORY);
     return 0;
   }
   heap_end += pages * PAGE;
@@ -59,7 +61,7 @@ static int reserve(u32 n) { return heap_end - (u32)heap_top >= n || grow(n); }
 // alloc returns n bytes, aligned to 4, or NULL after a failure.
 static void *alloc(u32 n) {
   if (n > 0x40000000u) {
-    fail("out of memory");
+    fail(OUT_OF_MEMORY);
     return NULL;
   }
   u32 at = ((u32)heap_top + 3) & ~3u;
@@ -120,6 +122,12 @@ static int equal_text(const u8 *a, u32 n, const char *text) {
 }
 
 static u8 lower(u8 c) { return c >= 'A' && c <= 'Z' ? c + 32 : c; }
+
+// lower_word applies lower to each byte of a word.
+static u64 lower_word(u64 word) {
+  u64 ascii = word & ~HIGH_BITS, from_a = ascii + LOW_BITS * (128 - 'A'), after_z = ascii + LOW_BITS * (127 - 'Z');
+  return word | (from_a & ~after_z & ~word & HIGH_BITS) >> 2;
+}
 
 // equal_fold reports whether two strings are equal, ignoring the case of ASCII letters.
 static int equal_fold(const u8 *a, u32 an, const u8 *b, u32 bn) {

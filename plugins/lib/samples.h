@@ -67,10 +67,11 @@ static struct node *sample(const struct path_node *p, const struct scope *s, u32
       // Without an ancestor, the rule latest needs the same fields in all samples.
       if (is_any) name = sample_names[i ? 2 : uses_write_times ? 0 : variant % 2];
       struct scope in = child_scope(s, &name);
-      if (in.rule != ID) add_sample(v, name.key, name.key_len, sample(c, &in, variant + i, is_wide && !is_any));
+      if (in.rule != ID) set_member(&v->child, &name, NULL, sample(c, &in, variant + i, is_wide && !is_any));
     }
   }
   if (error) return NULL;
+  v->child = distinct(sort(v->child)); // of equal names, this keeps the one that was added last
   // All fields but the last have ties, so that the later ones are compared too.
   for (const struct field *f = has_time_field(s) ? s->by : NULL; f; f = f->next) add_field_sample(v, f, sample_leaf(MAX, f->next ? variant / 2 : variant));
   if (is_entry(s)) {
