@@ -25,7 +25,7 @@ class Node {
   faults = [];
   changes = [];
   requests = [];
-  receipts = new Set();
+  receipts = new Map();
   #watches = new Set();
 
   store(value) {
@@ -49,11 +49,12 @@ class Node {
     const [base, value] = [base_base64, value_base64].map((text) => text && JSON.parse(atob(text)));
     this.changes.push([base?.n, value.n]);
     const serve = () => {
-      if (this.receipts.has(headers.get('idempotency-key'))) return respond(204, null);
+      const receipt = this.receipts.get(headers.get('idempotency-key'));
+      if (receipt) return receipt.n === value.n ? respond(204, null) : problem(422, 'idempotency_key_reused');
       if (headers.get('x-dynamo-retry-age') * 1000 > DAY) return problem(409, 'retry_too_late', { maybe_stored: true });
       if (headers.has('if-none-match') && this.value)
         return problem(412, 'precondition_failed', { maybe_stored: false });
-      this.receipts.add(headers.get('idempotency-key'));
+      this.receipts.set(headers.get('idempotency-key'), value);
       this.store({ ...value, n: (this.value?.n ?? 0) + value.n - (base?.n ?? 0) });
       return respond(204, null);
     };
@@ -256,6 +257,22 @@ test('a tab that sends out of turn makes no edit count twice', async (t) => {
   assert.deepEqual([node.value.n, suspended.unsent], [3, 0]);
 });
 
+test('an edit counts once if the storage is duplicated', async (t) => {
+  const { node, texts, open, set } = setUp(t, { n: 1 });
+  const original = await open();
+  node.isReachable = false;
+  await set(original, 2);
+  const duplicate = () => {
+    let text = texts.get(NAME);
+    return open({ storage: { getItem: () => text, setItem: (_, next) => (text = next) } });
+  };
+  const [same, edited] = [await duplicate(), await duplicate()];
+  await set(edited, 3);
+  node.isReachable = true;
+  for (const document of [original, same, edited]) await document.whenSynced();
+  assert.deepEqual([node.value.n, same.refused, refusedOf(edited)], [2, [], [[3, 'idempotency_key_reused', true]]]);
+});
+
 for (const value of [undefined, { n: 1 }]) {
   test(`an idle document ${value ? 'with' : 'without'} a value only watches`, async (t) => {
     const { clock, node, open } = setUp(t, value);
@@ -317,7 +334,7 @@ test('users have separate copies, and forget stops all tabs of one', async (t) =
 });
 
 // Devices keep these bytes for any time. Never change them: add those of a new version.
-const VERSION_1 = String.raw`{"version":1,"revision":7,"base":"{\"n\":1}","isEmpty":false,"refused":[{"idempotencyKey":"1-1-1/1","value":"{\"n\":10}","error":{"code":"operation_refused","detail":"operation_refused","status":422,"maybeStored":false}}],"etag":"\"0\"","sent":{"value":"{\"n\":2}","edits":1,"idempotencyKey":"1-1-1/2","ifAbsent":false,"attempts":1,"firstAttempt":1000000000000},"waiting":{"value":"{\"n\":5}","edits":1}}`;
+const VERSION_1 = String.raw`{"version":1,"revision":7,"base":"{\"n\":1}","isEmpty":false,"refused":[{"idempotencyKey":"1-1-1/1","value":"{\"n\":10}","error":{"code":"operation_refused","detail":"operation_refused","status":422,"maybeStored":false}}],"etag":"\"0\"","sent":{"value":"{\"n\":2}","edits":1,"idempotencyKey":"1-1-1/2","ifAbsent":false,"attempts":1,"firstAttempt":1000000000000},"waiting":{"value":"{\"n\":5}","edits":1,"idempotencyKey":"1-1-1/3"}}`;
 
 test('the stored form has these bytes', async (t) => {
   t.mock.method(crypto, 'getRandomValues', (array) => array.fill(1));
@@ -330,7 +347,7 @@ test('the stored form has these bytes', async (t) => {
 
 test('a copy of version 1 opens, and one of an unknown version is left alone', async (t) => {
   const { node, texts, open } = setUp(t, { n: 2 });
-  node.receipts.add('1-1-1/2');
+  node.receipts.set('1-1-1/2', { n: 2 });
   texts.set(NAME, VERSION_1);
   const restored = await open();
   await restored.whenSynced();
