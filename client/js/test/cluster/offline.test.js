@@ -65,9 +65,9 @@ class Device {
   }
 
   /** The path of the endpoints tells the fetch of the test whose request it has. */
-  async openTab() {
+  async openTab(urls = endpoints) {
     const client = new Client({
-      endpoints: endpoints.map((url) => `${url}/${this.name}`),
+      endpoints: urls.map((url) => `${url}/${this.name}`),
       token: () => (this.hasExpiredToken ? 'an-expired-token' : TOKEN),
       tokenMaxAgeMs: 0,
     });
@@ -90,7 +90,7 @@ class Ledger {
       value.edits[edit.id] = 1;
       value.stock += amount;
       if (kind === 'add') value.items.push({ id: edit.id });
-      if (kind === 'remove') edit.removes = value.items.find((item) => isOwn(item.id))?.id;
+      if (kind === 'remove') edit.removes = value.items.findLast((item) => isOwn(item.id))?.id;
       value.items = value.items.filter((item) => item.id !== edit.removes);
       if (kind === 'wrongType') value.wrong = 'not a number';
       if (kind === 'tooLarge') value.padding = 'x'.repeat(70000);
@@ -157,9 +157,9 @@ async function run(t, seed) {
 
   const ledger = new Ledger();
   const edit = (kinds) => (device) => ledger.edit(device, pick(device.tabs), pick(kinds), below(19) - 9);
-  const reload = async (device) => {
+  const reload = async (device, urls) => {
     await Promise.all(device.tabs.splice(0).map((tab) => tab.close()));
-    await device.openTab();
+    await device.openTab(urls);
   };
   const dismiss = async ({ tabs: [tab], isFull }) => {
     ledger.refused.push(...tab.refused);
@@ -168,6 +168,19 @@ async function run(t, seed) {
   const recover = (device) => {
     Object.assign(device, { network: 'good', hasExpiredToken: false, isFull: false });
     device.tabs[0].whenSynced().catch(() => {}); // ends the pause between attempts
+  };
+  // A random partition rarely lasts until the nodes have noticed it, and use fallbacks.
+  const editOnBothSides = async (device) => {
+    await control('heal');
+    await control('split/0');
+    await sleep(8000);
+    recover(device);
+    for (const url of [0, 2, 1, 3].map((i) => endpoints[i])) {
+      await reload(device, [url]);
+      for (const kind of ['repair', 'remove', 'add']) await edit([kind])(device);
+      await sleep(1000);
+    }
+    await reload(device);
   };
   const weightedSteps = [
     [40, edit(['add', 'add', 'remove', 'repair'])],
@@ -188,7 +201,8 @@ async function run(t, seed) {
 
   for (const device of devices) await device.openTab();
   for (let i = 0; i < STEPS; i++) {
-    await pick(steps)(pick(devices));
+    const step = i === STEPS / 2 ? editOnBothSides : pick(steps);
+    await step(pick(devices));
     await sleep(below(60));
   }
   for (const device of devices) {
