@@ -34,6 +34,7 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 	out = append(out, s.lastDamage.Get(s.isDiskSlow(), func() []string { return s.damageWarnings(v) })...)
 	out = append(out, unfilledWarnings(v)...)
 	out = append(out, s.resolverWarnings(v)...)
+	out = append(out, s.lastEngines.Get(s.isDiskSlow(), func() []string { return s.EngineWarnings(v) })...)
 	out = append(out, s.backlogWarnings(v)...)
 	out = append(out, v.ZoneWarnings(v.Ring)...)
 	out = append(out, s.clockWarnings()...)

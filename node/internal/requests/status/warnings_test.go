@@ -23,6 +23,7 @@ type fakeNode struct {
 	repaired       bool
 	lost           int
 	blockers, down []string
+	engines        []string
 }
 
 func (n *fakeNode) View() *cluster.View           { return n.view }
@@ -45,7 +46,10 @@ func (n *fakeNode) reporter(t *testing.T, r config.Replication) *Reporter {
 	file := config.Builtin(t.TempDir())
 	file.Replication = r
 	n.view = teststate.Open(t, file, time.Now).View()
-	return &Reporter{Self: "n1", Members: n, Store: n, Horizon: n, TLSWarnings: n.Warnings, Backlog: n.backlog, Clock: clock.New(time.Now)}
+	return &Reporter{
+		Self: "n1", Members: n, Store: n, Horizon: n, TLSWarnings: n.Warnings, Backlog: n.backlog, Clock: clock.New(time.Now),
+		EngineWarnings: func(*cluster.View) []string { return n.engines },
+	}
 }
 
 func TestWarnings(t *testing.T) {
@@ -57,6 +61,7 @@ func TestWarnings(t *testing.T) {
 	}{
 		{fakeNode{}, usual, ""},
 		{fakeNode{stall: &store.StallError{Reason: "compaction"}}, usual, "the disk of node n1 does not keep up, other nodes take its writes: compaction"},
+		{fakeNode{engines: []string{"an old engine"}}, usual, "an old engine"},
 		{fakeNode{repaired: true}, usual, "node n1 has repaired damaged tables"},
 		{fakeNode{lost: 2}, usual, "node n1 has 2 keys in keyspace default of which no intact copy is left"},
 		{fakeNode{blockers: []string{"n3"}}, usual, "the new disk of node n1 has not been filled from n3"},
