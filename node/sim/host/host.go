@@ -22,6 +22,7 @@ import (
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
 	"github.com/tetratelabs/wazero/sys"
 
+	"dynamo/internal/wazerofix"
 	"dynamo/node/sim/merger"
 	"dynamo/node/sim/storm"
 )
@@ -39,6 +40,7 @@ type Machine struct {
 // it is "".
 func New(ctx context.Context, module []byte, cacheDir string) (*Machine, error) {
 	m := &Machine{merges: merger.NewServer(slog.New(slog.DiscardHandler))}
+	wazerofix.Apply()
 	config := wazero.NewRuntimeConfig()
 	if cacheDir != "" {
 		cache, err := wazero.NewCompilationCacheWithDir(cacheDir)

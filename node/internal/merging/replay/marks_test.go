@@ -243,3 +243,85 @@ func TestExpiredValueInSameCommitGroupIsMarked(t *testing.T) {
 	c.want(0, 7)
 	c.wantMark(0, InexactExpired)
 }
+
+// refuseAbove makes the cluster's keyspace strict.
+func refuseAbove(c *testCluster, limit byte) {
+	c.resolver.Validates = true
+	c.resolver.Refuses = func(v causal.Value) (bool, error) { return v.Bytes[0] > limit, nil }
+}
+
+// InexactInvalid ends when the value is valid again. If it replaced another mark, that would end unseen.
+func TestInvalidValueKeepsOtherMark(t *testing.T) {
+	set := func(key string, n byte) Operation {
+		return Operation{Key: causal.ParseOperationKey(key), Apply: func(causal.Value) (causal.Value, error) { return causal.Value{Bytes: []byte{n}}, nil }}
+	}
+	for name, makeInvalid := range map[string]func(c *testCluster, early held){
+		"late put": func(c *testCluster, early held) {
+			c.options.Checkpoints = false // readers merge it
+			c.put(0, early, 90)
+			c.options.Checkpoints = true
+		},
+		"operation": func(c *testCluster, _ held) { assert.OK(c.t, c.update(0, set("a/1", 120))) },
+		"change document": func(c *testCluster, _ held) {
+			p := NewPlanner(c.replayer(0), c.options)
+			_, err := p.Update(Operation{Key: causal.ParseOperationKey("a/1"), Apply: func(current causal.Value) (causal.Value, error) {
+				return p.Rebase(current, causal.Value{Bytes: []byte{10}}, causal.Value{Bytes: []byte{90}})
+			}})
+			assert.OK(c.t, err)
+			c.commit(0, p)
+		},
+		"later operation on a replica without the mark": func(c *testCluster, _ held) {
+			c.options.NowMs += 1000
+			assert.OK(c.t, c.update(2, set("a/1", 110)))
+			c.wantMark(2, InexactInvalid)
+			c.join(0, 2)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := startAt7(t, 10)
+			early := c.read(0)
+			c.resolver.MergesDeletes = false
+			c.put(0, early)
+			c.sell(1, 40)
+			c.join(0, 1)
+			c.checkpoint(0)
+			refuseAbove(c, 100)
+			makeInvalid(c, early)
+			if got := c.read(0).value[0]; got <= 100 {
+				t.Fatalf("the value %d is valid", got)
+			}
+			c.wantMark(0, InexactDelete)
+			assert.OK(t, c.update(0, set("a/2", 50)))
+			c.wantMark(0, InexactDelete)
+		})
+	}
+}
+
+func TestInvalidValueIsMarkedWhenOtherMarkEnds(t *testing.T) {
+	c := startAt7(t, 10)
+	c.options.NowMs = 1000
+	loseDelete(c)
+	c.heal()
+	c.resolver.Refuses = func(v causal.Value) (bool, error) { return v.Bytes[0] > 51, nil }
+	for node := range 2 {
+		assert.OK(t, c.update(node, incrementOperation(fmt.Sprint("a/", node), 0)))
+	}
+	c.heal()
+	c.want(0, 52)
+	c.wantMark(0, InexactDelete)
+	c.options.NowMs += uint64(c.options.MarkLifetime.Milliseconds())
+	assert.OK(t, c.update(0, incrementOperation("a/2", 0)))
+	c.wantMark(0, InexactInvalid)
+}
+
+// InexactUnverified is not stored, so it must not hide a reason that arises later in the same merge.
+func TestUnverifiedResolverKeepsOtherMark(t *testing.T) {
+	c := startAt7(t, 10)
+	c.resolver.Unverified = true
+	form := c.read(0)
+	c.sell(2, 1)
+	c.put(0, form, 12)
+	c.put(1, form, 13)
+	c.heal()
+	c.wantMark(0, InexactReused)
+}

@@ -145,7 +145,7 @@ func (r *Replayer) applyBlind(s State, w version) (causal.Value, error) {
 // got no such warning if its coordinator had no value for the key.
 func (r *Replayer) mergeBlind(s State, w version) (causal.Value, error) {
 	if !s.Value.Deleted {
-		r.Inexact = cmp.Or(r.Inexact, InexactNoContext)
+		r.addMark(InexactNoContext)
 	}
 	return r.mergeTwoWay(s, w)
 }

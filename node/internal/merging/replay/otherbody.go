@@ -51,7 +51,7 @@ func (h *history) peek(dots causal.Dots) (found []*causal.Version) {
 
 // markIfAttemptsDiffer sets r.Inexact to mark if two of these versions are different puts or deletes with one id.
 func (r *Replayer) markIfAttemptsDiffer(mark string, dots ...causal.Dot) {
-	if len(dots) < 2 || r.Inexact != "" {
+	if len(dots) < 2 || IsLasting(r.Inexact) {
 		return
 	}
 	if hasOperations(r.whole) && slicesx.All(dots, func(d causal.Dot) bool { return mayBeOperation(r.summaries[d].Kind) }) {
