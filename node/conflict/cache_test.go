@@ -19,6 +19,7 @@ func TestFailureBackoff(t *testing.T) {
 		{resolver.CodeTimeout, []time.Duration{600, 1100, 2100, 4100, 5100, 5100, 5100, 5100, 5100, 5100}},
 		{resolver.CodeFuel, []time.Duration{5100, 10100, 20100}},
 		{resolver.CodeTrap, []time.Duration{5100, 10100, 20100}},
+		{resolver.Code(CodeUnlawful), []time.Duration{5100, 10100, 20100}}, // not confirmed
 	} {
 		now := time.UnixMilli(1)
 		s := newMergeCache(1<<20, func() time.Time { return now })

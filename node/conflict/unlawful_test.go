@@ -50,6 +50,23 @@ func TestFailedCheckCountsForItsKeyspace(t *testing.T) {
 	}
 }
 
+func TestConfirmedViolationIsNotCheckedAgain(t *testing.T) {
+	f := newFixtureOf(t, firstSiblingModule(), resolver.DefaultLimits())
+	checks := 0
+	f.opts.OnFailure = func(string) { checks++ }
+	p := f.policy(config.PolicyResolver)
+	p.KeyViolation = true
+	for range 2 {
+		if res := f.Merge(t.Context(), PathRead, p, []byte("k"), blindWrites(apples, pears)); res.Code != CodeUnlawful {
+			t.Fatalf("got the code %q, want %q", res.Code, CodeUnlawful)
+		}
+		f.now = f.now.Add(2 * maxFailureTTL)
+	}
+	if checks != 1 {
+		t.Errorf("the merge was checked %d times", checks)
+	}
+}
+
 func TestUnfinishedCheckFailsMerge(t *testing.T) {
 	f := newFixture(t)
 	p := f.policy(config.PolicyResolver)

@@ -45,6 +45,9 @@ type Violation struct {
 	Loss string `json:"loss"`
 	// Invented is true if the check generated the inputs from samples.
 	Invented bool `json:"invented,omitempty"`
+	// Provisional is true if a call or the check itself ran out of time or resources. Another check of the same
+	// values may then find a reason for the result, and report no violation.
+	Provisional bool `json:"-"`
 }
 
 func (t testCase) equationOf(law string) Equation {

@@ -66,3 +66,29 @@ func TestCheckCall(t *testing.T) {
 		})
 	}
 }
+
+// A loss counts if no further call explains it, so a call that timed out may have decided the verdict.
+func TestViolationAfterTimeoutIsProvisional(t *testing.T) {
+	dropsOwner := documentMerge(true, func(in []document, _ uint64) any {
+		for _, d := range in {
+			delete(d, "owner")
+		}
+		return mergeFields(in, 0)
+	})
+	in := []resolver.Sibling{{Value: []byte(`{"owner":"ann"}`), Ancestor: true}, {Value: []byte(`{"owner":"ann","a":1}`)}, {Value: []byte(`{"owner":"ann","b":1}`)}}
+	resp, err := dropsOwner(t.Context(), in)
+	assert.OK(t, err)
+	for code, want := range map[resolver.Code]bool{resolver.CodeTimeout: true, resolver.CodeUnavailable: true, resolver.CodeFuel: false, resolver.CodeGuestError: false} {
+		c := &checker{ctx: t.Context(), opts: Options{Quick: true}}
+		c.merge = func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
+			if c.merges == 2 { // after the reversed call, and the one that shows the loss
+				return resolver.Response{}, &resolver.Error{Code: code}
+			}
+			return dropsOwner(ctx, in)
+		}
+		broken, _ := c.checkCall(resolver.Request{Siblings: in}, value{bytes: resp.Payload})
+		if broken == nil || broken.Provisional != want {
+			t.Errorf("%s: got %#v, want a violation with Provisional %v", code, broken, want)
+		}
+	}
+}
