@@ -17,6 +17,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
+	"dynamo/internal/wazerofix"
 	"dynamo/resolver/fuel"
 )
 
@@ -34,6 +35,7 @@ var errTooDeep = errors.New("too deep")
 func newTestHost(t testing.TB, interruptible bool, dir string) testHost {
 	t.Helper()
 	ctx := context.Background()
+	wazerofix.Apply()
 	config := wazero.NewRuntimeConfigCompiler()
 	if raceEnabled && dir != "" {
 		// Compiling a large guest takes a minute under the race detector.
