@@ -36,10 +36,11 @@
 // case the rule applies to that instruction's result. By induction, every observable float has the
 // same bits on all machines.
 //
-// # Remainders
+// # Faults of the compiler
 //
-// wazero miscompiles remainders on arm64 under register pressure, which could make nodes silently
-// disagree. They are replaced with a division on all platforms; see rem.go.
+// wazero's register allocation miscompiles some instructions, which gives wrong results without an
+// error. Remainders are replaced with a division (rem.go), and the others get copies of their
+// operands (operands.go). TestCompilerMatchesInterpreter looks for more.
 //
 // # State
 //

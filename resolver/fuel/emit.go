@@ -303,6 +303,8 @@ func (w *writer) rewrite(n *node, text []byte) {
 		w.canonical(n.aux)
 	case nodeRem:
 		w.rem(n.aux)
+	case nodeCopy:
+		w.copyOperands(operands{ValueType(n.aux), int(n.a)})
 	default:
 		w.op(text...)
 	}

@@ -60,6 +60,8 @@ const (
 	opI64Sub        = 0x7d
 	opI64Shl        = 0x86
 	opI64ShrU       = 0x88
+	opF32Neg        = 0x8c
+	opF64Neg        = 0x9a
 	opI64ExtendI32U = 0xad
 	opRefNull       = 0xd0
 	opRefFunc       = 0xd2
@@ -75,6 +77,7 @@ const (
 	opV128Const     = 0x0c
 	opF32x4Eq       = 0x41
 	opF64x2Eq       = 0x47
+	opV128Not       = 0x4d
 	opV128Bitselect = 0x52
 )
 
