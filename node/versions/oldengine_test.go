@@ -1,6 +1,7 @@
 package versions
 
 import (
+	"os"
 	"slices"
 	"testing"
 
@@ -27,5 +28,26 @@ func TestEngineWarnings(t *testing.T) {
 	}
 	if got := upload(scriptEngineMark + fieldOrderMark); got != nil {
 		t.Errorf("renewed engine: got %q", got)
+	}
+}
+
+func TestEngineWarningsOfBuiltin(t *testing.T) {
+	f := newFixture(t)
+	upload := func(cart []byte) []string {
+		f.settings.Builtins = func(string) ([]byte, bool) { return cart, true }
+		_, err := f.Upload(t.Context(), "notes", schema.Upload{Builtin: "cart", Check: schema.CheckOff})
+		assert.OK(t, err)
+		return f.EngineWarnings(f.settings.Catalog.View())
+	}
+	old, err := os.ReadFile("../sim/testdata/cart-0.2.wasm")
+	assert.OK(t, err)
+	const want = `the resolver of keyspace notes has an old engine, and can lose changes if it cannot read their base, such as an empty text: ` +
+		`renew it with "dynamo resolver upload notes --renew --check off"`
+	if got := upload(old); !slices.Equal(got, []string{want}) {
+		t.Errorf("old module: got %q, want %q", got, want)
+	}
+	current, _ := plugins.Module("cart")
+	if got := upload(current); got != nil {
+		t.Errorf("renewed module: got %q", got)
 	}
 }
