@@ -193,26 +193,77 @@ func TestMemoryEstimate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it collects garbage in each call")
 	}
-	live := func() int64 {
-		var stats runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&stats)
-		return int64(stats.HeapAlloc)
-	}
 	for shape := range costlyShapes {
 		for edit := range costlyEdits {
 			var peak int64
-			c, in := costlyCase(t.Context(), shape, edit, 30_000, func() { peak = max(peak, live()) })
+			c, in := costlyCase(t.Context(), shape, edit, 30_000, func() { peak = max(peak, liveHeap()) })
 			resp, err := c.merge(c.ctx, in)
 			assert.OK(t, err)
-			before := live()
+			before := liveHeap()
 			_, err = c.checkCall(resolver.Request{Siblings: in}, value{bytes: resp.Payload})
 			assert.OK(t, err)
-			if estimate := memoryOfSiblings(in...) + memoryOf(resp.Payload); peak-before > estimate {
+			sides, result := []value{valueOf(in[1]), valueOf(in[2])}, value{bytes: resp.Payload}
+			toExamine := memoryToExamine(documentsOfMerge(new(valueOf(in[0])), sides, result), sides, result)
+			if estimate := min(toExamine, memoryOfSiblings(in...)+memoryOf(resp.Payload)); peak-before > estimate {
 				t.Errorf("%s, %s: the check took %d bytes, and has reserved %d", shape, edit, peak-before, estimate)
 			}
 		}
 	}
+}
+
+func TestMemoryToCompare(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it collects garbage in each case")
+	}
+	for shape := range costlyShapes {
+		for edit := range costlyEdits {
+			c, in := costlyCase(t.Context(), shape, edit, 30_000, func() {})
+			resp, err := c.merge(c.ctx, in)
+			assert.OK(t, err)
+			before := liveHeap()
+			merged, base, sides := contentsOfMerge(c.ctx, documentsOfMerge(new(valueOf(in[0])), []value{valueOf(in[1]), valueOf(in[2])}, value{bytes: resp.Payload}))
+			changed := c.unexplainedChanges(sides[0], sides, base, merged, true)
+			used := liveHeap() - before
+			runtime.KeepAlive([]any{merged, base, sides, changed})
+			if estimate := memoryToCompare(memoryOfSiblings(in...) + memoryOf(resp.Payload)); used > estimate {
+				t.Errorf("%s, %s: the comparison took %d bytes, and has reserved %d", shape, edit, used, estimate)
+			}
+		}
+	}
+}
+
+// The estimate is lowest for values that share nearly all their members.
+func TestMemoryToExamine(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it collects garbage in each call")
+	}
+	for shape := range costlyShapes {
+		var peak, reserved int64
+		c, in := costlyCase(t.Context(), shape, "drops", 300, func() { peak = max(peak, liveHeap()) })
+		for i := range in {
+			in[i].Value = slices.Concat([]byte(`{"shared":`+costlyShapes[shape](30_000, 1)+","), in[i].Value[1:])
+		}
+		c.reserveToExamine = func(bytes int64) error {
+			reserved = bytes
+			return nil
+		}
+		resp, err := c.merge(c.ctx, in)
+		assert.OK(t, err)
+		before := liveHeap()
+		peak = before
+		_, err = c.checkCall(resolver.Request{Siblings: in}, value{bytes: resp.Payload})
+		assert.OK(t, err)
+		if peak-before > reserved {
+			t.Errorf("%s: the check took %d bytes, and has reserved %d", shape, peak-before, reserved)
+		}
+	}
+}
+
+func liveHeap() int64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
 }
 
 func TestLossBelowLongNameIsFound(t *testing.T) {

@@ -32,6 +32,40 @@ func memoryOfSiblings(siblings ...resolver.Sibling) (total int64) {
 	return total
 }
 
+// memoryToCompare returns the part of an estimate that a check needs to look for suspects.
+func memoryToCompare(estimate int64) int64 { return estimate * 3 / 5 }
+
+// memoryToExamine estimates the memory for the suspects of one call. The check keeps the contents of documents, which
+// lack the members that all values share, and it probes one value at a time.
+func memoryToExamine(documents [][]byte, inputs []value, result value) int64 {
+	var different int64
+	for _, d := range documents {
+		different += memoryOf(d)
+	}
+	largest := memoryOf(result.bytes)
+	for _, v := range inputs {
+		largest = max(largest, memoryOf(v.bytes))
+	}
+	return memoryToCompare(different) + 2*largest
+}
+
+// reserveInSteps reserves the memory to compare the values of one call. A check that finds suspects exchanges it for
+// the memory to examine them, up to most. With less than that, more checks can pass a large one that is confirming a loss.
+func (c *checker) reserveInSteps(m *resolver.Module, keyspace string, toCompare, most int64) (release func(), _ error) {
+	releaseCurrent := func() {}
+	reserve := func(bytes int64) error {
+		releaseCurrent() // two checks that each waited while holding memory could deadlock
+		releaseCurrent = func() {}
+		next, err := m.ReserveForCheck(c.ctx, keyspace, bytes, resolver.BriefCheck)
+		if err == nil {
+			releaseCurrent = next
+		}
+		return err
+	}
+	c.reserveToExamine = func(bytes int64) error { return reserve(min(bytes, most)) }
+	return func() { releaseCurrent() }, reserve(toCompare)
+}
+
 // memoryOfSamples estimates the memory of Check, which has only the inputs and the result of one round parsed at a time.
 func memoryOfSamples(samples [][]byte) int64 {
 	const maxInputs = 5
