@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -38,6 +39,20 @@ func TestInstructionsWithReloadedOperands(t *testing.T) {
 	e := newEngines(t)
 	for _, in := range instructionSet() {
 		if err := e.compare(0, func(g *moduleGen) wasm.Module { return g.reloadingModule(in) }); err != nil {
+			t.Errorf("opcode %x: %v", in.opcode, err)
+		}
+	}
+}
+
+// A compiler may keep an i32 in a register of 64 bits, whose upper half must not affect the result.
+func TestInstructionsWithSignExtendedOperands(t *testing.T) {
+	t.Parallel()
+	e := newEngines(t)
+	for _, in := range instructionSet() {
+		if !strings.Contains(in.params, "i") {
+			continue
+		}
+		if err := e.compare(0, func(g *moduleGen) wasm.Module { return g.signExtendingModule(in) }); err != nil {
 			t.Errorf("opcode %x: %v", in.opcode, err)
 		}
 	}

@@ -38,9 +38,9 @@
 //
 // # Faults of the compiler
 //
-// wazero's register allocation miscompiles some instructions, which gives wrong results without an
-// error. Remainders are replaced with a division (rem.go), and the others get copies of their
-// operands (operands.go). TestCompilerMatchesInterpreter looks for more.
+// wazero miscompiles some instructions, which gives wrong results without an error. Remainders are
+// replaced with a division (rem.go), and the others get copies of their operands (operands.go).
+// TestCompilerMatchesInterpreter looks for more.
 //
 // # State
 //

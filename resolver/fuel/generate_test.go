@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 
 	"dynamo/internal/wasm"
@@ -107,6 +108,31 @@ func (g *moduleGen) reloadingModule(in instruction) wasm.Module {
 			other := g.constant(types[i : i+1])
 			code = seq(code, block, repeat(position, other), wasm.Get(i), repeat(parameterRegisters-1-position, other),
 				wasm.Call(2+strings.IndexByte(valueTypes, types[i])), wasm.Loop()) // the loop ends the basic block
+		}
+		return code
+	})
+	return g.module()
+}
+
+// signExtendingModule returns a module that runs an instruction on the results of those that make an i32 of another type.
+func (g *moduleGen) signExtendingModule(in instruction) wasm.Module {
+	sources := slices.DeleteFunc(instructionSet(), func(s instruction) bool { return s.result != "i" || len(s.params) > 1 })
+	g.funcs = []wasm.Func{{}}
+	g.function(0, valueTypes+strings.Repeat(in.result, len(sources)), func() (code []byte) {
+		variable := func(typ string) []byte { return wasm.Get(strings.Index(valueTypes, typ)) }
+		for n, source := range sources {
+			var operands []byte
+			for _, param := range in.params {
+				if param == 'i' {
+					operands = append(operands, g.apply(source, g.operand(source.params, variable))...)
+				} else {
+					operands = append(operands, g.operand(string(param), variable)...)
+				}
+			}
+			code = append(code, g.apply(in, operands)...)
+			if in.result != "" {
+				code = append(code, wasm.Set(len(valueTypes)+n)...)
+			}
 		}
 		return code
 	})

@@ -18,6 +18,10 @@ func operandsToCopy(op byte) operands {
 		return operands{F32, 2}
 	case 0xa6:
 		return operands{F64, 2}
+	case 0x69:
+		// This fault has another cause. On arm64, i32.popcnt counts all 64 bits of a register. A signed load can set
+		// the upper ones, and the copy clears them.
+		return operands{I32, 1}
 	case 0xb5, 0xba: // amd64: convert_i64_u
 		return operands{I64, 1}
 	}
@@ -62,6 +66,8 @@ func (w *writer) copyOperands(o operands) {
 		identity = []byte{opF64Neg, opF64Neg}
 	case V128:
 		identity = []byte{opPrefixFD, opV128Not, opPrefixFD, opV128Not}
+	case I32:
+		identity = []byte{opI32Const, 0, opI32Add}
 	default:
 		identity = []byte{opI64Const, 0, opI64Add}
 	}
