@@ -76,15 +76,15 @@ func (s *suite) testPages(t *testing.T) {
 	p.checkLayout("settings")
 }
 
-// checkLayout checks the current page for overflow, overlap and low contrast, in both colour schemes
-// and at widths from phone to laptop.
+// checkLayout checks the current page for overflow, overlap, low contrast and wrong labels, in both colour
+// schemes and at widths from phone to laptop.
 func (p *tab) checkLayout(name string) {
 	p.t.Helper()
 	for _, scheme := range []string{"light", "dark"} {
 		p.setColourScheme(scheme)
 		for _, width := range []int64{1280, 1001, 768, 380} { // 1001 is the narrowest with two columns
 			p.setViewport(width, 3000, 1)
-			for _, check := range []string{overflowJS, overlapJS, contrastJS} {
+			for _, check := range []string{overflowJS, overlapJS, contrastJS, labelsJS} {
 				found, err := evalJS[[]string](p, check)
 				assert.OK(p.t, err)
 				for _, f := range found {
@@ -93,6 +93,31 @@ func (p *tab) checkLayout(name string) {
 			}
 		}
 	}
+}
+
+// testValueComesFirst opens a key on a phone, without and with siblings.
+func (s *suite) testValueComesFirst(t *testing.T) {
+	s.createKeyspace(t, "phone", `{"conflict":"siblings"}`)
+	s.writeConcurrent(t, "phone", "ann", `{"items":{"tea":1}}`)
+	p := open(t, s.browser, s.page("key", "phone", "ann"))
+	p.setViewport(380, 700, 1)
+	const headings = `() => [...document.querySelectorAll('main h2')].sort((a, b) => a.getBoundingClientRect().y - b.getBoundingClientRect().y).map((e) => e.textContent).join(', ')`
+	p.waitForValue(headings, "Value returned to clients, Versions, Replicas")
+	s.put(t, "phone", "ann", `{"items":{"jam":1}}`, client.CallOptions{})
+	p.waitForValue(headings, "Value returned to clients, Versions, Siblings, Replicas")
+}
+
+// testRingOfOneZone checks that a zone's arc is centered if it is a full circle.
+func (s *suite) testRingOfOneZone(t *testing.T) {
+	p := open(t, s.browser, s.page())
+	p.waitForValue(`async () => {
+		const {ring} = await import('./graph.js');
+		const members = ['n1', 'n2', 'n3'].map((id) => ({id, zone: 'default', reachable: true}));
+		const picture = document.body.appendChild(ring({primaries: [['n1', 'n2', 'n3']], members, chosen: '', choose() {}}));
+		const boxes = [...picture.querySelectorAll('path')].map((path) => path.getBBox());
+		picture.remove();
+		return boxes.map((b) => Math.round(Math.hypot(b.x + b.width / 2, b.y + b.height / 2)) + '/' + Math.round(b.width)).join(' ');
+	}`, "0/272 0/236 0/200 0/300") // the offset and the diameter of each replica's circle, and then of the zone's
 }
 
 // testKeyboard uses the console without a mouse.
@@ -146,7 +171,7 @@ func (s *suite) testKeyboard(t *testing.T) {
 
 	// Selecting a node redraws the ring without losing the focus.
 	p.visit(s.page())
-	n1 := button("n1 in zone z1: show its partitions")
+	n1 := button("n1 z1: show its partitions")
 	p.apply(n1, `function() { this.focus(); return ''; }`)
 	p.press(kb.Enter)
 	p.waitForText("n1 stores")
@@ -206,6 +231,16 @@ const overlapJS = `() => {
 			if (wide > 2 && high > 3) found.push('"' + e.outerHTML.slice(0, 100) + '" covers "' + f.outerHTML.slice(0, 100) + '"');
 		}
 	return found.slice(0, 5);
+}`
+
+// labelsJS lists table headers without text, and controls whose accessible name lacks their visible words, which voice
+// control needs (WCAG 2.2, 2.5.3). In axe-core, these rules are empty-table-header and label-content-name-mismatch.
+const labelsJS = `() => {
+	const words = (text) => (text.toLowerCase().match(/[\p{L}\p{N}]+/gu) ?? []).join(' ');
+	const empty = [...document.querySelectorAll('th')].filter((e) => !e.textContent);
+	const controls = [...document.querySelectorAll(':is(a, button, [role=button])[aria-label]')];
+	const misnamed = controls.filter((e) => !words(e.getAttribute('aria-label')).includes(words(e.textContent)));
+	return [...empty, ...misnamed].map((e) => 'wrong label: ' + e.outerHTML.slice(0, 200));
 }`
 
 // contrastJS lists texts whose contrast with their background is below 4.5:1 (WCAG 2.2, 1.4.3). The

@@ -7,8 +7,8 @@ Object.assign(globalThis, {
   sessionStorage: storage,
   document: { createElement: element, addEventListener() {} },
 });
-const [api, json, ui, { keyTable }, captions, laws] = await Promise.all(
-  ['api', 'json', 'ui', 'keytable', 'captions', 'laws'].map((name) => import(`../files/${name}.js`)),
+const [api, json, ui, { keyTable }, captions, laws, lines] = await Promise.all(
+  ['api', 'json', 'ui', 'keytable', 'captions', 'laws', 'lines'].map((name) => import(`../files/${name}.js`)),
 );
 
 const size = Number(process.argv[2]);
@@ -36,6 +36,7 @@ const views = {
   'Yjs document': (text) => ui.valueView({ ...valueOf(''), document: text }),
   gist: (text) => ui.gist(valueOf(text)),
   editor: (text) => json.compact(json.pretty(text.slice(0, size)) ?? text),
+  'line ends': (text) => lines.withLineEnds(`new\n${text}!`, text.replaceAll('\n', '\r\n')),
   key: (text) => api.keyText(api.encodeKey(api.utf8(text))),
   samples: laws.samplesOf,
   change: (text) => captions.captionOfChange({ diff: [{ path: text, before: text, after: `${text}!` }] }),
