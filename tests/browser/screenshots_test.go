@@ -39,14 +39,14 @@ func TestScreenshots(t *testing.T) {
 	if *screenshotsFlag != "" {
 		overview.waitForFullCharts()
 	}
-	overview.screenshot("overview", clusterState, 24)
+	overview.screenshot("overview", clusterState, 15)
 
 	s.Nodes[3].Kill()
 	overview.refreshUntil("n4 is unreachable", "Reads and writes continue", "hold")
 	if *screenshotsFlag != "" {
 		overview.waitForNoText("a few seconds", "under a second")
 	}
-	overview.screenshot("incident", clusterState, 24)
+	overview.screenshot("incident", clusterState, 15)
 	overview.setColourScheme("dark")
 	overview.setViewport(390, 1400, 2)
 	overview.screenshot("phone", ".top, .verdict, .rates", 14)
