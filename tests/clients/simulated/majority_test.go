@@ -169,7 +169,7 @@ func TestContendedUpdatesWithDeadlinesLoseNothing(t *testing.T) {
 					t.Errorf("got the mark %q and %v", r.Inexact, err)
 				case err == nil:
 					stored.Add(1)
-				case strings.Contains(err.Error(), "stored"):
+				case client.IsPreconditionFailed(err), strings.Contains(err.Error(), "has stored nothing"):
 					refused.Add(1)
 				default:
 					t.Errorf("the error %q does not say whether the change is stored", err)
