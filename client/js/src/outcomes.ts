@@ -23,6 +23,8 @@ export class BatchError extends DynamoError {
   }
 }
 
+const REMEDY = "call this error's retry, because a new call could count twice";
+
 /** A write may have taken effect. Repeating the call could make the change twice; use `retry`. */
 export class UndecidedError extends DynamoError {
   override name = 'UndecidedError';
@@ -36,7 +38,7 @@ export class UndecidedError extends DynamoError {
      */
     readonly retry: (signal?: AbortSignal) => Promise<WriteResult>,
   ) {
-    super('undecided', `the write may have been applied; last error: ${cause?.message ?? cause}`, 0, true);
+    super('undecided', `the write may have been applied; last error: ${cause?.message ?? cause}; ${REMEDY}`, 0, true);
     if (cause instanceof DynamoError) this.requestId = cause.requestId;
   }
 }

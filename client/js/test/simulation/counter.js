@@ -7,6 +7,8 @@ export const increment = (current) => `${current.json() + 1}`;
 /** A node on virtual time with one counter under lww, which is also its ETag. */
 export class CounterNode {
   count = 0;
+  /** The idempotency key of the latest put. */
+  #receipt;
   /** Returns the status and the code with which a request fails, if any. */
   refuse = () => undefined;
 
@@ -25,14 +27,17 @@ export class CounterNode {
       r: new URL(url).searchParams.get('r'),
       headers: new Headers(headers),
     });
-    if (condition && condition !== `"${this.count}"`) refusal ??= [412, 'precondition_failed'];
+    const receipt = new Headers(headers).get('idempotency-key');
+    const isNewPut = method === 'PUT' && receipt !== this.#receipt;
+    if (isNewPut && !condition) refusal = [400, 'put_without_condition'];
+    if (isNewPut && condition !== `"${this.count}"`) refusal ??= [412, 'precondition_failed'];
     const common = { 'x-dynamo-node': 'n1', 'x-dynamo-context': 'AQ', 'x-dynamo-needs-condition': 'true' };
     if (refusal) {
       const [status, code] = refusal;
       const problem = JSON.stringify({ code, detail: '', maybe_stored: code === 'timeout' });
       return new Response(problem, { status, headers: { ...common, 'content-type': 'application/problem+json' } });
     }
-    this.count = value ?? this.count;
+    if (isNewPut) [this.count, this.#receipt] = [value, receipt];
     return new Response(`${this.count}`, { headers: { ...common, etag: `"${this.count}"` } });
   }
 
