@@ -23,7 +23,7 @@ export class BatchError extends DynamoError {
   }
 }
 
-const REMEDY = "call this error's retry, because a new call could count twice";
+const REMEDY = "call this error's retry, with which it counts once";
 
 /** A write may have taken effect. Repeating the call could make the change twice; use `retry`. */
 export class UndecidedError extends DynamoError {

@@ -1,0 +1,65 @@
+package client
+
+import (
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/internal/assert"
+	"dynamo/node/jobs"
+	"dynamo/tests/memnet"
+)
+
+// besideMinority returns a client with two endpoints: one that reaches no majority, and one with the given handler.
+func besideMinority(t *testing.T, other http.HandlerFunc) *Client {
+	var network memnet.Network
+	refuse := func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusServiceUnavailable)
+		fmt.Fprint(w, `{"code":"quorum_unmet"}`)
+	}
+	c, err := New(Options{HTTP: network.HTTPClient(), Endpoints: []string{network.Serve(t, refuse), network.Serve(t, other)}})
+	assert.OK(t, err)
+	t.Cleanup(c.Close)
+	return c
+}
+
+func TestSlowDownloadIsNoSilence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := besideMinority(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set(HeaderNode, "n2")
+			fmt.Fprint(w, "the start of a large value")
+			assert.OK(t, http.NewResponseController(w).Flush())
+			jobs.Pause(t.Context(), time.Minute)
+		})
+		if c.lacksMajority(t.Context(), turnKey{"ks", "k"}) {
+			t.Error("an endpoint that serves the read counts as silent")
+		}
+	})
+}
+
+// A probe hangs on a connection from before a network partition, while the endpoint serves other requests.
+func TestResponseOutweighsAnUnansweredProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var hasHung atomic.Bool
+		c := besideMinority(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/readyz" && !hasHung.Swap(true) {
+				jobs.Pause(t.Context(), time.Minute)
+			} else if r.Header.Get(headerCheckMajority) != "" {
+				jobs.Pause(t.Context(), time.Second)
+			}
+			w.Header().Set(HeaderNode, "n2")
+		})
+		for range 2 {
+			if c.lacksMajority(t.Context(), turnKey{"ks", "k"}) {
+				t.Error("a slow endpoint counts as silent")
+			}
+			_, err := c.Get(t.Context(), "ks", "k", CallOptions{})
+			assert.OK(t, err)
+			time.Sleep(probeTimeout)
+		}
+	})
+}
