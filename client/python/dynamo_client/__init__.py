@@ -20,11 +20,11 @@ from ._documents import (
     TrashedKeyspace,
     TryResult,
 )
-from ._errors import ConflictError, DynamoError, UndecidedError
+from ._errors import DynamoError, UndecidedError
 from ._grant import Grant, sign_token
 from ._notice import Notice
 from ._options import Quorum
-from ._value import ETAG_NO_VALUE, Entry, Sibling, Value, WriteResult
+from ._value import ETAG_NO_VALUE, ConflictError, Entry, Sibling, Value, WriteResult
 from ._watch import Event
 
 __all__ = [

@@ -1,10 +1,5 @@
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from ._value import Value
+from typing import Any
 
 
 class DynamoError(Exception):
@@ -43,15 +38,6 @@ def ttl_ignored() -> DynamoError:
     return DynamoError("ttl_ignored", f"stored without a deadline: {cause}", 204, True)
 
 
-class ConflictError(DynamoError):
-    """The key has siblings where one value is needed."""
-
-    def __init__(self, value: Value) -> None:
-        reason = value.resolver_message or value.resolver_error or "merge them or upload a resolver"
-        super().__init__("siblings", f"the key has {len(value.siblings)} siblings: {reason}", 300)
-        self.value = value
-
-
 class UndecidedError(DynamoError):
     """A write may have taken effect. Repeating the call could make the change twice.
 
@@ -62,6 +48,8 @@ class UndecidedError(DynamoError):
     """
 
     def __init__(self, cause: DynamoError, retry: Callable[[], Any]) -> None:
-        super().__init__("undecided", f"the write may have been applied; last error: {cause}", 0, True)
+        remedy = "call this error's retry(), because a new call could count twice"
+        detail = f"the write may have been applied; last error: {cause}; {remedy}"
+        super().__init__("undecided", detail, 0, True)
         self.request_id = cause.request_id
         self.retry = retry

@@ -10,7 +10,7 @@ _RESTART_SECONDS = 0.1
 
 
 class SharedProbe:
-    """The probe ends with the call that has started it. A race between threads only adds a probe."""
+    """The probe of a batch ends with its call. A race between threads only adds a probe."""
 
     def __init__(self) -> None:
         self.task: Task[None] | None = None

@@ -21,7 +21,9 @@ class Slots:
         self._long = self._short if self._is_strict else network.semaphore(_DEFAULT_SLOTS)
 
     def slot_for(self, request: Request) -> "Slot":
-        is_long = kind_of(request) in ("bulk", "untimed")
+        return self.slot(is_long=kind_of(request) in ("bulk", "untimed"))
+
+    def slot(self, is_long: bool) -> "Slot":
         return Slot(self._long if is_long else self._short, self._is_strict)
 
 

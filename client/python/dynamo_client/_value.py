@@ -7,7 +7,7 @@ from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, NamedTuple
 
-from ._errors import ConflictError, DynamoError
+from ._errors import DynamoError
 
 META_PREFIX = "x-dynamo-meta-"
 
@@ -82,6 +82,15 @@ class Value:
 
     def json(self) -> Any:
         return json.loads(self.data)
+
+
+class ConflictError(DynamoError):
+    """The key has siblings where one value is needed."""
+
+    def __init__(self, value: Value) -> None:
+        reason = value.resolver_message or value.resolver_error or "merge them or upload a resolver"
+        super().__init__("siblings", f"the key has {len(value.siblings)} siblings: {reason}", 300)
+        self.value = value
 
 
 @dataclass(frozen=True)
