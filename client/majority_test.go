@@ -3,6 +3,7 @@ package client
 import (
 	"fmt"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -21,7 +22,7 @@ func besideMinority(t *testing.T, other http.HandlerFunc) *Client {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		fmt.Fprint(w, `{"code":"quorum_unmet"}`)
 	}
-	c, err := New(Options{HTTP: network.HTTPClient(), Endpoints: []string{network.Serve(t, refuse), network.Serve(t, other)}})
+	c, err := New(Options{HTTP: network.HTTPClient(), MaxConnections: 4, Endpoints: []string{network.Serve(t, refuse), network.Serve(t, other)}})
 	assert.OK(t, err)
 	t.Cleanup(c.Close)
 	return c
@@ -61,5 +62,27 @@ func TestResponseOutweighsAnUnansweredProbe(t *testing.T) {
 			assert.OK(t, err)
 			time.Sleep(probeTimeout)
 		}
+	})
+}
+
+func TestBurstOfChecksKeepsTheLimitOfConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var checks atomic.Int64
+		c := besideMinority(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get(headerCheckMajority) != "" {
+				checks.Add(1)
+				jobs.Pause(t.Context(), time.Second)
+			}
+			w.Header().Set(HeaderNode, "n2")
+		})
+		var calls sync.WaitGroup
+		for i := range 20 {
+			calls.Go(func() { c.lacksMajority(t.Context(), turnKey{"ks", fmt.Sprint(i)}) })
+		}
+		time.Sleep(time.Second / 2)
+		if got := checks.Load(); got != 4 {
+			t.Errorf("%d checks run at once, want 4", got)
+		}
+		calls.Wait()
 	})
 }

@@ -210,3 +210,13 @@ test("the function's own error stays as it is", async (t) => {
   assert.equal(outcome, own);
   assert.equal(own.message, 'overloaded: from another call');
 });
+
+test('a burst of checks keeps the limit of connections', async (t) => {
+  const slowRefusal = () => sleep(2000).then(() => refusal('quorum_unmet'));
+  const cluster = new Cluster(t, [minority(), { ms: 2, strict: slowRefusal }], { maxConnections: 8 });
+  const calls = Promise.all(Array.from({ length: 40 }, (_, i) => cluster.client.update('ks', `k${i}`, () => '1')));
+  await cluster.clock.advance(1000);
+  assert.equal(cluster.checks.length, 8 * 2);
+  await Promise.all([calls, cluster.clock.advance(30000)]);
+  assert.deepEqual(cluster.puts, Array(40).fill('plain'));
+});

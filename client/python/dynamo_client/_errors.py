@@ -48,7 +48,7 @@ class UndecidedError(DynamoError):
     """
 
     def __init__(self, cause: DynamoError, retry: Callable[[], Any]) -> None:
-        remedy = "call this error's retry(), because a new call could count twice"
+        remedy = "call this error's retry(), with which it counts once"
         detail = f"the write may have been applied; last error: {cause}; {remedy}"
         super().__init__("undecided", detail, 0, True)
         self.request_id = cause.request_id

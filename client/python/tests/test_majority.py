@@ -30,6 +30,8 @@ def response(status: int, fields: dict[str, str], body: str = "") -> bytes:
 def strict_response(answer: str) -> bytes:
     if answer == "serves":
         return response(200, FIELDS)
+    if answer == "stalls":
+        return response(200, FIELDS, "a large value")[:-5]
     if answer.isdigit():  # from a proxy
         return response(int(answer), {})
     problem = json.dumps({"code": answer, "detail": ""})
@@ -220,6 +222,11 @@ class MajorityTest(unittest.TestCase):
         self.answers["n2"] = "silent"
         self.assertEqual(self.update(self.client(2), limit=1)[0], "cancelled")
         self.end_probes()
+        self.assertEqual(self.puts, [])
+
+    def test_node_whose_value_stalls_does_not_count_as_missing(self) -> None:
+        self.answers["n2"] = "stalls"
+        self.update(self.client(2))
         self.assertEqual(self.puts, [])
 
     def test_burst_of_checks_keeps_the_limit_of_connections(self) -> None:

@@ -21,7 +21,9 @@ def reply(status, fields, body):
 
 def response(answer, is_read, is_strict):
     if "=" not in answer or not is_read or not is_strict:
-        return reply(200, [*SERVED, "x-dynamo-inexact: partial"] if is_read and not is_strict else SERVED, "0")
+        return reply(
+            200, [*SERVED, "x-dynamo-inexact: partial"] if is_read and not is_strict else SERVED, "0"
+        )
     status, code = answer.split("=")
     if not code:
         return reply(status, [], "")
@@ -34,13 +36,17 @@ class Case(VirtualTimeTest):
         head = message.decode().partition("\r\n\r\n")[0]
         fields, case = dict(re.findall(r"\n(\S+): (\S+)", head)), self.case
         i = ENDPOINTS.index(f"http://{fields['host']}")
-        has_changed = i == len(case["Answers"]) - 1 and 0 < case["ChangeAtMs"] / 1000 <= self.clock.now - self.began
+        has_changed = (
+            i == len(case["Answers"]) - 1 and 0 < case["ChangeAtMs"] / 1000 <= self.clock.now - self.began
+        )
         answer = case["Later"] if has_changed else case["Answers"][i]
 
         def serve():
             if head.startswith("PUT"):
                 self.put = "conditional" if "if-match" in fields else "plain"
-            connection.data_received(response(answer, head.startswith("GET"), "sloppy=false" in head).encode())
+            connection.data_received(
+                response(answer, head.startswith("GET"), "sloppy=false" in head).encode()
+            )
 
         if answer != "silent":
             self.loop.call_later(2.001 if answer == "slow" else 0.001, serve)
