@@ -3,13 +3,27 @@
 #
 # Runs the client tests of earlier releases against the clients and nodes of the working tree: the conformance
 # scenario, and the Go, TypeScript, Yjs and Python tests. released/VERSION.patch adapts the tests to the intended
-# changes in docs/reference/compatibility.md.
+# changes in docs/reference/compatibility.md, and released/freed.txt lists those that expect a wrong result.
 set -eu
 cd "$(dirname "$0")/../.."
 PATH=$PWD/bin/python-tools/bin:$PATH
 tests='tests/clients client/js/test client/python/tests'
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+
+# skip_freed FILE... disables the tests of freed.txt in the given files.
+skip_freed() {
+	sed -n 's/^\([^#][^|]*\)|.*/\1/p' tools/clients/released/freed.txt | while read -r name; do
+		case $name in
+		Test*) printf '%s\n' "s/^func $name(t .*/& t.SkipNow()/" ;;
+		test_*) printf '%s\n' "s/def $name(/def skipped_$name(/" ;;
+		*) printf '%s\n' "s/test(\\(.$name\\)/test.skip(\\1/" ;;
+		esac
+	done >"$work/freed.sed"
+	for file; do
+		sed -f "$work/freed.sed" "$file" >"$work/edited" && mv "$work/edited" "$file"
+	done
+}
 
 # test_release VERSION COMMIT replaces the tests in a copy of the working tree, and runs them.
 test_release() {
@@ -44,6 +58,11 @@ test_release() {
 	if [ -f "$changes" ]; then
 		git -C "$tree" apply --unidiff-zero "$changes"
 	fi
+	case $1 in
+	0.11 | 0.12 | 0.13)
+		skip_freed "$tree"/client/*_test.go "$tree"/tests/clients/*_test.go "$tree"/client/js/test/*.js "$tree"/client/python/tests/*.py
+		;;
+	esac
 	"${GO:-go}" -C "$tree" test -count 1 ./client
 	"$tree/tools/clients/test.sh"
 }
