@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 
@@ -33,28 +32,22 @@ func TestCompilerMatchesInterpreter(t *testing.T) {
 	t.Logf("compared %d modules", count)
 }
 
-// Random modules rarely have a given instruction in the situation that operands.go describes.
-func TestInstructionsWithReloadedOperands(t *testing.T) {
-	t.Parallel()
-	e := newEngines(t)
-	for _, in := range instructionSet() {
-		if err := e.compare(0, func(g *moduleGen) wasm.Module { return g.reloadingModule(in) }); err != nil {
-			t.Errorf("opcode %x: %v", in.opcode, err)
-		}
-	}
-}
-
-// A compiler may keep an i32 in a register of 64 bits, whose upper half must not affect the result.
-func TestInstructionsWithSignExtendedOperands(t *testing.T) {
-	t.Parallel()
-	e := newEngines(t)
-	for _, in := range instructionSet() {
-		if !strings.Contains(in.params, "i") {
-			continue
-		}
-		if err := e.compare(0, func(g *moduleGen) wasm.Module { return g.signExtendingModule(in) }); err != nil {
-			t.Errorf("opcode %x: %v", in.opcode, err)
-		}
+// Random modules rarely have a given instruction in a situation in which wazero has miscompiled one.
+func TestEachInstruction(t *testing.T) {
+	for name, generate := range map[string]func(*moduleGen, instruction) wasm.Module{
+		"reloaded operands":      (*moduleGen).reloadingModule,
+		"sign-extended operands": (*moduleGen).signExtendingModule,
+		"no free register":       (*moduleGen).crowdedModule,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e := newEngines(t)
+			for _, in := range instructionSet() {
+				if err := e.compare(0, func(g *moduleGen) wasm.Module { return generate(g, in) }); err != nil {
+					t.Errorf("opcode %x: %v", in.opcode, err)
+				}
+			}
+		})
 	}
 }
 

@@ -115,8 +115,12 @@ func (g *moduleGen) reloadingModule(in instruction) wasm.Module {
 }
 
 // signExtendingModule returns a module that runs an instruction on the results of those that make an i32 of another type.
+// A compiler may keep them in registers of 64 bits, whose upper half must not matter.
 func (g *moduleGen) signExtendingModule(in instruction) wasm.Module {
 	sources := slices.DeleteFunc(instructionSet(), func(s instruction) bool { return s.result != "i" || len(s.params) > 1 })
+	if !strings.Contains(in.params, "i") {
+		sources = nil
+	}
 	g.funcs = []wasm.Func{{}}
 	g.function(0, valueTypes+strings.Repeat(in.result, len(sources)), func() (code []byte) {
 		variable := func(typ string) []byte { return wasm.Get(strings.Index(valueTypes, typ)) }
@@ -135,6 +139,27 @@ func (g *moduleGen) signExtendingModule(in instruction) wasm.Module {
 			}
 		}
 		return code
+	})
+	return g.module()
+}
+
+// crowdedModule returns a module that runs an instruction while all registers hold values that a later block needs.
+func (g *moduleGen) crowdedModule(in instruction) wasm.Module {
+	const results, registers = 12, 32
+	g.funcs = []wasm.Func{{}}
+	g.function(0, valueTypes+strings.Repeat(in.result, results)+strings.Repeat("IF", registers), func() (code []byte) {
+		variable := func(typ string) []byte { return wasm.Get(strings.Index(valueTypes, typ)) }
+		for n := range results {
+			var operands []byte
+			for _, param := range in.params {
+				operands = append(operands, g.operand(string(param), variable)...)
+			}
+			code = append(code, g.apply(in, operands)...)
+			if in.result != "" {
+				code = append(code, wasm.Set(len(valueTypes)+n)...)
+			}
+		}
+		return append(code, wasm.Loop()...) // it ends the basic block
 	})
 	return g.module()
 }

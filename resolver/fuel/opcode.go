@@ -79,6 +79,7 @@ const (
 	opF64x2Eq       = 0x47
 	opV128Not       = 0x4d
 	opV128Bitselect = 0x52
+	opI64x2Bitmask  = 0xc4
 )
 
 // immediateOf returns what follows a one-byte opcode other than control
