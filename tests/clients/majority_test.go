@@ -127,7 +127,7 @@ func runMajorityCase(t *testing.T, line string) (outcome majorityOutcome) {
 		options.IdempotencyKey = "job"
 	}
 	change := func(client.Value) ([]byte, error) {
-		time.Sleep(millis(tc.WorkMs))
+		jobs.Pause(t.Context(), millis(tc.WorkMs))
 		return []byte("1"), nil
 	}
 	for range tc.Calls {
@@ -143,7 +143,7 @@ func runMajorityCase(t *testing.T, line string) (outcome majorityOutcome) {
 		r, err := c.UpdateWithOptions(ctx, "ks", "k", change, options)
 		cancel()
 		outcome = majorityOutcome{Mark: r.Inexact, HasFailed: err != nil, Ms: int(time.Since(started).Milliseconds())}
-		time.Sleep(time.Second)
+		jobs.Pause(t.Context(), time.Second)
 	}
 	mu.Lock()
 	defer mu.Unlock()
