@@ -64,6 +64,9 @@ func TestRespelledCells(t *testing.T) {
 		if (got == stored) != tc.isKept || strings.Contains(log, "a spreadsheet seems") != tc.isKept {
 			t.Errorf("%s over %s: got %s and %q", tc.cell, tc.field, got, log)
 		}
+		if tc.isKept && strings.Contains(log, "because stored fields keep their type") {
+			t.Errorf("%s over %s is not stored, but got %q", tc.cell, tc.field, log)
+		}
 		if got, _ := revised(file, stored, SourceOptions{Texts: []string{"a"}}); got != `{"a":"`+tc.cell+`"}` {
 			t.Errorf("%s over %s with --text: got %s", tc.cell, tc.field, got)
 		}
