@@ -110,6 +110,8 @@ func (s *suite) testSaveWithoutMajority(t *testing.T) {
 	p := open(t, s.browser, s.page("key", "minority", "order"))
 	p.click(edit())
 	p.fill(newValue(), "corrected")
+	s.createKeyspace(t, "unconfirmed", `{"conflict":"lww","r":1,"w":2}`)
+	s.put(t, "unconfirmed", "order", "open", client.CallOptions{ContentType: "text/plain", W: "all"})
 	others := s.Nodes[1:]
 	for _, n := range others {
 		n.Kill()
@@ -119,6 +121,17 @@ func (s *suite) testSaveWithoutMajority(t *testing.T) {
 	p.waitForContent(newValue(), "corrected")
 	p.click(button("Save anyway"))
 	p.waitForText("Value returned to clients", "corrected")
+
+	// This write reaches only one of two replicas, and can still take effect.
+	p.visit(s.page("key", "unconfirmed", "order"))
+	p.waitForText("explain unconfirmed order")
+	p.click(edit())
+	p.fill(newValue(), "corrected")
+	p.click(save())
+	p.click(button("Save anyway"))
+	p.waitForText("The write needs 2 replicas", "may still be applied")
+	p.waitForNoText("Not saved")
+	p.waitForContent(newValue(), "corrected")
 	for _, n := range others {
 		s.Start(n.ID)
 	}
