@@ -244,6 +244,27 @@ test('tabs send each edit once', async (t) => {
   assert.equal(node.changes.length, node.receipts.size);
 });
 
+test('no edit is lost if two objects stand for one storage', async (t) => {
+  const { node, storage, open } = setUp(t, { n: 0 });
+  const tabs = [await open({ storage: { ...storage } }), await open({ storage: { ...storage } })];
+  for (let i = 0; i < 10; i++) await Promise.all(tabs.map((tab) => tab.edit((value) => value.n++)));
+  await Promise.all(tabs.map((tab) => tab.whenSynced()));
+  assert.deepEqual([node.value.n, tabs[0].refused], [20, []]);
+});
+
+test('a storage that hangs does not block another one', async (t) => {
+  const { clock, node, open, set } = setUp(t, { n: 0 });
+  const document = await open();
+  const getItem = () => new Promise((_, reject) => setTimeout(() => reject(new Error('stuck')), DAY));
+  const hanging = assert.rejects(open({ storage: { getItem: t.mock.fn(() => '', getItem, { times: 1 }) } }), /stuck/);
+  await clock.advance(0);
+  await Promise.all([set(document, 1), clock.advance(MINUTE)]);
+  await document.whenSynced();
+  assert.equal(node.value.n, 1);
+  await document.close();
+  await Promise.all([hanging, clock.advance(DAY)]);
+});
+
 test('a tab that sends out of turn makes no edit count twice', async (t) => {
   const { clock, node, storage, open, set, hold } = setUp(t, { n: 1 });
   const suspended = await open();
@@ -293,6 +314,22 @@ for (const value of [undefined, { n: 1 }]) {
   });
 }
 
+test('the value stays the same object if the store only reorders its fields', async (t) => {
+  const { clock, node, open } = setUp(t, { n: 1, items: [{ name: 'tea', id: 1 }] });
+  const document = await open();
+  const isNewAfter = async (items) => {
+    const before = document.value;
+    node.store({ items, n: 1 });
+    await clock.advance(0);
+    assert.deepEqual(document.value, node.value);
+    return document.value !== before;
+  };
+  assert.equal(await isNewAfter([{ id: 1, name: 'tea' }]), false);
+  for (const items of [[{ id: 1 }], [{ id: 1, name: null }], [1, 2], [2, 1], { 0: 2, 1: 1 }, {}, [], null]) {
+    assert.equal(await isNewAfter(items), true);
+  }
+});
+
 test('an edit that cannot be stored fails, and is not sent', async (t) => {
   const { node, storage, open, set } = setUp(t, { n: 1 });
   const document = await open();
@@ -315,6 +352,10 @@ test('edit takes the changed copy or a new value', async (t) => {
   for (const wrong of [(value) => value.items.splice(0, 1), async () => {}, () => ({ n: Number.NaN })]) {
     await assert.rejects(document.edit(wrong), TypeError);
   }
+  await assert.rejects(
+    document.edit(async () => assert.fail('this must not become an unhandled rejection')),
+    /must not be async/,
+  );
   assert.deepEqual([document.value, document.unsent], [{ items: ['tea'], done: true }, 2]);
 });
 
