@@ -278,6 +278,25 @@ test('a tab that sends out of turn makes no edit count twice', async (t) => {
   assert.deepEqual([node.value.n, suspended.unsent], [3, 0]);
 });
 
+for (const hasOtherTab of [true, false]) {
+  test(`a tab that sleeps for days just before it sends ${hasOtherTab ? 'repeats' : 'loses'} no edit`, async (t) => {
+    const { clock, node, storage, open, set } = setUp(t, { n: 1 });
+    let wake;
+    const setItem = async (name, text) => {
+      await storage.setItem(name, text);
+      if (JSON.parse(text).sent && !wake) await new Promise((resolve) => (wake = resolve));
+    };
+    const suspended = await open({ storage: { ...storage, setItem } });
+    await set(suspended, 2);
+    await Promise.all([hasOtherTab && open(), clock.advance(MINUTE)]);
+    clock.now += 2 * DAY;
+    node.receipts.clear();
+    wake();
+    await suspended.whenSynced();
+    assert.deepEqual([node.value.n, suspended.refused], [2, []]);
+  });
+}
+
 test('an edit counts once if the storage is duplicated', async (t) => {
   const { node, texts, open, set } = setUp(t, { n: 1 });
   const original = await open();
