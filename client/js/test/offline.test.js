@@ -361,6 +361,21 @@ test('an edit that cannot be stored fails, and is not sent', async (t) => {
   await assert.rejects(open({ storage: undefined }), /pass the option storage/);
 });
 
+test('a part of the value that an arrow function returns does not replace the value', async (t) => {
+  const { node, open } = setUp(t);
+  node.isReachable = false;
+  const empty = { items: [{ done: true }] };
+  const document = await open({ empty });
+  const editsWithoutEffect = [
+    (value) => (value.items = value.items.filter(({ done }) => done)),
+    (value) => value.items.sort(),
+    (value) => value.items.splice(1, 1),
+    (value) => Object.assign(value.items[0], { done: true }),
+  ];
+  for (const edit of editsWithoutEffect) await assert.rejects(document.edit(edit), /in braces/);
+  assert.deepEqual([document.value, document.unsent], [empty, 0]);
+});
+
 test('edit takes the changed copy or a new value', async (t) => {
   const { node, open } = setUp(t);
   node.isReachable = false;
