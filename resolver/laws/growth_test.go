@@ -259,6 +259,35 @@ func TestMemoryToExamine(t *testing.T) {
 	}
 }
 
+// The check parses its variations between two calls, where the heap is not measured. They can be several times as
+// large as the value.
+func TestMemoryToExamineCoversVariations(t *testing.T) {
+	for _, size := range []int{3_000, 20_000} {
+		c, in := costlyCase(t.Context(), "repeated name", "drops", 300, func() {}) // it has many numbers that may be IDs
+		for i := range in {
+			in[i].Value = slices.Concat([]byte(`{"shared":`+costlyShapes["wide"](size, 1)+","), in[i].Value[1:])
+		}
+		var largest, reserved int64
+		merge := c.merge
+		c.merge = func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
+			largest = max(largest, memoryOf(in[len(in)-1].Value))
+			return merge(ctx, in)
+		}
+		c.opts.MergeNew = c.merge
+		c.reserveToExamine = func(bytes int64) error {
+			reserved = bytes
+			return nil
+		}
+		resp, err := c.merge(c.ctx, in)
+		assert.OK(t, err)
+		_, err = c.checkCall(resolver.Request{Siblings: in}, value{bytes: resp.Payload})
+		assert.OK(t, err)
+		if needed := memoryToCompare(largest); needed > reserved {
+			t.Errorf("%d bytes: a variation needs %d bytes, and the check has asked for %d", size, needed, reserved)
+		}
+	}
+}
+
 func liveHeap() int64 {
 	var stats runtime.MemStats
 	runtime.GC()

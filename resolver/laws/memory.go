@@ -42,11 +42,17 @@ func memoryToExamine(documents [][]byte, inputs []value, result value) int64 {
 	for _, d := range documents {
 		different += memoryOf(d)
 	}
-	largest := memoryOf(result.bytes)
+	largest := memoryToProbe(result)
 	for _, v := range inputs {
-		largest = max(largest, memoryOf(v.bytes))
+		largest = max(largest, memoryToProbe(v))
 	}
-	return memoryToCompare(different) + 2*largest
+	return memoryToCompare(different) + largest
+}
+
+// memoryToProbe estimates the memory for a variation of v, to which withTargets may add copies of nearly all of v.
+func memoryToProbe(v value) int64 {
+	copies := min(1+maxTargetBytes/max(len(v.bytes), 1), maxNames)
+	return int64(1+copies) * memoryOf(v.bytes)
 }
 
 // reserveInSteps reserves the memory to compare the values of one call. A check that finds suspects exchanges it for

@@ -48,7 +48,7 @@ func TestCheckModuleOperations(t *testing.T) {
 
 // The check of a large value with few differences must not wait for a slow one.
 func TestCheckPassesLargeCheck(t *testing.T) {
-	items := `"items":{` + joined(30_000, `"%x":1`) + `}`
+	items := `"items":{` + joined(maxTargetBytes, `"%x":1`) + `}`
 	in := []resolver.Sibling{{Value: []byte(`{` + items + `}`), Ancestor: true}, {Value: []byte(`{` + items + `,"a":1}`)}, {Value: []byte(`{` + items + `,"b":1}`)}}
 	limits := resolver.DefaultLimits()
 	limits.Timeout = time.Hour
