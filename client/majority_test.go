@@ -2,6 +2,7 @@ package client
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -85,4 +86,46 @@ func TestBurstOfChecksKeepsTheLimitOfConnections(t *testing.T) {
 		}
 		calls.Wait()
 	})
+}
+
+// checkFaults is a transport whose checks of one endpoint fail a number of times, each after a delay.
+type checkFaults struct {
+	next     http.RoundTripper
+	endpoint string
+	delay    time.Duration
+	left     atomic.Int64
+}
+
+func (f *checkFaults) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Header.Get(headerCheckMajority) == "" || "http://"+r.URL.Host != f.endpoint || f.left.Add(-1) < 0 {
+		return f.next.RoundTrip(r)
+	}
+	time.Sleep(f.delay) // ignores the deadline, as a stalled process does
+	return nil, io.ErrUnexpectedEOF
+}
+
+func TestCheckRepeatsAReadThatProvesNoSilence(t *testing.T) {
+	for _, test := range []struct {
+		name          string
+		delay         time.Duration
+		faults        int64
+		lacksMajority bool
+	}{
+		{"the connection breaks", 0, 1, false},
+		{"the process stalls", 2 * majorityWait, 1, false},
+		{"the endpoint is silent", majorityWait + time.Millisecond, 1, true},
+		{"all connections break", 0, 100, true},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := besideMinority(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set(HeaderNode, "n2") })
+				faults := &checkFaults{next: c.opts.HTTP.Transport, endpoint: c.opts.Endpoints[1], delay: test.delay}
+				faults.left.Store(test.faults)
+				c.opts.HTTP.Transport = faults
+				if got := c.lacksMajority(t.Context(), turnKey{"ks", "k"}); got != test.lacksMajority {
+					t.Errorf("lacksMajority = %t, want %t", got, test.lacksMajority)
+				}
+			})
+		})
+	}
 }

@@ -103,6 +103,27 @@ for (const limitMs of [FOREVER_MS, 1000]) {
   });
 }
 
+for (const [name, faults, fault, put] of [
+  ['the connection breaks', 1, () => Promise.reject(new TypeError('other side closed')), 'conditional'],
+  ['the process stalls', 1, stall, 'conditional'],
+  ['all connections break', 100, () => Promise.reject(new TypeError('other side closed')), 'plain'],
+]) {
+  test(`the put is ${put} if ${name} during a check`, async (t) => {
+    let reads = 0;
+    const strict = (init) => (++reads > faults ? majority().strict() : fault(init));
+    const cluster = new Cluster(t, [minority(), { ms: 2, strict }]);
+    await cluster.update();
+    assert.deepEqual(cluster.puts, [put]);
+  });
+}
+
+/** Makes the timers 3 s late, and lets them run before the response is seen. */
+function stall({ signal }) {
+  const { now } = performance;
+  performance.now = () => now() + 3000; // the clock restores it
+  return sleep(FOREVER_MS, signal);
+}
+
 test('the probe of an aborted call ends within 2.5 s, and no other follows', async (t) => {
   const cluster = new Cluster(t, [minority(), silent()]);
   await cluster.update({ limitMs: 250 });

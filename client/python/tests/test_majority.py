@@ -99,6 +99,30 @@ class MajorityTest(unittest.TestCase):
             outcome = "cancelled"
         return outcome, self.clock.now - started
 
+    def test_read_that_proves_no_silence_is_repeated(self) -> None:
+        def break_connection(connection: _Socket) -> None:
+            self.loop.call_later(0.01, connection.connection_lost, ConnectionResetError())
+
+        def stall(_: _Socket) -> None:
+            self.loop.call_later(0.01, setattr, self.clock, "now", self.clock.now + 5)
+
+        def respond(connection: _Socket, message: bytes) -> None:
+            if faults and b"127.0.0.1:2" in message and b"check-majority" in message:
+                faults.pop()(connection)
+            else:
+                self.respond(connection, message)
+
+        self.network.respond, self.answers["n2"] = respond, "serves"
+        for faults, put in [
+            ([break_connection], "conditional"),
+            ([stall], "conditional"),
+            ([break_connection] * 100, "plain"),
+        ]:
+            with self.subTest(fault=faults[0].__name__, times=len(faults)):
+                self.puts.clear()
+                self.update(self.client(2))
+                self.assertEqual(self.puts, [put])
+
     def test_only_if_each_node_that_answers_lacks_a_majority(self) -> None:
         for first, second, puts in [
             ("quorum_unmet", "quorum_unmet", ["plain"]),
