@@ -15,15 +15,16 @@ import (
 	"dynamo/tests/memnet"
 )
 
+func refuseQuorum(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "application/problem+json")
+	w.WriteHeader(http.StatusServiceUnavailable)
+	fmt.Fprint(w, `{"code":"quorum_unmet"}`)
+}
+
 // besideMinority returns a client with two endpoints: one that reaches no majority, and one with the given handler.
 func besideMinority(t *testing.T, other http.HandlerFunc) *Client {
 	var network memnet.Network
-	refuse := func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/problem+json")
-		w.WriteHeader(http.StatusServiceUnavailable)
-		fmt.Fprint(w, `{"code":"quorum_unmet"}`)
-	}
-	c, err := New(Options{HTTP: network.HTTPClient(), MaxConnections: 4, Endpoints: []string{network.Serve(t, refuse), network.Serve(t, other)}})
+	c, err := New(Options{HTTP: network.HTTPClient(), MaxConnections: 4, Endpoints: []string{network.Serve(t, refuseQuorum), network.Serve(t, other)}})
 	assert.OK(t, err)
 	t.Cleanup(c.Close)
 	return c
@@ -128,4 +129,31 @@ func TestCheckRepeatsAReadThatProvesNoSilence(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A balancer leads one read of the check to a node with a majority, and then leaves that node.
+func TestUpdateSucceedsIfTheMajorityDisappearsAfterTheCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network memnet.Network
+		var hasLeft atomic.Bool
+		balancer := network.Serve(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set(HeaderNode, "n1")
+			w.Header().Set(headerNeedsCondition, "true")
+			switch {
+			case r.Method == http.MethodPut:
+				w.WriteHeader(http.StatusNoContent)
+			case r.URL.Query().Get("sloppy") != "false":
+				w.Header().Set("X-Dynamo-Inexact", inexactPartial)
+			case hasLeft.Swap(true):
+				refuseQuorum(w, r)
+			}
+		})
+		c, err := New(Options{HTTP: network.HTTPClient(), Endpoints: []string{balancer}})
+		assert.OK(t, err)
+		defer c.Close()
+		r, err := c.Update(t.Context(), "ks", "k", func(Value) ([]byte, error) { return []byte("1"), nil })
+		if err != nil || r.Inexact != inexactPartial {
+			t.Errorf("got the mark %q and %v, want a marked success", r.Inexact, err)
+		}
+	})
 }

@@ -124,6 +124,14 @@ function stall({ signal }) {
   return sleep(FOREVER_MS, signal);
 }
 
+test('an update succeeds if the majority disappears after the check', async (t) => {
+  let reads = 0;
+  const strict = () => (++reads === 1 ? majority() : minority()).strict();
+  const cluster = new Cluster(t, [minority(), { ms: 2, strict }]);
+  const { outcome } = await cluster.update();
+  assert.deepEqual([outcome.inexact, cluster.puts], ['partial', ['plain']]);
+});
+
 test('the probe of an aborted call ends within 2.5 s, and no other follows', async (t) => {
   const cluster = new Cluster(t, [minority(), silent()]);
   await cluster.update({ limitMs: 250 });

@@ -123,6 +123,11 @@ class MajorityTest(unittest.TestCase):
                 self.update(self.client(2))
                 self.assertEqual(self.puts, [put])
 
+    def test_succeeds_if_the_majority_disappears_after_the_check(self) -> None:
+        answers = iter(["serves"])
+        self.answer_of = lambda _: next(answers, "quorum_unmet")
+        self.assertEqual((self.update(self.client(2))[0], self.puts), ("partial", ["plain"]))
+
     def test_only_if_each_node_that_answers_lacks_a_majority(self) -> None:
         for first, second, puts in [
             ("quorum_unmet", "quorum_unmet", ["plain"]),
