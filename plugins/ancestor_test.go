@@ -87,3 +87,11 @@ func TestAncestorNeedsTwoSiblings(t *testing.T) {
 		}
 	}
 }
+
+func TestNewKeyTakesAnyNumberOfSiblings(t *testing.T) {
+	in := []resolver.Sibling{sibling("[1]"), sibling("[2]"), sibling("[3]")}
+	resp, _, err := loadAny(t, cachedRuntime(t), "set-union").Merge(t.Context(), resolver.Request{Keyspace: "ks", New: true, Siblings: in}, 0)
+	if err != nil || string(resp.Payload) != "[1,2,3]" {
+		t.Errorf("got %s, %v", resp.Payload, err)
+	}
+}

@@ -5,9 +5,11 @@
 
 #include "plugin.h"
 
-// check_sibling_count fails unless the ancestor is unknown or has two siblings.
+// check_sibling_count fails if an ancestor has other than two siblings, which only a trial merge can
+// have. The siblings of a new key have no ancestor to lose, so any number of them is merged.
 static void check_sibling_count(u32 n) {
-  if ((ancestor || is_new_key) && n != 2) fail("a merge with an ancestor needs two siblings");
+  if (ancestor && n != 2) fail("a merge with an ancestor needs two siblings");
+  is_new_key = is_new_key && n == 2;
 }
 
 // parse_ancestor parses the ancestor, and takes a blank text for null.
