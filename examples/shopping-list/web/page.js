@@ -11,6 +11,8 @@ const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
 let list;
 let hasSynced = false;
 let renderedItems = '';
+/** Stays in the status line until the next edit. */
+let failure = '';
 /** @type {Error | undefined} */
 let notedError;
 
@@ -42,12 +44,14 @@ function forgetIfSaved() {
 
 /** @param {(items: Item[]) => Item[]} change */
 function editItems(change) {
+  failure = '';
   list.edit((value) => ({ ...value, items: change(value.items ?? []) })).catch(showFailure);
 }
 
 /** @param {unknown} error */
 function showFailure(error) {
-  element('status').textContent = `This browser cannot store the list: ${error}`;
+  failure = `This browser cannot store the list: ${error}`;
+  element('status').textContent = failure;
 }
 
 /** @param {string} name @param {(item: Item) => Partial<Item>} change */
@@ -92,7 +96,7 @@ function render() {
   if (error !== notedError) noteError(error);
   notedError = error;
   const status = isOffline() ? 'Offline' : error ? 'Retrying' : unsent > 0 || !hasSynced ? 'Syncing' : 'Up to date';
-  element('status').textContent = unsent > 0 ? `${status}, ${unsent} unsent` : status;
+  element('status').textContent = failure || (unsent > 0 ? `${status}, ${unsent} unsent` : status);
   element('status').title = String(error ?? '');
   element('refused').hidden = refused.length === 0;
   offlineInput.checked = isOffline();
