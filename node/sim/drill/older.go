@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"dynamo/node/coordinator"
+	"dynamo/node/peer"
 	"dynamo/node/sim"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/wire"
@@ -13,7 +15,11 @@ import (
 
 // olderNodeDrills lists the drills beside a node of the previous release.
 func olderNodeDrills() []Drill {
-	play := func(s *stage) { olderNodeLacksOnlyNewMessages(s.newAccount(withAncestors)) }
+	play := func(s *stage) {
+		// With random delays, the older node may seem to be the slower voter, which rightly gets no early proposal.
+		s.Network.SetFaults(peer.Faults{MinDelay: 25 * time.Microsecond, MaxDelay: 26 * time.Microsecond})
+		olderNodeLacksOnlyNewMessages(s.newAccount(withAncestors))
+	}
 	return []Drill{{"older-node-lacks-only-new-messages", oracle.Available, 3, play, func(o *sim.Options) {
 		withInterceptionAndLongContexts(o)
 		o.OlderNodes = []string{olderNode}
