@@ -19,7 +19,7 @@ import (
 // with quorum_unmet, the client drops its condition.
 func majorityDrills() []Drill {
 	const (
-		writable = "a node soon says that most primaries are missing"
+		writable = "a node reports promptly that most primaries are missing"
 		notLost  = "a slow primary does not count as missing"
 	)
 	drill := func(name, promise string, play func(*majorityCheck)) Drill {

@@ -5,7 +5,7 @@ func majorityChecks() []Mutant {
 	const (
 		coordinator = "node/coordinator.Coordinator."
 		missing     = "node/cluster.State.Missing"
-		writable    = "a node soon says that most primaries are missing"
+		writable    = "a node reports promptly that most primaries are missing"
 		notLost     = "a slow primary does not count as missing"
 	)
 	return []Mutant{
