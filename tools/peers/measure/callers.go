@@ -123,6 +123,7 @@ func (g goCaller) call(ctx context.Context, c call) (_ reply, err error) {
 func (g goCaller) close() { g.client.Close() }
 
 // haproxyConfig has the settings of docs/reference/proxies.md, without TLS, compression and watches.
+// A line for each server follows it.
 const haproxyConfig = `defaults
     mode http
     timeout connect 2s
@@ -136,9 +137,6 @@ listen nodes
     balance leastconn
     option httpchk GET /readyz?quorum=majority
     default-server check inter 1s on-marked-down shutdown-sessions
-    server n1 %s
-    server n2 %s
-    server n3 %s
 `
 
 // balancedCaller owns the balancer through which it calls.
@@ -157,7 +155,10 @@ func (s *dynamoStore) dialThroughBalancer(ctx context.Context) (caller, error) {
 		return nil, err
 	}
 	file := filepath.Join(dir, "haproxy.cfg")
-	config := fmt.Appendf(nil, haproxyConfig, addresses[0], s.http[0], s.http[1], s.http[2])
+	config := fmt.Appendf(nil, haproxyConfig, addresses[0])
+	for node, address := range s.http {
+		config = fmt.Appendf(config, "    server %s %s\n", nodeID(node), address)
+	}
 	if err := os.WriteFile(file, config, 0o600); err != nil {
 		return nil, err
 	}

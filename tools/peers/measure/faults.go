@@ -7,8 +7,7 @@ import (
 )
 
 const (
-	nodeCount = 3
-	// quorumLossTime is how long a majority of the nodes is stopped or paused.
+	// quorumLossTime is how long several nodes are stopped or paused together.
 	quorumLossTime = time.Second
 	// restartInterval passes in a rolling restart between the recovery of one node and the stop of the next.
 	restartInterval = time.Second
@@ -23,32 +22,36 @@ type incident struct {
 	name, title string
 	// cause returns with all processes running and connected again.
 	cause func(fault, context.Context) error
-	// hitsOneNode means that the choice of the node matters.
-	hitsOneNode bool
-	needsRelays bool
+	// hitsMinority means that most nodes keep running, so that the choice of the others matters.
+	hitsMinority bool
+	needsRelays  bool
 	// addsNode means that the cluster cannot be used again. Only dynamo moves partitions to a new node.
 	addsNode bool
 }
 
-// incidents lists those last that need a new cluster before or after them.
-func incidents() []incident {
+// incidents returns those of a cluster with that many nodes. It lists those last that need a new cluster before or after them.
+func incidents(nodes int) []incident {
+	twoAreMinority, newNode := false, "fourth"
+	if nodes == maxNodes {
+		twoAreMinority, newNode = true, "sixth"
+	}
 	return []incident{
 		{name: noIncident, title: "no fault", cause: fault.wait},
-		{name: "killed", title: "one node is killed", cause: fault.killOne, hitsOneNode: true},
-		{name: "silent", title: "one node is silent", cause: fault.pauseOne, hitsOneNode: true},
+		{name: "killed", title: "one node is killed", cause: fault.killOne, hitsMinority: true},
+		{name: "silent", title: "one node is silent", cause: fault.pauseOne, hitsMinority: true},
 		{name: "rolling-restart", title: "rolling restart", cause: fault.restartInTurn},
 		{name: "all-killed", title: "all are killed and restarted", cause: fault.killAll},
-		{name: "second-restarts", title: "one is down, another restarts", cause: endSecond(syscall.SIGTERM)},
-		{name: "second-killed", title: "one is down, another crashes", cause: endSecond(syscall.SIGKILL)},
-		{name: "two-silent", title: "two pause for 1 s", cause: fault.pauseTwo},
-		{name: "join", title: "a fourth node joins", cause: fault.join, addsNode: true},
-		{name: "cut", title: "one node is cut off from its peers", cause: fault.cutOne, hitsOneNode: true, needsRelays: true},
-		{name: "slow", title: "one node is 200 ms slower", cause: fault.slowOne, hitsOneNode: true, needsRelays: true},
+		{name: "second-restarts", title: "one is down, another restarts", cause: endSecond(syscall.SIGTERM), hitsMinority: twoAreMinority},
+		{name: "second-killed", title: "one is down, another crashes", cause: endSecond(syscall.SIGKILL), hitsMinority: twoAreMinority},
+		{name: "two-silent", title: "two pause for 1 s", cause: fault.pauseTwo, hitsMinority: twoAreMinority},
+		{name: "join", title: "a " + newNode + " node joins", cause: fault.join, addsNode: true},
+		{name: "cut", title: "one node is cut off from its peers", cause: fault.cutOne, hitsMinority: true, needsRelays: true},
+		{name: "slow", title: "one node is 200 ms slower", cause: fault.slowOne, hitsMinority: true, needsRelays: true},
 	}
 }
 
 func incidentNames() (names []string) {
-	for _, in := range incidents() {
+	for _, in := range incidents(defaultNodes) {
 		names = append(names, in.name)
 	}
 	return names

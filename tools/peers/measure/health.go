@@ -38,7 +38,7 @@ func (s *natsStore) healthURL(node int) string { return "http://" + s.monitors[n
 
 // awaitHealth waits until each node has caught up.
 func awaitHealth(ctx context.Context, s incidentStore) error {
-	for node := range nodeCount {
+	for node := range s.nodes().nodeCount() {
 		if err := s.nodes().awaitPage(ctx, healthTimeout, s.healthURL(node)); err != nil {
 			return err
 		}
@@ -54,14 +54,18 @@ func (c *cluster) awaitPage(ctx context.Context, timeout time.Duration, url stri
 	})
 }
 
-func (s *etcdStore) leader(ctx context.Context) (int, error) {
-	for node, url := range s.urls {
-		isLeader, err := sumMetric(ctx, url, "etcd_server_is_leader")
-		if err != nil || isLeader == 1 {
-			return node, err
+// leader waits until a member has been elected. Some may still be starting.
+func (s *etcdStore) leader(ctx context.Context) (node int, err error) {
+	err = s.ready(ctx, func(ctx context.Context) error {
+		for node = range s.urls {
+			isLeader, err := sumMetric(ctx, s.urls[node], "etcd_server_is_leader")
+			if err != nil || isLeader == 1 {
+				return err
+			}
 		}
-	}
-	return 0, errors.New("etcd has no leader")
+		return errors.New("etcd has no leader")
+	})
+	return node, err
 }
 
 // leader returns that of the bucket's stream.
@@ -78,11 +82,11 @@ func (s *natsStore) leader(ctx context.Context) (node int, err error) {
 }
 
 // requestCounts has the number of client requests that each node has answered.
-type requestCounts [nodeCount]int
+type requestCounts [maxNodes]int
 
 // requestsSince subtracts earlier counts from the current ones. No node must have restarted in between.
 func (s *dynamoStore) requestsSince(ctx context.Context, earlier requestCounts) (counts requestCounts, err error) {
-	for node := range counts {
+	for node := range s.nodeCount() {
 		total, err := sumMetric(ctx, "http://"+s.http[node], "dynamo_keyspace_requests_total")
 		if err != nil {
 			return counts, err

@@ -21,6 +21,7 @@ const maxRate = 20000
 type incidentOptions struct {
 	options
 	incidents []incident
+	nodes     int
 	// clients names the ways in which dynamo is called.
 	clients []string
 	// rate is in calls per second.
@@ -39,6 +40,7 @@ func parseIncidents(args []string, stderr io.Writer) (o incidentOptions, err err
 	stores := f.String("stores", strings.Join(knownStores, ","), "comma-separated `names` of the stores to measure")
 	names := f.String("incidents", strings.Join(incidentNames(), ","), "comma-separated `names` of the incidents")
 	clients := f.String("clients", goClient, "comma-separated `names` of dynamo's clients: "+strings.Join(clientNames(), ", "))
+	f.IntVar(&o.nodes, "nodes", defaultNodes, "number of nodes, 3 or 5; etcd and NATS keep a replica on each, and dynamo three of each key")
 	f.IntVar(&o.rate, "rate", 500, "calls per second")
 	f.IntVar(&o.Keys, "keys", 200000, "number of keys to import first")
 	f.IntVar(&o.Rounds, "rounds", 3, "number of times that each incident occurs")
@@ -52,6 +54,9 @@ func parseIncidents(args []string, stderr io.Writer) (o incidentOptions, err err
 	}
 	if o.Keys < 1 || o.Rounds < 1 || o.limit <= calmTime {
 		return o, usageError{fmt.Errorf("-keys and -rounds must be at least 1, and -limit more than %s", calmTime)}
+	}
+	if o.nodes != defaultNodes && o.nodes != maxNodes {
+		return o, usageError{fmt.Errorf("-nodes must be %d or %d", defaultNodes, maxNodes)}
 	}
 	if o.rate < 1 || o.rate > maxRate || o.fault <= 0 {
 		return o, usageError{fmt.Errorf("-rate must be from 1 to %d, and -fault must be positive", maxRate)}
@@ -69,7 +74,7 @@ func parseIncidents(args []string, stderr io.Writer) (o incidentOptions, err err
 	if err != nil {
 		return o, usageError{err}
 	}
-	o.incidents = slices.DeleteFunc(incidents(), func(in incident) bool { return !slices.Contains(chosen, in.name) })
+	o.incidents = slices.DeleteFunc(incidents(o.nodes), func(in incident) bool { return !slices.Contains(chosen, in.name) })
 	return o, nil
 }
 
@@ -113,7 +118,7 @@ func runIncidents(ctx context.Context, args []string, etcd DialEtcd, stdout, std
 	return errors.Join(append(errs, err)...)
 }
 
-// role says which node an incident hits in a store with a leader.
+// role says which node an incident hits first in a store with a leader.
 type role string
 
 const (
@@ -142,7 +147,7 @@ func (o incidentOptions) plan(store string, isDynamo bool) (runs []incidentRun) 
 			continue
 		}
 		roles := []role{anyRole}
-		if in.hitsOneNode && !isDynamo {
+		if in.hitsMinority && !isDynamo {
 			roles = []role{leaderRole, followerRole}
 		}
 		for _, client := range clients {

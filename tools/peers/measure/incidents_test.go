@@ -103,6 +103,9 @@ func TestSteadyLoadCountsLateCalls(t *testing.T) {
 	if got.calls != 1000 || got.failed != 2 || got.late != stalled+2 || got.slowest != 2*time.Second {
 		t.Errorf("got %+v, want 1000 calls, of which 2 failed and %d waited for up to 2 s", got, stalled)
 	}
+	if got.marked != 1 {
+		t.Errorf("got %d marked answers, want 1", got.marked)
+	}
 	if got.writeGap.Round(time.Second) != 2*time.Second {
 		t.Errorf("got %s without a write, want about 2 s", got.writeGap)
 	}
@@ -198,10 +201,28 @@ func TestIncidentTables(t *testing.T) {
 	}
 }
 
+// Two of five nodes are a minority, so it matters whether the leader is among them.
+func TestIncidentsOfFiveNodesHaveRoles(t *testing.T) {
+	for nodes, want := range map[string]string{
+		"3": "all are killed and restarted; two pause for 1 s",
+		"5": "all are killed and restarted; two pause for 1 s: leader; two pause for 1 s: follower",
+	} {
+		o, err := parseIncidents(strings.Fields("-incidents all-killed,two-silent -rounds 1 -nodes "+nodes), io.Discard)
+		assert.OK(t, err)
+		var titles []string
+		for _, run := range o.plan("etcd", false) {
+			titles = append(titles, run.title())
+		}
+		if got := strings.Join(titles, "; "); got != want {
+			t.Errorf("runs on %s nodes = %q, want %q", nodes, got, want)
+		}
+	}
+}
+
 func TestUsageErrorsOfIncidents(t *testing.T) {
 	for _, args := range []string{
 		"-stores redis", "-keys 0", "-rounds 0", "-limit 1s", "-modes mixed", "rest", "-rate 0", "-fault 0s", "-incidents flood", "-clients rust",
-		"-batches -1", "-batches 1001",
+		"-batches -1", "-batches 1001", "-nodes 4",
 	} {
 		if _, err := parseIncidents(strings.Fields(args), io.Discard); !errors.As(err, new(usageError)) {
 			t.Errorf("parseIncidents(%q) = %v, want a usage error", args, err)

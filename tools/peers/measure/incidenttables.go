@@ -45,9 +45,9 @@ func incidentTables(o incidentOptions, results []runResult) string {
 		}
 		rows = append(rows, row)
 	}
-	caption := fmt.Sprintf("Calls that failed or took %s or more, at %d a second, with %s imported keys and faults of %g s. "+
+	caption := fmt.Sprintf("Calls that failed or took %s or more, at %d a second on %d nodes, with %s imported keys and faults of %g s. "+
 		"Each figure is the median of its rounds (%d). Two figures are for the leader / a follower.\n",
-		milliseconds(lateAfter), o.rate, thousands(float64(o.Keys)), o.fault.Seconds(), o.Rounds)
+		milliseconds(lateAfter), o.rate, o.nodes, thousands(float64(o.Keys)), o.fault.Seconds(), o.Rounds)
 	parts := []string{caption, formatTable(header, rows)}
 	for _, runs := range subjects {
 		parts = append(parts, runTable(runs))
@@ -78,6 +78,10 @@ func lateCell(runs []runResult) string {
 func runTable(runs []runResult) string {
 	header := []string{runs[0].subject(), "calls", "late", "of these, failed", "p99.9 of successes", "slowest success", "longest time without a write"}
 	hasBatches := slices.ContainsFunc(runs, func(r runResult) bool { return r.batches.took > 0 })
+	hasMarks := slices.ContainsFunc(runs, func(r runResult) bool { return r.marked > 0 })
+	if hasMarks {
+		header = append(header, "failed only by a mark")
+	}
 	if hasBatches {
 		header = append(header, "batch lines a second", "failed lines")
 	}
@@ -92,6 +96,9 @@ func runTable(runs []runResult) string {
 		row := []string{
 			r.title(), count(r.calls), count(r.late), count(r.failed),
 			milliseconds(r.p999), milliseconds(r.slowest), milliseconds(r.writeGap),
+		}
+		if hasMarks {
+			row = append(row, count(r.marked))
 		}
 		if hasBatches {
 			row = append(row, thousands(float64(r.batches.stored)/r.batches.took.Seconds()), count(r.batches.failed))

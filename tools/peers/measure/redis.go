@@ -3,6 +3,7 @@ package measure
 import (
 	"context"
 	"errors"
+	"math"
 	"net"
 	"os"
 	"path/filepath"
@@ -68,14 +69,14 @@ func (s *redisStore) start(ctx context.Context, dir string) error {
 	})
 }
 
-// redisConn is a pool of one connection, so that it reconnects after an error.
+// redisConn is a pool, which keeps a connection for each of its concurrent callers, and reconnects after an error.
 type redisConn struct{ pool *redis.Pool }
 
 func (s *redisStore) dial(context.Context, int) (conn, error) {
 	dial := func(ctx context.Context) (redis.Conn, error) {
 		return redis.DialContext(ctx, "tcp", s.primary, redis.DialReadTimeout(requestTimeout), redis.DialWriteTimeout(requestTimeout))
 	}
-	return redisConn{&redis.Pool{DialContext: dial, MaxIdle: 1, MaxActive: 1, Wait: true}}, nil
+	return redisConn{&redis.Pool{DialContext: dial, MaxIdle: math.MaxInt}}, nil
 }
 
 func (c redisConn) put(ctx context.Context, e entry) error { return c.putAll(ctx, []entry{e}) }

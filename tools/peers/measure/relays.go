@@ -23,13 +23,13 @@ type relays struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	// pids has the current process of each node.
-	pids [nodeCount]atomic.Int64
+	pids [maxNodes]atomic.Int64
 	// nodeByAddress maps the addresses on which the nodes listen to their numbers.
 	nodeByAddress sync.Map
 	// partition is nil while all nodes are connected.
 	partition atomic.Pointer[networkPartition]
 	// delays has the time.Duration by which the messages from and to each node are delayed.
-	delays [nodeCount]atomic.Int64
+	delays [maxNodes]atomic.Int64
 }
 
 type networkPartition struct {
@@ -151,7 +151,7 @@ func (r *relays) serve(socket io.Closer, f func()) {
 }
 
 func (r *relays) forwardPackets(packets net.PacketConn, to int, target net.Addr) {
-	var links [nodeCount]*link
+	var links [maxNodes]*link
 	for from := range links {
 		links[from] = r.openLink(from, to, func(data []byte) { _, _ = packets.WriteTo(data, target) }) // UDP may lose packets
 		defer links[from].close()

@@ -123,6 +123,9 @@ func (r *report) writeTable(w io.Writer) error {
 	if r.Settings.BatchDuration > 0 {
 		fmt.Fprintf(&b, "the batches of the mode batch run for %s\n", r.Settings.BatchDuration)
 	}
+	if len(r.Settings.Shared) > 0 {
+		fmt.Fprintf(&b, "shared clients: %s\n", describeShares(r.Settings.Shared))
+	}
 	if r.Interrupted {
 		b.WriteString("INTERRUPTED: the medians cover only the completed rounds\n")
 	}

@@ -14,6 +14,7 @@ type session struct {
 	settings
 	store    store
 	dir      string
+	conns    []conn // the client objects, which the clients may share
 	clients  []*client
 	progress io.Writer
 	mode     string // the name of the running mode
@@ -44,12 +45,8 @@ func (b *bench) openSession(ctx context.Context, row contender, data *dataset) (
 	if err := s.store.start(ctx, dir); err != nil {
 		return nil, errors.Join(fmt.Errorf("failed to start: %w", err), s.close())
 	}
-	for i := range b.Clients {
-		c, err := s.store.dial(ctx, i)
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("failed to connect: %w", err), s.close())
-		}
-		s.clients = append(s.clients, newClient(i, c))
+	if err := s.connect(ctx, row.sharedClients); err != nil {
+		return nil, errors.Join(fmt.Errorf("failed to connect: %w", err), s.close())
 	}
 	b.sessions = append(b.sessions, s)
 	return s, nil
@@ -57,9 +54,7 @@ func (b *bench) openSession(ctx context.Context, row contender, data *dataset) (
 
 // close stops the store and removes its data.
 func (s *session) close() (err error) {
-	for _, c := range s.clients {
-		c.close()
-	}
+	closeAll(s.conns)
 	s.store.stop()
 	// A killed process may still be finishing a write to the directory.
 	for range 20 {
@@ -99,8 +94,8 @@ func (s *session) use(ctx context.Context, k keyspace) error {
 
 // selectKeyspace directs dynamo's clients to a keyspace that exists.
 func (s *session) selectKeyspace(k keyspace) {
-	for _, c := range s.clients {
-		c.conn.(*dynamoConn).keyspace = k
+	for _, c := range s.conns {
+		c.(*dynamoConn).keyspace = k
 	}
 }
 

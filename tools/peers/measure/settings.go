@@ -27,6 +27,9 @@ type settings struct {
 	Brief        bool          `json:"brief"`
 	Memory       string        `json:"memory,omitempty"` // of each dynamo node
 
+	// Shared lists the stores whose callers share client objects. In the others, each caller has its own.
+	Shared []share `json:"shared,omitempty"`
+
 	// Lasting starts the stores anew for each mode, and extends each load with writes until a checkpoint has finished.
 	Lasting bool `json:"lasting,omitempty"`
 
@@ -69,9 +72,16 @@ func (s settings) describe(mode string) string {
 	if s.Lasting && !isLarge(mode) {
 		rounds = s.describeLastingRounds(isBatch)
 	}
-	text := fmt.Sprintf("%s, with %d clients and %s of %s bytes", rounds, s.Clients, values, thousands(float64(s.ValueBytes)))
+	callers := "clients"
+	if len(s.Shared) > 0 {
+		callers = "callers"
+	}
+	text := fmt.Sprintf("%s, with %d %s and %s of %s bytes", rounds, s.Clients, callers, values, thousands(float64(s.ValueBytes)))
 	if isBatch {
-		text += fmt.Sprintf("; the batches come from %d of the clients", s.BatchClients)
+		text += fmt.Sprintf("; the batches come from %d of the %s", s.BatchClients, callers)
+	}
+	if len(s.Shared) > 0 {
+		text += "; shared clients: " + describeShares(s.Shared)
 	}
 	if s.Turn > turnLength {
 		text += fmt.Sprintf("; turns of up to %g s", s.Turn.Seconds())

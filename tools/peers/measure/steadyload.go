@@ -90,9 +90,9 @@ func (l *steadyLoad) createKeys(ctx context.Context, c caller) error {
 
 // loadResult describes the calls of one run.
 type loadResult struct {
-	// late includes failed.
-	calls, late, failed int
-	firstFailure        error
+	// late includes failed, which includes marked: the calls whose answer was marked as inexact.
+	calls, late, failed, marked int
+	firstFailure                error
 	// stillLate counts the late calls that have begun more than reactionTime into the incident.
 	stillLate int
 	// p999 and slowest are latencies of the successful calls.
@@ -114,6 +114,7 @@ func (l *steadyLoad) run(ctx context.Context, c caller, limit time.Duration, dur
 	l.requests.Store(0)
 	writes := gapMeter{latest: time.Now()}
 	mix := append(writeKinds(), getCall, getCall, getCall, getCall)
+	var marked atomic.Int64
 	step := func(_ context.Context, worker *client) (read bool, err error) {
 		kind := mix[worker.rnd.IntN(len(mix))]
 		r, err := l.send(calling, c, kind, worker.rnd.IntN(l.rate), worker.rnd)
@@ -121,6 +122,7 @@ func (l *steadyLoad) run(ctx context.Context, c caller, limit time.Duration, dur
 		case err != nil:
 			return false, fmt.Errorf("%s: %w", kind, err)
 		case r.inexact != "":
+			marked.Add(1)
 			return false, fmt.Errorf("%s: the answer is marked as inexact: %s", kind, r.inexact)
 		case kind != getCall:
 			writes.endGap()
@@ -154,6 +156,7 @@ func (l *steadyLoad) run(ctx context.Context, c caller, limit time.Duration, dur
 
 	result := countLate(t)
 	result.stillLate = int(stillLate.Load())
+	result.marked = int(marked.Load())
 	result.writeGap, result.neededRequests = writeGap, int(l.requests.Load())
 	return result, errors.Join(err, t.check())
 }

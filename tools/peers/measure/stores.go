@@ -26,8 +26,11 @@ type conn interface {
 // contender is one store configuration to measure. It has one row in each result table.
 type contender struct {
 	name  string
+	store string // the name of its storeSpec
 	group string // stores of one group acknowledge writes in a comparable way
 	open  func() store
+	// sharedClients is the number of client objects that all callers use, or 0 if each has its own.
+	sharedClients int
 }
 
 const (
@@ -83,7 +86,7 @@ func (i *installer) contenders(ctx context.Context, chosen []string, builds []bu
 				if err != nil {
 					return nil, nil, fmt.Errorf("no dynamo binary to measure: %w", err)
 				}
-				row, durability := contender{name: b.name, group: o.group}, "sync"
+				row, durability := contender{name: b.name, store: o.name, group: o.group}, "sync"
 				if o.group == buffered {
 					row.name, durability = b.name+"-buffered", "buffered"
 				}
@@ -102,7 +105,7 @@ func (i *installer) contenders(ctx context.Context, chosen []string, builds []bu
 			missing = append(missing, missingStore{Store: o.name, Reason: err.Error()})
 			continue
 		}
-		rows = append(rows, contender{name: o.name, group: o.group, open: func() store {
+		rows = append(rows, contender{name: o.name, store: o.name, group: o.group, open: func() store {
 			switch o.server {
 			case "etcd":
 				return &etcdStore{cluster: cluster{ports: p}, binary: binary, open: etcd}

@@ -137,6 +137,10 @@ func (r result) complete() bool {
 
 // product returns the name of a store, whether it syncs or not, and its key in report.Versions.
 func product(store string) (name, server string) {
+	if base, count, hasCount := strings.Cut(store, countSeparator); hasCount {
+		name, server = product(base)
+		return name + countSeparator + count, server
+	}
 	for _, spec := range storeSpecs() {
 		if spec.name == store && spec.server != "" {
 			return spec.product, spec.server

@@ -51,6 +51,7 @@ func (b *testbed) prepare(ctx context.Context, needsRelays bool) (err error) {
 	}
 	fmt.Fprintf(b.progress, "%s: starting a cluster with %d keys\n", b.row.name, b.options.Keys)
 	b.store = b.row.open().(incidentStore)
+	b.store.nodes().size = b.options.nodes
 	if needsRelays {
 		b.store.nodes().relays = newRelays()
 	}
@@ -166,8 +167,8 @@ func (b *testbed) causeIncident(ctx context.Context, run incidentRun, before req
 		return err
 	}
 	f := fault{store: b.store, length: b.options.fault}
-	for i := range nodeCount {
-		f.order = append(f.order, (first+i)%nodeCount)
+	for i := range b.options.nodes {
+		f.order = append(f.order, (first+i)%b.options.nodes)
 	}
 	if err := run.incident.cause(f, ctx); err != nil {
 		return err
@@ -178,8 +179,8 @@ func (b *testbed) causeIncident(ctx context.Context, run incidentRun, before req
 
 // firstNode chooses the node that an incident hits first.
 func (b *testbed) firstNode(ctx context.Context, run incidentRun, before requestCounts) (int, error) {
-	if !run.incident.hitsOneNode {
-		return run.round % nodeCount, nil
+	if !run.incident.hitsMinority {
+		return run.round % b.options.nodes, nil
 	}
 	if d, ok := b.store.(*dynamoStore); ok {
 		// A client may prefer one node, and would not notice the fault of another.
@@ -188,7 +189,7 @@ func (b *testbed) firstNode(ctx context.Context, run incidentRun, before request
 	}
 	node, err := b.store.(leaderStore).leader(ctx)
 	if run.role == followerRole {
-		node = (node + 1) % nodeCount
+		node = (node + 1) % b.options.nodes
 	}
 	return node, err
 }
@@ -214,8 +215,8 @@ func (b *testbed) checkCarts(ctx context.Context) error {
 	return b.load.carts.check(ctx, readers)
 }
 
-func dialEachNode(ctx context.Context, s store) (conns []conn, err error) {
-	for node := range nodeCount {
+func dialEachNode(ctx context.Context, s incidentStore) (conns []conn, err error) {
+	for node := range s.nodes().nodeCount() {
 		c, err := s.dial(ctx, node)
 		if err != nil {
 			closeAll(conns)

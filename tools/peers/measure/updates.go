@@ -244,8 +244,7 @@ func carts(ctx context.Context, s *session) (figures, error) {
 		return f, err
 	}
 
-	merging := cartKeyspace("cart")
-	withMerges := inKeyspace(merging, addByUpdate(s, l))
+	withMerges := addByUpdate(s, l)
 	// The last write wins here, so updates are lost and there is no result to check.
 	withoutMerges := inKeyspace(keyspace{name: plainKeyspace}, addByUpdate(s, newLedger(cartDocument("cart"), count)))
 	if err := s.warmUp(ctx, s.clients, s.warmUpDuration(), withoutMerges); err != nil {
@@ -261,14 +260,10 @@ func carts(ctx context.Context, s *session) (figures, error) {
 	f.divide(cpuToPlain, merged[cpuPerOp], plain[cpuPerOp])
 
 	// The comparison has added more items to the carts.
-	s.selectKeyspace(merging)
 	return f, l.check(ctx, s.clients)
 }
 
 // inKeyspace returns a step that a client of dynamo takes in the given keyspace.
 func inKeyspace(k keyspace, do step) step {
-	return func(ctx context.Context, c *client) (bool, error) {
-		c.conn.(*dynamoConn).keyspace = k
-		return do(ctx, c)
-	}
+	return withConn(do, func(c conn) conn { return &dynamoConn{client: c.(*dynamoConn).client, keyspace: k} })
 }
