@@ -2,8 +2,10 @@ package store
 
 import (
 	"io/fs"
+	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -15,7 +17,9 @@ type limitedDisk struct {
 	capacity int64
 	// beforeRename, if not nil, can delay the release of the journal, which renames a segment.
 	beforeRename func()
-	mu           struct {
+	// tableRemovalTime is how long it takes to remove a table.
+	tableRemovalTime time.Duration
+	mu               struct {
 		sync.Mutex
 		files map[string]*allocation
 		// used includes foreign, the space of another program. If greedy is set, that program also
@@ -132,6 +136,9 @@ func (d *limitedDisk) Rename(from, to string) error {
 }
 
 func (d *limitedDisk) Remove(name string) error {
+	if strings.HasSuffix(name, ".sst") {
+		time.Sleep(d.tableRemovalTime)
+	}
 	d.move("", name)
 	return d.MemFS.Remove(name)
 }

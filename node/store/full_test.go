@@ -255,6 +255,21 @@ func TestLargeTombstonesOnAFullDisk(t *testing.T) {
 	})
 }
 
+// Pebble removes replaced tables in the background. Deletes that went on before that would use up the reserve.
+func TestDeletesWaitForTheRemovalOfTables(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fullDisk{t: t, disk: newLimitedDisk(32 * mib), valueBytes: 64 << 10, ref: inPartitions(63)}
+		f.disk.tableRemovalTime = time.Millisecond
+		f.open()
+		f.fill()
+		f.deleteEvery(200)
+		<-f.s.space.reclaimer.hurry()
+		if left := f.s.db.Metrics().Table.ObsoleteSize; left > 0 {
+			t.Errorf("deletes go on, although %d KiB of replaced tables are left", left>>10)
+		}
+	})
+}
+
 // wantRefused checks that the store is running and refuses values at once.
 func (f *fullDisk) wantRefused() {
 	f.t.Helper()
