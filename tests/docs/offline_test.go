@@ -1,0 +1,45 @@
+package docs
+
+import (
+	"regexp"
+	"testing"
+	"time"
+)
+
+// refusingStore refuses the change to 10, and then loses the connection, so that the device cannot read the list.
+const refusingStore = `
+class Store:
+    is_down = False
+
+    def get(self, *_, **__):
+        if self.is_down:
+            raise DynamoError("unreachable", "")
+
+    def apply_change(self, _keyspace, _key, _before, _after, **_):
+        self.is_down = True
+        raise DynamoError("operation_refused", "", 422)
+
+
+client, device = Store(), Device()
+device.text = stored = '{"items": [{"id": "tea", "count": 1}]}'
+device.edit([{"id": "tea", "count": 10}])
+try:
+    device.sync()
+except DynamoError:
+    device.edit([{"id": "tea", "count": 2}])
+assert [before for _, before, _ in device.outbox] == [stored], device.outbox
+`
+
+// An edit that starts from a refused one would take back a change that has never happened.
+func TestOutboxForgetsRefusedEditWithoutRead(t *testing.T) {
+	const page = "docs/recipes/offline.md"
+	skipWithoutPrograms(t, page)
+	class := regexp.MustCompile("(?s)```python\n(.*?\n)ann, bob = ").FindStringSubmatch(read(t, page))
+	if class == nil {
+		t.Fatalf("%s has no program in Python", page)
+	}
+	s := newReader(t, page, "", "")
+	s.save("offline.py", class[1]+refusingStore)
+	installClient(t, s.dir, root, "offline.py")
+	s.run(example{command: "python3 offline.py >&2"}, time.Minute)
+}
