@@ -67,6 +67,24 @@ func TestResponseOutweighsAnUnansweredProbe(t *testing.T) {
 	})
 }
 
+func TestResponseToACheckOutweighsAnUnansweredProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := besideMinority(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/readyz" {
+				jobs.Pause(t.Context(), time.Minute)
+			}
+			jobs.Pause(t.Context(), time.Second)
+			w.Header().Set(HeaderNode, "n2")
+		})
+		for range 2 {
+			if c.lacksMajority(t.Context(), turnKey{"ks", "k"}) {
+				t.Error("an endpoint that has answered a check counts as silent")
+			}
+			time.Sleep(probeTimeout)
+		}
+	})
+}
+
 func TestBurstOfChecksKeepsTheLimitOfConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var checks atomic.Int64

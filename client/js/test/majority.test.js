@@ -163,6 +163,17 @@ test('a check waits in full again once a silent endpoint has answered a probe', 
   assert.deepEqual(cluster.puts, ['plain', 'plain', 'conditional']);
 });
 
+test('the response to a check outweighs an unanswered probe', async (t) => {
+  const cluster = new Cluster(t, [minority(), silent()]);
+  await cluster.update({ limitMs: 250 });
+  cluster.nodes[1] = minority();
+  await cluster.update();
+  await cluster.clock.advance(3000); // the first call's probe times out
+  cluster.nodes[1] = majority(1000);
+  await cluster.update();
+  assert.deepEqual(cluster.puts, ['plain', 'conditional']);
+});
+
 test('a node whose value arrives slowly does not count as missing', async (t) => {
   const strict = ({ signal }) => {
     const start = (body) =>

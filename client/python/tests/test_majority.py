@@ -209,6 +209,16 @@ class MajorityTest(unittest.TestCase):
     def test_silence_counts_for_ten_seconds(self) -> None:
         self.check_return(3 + 10, is_probed=False)
 
+    def test_lost_probe_does_not_count_if_the_endpoint_has_answered_meanwhile(self) -> None:
+        client, self.answers["n2"] = self.client(2), "silent"
+        self.update(client, limit=1)
+        self.answers["n2"] = "quorum_unmet"
+        self.update(client)
+        self.loop.run_until_complete(asyncio.sleep(3))  # the first call's probe times out
+        self.answers["n2"], self.seconds["n2"] = "serves", 0.8
+        self.update(client)
+        self.assertEqual(self.puts, ["plain", "conditional"])
+
     def test_close_ends_the_probes(self) -> None:
         client, self.answers["n2"] = self.client(2), "silent"
         self.update(client, limit=1)
