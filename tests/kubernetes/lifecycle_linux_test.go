@@ -3,9 +3,11 @@ package kubernetes
 import (
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
+	"net"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -407,6 +409,21 @@ func (r *release) reinstall() {
 	r.helm("uninstall", "dynamo", "--wait", "--cascade=foreground")
 	r.helm("install", "dynamo", chart, "--values", values, "--wait", "--timeout", timeout.String())
 	r.awaitMembers()
+	r.awaitServiceName()
+}
+
+// awaitServiceName waits until DNS knows a new Service. For 30 s, its cache repeats the address of the old one, or
+// that the name does not exist.
+func (r *release) awaitServiceName() {
+	want := strings.TrimSpace(r.kubectl("get", "service", "dynamo", "--output=jsonpath={.spec.clusterIP}"))
+	eventually(r.t, "DNS has the address of the Service", func() error {
+		got, err := net.DefaultResolver.LookupHost(r.t.Context(), serviceHost+".cluster.local.")
+		if err != nil || !slices.Equal(got, []string{want}) {
+			r.t.Logf("the Service has %s, but DNS answers %v, %v", want, got, err)
+			return errors.New("the cache is stale")
+		}
+		return nil
+	})
 }
 
 // rotateSecret changes the cluster secret and a token as docs/kubernetes.md describes.
