@@ -5,7 +5,6 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -17,9 +16,9 @@ type limitedDisk struct {
 	capacity int64
 	// beforeRename, if not nil, can delay the release of the journal, which renames a segment.
 	beforeRename func()
-	// tableRemovalTime is how long it takes to remove a table.
-	tableRemovalTime time.Duration
-	mu               struct {
+	// beforeTableRemoval, if not nil, can delay the removal of a table.
+	beforeTableRemoval func()
+	mu                 struct {
 		sync.Mutex
 		files map[string]*allocation
 		// used includes foreign, the space of another program. If greedy is set, that program also
@@ -136,8 +135,8 @@ func (d *limitedDisk) Rename(from, to string) error {
 }
 
 func (d *limitedDisk) Remove(name string) error {
-	if strings.HasSuffix(name, ".sst") {
-		time.Sleep(d.tableRemovalTime)
+	if d.beforeTableRemoval != nil && strings.HasSuffix(name, ".sst") {
+		d.beforeTableRemoval()
 	}
 	d.move("", name)
 	return d.MemFS.Remove(name)

@@ -259,7 +259,7 @@ func TestLargeTombstonesOnAFullDisk(t *testing.T) {
 func TestDeletesWaitForTheRemovalOfTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fullDisk{t: t, disk: newLimitedDisk(32 * mib), valueBytes: 64 << 10, ref: inPartitions(63)}
-		f.disk.tableRemovalTime = time.Millisecond
+		f.disk.beforeTableRemoval = func() { time.Sleep(time.Millisecond) }
 		f.open()
 		f.fill()
 		f.deleteEvery(200)
