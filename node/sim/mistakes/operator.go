@@ -81,7 +81,7 @@ func (o *operator) followMessages() bool {
 		return true
 	}
 	if via == nil {
-		return false
+		return slices.ContainsFunc(troubled, o.useShelvedDisk)
 	}
 	lacksCopies := false
 	for _, m := range troubled {
@@ -187,6 +187,18 @@ func (o *operator) fixMachine(m *machine) bool {
 		return false
 	}
 	o.logf("fixed by hand: %s: %s", m.name, message)
+	clear(o.seen)
+	return true
+}
+
+// useShelvedDisk follows the advice for a cluster whose members all have old disks, and reports whether it could.
+func (o *operator) useShelvedDisk(m *machine) bool {
+	if !strings.Contains(o.seen[m], "start a member with its latest data directory") || m.shelved == nil {
+		return false
+	}
+	o.logf("%s gets its previous disk back: %s", m.name, o.seen[m])
+	o.mount(m, m.shelved)
+	o.start(m)
 	clear(o.seen)
 	return true
 }

@@ -69,6 +69,10 @@ func Scripts() map[string]Plan {
 			expect("all members are quarantined", "n1", "n2", "n3")),
 		"all-quarantined-or-empty": attended(do(Collect), do(Rollback, "n2"), do(CopyOver, "n3", "n1"), do(Wipe, "n3"),
 			expect("all members are quarantined", "n1", "n2")),
+		// Only the removed n4 knows that the other disks are old.
+		"all-old-beside-removed": {Nodes: 4, Steps: []Step{
+			do(Collect), do(Leave, "n4"), do(Start), do(Rollback, "n1", "n2", "n3"), expect("all members are quarantined", "n1", "n2", "n3"),
+		}},
 		"last-copies": {Nodes: 4, Steps: []Step{
 			do(Collect), do(Rollback, "n1", "n2", "n3"), do(Join, "n1"), expect("older than garbage collection", "n1"),
 		}},
