@@ -39,6 +39,7 @@ func (n *Node) becomeReady() {
 		jobs.Pause(n.ctx, placementInterval)
 	}
 	if n.ctx.Err() == nil {
+		n.readyAt = n.opts.Now()
 		close(n.ready)
 		n.log.Info("node ready", "http", n.self.HTTP)
 	}
@@ -84,6 +85,11 @@ func (n *Node) isReady() bool {
 	default:
 		return false
 	}
+}
+
+// startedWithin reports whether the node is starting, or became ready less than d ago.
+func (n *Node) startedWithin(d time.Duration) bool {
+	return !n.isReady() || n.opts.Now().Sub(n.readyAt).Abs() < d
 }
 
 // Readiness returns the error that /readyz reports, or nil if the node can coordinate requests.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"dynamo/node/jobs"
@@ -18,6 +19,10 @@ func hostDrills() []Drill {
 	return []Drill{
 		{"primary-starts", promptQuorum, 4, onCounter(withAncestors, primaryStarts), withInterceptionAndLongContexts},
 		{"all-primaries-start", "a quorum is enough", 7, onCounter(withAncestors, allPrimariesStart), withInterceptionAndLongContexts},
+		cleanupDrill("cleanup-after-start", 2500*time.Millisecond,
+			func(a *account) { a.Stop(a.nodes[0]) }, func(a *account) { a.Start(a.nodes[0]) }),
+		cleanupDrill("cleanup-after-partition", 990*time.Millisecond,
+			func(a *account) { a.cutOff(0) }, func(a *account) { a.Heal() }),
 	}
 }
 
@@ -75,4 +80,38 @@ func allPrimariesStart(c *counter) {
 	c.incrementWithin(3, time.Second+promptly)
 	c.heal()
 	c.expectHealed(2)
+}
+
+// cleanupDrill returns a drill in which the key's first primary misses conditional writes between leave and comeBack.
+// For the time quiet, further ones may still be in the queue of the second primary. The round that removes the records
+// of the outage would outbid them, so it must run later.
+func cleanupDrill(name string, quiet time.Duration, leave, comeBack func(*account)) Drill {
+	play := func(s *stage) {
+		a := s.newAccount(withAncestors)
+		a.create(`{"count":0}`)
+		leave(a)
+		a.Wait(detectionDelay)
+		for via := 1; via <= 2; via++ {
+			put := a.put(fmt.Sprintf(`{"count":%d}`, via))
+			put.IfMatch = a.Get(a.via(via)).ETag
+			a.write(via, put, "")
+		}
+		a.Wait(detectionDelay)
+
+		var hasRun atomic.Bool
+		a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+			if r.From == a.nodes[0] && r.Message.Kind() == wire.KindPrepare {
+				hasRun.Store(true)
+			}
+			return r.Send()
+		})
+		comeBack(a)
+		a.Wait(quiet)
+		if hasRun.Load() {
+			a.Errorf("%s has run a round within %v of its return", a.nodes[0], quiet)
+		}
+		a.Until(2*detectionDelay, "the first primary removes the records", hasRun.Load)
+		a.expect(`{"count":2}`)
+	}
+	return Drill{name, "a quorum is enough", 3, play, withInterceptionAndLongContexts}
 }
