@@ -53,7 +53,7 @@ func rateLines(s settings) []line {
 		// The remaining rows give up a default of dynamo that some other store lacks.
 		{label: "half reads from one replica", mode: "mixed-one", metric: opsPerSecond},
 		{label: "YCSB C from one replica", mode: "read-one", metric: opsPerSecond},
-		{label: "keys in batches without idempotency keys", mode: "batch-unkeyed", metric: batchKeysPerSecond},
+		{label: "keys in batches, no receipts", mode: "batch-unkeyed", metric: batchKeysPerSecond},
 	})
 }
 
