@@ -270,6 +270,36 @@ func TestDeletesWaitForTheRemovalOfTables(t *testing.T) {
 	})
 }
 
+// A flush fails for lack of space, and its tables take longer to remove than the pause before its retry.
+func TestDeletesAfterAFailedFlush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fullDisk{t: t, disk: newLimitedDisk(32 * mib), valueBytes: 64 << 10, ref: inPartitions(63)}
+		f.disk.beforeRename = func() { time.Sleep(10 * time.Millisecond) }
+		f.disk.beforeTableRemoval = func() { time.Sleep(20 * time.Millisecond) }
+		f.open()
+		f.fill()
+		tombstone := func(r Record) (Record, error) {
+			r.Object, _ = r.Object.PutWithHistory(r.Object.Basis(), r.Own, causal.Value{Deleted: true})
+			return r, nil
+		}
+		start := time.Now()
+		for deleted := 0; deleted < 100; {
+			err := f.s.CheckSpace(0)
+			if err == nil {
+				_, err = f.s.Update(t.Context(), f.ref(deleted), Sync, tombstone)
+			}
+			switch {
+			case err == nil:
+				deleted++
+			case time.Since(start) > time.Minute:
+				t.Fatalf("only %d keys are deleted after a minute: %v", deleted, err)
+			default:
+				time.Sleep(time.Second)
+			}
+		}
+	})
+}
+
 // wantRefused checks that the store is running and refuses values at once.
 func (f *fullDisk) wantRefused() {
 	f.t.Helper()
