@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -76,6 +77,23 @@ func placementOf(v *cluster.View, keyspace string) [8]byte {
 	ks, _ := v.Keyspace(keyspace)
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s", ks.R, v.Rings()))
 	return [8]byte(sum[:])
+}
+
+// isFromOtherCluster reports whether the cursor has positions, and none of them is on a disk that the cluster has ever
+// admitted. The cluster's ID would not tell: a cluster file can give a rebuilt cluster that of the lost one.
+func (c cursor) isFromOtherCluster(l cluster.Lineage) bool {
+	disks := make(map[string]bool)
+	for _, e := range c.entries {
+		if e.position != (wire.Position{}) {
+			disks[hex.EncodeToString(e.position.Disk[:])] = true
+		}
+	}
+	for id := range l.Disks {
+		if disks[id[:hex.EncodedLen(len(wire.Position{}.Disk))]] {
+			return false
+		}
+	}
+	return len(disks) > 0
 }
 
 func (c cursor) find(member memberHash) (wire.Position, bool) {
