@@ -9,6 +9,9 @@ export function merge3(base = { items: {} }, older, newer) {
   return { items }
 }
 
+// A delete is merged as if its client had written this cart, so it removes the items that the client has seen.
+export const empty = { items: {} }
+
 // The store refuses a cart for which this throws.
 merge3.validate = ({ items, ...others }) => {
   for (const field in others) throw new Error(`merge3 does not merge the field ${field}`)
@@ -16,9 +19,6 @@ merge3.validate = ({ items, ...others }) => {
   const isQuantity = n => Number.isSafeInteger(n) && n > 0
   if (!Object.values(items).every(isQuantity)) throw new Error('quantities must be positive integers')
 }
-
-// A delete is merged as if its client had written this cart, so it removes the items that the client has seen.
-export const empty = { items: {} }
 
 // Each upload tests the resolver on these.
 export const samples = [{ items: { apples: 10, mug: 1 } }, { items: { apples: 12 } }]

@@ -37,7 +37,7 @@ func (s *story) chooseResolver(ctx context.Context, o Options) error {
 	}
 	s.resolver, s.mergedCart = readmeScript, bothCarts
 	s.title("The keyspace %q gets a resolver: a function that merges concurrent writes of a cart", demoKeyspace)
-	for line := range strings.Lines(regexp.MustCompile(`(?ms)^export function merge3.*?^}`).FindString(string(script))) {
+	for line := range strings.Lines(regexp.MustCompile(`(?ms)^export function merge3.*?^export const empty[^\n]*`).FindString(string(script))) {
 		s.printf("%s", strings.TrimRight(line, "\r\n"))
 	}
 	fmt.Fprintln(s.out)
