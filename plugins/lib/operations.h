@@ -161,6 +161,39 @@ static struct node *group_paths(struct node *members) {
   return members;
 }
 
+// has_separator reports whether a path has a dot that is neither escaped nor quoted.
+static int has_separator(const u8 *p, const u8 *end) {
+  for (int quoted = 0; p < end; p++) {
+    if (*p == '\\')
+      p++;
+    else if (quoted)
+      quoted = *p != '"';
+    else if (*p == '.')
+      return 1;
+    else if ((quoted = starts_quoted_name(p, end)))
+      p++;
+  }
+  return 0;
+}
+
+// check_nested_names fails if a name in the objects below paths has a dot. In {"views":{"index.html":1}},
+// that may be one field or two.
+static void check_nested_names(const struct node *paths) {
+  for (const struct node *m = paths->child; m && !error; m = m->next) {
+    if (m->kind != OBJECT) continue;
+    for (const struct node *inner = m->child; inner; inner = inner->next) {
+      if (!has_separator(inner->key, inner->key + inner->key_len)) continue;
+      u8 *message = heap_top;
+      put_text("the name ");
+      put_string(inner->key, inner->key_len);
+      put_text(" in a nested object has a dot: write {\"a\\\\.b\":1} for the field a.b, or {\"a\":{\"b\":1}} for the field b in a");
+      fail_with(message);
+      return;
+    }
+    check_nested_names(m);
+  }
+}
+
 // apply runs a verb. arg is its argument for this field, or an object of paths below the field.
 // depth is the number of enclosing objects.
 static struct node *apply(enum verb verb, struct node *old, struct node *arg, const struct scope *s, u32 depth) {
@@ -261,6 +294,8 @@ static struct node *apply_operation(struct node *value, enum kind kind, const st
     struct node *arg = find_member(op->body, verbs[verb]);
     if (!arg) continue;
     if (kind == OBJECT && arg->kind != OBJECT) return fail("the operation must name its fields: {VERB:{PATH:argument}}"), NULL;
+    if (kind != ARRAY && arg->kind == OBJECT) check_nested_names(arg);
+    if (error) return NULL;
     value = kind == ARRAY ? apply_to_field(verb, value, arg, s) : apply(verb, value, arg, s, 0);
   }
   return value;
