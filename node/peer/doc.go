@@ -13,5 +13,5 @@
 // docs/internals/decisions/0002-peer-protocol.md for the rationale.
 //
 // The handshake proves that both nodes know the cluster's secret. With Options.TLS, it and all
-// frames travel inside mutual TLS. Otherwise frames are neither encrypted nor authenticated.
+// frames travel inside mutual TLS. Otherwise the secret encrypts the frames; see encrypt.go.
 package peer

@@ -32,7 +32,8 @@ import (
 // A node signs with its first secret and accepts a MAC under any of its secrets.
 //
 // Hellos are sent before the proofs and are not encrypted with the secret, so that a node with the
-// wrong secret can be told why it is rejected. Admit runs only after the proof.
+// wrong secret can be told why it is rejected. Admit runs only after the proof. Everything after
+// the last record is encrypted; see encrypt.go.
 const (
 	recordHello    = 0xf0
 	recordWelcome  = 0xf1
@@ -154,6 +155,8 @@ type handshake struct {
 	// chain has the peer's certificates, leaf first. Both it and binding are nil without TLS.
 	chain   []*x509.Certificate
 	binding []byte
+	// offersEncryption is set if this node has a secret, and the connection has no TLS yet.
+	offersEncryption bool
 	// peerKey is the key with which the peer has proved itself, or nil.
 	peerKey []byte
 	// other is the peer's hello, once received.
@@ -171,8 +174,8 @@ func handshakeKey(secret string) []byte {
 
 // dial runs the dialler's side. A refusal is a *Refused.
 func (h *handshake) dial(wanted string, rand io.Reader) error {
-	if _, err := io.ReadFull(rand, h.diallerNonce[:]); err != nil {
-		return fmt.Errorf("random source: %w", err)
+	if err := h.drawNonce(&h.diallerNonce, rand); err != nil {
+		return err
 	}
 	h.opening = slices.Concat(h.diallerNonce[:], wire.AppendBytes(nil, wanted), wire.AppendBytes(nil, appendHello(nil, h.self)))
 	if err := h.write(recordHello, h.opening); err != nil {
@@ -211,11 +214,13 @@ func (h *handshake) dial(wanted string, rand io.Reader) error {
 	if err := h.write(recordProof, h.proof(h.keys[0], "dialler")); err != nil {
 		return err
 	}
-	body, err = h.read(recordAccepted, "acceptor")
-	if err == nil && len(body) > 0 {
-		err = fmt.Errorf("%w: accepted", wire.ErrMalformed)
+	if body, err = h.read(recordAccepted, "acceptor"); err != nil {
+		return err
 	}
-	return err
+	if len(body) > 0 {
+		return fmt.Errorf("%w: accepted", wire.ErrMalformed)
+	}
+	return h.encrypt("dialler", rand)
 }
 
 // errBlocked aborts a handshake without a reply, to simulate a network partition.
@@ -240,8 +245,8 @@ func (h *handshake) accept(rand io.Reader) error {
 	if h.blocked(h.other.Node) {
 		return errBlocked
 	}
-	if _, err := io.ReadFull(rand, h.acceptorNonce[:]); err != nil {
-		return fmt.Errorf("random source: %w", err)
+	if err := h.drawNonce(&h.acceptorNonce, rand); err != nil {
+		return err
 	}
 	r := mismatch(h.self, h.other)
 	if r == nil && wanted != h.self.Node {
@@ -268,7 +273,10 @@ func (h *handshake) accept(rand io.Reader) error {
 	if err := h.admit(h.other); err != nil {
 		return h.refuse("acceptor", notAdmitted(err))
 	}
-	return h.write(recordAccepted, nil)
+	if err := h.write(recordAccepted, nil); err != nil {
+		return err
+	}
+	return h.encrypt("acceptor", rand)
 }
 
 func (h *handshake) validProof(role string, proof []byte) bool {

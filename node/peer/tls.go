@@ -73,7 +73,7 @@ func (h *handshake) startTLS(c *tls.Conn) (err error) {
 		return err
 	}
 	state := c.ConnectionState()
-	h.conn.stream, h.chain = c, state.PeerCertificates
+	h.conn.stream, h.chain, h.offersEncryption = c, state.PeerCertificates, false
 	h.binding, err = state.ExportKeyingMaterial(bindingLabel, nil, bindingBytes)
 	return err
 }

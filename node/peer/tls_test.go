@@ -17,7 +17,7 @@ func TestTLSModes(t *testing.T) {
 	ca := testcerts.New(t, time.Now)
 	for _, tc := range []struct {
 		caller, called string
-		encrypted      bool
+		certified      bool
 	}{
 		{"require", "require", true},
 		{"require", "accept", true},
@@ -42,8 +42,9 @@ func TestTLSModes(t *testing.T) {
 			}
 			c, err := n1.link(linkKey{node: "n2"}).connect(t.Context())
 			assert.OK(t, err)
-			if _, encrypted := c.nc.stream.(*tls.Conn); encrypted != tc.encrypted {
-				t.Errorf("encrypted = %t, want %t", encrypted, tc.encrypted)
+			peer := c.nc.stream.(*tls.Conn).ConnectionState().PeerCertificates[0]
+			if certified := peer.Subject.CommonName == "n2"; certified != tc.certified {
+				t.Errorf("uses the certificate of n2 = %t, want %t", certified, tc.certified)
 			}
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // store is one system under test.
@@ -49,6 +50,7 @@ type storeSpec struct {
 func storeSpecs() []storeSpec {
 	return []storeSpec{
 		{"dynamo", synced, "", ""},
+		{"dynamo-secret", synced, "", ""}, // its nodes encrypt their traffic
 		{"etcd", synced, "etcd", "etcd"},
 		{"nats-sync", synced, "nats-server", "NATS"},
 		{"redis-always", synced, "redis-server", "Redis"},
@@ -80,18 +82,18 @@ func (i *installer) contenders(ctx context.Context, chosen []string, builds []bu
 		if !slices.Contains(chosen, o.name) {
 			continue
 		}
-		if o.name == "dynamo" || o.name == "dynamo-buffered" {
+		if variant, isDynamo := strings.CutPrefix(o.name, "dynamo"); isDynamo {
 			for _, b := range builds {
 				path, err := i.check(ctx, b.name, b.path, "version")
 				if err != nil {
 					return nil, nil, fmt.Errorf("no dynamo binary to measure: %w", err)
 				}
-				row, durability := contender{name: b.name, store: o.name, group: o.group}, "sync"
+				row, durability := contender{name: b.name + variant, store: o.name, group: o.group}, "sync"
 				if o.group == buffered {
-					row.name, durability = b.name+"-buffered", "buffered"
+					durability = "buffered"
 				}
 				row.open = func() store {
-					return &dynamoStore{cluster: cluster{ports: p}, binary: path, durability: durability, memory: memory}
+					return &dynamoStore{cluster: cluster{ports: p}, binary: path, durability: durability, memory: memory, hasSecret: variant == "-secret"}
 				}
 				rows = append(rows, row)
 			}

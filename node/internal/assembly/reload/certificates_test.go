@@ -11,7 +11,7 @@ import (
 )
 
 func TestPlaintextWarning(t *testing.T) {
-	self := config.Node{ID: "n1", HTTP: "192.0.2.1:1", Peer: "127.0.0.1:2", Gossip: "127.0.0.1:3"}
+	self := config.Node{ID: "n1", HTTP: "192.0.2.1:1", Peer: "192.0.2.1:2", Gossip: "127.0.0.1:3"}
 	var log strings.Builder
 	o := CertificateOptions{File: &config.Cluster{Secret: "s"}, Self: self, Logger: slog.New(slog.NewTextHandler(&log, nil))}
 	if _, err := WatchCertificates(t.Context(), o); err != nil {
