@@ -6,10 +6,10 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"log/slog"
+	"net/url"
 	"strings"
 	"unicode/utf8"
 
-	"dynamo/node/api/httptext"
 	"dynamo/node/config"
 	"dynamo/node/schema"
 	"dynamo/resolver"
@@ -72,9 +72,9 @@ func (c *request) targetAttrs(e *endpoint) []slog.Attr {
 	rawKeyspace, rawKey, _ := c.resource.match(path)
 	var attrs []slog.Attr
 	if c.keyspace == "" {
-		name, err := httptext.Unescape(rawKeyspace, false)
-		if err == nil && config.IsKeyspaceName(string(name)) {
-			attrs = append(attrs, slog.String("keyspace", string(name)))
+		name, err := url.PathUnescape(rawKeyspace)
+		if err == nil && config.IsKeyspaceName(name) {
+			attrs = append(attrs, slog.String("keyspace", name))
 		}
 	}
 	if strings.HasSuffix(c.resource.pattern, "/{key}") {

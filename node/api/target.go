@@ -2,10 +2,10 @@ package api
 
 import (
 	"bytes"
+	"net/url"
 	"slices"
 	"strings"
 
-	"dynamo/node/api/httptext"
 	"dynamo/node/internal/model/excerpt"
 	"dynamo/node/problem"
 )
@@ -48,10 +48,11 @@ func splitTarget(target []byte) (path, query string, err error) {
 
 // parseKey decodes a key from a path. Slashes are part of the key.
 func parseKey(raw string, maxBytes int) ([]byte, error) {
-	key, err := httptext.Unescape(raw, false)
+	text, err := url.PathUnescape(raw)
 	if err != nil {
 		return nil, badKey("%s", err)
 	}
+	key := []byte(text)
 	return key, checkKey(key, maxBytes)
 }
 
@@ -94,15 +95,15 @@ func parseQuery(raw string, known []string, repeatable ...string) (query, error)
 			continue
 		}
 		n, v, _ := strings.Cut(piece, "=")
-		name, err := httptext.Unescape(n, true)
+		name, err := url.QueryUnescape(n)
 		if err != nil {
 			return nil, badRequest("query: %s", err)
 		}
-		value, err := httptext.Unescape(v, true)
+		value, err := url.QueryUnescape(v)
 		if err != nil {
 			return nil, badRequest("query parameter %q: %s", name, err)
 		}
-		p := param{string(name), string(value)}
+		p := param{name, value}
 		if !slices.Contains(known, p.name) {
 			return nil, badRequest("unknown query parameter %q; valid parameters: %s", p.name, orNone(known))
 		}

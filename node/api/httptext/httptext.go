@@ -1,10 +1,11 @@
-// Package httptext parses and formats media types, entity tags, percent-encoding, cursors and
+// Package httptext parses and formats media types, entity tags, dates, cursors and
 // multipart uploads. Its functions have no side effects and are safe for arbitrary input.
 package httptext
 
 import (
 	"encoding/base64"
 	"fmt"
+	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -188,50 +189,11 @@ func isPlainCursor(key []byte) bool {
 	return utf8.Valid(key) && !strings.HasPrefix(string(key), base64Prefix)
 }
 
-// Unescape strictly decodes one level of percent-encoding. '+' means a space only if isQuery is
-// set.
-func Unescape(s string, isQuery bool) ([]byte, error) {
-	out := make([]byte, 0, len(s))
-	for i := 0; i < len(s); i++ {
-		switch c := s[i]; {
-		case c == '+' && isQuery:
-			out = append(out, ' ')
-		case c == '%':
-			if i+2 >= len(s) {
-				return nil, fmt.Errorf("a percent sign is not followed by two hex digits")
-			}
-			hi, okHi := unhex(s[i+1])
-			lo, okLo := unhex(s[i+2])
-			if !okHi || !okLo {
-				return nil, fmt.Errorf("%q is not a percent-encoded byte", s[i:i+3])
-			}
-			out = append(out, hi<<4|lo)
-			i += 2
-		default:
-			out = append(out, c)
-		}
-	}
-	return out, nil
-}
-
-func unhex(c byte) (byte, bool) {
-	switch {
-	case '0' <= c && c <= '9':
-		return c - '0', true
-	case 'a' <= c && c <= 'f':
-		return c - 'a' + 10, true
-	case 'A' <= c && c <= 'F':
-		return c - 'A' + 10, true
-	}
-	return 0, false
-}
-
 // ParseDate parses any of the three HTTP date formats (RFC 9110, section 5.6.7).
 func ParseDate(s string) (time.Time, error) {
-	for _, layout := range []string{"Mon, 02 Jan 2006 15:04:05 GMT", time.RFC850, time.ANSIC} {
-		if t, err := time.Parse(layout, s); err == nil {
-			return t.UTC(), nil
-		}
+	t, err := http.ParseTime(s)
+	if err != nil {
+		return t, fmt.Errorf("%q is not an HTTP date such as Sun, 06 Nov 1994 08:49:37 GMT", s)
 	}
-	return time.Time{}, fmt.Errorf("%q is not an HTTP date such as Sun, 06 Nov 1994 08:49:37 GMT", s)
+	return t.UTC(), nil
 }
