@@ -11,6 +11,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 const (
@@ -184,7 +187,8 @@ func (s *keySet) load() error {
 	if s.mu.document != nil && bytes.Equal(document, s.mu.document) {
 		return nil
 	}
-	keys, skipped, err := parseKeySet(bytes.TrimPrefix(document, []byte("\ufeff")))
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), document) // these decoders do not fail
+	keys, skipped, err := parseKeySet(text)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"os"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"dynamo/cmd/dynamo/internal/commands/kvcmd"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
@@ -34,7 +37,8 @@ func matchesFile(value, file []byte) bool {
 
 // trimFile removes the byte order mark and the final line break that editors add.
 func trimFile(file []byte) []byte {
-	return bytes.TrimRight(bytes.TrimPrefix(file, []byte("\ufeff")), "\r\n")
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), file) // these decoders do not fail
+	return bytes.TrimRight(text, "\r\n")
 }
 
 // compactFile returns the value in a file, on one line if it is JSON.
