@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"golang.org/x/sync/errgroup"
 
 	"dynamo/client"
-	"dynamo/cmd/dynamo/internal/commands/backupcmd"
 	"dynamo/internal/assert"
 )
 
@@ -53,9 +53,9 @@ func TestBackupSpeed(t *testing.T) {
 		}
 		stored := ""
 		if point.Bytes > 0 {
-			stored = backupcmd.FormatBytes(point.Bytes)
+			stored = humanize.IBytes(uint64(point.Bytes))
 		}
-		row(step, took, stored, backupcmd.FormatBytes(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss<<10))
+		row(step, took, stored, humanize.IBytes(uint64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss)<<10))
 	}
 	measure("full backup", source, "backup", fmt.Sprintf(`"keys": %d,`, keys))
 	loadKeys(t, source.Client(), keys, 100)
