@@ -1,7 +1,6 @@
 package bulk
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -55,37 +54,19 @@ type Source struct {
 	spool   *spool
 }
 
-// NewSource detects the format of in. A table is read several times, to check it and to find its dialect
-// and the types of its columns, so a table from a pipe is copied to a temporary file.
+// NewSource detects the format of in, and checks its encoding, so that a file in the wrong one has no records at all.
+// The input is therefore read several times, and a pipe is copied to a temporary file.
 func NewSource(in io.Reader, o SourceOptions, meter *progress.Meter) (_ *Source, err error) {
 	s := &Source{prefix: o.Prefix}
-	file := remainder(in)
-	var head bytes.Buffer
-	format := cmp.Or(o.Format, FormatOf(o.Name))
-	if format == "" && len(o.Columns) > 0 {
-		format = FormatCSV
-	}
-	if format == "" {
-		if format, err = detectFormat(io.TeeReader(in, &head), o.Encoding); err != nil {
-			return nil, err
-		}
-		in = io.MultiReader(&head, in)
-	}
-	if !slices.Contains(tableFormats(), format) {
-		if file != nil {
-			meter.Start(file.Size())
-		}
-		s.next, err = openJSON(meteredReader{in, meter}, o, meter)
-		return s, err
-	}
 	defer func() {
 		if err != nil {
 			s.Close()
 		}
 	}()
+	file := remainder(in)
 	if file == nil {
 		if s.spool, err = newSpool(); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("create a temporary file for the input: %w; set TMPDIR", err)
 		}
 		size, err := io.Copy(s.spool, in)
 		if err != nil {
@@ -93,8 +74,24 @@ func NewSource(in io.Reader, o SourceOptions, meter *progress.Meter) (_ *Source,
 		}
 		file = io.NewSectionReader(s.spool, 0, size)
 	}
-	s.next, err = openCSV(file, o, meter)
-	return s, withTableHint(err)
+	text, err := textfile.NewReader(io.NewSectionReader(file, 0, file.Size()), textfile.Options{Encoding: o.Encoding})
+	if err != nil {
+		return nil, err
+	}
+	format := cmp.Or(o.Format, FormatOf(o.Name))
+	if format == "" && len(o.Columns) > 0 {
+		format = FormatCSV
+	}
+	if slices.Contains(tableFormats(), cmp.Or(format, detectFormat(text))) {
+		s.next, err = openCSV(file, o, meter) // it reads all rows to find the types of the columns
+		return s, withTableHint(err)
+	}
+	if err := text.Check(); err != nil {
+		return nil, err
+	}
+	meter.Start(file.Size())
+	s.next, err = openJSON(meteredReader{file, meter}, o, meter)
+	return s, err
 }
 
 // remainder returns the unread part of a regular file, or nil for other input.
@@ -111,15 +108,11 @@ func remainder(in io.Reader) *io.SectionReader {
 	return io.NewSectionReader(f, offset, info.Size()-offset)
 }
 
-func detectFormat(in io.Reader, e encoding.Encoding) (string, error) {
-	text, err := textfile.NewReader(in, textfile.Options{Encoding: e})
-	if err != nil {
-		return "", err
-	}
+func detectFormat(text *textfile.Reader) string {
 	if s := strings.TrimSpace(text.Sample()); s == "" || s[0] == '{' || s[0] == '[' {
-		return FormatJSON, nil
+		return FormatJSON
 	}
-	return FormatCSV, nil
+	return FormatCSV
 }
 
 // Close removes the temporary file, if there is one.
