@@ -56,7 +56,6 @@ func allKinds() []kind {
 		{"put-if-match", needsMajority, ifMatch((*writer).newPut)},
 		{"delete-if-match", exclusive, ifMatch((*writer).newDelete)},
 		{"operation-if-match", needsMajority | needsRules, ifMatch((*writer).newAnyOperation)},
-		{"put-if-unmodified", exclusive, withoutContext((*writer).newPutIfUnmodified)},
 
 		{"sum-add", needsRules, operation(addToSum)},
 		{"set-insert", needsRules, operation(insertTag)},
@@ -208,21 +207,6 @@ func (c *writer) newCreate() write {
 	wr.IfNoneMatch = "*"
 	if c.current().exists {
 		wr.refusal = http.StatusPreconditionFailed
-	}
-	return wr
-}
-
-// These dates are before and after all writes, whatever the clocks say.
-const (
-	farPast   = "Mon, 01 Jan 1990 00:00:00 GMT"
-	farFuture = "Fri, 01 Jan 2100 00:00:00 GMT"
-)
-
-func (c *writer) newPutIfUnmodified() write {
-	wr := c.newPut()
-	wr.IfUnmodifiedSince = farFuture
-	if c.current().exists && oneIn(c.rng, 3) {
-		wr.IfUnmodifiedSince, wr.refusal = farPast, http.StatusPreconditionFailed
 	}
 	return wr
 }

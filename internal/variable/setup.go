@@ -124,7 +124,7 @@ func (w *Workload) awaitHost(ctx context.Context, host, key string) error {
 			return err
 		}
 	}
-	q := oracle.Request{Method: http.MethodPut, Path: "/v1/kv/" + Rules + "/" + key, Body: []byte("{}"), IfUnmodifiedSince: farFuture}
+	q := oracle.Request{Method: http.MethodPut, Path: "/v1/kv/" + Rules + "/" + key, Body: []byte("{}"), IfNoneMatch: "*", IdempotencyKey: "setup"}
 	return w.await(ctx, host, q, func(r oracle.Response) bool { return succeeded(r) && r.Inexact == "" })
 }
 

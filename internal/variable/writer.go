@@ -94,7 +94,7 @@ func (q request) isOperation() bool {
 }
 
 func (q request) isConditional() bool {
-	return q.IfMatch != "" || q.IfNoneMatch != "" || q.IfUnmodifiedSince != ""
+	return q.IfMatch != "" || q.IfNoneMatch != ""
 }
 
 func (c *writer) current() state { return c.states[len(c.states)-1] }

@@ -15,6 +15,7 @@ const (
 	headerIfUnmodifiedSince = "If-Unmodified-Since"
 )
 
+// matchConditions are those of writes. A date has whole seconds, so If-Unmodified-Since would let two writes win.
 func matchConditions() []string { return []string{headerIfMatch, headerIfNoneMatch} }
 
 func allConditions() []string {
@@ -29,6 +30,9 @@ func (c *request) rejectUnsupportedConditions() error {
 	}
 	for _, name := range allConditions() {
 		if !slices.Contains(c.endpoint.conditions, name) && len(c.header.PeekAll(name)) > 0 {
+			if name == headerIfUnmodifiedSince && c.hasHeader(headerIfMatch) && c.list(headerIfMatch) != "*" {
+				continue // the ETag takes its place (RFC 9110, section 13.1.4)
+			}
 			return badRequest("%s %s does not support %s; supported conditions: %s",
 				c.endpoint.method, c.resource.pattern, name, orNone(c.endpoint.conditions))
 		}

@@ -30,8 +30,8 @@ type Request struct {
 	TTL string
 	// IfMatch and IfNoneMatch, if set, are sent as the headers of those names.
 	IfMatch, IfNoneMatch string
-	// IfUnmodifiedSince and Keep, if set, are sent as If-Unmodified-Since and X-Dynamo-Keep.
-	IfUnmodifiedSince, Keep string
+	// Keep, if set, is sent as X-Dynamo-Keep.
+	Keep string
 	// Replace is sent as X-Dynamo-Replace.
 	Replace bool
 	// IfGone, if set, is sent as X-Dynamo-If-Gone.
@@ -42,7 +42,7 @@ type Request struct {
 	RetryAge time.Duration
 }
 
-func (q Request) isConditional() bool { return q.IfMatch+q.IfNoneMatch+q.IfUnmodifiedSince != "" }
+func (q Request) isConditional() bool { return q.IfMatch+q.IfNoneMatch != "" }
 
 // Response is an HTTP response or a line of a batch response. It is declared here from the
 // documented API, so that the checker shares no code with the server.
@@ -111,7 +111,7 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 	}
 	for name, value := range map[string]string{
 		"X-Dynamo-Context": q.Context, "Idempotency-Key": q.IdempotencyKey, "X-Dynamo-TTL": q.TTL,
-		"If-Match": q.IfMatch, "If-None-Match": q.IfNoneMatch, "If-Unmodified-Since": q.IfUnmodifiedSince, "X-Dynamo-Keep": q.Keep,
+		"If-Match": q.IfMatch, "If-None-Match": q.IfNoneMatch, "X-Dynamo-Keep": q.Keep,
 		"X-Dynamo-If-Gone": q.IfGone,
 	} {
 		if value != "" {

@@ -174,7 +174,7 @@ func callOf(req *http.Request) call {
 	timeout, _ := time.ParseDuration(query.Get("timeout")) // 0 if there is none
 	isWrite := req.Method != http.MethodGet && req.Method != http.MethodHead
 	isPurge := req.Method == http.MethodDelete && route == "history"
-	condition := cmp.Or(req.Header.Get("If-Match"), req.Header.Get("If-None-Match"), req.Header.Get("If-Unmodified-Since"))
+	condition := cmp.Or(req.Header.Get("If-Match"), req.Header.Get("If-None-Match"))
 	return call{
 		via: req.URL.Host, name: keyName{keyspace, key}, timeout: timeout,
 		needsAll: isPurge || query.Get("r") == "all" || query.Get("w") == "all",
