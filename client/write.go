@@ -18,8 +18,7 @@ type Result struct {
 	// such as Apply, is valid only for another operation, unless CallOptions.ReturnValue was set.
 	Context string
 	// Inexact is the reason why the write may not have its exact effect, such as "no-context" or "partial",
-	// or empty. The write is stored, so do not repeat it. Only "not-stored" means that the value was not stored: an
-	// earlier put with another value had the same idempotency key and context. Later releases may add reasons.
+	// or empty. The write is stored, so do not repeat it. Later releases may add reasons.
 	Inexact string
 	// Deferred is the number of siblings that reads leave out until unreachable nodes return. This write
 	// may be one of them.

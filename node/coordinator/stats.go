@@ -34,7 +34,6 @@ type mergeCounters struct {
 	historyMissing, queued, checkpoints                           atomic.Uint64
 	deferredWrites, deferredReads, replaySteps                    atomic.Uint64
 	unvoted, partial, unverified, reused, invalid                 atomic.Uint64
-	notStored                                                     atomic.Uint64
 	merging                                                       atomic.Int64
 }
 
@@ -53,7 +52,6 @@ func (c *Coordinator) MergeStats() MergeStats {
 			replay.InexactUnverified: s.unverified.Load(),
 			inexactCondition:         s.unvoted.Load(),
 			inexactPartial:           s.partial.Load(),
-			inexactNotStored:         s.notStored.Load(),
 		},
 		Refused: map[problem.Code]uint64{
 			problem.StaleContext:       s.stale.Load(),
@@ -89,8 +87,6 @@ func (s *mergeCounters) countInexact(reason string) {
 		s.unvoted.Add(1)
 	case inexactPartial:
 		s.partial.Add(1)
-	case inexactNotStored:
-		s.notStored.Add(1)
 	}
 }
 

@@ -100,10 +100,7 @@ class WriteResult:
     context: str | None
     """For the next write. After an operation, put accepts it only with return_value."""
     inexact: str | None
-    """The reason why the write may not have its exact effect. It is stored, so do not repeat it.
-    Only "not-stored" means that the value was not stored: an earlier put with another value had the same
-    idempotency key and context.
-    """
+    """The reason why the write may not have its exact effect. It is stored, so do not repeat it."""
     expires: datetime | None
     value: Value | None
     """None also if the value is unreachable, or for a replay whose first result is gone."""

@@ -70,9 +70,6 @@ func explain(reason string) string {
 	case "out-of-order":
 		return "inexact write (out-of-order): it had failed, and a retry of its batch has stored it " +
 			"after a later write of its key; check the value"
-	case "not-stored":
-		return "this value was not stored (not-stored): an earlier put had the same idempotency key and context, but another " +
-			"value or content type; to store it, write again with a new key and the context of this response"
 	case noContext:
 		consequence = "this value includes a put that had no context"
 	case "reused-context":
