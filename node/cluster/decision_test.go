@@ -62,7 +62,7 @@ func TestLeaveWaitsForJoin(t *testing.T) {
 		runs, boot := false, uint64(0)
 		isRunning := func(id string) bool {
 			boot++ // it is admitted before it can answer
-			return s.Admit(Identity{Node: id, Disk: [16]byte{4}, Boot: boot}) == nil && runs
+			return s.RecordBoot(Identity{Node: id, Disk: [16]byte{4}, Boot: boot}, 0) == nil && runs
 		}
 		decide(t, s, Join(loopbackMember(4), false))
 		decide(t, s, gone)

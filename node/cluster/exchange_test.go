@@ -288,7 +288,7 @@ func TestConcurrentChangesConverge(t *testing.T) {
 					if _, err := states[i].PutKeyspace(t.Context(), keyspace(fmt.Sprintf("k%d-%d", i, j))); err != nil {
 						t.Error(err)
 					}
-					if err := states[i].Admit(Identity{Node: id, Disk: [16]byte{byte(i)}, Boot: uint64(j + 1)}); err != nil {
+					if err := states[i].RecordBoot(Identity{Node: id, Disk: [16]byte{byte(i)}, Boot: uint64(j + 1)}, 0); err != nil {
 						t.Error(err)
 					}
 				}

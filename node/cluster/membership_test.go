@@ -9,7 +9,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"dynamo/internal/assert"
 	"dynamo/node/ring"
 )
 
@@ -294,26 +293,4 @@ func TestWeightChanges(t *testing.T) {
 	if m, _ := s.View().Member("n2"); m.Zone != "b" || m.Weight != 1 {
 		t.Errorf("after rejoining: got %+v, want zone b and weight 1", m)
 	}
-}
-
-// A removed node can rejoin with an empty disk, but never with its old one.
-func TestRemovedDiskIsRejected(t *testing.T) {
-	s := openIsolated(t, clusterFile(4), &disk{})
-	old, fresh := Identity{Node: "n4", Disk: [16]byte{4}, Boot: 7}, Identity{Node: "n4", Disk: [16]byte{5}, Boot: 1}
-	assert.OK(t, s.Admit(old))
-	if _, err := s.Decide(t.Context(), Remove("n4")); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Admit(old); !errors.Is(err, ErrNotMember) {
-		t.Fatalf("a node that was removed: got %v, want ErrNotMember", err)
-	}
-	again := NewMember(clusterFile(4).Nodes[3])
-	if _, err := s.Decide(t.Context(), Join(again, false)); err != nil {
-		t.Fatal(err)
-	}
-	old.Boot++
-	if err := s.Admit(old); !errors.Is(err, ErrNotMember) || !strings.Contains(err.Error(), "empty data directory") {
-		t.Fatalf("Admit with the old disk: got %v, want ErrNotMember with advice", err)
-	}
-	assert.OK(t, s.Admit(fresh))
 }

@@ -69,7 +69,7 @@ func TestMetadataSurvivesRestart(t *testing.T) {
 	}
 	bound, err := s.Bind(t.Context(), Binding{Keyspace: "carts", SHA256: [32]byte{7}, Builtin: "union", Size: 9, ABI: "wasi", Lawful: true})
 	assert.OK(t, err)
-	assert.OK(t, s.Admit(Identity{Node: "n2", Disk: [16]byte{2}, Boot: 3}))
+	assert.OK(t, s.RecordBoot(Identity{Node: "n2", Disk: [16]byte{2}, Boot: 3}, 0))
 	want := s.View()
 	assert.OK(t, s.Close())
 	if _, err := s.PutKeyspace(t.Context(), keyspace("late")); !errors.Is(err, ErrClosed) {
@@ -82,8 +82,8 @@ func TestMetadataSurvivesRestart(t *testing.T) {
 	if b, ok := v.Active("carts"); !ok || b != bound || b.Version != 1 || b.Epoch != 1 || b.Time == 0 {
 		t.Errorf("%+v, want %+v", b, bound)
 	}
-	if err := openIsolated(t, clusterFile(3), &d).Admit(Identity{Node: "n2", Disk: [16]byte{2}, Boot: 2}); !errors.Is(err, ErrStaleIdentity) {
-		t.Errorf("Admit with an older boot after a restart: got %v, want ErrStaleIdentity", err)
+	if err := openIsolated(t, clusterFile(3), &d).RecordBoot(Identity{Node: "n2", Disk: [16]byte{2}, Boot: 2}, 0); !errors.Is(err, ErrStaleIdentity) {
+		t.Errorf("RecordBoot with an older boot after a restart: got %v, want ErrStaleIdentity", err)
 	}
 }
 
@@ -493,7 +493,7 @@ func TestChangeIsDurableBeforePublished(t *testing.T) {
 	}
 }
 
-func TestAdmit(t *testing.T) {
+func TestRecordBoot(t *testing.T) {
 	t.Parallel()
 	s := openIsolated(t, clusterFile(3), &disk{})
 	uuid, other := [16]byte{1}, [16]byte{2}
@@ -503,28 +503,26 @@ func TestAdmit(t *testing.T) {
 		h    Identity
 		want error
 	}{
-		{"unknown member", Identity{Node: "n9", Disk: uuid, Boot: 1}, ErrNotMember},
 		{"no boot", Identity{Node: "n2", Disk: uuid}, ErrInvalid},
 		{"first", Identity{Node: "n2", Disk: uuid, Boot: 5, Nonce: a}, nil},
 		{"same process", Identity{Node: "n2", Disk: uuid, Boot: 5, Nonce: a}, nil},
 		{"lower boot", Identity{Node: "n2", Disk: uuid, Boot: 4, Nonce: a}, ErrStaleIdentity},
 		{"equal boot, other process", Identity{Node: "n2", Disk: uuid, Boot: 5, Nonce: b}, ErrStaleIdentity},
-		{"disk of another node", Identity{Node: "n3", Disk: uuid, Boot: 9, Nonce: b}, ErrStaleIdentity},
 		{"higher boot", Identity{Node: "n2", Disk: uuid, Boot: 6, Nonce: b}, nil},
 		{"the process before", Identity{Node: "n2", Disk: uuid, Boot: 5, Nonce: a}, ErrStaleIdentity},
 		{"new disk", Identity{Node: "n2", Disk: other, Boot: 1, Nonce: a}, nil},
 	} {
-		if err := s.Admit(c.h); !errors.Is(err, c.want) || (err == nil) != (c.want == nil) {
+		if err := s.RecordBoot(c.h, 0); !errors.Is(err, c.want) || (err == nil) != (c.want == nil) {
 			t.Errorf("%s: %v, want %v", c.what, err, c.want)
 		}
 	}
 	// A boot that another node has seen counts here too.
 	peer := openIsolated(t, clusterFile(3), new(disk))
-	assert.OK(t, peer.Admit(Identity{Node: "n3", Disk: [16]byte{3}, Boot: 8}))
+	assert.OK(t, peer.RecordBoot(Identity{Node: "n3", Disk: [16]byte{3}, Boot: 8}, 0))
 	if _, _, err := s.Sync(peer.View().Digest, peer.View().encoded); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Admit(Identity{Node: "n3", Disk: [16]byte{3}, Boot: 7}); !errors.Is(err, ErrStaleIdentity) {
+	if err := s.RecordBoot(Identity{Node: "n3", Disk: [16]byte{3}, Boot: 7}, 0); !errors.Is(err, ErrStaleIdentity) {
 		t.Error(err)
 	}
 }

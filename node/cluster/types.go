@@ -131,6 +131,6 @@ type Identity struct {
 	Incarnation uint32
 	// Boot grows at every boot of the disk.
 	Boot uint64
-	// Nonce is random for each process, apart from the part that [AnnounceFormat] sets.
+	// Nonce is random for each process, apart from the part that [Announce] sets.
 	Nonce [16]byte
 }

@@ -7,9 +7,9 @@ import (
 	"dynamo/node/problem"
 )
 
-// legacyState tracks whether the peers accept this node. The format gate and CheckMessage reject a node by
-// refusing the handshake or with not_a_member errors, because every release understands those.
-type legacyState struct {
+// peerVotes tracks whether the peers accept this node. AdmitHello rejects a node by refusing the handshake, and
+// CheckMessage with not_a_member errors.
+type peerVotes struct {
 	// votes has the reason for which each peer rejected the last probe, or "" if it accepted it.
 	votes map[string]string
 	// rejection is a peer's reason for rejecting this node. It is set only while more peers reject
@@ -37,7 +37,7 @@ func (c *Controller) Observe(node string, err error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if l := &c.mu.legacy; l.votes[node] == "" {
+	if l := &c.mu.peerVotes; l.votes[node] == "" {
 		l.recount = true
 		c.wake.Notify()
 	}
@@ -45,7 +45,7 @@ func (c *Controller) Observe(node string, err error) {
 
 // countVotes updates the rejection from the results of a round of probes. c.mu must be held.
 func (c *Controller) countVotes(results map[string]error) {
-	l := &c.mu.legacy
+	l := &c.mu.peerVotes
 	for node, err := range results {
 		if reason := rejectionOf(err); err == nil || reason != "" {
 			l.votes[node] = reason
