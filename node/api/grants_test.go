@@ -178,7 +178,6 @@ func TestGrantErrorsHaveNoInternalDetails(t *testing.T) {
 	for _, cause := range []*problem.Error{
 		{Code: problem.QuorumUnmet, Detail: "n2: dial tcp SECRET", Retryable: true},
 		{Code: problem.Internal, Detail: "the record before SECRET is corrupt"},
-		{Code: problem.OperationRefused, Detail: "the resolver is in quarantine on this node: 20 merges failed; the last: SECRET"},
 	} {
 		h.kv.setBefore(func(context.Context, []byte) error { return cause })
 		for target, body := range map[string]string{"/v1/kv/ks/k": "{}", "/v1/kv/ks": `{"op":"get","key":"k"}`} {

@@ -18,7 +18,7 @@ const (
 	pulseInterval = 2 * time.Second
 )
 
-// acceptsPulses reports whether an Accept header asks for pulses. Older nodes would refuse a query parameter.
+// acceptsPulses reports whether an Accept header asks for pulses.
 func acceptsPulses(accept string) bool {
 	for item := range strings.SplitSeq(accept, ",") {
 		_, params, _ := mime.ParseMediaType(item) // an invalid item has no parameters

@@ -148,7 +148,7 @@ func TestTokenWithMissingHistory(t *testing.T) {
 			t.Errorf("%+v opens as %+v, %v", token, got, err)
 		}
 	}
-	if key.SealToken("ks", nil, flagged.ForRelease04(), now) != key.SealToken("ks", nil, old, now) {
+	if key.SealToken("ks", nil, flagged.WithMarkInNonce(), now) != key.SealToken("ks", nil, old, now) {
 		t.Error("the form for release 0.4 is not the one that it issues")
 	}
 }

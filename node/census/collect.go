@@ -48,7 +48,7 @@ func Collect(ctx context.Context, t peer.Transport, members []string) (sums map[
 	for _, res := range peer.Broadcast[*wire.CensusReply](ctx, t, members, &wire.Census{}) {
 		var r Report
 		if res.Err != nil || json.Unmarshal(res.Reply.Report, &r) != nil {
-			continue // the member is down or runs an older release
+			continue // the member is down
 		}
 		ok = true
 		for keyspace, held := range r.Keyspaces {

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// A law check on one node can find a likely bug that breaks no law. The record of such findings is only for display,
-// so older releases may ignore it. It belongs to a module and not to a binding, because a rollback brings the bug back.
+// A law check on one node can find a likely bug that breaks no law. The record of such findings is only for display.
+// It belongs to a module and not to a binding, because a rollback brings the bug back.
 
 func findingsKey(k Keyspace, sha256 [32]byte) string {
 	return fmt.Sprintf("%s/%s/%d/%x", kindFindings, k.Name, k.Generation, sha256)

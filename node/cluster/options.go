@@ -20,8 +20,6 @@ import (
 //	n1: version 2, conflict changed in 2       discarded
 //	n3: version 2, ttl changed in 2            kept
 //	n1: version 3, both changed in 2
-//
-// Releases before 0.4 drop the notes, and read the result like any other update.
 
 // stamps maps option names to the record version of their last change. An option that has its
 // default or its value from the cluster file has none.

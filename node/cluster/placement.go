@@ -50,13 +50,12 @@ func (l placement) entry(id string) (ring.Member, bool) {
 
 // ringEntry is a member in the body of a ring record.
 type ringEntry struct {
-	ID     string `json:"id"`
-	Zone   string `json:"zone"`
-	Weight int    `json:"weight"`
-	Joined uint64 `json:"joined"`
-	Left   uint64 `json:"left,omitempty"`
-	// Inserted needs storage format 6. Earlier releases would ignore it, and compute other owners.
-	Inserted bool `json:"inserted,omitempty"`
+	ID       string `json:"id"`
+	Zone     string `json:"zone"`
+	Weight   int    `json:"weight"`
+	Joined   uint64 `json:"joined"`
+	Left     uint64 `json:"left,omitempty"`
+	Inserted bool   `json:"inserted,omitempty"`
 }
 
 // ringBody is the body of a ring record. A retired ring has no members.

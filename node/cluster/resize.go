@@ -23,8 +23,7 @@ import (
 // others {1, 3, 5}, and all quorums intersect among the owners for N=3.
 
 // keyspaceBody is the body of a keyspace record. While N is changing, its N, R and W hold the old
-// settings (Numbers[0]), because older releases read only these fields. The change cannot finish
-// until all nodes with such a release have been upgraded.
+// settings (Numbers[0]).
 type keyspaceBody struct {
 	Keyspace
 	// Wanted is the target N.

@@ -256,8 +256,7 @@ func (c *change) purge(d drop, reason string) error {
 	return c.putDrop(d, statePurged)
 }
 
-// TrashKeyspace moves a keyspace to the trash. The caller must have activated storage format 3,
-// because older releases delete the data of every dropped keyspace. Errors wrap ErrUnknown.
+// TrashKeyspace moves a keyspace to the trash. Errors wrap ErrUnknown.
 func (s *State) TrashKeyspace(ctx context.Context, name string) error {
 	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		_, err := c.moveToTrash(name)

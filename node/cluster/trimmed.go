@@ -11,7 +11,7 @@ import (
 const (
 	kindTrimmed = "trimmed"
 	// kindRestorePoint is a Trimmed with the entry of one keyspace, whose time is also the record's version, so that
-	// the latest one wins a join. Releases 0.7 to 0.12 take it for the report of a node, and so refuse older retries too.
+	// the latest one wins a join.
 	kindRestorePoint = kindTrimmed + "/restore"
 )
 

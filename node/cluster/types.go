@@ -69,7 +69,6 @@ type Member struct {
 	// Decided is when an administrator last set the status, in Unix milliseconds, or 0 if unknown.
 	Decided uint64 `json:"decided_ms,omitempty"`
 	// Cancelled means that the member's last change was cancelled. It makes Cancel idempotent.
-	// Releases before 0.3 ignore it.
 	Cancelled bool `json:"cancelled,omitempty"`
 
 	// original has the zone and weight of the member record if a placeBody overrides them.

@@ -7,8 +7,8 @@ import (
 )
 
 // A resolver that turns out to break a merge law is quarantined on all nodes. Its binding then has the
-// outcome "unlawful: REASON". The reason is part of the outcome so that it survives a backup, a rollback
-// and a rewrite by release 0.4, all of which copy that string. The plain outcome "unlawful" belongs to a
+// outcome "unlawful: REASON". The reason is part of the outcome so that it survives a backup and a rollback,
+// which copy that string. The plain outcome "unlawful" belongs to a
 // version whose upload waived the check, and which keeps merging.
 const (
 	outcomeUnlawful = "unlawful"
@@ -16,8 +16,7 @@ const (
 )
 
 // KeyViolation is the reason for a version that breaks a law on the values of some keys, and keeps the laws on
-// others. It is not quarantined; nodes check each of its merges instead. Release 0.5 cannot do that, and
-// quarantines it as for any other reason. The text is stored, so it must not change.
+// others. It is not quarantined; nodes check each of its merges instead. The text is stored, so it must not change.
 const KeyViolation = "it broke a merge law on the values of some keys"
 
 // HasKeyViolation reports whether the version has a violation with the reason KeyViolation.

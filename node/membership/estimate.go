@@ -22,8 +22,7 @@ type keyCounts struct {
 	elapsed map[string]uint64
 	// objectBytes is the estimated size of one object.
 	objectBytes uint64
-	// progress lacks the members that run a release before 0.9.
-	progress map[string]*wire.MoveProgressReply
+	progress    map[string]*wire.MoveProgressReply
 	// errs has the members that did not respond.
 	errs map[string]error
 }

@@ -11,7 +11,7 @@ import (
 	"dynamo/node/wire"
 )
 
-// After the handshake, nodes of release 0.3 and later exchange credentials, the acceptor first:
+// After the handshake, the nodes exchange credentials, the acceptor first:
 //
 //	credentials := u32 length  bytes
 //

@@ -39,8 +39,7 @@ func RegisterLocal[T, R wire.Message](mux Mux, f func(m T) (R, error)) {
 	RegisterFrom(mux, func(_ context.Context, _ string, m T) (R, error) { return f(m) })
 }
 
-// Handle implements Handler. For a request without a handler it returns an error for which Unsupported
-// is true.
+// Handle implements Handler. For a request without a handler it returns bad_request.
 func (mux Mux) Handle(ctx context.Context, from string, m wire.Message) (wire.Message, error) {
 	if f := mux[m.Kind()]; f != nil {
 		return f(ctx, from, m)

@@ -29,7 +29,7 @@ func (t *TCP) dialTLS(h *handshake) error {
 	if plaintext {
 		return fmt.Errorf("%w; set tls on all nodes, or tls.peers: accept while moving to TLS (%w)", errNoTLS, err)
 	}
-	// Release 0.2 closes the connection without a response, and so does a node that is killed.
+	// A node that is killed closes the connection without a response.
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 		return fmt.Errorf("%w but closed the connection, as it does when it stops (%v)", errNoTLS, err)
 	}

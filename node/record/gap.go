@@ -10,7 +10,6 @@ import (
 //
 //	gap := dots
 //
-// Release 0.4 never reads this family, so gaps need no storage format.
 
 // LogLostKey returns the key that is present while the version log lacks entries that no gap lists. It
 // sorts before all gaps.

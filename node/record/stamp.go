@@ -17,7 +17,7 @@ func (s Stamp) After(other Stamp) bool {
 	return cmp.Or(cmp.Compare(s.Epoch, other.Epoch), cmp.Compare(s.Counter, other.Counter)) > 0
 }
 
-// A stamp is a prefix of an index entry. It requires storage format 3.
+// A stamp is a prefix of an index entry.
 //
 //	stamped := u8 version=3  uvarint epoch  uvarint counter  entry
 const entryStamped = 3

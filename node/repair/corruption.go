@@ -333,7 +333,7 @@ func (cr *CorruptionRepairer) readTrashed(ctx context.Context, node string, t wi
 		return causal.Object{}, errors.New("unexpected reply to a request for one object")
 	}
 	if o := objects.Entries[0].Object; len(o) == 0 || record.IsPlaceholder(o) {
-		// The key may also be absent: earlier releases send an empty object in both cases.
+		// An absent key counts as unreadable too, because this reply does not say whether the node is complete.
 		return causal.Object{}, store.ErrCorrupt
 	}
 	return causal.DecodeObject(objects.Entries[0].Object)

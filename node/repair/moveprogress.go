@@ -82,7 +82,7 @@ func (r *Repairer) pollLatencies(ctx context.Context, v *cluster.View) {
 	members := slicesx.Filter(r.otherHolders(v), r.opts.Members.Reachable)
 	for _, res := range peer.Broadcast[*wire.MoveProgressReply](ctx, r.opts.Transport, members, &wire.MoveProgress{}) {
 		if res.Err != nil {
-			continue // also a release before 0.9
+			continue
 		}
 		now := latencyTotals{requests: res.Reply.Requests, micros: res.Reply.LatencyMicros}
 		last, polled := r.move.latencies[res.Node]

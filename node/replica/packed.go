@@ -22,7 +22,7 @@ import (
 const maxMessageChain = 32
 
 // Packed returns m, the write's Message or its Partial form, with deltas from the value that this node
-// had before the write. It reports false if that does not pay. The result needs storage format 5.
+// had before the write. It reports false if that does not pay.
 func (w Written) Packed(m wire.Apply) (wire.Apply, bool) {
 	object, packed := causal.Pack(m.Object, w.source)
 	if !packed && len(m.Log) == 0 {

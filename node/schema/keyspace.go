@@ -52,14 +52,12 @@ type KeyspaceChange struct {
 	// without LocalR, or W without LocalW, turns that default off.
 	LocalR bool `json:"local_r,omitempty"`
 	LocalW bool `json:"local_w,omitempty"`
-	// StaleWrites is "refuse" or "keep". It is omitted if nil, because older nodes reject the field.
+	// StaleWrites is "refuse" or "keep".
 	StaleWrites *string `json:"stale_writes,omitempty"`
 	// TTL is the default lifetime of values that are written from now on. Zero removes it.
-	TTL *TTL `json:"ttl,omitempty"`
-	// Strict is omitted if nil, because nodes before 0.5 reject the field.
+	TTL    *TTL  `json:"ttl,omitempty"`
 	Strict *bool `json:"strict,omitempty"`
-	// MaxBytes limits the keyspace's data on each node. Zero removes the limit. It is omitted if nil,
-	// because nodes before 0.5 reject the field.
+	// MaxBytes limits the keyspace's data on each node. Zero removes the limit.
 	MaxBytes *int64 `json:"max_bytes,omitempty"`
 }
 

@@ -99,15 +99,14 @@ type ConflictList struct {
 
 // BatchLine is one operation of a batch.
 type BatchLine struct {
-	Op          string  `json:"op"`
-	Key         *string `json:"key,omitempty"`
-	KeyBase64   []byte  `json:"key_base64,omitzero"`
-	Value       *[]byte `json:"value_base64,omitempty"`
-	ContentType string  `json:"content_type,omitempty"`
-	Context     string  `json:"context,omitempty"`
-	// IdempotencyKey is omitted if empty, because nodes before 0.3 reject unknown fields.
-	IdempotencyKey string `json:"idempotency_key,omitempty"`
-	// Replace makes a put with a context a replacement, as X-Dynamo-Replace does. Nodes before 0.8 reject it.
+	Op             string  `json:"op"`
+	Key            *string `json:"key,omitempty"`
+	KeyBase64      []byte  `json:"key_base64,omitzero"`
+	Value          *[]byte `json:"value_base64,omitempty"`
+	ContentType    string  `json:"content_type,omitempty"`
+	Context        string  `json:"context,omitempty"`
+	IdempotencyKey string  `json:"idempotency_key,omitempty"`
+	// Replace makes a put with a context a replacement, as X-Dynamo-Replace does.
 	Replace bool `json:"replace,omitempty"`
 	// Either TTL or Expires, an RFC 3339 time, overrides the keyspace's ttl.
 	TTL     *TTL              `json:"ttl,omitempty"`

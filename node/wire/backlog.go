@@ -15,7 +15,6 @@ const (
 )
 
 // HistoryBatch asks for the versions of several keys, to fill gaps in the sender's version log.
-// Releases before 0.5 answer bad_request.
 //
 //	historyBatch := uvarint count  count * history
 type HistoryBatch struct{ Requests []History }
@@ -59,8 +58,7 @@ func (d *Decoder) historyBatchReply() *HistoryBatchReply {
 	return m
 }
 
-// Backlog asks a member what it has yet to fetch from the others, apart from objects. Releases before
-// 0.5 answer bad_request.
+// Backlog asks a member what it has yet to fetch from the others, apart from objects.
 type Backlog struct{}
 
 // AppendTo implements Message.

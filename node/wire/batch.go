@@ -15,7 +15,7 @@ func (*MintReply) Kind() Kind     { return KindMintReply }
 // MaxBatchItems is the maximum number of keys in a ReadMany or Mint.
 const MaxBatchItems = 4096
 
-// ReadMany combines several reads. Nodes before 0.3 answer bad_request.
+// ReadMany combines several reads.
 //
 //	readMany := items of read
 //	items    := uvarint count  count * (u32 length  item)
@@ -40,7 +40,7 @@ func (d *Decoder) readManyReply() *ReadManyReply {
 
 // Mint asks a primary to apply writes to its replicas and to return the resulting objects, which the
 // sender then replicates. The reply does not wait for a sync. Mint is not idempotent, so the receiver
-// must first get the sender's permission with a [Claim]. Nodes before 0.3 answer bad_request.
+// must first get the sender's permission with a [Claim].
 //
 //	mint := uvarint claim  items of change  [count * 16 bytes write id]
 type Mint struct {
@@ -48,7 +48,7 @@ type Mint struct {
 	Changes []*Change
 	// IDs, if not empty, has for each change the id of the receipt that it must leave, or zero. The sender
 	// has already looked for these receipts on other nodes. The receiver cannot compute the id of a delete
-	// whose context the sender has added. IDs may be set only if storage format 5 is available.
+	// whose context the sender has added.
 	IDs []causal.WriteID
 }
 

@@ -2,7 +2,7 @@ package wire
 
 import "encoding/binary"
 
-// Conditions are those of a Change beyond Write.IfMatch and Write.IfNoneMatch. They need release 0.5.
+// Conditions are those of a Change beyond Write.IfMatch and Write.IfNoneMatch.
 //
 //	conditions := uvarint count  count * bytes etag  uvarint modifiedBeforeMs
 type Conditions struct {
@@ -29,7 +29,7 @@ func (d *Decoder) conditions() *Conditions {
 	return c
 }
 
-// Correction marks a Change as the write of a revert or a redo. It needs release 0.5.
+// Correction marks a Change as the write of a revert or a redo.
 //
 //	correction := u8 flags (1 revert)  uvarint toMs
 type Correction struct {

@@ -27,7 +27,7 @@ type ScanState struct {
 	Key       []byte
 }
 
-// Poll asks a member for the keys that have changed on its disk. It requires storage format 3.
+// Poll asks a member for the keys that have changed on its disk.
 //
 //	poll := u8 flags (1 head only, 2 scan, 4 prefixes, 8 filter)  uvarint keyspace  bytes prefix  position  uvarint wait
 //	        [scan]  [uvarint count  count * bytes prefix]  [filter]
@@ -43,9 +43,8 @@ type Poll struct {
 	// WaitMs is how long the member waits if there is no change.
 	WaitMs uint32
 	// Prefixes, if not empty, replaces Prefix. It is sorted, and no element is a prefix of another.
-	// Releases before 0.7 answer bad_request.
 	Prefixes [][]byte
-	// Filter, if not nil, replaces Prefix and Prefixes. Releases before 0.12 answer bad_request.
+	// Filter, if not nil, replaces Prefix and Prefixes.
 	Filter *PollFilter
 }
 

@@ -2,8 +2,7 @@ package wire
 
 import "encoding/binary"
 
-// FenceGet asks a node for the lowest generation that it accepts from the sender; see [SettleFence]. Releases
-// before 0.10 do not support it.
+// FenceGet asks a node for the lowest generation that it accepts from the sender; see [SettleFence].
 type FenceGet struct{}
 
 // Kind implements Message.

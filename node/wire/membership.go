@@ -81,8 +81,7 @@ func (d *Decoder) moveStateReply() *MoveStateReply {
 	return m
 }
 
-// MoveProgress asks a member for the figures by which a move is estimated and throttled. Releases before 0.9 do
-// not support it.
+// MoveProgress asks a member for the figures by which a move is estimated and throttled.
 type MoveProgress struct{}
 
 // AppendTo implements Message.

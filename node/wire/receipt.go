@@ -10,7 +10,7 @@ import (
 func (*Receipts) Kind() Kind      { return KindReceipts }
 func (*ReceiptsReply) Kind() Kind { return KindReceiptsReply }
 
-// Receipts asks a node for its receipts of some writes of a key. It requires storage format 4.
+// Receipts asks a node for its receipts of some writes of a key.
 //
 //	receipts := target  uvarint count  count * (16 bytes write id)
 type Receipts struct {

@@ -11,8 +11,7 @@ import (
 func (*ReceiptsCheck) Kind() Kind      { return KindReceiptsCheck }
 func (*ReceiptsCheckReply) Kind() Kind { return KindReceiptsCheckReply }
 
-// ReceiptsCheck asks a node which writes of a batch have left a receipt there. It may be sent only if
-// storage format 5 is available.
+// ReceiptsCheck asks a node which writes of a batch have left a receipt there.
 //
 //	receiptsCheck := uvarint count  count * (target  16 bytes write id)
 type ReceiptsCheck struct{ Writes []KeyedWrite }

@@ -3,7 +3,7 @@ package wire
 import "dynamo/node/causal"
 
 // ReceiptLists returns the field Receipts of an ObjectsPut or a MintReply with n writes. It is nil if no write has a
-// receipt, so that older releases can decode the message.
+// receipt, which keeps the lists out of the message.
 func ReceiptLists(n int, receipts func(i int) []causal.Receipt) (lists [][]causal.Receipt) {
 	for i := range n {
 		list := receipts(i)

@@ -12,7 +12,6 @@ func (*RunsReply) Kind() Kind { return KindRunsReply }
 
 // Runs asks the node with the queues of some keys to store writes of a batch, those of each key in order. The sender
 // has looked for their receipts, and any that it has found are on the receiver too. Like [Mint], it needs a [Claim].
-// Nodes before 0.10 answer bad_request.
 //
 //	runs := uvarint claim  items of run
 //	run  := dots seen  items of change

@@ -2,7 +2,7 @@ package wire
 
 import "encoding/binary"
 
-// Complaint tells a node that it is slow for the sender. Releases up to 0.10 do not support it.
+// Complaint tells a node that it is slow for the sender.
 type Complaint struct {
 	// RoundTripMs is the shortest of the node's recent response times.
 	RoundTripMs uint64
@@ -14,7 +14,7 @@ func (*Complaint) Kind() Kind { return KindComplaint }
 // AppendTo implements Message.
 func (m *Complaint) AppendTo(dst []byte) []byte { return binary.AppendUvarint(dst, m.RoundTripMs) }
 
-// QueueNotice tells a node whether the sender has handed over its queues. Releases up to 0.10 do not support it.
+// QueueNotice tells a node whether the sender has handed over its queues.
 type QueueNotice struct{ HandedOver bool }
 
 // Kind implements Message.

@@ -3,7 +3,7 @@ package wire
 import "encoding/binary"
 
 // Survey asks a member whether its replicas are complete, and whether it reaches the node Probe
-// ("" for none). Releases before 0.3 answer with bad_request.
+// ("" for none).
 //
 //	survey := bytes probe
 type Survey struct{ Probe string }
@@ -16,8 +16,7 @@ type SurveyReply struct {
 	Reached bool
 	// Recovering means that the member's answers do not count toward read quorums yet.
 	Recovering bool
-	// Unfetched lists the nodes whose data the member must fetch before its replicas count. Releases before 0.6
-	// also list them on a first disk.
+	// Unfetched lists the nodes whose data the member must fetch before its replicas count.
 	Unfetched []string
 }
 

@@ -3,7 +3,7 @@ package wire
 import "encoding/binary"
 
 // Unmerged asks a member for the keys whose merge it has seen fail, and which still have those siblings. The member
-// runs no resolver for it. Releases before 0.11 answer bad_request.
+// runs no resolver for it.
 //
 //	unmerged := bytes keyspace
 type Unmerged struct{ Keyspace string }

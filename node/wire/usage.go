@@ -1,6 +1,6 @@
 package wire
 
-// Usage asks a member what each keyspace uses of it. Release 0.4 does not support it.
+// Usage asks a member what each keyspace uses of it.
 type Usage struct{}
 
 // Kind implements Message.

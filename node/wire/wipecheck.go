@@ -8,7 +8,7 @@ import (
 )
 
 // This file has the messages of a wipe check, in which a node gives the other members everything that
-// they lack. Releases before 0.5 answer them with bad_request.
+// they lack.
 
 // Kind implements Message.
 func (*WipeCheck) Kind() Kind        { return KindWipeCheck }

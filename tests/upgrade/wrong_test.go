@@ -65,21 +65,26 @@ func TestUpgradeBesideLowerFormat(t *testing.T) {
 func TestFirstUpgradedNodeActivatesFormat(t *testing.T) {
 	current, previous := builder.Binary(t), releaseBinary(t, release14)
 	c := startPrevious(t, previous)
-	check := c.prepare("before")
+	token, err := write(t.Context(), c.Client("n1"), "stock", "early", 1, "")
+	assert.OK(t, err)
+	c.waitForFormat(3, 7)
 	c.restartIdle("n1", current)
 	c.waitForFormat(7, 7)
-	check()
+	_, err = write(t.Context(), c.Client("n1"), "stock", "early", 2, token)
+	assert.OK(t, err)
+	_, err = read(t.Context(), c.Client("n2"), "stock", "early", 2)
+	assert.OK(t, err)
 	c.prepare("mixed")()
 
 	for i, id := range c.IDs() {
 		_, err := c.Client(id).Put(t.Context(), "stock", "seat", fmt.Appendf(nil, `{"count":%d}`, i+1), client.CallOptions{IfNoneMatch: true})
-		e, _ := errors.AsType[*problem.Error](err)
-		if isRefused := e != nil && e.Code == problem.PreconditionFailed; (i == 0 && err != nil) || (i > 0 && !isRefused) {
+		e, _ := errors.AsType[*client.Error](err)
+		if isRefused := e != nil && e.Code == string(problem.PreconditionFailed); (i == 0 && err != nil) || (i > 0 && !isRefused) {
 			t.Errorf("creation via %s: got %v, want only the first to succeed", id, err)
 		}
 	}
 
-	check = c.prepare("downgraded")
+	check := c.prepare("downgraded")
 	c.Stop("n1")
 	n1 := c.Node("n1")
 	n1.Binary = previous
@@ -89,7 +94,7 @@ func TestFirstUpgradedNodeActivatesFormat(t *testing.T) {
 	}
 	c.restartIdle("n1", previous)
 	check()
-	_, err := read(t.Context(), c.Client("n1"), "stock", "seat", 1)
+	_, err = read(t.Context(), c.Client("n1"), "stock", "seat", 1)
 	assert.OK(t, err)
 	c.wantNoErrorsLogged()
 }

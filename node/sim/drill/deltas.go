@@ -66,7 +66,7 @@ func (s *stage) padded(value []byte) []byte {
 func changesAreSentAsDeltas(c *counter) {
 	c.put(0, c.get(0, 0), 1)
 	c.increment(0, 1, 1)
-	c.Wait(detectionDelay) // the first delta has activated the storage format
+	c.Wait(detectionDelay)
 	if n := c.countWholeMessages("a", writesToEvictPast, 0, 1, 2, 3); n > 0 {
 		c.Errorf("%d messages had the whole value", n)
 	}

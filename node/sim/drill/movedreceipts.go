@@ -170,7 +170,7 @@ func missedReceiptsOutlastMoves(b *keyedBatch) {
 // late, and n2 misses it, so n4 must not copy the receipts before the write has ended.
 func receiptArrivesDuringMove(b *keyedBatch) {
 	reqs := b.requests("first")
-	b.Write("n1", reqs[1]) // activates the storage format of receipts
+	b.Write("n1", reqs[1])
 	b.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
 		if isCopyFor(r, "n2") {
 			return &wire.Ack{}, nil

@@ -232,7 +232,7 @@ func slowReplicaDelaysNoLookup(r *retries) {
 // they do after a pause. The first attempt has had its quorum, so there is no reason for a mark.
 func strictRetryIsNotMarked(s *stage) {
 	key, at := s.pickKey(notes, 0)
-	s.Wait(10 * time.Second) // for the storage format of receipts
+	s.Wait(10 * time.Second)
 	s.Put(sim.Call{Via: at[0], Keyspace: notes, Key: key, Value: "v"})
 	remove := coordinator.WriteRequest{
 		Keyspace: notes, Key: []byte(key), Value: causal.Value{Deleted: true},

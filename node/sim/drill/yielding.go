@@ -79,7 +79,7 @@ func newNodeYieldsToClients(s *stage) {
 // voteCleanupYieldsToClients makes conditional writes during a move. Each leaves votes, which take a round to remove.
 func voteCleanupYieldsToClients(s *stage) {
 	const writes, window = 300, 100 * time.Millisecond
-	s.Wait(10 * time.Second) // for the storage format of votes
+	s.Wait(10 * time.Second)
 	s.beginEndlessMove()
 	for i := range writes {
 		s.Write("n1", coordinator.WriteRequest{

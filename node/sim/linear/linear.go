@@ -115,7 +115,7 @@ func New(o Options) *Workload {
 }
 
 // Setup creates the keyspaces and waits until each host has a conditional write decided by a
-// majority. All members must be up, because the first such write activates the storage format.
+// majority. All members must be up.
 func (w *Workload) Setup(ctx context.Context) error {
 	hosts := w.opts.Hosts()
 	for _, keyspace := range w.opts.Keyspaces {

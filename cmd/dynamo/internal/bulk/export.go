@@ -215,8 +215,7 @@ func (e *Exporter) list(ctx context.Context, after string) (listedPage, error) {
 	query := url.Values{"values": {"true"}, "limit": {"1000"}, "sloppy": {"false"}, "prefix": {e.Prefix}, "after": {after}}
 	for backoff := e.Client.Backoff(); ; {
 		var page listedPage
-		inexact, err := marks.ReadPage(ctx, e.Client, client.Request{Method: "GET", Path: client.Path("kv", e.Keyspace), Query: query}, &page)
-		page.Inexact = cmp.Or(page.Inexact, inexact)
+		err := e.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("kv", e.Keyspace), Query: query}, nil, &page)
 		if slices.ContainsFunc(page.Keys, func(k listedKey) bool { return k.Inexact == marks.Partial }) {
 			page.Inexact = marks.Partial
 		}

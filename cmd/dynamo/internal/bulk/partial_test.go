@@ -13,13 +13,16 @@ import (
 	"dynamo/cmd/dynamo/internal/clustertest"
 )
 
-// markListings returns a client whose listings have the mark partial, as a node of release 0.7 sends it.
+// markListings returns a client whose listings have the mark partial.
 func markListings(c *clustertest.Cluster, beforePage func()) *client.Client {
 	return c.Retrying(func(r *http.Request) (*http.Response, error) {
 		resp, err := c.RoundTrip(r)
 		if err == nil && r.URL.Path == "/v1/kv/ks" {
 			beforePage()
-			resp.Header.Set(client.HeaderInexact, "partial")
+			var page []byte
+			page, err = io.ReadAll(resp.Body)
+			page = bytes.Replace(page, []byte("{"), []byte(`{"inexact":"partial",`), 1)
+			resp.Body, resp.ContentLength = io.NopCloser(bytes.NewReader(page)), int64(len(page))
 		}
 		return resp, err
 	})

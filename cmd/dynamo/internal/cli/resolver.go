@@ -19,7 +19,7 @@ func ResolverLabel(kind schema.ResolverKind, name string) string {
 	case kind == schema.KindBuiltin:
 		return config.BuiltinPrefix + name
 	case kind == "":
-		return "-" // the node runs release 0.4, or does not have the module
+		return "-" // the node does not have the module
 	case name == "":
 		return string(kind)
 	}

@@ -153,7 +153,7 @@ function onNode(id, { report, samples }) {
   /** @param {Trouble['level']} level @param {string} title @param {string} text @param {Trouble['links']} [links] */
   const add = (level, title, text, links) => found.push({ level, title, text, links });
   const { disk, ready, reason } = report;
-  if (!disk) return found; // unreachable, or an older release
+  if (!disk) return found; // unreachable
   if (!ready) add('warn', `${id} is not ready`, `It rejects requests; other nodes accept them. Reason: ${reason}.`);
   if (disk.full)
     add(

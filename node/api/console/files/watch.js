@@ -1,5 +1,5 @@
 // Follows one key through GET /v1/watch. It uses fetch, because EventSource cannot send a token.
-import { baseURL, session, json, keyOf, poll } from './api.js';
+import { baseURL, session, keyOf, poll } from './api.js';
 
 /** Pause between two refreshes of a busy key, in milliseconds. */
 const refreshInterval = 500;
@@ -31,9 +31,6 @@ export function watchKey(signal, keyspace, key, refresh) {
   document.addEventListener('visibilitychange', () => document.hidden && visible.abort(), { signal });
   poll(signal, 2500, async () => {
     visible = new AbortController();
-    // A watch would activate storage format 3. Viewing a page must not rule out a downgrade.
-    const { format } = await json('GET', '/v1/cluster', { signal });
-    if (!(format?.active >= 3)) return;
     const path = `/v1/watch/${keyspace}?prefix=${key}`;
     try {
       for await (const { type, data } of events(path, AbortSignal.any([signal, visible.signal]))) {

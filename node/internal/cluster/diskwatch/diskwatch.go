@@ -181,8 +181,7 @@ func Probe() wire.Message { return &wire.Read{Target: wire.Target{Key: []byte{0}
 
 func isProbe(m *wire.Read) bool { return m.Keyspace == "" }
 
-// refusalPrefix begins the detail of a node's refusal. Other nodes parse it, so it must not change. A code of
-// its own would not do, because release 0.7 tries another node only after not_ready.
+// refusalPrefix begins the detail of a node's refusal. Other nodes parse it, so it must not change.
 func refusalPrefix(node string) string { return "the disk of node " + node + " hangs: " }
 
 // refusal converts an error of the Disk, which may be nil.

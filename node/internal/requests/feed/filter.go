@@ -8,7 +8,7 @@ import (
 )
 
 // If a member stores no filter for a hub (remotefilter.go), the polls carry the watched prefixes instead. That is the
-// case if its release is older than 0.12, and until it answers a first poll, also after a failure.
+// case until it answers a first poll, also after a failure.
 //
 // Invariant: the hub accepts a reply only if the filter of its poll covers all current watchers. A later watcher
 // fetches the changes up to that reply itself, or reads its key.

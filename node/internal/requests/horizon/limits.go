@@ -8,7 +8,7 @@ package horizon
 // any node runs with the old limit, because that node still collects garbage for all. The last one restarts at 12:00.
 // All nodes then report that history before 11:00 may be gone, and the horizon reaches 5 h at 16:00.
 //
-// Nodes before release 0.8 make no report. Until all members have one, the limit of the others is inferred from the
+// Metadata from before release 0.8 has no reports. Until all members have one, the earlier limit is inferred from the
 // garbage collection epochs; see cluster.View.InferSettleAfter.
 
 import (
