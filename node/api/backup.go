@@ -109,6 +109,7 @@ func (s *Server) restoreStep(c *request) error {
 		return err
 	}
 	c.auditRestore(req)
+	req.OwnModulesOnly = c.caller.allowsAllKeyspaces() != nil
 	status, err := s.opts.Backups.Restore(c.context, c.keyspace, req)
 	if err != nil {
 		return err

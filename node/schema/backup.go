@@ -120,6 +120,8 @@ type RestoreRequest struct {
 	Module        *BackupModule   `json:"module,omitempty"`
 	NextPartition int             `json:"next_partition,omitempty"`
 	Horizon       time.Time       `json:"horizon,omitzero"`
+	// OwnModulesOnly is set by the node for a caller who must not get the resolvers of other keyspaces.
+	OwnModulesOnly bool `json:"-"`
 }
 
 // RestoreStatus is the response to a RestoreRequest.

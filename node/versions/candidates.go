@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/coordinator"
 	"dynamo/node/schema"
 )
 
@@ -19,16 +20,13 @@ const (
 	maxCheckDetailBytes = 1 << 10
 )
 
-// recordCandidate lists an upload in the cluster metadata. Errors are only logged, because the
-// candidate is usable without the entry.
-func (r *Resolvers) recordCandidate(ctx context.Context, keyspace string, id [32]byte, up schema.ResolverUpload) {
+// recordCandidate lists an upload in the cluster metadata. A token of only some keyspaces cannot use it without that entry.
+func (r *Resolvers) recordCandidate(ctx context.Context, keyspace string, id [32]byte, up schema.ResolverUpload) error {
 	check, err := encodeCheck(up.Check)
-	if err == nil {
-		err = r.settings.Bindings.Nominate(ctx, keyspace, cluster.Candidate{SHA256: id, Size: up.Size, Check: check})
-	}
 	if err != nil {
-		r.settings.Logger.Warn("failed to record a resolver candidate", "keyspace", keyspace, "sha256", up.SHA256, "err", err)
+		return err
 	}
+	return coordinator.MetadataError(r.settings.Bindings.Nominate(ctx, keyspace, cluster.Candidate{SHA256: id, Size: up.Size, Check: check}))
 }
 
 // updateCandidateCheck replaces a candidate's recorded law check with the failed check that has

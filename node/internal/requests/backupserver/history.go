@@ -3,13 +3,16 @@ package backupserver
 import (
 	"context"
 	"encoding/hex"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
+	"dynamo/resolver"
 )
 
 // isActive reports whether b is the resolver that merges the siblings of its keyspace.
@@ -26,12 +29,32 @@ func describeVersion(b cluster.Binding) schema.BackupResolverVersion {
 	}
 }
 
-func (s *Service) installModule(ctx context.Context, m *schema.BackupModule) error {
+func (r *restore) installModule(ctx context.Context) error {
+	m := r.req.Module
 	if m == nil {
 		return fail(problem.BadRequest, "the module is missing")
 	}
-	_, err := s.Resolvers.Install(ctx, m.Code, m.Config)
-	return err
+	if _, err := r.service.Resolvers.Install(ctx, m.Code, m.Config); err != nil {
+		return err
+	}
+	id := resolver.Identity(m.Code, m.Config)
+	if !r.req.OwnModulesOnly || r.uploadedModules()[id] {
+		return nil
+	}
+	// The step that restores the history may reach another node.
+	return r.service.State.RecordSource(ctx, r.ks, cluster.Source{SHA256: id})
+}
+
+// uploadedModules returns the versions whose modules the keyspace has been sent, and not only their hashes.
+func (r *restore) uploadedModules() map[[32]byte]bool {
+	uploaded := make(map[[32]byte]bool)
+	for id := range r.view.Sources(r.ks) {
+		uploaded[id] = true
+	}
+	for _, b := range r.view.Bindings(r.ks.Name) {
+		uploaded[b.SHA256] = true
+	}
+	return uploaded
 }
 
 // restoreHistory appends the backup's inactive resolver versions to the keyspace's history. It skips
@@ -41,6 +64,10 @@ func (r *restore) restoreHistory(ctx context.Context) error {
 	k := r.req.Keyspace
 	var history []cluster.Binding
 	var have, want []string
+	uploaded := r.uploadedModules()
+	if m := r.req.Module; m != nil {
+		uploaded[resolver.Identity(m.Code, m.Config)] = true
+	}
 	for _, v := range k.History {
 		b := cluster.Binding{Builtin: v.Builtin, Size: v.Size, ABI: v.ABI, Time: uint64(max(v.Time.UnixMilli(), 0)), Lawful: v.Lawful, Outcome: v.Outcome}
 		sha, err := hex.DecodeString(v.SHA256)
@@ -48,7 +75,15 @@ func (r *restore) restoreHistory(ctx context.Context) error {
 			return fail(problem.BadRequest, "the resolver history has the invalid hash %.80q", v.SHA256)
 		}
 		b.SHA256 = [32]byte(sha)
-		history, want = append(history, b), append(want, v.SHA256)
+		// The keyspace's readers can download each version of its history, and the hash may be another keyspace's.
+		if uploaded[b.SHA256] || !r.req.OwnModulesOnly {
+			history, want = append(history, b), append(want, v.SHA256)
+		}
+	}
+	if len(history) < len(k.History) {
+		r.status.Warning = strings.TrimPrefix(fmt.Sprintf(
+			"%s; keyspace %s: earlier resolver versions without a module were left out of the history, because the token is restricted to specific keyspaces",
+			r.status.Warning, r.ks.Name), "; ")
 	}
 	if k.Resolver != nil {
 		want = append(want, k.Resolver.SHA256)
