@@ -56,22 +56,25 @@ func (s *State) RecordSource(ctx context.Context, k Keyspace, source Source) err
 	if len(source.Text) > maxSourceBytes {
 		source.Text = ""
 	}
-	err := s.applyIfNeeded(ctx, func(c *change) error {
-		list, size := []Source{source}, len(source.Text)
-		for _, old := range c.old.sources(k) {
-			if old.SHA256 == source.SHA256 {
-				continue
-			}
-			size += len(old.Text)
-			if size > maxSourceBytes || len(list) == maxSources {
-				break
-			}
-			list = append(list, old)
-		}
-		return c.put(sourcesKey(k), list)
-	})
+	err := s.applyIfNeeded(ctx, func(c *change) error { return c.put(sourcesKey(k), c.old.sourcesWith(k, source)) })
 	if err != nil {
 		return fmt.Errorf("record resolver source: %w", err)
 	}
 	return nil
+}
+
+// sourcesWith returns the sources of a keyspace after source has been recorded.
+func (v *View) sourcesWith(k Keyspace, source Source) []Source {
+	list, size := []Source{source}, len(source.Text)
+	for _, old := range v.sources(k) {
+		if old.SHA256 == source.SHA256 {
+			continue
+		}
+		size += len(old.Text)
+		if size > maxSourceBytes || len(list) == maxSources {
+			break
+		}
+		list = append(list, old)
+	}
+	return list
 }

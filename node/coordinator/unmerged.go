@@ -114,10 +114,10 @@ func (f *failedMerges) list(p *requestPlan) []*failedMerge {
 }
 
 // needsOperator reports whether a merge that has failed with this code will fail again until somebody acts. It is
-// false for siblings that are intended, and for a quarantine, which has its own warning.
+// false for siblings that are intended, and for a quarantine or an old engine, which have their own warnings.
 func needsOperator(code string) bool {
 	switch code {
-	case "", string(resolver.CodeKeep), conflict.CodeNoResolver, conflict.CodeQuarantined, string(problem.HistoryUnreachable):
+	case "", string(resolver.CodeKeep), conflict.CodeNoResolver, conflict.CodeQuarantined, conflict.CodeOldEngine, string(problem.HistoryUnreachable):
 		return false
 	}
 	return !(&conflict.Failure{Code: code}).Transient()

@@ -73,6 +73,8 @@ const noMemoryDetail = StillCompiling + " or checked, and nothing was activated:
 type Samples struct {
 	Values     [][]byte
 	Operations []schema.SampleOperation
+	// NeedsFullBudget is for a check whose findings decide something, also during startup.
+	NeedsFullBudget bool
 }
 
 // Check tests the merge laws of a resolver in two steps. It first tests the unmodified siblings of
@@ -88,7 +90,7 @@ func (l *Laws) Check(ctx context.Context, ks cluster.Keyspace, m *resolver.Modul
 	}
 	samples = append(samples, more.Values...)
 	o := laws.Options{Budget: laws.DefaultBudget - monitorBudget, Findings: true}
-	if !l.settings.Ready() {
+	if !l.settings.Ready() && !more.NeedsFullBudget {
 		o.Budget = startupBudget
 	}
 	o.Rounds = l.settings.Rounds

@@ -24,20 +24,32 @@ const (
 	monitorKeys     = 8
 	// monitorRounds limits the check of one conflict, whose values have few combinations.
 	monitorRounds = 16
+	// wakePause follows work that requests have asked for, because each request may ask again.
+	wakePause = 250 * time.Millisecond
 )
 
 // Watch periodically checks the active resolvers on real conflicts, because samples cover only the
-// cases that the author thought of. It returns when ctx is done.
+// cases that the author thought of. It also renews old engines. It returns when ctx is done.
 func (r *Resolvers) Watch(ctx context.Context, l *Laws, j *jobs.Job) {
 	t, again := time.NewTicker(monitorInterval), time.NewTicker(RetestEvery)
 	defer t.Stop()
 	defer again.Stop()
+	renew := func() {
+		if l.settings.Ready() { // a starting node may have outdated metadata, and renews in BindInitial
+			r.renewEngines(ctx)
+		}
+	}
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-r.renewals.wanted:
+			j.Work(renew)
+			jobs.Pause(ctx, wakePause)
+			continue
 		case <-again.C:
 			j.Work(func() {
+				renew()
 				for _, ks := range l.settings.View().Keyspaces() {
 					r.Retest(ctx, ks.Name)
 					r.publishViolation(ctx, ks.Name)

@@ -31,9 +31,10 @@ const (
 )
 
 // BindInitial binds the resolvers in the cluster file to keyspaces that have never had one. Every
-// node calls it, and all arrive at the same binding.
+// node calls it, and all arrive at the same binding. It also renews old engines, which would differ from the file.
 func (r *Resolvers) BindInitial(ctx context.Context, keyspaces []config.Keyspace) {
 	defer r.bindErr.Store(nil)
+	r.renewEngines(ctx)
 	for _, ks := range keyspaces {
 		for ks.Conflict == config.PolicyResolver && ctx.Err() == nil {
 			err := r.bindInitial(ctx, ks)
@@ -99,6 +100,7 @@ func (r *Resolvers) WarnDifferences(keyspaces []config.Keyspace) {
 		u, err := uploadOf(ks)
 		if err == nil && u.Builtin == "" {
 			err = r.translate(&u)
+			r.replaceOldBuiltin(&u)
 		}
 		active, _ := v.Active(ks.Name)
 		switch {
