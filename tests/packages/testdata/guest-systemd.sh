@@ -35,11 +35,15 @@ systemctl reload 'dynamo@*'
 expect_merged modules
 has_property MainPID "$pid"
 
-# A crashed node is restarted.
-kill -KILL "$pid"
-eventually has_property NRestarts 1
-wait_until_synced
-expect_merged modules
+# A crashed node is restarted. After SIGABRT, it exits with status 2, as after a panic.
+restarts=0
+for signal in KILL ABRT; do
+	kill -$signal "$(property MainPID)"
+	restarts=$((restarts + 1))
+	eventually has_property NRestarts $restarts
+	wait_until_synced
+	expect_merged modules
+done
 
 # An upgrade restarts the nodes.
 pid=$(property MainPID)
