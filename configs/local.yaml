@@ -16,7 +16,8 @@ replication: {n: 3, r: 2, w: 2}
 # Without secret and tokens the cluster is open to everybody who reaches it, so it may listen on loopback only. To use
 # other addresses, uncomment these and set the variables (openssl rand -hex 32 makes a good value):
 #
-# secret: ${DYNAMO_SECRET}      # authenticates the nodes to each other
+# secret: ${DYNAMO_SECRET}      # authenticates the nodes to each other, and encrypts their traffic
+# tls: {dir: certs}             # HTTPS; "dynamo certs" creates the files
 # tokens:                       # clients send "Authorization: Bearer ..."
 #   - {name: ops, token: "${OPS_TOKEN}", role: admin}                        # admin, write or read
 #   - {name: shop, token: "${SHOP_TOKEN}", role: write, keyspaces: [carts]}  # carts only

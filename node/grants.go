@@ -39,10 +39,6 @@ func (n *Node) setIssuers(issuers []config.Issuer) error {
 
 // logIssuerWarnings logs the unsafe settings of the issuers. It needs the cluster metadata.
 func (n *Node) logIssuerWarnings() {
-	// A node on loopback needs no secret, but users may still reach it through a proxy.
-	if len(n.grants.Issuers()) > 0 && !n.opts.Cluster.HasSecret() {
-		n.log.Warn("the cluster has issuers but no secret: users can forge causal contexts, and so drop the writes of others to shared keys")
-	}
 	for _, warning := range n.issuerWarnings() {
 		logrepeat.Always(n.log).Warn("issuer needs attention", "reason", warning)
 	}

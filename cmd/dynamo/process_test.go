@@ -267,7 +267,7 @@ func TestForeignNodesAreRejected(t *testing.T) {
 	for name, c := range map[string]struct{ from, to, want string }{
 		"another cluster":              {"cluster: test", "cluster: others", "cluster"},
 		"another number of partitions": {"partitions: 64", "partitions: 128", "partitions"},
-		"another secret":               {"partitions: 64", "partitions: 64\nsecret: another-secret-than-theirs", "secret"},
+		"another secret":               {"partitions: 64", "partitions: 64\nsecret: another-secret-than-that-of-the-others", "secret"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			foreign := newProcesses(t, 3)

@@ -2,7 +2,7 @@
 cluster: containers
 
 # Only the other containers and the host's loopback can reach these nodes. In any other setup, remove this line and set
-# secret and tokens as in configs/local.yaml.
+# secret, tokens and tls as in configs/local.yaml.
 insecure: true
 
 nodes:

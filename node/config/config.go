@@ -90,7 +90,7 @@ type Cluster struct {
 	Partitions int
 	// Replication holds the defaults for new keyspaces.
 	Replication Replication
-	// Secret is the shared secret with which nodes authenticate each other. It may be empty.
+	// Secret is the shared secret with which nodes authenticate each other and encrypt their traffic. It may be empty.
 	Secret string
 	// OtherSecrets are accepted like Secret, but never used to sign or encrypt.
 	OtherSecrets []string
@@ -114,14 +114,14 @@ type Cluster struct {
 	// Template, if set, describes the nodes that are not in Nodes. "{id}" in its addresses and in Data
 	// stands for a node's ID.
 	Template *Node
-	// Insecure lets a node listen beyond loopback without secret and tokens; see CheckExposure.
+	// Insecure lets a node listen beyond loopback without secret, tokens and TLS; see CheckExposure.
 	Insecure bool
 	// Tokens authenticate clients. Without tokens, every request is allowed.
 	Tokens []Token
-	// Issuers sign tokens that give access to some keys. They require Tokens.
+	// Issuers sign tokens that give access to some keys. They require Tokens and a secret.
 	Issuers []Issuer
-	// PrivateMetrics makes /metrics require a token. It is the setting "public_metrics: false".
-	PrivateMetrics bool
+	// PublicMetrics lets anybody read /metrics, although the cluster has Tokens.
+	PublicMetrics bool
 	// Nodes in the order of the file, at least one.
 	Nodes []Node
 	// Keyspaces in the order of the file; see BootstrapKeyspaces for the list that a new cluster
@@ -257,12 +257,15 @@ var ErrExposed = errors.New("the node could be reached from other machines witho
 
 // CheckExposure returns an error that wraps ErrExposed if n listens beyond loopback and the cluster
 // lacks a secret or tokens, unless Insecure is set. Host names other than localhost count as
-// exposed, because their addresses are not yet known and may change.
+// exposed, because their addresses are not yet known and may change. An exposed http address also
+// needs a tls section; without one, the error wraps ErrPlaintext.
 func (c *Cluster) CheckExposure(n Node) error {
 	var missing string
 	switch {
-	case c.Insecure || (c.HasSecret() && len(c.Tokens) > 0):
+	case c.Insecure:
 		return nil
+	case c.HasSecret() && len(c.Tokens) > 0:
+		return c.TLS.checkStated(n)
 	case !c.HasSecret() && len(c.Tokens) == 0:
 		missing = "neither secret nor tokens"
 	case !c.HasSecret():
@@ -272,7 +275,7 @@ func (c *Cluster) CheckExposure(n Node) error {
 	}
 	for _, a := range n.Listening().named() {
 		if !IsLoopback(a.address) {
-			return fmt.Errorf("node %s: %s: %s is not a loopback address and the cluster has %s: %w; set secret and tokens, or set insecure: true",
+			return fmt.Errorf("node %s: %s: %s is not a loopback address and the cluster has %s: %w; set secret, tokens and tls, or set insecure: true",
 				n.ID, a.key, a.address, missing, ErrExposed)
 		}
 	}

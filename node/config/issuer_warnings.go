@@ -13,9 +13,6 @@ func IssuerWarnings(issuers []Issuer, hasKeyspace func(name string) bool) []stri
 	var out []string
 	var grants []issuerGrant
 	for _, issuer := range issuers {
-		if hasKeySet := issuer.JWKSURL != "" || issuer.JWKSFile != ""; hasKeySet && issuer.Audience == "" {
-			out = append(out, fmt.Sprintf("issuer %s has jwks but no audience, so its tokens for other applications are accepted too; set audience", issuer.Name))
-		}
 		keyspaces := slices.Clone(issuer.Keyspaces)
 		for _, g := range issuer.Grants {
 			keyspaces = append(keyspaces, g.Keyspace)

@@ -61,7 +61,6 @@ func TestIssuerWarnings(t *testing.T) {
 	app := Issuer{Name: "app", Keyspaces: []string{"docs"}}
 	for want, login := range map[string]Issuer{
 		"":                      {JWKSURL: "https://login.test", Audience: "shop", Grants: prefix("docs", "users/{sub}/")},
-		"no audience":           {JWKSFile: "keys.json", Grants: prefix("docs", "users/{sub}/")},
 		"unknown keyspace dcos": {Grants: prefix("dcos", "{sub}/")},
 		"unknown keyspace doc;": {Keyspaces: []string{"doc"}},
 		`by the claim "dynamo"`: {Grants: prefix("docs", "{sub}/")},

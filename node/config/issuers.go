@@ -21,6 +21,7 @@ type Issuer struct {
 	// Issuer is the claim iss of its tokens, or empty.
 	Issuer string
 	// Audience, if not empty, must be in the claim aud. A token without that claim must have it as azp or client_id.
+	// It is required with a JWKS.
 	Audience string
 	// Keys are the HS256 keys. All are accepted, and "dynamo token create" signs with the first.
 	Keys []string
@@ -139,8 +140,17 @@ func (f *fields) requireTokens(c *Cluster) {
 	if len(c.Issuers) > 0 {
 		f.fail("issuers", suggestion, "issuers require tokens, because a cluster without tokens allows every request")
 	}
-	if c.PrivateMetrics && !f.broken["public_metrics"] {
+	if f.has("public_metrics") && !c.PublicMetrics && !f.broken["public_metrics"] {
 		f.fail("public_metrics", suggestion, "false requires tokens, because a cluster without tokens allows every request")
+	}
+}
+
+// requireSecret reports issuers in a cluster that signs its causal contexts with a key that everybody knows. A node
+// on loopback needs no secret otherwise, but users may reach it through a proxy.
+func (f *fields) requireSecret(c *Cluster) {
+	if len(c.Issuers) > 0 && !f.has("secret") && !f.has("secret_file") {
+		f.fail("issuers", "set secret_file; in a running cluster, stop all nodes before you start one with it",
+			"issuers require a secret, because users could otherwise forge causal contexts")
 	}
 }
 
@@ -181,6 +191,9 @@ func (f *fields) issuerKeys(issuer *Issuer, insecure bool) {
 		f.d.fail(f.node, f.path, "", `missing required key "key_file", "key" or "jwks"`)
 	case f.value["jwks"] != nil && (f.value["key"] != nil || f.value["key_file"] != nil):
 		f.fail("jwks", "remove one of them", "jwks and a shared key are both given")
+	case f.value["jwks"] != nil && !f.has("audience"):
+		f.d.fail(f.node, f.path, "set it to the claim aud of your application's tokens; a reload applies it",
+			`missing required key "audience": with jwks, the provider's tokens for other applications would be accepted too`)
 	}
 
 	first, others, file := f.secrets("key", checkIssuerKey)

@@ -13,15 +13,16 @@ import (
 
 const (
 	adminToken = "tokens: [{name: ops, token: t, role: admin}]\n"
+	secretFile = "secret_file: secret\n"
 	longKey    = "0123456789abcdef0123456789abcdef"
 )
 
 func TestIssuers(t *testing.T) {
-	c, err := Parse(fileOf(1, adminToken+`public_metrics: false
+	c, err := Parse(fileOf(1, adminToken+secretFile+`public_metrics: false
 issuers:
   - {name: app, key_file: grants.key, keyspaces: [docs]}
   - {name: inline, key: [`+longKey+`], keyspaces: [docs]}
-  - {name: file, jwks: keys.json, keyspaces: [docs]}
+  - {name: file, jwks: keys.json, audience: shop, keyspaces: [docs]}
   - name: login
     issuer: https://login.example.com
     audience: shop
@@ -35,23 +36,28 @@ issuers:
 	want := []Issuer{
 		{Name: "app", KeyFile: "/etc/grants.key", Keyspaces: docs},
 		{Name: "inline", Keys: []string{longKey}, Keyspaces: docs},
-		{Name: "file", JWKSFile: "/etc/keys.json", Keyspaces: docs},
+		{Name: "file", Audience: "shop", JWKSFile: "/etc/keys.json", Keyspaces: docs},
 		{Name: "login", Issuer: "https://login.example.com", Audience: "shop", JWKSURL: "https://login.example.com/keys", Grants: []Grant{
 			{Keyspace: "carts", Key: "{sub}/", IsPrefix: true, Role: RoleWrite},
 			{Keyspace: "prices", IsPrefix: true, Role: RoleRead},
 			{Keyspace: "votes", Key: "poll-{org}", Role: RoleUpdate},
 		}},
 	}
-	if !reflect.DeepEqual(c.Issuers, want) || !c.PrivateMetrics {
-		t.Errorf("got %+v with private metrics %t\nwant %+v with private metrics", c.Issuers, c.PrivateMetrics, want)
+	if !reflect.DeepEqual(c.Issuers, want) || c.PublicMetrics {
+		t.Errorf("got %+v with public metrics %t\nwant %+v with private metrics", c.Issuers, c.PublicMetrics, want)
 	}
 }
 
 func TestIssuerErrors(t *testing.T) {
-	issuer := func(fields string) string { return adminToken + "issuers: [{name: a, " + fields + "}]" }
+	issuer := func(fields string) string { return adminToken + secretFile + "issuers: [{name: a, " + fields + "}]" }
 	grant := func(fields string) string { return issuer("key_file: k, grants: [{keyspace: ks, " + fields + "}]") }
 	for _, test := range []struct{ text, want string }{
-		{"issuers: [{name: a, key_file: k, keyspaces: [ks]}]", "issuers require tokens"},
+		{secretFile + "issuers: [{name: a, key_file: k, keyspaces: [ks]}]", "issuers require tokens"},
+		{adminToken + "issuers: [{name: a, key_file: k, keyspaces: [ks]}]", "issuers require a secret"},
+		{adminToken + "insecure: true\nissuers: [{name: a, key_file: k, keyspaces: [ks]}]", "issuers require a secret"},
+		{issuer("jwks: keys.json, keyspaces: [ks]"), `missing required key "audience"`},
+		{issuer("jwks: 'https://login.example.com/keys', keyspaces: [ks]") + "\ninsecure: true", `missing required key "audience"`},
+		{issuer("jwks: keys.json, audiance: shop, keyspaces: [ks]"), `did you mean "audience"`},
 		{"public_metrics: false", "false requires tokens"},
 		{"public_metrics: maybe", "expected true or false"},
 		{"tokens: [{name: a, token: t, role: update}]", "is not allowed here"},
@@ -62,8 +68,8 @@ func TestIssuerErrors(t *testing.T) {
 		{issuer("key: topsecret, keyspaces: [ks]"), "at least 32 bytes"},
 		{issuer("key: '-----BEGIN PUBLIC KEY----- MFkwEwYHKoZIzj0', keyspaces: [ks]"), "use jwks for public keys"},
 		{issuer("key_file: k, audience: '', keyspaces: [ks]"), "the value is empty"},
-		{issuer("jwks: 'http://login.example.com/keys', keyspaces: [ks]"), "use https"},
-		{issuer("jwks: 'file:///keys', keyspaces: [ks]"), "expected an https URL"},
+		{issuer("jwks: 'http://login.example.com/keys', audience: shop, keyspaces: [ks]"), "use https"},
+		{issuer("jwks: 'file:///keys', audience: shop, keyspaces: [ks]"), "expected an https URL"},
 		{issuer("key_file: k, keyspaces: [ks]}, {name: b, issuer: a, key_file: k, keyspaces: [ks]"), "duplicate claim iss"},
 		{grant("role: read"), `"prefix" or "key"`},
 		{grant("role: read, prefix: a, key: b"), "both given"},
@@ -83,7 +89,7 @@ func TestIssuerErrors(t *testing.T) {
 		}
 	}
 	for _, host := range []string{"127.0.0.1:8080", "localhost", "[::1]:8080"} {
-		_, err := Parse(fileOf(1, issuer("jwks: 'http://"+host+"/keys', keyspaces: [ks]")), Options{})
+		_, err := Parse(fileOf(1, issuer("jwks: 'http://"+host+"/keys', audience: shop, keyspaces: [ks]")), Options{})
 		assert.OK(t, err)
 	}
 }

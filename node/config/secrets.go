@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -15,7 +16,13 @@ const (
 	// maxSecrets bounds a list of secrets or token values. Verification tries each of them.
 	maxSecrets         = 8
 	maxSecretFileBytes = 64 << 10
+	// minSecretLength is in characters. Anybody who has a recorded handshake or a causal context can test guesses of
+	// the secret that has signed it. The other secrets may be shorter, so that a cluster can rotate away from one.
+	minSecretLength = 32
 )
+
+// ErrShortSecret is wrapped by an error of [Cluster.ReadSecrets].
+var ErrShortSecret = fmt.Errorf("the first secret has fewer than %d characters, so it could be guessed", minSecretLength)
 
 // Values returns Token followed by OtherTokens.
 func (t Token) Values() []string { return append([]string{t.Token}, t.OtherTokens...) }
@@ -25,6 +32,7 @@ func (c *Cluster) HasSecret() bool { return c.Secret != "" || c.SecretFile != ""
 
 // ReadSecrets returns a shallow copy of c with the current contents of its secret, token and key files.
 // Load and Parse do not read these files, so tools can use a cluster file without access to them.
+// It rejects a short secret, wherever that is written.
 func (c *Cluster) ReadSecrets() (*Cluster, error) {
 	out := *c
 	var err error
@@ -32,6 +40,10 @@ func (c *Cluster) ReadSecrets() (*Cluster, error) {
 		if out.Secret, out.OtherSecrets, err = readSecretFile(c.SecretFile, checkSecret); err != nil {
 			return nil, fmt.Errorf("secret_file: %w", err)
 		}
+	}
+	if out.HasSecret() && utf8.RuneCountInString(out.Secret) < minSecretLength {
+		return nil, fmt.Errorf(`%s: %w; "openssl rand -hex 32" prints a good one. In a running cluster, `+
+			`first give every node the new secret as its second one, and then swap the two`, cmp.Or(c.SecretFile, "secret"), ErrShortSecret)
 	}
 	out.Tokens = slices.Clone(c.Tokens)
 	owners := map[string]string{}

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"errors"
+	"fmt"
 	"path/filepath"
 	"strings"
 )
@@ -37,6 +39,23 @@ type TLS struct {
 	Cert, Key string
 	// HTTPCert and HTTPKey, if set, replace Cert and Key on the HTTP port.
 	HTTPCert, HTTPKey string
+	// ProxyOnly is the section "{http: off}": a proxy ends TLS, and the nodes have no certificates.
+	ProxyOnly bool
+}
+
+// ErrPlaintext is wrapped by an error of [Cluster.CheckExposure].
+var ErrPlaintext = errors.New("tokens and values would travel in the clear")
+
+// checkStated returns an error if other machines can reach n, and the file does not say how their requests are encrypted.
+func (t TLS) checkStated(n Node) error {
+	address := n.Listening().HTTP
+	if t != (TLS{}) || IsLoopback(address) {
+		return nil
+	}
+	// In a running cluster, "tls: {dir: certs}" alone would cut off the first node that restarts.
+	return fmt.Errorf(`node %s: http: %s is not a loopback address and the cluster has no tls: %w; run "dynamo certs", and set tls: {dir: certs}. `+
+		`In a running cluster, first restart each node with tls: {dir: certs, peers: accept, http: accept}, and move the clients to https. `+
+		`If a proxy ends TLS, set tls: {http: off}; if you trust the network, set insecure: true`, n.ID, address, ErrPlaintext)
 }
 
 // TLSInDir returns the settings of "tls: {dir: DIR}".
@@ -80,8 +99,10 @@ func (d *decoder) tls(top *fields) TLS {
 		HTTPKey:  path("http_key", ""),
 	}
 	switch {
+	case t.HTTP == TLSOff && len(f.value) == 1:
+		return TLS{ProxyOnly: true}
 	case !f.has("dir") && (!f.has("ca") || !f.has("cert") || !f.has("key")):
-		top.fail("tls", "", "expected dir, or all of ca, cert and key")
+		top.fail("tls", "behind a proxy that ends TLS, {http: off} alone needs no certificates", "expected dir, or all of ca, cert and key")
 	case f.has("http_cert") != f.has("http_key"):
 		top.fail("tls", "", "http_cert and http_key must be given together")
 	case t.HTTPCert != "" && t.HTTP == TLSOff:

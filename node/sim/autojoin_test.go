@@ -32,7 +32,7 @@ func withStatefulSet(t *testing.T, seed uint64, test func(s *statefulSet)) {
 		file := *o.Config
 		file.Nodes = file.Nodes[:3]
 		file.Template = &config.Node{Zone: "a", Weight: 1, HTTP: "{id}:1", Peer: "{id}:2", Gossip: "{id}:3", Data: "/{id}"}
-		file.ID, file.Bootstrap, file.AutoJoin, file.Secret, file.Seed = chosenID, true, true, "secret", "seed"
+		file.ID, file.Bootstrap, file.AutoJoin, file.Secret, file.Seed = chosenID, true, true, "the-secret-of-the-simulated-cluster", "seed"
 		if edit := s.edits[id]; edit != nil {
 			edit(&file)
 		}

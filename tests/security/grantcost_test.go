@@ -25,11 +25,13 @@ func BenchmarkGrantCost(b *testing.B) {
 	assert.OK(b, os.WriteFile(keySet, []byte(testissuer.KeySet(key)), 0o600))
 	c := startWithGrants(b, 3, `  - name: login
     jwks: `+keySet+`
+    audience: shop
     grants: [{keyspace: docs, prefix: "{sub}/", role: write}, {keyspace: default, prefix: "{sub}/", role: write}]
 `)
 	users := make([]*user, 16)
 	for i := range users {
 		claims := testissuer.Claims("login", fmt.Sprint("user", i), time.Now().Add(time.Hour))
+		claims["aud"] = "shop"
 		claims["scope"] = strings.Repeat("x", 250) // for a token of about 800 bytes
 		users[i] = &user{url: c.Nodes[i%len(c.Nodes)].URL(), name: fmt.Sprint("user", i), token: key.Sign(claims)}
 	}

@@ -24,7 +24,7 @@ const (
 	issuerKey  = "0123456789abcdef0123456789abcdef"
 
 	// grantsFile ends within the list of issuers, so that a test can add one.
-	grantsFile = `secret: a-secret
+	grantsFile = `secret: a-secret-of-the-cluster-under-test
 tokens: [{name: ops, token: ` + adminToken + `, role: admin}]
 keyspaces:
   - {name: notes, conflict: siblings}
@@ -283,7 +283,6 @@ func TestProviderRotatesKeyAndGoesDown(t *testing.T) {
     audience: shop
     jwks: %[1]s/keys
     grants: [{keyspace: notes, prefix: "{sub}/", role: write}]
-public_metrics: false
 `, provider.URL))
 	put := func(key testissuer.Key, subject, target string) call {
 		claims := testissuer.Claims(provider.URL, subject, time.Now().Add(time.Hour))

@@ -17,8 +17,7 @@ import (
 const (
 	stagingToken = "staging-token"
 	// The missing keyspace of the issuer causes a warning in the state of the cluster.
-	twoKeyspacesFile = `secret: a-secret
-public_metrics: false
+	twoKeyspacesFile = `secret: a-secret-of-the-cluster-under-test
 tokens:
   - {name: ops, token: ` + adminToken + `, role: admin}
   - {name: staging, token: ` + stagingToken + `, role: admin, keyspaces: [staging]}

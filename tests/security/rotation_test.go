@@ -25,9 +25,10 @@ func TestRotationUnderLoad(t *testing.T) {
 tokens: [{name: ops, token: ops-token, role: admin}]
 keyspaces: [{name: counters, conflict: siblings}]
 `
+	const oldSecret, newSecret = "the-old-secret-of-the-test-cluster", "the-new-secret-of-the-test-cluster"
 	c := newCluster(t, 5, base)
 	c.Token = "ops-token"
-	c.write("secret", "old-secret\n")
+	c.write("secret", oldSecret+"\n")
 	c.Start()
 	c.WaitReady()
 	load := startWorkload(c)
@@ -52,12 +53,12 @@ keyspaces: [{name: counters, conflict: siblings}]
 	t.Log("change the secret")
 	oldContext, err := c.Client("n1").Put(t.Context(), "default", "k", nil, client.CallOptions{})
 	assert.OK(c.t, err)
-	for _, secrets := range []string{"old-secret\nnew-secret", "new-secret\nold-secret", "new-secret"} {
+	for _, secrets := range []string{oldSecret + "\n" + newSecret, newSecret + "\n" + oldSecret, newSecret} {
 		c.logsAfter("secret_changed=true", func() { c.write("secret", secrets) }, c.Nodes...)
 		load.progress()
 		load.restart("n5") // so that there are handshakes with the reloaded secrets
 		_, err := c.Client("n2").Put(t.Context(), "default", "k", nil, client.CallOptions{Context: oldContext})
-		if secrets != "new-secret" {
+		if secrets != newSecret {
 			assert.OK(c.t, err)
 		} else if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != "bad_context" {
 			t.Errorf("context of the removed secret: %v, want bad_context", err)

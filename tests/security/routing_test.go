@@ -20,7 +20,7 @@ import (
 // fails, is lost or counts twice while n1 is killed and restarted, and n2 is paused.
 func TestRoutingClient(t *testing.T) {
 	c := newCluster(t, 5, `
-secret: a-secret-of-the-test
+secret: a-secret-of-the-cluster-under-test
 tokens: [{name: shop, token: shop-token, role: write, keyspaces: [counters]}]
 keyspaces: [{name: counters, conflict: lww}]
 `)

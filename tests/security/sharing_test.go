@@ -18,7 +18,7 @@ import (
 	"dynamo/tests/testissuer"
 )
 
-const sharingFile = `secret: a-secret
+const sharingFile = `secret: a-secret-of-the-cluster-under-test
 tokens:
   - {name: ops, token: ` + adminToken + `, role: admin}
   - {name: heavy, token: heavy-token, role: write}

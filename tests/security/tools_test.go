@@ -146,3 +146,33 @@ tokens:
 	c.run(false, "token file: open none", "dynamo keyspace list --token-file none --endpoint "+n.URL())
 	c.run(false, "cannot be combined", "dynamo keyspace list --token second --token-file client.token")
 }
+
+func TestMetricsNeedAToken(t *testing.T) {
+	const tokens = `tokens:
+  - {name: ops, token: ` + adminToken + `, role: admin}
+  - {name: prometheus, token: prometheus-token, role: read}
+  - {name: shop, token: shop-token, role: write, keyspaces: [carts]}
+`
+	c := newCluster(t, 1, "tls: {http: off}\n") // which must start without certificates
+	c.Start()
+	c.WaitReady()
+	expect := func(token string, status int) {
+		t.Helper()
+		c.expect(call{via: "n1", token: token, request: "GET /metrics"}, status)
+	}
+	expect("", 200)
+
+	c.YAML += tokens
+	c.WriteFile()
+	c.logsAfter("cluster file reloaded", func() { assert.OK(t, c.Node("n1").Signal(syscall.SIGHUP)) }, c.Nodes...)
+	expect("", 401)
+	expect("shop-token", 403)
+	expect("prometheus-token", 200)
+
+	c.YAML += "public_metrics: true\n"
+	c.WriteFile()
+	c.Stop()
+	c.Start()
+	c.WaitReady()
+	expect("", 200)
+}

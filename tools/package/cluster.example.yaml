@@ -10,9 +10,10 @@ cluster: example
 secret_file: secret
 tokens:
   - {name: ops, token_file: ops.token, role: admin}
+  - {name: prometheus, token_file: prometheus.token, role: read}   # for /metrics
 
-# Enable TLS unless you trust the network. "dynamo certs -f cluster.yaml certs" creates the certificates.
-#tls: {dir: certs}
+# Also required. "dynamo certs -f cluster.yaml certs" creates the certificates. Behind a proxy that ends TLS, write {http: off}.
+tls: {dir: certs}
 
 # http is for clients, peer and gossip (TCP and UDP) for the other nodes. The copies of a key go to different zones first.
 nodes:

@@ -111,7 +111,8 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 func TestConfigCheckHidesSecrets(t *testing.T) {
 	file := clitest.WriteFile(t, "secret.yaml", `
 cluster: x
-secret: not-for-the-screen
+secret: not-for-the-screen-nor-for-any-log-file
+tls: {http: off}
 tokens: [{name: ops, token: nor-this-one, role: admin}]
 nodes: [{id: n1, http: "0.0.0.0:1", peer: "127.0.0.1:2", gossip: "127.0.0.1:3", data: d}]
 `)

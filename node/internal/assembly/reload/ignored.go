@@ -30,7 +30,7 @@ func (r *Reloader) warnIgnoredSettings(c *config.Cluster) {
 		{"secret", restart, c.HasSecret() != running.HasSecret()},
 		{"tls", restart, c.TLS != running.TLS},
 		{"cors_origins", restart, !slices.Equal(c.CORSOrigins, running.CORSOrigins)},
-		{"public_metrics", restart, c.PrivateMetrics != running.PrivateMetrics},
+		{"public_metrics", restart, c.PublicMetrics != running.PublicMetrics},
 		{"allowed_hosts", restart, !slices.Equal(c.AllowedHosts, running.AllowedHosts)},
 		{"listen", restart, self.Listen != r.opts.Self.Listen},
 		{"data", restart, self.Data != r.opts.Self.Data},

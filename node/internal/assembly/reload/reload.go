@@ -4,6 +4,7 @@
 package reload
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -13,6 +14,9 @@ import (
 
 	"dynamo/node/config"
 )
+
+// A reload cannot give a node its first secret, so its causal contexts would stay forgeable.
+var errIssuersNeedRestart = errors.New("issuers require a secret, and this node has started without one; stop all nodes, and start them with the new file")
 
 // Options configure a Reloader. All fields are required.
 type Options struct {
@@ -65,6 +69,9 @@ func (r *Reloader) Apply(c *config.Cluster) error {
 	// The listeners keep the addresses from startup, whatever c says.
 	if err := c.CheckExposure(r.opts.Self); err != nil {
 		return err
+	}
+	if len(c.Issuers) > 0 && !r.opts.File.HasSecret() {
+		return errIssuersNeedRestart
 	}
 	c, err := c.ReadSecrets()
 	if err != nil {

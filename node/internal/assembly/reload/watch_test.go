@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"dynamo/internal/assert"
@@ -11,8 +12,9 @@ import (
 )
 
 func TestPollAppliesOnlyStableContents(t *testing.T) {
-	file := &config.Cluster{Secret: "old", SecretFile: filepath.Join(t.TempDir(), "secret")}
-	applied := "old"
+	old, next := strings.Repeat("o", 32), strings.Repeat("n", 64)
+	file := &config.Cluster{Secret: old, SecretFile: filepath.Join(t.TempDir(), "secret")}
+	applied := old
 	r := New(Options{
 		File: file, Logger: slog.New(slog.DiscardHandler), SetTokens: func([]config.Token) {},
 		SetIssuers: func([]config.Issuer) error { return nil },
@@ -20,7 +22,16 @@ func TestPollAppliesOnlyStableContents(t *testing.T) {
 	})
 	var w fileWatch
 	for i, step := range []struct{ contents, want string }{
-		{"old", "old"}, {"", "old"}, {"", "old"}, {"ne", "old"}, {"new", "old"}, {"new\n", "new"}, {"# no", "new"}, {"# no", "new"},
+		{old, old},
+		{"", old},
+		{"", old},
+		{next[:40], old},
+		{next, old},
+		{next + "\n", next},
+		{"# no", next},
+		{"# no", next},
+		{"short\n" + next, next},
+		{"short\n" + next, next},
 	} {
 		assert.OK(t, os.WriteFile(file.SecretFile, []byte(step.contents), 0o600))
 		r.poll(&w)

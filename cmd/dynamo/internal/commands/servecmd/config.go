@@ -28,8 +28,8 @@ func NewConfig() *cobra.Command {
 		Use:   "check FILE",
 		Short: "Parse and check a cluster file",
 		Long: `Reports each error with its file, line, column and key, and suggests corrections for
-misspelt keys. Also reports missing resolvers, and nodes that other machines could reach
-without authentication. Loads and tests scripts and merge rules as an upload does.
+misspelt keys. Also reports missing resolvers, a short secret, and nodes that other machines could reach
+without authentication or TLS. Loads and tests scripts and merge rules as an upload does.
 Warns of issuers whose tokens may get more access than intended, or none.
 Prints a summary if the file is valid.
 
@@ -146,7 +146,7 @@ func issuerWarnings(cfg *config.Cluster) []string {
 }
 
 // checkEnvironment checks the secret files and resolvers that cfg refers to, and that no node is
-// exposed without authentication.
+// exposed without authentication or TLS.
 func checkEnvironment(cfg *config.Cluster) error {
 	var errs []error
 	if _, err := cfg.ReadSecrets(); err != nil {
@@ -155,6 +155,7 @@ func checkEnvironment(cfg *config.Cluster) error {
 	for _, n := range cfg.Nodes {
 		if err := cfg.CheckExposure(n); err != nil {
 			errs = append(errs, err)
+			break // one setting is missing, for all nodes
 		}
 	}
 	for _, k := range cfg.BootstrapKeyspaces() {

@@ -15,10 +15,11 @@ func writeIssuersFile(t *testing.T) string {
 	return clitest.WriteFile(t, "cluster.yaml", `cluster: c
 nodes: [{id: n1, http: 'localhost:1', peer: 'localhost:2', gossip: 'localhost:3', data: d}]
 tokens: [{name: ops, token_file: not-needed, role: admin}]
+secret_file: not-needed
 issuers:
   - {name: app, issuer: "urn:app", audience: shop, key: 0123456789abcdef0123456789abcdef, keyspaces: [docs]}
   - {name: lost, key_file: missing.key, keyspaces: [docs]}
-  - {name: login, jwks: "https://login.test/keys", keyspaces: [docs]}
+  - {name: login, jwks: "https://login.test/keys", audience: shop, keyspaces: [docs]}
 `)
 }
 
