@@ -31,7 +31,33 @@ assert [before for _, before, _ in device.outbox] == [stored], device.outbox
 `
 
 // An edit that starts from a refused one would take back a change that has never happened.
-func TestOutboxForgetsRefusedEditWithoutRead(t *testing.T) {
+func TestOutboxForgetsRefusedEditWithoutRead(t *testing.T) { runOutbox(t, refusingStore) }
+
+// forgetfulStore no longer knows whether it has the first of two edits.
+const forgetfulStore = `
+class Store:
+    changes = []
+
+    def get(self, *_, **__):
+        return type("Value", (), {"found": False})
+
+    def apply_change(self, _keyspace, _key, _before, after, **_):
+        self.changes.append(after)
+        raise DynamoError("retry_too_late", "", 409, True)
+
+
+client, device = Store(), Device()
+device.edit([{"id": "tea", "count": 100}])
+device.edit([{"id": "tea", "count": 107}])
+device.sync()
+assert len(client.changes) == 1 and not device.outbox, client.changes
+`
+
+// The next edit includes the doubtful one, which could then count twice.
+func TestOutboxStopsAfterDoubtfulEdit(t *testing.T) { runOutbox(t, forgetfulStore) }
+
+// runOutbox runs the class of the recipe with another main program.
+func runOutbox(t *testing.T, main string) {
 	const page = "docs/recipes/offline.md"
 	skipWithoutPrograms(t, page)
 	class := regexp.MustCompile("(?s)```python\n(.*?\n)ann, bob = ").FindStringSubmatch(read(t, page))
@@ -39,7 +65,7 @@ func TestOutboxForgetsRefusedEditWithoutRead(t *testing.T) {
 		t.Fatalf("%s has no program in Python", page)
 	}
 	s := newReader(t, page, "", "")
-	s.save("offline.py", class[1]+refusingStore)
+	s.save("offline.py", class[1]+main)
 	installClient(t, s.dir, root, "offline.py")
 	s.run(example{command: "python3 offline.py >&2"}, time.Minute)
 }

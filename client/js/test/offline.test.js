@@ -193,16 +193,27 @@ test('the edit after a refused one starts from its base', async (t) => {
   assert.deepEqual([node.changes.join(' '), node.value.n, document.refused], ['1,10 1,2', 2, []]);
 });
 
-test('a retry that is too late is reported, and the next edit starts from its base', async (t) => {
-  const { clock, node, open, set } = setUp(t, { n: 1 });
-  const document = await open();
-  node.faults.push(noRoute);
-  await set(document, 10);
-  await set(document, 2);
-  clock.now += 2 * DAY;
-  await document.whenSynced();
-  assert.deepEqual([node.value.n, refusedOf(document)], [2, [[10, 'retry_too_late', true]]]);
-});
+for (const [name, fault, stored] of [
+  ['was stored', (serve) => serve() && noRoute(), 10],
+  ['was not stored', noRoute, 1],
+]) {
+  test(`a retry that is too late is refused with the edits behind it, if its first attempt ${name}`, async (t) => {
+    const { clock, node, open, set } = setUp(t, { n: 1 });
+    const document = await open();
+    node.faults.push(fault);
+    await set(document, 10);
+    await set(document, 17);
+    node.receipts.clear();
+    clock.now += 2 * DAY;
+    await document.whenSynced();
+    assert.deepEqual([node.value.n, document.value.n], [stored, stored]);
+    assert.deepEqual(refusedOf(document), [[17, 'retry_too_late', true]]);
+
+    await document.edit((value) => value.n++);
+    await document.whenSynced();
+    assert.equal(node.value.n, stored + 1);
+  });
+}
 
 test('the refusal of a retry is not final while the first attempt may be running', async (t) => {
   const { clock, node, open, set } = setUp(t, { n: 1 });
