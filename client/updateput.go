@@ -10,7 +10,7 @@ import (
 )
 
 // forms returns the put that follows b.
-func (o UpdateOptions) forms(b basis, idempotencyKey string, again *rereads) optionalCondition {
+func (o UpdateOptions) forms(b basis, idempotencyKey string) optionalCondition {
 	plain := CallOptions{
 		R: o.R, W: o.W, Strict: o.Strict, Timeout: o.Timeout, TTL: o.TTL, ReturnValue: o.ReturnValue,
 		Context: b.base.Context, IdempotencyKey: idempotencyKey,
@@ -19,17 +19,14 @@ func (o UpdateOptions) forms(b basis, idempotencyKey string, again *rereads) opt
 	}
 	if isExactContext(b.base.Context) && o.IdempotencyKey == "" {
 		plain.ifGone = "refuse"
-		if again.isLast() {
-			plain.ifGone = "mark"
-		}
 	}
 	conditional := plain
 	conditional.IfMatch = cmp.Or(b.base.ETag, ETagNoValue)
-	return optionalCondition{conditional: conditional, plain: plain, read: b.base, rereads: again}
+	return optionalCondition{conditional: conditional, plain: plain, read: b.base}
 }
 
 // keep lists the attributes that the node must take from the current value. The request also carries
-// them as they were read, for a node that cannot reach that value or runs a release before 0.4.
+// them as they were read, for a node that cannot reach that value.
 func (o UpdateOptions) keep(current Value) string {
 	if !current.Found {
 		return ""

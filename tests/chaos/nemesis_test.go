@@ -3,10 +3,8 @@ package chaos
 import (
 	"context"
 	"fmt"
-	"math"
 	"os"
 	"slices"
-	"sync"
 	"syscall"
 	"time"
 )
@@ -22,42 +20,8 @@ type nemesis struct {
 	held   time.Duration // total time that clients were paused for convergence
 	// convergedAt is when the replicas last converged.
 	convergedAt time.Duration
-	// unconverged has the wipes and membership changes since then.
-	unconverged []fault
 	// endFault holds the functions that end the active faults for package variable, by their description.
 	endFault map[string]func()
-	mu       struct {
-		sync.Mutex
-		// endedAt has the time at which each fault last ended, by its description, or stillActive. A wipe and a
-		// membership change end when the replicas have converged.
-		endedAt map[string]time.Duration
-	}
-}
-
-const (
-	stillActive = time.Duration(math.MaxInt64)
-	// detectionDelay is how long the nodes may take to notice the end of a fault.
-	detectionDelay = 3 * time.Second
-)
-
-// hadMajority is oracle.Options.HadMajority. The clients reach all members, so one fault leaves them a majority for
-// each key, whichever nodes are its primaries. It is safe for concurrent use.
-func (n *nemesis) hadMajority(_ []string, _ string, since time.Duration) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	faults := 0
-	for _, ended := range n.mu.endedAt {
-		if ended > since-detectionDelay {
-			faults++
-		}
-	}
-	return faults <= 1
-}
-
-func (n *nemesis) setEnd(f fault, at time.Duration) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.mu.endedAt[f.String()] = at
 }
 
 // maxDisturbance is the time after which the replicas must converge before another fault begins. Faults
@@ -126,7 +90,6 @@ func (n *nemesis) mustConverge() bool { return n.run.since()-n.convergedAt > max
 
 func (n *nemesis) begin(ctx context.Context, f fault) error {
 	n.counts[f.kind]++
-	n.setEnd(f, stillActive)
 	n.endFault[f.String()] = n.run.variables.BeginFault(f.kind)
 	n.logf("%s", f)
 	s := n.c.server(f.nodes[0])
@@ -165,11 +128,6 @@ func (n *nemesis) end(ctx context.Context, f fault) error {
 	s := n.c.server(f.nodes[0])
 	defer n.logf("ended: %s", f)
 	defer n.endFault[f.String()]()
-	if f.exclusive() {
-		n.unconverged = append(n.unconverged, f)
-	} else {
-		defer func() { n.setEnd(f, n.run.since()) }()
-	}
 	switch f.kind {
 	case faultJoin, faultReplace:
 		return nil
@@ -198,10 +156,7 @@ func (n *nemesis) pauseUntilConverged(ctx context.Context) error {
 	if err := n.run.waitConverged(ctx); err != nil {
 		return err
 	}
-	for _, f := range n.unconverged {
-		n.setEnd(f, n.run.since())
-	}
-	n.wiped, n.unconverged, n.convergedAt = false, nil, n.run.since()
+	n.wiped, n.convergedAt = false, n.run.since()
 	took := n.run.since() - began
 	n.held += took
 	n.logf("replicas converged; clients were paused for %.1f s", took.Seconds())

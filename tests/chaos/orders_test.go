@@ -59,9 +59,8 @@ func newBusyKey(r *run) orders {
 	r.keyspaces, r.watched = append(r.keyspaces, oracle.Keyspace), append(r.watched, oracle.Keyspace)
 	o := newOrders(r.t, r.c.Cluster, r.c.hosts, keyspace, oracle.Options{
 		Seed: r.seed, Clients: 16, Think: 100 * time.Millisecond, TTL: 8 * time.Second, Elapsed: r.since, PaddingBytes: 8 << 10,
-		Healthy:     func() bool { return false },
-		HadMajority: r.n.hadMajority,
-		Violation:   func(promise, detail string) { r.violation("%s: %s", promise, detail) },
+		Healthy:   func() bool { return false },
+		Violation: func(promise, detail string) { r.violation("%s: %s", promise, detail) },
 	})
 	r.ageKeys(o.Workload)
 	return o

@@ -92,7 +92,6 @@ func storm(t *testing.T, binary string, seed uint64, length time.Duration) {
 	c.WriteFile(c.IDs()[:5]...)
 	r := &run{t: t, c: c, seed: seed, began: time.Now(), operationLog: newOperationLog()}
 	r.n = &nemesis{run: r, c: c, counts: map[string]int{}, endFault: map[string]func(){}}
-	r.n.mu.endedAt = map[string]time.Duration{}
 	assert.OK(t, c.startAll(t.Context()))
 	r.features = newFeatures(r)
 	defer r.report(filepath.Join(dir, "violations.txt")) // also if a check ends the test

@@ -1,6 +1,6 @@
 package clients
 
-// These tests check when each client's update drops its condition, on virtual time. testdata/majority.mjs and
+// These tests check that each client's update under lww keeps its condition, on virtual time. testdata/majority.mjs and
 // majority.py do for the other clients what runMajorityCase does.
 
 import (
@@ -38,41 +38,34 @@ type majorityCase struct {
 type majorityOutcome struct {
 	Put, Mark string
 	HasFailed bool
-	Ms        int
 }
 
-func TestUpdateDropsItsConditionOnlyWithoutAMajority(t *testing.T) {
+func TestUpdateUnderLWWNeverDropsItsCondition(t *testing.T) {
 	const unmet, starting, overloaded, proxy = "503=quorum_unmet", "503=not_ready", "503=overloaded", "502="
 	type answers = []string
 	cases := []struct {
 		majorityCase
 		wantPut string
-		// maxMs limits the last call, unless it is 0.
-		maxMs int
 	}{
-		{majorityCase{Answers: answers{unmet}}, "plain", 50},
-		{majorityCase{Answers: answers{unmet, unmet}}, "plain", 50},
-		{majorityCase{Answers: answers{unmet, starting}}, "plain", 50},
-		{majorityCase{Answers: answers{unmet, proxy}}, "plain", 50},
-		{majorityCase{Answers: answers{unmet, "silent"}}, "plain", 3000},
-		{majorityCase{Answers: answers{unmet, "served"}}, "conditional", 0},
-		{majorityCase{Answers: answers{unmet, overloaded}}, "", 0},
-		{majorityCase{Answers: answers{unmet, "429="}}, "", 0},
-		{majorityCase{Answers: answers{starting, starting}}, "", 0},
-		{majorityCase{Answers: answers{unmet, unmet}, IsStrict: true}, "", 0},
-		{majorityCase{Answers: answers{unmet, unmet}, IsKeyed: true}, "", 0},
-
-		// Only the first seconds of a silence are slow, also if no call can wait that long.
-		{majorityCase{Answers: answers{unmet, "silent", "silent"}, Calls: 8}, "plain", 500},
-		{majorityCase{Answers: answers{unmet, "silent", "silent"}, Calls: 30}, "plain", 500},
-		{majorityCase{Answers: answers{unmet, "silent", "silent"}, Calls: 8, LimitMs: 1000}, "plain", 500},
-		// A deadline never cuts the check short, and a slow endpoint never counts as silent.
-		{majorityCase{Answers: answers{unmet, "slow"}, Calls: 8, LimitMs: 1000}, "", 0},
-		{majorityCase{Answers: answers{unmet, "silent", "slow"}, Calls: 5}, "conditional", 0},
-		{majorityCase{Answers: answers{unmet, "silent"}, Calls: 15, ChangeAtMs: 8000, Later: "slow"}, "conditional", 0},
-		// The majority returns while the function runs.
-		{majorityCase{Answers: answers{unmet, unmet}, WorkMs: 3000, ChangeAtMs: 1000, Later: "served"}, "conditional", 0},
-		{majorityCase{Answers: answers{unmet, unmet}, WorkMs: 3000}, "plain", 3100},
+		{majorityCase{Answers: answers{unmet}}, ""},
+		{majorityCase{Answers: answers{unmet, unmet}}, ""},
+		{majorityCase{Answers: answers{unmet, starting}}, ""},
+		{majorityCase{Answers: answers{unmet, proxy}}, ""},
+		{majorityCase{Answers: answers{unmet, "silent"}}, ""},
+		{majorityCase{Answers: answers{unmet, "served"}}, "conditional"},
+		{majorityCase{Answers: answers{unmet, overloaded}}, ""},
+		{majorityCase{Answers: answers{unmet, "429="}}, ""},
+		{majorityCase{Answers: answers{starting, starting}}, ""},
+		{majorityCase{Answers: answers{unmet, unmet}, IsStrict: true}, ""},
+		{majorityCase{Answers: answers{unmet, unmet}, IsKeyed: true}, ""},
+		{majorityCase{Answers: answers{unmet, "silent", "silent"}, Calls: 8}, ""},
+		{majorityCase{Answers: answers{unmet, "silent", "silent"}, Calls: 8, LimitMs: 1000}, ""},
+		{majorityCase{Answers: answers{unmet, "slow"}, Calls: 8, LimitMs: 1000}, ""},
+		{majorityCase{Answers: answers{unmet, "silent", "slow"}, Calls: 5}, "conditional"},
+		{majorityCase{Answers: answers{unmet, "silent"}, Calls: 8, ChangeAtMs: 8000, Later: "slow"}, "conditional"},
+		// The majority returns during the call.
+		{majorityCase{Answers: answers{unmet, unmet}, WorkMs: 3000, ChangeAtMs: 1000, Later: "served"}, "conditional"},
+		{majorityCase{Answers: answers{unmet, unmet}, WorkMs: 3000}, ""},
 	}
 	var lines []string
 	for _, tc := range cases {
@@ -84,8 +77,7 @@ func TestUpdateDropsItsConditionOnlyWithoutAMajority(t *testing.T) {
 	for language, outcomes := range runInEachClient(t, "majority", lines, runMajorityCase) {
 		for i, got := range outcomes {
 			tc := cases[i]
-			isRight := got.Put == tc.wantPut && got.HasFailed == (got.Put == "") && (got.Mark == "partial") == (got.Put == "plain")
-			if !isRight || (tc.maxMs > 0 && got.Ms > tc.maxMs) {
+			if got.Put != tc.wantPut || got.HasFailed != (got.Put == "") || got.Mark != "" {
 				t.Errorf("%s has %+v with %+v", language, got, tc)
 			}
 		}
@@ -139,10 +131,9 @@ func runMajorityCase(t *testing.T, line string) (outcome majorityOutcome) {
 		mu.Lock()
 		put = ""
 		mu.Unlock()
-		started := time.Now()
 		r, err := c.UpdateWithOptions(ctx, "ks", "k", change, options)
 		cancel()
-		outcome = majorityOutcome{Mark: r.Inexact, HasFailed: err != nil, Ms: int(time.Since(started).Milliseconds())}
+		outcome = majorityOutcome{Mark: r.Inexact, HasFailed: err != nil}
 		jobs.Pause(t.Context(), time.Second)
 	}
 	mu.Lock()

@@ -150,12 +150,6 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		_, rest, _ := strings.Cut(response.Body.String(), "\n")
 		w.Header().Set("X-Dynamo-Node", "n1")
 		fmt.Fprint(w, `{"status":503,"code":"quorum_unmet","detail":"","maybe_stored":true}`, "\n", rest)
-	case "old-release":
-		if r.URL.Query().Has("require_receipts") {
-			refuse(w, http.StatusBadRequest, "bad_request")
-			return
-		}
-		node.ServeHTTP(w, r)
 	case "first", "retry", "hour-old": // the request must have no age, a small one, or that of an hour
 		if got := describeAge(r); got != fault {
 			refuse(w, http.StatusBadRequest, "unexpected age: "+got)
@@ -179,7 +173,13 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 	case "partial-line":
 		w.Header().Set("X-Dynamo-Node", "n1")
 		fmt.Fprintln(w, `{"status":404,"code":"not_found","detail":"","inexact":"partial"}`)
-	case "partial-page": // the mark is only in the body
+	case "partial-keys":
+		response := httptest.NewRecorder()
+		r.Header.Del("Accept-Encoding")
+		node.ServeHTTP(response, r)
+		w.Header().Set("X-Dynamo-Node", "n1")
+		fmt.Fprint(w, strings.Replace(response.Body.String(), "{", `{"inexact":"partial",`, 1))
+	case "partial-page":
 		w.Header().Set("X-Dynamo-Node", "n1")
 		fmt.Fprint(w, `{"keys":[],"next":null,"inexact":"partial"}`)
 	case "proxy-413":
@@ -187,6 +187,12 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 	case "replacement":
 		if r.Header.Get("X-Dynamo-Replace") != "true" {
 			refuse(w, http.StatusBadRequest, "not a replacement")
+			return
+		}
+		node.ServeHTTP(w, r)
+	case "keep-sent":
+		if r.Header.Get("X-Dynamo-Keep-Sent") != "true" {
+			refuse(w, http.StatusBadRequest, "the attributes are not declared as sent")
 			return
 		}
 		node.ServeHTTP(w, r)
@@ -240,7 +246,7 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		other.Header.Set("Authorization", authorization)
 		node.ServeHTTP(httptest.NewRecorder(), other)
 		node.ServeHTTP(w, r)
-	case "needs-context": // before storage format 4, a condition does not make up for a context
+	case "needs-context":
 		if r.Header.Get("X-Dynamo-Context") == "" {
 			refuse(w, http.StatusPreconditionRequired, "context_required")
 			return
@@ -248,7 +254,7 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		node.ServeHTTP(w, r)
 	case "stale":
 		refuse(w, http.StatusConflict, "stale_context")
-	case "old-412": // as from release 0.3, where an earlier attempt may be the cause
+	case "unvoted-412": // an earlier attempt may be the cause
 		refuse(w, http.StatusPreconditionFailed, "precondition_failed")
 	case "replay": // the first attempt's value is gone
 		w.Header().Set("X-Dynamo-Node", "n1")

@@ -40,9 +40,9 @@ export async function runOnce(call: Update, isUndecided: boolean): Promise<Write
 }
 
 /** Returns the error of a write that never takes effect. That is idempotency_key_reused if the key has a receipt. */
-function lookUpKey({ target, options, rereads }: Update): Promise<unknown> {
+function lookUpKey({ target, options }: Update): Promise<unknown> {
   const { w, signal } = options;
-  return target.delete(withCallersKey({ ...IMPOSSIBLE_WRITE, w, signal }, options, rereads)).then(
+  return target.delete(withCallersKey({ ...IMPOSSIBLE_WRITE, w, signal }, options)).then(
     () => undefined,
     (error) => error,
   );

@@ -4,6 +4,7 @@ import { toBytes } from './encoding.js';
 import { DynamoError } from './errors.js';
 import { isExactContext, randomKey } from './idempotency.js';
 import {
+  atLeastQuorum,
   type InternalOptions,
   type OptionalCondition,
   type Put,
@@ -18,7 +19,6 @@ import { ConflictError, ETAG_NO_VALUE, type Marks, Value, type WriteResult } fro
 export function formsOf(
   options: UpdateOptions,
   { base, inherited }: { base: Value; inherited: Marks },
-  rereads: Rereads,
 ): OptionalCondition {
   const attributes = { contentType: options.contentType ?? base.contentType, meta: options.meta ?? base.meta };
   const identity = { context: base.context, idempotencyKey: randomKey(), firstAttempt: undefined };
@@ -26,26 +26,26 @@ export function formsOf(
   const conditional = { ...plain, ifMatch: base.etag ?? ETAG_NO_VALUE };
   const internal: InternalOptions = { keep: attributesToKeep(base, options), inherited };
   if (options.idempotencyKey) {
-    return { conditional: withCallersKey(conditional, options, rereads), plain, internal, current: base, rereads };
+    return { conditional: withCallersKey(conditional, options), plain, internal, current: base };
   }
-  if (isExactContext(base.context ?? '')) internal.ifGone = rereads.isLast ? 'mark' : 'refuse';
-  return { conditional, plain, internal, current: base, rereads };
+  if (isExactContext(base.context ?? '')) internal.ifGone = 'refuse';
+  return { conditional, plain, internal, current: base };
 }
 
 /** Adapts the options of a conditional write to the caller's idempotency key; see update-once.ts. */
-export function withCallersKey(write: WriteOptions, options: UpdateOptions, rereads: Rereads): WriteOptions {
+export function withCallersKey(write: WriteOptions, options: UpdateOptions): WriteOptions {
   const { idempotencyKey, firstAttempt } = options;
   // Without a context, the node reads the attributes that the put keeps.
-  const { r } = rereads.readOptions(write);
+  const { r } = atLeastQuorum(write);
   // With sloppy: false, the write gets a vote whatever N and W are.
   return { ...write, context: undefined, idempotencyKey, firstAttempt, r, sloppy: false };
 }
 
 /** Sends the put of an update whose read has asked for no condition. */
-export function putWithoutTurn(put: Put, write: OptionalCondition): Promise<WriteResult> {
+export function putWithoutTurn(put: Put, write: OptionalCondition, rereads: Rereads): Promise<WriteResult> {
   const { plain, internal, current } = write;
   if (!isExactContext(current.context ?? '')) return put(plain, internal);
-  if (!current.found) return putWithOptionalCondition(put, write);
+  if (!current.found) return putWithOptionalCondition(put, write, rereads);
   return put(plain, internal).catch((error) => retryIfResent(error, plain.signal));
 }
 
@@ -61,7 +61,7 @@ function retryIfResent(error: unknown, signal?: AbortSignal): Promise<WriteResul
 
 /**
  * Lists the attributes that the node must take from the current value. The request also carries them
- * as they were read, for a node that cannot reach that value or runs a release before 0.4.
+ * as they were read, for a node that cannot reach that value.
  */
 function attributesToKeep({ found, expires }: Value, { ttlSeconds, meta }: UpdateOptions): string | undefined {
   const names = [];

@@ -46,7 +46,7 @@ async def _look_up_key(update: Update) -> DynamoError | None:
     # because a put needs a valid value.
     never = WriteOptions(w=update.options.get("w"), if_match='"never"', if_absent=True)
     try:
-        await update.target.delete(with_callers_key(update.options, never, update.rereads))
+        await update.target.delete(with_callers_key(update.options, never))
     except DynamoError as error:
         if not has_key_changed(error):
             return error

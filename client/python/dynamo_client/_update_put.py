@@ -7,9 +7,11 @@ from typing import NamedTuple, cast
 
 from ._encoding import Body, Key, to_bytes
 from ._endpoint import Query, Request
+from ._errors import DynamoError
 from ._idempotency import is_exact_context, random_key
 from ._network import resolved
-from ._optional import OptionalCondition, Put, Rereads
+from ._notice import Notice
+from ._optional import OptionalCondition, Put, at_least_quorum
 from ._options import InternalOptions, UpdateOptions, WriteOptions
 from ._transport import Transport
 from ._value import ConflictError, Marks, Sibling, Value, WriteResult
@@ -32,8 +34,11 @@ class UpdateTarget(NamedTuple):
     def put_of(self, value: bytes) -> Put:
         return partial(self.put, value)
 
+    def notify_retry(self, cause: DynamoError) -> None:
+        self.transport.notify(Notice("retry", self.keyspace, self.key, cause=cause))
 
-def forms(options: UpdateOptions, base: Value, inherited: Marks, rereads: Rereads) -> OptionalCondition:
+
+def forms(options: UpdateOptions, base: Value, inherited: Marks) -> OptionalCondition:
     """Returns the put that follows a read of base."""
     identity = {"context": base.context, "idempotency_key": random_key(), "first_attempt": None}
     plain = cast(WriteOptions, {**options, **identity})
@@ -43,17 +48,16 @@ def forms(options: UpdateOptions, base: Value, inherited: Marks, rereads: Reread
     conditional: WriteOptions = {**plain, "if_match": base.etag}
     internal = InternalOptions(keep=_keep(options, base), inherited=inherited)
     if options.get("idempotency_key"):
-        conditional = with_callers_key(options, conditional, rereads)
+        conditional = with_callers_key(options, conditional)
     elif is_exact_context(base.context or ""):
-        internal = internal._replace(if_gone="mark" if rereads.is_last else "refuse")
-    return OptionalCondition(conditional, plain, internal, base, rereads)
+        internal = internal._replace(if_gone="refuse")
+    return OptionalCondition(conditional, plain, internal, base)
 
 
 def _keep(options: UpdateOptions, current: Value) -> str | None:
     """Lists the attributes that the node must take from the current value.
 
-    The request also carries them as they were read, for a node that cannot reach that value or runs a
-    release before 0.4.
+    The request also carries them as they were read, for a node that cannot reach that value.
     """
     names = []
     if current.found and options.get("ttl") is None:
@@ -63,7 +67,7 @@ def _keep(options: UpdateOptions, current: Value) -> str | None:
     return ", ".join(names) or None
 
 
-def with_callers_key(options: UpdateOptions, write: WriteOptions, rereads: Rereads) -> WriteOptions:
+def with_callers_key(options: UpdateOptions, write: WriteOptions) -> WriteOptions:
     """Adapts the options of a conditional write. client/updateonce.go explains why."""
     return {
         **write,
@@ -71,7 +75,7 @@ def with_callers_key(options: UpdateOptions, write: WriteOptions, rereads: Rerea
         "idempotency_key": options.get("idempotency_key"),
         "first_attempt": options.get("first_attempt"),
         # Without a context, the node reads the attributes that the put keeps.
-        "r": rereads.quorum(write.get("r")),
+        "r": at_least_quorum(write.get("r")),
         "sloppy": False,  # gets a vote whatever N and W are
     }
 

@@ -2,7 +2,6 @@ package drill
 
 import (
 	"context"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
@@ -38,32 +37,6 @@ func (l withoutKeys) RunJob(ctx context.Context, j oracle.Job, change func(oracl
 	return l.Library.(oracle.JobLibrary).RunJob(ctx, j, change)
 }
 
-// withoutMarks is a client that hides the marks of its results.
-type withoutMarks struct{ oracle.Library }
-
-func (l withoutMarks) RunJob(ctx context.Context, j oracle.Job, change func(oracle.Response) ([]byte, error)) oracle.Response {
-	r := l.Library.(oracle.JobLibrary).RunJob(ctx, j, change)
-	r.Inexact = ""
-	return r
-}
-
-// withoutMajority makes a client believe that no node reaches a majority. It then drops its condition, and marks the result.
-type withoutMajority struct{ http.RoundTripper }
-
-func (t withoutMajority) RoundTrip(req *http.Request) (*http.Response, error) {
-	if req.Header.Get("X-Dynamo-Check-Majority") != "" {
-		return &http.Response{
-			StatusCode: http.StatusServiceUnavailable, Header: http.Header{"Content-Type": {"application/problem+json"}},
-			Body: io.NopCloser(strings.NewReader(`{"status":503,"code":"quorum_unmet"}`)),
-		}, nil
-	}
-	resp, err := t.RoundTripper.RoundTrip(req)
-	if err == nil && req.Method == http.MethodGet {
-		resp.Header.Set("X-Dynamo-Inexact", "partial")
-	}
-	return resp, err
-}
-
 // The checks of jobs must fail with a client that lacks one of its rules. The scenarios jobs* run the shipped one.
 func TestJobsFindWrongClients(t *testing.T) {
 	if testing.Short() {
@@ -72,59 +45,23 @@ func TestJobsFindWrongClients(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
 		connect oracle.ConnectFunc
-		faults  func(*busyKey)
 		// want is a part of a violation.
 		want string
 	}{
 		{"no-condition", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
 			return goclient.Connect(withoutAdvice{transport}, hosts, faults)
-		}, nil, "is lost"},
+		}, "is lost"},
 		{"no-key", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
 			l, err := goclient.Connect(transport, hosts, faults)
 			return withoutKeys{l}, err
-		}, nil, "counts 2 times"},
-		{"no-mark", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
-			l, err := goclient.Connect(transport, hosts, faults)
-			return withoutMarks{l}, err
-		}, (*busyKey).failPairs, "has no mark"},
+		}, "counts 2 times"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			seeded.Parallel(t)
 			seeded.Test(t, 1, func(t *testing.T) {
-				broken := runJobs(t, tc.connect, tc.faults)
+				broken := runJobs(t, tc.connect)
 				if !slices.ContainsFunc(broken, func(v string) bool { return strings.Contains(v, tc.want) }) {
 					t.Errorf("got violations %q, want %q", broken, tc.want)
-				}
-			})
-		})
-	}
-}
-
-// A client that drops its condition from the first fault on must get no excuse, although it marks its results.
-func TestSingleFaultsExcuseNoPlainPut(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped in short mode: runs two scenarios")
-	}
-	for name, inject := range map[string]func(*busyKey){"crash": (*busyKey).failovers, "others": (*busyKey).singleFaults} {
-		t.Run(name, func(t *testing.T) {
-			seeded.Parallel(t)
-			seeded.Test(t, 1, func(t *testing.T) {
-				var scenario atomic.Pointer[busyKey]
-				connect := func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
-					if scenario.Load() != nil {
-						transport = withoutMajority{transport}
-					}
-					return goclient.Connect(transport, hosts, faults)
-				}
-				broken := strings.Join(runJobs(t, connect, func(b *busyKey) {
-					scenario.Store(b)
-					inject(b)
-				}), "\n")
-				if !strings.Contains(broken, "although a majority could vote") {
-					t.Errorf("got violations %q, want one about a PUT without a condition", broken)
-				}
-				if stats := scenario.Load().workload.Stats(); stats.PlainPuts+stats.ExcusedJobKeys > 0 {
-					t.Errorf("%d plain PUTs and the losses of %d keys were excused", stats.PlainPuts, stats.ExcusedJobKeys)
 				}
 			})
 		})
@@ -164,15 +101,15 @@ func TestJobsShareWrites(t *testing.T) {
 			l, err := goclient.Connect(transport, hosts, faults)
 			return savingLibrary{l, new(atomic.Int64), &hasShared}, err
 		}
-		if broken := runJobs(t, connect, nil); len(broken) > 0 || !hasShared.Load() {
+		if broken := runJobs(t, connect); len(broken) > 0 || !hasShared.Load() {
 			t.Errorf("got violations %q; calls have shared a write: %t", broken, hasShared.Load())
 		}
 	})
 }
 
-// runJobs runs a scenario of jobs with clients that reach all nodes, and returns its violations. faults may be nil.
-func runJobs(t *testing.T, connect oracle.ConnectFunc, faults func(*busyKey)) []string {
-	d := scenario{clients: 1, mix: oracle.Mix{Jobs: true}, think: 100 * time.Millisecond, roaming: true, faults: faults}.drill()
+// runJobs runs a scenario of jobs with clients that reach all nodes, and returns its violations.
+func runJobs(t *testing.T, connect oracle.ConnectFunc) []string {
+	d := scenario{clients: 1, mix: oracle.Mix{Jobs: true}, think: 100 * time.Millisecond, roaming: true}.drill()
 	broken, err := d.Run(t.Context(), Options{
 		Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Builtins: plugins.Module, ModuleCache: moduleCache(),
 		Connect: connect, Changes: 400,

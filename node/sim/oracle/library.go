@@ -94,10 +94,6 @@ func (c *client) useLibraryKey(ctx context.Context, k *sharedKey) {
 // withLibrary makes a call with a new client, which has not got used to any delays. Like Request.Send, it goes on if
 // ctx is cancelled. mayDisturb allows a fault of the link.
 func (c *client) withLibrary(ctx context.Context, mayDisturb bool, call func(context.Context, Library)) Traffic {
-	return c.withLibraryFrom(ctx, c.w.opts.Connect, mayDisturb, call)
-}
-
-func (c *client) withLibraryFrom(ctx context.Context, connect ConnectFunc, mayDisturb bool, call func(context.Context, Library)) Traffic {
 	w := c.w
 	c.active <- struct{}{}
 	defer func() { <-c.active }()
@@ -105,7 +101,7 @@ func (c *client) withLibraryFrom(ctx context.Context, connect ConnectFunc, mayDi
 	if mayDisturb && c.chance(0.7) {
 		faults = c.rng
 	}
-	library, err := connect(w.opts.Transport, w.opts.Hosts(c.id), faults)
+	library, err := w.opts.Connect(w.opts.Transport, w.opts.Hosts(c.id), faults)
 	if err != nil {
 		w.violation(Available, "failed to create a client: %v", err)
 		return Traffic{}

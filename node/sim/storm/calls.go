@@ -35,8 +35,6 @@ type call struct {
 	// needsAll means that the client has asked for all replicas, and needsOne that one acknowledgement suffices.
 	needsAll, needsOne     bool
 	isWrite, isConditional bool
-	// checksMajority means that the client has asked the node not to wait for primaries that have long been silent.
-	checksMajority bool
 	// proposers are the nodes that could run the round of a conditional write when it began. They are recorded only
 	// in plans that move partitions.
 	proposers []string
@@ -180,7 +178,6 @@ func callOf(req *http.Request) call {
 		needsAll: isPurge || query.Get("r") == "all" || query.Get("w") == "all",
 		needsOne: query.Get("w") == "1" || query.Get("w") == "one" || query.Get("w") == "local",
 		isWrite:  isWrite, isConditional: isWrite && condition != "",
-		checksMajority: req.Header.Get("X-Dynamo-Check-Majority") != "",
 	}
 }
 

@@ -58,7 +58,6 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		Hosts:            func(int) []string { return r.memberIDs() },
 		Healthy:          func() bool { return !r.faulty.Load() },
 		Network:          r.network,
-		HadMajority:      r.hadMajority,
 		MayConflict:      func() bool { return r.mayConflict(orders) },
 		WrongClocksSince: r.wrongClocksSince,
 		Elapsed:          r.elapsed,

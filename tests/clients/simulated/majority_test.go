@@ -62,41 +62,34 @@ func (q quotas) incrementAtOnce(clients ...*client.Client) int {
 	return int(stored.Load())
 }
 
-func TestOnlyTheFirstSecondsOfASilenceAreSlow(t *testing.T) {
+func TestUpdateFailsWhileMostPrimariesAreSilent(t *testing.T) {
 	for _, limit := range []time.Duration{time.Minute, 500 * time.Millisecond} {
 		withFiveNodes(t, func(q quotas, nodes []string) {
-			c, want := q.clientOf(q.Cluster, nodes...), 1
+			c := q.clientOf(q.Cluster, nodes...)
 			q.Pause(nodes[1:3]...)
 			for began := time.Now(); time.Since(began) < 30*time.Second; q.Wait(300 * time.Millisecond) {
 				ctx, cancel := context.WithTimeout(q.Ctx, limit)
-				started := time.Now()
 				r, err := c.Update(ctx, "lww", "k", increment)
 				cancel()
-				if err == nil {
-					want++
-				}
-				isQuick := err == nil && r.Inexact == "partial" && time.Since(started) < 300*time.Millisecond
-				if !isQuick && (started.Sub(began) > 5*time.Second || (err != nil && limit == time.Minute)) {
-					t.Errorf("at %v: got the mark %q and %v after %v", started.Sub(began), r.Inexact, err, time.Since(started))
+				if err == nil || !strings.Contains(err.Error(), "has stored nothing") {
+					t.Errorf("at %v: got %+v, %v", time.Since(began), r, err)
 				}
 			}
+			q.MustDo(q.via(nodes[0]).Put(q.Ctx, "lww", "k", []byte("5"), client.CallOptions{}))
 			q.Resume(nodes[1:3]...)
 			q.Converge()
-			q.wantCount("lww", "k", want)
+			q.MustDo(c.Update(q.Ctx, "lww", "k", increment))
+			q.wantCount("lww", "k", 6)
 		})
 	}
 }
 
-// The checks have just been quick, and would now miss a primary that answers after 0.8 s.
+// The majority needs a primary that was silent, and now answers after 0.8 s.
 func TestSlowPrimaryDoesNotCountAsMissing(t *testing.T) {
 	withFiveNodes(t, func(q quotas, nodes []string) {
 		clients := []*client.Client{q.clientOf(q.Cluster, nodes...), q.clientOf(q.Cluster, nodes...)}
 		q.Pause(nodes[1:3]...)
-		const plainWrites = 8
-		for i := range plainWrites {
-			q.MustDo(clients[i%2].Update(q.Ctx, "lww", "k", increment))
-			q.Wait(time.Second)
-		}
+		q.Wait(8 * time.Second)
 		q.Slow(peer.Faults{MinDelay: 400 * time.Millisecond, MaxDelay: 440 * time.Millisecond}, nodes[1])
 		q.Resume(nodes[1])
 		q.Wait(2 * time.Second)
@@ -104,7 +97,7 @@ func TestSlowPrimaryDoesNotCountAsMissing(t *testing.T) {
 		q.ClearSlow()
 		q.Resume(nodes[2])
 		q.Converge()
-		q.wantCount("lww", "k", 1+plainWrites+stored)
+		q.wantCount("lww", "k", 1+stored)
 		if stored == 0 {
 			t.Error("no call has succeeded beside the slow primary")
 		}
@@ -131,7 +124,6 @@ func TestPartitionLosesNoUpdateOfClientsThatReachBothSides(t *testing.T) {
 	})
 }
 
-// The primaries are reachable, so the call keeps its condition.
 func TestUpdateFailsIfMostPrimariesAreFull(t *testing.T) {
 	withFiveNodes(t, func(q quotas, nodes []string) {
 		for _, full := range nodes[1:3] {

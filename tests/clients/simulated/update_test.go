@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"net/http"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -109,6 +110,55 @@ func TestFirstValuesDoNotAddUpWithALargeR(t *testing.T) {
 	})
 }
 
+// A rival is first in each attempt, and deletes its value before the next read.
+func TestLastAttemptKeepsItsCondition(t *testing.T) {
+	withQuotas(t, 3, func(q quotas) {
+		rival := q.via("n2")
+		remove := func(key string) { q.MustDo(rival.Delete(q.Ctx, "ks", key, client.CallOptions{W: "all"})) }
+		create := func(key string) {
+			q.MustDo(rival.Create(q.Ctx, "ks", key, []byte(`{"left":7}`), client.CallOptions{W: "all"}))
+		}
+		for key, tc := range map[string]struct{ beforeRead, beforeWrite func(string) }{
+			"missing": {remove, create},
+			"gone":    {create, remove},
+		} {
+			transport := roundTripper(func(r *http.Request) (*http.Response, error) {
+				if r.Method == http.MethodGet {
+					tc.beforeRead(key)
+				} else {
+					tc.beforeWrite(key)
+				}
+				return q.RoundTrip(r)
+			})
+			r, err := q.clientOf(transport, "n1").Update(q.Ctx, "ks", key, func(client.Value) ([]byte, error) {
+				return []byte(`{"left":100}`), nil
+			})
+			if err == nil || client.MaybeStored(err) || !strings.Contains(err.Error(), "call it again") {
+				t.Errorf("%s: got %+v, %v", key, r, err)
+			}
+		}
+		q.want("missing", `{"left":7}`)
+		q.want("gone", "")
+	})
+}
+
+// Each write of the replacement follows an operation. With W=1, its condition gets no vote.
+func TestReplacementOfABusyKey(t *testing.T) {
+	withQuotas(t, 3, func(q quotas) {
+		for _, w := range []string{"quorum", "1"} {
+			q.take("n1", w, client.UpdateOptions{W: "all"}, nil)
+			transport := roundTripper(func(r *http.Request) (*http.Response, error) {
+				if r.Method == http.MethodPut {
+					q.MustDo(q.via("n2").Apply(q.Ctx, "ks", w, []byte(`{"add":{"left":3}}`), client.CallOptions{W: "all"}))
+				}
+				return q.RoundTrip(r)
+			})
+			q.MustDo(q.clientOf(transport, "n1").Put(q.Ctx, "ks", w, []byte(`{"left":0}`), client.CallOptions{Replace: true, W: w}))
+			q.want(w, `{"left":0}`)
+		}
+	})
+}
+
 func TestFirstValueWithoutAVoteIsMarked(t *testing.T) {
 	withQuotas(t, 3, func(q quotas) {
 		if r := q.take("n1", "k", client.UpdateOptions{W: "1"}, nil); r.Inexact != "condition" {
@@ -137,6 +187,23 @@ func TestFirstValueNeedsNoMajority(t *testing.T) {
 		if marked == 0 {
 			q.t.Error("the smaller side had a majority for every key")
 		}
+	})
+}
+
+// The value has no attributes. The node that gets the write cannot reach it, and so must be told that.
+func TestUpdateNeedsNoReplicaOfItsValue(t *testing.T) {
+	withQuotas(t, 5, func(q quotas) {
+		q.take("n1", "k", client.UpdateOptions{}, nil)
+		at, err := q.Node("n1").Requests().Locate("ks", []byte("k"))
+		assert.OK(t, err)
+		nodes := at.PreferenceList
+		q.take(nodes[3], "k", client.UpdateOptions{}, func() {
+			q.Cut(nodes[:3], nodes[3:])
+			q.Wait(10 * time.Second)
+		})
+		q.Heal()
+		q.Wait(20 * time.Second)
+		q.want("k", `{"left":98}`)
 	})
 }
 

@@ -50,7 +50,7 @@ class Case(VirtualTimeTest):
 
     def encode(self, response, request):
         if self.name == "watch":
-            pulse = ": pulse\n\n" if response != "old" and b"pulse=1" in request else ""
+            pulse = ": pulse\n\n" if response != "quiet" and b"pulse=1" in request else ""
             ready = "event: ready\ndata: {}\n\n" if response == "200" else ""
             return f"{head(200, 'text/event-stream')}\r\n{pulse}{ready}"
         if response == "gone" and b"x-dynamo-retry-age" not in request:

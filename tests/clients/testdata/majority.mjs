@@ -33,7 +33,7 @@ async function run(clock, { Answers, ChangeAtMs, Later, Calls, WorkMs, LimitMs, 
   const client = new Client({ endpoints: Answers.map((_, i) => `http://127.0.0.1:${i + 1}`) });
   const makeCalls = async () => {
     for (let i = 0; i < Calls; i++) {
-      const [started, controller] = [clock.now, new AbortController()];
+      const controller = new AbortController();
       if (LimitMs) setTimeout(() => controller.abort(), LimitMs);
       put = '';
       const options = {
@@ -42,7 +42,7 @@ async function run(clock, { Answers, ChangeAtMs, Later, Calls, WorkMs, LimitMs, 
         idempotencyKey: IsKeyed ? 'job' : undefined,
       };
       const result = await client.update('ks', 'k', () => sleep(WorkMs).then(() => '1'), options).catch(() => {});
-      outcome = { mark: result?.inexact, hasFailed: !result, ms: Math.round(clock.now - started) };
+      outcome = { mark: result?.inexact, hasFailed: !result };
       await sleep(1000);
     }
   };

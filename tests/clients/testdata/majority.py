@@ -60,16 +60,15 @@ class Case(VirtualTimeTest):
         client = AsyncClient(ENDPOINTS[: len(case["Answers"])])
         options = {"sloppy": not case["IsStrict"], "idempotency_key": "job" if case["IsKeyed"] else None}
         for _ in range(case["Calls"]):
-            self.put, started = "", self.clock.now
+            self.put = ""
             update = client.update("ks", "k", self.change, **options)
             try:
                 result = await asyncio.wait_for(update, case["LimitMs"] / 1000 or None)
             except (DynamoError, asyncio.TimeoutError):
                 result = None
-            ms = round(1000 * (self.clock.now - started))
             await asyncio.sleep(1)
         await client.close()
-        return {"put": self.put, "mark": result and result.inexact, "hasFailed": not result, "ms": ms}
+        return {"put": self.put, "mark": result and result.inexact, "hasFailed": not result}
 
 
 def run(line):
