@@ -16,7 +16,8 @@ const (
 	// A browser caches one preflight for each URL, and would repeat it for each write with other headers.
 	// The wildcard covers metadata, except in old browsers. It never covers Authorization.
 	corsAllowed = "Authorization, Content-Type, Last-Event-ID, " + headerIfMatch + ", " + headerIfNoneMatch + ", " + headerIfGone + ", " +
-		headerIdempotencyKey + ", " + headerRetryAge + ", " + headerContext + ", " + headerKeep + ", " + headerReplace + ", " + headerTTL + ", *"
+		headerIdempotencyKey + ", " + headerRetryAge + ", " + headerContext + ", " + headerKeep + ", " + headerKeepSent + ", " +
+		headerReplace + ", " + headerTTL + ", *"
 	// corsMaxAgeSeconds is the longest time for which Chromium caches a preflight. An origin that is no
 	// longer listed gains nothing from it, because each request is checked again.
 	corsMaxAgeSeconds = "7200"

@@ -180,6 +180,7 @@ func TestIdempotencyKey(t *testing.T) {
 func TestKeepHeader(t *testing.T) {
 	h, writes := startRecording(t, coordinator.Response{})
 	for header, want := range map[string]coordinator.Keep{
+		"ttl\r\nX-Dynamo-Keep-Sent: true": {TTL: true, IsSent: true}, "ttl\r\nX-Dynamo-Keep-Sent: false": {TTL: true}, "\r\nX-Dynamo-Keep-Sent: true": {},
 		"": {}, "ttl": {TTL: true}, "Meta": {Metadata: true}, "TTL=5 ,, meta": {TTL: true, ExpiresMs: 5000, Metadata: true},
 	} {
 		h.do(t, "PUT", "/v1/kv/ks/k", "", "X-Dynamo-Keep: "+header).want(t, 204)
@@ -187,7 +188,7 @@ func TestKeepHeader(t *testing.T) {
 			t.Errorf("%q: got %+v, want %+v", header, got, want)
 		}
 	}
-	for _, header := range []string{"all", "5", "ttl=", "ttl=-1", "ttl=99999999999999999", "ttl\r\nX-Dynamo-TTL: 5"} {
+	for _, header := range []string{"all", "5", "ttl=", "ttl=-1", "ttl=99999999999999999", "ttl\r\nX-Dynamo-TTL: 5", "ttl\r\nX-Dynamo-Keep-Sent: yes"} {
 		h.do(t, "PUT", "/v1/kv/ks/k", "", "X-Dynamo-Keep: "+header).problem(t, 400, "bad_request")
 	}
 	h.do(t, "POST", "/v1/kv/ks/k", "", "X-Dynamo-Keep: ttl").problem(t, 400, "bad_request")

@@ -118,6 +118,9 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 			req.Header.Set(name, value)
 		}
 	}
+	if q.Keep != "" {
+		req.Header.Set("X-Dynamo-Keep-Sent", "true")
+	}
 	if q.Replace {
 		req.Header.Set("X-Dynamo-Replace", "true")
 	}
