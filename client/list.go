@@ -121,7 +121,6 @@ func (c *Client) listPage(ctx context.Context, keyspace, after string, o ScanOpt
 	if err != nil {
 		return page, err
 	}
-	page.Inexact = resp.fields.get(HeaderInexact) // releases before 0.8 have no mark in the body
 	if err := decodeJSON(r, resp, &page); err != nil {
 		return page, err
 	}

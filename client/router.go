@@ -170,7 +170,7 @@ func (r *router) advertisementOf(info schema.ClusterInfo, m schema.MemberInfo) a
 }
 
 // updateCandidates keeps one candidate for each member whose address is not a configured endpoint.
-// There are none if the cluster has no ID to check them against, as before release 0.3.
+// There are none if the cluster has no ID to check them against.
 func (r *router) updateCandidates(info schema.ClusterInfo) {
 	old := r.candidates
 	r.candidates = map[advertisement]*candidate{}

@@ -1,8 +1,5 @@
 package clients
 
-// tools/clients/released.sh copies this file into the tests of releases 0.7 and 0.8, so it can use only
-// the helpers and commands that they have.
-
 import (
 	"fmt"
 	"net/url"

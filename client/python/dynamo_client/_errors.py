@@ -34,7 +34,7 @@ class DynamoError(Exception):
 
 def ttl_ignored() -> DynamoError:
     """Returns the error of a put that has a TTL, but was stored without a deadline."""
-    cause = "a concurrent write without a TTL keeps the key alive, or the node is older than 0.3"
+    cause = "a concurrent write without a TTL keeps the key alive, or a proxy has removed X-Dynamo-TTL"
     return DynamoError("ttl_ignored", f"stored without a deadline: {cause}", 204, True)
 
 
