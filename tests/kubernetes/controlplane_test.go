@@ -32,6 +32,8 @@ const (
 	namespace = "shop"
 	apiToken  = "test-token"
 
+	previousRelease = "1ab4da6c8469" // 0.14
+
 	core = "/api/v1/namespaces/" + namespace
 	apps = "/apis/apps/v1/namespaces/" + namespace
 	jobs = "/apis/batch/v1/namespaces/" + namespace

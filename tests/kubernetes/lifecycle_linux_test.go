@@ -25,8 +25,6 @@ import (
 var previousFlag = flag.String("kubernetes.previous", "", "static binary of the previous release; by default it is built from the git history")
 
 const (
-	previousRelease = "18a6e278d687" // 0.6
-
 	serviceHost = "dynamo." + namespace + ".svc"
 	serviceURL  = "https://" + serviceHost + ":7101"
 	podDomain   = ".dynamo-nodes." + namespace + ".svc.cluster.local"
@@ -430,10 +428,11 @@ func (r *release) awaitServiceName() {
 func (r *release) rotateSecret() {
 	old := r.secret("dynamo-auth")
 	secret, token := string(old["cluster-secret"]), string(old["plain-token"])
-	r.changeSecret(secret+"\nnext-secret", token+"\nnext-token")
+	const next = "the-next-secret-of-the-test-cluster"
+	r.changeSecret(secret+"\n"+next, token+"\nnext-token")
 	r.load.useToken("next-token")
-	r.changeSecret("next-secret\n"+secret, "next-token")
-	r.changeSecret("next-secret", "next-token")
+	r.changeSecret(next+"\n"+secret, "next-token")
+	r.changeSecret(next, "next-token")
 	for i := range r.replicas {
 		if _, err := r.tryDynamo(podName(i), "keyspace", "list", "--token", token); !strings.Contains(fmt.Sprint(err), "unauthorized") {
 			r.t.Errorf("%s with the removed token: got %v, want 401", podName(i), err)

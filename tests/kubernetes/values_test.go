@@ -15,26 +15,30 @@ import (
 	"dynamo/internal/assert"
 )
 
-// TestChartWithReleasedValues renders the chart with the values of each release that had one.
+// TestChartWithReleasedValues renders the chart with the values of the previous release.
 func TestChartWithReleasedValues(t *testing.T) {
 	need(t, "helm", "git")
-	for release, commit := range map[string]string{"0.4": "d20be2e", "0.5": "fd55dd2", "0.6": "18a6e278", "0.7": "7991b275", "0.8": "8a51090b", "0.9": "914ca559", "0.10": "22d7b9e8", "0.11": "10922bbd", "0.12": "93b2f81d", "0.13": "495591e3"} {
-		t.Run(release, func(t *testing.T) {
-			p := &controlPlane{t: t, dir: t.TempDir()} // rendering needs no API server
-			defaults := p.releasedFile(commit, "configs/helm/dynamo/values.yaml")
-			allParts := p.releasedFile(commit, "tests/kubernetes/"+everything)
+	p := &controlPlane{t: t, dir: t.TempDir()} // rendering needs no API server
+	defaults := p.releasedFile(previousRelease, "configs/helm/dynamo/values.yaml")
+	allParts := p.releasedFile(previousRelease, "tests/kubernetes/"+everything)
+	// The defaults have no TLS, so they need one of the two choices that the refusal names.
+	choices := []string{
+		allParts,
+		p.write("move.yaml", "tls: {enabled: true, peers: accept, http: accept}"),
+		p.write("stay.yaml", "tls: {enabled: false, http: off}"),
+	}
 
-			// Users copy values.yaml, and edit the copy.
-			p.checkPods(chart, defaults)
-			p.checkPods(chart, defaults, allParts)
+	// Users copy values.yaml, and edit the copy.
+	for _, choice := range choices {
+		p.checkPods(chart, defaults, choice)
+	}
 
-			// With --reuse-values, the earlier defaults replace the chart's, so newer values are missing.
-			reused := filepath.Join(p.dir, "chart")
-			assert.OK(t, os.CopyFS(reused, os.DirFS(chart)))
-			assert.OK(t, os.Rename(defaults, filepath.Join(reused, "values.yaml")))
-			p.checkPods(reused)
-			p.checkPods(reused, allParts)
-		})
+	// With --reuse-values, the earlier defaults replace the chart's, so newer values are missing.
+	reused := filepath.Join(p.dir, "chart")
+	assert.OK(t, os.CopyFS(reused, os.DirFS(chart)))
+	assert.OK(t, os.Rename(defaults, filepath.Join(reused, "values.yaml")))
+	for _, choice := range choices {
+		p.checkPods(reused, choice)
 	}
 }
 

@@ -53,7 +53,7 @@ resolvers:
 
 auth:
   # A Secret with the keys cluster-secret, admin-token, NAME-token for each of the tokens below,
-  # NAME-key for each of the issuers without jwks, and metrics-token if metrics.public is false.
+  # NAME-key for each of the issuers without jwks, and metrics-token unless metrics.public is true.
   # Without it, the chart generates one. Set it if you render the chart with "helm template" or Argo CD,
   # which would generate new values each time.
   existingSecret: ""
@@ -70,8 +70,10 @@ auth:
   #    grants: [{keyspace: carts, prefix: "users/{sub}/", role: write}]
 
 tls:
-  enabled: false
+  # To run without certificates, behind a service mesh for example, set this to false and http to "off".
+  enabled: true
   # A Secret with ca.crt, tls.crt and tls.key. docs/kubernetes.md lists the names that the certificate needs.
+  # Without it and certManager, the chart generates one. Set one of them if you use "helm template" or Argo CD.
   existingSecret: ""
   certManager:
     enabled: false
@@ -80,7 +82,7 @@ tls:
     duration: 2160h
     renewBefore: 720h
     extraDnsNames: []
-  # "accept" also allows plaintext, while a running cluster moves to TLS. http can also be "off".
+  # "accept" also allows connections without certificates, while a running cluster moves to TLS. http can also be "off".
   peers: require
   http: require
 
@@ -125,8 +127,10 @@ ingress:
   enabled: false
   host: ""
   className: ""
-  # A Secret with the certificate for the host. Without it, tokens travel unencrypted.
+  # A Secret with the certificate for the host.
   tlsSecret: ""
+  # Allow an Ingress without tlsSecret, because a load balancer in front of it ends TLS, or you trust the network.
+  insecure: false
   # These extend or replace the chart's annotations for ingress-nginx.
   annotations: {}
 
@@ -261,9 +265,9 @@ backup:
       memory: 1Gi
 
 metrics:
-  # With false, /metrics needs a token. The chart then adds the token "metrics", which the ServiceMonitor sends.
+  # With true, /metrics needs no token. Otherwise the chart adds the token "metrics", which the ServiceMonitor sends.
   # It has the role read in all keyspaces.
-  public: true
+  public: false
   # These two need the Prometheus Operator.
   serviceMonitor:
     enabled: false

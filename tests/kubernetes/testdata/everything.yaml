@@ -31,7 +31,6 @@ tolerations: [{key: storage, operator: Exists}]
 extraEnv: [{name: EXAMPLE, value: "1"}]
 backup: {enabled: true, s3Url: "s3://backups/shop", s3Endpoint: "https://s3.example.com", credentialsSecret: s3}
 metrics:
-  public: false
   serviceMonitor: {enabled: true, labels: {release: prometheus}}
   prometheusRule: {enabled: true}
 ingress:

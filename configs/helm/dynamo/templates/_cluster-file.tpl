@@ -8,15 +8,10 @@
 {{- end -}}
 {{- end -}}
 
-{{/* Not empty if /metrics needs a token. With --reuse-values, a release of the chart 0.4 has no metrics.public. */}}
-{{- define "dynamo.privateMetrics" -}}
-{{- if not (dig "public" true .Values.metrics) }}true{{ end -}}
-{{- end -}}
-
 {{/* The static tokens, as a JSON list. */}}
 {{- define "dynamo.tokens" -}}
 {{- $tokens := append (.Values.auth.tokens | default list) (dict "name" "admin" "role" "admin") -}}
-{{- if include "dynamo.privateMetrics" . -}}
+{{- if not .Values.metrics.public -}}
   {{- $tokens = append $tokens (dict "name" "metrics" "role" "read") -}}
 {{- end -}}
 {{- toJson $tokens -}}
@@ -90,8 +85,8 @@ partitions: {{ int .Values.cluster.partitions }}
 secret_file: /etc/dynamo/auth/cluster-secret
 tokens:
   {{- toYaml $tokens | nindent 2 }}
-{{- if include "dynamo.privateMetrics" . }}
-public_metrics: false
+{{- if .Values.metrics.public }}
+public_metrics: true
 {{- end }}
 {{- if .Values.tls.enabled }}
 tls:
@@ -100,6 +95,9 @@ tls:
   key: /etc/dynamo/tls/tls.key
   peers: {{ .Values.tls.peers | quote }}
   http: {{ include "dynamo.httpTLS" . | quote }}
+{{- else }}
+{{- /* Not "tls: {http: off}", because a pod of the previous release could not restart with that during an upgrade. */}}
+insecure: true
 {{- end }}
 node_template:
   http: "0.0.0.0:7101"

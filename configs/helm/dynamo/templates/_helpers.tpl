@@ -52,10 +52,6 @@ labels:
 {{- .Values.auth.existingSecret | default (printf "%s-auth" (include "dynamo.fullname" .)) -}}
 {{- end -}}
 
-{{- define "dynamo.tlsSecret" -}}
-{{- .Values.tls.existingSecret | default (printf "%s-tls" (include "dynamo.fullname" .)) -}}
-{{- end -}}
-
 {{/* The ConfigMap with resolver files. The pods mount it even if it is empty, so that the first file restarts none
 of them. The result is empty if extraVolumeMounts has taken the volume's name or path. */}}
 {{- define "dynamo.resolverFiles" -}}

@@ -42,15 +42,7 @@ spec:
   usages: [digital signature, server auth, client auth]
   commonName: {{ $name }}
   dnsNames:
-    - "*.{{ include "dynamo.podDomain" . }}"
-    - {{ include "dynamo.serviceHost" . }}
-    - {{ $name }}.{{ .Release.Namespace }}.svc
-    - {{ $name }}.{{ .Release.Namespace }}
-    - {{ $name }}
-    - localhost
-    {{- range $settings.extraDnsNames }}
-    - {{ quote . }}
-    {{- end }}
+    {{- concat (include "dynamo.dnsNames" . | fromJsonArray) ($settings.extraDnsNames | default list) | toYaml | nindent 4 }}
   issuerRef:
     {{- $settings.issuerRef | default (dict "kind" "Issuer" "name" (printf "%s-ca" $name)) | toYaml | nindent 4 }}
 {{- end }}

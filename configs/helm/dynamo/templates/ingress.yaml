@@ -1,7 +1,9 @@
-{{- /* With --reuse-values, a release of an earlier chart has none of these values. */}}
-{{- $ingress := .Values.ingress | default dict }}
+{{- $ingress := .Values.ingress }}
 {{- if $ingress.enabled }}
 {{- $host := required "ingress.enabled needs ingress.host" $ingress.host }}
+{{- if not (or $ingress.tlsSecret $ingress.insecure) }}
+{{- fail "ingress.enabled needs ingress.tlsSecret, or tokens and values would travel in the clear; if a load balancer ends TLS, or you trust the network, set ingress.insecure: true" }}
+{{- end }}
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:

@@ -18,7 +18,7 @@ spec:
       path: /metrics
       interval: {{ .interval }}
       scheme: {{ include "dynamo.scheme" $ }}
-      {{- if include "dynamo.privateMetrics" $ }}
+      {{- if not $.Values.metrics.public }}
       authorization:
         credentials: {name: {{ include "dynamo.authSecret" $ | quote }}, key: metrics-token}
       {{- end }}

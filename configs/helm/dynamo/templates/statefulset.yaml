@@ -1,9 +1,4 @@
-{{- if and .Values.tls.enabled (eq (not .Values.tls.existingSecret) (not .Values.tls.certManager.enabled)) }}
-{{- fail "tls.enabled needs either tls.existingSecret or tls.certManager.enabled" }}
-{{- end }}
-{{- if and (not .Values.tls.enabled) (or .Values.tls.existingSecret .Values.tls.certManager.enabled) }}
-{{- fail "tls.existingSecret and tls.certManager need tls.enabled: true" }}
-{{- end }}
+{{- include "dynamo.checkTLS" . }}
 {{- $resolvers := include "dynamo.resolverFiles" . }}
 apiVersion: apps/v1
 kind: StatefulSet
