@@ -37,7 +37,6 @@ func TestPutRequests(t *testing.T) {
 		{`put ks k v --if-none-match *`, "If-None-Match", "*", ""},
 		{`put ks k v --if-match no-value`, "If-None-Match", "*", ""},
 		{`delete ks k --if-match *`, "If-Match", "*", ""},
-		{`delete ks k --context=`, "X-Dynamo-Context", "", "--context is empty"},
 		{`put ks two v --replace`, "X-Dynamo-Context", "tok", ""},
 		{`put ks two v`, "X-Dynamo-Context", "", "kept beside it as a sibling; to replace the value, use --replace"},
 		{`put ks merged v`, "X-Dynamo-Context", "", "merged with the stored value and did not replace it"},
@@ -47,6 +46,15 @@ func TestPutRequests(t *testing.T) {
 		if got := header.Get(test.header); code != 0 || got != test.value || !warned {
 			t.Errorf("%s: exit %d, %s is %q, stderr %q; want %q and %q", test.line, code, test.header, got, errs, test.value, test.warning)
 		}
+	}
+}
+
+func TestDeleteRefusesEmptyContext(t *testing.T) {
+	n := clitest.NewFakeNode(t, map[string]http.HandlerFunc{
+		"DELETE /v1/kv/ks/k": func(http.ResponseWriter, *http.Request) { t.Error("the key was deleted") },
+	})
+	if code, _, errs := n.Run(t, "kv", "delete", "ks", "k", "--context="); code != 2 || !strings.Contains(errs, "--context is empty") {
+		t.Errorf("got the exit code %d and %q, want a usage error", code, errs)
 	}
 }
 

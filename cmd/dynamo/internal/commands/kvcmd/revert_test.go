@@ -55,7 +55,7 @@ func TestHistoryCommands(t *testing.T) {
 		{"kv revert other --prefix a --at -1m", 1, "", "keyspace_unknown"},
 		{"kv purge ks tea", 2, "", "--yes"},
 		{"kv purge ks tea --yes", 0, "", ""},
-		{"kv purge ks split --yes", 0, "", "may still have a copy: n4, n5"},
+		{"kv purge ks split --yes", 1, "", "may still have a copy: n4, n5"},
 		{"resolver redo ks guess --since-version 2", 1, "unknown_bases: 2", "may be wrong"},
 		{"resolver redo ks --since-version 2", 1, "each redo changes the key again", ""},
 		{"resolver redo ks --since-version 9", 1, "", "no resolver version 9"},
