@@ -63,7 +63,7 @@ export const operations = [{ add: { a: 2 } }]
 // Keyspaces returns the keyspaces that the workload uses.
 func (w *Workload) Keyspaces() []string { return append([]string{Rules, Functions}, w.opts.Plain...) }
 
-// Setup creates the keyspaces and the first keys. All members must be up, to activate the storage formats.
+// Setup creates the keyspaces and the first keys. All members must be up.
 func (w *Workload) Setup(ctx context.Context) error {
 	for _, keyspace := range w.Keyspaces() {
 		if err := w.createKeyspace(ctx, keyspace); err != nil {
