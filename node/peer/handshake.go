@@ -23,7 +23,7 @@ import (
 //	welcome  := 32 bytes nonce  bytes hello  32 bytes mac        acceptor to dialler
 //	proof    := 32 bytes mac                                     dialler to acceptor
 //	accepted := nothing                                          acceptor to dialler
-//	refusal  := 32 bytes nonce  u8 flags (1 stale, 2 outsider)  bytes reason  32 bytes mac   either way, then the end
+//	refusal  := 32 bytes nonce  u8 flags (1 unused, 2 outsider)  bytes reason  32 bytes mac   either way, then the end
 //	mac      := HMAC-SHA256(key, role  0  body of hello  nonce and hello of welcome  binding)
 //	            of a refusal: HMAC-SHA256(key, role "refusal"  0  both nonces  flags  reason)
 //	key      := HMAC-SHA256(secret, "dynamo peer handshake 1")
@@ -88,8 +88,8 @@ func decodeName(d *wire.Decoder) string { return string(d.Bytes(255)) }
 
 // refusal is the reason for a rejected handshake, phrased once for each side.
 type refusal struct {
-	local, remote    string
-	stale, notMember bool
+	local, remote string
+	notMember     bool
 }
 
 // mismatch returns a refusal if the hellos are incompatible, and nil otherwise.
@@ -127,12 +127,6 @@ func wrongSecret() *refusal {
 // notAdmitted is the refusal for an error of Options.Admit.
 func notAdmitted(err error) *refusal {
 	r := &refusal{local: err.Error(), remote: err.Error()}
-	if s, ok := errors.AsType[interface {
-		error
-		Stale() bool
-	}](err); ok {
-		r.stale = s.Stale()
-	}
 	if o, ok := errors.AsType[interface {
 		error
 		Outsider() bool
@@ -314,7 +308,7 @@ func (h *handshake) refuse(role string, r *refusal) error {
 		nonce = &h.diallerNonce
 	}
 	reason := r.remote[:min(len(r.remote), maxReasonBytes)]
-	body := wire.AppendFlags(nonce[:nonceBytes:nonceBytes], r.stale, r.notMember)
+	body := wire.AppendFlags(nonce[:nonceBytes:nonceBytes], false, r.notMember)
 	body = append(wire.AppendBytes(body, reason), h.refusalMAC(h.keys[0], role, body[nonceBytes], reason)...)
 	refused := &Refused{Node: h.other.Node, Reason: r.local}
 	if err := h.write(recordRefusal, body); err != nil {
@@ -339,7 +333,7 @@ func (h *handshake) refusedBy(role string, body []byte) error {
 	proved := slices.ContainsFunc(h.keys, func(key []byte) bool {
 		return hmac.Equal(mac, h.refusalMAC(key, role, flags, reason))
 	})
-	return &Refused{Node: h.other.Node, Reason: reason, Stale: proved && flags&1 != 0, Outsider: proved && flags&2 != 0, ByPeer: true}
+	return &Refused{Node: h.other.Node, Reason: reason, Outsider: proved && flags&2 != 0, ByPeer: true}
 }
 
 func (h *handshake) write(kind byte, body []byte) error {

@@ -182,7 +182,7 @@ func TestMemoryStaleClone(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			if h.Boot < newest {
-				return staleError{}
+				return outsiderError{}
 			}
 			newest = h.Boot
 			return nil
@@ -201,8 +201,8 @@ func TestMemoryStaleClone(t *testing.T) {
 			t.Error(err)
 		}
 		_, err := old.Call(t.Context(), "n1", read("k"))
-		if r, ok := errors.AsType[*Refused](err); !ok || !r.Stale || !r.ByPeer {
-			t.Errorf("replaced endpoint: got %v, want a stale refusal", err)
+		if r, ok := errors.AsType[*Refused](err); !ok || !r.Outsider || !r.ByPeer {
+			t.Errorf("replaced endpoint: got %v, want a refusal as an outsider", err)
 		}
 		if err := old.Close(); err != nil {
 			t.Error(err)

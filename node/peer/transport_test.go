@@ -585,16 +585,16 @@ func conformUnreachable(t *testing.T, f fabric) {
 	}
 }
 
-type staleError struct{}
+type outsiderError struct{}
 
-func (staleError) Error() string { return "this directory is an old copy" }
-func (staleError) Stale() bool   { return true }
+func (outsiderError) Error() string  { return "this directory is an old copy" }
+func (outsiderError) Outsider() bool { return true }
 
 func conformRefusals(t *testing.T, f fabric) {
 	admit := func(h Hello) error {
 		switch h.Node {
 		case "n5":
-			return fmt.Errorf("admission: %w", staleError{})
+			return fmt.Errorf("admission: %w", outsiderError{})
 		case "n6":
 			return errors.New("never heard of it")
 		}
@@ -606,9 +606,9 @@ func conformRefusals(t *testing.T, f fabric) {
 	}
 	f.start(t, nodeSpec{id: "n1", handler: handled, admit: admit})
 	for _, c := range []struct {
-		s      nodeSpec
-		reason string
-		stale  bool
+		s        nodeSpec
+		reason   string
+		outsider bool
 	}{
 		{nodeSpec{id: "n3", cluster: "other"}, `it belongs to cluster "demo", this node to "other"`, false},
 		{nodeSpec{id: "n4", partitions: 64}, "its ring has 256 partitions, this node's has 64", false},
@@ -621,7 +621,7 @@ func conformRefusals(t *testing.T, f fabric) {
 		for range 2 {
 			_, err := n.Call(timeoutContext(t, time.Minute), "n1", read("k"))
 			r, ok := errors.AsType[*Refused](err)
-			if !ok || !errors.Is(err, ErrUnreachable) || !strings.Contains(r.Reason, c.reason) || r.Stale != c.stale || r.Node != "n1" || r.ByPeer != (c.s.id != "n7") {
+			if !ok || !errors.Is(err, ErrUnreachable) || !strings.Contains(r.Reason, c.reason) || r.Outsider != c.outsider || r.Node != "n1" || r.ByPeer != (c.s.id != "n7") {
 				t.Errorf("%s: %v (%+v)", c.s.id, err, r)
 			}
 		}
