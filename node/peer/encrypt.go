@@ -44,10 +44,14 @@ func (h *handshake) drawNonce(nonce *[nonceBytes]byte, rand io.Reader) error {
 	return nil
 }
 
+func (h *handshake) haveBothOffered() bool {
+	offer := []byte(encryptionOffer)
+	return bytes.HasPrefix(h.diallerNonce[:], offer) && bytes.HasPrefix(h.acceptorNonce[:], offer)
+}
+
 // encrypt starts TLS if both sides have offered it. role is this side's.
 func (h *handshake) encrypt(role string, rand io.Reader) error {
-	offer := []byte(encryptionOffer)
-	if !bytes.HasPrefix(h.diallerNonce[:], offer) || !bytes.HasPrefix(h.acceptorNonce[:], offer) {
+	if !h.haveBothOffered() {
 		return nil
 	}
 	config, err := h.encryptionConfig(role, rand)

@@ -3,7 +3,10 @@ package peer
 import (
 	"bytes"
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/tls"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -233,6 +236,56 @@ func TestEncryptionRequiresTheDerivedKey(t *testing.T) {
 					t.Errorf("got %v, want %v", err, want)
 				}
 			})
+		}
+	}
+}
+
+func TestEncryptionRefusesWeakerTLS(t *testing.T) {
+	key := handshakeKey("open sesame")
+	for name, weaken := range map[string]func(*tls.Config){
+		"no certificate": func(c *tls.Config) { c.Certificates = nil },
+		"TLS 1.2":        func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS12, tls.VersionTLS12 },
+	} {
+		f, n1, n2 := startPair(t)
+		l := f.newListener(t)
+		defer l.Close()
+		far, err := f.dial(l.Addr().String())
+		assert.OK(t, err)
+		defer far.Close()
+		near, err := l.Accept()
+		assert.OK(t, err)
+		defer near.Close()
+
+		h, other := n1.newHandshake(near), n2.newHandshake(far)
+		copy(h.diallerNonce[:], encryptionOffer)
+		copy(h.acceptorNonce[:], encryptionOffer)
+		h.peerKey, other.peerKey = key, key
+		config, err := other.encryptionConfig("acceptor", &n2.rand)
+		assert.OK(t, err)
+		weaken(config)
+		go func() { _, _ = io.Copy(io.Discard, tls.Client(far, config)) }()
+		if err := h.encrypt("dialler", &n1.rand); err == nil {
+			t.Errorf("a peer with %s was accepted", name)
+		}
+	}
+}
+
+// A node with another offer would talk to the previous release in the clear, and one with other keys not at all.
+func TestGoldenEncryption(t *testing.T) {
+	key := handshakeKey("open sesame")
+	h := &handshake{keys: [][]byte{key}, peerKey: key, opening: []byte("hello"), welcome: []byte("welcome"), offersEncryption: true}
+	assert.OK(t, h.drawNonce(&h.diallerNonce, strings.NewReader(strings.Repeat("r", nonceBytes))))
+	if got, want := string(h.diallerNonce[:]), "dynamo\x00E"+strings.Repeat("r", 24); got != want {
+		t.Errorf("got the nonce %q, want %q", got, want)
+	}
+	for role, want := range map[string]string{
+		"dialler":  "0ec6fdf207348abe64c7b25caa497aee43d0f4aed3ac2390317fab3a67cbf16b",
+		"acceptor": "9d4c362c3b9a6c1c476dc5c5a8e8b116bbb7d452522b5e107535a68631f0850a",
+	} {
+		config, err := h.encryptionConfig(role, rand.Reader)
+		assert.OK(t, err)
+		if got := hex.EncodeToString(config.Certificates[0].PrivateKey.(ed25519.PrivateKey).Seed()); got != want {
+			t.Errorf("got the %s's seed %s, want %s", role, got, want)
 		}
 	}
 }

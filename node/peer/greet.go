@@ -37,6 +37,9 @@ type GreetFunc func(self, other Hello, dialled bool) Greeting
 
 // greet exchanges credentials with the peer, and returns an error if Options.Greet does not admit it.
 func (t *TCP) greet(h *handshake, dialled bool) (err error) {
+	if h.offersEncryption && !h.haveBothOffered() {
+		t.opts.Logger.Warn("peer connection is not encrypted: upgrade the peer", "peer", h.other.Node)
+	}
 	if t.opts.Greet == nil {
 		return nil
 	}

@@ -51,9 +51,9 @@ func TestCommandsExplainMarks(t *testing.T) {
 func TestCommandsReportIncompleteListings(t *testing.T) {
 	for place, page := range map[string]http.HandlerFunc{
 		"body": clitest.RespondWith(`{"keys":[],"inexact":"partial"}`),
-		"header": func(w http.ResponseWriter, _ *http.Request) {
+		"header and body": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("X-Dynamo-Inexact", "partial")
-			fmt.Fprint(w, `{"keys":[]}`)
+			fmt.Fprint(w, `{"keys":[],"inexact":"partial"}`)
 		},
 	} {
 		n := clitest.NewFakeNode(t, map[string]http.HandlerFunc{
