@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Lineage identifies a cluster. A single ID would not do, because the nodes of a new cluster start
-// and accept writes without waiting for each other.
+// Lineage identifies a cluster. A single ID would not do, because several nodes of a new cluster may
+// found it at the same time.
 type Lineage struct {
 	// ID names the cluster for operators. It is the ID of a disk, unless the cluster file has chosen
 	// it. Any ID in Disks identifies the cluster too.

@@ -16,8 +16,8 @@ import (
 	"dynamo/node/wire"
 )
 
-// startWith starts a node with its own copy of the cluster file, modified by edit.
-func startWith(h *Harness, id string, edit func(*config.Cluster)) {
+// bootWith boots a node with its own copy of the cluster file, modified by edit.
+func bootWith(h *Harness, id string, edit func(*config.Cluster)) {
 	h.Helper()
 	original := h.opts.Config
 	defer func() { h.opts.Config = original }()
@@ -25,18 +25,19 @@ func startWith(h *Harness, id string, edit func(*config.Cluster)) {
 	file.Keyspaces = slices.Clone(original.Keyspaces)
 	edit(&file)
 	h.opts.Config = &file
-	h.Start(id)
+	h.Boot(id)
 }
 
 // The resolver in the cluster file is active from bootstrap. A member that lacks the module file
 // fetches it from its peers. A member that cannot compile the module returns siblings until it can.
 func TestBootstrapResolverMissingOnMember(t *testing.T) {
 	simulateUnstarted(t, newOptions(4, 51, keyspace("carts", config.PolicyResolver)), func(t *testing.T, h *Harness) {
-		startWith(h, "n4", func(file *config.Cluster) { file.Keyspaces[0].Resolver = "/nonexistent/cart.wasm" })
-		startWith(h, "n3", func(file *config.Cluster) { file.Limits.ResolverModuleBytes = 1000 })
+		bootWith(h, "n4", func(file *config.Cluster) { file.Keyspaces[0].Resolver = "/nonexistent/cart.wasm" })
+		bootWith(h, "n3", func(file *config.Cluster) { file.Limits.ResolverModuleBytes = 1000 })
 		for _, id := range []string{"n1", "n2"} {
-			startWith(h, id, func(*config.Cluster) {})
+			bootWith(h, id, func(*config.Cluster) {})
 		}
+		h.Start(h.IDs...)
 		time.Sleep(5 * time.Second)
 		h.Put(Call{Via: "n1", Keyspace: "carts", Key: "k", Value: apples, Options: writeAll()})
 		h.Put(Call{Via: "n3", Keyspace: "carts", Key: "k", Value: pears, Options: writeAll()})

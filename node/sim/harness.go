@@ -121,6 +121,17 @@ func (h *Harness) Start(ids ...string) {
 	}
 }
 
+// StartWithoutOthers is Start for empty nodes that found a cluster although other members are silent; see
+// [Cluster.FoundWithoutOthers].
+func (h *Harness) StartWithoutOthers(ids ...string) {
+	h.Helper()
+	for _, id := range ids {
+		h.Boot(id)
+	}
+	h.Must(h.FoundWithoutOthers(h.Ctx, ids...))
+	h.Start(ids...)
+}
+
 // StartAll starts all nodes except spares.
 func (h *Harness) StartAll() {
 	h.Helper()

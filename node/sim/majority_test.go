@@ -26,7 +26,8 @@ func rebuild(h *Harness, ids ...string) {
 		h.Wipe(id)
 		h.Boot(id)
 	}
-	time.Sleep(10 * time.Second)
+	h.Must(h.FoundWithoutOthers(h.Ctx, ids...))
+	time.Sleep(8 * time.Second)
 	_, _, err := h.Node(ids[0]).Keyspaces().PutKeyspace(h.Ctx, "carts", schema.KeyspaceChange{})
 	h.Must(err)
 	h.Put(Call{Via: ids[0], Keyspace: "carts", Key: "k", Value: "v", Options: coordinator.Options{W: 1}})

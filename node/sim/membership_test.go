@@ -233,7 +233,7 @@ func TestClusterFileWithExtraNodes(t *testing.T) {
 	})
 }
 
-// A new node that reaches no peer bootstraps from its cluster file. The members reject it when they
+// A new node has founded a cluster without its peers. The members reject it when they
 // return, and its metadata does not leak into the cluster when it joins.
 func TestNewNodeStartsWhileMembersAreDown(t *testing.T) {
 	simulate(t, optionsWithSpares(3, 2, 34, keyspace("notes", config.PolicySiblings)), func(t *testing.T, h *Harness) {
@@ -242,7 +242,8 @@ func TestNewNodeStartsWhileMembersAreDown(t *testing.T) {
 			h.Stop(id)
 		}
 		bootWithSparesListed(h, "n4")
-		<-h.Node("n4").Ready()
+		h.Must(h.FoundWithoutOthers(h.Ctx, "n4"))
+		h.Start("n4")
 		for _, id := range []string{"n1", "n2", "n3"} {
 			h.Boot(id)
 		}

@@ -120,7 +120,7 @@ func TestProbesWhileMembersAreDown(t *testing.T) {
 		ids := []string{"n1", "n2", "n3"}
 		for range 2 { // the first start, and a restart after a crash of all nodes
 			for i, id := range ids {
-				h.Boot(id)
+				h.StartWithoutOthers(id)
 				awaitSynced(h, id, 10*time.Second)
 				if err := h.Node(id).Cluster().(*status.Reporter).CheckQuorum(); (err == nil) != (i > 0) {
 					t.Errorf("quorum of %s with %d nodes running: got %v", id, i+1, err)
@@ -162,9 +162,7 @@ func TestRefillFromUnfilledCopiesIsReported(t *testing.T) {
 				h.Wipe(id)
 				h.SetFree(id, free)
 			}
-			for _, id := range ids {
-				h.Start(id)
-			}
+			h.Start(ids...)
 		}
 		putKeys(h, "n1", 10, coordinator.Options{W: coordinator.QuorumAll})
 		replace(1<<40, "n1", "n2")

@@ -36,7 +36,7 @@ func (s *stage) writeOnEmptyDisks(keyspace string, count int, suffix string) (wi
 	for _, id := range wiped {
 		s.Wipe(id)
 	}
-	s.Start(wiped...)
+	s.StartWithoutOthers(wiped...)
 	s.Wait(detectionDelay)
 	for i := range count {
 		keys = append(keys, fmt.Sprint("new-", i))

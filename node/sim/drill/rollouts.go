@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dynamo/node/config"
+	"dynamo/node/coordinator"
 	"dynamo/node/sim"
 	"dynamo/node/sim/oracle"
 	"dynamo/node/wire"
@@ -20,6 +21,8 @@ func rolloutDrills() []Drill {
 	return []Drill{
 		{"new-machine-is-refused", promise, 3, newMachineIsRefused, withWrongFileAtSecondBoot},
 		{"founder-is-refused", promise, 3, founderIsRefused, withWrongFileAtSecondBoot},
+		{"empty-majority-waits", promise, 3, emptyMajorityWaits, nil},
+		{"volume-was-not-mounted", promise, 3, volumeWasNotMounted, nil},
 		{"new-machine-is-refilled", promise, 3, newMachineIsRefilled, withInterceptionAndLongContexts},
 		{"all-machines-are-refilled", promise, 3, allMachinesAreRefilled, withInterceptionAndLongContexts},
 	}
@@ -76,7 +79,44 @@ func newMachineIsRefused(s *stage) {
 func founderIsRefused(s *stage) {
 	s.replaceMachines(s.IDs...)
 	s.expectCheck("n1", "/readyz", `"misspelled"`)
-	s.expectCheck("n2", balancerCheck, "")
+	s.expectCheck("n2", balancerCheck, `"misspelled"`)
+	s.Stop("n1")
+	s.Start(s.IDs...)
+}
+
+// emptyMajorityWaits gives two nodes empty disks while the third, which has the data, is down.
+func emptyMajorityWaits(s *stage) {
+	s.Put(sim.Call{Via: "n1", Keyspace: notes, Key: "k", Value: "v", Options: coordinator.Options{W: coordinator.QuorumAll}})
+	s.Stop("n3")
+	s.replaceMachines("n1", "n2")
+	s.expectNoCluster("waits for n3,", "n1", "n2")
+	s.Start(s.IDs...)
+	s.Expect(notes, "k", "v")
+}
+
+// volumeWasNotMounted lets n3 show an empty disk to n1, and stop again before n2 does the same.
+func volumeWasNotMounted(s *stage) {
+	s.Put(sim.Call{Via: "n1", Keyspace: notes, Key: "k", Value: "v", Options: coordinator.Options{W: coordinator.QuorumAll}})
+	s.Stop(s.IDs...)
+	volume := s.Snapshot("n3")
+	s.replaceMachines("n1", "n3")
+	s.Stop("n3")
+	s.Wait(detectionDelay)
+	s.replaceMachines("n2")
+	s.expectNoCluster("waits for n3,", "n1", "n2")
+	s.Restore("n3", volume)
+	s.Start(s.IDs...)
+	s.Expect(notes, "k", "v")
+}
+
+// expectNoCluster expects nodes to be unready for a reason, and to answer no read.
+func (s *stage) expectNoCluster(reason string, ids ...string) {
+	for _, id := range ids {
+		s.expectCheck(id, "/readyz", reason)
+		if r := s.healthCheck(id, "/v1/kv/"+notes+"/k?r=1"); r.Status != http.StatusServiceUnavailable {
+			s.Errorf("read via %s: got %v, want 503", id, r)
+		}
+	}
 }
 
 func newMachineIsRefilled(s *stage) {

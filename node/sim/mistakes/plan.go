@@ -38,6 +38,7 @@ const (
 	Staging  Kind = "staging"  // run snapshots on other machines, with a file of their own
 	Grow     Kind = "grow"     // add two nodes to the file, and start them before the others
 	Trim     Kind = "trim"     // remove the second machine from the first one's file
+	Found    Kind = "found"    // let empty nodes found a cluster without the silent ones, as an earlier release did
 	Pin      Kind = "pin"      // set cluster_id in all files
 )
 
@@ -112,9 +113,13 @@ func Draw(seed uint64) Plan {
 		if kind == Foreign && count < p.Nodes && r.IntN(2) == 0 {
 			// The cluster is set up again while these machines are off.
 			p.Steps = append(p.Steps, Step{Kind: Crash, Machines: s.Machines},
-				Step{Kind: Wipe, Machines: machines[count:], Gap: s.Gap, Pause: 5 * time.Second})
+				Step{Kind: Wipe, Machines: machines[count:], Gap: s.Gap, Pause: 5 * time.Second},
+				Step{Kind: Found, Machines: machines[count:], Pause: 3 * time.Second})
 		}
 		p.Steps = append(p.Steps, s)
+		if kind == Wipe && seed%2 == 0 {
+			p.Steps = append(p.Steps, Step{Kind: Found, Machines: s.Machines, Pause: s.Pause})
+		}
 		return s
 	}
 	events := func() {

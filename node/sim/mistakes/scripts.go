@@ -15,18 +15,20 @@ func Scripts() map[string]Plan {
 	return map[string]Plan{
 		"foreign-disk": attended(do(Foreign, "n3"), expect("another cluster", "n3"), ready("n1", "n2"),
 			do(Join, "n3"), expect("--discard-data", "n3")),
-		"wiped-in-partition":    unattended(do(Partition, "n3"), do(Wipe, "n3"), do(Start), ready("n3")),
+		"wiped-in-partition":    unattended(do(Partition, "n3"), do(Wipe, "n3"), do(Found, "n3"), do(Start), ready("n3")),
 		"disks-after-partition": unattended(do(Partition, "n3"), Step{Kind: Heal}, do(ReplaceDisk, "n3", "n2", "n1")),
-		"two-wiped-first":       unattended(do(Crash, "n1"), do(Wipe, "n2", "n3"), ready("n2", "n3")),
-		"old-disk-meets-majority": attended(do(Crash, "n3"), do(Wipe, "n1", "n2"), do(Foreign, "n3"),
+		"two-wiped-first":       unattended(do(Crash, "n1"), do(Wipe, "n2", "n3"), expect("waits for n1", "n2", "n3")),
+		"two-have-founded":      unattended(do(Crash, "n1"), do(Wipe, "n2", "n3"), do(Found, "n2", "n3"), ready("n2", "n3")),
+		"old-disk-meets-majority": attended(do(Crash, "n3"), do(Wipe, "n1", "n2"), do(Found, "n1", "n2"), do(Foreign, "n3"),
 			expect("another cluster", "n3"), ready("n1", "n2")),
 		"old-disks-start-first": {Nodes: 5, Steps: []Step{
-			do(Crash, "n4", "n5"), do(Wipe, "n1", "n2", "n3"), do(Crash, "n1", "n2", "n3"), do(Foreign, "n4", "n5"),
+			do(Crash, "n4", "n5"), do(Wipe, "n1", "n2", "n3"), do(Found, "n1", "n2", "n3"),
+			do(Crash, "n1", "n2", "n3"), do(Foreign, "n4", "n5"),
 			{Kind: Start, Machines: names(3), Gap: 3 * time.Second},
 		}},
 		// n1 and n2 could keep their new writes in the cluster of n4, but not in that of n3.
 		"wiped-half-meets-two-clusters": {Nodes: 4, Steps: []Step{
-			do(Partition, "n1", "n2"), do(Wipe, "n1", "n2"), do(Foreign, "n3"), do(Start), do(Heal), do(Wipe, "n4"),
+			do(Partition, "n1", "n2"), do(Wipe, "n1", "n2"), do(Found, "n1", "n2"), do(Foreign, "n3"), do(Start), do(Heal), do(Wipe, "n4"),
 		}},
 		"new-nodes-first": attended(Step{Kind: Grow, Gap: 4 * time.Second}, expect("dynamo cluster join", "n4", "n5"), ready("n1", "n2", "n3")),
 		"two-clusters":    attended(do(Crash, "n3"), do(Foreign, "n2"), do(Wipe, "n3"), expect("two clusters", "n3")),

@@ -34,6 +34,8 @@ func (r *run) step(s Step) {
 		for _, m := range machines {
 			r.replaceDisk(m)
 		}
+	case Found:
+		r.check(r.c.FoundWithoutOthers(r.ctx, s.Machines...))
 	case Pin:
 		r.template.ID = r.c.Node(machines[0].name).Cluster().Info().ID
 	case Expect:

@@ -8,12 +8,12 @@ func rollouts() []Mutant {
 		reporter   = "node/internal/requests/status.Reporter."
 	)
 	return []Mutant{
-		drilled("new-machine-is-refused", "refused-node-founds", "an empty node founds a cluster although members refuse it", promise,
-			always(controller+"findCluster", "isShutOut")),
-		drilled("new-machine-is-refused", "refusal-is-forgotten", "one unanswered probe lets a refused node found a cluster", promise,
+		drilled("empty-majority-waits", "silent-node-counts-as-empty", "empty nodes found a cluster although a member is down", promise,
+			after(controller+"findCluster", "allEmpty#1", "allEmpty = true")),
+		drilled("volume-was-not-mounted", "stopped-node-counts-as-empty", "an empty disk counts although its node has stopped", promise,
+			before(controller+"forgetStoppedEmptyPeers", "", "return")),
+		drilled("new-machine-is-refused", "refusal-is-forgotten", "after one unanswered probe, a refused node no longer says why", promise,
 			always(controller+"noteFailedHandshakes", "refusalProbes")),
-		drilled("founder-is-refused", "refusal-blocks-majority", "one misconfigured node prevents the first start", promise,
-			never(controller+"checkShutOut", "hasMajority")),
 		drilled("new-machine-is-refilled", "refilling-node-passes", "a node passes the check for balancers during its refill", promise,
 			before(reporter+"CheckRefilled", "", "return nil")),
 		drilled("all-machines-are-refilled", "refills-empty-balancer", "all running nodes fail the check for balancers", promise,

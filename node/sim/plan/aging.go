@@ -56,7 +56,7 @@ const (
 // addAging ages the cluster before the first fault. In a third of the plans, time passes again between the
 // faults, usually while a member is absent. Most plans also get a planned change or a clock step.
 func (p *Plan) addAging(r *rand.Rand) {
-	// Old keys need exact merges, which cannot be activated until every member has started once.
+	// The setup of old keys needs all members.
 	p.removeKinds(LateBoot)
 	first := min(firstAgeAt, p.Length/2)
 	if len(p.Faults) > 0 {

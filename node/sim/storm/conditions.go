@@ -10,7 +10,7 @@ import (
 )
 
 // drawConditions returns the keyspace of package linear in a run, or "" if the run has none. Its
-// storage format cannot be activated until every member has started once.
+// setup needs all members.
 func drawConditions(p plan.Plan) string {
 	rng := rand.New(rand.NewPCG(p.Seed, 0x636173))
 	if rng.IntN(3) == 0 || p.Has(plan.LateBoot) {

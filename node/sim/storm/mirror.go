@@ -16,8 +16,8 @@ import (
 // mirrorTimeout is how long a mirror may take to agree with reads once the replicas are equal.
 const mirrorTimeout = 20 * time.Second
 
-// drawsWatches reports whether a run has watches, as half of them do. A watch activates storage format 3, so the
-// other half still covers clusters without it.
+// drawsWatches reports whether a run has watches, as half of them do. The other half covers
+// disks that keep no change log.
 func drawsWatches(p plan.Plan) bool {
 	return rand.New(rand.NewPCG(p.Seed, 0x776174)).IntN(2) == 0 && !p.Has(plan.LateBoot)
 }

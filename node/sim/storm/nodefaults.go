@@ -51,6 +51,11 @@ func (r *run) start(ctx context.Context) error {
 	if err := r.boot(ctx); err != nil {
 		return err
 	}
+	if r.plan.Has(plan.LateBoot) {
+		if err := r.c.FoundWithoutOthers(ctx, r.existingNodes()...); err != nil {
+			return err
+		}
+	}
 	for _, id := range r.existingNodes() {
 		if n := r.c.Node(id); n != nil {
 			select {

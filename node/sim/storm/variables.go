@@ -19,8 +19,7 @@ const CoverageSeeds = 100
 // Scripts and late retries are expensive, so only one in this many runs has them.
 const scriptOdds, lateRetryOdds = 32, 6
 
-// drawsVariables reports whether a run has keys with one writer. Exact merges and receipts cannot be activated
-// until every member has started once.
+// drawsVariables reports whether a run has keys with one writer. Their setup needs all members.
 func drawsVariables(p plan.Plan) bool {
 	return rand.New(rand.NewPCG(p.Seed, 0x6f776f)).IntN(2) == 0 && !p.Has(plan.LateBoot)
 }
