@@ -262,8 +262,9 @@ func (p *processes) testReload(t *testing.T) {
 func TestForeignNodesAreRejected(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 3)
-	p.Start("n1", "n2")
-	p.WaitReady("n1", "n2")
+	p.Start()
+	p.WaitReady()
+	p.Stop("n3")
 	for name, c := range map[string]struct{ from, to, want string }{
 		"another cluster":              {"cluster: test", "cluster: others", "cluster"},
 		"another number of partitions": {"partitions: 64", "partitions: 128", "partitions"},

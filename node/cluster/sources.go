@@ -13,7 +13,7 @@ const (
 )
 
 // Source is the part of a resolver upload that its module and configuration do not preserve. Merges do
-// not depend on it, so a lost one does no harm, and older releases may ignore or drop its fields.
+// not depend on it, so a lost one does no harm.
 type Source struct {
 	SHA256 hash `json:"sha256"`
 	// Name is the name of the uploaded file, if the client sent it.

@@ -197,7 +197,7 @@ func (c *Coordinator) knownConflicts(ctx context.Context, p requestPlan, req Con
 	var keys []wire.UnmergedKey
 	for _, r := range peer.Broadcast[*wire.UnmergedReply](ctx, c.settings.Transport, asked, &wire.Unmerged{Keyspace: req.Keyspace}) {
 		if r.Err != nil {
-			page.Unheard = append(page.Unheard, r.Node) // also a node of an older release
+			page.Unheard = append(page.Unheard, r.Node)
 			continue
 		}
 		keys = append(keys, r.Reply.Keys...)

@@ -12,8 +12,8 @@ import (
 	"dynamo/node/sim/plan"
 )
 
-// drawsOrders reports whether a run includes the busy key of package oracle. Exact merges need a
-// storage format that cannot be activated until every member has started once. The old keys of an aged
+// drawsOrders reports whether a run includes the busy key of package oracle. Its setup needs
+// all members. The old keys of an aged
 // plan are in the same keyspace.
 func drawsOrders(p plan.Plan) bool {
 	drawn := rand.New(rand.NewPCG(p.Seed, 0x6f7264)).IntN(2) == 0
