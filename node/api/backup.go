@@ -26,6 +26,7 @@ type Backups interface {
 	Complete(ctx context.Context, c schema.BackupCompletion) error
 	Restore(ctx context.Context, keyspace string, req schema.RestoreRequest) (schema.RestoreStatus, error)
 	Load(ctx context.Context, keyspace, restoreID string, m *peerwire.ObjectsPut) error
+	LoadReceipts(ctx context.Context, keyspace, restoreID string, m *peerwire.ObjectsPut) error
 }
 
 func (s *Server) backupRoutes() []resource {
@@ -46,6 +47,9 @@ func (s *Server) backupRoutes() []resource {
 		}},
 		{pattern: "/v1/restore/{keyspace}/objects", endpoints: []endpoint{
 			{method: post, role: admin, wait: waitLong, params: []string{"id"}, body: bodyBackup, isWrite: true, handle: s.restoreObjects},
+		}},
+		{pattern: "/v1/restore/{keyspace}/receipts", endpoints: []endpoint{
+			{method: post, role: admin, wait: waitLong, params: []string{"id"}, body: bodyBackup, isWrite: true, handle: s.restoreReceipts},
 		}},
 	}
 }
@@ -117,11 +121,17 @@ func (s *Server) restoreStep(c *request) error {
 	return c.respondJSON(fasthttp.StatusOK, status)
 }
 
-func (s *Server) restoreObjects(c *request) error {
+func (s *Server) restoreObjects(c *request) error { return c.restoreEntries(s.opts.Backups.Load) }
+
+func (s *Server) restoreReceipts(c *request) error {
+	return c.restoreEntries(s.opts.Backups.LoadReceipts)
+}
+
+func (c *request) restoreEntries(load func(ctx context.Context, keyspace, restoreID string, m *peerwire.ObjectsPut) error) error {
 	m, err := peerwire.Decode(peerwire.KindObjectsPut, c.body)
 	if err != nil {
 		return badRequest("%v", err)
 	}
 	id, _ := c.query.get("id")
-	return c.noContent(s.opts.Backups.Load(c.context, c.keyspace, id, m.(*peerwire.ObjectsPut)))
+	return c.noContent(load(c.context, c.keyspace, id, m.(*peerwire.ObjectsPut)))
 }

@@ -51,7 +51,7 @@ func (s *State) ReportTrimmed(ctx context.Context, changes Trimmed) error {
 	return nil
 }
 
-// RestorePointMs returns the time up to which a keyspace may have writes from a backup, which has no receipts, or 0.
+// RestorePointMs returns the time up to which a keyspace may have writes from a backup, which has no version log, or 0.
 func (v *View) RestorePointMs(k Keyspace) int64 {
 	return int64(v.doc.records[generationKey(kindRestorePoint, k)].version)
 }

@@ -19,6 +19,10 @@ type BackupCatalog struct {
 	Keyspaces []BackupKeyspace `json:"keyspaces"`
 	// Hints counts the hints on reachable members.
 	Hints int64 `json:"hints"`
+	// HintHolders are the members that have these hints. Release 0.14 sends neither them nor ReceiptSeconds.
+	HintHolders []string `json:"hint_holders,omitempty"`
+	// ReceiptSeconds is the longest time for which the nodes keep a receipt.
+	ReceiptSeconds int64 `json:"receipt_seconds,omitempty"`
 	// Restoring names the keyspaces with an unfinished restore. They are not in Keyspaces.
 	Restoring []string `json:"restoring"`
 
@@ -105,7 +109,7 @@ const (
 	RestoreBeginWrites  RestoreStep = "begin-writes"
 	RestoreFinishWrites RestoreStep = "finish-writes"
 
-	// RestoreHorizon records that the keyspace may get writes up to RestoreRequest.Horizon without their receipts. It
+	// RestoreHorizon records that the keyspace may get writes up to RestoreRequest.Horizon without their history. It
 	// precedes those writes in both kinds of restore. Releases before 0.13 do not have this step.
 	RestoreHorizon RestoreStep = "horizon"
 )

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -169,6 +170,16 @@ func (s *Store) ScanHints(forNode string, fn func(Hint) bool) error {
 	return s.scan(lower, record.Successor(lower), func(ref Ref, r Record, size int) bool {
 		return fn(Hint{Ref: ref, Record: r, Bytes: size, Seq: r.Place.Seq, First: r.Place.Time()})
 	})
+}
+
+// ScanTreeHints is like Scan, for the hints of a tree that are kept for one node.
+func (s *Store) ScanTreeHints(forNode string, id TreeID, after []byte, fn func(key []byte, r Record) bool) error {
+	scope := record.AppendScope(record.AppendHintNode(nil, forNode), id.Partition, id.Keyspace)
+	lower := scope
+	if after != nil {
+		lower = slices.Concat(scope, after, []byte{0})
+	}
+	return s.scan(lower, record.Successor(scope), func(ref Ref, r Record, _ int) bool { return fn(ref.Key, r) })
 }
 
 var errNotHint = errors.New("store: not the ref of a hint")

@@ -121,7 +121,13 @@ func restrict(m any) {
 	case *KeysReply:
 		m.More = m.More && len(m.Keys) > 0
 	case *BackupRead:
-		m.Mode %= BackupGet + 1
+		m.Mode %= BackupReceipts + 1
+		if m.Mode < BackupHinted {
+			m.HintHolders = nil
+		}
+		if m.Mode < BackupReceipts {
+			m.Known, m.Cursors = nil, nil
+		}
 	case *BackupPage:
 		m.More = m.More && len(m.Entries) > 0
 	case *TreeCompareReply:

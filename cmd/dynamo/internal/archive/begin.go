@@ -72,7 +72,7 @@ func (a *Archive) Begin(ctx context.Context, c schema.BackupCatalog, keyspaces [
 	if err != nil {
 		return nil, err
 	}
-	return newWriter(ctx, a, &m, base)
+	return newWriter(ctx, a, &m, base, time.Duration(c.ReceiptSeconds)*time.Second)
 }
 
 // extend makes m an increment of last, unless that point's chain is closed.

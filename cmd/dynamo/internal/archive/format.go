@@ -21,7 +21,7 @@
 //	entry    := uvarint length  key  uvarint length  value
 //
 // The value of an entry is an encoded causal.Object in a data block, and its hash in an index
-// block. An empty value removes the key.
+// block. An empty value removes the key. A layer has further blocks for receipts; see receipts.go.
 //
 // Release 0.3 writes no summary and none of the manifest's optional fields other than parent, resumes
 // and partial. It ignores them when it reads, so they did not need a new format version.
@@ -180,8 +180,9 @@ type layer struct {
 	Entries uint64 `json:"entries"`
 	// Segments locates the layer's data. A long list is stored in the block SegmentList instead, so
 	// that it takes memory only while the layer is being read.
-	Segments    []segment `json:"segments,omitempty"`
-	SegmentList *Block    `json:"segment_list,omitempty"`
+	Segments    []segment     `json:"segments,omitempty"`
+	SegmentList *Block        `json:"segment_list,omitempty"`
+	Receipts    layerReceipts `json:"receipts,omitzero"`
 }
 
 // segment is a data block and its index, which has the same keys.

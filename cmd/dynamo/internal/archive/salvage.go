@@ -22,7 +22,7 @@ func (a *Archive) Salvage(ctx context.Context, p *Point) (*Snapshot, error) {
 			return nil, err
 		}
 	}
-	s := newSnapshot(a)
+	s := newSnapshot(a, p.Manifest)
 	chain, err := s.recoverChain(ctx, p.ID)
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"time"
 
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
@@ -38,6 +39,8 @@ type Snapshot struct {
 	Gaps []error
 
 	archive *Archive
+	// time is that of the point.
+	time time.Time
 	// layers holds the layers of each tree, oldest first.
 	layers  map[TreeID][]storedLayer
 	modules map[string]Block
@@ -52,13 +55,13 @@ type storedLayer struct {
 	stale error
 }
 
-func newSnapshot(a *Archive) *Snapshot {
-	return &Snapshot{archive: a, layers: map[TreeID][]storedLayer{}, modules: map[string]Block{}}
+func newSnapshot(a *Archive, m *Manifest) *Snapshot {
+	return &Snapshot{archive: a, time: m.Time, layers: map[TreeID][]storedLayer{}, modules: map[string]Block{}}
 }
 
 // snapshot opens the point m, whose ancestors must have been loaded without error.
 func (a *Archive) snapshot(ctx context.Context, m *Manifest) (*Snapshot, error) {
-	s := newSnapshot(a)
+	s := newSnapshot(a, m)
 	for _, m := range a.lineage(m) {
 		for _, pack := range m.Packs {
 			if err := s.addPack(ctx, pack); err != nil {

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// A summary holds copies of a point's manifest, of the tables of contents of its packs and, for an
-// increment, of its indexes. The key of an entry is the manifest's file name, or the block's checksum.
+// A summary holds copies of a point's manifest, of the tables of contents of its packs, of its indexes of receipts and, for
+// an increment, of its other indexes. The key of an entry is the manifest's file name, or the block's checksum.
 // The copies serve two purposes:
 //
 //   - A restore still finds the data if a manifest or a table of contents is damaged.
@@ -109,6 +109,14 @@ func (w *Writer) beginSummary(ctx context.Context, m *Manifest) error {
 		w.copyLocked(pack.Contents.SHA256, compressed)
 	}
 	return nil
+}
+
+// summaryHasRoom reports whether the summary may take an index of receipts. Those leave half of it to the other blocks,
+// whose copies also protect keys from damage.
+func (w *Writer) summaryHasRoom() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.copyBytesLeft > maxCopyBytes/2
 }
 
 func (w *Writer) copyLocked(sum string, compressed []byte) {

@@ -126,6 +126,10 @@ func (a *Archive) verifyObjects(ctx context.Context, m *Manifest, meter *progres
 		if err := cmp.Or(err, loss.Cause); err != nil {
 			return err
 		}
+		damage, err := s.Receipts(ctx, id, func([]KeyReceipts) error { return nil })
+		if err := cmp.Or(err, damage); err != nil {
+			return err
+		}
 		meter.Add(int(s.Root(id).Count), chainBytes/int64(len(s.layers)))
 	}
 	return nil

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -37,6 +38,8 @@ type Writer struct {
 	archive     *Archive
 	encoder     *zstd.Encoder
 	incremental bool
+	// receiptsExpire is layerReceipts.Expires for the new layers.
+	receiptsExpire time.Time
 	// mu is held while a pack is stored, so packs are stored in order. Once the pack that lists a
 	// layer is durable, so are all blocks of that layer.
 	mu struct {
@@ -55,8 +58,11 @@ type Writer struct {
 	}
 }
 
-func newWriter(ctx context.Context, a *Archive, m *Manifest, base *Snapshot) (_ *Writer, err error) {
+func newWriter(ctx context.Context, a *Archive, m *Manifest, base *Snapshot, receiptLife time.Duration) (_ *Writer, err error) {
 	w := &Writer{Base: base, archive: a, incremental: m.Parent != ""}
+	if receiptLife > 0 {
+		w.receiptsExpire = m.Time.Add(receiptLife)
+	}
 	w.mu.manifest, w.mu.roots, w.mu.opened = m, map[TreeID]merkle.Digest{}, time.Now()
 	w.mu.pack = make([]byte, 0, blockBytes)
 	w.encoder, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
@@ -217,9 +223,10 @@ func (w *Writer) checkChain(ctx context.Context, m *Manifest) error {
 
 // LayerWriter collects the changes of one tree. It is not safe for concurrent use.
 type LayerWriter struct {
-	w           *Writer
-	layer       layer
-	data, index []byte
+	w                         *Writer
+	layer                     layer
+	data, index               []byte
+	receiptData, receiptIndex []byte
 }
 
 // NewLayer starts a layer on top of the tree in w.Base.
@@ -265,12 +272,18 @@ func (l *LayerWriter) flush(ctx context.Context) error {
 	return err
 }
 
-// Commit adds the layer to the point, unless it is empty.
+// CoverReceipts records which receipts the tree has with this layer. The default is ReceiptsUnknown.
+func (l *LayerWriter) CoverReceipts(c ReceiptCoverage) { l.layer.Receipts.Coverage = c }
+
+// Commit adds the layer to the point, unless it changes nothing.
 func (l *LayerWriter) Commit(ctx context.Context) error {
-	if err := l.flush(ctx); err != nil || l.layer.Entries == 0 {
+	if err := cmp.Or(l.flush(ctx), l.flushReceipts(ctx, 1)); err != nil {
 		return err
 	}
-	w := l.w
+	w, receipts := l.w, l.layer.Receipts
+	if l.layer.Entries == 0 && len(receipts.Data) == 0 && receipts.Coverage <= w.Base.ReceiptCoverage(l.layer.TreeID) {
+		return nil
+	}
 	if len(l.layer.Segments) > maxInlineSegments {
 		list, err := w.addJSON(ctx, l.layer.Segments, w.incremental)
 		if err != nil {

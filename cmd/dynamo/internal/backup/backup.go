@@ -46,7 +46,7 @@ type Summary struct {
 	Manifest *archive.Manifest
 	// Changed counts the keys that this run has stored or removed.
 	Changed uint64
-	// Hints counts the hints that were pending at the start. They are not copied.
+	// Hints counts the hints that were pending at the start.
 	Hints int64
 }
 
@@ -56,6 +56,10 @@ type backupRun struct {
 	allowPartial      bool
 	writer            *archive.Writer
 	changed, unmerged atomic.Uint64
+	// hintHolders are the members that had hints at the start.
+	hintHolders []string
+	// lacksHints is set if a holder has not delivered its hints, and lacksReceipts if a node could not be asked for receipts.
+	lacksHints, lacksReceipts atomic.Bool
 	// partial is set if too few replicas have answered for the current keyspace.
 	partial atomic.Bool
 	// modules has the hashes of the resolvers that this run has stored.
@@ -108,7 +112,8 @@ func (j Job) attemptBackup(ctx context.Context, o Options, mode archive.Mode) (S
 	if err != nil {
 		return Summary{}, err
 	}
-	r := &backupRun{Job: j, allowPartial: o.AllowPartial, modules: map[string]bool{}}
+	r := &backupRun{Job: j, allowPartial: o.AllowPartial, hintHolders: catalog.HintHolders, modules: map[string]bool{}}
+	r.lacksHints.Store(catalog.Hints > 0 && len(catalog.HintHolders) == 0)
 	if r.writer, err = j.Archive.Begin(ctx, catalog, selected, mode, j.Meter.Warnf); err != nil {
 		return Summary{}, err
 	}
@@ -124,6 +129,12 @@ func (j Job) attemptBackup(ctx context.Context, o Options, mode archive.Mode) (S
 	}
 	if n := r.unmerged.Load(); n > 0 {
 		j.Meter.Warnf("%d keys could not be merged exactly, and are stored with their siblings", n)
+	}
+	if r.lacksHints.Load() {
+		j.Meter.Warnf("failed to read some of the %d pending hints, so writes that were acknowledged through them may be missing; back up again when all nodes are up", catalog.Hints)
+	}
+	if r.lacksReceipts.Load() {
+		j.Meter.Warnf("the point lacks receipts, because the endpoint runs an earlier release; the first backup after its upgrade adds them")
 	}
 	for _, name := range m.PartialKeyspaces {
 		j.Meter.Warnf("too few replicas answered: keyspace %s is partial and may lack acknowledged writes", name)

@@ -11,6 +11,7 @@ import (
 	"dynamo/cmd/dynamo/internal/bulk"
 	"dynamo/node/causal"
 	"dynamo/node/merkle"
+	"dynamo/node/problem"
 	"dynamo/node/ring"
 	"dynamo/node/schema"
 	"dynamo/node/wire"
@@ -29,22 +30,86 @@ type treeCopy struct {
 	id     archive.TreeID
 	source wire.Tree
 	layer  *archive.LayerWriter
+	// hinted has the keys that copyHinted has copied. The primaries alone may have less of them.
+	hinted   map[string]bool
+	receipts receiptCopy
 }
 
-func (r *backupRun) copyTree(ctx context.Context, k schema.BackupKeyspace, partition int) (err error) {
+func (r *backupRun) copyTree(ctx context.Context, k schema.BackupKeyspace, partition int) error {
 	id := archive.TreeID{Keyspace: k.Name, Partition: partition}
-	t := treeCopy{r, id, wire.Tree{Partition: ring.Partition(partition), KeyspaceID: k.ID}, r.writer.NewLayer(id)}
-	if r.writer.Base.Root(id).IsZero() {
-		err = t.copyAll(ctx)
-	} else {
-		err = t.copyChanges(ctx)
-	}
-	if err != nil && !errors.Is(err, errUnavailable) {
+	t := &treeCopy{run: r, id: id, source: wire.Tree{Partition: ring.Partition(partition), KeyspaceID: k.ID}, layer: r.writer.NewLayer(id), hinted: map[string]bool{}}
+	t.receipts = receiptCopy{tree: t, coverage: archive.ReceiptsOfAll}
+	if err := t.copy(ctx); err != nil && !errors.Is(err, errUnavailable) {
 		return err
 	}
 	r.changed.Add(t.layer.Len())
 	return t.layer.Commit(ctx)
 }
+
+func (t *treeCopy) copy(ctx context.Context) error {
+	if err := t.copyHinted(ctx); err != nil {
+		return err
+	}
+	copyObjects := t.copyChanges
+	if t.run.writer.Base.Root(t.id).IsZero() {
+		copyObjects = t.copyAll
+	}
+	if err := copyObjects(ctx); err != nil {
+		return err
+	}
+	return t.receipts.finish(ctx)
+}
+
+// set is like LayerWriter.Set, and also copies the receipts of the key.
+func (t *treeCopy) set(ctx context.Context, key, object []byte, previous causal.Hash) error {
+	if t.hinted[string(key)] {
+		return nil
+	}
+	if err := t.layer.Set(ctx, key, object, previous); err != nil || len(object) == 0 {
+		return err
+	}
+	return t.receipts.add(ctx, key)
+}
+
+// copyHinted copies the keys that have hints. It must come first, because a delivered hint is deleted.
+func (t *treeCopy) copyHinted(ctx context.Context) error {
+	if len(t.run.hintHolders) == 0 {
+		return nil
+	}
+	t.receipts.holders = t.run.hintHolders
+	defer func() { t.receipts.holders = nil }()
+	err := t.readPages(ctx, wire.BackupRead{Mode: wire.BackupHinted, HintHolders: t.run.hintHolders}, func(entries []wire.ListEntry) error {
+		if len(entries) == 0 {
+			return nil
+		}
+		stored := make(map[string]causal.Hash)
+		for _, e := range entries {
+			stored[string(e.Key)] = causal.Hash{}
+		}
+		isInPage := func(key []byte) bool {
+			_, ok := stored[string(key)]
+			return ok
+		}
+		if err := t.run.writer.Base.Hashes(ctx, t.id, isInPage, func(key []byte, hash causal.Hash) { stored[string(key)] = hash }); err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if err := t.set(ctx, e.Key, e.Object, stored[string(e.Key)]); err != nil {
+				return err
+			}
+			t.hinted[string(e.Key)] = true
+		}
+		return t.receipts.flush(ctx)
+	})
+	if isUnknownMode(err) {
+		t.run.lacksHints.Store(true)
+		return nil
+	}
+	return err
+}
+
+// isUnknownMode reports whether err is the response of a node of release 0.14 to a read of hints or receipts.
+func isUnknownMode(err error) bool { return hasCode(err, problem.BadRequest) }
 
 func (t *treeCopy) read(ctx context.Context, m wire.BackupRead) (*wire.BackupPage, error) {
 	m.Tree, m.AllowPartial = t.source, t.run.allowPartial
@@ -59,6 +124,9 @@ func (t *treeCopy) read(ctx context.Context, m wire.BackupRead) (*wire.BackupPag
 	page := reply.(*wire.BackupPage)
 	if page.Partial {
 		t.run.partial.Store(true)
+	}
+	if page.Skipped && m.Mode == wire.BackupHinted {
+		t.run.lacksHints.Store(true)
 	}
 	if page.Unavailable {
 		return nil, errUnavailable
@@ -84,7 +152,7 @@ func (t *treeCopy) readPages(ctx context.Context, m wire.BackupRead, visit func(
 func (t *treeCopy) copyAll(ctx context.Context) error {
 	return t.readPages(ctx, wire.BackupRead{Mode: wire.BackupScan}, func(entries []wire.ListEntry) error {
 		for _, e := range entries {
-			if err := t.layer.Set(ctx, e.Key, e.Object, causal.Hash{}); err != nil {
+			if err := t.set(ctx, e.Key, e.Object, causal.Hash{}); err != nil {
 				return err
 			}
 		}
@@ -172,7 +240,7 @@ func (t *treeCopy) copyBranches(ctx context.Context, branches archive.Branches, 
 		return err
 	}
 	for key, hash := range stored {
-		if err := t.layer.Set(ctx, []byte(key), nil, hash); err != nil {
+		if err := t.set(ctx, []byte(key), nil, hash); err != nil {
 			return err
 		}
 	}
@@ -195,7 +263,7 @@ func (t *treeCopy) copyKeys(ctx context.Context, keys [][]byte, stored map[strin
 			return err
 		}
 		for _, e := range page.Entries {
-			if err := t.layer.Set(ctx, e.Key, e.Object, stored[string(e.Key)]); err != nil {
+			if err := t.set(ctx, e.Key, e.Object, stored[string(e.Key)]); err != nil {
 				return err
 			}
 			delete(stored, string(e.Key))

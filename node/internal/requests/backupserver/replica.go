@@ -21,6 +21,9 @@ const (
 // HandleRead reads a page from this node's disk. Unlike the reads of anti-entropy, it fails if the
 // page might be incomplete, because a backup takes a missing key as removed.
 func (s *Service) HandleRead(ctx context.Context, m *wire.BackupRead) (*wire.BackupPage, error) {
+	if m.Mode == wire.BackupHinted {
+		return s.readLocalHints(ctx, m)
+	}
 	if err := s.checkComplete(m); err != nil {
 		return nil, err
 	}
@@ -32,15 +35,21 @@ func (s *Service) HandleRead(ctx context.Context, m *wire.BackupRead) (*wire.Bac
 	if err := s.checkComplete(m); err != nil {
 		return nil, err
 	}
-	if p.size > 0 {
-		ctx, cancel := context.WithTimeout(ctx, maxThrottleDelay)
-		defer cancel()
-		if s.Throttle.Wait(ctx, p.size) != nil {
-			// The page is sent anyway. Refund its bytes, so that they do not delay repair.
-			s.Throttle.AdjustBytes(-p.size)
-		}
-	}
+	s.throttle(ctx, p.size)
 	return &p.page, nil
+}
+
+// throttle delays a page of that size.
+func (s *Service) throttle(ctx context.Context, size int) {
+	if size == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxThrottleDelay)
+	defer cancel()
+	if s.Throttle.Wait(ctx, size) != nil {
+		// The page is sent anyway. Refund its bytes, so that they do not delay repair.
+		s.Throttle.AdjustBytes(-size)
+	}
 }
 
 func treeID(m *wire.BackupRead) store.TreeID {

@@ -5,7 +5,7 @@
 // cannot tell that from its own disk: it may have missed the write, or have been filled after the others removed the
 // receipt. So each node reports its losses in the cluster metadata, and the newest loss sets the horizon for all.
 //
-// A backup has no receipts, so the horizon of a restored keyspace begins at its restore point.
+// A backup has no version log, and can lack receipts, so the horizon of a restored keyspace begins at its restore point.
 //
 // Invariant: a loss of receipts is reported before they are removed, because a retry inside the horizon that finds no
 // receipt is applied. A loss of log entries may be reported later, because a merge notices a missing entry by itself.

@@ -1,0 +1,141 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dynamo/client"
+	"dynamo/cmd/dynamo/internal/clustertest"
+	"dynamo/cmd/dynamo/internal/storage"
+	"dynamo/node/peer"
+	"dynamo/node/sim"
+	"dynamo/node/wire"
+)
+
+// hinted is a cluster of five nodes, in which two fallbacks have acknowledged writes and cannot deliver their hints.
+type hinted struct {
+	*fixture
+	// keys have the same primaries.
+	keys, fallbacks []string
+	// isSilent makes the fallbacks fail the requests of a backup.
+	isSilent atomic.Bool
+}
+
+func withHinted(t *testing.T, policy, old string, test func(*testing.T, *hinted)) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := clustertest.StartWith(t, sim.Options{Config: sim.Config(5, partitions), Seed: 1, Interceptable: true})
+		h := &hinted{fixture: &fixture{Cluster: cluster, t: t, storage: storage.Dir(t.TempDir())}}
+		h.CreateKeyspace("ks", policy)
+		var order []string
+		for i := 0; len(h.keys) < 8; i++ {
+			key := fmt.Sprint("k", i)
+			at, err := h.Node("n1").Requests().Locate("ks", []byte(key))
+			h.Must(err)
+			if order == nil {
+				order = at.PreferenceList
+			}
+			if slices.Equal(at.PreferenceList, order) {
+				h.keys = append(h.keys, key)
+			}
+		}
+		h.fallbacks = order[3:]
+		h.Set("ks", h.keys[0], old)
+		h.Set("ks", "unhinted", old)
+		h.backup()
+
+		h.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+			isHandoff := r.Message.Kind() == wire.KindApply && slices.Contains(h.fallbacks, r.From) && !slices.Contains(h.fallbacks, r.To)
+			read, isRead := r.Message.(*wire.BackupRead)
+			if isHandoff || (isRead && read.Mode == wire.BackupHinted && h.isSilent.Load()) {
+				return nil, peer.ErrUnreachable
+			}
+			return r.Send()
+		})
+		h.Cut(order[:3], h.fallbacks)
+		time.Sleep(10 * time.Second)
+		test(t, h)
+	})
+}
+
+// write stores a value through a fallback.
+func (h *hinted) write(key, value string) {
+	_, err := h.Client(h.fallbacks[0]).Put(h.t.Context(), "ks", key, []byte(value), client.CallOptions{IdempotencyKey: "job"})
+	h.Must(err)
+}
+
+func (h *hinted) heal() {
+	h.Heal()
+	time.Sleep(10 * time.Second)
+}
+
+func TestBackupHasHintedWrites(t *testing.T) {
+	withHinted(t, "siblings", "old", func(t *testing.T, h *hinted) {
+		large := strings.Repeat("x", 600<<10) // so that the hints of a partition need several pages
+		want := values{"unhinted": "old"}
+		for _, key := range h.keys {
+			h.write(key, large)
+			want[key] = large
+		}
+		want[h.keys[0]] = "old|" + large
+		h.heal()
+		increment := h.backup()
+		full, err := h.job().Backup(t.Context(), Options{Full: true})
+		h.Must(err)
+		if increment.Hints == 0 || h.log.Len() > 0 {
+			t.Errorf("got %d pending hints, and the messages %q", increment.Hints, &h.log)
+		}
+		if s := h.backup(); s.Changed != 0 {
+			t.Errorf("the same hints have changed %d keys", s.Changed)
+		}
+
+		other := h.otherCluster(1)
+		for _, s := range []Summary{increment, full} {
+			other.expectPoint(s.Manifest.ID, want)
+			name := fmt.Sprint("copy", other.copies)
+			_, err := other.Client("n1").Put(t.Context(), name, h.keys[1], []byte(large), client.CallOptions{IdempotencyKey: "job"})
+			other.Must(err)
+			other.Expect(name, want)
+		}
+	})
+}
+
+// The fallbacks have not seen the value, so their hints count only together with the primaries' object.
+func TestBackupHasHintedOperations(t *testing.T) {
+	withHinted(t, "sum", `{"n":100}`, func(t *testing.T, h *hinted) {
+		addAll := func(c *client.Client) {
+			for i := range 40 { // more versions than an object's past holds
+				_, err := c.Apply(t.Context(), "ks", h.keys[0], []byte(`{"add":{"n":1}}`), client.CallOptions{IdempotencyKey: fmt.Sprint("job-", i)})
+				h.Must(err)
+			}
+		}
+		addAll(h.Client(h.fallbacks[0]))
+		h.heal()
+		if h.backup().Hints == 0 {
+			t.Fatal("the test needs pending hints")
+		}
+		other, want := h.otherCluster(1), values{h.keys[0]: `{"n":140}`, "unhinted": `{"n":100}`}
+		other.restore(RestoreOptions{})
+		other.Expect("ks", want)
+		addAll(other.Client("n1"))
+		other.Expect("ks", want)
+	})
+}
+
+func TestUnreadableHintsDoNotFailBackup(t *testing.T) {
+	withHinted(t, "siblings", "old", func(t *testing.T, h *hinted) {
+		h.write(h.keys[1], "new")
+		h.heal()
+		h.refuseNewModes()
+		h.backup()
+		h.expectLog("pending hints")
+		h.isSilent.Store(true)
+		h.backup()
+		h.expectLog("pending hints")
+	})
+}
