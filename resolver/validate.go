@@ -1,6 +1,13 @@
 package resolver
 
-import "context"
+import (
+	"bytes"
+	"context"
+)
+
+// MayValidate is false only for a module whose method Validates is false. It needs no compilation, because
+// a module contains the names of its exports.
+func MayValidate(module []byte) bool { return bytes.Contains(module, []byte(exportValidates)) }
 
 // Validates reports whether the module has its own test of a value, which Validate runs.
 func (m *Module) Validates() bool { return m.description.Validates }

@@ -9,12 +9,8 @@ import (
 // features returns the features of the policy's module, or none before its first compilation. They follow
 // from the module alone, however it was uploaded.
 func (s *Merger) features(p Policy) resolver.Features {
-	f := undeclaredFeatures(p.Module)
-	if m := s.modules.compiled(p.Module); m != nil {
-		return f | m.Description().Features
-	}
-	declared, _ := s.modules.unloadedFeatures(p.Module)
-	return f | declared
+	declared, _ := s.modules.traits(p.Module)
+	return undeclaredFeatures(p.Module) | declared.features
 }
 
 func (s *Merger) isMerge3(p Policy) bool { return s.features(p)&resolver.FeatureMerge3 != 0 }

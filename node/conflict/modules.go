@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dynamo/resolver"
@@ -26,12 +27,12 @@ type modules struct {
 	ctx     context.Context
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
-	// Invariant: an entry's module, err and retry are written before done is closed and never after.
+	// Invariant: an entry's module, isRules, err and retry are written before done is closed and never after.
 	mu struct {
 		sync.Mutex
 		byID map[[32]byte]*loaded
-		// unloaded has the features of the modules that UnloadUnused has ever unloaded.
-		unloaded map[[32]byte]resolver.Features
+		// unloaded has the modules that UnloadUnused has ever unloaded.
+		unloaded map[[32]byte]traits
 		// checks are those that startCheck is running.
 		checks map[mergeID]*flight
 		closed bool
@@ -47,6 +48,10 @@ type loaded struct {
 	err    error
 	retry  time.Time
 	usage  usage // guarded by modules.mu
+
+	isRules bool
+	// cannotValidate is set before the compilation, if the module's bytes show that it has no validate function.
+	cannotValidate atomic.Bool
 }
 
 // compiled returns the module, or nil if it is still being compiled or has failed.
@@ -63,12 +68,15 @@ func newModules(o Options, observe callObserver) *modules {
 	m := &modules{opts: o, observe: observe}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.mu.byID = make(map[[32]byte]*loaded)
-	m.mu.unloaded = make(map[[32]byte]resolver.Features)
+	m.mu.unloaded = make(map[[32]byte]traits)
 	m.mu.checks = make(map[mergeID]*flight)
 	return m
 }
 
-var errClosed = errors.New("conflict: closed")
+var (
+	errClosed    = errors.New("conflict: closed")
+	errCompiling = errors.New("still being compiled")
+)
 
 // get returns a compiled module, fetching and compiling it if need be.
 func (m *modules) get(ctx context.Context, sha [32]byte) (*resolver.Module, error) {
@@ -80,7 +88,7 @@ func (m *modules) get(ctx context.Context, sha [32]byte) (*resolver.Module, erro
 	case <-l.done:
 		return l.module, l.err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("module %s is still being compiled: %w", hex.EncodeToString(sha[:8]), ctx.Err())
+		return nil, fmt.Errorf("module %s is %w: %w", hex.EncodeToString(sha[:8]), errCompiling, ctx.Err())
 	}
 }
 
@@ -91,7 +99,7 @@ func (m *modules) getWithTimeout(ctx context.Context, sha [32]byte) (*resolver.M
 	if module := m.compiled(sha); module != nil {
 		return module, nil
 	}
-	if _, wasUnloaded := m.unloadedFeatures(sha); m.opts.Patience > 0 && !wasUnloaded {
+	if m.opts.Patience > 0 && !m.wasUnloaded(sha) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, m.opts.Patience)
 		defer cancel()
@@ -113,7 +121,7 @@ func (m *modules) start(sha [32]byte) (*loaded, error) {
 	m.mu.byID[sha] = l
 	m.wg.Go(func() {
 		defer close(l.done)
-		l.module, l.err = m.load(sha)
+		l.module, l.err = m.load(sha, l)
 		pause := refetchAfter
 		if resolver.CodeOf(l.err) == resolver.CodeTimeout {
 			pause = restartAfter
@@ -160,11 +168,14 @@ func (m *modules) retry(sha [32]byte) error {
 	return nil
 }
 
-func (m *modules) load(sha [32]byte) (*resolver.Module, error) {
+// load compiles a module, and records in l what its bytes show.
+func (m *modules) load(sha [32]byte, l *loaded) (*resolver.Module, error) {
 	module, config, err := Parts(m.ctx, m.opts.Fetch, sha)
 	if err != nil {
 		return nil, err
 	}
+	l.isRules = m.opts.IsRules != nil && m.opts.IsRules(module, config)
+	l.cannotValidate.Store(!resolver.MayValidate(module))
 	compiled, err := m.opts.Runtime.Load(m.ctx, module, config)
 	if err != nil {
 		return nil, err

@@ -48,17 +48,17 @@ func (m *modules) takeUnused(pinned map[[32]byte]bool) (unused []*resolver.Modul
 			l.usage = usage{calls: calls, lastUse: now}
 		case now.Sub(l.usage.lastUse) >= UnloadAfter:
 			delete(m.mu.byID, sha)
-			m.mu.unloaded[sha] = module.Description().Features
+			m.mu.unloaded[sha] = l.traits()
 			unused = append(unused, module)
 		}
 	}
 	return unused
 }
 
-// unloadedFeatures returns the features of a module, and true, if UnloadUnused has ever unloaded it.
-func (m *modules) unloadedFeatures(sha [32]byte) (resolver.Features, bool) {
+// wasUnloaded reports whether UnloadUnused has ever unloaded a module.
+func (m *modules) wasUnloaded(sha [32]byte) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	features, ok := m.mu.unloaded[sha]
-	return features, ok
+	_, ok := m.mu.unloaded[sha]
+	return ok
 }

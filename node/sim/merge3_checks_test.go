@@ -77,11 +77,15 @@ func TestEarlyReturnDoesNotHideLoss(t *testing.T) {
 
 func TestValidateFunction(t *testing.T) {
 	simulatePolls(t, func(p polls) {
-		p.uploadScript(`export const merge3 = ({ poll } = { poll: { votes: 0 } }, a, b) => ({ poll: { votes: a.poll.votes + b.poll.votes - poll.votes } })
-			merge3.validate = ({ poll }) => { if (!Number.isInteger(poll.votes) || poll.votes < 0) throw new Error('not a count') }`)
+		const merge = `export const merge3 = ({ poll } = { poll: { votes: 0 } }, a, b) => ({ poll: { votes: a.poll.votes + b.poll.votes - poll.votes } })`
 		poll := func(votes string) string { return `{"poll":{"votes":` + votes + `}}` }
+		p.uploadScript(merge)
+		text := p.race("text", poll("1"), poll(`"2"`), poll("3"))
+		p.uploadScript(merge + `
+			export const samples = [1, 3, 40].map(votes => ({ poll: { votes } }))
+			merge3.validate = ({ poll }) => { if (!Number.isInteger(poll.votes) || poll.votes < 0) throw new Error('not a count') }`)
 		// Without validation, the merge would join the texts.
-		if got := p.Get(p.race("text", poll("1"), poll(`"2"`), poll("3"))).ResolverError; got != "guest_error" {
+		if got := p.Get(text).ResolverError; got != "guest_error" {
 			p.Errorf("a merge of an invalid value has the code %q", got)
 		}
 

@@ -31,8 +31,13 @@ func testKnownConflicts(t *testing.T, h *Harness, hasAncestors bool) {
 	assert.OK(t, err)
 	upload("count: max")
 	for key, value := range map[string]string{"good": `{"count":2}`, "bad1": "no JSON", "bad2": "no JSON", "bad3": "no JSON"} {
-		h.Write("n1", strictPut(key, `{"count":1}`))
-		h.Write("n1", strictPut(key, value))
+		creations := []coordinator.WriteRequest{strictPut(key, `{"count":1}`), strictPut(key, value)}
+		for i := range creations {
+			creations[i].Token = h.Get(Call{Via: "n1", Keyspace: "ks", Key: key}).Token
+		}
+		for _, req := range creations {
+			h.Write("n1", req)
+		}
 	}
 	merges := func() (total uint64) {
 		for _, n := range h.Node("n1").Cluster().Health(h.Ctx).Nodes {

@@ -11,6 +11,7 @@ import (
 	"dynamo/node/conflict"
 	"dynamo/node/coordinator"
 	"dynamo/node/internal/merging/replay"
+	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -192,10 +193,9 @@ func TestInvalidWriteNeverReachesMerge3(t *testing.T) {
 			p.race("corrected", stock(`"5"`))
 			p.Wait(age)
 			p.uploadScript(uncheckedStock + validateStock)
-			p.race("before strict", stock(`"5"`))
 			p.Must(p.change(schema.KeyspaceChange{Strict: new(true)}))
 			p.addStock("n1", "new operation", 1)
-			for _, key := range []string{"base", "old operation", "new operation", "copy in a merge", "before strict"} {
+			for _, key := range []string{"base", "old operation", "new operation", "copy in a merge"} {
 				p.writeStocks("n1", key, 60, 70)
 				p.expectUnmerged(key, "guest_error")
 			}
@@ -216,5 +216,23 @@ func TestLossIsFoundInInvalidResult(t *testing.T) {
 		p.addStock("n1", "k", -5)
 		p.Put(write)
 		p.expectUnmerged("k", conflict.CodeUnlawful)
+	})
+}
+
+func TestValidateIsCalledInEveryKeyspace(t *testing.T) {
+	simulatePolls(t, func(p polls) {
+		p.uploadScript(uncheckedStock + validateStock)
+		for _, via := range p.IDs {
+			req := coordinator.WriteRequest{Keyspace: "polls", Key: []byte("k"), Value: causal.Value{Bytes: []byte(stock(-1))}}
+			if _, err := p.TryWrite(via, req); !isCode(err, problem.ValueRefused) {
+				p.Errorf("a put via %s: got %v, want value_refused", via, err)
+			}
+			if err := p.Node(via).Requests().WriteMany(p.Ctx, []coordinator.WriteRequest{req})[0].Err; !isCode(err, problem.ValueRefused) {
+				p.Errorf("a batch via %s: got %v, want value_refused", via, err)
+			}
+		}
+		p.Expect("polls", "k")
+		p.writeStocks("n1", "k", 1)
+		p.expectStock("k", 1)
 	})
 }

@@ -30,7 +30,7 @@ func (r *Resolvers) checkUpload(ctx context.Context, ks cluster.Keyspace, id [32
 	if err != nil {
 		return verdict{}, err
 	}
-	v.warnings = slices.Concat(ModuleWarnings(m), keyspaceWarnings(ks, m), v.warnings)
+	v.warnings = slices.Concat(ModuleWarnings(m), v.warnings)
 	if isRules(u.Media) {
 		v.warnings = append(v.warnings, RuleWarnings(u.Config, slices.Concat(u.Samples, r.settings.Values(ks)))...)
 	}

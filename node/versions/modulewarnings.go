@@ -1,10 +1,8 @@
 package versions
 
 import (
-	"fmt"
 	"regexp"
 
-	"dynamo/node/cluster"
 	"dynamo/resolver"
 )
 
@@ -17,16 +15,6 @@ func ModuleWarnings(m *resolver.Module) []string {
 		warnings = append(warnings, unusedValidateWarning)
 	}
 	return append(warnings, localeWarnings(m.Config())...)
-}
-
-// keyspaceWarnings lists the options of a keyspace that make a part of a resolver useless.
-func keyspaceWarnings(ks cluster.Keyspace, m *resolver.Module) []string {
-	if !m.Validates() || ks.Strict {
-		return nil
-	}
-	return []string{fmt.Sprintf(
-		`keyspace %[1]s is not strict, so it stores values that validate refuses: run "dynamo keyspace update %[1]s --strict", `+
-			`and set "strict: true" if a cluster file lists the keyspace`, ks.Name)}
 }
 
 // exportsValidate reports whether a script exports the name validate. Searching the text is enough for a warning.

@@ -12,7 +12,7 @@
 static u64 merge3(struct sibling *base, struct sibling *older, struct sibling *newer);
 
 // A plugin that defines HAS_VALIDATE before it includes this file also defines validate, which calls fail() for an
-// invalid value, and may overwrite the value. A strict keyspace calls it for each PUT, and merge3 gets only valid values
+// invalid value, and may overwrite the value. The store calls it for each PUT, and merge3 gets only valid values
 // and results that were computed from them.
 #ifdef HAS_VALIDATE
 static void validate(struct sibling *value);

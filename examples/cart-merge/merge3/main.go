@@ -25,7 +25,7 @@ func merge(base, older, newer cart) (cart, error) {
 	return merged, nil
 }
 
-// A strict keyspace refuses a cart for which validate fails.
+// The store refuses a cart for which validate fails.
 func validate(c cart) error {
 	for sku, quantity := range c.Items {
 		if quantity < 0 {

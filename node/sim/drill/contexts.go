@@ -48,6 +48,7 @@ func uncheckedSecondResolver(c *counter) {
 
 // putWithoutContextIsMarked merges two puts without a context, and repeats one after a change.
 func putWithoutContextIsMarked(c *counter) {
+	c.uniteBlindPuts()
 	c.put(0, "", 90)
 	c.put(1, "", 30)
 	c.expectMark(c.read(2, 90), "no-context")

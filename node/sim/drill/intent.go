@@ -244,6 +244,7 @@ func contextIsReusedOnTwoSides(a *account) {
 }
 
 func markOutlastsOperations(a *account) {
+	a.uniteBlindPuts()
 	a.create(countOf(60))
 	unmarked := a.context(0)
 	for range writesBeyondPast {

@@ -29,6 +29,8 @@ const (
 
 func (k sideKind) String() string { return [...]string{"profile", "lease", "saves", "old"}[k] }
 
+const contextRequired = "context_required"
+
 // takesBlindWrites reports whether a key gets PUTs without a context.
 func takesBlindWrites(key string) bool {
 	return strings.HasPrefix(key, profile.String()) || strings.HasPrefix(key, saves.String())
@@ -170,8 +172,8 @@ func (c *client) putEntry(ctx context.Context, k *sideKey, s *sideSnapshot, ttl 
 	}
 }
 
-// putBlind writes a value that has only a new entry, without a context. It is merged without an
-// ancestor, which keeps the entries of both sides.
+// putBlind writes a value that has only a new entry, without a context. Merge rules refuse it if the key has a value.
+// A node that lacks the value stores it, and its merge without an ancestor keeps the entries of both sides.
 func (c *client) putBlind(ctx context.Context, k *sideKey) {
 	hadValue := k.kind == saves && slices.ContainsFunc(k.entries, func(e *entry) bool { return e.added == acknowledged })
 	e := &entry{blind: true}
@@ -182,8 +184,12 @@ func (c *client) putBlind(ctx context.Context, k *sideKey) {
 	}
 	r := c.writeSideKey(ctx, k, fmt.Sprint("+", n, " without context"), basis{key: k.name}, Request{Method: http.MethodPut, Body: encode(d)})
 	e.added = r.outcome
-	if hadValue && c.w.opts.Healthy() && r.last.outcome() == acknowledged && r.last.Inexact == "" {
-		c.w.violation(ExactlyOnce, "%v", k.errorf(n, "was merged without an ancestor, but the answer has no X-Dynamo-Inexact"))
+	mayHaveValue := slices.ContainsFunc(k.entries, func(e *entry) bool { return e.added != refused })
+	switch {
+	case hadValue && c.w.opts.Healthy() && r.outcome == acknowledged:
+		c.w.violation(ExactlyOnce, "%v", k.errorf(n, "was stored without a context, although the key had a value"))
+	case r.last.Code == contextRequired && !mayHaveValue:
+		c.w.violation(Available, "%v", k.errorf(n, "needs a context, although the key has never had a value"))
 	}
 }
 

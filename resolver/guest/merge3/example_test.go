@@ -35,7 +35,7 @@ func Example() {
 	// Of 10 items, one client sells 3, while another adds 5.
 	fmt.Println(merge(product{Stock: 10}, product{Stock: 7}, product{Stock: 15}))
 
-	// A strict keyspace refuses this PUT.
+	// The store refuses this PUT.
 	fmt.Println(validate(product{Stock: -1}))
 	// Output:
 	// {12} <nil>

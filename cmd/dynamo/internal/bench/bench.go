@@ -3,6 +3,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -13,6 +14,7 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/latency"
 	"dynamo/node/jobs"
+	"dynamo/node/problem"
 )
 
 // errorPause keeps a failing client from spinning.
@@ -155,8 +157,22 @@ func (w *worker) request(ctx context.Context, key string) (*latency.Histogram, e
 	}
 	o.Context = w.contexts[key]
 	token, err := w.cl.Put(ctx, w.Keyspace, key, w.value, o)
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == string(problem.ContextRequired) {
+		token, err = w.readAndPut(ctx, key)
+	}
 	if err == nil {
 		w.contexts[key] = token
 	}
 	return &w.put, err
+}
+
+// readAndPut is the client's first write of a key whose keyspace needs a context.
+func (w *worker) readAndPut(ctx context.Context, key string) (token string, err error) {
+	o := w.Call
+	v, err := w.cl.Get(ctx, w.Keyspace, key, o)
+	if err != nil {
+		return "", err
+	}
+	o.Context = v.Context
+	return w.cl.Put(ctx, w.Keyspace, key, w.value, o)
 }

@@ -129,6 +129,31 @@ func TestBenchRoute(t *testing.T) {
 	}
 }
 
+func TestBenchReadsRequiredContext(t *testing.T) {
+	var stored atomic.Int64
+	s := httptest.NewServer(clitest.AsNode(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Dynamo-Context", "tok")
+		switch {
+		case r.Method == http.MethodGet:
+			fmt.Fprint(w, clitest.KeyspaceJSON)
+		case r.Header.Get("X-Dynamo-Context") == "":
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusPreconditionRequired)
+			fmt.Fprint(w, `{"code":"context_required"}`)
+		default:
+			stored.Add(1)
+			w.WriteHeader(http.StatusNoContent)
+		}
+	}))
+	t.Cleanup(s.Close)
+	// On a slow machine, a short run can end before its first request.
+	for d := 50 * time.Millisecond; stored.Load() == 0; d *= 2 {
+		if code, out, errs := clitest.Run(t, "bench", "--reads", "0", "--clients", "1", "--endpoint", s.URL, "--duration", d.String()); code != 0 || d > time.Minute {
+			t.Fatalf("exit %d after %v\n%s%s", code, d, out, errs)
+		}
+	}
+}
+
 func TestBenchCountsFailures(t *testing.T) {
 	n := clitest.NewFakeNode(t, map[string]http.HandlerFunc{"GET /v1/keyspaces/ks": clitest.RespondWith(clitest.KeyspaceJSON)})
 	var code int

@@ -25,7 +25,7 @@ static struct node *poll_of(struct node *votes) {
   return &poll;
 }
 
-// validate fails for an invalid value. A strict keyspace calls it for each PUT.
+// validate fails for an invalid value. The store calls it for each PUT.
 static void validate(struct sibling *value) { read_votes(value); }
 
 // With MERGES_DELETES, a side that has deleted the key is NULL. It removes the votes that it has seen.

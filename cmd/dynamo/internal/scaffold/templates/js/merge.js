@@ -14,7 +14,7 @@ export function merge3(base = { votes: 0 }, older, newer) {
 }
 
 /**
- * Clients can send any JSON. A strict keyspace calls this for each PUT.
+ * Clients can send any JSON. The store calls this for each PUT.
  * @param {Poll} poll
  */
 function validate(poll) {

@@ -12,7 +12,7 @@ export function merge3(base: Poll = { votes: 0 }, older: Poll, newer: Poll): Pol
   return mergeFields([older, newer], base, { votes }) // merges other fields, but throws if both changed an array
 }
 
-/** Clients can send any JSON. A strict keyspace calls this for each PUT. */
+/** Clients can send any JSON. The store calls this for each PUT. */
 function validate(poll: Poll): void {
   if (!Number.isSafeInteger(poll.votes)) throw new Error('votes must be an integer')
 }

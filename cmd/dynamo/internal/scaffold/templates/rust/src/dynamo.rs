@@ -71,8 +71,8 @@ impl Response {
 ///
 /// Three optional arguments follow, in this order:
 ///
-/// - `validate` is a `fn(&[u8]) -> Result<_, impl Display>` that fails for an invalid value. A strict
-///   keyspace calls it for each PUT, and the merge gets only valid values and results computed from them.
+/// - `validate` is a `fn(&[u8]) -> Result<_, impl Display>` that fails for an invalid value. The
+///   store calls it for each PUT, and the merge gets only valid values and results computed from them.
 /// - `samples` are the values on which each upload tests the function.
 /// - `empty` stands for a side that has deleted the key, and a result equal to it then deletes the key.
 macro_rules! export_merge3 {

@@ -9,7 +9,7 @@ mod dynamo;
 
 use dynamo::{Response, Update};
 
-// A strict keyspace refuses a value for which `validate` fails. Every upload tests the resolver on the samples.
+// The store refuses a value for which `validate` fails. Every upload tests the resolver on the samples.
 // A delete counts as a change to `empty`, so it removes the votes that it has seen.
 dynamo::export_merge3!(
     merge3,

@@ -1,0 +1,67 @@
+package conflict
+
+import (
+	"context"
+	"errors"
+
+	"dynamo/resolver"
+)
+
+// traits are the properties of a module that decide how its keyspace takes writes. They outlive its unloading.
+type traits struct {
+	features  resolver.Features
+	validates bool
+	isRules   bool
+}
+
+// traits returns those of a module that has been compiled.
+func (l *loaded) traits() traits {
+	d := l.module.Description()
+	return traits{features: d.Features, validates: d.Validates, isRules: l.isRules}
+}
+
+// traits returns those of a module, and false before its first compilation.
+func (m *modules) traits(sha [32]byte) (t traits, isKnown bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if l, ok := m.mu.byID[sha]; ok {
+		l.usage.requested = true
+		if l.compiled() != nil {
+			return l.traits(), true
+		}
+	}
+	t, isKnown = m.mu.unloaded[sha]
+	return t, isKnown
+}
+
+// NeedsBase reports whether the policy's resolver merges only changes, as merge rules and merge3 functions do. They
+// would drop parts of a value that has no base, or of the stored one. Other resolvers unite the two. isKnown is false
+// before the module's first compilation.
+func (s *Merger) NeedsBase(p Policy) (needsBase, isKnown bool) {
+	t, isKnown := s.modules.traits(p.Module)
+	return t.isRules || t.features&resolver.FeatureMerge3 != 0, isKnown
+}
+
+// Validates reports whether the policy's resolver has a validate function. It fails with a transient *Failure if that
+// depends on a compilation which takes longer than Options.Patience. A module that fails to load has no such function,
+// because a broken resolver must not stop writes.
+func (s *Merger) Validates(ctx context.Context, p Policy) (bool, error) {
+	if p.Module == ([32]byte{}) {
+		return false, nil
+	}
+	if t, isKnown := s.modules.traits(p.Module); isKnown {
+		return t.validates, nil
+	}
+	l, err := s.modules.start(p.Module)
+	if err != nil {
+		return false, &Failure{CodePending, err.Error()}
+	}
+	if l.cannotValidate.Load() {
+		return false, nil
+	}
+	m, err := s.modules.getWithTimeout(ctx, p.Module)
+	if errors.Is(err, errCompiling) && !l.cannotValidate.Load() {
+		return false, &Failure{CodePending, err.Error()}
+	}
+	return err == nil && m.Validates(), nil
+}
