@@ -1,0 +1,79 @@
+// An offline document that release 0.14 has stored. recorded/record-offline.js describes its edits.
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { Client } from 'dynamo-client';
+import { OfflineDocument } from 'dynamo-client/offline';
+import { replace, VirtualClock } from './simulation/clock.js';
+
+const MINUTE = 60000;
+const TITLE = 'Zoë’s list';
+const recording = JSON.parse(readFileSync(new URL('recorded/offline-0.14.json', import.meta.url), 'utf8'));
+
+const respond = (status, body, headers) =>
+  new Response(body, { status, headers: { 'x-dynamo-node': 'n1', ...headers } });
+
+/** A node whose number `n` has the rule sum. Another device has added 100. */
+class Node {
+  n = 110;
+  isReachable = false;
+  /** The base and the value of each change that has arrived. */
+  changes = [];
+  #receipts = new Map();
+
+  /** Stores a change unless it is a retry, which must have the same body. */
+  store({ idempotencyKey, body }) {
+    const { base_base64, value_base64 } = JSON.parse(body);
+    const [base, value] = [base_base64, value_base64].map((text) => JSON.parse(Buffer.from(text, 'base64')));
+    if (!this.#receipts.has(idempotencyKey)) {
+      this.#receipts.set(idempotencyKey, body);
+      this.n += value.n - base.n;
+    }
+    return [base.n, value.n, this.#receipts.get(idempotencyKey) === body];
+  }
+
+  fetch = async (url, { method, headers, body }) => {
+    if (!this.isReachable || url.includes('/v1/watch/')) throw new TypeError('Failed to fetch');
+    if (method === 'GET') return respond(200, JSON.stringify({ n: this.n, title: TITLE }), { etag: `"${this.n}"` });
+    const change = { idempotencyKey: headers.get('idempotency-key'), body: Buffer.from(body).toString() };
+    this.changes.push(this.store(change));
+    return respond(204, null);
+  };
+}
+
+for (const hasArrived of [true, false]) {
+  test(`a document of 0.14 sends its edits once, if the lost one has ${hasArrived ? '' : 'not '}arrived`, async (t) => {
+    const documents = [];
+    t.after(() => Promise.all(documents.map((document) => document.close())));
+    const clock = new VirtualClock(t);
+    clock.now = recording.time + MINUTE;
+    const node = new Node();
+    if (hasArrived) node.store(recording.lost);
+    replace(t, globalThis, 'fetch', node.fetch);
+    const texts = new Map(Object.entries(recording.texts));
+    const storage = { getItem: (name) => texts.get(name), setItem: (name, text) => texts.set(name, text) };
+    const open = async () => {
+      const client = new Client({ endpoints: ['http://127.0.0.1:1'] });
+      documents.push(await OfflineDocument.open(client, 'lists', 'k', { empty: { n: 0 }, user: 'ann', storage }));
+      await clock.advance(0);
+      return documents.at(-1);
+    };
+    const expect = (document, n, unsent) => {
+      assert.deepEqual([document.value, document.unsent], [{ n, title: TITLE }, unsent]);
+      const refused = document.refused.map(({ value, error }) => [value.n, error.code, error.status, error.detail]);
+      assert.deepEqual(refused, [[99, 'operation_refused', 422, 'too many']]);
+    };
+
+    const document = await open();
+    expect(document, 16, 3);
+    node.isReachable = true;
+    await clock.advance(MINUTE);
+    expect(document, 116, 0);
+    await document.close();
+    expect(await open(), 116, 0);
+    assert.deepEqual(node.changes, [
+      [10, 11, true],
+      [11, 16, true],
+    ]);
+  });
+}
