@@ -34,7 +34,7 @@ type leakyCluster struct {
 }
 
 func startLeakyCluster(t *testing.T) *leakyCluster {
-	c := &leakyCluster{current: builder.Binary(t), previous: releaseBinary(t, release14), provider: testissuer.ECDSA("k")}
+	c := &leakyCluster{current: builder.Binary(t), previous: previousBinary(t), provider: testissuer.ECDSA("k")}
 	c.cluster = &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{
 		Binary: c.previous, Nodes: testcluster.Nodes(t, 3), YAML: fmt.Sprintf(leakyFile, ""), Token: "ops-token",
 	})}

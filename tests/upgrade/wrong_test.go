@@ -15,7 +15,7 @@ import (
 
 // A node that is upgraded while others run with --max-format 6 says what to do, and can go back.
 func TestUpgradeBesideLowerFormat(t *testing.T) {
-	current, previous := builder.Binary(t), releaseBinary(t, release14)
+	current, previous := builder.Binary(t), previousBinary(t)
 	flag := []string{"--max-format", "6"}
 	c := startPrevious(t, previous, flag...)
 	check := c.prepare("before")
@@ -63,7 +63,7 @@ func TestUpgradeBesideLowerFormat(t *testing.T) {
 
 // The previous release may not have activated format 7 yet.
 func TestFirstUpgradedNodeActivatesFormat(t *testing.T) {
-	current, previous := builder.Binary(t), releaseBinary(t, release14)
+	current, previous := builder.Binary(t), previousBinary(t)
 	c := startPrevious(t, previous)
 	token, err := write(t.Context(), c.Client("n1"), "stock", "early", 1, "")
 	assert.OK(t, err)
