@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"slices"
 )
 
 func autoAncestorsKey(keyspace string) string { return "auto-ancestors/" + keyspace }
@@ -24,10 +26,45 @@ func (s *State) StartAncestors(ctx context.Context) error {
 	})
 }
 
+// TryAncestors starts or ends a trial of ancestors, unless the option is set or b has changed; see [Keyspace.TriesAncestors].
+func (s *State) TryAncestors(ctx context.Context, b Binding, on bool) error {
+	return s.applyIfNeeded(ctx, func(c *change) error {
+		if now, _ := c.old.Active(b.Keyspace); now != b {
+			return nil
+		}
+		k, _ := c.old.Keyspace(b.Keyspace)
+		if on && k.Strict && slices.ContainsFunc(c.old.Members, c.old.mistakesTrial) {
+			return nil
+		}
+		return c.tryAncestors(k, k, on)
+	})
+}
+
+// mistakesTrial reports whether a member runs release 0.14, which takes a trial for the option. In a strict keyspace,
+// it would refuse the puts without a context that it has accepted so far.
+func (v *View) mistakesTrial(m Member) bool {
+	nonce, err := hex.DecodeString(v.MemberState(m.ID).Claim.Process)
+	return err == nil && len(nonce) == 16 && Announced([16]byte(nonce)).Release == (Release{})
+}
+
+// tryAncestors replaces was with k, and starts or ends a trial of ancestors in it if its options allow that.
+func (c *change) tryAncestors(was, k Keyspace, on bool) error {
+	if !k.mayTryAncestors() || k.Remembers == on {
+		return c.updateKeyspace(was, k)
+	}
+	k.Remembers = on
+	return c.putAncestors(was, k)
+}
+
 // enableAncestors replaces was with k, and puts ancestors into effect in it.
 func (c *change) enableAncestors(was, k Keyspace) error {
-	key := keyspaceKey(k.Name)
 	k.Ancestors, k.Remembers, k.AutoAncestors = true, true, false
+	return c.putAncestors(was, k)
+}
+
+// putAncestors replaces was with k, whose ancestors differ although no administrator may have asked for that.
+func (c *change) putAncestors(was, k Keyspace) error {
+	key := keyspaceKey(k.Name)
 	old := c.old.doc.records[key]
 	if old.writer != "" || k.Conflict != was.Conflict {
 		return c.updateKeyspace(was, k)

@@ -103,9 +103,11 @@ func (s *State) Install(ctx context.Context, b Binding, ancestors bool) (Binding
 	})
 }
 
-func (k Keyspace) withPolicy(p config.Policy) Keyspace {
-	k.Conflict = p
-	return k
+// InstallOnTrial is Install for a resolver that may turn out to need ancestors; see [Keyspace.TriesAncestors].
+func (s *State) InstallOnTrial(ctx context.Context, b Binding) (Binding, error) {
+	return s.bindResolver(ctx, b, func(c *change, k Keyspace) error {
+		return c.tryAncestors(k, k.withPolicy(config.PolicyResolver), true)
+	})
 }
 
 func (s *State) bindResolver(ctx context.Context, b Binding, setOptions func(*change, Keyspace) error) (Binding, error) {

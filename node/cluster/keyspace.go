@@ -24,7 +24,7 @@ type Keyspace struct {
 	MaxValueBytes int               `json:"max_value_bytes"`
 	Ancestors     bool              `json:"ancestors,omitempty"`
 	// Remembers means that Ancestors is in effect. It is set once every member can read objects
-	// with ancestors. Releases that cannot read them ignore this field.
+	// with ancestors. Without Ancestors, it means that they are on trial; see TriesAncestors.
 	Remembers bool `json:"remembers,omitempty"`
 	// AutoAncestors means that the option was never set, so the resolver may switch it on.
 	AutoAncestors bool `json:"auto_ancestors,omitempty"`
@@ -70,7 +70,22 @@ func (k *Keyspace) SetOptions(o config.Keyspace) {
 	k.Conflict, k.Durability, k.MaxValueBytes, k.TTL = o.Conflict, o.Durability, o.MaxValueBytes, o.TTL
 	k.Ancestors, k.AutoAncestors, k.KeepStaleWrites = o.Ancestors, o.AutoAncestors, o.KeepStaleWrites
 	k.Strict, k.MaxBytes = o.Strict, o.MaxBytes
-	k.Remembers = k.Remembers && k.Ancestors
+	*k = k.withPolicy(k.Conflict)
+}
+
+// TriesAncestors reports whether the keyspace has ancestors only until a law check shows whether its resolver uses them.
+func (k Keyspace) TriesAncestors() bool { return k.Remembers && !k.Ancestors }
+
+// mayTryAncestors reports whether the option is left to a resolver.
+func (k Keyspace) mayTryAncestors() bool {
+	return k.AutoAncestors && k.Conflict == config.PolicyResolver
+}
+
+// withPolicy returns k with a conflict policy, and without ancestors that its options no longer call for.
+func (k Keyspace) withPolicy(p config.Policy) Keyspace {
+	k.Conflict = p
+	k.Remembers = k.Remembers && (k.Ancestors || k.mayTryAncestors())
+	return k
 }
 
 // Describe returns k as the API shows it.

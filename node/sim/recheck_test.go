@@ -9,7 +9,6 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/node/config"
 	"dynamo/node/coordinator"
-	"dynamo/node/problem"
 	"dynamo/node/schema"
 	"dynamo/plugins"
 	"dynamo/resolver/laws"
@@ -54,8 +53,8 @@ func TestResolverIsRecheckedOnceDataExists(t *testing.T) {
 		if got := outcome("n2", "notes"); got != "untested" {
 			t.Fatalf("without data: got %s, want untested", got)
 		}
-		if err := fill("notes"); !isCode(err, problem.TooManySiblings) || !strings.Contains(err.Error(), "the law check of the resolver is untested") {
-			t.Fatalf("before the recheck: got %v, want too_many_siblings because the resolver is untested", err)
+		if err := fill("notes"); err != nil {
+			t.Fatalf("the first conflict must start the recheck: %v", err)
 		}
 		for _, keyspace := range []string{"last", "off"} {
 			for _, v := range []string{apples, pears, both} {
@@ -93,7 +92,7 @@ func TestRecheckSwitchesAncestorsOn(t *testing.T) {
 		tea := func(n int) string { return fmt.Sprintf(`{"items":{"tea":%d}}`, n) }
 		for keyspace, module := range map[string]string{"auto": "cart", "off": "cart", "ignored": "max"} {
 			up, err := h.Node("n1").Resolvers().Upload(h.Ctx, keyspace, schema.Upload{Module: withoutSamples(module), Check: schema.CheckStrict})
-			if err != nil || up.Ancestors || strings.Contains(up.AncestorsReason, "switched on once") != (keyspace == "auto") {
+			if err != nil || up.Ancestors != (keyspace == "auto") || strings.Contains(up.AncestorsReason, "first conflict") != (keyspace == "auto") {
 				t.Fatalf("upload to %s: %+v, %v", keyspace, up, err)
 			}
 		}
@@ -118,7 +117,7 @@ func TestRecheckSwitchesAncestorsOn(t *testing.T) {
 			h.Put(Call{Via: "n2", Keyspace: "auto", Key: key, Value: tea(6), Token: base, Options: all})
 			h.Put(Call{Via: "n3", Keyspace: "auto", Key: key, Value: tea(7), Token: base, Options: all})
 			got := h.Get(Call{Via: "n1", Keyspace: "auto", Key: key, Options: all})
-			if exact := got.Value != nil && string(got.Value.Bytes) == tea(8); !exact && (key == "new" || (got.Value != nil && got.Inexact == "")) {
+			if got.Value == nil || string(got.Value.Bytes) != tea(8) {
 				t.Errorf("key %s: got %+v, want 8 teas", key, got)
 			}
 		}

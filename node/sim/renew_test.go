@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"bytes"
+	"fmt"
 	"os"
 	"sync/atomic"
 	"testing"
@@ -11,6 +13,7 @@ import (
 	"dynamo/node/conflict"
 	"dynamo/node/schema"
 	"dynamo/plugins"
+	"dynamo/plugins/js"
 )
 
 // oldCarts is a cluster in which the keyspace "ks" has an old cart.wasm that was uploaded as a file. Its key has a
@@ -91,5 +94,45 @@ func TestEngineIsRenewedBeforeNodeIsReady(t *testing.T) {
 		c.Wait(time.Second)
 		c.expectMerged("n1")
 		c.expectVersion(4)
+	})
+}
+
+func TestScriptThatHashesKeepsItsOldEngine(t *testing.T) {
+	engine, err := js.Engine()
+	if err != nil || testing.Short() {
+		t.Skip("SKIPPED: compiles two JavaScript engines: ", err)
+	}
+	const script = `export const samples = [{ data: { b: 1, a: 2 } }, { data: { b: 3, a: 4 } }]
+const same = (a, b) => JSON.stringify(a) === JSON.stringify(b)
+const reversed = v => Object.fromEntries(Object.entries(v).reverse())
+export const merge3 = (base, a, b) => ({ ...mergeFields([a, b], base), x: %s })`
+	scripts := map[string]string{
+		"compares": fmt.Sprintf(script, "same(a.data, reversed(a.data))"),
+		"hashes":   fmt.Sprintf(script, "same(a.data, a.data) ? JSON.stringify(reversed(a.data)) : ''"),
+	}
+	var keyspaces []config.Keyspace
+	for _, name := range []string{"compares", "hashes"} {
+		ks := keyspace(name, config.PolicySiblings)
+		ks.Ancestors = true
+		keyspaces = append(keyspaces, ks)
+	}
+	o := newOptions(3, 1, keyspaces...)
+	o.JavaScript, o.LawRounds = js.Engine, 16
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		h.ContentType = "application/json"
+		old := bytes.ReplaceAll(engine, []byte("unifyTexts"), []byte("otherTexts")) // nodes know a new engine by this name
+		for name, want := range map[string]string{"compares": "", "hashes": conflict.CodeOldEngine} {
+			h.MustDo(h.Node("n1").Resolvers().Upload(h.Ctx, name, schema.Upload{Module: old, Config: []byte(scripts[name]), Check: schema.CheckOff}))
+			token := h.Put(Call{Via: "n1", Keyspace: name, Key: "k", Value: `{"data":{"a":1,"b":1}}`, Options: writeAll()})
+			for _, v := range []string{`{"data":{"a":2,"b":1}}`, `{"data":{"a":1,"b":2}}`} {
+				h.Put(Call{Via: "n1", Keyspace: name, Key: "k", Value: v, Token: token, Options: writeAll()})
+			}
+			h.Wait(time.Minute)
+			for _, id := range []string{"n1", "n2", "n3"} {
+				if got := h.Get(Call{Via: id, Keyspace: name, Key: "k"}); got.ResolverError != want || (got.Value != nil) != (want == "") {
+					t.Errorf("%s via %s: got %+v, want the resolver error %q", name, id, got, want)
+				}
+			}
+		}
 	})
 }

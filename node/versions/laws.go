@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"dynamo/node/cluster"
@@ -51,12 +52,17 @@ type Laws struct {
 	// violated wakes [Resolvers.Watch] after a violation.
 	violated concurrent.Signal
 	examples examples
+	// conflicted has the keyspaces whose untested resolver has got a conflict, and hasConflict wakes Watch for them.
+	conflicted  sync.Map
+	hasConflict concurrent.Signal
 	// certificateMu is held from reading the certificates of a module until they are written.
 	certificateMu concurrent.DiskMutex
 }
 
 // NewLaws returns a law checker for a node.
-func NewLaws(s LawSettings) *Laws { return &Laws{settings: s, violated: concurrent.NewSignal()} }
+func NewLaws(s LawSettings) *Laws {
+	return &Laws{settings: s, violated: concurrent.NewSignal(), hasConflict: concurrent.NewSignal()}
+}
 
 // startupBudget limits the check of a resolver from the cluster file. Every node runs that check
 // before it becomes ready.
@@ -151,7 +157,7 @@ func (l *Laws) checkAll(ctx context.Context, p conflict.Policy, m *resolver.Modu
 func checkResult(r laws.Report) schema.ResolverCheck {
 	out := schema.ResolverCheck{Outcome: string(r.Outcome), Tested: r.Tested, Failed: r.Failed, Evidence: len(r.Evidence), ThreeWay: r.ThreeWay()}
 	out.AlwaysFails = r.AlwaysFails()
-	out.Findings = r.Findings
+	out.Findings, out.UsesAncestor = r.Findings, r.UsesAncestor
 	if v := cmp.Or(r.Violation, r.Question); v != nil {
 		out.Law, out.Equation, out.Inputs, out.Outputs, out.Loss = v.Law, v.Text, v.Inputs, v.Outputs[:], v.Loss
 		out.OutputTypes = v.OutputTypes

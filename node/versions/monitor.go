@@ -47,6 +47,16 @@ func (r *Resolvers) Watch(ctx context.Context, l *Laws, j *jobs.Job) {
 			j.Work(renew)
 			jobs.Pause(ctx, wakePause)
 			continue
+		case <-l.hasConflict:
+			j.Work(func() {
+				for _, ks := range l.settings.View().Keyspaces() {
+					if _, ok := l.conflicted.LoadAndDelete(ks.Name); ok {
+						r.retest(ctx, ks.Name, true)
+					}
+				}
+			})
+			jobs.Pause(ctx, wakePause)
+			continue
 		case <-again.C:
 			j.Work(func() {
 				renew()

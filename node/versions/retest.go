@@ -10,6 +10,8 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/conflict"
 	"dynamo/node/internal/model/backoff"
+	"dynamo/node/jobs"
+	"dynamo/node/problem"
 	"dynamo/node/replica"
 	"dynamo/node/schema"
 )
@@ -21,6 +23,34 @@ const (
 	RetestEvery    = 10 * time.Second
 	maxRetestDelay = time.Hour
 )
+
+// verdictInterval is how often a write that waits for a law check looks for its result.
+const verdictInterval = 50 * time.Millisecond
+
+// NoteConflict starts the retest of a keyspace's resolver, which now has values to be tested on. It does not block.
+func (l *Laws) NoteConflict(keyspace string) {
+	l.conflicted.Store(keyspace, true)
+	l.hasConflict.Notify()
+}
+
+// AwaitVerdict waits for the retest of a keyspace's untested version, or returns an error when ctx ends. It does
+// not wait if this node's last retest has failed to decide.
+func (r *Resolvers) AwaitVerdict(ctx context.Context, keyspace string) error {
+	for {
+		b, _ := r.settings.Catalog.View().Active(keyspace)
+		if !r.retestSchedule.due(b, r.settings.Now()) && b.Verdict() == schema.OutcomeUntested {
+			return nil
+		}
+		// One more pause follows a verdict, because other nodes may get it a moment later.
+		if !jobs.Pause(ctx, verdictInterval) {
+			const detail = "the key has too many siblings until the resolver has passed its first law check; repeat the request"
+			return &problem.Error{Code: problem.NotReady, Detail: detail, Retryable: true}
+		}
+		if b.Verdict() != schema.OutcomeUntested {
+			return nil
+		}
+	}
+}
 
 // retestSchedule tracks the retest backoff of each keyspace.
 type retestSchedule struct {
@@ -64,12 +94,17 @@ func (t *retestSchedule) postpone(b cluster.Binding, now time.Time) {
 // retested, and is quarantined unless its upload waived the check. With exact merges, nodes check each
 // merge instead.
 //
-// It also switches ancestors on, under the same conditions as an upload. For that purpose alone, it may
+// It also switches ancestors on, and starts and ends their trial, under the same conditions as an upload. For that purpose alone, it may
 // check a version that needs no verdict.
-func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
+func (r *Resolvers) Retest(ctx context.Context, keyspace string) { r.retest(ctx, keyspace, false) }
+
+// retest implements Retest. isEarly is for the check that a conflict has started. If that breaks a law, it decides
+// nothing: the keyspace may have only that key yet, and the values of one key must not quarantine a version.
+func (r *Resolvers) retest(ctx context.Context, keyspace string, isEarly bool) {
 	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
 	b, bound := v.Active(keyspace)
+	defer r.updateTrial(ctx, keyspace)
 	if !ok || !bound || b.Violation() != "" {
 		return
 	}
@@ -87,8 +122,11 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 		r.settings.Logger.Debug("failed to retest the resolver", "keyspace", keyspace, "err", err)
 		return
 	}
+	if isEarly && check.Outcome == schema.OutcomeUnlawful {
+		return
+	}
 	if check.Tested+check.Failed > 0 {
-		r.retestSchedule.postpone(b, r.settings.Now())
+		defer r.retestSchedule.postpone(b, r.settings.Now()) // after the verdict, for AwaitVerdict
 	}
 	for _, finding := range check.Findings {
 		r.settings.Logger.Warn("law check found a likely bug in a resolver", "keyspace", keyspace, "version", b.Version, "finding", findingWithoutValues(finding))
@@ -129,7 +167,7 @@ func (r *Resolvers) Retest(ctx context.Context, keyspace string) {
 func (r *Resolvers) handleFailedRetest(ctx context.Context, p conflict.Policy, check schema.ResolverCheck) {
 	r.settings.Logger.Error("a resolver breaks a law on values of the keyspace", "keyspace", p.Keyspace,
 		"resolver", hex.EncodeToString(p.Module[:8]), "violation", check.Detail)
-	if r.settings.Merger.Exact(p) {
+	if r.settings.Merger.StaysExact(p) {
 		recordKeyViolation(r.settings.Merger, r.settings.Logger, p)
 		r.publishViolation(ctx, p.Keyspace)
 		return

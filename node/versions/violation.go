@@ -47,7 +47,7 @@ func (l *Laws) Vet(ctx context.Context, p conflict.Policy, m *resolver.Module, k
 
 // handleViolation records a key violation, or else quarantines the version.
 func (l *Laws) handleViolation(ctx context.Context, p conflict.Policy, m *resolver.Module, key []byte, r laws.Report) {
-	if !l.settings.Merger.Exact(p) && !l.keepsLawsElsewhere(ctx, p, m, key) {
+	if !l.settings.Merger.StaysExact(p) && !l.keepsLawsElsewhere(ctx, p, m, key) {
 		l.quarantine(p, m, key, r)
 		return
 	}

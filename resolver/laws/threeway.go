@@ -38,6 +38,17 @@ func (c *checker) probeThreeWay(x, y value) {
 	c.report.changesKept++
 }
 
+// probeUseOfAncestor sets Report.UsesAncestor if the merge of a and o has another result with the ancestor a than
+// result, which it has with the ancestor o. Unlike probeThreeWay, it also sees invented values, so the samples need
+// not differ in the fields that are merged three ways.
+func (c *checker) probeUseOfAncestor(a, o, result value) {
+	if c.report.UsesAncestor || c.opts.Quick {
+		return
+	}
+	other, err := c.run(&a, []value{a, o})
+	c.report.UsesAncestor = err == nil && !other.sameBytes(result)
+}
+
 // checkThreeWayDeletes tests merges of a value and a delete with an ancestor.
 func (c *checker) checkThreeWayDeletes() *Violation {
 	ab, ba := f(leaf(0), leaf(1)), f(leaf(1), leaf(0))
