@@ -160,7 +160,7 @@ func (p *proxy) inject(fault string, node http.Handler, w http.ResponseWriter, r
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(http.StatusConflict)
 		fmt.Fprint(w, `{"status":409,"code":"retry_too_late","detail":"","maybe_stored":true}`)
-	case "bad_context":
+	case "bad_context", "bad_request":
 		refuse(w, http.StatusBadRequest, fault)
 	case "429":
 		w.WriteHeader(http.StatusTooManyRequests)
