@@ -245,8 +245,8 @@ func carts(ctx context.Context, s *session) (figures, error) {
 	}
 
 	withMerges := addByUpdate(s, l)
-	// The last write wins here, so updates are lost and there is no result to check.
-	withoutMerges := inKeyspace(keyspace{name: plainKeyspace}, addByUpdate(s, newLedger(cartDocument("cart"), count)))
+	plainCarts := newLedger(cartDocument("cart"), count)
+	withoutMerges := inKeyspace(keyspace{name: plainKeyspace}, addByUpdate(s, plainCarts))
 	if err := s.warmUp(ctx, s.clients, s.warmUpDuration(), withoutMerges); err != nil {
 		return nil, fmt.Errorf("plain keyspace: %w", err)
 	}
@@ -260,7 +260,11 @@ func carts(ctx context.Context, s *session) (figures, error) {
 	f.divide(cpuToPlain, merged[cpuPerOp], plain[cpuPerOp])
 
 	// The comparison has added more items to the carts.
-	return f, l.check(ctx, s.clients)
+	if err := l.check(ctx, s.clients); err != nil {
+		return nil, err
+	}
+	s.selectKeyspace(keyspace{name: plainKeyspace})
+	return f, plainCarts.check(ctx, s.clients)
 }
 
 // inKeyspace returns a step that a client of dynamo takes in the given keyspace.
