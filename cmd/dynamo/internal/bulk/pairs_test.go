@@ -47,7 +47,11 @@ func TestPairsInAllForms(t *testing.T) {
 			"gzip":       gzipped(file),
 			"UTF-16":     encoded(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), indented.String()),
 		} {
-			if got, log := parse(form, inFormat(format)); got != `app/empty= app/host=db1 app/zoë={"n":1} lock=me` || strings.Contains(log, "line ") {
+			want, refusals := `app/empty= app/host=db1 app/zoë={"n":1} lock=me`, 0
+			if format == FormatEtcd { // its lock has a lease
+				want, refusals = strings.TrimSuffix(want, " lock=me"), 1
+			}
+			if got, log := parse(form, inFormat(format)); got != want || strings.Count(log, "line ") != refusals {
 				t.Errorf("%s, %s: got %s\n%s", format, name, got, log)
 			}
 			if got, log := parse(form, SourceOptions{}); got != "" || !strings.Contains(log, "--format "+format) || strings.Contains(log, "--key") {
@@ -64,17 +68,20 @@ func TestPairs(t *testing.T) {
 		{file: "", o: consul, message: "the input is empty"},
 		{file: `[{"key":"a","flags":1.0,"value":"eA=="},{"key":"b","flags":1.5,"value":""}]`, o: consul, want: "a=x", message: "whole number, not 1.5"},
 		{file: consulPair + "\n" + `{"key":"b","value":"eA=="}`, o: consul, want: "a=db1 b=x"},
-		{file: `[{"LockIndex":1,"Key":"a/","Flags":0,"Value":null,"Session":"s","CreateIndex":1,"ModifyIndex":1}]`, o: consul, want: "a/=", message: "1 keys had a lease or a session"},
+		{file: `[{"LockIndex":1,"Key":"a/","Flags":0,"Value":null,"Session":"s","CreateIndex":1,"ModifyIndex":1}]`, o: consul, message: `key "a/": it belongs to a session`},
+		{file: `[{"LockIndex":1,"Key":"a/","Flags":0,"Value":null,"Session":"","CreateIndex":1,"ModifyIndex":1}]`, o: consul, want: "a/="},
 		{file: `[{"key":"b","value":"db1"},` + consulPair + "]", o: consul, want: "a=db1", message: `key "b": the field "value" is not base64`},
 		{file: `[{"key":"a","flags":-1,"value":""}]`, o: consul, message: "must be a whole number"},
 		{file: `[{"key":"a","flags":0}]`, o: consul, message: `"value" is missing`},
 		{file: `[{"key":"","value":""}]`, o: consul, message: "missing or empty"},
 		{file: `[{"key":"a","Key":"b","value":""}]`, o: consul, message: "several fields"},
-		{file: `[{"key":"a","value":"eA==","note":1}]`, o: consul, want: "a=x", message: `has no field "note"`},
+		{file: `[{"key":"a","value":"eA==","note":1}]`, o: consul, message: `has no field "note"`},
+		{file: `[{"key":"a","value":"x","expirationTtl":60}]`, o: cloudflare, message: `has no field "expirationttl"`},
 
 		{file: `{"header":{"revision":1}}`, o: etcd},
 		{file: "[" + etcdPair + "]", o: etcd, want: "a=db1"},
-		{file: `{"kvs":[{"key":"/w==","lease":"64","value":"eA=="}],"count":"1"}`, o: etcd, want: "\xff=x", message: "1 keys had a lease"},
+		{file: `{"kvs":[{"key":"/w==","lease":"64","value":"eA=="}],"count":"1"}`, o: etcd, message: "it belongs to a lease"},
+		{file: `{"kvs":[{"key":"/w==","lease":"0","value":"eA=="}],"count":"1"}`, o: etcd, want: "\xff=x"},
 		{file: etcdPage(`,"more":true`) + etcdPage(""), o: etcd, want: "a=db1 a=db1"},
 		{file: etcdPage(`,"more":true,"count":9`), o: etcd, want: "a=db1", message: "more keys than the file"},
 		{file: `{"kvs":[{"key":"YQ==","mod_revision":2}]}`, o: etcd, want: "a=", message: "--keys-only"},
