@@ -77,7 +77,7 @@ func TestLibreOffice(t *testing.T) {
 		})
 		const withSpecialNumbers = commas + ",false,true"
 		code, _, errs := clitest.Run(t, "import", "named", saveWithCalc(t, profile, file, withSpecialNumbers, commas))
-		for _, want := range []string{`new keys: 1, such as "777"`, "looks rounded", "refused records: 2", `column "share": 1`, `column "time": 1`} {
+		for _, want := range []string{`key "777": the key has been changed`, "looks rounded", "refused records: 3", `column "share": 1`, `column "time": 1`} {
 			if code != 1 || !strings.Contains(errs, want) {
 				t.Errorf("exit %d, want 1 and %q\n%s", code, want, errs)
 			}

@@ -135,11 +135,11 @@ func TestImportDoesNotDoubleSums(t *testing.T) {
 
 func TestImportCountsDuplicatesAndRefusals(t *testing.T) {
 	withCluster(t, "siblings", func(t *testing.T, c *clustertest.Cluster) {
-		file := "key,v\na,x\n" + strings.Repeat("k", 2000) + ",x\nbig," + strings.Repeat("x", 1<<20) + "\na,y\nshort\n"
-		if s := importText(t, c.Retrying(nil), "ks", file); s.Duplicates != 1 || s.Refused != 3 {
+		file := "key,v\na,x\n" + strings.Repeat("k", 2000) + ",x\nbig," + strings.Repeat("x", 1<<20) + "\na,y\nshort\na,x\n"
+		if s := importText(t, c.Retrying(nil), "ks", file); s.Duplicates != 1 || s.Refused != 4 {
 			t.Errorf("%d duplicates, %s", s.Duplicates, s)
 		}
-		c.Expect("ks", map[string]string{"a": `{"v":"y"}`})
+		c.Expect("ks", map[string]string{"a": `{"v":"x"}`})
 	})
 }
 
@@ -149,7 +149,7 @@ func TestCSVExportEscapesFormulas(t *testing.T) {
 		c.Set("ks", "b", `{"=f":"-1+2","list":[1,2],"s":"x;=1"}`)
 		var file strings.Builder
 		c.Must(exporter(c, FormatCSV).Export(t.Context(), &file))
-		if want := "key,'=f,n,list,s\n'@a,'=1+1,-5,,\nb,'-1+2,,\"[1,2]\",\"x;=1\"\n"; file.String() != want {
+		if want := "key,'=f,n,list,s,_exported\n'@a,'=1+1,-5,,,\nb,'-1+2,,\"[1,2]\",\"x;=1\",\n"; withoutStamps(file.String()) != want {
 			t.Errorf("got\n%swant\n%s", &file, want)
 		}
 	})

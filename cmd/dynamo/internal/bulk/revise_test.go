@@ -57,7 +57,7 @@ func TestEditedCells(t *testing.T) {
 		{stored: `{"b":true}`, file: "key,b\nk,0", want: `{"b":0}`, message: "stored as a number"},
 		{stored: `{"a":[]}`, file: "key,a\nk,[1", want: `{"a":"[1"}`, message: "not an array"},
 		// A spreadsheet has saved these.
-		{stored: `{"n":1.5,"p":"+49 1","q":"=1"}`, file: "\ufeffn;key;p;q\r\n1,5;k;'+49 1;'=2\r\nx;l;;\r\ny;m;;\r\n", want: `{"n":1.5,"p":"+49 1","q":"=2"}`, message: keptType},
+		{stored: `{"n":1.5,"p":"+49 1","q":"=1"}`, file: "\ufeffn;key;p;q;_exported\r\n1,5;k;'+49 1;'=2;\r\nx;l;;;\r\ny;m;;;\r\n", want: `{"n":1.5,"p":"+49 1","q":"=2"}`, message: keptType},
 		{stored: `{"n":1}`, file: "key;n\nk;1.234\nl;x\nm;y\n", want: `{"n":"1.234"}`, message: "is not a number"},
 		{stored: `{"b":false}`, file: "key\tb\nk\tFALSE\n", want: `{"b":false}`},
 		{stored: `{"a":"","n":null}`, file: `"key","a","n","x"` + "\n" + `"k","","",""`, want: `{"a":"","n":null}`},
@@ -287,7 +287,7 @@ func TestCSVRoundTripWithRetries(t *testing.T) {
 }
 
 func FuzzRevise(f *testing.F) {
-	f.Add("key,a,b,c\nk,TRUE,\"[1, 2]\",'=1", `{"a":false,"b":[],"c":"=2","key":"k"}`)
+	f.Add("key,a,b,c,_exported\nk,TRUE,\"[1, 2]\",'=1,", `{"a":false,"b":[],"c":"=2","key":"k"}`)
 	f.Fuzz(func(t *testing.T, file, stored string) {
 		got, _ := revised(file, stored, SourceOptions{Format: FormatCSV})
 		if got == "" || strings.Contains(file, "value_base64") {

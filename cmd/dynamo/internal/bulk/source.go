@@ -49,15 +49,22 @@ type Source struct {
 	// next returns a record, a recordError, io.EOF or a fatal error.
 	next   func() (Record, error)
 	prefix string
-	// skipped counts the records whose keys do not start with prefix.
-	skipped int64
-	spool   *spool
+	// summary has the counts of the records that each has read.
+	summary ImportSummary
+	// keyAdvice says how to give different keys to the records of one key.
+	keyAdvice string
+	spool     *spool
 }
 
 // NewSource detects the format of in, and checks its encoding, so that a file in the wrong one has no records at all.
 // The input is therefore read several times, and a pipe is copied to a temporary file.
 func NewSource(in io.Reader, o SourceOptions, meter *progress.Meter) (_ *Source, err error) {
 	s := &Source{prefix: o.Prefix}
+	if len(o.Keys) == 1 {
+		s.keyAdvice = ", or repeat --key to join several columns or fields"
+	} else if len(o.Keys) > 1 {
+		s.keyAdvice = ", add another --key, or set --key-separator to text that no part contains"
+	}
 	defer func() {
 		if err != nil {
 			s.Close()
@@ -122,8 +129,11 @@ func (s *Source) Close() {
 	}
 }
 
-// each calls accept for every selected record, and refuse for every defective one.
+// each calls accept for every selected record, and refuse for every defective one. A record is also defective
+// if it differs from an earlier one with its key, because only one of them can be stored.
 func (s *Source) each(accept func(Record) error, refuse func(error)) error {
+	seen := newSeenKeys(maxSeenBytes)
+	defer seen.close()
 	for {
 		r, err := s.next()
 		_, defective := errors.AsType[recordError](err)
@@ -135,8 +145,20 @@ func (s *Source) each(accept func(Record) error, refuse func(error)) error {
 		case err != nil:
 			return err
 		case !strings.HasPrefix(r.Key, s.prefix):
-			s.skipped++
+			s.summary.Skipped++
 		default:
+			earlier, isSame, err := seen.add(r)
+			if err != nil {
+				return err
+			}
+			if earlier > 0 && !isSame {
+				refuse(fmt.Errorf("line %d: key %.100q has a different record on line %d; remove one of them%s", r.Line, r.Key, earlier, s.keyAdvice))
+				continue
+			}
+			s.summary.Records++
+			if earlier > 0 {
+				s.summary.Duplicates++
+			}
 			if err := accept(r); err != nil {
 				return err
 			}
@@ -159,6 +181,7 @@ func groupSiblings(next func() (Record, error)) func() (Record, error) {
 			if err != nil || aheadErr != nil || !areSiblings {
 				return r, err
 			}
+			r.stamp = cmp.Or(r.stamp, ahead.stamp)
 			if r.Values = append(r.Values, ahead.Values...); len(r.Values) > maxSiblings || r.size() > maxBytes {
 				return r, fmt.Errorf("line %d: key %.100q has more than %d siblings or %d MiB", r.Line, r.Key, maxSiblings, maxBytes>>20)
 			}

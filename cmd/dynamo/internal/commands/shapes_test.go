@@ -31,6 +31,7 @@ func TestShapes(t *testing.T) {
 			assert.OK(t, err)
 			node := clitest.NewFakeNode(t, map[string]http.HandlerFunc{
 				"GET /v1/keyspaces/ks": clitest.RespondWith(clitest.KeyspaceJSON),
+				"GET /v1/cluster":      clitest.RespondWith(`{"id":"c"}`),
 				"GET /v1/kv/ks":        clitest.RespondWith(string(page)),
 				"GET /v1/kv/ks/k":      clitest.RespondWith(string(value)),
 			})

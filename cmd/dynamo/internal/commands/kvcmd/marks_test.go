@@ -21,6 +21,7 @@ func TestCommandsExplainMarks(t *testing.T) {
 		"GET /v1/kv/ks/k":       marked,
 		"DELETE /v1/kv/ks/k":    marked,
 		"GET /v1/keyspaces/ks":  clitest.RespondWith(`{"name":"ks"}`),
+		"GET /v1/cluster":       clitest.RespondWith(`{"id":"c"}`),
 		"POST /v1/history/ks/k": clitest.RespondWith(`{"outcome":"unchanged","inexact":"partial"}`),
 		"GET /v1/kv/ks": clitest.RespondWith(`{"keys":[{"key":"a","value_base64":"","inexact":"future"},{"key":"b","value_base64":""},
 			{"key":"c","siblings":[{"value_base64":""},{"value_base64":"","inexact":"bundle"}]}]}`),
