@@ -154,7 +154,7 @@ func TestEtcdExportOfAnySize(t *testing.T) {
 	}
 	const valueBytes = 64 << 10
 	const count = textfile.MaxRecordBytes/valueBytes + 5
-	large := `{"key":"YQ==","mod_revision":2,"value":"` + strings.Repeat("eHh4", valueBytes/4) + `"},`
+	large := `{"key":"YmE=","mod_revision":2,"value":"` + strings.Repeat("eHh4", valueBytes/4) + `"},`
 	file := `{"header":{},"kvs":[` + strings.Repeat(large, count-1) + etcdPair + "]}"
 	if got, log := parse(file, inFormat(FormatEtcd)); strings.Count(got, "a=") != count || strings.Contains(log, "dynamo:") {
 		t.Errorf("got %d of %d records, and %s", strings.Count(got, "a="), count, log)
