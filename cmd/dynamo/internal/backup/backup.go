@@ -98,13 +98,6 @@ func (j Job) attemptBackup(ctx context.Context, o Options, mode archive.Mode) (S
 	if err != nil {
 		return Summary{}, err
 	}
-	if catalog.ClusterID == "" { // the node runs release 0.3
-		info, err := j.clusterInfo(ctx)
-		if err != nil {
-			return Summary{}, err
-		}
-		catalog.ClusterID, catalog.Disks = info.ID, []string{info.ID}
-	}
 	for _, name := range catalog.Restoring {
 		j.Meter.Warnf("keyspace %s is being restored and cannot be backed up", name)
 	}
@@ -151,11 +144,6 @@ func (j Job) catalog(ctx context.Context) (c schema.BackupCatalog, err error) {
 		return c, errors.New("the endpoint does not support this version of backup and restore; use the same release for the nodes and the command")
 	}
 	return c, err
-}
-
-func (j Job) clusterInfo(ctx context.Context) (info schema.ClusterInfo, err error) {
-	err = j.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info)
-	return info, err
 }
 
 // isRefusal reports whether err is a response of the cluster, and not a failure to reach the cluster

@@ -1,6 +1,10 @@
 package backup
 
 import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
 	"os"
 	"slices"
 	"testing"
@@ -12,6 +16,7 @@ import (
 	"dynamo/cmd/dynamo/internal/storage"
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
+	"dynamo/node/schema"
 	"dynamo/node/sim"
 )
 
@@ -29,7 +34,19 @@ func foundChosen(t *testing.T, seed uint64, location storage.Storage) *fixture {
 // backupLikeRelease04 takes a backup that has the chosen ID and no founding.
 func (f *fixture) backupLikeRelease04() *archive.Manifest {
 	time.Sleep(time.Second)
-	f.hideIDs(map[string][]string{"/v1/backup": {"cluster_id", "disks"}})
+	f.intercept = func(r *http.Request) (*http.Response, error) {
+		resp, err := f.RoundTrip(r)
+		if err != nil || r.Method != "GET" || r.URL.Path != "/v1/backup" {
+			return resp, err
+		}
+		var catalog schema.BackupCatalog
+		f.Must(json.NewDecoder(resp.Body).Decode(&catalog))
+		id := f.Node("n1").Cluster().Info().ID
+		catalog.ClusterID, catalog.Disks = id, []string{id}
+		b, err := json.Marshal(catalog)
+		resp.Body, resp.ContentLength = io.NopCloser(bytes.NewReader(b)), int64(len(b))
+		return resp, err
+	}
 	return f.backup().Manifest
 }
 
