@@ -9,7 +9,7 @@ func exactMerges() []Mutant {
 	)
 	return []Mutant{
 		drilled("equal-changes", "no-nonce", "equal reads get equal contexts, so equal changes count once", oracle.ExactlyOnce,
-			before("node/coordinator.Coordinator.encodeToken", "Active", "clear(t.Nonce[:])")),
+			before("node/coordinator.Coordinator.encodeToken", "Activated", "clear(t.Nonce[:])")),
 		drilled("retry-across-partition", "no-write-ids", "a retry gets a new write id", oracle.ExactlyOnce,
 			before("node/coordinator.write.classify", "needsAbsence", "w.id = t.WriteID(fmt.Sprint(c.settings.RandN(1<<62)), w.Value)")),
 		drilled("retry-without-quorum", "retry-not-replicated", "a retry is acknowledged before W replicas have a copy", lost,
