@@ -26,8 +26,8 @@ import (
 // is sent the whole object.
 //
 // The source of a write may also have the operation keys of its version, after the value. With random idempotency keys
-// those take kilobytes, of which a write changes one entry. Only siblings have them, and nodes before 0.7 do not
-// append them. The delta's checksum then fails, with the same result as for a missing source.
+// those take kilobytes, of which a write changes one entry. Only siblings have them. Without them, the delta's
+// checksum fails, with the same result as for a missing source.
 
 // packedTag takes the place of an object's version byte.
 const packedTag = 255

@@ -26,7 +26,7 @@ type BackupCatalog struct {
 	// Restoring names the keyspaces with an unfinished restore. They are not in Keyspaces.
 	Restoring []string `json:"restoring"`
 
-	// ClusterID is ClusterInfo.ID. Release 0.3 sends neither it nor the fields below.
+	// ClusterID is ClusterInfo.ID.
 	ClusterID string `json:"cluster_id,omitempty"`
 	// Disks has the IDs of all disks that the cluster has admitted. Unless the cluster file has chosen the
 	// ClusterID, it is one of them, and can change to another while the initial members are meeting each other.
@@ -45,8 +45,7 @@ type BackupKeyspace struct {
 	Options       json.RawMessage `json:"options"`
 	AutoAncestors bool            `json:"auto_ancestors,omitempty"`
 	Resolver      *BackupResolver `json:"resolver,omitempty"`
-	// History has the resolver's versions other than the active one, oldest first. Nodes of release 0.3
-	// reject a RestoreRequest with this field.
+	// History has the resolver's versions other than the active one, oldest first.
 	History []BackupResolverVersion `json:"history,omitempty"`
 	// Keys includes tombstones. In a BackupCatalog it is an estimate.
 	Keys uint64 `json:"keys"`
@@ -95,7 +94,7 @@ const (
 	// RestoreCheck fails if RestoreBegin would. It changes nothing.
 	RestoreCheck RestoreStep = "check"
 	// RestoreModule stores RestoreRequest.Module on the members without activating it. It precedes
-	// RestoreBegin for each module of the keyspace's history. Release 0.3 does not have this step.
+	// RestoreBegin for each module of the keyspace's history.
 	RestoreModule RestoreStep = "module"
 	// RestoreBegin creates or claims an empty keyspace and closes it to clients.
 	RestoreBegin RestoreStep = "begin"
@@ -110,7 +109,7 @@ const (
 	RestoreFinishWrites RestoreStep = "finish-writes"
 
 	// RestoreHorizon records that the keyspace may get writes up to RestoreRequest.Horizon without their history. It
-	// precedes those writes in both kinds of restore. Releases before 0.13 do not have this step.
+	// precedes those writes in both kinds of restore.
 	RestoreHorizon RestoreStep = "horizon"
 )
 

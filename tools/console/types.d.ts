@@ -83,7 +83,7 @@ declare namespace Api {
     bytes: number;
     moves: { from: string; to: string; partitions: number; keys: number; bytes: number }[];
   }
-  /** Health of one member. Without `disk`, it did not answer or runs an older release: see `error`. */
+  /** Health of one member. Without `disk`, it did not answer: see `error`. */
   interface Health {
     id: string;
     reachable: boolean;

@@ -28,8 +28,6 @@ const (
 //	entry  := 4 bytes member  6 bytes disk  varint (time in s - epoch)  uvarint counter
 //
 // The watch of a list of keys has one more entry, for the empty member id, with keysHash as its counter.
-// Release 0.4 has no such watches, so clients watch the keys' common prefix there. That release ignores
-// the entry, which lets a watch move between the releases without a reset.
 type cursor struct {
 	// scope identifies the keyspace's configuration and the prefix.
 	scope [8]byte
@@ -47,9 +45,7 @@ type cursor struct {
 }
 
 // RestartCursor returns the event id of a reset event. A client that reconnects with it starts a new watch,
-// as if it had no cursor. A node of release 0.3 does not know this id. It is a well-formed cursor that
-// matches no scope, so that such a node sends another reset event. A malformed one would get an error
-// status, after which a browser does not reconnect.
+// as if it had no cursor.
 func RestartCursor() string { return cursor{time: time.UnixMilli(0)}.encode() }
 
 type cursorEntry struct {
