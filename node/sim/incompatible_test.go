@@ -10,6 +10,7 @@ import (
 	"dynamo/node"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
+	"dynamo/node/disk"
 	"dynamo/node/problem"
 	"dynamo/node/wire"
 )
@@ -104,6 +105,15 @@ func TestOneIncompatibleNodeStopsNoOther(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAdmittedNodeMarksItsDirectory(t *testing.T) {
+	simulate(t, newOptions(3, 1), func(t *testing.T, h *Harness) {
+		identity, err := disk.ReadFile(h.Snapshot("n1"), h.opts.Config.Nodes[0].Data+"/"+disk.IdentityName, 999)
+		if err != nil || identity[0] != 6 {
+			t.Errorf("got the identity %x, %v; want version 6, which marks storage format 7", identity, err)
+		}
+	})
 }
 
 func TestNodeThatRefusesAllPeersIsUnready(t *testing.T) {
