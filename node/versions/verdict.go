@@ -10,6 +10,7 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 	"dynamo/resolver"
+	"dynamo/resolver/laws"
 )
 
 // verdict is what follows from the law check of an upload.
@@ -42,6 +43,10 @@ func judge(u schema.Upload, m *resolver.Module, check schema.ResolverCheck) (ver
 		}
 		check.Detail = adviceFirst(check.Detail, m)
 		return verdict{}, &problem.Error{Code: problem.ResolverUnlawful, Detail: adviceFirst(explanation, m), Check: &check}
+	}
+	// Such a script gives another result here than outside the store.
+	if i := slices.IndexFunc(check.Findings, laws.IsReplacedText); i >= 0 && u.Check != schema.CheckWarn {
+		return verdict{}, &problem.Error{Code: problem.ResolverInvalid, Detail: check.Findings[i]}
 	}
 	scriptWarning, err := checkScript(u, check)
 	if refusal, ok := errors.AsType[*problem.Error](err); ok {
@@ -78,6 +83,10 @@ func bindingAfter(u schema.Upload, m *resolver.Module, check schema.ResolverChec
 	}
 	if check.Warning != "" {
 		b = b.WithViolation(cluster.KeyViolation)
+	}
+	if i := slices.IndexFunc(check.Findings, laws.IsReplacedText); i >= 0 && !waivesCheck(u) {
+		headline, _ := laws.RedactFinding(check.Findings[i])
+		b = b.WithViolation(headline)
 	}
 	return b
 }

@@ -23,6 +23,7 @@ func TestJudge(t *testing.T) {
 		lawful   = schema.ResolverCheck{Outcome: schema.OutcomeLawful, Findings: []string{"finding"}}
 		unlawful = schema.ResolverCheck{Outcome: schema.OutcomeUnlawful}
 		oddKeys  = schema.ResolverCheck{Outcome: schema.OutcomeLawful, Warning: "odd keys"}
+		hashes   = schema.ResolverCheck{Outcome: schema.OutcomeLawful, Findings: []string{replacedTextFinding}}
 		failing  = schema.ResolverCheck{Outcome: schema.OutcomeUntested, Failed: 3, Detail: "typo"}
 	)
 	for _, c := range []struct {
@@ -37,6 +38,9 @@ func TestJudge(t *testing.T) {
 		{schema.Upload{Check: schema.CheckWarn, FromClusterFile: true}, unlawful, "quarantined []"},
 		{schema.Upload{Check: schema.CheckStrict}, oddKeys, "checked at each merge [odd keys]"},
 		{schema.Upload{Check: schema.CheckWarn}, oddKeys, "waived []"},
+		{schema.Upload{Check: schema.CheckStrict}, hashes, "resolver_invalid"},
+		{schema.Upload{Check: schema.CheckWarn}, hashes, "trusted [" + replacedTextFinding + "]"},
+		{schema.Upload{Check: schema.CheckWarn, FromClusterFile: true}, hashes, "quarantined [" + replacedTextFinding + "]"},
 		{schema.Upload{Check: schema.CheckStrict}, failing, "untested []"},
 		{schema.Upload{Check: schema.CheckStrict, Media: MediaJavaScript}, failing, "resolver_invalid"},
 		{schema.Upload{Check: schema.CheckWarn, Media: MediaJavaScript}, failing, "waived [typo]"},
