@@ -21,6 +21,8 @@ type BackupCatalog struct {
 	Hints int64 `json:"hints"`
 	// HintHolders are the members that have these hints. Release 0.14 sends neither them nor ReceiptSeconds.
 	HintHolders []string `json:"hint_holders,omitempty"`
+	// Unreachable are the members that have not said whether they have hints.
+	Unreachable []string `json:"unreachable,omitempty"`
 	// ReceiptSeconds is the longest time for which the nodes keep a receipt.
 	ReceiptSeconds int64 `json:"receipt_seconds,omitempty"`
 	// Restoring names the keyspaces with an unfinished restore. They are not in Keyspaces.

@@ -129,7 +129,7 @@ func TestNodeThatRefusesAllPeersIsUnready(t *testing.T) {
 				c.Wait(10 * time.Second)
 				c.next = cluster.Announcement{}
 				c.Boot("n1")
-				c.wantReadiness("n1", r.refusal, "first upgrade the cluster to release 0.14")
+				c.wantReadiness("n1", r.refusal, "first run all nodes with release 0.14")
 				select {
 				case <-c.Node("n1").Ready():
 					t.Error("n1 was ready before it refused its peers")

@@ -38,7 +38,7 @@ func TestUpgradeBesideLowerFormat(t *testing.T) {
 		}
 		n1.Binary = current
 		c.Start("n1")
-		c.waitUntilUnready("n1", "does not accept storage format 7", "first upgrade the cluster to release 0.14 without --max-format")
+		c.waitUntilUnready("n1", "does not accept storage format 7", "first run all nodes with release 0.14 and without --max-format")
 		if _, err := write(t.Context(), c.Client("n1"), "default", "refused", 1, ""); err == nil {
 			t.Error("the unready node has accepted a write")
 		}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -122,6 +123,10 @@ func (j Job) attemptBackup(ctx context.Context, o Options, mode archive.Mode) (S
 	}
 	if n := r.unmerged.Load(); n > 0 {
 		j.Meter.Warnf("%d keys could not be merged exactly, and are stored with their siblings", n)
+	}
+	if len(catalog.Unreachable) > 0 {
+		j.Meter.Warnf("the endpoint did not reach %s, so writes that were acknowledged through hints there may be missing; back up again when all nodes are connected",
+			strings.Join(catalog.Unreachable, ", "))
 	}
 	if r.lacksHints.Load() {
 		j.Meter.Warnf("failed to read some of the %d pending hints, so writes that were acknowledged through them may be missing; back up again when all nodes are up", catalog.Hints)

@@ -139,3 +139,18 @@ func TestUnreadableHintsDoNotFailBackup(t *testing.T) {
 		h.expectLog("pending hints")
 	})
 }
+
+func TestBackupNamesMembersBehindASplit(t *testing.T) {
+	withHinted(t, "siblings", "old", func(t *testing.T, h *hinted) {
+		h.write(h.keys[1], "new")
+		h.heal()
+		holder := h.fallbacks[0]
+		if holder == "n1" { // the endpoint of the backup
+			holder = h.fallbacks[1]
+		}
+		h.Cut([]string{holder}, slices.DeleteFunc([]string{"n1", "n2", "n3", "n4", "n5"}, func(id string) bool { return id == holder }))
+		time.Sleep(10 * time.Second)
+		h.backup()
+		h.expectLog("did not reach " + holder)
+	})
+}

@@ -19,7 +19,7 @@ import (
 	"dynamo/node/schema"
 )
 
-const upgradeAdvice = "go back to this node's previous release, and first upgrade the cluster to release 0.14 without --max-format; " +
+const upgradeAdvice = "go back to this node's previous release, and first run all nodes with release 0.14 and without --max-format; " +
 	"or stop all nodes, and then start them with this release"
 
 // incompatiblePeer is a process that this node refuses.

@@ -86,5 +86,11 @@ func (c *Controller) checkSilentNodes() error {
 		"a new cluster needs all nodes of the cluster file for its first start", errStarting, strings.Join(silent, ", "))
 }
 
+func (c *Controller) isWaitingForNodes() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.checkSilentNodes() != nil
+}
+
 // isSearching reports whether the node is empty, and has found no cluster to adopt. c.mu must be held.
 func (c *Controller) isSearching() bool { return c.mu.empty && c.mu.source == "" }
