@@ -64,6 +64,8 @@ func callValues(v *validator) {
 func callResolvers(v *validator) {
 	const path = " /v1/keyspaces/exact/resolver"
 	v.call(201, "PUT /v1/keyspaces/exact")
+	v.call(204, `PUT /v1/kv/exact/forked {"count":1}`)
+	v.call(204, `PUT /v1/kv/exact/forked {"count":5}`)
 	v.call(200, "GET"+path)
 	v.call(422, "PUT"+path+" invalid", "Content-Type: application/wasm")
 	v.call(200, "PUT"+path+" count: sum", "Content-Type: application/yaml", "If-None-Match: *")
@@ -77,8 +79,9 @@ func callResolvers(v *validator) {
 	assert.OK(v.t, json.Unmarshal(v.call(200, "PUT"+path+`?activate=false&check=warn {"count":"max"}`), &candidate))
 	selection := fmt.Sprintf(` {"sha256":%q}`, candidate.SHA256)
 	v.call(200, "POST"+path+"/shadow"+selection)
-	v.call(204, `PUT /v1/kv/exact/a {"count":5}`)
-	v.call(200, "GET /v1/kv/exact/a")
+	v.call(428, `PUT /v1/kv/exact/a {"count":5}`)
+	v.call(200, "GET /v1/kv/exact/forked")
+	v.call(200, "GET /v1/explain/exact/forked")
 	v.call(200, "GET /v1/explain/exact/a")
 	callHistory(v)
 	v.call(200, "GET"+path+"/shadow")
