@@ -39,6 +39,9 @@ func writesDuringReplay(c *counter) {
 	count := 1 + shared + 5
 	near, nearCount := c.get(0, 4+shared), 4+shared
 	far, farCount := c.get(1, 3+shared), 3+shared
+	// Without this operation, node 0 needs no replay if its first write after the split already sees the other side.
+	c.send(0, incrementRequest("b/first"), http.StatusNoContent)
+	count++
 	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
 		if r.Message.Kind() == wire.KindHistoryBatch { // with a filled log, the replay would take no time
 			return nil, &problem.Error{Code: problem.Overloaded}
