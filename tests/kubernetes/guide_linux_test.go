@@ -133,7 +133,7 @@ func (g *guide) checkCart() {
 // watchThroughIngress checks that an open watch delivers a change through Traefik.
 func (g *guide) watchThroughIngress() {
 	g.write("dynamo-ca.crt", string(g.secret(generatedCertificates)["ca.crt"]))
-	transport := g.write("traefik.yaml", "http: {serversTransports: {dynamo: {serverName: "+serviceHost+", rootCAs: [dynamo-ca.crt]}}}")
+	transport := g.write("transports.yaml", "http: {serversTransports: {dynamo: {serverName: "+serviceHost+", rootCAs: [dynamo-ca.crt]}}}")
 	g.start("traefik", "--providers.kubernetesIngress", "--providers.file.filename="+transport,
 		"--entryPoints.https.address="+machineIP+":8443", "--entryPoints.https.http.tls",
 		"--global.checkNewVersion=false", "--global.sendAnonymousUsage=false")
