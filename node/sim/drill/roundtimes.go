@@ -170,6 +170,7 @@ func (t *roundTimer) compare() {
 // measure returns the average time of a case's writes. It leaves out the first, from which the nodes learn of a fault.
 func (t *roundTimer) measure(c timedCase) (average time.Duration) {
 	t.Wait(ceilingLifetime) // so that the same writes raise the ceilings in each run
+	t.awaitHalfSecond()
 	if c.begin != nil {
 		c.begin()
 		defer t.endFaults()
@@ -182,6 +183,13 @@ func (t *roundTimer) measure(c timedCase) (average time.Duration) {
 		t.Wait(3 * farRoundTrip)
 	}
 	return average
+}
+
+// awaitHalfSecond waits for the middle of a second, so that the writes of both runs keep the same distance from periodic jobs. Beside
+// a full disk, a cleanup round begins with each second, and a write that meets it waits for its syncs.
+func (t *roundTimer) awaitHalfSecond() {
+	now := t.opts.Now()
+	t.Wait(now.Truncate(time.Second).Add(3 * time.Second / 2).Sub(now))
 }
 
 // endFaults ends all faults, and lets n1 forget them.
