@@ -5,6 +5,7 @@ import { isWrite, type Request } from './request.js';
 import { parseRetryAfter } from './retry.js';
 import { withRetryAge } from './retry-age.js';
 import { Abandoned, Scope } from './scope.js';
+import { fetchUncached, mayHaveServiceWorker } from './service-worker.js';
 import type { Reply } from './value.js';
 
 /** Node.js and Bun report these before it has sent a request. Browsers give no cause. */
@@ -16,6 +17,14 @@ const DENO_CONNECT_ERROR = 'client error (Connect)';
 const UNKNOWN_PATH = 'there is nothing at this path';
 /** Browsers silently resend a request when a reused connection breaks. */
 export const FETCH_MAY_RESEND = 'document' in globalThis || !('process' in globalThis);
+
+/**
+ * Reports whether the refusal of a write may be the answer to a browser's hidden second attempt, after the first was
+ * stored. That holds for those that depend on the moment, and not on the request.
+ */
+export function mayFollowResend({ status }: DynamoError): boolean {
+  return FETCH_MAY_RESEND && (status >= 500 || status === 408 || status === 429);
+}
 
 /** The cause of a failed fetch in Node.js. `errors` has one entry for each address of the host. */
 interface NetworkError {
@@ -89,6 +98,7 @@ export class Attempt {
     const cache = method === 'GET' ? 'no-store' : undefined;
     // A redirect can turn a write into a GET.
     const init = { method, headers, body, signal, cache, keepalive, redirect: 'manual' } as const;
+    if (method === 'GET' && mayHaveServiceWorker()) return fetchUncached(this.endpoint, target, init);
     return abortableFetch(this.endpoint + target, init);
   }
 

@@ -5,6 +5,7 @@ import { replace, VirtualClock } from './simulation/clock.js';
 
 globalThis.document = {};
 const { Client } = await import('dynamo-client');
+const { holdWatchLock, inTurn } = await import('../dist/web-locks.js');
 
 test('an idle page sends nothing, even while an endpoint is down', async (t) => {
   const clock = new VirtualClock(t);
@@ -66,5 +67,120 @@ for (const [name, maybe_stored, wantCalls, wantRetry] of [
     await new Client({ endpoints: ['http://127.0.0.1:1'] }).update('ks', 'k', change);
     assert.equal(change.mock.callCount(), wantCalls);
     assert.deepEqual(retries, [false, wantRetry]);
+  });
+}
+
+const NODE = { 'x-dynamo-node': 'n1' };
+const newClient = () => new Client({ endpoints: ['http://127.0.0.1:1'], retryTimeoutMs: 0 });
+
+function refusal(status, code) {
+  const headers = { ...NODE, 'content-type': 'application/problem+json' };
+  return Response.json({ code, detail: '', maybe_stored: false }, { status, headers });
+}
+
+for (const [status, code, want] of [
+  [503, 'quorum_unmet', true],
+  [507, 'disk_full', true],
+  [500, 'internal', true],
+  [429, 'overloaded', true],
+  [412, 'precondition_failed', false],
+  [422, 'value_refused', false],
+]) {
+  test(`a write that gets ${status} ${want ? 'may' : 'cannot'} have been stored by a resent request`, async (t) => {
+    t.mock.method(globalThis, 'fetch', async () => refusal(status, code));
+    const client = newClient();
+    await assert.rejects(client.create('ks', 'k', 'v'), { maybeStored: want });
+    await assert.rejects(client.put('ks', 'k', 'v'), { maybeStored: want });
+    await assert.rejects(client.batch('ks', [{ op: 'put', key: 'k', value: 'v' }]), { maybeStored: want });
+    await assert.rejects(client.deleteKeyspace('ks'), { maybeStored: want, code });
+    await assert.rejects(client.get('ks', 'k'), { maybeStored: false, code });
+  });
+}
+
+test('a 503 repeats the write, and not the function of an update', async (t) => {
+  const writes = [];
+  t.mock.method(globalThis, 'fetch', async (_, { method, headers }) => {
+    if (method !== 'GET') {
+      const isFirst = writes.push(headers.get('if-none-match')) % 2 === 1;
+      return isFirst ? refusal(503, 'quorum_unmet') : new Response(null, { status: 204, headers: NODE });
+    }
+    const missing = refusal(404, 'not_found');
+    missing.headers.set('x-dynamo-context', 'Ag');
+    return missing;
+  });
+  const client = new Client({ endpoints: ['http://127.0.0.1:1'] });
+  const change = t.mock.fn(() => '1');
+  await client.update('ks', 'k', change);
+  await client.put('ks', 'k', 'v');
+  assert.equal(change.mock.callCount(), 1);
+  assert.deepEqual(writes, ['*', '*', null, null]);
+});
+
+function setNavigator(t, value) {
+  const original = Object.getOwnPropertyDescriptor(globalThis, 'navigator');
+  Object.defineProperty(globalThis, 'navigator', { value, configurable: true });
+  t.after(() => (original ? Object.defineProperty(globalThis, 'navigator', original) : delete globalThis.navigator));
+}
+
+for (const [name, idOf, isCached, wantRequests] of [
+  ['a node', (own) => own, false, 1],
+  ['a mock', () => undefined, false, 1],
+  ['a proxy that adds an ID', (own) => `proxy, ${own}`, false, 1],
+  ['a proxy that replaces IDs', (_, count) => `proxy-${count}`, false, 2],
+  ['a cache', (own) => `${own.slice(0, -3)}!`, true, 1],
+  ['a cache with a foreign ID', () => 'd26b86fd3068c1641524ae07', true, 2],
+]) {
+  test(`a page with a service worker recognizes the answer of ${name}`, async (t) => {
+    setNavigator(t, { serviceWorker: { controller: {} } });
+    let count = 0;
+    t.mock.method(globalThis, 'fetch', async (_, { headers }) => {
+      const id = idOf(headers.get('x-request-id'), count++);
+      return new Response('v', { headers: { ...NODE, ...(id && { 'x-request-id': id }) } });
+    });
+    const read = newClient().get('ks', 'k');
+    if (isCached) await assert.rejects(read, { code: 'unreachable', message: /service worker's cache/ });
+    else assert.equal((await read).text(), 'v');
+    assert.equal(count, wantRequests);
+  });
+}
+
+test('a turn takes the lock of a frozen tab, and the turns of a page stay in order', async (t) => {
+  const clock = new VirtualClock(t);
+  let isFrozen = true;
+  const request = (_, { signal, steal }, run) => {
+    isFrozen &&= !steal;
+    if (!isFrozen) return run();
+    return new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
+  };
+  setNavigator(t, { locks: { request } });
+  const log = [];
+  const turn = (name) => async () => {
+    log.push(`${name} starts`);
+    await new Promise((resolve) => setTimeout(resolve, 60000));
+    log.push(`${name} ends`);
+  };
+  const controller = new AbortController();
+  const turns = [inTurn('poll', turn('a')), inTurn('poll', turn('b'), controller.signal), inTurn('poll', turn('c'))];
+  controller.abort(new Error('closed'));
+  await assert.rejects(turns[1], /closed/);
+  await clock.advance(9000);
+  assert.deepEqual(log, []);
+  await clock.advance(200000);
+  assert.deepEqual(log, ['a starts', 'a ends', 'c starts', 'c ends']);
+});
+
+for (const [name, locks] of [
+  ['without Web Locks', undefined],
+  ['with blocked storage', { request: () => Promise.reject(new DOMException('', 'SecurityError')) }],
+]) {
+  test(`a page ${name} counts its own watches, and takes turns`, async (t) => {
+    setNavigator(t, { locks });
+    const [first, rest] = [new AbortController(), new AbortController()];
+    t.after(() => rest.abort());
+    const hold = ({ signal }) => holdWatchLock(2, signal);
+    assert.deepEqual([await hold(first), await hold(rest), await hold(rest)], [true, true, false]);
+    first.abort();
+    assert.equal(await inTurn('poll', async () => 'done'), 'done');
+    assert.equal(await hold(rest), true);
   });
 }
