@@ -155,7 +155,7 @@ test('invalid batches and uploads are not sent', async (t) => {
   for (const item of [
     { op: 'update', key: 'k' },
     { op: 'put', key: 'k' },
-    { op: 'put', key: 'k', value: 'v', ifMatch: '"etag"' },
+    { op: 'put', key: 'k', value: 'v', etag: '"etag"' },
     { op: 'get' },
   ]) {
     await assert.rejects(client.batch('ks', [item]), TypeError);
