@@ -141,19 +141,11 @@ func (c *receiptCopy) store(ctx context.Context, e wire.ListEntry, added map[str
 		set = dotSet{}
 		added[string(e.Key)] = set
 	}
-	receipts = slices.DeleteFunc(receipts, func(r causal.Receipt) bool { return search(known, r.Dot) || !set.add(r.Dot) })
+	receipts = slices.DeleteFunc(receipts, func(r causal.Receipt) bool { return known.Contains(r.Dot) || !set.add(r.Dot) })
 	if len(receipts) == 0 {
 		return nil
 	}
 	return c.tree.layer.AddReceipts(ctx, e.Key, receipts)
-}
-
-// search is like Dots.Contains, but takes logarithmic time. A busy key can have a range for each receipt.
-func search(dots causal.Dots, d causal.Dot) bool {
-	i, _ := slices.BinarySearchFunc(dots, d, func(r causal.Range, d causal.Dot) int {
-		return causal.Dot{Actor: r.Actor, Counter: r.To}.Compare(d)
-	})
-	return i < len(dots) && dots[i:i+1].Contains(d)
 }
 
 // dotSet collects dots that arrive in random order. It maps a dot whose counter is a multiple of 64 to one bit for

@@ -400,7 +400,7 @@ func TestDotSet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		set, want := dotSet{}, causal.Dots{}
 		for _, d := range rapid.SliceOf(dot).Draw(t, "dots") {
-			if has := want.Contains(d); search(want, d) != has || set.add(d) == has {
+			if has := want.Contains(d); set.add(d) == has {
 				t.Fatalf("%v is in %v: %t", d, want, has)
 			}
 			want = want.Union(causal.DotsOf(d))
