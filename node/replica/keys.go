@@ -42,7 +42,7 @@ func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, erro
 			return false
 		}
 		key = bytes.Clone(key)
-		e, found, err := r.opts.Trees.Entry(Ref(v, wire.Target{Keyspace: m.Keyspace, KeyspaceID: m.KeyspaceID, Key: key}, ""))
+		e, found, err := r.listedEntry(Ref(v, wire.Target{Keyspace: m.Keyspace, KeyspaceID: m.KeyspaceID, Key: key}, ""))
 		if failed = errors.Join(err, ctx.Err()); failed != nil {
 			return false
 		}
@@ -55,4 +55,14 @@ func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, erro
 		return nil, err
 	}
 	return out, nil
+}
+
+// listedEntry returns as much of a replica's index entry as a listing needs. A summary saves the lookup.
+func (r *Replica) listedEntry(ref store.Ref) (_ store.Entry, found bool, _ error) {
+	if r.opts.LastingHash != nil {
+		if hash, ok := r.opts.LastingHash(ref); ok {
+			return store.Entry{Hash: hash}, true, nil
+		}
+	}
+	return r.opts.Trees.Entry(ref)
 }
