@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/internal/usercache"
 	"dynamo/internal/variable"
 	"dynamo/node/sim/host"
 	"dynamo/node/sim/plan"
@@ -104,7 +105,7 @@ type runner struct {
 // Violations are reported in the summary.
 func Run(ctx context.Context, o Options, out io.Writer) (Summary, error) {
 	total := Summary{FaultsByKind: map[plan.Kind]int{}, ViolatedSeeds: []uint64{}}
-	cache := host.CacheDir()
+	cache := usercache.Dir()
 	module, err := host.Module(ctx, cache, o.Log)
 	if err != nil {
 		return total, err

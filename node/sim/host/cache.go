@@ -12,19 +12,6 @@ import (
 // 160 MB.
 const maxCachedFiles = 4
 
-// CacheDir returns the cache directory for modules and machine code, or "" if it is unavailable.
-func CacheDir() string {
-	dir, err := os.UserCacheDir()
-	if err != nil {
-		return ""
-	}
-	dir = filepath.Join(dir, "dynamo")
-	if os.MkdirAll(dir, 0o700) != nil {
-		return ""
-	}
-	return dir
-}
-
 // prune removes all but the newest simulator files from the cache. They are rebuilt on demand.
 func prune(cacheDir string) {
 	type file struct {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/internal/usercache"
 	"dynamo/node/sim/plan"
 	"dynamo/node/sim/storm"
 )
@@ -21,7 +22,7 @@ func newTestMachine(t *testing.T) *Machine {
 	if !Embedded() {
 		t.Skip("needs the compiled simulator: run make exact")
 	}
-	cache := CacheDir()
+	cache := usercache.Dir()
 	module, err := Module(t.Context(), cache, os.Stderr)
 	assert.OK(t, err)
 	m, err := New(t.Context(), module, cache)

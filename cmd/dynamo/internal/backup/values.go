@@ -13,6 +13,7 @@ import (
 
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/bulk"
+	"dynamo/cmd/dynamo/internal/resolverfile"
 	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
@@ -59,7 +60,7 @@ func newValueReader(ctx context.Context, k schema.BackupKeyspace, module *schema
 		}
 	}
 	logger := slog.New(slog.DiscardHandler)
-	if r.runtime, err = resolver.New(resolver.Options{Limits: limits, Logger: logger, Now: time.Now}); err != nil {
+	if r.runtime, err = resolverfile.NewRuntime(logger, limits); err != nil {
 		return nil, err
 	}
 	r.merger = conflict.New(conflict.Options{

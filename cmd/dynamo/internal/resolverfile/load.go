@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"dynamo/internal/usercache"
 	"dynamo/node/versions"
 	"dynamo/resolver"
 )
@@ -20,13 +21,19 @@ type Loaded struct {
 	Limits resolver.Limits
 }
 
+// NewRuntime returns the runtime of a command. It keeps machine code for later commands, because compiling the
+// JavaScript engine takes far longer than a merge.
+func NewRuntime(logger *slog.Logger, limits resolver.Limits) (*resolver.Runtime, error) {
+	return resolver.New(resolver.Options{Limits: limits, Logger: logger, Now: time.Now, CacheDir: usercache.Dir("resolvers")})
+}
+
 // With loads a resolver in any language as a node would, calls use, and closes it.
 func With(ctx context.Context, logger *slog.Logger, file string, configuration []byte, limits resolver.Limits, use func(m Loaded) error) error {
 	code, configuration, err := readResolver(file, configuration)
 	if err != nil {
 		return err
 	}
-	rt, err := resolver.New(resolver.Options{Limits: limits, Logger: logger, Now: time.Now})
+	rt, err := NewRuntime(logger, limits)
 	if err != nil {
 		return err
 	}
