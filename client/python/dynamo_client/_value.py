@@ -8,6 +8,7 @@ from email.utils import parsedate_to_datetime
 from typing import Any, NamedTuple
 
 from ._errors import DynamoError
+from ._numbers import with_original_numbers
 
 META_PREFIX = "x-dynamo-meta-"
 
@@ -64,6 +65,7 @@ class Value:
     """The number of siblings that are left out until unreachable nodes return."""
     quorum: str | None = None
     """The header X-Dynamo-Quorum of a get."""
+    _was_parsed = False
 
     @property
     def found(self) -> bool:
@@ -81,7 +83,14 @@ class Value:
         return self.data.decode()
 
     def json(self) -> Any:
-        return json.loads(self.data)
+        value = json.loads(self.data)
+        object.__setattr__(self, "_was_parsed", True)
+        return value
+
+
+def with_numbers_of(current: Value, result: bytes) -> bytes:
+    """Undoes the rounding of current.json() in the result of an update's function."""
+    return with_original_numbers(current.data, result) if current._was_parsed else result
 
 
 class ConflictError(DynamoError):
