@@ -203,6 +203,42 @@ for (const [name, faults] of [
   });
 }
 
+for (const isRelease14 of [false, true]) {
+  for (const [name, leave] of [
+    ['goes on', () => {}],
+    ['closes the editor', (tab) => tab.provider.destroy()],
+    ['closes the tab', (tab) => tab.hide()],
+  ]) {
+    for (const isDeleted of [false, true]) {
+      const subject = `${isDeleted ? 'a deleted document stays deleted' : 'edits are stored'} if a user types and ${name}`;
+      test(`${subject}${isRelease14 ? ', on a node of 0.14' : ''}`, async (t) => {
+        const tab = await openSynced(t);
+        const { node, clock } = tab.world;
+        node.isRelease14 = isRelease14;
+        tab.type();
+        await clock.advance(5000);
+        if (isDeleted) node.delete();
+        tab.type();
+        await leave(tab);
+        await clock.advance(30000);
+        assert.deepEqual([node.hasValue, tab.unstored().length], isDeleted ? [false, 3] : [true, 0]);
+        if (name !== 'closes the tab') assert.equal(tab.shown.error?.code, isDeleted ? 'not_found' : undefined);
+      });
+    }
+  }
+}
+
+test('a refused write is no delete while reads find the document', async (t) => {
+  const tab = await openSynced(t);
+  const { node, clock } = tab.world;
+  const headers = { 'x-dynamo-node': 'n1', 'content-type': 'application/problem+json' };
+  const refusal = { status: 412, headers, body: '{"code":"precondition_failed"}' };
+  t.mock.method(node, 'handle').mock.mockImplementationOnce(() => refusal);
+  tab.type();
+  await clock.advance(5000);
+  assert.deepEqual([tab.shown.status, tab.unstored()], ['synced', []]);
+});
+
 test('an offline page is told at once, and saves soon after the network returns', async (t) => {
   const tab = await openSynced(t);
   tab.world.setFaults({ offline: true });

@@ -3,13 +3,12 @@ import type { Client } from '../client.js';
 import type { Key } from '../encoding.js';
 import { DynamoError } from '../errors.js';
 import { follow, isRetryable } from '../follow.js';
-import { UndecidedError } from '../outcomes.js';
 import { Backoff } from '../retry.js';
 import { sleep } from '../sleep.js';
 import type { Value } from '../value.js';
 import { logExceptions } from './emitter.js';
 import { DocumentDeleted, StoredKey } from './stored-key.js';
-import { changesSince, StoredMark, subtract, updateOf } from './updates.js';
+import { changesSince, readStored, StoredMark, subtract } from './updates.js';
 
 /** Unsent updates beyond these limits are dropped, and recomputed from the document. */
 const MAX_QUEUED_UPDATES = 100;
@@ -59,11 +58,6 @@ function append(queue: Queue, update: Uint8Array): Queue {
   if (queue === 'unknown' || queue.length >= MAX_QUEUED_UPDATES) return 'unknown';
   const bytes = queue.reduce((sum, { length }) => sum + length, update.length);
   return bytes > MAX_QUEUED_BYTES ? 'unknown' : [...queue, update];
-}
-
-/** Repeating an update is harmless, so it does not matter whether a failed write was applied. */
-function causeOf(error: unknown): unknown {
-  return error instanceof UndecidedError ? error.cause : error;
 }
 
 /**
@@ -119,7 +113,7 @@ export class DocumentSync {
   /** Stops reading, and sends the unsent edits once. */
   close(): void {
     if (this.#controller.signal.aborted) return;
-    this.#flush().catch((error) => this.#options.onUnsent(causeOf(error) as Error));
+    this.#flush().catch((error) => this.#options.onUnsent(error));
     this.#stop();
   }
 
@@ -153,13 +147,19 @@ export class DocumentSync {
     return this.#sending || this.#seemsDeleted() ? 'syncing' : 'synced';
   }
 
-  /** Reports whether the key had a value once, and has none as far as this client knows. */
-  #seemsDeleted(): boolean {
-    return !this.#stored && !this.#key.recreating && this.#mark.isIn(this.#options.doc);
+  /** Reports whether the key had a value once, so that no write may create it. */
+  #mustExist(): boolean {
+    return !this.#key.recreating && this.#mark.isIn(this.#options.doc);
   }
 
-  /** An operation creates a key that has no value, so one must be sent only if the key was not deleted. */
-  #mayBeDeleted(): boolean {
+  /** Reports whether the key had a value once, and has none as far as this client knows. */
+  #seemsDeleted(): boolean {
+    return !this.#stored && this.#mustExist();
+  }
+
+  /** The node guards the writes of a stored document. One that creates the key must follow no delete. */
+  #mustReadFirst(): boolean {
+    if (this.#stored) return false;
     const isCurrent = Date.now() - this.#confirmedAt <= MAX_SILENCE_MS;
     return !isCurrent || this.#seemsDeleted() || this.#mayHaveTombstone();
   }
@@ -215,12 +215,13 @@ export class DocumentSync {
 
   /** Applies the state of the key. `value` is undefined if a snapshot did not list the key. */
   #receive(value: Value | undefined): void {
-    this.#stored = value && updateOf(value);
+    const stored = value && readStored(value, this.#options.doc);
+    this.#stored = stored?.update;
     this.#etag = this.#stored && value?.etag;
     this.#confirmedAt = Date.now();
     if (value?.deleted) this.#isNewKey = false;
-    if (!this.#stored) return;
-    this.#apply(this.#stored);
+    if (!stored) return;
+    this.#apply(stored.news);
     this.#markAsStored();
   }
 
@@ -278,9 +279,8 @@ export class DocumentSync {
         backoff.reset();
         this.#sendError = undefined;
         this.#report();
-      } catch (thrown) {
+      } catch (error) {
         this.#controller.signal.throwIfAborted();
-        const error = causeOf(thrown);
         if (!(error instanceof DynamoError) || error instanceof DocumentDeleted) throw error;
         this.#inFlight = undefined;
         this.#queue = 'unknown';
@@ -299,7 +299,7 @@ export class DocumentSync {
   }
 
   async #sendNext(): Promise<void> {
-    if (this.#queue === 'unknown' || this.#mayBeDeleted()) {
+    if (this.#queue === 'unknown' || this.#mustReadFirst()) {
       await this.#read();
       const missing = this.#missingEdits();
       this.#queue = missing ? [missing] : [];
@@ -309,7 +309,11 @@ export class DocumentSync {
     this.#queue = [];
     const createsKey = !this.#stored;
     this.#inFlight = update;
-    await this.#key.write(update, this.#call);
+    await this.#key.write(update, { ...this.#call, ifExists: this.#mustExist() }).catch(async (error) => {
+      if (!(error instanceof DocumentDeleted)) throw error;
+      await this.#read(); // it confirms the delete, unless the value is still on its way to the primaries
+      throw new DynamoError('quorum_unmet', 'the primaries of the key do not have the document yet', 503);
+    });
     this.#inFlight = undefined;
     if (!createsKey || this.#controller.signal.aborted) return;
     this.#stored ??= update; // its event may not have arrived yet
@@ -335,14 +339,13 @@ export class DocumentSync {
   async #flush(): Promise<void> {
     let update = this.#unacknowledged();
     if (!update) return;
-    const mayBeDeleted = this.#mayBeDeleted();
-    // A page that is being closed gets no response, so a condition replaces the read where it can.
-    const ifMatch = mayBeDeleted && this.#stored ? '*' : undefined;
-    if (mayBeDeleted && !ifMatch) {
+    let ifExists = this.#mustExist();
+    if (this.#mustReadFirst()) {
       const value = await this.#key.read(undefined, this.#mark.isIn(this.#options.doc), {});
-      update = subtract(update, [value && updateOf(value), this.#mark.update]);
+      ifExists ||= Boolean(value?.found);
+      update = subtract(update, [value && readStored(value, new Y.Doc())?.update, this.#mark.update]);
     }
-    if (update) await this.#key.write(update, { ifMatch, keepalive: true });
+    if (update) await this.#key.write(update, { ifExists, keepalive: true });
   }
 
   #unacknowledged(): Uint8Array | undefined {

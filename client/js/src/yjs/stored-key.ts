@@ -1,7 +1,8 @@
 import type { Client } from '../client.js';
 import type { Key } from '../encoding.js';
 import { DynamoError } from '../errors.js';
-import type { GetOptions, WriteOptions } from '../options.js';
+import type { GetOptions, OperationOptions } from '../options.js';
+import { UndecidedError } from '../outcomes.js';
 import type { Value } from '../value.js';
 
 /** Browsers allow 64 KiB for all keepalive requests of a page together. Cursors need some of that. */
@@ -42,13 +43,15 @@ export class StoredKey {
     return confirmed;
   }
 
-  /** Merges an update into the key, and creates the key if it has no value. */
-  async write(update: Uint8Array, options: WriteOptions): Promise<void> {
+  /** Merges an update into the key. If that has no value, it creates it, or with `ifExists` throws DocumentDeleted. */
+  async write(update: Uint8Array, options: OperationOptions): Promise<void> {
     const { client, keyspace, key } = this;
     const keepalive = options.keepalive && update.length <= MAX_KEEPALIVE_BYTES;
     try {
       await client.apply(keyspace, key, update, { ...options, keepalive, contentType: 'application/octet-stream' });
-    } catch (error) {
+    } catch (thrown) {
+      // Repeating an update is harmless, so it does not matter whether a failed write was applied.
+      const error = thrown instanceof UndecidedError ? thrown.cause : thrown;
       const hasNoValue = error instanceof DynamoError && error.code === 'precondition_failed';
       throw hasNoValue ? new DocumentDeleted() : error;
     }

@@ -2,21 +2,30 @@ import * as Y from 'yjs';
 import { type Key, toByteString } from '../encoding.js';
 import type { Value } from '../value.js';
 
-/** Returns a value as one update, or undefined if the key has none. It skips siblings that are not Yjs updates. */
-export function updateOf(value: Value): Uint8Array | undefined {
+export interface Stored {
+  /** The whole value as one update. */
+  update: Uint8Array;
+  /** The part that a document must apply: the insertions that it lacks, and all deletions. */
+  news: Uint8Array;
+}
+
+/** Returns undefined if the key has no value. It skips siblings that are not Yjs updates. */
+export function readStored(value: Value, doc: Y.Doc): Stored | undefined {
   if (!value.found) return undefined;
   const siblings = value.siblings.filter(({ deleted }) => !deleted).map(({ bytes }) => bytes);
   const candidates = value.siblings.length > 0 ? siblings : [value.bytes()];
-  return Y.mergeUpdates(candidates.filter(isUpdate));
-}
-
-function isUpdate(bytes: Uint8Array): boolean {
-  try {
-    Y.decodeUpdate(bytes);
-    return true;
-  } catch {
-    return false;
-  }
+  const state = Y.encodeStateVector(doc);
+  const parts = candidates.flatMap((update) => {
+    try {
+      return { update, news: Y.diffUpdate(update, state) }; // this one pass also decodes the whole update
+    } catch {
+      return [];
+    }
+  });
+  return {
+    update: Y.mergeUpdates(parts.map(({ update }) => update)),
+    news: Y.mergeUpdates(parts.map(({ news }) => news)),
+  };
 }
 
 /** Returns the insertions of a document that `stored` lacks, and all of its deletions. */

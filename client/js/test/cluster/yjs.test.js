@@ -217,6 +217,14 @@ describe('YjsProvider', { concurrency: true, timeout: 180000 }, () => {
     assert.equal((await admin.get('docs', 'deleted-in-outage')).found, false);
   });
 
+  test('does not bring back a document that is deleted just before a write arrives', async (t) => {
+    const ann = await create(t, 'deleted-in-flight', 'draft');
+    ann.faults.push((send) => admin.delete('docs', 'deleted-in-flight').then(send));
+    ann.text.insert(0, 'my ');
+    await assert.rejects(ann.provider.whenSynced(), { code: 'not_found' });
+    assert.equal((await admin.get('docs', 'deleted-in-flight', { r: 'all' })).found, false);
+  });
+
   test('sends only the part of a local copy that the store lacks', async (t) => {
     const ann = await create(t, 'cached', 'x'.repeat(20000));
     ann.doc.transact(() => {

@@ -2,6 +2,7 @@
 import * as Y from 'yjs';
 
 const HEARTBEAT_MS = 15000;
+const DELETE_EVENT_DELAY_MS = 500;
 const FROM_NODE = { 'x-dynamo-node': 'n1' };
 
 function problem(status, code, detail = code) {
@@ -12,6 +13,9 @@ function problem(status, code, detail = code) {
 /** Accepts the tokens "writer" and "viewer". */
 export class FakeNode {
   doc = new Y.Doc();
+  /** Such a node refuses X-Dynamo-If-Gone on an operation. */
+  isRelease14 = false;
+  hasValue = false;
   #version = 0;
   #watchers = new Set();
 
@@ -28,14 +32,28 @@ export class FakeNode {
       const subscribe = (send) => this.#subscribe(send);
       return { status: 200, headers: { ...FROM_NODE, 'content-type': 'text/event-stream' }, subscribe };
     }
-    if (this.#version === 0) return problem(404, 'not_found', 'there is no such key');
+    if (!this.hasValue)
+      return problem(404, 'not_found', this.#version ? 'the key was deleted' : 'there is no such key');
     if (headers.get('if-none-match') === this.#etag) return { status: 304, headers: FROM_NODE };
     return { status: 200, headers: { ...FROM_NODE, etag: this.#etag }, body: Y.encodeStateAsUpdate(this.doc) };
   }
 
+  delete() {
+    this.doc = new Y.Doc();
+    this.hasValue = false;
+    const data = JSON.stringify({ key: 'key', deleted: true });
+    setTimeout(() => {
+      for (const send of this.#watchers) send(`event: change\ndata: ${data}\n\n`);
+    }, DELETE_EVENT_DELAY_MS);
+  }
+
   #apply(headers, update) {
-    if (headers.has('if-match') && this.#version === 0) return problem(412, 'precondition_failed');
+    const isGuarded = headers.has('x-dynamo-if-gone');
+    if (isGuarded && this.isRelease14)
+      return problem(400, 'bad_request', 'X-Dynamo-If-Gone applies only to a PUT with');
+    if ((isGuarded || headers.has('if-match')) && !this.hasValue) return problem(412, 'precondition_failed');
     Y.applyUpdate(this.doc, update);
+    this.hasValue = true;
     this.#version++;
     for (const send of this.#watchers) send(this.#change());
     return { status: 204, headers: FROM_NODE };
@@ -49,7 +67,7 @@ export class FakeNode {
 
   /** Sends a snapshot and all later events, until the result is called. */
   #subscribe(send) {
-    if (this.#version > 0) send(this.#change());
+    if (this.hasValue) send(this.#change());
     send('event: ready\nid: cursor\n\n');
     const heartbeat = setInterval(() => send('event: progress\nid: cursor\n\n'), HEARTBEAT_MS);
     this.#watchers.add(send);
