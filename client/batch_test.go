@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"net/http"
 	"regexp"
@@ -30,6 +31,34 @@ func TestBatchResults(t *testing.T) {
 	}
 	if r, err = c.Batch(t.Context(), "ks", items, BatchOptions{}); err == nil || !MaybeStored(r[3].Err) {
 		t.Errorf("truncated response: %+v, %v", r, err)
+	}
+}
+
+// The first attempt is undecided. Only the refusal of a vote also holds for that one.
+func TestBatchConditions(t *testing.T) {
+	items := []BatchItem{
+		{Op: BatchPut, Key: "a", IfMatch: `"1"`, Context: "AgAA"},
+		{Op: BatchPut, Key: "b", IfMatch: ETagNoValue},
+		{Op: BatchDelete, Key: "c", IfNoneMatch: true},
+		{Op: BatchApply, Key: "d", Value: []byte{}, IfExists: true},
+	}
+	want := []string{`"idempotency_key":"job/1","if_match":"\"1\""}`, `2","if_none_match":"*"}`, `3","if_none_match":"*"}`, `4","if_gone":"refuse"}`}
+	c := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body) // a part of it fails the comparison
+		if got := strings.Fields(string(body)); !slices.EqualFunc(got, want, strings.HasSuffix) {
+			t.Errorf("got the lines %s, want them to end with %s", got, want)
+		}
+		if !r.URL.Query().Has("require_receipts") {
+			fmt.Fprint(w, strings.Repeat(`{"status":503,"code":"quorum_unmet","maybe_stored":true}`, len(items)))
+			return
+		}
+		fmt.Fprint(w, strings.Repeat(`{"status":412,"code":"precondition_failed","maybe_stored":false}`, 3), `{"status":412,"code":"precondition_failed"}`)
+	})
+	results, _ := c.Batch(t.Context(), "ks", items, BatchOptions{IdempotencyKey: "job"}) // each result has its error
+	for i, r := range results {
+		if IsPreconditionFailed(r.Err) == items[i].IfExists || MaybeStored(r.Err) != items[i].IfExists {
+			t.Errorf("item %d: got %+v", i, r.Err)
+		}
 	}
 }
 

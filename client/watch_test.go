@@ -85,6 +85,23 @@ func TestWatchReconnects(t *testing.T) {
 	}
 }
 
+func TestWatchCatchesUp(t *testing.T) {
+	const stream = "event: ready\nid: c1\ndata: {\"catching_up\":true}\n\nevent: progress\nid: c2\ndata: {\"caught_up\":true}\n\n"
+	synctest.Test(t, func(t *testing.T) {
+		c, err := New(Options{Endpoints: []string{"http://a"}, HTTP: &http.Client{Transport: &scriptedStreams{scripts: []string{stream, stream, "403"}}}})
+		assert.OK(t, err)
+		var got []string
+		for e, err := range c.Watch(t.Context(), "ks", WatchOptions{Since: "c1"}) {
+			if err == nil {
+				got = append(got, fmt.Sprint(e.Type, " ", e.CatchingUp, e.CaughtUp))
+			}
+		}
+		if want := []string{"ready true false", "progress false true", "progress true false", "progress false true"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 func FuzzEventReader(f *testing.F) {
 	f.Add("event: change\nid: 1\ndata: {\"key\":\"k\",\ndata: \"value_base64\":\"\"}\n\n")
 	f.Fuzz(func(t *testing.T, stream string) {

@@ -223,8 +223,73 @@ func TestIfGoneHeader(t *testing.T) {
 	}
 	h.do(t, "PUT", "/v1/kv/ks/k", "", prefix+"true").problem(t, 400, "bad_request")
 	h.do(t, "PUT", "/v1/kv/ks/k", "", "X-Dynamo-If-Gone: refuse").problem(t, 400, "bad_request")
-	for _, method := range []string{"POST", "DELETE"} {
-		h.do(t, method, "/v1/kv/ks/k", "", prefix+"refuse").problem(t, 400, "bad_request")
+	h.do(t, "DELETE", "/v1/kv/ks/k", "", prefix+"refuse").problem(t, 400, "bad_request")
+}
+
+// TestWriteConditions sends each set of conditions as headers and as the fields of a batch line.
+func TestWriteConditions(t *testing.T) {
+	type fields = map[string]string
+	headers := fields{"if_match": "If-Match", "if_none_match": "If-None-Match", "if_gone": "X-Dynamo-If-Gone"}
+	methods := fields{"put": "PUT", "delete": "DELETE", "update": "POST"}
+	all, update := []string{"put", "delete", "update"}, []string{"update"}
+	h, writes := startRecording(t, coordinator.Response{})
+	for _, c := range []struct {
+		ops    []string
+		fields fields
+		// want is nil if the write must get 400.
+		want *coordinator.WriteRequest
+	}{
+		{all, fields{"if_match": `"a"`}, &coordinator.WriteRequest{IfMatch: `"a"`}},
+		{all, fields{"if_match": `W/"a", "b"`}, &coordinator.WriteRequest{IfMatchAny: []string{`"a"`, `"b"`}}},
+		{all, fields{"if_match": "*"}, &coordinator.WriteRequest{IfMatch: "*"}},
+		{all, fields{"if_none_match": "*"}, &coordinator.WriteRequest{IfNoneMatch: true}},
+		{all, fields{"if_match": `"a"`, "if_none_match": "*"}, &coordinator.WriteRequest{IfMatch: `"a"`, IfNoneMatch: true}},
+		{all, fields{"if_match": ""}, nil},
+		{all, fields{"if_match": "a"}, nil},
+		{all, fields{"if_none_match": ""}, nil},
+		{all, fields{"if_none_match": `"a"`}, nil},
+		{update, fields{"if_gone": "refuse"}, &coordinator.WriteRequest{RefuseIfGone: true}},
+		{update, fields{"if_gone": "refuse", "if_match": "*"}, &coordinator.WriteRequest{IfMatch: "*"}},
+		{update, fields{"if_gone": "refuse", "if_none_match": "*"}, nil},
+		{all, fields{"if_gone": "mark"}, nil},
+		{all, fields{"if_gone": ""}, nil},
+		{[]string{"put", "delete"}, fields{"if_gone": "refuse"}, nil},
+	} {
+		for _, op := range c.ops {
+			line, sent := fields{"op": op, "key": "k"}, []string{"X-Dynamo-Retry-Age: 1"}
+			if op != "delete" {
+				line["value_base64"] = ""
+			}
+			for name, value := range c.fields {
+				line[name] = value
+				sent = append(sent, headers[name]+": "+value)
+			}
+			status := 204
+			if c.want == nil {
+				status = 400
+			}
+			h.do(t, methods[op], "/v1/kv/ks/k", "", sent...).want(t, status)
+			if got := lines(t, h.do(t, "POST", "/v1/kv/ks", marshal(t, line), sent[0]))[0]; got["status"] != float64(status) {
+				t.Fatalf("%v: got %v, want status %d", line, got, status)
+			}
+			for len(writes) > 0 {
+				w := <-writes
+				got := coordinator.WriteRequest{IfMatch: w.IfMatch, IfMatchAny: w.IfMatchAny, IfNoneMatch: w.IfNoneMatch, RefuseIfGone: w.RefuseIfGone, MarkIfGone: w.MarkIfGone}
+				if !reflect.DeepEqual(&got, c.want) {
+					t.Errorf("%v: got %+v, want %+v", line, got, c.want)
+				}
+			}
+		}
+	}
+	for line, status := range map[string]float64{
+		`{"op":"get","key":"k","if_match":"*"}`:                                      400,
+		`{"op":"get","key":"k","if_none_match":"*"}`:                                 400,
+		`{"op":"get","key":"k","if_gone":"refuse"}`:                                  400,
+		`{"op":"put","key":"k","value_base64":"","replace":true,"if_match":"\"a\""}`: 204,
+	} {
+		if got := lines(t, h.do(t, "POST", "/v1/kv/ks", line))[0]; got["status"] != status {
+			t.Errorf("%s: got %v, want status %v", line, got, status)
+		}
 	}
 }
 

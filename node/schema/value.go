@@ -106,7 +106,12 @@ type BatchLine struct {
 	ContentType    string  `json:"content_type,omitempty"`
 	Context        string  `json:"context,omitempty"`
 	IdempotencyKey string  `json:"idempotency_key,omitempty"`
-	// Replace makes a put with a context a replacement, as X-Dynamo-Replace does.
+	// IfMatch, IfNoneMatch and IfGone have the values of If-Match, If-None-Match and X-Dynamo-If-Gone. They are pointers, so
+	// that an empty condition is refused and not ignored. Only an update takes IfGone.
+	IfMatch     *string `json:"if_match,omitempty"`
+	IfNoneMatch *string `json:"if_none_match,omitempty"`
+	IfGone      *string `json:"if_gone,omitempty"`
+	// Replace makes a put with a context or a condition a replacement, as X-Dynamo-Replace does.
 	Replace bool `json:"replace,omitempty"`
 	// Either TTL or Expires, an RFC 3339 time, overrides the keyspace's ttl.
 	TTL     *TTL              `json:"ttl,omitempty"`

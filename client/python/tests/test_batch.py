@@ -4,7 +4,7 @@ import json
 import unittest
 from unittest import mock
 
-from dynamo_client import BatchApply, BatchDelete, BatchError, BatchGet, BatchPut, Client
+from dynamo_client import ETAG_NO_VALUE, BatchApply, BatchDelete, BatchError, BatchGet, BatchPut, Client
 from dynamo_client._transport import Transport
 
 PUT = BatchPut("k", "v")
@@ -41,6 +41,29 @@ class BatchTest(unittest.TestCase):
         large = BatchDelete("k" * (17 << 20))
         self.client.batch("ks", [PUT, large, large], idempotency_key="k")
         self.assertEqual(self.requests, ["k,k/1,k/2", "k:2,k/3"])
+
+    def test_conditions(self):
+        """The first attempt is undecided. Only the refusal of a vote also holds for that one."""
+        cases = [
+            (BatchPut("a", "v", if_match='"1"', context="AgAA"), {"if_match": '"1"'}),
+            (BatchPut("b", "v", if_absent=True), {"if_none_match": "*"}),
+            (BatchDelete("c", if_match=ETAG_NO_VALUE), {"if_none_match": "*"}),
+            (BatchApply("d", {}, if_exists=True), {"if_gone": "refuse"}),
+        ]
+
+        async def call(_transport, request, _deadline):
+            for line, (_, want) in zip(map(json.loads, request.body.splitlines()), cases, strict=True):
+                self.assertEqual({name: line[name] for name in line if name.startswith("if_")}, want)
+                self.assertIn("idempotency_key", line)
+            if not request.query.get("require_receipts"):
+                return b'{"status":503,"code":"quorum_unmet","maybe_stored":true}\n' * len(cases)
+            refusal = b'{"status":412,"code":"precondition_failed"%s}\n'
+            return refusal % b',"maybe_stored":false' * 3 + refusal % b""
+
+        with mock.patch.object(Transport, "call", call), self.assertRaises(BatchError) as caught:
+            self.client.batch("ks", [item for item, _ in cases], idempotency_key="job")
+        got = [(result.error.status, result.error.maybe_stored) for result in caught.exception.results]
+        self.assertEqual(got, [(412, False)] * 3 + [(412, True)])
 
 
 class LimitedNode:

@@ -124,6 +124,13 @@ class TimeoutTest(unittest.TestCase):
         client, _ = connect(lambda: [(30, HEAD + b'content-length: 13\r\n\r\n{"version":1}')])
         self.assertEqual(client.upload_resolver("ks", builtin="cart"), {"version": 1})
 
+    def test_resumed_watch_catches_up(self):
+        start = HEAD + b'content-type: text/event-stream\r\n\r\nevent: ready\ndata: {"catching_up":true}\n\n'
+        client, _ = connect(lambda: [(0, start), (1, b'event: progress\ndata: {"caught_up":true}\n\n')])
+        events = client.watch("ks", since="1")
+        got = [(e.type, e.catching_up, e.caught_up) for e in (next(events), next(events), next(events))]
+        self.assertEqual(got, [("ready", True, False), ("progress", False, True), ("progress", True, False)])
+
     def test_watch_outlasts_timeouts_and_replaces_a_silent_connection(self):
         start = HEAD + b"content-type: text/event-stream\r\n\r\nevent: ready\nid: 1\ndata: {}\n\n"
         client, network = connect(lambda: [(0, start), *[(15, b": heartbeat\n\n")] * 100])

@@ -75,7 +75,7 @@ func (k *snapshotSink) Ready(_ string, data schema.ReadyEvent) error {
 	return context.Canceled
 }
 
-func (*snapshotSink) Progress(string) error { return nil }
+func (*snapshotSink) Progress(string, schema.ProgressEvent) error { return nil }
 
 // expectSnapshot checks the snapshot of a keyspace with at most one key.
 func (s *stage) expectSnapshot(via string, watch feed.Request, key, mark string) {

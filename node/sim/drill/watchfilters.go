@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -29,7 +30,9 @@ type follower struct {
 	value atomic.Pointer[string]
 	// cursor is the latest one of a watch.
 	cursor atomic.Pointer[string]
-	stop   func()
+	// caughtUpWith is nil until a resumed watch has caught up, and then has the value of that moment.
+	caughtUpWith atomic.Pointer[string]
+	stop         func()
 }
 
 func (f *follower) shows(value string) bool {
@@ -45,14 +48,21 @@ func (f *follower) see(v *causal.Value) {
 
 func (f *follower) Changes(events []*feed.Event, cursor string) error {
 	for _, e := range events {
-		f.see(e.State.Value)
+		if string(e.Key) == f.key {
+			f.see(e.State.Value)
+		}
 	}
-	return f.Progress(cursor)
+	return f.Progress(cursor, schema.ProgressEvent{})
 }
 
-func (f *follower) Ready(cursor string, _ schema.ReadyEvent) error { return f.Progress(cursor) }
+func (f *follower) Ready(cursor string, _ schema.ReadyEvent) error {
+	return f.Progress(cursor, schema.ProgressEvent{})
+}
 
-func (f *follower) Progress(cursor string) error {
+func (f *follower) Progress(cursor string, data schema.ProgressEvent) error {
+	if data.CaughtUp {
+		f.caughtUpWith.Store(cmp.Or(f.value.Load(), new("")))
+	}
 	f.cursor.Store(&cursor)
 	return nil
 }

@@ -112,7 +112,7 @@ func (s sink) Changes(events []*feed.Event, cursor string) error {
 			s.OnChange(e)
 		}
 	}
-	return s.Progress(cursor)
+	return s.Progress(cursor, schema.ProgressEvent{})
 }
 
 func (s sink) Ready(cursor string, data schema.ReadyEvent) error {
@@ -126,7 +126,7 @@ func (s sink) Ready(cursor string, data schema.ReadyEvent) error {
 	return nil
 }
 
-func (s sink) Progress(cursor string) error {
+func (s sink) Progress(cursor string, _ schema.ProgressEvent) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.cursor = cursor

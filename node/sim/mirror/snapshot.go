@@ -45,4 +45,4 @@ func (s *snapshotSink) Ready(_ string, data schema.ReadyEvent) error {
 	return context.Canceled
 }
 
-func (*snapshotSink) Progress(string) error { return nil }
+func (*snapshotSink) Progress(string, schema.ProgressEvent) error { return nil }

@@ -7,10 +7,13 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dynamo/node/causal"
 	"dynamo/node/coordinator"
+	"dynamo/node/internal/storage/changelog"
+	"dynamo/node/record"
 	"dynamo/node/wire"
 )
 
@@ -145,4 +148,21 @@ func TestQueueLimits(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A change in progress holds the head back. A subscriber that catches up must still get the complete one after it.
+func TestPollAwaitsEarlierChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := changelog.New(nil, 1, 1, 1<<20)
+		defer log.Close()
+		tree := record.TreeID{Keyspace: 1}
+		poll := &wire.Poll{KeyspaceID: tree.Keyspace, Since: positionOf(causal.NodeID{}, log.Head(tree.Keyspace))}
+		slow := log.Begin(tree, 0, []byte("slow"), causal.Hash{})
+		log.End(log.Begin(tree, 0, []byte("acknowledged"), causal.Hash{}))
+		time.AfterFunc(time.Second, func() { log.End(slow) })
+		reply, err := new(Feed).ServePoll(t.Context(), "n2", log, causal.NodeID{}, poll)
+		if err != nil || len(reply.Changes) != 2 {
+			t.Errorf("got %+v, %v; want both changes", reply, err)
+		}
+	})
 }

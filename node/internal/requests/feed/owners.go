@@ -47,6 +47,23 @@ func (sets ownerSets) among(members []int) (most int, wholeSet bool) {
 	return most, wholeSet
 }
 
+// haveQuorum reports whether r members of every set, or all of a smaller one, are included. isIncluded has an element
+// for each member.
+func (sets ownerSets) haveQuorum(isIncluded []bool, r int) bool {
+	for _, set := range sets {
+		count := 0
+		for _, owner := range set {
+			if isIncluded[owner] {
+				count++
+			}
+		}
+		if count < min(r, len(set)) {
+			return false
+		}
+	}
+	return true
+}
+
 // coveredUntil returns the latest time that some member of every set has reached. times has one for each member.
 func (sets ownerSets) coveredUntil(times []time.Time) (covered time.Time) {
 	for i, set := range sets {

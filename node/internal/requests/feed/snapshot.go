@@ -11,6 +11,7 @@ import (
 	"dynamo/node/internal/model/concurrent"
 	"dynamo/node/internal/requests/memory"
 	"dynamo/node/jobs"
+	"dynamo/node/schema"
 )
 
 const (
@@ -144,7 +145,7 @@ func (s *snapshot) send(ctx context.Context, sink Sink, check func() error) erro
 		case len(s.events) > 0:
 			err = sink.Changes(s.events, "")
 		case !s.done:
-			err = sink.Progress("")
+			err = sink.Progress("", schema.ProgressEvent{})
 		}
 		s.events = nil
 		s.memory.Clear()

@@ -45,6 +45,8 @@ type subscriber struct {
 	start cursor
 	abort context.CancelCauseFunc
 	wake  concurrent.Signal
+	// memberDone is notified whenever a call of catchUp has ended.
+	memberDone concurrent.Signal
 	// progress holds the subscriber's position on each member that the hub followed when it
 	// subscribed. No entries are added or removed later. members has its keys, in the hub's order.
 	progress map[*member]*progress
@@ -66,7 +68,8 @@ type progress struct {
 	position wire.Position
 	// deferred is true if the member was unreachable when the watch began and has no position yet.
 	deferred bool
-	// caughtUp means that the hub delivers all changes after position.
+	// caughtUp means that the hub delivers all changes after position. If the subscriber has resumed, position is then
+	// after all changes that the member had at that time.
 	caughtUp bool
 }
 
@@ -80,7 +83,7 @@ func (h *hub) subscribe(r Request, start cursor, abort context.CancelCauseFunc) 
 		hub: h, id: h.mu.sequence, selection: watched, terms: terms, values: r.Values, deltas: r.Deltas,
 		start: start, isResumed: r.Cursor != "", members: slices.Clone(h.mu.members),
 		abort: abort, wake: concurrent.NewSignal(), progress: make(map[*member]*progress), memory: r.Memory.NewReservation(),
-		entries: make([]entry[*subscriber], len(terms)),
+		entries: make([]entry[*subscriber], len(terms)), memberDone: concurrent.NewSignal(),
 	}
 	for _, m := range h.mu.members {
 		position, listed := start.find(m.hash)
@@ -126,6 +129,7 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(m.ctx, cancel)()
+	defer s.memberDone.Notify()
 	h, own := s.hub, s.progress[m]
 	p := newPoller(h, m.id, s)
 	p.request.Prefix, p.request.Since, p.request.HeadOnly = []byte(s.selection.prefix), own.position, own.deferred
@@ -148,6 +152,10 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 			h.mu.Unlock()
 			return
 		}
+		// The client of a resumed stream may have missed the changes that would be skipped.
+		if p.request.HeadOnly && s.isResumed && !s.awaitOthers(ctx) {
+			p.request.HeadOnly = false
+		}
 		slot, err := acquireSlot(ctx, m.catchUpPolls, h.config.name)
 		if err != nil {
 			return
@@ -166,7 +174,8 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 		isFresh = false
 		p.deliver(ctx, reply.Changes, func() {
 			isFresh = !reply.More
-			*own = progress{position: reply.Next, caughtUp: isConfirmed && reached(reply.Next, target)}
+			mayEnd := !reply.More || !s.isResumed
+			*own = progress{position: reply.Next, caughtUp: mayEnd && isConfirmed && reached(reply.Next, target)}
 		})
 		switch {
 		case reply.More:

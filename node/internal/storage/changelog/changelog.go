@@ -152,6 +152,13 @@ func (l *Log) Head(keyspace uint64) record.Stamp {
 	return l.headLocked()
 }
 
+// Latest returns the stamp of the last change that has begun.
+func (l *Log) Latest() record.Stamp {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return record.Stamp{Epoch: l.epoch, Counter: l.mu.counter}
+}
+
 func (l *Log) headLocked() record.Stamp {
 	if len(l.mu.pending) > 0 {
 		return record.Stamp{Epoch: l.epoch, Counter: l.mu.pending[0] - 1}
