@@ -404,6 +404,95 @@ test('edit takes the changed copy or a new value', async (t) => {
   assert.deepEqual([document.value, document.unsent], [{ items: ['tea'], done: true }, 2]);
 });
 
+test('edit calls its function once and at once, and shows the result', async (t) => {
+  const { node, open } = setUp(t, { n: 0, title: '' });
+  const document = await open();
+  const input = { value: '' };
+  document.subscribe(() => (input.value = document.value.title));
+  const change = t.mock.fn((value) => ({ ...value, title: input.value }));
+  const edits = [];
+  for (const [i, character] of [...'weekend trip'].entries()) {
+    input.value += character;
+    edits.push(document.edit(change));
+    assert.equal(document.value.title, 'weekend trip'.slice(0, i + 1));
+    assert.ok(document.unsent > 0);
+    node.store({ ...node.value, n: node.value.n + 1 });
+    for (let ticks = 0; ticks < i * i; ticks++) await null; // each keystroke meets another step of a round
+  }
+  await Promise.all([...edits, document.whenSynced()]);
+  assert.deepEqual([node.value, change.mock.callCount()], [{ n: 12, title: 'weekend trip' }, 12]);
+});
+
+test('close keeps the edits that are being stored', async (t) => {
+  const { node, open } = setUp(t, { n: 0 });
+  const document = await open();
+  node.isReachable = false;
+  const edits = [1, 2].map(() => document.edit((value) => value.n++));
+  await document.close();
+  assert.equal((await open()).value.n, 2);
+  await Promise.all(edits);
+});
+
+test('an edit fails with the one on which it builds', async (t) => {
+  const { clock, node, storage, open } = setUp(t, { n: 0 });
+  const document = await open();
+  let fail;
+  t.mock.method(storage, 'setItem', () => new Promise((_, reject) => (fail = reject)), { times: 1 });
+  const first = document.edit((value) => value.n++);
+  await clock.advance(0);
+  const later = [(value) => value.n++, () => {}].map((change) => document.edit(change));
+  assert.deepEqual([document.value.n, document.unsent], [2, 2]);
+  fail(new Error('full'));
+  await Promise.all([first, ...later].map((edit) => assert.rejects(edit, /full/)));
+  await document.whenSynced();
+  assert.deepEqual([document.value.n, node.changes], [0, []]);
+});
+
+test('an edit that misses the copy fails', async (t) => {
+  const { open } = setUp(t, { n: 0, title: 'Home', note: null, items: [{ done: false }] });
+  const document = await open();
+  const [item] = document.value.items;
+  const wrongEdits = [
+    () => (item.done = true),
+    () => document.value.items.push(1),
+    (value) => JSON.stringify({ ...value, n: 1 }),
+  ];
+  for (const edit of wrongEdits) await assert.rejects(document.edit(edit), TypeError);
+  for (const edit of [(value) => (value.title = 'Home'), (value) => (value.note = null)]) await document.edit(edit);
+  assert.equal(document.unsent, 0);
+});
+
+test('an edit leaves the digits of the other numbers alone', async (t) => {
+  const { node, texts, open } = setUp(t);
+  node.isReachable = false;
+  const base = '{"price":0.98999999999999999111,"n":1}';
+  texts.set(NAME, JSON.stringify({ version: 1, revision: 1, base, isEmpty: false, refused: [] }));
+  await (await open()).edit((value) => value.n++);
+  assert.equal(JSON.parse(texts.get(NAME)).waiting.value, '{"price":0.98999999999999999111,"n":2}');
+});
+
+test('edit fails while ten refusals wait, and none is dropped', async (t) => {
+  const { node, open, set } = setUp(t, { n: 0 });
+  const document = await open();
+  node.faults.push(...Array(10).fill(refusal));
+  for (let n = 1; n <= 10; n++) await set(document, n);
+  await assert.rejects(set(document, 11), /10 refused edits .* operation_refused/);
+  assert.deepEqual([document.value.n, document.refused.length], [0, 10]);
+  await document.dismiss();
+  await set(document, 12);
+  assert.equal(node.value.n, 12);
+});
+
+test('a wrong option cannot join the copies of users', async (t) => {
+  const { texts, open } = setUp(t);
+  t.mock.method(console, 'warn', () => {});
+  for (const options of [{ user: { id: 1 } }, { user: Promise.resolve('ann') }, { user: () => 'ann' }, { userId: 1 }]) {
+    await assert.rejects(open(options), TypeError);
+  }
+  for (const user of [7, { toString: () => 'ann' }]) await open({ user });
+  assert.deepEqual([...texts.keys()], ['dynamo-offline/7/lists/k', 'dynamo-offline/ann/lists/k']);
+});
+
 test('users have separate copies, and forget stops all tabs of one', async (t) => {
   const { node, texts, open, set } = setUp(t);
   node.isReachable = false;
@@ -439,8 +528,8 @@ test('a copy of version 1 opens, and one of an unknown version is left alone', a
   await restored.whenSynced();
   assert.deepEqual([node.value.n, refusedOf(restored)], [5, [[10, 'operation_refused', false]]]);
 
-  texts.set(NAME, '{"version":2}');
-  await assert.rejects(open(), /has the format 2/);
-  await assert.rejects(restored.dismiss(), /has the format 2/);
-  assert.equal(texts.get(NAME), '{"version":2}');
+  texts.set(NAME, '{"version":3}');
+  await assert.rejects(open(), /has the format 3/);
+  await assert.rejects(restored.dismiss(), /has the format 3/);
+  assert.equal(texts.get(NAME), '{"version":3}');
 });

@@ -1,0 +1,115 @@
+import type { BatchItem } from '../batch.js';
+import type { Client } from '../client.js';
+import { percentDecode, toBase64, toBytes } from '../encoding.js';
+import { DynamoError, isUnknownToNode } from '../errors.js';
+import { BatchError, type BatchResult } from '../outcomes.js';
+import { Value } from '../value.js';
+import type { SentChange, State } from './state.js';
+
+/** A change builds on those before it, which only a majority of the primaries is sure to have. */
+const MAJORITY = { r: 'quorum', w: 'quorum', sloppy: false } as const;
+const JSON_TYPE = 'application/json';
+
+export interface Attempt {
+  id: string;
+  base: string | null;
+  sent: SentChange;
+  /** True if the node must refuse the change if the key has no value. */
+  ifExists: boolean;
+}
+
+/**
+ * The requests of a round: a batch for several documents, and a single request for one. They make no retries of their
+ * own, so that an error shows at once, and the next tab gets its turn.
+ */
+export class Requests {
+  constructor(
+    readonly client: Client,
+    readonly keyspace: string,
+    readonly signal: AbortSignal,
+  ) {}
+
+  /** Returns the value or the error of each document. It throws an error that would be the same for any other. */
+  async read(states: [id: string, state: State][]): Promise<(Value | DynamoError)[]> {
+    const [first] = states;
+    if (first && states.length === 1) return [await this.#readOne(...first)];
+    const items = states.map(([id]): BatchItem => ({ op: 'get', key: percentDecode(id) }));
+    const results = await this.#batch(items).catch((error) => {
+      if (error instanceof BatchError && error.code === 'batch_failed') return error.results;
+      throw error;
+    });
+    return results.map(({ value, error }) => error ?? (value as Value));
+  }
+
+  /** Makes attempts that have the same `firstAttempt`, and returns the error of each, if it has one. */
+  async send(attempts: Attempt[], firstAttempt: number | undefined): Promise<(DynamoError | undefined)[]> {
+    const [first] = attempts;
+    if (first && attempts.length === 1) return [await this.#sendOne(first, firstAttempt)];
+    const results = await this.#batch(attempts.map(toItem), firstAttempt).catch((error) => {
+      if (error instanceof BatchError) return error.results;
+      throw error;
+    });
+    return Promise.all(
+      attempts.map((attempt, i) => {
+        const { error } = results[i] as BatchResult;
+        // A line is larger than a single request, and an older node knows no conditions in it.
+        const needsOwnRequest = error && !error.maybeStored && (error.status === 413 || isUnknownToNode(error));
+        return needsOwnRequest ? this.#sendOne(attempt, firstAttempt) : error;
+      }),
+    );
+  }
+
+  #batch(items: BatchItem[], firstAttempt?: number): Promise<BatchResult[]> {
+    return this.client.batch(this.keyspace, items, { ...MAJORITY, noRetry: true, firstAttempt, signal: this.signal });
+  }
+
+  async #readOne(id: string, { etag, base, inexact, expires }: State): Promise<Value | DynamoError> {
+    const options = { ...MAJORITY, retryTimeoutMs: 0, signal: this.signal };
+    try {
+      const deadline = expires ? new Date(expires).toISOString() : undefined;
+      // A later deadline need not change the ETag.
+      const known = expires && expires <= Date.now() ? undefined : etag;
+      const read = await this.client.getIfChanged(this.keyspace, percentDecode(id), known, options);
+      return read ?? new Value({ etag, inexact, expires: deadline }, toBytes(base ?? ''));
+    } catch (error) {
+      const isOfKey = error instanceof DynamoError && error.status > 401 && error.code !== 'bad_response';
+      if (isOfKey) return error;
+      throw error;
+    }
+  }
+
+  async #sendOne({ id, base, sent, ifExists }: Attempt, firstAttempt?: number): Promise<DynamoError | undefined> {
+    const { client, keyspace, signal } = this;
+    const { value, idempotencyKey, ifAbsent, ifMatch } = sent;
+    const key = percentDecode(id);
+    const options = { ...MAJORITY, retryTimeoutMs: 0, signal, idempotencyKey, firstAttempt };
+    try {
+      if (value === null) await client.delete(keyspace, key, { ...options, ifMatch });
+      else
+        await client.applyChange(keyspace, key, base, value, {
+          ...options,
+          contentType: JSON_TYPE,
+          ifAbsent,
+          ifExists,
+        });
+      return undefined;
+    } catch (error) {
+      if (error instanceof DynamoError) return error;
+      throw error;
+    }
+  }
+}
+
+/** An operation has the bytes that `applyChange` sends, because a retry may take the other way. */
+function toItem({ id, base, sent, ifExists }: Attempt): BatchItem {
+  const { value, idempotencyKey, ifAbsent, ifMatch } = sent;
+  const key = percentDecode(id);
+  if (value === null) return { op: 'delete', key, idempotencyKey, ifMatch };
+  const operation = {
+    base_base64: base === null ? null : toBase64(base),
+    value_base64: toBase64(value),
+    content_type: JSON_TYPE,
+  };
+  const contentType = 'application/vnd.dynamo.change+json';
+  return { op: 'apply', key, operation, contentType, idempotencyKey, ifAbsent, ifExists };
+}

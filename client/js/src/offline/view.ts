@@ -1,0 +1,107 @@
+import { type Key, percentDecode } from '../encoding.js';
+import { DynamoError } from '../errors.js';
+import type { Drafts } from './drafts.js';
+import { isSameJSON, parseFrozen } from './json.js';
+import type { LocalCopy } from './local-copy.js';
+import type { Refusal } from './state.js';
+
+export interface RefusedEdit<T, K = Key> {
+  key: K;
+  /** The value after the edit, or after the last of the edits that were sent together. It is null for a delete. */
+  value: T;
+  /** With `maybeStored`, the store may have the edit after all. */
+  error: DynamoError;
+}
+
+/** A value of each document that has one. Its Map is built only when it is asked for, so a change takes constant time. */
+class Column<V> {
+  #entries = new Map<string, V>();
+  #isSorted = true;
+  #map?: ReadonlyMap<string, V>;
+
+  get(key: string): V | undefined {
+    return this.#entries.get(key);
+  }
+
+  /** Undefined removes the entry. Reports whether that is a change. */
+  set(key: string, value: V | undefined): boolean {
+    const old = this.#entries.get(key);
+    if (value === old) return false;
+    if (value === undefined) this.#entries.delete(key);
+    else this.#entries.set(key, value);
+    this.#isSorted &&= old !== undefined;
+    this.#map = undefined;
+    return true;
+  }
+
+  /** Has its keys in order, and is the same object until an entry changes. */
+  get map(): ReadonlyMap<string, V> {
+    if (!this.#isSorted) this.#entries = new Map([...this.#entries].sort(([a], [b]) => (a < b ? -1 : 1)));
+    this.#isSorted = true;
+    this.#map ??= Object.freeze(Object.defineProperties(new Map(this.#entries), READ_ONLY));
+    return this.#map;
+  }
+}
+
+const refuseChange = {
+  value() {
+    throw new TypeError('this Map is read-only; call edit or delete of its collection');
+  },
+};
+const READ_ONLY = { set: refuseChange, delete: refuseChange, clear: refuseChange };
+
+const keysOf = (refusals: Refusal[] = []) => refusals.map(({ idempotencyKey }) => idempotencyKey).join();
+
+/** What the members show of the documents. The keys of its columns are those of a collection, or a document's ID. */
+export class View<T> {
+  readonly values = new Column<T>();
+  readonly marks = new Column<string>();
+  unsent = 0;
+  /** The refusals of each ID that has any. */
+  readonly refusals = new Map<string, Refusal[]>();
+  #refused?: readonly RefusedEdit<T>[];
+  readonly #shown = new Map<string, { text: string | null; unsent: number }>();
+
+  constructor(
+    readonly copy: LocalCopy,
+    readonly drafts: Drafts,
+  ) {}
+
+  get refused(): readonly RefusedEdit<T>[] {
+    this.#refused ??= Object.freeze(
+      [...this.refusals].flatMap(([id, refusals]) =>
+        refusals.map(({ value, error: { code, detail, status, maybeStored } }) => ({
+          key: percentDecode(id),
+          value: parseFrozen<T>(value),
+          error: new DynamoError(code, detail, status, maybeStored),
+        })),
+      ),
+    );
+    return this.#refused;
+  }
+
+  /** Brings these documents up to date, and reports whether anything has changed. */
+  update(ids: string[]): boolean {
+    let isChanged = false;
+    for (const id of ids) {
+      const key = this.copy.onlyId ?? decodeURIComponent(id);
+      const { inexact, refused } = this.copy.state(id);
+      const old = this.#shown.get(id) ?? { text: null, unsent: 0 };
+      const text = this.drafts.value(id) ?? this.copy.empty;
+      const unsent = this.drafts.unsent(id);
+      if (text === null && unsent === 0) this.#shown.delete(id);
+      else this.#shown.set(id, { text, unsent });
+
+      const hasNewValue = !isSameJSON(text, old.text);
+      if (hasNewValue) this.values.set(key, text === null ? undefined : parseFrozen(text));
+      const hasNewMark = this.marks.set(key, inexact);
+      const hasNewRefused = keysOf(refused) !== keysOf(this.refusals.get(id));
+      if (hasNewRefused) this.#refused = undefined;
+      if (refused.length > 0) this.refusals.set(id, refused);
+      else this.refusals.delete(id);
+      this.unsent += unsent - old.unsent;
+      isChanged ||= hasNewValue || hasNewMark || hasNewRefused || unsent !== old.unsent;
+    }
+    return isChanged;
+  }
+}

@@ -1,0 +1,437 @@
+// OfflineCollection, step by step. offline.test.js has the protocol of one document, which a collection shares.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Client } from 'dynamo-client';
+import { OfflineCollection, OfflineDocument } from 'dynamo-client/offline';
+import { replace, VirtualClock } from './simulation/clock.js';
+import { DocumentNode, failure } from './simulation/documents.js';
+
+const MINUTE = 60000;
+const DAY = 24 * 60 * MINUTE;
+
+const noRoute = () => Promise.reject(new TypeError('Failed to fetch'));
+const isWrite = ({ op }) => op !== 'get';
+const increment = (value) => value.n++;
+const numbers = ({ values }) => Object.fromEntries([...values].map(([key, { n }]) => [key, n]));
+const refusedOf = ({ refused }) =>
+  refused.map(({ key, value, error }) => [key, value?.n, error.code, error.maybeStored]);
+
+/** Returns a device, and a node with the keys a/0, a/1 and so on. */
+function setUp(t, count) {
+  const opened = [];
+  t.after(() => Promise.all(opened.map((offline) => offline.close())));
+  const clock = new VirtualClock(t);
+  const node = new DocumentNode();
+  for (let i = 0; i < count; i++) node.store(`a/${i}`, { n: 0 });
+  node.store('b/0', { n: 0 });
+  replace(t, globalThis, 'fetch', node.fetch);
+  const texts = new Map();
+  const storage = {
+    getItem: async (name) => texts.get(name),
+    setItem: async (name, text) => texts.set(name, text),
+    removeItem: async (name) => texts.delete(name),
+    getAllKeys: async () => [...texts.keys()],
+  };
+  const opener =
+    (Class) =>
+    async (selection = 'a/', options = {}) => {
+      const client = new Client({ endpoints: ['http://127.0.0.1:1'], timeoutMs: 10 * MINUTE, retryTimeoutMs: 0 });
+      const offline = await Class.open(client, 'orders', selection, { storage, ...options });
+      opened.push(offline);
+      await clock.advance(0);
+      return offline;
+    };
+  const open = opener(OfflineCollection);
+  /** Returns a collection that has all documents, and is offline. */
+  const openOffline = async () => {
+    await (await open()).close();
+    node.isReachable = false;
+    return open();
+  };
+  const reconnect = (offline) => {
+    node.isReachable = true;
+    return offline.whenSynced();
+  };
+  return { clock, node, texts, storage, open, openDocument: opener(OfflineDocument), openOffline, reconnect };
+}
+
+test('a collection loads in batches, follows the store, and is silent when idle', async (t) => {
+  const { clock, node, open } = setUp(t, 1200);
+  const orders = await open();
+  assert.deepEqual([orders.values.size, orders.loaded, orders.error], [1200, true, undefined]);
+  assert.ok(node.requests.length <= 5, `${node.requests.length} requests`);
+
+  const before = orders.values;
+  node.requests.length = 0;
+  await clock.advance(60 * MINUTE);
+  assert.deepEqual(node.requests, []);
+  assert.equal(orders.values, before);
+
+  node.store('a/1', { n: 7 }, { inexact: 'no-context' });
+  node.store('a/2', null);
+  node.store('a/00', { n: 8 });
+  await clock.advance(0);
+  assert.deepEqual([...orders.values.keys()].slice(0, 3), ['a/0', 'a/00', 'a/1']);
+  assert.deepEqual([orders.values.get('a/1'), orders.values.has('a/2')], [{ n: 7 }, false]);
+  assert.deepEqual(orders.marks, new Map([['a/1', 'no-context']]));
+  assert.equal(orders.values.get('a/0'), before.get('a/0'));
+  assert.deepEqual([before.size, before.get('a/1')], [1200, { n: 0 }]);
+  assert.throws(() => orders.values.delete('a/0'), /read-only/);
+});
+
+test('an empty collection differs from one that was never loaded', async (t) => {
+  const { node, open, reconnect } = setUp(t, 0);
+  node.isReachable = false;
+  const orders = await open();
+  assert.deepEqual([orders.loaded, orders.error.code], [false, 'unreachable']);
+  await reconnect(orders);
+  assert.deepEqual([orders.loaded, orders.values.size, orders.error], [true, 0, undefined]);
+  await orders.close();
+  node.isReachable = false;
+  assert.equal((await open()).loaded, true);
+});
+
+test('a listing that may lack keys is marked until another is complete', async (t) => {
+  const { node, open } = setUp(t, 1);
+  node.snapshotMark = 'partial';
+  await (await open()).close();
+  node.isReachable = false;
+  const offline = await open();
+  assert.equal(offline.inexact, 'partial');
+  await offline.close();
+  Object.assign(node, { isReachable: true, snapshotMark: undefined });
+  assert.equal((await open()).inexact, undefined);
+});
+
+test('opening costs only what has changed, also after offline edits', async (t) => {
+  const { node, open, openOffline } = setUp(t, 1000);
+  const offline = await openOffline();
+  await offline.edit('a/new', () => ({ n: 1 }));
+  await offline.delete('a/999');
+  await offline.close();
+  for (let i = 0; i < 10; i++) node.store(`a/${i}`, i < 5 ? null : { n: 1 });
+  Object.assign(node, { isReachable: true, requests: [], changeEvents: 0 });
+  const orders = await open();
+  await orders.whenSynced();
+  assert.deepEqual([orders.values.size, orders.values.get('a/9').n], [995, 1]);
+  assert.ok(node.changeEvents <= 15, `${node.changeEvents} events`);
+  assert.ok(node.requests.flatMap(({ lines }) => lines).length <= 20);
+});
+
+test('after a reset, the snapshot finds what is new, changed and gone', async (t) => {
+  const { node, open } = setUp(t, 3);
+  await (await open()).close();
+  node.store('a/0', null);
+  node.store('a/1', { n: 1 });
+  node.store('a/3', { n: 3 });
+  Object.assign(node, { oldestCursor: 7, requests: [] });
+  const orders = await open();
+  await orders.whenSynced();
+  assert.deepEqual([numbers(orders), orders.error], [{ 'a/1': 1, 'a/2': 0, 'a/3': 3 }, undefined]);
+  assert.ok(!node.requests.some(({ lines }) => lines.some(({ key }) => key === 'a/2')));
+});
+
+test('a stored cursor never hides a document that could not be read', async (t) => {
+  const { clock, node, open } = setUp(t, 3);
+  const first = await open();
+  node.onLine = ({ key }, serve) => (key === 'a/0' || key === 'a/9' ? failure(503, 'quorum_unmet') : serve());
+  for (const key of ['a/0', 'a/1', 'a/9']) node.store(key, { n: 1 });
+  await clock.advance(10 * MINUTE);
+  assert.deepEqual([numbers(first), first.error.code], [{ 'a/0': 0, 'a/1': 1, 'a/2': 0 }, 'quorum_unmet']);
+  await first.close();
+  Object.assign(node, { onLine: (_, serve) => serve(), changeEvents: 0 });
+  assert.deepEqual([numbers(await open()), node.changeEvents], [{ 'a/0': 1, 'a/1': 1, 'a/2': 0, 'a/9': 1 }, 0]);
+});
+
+test('a device that stops after any write to its storage loses and repeats nothing', async (t) => {
+  const { clock, node, texts, storage, open, openOffline } = setUp(t, 4);
+  for (let writes = 0, hasStopped = true; hasStopped; writes++) {
+    Object.assign(node, { isReachable: true });
+    for (let i = 0; i < 4; i++) node.store(`a/${i}`, { n: 0 });
+    for (const key of ['a/mine', 'a/theirs']) node.store(key, null);
+    texts.clear();
+    const offline = await openOffline();
+    await Promise.all([
+      offline.edit('a/0', increment),
+      offline.delete('a/1'),
+      offline.edit('a/mine', () => ({ n: 1 })),
+    ]);
+    await offline.close();
+    node.isReachable = true;
+    node.store('a/2', null);
+    node.store('a/3', { n: 3 });
+    node.store('a/theirs', { n: 4 });
+
+    let left = writes;
+    const limited = (write) => (name, text) => (left-- > 0 ? write(name, text) : Promise.reject(new Error('off')));
+    const { setItem, removeItem } = storage;
+    const stopping = await open('a/', {
+      storage: { ...storage, setItem: limited(setItem), removeItem: limited(removeItem) },
+    });
+    await clock.advance(2 * MINUTE);
+    await stopping.close();
+    hasStopped = left < 0;
+
+    const orders = await open();
+    await orders.whenSynced();
+    assert.deepEqual([numbers(orders), orders.refused], [{ 'a/0': 1, 'a/3': 3, 'a/mine': 1, 'a/theirs': 4 }, []]);
+    await orders.close();
+  }
+});
+
+test('edits, creations and deletes share batches, and count once if a response is lost', async (t) => {
+  const { clock, node, texts, openOffline } = setUp(t, 60);
+  const orders = await openOffline();
+  for (let i = 0; i < 30; i++) {
+    await orders.edit(`a/${i}`, increment);
+    await orders.delete(`a/${30 + i}`);
+    await orders.edit(`a/${60 + i}`, () => ({ n: 1 }));
+  }
+  assert.deepEqual([orders.unsent, orders.values.size], [90, 60]);
+  let writes = 0;
+  node.onRequest = (lines, serve) => (lines.some(isWrite) && ++writes === 3 ? noRoute(serve()) : serve());
+  node.isReachable = true;
+  await clock.advance(2 * MINUTE);
+  assert.ok(writes <= 8, `${writes} requests`);
+  assert.deepEqual([orders.unsent, orders.refused, orders.error], [0, [], undefined]);
+  assert.deepEqual([orders.values.size, new Set(Object.values(numbers(orders)))], [60, new Set([1])]);
+  assert.equal(texts.size, 61, 'a deleted document leaves nothing on the device');
+});
+
+test('an old retry does not make the other changes of its round too late', async (t) => {
+  const { clock, node, open, reconnect } = setUp(t, 3);
+  const first = await open();
+  node.onRequest = (lines, serve) => (lines.some(isWrite) ? noRoute() : serve());
+  await first.edit('a/0', increment);
+  await clock.advance(0);
+  await first.close();
+  await clock.advance(0);
+  clock.now += 2 * DAY;
+  const orders = await open();
+  await Promise.all([orders.edit('a/1', increment), orders.edit('a/2', increment)]);
+  await clock.advance(0);
+  node.onRequest = (_, serve) => serve();
+  await reconnect(orders);
+  assert.deepEqual(numbers(orders), { 'a/0': 0, 'a/1': 1, 'a/2': 1 });
+  assert.deepEqual(refusedOf(orders), [['a/0', 1, 'retry_too_late', true]]);
+});
+
+test('a document that is deleted just before its edit arrives stays deleted', async (t) => {
+  const { node, open, openDocument } = setUp(t, 3);
+  const [orders, document, cart] = [
+    await open('a/0'),
+    await openDocument('a/1'),
+    await openDocument('a/2', { empty: { n: 0 } }),
+  ];
+  node.onLine = (line, serve) => {
+    if (isWrite(line)) node.store(line.key, null);
+    return serve();
+  };
+  await Promise.all([orders.edit('a/0', increment), document.edit(increment), cart.edit(increment)]);
+  await Promise.all([orders, document, cart].map((offline) => offline.whenSynced()));
+  assert.deepEqual([orders.values.size, refusedOf(orders)], [0, [['a/0', 1, 'precondition_failed', false]]]);
+  assert.deepEqual([document.value, refusedOf(document)], [null, [['a/1', 1, 'precondition_failed', false]]]);
+  assert.deepEqual([cart.value, cart.refused], [{ n: 1 }, []]);
+});
+
+test('the edit of a collection keeps its guard if a document with `empty` sends it', async (t) => {
+  const { node, openDocument, openOffline } = setUp(t, 1);
+  const orders = await openOffline();
+  await orders.edit('a/0', increment);
+  await orders.close();
+  node.store('a/0', null);
+  node.isReachable = true;
+  const document = await openDocument('a/0', { empty: { n: 0 } });
+  assert.deepEqual([node.value('a/0'), document.refused.length], [null, 1]);
+});
+
+test('a delete is refused if the store has changes that the device has not seen', async (t) => {
+  const { node, openOffline, reconnect } = setUp(t, 4);
+  const orders = await openOffline();
+  for (const key of ['a/0', 'a/1', 'a/2', 'a/3', 'a/unseen']) await orders.delete(key);
+  node.store('a/0', { n: 1 });
+  node.store('a/unseen', { n: 2 });
+  node.store('a/1', null);
+  node.onLine = (line, serve) => {
+    if (line.op === 'delete' && line.key === 'a/2') node.store('a/2', { n: 3 });
+    return serve();
+  };
+  await reconnect(orders);
+  assert.deepEqual(numbers(orders), { 'a/0': 1, 'a/2': 3, 'a/unseen': 2 });
+  assert.deepEqual(orders.refused.map(({ key, value }) => `${key} ${value}`).sort(), [
+    'a/0 null',
+    'a/2 null',
+    'a/unseen null',
+  ]);
+});
+
+test('a document that is deleted and created again has only its new value', async (t) => {
+  const { node, texts, openOffline, reconnect } = setUp(t, 0);
+  node.store('a/0', { n: 5, title: 'old' });
+  const orders = await openOffline();
+  const stored = () => texts.get('dynamo-offline//orders/a%2F0');
+  for (let n = 1; n <= 100; n++) {
+    await orders.delete('a/0');
+    await orders.edit('a/0', () => ({ n }));
+  }
+  assert.ok(stored().length < 500);
+  assert.equal(JSON.parse(stored()).version, 2);
+  await reconnect(orders);
+  assert.deepEqual([node.value('a/0'), orders.refused, JSON.parse(stored()).version], [{ n: 100 }, [], 1]);
+});
+
+test('a document that is not JSON is reported, and holds up nothing', async (t) => {
+  const { clock, node, open } = setUp(t, 2);
+  node.store('a/photo', 'GIF89a');
+  const orders = await open();
+  await orders.edit('a/0', increment);
+  await assert.rejects(orders.whenSynced(), /cannot show the document a\/photo/);
+  assert.deepEqual([numbers(orders), orders.loaded, orders.unsent], [{ 'a/0': 1, 'a/1': 0 }, true, 0]);
+  node.requests.length = 0;
+  await clock.advance(60 * MINUTE);
+  assert.deepEqual(node.requests, []);
+  await orders.close();
+
+  const again = await open();
+  assert.match(again.error.message, /a\/photo/);
+  node.store('a/photo', null);
+  await again.whenSynced();
+  assert.equal(again.error, undefined);
+});
+
+test('a document whose edit keeps failing holds up no other', async (t) => {
+  const { clock, node, open } = setUp(t, 2);
+  const orders = await open();
+  node.onLine = (line, serve) => (isWrite(line) && line.key === 'a/0' ? failure(507, 'disk_full') : serve());
+  await orders.edit('a/0', increment);
+  await clock.advance(10 * MINUTE);
+  await orders.edit('a/1', increment);
+  await clock.advance(0);
+  assert.deepEqual([node.value('a/1').n, orders.unsent, orders.error.code], [1, 1, 'disk_full']);
+});
+
+test('a change that is too large for a batch gets a request of its own', async (t) => {
+  const { node, open } = setUp(t, 2);
+  const orders = await open();
+  const { fetch } = node;
+  globalThis.fetch = (url, init) => (init.body?.length > 3000 ? new Response('', { status: 413 }) : fetch(url, init));
+  await Promise.all([orders.edit('a/0', increment), orders.edit('a/1', () => ({ n: 1, text: 'x'.repeat(2000) }))]);
+  await orders.whenSynced();
+  assert.deepEqual([node.value('a/0').n, node.value('a/1').n, orders.refused], [1, 1, []]);
+});
+
+test('a value that has expired is gone before its event arrives', async (t) => {
+  const { clock, node, open } = setUp(t, 1);
+  node.store('a/1', { n: 1 }, { expires: new Date(clock.now + MINUTE).toISOString() });
+  const orders = await open();
+  await clock.advance(2 * MINUTE);
+  await orders.whenSynced();
+  assert.deepEqual(numbers(orders), { 'a/0': 0 });
+});
+
+test('whenSynced ends although the store keeps changing', async (t) => {
+  const { node, open } = setUp(t, 1);
+  const orders = await open();
+  let changes = 0;
+  node.onRequest = (_, serve) => {
+    const response = serve();
+    if (++changes < 1000) node.store('a/0', { n: changes });
+    return response;
+  };
+  node.store('a/0', { n: 0 });
+  await orders.whenSynced();
+  assert.ok(changes < 1000);
+});
+
+test('a document and a collection share the edits of a key', async (t) => {
+  const { node, openDocument, openOffline, reconnect } = setUp(t, 1);
+  const orders = await openOffline();
+  const document = await openDocument('a/0');
+  await document.edit(increment);
+  await orders.edit('a/0', increment);
+  assert.deepEqual([document.value.n, orders.values.get('a/0').n], [2, 2]);
+  await Promise.all([document.edit(increment), orders.edit('a/0', increment)]);
+  await reconnect(orders);
+  await document.whenSynced();
+  assert.deepEqual([node.value('a/0').n, document.value.n], [4, 4]);
+
+  await orders.delete('a/0');
+  await orders.whenSynced();
+  await document.whenSynced();
+  assert.deepEqual([document.value, document.error], [null, undefined]);
+});
+
+test('a collection gets a document back that was forgotten on its own', async (t) => {
+  const { open, openDocument } = setUp(t, 2);
+  await (await open()).close();
+  await (await openDocument('a/0')).forget();
+  const orders = await open();
+  assert.equal(orders.values.size, 2);
+
+  const returned = new Promise((resolve) => {
+    let wasGone = false;
+    orders.subscribe(() => {
+      if (!orders.values.has('a/1')) wasGone = true;
+      else if (wasGone) resolve();
+    });
+  });
+  await (await openDocument('a/1')).forget();
+  await returned;
+});
+
+test('forget stops everything within the prefix, in all tabs, and nothing else', async (t) => {
+  const { texts, storage, open, openDocument } = setUp(t, 2);
+  const otherTab = { storage: { ...storage } };
+  const stopped = [await open('a/', otherTab), await open('a/1', otherTab), await openDocument('a/0', otherTab)];
+  const [orders, kept] = [await open(), await open('b/')];
+  const errors = stopped.map(
+    (offline) => new Promise((resolve) => offline.subscribe(() => offline.error && resolve())),
+  );
+  await orders.forget();
+  await Promise.all(errors);
+  await assert.rejects(stopped[0].delete('a/0'), /deleted/);
+  assert.deepEqual([orders.values.size, orders.loaded, stopped[0].values.size, kept.error], [0, false, 0, undefined]);
+  assert.deepEqual([...texts.keys()].sort(), ['+dynamo-offline//orders/b%2F', 'dynamo-offline//orders/b%2F0']);
+});
+
+test('an edit touches only its own document', async (t) => {
+  const { storage, openOffline } = setUp(t, 100);
+  const orders = await openOffline();
+  const reads = t.mock.method(storage, 'getItem');
+  const writes = t.mock.method(storage, 'setItem');
+  await orders.edit('a/5', increment);
+  assert.deepEqual([reads.mock.callCount(), writes.mock.callCount()], [2, 1]);
+});
+
+test('a collection checks its arguments', async (t) => {
+  const { storage, open } = setUp(t, 1);
+  const orders = await open();
+  await assert.rejects(orders.edit('b/0', increment), /begins with "a\/"/);
+  await assert.rejects(orders.edit('a/0'), /needs a function/);
+  await assert.rejects(
+    orders.edit('a/0', () => null),
+    /not a text or null/,
+  );
+  await assert.rejects(open('a/', { storage: { ...storage, getAllKeys: undefined } }), /getAllKeys/);
+  await assert.rejects(open({ prefix: 'a/' }), /must be a string/);
+  assert.equal(orders.unsent, 0);
+});
+
+// Devices keep these bytes for any time. Never change them: add those of a new version.
+const STORED = {
+  '+dynamo-offline//orders/a%2F':
+    '{"version":1,"id":"1-1-1","loaded":true,"position":{"cursor":"c2","unread":[],"digest":-2118485598}}',
+  'dynamo-offline//orders/a%2F0': String.raw`{"version":2,"revision":3,"base":"{\"n\":0}","isEmpty":false,"refused":[],"isRemovable":true,"etag":"\"1\"","waiting":{"value":null,"edits":1,"idempotencyKey":"1-1-1/1","ifExists":true},"forks":[{"base":null,"isEmpty":true,"change":{"value":"{\"n\":2}","edits":1,"idempotencyKey":"1-1-1/2","ifExists":true},"isDependent":true}]}`,
+};
+
+test('the stored form has these bytes, and opens', async (t) => {
+  t.mock.method(crypto, 'getRandomValues', (array) => array.fill(1));
+  const { node, texts, open, openOffline, reconnect } = setUp(t, 1);
+  const first = await openOffline();
+  await first.delete('a/0');
+  await first.edit('a/0', () => ({ n: 2 }));
+  await first.close();
+  assert.deepEqual(Object.fromEntries(texts), STORED);
+  await reconnect(await open());
+  assert.deepEqual(node.value('a/0'), { n: 2 });
+});
