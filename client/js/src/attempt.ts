@@ -4,7 +4,7 @@ import { abortableFetch } from './fetch.js';
 import { isWrite, type Request } from './request.js';
 import { parseRetryAfter } from './retry.js';
 import { withRetryAge } from './retry-age.js';
-import { Abandoned, Scope } from './scope.js';
+import { Abandoned, Scope, type Signal } from './scope.js';
 import { fetchUncached, mayHaveServiceWorker } from './service-worker.js';
 import type { Reply } from './value.js';
 
@@ -52,6 +52,11 @@ function describeProxyError(endpoint: string, status: number): string {
 }
 
 function concat(chunks: Uint8Array[]): Uint8Array<ArrayBuffer> {
+  const [first] = chunks;
+  // A chunk that is part of a larger buffer would show the caller other bytes.
+  if (chunks.length === 1 && first?.buffer instanceof ArrayBuffer && first.buffer.byteLength === first.length) {
+    return new Uint8Array(first.buffer);
+  }
   const bytes = new Uint8Array(chunks.reduce((length, chunk) => length + chunk.length, 0));
   let offset = 0;
   for (const chunk of chunks) {
@@ -64,14 +69,23 @@ function concat(chunks: Uint8Array[]): Uint8Array<ArrayBuffer> {
 /** One request to one endpoint. The caller must close it. */
 export class Attempt {
   readonly #scope: Scope;
+  /** Ends the fetch with the scope, unless it is complete: an abort is slow in Node.js. */
+  readonly #fetchController = new AbortController();
+  #isComplete = false;
   #hasTimedOut = false;
   hasResponse = false;
 
   constructor(
     readonly endpoint: string,
     readonly request: Request,
+    signal?: Signal,
   ) {
-    this.#scope = new Scope(request.signal);
+    this.#scope = new Scope(signal);
+    const abortFetch = () => {
+      if (!this.#isComplete) this.#fetchController.abort(this.#scope.reason);
+    };
+    this.#scope.addEventListener('abort', abortFetch);
+    if (this.#scope.aborted) abortFetch();
   }
 
   /** Is aborted when the attempt ends. */
@@ -85,6 +99,10 @@ export class Attempt {
     this.#scope.close(new Abandoned(detail));
   }
 
+  timeOutAfter(ms: number): ReturnType<typeof setTimeout> {
+    return setTimeout(() => this.timeOut(`no response in ${ms} ms`), ms);
+  }
+
   close(): void {
     this.#scope.close();
   }
@@ -92,7 +110,7 @@ export class Attempt {
   open(): Promise<Response> {
     const { method, target, body, keepalive, firstAttempt } = this.request;
     const headers = withRetryAge(this.request.headers, firstAttempt);
-    const { signal } = this.#scope;
+    const { signal } = this.#fetchController;
     // A cache could give one context to two readers. It stores no responses to other methods, for which
     // "no-store" would only make Chromium send a preflight with every request. Cloudflare Workers refuse "default".
     const cache = method === 'GET' ? 'no-store' : undefined;
@@ -104,22 +122,28 @@ export class Attempt {
 
   /** Waits for network I/O, and converts its failure to a DynamoError. */
   async wait<T>(io: Promise<T>, timeoutMs: number): Promise<T> {
-    const timer = setTimeout(() => this.timeOut(`no response in ${timeoutMs} ms`), timeoutMs);
+    const timer = this.timeOutAfter(timeoutMs);
     try {
       return await io;
     } catch (error) {
-      if (error instanceof DynamoError || isFrameworkSignal(error)) throw error;
-      const { message, cause } = error as { message: string; cause?: NetworkError };
-      const maybeStored = isWrite(this.request) && !failedToConnect(cause ?? (error as NetworkError));
-      const Failure = this.#hasTimedOut ? NodeFailure : DynamoError;
-      throw new Failure('unreachable', `${this.endpoint}: ${cause?.message || cause?.code || message}`, 0, maybeStored);
+      throw this.asFailure(error);
     } finally {
       clearTimeout(timer);
     }
   }
 
+  /** Converts an error of network I/O to a DynamoError. */
+  asFailure(error: unknown): unknown {
+    if (error instanceof DynamoError || isFrameworkSignal(error)) return error;
+    const { message, cause } = error as { message: string; cause?: NetworkError };
+    const maybeStored = isWrite(this.request) && !failedToConnect(cause ?? (error as NetworkError));
+    const Failure = this.#hasTimedOut ? NodeFailure : DynamoError;
+    return new Failure('unreachable', `${this.endpoint}: ${cause?.message || cause?.code || message}`, 0, maybeStored);
+  }
+
   /** Reads a body for as long as it is never silent for `timeoutMs`. */
   async #readBody(response: Response, timeoutMs: number): Promise<Uint8Array<ArrayBuffer>> {
+    if (!response.body && response.status === 204) return new Uint8Array();
     // Some runtimes, such as React Native, have no streams.
     if (!response.body) return new Uint8Array(await response.arrayBuffer());
     const reader = response.body.getReader();
@@ -137,6 +161,7 @@ export class Attempt {
     const { status, headers } = response;
     const authorization = this.request.headers.get('authorization');
     const reply = { status, headers, body: await this.#readBody(response, timeoutMs), authorization };
+    this.#isComplete = response.ok || !this.request.body; // a refusal can arrive during the upload
     const withHeaders = (error: DynamoError) =>
       Object.assign(error, {
         retryAfterMs: parseRetryAfter(headers.get('retry-after')),

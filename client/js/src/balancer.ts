@@ -1,6 +1,7 @@
 // Finds working connections to a client's only endpoint. client/balancer.go explains why and how.
 import type { Endpoint } from './endpoints.js';
 import { type DynamoError, NodeFailure } from './errors.js';
+import type { Signal } from './scope.js';
 import { sleep } from './sleep.js';
 
 const MAX_PROBES = 8;
@@ -42,7 +43,7 @@ export class Balancer {
   }
 
   /** Prepares an attempt. An abort ends it early, and the caller checks the signal. */
-  async findConnection(signal?: AbortSignal): Promise<void> {
+  async findConnection(signal?: Signal): Promise<void> {
     // Timers can be late, for example in a hidden tab.
     const deadline = performance.now() + MAX_PROBES * PROBE_TIMEOUT_MS;
     for (let probes = 0; probes < MAX_PROBES && performance.now() < deadline; probes++) {

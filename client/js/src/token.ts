@@ -1,4 +1,5 @@
 import { DynamoError } from './errors.js';
+import type { Signal } from './scope.js';
 
 /** A 403 renews the token at most this often, because a new token rarely has more grants. */
 const FORBIDDEN_RENEWAL_INTERVAL_MS = 1000;
@@ -12,7 +13,7 @@ function unavailable(cause: unknown): DynamoError {
 }
 
 /** Waits for a token that other requests may be waiting for too, until the signal of this one aborts. */
-function untilAborted(token: Promise<string>, signal?: AbortSignal): Promise<string> {
+function untilAborted(token: Promise<string>, signal?: Signal): Promise<string> {
   if (!signal) return token;
   return new Promise((resolve, reject) => {
     const abort = () => reject(unavailable(signal.reason));
@@ -47,7 +48,7 @@ export class TokenSource {
    * Calls `send` with the current token, and after a 401 or 403 once more with a new one. That is safe for
    * any request, because a node checks the token first. Requests with the same refused token share the new one.
    */
-  async use<T>(send: (token: string) => Promise<T>, signal?: AbortSignal): Promise<T> {
+  async use<T>(send: (token: string) => Promise<T>, signal?: Signal): Promise<T> {
     const token = this.#get();
     try {
       return await send(await untilAborted(token, signal));
