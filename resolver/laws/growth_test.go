@@ -83,6 +83,7 @@ var costlyChecks = map[string]func(c *checker, in []resolver.Sibling){
 		resp, _ := c.merge(c.ctx, in[2:])
 		c.lossOf(valueOf(in[2]), value{bytes: resp.Payload})
 		_ = c.findRefusal(valueOf(in[2]))
+		c.failedProbes(valueOf(in[2])) // findRefusal skips them for this resolver
 	},
 	"collapse": func(c *checker, in []resolver.Sibling) { _, _ = Agree(c.ctx, c.merge, in[1:], false) },
 	"upload": func(c *checker, in []resolver.Sibling) {

@@ -64,6 +64,38 @@ func TestProbeGetsPastComparisonOfBytes(t *testing.T) {
 		if err := right.findRefusal(v); err != nil || right.merges != 1 {
 			t.Errorf("%s: a right resolver got %v after %d calls, want no error after one", text, err, right.merges)
 		}
+		if failures := right.failedProbes(v); len(failures) > 0 || right.merges != 2 {
+			t.Errorf("%s: %d probes have failed, and %d were made, want one that succeeds", text, len(failures), right.merges-1)
+		}
+	}
+}
+
+// Large arguments decide the cost of a call, so a valid value should be passed only once.
+func TestRefusalPassesValidValueOnce(t *testing.T) {
+	v := newValue([]byte(`{"n":1,"text":"` + strings.Repeat("a", 10_000) + `"}`))
+	c := newProbeChecker(t.Context(), keepAll)
+	if err := c.findRefusal(v); err != nil || c.spentBytes >= 2*len(v.bytes) {
+		t.Errorf("got %v after arguments of %d bytes, want no error and one copy of %d bytes", err, c.spentBytes, len(v.bytes))
+	}
+}
+
+// A resolver may refuse to merge a valid value with a sample, for example because their IDs differ.
+func TestRefusalNeedsFailedProbes(t *testing.T) {
+	for text, wantsRefusal := range map[string]bool{`{"n":1,"id":"a"}`: false, `{"n":1,"id":"invalid"}`: true} {
+		c := newProbeChecker(t.Context(), keepAll)
+		accept := c.merge
+		c.merge = func(ctx context.Context, in []resolver.Sibling) (resolver.Response, error) {
+			older, newer := in[len(in)-2].Value, in[len(in)-1].Value
+			hasID := func(b []byte) bool { return bytes.Contains(b, []byte(`"id"`)) }
+			if hasID(older) != hasID(newer) || bytes.Contains(newer, []byte("invalid")) {
+				return resolver.Response{}, &resolver.Error{Code: resolver.CodeGuestError, Message: "wrong id"}
+			}
+			return accept(ctx, in)
+		}
+		c.opts.MergeNew = c.merge
+		if err := c.findRefusal(newValue([]byte(text))); (err != nil) != wantsRefusal {
+			t.Errorf("%s: got %v, want a refusal: %t", text, err, wantsRefusal)
+		}
 	}
 }
 
@@ -83,6 +115,9 @@ func FuzzProbeValue(f *testing.F) {
 		right := newProbeChecker(t.Context(), keepAll)
 		if loss, err := hiddenLoss(right, v), right.findRefusal(v); loss != "" || err != nil {
 			t.Errorf("got %q and %v", loss, err)
+		}
+		if failures := right.failedProbes(v); len(failures) > 0 {
+			t.Errorf("the probes have failed: %v", failures)
 		}
 		hiddenLoss(newProbeChecker(t.Context(), dropOwner), v)
 	})
