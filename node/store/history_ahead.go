@@ -1,6 +1,7 @@
 package store
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"dynamo/node/causal"
@@ -108,6 +109,7 @@ func (l *versionLog) logAhead(c *change, before *loggedAhead) {
 	count := min(int64(before.total/aheadShare), maxAheadVersions, l.spareEntries(c.object.ValueBytes()))
 	oldest := c.object.OldestPast(int(count))
 	dots := make([]causal.Dot, len(oldest))
+	c.evicted = slices.Grow(c.evicted, len(oldest))
 	for i := range oldest {
 		dots[i] = oldest[i].Dot()
 		// A concurrent write can leave the past before versions that were logged ahead.
