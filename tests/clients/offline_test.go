@@ -15,7 +15,7 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// TestOfflineDocument runs the seeded test of the TypeScript client's OfflineDocument on real nodes.
+// TestOfflineDocument runs the seeded tests of OfflineDocument and OfflineCollection on real nodes.
 func TestOfflineDocument(t *testing.T) {
 	if *jsFlag == "" {
 		t.Skip("needs the TypeScript client: run make clients")
