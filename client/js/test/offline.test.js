@@ -479,6 +479,7 @@ test('edit fails while ten refusals wait, and none is dropped', async (t) => {
   await assert.rejects(set(document, 11), /10 refused edits .* operation_refused/);
   assert.deepEqual([document.value.n, document.refused.length], [0, 10]);
   await document.dismiss();
+  await document.dismiss(); // with nothing left
   await set(document, 12);
   assert.equal(node.value.n, 12);
 });

@@ -8,6 +8,8 @@ import type { SentChange, State } from './state.js';
 
 /** A change builds on those before it, which only a majority of the primaries is sure to have. */
 const MAJORITY = { r: 'quorum', w: 'quorum', sloppy: false } as const;
+/** How many lines of a batch are repeated at a time. */
+const MAX_SINGLE_REQUESTS = 4;
 const JSON_TYPE = 'application/json';
 
 export interface Attempt {
@@ -49,14 +51,15 @@ export class Requests {
       if (error instanceof BatchError) return error.results;
       throw error;
     });
-    return Promise.all(
-      attempts.map((attempt, i) => {
-        const { error } = results[i] as BatchResult;
-        // A line is larger than a single request, and an older node knows no conditions in it.
-        const needsOwnRequest = error && !error.maybeStored && (error.status === 413 || isUnknownToNode(error));
-        return needsOwnRequest ? this.#sendOne(attempt, firstAttempt) : error;
-      }),
-    );
+    const errors = results.map(({ error }) => error);
+    const repeated = [...attempts.entries()].filter(([i]) => needsOwnRequest(errors[i]));
+    while (repeated.length > 0) {
+      const repeat = async ([i, attempt]: [number, Attempt]) => {
+        errors[i] = await this.#sendOne(attempt, attempt.sent.firstAttempt); // it may have waited for others
+      };
+      await Promise.all(repeated.splice(0, MAX_SINGLE_REQUESTS).map(repeat));
+    }
+    return errors;
   }
 
   #batch(items: BatchItem[], firstAttempt?: number): Promise<BatchResult[]> {
@@ -98,6 +101,11 @@ export class Requests {
       throw error;
     }
   }
+}
+
+/** A line is larger than a single request, and a node of the previous release knows no conditions in it. */
+function needsOwnRequest(error?: DynamoError): boolean {
+  return error !== undefined && !error.maybeStored && (error.status === 413 || isUnknownToNode(error));
 }
 
 /** An operation has the bytes that `applyChange` sends, because a retry may take the other way. */
