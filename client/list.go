@@ -38,7 +38,7 @@ type ScanOptions struct {
 	Prefix string
 	// Values adds the value and its context to each entry.
 	Values bool
-	// PageSize is the number of keys per request, up to 1,000. The default is 100.
+	// PageSize is the number of keys per request, up to 1,000. The default is 100, and in Scan 1,000 after a full page.
 	PageSize int
 	// R, Strict and Timeout have the same meaning as in CallOptions. They apply to each page separately.
 	R       string
@@ -58,12 +58,15 @@ type Entry struct {
 	Inexact string
 }
 
+// A scan that has used up a page of the nodes' default size is likely to go on, and larger pages cost less.
+const defaultPageKeys, maxPageKeys = 100, 1000
+
 // Scan iterates over the live keys in byte order. It is not a snapshot: keys that are written
 // meanwhile may or may not appear. An error is the last element of the sequence.
 func (c *Client) Scan(ctx context.Context, keyspace string, o ScanOptions) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
-		for after := ""; ; {
-			page, err := c.listPage(ctx, keyspace, after, o)
+		for after, request := "", o; ; {
+			page, err := c.listPage(ctx, keyspace, after, request)
 			if err != nil {
 				yield(Entry{}, err)
 				return
@@ -76,6 +79,10 @@ func (c *Client) Scan(ctx context.Context, keyspace string, o ScanOptions) iter.
 			after = page.Next
 			if after == "" {
 				return
+			}
+			request.PageSize = o.PageSize
+			if o.PageSize <= 0 && len(page.Keys) >= defaultPageKeys {
+				request.PageSize = maxPageKeys
 			}
 		}
 	}

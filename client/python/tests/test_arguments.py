@@ -1,6 +1,7 @@
 """Arguments of a wrong type, and those that a method would ignore."""
 
 import asyncio
+import json
 import unittest
 import uuid
 import warnings
@@ -81,6 +82,21 @@ class ArgumentsTest(unittest.TestCase):
         ]:
             with self.subTest(name), self.assertWarnsRegex(UserWarning, name):
                 call()
+
+    def test_scan_asks_for_more_after_a_full_page(self):
+        for page_size, limits in [(None, ["", "1000", "1000", ""]), (100, ["100"] * 4)]:
+            sizes, self.requests = [100, 1000, 7, 0], []
+
+            async def send(_, request, sizes=sizes):
+                self.requests.append(request.target())
+                page = {"keys": [{"key": "k"}] * sizes.pop(0), "next": "k" if sizes else None}
+                return Reply(200, {}, json.dumps(page).encode())
+
+            with mock.patch.object(Transport, "send", send):
+                list(self.client.scan("ks", page_size=page_size))
+            self.assertEqual(
+                [target.partition("limit=")[2].split("&")[0] for target in self.requests], limits
+            )
 
     def test_scan_starts_after_any_key(self):
         async def scan(after):
