@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -301,6 +302,52 @@ func TestResumedRestoreHasReceipts(t *testing.T) {
 			f.restore(o)
 			l.deliverAgain(f, o.As)
 		}
+	})
+}
+
+func TestPartitionsShareARequestForReceipts(t *testing.T) {
+	withFixture(t, "lww", func(t *testing.T, f *fixture) {
+		l := f.newLedger(40, false)
+		l.runAll()
+		f.backup()
+		var requests atomic.Int32
+		f.intercept = func(r *http.Request) (*http.Response, error) {
+			if strings.HasSuffix(r.URL.Path, "/receipts") {
+				requests.Add(1)
+			}
+			return f.RoundTrip(r)
+		}
+		f.Must(f.restore(RestoreOptions{Keyspaces: []string{"ks"}, As: "copy"}).Err())
+		if requests.Load() != 1 {
+			t.Errorf("%d requests with receipts, want 1", requests.Load())
+		}
+		l.deliverAgain(f, "copy")
+	})
+}
+
+// The partitions that a resumed restore skips have their receipts.
+func TestProgressIncludesReceipts(t *testing.T) {
+	withFixture(t, "lww", func(t *testing.T, f *fixture) {
+		l := f.newLedger(40, false)
+		l.runAll()
+		f.backup()
+		var requests atomic.Int32
+		f.intercept = func(r *http.Request) (*http.Response, error) {
+			if strings.HasSuffix(r.URL.Path, "/objects") {
+				time.Sleep(progressInterval)
+				if requests.Add(1) > 3*workers {
+					return refusal(http.StatusForbidden, "forbidden"), nil
+				}
+			}
+			return f.RoundTrip(r)
+		}
+		o := RestoreOptions{Keyspaces: []string{"ks"}, As: "copy"}
+		_, err := f.job().Restore(t.Context(), o)
+		f.expectError(err, "forbidden")
+		if k := f.restore(o).Keyspaces[0]; k.Written >= 40 {
+			t.Errorf("the restore started over: %s", k)
+		}
+		l.deliverAgain(f, o.As)
 	})
 }
 

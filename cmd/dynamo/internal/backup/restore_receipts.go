@@ -46,8 +46,8 @@ func (l *receiptLoad) add(e archive.Entry) {
 	}
 }
 
-// send stores the receipts of the added keys, and reports whether damage has cost any.
-func (l *receiptLoad) send(ctx context.Context, keyspaceID uint64) (damaged bool, _ error) {
+// send passes the receipts of the added keys to put, and reports whether damage has cost any.
+func (l *receiptLoad) send(ctx context.Context, put func(context.Context, []archive.Entry) error) (damaged bool, _ error) {
 	if len(l.contexts) == 0 {
 		return false, nil
 	}
@@ -62,12 +62,71 @@ func (l *receiptLoad) send(ctx context.Context, keyspaceID uint64) (damaged bool
 		if len(entries) == 0 {
 			return nil
 		}
-		return l.run.put(ctx, l.k, "receipts", keyspaceID, entries)
+		return put(ctx, entries)
 	})
 	if damage != nil {
 		l.run.addProblem(fmt.Errorf("keyspace %s has lost receipts, so a job that is delivered again without its time can count twice: %w", l.k.Name, damage))
 	}
 	return damage != nil, err
+}
+
+// receiptSender returns the function that stores receipts in the target of a keyspace.
+func (r *restoreRun) receiptSender(k *source, keyspaceID uint64) func(context.Context, []archive.Entry) error {
+	return func(ctx context.Context, entries []archive.Entry) error {
+		return r.put(ctx, k, "receipts", keyspaceID, entries)
+	}
+}
+
+// receiptBufferBytes is the size of a request with receipts, like that of a block of the archive.
+const receiptBufferBytes = 1 << 20
+
+// receiptBuffer collects the receipts of several partitions for one request. A node needs a message and a sync for
+// each partition in a request, and under another name, the keys of one partition spread over all.
+//
+// It suits only a keyspace that is closed to clients, because a key must not be in use without its receipts.
+type receiptBuffer struct {
+	send func(context.Context, []archive.Entry) error
+	// turn is the lock of entries and bytes. It is held during a request, and entries stay until that has succeeded, so a
+	// flush that succeeds covers all earlier adds. It is a channel, because virtual time stands still for a mutex.
+	turn    chan struct{}
+	entries []archive.Entry
+	bytes   int
+}
+
+func (b *receiptBuffer) add(ctx context.Context, entries []archive.Entry) error {
+	size := 0
+	for _, e := range entries {
+		size += len(e.Key) + len(e.Object)
+	}
+	b.turn <- struct{}{}
+	defer func() { <-b.turn }()
+	if b.bytes+size > receiptBufferBytes {
+		if err := b.flushLocked(ctx); err != nil {
+			return err
+		}
+	}
+	for _, e := range entries {
+		b.entries = append(b.entries, archive.Entry{Key: slices.Clone(e.Key), Object: e.Object}) // the key would keep its block
+	}
+	b.bytes += size
+	return nil
+}
+
+func (b *receiptBuffer) flush(ctx context.Context) error {
+	b.turn <- struct{}{}
+	defer func() { <-b.turn }()
+	return b.flushLocked(ctx)
+}
+
+func (b *receiptBuffer) flushLocked(ctx context.Context) error {
+	if len(b.entries) == 0 {
+		return nil
+	}
+	if err := b.send(ctx, b.entries); err != nil {
+		return err
+	}
+	b.entries, b.bytes = nil, 0
+	return nil
 }
 
 // checkReceipts fails if the endpoint cannot store the receipts of a keyspace, and warns if the point lacks some.
