@@ -353,7 +353,7 @@ func (t *Table) isHeader(row Row) bool {
 
 // readRow reads up to a CR or LF outside quotes. The LF of a CRLF thus yields an empty row.
 func (t *Table) readRow() (Row, error) {
-	row := Row{Line: t.in.next.Line}
+	row := Row{Line: t.in.next.Line, Cells: make([]Cell, 0, min(len(t.Header), 8))}
 	for room := MaxRecordBytes; len(row.Cells) < MaxColumns; {
 		cell, end, err := t.readCell(Position{t.in.next.Line, len(row.Cells) + 1}, room)
 		if err != nil && (err != io.EOF || (len(row.Cells) == 0 && cell == Cell{})) {

@@ -2,16 +2,18 @@ package bulk
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"math/bits"
+	"runtime"
+	"runtime/debug"
 )
 
 const (
 	// A slot has the 16 bytes of a key's hash, the hash of its record, and its line, which is 0 in a free slot.
 	slotBytes = 32
 	minSlots  = 1 << 10
-	pageBytes = 4 << 10
 	// maxSeenBytes is the largest table that stays in memory. It has room for a million keys.
 	maxSeenBytes = 64 << 20
 )
@@ -30,7 +32,18 @@ func newSeenKeys(memoryBytes int64) *seenKeys {
 }
 
 // add returns the line of an earlier record with the key of r, or 0, and whether that record is the same.
-func (s *seenKeys) add(r Record) (line int, isSame bool, _ error) {
+func (s *seenKeys) add(r Record) (line int, isSame bool, err error) {
+	// A mapped file reports a full disk as a fault of the memory.
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		switch v := recover(); v.(type) {
+		case nil:
+		case memoryFault:
+			err = errors.New("keep the keys in a temporary file: its disk is full or has failed; set TMPDIR")
+		default:
+			panic(v)
+		}
+	}()
 	if 2*s.keys >= s.table.slots {
 		if err := s.grow(); err != nil {
 			return 0, false, fmt.Errorf("keep the keys in a temporary file: %w", err)
@@ -41,14 +54,17 @@ func (s *seenKeys) add(r Record) (line int, isSame bool, _ error) {
 		record: s.hash(r),
 		line:   uint64(r.Line),
 	}
-	earlier, err := s.table.insert(added)
-	if err != nil {
-		return 0, false, fmt.Errorf("keep the keys in a temporary file: %w", err)
-	}
+	earlier := s.table.insert(added)
 	if earlier.line == 0 {
 		s.keys++
 	}
 	return int(earlier.line), earlier.record == added.record, nil
+}
+
+// memoryFault is the value of a panic under [debug.SetPanicOnFault].
+type memoryFault interface {
+	runtime.Error
+	Addr() uintptr
 }
 
 func (s *seenKeys) hash(r Record) uint64 {
@@ -72,14 +88,8 @@ func (s *seenKeys) grow() (err error) {
 		return err
 	}
 	for i := range old.slots {
-		b, err := old.at(i)
-		if err != nil {
-			return err
-		}
-		if moved := decodeSlot(b); moved.line != 0 {
-			if _, err := s.table.insert(moved); err != nil {
-				return err
-			}
+		if moved := decodeSlot(old.at(i)); moved.line != 0 {
+			s.table.insert(moved)
 		}
 	}
 	return nil
@@ -97,67 +107,57 @@ func decodeSlot(b []byte) slot {
 	return slot{[2]uint64{word(b), word(b[8:])}, word(b[16:]), word(b[24:])}
 }
 
-// slotTable has one page of its slots in memory. Without a file, that page has all of them.
+// slotTable has its slots in memory, or in a file that is mapped to it. A read and a write for each key would take
+// longer than the rest of an import's own work.
 type slotTable struct {
-	slots      int64
-	file       *spool
-	page       []byte
-	pageOffset int64
-	isDirty    bool
+	slots int64
+	bytes []byte
+	file  *spool
+	unmap func()
 }
 
 func newSlotTable(slots, memoryBytes int64) (slotTable, error) {
-	if slots*slotBytes <= memoryBytes {
-		return slotTable{slots: slots, page: make([]byte, slots*slotBytes)}, nil
+	size := slots * slotBytes
+	if size <= memoryBytes {
+		return slotTable{slots: slots, bytes: make([]byte, size)}, nil
 	}
 	file, err := newSpool()
 	if err != nil {
 		return slotTable{}, err
 	}
-	return slotTable{slots: slots, file: file, page: make([]byte, pageBytes)}, file.Truncate(slots * slotBytes)
+	t := slotTable{slots: slots, file: file}
+	if err = file.Truncate(size); err == nil {
+		t.bytes, t.unmap, err = file.mapToMemory(int(size))
+	}
+	if err != nil {
+		file.remove()
+		return slotTable{}, err
+	}
+	return t, nil
 }
 
-// at returns the bytes of slot i, which are valid until the next call.
-func (t *slotTable) at(i int64) ([]byte, error) {
-	within := i * slotBytes % int64(len(t.page))
-	if offset := i*slotBytes - within; offset != t.pageOffset {
-		if t.isDirty {
-			if _, err := t.file.WriteAt(t.page, t.pageOffset); err != nil {
-				return nil, err
-			}
-		}
-		t.pageOffset, t.isDirty = offset, false
-		if _, err := t.file.ReadAt(t.page, offset); err != nil {
-			return nil, err
-		}
-	}
-	return t.page[within : within+slotBytes], nil
-}
+func (t *slotTable) at(i int64) []byte { return t.bytes[i*slotBytes:][:slotBytes] }
 
 // insert stores s, unless a slot has its key already. It returns that slot, or a free one.
-func (t *slotTable) insert(s slot) (slot, error) {
+func (t *slotTable) insert(s slot) slot {
 	// Slots are in the order of their hashes, so that grow passes once through both files.
 	home, _ := bits.Mul64(s.key[0], uint64(t.slots))
 	for i := int64(home); ; i = (i + 1) % t.slots {
-		b, err := t.at(i)
-		if err != nil {
-			return slot{}, err
-		}
-		switch found := decodeSlot(b); {
+		switch found := decodeSlot(t.at(i)); {
 		case found.line == 0:
 			for n, word := range [...]uint64{s.key[0], s.key[1], s.record, s.line} {
-				binary.LittleEndian.PutUint64(b[8*n:], word)
+				binary.LittleEndian.PutUint64(t.at(i)[8*n:], word)
 			}
-			t.isDirty = true
-			return found, nil
+			return found
 		case found.key == s.key:
-			return found, nil
+			return found
 		}
 	}
 }
 
 func (t *slotTable) close() {
 	if t.file != nil {
+		t.unmap()
 		t.file.remove()
 	}
 }

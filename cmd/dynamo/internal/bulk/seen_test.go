@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"dynamo/cmd/dynamo/internal/clustertest"
@@ -45,5 +46,17 @@ func TestSeenKeysBeyondMemory(t *testing.T) {
 	}
 	if seen.table.file == nil {
 		t.Error("the table is still in memory")
+	}
+}
+
+// A file without room for its slots gives the same fault as a full disk.
+func TestSeenKeysWithoutRoom(t *testing.T) {
+	seen := newSeenKeys(0)
+	defer seen.close()
+	_, _, err := seen.add(Record{Key: "a", Line: 1})
+	assert.OK(t, err)
+	assert.OK(t, seen.table.file.Truncate(0))
+	if _, _, err := seen.add(Record{Key: "b", Line: 2}); err == nil || !strings.Contains(err.Error(), "TMPDIR") {
+		t.Errorf("got %v, want an error that names TMPDIR", err)
 	}
 }
