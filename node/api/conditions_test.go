@@ -1,14 +1,32 @@
 package api
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"dynamo/node/coordinator"
+	"dynamo/node/problem"
+	"dynamo/node/schema"
 )
+
+// changedHistory has a key for which no condition holds.
+type changedHistory struct{ History }
+
+func (changedHistory) Now() time.Time { return time.Now() }
+
+func (changedHistory) Revert(_ context.Context, _ coordinator.ReadRequest, _ time.Time, cond coordinator.Condition, _ bool) (schema.Correction, error) {
+	if cond.IfMatch != "" || cond.IfNoneMatch {
+		return schema.Correction{}, &problem.Error{Code: problem.PreconditionFailed, Detail: "the key has changed"}
+	}
+	return schema.Correction{Outcome: schema.CorrectionChanged}, nil
+}
 
 // No route that may change something runs in spite of a false condition.
 func TestConditionsAreNeverIgnored(t *testing.T) {
-	h := start(t, func(o *Options) { o.Faults = newFakeAdmin() })
+	h := start(t, func(o *Options) { o.Faults, o.History = newFakeAdmin(), changedHistory{} })
 	h.setResolver("ks", "feed")
 	h.do(t, "PUT", "/v1/kv/ks/k", "v").want(t, 204)
 	for _, r := range h.table() {
@@ -24,11 +42,15 @@ func TestConditionsAreNeverIgnored(t *testing.T) {
 			case e.method == patch:
 				contentType = "Content-Type: " + mediaMergePatch
 			}
+			query := ""
+			if slices.Contains(e.params, "revert_to") {
+				query = "?revert_to=2000-01-01T00:00:00Z"
+			}
 			for name, value := range map[string]string{
 				headerIfMatch: `"no"`, headerIfNoneMatch: "*", headerIfUnmodifiedSince: "Mon, 01 Jan 1990 00:00:00 GMT",
 			} {
 				t.Run(e.method+" "+path+" "+name, func(t *testing.T) {
-					a := h.do(t, e.method, path, body, contentType, name+": "+value)
+					a := h.do(t, e.method, path+query, body, contentType, name+": "+value)
 					if slices.Contains(e.conditions, name) {
 						a.problem(t, 412, "precondition_failed")
 					} else if p := a.problem(t, 400, "bad_request"); !strings.Contains(p["detail"].(string), "does not support "+name) {

@@ -28,6 +28,9 @@ func correctionDrills() []Drill {
 		counterDrill("revert-is-overtaken", revertIsOvertaken, withInterceptionAndLongContexts),
 		counterDrill("revert-beside-writes", revertBesideWrites, withInterceptionAndLongContexts),
 		counterDrill("revert-after-condition", revertAfterCondition, withInterceptionAndLongContexts),
+		counterDrill("revert-with-condition", revertWithCondition, withInterceptionAndLongContexts),
+		counterDrill("revert-with-condition-siblings", inKeyspace("siblings", revertWithCondition), withInterceptionAndLongContexts),
+		counterDrill("revert-with-condition-lww", inKeyspace("lww", revertWithCondition), withInterceptionAndLongContexts),
 		counterDrill("revert-of-unmerged-key", revertOfUnmergedKey, withInterceptionAndLongContexts),
 		counterDrill("revert-beside-conditions", withOptions(`{"conflict":"siblings","ancestors":true}`, revertBesideConditions), withInterceptionAndLongContexts),
 		counterDrill("revert-beside-unvoted-conditions", withOptions(`{"conflict":"siblings","ancestors":true,"n":2}`, revertBesideConditions), withInterceptionAndLongContexts),
@@ -80,6 +83,12 @@ func (c *counter) atOnce(queries ...string) int {
 
 // overtaken sends a correction through the last node, and runs steps between its read and its write.
 func (c *counter) overtaken(query string, steps func()) (outcome string) {
+	c.overtake(func(via int) { outcome = c.outcome(via, query) }, steps)
+	return outcome
+}
+
+// overtake is like overtaken, for a correction that send makes.
+func (c *counter) overtake(send func(via int), steps func()) {
 	last := len(c.nodes) - 1
 	h := hold{make(chan struct{}), make(chan struct{})}
 	var held atomic.Bool
@@ -96,14 +105,13 @@ func (c *counter) overtaken(query string, steps func()) (outcome string) {
 	var request sync.WaitGroup
 	defer request.Wait()
 	defer close(h.released)
-	request.Go(func() { outcome = c.outcome(last, query) })
+	request.Go(func() { send(last) })
 	select {
 	case <-h.arrived:
 		steps()
 	case <-time.After(c.limits.MaxTimeout):
-		c.Fatalf("%s has not been forwarded", query)
+		c.Fatalf("the correction has not been forwarded")
 	}
-	return outcome
 }
 
 // count returns the count that a read shows.
@@ -172,6 +180,37 @@ func revertAfterCondition(c *counter) {
 		c.send(0, q, http.StatusNoContent)
 	})
 	c.expectHealed(1)
+}
+
+// revertWithCondition changes a key after a client has seen it: before its revert, and between that one's read and vote.
+func revertWithCondition(c *counter) {
+	revert := func(via int, query string, q oracle.Request, status int) {
+		q.Method, q.Path = http.MethodPost, c.historyPath()+"?timeout=5s&"+query
+		if r := q.Send(c.Ctx, c.Cluster, c.nodes[via]); r.Status != status {
+			c.Errorf("%s with the condition %s%s: got %v, want %d", query, q.IfMatch, q.IfNoneMatch, r, status)
+		}
+	}
+	c.put(0, c.get(0, 0), 100)
+	first, second := "revert_to="+c.mark(), "revert_to="+c.mark()
+	c.put(0, c.get(0, 100), 1000)
+	seen := oracle.Request{IfMatch: c.read(0, 1000).ETag}
+	absent := oracle.Request{IfNoneMatch: "*"}
+	c.put(0, c.get(0, 1000), 1001)
+	revert(1, first, seen, http.StatusPreconditionFailed)
+	revert(1, first+"&dry_run=true", seen, http.StatusPreconditionFailed)
+	revert(1, first, absent, http.StatusPreconditionFailed)
+	revert(1, "redo_since=1", seen, http.StatusBadRequest)
+
+	seen.IfMatch = c.read(0, 1001).ETag
+	c.overtake(func(via int) { revert(via, first, seen, http.StatusPreconditionFailed) }, func() { c.put(0, c.get(0, 1001), 1002) })
+
+	seen.IfMatch = c.read(0, 1002).ETag
+	revert(2, first, seen, http.StatusOK)
+	c.put(0, c.get(0, 100), 101)
+	revert(1, first, seen, http.StatusOK) // a retry
+	c.send(0, oracle.Request{Method: http.MethodDelete, Context: c.get(0, 101)}, http.StatusNoContent)
+	revert(2, second, absent, http.StatusOK)
+	c.get(1, 100)
 }
 
 // revertOfUnmergedKey repeats the revert of a key whose siblings had no exact merge. The context of such a

@@ -18,10 +18,11 @@ import (
 const maxAttempts = 32
 
 // Revert writes the value that a key had at a time, with its metadata and deadline, or deletes the key
-// if it had none. Of all reverts to one time, only the first takes effect.
-func (s *Service) Revert(ctx context.Context, req coordinator.ReadRequest, to time.Time, dryRun bool) (schema.Correction, error) {
+// if it had none. Of all reverts to one time, only the first takes effect. The others are not checked
+// against cond, because the first may be an earlier attempt, which has changed the ETag.
+func (s *Service) Revert(ctx context.Context, req coordinator.ReadRequest, to time.Time, cond coordinator.Condition, dryRun bool) (schema.Correction, error) {
 	return repeatIfOutdated(func() (schema.Correction, error) {
-		out, err := s.revert(ctx, req, to, dryRun)
+		out, err := s.revert(ctx, req, to, cond, dryRun)
 		if errors.Is(err, coordinator.ErrAlreadyCorrected) {
 			return schema.Correction{Outcome: schema.CorrectionAlreadyReverted}, nil
 		}
@@ -40,7 +41,7 @@ func repeatIfOutdated(attempt func() (schema.Correction, error)) (schema.Correct
 	return schema.Correction{}, fail(problem.Conflict, "other corrections, or writes that cannot be merged, keep changing the key; stop them and try again")
 }
 
-func (s *Service) revert(ctx context.Context, req coordinator.ReadRequest, to time.Time, dryRun bool) (out schema.Correction, err error) {
+func (s *Service) revert(ctx context.Context, req coordinator.ReadRequest, to time.Time, cond coordinator.Condition, dryRun bool) (out schema.Correction, err error) {
 	k, err := s.opts.Coordinator.ReadForCorrection(ctx, req)
 	if err != nil {
 		return out, err
@@ -63,6 +64,9 @@ func (s *Service) revert(ctx context.Context, req coordinator.ReadRequest, to ti
 	}
 	if reverted {
 		return schema.Correction{Outcome: schema.CorrectionAlreadyReverted}, nil
+	}
+	if err := k.Require(cond, current); err != nil {
+		return out, err
 	}
 	past, err := s.valueOf(ctx, k, t)
 	if err != nil {
