@@ -48,6 +48,9 @@ func (s *Server) showCluster(c *request) error {
 	isHidden := func(keyspace string) bool { return !c.caller.covers(keyspace) }
 	info.Horizons = slices.DeleteFunc(info.Horizons, func(h schema.KeyspaceHorizon) bool { return isHidden(h.Keyspace) })
 	info.Warnings = slices.DeleteFunc(info.Warnings, func(w string) bool { return slices.ContainsFunc(keyspacesOfWarning(w), isHidden) })
+	if c.caller.allows(config.RoleAdmin, "") == nil {
+		info.File = s.opts.ClusterFile
+	}
 	return c.respondJSON(fasthttp.StatusOK, info)
 }
 
