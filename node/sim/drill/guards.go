@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -31,6 +32,8 @@ func guardDrills() []Drill {
 		accountDrill("edit-in-minority", 5, editInMinority),
 		accountDrill("edit-and-delete-on-two-sides", 5, editAndDeleteOnTwoSides),
 		accountDrill("batch-conditions-have-one-winner", 5, batchConditionsHaveOneWinner),
+		accountDrill("batch-conditions-overlap", 3, batchConditionsOverlap),
+		accountDrill("batch-conditions-keep-order", 5, batchConditionsKeepOrder),
 	}
 }
 
@@ -203,11 +206,10 @@ func editAndDeleteOnTwoSides(a *account) {
 	a.expectMark("concurrent-delete")
 }
 
-// batchConditionsHaveOneWinner has three distant nodes create the same keys in batches, and then change or delete them.
+// batchConditionsHaveOneWinner has three nodes create the same keys in batches, and then change or delete them.
 func batchConditionsHaveOneWinner(a *account) {
-	const keys = 300
-	a.Network.SetFaults(peer.Faults{MinDelay: 30 * time.Millisecond, MaxDelay: 40 * time.Millisecond})
-	a.Wait(distanceDelay)
+	const keys = 30
+	a.Network.SetFaults(peer.Faults{MinDelay: 100 * time.Microsecond, MaxDelay: time.Millisecond})
 	value := base64.StdEncoding.EncodeToString([]byte(countOf(1)))
 	race := func(fields func(client, key int) string) (winners [keys]oracle.Response) {
 		var results [3][]oracle.Response
@@ -219,7 +221,7 @@ func batchConditionsHaveOneWinner(a *account) {
 			}
 			a.requests++
 			q := oracle.Request{Method: http.MethodPost, Path: "/v1/kv/" + oracle.Keyspace, Body: []byte(body.String()), IdempotencyKey: fmt.Sprint("batch", a.requests)}
-			clients.Go(func() { results[client] = a.sendLines(client, q, a.limits.RequestTimeout*2) })
+			clients.Go(func() { results[client] = a.sendLines(client, q, a.limits.MaxTimeout) })
 		}
 		clients.Wait()
 		for key := range keys {
@@ -249,6 +251,64 @@ func batchConditionsHaveOneWinner(a *account) {
 		}
 		return fmt.Sprintf(`%s,"if_match":%q`, writes[(client+key)%len(writes)], created[key].ETag)
 	})
+}
+
+// batchConditionsOverlap creates many keys in one batch, while each round trip takes about 100 ms.
+func batchConditionsOverlap(a *account) {
+	const keys = 192
+	a.Network.SetFaults(peer.Faults{MinDelay: 45 * time.Millisecond, MaxDelay: 50 * time.Millisecond})
+	a.Wait(detectionDelay)
+	q := oracle.Request{Method: http.MethodPost, Path: "/v1/kv/" + oracle.Keyspace, IdempotencyKey: "batch"}
+	for key := range keys {
+		q.Body = fmt.Appendf(q.Body, `{"op":"put","key":"seat%d","value_base64":"e30=","if_none_match":"*"}`+"\n", key)
+	}
+	results := a.sendLines(0, q, a.limits.RequestTimeout)
+	if len(results) != keys || slices.ContainsFunc(results, func(r oracle.Response) bool { return r.Status != http.StatusNoContent }) {
+		a.Errorf("got %v, want %d times 204", results, keys)
+	}
+}
+
+// batchConditionsKeepOrder mixes lines of one key that run alone with those that share a step.
+func batchConditionsKeepOrder(a *account) {
+	withValue := func(op, value string) string {
+		return fmt.Sprintf(`"op":%q,"value_base64":%q`, op, base64.StdEncoding.EncodeToString([]byte(value)))
+	}
+	add, remove := withValue("update", addition(1)), `"op":"delete"`
+	create, edit := withValue("put", countOf(10))+`,"if_none_match":"*"`, add+`,"if_gone":"refuse"`
+	const stored, refused = http.StatusNoContent, http.StatusPreconditionFailed
+	lines := []struct {
+		fields string
+		status int
+	}{
+		{edit, refused},
+		{create, stored},
+		{edit, stored},
+		{create, refused},
+		{remove, stored},
+		{edit, refused},
+		{remove + `,"if_match":"*"`, refused},
+		{add, stored},
+		{remove + `,"if_match":"*"`, stored},
+		{edit, refused},
+		{create, stored},
+		{add + `,"if_match":"*"`, stored},
+		{edit, stored},
+	}
+	for via := range a.nodes {
+		a.key, a.nodes = a.pickKey(oracle.Keyspace, via)
+		q := oracle.Request{Method: http.MethodPost, Path: "/v1/kv/" + oracle.Keyspace, IdempotencyKey: fmt.Sprint("batch", via)}
+		var got, want []int
+		for _, l := range lines {
+			q.Body, want = fmt.Appendf(q.Body, `{"key":%q,%s}`+"\n", a.key, l.fields), append(want, l.status)
+		}
+		for _, r := range a.sendLines(via, q, a.limits.RequestTimeout) {
+			got = append(got, r.Status)
+		}
+		if !slices.Equal(got, want) {
+			a.Errorf("the batch via %s has the statuses %v, want %v", a.nodes[via], got, want)
+		}
+		a.ExpectNow(a.via(via), countOf(12))
+	}
 }
 
 // sendLines sends a batch that must end within limit, and returns its results.

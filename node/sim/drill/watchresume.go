@@ -94,7 +94,9 @@ func catchingUpAwaitsSlowMember(w *watcher) {
 	f.stop()
 	again := w.followByStream(w.at[1], w.key, true, *f.cursor.Load())
 	w.Wait(time.Second)
-	w.expectCaughtUp(again, eventDelay, "")
+	if again.value.Load() != nil {
+		w.Errorf("the next watch gets the change again")
+	}
 
 	w.delayPolls(w.at[2], 10*time.Second)
 	w.expectCaughtUp(w.followByStream(w.at[1], w.key, true, cursor), 2*time.Second, "v")
