@@ -60,13 +60,14 @@ func (s *suite) testStaleWrite(t *testing.T) {
 	p.click(button("Merge by hand"))
 	p.fill(newValue(), `{"items":{"jam":1}}`)
 	s.writeConcurrent(t, "stale", "ann", `{"items":{"tea":2}}`)
+	p.refreshUntil("Saving merges both changes")
 	p.click(save())
-	p.waitForText("Not saved", `"jam": 1`, `"tea": 2`)
+	p.waitForText("Not saved", "out of date", `"tea": 2`)
+	p.waitForContent(newValue(), `"jam":1`)
 
 	const both = `{"items":{"jam":1,"tea":2}}`
-	p.click(edit())
 	p.fill(newValue(), both)
-	p.click(save())
+	p.click(button("Save anyway"))
 	p.waitForNoText("Not saved")
 	if v := s.get(t, "stale", "ann"); string(v.Bytes) != both {
 		t.Errorf("got %+v, want %s", v, both)

@@ -34,7 +34,7 @@ func (s *suite) testOverwriteUnseen(t *testing.T) {
 	p.click(button("Write a value"))
 	saveAfter(func() { s.put(t, "latest", "order", "Bern, open", text) }, "Bern, open", `"first"`)
 	s.wantValue(t, "latest", "order", "Bern, open")
-	p.click(button("Cancel"))
+	p.discard("Cancel")
 	p.waitForNoText("Save anyway")
 
 	p.click(edit())
@@ -58,7 +58,7 @@ func (s *suite) testOverwriteUnseen(t *testing.T) {
 		assert.OK(t, err)
 	}, "Not found", "Basel, returned")
 	s.wantValue(t, "latest", "order", "")
-	p.click(button("Cancel"))
+	p.discard("Cancel")
 	p.click(button("Write a value"))
 	p.fill(newValue(), `"again"`)
 	p.click(save())
@@ -71,7 +71,8 @@ func (s *suite) testDeleteUnseen(t *testing.T) {
 	s.createKeyspace(t, "deletes", `{"conflict":"lww","w":1}`) // this W alone would skip the vote
 	text := client.CallOptions{ContentType: "text/plain", W: "all"}
 	confirm := func(p *tab) {
-		p.apply(button("Delete"), `function() { this.click(); this.click(); return ''; }`)
+		p.click(button("Delete"))
+		p.click(button("Confirm delete"))
 	}
 	s.put(t, "deletes", "order", "open", text)
 	p := open(t, s.browser, s.page("key", "deletes", "order"))
@@ -171,7 +172,7 @@ func (s *suite) testUnsavedRules(t *testing.T) {
 	p.fill(field("Script"), "// my script")
 	p.reload()
 	p.waitForContent(field("Script"), "// my script")
-	p.click(button("Discard changes"))
+	p.discard("Discard changes")
 	p.reload()
 	p.click(button("Write rules")) // the page would refuse this if it still had the script
 	p.waitForContent(rules(), "Replace these examples")

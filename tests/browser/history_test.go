@@ -75,10 +75,10 @@ func (s *suite) testHistory(t *testing.T) {
 	p.click(button("Show older versions"))
 	p.waitForText("price: 420 → 450")
 	p.click(button("Revert to " + dots[1]))
-	p.waitForText("already reverted to this time")
+	p.waitForText("price: 7 → 450", "Confirm revert")
 
 	assert.OK(t, s.client.JSON(t.Context(), client.Request{Method: http.MethodDelete, Path: client.Path("history", "products", "tea")}, nil))
-	p.click(button("Close"))
+	p.click(button("Cancel"))
 	p.refreshUntil("expired or was purged")
 	p.waitForNoText("420 → 450")
 }

@@ -18,7 +18,7 @@ func (s *suite) testNodeFailure(t *testing.T) {
 	p := open(t, s.browser, s.page())
 	p.waitForText("Cluster healthy")
 	other.Kill()
-	p.waitForText(other.ID+" is unreachable", "Reads and writes continue", "dynamo serve -f cluster.yaml --node "+other.ID)
+	p.waitForText(other.ID+" is unreachable", "Reads and writes continue", "dynamo serve -f "+s.File+" --node "+other.ID)
 	restart(t, other)
 	p.refreshUntil("Cluster healthy")
 

@@ -21,6 +21,7 @@ declare namespace Api {
     version: number;
     moving: boolean;
     members: Member[];
+    file?: string;
     horizons?: Horizon[];
   }
   interface Horizon {

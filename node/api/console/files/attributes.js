@@ -21,8 +21,8 @@ export function attributesView({ expires, meta = {} }) {
 
 /**
  * Attributes for a write that keeps those of a value. A PUT does not inherit them.
- * @param {Value} value
- * @param {import('./api.js').Reading} reading
+ * @param {Pick<Value, 'expires' | 'meta'>} value
+ * @param {{clockOffset: number}} reading
  * @returns {Attributes}
  */
 export function keptAttributes({ expires, meta }, { clockOffset }) {
@@ -37,12 +37,17 @@ function parseMetadataLine(line) {
   return [match[1], match[2].trim()];
 }
 
-/** Form fields, and a function that returns their content. @param {Value} value @param {import('./api.js').Reading} reading */
+/**
+ * Form fields, and a function that returns their content.
+ * @param {Pick<Value, 'expires' | 'meta'>} value
+ * @param {{status: number, clockOffset: number}} reading
+ */
 export function attributeFields(value, reading) {
   const exists = reading.status === 200;
-  const ttl = h('input', { size: 16, placeholder: exists ? 'unchanged' : 'keyspace default' });
+  const ttl = h('input', { name: 'ttl', size: 16, placeholder: exists ? 'unchanged' : 'keyspace default' });
   const lines = Object.entries(value.meta ?? {}).map(([name, text]) => `${name}: ${text}`);
   const meta = h('textarea.metadata', {
+    name: 'meta',
     placeholder: 'name: value, one per line',
     spellcheck: 'false',
     value: lines.join('\n'),

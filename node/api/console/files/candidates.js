@@ -1,7 +1,8 @@
 // Test of new resolver versions: upload, law check, shadow test, activation. An uploaded module is a candidate: every
 // node compiles it, and clients are not affected until it is activated.
 import { json, fromBase64, textOf, messageOf, sentence, encodeKey, utf8, Problem } from './api.js';
-import { h, button, panel, table, badge, since, act, say, sure, command } from './ui.js';
+import { h, button, panel, table, badge, since, act, say, command, resolverName } from './ui.js';
+import { confirmIfChanged, sure } from './confirm.js';
 import { counterexample, outcomeBadge, sampleCheck, warning } from './laws.js';
 import { ownSize } from './source.js';
 
@@ -58,6 +59,22 @@ async function jsonWhenCompiled(method, path, request) {
       if (!isCompiling || performance.now() >= deadline) throw e;
     }
   }
+}
+
+/**
+ * Whether the active resolver may be replaced: it is still the one that the page showed, or the user agrees.
+ * @param {string} verb
+ * @param {string} keyspace
+ * @param {Api.Resolver} shown
+ */
+export function mayReplaceActive(verb, keyspace, shown) {
+  const read = () => json('GET', `/v1/keyspaces/${keyspace}/resolver`);
+  return confirmIfChanged(verb, shown, read, (seen, { active }) => {
+    if (seen.active?.sha256 === active?.sha256) return [];
+    return [
+      active ? `Version ${active.version}, ${resolverName(active)}, is active now.` : 'The resolver has been removed.',
+    ];
+  });
 }
 
 /** Nodes know candidates by their hash. This tab also remembers the file names of its own uploads. */
@@ -148,27 +165,27 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
       if (!signal.aborted) draw();
     }
   }
-  /** @param {Api.Candidate} c @param {'strict' | 'warn'} check */
-  const activate = (c, check) =>
-    act(async () => {
-      const tested = info().shadow;
-      try {
-        await json('POST', `${path}/promote?check=${check}`, { body: { sha256: c.sha256 }, timeout: 90_000 });
-      } catch (e) {
-        if (e instanceof Problem && e.code === 'resolver_invalid' && e.message.includes('check=warn')) {
-          objections.set(c.sha256, e.message.replace(/; the resolver was not activated.*/, ''));
-          draw();
-          return say('Not activated.', true);
-        }
-        if (!(e instanceof Problem) || !e.check) throw e;
-        keepCheck(c, e.check); // shows the counterexample
+  /** @param {Api.Candidate} c @param {'strict' | 'warn'} check @param {Api.Resolver} shown */
+  async function activate(c, check, shown) {
+    if (!(await mayReplaceActive('Activate', keyspace, shown))) return changed();
+    const tested = info().shadow;
+    try {
+      await json('POST', `${path}/promote?check=${check}`, { body: { sha256: c.sha256 }, timeout: 90_000 });
+    } catch (e) {
+      if (e instanceof Problem && e.code === 'resolver_invalid' && e.message.includes('check=warn')) {
+        objections.set(c.sha256, e.message.replace(/; the resolver was not activated.*/, ''));
         draw();
-        return say('Not activated: the module breaks a merge law.', true);
+        return say('Not activated.', true);
       }
-      selected = '';
-      say(`Resolver activated.${tested ? ' The shadow test has ended.' : ''}`);
-      await changed();
-    });
+      if (!(e instanceof Problem) || !e.check) throw e;
+      keepCheck(c, e.check); // shows the counterexample
+      draw();
+      return say('Not activated: the module breaks a merge law.', true);
+    }
+    selected = '';
+    say(`Resolver activated.${tested ? ' The shadow test has ended.' : ''}`);
+    await changed();
+  }
   /** @param {Api.Candidate} c */
   const shadow = (c) =>
     act(async () => {
@@ -279,6 +296,7 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
     const advice = untested
       ? 'Check it with samples below, or store a few representative values in the keyspace.'
       : 'This is a test, not a proof.';
+    const shown = info();
     const shadowed = c.sha256 === info().shadow;
     const objection = objections.get(c.sha256);
     const warnings = new Set([...(c.warnings ?? []), ...(check?.findings ?? [])]);
@@ -296,8 +314,17 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
       h(
         'p.row',
         broken || objection
-          ? sure('Activate anyway', 'This can lose data. Activate?', activate(c, 'warn'))
-          : button('Activate', activate(c, 'strict'), { class: 'main' }),
+          ? sure(
+              'Activate anyway',
+              objection ?? 'The resolver breaks a merge law.',
+              'This can lose data. Activate?',
+              () => activate(c, 'warn', shown),
+            )
+          : button(
+              'Activate',
+              act(() => activate(c, 'strict', shown)),
+              { class: 'main' },
+            ),
         !!info().active && !shadowed && button('Start shadow test', shadow(c)),
         info().shadow && h('span.soft', 'Activating it ends the shadow test.'),
       ),
@@ -313,7 +340,7 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
     places.report('progress', [busy, refused], progress);
     places.list('candidates', [all, selected, info().shadow], () => (all.length ? overview(all) : []));
     selection();
-    const state = [chosen, [...objections], !!info().active, info().shadow];
+    const state = [chosen, [...objections], info().active?.sha256, info().shadow];
     return places.report('report', state, () => (chosen ? report(chosen) : []));
   }
   /** Closes the report of a candidate, so that it cannot be activated by mistake. @param {string} sha256 */

@@ -31,10 +31,11 @@ const parts = (dot) => {
 };
 
 /** Label of a dot: the node that coordinated the write, then its number. A node that had to start a new count has a ′.
+ * The actor of a vote belongs to no node, and is named by the start of its ID.
  * @param {Lineage} lineage @param {Record<string, string>} actors @param {string} dot */
 function label(lineage, actors, dot) {
   const [actor, n] = parts(dot),
-    node = actors[actor] ?? '?';
+    node = actors[actor] ?? `#${actor.slice(0, 4)}`;
   if (!lineage.writers.some((w) => w.actor === actor)) lineage.writers.push({ actor, node });
   const count = lineage.writers.filter((w) => w.node === node).findIndex((w) => w.actor === actor);
   return `${node}${'′'.repeat(count)}:${n}`;

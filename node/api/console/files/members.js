@@ -19,7 +19,8 @@ import {
 } from './ui.js';
 import { command } from './ui.js';
 import { state, look, measure } from './health.js';
-import { inTheWay } from './problems.js';
+import { draftOf, formDraft } from './drafts.js';
+import { inTheWay, serveCommand } from './problems.js';
 
 export const title = 'Nodes';
 
@@ -166,7 +167,7 @@ function nodeFields(replaced) {
     h('label.field', h('span', label), h('input', { name, ...more, ...own }));
   return [
     h('p', 'Add the node to the cluster file and start it. Then enter the same settings here:'),
-    command('dynamo serve -f cluster.yaml --node NEW-NODE'),
+    command(serveCommand('NEW-NODE')),
     h(
       'div.fields',
       field('id', 'Node ID', { placeholder: 'n4' }),
@@ -196,23 +197,32 @@ function changeForm(change, id, signal) {
   const withNode = change === 'join' || change === 'replace';
   /** @type {Record<string, unknown>} */
   let body = { id };
+  const place = draftOf(`new node ${id}`);
+  // Without accept_data_loss, the node would refuse to show a plan that loses data.
+  /** @returns {Promise<Api.Plan>} */
+  const readPlan = () =>
+    json('POST', `/v1/cluster/${change}?preview=true&accept_data_loss=true`, { body, signal, timeout: 30_000 });
+  const show = (/** @type {Api.Plan} */ found) =>
+    plan.replaceChildren(...confirmation(change, id, found, (acceptDataLoss) => start(found, acceptDataLoss)));
   const preview = async () => {
     keepFocus(plan, () => plan.replaceChildren(h('p.soft', { role: 'status' }, 'Loading the plan…')));
     try {
-      // Without accept_data_loss, the node would refuse to show a plan that loses data.
-      const path = `/v1/cluster/${change}?preview=true&accept_data_loss=true`;
-      /** @type {Api.Plan} */
-      const found = await json('POST', path, { body, signal, timeout: 30_000 });
-      plan.replaceChildren(...confirmation(change, id, found, start));
+      show(await readPlan());
     } catch (e) {
       if (signal.aborted) return;
       plan.replaceChildren(h('p.note.bad', { role: 'alert' }, messageOf(e)), h('p', button('Try again', preview)));
     }
   };
-  const start = async (/** @type {boolean} */ acceptDataLoss) => {
+  const start = async (/** @type {Api.Plan} */ shown, /** @type {boolean} */ acceptDataLoss) => {
+    const current = await readPlan();
+    if (risksOf(current) !== risksOf(shown)) {
+      keepFocus(plan, () => show(current));
+      return say('Not started: the plan has changed since you saw it. Check the new one.', true);
+    }
     const query = acceptDataLoss ? '?accept_data_loss=true' : '';
     /** @type {Api.Plan} */
     const begun = await json('POST', `/v1/cluster/${change}${query}`, { body, timeout: 60_000 });
+    place.drop();
     say(`${begun.node} is ${begun.status}.`);
     const note = begun.copies ? 'The other nodes restore its replicas.' : 'You can close this page.';
     const started = `Started: ${begun.node} is ${begun.status}. ${note} Progress is shown under Transfers.`;
@@ -240,7 +250,25 @@ function changeForm(change, id, signal) {
       nodeFields(id),
       h('p', h('button.main', 'Show the plan')),
     );
+  if (form) formDraft(form, place);
   return panel(change === 'join' ? titles.join : `${titles[change]} ${id}`, form, plan);
+}
+
+/** The parts of a plan that decide which data can be lost. @param {Api.Plan} plan */
+const risksOf = ({ change, replaces_status: replaced, cancelled, sets_aside: setsAside, copies = [] }) =>
+  JSON.stringify([
+    change,
+    replaced,
+    cancelled,
+    setsAside,
+    copies.filter((c) => c.lost_partitions).map((c) => c.keyspace),
+  ]);
+
+/** What the join of a member does, or '' if it does nothing. @param {Api.Member} member @param {Api.Plan} plan */
+function rejoinEffect(member, plan) {
+  if (plan.change === 'update') return 'This changes its zone or weight.';
+  if (member.status === 'leaving') return 'It is leaving, and this cancels that.';
+  return plan.sets_aside ? 'The cluster refuses its present database.' : '';
 }
 
 /**
@@ -251,6 +279,10 @@ function changeForm(change, id, signal) {
  * @param {(acceptDataLoss: boolean) => Promise<void>} start
  */
 function confirmation(change, id, plan, start) {
+  const member = change === 'join' && state.cluster?.members.find((m) => m.id === plan.node);
+  const effect = member && rejoinEffect(member, plan);
+  const known = member && h('p.note', `${plan.node} is already a member. ${effect || 'There is nothing to add.'}`);
+  if (known && !effect) return [known];
   const copies = plan.copies ?? [];
   const cancelled = Object.entries(plan.cancelled ?? {});
   const lost = change === 'remove' || plan.replaces_status === 'removed' || (copies.length > 0 && !plan.sets_aside);
@@ -267,6 +299,7 @@ function confirmation(change, id, plan, start) {
     : 'No data moves.';
   const parts = [
     h('h3', 'Plan'),
+    known,
     ...cancelled.map(([node, status]) => h('p', `Cancels the change of ${node}: its status becomes ${status}.`)),
     h('p', sum),
     plan.sets_aside === true && h('p', `${plan.node} sets its database aside and is filled by the other nodes.`),
@@ -274,7 +307,7 @@ function confirmation(change, id, plan, start) {
     moves.length > 0 && table('Planned transfers', columns, moves),
   ];
   const verb = {
-    join: `Add ${plan.node}`,
+    join: `${member ? 'Update' : 'Add'} ${plan.node}`,
     leave: `Decommission ${id}`,
     remove: `Remove ${id}`,
     replace: `Replace ${id} with ${plan.node}`,
@@ -295,7 +328,7 @@ function confirmation(change, id, plan, start) {
     h('p', h('label', `Type ${removed} to confirm `, typed)),
   ];
   const form = h('form.stack', { onsubmit: act(() => start(accept.checked)) }, lost && warning, h('p', go));
-  return [...parts, form].filter((p) => p !== false);
+  return [...parts, form].filter((p) => !!p);
 }
 
 /** @param {Api.CopiesLeft} c */

@@ -1,6 +1,6 @@
 // Problems of the cluster, derived from `state`: each has its effect on clients and the next step.
 import { mayChangeCluster, keyOf, keyText } from './api.js';
-import { plural, size, duration, count } from './ui.js';
+import { plural, size, duration, count, shell } from './ui.js';
 import { state, hintsFor, releaseOf } from './health.js';
 
 /**
@@ -11,6 +11,9 @@ import { state, hintsFor, releaseOf } from './health.js';
  * @property {string[]} [commands]
  * @property {{href: string, text: string}[]} [links]
  */
+
+/** The command that starts a node, with the cluster file of the node that serves this page. @param {string} id */
+export const serveCommand = (id) => `dynamo serve -f ${shell(state.cluster?.file ?? 'CLUSTER-FILE')} --node ${id}`;
 
 /** Counts partitions by reachable replicas: `short` of N, `weak` (below a quorum), `lost` (none). */
 export function copies() {
@@ -82,7 +85,7 @@ function unreachable(gone) {
     text:
       `${effect(c)} Unreachable for ${time}${held}. ` +
       `Restart the ${many ? 'nodes: they recover' : 'node: it recovers'} without further steps. If a machine is lost, replace its node.`,
-    commands: ids.slice(0, 3).map((id) => `dynamo serve -f cluster.yaml --node ${id}`),
+    commands: ids.slice(0, 3).map(serveCommand),
     links: mayChangeCluster() ? ids.slice(0, 3).map((id) => ({ href: `#/members/${id}`, text: `Replace ${id}` })) : [],
   };
 }
@@ -91,7 +94,7 @@ const notStarted = (id) => ({
   level: 'warn',
   title: `${id} is joining but not running`,
   text: 'It gets no data until it runs. Clients are not affected. Add the node to the cluster file and start it:',
-  commands: [`dynamo serve -f cluster.yaml --node ${id}`],
+  commands: [serveCommand(id)],
 });
 /** @param {string[]} releases @returns {Trouble} */
 const mixedReleases = (releases) => ({

@@ -17,8 +17,22 @@ import {
 } from './ui.js';
 import { attributesView } from './attributes.js';
 import { differences } from './changes.js';
+import { reveal } from './confirm.js';
 
 const [firstLimit, maxLimit] = [10, 1000];
+/** Bounds the dry runs for one revert; see `dryRun`. */
+const maxReverts = 100;
+
+/** Takes the place of the history in a keyspace without ancestors. @param {string} keyspace */
+export const withoutHistory = (keyspace) =>
+  h('p.soft', `This key has no history, because the option ancestors of ${keyspace} is off.`);
+
+const whyMissing = 'Nodes keep versions for about a day, and only from the time at which ancestors were turned on.';
+/** An error of a view or a revert. @param {unknown} e */
+const historyFailure = (e) => [
+  failure(e),
+  e instanceof Problem && e.code === 'history_missing' && h('p', `${whyMissing} A backup may still have the value.`),
+];
 
 /** Local time with milliseconds, because versions can be that close. @param {string} time */
 const clock = (time) =>
@@ -64,9 +78,9 @@ function mergeEntry({ kind, merge }) {
 
 /**
  * Returns the panel, and a function that loads the versions again if `state` differs from that of its last call.
- * @param {{keyspace: string, key: string, signal: AbortSignal, changed: () => Promise<unknown>}} options
+ * @param {{keyspace: string, key: string, signal: AbortSignal, reread: () => Promise<import('./key.js').Look | null>}} options
  */
-export function timeline({ keyspace, key, signal, changed }) {
+export function timeline({ keyspace, key, signal, reread }) {
   const box = h('div');
   const part = regions(box);
   let limit = firstLimit;
@@ -102,16 +116,16 @@ export function timeline({ keyspace, key, signal, changed }) {
     return update(wanted);
   }
 
-  /** @param {Api.HistoryVersion} version @param {(time: string) => Promise<Child>} load */
-  const opener = ({ dot, time }, load) =>
-    act(async () => {
-      const mine = { dot, content: h('div.note', { role: 'status' }, h('p.soft', 'Loading.')) };
-      opened = mine;
-      opens++;
-      draw();
-      const content = await load(time).catch((e) => [failure(e), h('p', button('Close', close))]);
-      mine.content.replaceChildren(h('div.stack', content));
-    });
+  /** Shows something below a version. @param {Api.HistoryVersion} version @param {() => Promise<Child>} load */
+  async function open({ dot }, load) {
+    const content = h('div.note', { role: 'status' }, h('p.soft', 'Loading.'));
+    opened = { dot, content };
+    opens++;
+    draw();
+    const parts = await load().catch((e) => [historyFailure(e), h('p', button('Close', close))]);
+    content.replaceChildren(h('div.stack', parts));
+    return content;
+  }
 
   /** @param {string} time */
   async function view(time) {
@@ -129,36 +143,70 @@ export function timeline({ keyspace, key, signal, changed }) {
   /** @type {Record<string, string>} */
   const noEffect = {
     unchanged: 'The key already has this value.',
-    already_reverted: 'The key was already reverted to this time, and a second revert does nothing.',
+    already_reverted: 'The key has already been reverted to this time.',
   };
 
-  /** Shows the dry run of a revert. @param {string} time */
-  async function plan(time) {
-    const planned = await revert(keyspace, key, time, true);
+  /**
+   * Tries a revert. Of all reverts to one time only the first takes effect, so this looks for an unused millisecond
+   * before the next version.
+   * @param {string} time
+   */
+  async function dryRun(time) {
+    const start = Date.parse(time);
+    const later = (listed?.versions ?? []).map((v) => Date.parse(v.time)).filter((ms) => ms > start);
+    const end = Math.min(start + maxReverts, ...later);
+    for (let ms = start; ; ms++) {
+      const to = new Date(ms).toISOString();
+      const planned = await revert(keyspace, key, to, { dryRun: true });
+      if (planned.outcome !== 'already_reverted' || ms + 1 >= end) return { to, planned };
+    }
+  }
+
+  /**
+   * Shows what a revert would change. Its confirmation holds only for this state of the key, unless that keeps changing.
+   * @param {Api.HistoryVersion} version
+   * @param {number} refusals how often the key has changed before the confirmation
+   * @returns {Promise<Child>}
+   */
+  async function plan(version, refusals) {
+    const look = await reread();
+    if (!look || look.failed) throw look?.failed ?? new Error('The key cannot be read. Try again.');
+    const { to, planned } = await dryRun(version.time);
+    const isBusy = refusals > 1;
     const confirm = async () => {
-      const { outcome } = await revert(keyspace, key, time, false);
-      say(noEffect[outcome] ?? 'Reverted.');
+      try {
+        const { outcome } = await revert(keyspace, key, to, { etag: isBusy ? undefined : look.reader.etag });
+        say(noEffect[outcome] ?? 'Reverted.');
+      } catch (e) {
+        if (!(e instanceof Problem) || e.status !== 412) throw e;
+        return reveal(await open(version, () => plan(version, refusals + 1)));
+      }
       opened = null;
       draw();
-      await changed();
+      await reread();
     };
-    const heading = h('h3', `Revert to the value at ${clock(time)}`);
+    const heading = h('h3', `Revert to the value at ${clock(version.time)}`);
     if (planned.outcome in noEffect)
       return [heading, h('p', noEffect[planned.outcome]), h('p', button('Close', close))];
+    const [label, style] = refusals ? ['Revert anyway', 'danger'] : ['Confirm revert', 'main'];
     return [
       heading,
+      refusals > 0 && h('p.note.bad', { role: 'alert' }, 'Not reverted. The key has changed since you saw it.'),
       differences(planned),
+      isBusy && h('p', `“${label}” replaces whatever the key holds, also writes that this page does not show.`),
       h('p.soft', 'The revert is a new version, so you can undo it too.'),
-      h('p.row', button('Confirm revert', act(confirm), { class: 'main' }), button('Cancel', close)),
+      h('p.row', button(label, act(confirm), { class: style }), button('Cancel', close)),
     ];
   }
 
   /** @param {Api.HistoryVersion} version */
   function entry(version) {
     const { dot, time, kind } = version;
+    const opener = (/** @type {() => Promise<Child>} */ load) => act(() => open(version, load));
+    const [onView, onRevert] = [opener(() => view(time)), opener(() => plan(version, 0))];
     const actions = kind !== 'erased' && [
-      button('View', opener(version, view), { 'aria-label': `View ${dot}` }),
-      button('Revert', opener(version, plan), { 'aria-label': `Revert to ${dot}` }),
+      button('View', onView, { 'aria-label': `View ${dot}` }),
+      button('Revert', onRevert, { 'aria-label': `Revert to ${dot}` }),
     ];
     const title = [h('b', clock(time)), ' ', badge(kind === 'delete' ? 'bad' : 'soft', kind), ' '];
     return h(
@@ -182,8 +230,8 @@ export function timeline({ keyspace, key, signal, changed }) {
         'History',
         problem && h('p.note.warn', h('b', listed ? 'Out of date. ' : 'Not available. '), problem),
         versions.length > 0 && h('ol.timeline', { 'aria-label': 'Versions, newest first' }, rows()),
-        !versions.length && !problem && h('p.soft', listed ? 'The version log has no versions.' : 'Loading.'),
-        !complete && h('p.note.warn', h('b', 'Incomplete. '), 'Some versions are missing from the version log.'),
+        !versions.length && !problem && h('p.soft', listed ? `There are no versions. ${whyMissing}` : 'Loading.'),
+        !complete && h('p.note.warn', h('b', 'Incomplete. '), `Some versions are missing. ${whyMissing}`),
         truncated && limit < maxLimit && h('p', button('Show older versions', act(showOlder))),
         truncated && limit === maxLimit && h('p.soft', 'Older versions are not shown.'),
         command(forKey('kv history', keyspace, key)),

@@ -1,9 +1,10 @@
 // Deleted keyspaces that can still be restored.
 import { call, may } from './api.js';
-import { h, button, panel, table, act, say, sure, since, duration } from './ui.js';
+import { h, button, panel, table, act, say, since, duration, reload } from './ui.js';
+import { sure } from './confirm.js';
 
-/** @param {Api.Trash} trash @param {() => void} reload */
-export function trashPanel(trash, reload) {
+/** @param {Api.Trash} trash */
+export function trashPanel(trash) {
   const note = trash.disabled
     ? `Deleting a keyspace is permanent: ${trash.disabled}.`
     : `A deleted keyspace stays in the trash for ${duration(trash.retention_seconds)}, or until a disk needs the space.`;
@@ -13,13 +14,13 @@ export function trashPanel(trash, reload) {
     h('b', k.name),
     String(k.generation),
     k.held ? 'Held: created and deleted concurrently' : since(k.dropped_at),
-    k.restoring ? 'Undelete is waiting for all nodes' : may('admin') ? actions(k, reload) : '',
+    k.restoring ? 'Undelete is waiting for all nodes' : may('admin') ? actions(k) : '',
   ]);
   return panel('Trash', table('Trash', columns, rows), h('p.soft', note));
 }
 
-/** @param {Api.TrashedKeyspace} k @param {() => void} reload */
-function actions({ name, generation }, reload) {
+/** @param {Api.TrashedKeyspace} k */
+function actions({ name, generation }) {
   const undelete = async () => {
     await call('POST', `/v1/keyspaces/${name}/undelete?generation=${generation}`, { timeout: 30_000 });
     say(`Keyspace ${name} restored.`);
@@ -34,6 +35,6 @@ function actions({ name, generation }, reload) {
     'span',
     button('Undelete', act(undelete), { 'aria-label': `Undelete ${name}, generation ${generation}` }),
     ' ',
-    sure('Purge', `Purge ${name} permanently?`, act(purge)),
+    sure('Purge', `Generation ${generation} of ${name} is erased from all nodes.`, `Purge ${name} permanently?`, purge),
   );
 }
