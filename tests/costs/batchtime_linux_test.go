@@ -17,7 +17,7 @@ func TestBatchTime(t *testing.T) {
 	}
 	const lines = 1000
 	rules := resolverFile{content: []byte("items.*: sum\n"), extension: ".yaml"}
-	c := startTimedCluster(t, []cartResolver{{name: "carts", resolverFile: rules}})
+	c := startTimedCluster(t, "", []cartResolver{{name: "carts", resolverFile: rules}})
 	user := c.Client(c.Nodes[0].ID)
 	add := dynamo.BatchItem{Op: dynamo.BatchApply, Value: []byte(`{"add":{"items.tea":1}}`)}
 	fmt.Println("| lines | a second | CPU time of each |\n| --- | --- | --- |")

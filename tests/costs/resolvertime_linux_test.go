@@ -36,7 +36,7 @@ func TestResolverTime(t *testing.T) {
 		t.Fatal("-rounds must be at least 1")
 	}
 	resolvers := cartResolvers(t)
-	c := startTimedCluster(t, resolvers)
+	c := startTimedCluster(t, "", resolvers)
 	header := []string{"CPU time", "plain"}
 	for _, r := range resolvers {
 		header = append(header, r.title)
@@ -58,8 +58,9 @@ type timedCluster struct {
 	clients []*client
 }
 
-func startTimedCluster(t *testing.T, resolvers []cartResolver) *timedCluster {
-	c := &timedCluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: *timedBinary, Nodes: testcluster.Nodes(t, 3)})}
+// startTimedCluster appends yaml to the cluster file.
+func startTimedCluster(t *testing.T, yaml string, resolvers []cartResolver) *timedCluster {
+	c := &timedCluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: *timedBinary, Nodes: testcluster.Nodes(t, 3), YAML: yaml})}
 	c.Start()
 	c.WaitReady()
 	c.command("keyspace", "create", plainKeyspace)
@@ -137,10 +138,18 @@ func (c *timedCluster) awaitIdle(window time.Duration) {
 	}
 }
 
-// cpu returns the CPU time of all nodes. /proc has it only in steps of 10 ms, so it reads the processes' clocks.
+// cpu returns the CPU time of all nodes.
 func (c *timedCluster) cpu() (sum time.Duration) {
 	for _, n := range c.Nodes {
-		clock := int32(^n.Pid()<<3 | 2) // as clock_getcpuclockid(3) computes it
+		sum += c.cpuOf(n.Pid())
+	}
+	return sum
+}
+
+// cpuOf returns the CPU time of processes. /proc has it only in steps of 10 ms, so it reads their clocks.
+func (c *timedCluster) cpuOf(pids ...int) (sum time.Duration) {
+	for _, pid := range pids {
+		clock := int32(^pid<<3 | 2) // as clock_getcpuclockid(3) computes it
 		var used unix.Timespec
 		assert.OK(c.t, unix.ClockGettime(clock, &used))
 		sum += time.Duration(used.Nano())

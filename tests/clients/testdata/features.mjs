@@ -1,0 +1,53 @@
+// Runs the jobs of TestFeatureTime in tests/costs, one per line. Usage: features.mjs ENDPOINT
+import { readFileSync } from 'node:fs';
+import { createInterface } from 'node:readline';
+import { Client } from '../../../client/js/dist/index.js';
+
+const client = new Client({ endpoints: [process.argv[2]], timeoutMs: 120000 });
+const json = { contentType: 'application/json' };
+const keys = (job) => Array.from({ length: job.Keys }, (_, i) => `${job.Key}${i}`);
+const changeDigit = (bytes) => bytes.with(6, 48 + ((bytes[6] + 1) % 10));
+
+async function expectAll(job, elements) {
+  let count = 0;
+  for await (const { type } of elements) {
+    if (type === 'ready') break;
+    count++;
+  }
+  if (count !== job.Keys) throw new Error(`got ${count} of ${job.Keys} keys`);
+}
+
+const features = {
+  get: (job) => client.get(job.Keyspace, job.Key),
+  put: (job, value) => client.put(job.Keyspace, job.Key, value, json),
+  async 'put, delete'(job, value) {
+    await client.put(job.Keyspace, job.Key, value, json);
+    await client.delete(job.Keyspace, job.Key);
+  },
+  async 'create, compare-and-set'(job, value) {
+    const { etag } = await client.create(job.Keyspace, job.Key, value, json);
+    await client.compareAndSet(job.Keyspace, job.Key, etag, value, json);
+  },
+  update: (job) => client.update(job.Keyspace, job.Key, (value) => changeDigit(value.bytes()), json),
+  operation: (job) => client.apply(job.Keyspace, job.Key, { add: { n: 1 } }),
+  'batch of puts': (job, value) =>
+    client.batch(
+      job.Keyspace,
+      keys(job).map((key) => ({ op: 'put', key, value, ...json })),
+    ),
+  'batch of gets': (job) =>
+    client.batch(
+      job.Keyspace,
+      keys(job).map((key) => ({ op: 'get', key })),
+    ),
+  list: (job) => expectAll(job, client.scan(job.Keyspace)),
+  scan: (job) => expectAll(job, client.scan(job.Keyspace, { values: true })),
+  'watch from a snapshot': (job) => expectAll(job, client.watch(job.Keyspace, { snapshot: true, values: true })),
+};
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const { Feature, File, Jobs } = JSON.parse(line);
+  const value = readFileSync(File);
+  for (const job of Jobs) await features[Feature](job, value);
+  console.log();
+}
