@@ -89,6 +89,59 @@ func signIn(p *tab, name string) {
 	p.waitForText("Signed in as " + name)
 }
 
+// signOut clicks the button, and waits for the page that follows.
+func signOut(p *tab) {
+	p.t.Helper()
+	p.apply(element{"button", "Sign out"}, `function() { setTimeout(() => this.click()); return ''; }`)
+	waitUntilSignedOut(p)
+}
+
+func waitUntilSignedOut(p *tab) {
+	p.t.Helper()
+	p.waitForValue(`() => String(!`+storedLogin+` && document.querySelector('#sign-out').hidden && !document.querySelector('#sign-in').hidden)`, "true")
+}
+
+// endLogin makes the page's token expire, and the login refuse to renew it.
+func endLogin(p *tab) {
+	p.t.Helper()
+	runScript(p, `const name = `+storedLogin+`;
+		localStorage[name] = JSON.stringify({...JSON.parse(localStorage[name]), expires_at: 1, refresh_token: 'ended'});`)
+}
+
+// runScript runs JavaScript statements in the page. They may use await.
+func runScript(p *tab, statements string) {
+	p.t.Helper()
+	_, err := evalJS[bool](p, `async () => {`+statements+`; return true; }`)
+	assert.OK(p.t, err)
+}
+
+// clickTwice makes a double-click at the place of an element, and calls between after its first click.
+func clickTwice(p *tab, e element, between func()) {
+	p.t.Helper()
+	p.click(e)
+	between()
+	at, err := evalJS[[]float64](p, `() => window.place`)
+	assert.OK(p.t, err)
+	p.do(chromedp.MouseClickXY(at[0], at[1], chromedp.ClickCount(2)))
+}
+
+// expectWholeWords fails if a word of a heading is split between lines, or the page is wider than the window.
+func expectWholeWords(p *tab) {
+	p.t.Helper()
+	p.waitForValue(`() => {
+		const faults = document.documentElement.scrollWidth > innerWidth ? ['too wide'] : [];
+		for (const {firstChild: text} of document.querySelectorAll('h1, h2')) {
+			for (const {0: word, index} of text.data.matchAll(/\S+/g)) {
+				const range = new Range();
+				range.setStart(text, index);
+				range.setEnd(text, index + word.length);
+				if (range.getClientRects().length > 1) faults.push(word);
+			}
+		}
+		return faults.join();
+	}`, "")
+}
+
 // storedLogin is a JavaScript expression for the name of the page's login in local storage.
 const storedLogin = `Object.keys(localStorage).find((name) => name.startsWith('oidc.user:'))`
 

@@ -100,7 +100,7 @@ func (s *editorSuite) testPrivate(t *testing.T) {
 	}
 
 	openDocument(bob, key)
-	bob.waitForText("forbidden")
+	waitForError(bob, "You have no access", "forbidden")
 	if text := bob.text(); strings.Contains(text, "secret") {
 		t.Errorf("Bob's page shows %q", text)
 	}
@@ -232,7 +232,7 @@ func (s *editorSuite) testExpiryAndKilledNodes(t *testing.T) {
 		s.Node(id).Kill()
 		typeText(bob, " "+id)
 		if i == 0 {
-			ann.waitForText("Retrying (unauthorized")
+			waitForError(ann, "Retrying. Your login was not accepted", "unauthorized")
 		}
 		typeText(ann, " "+id)
 		s.login.do(t, "lifetime 3600")
@@ -275,7 +275,8 @@ func (s *editorSuite) testRotationAndOutage(t *testing.T) {
 	s.login.do(t, "start")
 	renewToken(ann)
 	s.login.do(t, "stop")
-	ann.waitForText("Retrying (token_unavailable", "Sign in")
+	waitForError(ann, "Retrying. There is no connection to the login", "token_unavailable")
+	ann.waitForText("Sign in")
 	placeCursor(ann, 1)
 	typeText(ann, " later")
 	typeText(bob, " still")
@@ -428,6 +429,15 @@ func allShow(want string, tabs ...*tab) {
 		shows(p, want)
 		p.waitForText("Saved")
 	}
+}
+
+// waitForError waits until the status line has a text for the user, and its tooltip has the cause.
+func waitForError(p *tab, text, cause string) {
+	p.t.Helper()
+	p.waitForValue(fmt.Sprintf(`() => {
+		const {textContent, title} = document.querySelector('#status');
+		return textContent.includes(%q) && title.includes(%q) ? '' : textContent + ' | ' + title;
+	}`, text, cause), "")
 }
 
 // waitForLocalCopy waits for the page's writes to IndexedDB, which runs a read after all earlier writes.

@@ -44,7 +44,9 @@ func (s *editorSuite) testNextUser(t *testing.T) {
 	p.waitForText("signed out")
 
 	p.reload()
-	p.waitForText("Signed in as bob", "forbidden")
+	p.waitForText("Signed in as bob", "Only you")
+	openDocument(p, key)
+	waitForError(p, "You have no access", "forbidden")
 	if text := p.text(); strings.Contains(text, "secret") || strings.Contains(text, "Letter") {
 		t.Errorf("Bob's page shows %q", text)
 	}
@@ -93,7 +95,7 @@ func (s *editorSuite) testBadLink(t *testing.T) {
 	link.hasNoRoute.Store(true)
 	link.CloseClientConnections()
 	typeText(p, "one")
-	p.waitForText("Retrying", "HTTP 404")
+	waitForError(p, "Retrying. There is no connection", "HTTP 404")
 	<-time.After(3 * time.Second) // the length of the outage
 	link.hasNoRoute.Store(false)
 	allShow("Report|one", p)

@@ -23,7 +23,7 @@ const FORM = `<!doctype html>
 <h1>Example login</h1>
 <p>Choose any name of letters and digits, such as ann or bob. There are no passwords.</p>
 <form method="post">
-  <input name="name" aria-label="Name" pattern="[A-Za-z0-9]{1,30}" size="14" required autofocus>
+  <input name="name" aria-label="Name" pattern="[A-Za-z0-9]{1,30}" size="14" autocomplete="off" required autofocus>
   <button>Continue</button>
 </form>`;
 

@@ -141,6 +141,9 @@ func pageHandler(dir string, cluster *config.Cluster, origin string) http.Handle
 	mux.HandleFunc("/bundle.js", func(w http.ResponseWriter, r *http.Request) {
 		http.ServeFile(w, r, "examples/dist/"+path.Base(dir)+".js")
 	})
+	mux.HandleFunc("/offline.js", func(w http.ResponseWriter, r *http.Request) {
+		http.ServeFile(w, r, "examples/internal/web/offline.js")
+	})
 	mux.HandleFunc("/config.json", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(newPageConfig(cluster)) // fails only if the browser has disconnected
 	})

@@ -1,8 +1,9 @@
 /** @typedef {{ name: string, quantity: number, bought: boolean }} Item */
-/** @typedef {{ items?: Item[] }} List */
+/** @typedef {{ additions?: Record<string, Item>, items?: Item[] }} List is described in rules.yaml */
 import { Client } from 'dynamo-client';
 import { OfflineDocument } from 'dynamo-client/offline';
-import { element, startSession } from '../../internal/web/session.js';
+import { startSession } from '../../internal/web/session.js';
+import { describe, element, ignoreSecondClicks } from '../../internal/web/ui.js';
 
 const nameInput = /** @type {HTMLInputElement} */ (element('name'));
 const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
@@ -10,20 +11,23 @@ const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
 /** @type {OfflineDocument<List>} */
 let list;
 let hasSynced = false;
-let renderedItems = '';
+let renderedRows = '';
 /** Stays in the status line until the next edit. */
 let failure = '';
 /** @type {Error | undefined} */
 let notedError;
 
-const { client, user, noteError } = await startSession(forgetIfSaved);
+navigator.serviceWorker?.register('offline.js');
+ignoreSecondClicks();
+const { client, user, noteError } = await startSession(saveAndForget);
 // "Work offline" uses this client, which sends nothing because it never gets a token.
 const offlineClient = new Client({ endpoints: [location.origin], token: () => Promise.reject(new Error('offline')) });
-const isOffline = () => localStorage.getItem('work-offline') === 'true';
+const offlineSetting = `work-offline:${user}`;
+const isOffline = () => localStorage.getItem(offlineSetting) === 'true';
 
 async function openList() {
   const key = user ? `${user}/shopping` : 'shopping';
-  const empty = /** @type {List} */ ({ items: [] });
+  const empty = /** @type {List} */ ({});
   const opened = await OfflineDocument.open(isOffline() ? offlineClient : client, 'lists', key, { empty, user });
   list?.close();
   list = opened;
@@ -38,33 +42,67 @@ function showSynced() {
   render();
 }
 
-function forgetIfSaved() {
-  return list?.unsent === 0 && list.refused.length === 0 ? list.forget() : undefined;
+async function saveAndForget() {
+  localStorage.removeItem(offlineSetting);
+  await list?.close(); // it waits until the device has stored the last edit
+  await openList();
+  if (list.unsent > 0) await list.whenSynced();
+  if (list.refused.length > 0) throw list.refused[0].error;
+  await list.forget();
 }
 
-/** @param {(items: Item[]) => Item[]} change */
-function editItems(change) {
+/** @param {(value: List) => void} change */
+function edit(change) {
   failure = '';
-  list.edit((value) => ({ ...value, items: change(value.items ?? []) })).catch(showFailure);
+  list.edit(change).catch(showFailure);
 }
 
 /** @param {unknown} error */
 function showFailure(error) {
-  failure = `This browser cannot store the list: ${error}`;
+  // An edit also fails while too many refused ones wait.
+  failure = list?.refused.length ? 'This edit was not saved. Please click OK, and try again.' : describe(error);
   element('status').textContent = failure;
 }
 
-/** @param {string} name @param {(item: Item) => Partial<Item>} change */
-function editItem(name, change) {
-  editItems((items) => {
-    const all = items.some((item) => item.name === name) ? items : [...items, { name, quantity: 0, bought: false }];
-    return all.map((item) => (item.name === name ? { ...item, ...change(item) } : item));
+/** An entry that one device has removed and another has ticked remains with the quantity 0. @param {List} value */
+function entriesOf({ items = [], additions = {} }) {
+  return [...items, ...Object.values(additions)].filter(({ quantity }) => quantity > 0);
+}
+
+/** Each addition has an id of its own, so a device can remove only those that it has seen. @param {string} name */
+function add(name) {
+  edit((value) => {
+    value.additions = { ...value.additions, [crypto.randomUUID()]: { name, quantity: 1, bought: false } };
   });
 }
 
 /** @param {string} name */
-function add(name) {
-  editItem(name, ({ quantity }) => ({ quantity: Math.max(quantity, 0) + 1, bought: false }));
+function remove(name) {
+  edit((value) => {
+    const kept = Object.entries(value.additions ?? {}).filter(([, item]) => item.name !== name);
+    value.additions = Object.fromEntries(kept);
+    if (value.items) value.items = value.items.filter((item) => item.name !== name);
+  });
+}
+
+/** @param {string} name @param {boolean} bought */
+function setBought(name, bought) {
+  edit((value) => {
+    for (const item of entriesOf(value)) {
+      if (item.name === name) item.bought = bought;
+    }
+  });
+}
+
+/** Adds up the entries of each name. @param {List} value @returns {Item[]} */
+function totals(value) {
+  /** @type {Map<string, Item>} */
+  const byName = new Map();
+  for (const { name, quantity, bought } of entriesOf(value)) {
+    const total = byName.get(name) ?? { quantity: 0, bought: true };
+    byName.set(name, { name, quantity: total.quantity + quantity, bought: total.bought && bought });
+  }
+  return [...byName.values()].sort((a, b) => a.name.localeCompare(b.name));
 }
 
 /** @param {string} text @param {string} ariaLabel @param {() => void} onclick */
@@ -79,14 +117,16 @@ function row({ name, quantity, bought }) {
     type: 'checkbox',
     checked: bought,
   });
-  box.onchange = () => editItem(name, () => ({ bought: !bought }));
+  box.onchange = () => setBought(name, box.checked);
   const label = document.createElement('label');
   label.append(box, ` ${quantity} ${name}`);
+  const more = button('+', `More ${name}`, () => add(name));
+  more.toggleAttribute('data-repeats');
   const li = document.createElement('li');
   li.append(
     label,
-    button('+', `More ${name}`, () => add(name)),
-    button('×', `Remove ${name}`, () => editItems((items) => items.filter((item) => item.name !== name))),
+    more,
+    button('×', `Remove ${name}`, () => remove(name)),
   );
   return li;
 }
@@ -96,16 +136,16 @@ function render() {
   if (error !== notedError) noteError(error);
   notedError = error;
   const status = isOffline() ? 'Offline' : error ? 'Retrying' : unsent > 0 || !hasSynced ? 'Syncing' : 'Up to date';
-  element('status').textContent = failure || (unsent > 0 ? `${status}, ${unsent} unsent` : status);
+  const count = unsent > 0 ? `, ${unsent} unsent` : '';
+  const reason = status === 'Retrying' ? `. ${describe(error)}` : '';
+  element('status').textContent = failure || status + count + reason;
   element('status').title = String(error ?? '');
   element('refused').hidden = refused.length === 0;
   offlineInput.checked = isOffline();
 
-  // An item that one window removed and another ticked remains with the quantity 0.
-  const items = (value.items ?? []).filter((item) => item.quantity > 0);
-  const visible = JSON.stringify(items, ['name', 'quantity', 'bought']);
-  if (visible === renderedItems) return;
-  renderedItems = visible;
+  const items = totals(value);
+  if (JSON.stringify(items) === renderedRows) return;
+  renderedRows = JSON.stringify(items);
   const focused = document.activeElement?.id;
   element('items').replaceChildren(...items.map(row));
   if (focused) document.getElementById(focused)?.focus();
@@ -120,9 +160,9 @@ element('add').onsubmit = (event) => {
 element('dismiss').onclick = () => list.dismiss().catch(showFailure);
 // Any tab would send the edits of all, so they go offline together.
 offlineInput.onchange = () => {
-  localStorage.setItem('work-offline', String(offlineInput.checked));
+  localStorage.setItem(offlineSetting, String(offlineInput.checked));
   openList().catch(showFailure);
 };
-addEventListener('storage', ({ key }) => key === 'work-offline' && openList().catch(showFailure));
+window.addEventListener('storage', ({ key }) => key === offlineSetting && openList().catch(showFailure));
 await openList().catch(showFailure);
 element('app').hidden = false;

@@ -3,15 +3,11 @@ import { Editor } from '@tiptap/core';
 import { Collaboration } from '@tiptap/extension-collaboration';
 import { CollaborationCaret } from '@tiptap/extension-collaboration-caret';
 import { StarterKit } from '@tiptap/starter-kit';
-import { DynamoError } from 'dynamo-client';
-import { YjsProvider } from 'dynamo-client/yjs';
-import { IndexeddbPersistence } from 'y-indexeddb';
-import * as Y from 'yjs';
-import { element } from '../../internal/web/session.js';
-import { contentOf, KEYSPACE, titleOf } from './library.js';
+import { describe, element } from '../../internal/web/ui.js';
+import { SyncedDocument } from './document.js';
+import { contentOf } from './library.js';
 
 const CURSOR_KEYSPACE = 'cursors';
-const SAVE_TIMEOUT_MS = 5000;
 const COLOURS = ['#b91c1c', '#1d4ed8', '#047857', '#7e22ce', '#b45309', '#0e7490'];
 const LABELS = {
   connecting: 'Connecting',
@@ -22,94 +18,68 @@ const LABELS = {
   disconnected: 'Offline',
 };
 
-/** The open document: an editor, a copy in the browser, and a connection to the cluster, all on one Y.Doc. */
+/** The document that the page shows, with its editor and its status line. */
 export class OpenDocument {
-  #doc = new Y.Doc();
-  #localCopy;
-  #provider;
   #user;
   /** @type {Editor | undefined} */
   #editor;
 
   /** @param {Session} session @param {string} user @param {string} key @param {boolean} readOnly */
-  constructor({ client, keyspaces, noteError }, user, key, readOnly) {
-    this.key = key;
+  constructor(session, user, key, readOnly) {
+    const awarenessKeyspace = session.keyspaces.includes(CURSOR_KEYSPACE) ? CURSOR_KEYSPACE : undefined;
     this.#user = user;
-    this.#localCopy = new IndexeddbPersistence(`${user}:${key}`, this.#doc);
-    this.#provider = new YjsProvider(client, KEYSPACE, key, this.#doc, {
-      readOnly,
-      awarenessKeyspace: keyspaces.includes(CURSOR_KEYSPACE) ? CURSOR_KEYSPACE : undefined,
-      onStatus: (_, error) => {
-        noteError(error);
-        if (error && this.#doc.isDestroyed) this.#showUnsent(error);
-        this.#render();
-      },
-    });
-    this.#provider.awareness.on('change', () => this.#render());
-    this.#doc.on('update', () => queueMicrotask(() => this.#render()));
+    this.key = key;
+    this.synced = new SyncedDocument(session, user, key, { readOnly, awarenessKeyspace }, () => this.#render());
+    this.synced.provider.awareness.on('change', () => this.#render());
     this.#render();
-  }
-
-  /** @param {boolean} offline */
-  setOffline(offline) {
-    if (offline) this.#provider.disconnect();
-    else this.#provider.connect();
-  }
-
-  /** Waits a short time for the edits to be stored. Those that are not stay in the local copy. */
-  async save() {
-    const timeout = new Promise((resolve) => setTimeout(resolve, SAVE_TIMEOUT_MS));
-    await Promise.race([this.#provider.whenSynced().catch(() => {}), timeout]);
   }
 
   close() {
     this.#editor?.destroy();
-    this.#doc.destroy(); // this also ends the local copy and the provider, which sends the last edits
+    this.synced.close();
   }
 
-  /** Deletes the document from the cluster and from this browser. */
-  async delete() {
-    await this.#provider.client.delete(KEYSPACE, this.key);
-    await this.#localCopy.clearData();
-  }
-
-  /** @param {Error} error */
-  #showUnsent(error) {
-    element('error').textContent = `Open "${titleOf(this.key)}" again to save its last edits (${error.message})`;
+  #label() {
+    const { provider, isLoaded, isDeleted, isUnsent } = this.synced;
+    const { status, error, readOnly } = provider;
+    if (!isLoaded) return 'Opening';
+    if (isDeleted && isUnsent) return 'This document was deleted. Copy your last edits, and then click Delete.';
+    if (isDeleted) return 'This document was deleted';
+    if (error) return status === 'disconnected' ? describe(error) : `${LABELS[status]}. ${describe(error)}`;
+    if (status === 'synced' && !this.#editor) return 'There is no such document';
+    return status === 'synced' && readOnly ? 'Read only' : LABELS[status];
   }
 
   #render() {
-    if (this.#doc.isDestroyed) return;
-    const { status, error, awareness } = this.#provider;
-    const isDeleted = error instanceof DynamoError && error.code === 'not_found';
+    const { doc, provider, isDeleted, lostText } = this.synced;
+    if (doc.isDestroyed) return;
     // A document has at least its title. An empty editor would let a mistyped link create a key.
-    const hasContent = contentOf(this.#doc).length > 0;
-    if (hasContent && !this.#editor) this.#startEditor();
+    if (contentOf(doc).length > 0 && !this.#editor) this.#startEditor();
     if (isDeleted && this.#editor?.isEditable) this.#editor.setEditable(false);
+    element('status').textContent = this.#label();
+    element('status').title = provider.error?.message ?? '';
+    element('lost').hidden = !lostText;
+    /** @type {HTMLTextAreaElement} */ (element('lost-text')).value = lostText;
 
-    let label = error ? `${LABELS[status]} (${error.message})` : LABELS[status];
-    if (status === 'synced' && this.#provider.readOnly) label = 'Read only';
-    if (status === 'synced' && !hasContent) label = 'There is no such document';
-    if (isDeleted) label = 'This document was deleted';
-    element('status').textContent = label;
-
+    const { awareness } = provider;
     const others = [...awareness.getStates()].filter(([clientID]) => clientID !== awareness.clientID);
     const names = new Set(others.flatMap(([, state]) => state.user?.name ?? []));
     element('people').textContent = names.size > 0 ? `Also here: ${[...names].sort().join(', ')}` : '';
   }
 
   #startEditor() {
+    const { doc, provider } = this.synced;
     const nameSum = [...this.#user].reduce((sum, character) => sum + character.charCodeAt(0), 0);
     const user = { name: this.#user, color: COLOURS[nameSum % COLOURS.length] };
     this.#editor = new Editor({
       element: null,
-      editable: !this.#provider.readOnly,
+      editable: !provider.readOnly,
       editorProps: { attributes: { 'aria-label': 'Text', role: 'textbox' } },
       extensions: [
         // Yjs has its own undo history, and each client would add its own trailing paragraph.
         StarterKit.configure({ undoRedo: false, trailingNode: false }),
-        Collaboration.configure({ fragment: contentOf(this.#doc) }),
-        CollaborationCaret.configure({ provider: this.#provider, user }),
+        Collaboration.configure({ fragment: contentOf(doc) }),
+        CollaborationCaret.configure({ provider, user }),
       ],
     });
     this.#editor.mount(element('editor')); // only now, because it sets the awareness state, which calls #render

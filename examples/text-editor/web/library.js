@@ -8,6 +8,9 @@ export const KEYSPACE = 'docs';
  * read and write each folder. This class only mirrors them for display.
  */
 export class Library {
+  /** @type {Map<string, { key: string, update: Uint8Array }>} */
+  #unconfirmed = new Map();
+
   /** @param {Client} client @param {string} user */
   constructor(client, user) {
     this.client = client;
@@ -47,15 +50,25 @@ export class Library {
 
   /** Stores a document that has only its title, and returns its key. @param {string} prefix @param {string} title */
   async create(prefix, title) {
-    // Each document gets a new key, so that local copies of a deleted one never merge into it.
-    const key = `${prefix}${crypto.randomUUID()}/${title.replaceAll('/', '∕')}`;
-    const heading = new Y.XmlElement('heading');
-    heading.insert(0, [new Y.XmlText(title)]);
-    const doc = new Y.Doc();
-    contentOf(doc).insert(0, [heading, new Y.XmlElement('paragraph')]);
-    await this.client.apply(KEYSPACE, key, Y.encodeStateAsUpdate(doc), { contentType: 'application/octet-stream' });
+    // A failed attempt may have stored the document, so another one sends the same bytes to the same key.
+    const name = prefix + title;
+    const { key, update } = this.#unconfirmed.get(name) ?? newDocument(prefix, title);
+    this.#unconfirmed.set(name, { key, update });
+    await this.client.apply(KEYSPACE, key, update, { contentType: 'application/octet-stream' });
+    this.#unconfirmed.delete(name);
     return key;
   }
+}
+
+/** @param {string} prefix @param {string} title */
+function newDocument(prefix, title) {
+  // Each document gets a new key, so that local copies of a deleted one never merge into it.
+  const key = `${prefix}${crypto.randomUUID()}/${title.replaceAll('/', '∕')}`;
+  const heading = new Y.XmlElement('heading');
+  heading.insert(0, [new Y.XmlText(title)]);
+  const doc = new Y.Doc();
+  contentOf(doc).insert(0, [heading, new Y.XmlElement('paragraph')]);
+  return { key, update: Y.encodeStateAsUpdate(doc) };
 }
 
 /** @param {string} key */

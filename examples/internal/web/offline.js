@@ -1,4 +1,5 @@
 // A service worker that keeps the files of the page, so that it also loads without a network.
+// It lets all other requests pass: an answer from a cache must never be taken for that of a node.
 /// <reference lib="webworker" />
 
 const FILES = ['/', '/bundle.js', '/config.json', '/style.css'];
