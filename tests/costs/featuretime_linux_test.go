@@ -79,9 +79,11 @@ func printFeature(f feature, in input, seconds []float64, start float64) {
 		if i == len(seconds)-2 {
 			least += start
 		}
-		if cells = append(cells, ""); !math.IsInf(used, 1) {
-			cells[len(cells)-1] = fmt.Sprintf("%.1f×", used/least)
+		cell := ""
+		if !math.IsInf(used, 1) {
+			cell = fmt.Sprintf("%.1f×", used/least)
 		}
+		cells = append(cells, cell)
 	}
 	fmt.Printf("| %s |\n", strings.Join(cells, " | "))
 }
