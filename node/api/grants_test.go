@@ -42,7 +42,7 @@ func bearer(subject string, grants ...testissuer.Object) string {
 func TestRoutesAreClosedToGrants(t *testing.T) {
 	openToGrants := []string{
 		"GET " + valuePattern, "PUT " + valuePattern, "DELETE " + valuePattern, "POST " + valuePattern, "PATCH " + valuePattern,
-		"GET " + keysPattern, "POST " + keysPattern, "GET /v1/watch/{keyspace}", "GET /v1/whoami",
+		"GET " + keysPattern, "POST " + keysPattern, "GET /v1/watch/{keyspace}", "POST /v1/watch/{keyspace}", "GET /v1/whoami",
 	}
 	public := []string{"GET /healthz", "GET /readyz"}
 	h := start(t, withIssuer(t), func(o *Options) { o.Faults, o.PrivateMetrics = newFakeAdmin(), true })

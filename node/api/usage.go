@@ -35,7 +35,7 @@ func (c *request) countUsage(status int, took time.Duration, sentBytes int, err 
 	}
 	r := usage.Request{Kind: usage.Write, ReceivedBytes: len(c.body), SentBytes: sentBytes}
 	switch {
-	case c.header.IsGet() || c.header.IsHead():
+	case c.header.IsGet() || c.header.IsHead() || c.resource.pattern == watchPattern:
 		r.Kind = usage.Read
 	case c.resource.pattern == keysPattern && c.header.IsPost():
 		r.Kind = usage.Batch

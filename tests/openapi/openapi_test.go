@@ -53,6 +53,7 @@ func callValues(v *validator) {
 	v.checkLines("BatchLine", "", []byte(batch))
 	v.checkLines("BatchResult", "", v.call(200, "POST /v1/kv/plain "+batch, "Content-Type: application/x-ndjson"))
 	v.checkLines("ChangeEvent", "data: ", v.call(200, "GET /v1/watch/plain?snapshot=true&values=true"))
+	v.checkLines("ChangeEvent", "data: ", v.call(200, "POST /v1/watch/plain?snapshot=true&values=true"))
 	for _, query := range []string{"limit=1", "values=true", "meta=true", "prefix=x&after=x"} {
 		v.call(200, "GET /v1/kv/plain?"+query)
 	}

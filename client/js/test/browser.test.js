@@ -144,6 +144,19 @@ for (const [name, idOf, isCached, wantRequests] of [
   });
 }
 
+for (const want of [['POST'], ['POST', 'GET']]) {
+  test(`a page with a service worker watches with ${want.join(', and after a 405 with ')}`, async (t) => {
+    setNavigator(t, { serviceWorker: { controller: {} } });
+    const methods = [];
+    t.mock.method(globalThis, 'fetch', async (_, { method }) => {
+      if (methods.push(method) < want.length) return refusal(405, 'method_not_allowed');
+      return new Response('event: ready\n\n', { headers: { 'content-type': 'text/event-stream' } });
+    });
+    for await (const _ of newClient().watch('ks')) break;
+    assert.deepEqual(methods, want);
+  });
+}
+
 test('a turn takes the lock of a frozen tab, and the turns of a page stay in order', async (t) => {
   const clock = new VirtualClock(t);
   let isFrozen = true;
