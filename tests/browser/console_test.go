@@ -23,7 +23,7 @@ var (
 )
 
 // binaryToTest returns the path of the built binary. Without a browser, it skips the test.
-func binaryToTest(t *testing.T) string {
+func binaryToTest(t testing.TB) string {
 	t.Helper()
 	if *chromiumFlag == "" {
 		t.Skip("no browser: use run.sh")

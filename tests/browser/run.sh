@@ -26,5 +26,5 @@ if ! find_browser >/dev/null; then
 		exit 0
 	fi
 fi
-command -v npm >/dev/null || echo "SKIPPED: the example pages are NOT tested, because npm is missing"
+command -v npm >/dev/null || echo "SKIPPED: the example pages and offline documents are NOT tested, because npm is missing"
 exec "$GO" test -count 1 -timeout 30m . -chromium "$(find_browser)" "$@"

@@ -1,0 +1,171 @@
+package browser
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"dynamo/client"
+	"dynamo/internal/assert"
+	"dynamo/internal/testenv"
+)
+
+// device is a browser profile whose tabs share one collection.
+type device struct {
+	tabs   []*tab
+	cables []*cable
+}
+
+// openLedger opens the collection in a tab. The tab notes every entry that it shows, also across reloads.
+const openLedger = `
+window.docs = await openAll('ledger/');
+window.idsOf = (values) => [...values].flatMap((value) => value?.items.map(({ id }) => id) ?? []);
+const note = () => { for (const id of idsOf(docs.values.values())) localStorage[id] = 'seen'; };
+docs.subscribe(note);
+note();`
+
+// ledgerStep makes one change, and returns its key. It returns "" if there is no document, or the call fails.
+const ledgerStep = `async (action, id, pick) => {
+	const key = action === 'create' ? 'ledger/' + id : [...docs.values.keys()][pick % docs.values.size];
+	if (!key) return '';
+	const change = {
+		create: () => docs.edit(key, () => ({ title: id, count: 1, items: [{ id }] })),
+		edit: () => docs.edit(key, (value) => { value.count++; value.items.push({ id }); }),
+		delete: () => docs.delete(key),
+	}[action];
+	return change().then(() => key, () => '');
+}`
+
+// ledger has the changes that the devices have accepted.
+type ledger struct {
+	entries  map[string][]string  // by key
+	deleters map[string][]*device // by key
+}
+
+// TestOfflineLedger creates, edits and deletes documents in the tabs of two devices, while nodes and networks fail.
+// Each entry must be stored once, be reported as refused, or be deleted by a device that has shown it.
+func TestOfflineLedger(t *testing.T) {
+	s := startSite(t, 3)
+	devices := []*device{s.newDevice(t), s.newDevice(t)}
+	seed := testenv.FirstSeed(t)
+	random := rand.New(rand.NewPCG(seed, 0))
+	l := ledger{map[string][]string{}, map[string][]*device{}}
+	steps := 0
+	work := func() {
+		for range 25 {
+			steps++
+			d, id := devices[random.IntN(len(devices))], fmt.Sprint("e", steps)
+			action := []string{"create", "create", "edit", "edit", "edit", "edit", "edit", "delete"}[random.IntN(8)]
+			key := call[string](d.tabs[random.IntN(len(d.tabs))], ledgerStep, action, id, random.IntN(1000))
+			if key != "" && action == "delete" {
+				l.deleters[key] = append(l.deleters[key], d)
+			} else if key != "" {
+				l.entries[key] = append(l.entries[key], id)
+			}
+		}
+	}
+	sync := func(devices ...*device) {
+		for _, d := range devices {
+			for _, p := range d.tabs {
+				runInTab(p, `await docs.whenSynced()`)
+			}
+		}
+	}
+
+	work()
+	sync(devices...)
+	sync(devices...)
+	work()
+	s.Nodes[0].Kill()
+	work()
+	devices[0].setCut(true)
+	work()
+	devices[0].tabs[1].reload()
+	runInTab(connect(devices[0].tabs[1], devices[0].cables...), openLedger)
+	sync(devices[1])
+	restart(t, s.Nodes[0])
+	s.waitSynced(t)
+	s.cutOff(t, "n3", "n1", "n2")
+	devices[0].setCut(false)
+	work()
+	work()
+	s.cutOff(t, "n3")
+	work()
+	s.waitSynced(t)
+	sync(devices...)
+	sync(devices...)
+	s.checkLedger(t, l, devices)
+	t.Logf("seed %d: %d documents, %d of them with a delete", seed, len(l.entries), len(l.deleters))
+}
+
+func (s *site) newDevice(t *testing.T) *device {
+	d := &device{}
+	for _, n := range s.Nodes {
+		d.cables = append(d.cables, newCable(t, n.HTTP))
+	}
+	first := open(t, s.browser, s.url)
+	d.tabs = []*tab{first, first.openTab(s.url)}
+	for _, p := range d.tabs {
+		runInTab(connect(p, d.cables...), openLedger)
+	}
+	return d
+}
+
+func (d *device) setCut(isCut bool) {
+	for _, c := range d.cables {
+		c.setCut(isCut)
+	}
+}
+
+// cutOff makes a node drop its traffic with the others, and only with those.
+func (s *site) cutOff(t *testing.T, id string, others ...string) {
+	t.Helper()
+	body, err := json.Marshal(map[string][]string{"nodes": append([]string{}, others...)})
+	assert.OK(t, err)
+	_, err = s.Client(id).Do(t.Context(), client.Request{Method: "PUT", Path: "/v1/debug/cut", Body: body})
+	assert.OK(t, err)
+}
+
+func (s *site) checkLedger(t *testing.T, l ledger, devices []*device) {
+	var refusedEntries []string
+	refusedDeletes := map[*device][]string{}
+	for _, d := range devices {
+		refusedEntries = append(refusedEntries, call[[]string](d.tabs[0], `() => idsOf(docs.refused.map(({ value }) => value))`)...)
+		refusedDeletes[d] = call[[]string](d.tabs[0], `() => docs.refused.filter(({ value }) => !value).map(({ key }) => key)`)
+	}
+	want := map[string]int{}
+	for key, entries := range l.entries {
+		stored := s.stored(t, key)
+		var accounted []string
+		if stored != nil {
+			want[key] = stored.Count
+			if stored.Title == "" || stored.Count != len(stored.Items) {
+				t.Errorf("%s is a fragment, or has counted an entry twice: %+v", key, stored)
+			}
+			for _, item := range stored.Items {
+				accounted = append(accounted, item.ID)
+			}
+		}
+		for _, d := range l.deleters[key] {
+			if stored == nil {
+				accounted = append(accounted, call[[]string](d.tabs[0], `() => Object.keys(localStorage)`)...)
+			} else if !slices.Contains(refusedDeletes[d], key) {
+				t.Errorf("%s has a value after a delete that was not refused: %+v", key, stored)
+			}
+		}
+		for _, id := range entries {
+			if !slices.Contains(accounted, id) && !slices.Contains(refusedEntries, id) {
+				t.Errorf("the entry %s of %s is lost; the store has %+v", id, key, stored)
+			}
+		}
+	}
+	counts, err := json.Marshal(want)
+	assert.OK(t, err)
+	for _, d := range devices {
+		for _, p := range d.tabs {
+			p.waitForValue(`() => JSON.stringify(Object.fromEntries([...docs.values.keys()].sort().map((key) => [key, docs.values.get(key).count])))`, string(counts))
+		}
+	}
+}

@@ -1,0 +1,9 @@
+// The globals of the page that site_test.go serves.
+import { Client } from 'dynamo-client';
+import { OfflineCollection, OfflineDocument } from 'dynamo-client/offline';
+
+Object.assign(globalThis, {
+  connect: (endpoints) => Object.assign(globalThis, { endpoints, client: new Client({ endpoints, timeoutMs: 60000 }) }),
+  openList: (key) => OfflineDocument.open(client, 'docs', key, { empty: { items: [] } }),
+  openAll: (prefix) => OfflineCollection.open(client, 'docs', prefix),
+});
