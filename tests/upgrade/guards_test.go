@@ -28,7 +28,8 @@ func TestGuardedEditsInMixedCluster(t *testing.T) {
 	var cursor string
 	for e, err := range upgraded.Watch(ctx, "carts", client.WatchOptions{Prefix: "k"}) {
 		assert.OK(t, err)
-		if cursor = e.Cursor; cursor != "" {
+		cursor = e.Cursor
+		if cursor != "" {
 			break
 		}
 	}

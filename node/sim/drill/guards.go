@@ -313,7 +313,7 @@ func batchConditionsKeepOrder(a *account) {
 
 // sendLines sends a batch that must end within limit, and returns its results.
 func (a *account) sendLines(via int, q oracle.Request, limit time.Duration) (results []oracle.Response) {
-	start := time.Now()
+	start := a.opts.Now()
 	for line := range bytes.Lines(q.Send(a.Ctx, a.Cluster, a.nodes[via]).Body) {
 		var r oracle.Response
 		if err := json.Unmarshal(line, &r); err != nil {
@@ -321,7 +321,7 @@ func (a *account) sendLines(via int, q oracle.Request, limit time.Duration) (res
 		}
 		results = append(results, r)
 	}
-	if took := time.Since(start); took > limit {
+	if took := a.opts.Now().Sub(start); took > limit {
 		a.Errorf("the batch via %s took %v, want at most %v", a.nodes[via], took, limit)
 	}
 	return results
