@@ -66,7 +66,7 @@ func (s *site) benchmarkOffline(b *testing.B, count int) {
 	record("first-load-requests", float64(link.requests.Load()))
 	runInTab(p, `await new PouchDB(prefix).bulkDocs([...docs.values].map(([_id, order]) => ({ _id, ...order })))`)
 	link.requests.Store(0)
-	time.Sleep(idleTime)
+	runInTab(p, fmt.Sprintf(`await new Promise((resolve) => setTimeout(resolve, %d))`, idleTime.Milliseconds()))
 	record("idle-requests", float64(link.requests.Load()))
 
 	for round := range benchRounds {
