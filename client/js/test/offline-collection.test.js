@@ -280,6 +280,51 @@ test('a document that is deleted and created again has only its new value', asyn
   assert.deepEqual([node.value('a/0'), orders.refused, JSON.parse(stored()).version], [{ n: 100 }, [], 1]);
 });
 
+test('a delete and a creation stay apart if the program awaits neither', async (t) => {
+  const { node, openOffline, reconnect } = setUp(t, 0);
+  for (const key of ['a/changed', 'a/deleted', 'a/same']) node.store(key, { n: 5 });
+  const orders = await openOffline();
+  const replaceTwice = (key) => [1, 2].flatMap((n) => [orders.delete(key), orders.edit(key, () => ({ n }))]);
+  const calls = [...orders.values.keys()].flatMap(replaceTwice);
+  assert.deepEqual([numbers(orders), orders.unsent], [{ 'a/changed': 2, 'a/deleted': 2, 'a/same': 2 }, 12]);
+  await Promise.all(calls);
+  node.store('a/changed', { n: 1 });
+  node.store('a/deleted', null);
+  await reconnect(orders);
+  assert.deepEqual(numbers(orders), { 'a/changed': 1, 'a/deleted': 2, 'a/same': 2 });
+  assert.deepEqual(refusedOf(orders), [
+    ['a/changed', undefined, 'precondition_failed', false],
+    ['a/changed', 2, 'precondition_failed', false],
+  ]);
+});
+
+for (const [name, run] of Object.entries({
+  'that the device has stored': async (orders) => {
+    await orders.edit('a/0', increment);
+    await orders.delete('a/0');
+  },
+  'of the same moment': (orders) => Promise.all([orders.edit('a/0', increment), orders.delete('a/0')]),
+  'that the store has refused': async (orders, node) => {
+    node.onLine = (line, serve) => {
+      if (line.op !== 'update') return serve();
+      orders.delete('a/0');
+      return failure(422, 'value_refused');
+    };
+    await orders.edit('a/0', increment);
+  },
+})) {
+  test(`a refused delete does not hide an edit ${name}`, async (t) => {
+    const { node, openOffline, reconnect } = setUp(t, 1);
+    const orders = await openOffline();
+    await run(orders, node);
+    node.store('a/0', { n: 7 });
+    await reconnect(orders);
+    assert.deepEqual([numbers(orders), orders.refused.map(({ value }) => value)], [{ 'a/0': 7 }, [{ n: 1 }, null]]);
+    await orders.dismiss();
+    assert.deepEqual(orders.refused, []);
+  });
+}
+
 test('a document that is not JSON is reported, and holds up nothing', async (t) => {
   const { clock, node, open } = setUp(t, 2);
   node.store('a/photo', 'GIF89a');

@@ -12,7 +12,8 @@ export class Drafts {
   onChange = (_ids: string[]): void => {};
   readonly #copy: LocalCopy;
   readonly #storing = new Map<string, Pending>();
-  readonly #queued = new Map<string, Pending>();
+  /** A delete shares its draft with no edit. With a creation, it would become an edit of the old document. */
+  readonly #queued = new Map<string, Pending[]>();
   #work?: Promise<void>;
   // Idempotency keys have the form NAME/NUMBER, of which a key remembers many more. The name is not stored, because
   // a duplicate of the storage would give its numbers to other changes.
@@ -29,20 +30,22 @@ export class Drafts {
 
   /** Returns the JSON text of a document after all edits, or null if it does not exist. */
   value(id: string): string | null {
-    const draft = this.#queued.get(id) ?? this.#storing.get(id);
+    const draft = this.#latest(id);
     return draft ? draft.value : localValue(this.#copy.state(id));
   }
 
   unsent(id: string): number {
-    const drafted = (this.#queued.get(id)?.edits ?? 0) + (this.#storing.get(id)?.edits ?? 0);
-    return drafted + unsentEdits(this.#copy.state(id));
+    return this.#all(id).reduce((sum, { edits }) => sum + edits, unsentEdits(this.#copy.state(id)));
   }
 
   /** Adds an edit from the present value to `value`, and resolves when the device has stored it. */
   add(id: string, value: string | null): Promise<void> {
-    const origin = this.#storing.get(id)?.origin ?? this.#copy.state(id);
-    const draft = this.#queued.get(id) ?? { origin, empty: this.#copy.empty, value, edits: 0, callers: [] };
-    this.#queued.set(id, Object.assign(draft, { value, edits: draft.edits + 1 }));
+    const origin = this.#latest(id)?.origin ?? this.#copy.state(id);
+    const queue = this.#queued.get(id) ?? [];
+    const last = queue.at(-1);
+    if (last && last.value !== null && value !== null) Object.assign(last, { value, edits: last.edits + 1 });
+    else queue.push({ origin, empty: this.#copy.empty, value, edits: 1, callers: [] });
+    this.#queued.set(id, queue);
     const stored = this.stored(id);
     this.#work ??= Promise.resolve().then(() => this.#storeAll());
     this.onChange([id]);
@@ -51,7 +54,7 @@ export class Drafts {
 
   /** Resolves when the device has stored the present value of a document. */
   stored(id: string): Promise<void> {
-    const draft = this.#queued.get(id) ?? this.#storing.get(id);
+    const draft = this.#latest(id);
     return draft ? new Promise((resolve, reject) => draft.callers.push({ resolve, reject })) : Promise.resolve();
   }
 
@@ -60,11 +63,20 @@ export class Drafts {
     await this.#work;
   }
 
+  #latest(id: string): Pending | undefined {
+    return this.#queued.get(id)?.at(-1) ?? this.#storing.get(id);
+  }
+
+  #all(id: string): Pending[] {
+    const storing = this.#storing.get(id);
+    return [...(storing ? [storing] : []), ...(this.#queued.get(id) ?? [])];
+  }
+
   async #storeAll(): Promise<void> {
     while (this.#queued.size > 0) {
-      for (const [id, draft] of this.#queued) {
-        this.#storing.set(id, draft);
-        this.#queued.delete(id);
+      for (const [id, queue] of this.#queued) {
+        this.#storing.set(id, queue.shift() as Pending);
+        if (queue.length === 0) this.#queued.delete(id);
         if (!this.#copy.isAtomic) break; // an edit that fails must not be stored
       }
       const ids = [...this.#storing.keys()];
@@ -82,9 +94,9 @@ export class Drafts {
 
   #succeed(): void {
     for (const [id, { value, callers }] of this.#storing) {
-      const [next, state] = [this.#queued.get(id), this.#copy.state(id)];
-      // A draft that went to `refused` is not in the state. The next one keeps its origin, and so follows it there.
-      if (next && localValue(state) === value) next.origin = state;
+      const state = this.#copy.state(id);
+      // A draft that went to `refused` is not in the state. The later ones keep its origin, and so follow it there.
+      if (localValue(state) === value) for (const later of this.#queued.get(id) ?? []) later.origin = state;
       for (const { resolve } of callers) resolve();
     }
     this.#storing.clear();
@@ -92,11 +104,10 @@ export class Drafts {
 
   /** The later edits of these documents fail too, because their values include the ones that have failed. */
   #fail(ids: string[], error: unknown): void {
-    for (const drafts of [this.#storing, this.#queued]) {
-      for (const id of ids) {
-        for (const { reject } of drafts.get(id)?.callers ?? []) reject(error);
-        drafts.delete(id);
-      }
+    for (const id of ids) {
+      for (const { reject } of this.#all(id).flatMap(({ callers }) => callers)) reject(error);
+      this.#storing.delete(id);
+      this.#queued.delete(id);
     }
     this.onChange(ids);
   }
