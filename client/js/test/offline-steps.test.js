@@ -136,3 +136,17 @@ test('each edit counts once or is reported, in any order of the steps', (t) => {
     }
   }
 });
+
+test('tabs that keep editing at once make one change each, and each sees its latest edit', () => {
+  let state = steps.initialState('{}');
+  const tabs = ['a', 'b', 'c'].map((name) => ({ name, origin: state }));
+  for (let count = 1; count <= 10; count++) {
+    for (const tab of tabs) {
+      const value = JSON.stringify({ [tab.name]: count });
+      state = steps.addDraft(state, { origin: tab.origin, empty: '{}', value, edits: 1 }, () => `${tab.name}/${count}`);
+      tab.origin = state;
+      assert.equal(steps.localValue(state), value);
+    }
+  }
+  assert.deepEqual([state.forks.length, steps.unsentEdits(state)], [2, 30]);
+});
