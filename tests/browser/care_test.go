@@ -25,6 +25,7 @@ func TestConsoleCare(t *testing.T) {
 	t.Run("UnseenSibling", s.testUnseenSibling)
 	t.Run("RevertUnseen", s.testRevertUnseen)
 	t.Run("LostResponse", s.testLostResponse)
+	t.Run("MergedAttributes", s.testMergedAttributes)
 	t.Run("DoubleClick", s.testDoubleClick)
 	t.Run("TourBesideKeyspace", s.testTourBesideKeyspace)
 	t.Run("KeyDraft", s.testKeyDraft)
@@ -113,7 +114,7 @@ func (p *tab) clickAndLoseResponse(e element) {
 	p.t.Helper()
 	p.onNextWrite(`async (send) => { await send(); throw new TypeError('lost'); }`)
 	p.click(e)
-	p.waitForText("The change may still be applied")
+	p.waitForText("Node n1 is unreachable. The change may still be applied")
 }
 
 // clickAgain sends the second click of a double click to an element, once that is enabled.

@@ -26,7 +26,11 @@ export function attributesView({ expires, meta = {} }) {
  * @returns {Attributes}
  */
 export function keptAttributes({ expires, meta }, { clockOffset }) {
-  const seconds = expires ? Math.max(1, Math.ceil((Date.parse(expires) - Date.now() - clockOffset) / 1000)) : 0;
+  if (!expires) return { ttl: '0', meta };
+  const seconds = Math.ceil((Date.parse(expires) - Date.now() - clockOffset) / 1000);
+  // The write would vanish at once, together with whatever it replaces.
+  if (seconds < 1)
+    throw new Problem(0, { detail: 'The deadline of this value has passed. Save it with a new time to live.' });
   return { ttl: String(seconds), meta };
 }
 
@@ -38,7 +42,7 @@ function parseMetadataLine(line) {
 }
 
 /**
- * Form fields, and a function that returns their content.
+ * Form fields, and functions that return their content.
  * @param {Pick<Value, 'expires' | 'meta'>} value
  * @param {{status: number, clockOffset: number}} reading
  */
@@ -65,5 +69,12 @@ export function attributeFields(value, reading) {
         .map(parseMetadataLine),
     ),
   });
-  return { fields, entered };
+  /** The same for a write that is merged with others: it must have no say in what the user has left alone. */
+  const edited = () => {
+    const keepsDeadline = !ttl.value.trim();
+    const deadline = value.expires ? `ttl=${Math.floor(Date.parse(value.expires) / 1000)}` : 'ttl';
+    const keep = [keepsDeadline && deadline, meta.value === lines.join('\n') && 'meta'].filter(Boolean).join(', ');
+    return { ...entered(), ...(keepsDeadline && { ttl: '' }), keep };
+  };
+  return { fields, entered, edited };
 }

@@ -73,10 +73,11 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
   const fileType = h('input', { size: 24, spellcheck: 'false' });
   const typeLabel = h('label', 'Content type ', type);
   const file = h('input', { type: 'file', required: text === null, onchange: chooseFile });
-  const { fields, entered } = attributeFields(value, reader);
+  const { fields, entered, edited } = attributeFields(value, reader);
   const policy = h('p.soft');
   const changed = h('p.note.warn', { hidden: true, role: 'status' });
   let isWarned = false;
+  let mergesExactly = false;
 
   function chooseFile() {
     const chosen = file.files?.[0];
@@ -106,7 +107,8 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
 
   /** @param {import('./api.js').Basis} basis */
   async function send(basis) {
-    const [{ bytes, contentType }, attributes] = [await content(), entered()];
+    const isMerged = mergesExactly && basis.etag === undefined && reader.status !== 300;
+    const [{ bytes, contentType }, attributes] = [await content(), isMerged ? edited() : entered()];
     const { ttl, meta } = draft.edits();
     const own = JSON.stringify([ttl, meta]);
     const sent = (opened.sent[basis.id] ??= []);
@@ -164,13 +166,19 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
   );
   const draft = formDraft(form, place, opened);
 
-  /** Says what a save would do now. @param {Api.Keyspace} options @param {boolean} isOutdated */
-  function update(options, isOutdated) {
+  /**
+   * Says what a save would do now.
+   * @param {Api.Keyspace} options
+   * @param {boolean} isOutdated
+   * @param {boolean} isGone the key has no value, so the deadline of another write may have passed
+   */
+  function update(options, isOutdated, isGone) {
     const [concurrent, afterChange] = effects(options);
     setText(policy, over ? concurrent : 'This is the first version of the key.');
     setText(changed, `The key has changed since you opened the editor. ${afterChange}`);
     changed.hidden = !isOutdated;
     isWarned = isOutdated && !overwrites(options);
+    mergesExactly = !isGone && options.conflict === 'resolver' && !!options.ancestors && !overwrites(options);
   }
 
   return { element: panel(over ? `Replace ${over}` : 'Write a value', form), save, update };

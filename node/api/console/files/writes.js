@@ -118,6 +118,7 @@ function resultOf(verb, look) {
     if (status === 404) return 'Deleted.';
     return status ? 'The key still has a value, from a write that you had not seen.' : 'The delete is stored.';
   }
+  if (status === 404) return 'Saved, but the value has expired or been deleted since.';
   if (status === 300) return 'Saved. A concurrent write is kept as a sibling.';
   return merged ? 'Saved, and merged with a concurrent write.' : 'Saved.';
 }
