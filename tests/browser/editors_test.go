@@ -199,6 +199,8 @@ func (s *suite) testUnsavedRules(t *testing.T) {
 	p.waitForText("The active resolver has changed while you were editing")
 	p.click(testRules())
 	p.click(activate())
+	p.waitForText("Changed since you saw it", "Version 2")
+	p.answer("Activate anyway")
 	p.waitForText("Rules of version 3")
 	var source schema.ResolverSource
 	assert.OK(t, s.client.JSON(t.Context(), client.Request{Method: http.MethodGet, Path: path + "/source"}, &source))

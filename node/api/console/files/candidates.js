@@ -65,12 +65,12 @@ async function jsonWhenCompiled(method, path, request) {
  * Whether the active resolver may be replaced: it is still the one that the page showed, or the user agrees.
  * @param {string} verb
  * @param {string} keyspace
- * @param {Api.Resolver} shown
+ * @param {Api.Resolver['active']} shown
  */
 export function mayReplaceActive(verb, keyspace, shown) {
-  const read = () => json('GET', `/v1/keyspaces/${keyspace}/resolver`);
-  return confirmIfChanged(verb, shown, read, (seen, { active }) => {
-    if (seen.active?.sha256 === active?.sha256) return [];
+  const read = async () => (await json('GET', `/v1/keyspaces/${keyspace}/resolver`)).active;
+  return confirmIfChanged(verb, shown, read, (seen, active) => {
+    if (seen?.sha256 === active?.sha256) return [];
     return [
       active ? `Version ${active.version}, ${resolverName(active)}, is active now.` : 'The resolver has been removed.',
     ];
@@ -99,6 +99,8 @@ const disposition = (name) => `attachment; filename*=UTF-8''${encodeKey(utf8(nam
  * @property {AbortSignal} signal
  * @property {Record<'chooser' | 'report' | 'list', ReturnType<typeof import('./ui.js').regions>>} places where the panels are drawn
  * @property {(language: 'rules' | 'script') => unknown} write opens the editor
+ * @property {(sha256: string) => {active: Api.ResolverVersion | null} | undefined} origin what was active when the
+ *   editor was opened, if it has the text of this candidate
  * @property {() => void} selection called when another candidate is selected
  * @property {() => Api.Resolver} info the latest GET …/resolver
  * @property {() => Promise<unknown>} changed called after an upload, an activation or the start of a shadow test
@@ -106,7 +108,7 @@ const disposition = (name) => `attachment; filename*=UTF-8''${encodeKey(utf8(nam
  */
 
 /** @param {Options} options */
-export function candidates({ keyspace, signal, places, write, selection, info, changed, example }) {
+export function candidates({ keyspace, signal, places, write, origin, selection, info, changed, example }) {
   const path = `/v1/keyspaces/${keyspace}/resolver`;
   /** Checks and uploads of this page, newer than those in `info`. @type {Map<string, Api.Candidate>} */
   const own = new Map();
@@ -167,7 +169,7 @@ export function candidates({ keyspace, signal, places, write, selection, info, c
   }
   /** @param {Api.Candidate} c @param {'strict' | 'warn'} check @param {Api.Resolver} shown */
   async function activate(c, check, shown) {
-    if (!(await mayReplaceActive('Activate', keyspace, shown))) return changed();
+    if (!(await mayReplaceActive('Activate', keyspace, (origin(c.sha256) ?? shown).active))) return changed();
     const tested = info().shadow;
     try {
       await json('POST', `${path}/promote?check=${check}`, { body: { sha256: c.sha256 }, timeout: 90_000 });
