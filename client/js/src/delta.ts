@@ -12,18 +12,30 @@ const SOURCE_OVERHEAD_BYTES = 128;
 /** A varint of 64 bits has at most this many bytes. */
 const MAX_VARINT_BYTES = 10;
 
-const CRC_TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
-  let crc = byte;
-  for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? (crc >>> 1) ^ 0xedb88320 : crc >>> 1;
+/** The entry at 256 × n + b is the CRC of the byte b, followed by n zero bytes. */
+const CRC_TABLE = Int32Array.from({ length: 8 * 256 }, (_, index) => {
+  let crc = index & 255;
+  for (let bit = 0; bit < 8 * (1 + (index >> 8)); bit++) crc = crc & 1 ? (crc >>> 1) ^ 0xedb88320 : crc >>> 1;
   return crc;
 });
 
-/** Returns the CRC-32 (IEEE) of the bytes. */
+const crcOfByte = (byte: number, zeros: number) => CRC_TABLE[256 * zeros + (byte & 255)] as number;
+
+const crcOfWord = (word: number, zeros: number) =>
+  crcOfByte(word, zeros + 3) ^
+  crcOfByte(word >>> 8, zeros + 2) ^
+  crcOfByte(word >>> 16, zeros + 1) ^
+  crcOfByte(word >>> 24, zeros);
+
+/** Returns the CRC-32 (IEEE) of the bytes. It takes eight at a time, because the smallest delta checks a whole value. */
 export function crc32(bytes: Uint8Array): number {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   let crc = -1;
-  for (let i = 0; i < bytes.length; i++) {
-    crc = (CRC_TABLE[(crc ^ (bytes[i] as number)) & 255] as number) ^ (crc >>> 8);
+  let i = 0;
+  for (; i + 8 <= bytes.length; i += 8) {
+    crc = crcOfWord(crc ^ view.getInt32(i, true), 4) ^ crcOfWord(view.getInt32(i + 4, true), 0);
   }
+  for (; i < bytes.length; i++) crc = crcOfByte(crc ^ view.getUint8(i), 0) ^ (crc >>> 8);
   return ~crc >>> 0;
 }
 
