@@ -123,7 +123,15 @@ func (t *roundTimer) cases() []timedCase {
 		{"full disk of a peer", func() {
 			t.SetFree("n3", scarceBytes)
 			t.Wait(detectionDelay)
-		}, create},
+		}, func(i int) time.Duration {
+			t.hasProposed.Store(false)
+			took := create(i)
+			// The first write shows that n3 abstains. Later, the cleanup of votes makes n1 forget that.
+			if i == 1 && t.hasProposed.Load() {
+				t.Errorf("a write had a short round, although n3 had just abstained")
+			}
+			return took
+		}},
 		{"peer is cut off", func() { t.Cut([]string{"n3"}, []string{"n1", "n2"}) }, create},
 	}
 }

@@ -65,7 +65,7 @@ func shortRounds() []Mutant {
 			always("node/coordinator.round.earlyReceivers", "usualJitter#2")),
 		drilled("round-times-near", "sync-is-always-cheap", "a short round is used although it takes two syncs in a row", noSlower,
 			after("node/coordinator.round.earlyReceivers", "LongestRoundTrip", "isSyncCheap = true")),
-		drilled("round-times-near", "abstainer-is-fit", "a short round is used beside a primary that does not promise", noSlower,
+		drilled("round-times-far", "abstainer-is-fit", "a short round is used beside a primary that does not promise", noSlower,
 			never("node/coordinator.round.earlyReceivers", "Abstains")),
 	}
 }
