@@ -10,7 +10,7 @@ import (
 	"dynamo/node/wire"
 )
 
-// This file has the drills for the event with which a resumed watch says that it has caught up.
+// This file has the drills for the event with which a resumed watch reports that it has caught up.
 
 // takeKeyCursor returns the cursor of a watch of the key as a prefix.
 func (w *watcher) takeKeyCursor(via string) string {
@@ -18,7 +18,7 @@ func (w *watcher) takeKeyCursor(via string) string {
 	w.Wait(time.Second)
 	f.stop()
 	if f.caughtUpWith.Load() != nil {
-		w.Errorf("a watch without a cursor says that it has caught up")
+		w.Errorf("a watch without a cursor reports that it has caught up")
 	}
 	return *f.cursor.Load()
 }

@@ -129,7 +129,7 @@ func (s *Source) Close() {
 	}
 }
 
-// each calls accept for every selected record, and refuse for every invalid one. A record is also invalid
+// each passes the selected records to accept, and the errors of invalid ones to refuse. A record is also invalid
 // if it differs from an earlier one with its key, because only one of them can be stored.
 func (s *Source) each(accept func(Record) error, refuse func(error)) error {
 	seen := newSeenKeys(maxSeenBytes)
