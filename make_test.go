@@ -67,7 +67,7 @@ func TestRunPatternsSelectTests(t *testing.T) {
 }
 
 func TestCoreListNamesQuickTests(t *testing.T) {
-	mutants := readAll(t, "node/sim/mutants/*.go")
+	mutants := readAll(t, "sim/mutants/*.go")
 	for line := range strings.Lines(readAll(t, "tests/core.txt")) {
 		if !strings.HasPrefix(line, ".") {
 			continue

@@ -19,12 +19,12 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node"
-	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
-	"dynamo/node/coordinator"
+	"dynamo/node/model/causal"
+	"dynamo/node/model/wire"
 	"dynamo/node/problem"
-	"dynamo/node/wire"
+	"dynamo/node/replication/coordinator"
 	"dynamo/tests/ports"
 )
 

@@ -6,13 +6,13 @@ import (
 	"log/slog"
 	"slices"
 
+	"dynamo/node/base/excerpt"
 	"dynamo/node/cluster"
-	"dynamo/node/internal/model/excerpt"
-	"dynamo/node/merkle"
+	"dynamo/node/model/merkle"
+	"dynamo/node/model/ring"
 	"dynamo/node/problem"
-	"dynamo/node/ring"
 	"dynamo/node/schema"
-	"dynamo/node/store"
+	"dynamo/node/storage/store"
 )
 
 // faultInjector implements api.Faults, the /v1/debug routes with which tests create network partitions

@@ -4,7 +4,7 @@ package node
 
 import (
 	"dynamo/node/cluster"
-	"dynamo/node/gossip"
+	"dynamo/node/cluster/gossip"
 )
 
 func realGossip(o cluster.GossipOptions) cluster.Gossip { return gossip.NewMemberlist(o) }

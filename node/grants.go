@@ -7,8 +7,8 @@ import (
 	"os"
 
 	"dynamo/internal/logrepeat"
+	"dynamo/node/api/grants"
 	"dynamo/node/config"
-	"dynamo/node/internal/requests/grants"
 )
 
 // openGrants starts the verifier of signed tokens. A node without issuers has one too, because a reload

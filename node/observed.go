@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"dynamo/node/peer"
+	"dynamo/node/cluster/peer"
+	"dynamo/node/model/wire"
 	"dynamo/node/problem"
-	"dynamo/node/replica"
-	"dynamo/node/wire"
+	"dynamo/node/replication/replica"
 )
 
 // observedTransport wraps the peer transport to inspect every reply. A reply can reveal that this node

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"dynamo/node/peer"
+	"dynamo/node/cluster/peer"
+	"dynamo/node/model/wire"
 	"dynamo/node/problem"
-	"dynamo/node/wire"
 )
 
 func TestObservedCall(t *testing.T) {

@@ -3,8 +3,8 @@ package node
 import (
 	"fmt"
 
+	"dynamo/node/assembly/reload"
 	"dynamo/node/config"
-	"dynamo/node/internal/assembly/reload"
 )
 
 func (n *Node) openReloader() error {

@@ -16,9 +16,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"dynamo/internal/assert"
-	"dynamo/node/causal"
-	"dynamo/node/coordinator"
+	"dynamo/node/model/causal"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator"
 )
 
 // If the disk cannot write tables, the node rejects writes promptly, reports the stall and keeps

@@ -5,7 +5,7 @@ import (
 	"crypto/sha256"
 	"slices"
 
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 // Request and response types, defined in package frame.

@@ -3,7 +3,7 @@ package resolver
 import (
 	"strings"
 
-	"dynamo/resolver/wasi"
+	"dynamo/resolver/sandbox/wasi"
 )
 
 // envModule is the default import module of most compilers.

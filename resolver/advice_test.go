@@ -8,7 +8,7 @@ import (
 	"unicode/utf16"
 
 	"dynamo/internal/wasm"
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 var mergedFrame = frame.AppendResponse(nil, Response{Payload: []byte("merged")})

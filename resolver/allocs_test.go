@@ -5,7 +5,7 @@ package resolver
 import (
 	"testing"
 
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 // A merge on a pooled instance allocates only the returned value.

@@ -10,7 +10,7 @@ import (
 
 	"dynamo/internal/fair"
 	"dynamo/internal/logrepeat"
-	"dynamo/resolver/wasi"
+	"dynamo/resolver/sandbox/wasi"
 )
 
 // Purpose is the reason for a call. It labels the call's statistics and output. The module does not see it.

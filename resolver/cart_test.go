@@ -10,7 +10,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 func cartModule(t testing.TB) []byte {

@@ -13,8 +13,8 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/wasm"
-	"dynamo/resolver/frame"
-	"dynamo/resolver/wasi"
+	"dynamo/resolver/sandbox/frame"
+	"dynamo/resolver/sandbox/wasi"
 )
 
 // commandModule returns a command-form module that runs code. It imports fd_write (0), fd_read (1)

@@ -15,7 +15,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/wasm"
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 // processorSeeds is the number of random modules. About one in fifteen triggers wazero's remainder

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"unicode/utf16"
 
-	"dynamo/resolver/wasi"
+	"dynamo/resolver/sandbox/wasi"
 )
 
 // Common compilers import these functions from "env" by default. They are safe to provide, because

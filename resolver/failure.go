@@ -10,7 +10,7 @@ import (
 
 	"github.com/tetratelabs/wazero/sys"
 
-	"dynamo/resolver/fuel"
+	"dynamo/resolver/sandbox/fuel"
 )
 
 // callError converts the error of a call into a module to an *Error.

@@ -6,7 +6,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/wasm"
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 // Fuel use and exhaustion are the same in new and reused instances, and after failures.

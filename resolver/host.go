@@ -10,8 +10,8 @@ import (
 	"github.com/tetratelabs/wazero/api"
 	"github.com/tetratelabs/wazero/sys"
 
-	"dynamo/resolver/fuel"
-	"dynamo/resolver/wasi"
+	"dynamo/resolver/sandbox/fuel"
+	"dynamo/resolver/sandbox/wasi"
 )
 
 // hostModule is the import module of dynamo's own host functions, such as dynamo.log.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/resolver/frame"
-	"dynamo/resolver/hostile"
+	"dynamo/resolver/sandbox/frame"
+	"dynamo/resolver/sandbox/hostile"
 	"dynamo/tests/cputime"
 )
 

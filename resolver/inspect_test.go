@@ -10,8 +10,8 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/wasm"
-	"dynamo/resolver/frame"
-	"dynamo/resolver/hostile"
+	"dynamo/resolver/sandbox/frame"
+	"dynamo/resolver/sandbox/hostile"
 	"dynamo/tests/cputime"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/tetratelabs/wazero/api"
 
-	"dynamo/resolver/fuel"
-	"dynamo/resolver/wasi"
+	"dynamo/resolver/sandbox/fuel"
+	"dynamo/resolver/sandbox/wasi"
 )
 
 // invocation holds the WASI environment, fuel and deadline of one call into a module. It is reused

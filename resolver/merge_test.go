@@ -15,8 +15,8 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/wasm"
-	"dynamo/resolver/frame"
-	"dynamo/resolver/wasi"
+	"dynamo/resolver/sandbox/frame"
+	"dynamo/resolver/sandbox/wasi"
 )
 
 // testLimits returns the default limits with a timeout that no merge reaches, so that only fuel

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 // Code identifies why a module was rejected or a merge failed. The values are stable, because

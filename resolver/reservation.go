@@ -6,7 +6,7 @@ import (
 	"math"
 
 	"dynamo/internal/fair"
-	"dynamo/resolver/memory"
+	"dynamo/resolver/sandbox/memory"
 )
 
 // Running calls share Options.MergeBytes. A call reserves the memory that it will probably need, and

@@ -13,7 +13,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/internal/fair"
 	"dynamo/internal/wasm"
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 // pagePerByteModule grows its memory by one page for each byte of the request, one page at a time. It selects

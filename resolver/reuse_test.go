@@ -15,8 +15,8 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/wasm"
-	"dynamo/resolver/frame"
-	"dynamo/resolver/memory"
+	"dynamo/resolver/sandbox/frame"
+	"dynamo/resolver/sandbox/memory"
 )
 
 // The first byte of the key selects which state statefulModule changes. It responds with all its

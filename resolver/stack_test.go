@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"dynamo/internal/wasm"
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 // The engine's stacks are reused and count as idle memory, unless they have grown large. This test

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"dynamo/internal/wasm"
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 // updateModule returns a module whose merge traps and whose update runs code, then returns resp.

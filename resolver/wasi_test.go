@@ -8,7 +8,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/wasm"
-	"dynamo/resolver/wasi"
+	"dynamo/resolver/sandbox/wasi"
 )
 
 // tick is the number of nanoseconds by which each read advances the monotonic clock.

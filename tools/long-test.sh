@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 package=$1
 shift
 case $package in
-*/node/sim/drill) exec tools/sim/seeded.sh "$package" -timeout 60m -drill.skipquick "$@" ;; # the quick tests have the others
-*/node/sim/mistakes | */node/sim/storm) exec tools/sim/seeded.sh "$package" -timeout 60m "$@" ;;
+*/sim/drill) exec tools/sim/seeded.sh "$package" -timeout 60m -drill.skipquick "$@" ;; # the quick tests have the others
+*/sim/mistakes | */sim/storm) exec tools/sim/seeded.sh "$package" -timeout 60m "$@" ;;
 *) exec "${GO:-go}" test "$package" -timeout 60m "$@" ;;
 esac

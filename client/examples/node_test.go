@@ -10,8 +10,8 @@ import (
 	"dynamo/client"
 	"dynamo/internal/testenv"
 	"dynamo/node/schema"
-	"dynamo/node/sim"
 	"dynamo/plugins"
+	"dynamo/sim"
 )
 
 // connect starts a node in memory for one example. It returns a client, and a function that stops the node.

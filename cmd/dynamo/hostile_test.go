@@ -17,7 +17,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
-	"dynamo/resolver/hostile"
+	"dynamo/resolver/sandbox/hostile"
 	"dynamo/tests/testcluster"
 )
 

@@ -294,7 +294,7 @@ func TestForeignNodesAreRejected(t *testing.T) {
 
 // TestPausedNode suspends one of five nodes with SIGSTOP, which leaves its sockets open.
 // Requests to the other nodes must succeed, and the node must serve again after SIGCONT.
-// TestUnresponsiveNodeIsAvoided in node/sim checks the latency on virtual time.
+// TestUnresponsiveNodeIsAvoided in sim checks the latency on virtual time.
 func TestPausedNode(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, 5)

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"errors"
 
-	"dynamo/node/internal/model/quorum"
+	"dynamo/node/model/quorum"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"dynamo/node/internal/model/quorum"
+	"dynamo/node/model/quorum"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )

@@ -6,8 +6,8 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"dynamo/node/config"
+	peerwire "dynamo/node/model/wire"
 	"dynamo/node/schema"
-	peerwire "dynamo/node/wire"
 )
 
 // maxBackupBytes bounds the body of a backup route. It holds the largest object that nodes can
@@ -18,7 +18,7 @@ const maxBackupBytes = 80 << 20
 // their join. A larger page reserves the rest afterwards.
 const backupPageBytes = 8 << 20
 
-// Backups serves the commands backup and restore. Package node/internal/requests/backupserver describes the methods.
+// Backups serves the commands backup and restore. Package node/services/backupserver describes the methods.
 type Backups interface {
 	Catalog(ctx context.Context) (schema.BackupCatalog, error)
 	Module(ctx context.Context, keyspace, sha256 string) (schema.BackupModule, error)

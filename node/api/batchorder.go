@@ -5,7 +5,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"dynamo/node/internal/requests/batch"
+	"dynamo/node/api/batch"
 )
 
 // inexactOutOfOrder marks a write that only the repetition of its batch has stored, although an earlier attempt had

@@ -7,8 +7,8 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"dynamo/node/api/httptext"
-	"dynamo/node/coordinator"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"dynamo/node/coordinator"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 )
 

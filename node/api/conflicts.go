@@ -5,7 +5,7 @@ import (
 
 	"dynamo/node/api/httptext"
 	"dynamo/node/config"
-	"dynamo/node/coordinator"
+	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 )
 

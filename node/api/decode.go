@@ -5,7 +5,7 @@ import (
 
 	"dynamo/internal/fair"
 	"dynamo/node/config"
-	"dynamo/node/internal/model/valuediff/yjs"
+	"dynamo/node/model/valuediff/yjs"
 	"dynamo/node/schema"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dynamo/node/api/door"
-	"dynamo/node/jobs"
+	"dynamo/node/base/jobs"
 )
 
 // overdueInterval is how often the server looks for blocked handlers while the disk is slow. It also is the

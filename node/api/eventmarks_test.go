@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
-	"dynamo/node/internal/requests/feed"
+	"dynamo/node/services/feed"
 )
 
 func TestEventWithoutValueHasMark(t *testing.T) {

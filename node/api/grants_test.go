@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/node/api/grants"
 	"dynamo/node/config"
-	"dynamo/node/coordinator"
-	"dynamo/node/internal/requests/grants"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator"
 	"dynamo/tests/testissuer"
 )
 

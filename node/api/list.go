@@ -6,7 +6,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"dynamo/node/api/httptext"
-	"dynamo/node/coordinator"
+	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 )
 

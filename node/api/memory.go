@@ -13,7 +13,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"dynamo/internal/fair"
-	"dynamo/node/internal/requests/memory"
+	"dynamo/node/replication/memory"
 )
 
 // encodingCopies is the number of copies of a JSON document that exist while it is encoded: that in the

@@ -17,9 +17,9 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/fair"
-	"dynamo/node/causal"
-	"dynamo/node/coordinator"
-	"dynamo/node/internal/requests/memory"
+	"dynamo/node/model/causal"
+	"dynamo/node/replication/coordinator"
+	"dynamo/node/replication/memory"
 	"dynamo/node/schema"
 )
 

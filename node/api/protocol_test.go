@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/internal/requests/memory"
 	"dynamo/node/problem"
+	"dynamo/node/replication/memory"
 	"dynamo/tests/ports"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"dynamo/node/jobs"
+	"dynamo/node/base/jobs"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"dynamo/node/coordinator"
+	"dynamo/node/replication/coordinator"
 )
 
 func TestBatchRefusesInvalidRequireReceipts(t *testing.T) {

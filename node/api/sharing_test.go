@@ -10,7 +10,7 @@ import (
 	"dynamo/internal/fair"
 	"dynamo/node/api/door"
 	"dynamo/node/config"
-	"dynamo/node/coordinator"
+	"dynamo/node/replication/coordinator"
 )
 
 // withTeams configures the tokens heavy, light and ops, each of which is its own secret.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"dynamo/node/internal/model/excerpt"
+	"dynamo/node/base/excerpt"
 	"dynamo/node/problem"
 )
 

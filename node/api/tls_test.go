@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/certs"
+	"dynamo/node/cluster/certs"
 	"dynamo/node/config"
 	"dynamo/tests/memnet"
 	"dynamo/tests/testcerts"

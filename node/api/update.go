@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"dynamo/node/api/httptext"
-	"dynamo/node/causal"
-	"dynamo/node/coordinator"
+	"dynamo/node/model/causal"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 )
 

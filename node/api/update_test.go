@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
-	"dynamo/node/causal"
-	"dynamo/node/coordinator"
+	"dynamo/node/model/causal"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 )
 

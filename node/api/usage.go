@@ -7,9 +7,9 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"dynamo/node/internal/requests/usage"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
+	"dynamo/node/services/usage"
 )
 
 // showUsage handles GET /v1/cluster/usage. It omits keyspaces that the token does not cover.

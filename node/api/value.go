@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"dynamo/node/api/httptext"
-	"dynamo/node/causal"
-	"dynamo/node/coordinator"
+	"dynamo/node/model/causal"
+	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 )
 

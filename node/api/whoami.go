@@ -6,8 +6,8 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"dynamo/node/api/grants"
 	"dynamo/node/config"
-	"dynamo/node/internal/requests/grants"
 )
 
 // identity is the response of GET /v1/whoami.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dynamo/internal/slicesx"
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 // Cancel reverts the unfinished join, leave, replacement, or change of zone or weight of a member.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 func mustDecide(t *testing.T, s *State, decisions ...Decision) {

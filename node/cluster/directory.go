@@ -3,7 +3,7 @@ package cluster
 import (
 	"slices"
 
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 // KeyspaceName returns the name for a keyspace ID, or false if the ID is unknown or purged.

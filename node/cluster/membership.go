@@ -8,7 +8,7 @@ import (
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/config"
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 // Only administrators change the membership, by a command or by the setting auto_join

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 // joiningMember returns a member that is not in the cluster file.

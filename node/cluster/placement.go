@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"dynamo/internal/slicesx"
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 // A cluster starts with one ring, derived from its initial members. Each later ring has its own

@@ -12,7 +12,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/config"
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 // resized returns the keyspace "notes" with N = n and majority quorums.

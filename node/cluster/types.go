@@ -3,7 +3,7 @@ package cluster
 import (
 	"errors"
 
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 // Sentinel errors. Test for them with errors.Is.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 const kindUnfilled = "unfilled"

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 func TestUnfilledReports(t *testing.T) {

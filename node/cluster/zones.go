@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 // ZoneOwners returns the owners of p that are in a zone, once for each active ring and N. A member

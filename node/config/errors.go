@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"dynamo/node/internal/model/excerpt"
+	"dynamo/node/base/excerpt"
 )
 
 // Error is one error in a cluster file. It never contains a secret, a token, or the value of an

@@ -88,7 +88,7 @@ function contents(doc) {
   return [roots.map(view), Y.decodeStateVector(Y.encodeStateVector(doc))];
 }
 
-/** Returns a value in the form of package node/internal/model/valuediff/yjs. */
+/** Returns a value in the form of package node/model/valuediff/yjs. */
 function shown(value) {
   const children = () => value.toArray().map(shown);
   if (value instanceof Y.Doc) return value.guid;

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"dynamo/resolver/frame"
 	"dynamo/resolver/guest"
+	"dynamo/resolver/sandbox/frame"
 )
 
 // A resolver for lists with one entry on each line. Sorting makes the result independent of the

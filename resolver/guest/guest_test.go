@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 const maxBytes = 1 << 20

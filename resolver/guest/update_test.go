@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 func TestAnswerUpdate(t *testing.T) {

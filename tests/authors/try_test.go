@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"dynamo/node/schema"
-	"dynamo/node/versions"
+	"dynamo/node/services/versions"
 )
 
 func TestWarningOfTrialDoesNotParseLargeValues(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"dynamo/client"
-	"dynamo/node/sim/history"
+	"dynamo/sim/history"
 	"dynamo/tests/testcluster"
 )
 

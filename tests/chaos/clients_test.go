@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dynamo/client"
-	"dynamo/node/sim/history"
+	"dynamo/sim/history"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/sim/linear"
+	"dynamo/sim/linear"
 )
 
 // conditions is the workload of package linear on real processes.

@@ -8,8 +8,8 @@ import (
 
 	"dynamo/client"
 	"dynamo/internal/assert"
-	"dynamo/internal/goclient"
 	"dynamo/node/schema"
+	"dynamo/sim/goclient"
 	"dynamo/tests/testcluster"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"dynamo/client"
-	"dynamo/node/sim/history"
+	"dynamo/sim/history"
 	"dynamo/tests/testcluster"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/jobs"
-	"dynamo/node/sim/oracle"
+	"dynamo/node/base/jobs"
+	"dynamo/sim/oracle"
 	"dynamo/tests/testcluster"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/internal/goclient"
-	"dynamo/node/sim/oracle"
+	"dynamo/sim/goclient"
+	"dynamo/sim/oracle"
 	"dynamo/tests/testcluster"
 )
 

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/internal/variable"
-	"dynamo/node/sim/oracle"
+	"dynamo/sim/oracle"
+	"dynamo/sim/variable"
 	"dynamo/tests/testcluster"
 )
 

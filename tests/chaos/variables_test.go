@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/internal/variable"
 	"dynamo/plugins/js"
+	"dynamo/sim/variable"
 )
 
 // variables is the workload of package variable on real processes.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dynamo/client"
-	"dynamo/node/jobs"
+	"dynamo/node/base/jobs"
 	"dynamo/tests/testcluster"
 )
 

@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dynamo/node/coordinator"
-	"dynamo/node/sim"
-	"dynamo/node/wire"
+	"dynamo/node/model/wire"
+	"dynamo/node/replication/coordinator"
+	"dynamo/sim"
 )
 
 var printsCalls = flag.Bool("calls", false, "print the calls between nodes for each request, on 3, 12 and 30 nodes")

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"dynamo/node"
-	"dynamo/node/causal"
+	"dynamo/node/cluster/peer"
 	"dynamo/node/config"
-	"dynamo/node/coordinator"
-	"dynamo/node/peer"
-	"dynamo/node/sim"
+	"dynamo/node/model/causal"
+	"dynamo/node/replication/coordinator"
+	"dynamo/sim"
 )
 
 // size describes a cluster of the growth table. Keys, receipts and tombstones are spread over the keyspaces.

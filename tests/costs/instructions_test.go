@@ -47,7 +47,7 @@ func sumInstructions(dump string) (sum int) {
 
 func TestSumInstructions(t *testing.T) {
 	const dump = `summary: 1127
-fn=dynamo/node/store.put
+fn=dynamo/node/storage/store.put
 10 3
 cfn=crypto/internal/fips140/sha256.blockAVX2
 calls=1 20

@@ -16,11 +16,11 @@ import (
 	dynamo "dynamo/client"
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
+	"dynamo/node/cluster/peer"
 	"dynamo/node/config"
-	"dynamo/node/peer"
 	"dynamo/node/schema"
-	"dynamo/node/sim"
 	"dynamo/plugins"
+	"dynamo/sim"
 )
 
 const (

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"dynamo/node/causal"
-	"dynamo/node/coordinator"
-	"dynamo/node/sim"
+	"dynamo/node/model/causal"
+	"dynamo/node/replication/coordinator"
+	"dynamo/sim"
 )
 
 // userKey returns a random key. No short prefix tells such keys apart.

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"dynamo/node/jobs"
+	"dynamo/node/base/jobs"
 	"dynamo/tests/testcluster"
 )
 

@@ -11,7 +11,7 @@ import (
 func TestQuotedTranscripts(t *testing.T) {
 	var transcripts []string
 	walk(t, ".txt", func(name string) {
-		if strings.HasPrefix(name, "node/sim/testdata/transcripts/") {
+		if strings.HasPrefix(name, "sim/testdata/transcripts/") {
 			transcripts = append(transcripts, read(t, name))
 		}
 	})

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/ring"
+	"dynamo/node/model/ring"
 )
 
 var ringFlag = flag.Bool("growth.ring", false, "compute the balance and data movement of rings with up to 1,000 members")

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/certs"
+	"dynamo/node/cluster/certs"
 	"dynamo/node/config"
 )
 

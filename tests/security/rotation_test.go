@@ -14,7 +14,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/internal/assert"
-	"dynamo/node/certs"
+	"dynamo/node/cluster/certs"
 	"dynamo/tests/testcluster"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/certs"
+	"dynamo/node/cluster/certs"
 	"dynamo/tests/testcluster"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
-	"dynamo/node/sim"
 	"dynamo/plugins"
 	"dynamo/plugins/js"
+	"dynamo/sim"
 	"dynamo/tests/sizes/shapes"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/certs"
+	"dynamo/node/cluster/certs"
 )
 
 // Lifetime is how long node certificates are valid.

@@ -26,7 +26,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/internal/assert"
-	"dynamo/node/certs"
+	"dynamo/node/cluster/certs"
 )
 
 // Config describes a cluster. It has up to three replicas with majority quorums.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node/sim/recorded"
+	"dynamo/sim/recorded"
 	"dynamo/tests/testcluster"
 )
 
@@ -28,7 +28,7 @@ var (
 	recordGo     = flag.Bool("record.go", false, "include the resolver in Go, which adds a megabyte")
 )
 
-// TestRecord adds a recording to node/sim/recorded.
+// TestRecord adds a recording to sim/recorded.
 func TestRecord(t *testing.T) {
 	if *recordName == "" {
 		t.Skip("runs only with -record NAME")
@@ -128,7 +128,7 @@ func (r *recorder) save() {
 	}))
 	archive, err := r.out.Encode()
 	assert.OK(r.t, err)
-	assert.OK(r.t, os.WriteFile("../../node/sim/recorded/testdata/"+*recordName+recorded.Suffix, archive, 0o644))
+	assert.OK(r.t, os.WriteFile("../../sim/recorded/testdata/"+*recordName+recorded.Suffix, archive, 0o644))
 }
 
 // isDisposable reports whether a file only reserves space, or has machine code that a node compiles again.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"dynamo/node/sim/recorded"
+	"dynamo/sim/recorded"
 	"dynamo/tests/testcluster"
 )
 

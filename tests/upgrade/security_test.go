@@ -13,7 +13,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/internal/assert"
-	"dynamo/node/certs"
+	"dynamo/node/cluster/certs"
 	"dynamo/tests/testcluster"
 	"dynamo/tests/testissuer"
 )

@@ -36,7 +36,7 @@ func (r *release) licences(system, arch string) ([]byte, error) {
 	if err := r.addLinkedSources(sources, platform(system, arch), "./cmd/dynamo"); err != nil {
 		return nil, err
 	}
-	if err := r.addLinkedSources(sources, platform("wasip1", "wasm"), "./node/sim/guest"); err != nil {
+	if err := r.addLinkedSources(sources, platform("wasip1", "wasm"), "./sim/guest"); err != nil {
 		return nil, err
 	}
 	names := make([]string, 0, len(sources))

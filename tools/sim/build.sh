@@ -26,4 +26,4 @@ $GO mod edit -replace "$pebble=./tools/sim/pebble" "$tmp/sim.mod"
 	done
 	printf '}}\n'
 } >"$tmp/overlay.json"
-GOOS=wasip1 GOARCH=wasm GOFLAGS= GOGC=off GOMEMLIMIT=2GiB tools/go-build.sh -overlay "$tmp/overlay.json" -modfile "$tmp/sim.mod" -trimpath -buildvcs=false -gcflags=all=-dwarf=false -ldflags='-s -w -buildid= -checklinkname=0' "$@" -o "$out" ./node/sim/guest
+GOOS=wasip1 GOARCH=wasm GOFLAGS= GOGC=off GOMEMLIMIT=2GiB tools/go-build.sh -overlay "$tmp/overlay.json" -modfile "$tmp/sim.mod" -trimpath -buildvcs=false -gcflags=all=-dwarf=false -ldflags='-s -w -buildid= -checklinkname=0' "$@" -o "$out" ./sim/guest

@@ -10,7 +10,7 @@ drills='equal-changes|records-move|read-hangs'
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-tools/sim/seeded.sh -c -o "$work/" ./internal/seeded ./node/sim/storm ./node/sim/mistakes ./node/sim/drill
+tools/sim/seeded.sh -c -o "$work/" ./internal/seeded ./sim/storm ./sim/mistakes ./sim/drill
 "$work/seeded.test" -test.v >"$work/log" || { cat "$work/log" && exit 1; }
 if grep -q -- '--- SKIP' "$work/log"; then
 	exit 0 # seeded.sh has said why
@@ -40,7 +40,7 @@ compare() {
 		alone="^$(echo "$test" | sed 's|/|$/^|g')\$"
 		if [ "$(GOGC=200 schedules "$package" -test.run "$alone" "$@" "-$package.trace")" != "$test $digest" ]; then
 			echo "--- FAIL: $test does not replay; compare the output of two runs of:"
-			echo "    tools/sim/seeded.sh ./node/sim/$package -count=1 -v -run '$alone' $* -seeded.turns"
+			echo "    tools/sim/seeded.sh ./sim/$package -count=1 -v -run '$alone' $* -seeded.turns"
 			differing=$((differing + 1))
 		fi
 	done <"$work/batch"

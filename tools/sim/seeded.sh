@@ -4,7 +4,7 @@
 # Runs "go test" with the overlay of internal/seeded, so that each seed of a storm, a drill or a plan of mistakes replays
 # exactly. If the overlay does not fit this Go, it says so, and runs the tests without it.
 #
-# SEEDED=no leaves the overlay out. MUTANTS=yes adds the mutants of node/sim/mutants.
+# SEEDED=no leaves the overlay out. MUTANTS=yes adds the mutants of sim/mutants.
 set -eu
 cd "$(dirname "$0")/../.."
 GO=${GO:-go}
@@ -19,7 +19,7 @@ tags=
 
 echo '{}' >"$overlay"
 if [ "${MUTANTS:-no}" = yes ]; then
-	"$GO" run ./node/sim/mutants/generate "$work" >/dev/null
+	"$GO" run ./sim/mutants/generate "$work" >/dev/null
 	tags=mutants
 fi
 

@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"dynamo/node/certs"
+	"dynamo/node/cluster/certs"
 )
 
 // Errors for a client that uses the wrong protocol.

@@ -9,7 +9,7 @@ import (
 	"mime/multipart"
 	"strings"
 
-	"dynamo/node/internal/model/excerpt"
+	"dynamo/node/base/excerpt"
 )
 
 // IsMultipart reports whether a Content-Type is multipart/form-data or multipart/mixed.

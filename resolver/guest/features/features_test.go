@@ -5,8 +5,8 @@ import (
 	"testing/fstest"
 
 	"dynamo/resolver"
-	"dynamo/resolver/frame"
 	"dynamo/resolver/guest"
+	"dynamo/resolver/sandbox/frame"
 )
 
 func echo(r guest.UpdateRequest) (guest.Result, error) { return guest.Value("", r.Operation), nil }

@@ -11,10 +11,10 @@ import (
 
 	"dynamo/client"
 	"dynamo/internal/assert"
-	"dynamo/internal/goclient"
 	"dynamo/internal/testenv"
-	"dynamo/node/peer"
+	"dynamo/node/cluster/peer"
 	"dynamo/node/schema"
+	"dynamo/sim/goclient"
 )
 
 func TestEarlyCopiesCountOnce(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/internal/assert"
-	"dynamo/node/peer"
+	"dynamo/node/cluster/peer"
 )
 
 // withFiveNodes passes the preference list of lww/k, which has the value 1.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"dynamo/node/peer"
+	"dynamo/node/cluster/peer"
 )
 
 func TestBurstOfUpdatesBetweenDistantNodes(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
 	"dynamo/node/schema"
-	"dynamo/node/sim"
 	"dynamo/plugins"
+	"dynamo/sim"
 )
 
 // quotas is a cluster with the keyspace ks, in which the field left is a sum.

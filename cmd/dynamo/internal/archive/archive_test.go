@@ -19,7 +19,7 @@ import (
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/cmd/dynamo/internal/storage"
 	"dynamo/internal/assert"
-	"dynamo/node/causal"
+	"dynamo/node/model/causal"
 	"dynamo/node/schema"
 )
 

@@ -37,9 +37,9 @@ import (
 	"slices"
 	"time"
 
-	"dynamo/node/merkle"
+	"dynamo/node/model/merkle"
+	"dynamo/node/model/wire"
 	"dynamo/node/schema"
-	"dynamo/node/wire"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"dynamo/cmd/dynamo/internal/storage"
-	"dynamo/node/disk"
+	"dynamo/node/storage/disk"
 )
 
 // read returns a byte range of a file. It rejects files that Open did not list and ranges beyond

@@ -13,8 +13,8 @@ import (
 	"slices"
 	"time"
 
-	"dynamo/node/causal"
-	"dynamo/node/wire"
+	"dynamo/node/model/causal"
+	"dynamo/node/model/wire"
 )
 
 // ReceiptCoverage tells which receipts the archive has for the objects of a tree.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
-	"dynamo/node/causal"
+	"dynamo/node/model/causal"
 )
 
 // history writes a chain in which keys of both partitions are replaced and removed. It returns the

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"dynamo/node/causal"
-	"dynamo/node/merkle"
+	"dynamo/node/model/causal"
+	"dynamo/node/model/merkle"
 	"dynamo/node/schema"
 )
 

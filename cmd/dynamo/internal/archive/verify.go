@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/node/causal"
+	"dynamo/node/model/causal"
 )
 
 // Verify checks every byte of the finished points against its checksum. It also decodes the last

@@ -15,8 +15,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"dynamo/node/causal"
-	"dynamo/node/merkle"
+	"dynamo/node/model/causal"
+	"dynamo/node/model/merkle"
 	"dynamo/node/schema"
 )
 

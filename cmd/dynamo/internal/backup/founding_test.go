@@ -17,7 +17,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
 	"dynamo/node/schema"
-	"dynamo/node/sim"
+	"dynamo/sim"
 )
 
 const chosenID = "8c1f0d3e5b7a49c2a6e4d2b0f9871365"

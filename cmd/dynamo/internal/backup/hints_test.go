@@ -13,9 +13,9 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/storage"
-	"dynamo/node/peer"
-	"dynamo/node/sim"
-	"dynamo/node/wire"
+	"dynamo/node/cluster/peer"
+	"dynamo/node/model/wire"
+	"dynamo/sim"
 )
 
 // hinted is a cluster of five nodes, in which two fallbacks have acknowledged writes and cannot deliver their hints.

@@ -9,7 +9,7 @@ import (
 
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/storage"
-	"dynamo/node/sim"
+	"dynamo/sim"
 )
 
 // readCounter is a log that counts the records of a backup's reads in the keyspace ks.

@@ -13,8 +13,8 @@ import (
 
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/bulk"
-	"dynamo/node/causal"
-	"dynamo/node/wire"
+	"dynamo/node/model/causal"
+	"dynamo/node/model/wire"
 )
 
 // maxKnownRanges bounds the known dots of one key in a request. The nodes send the receipts of further ones again.

@@ -22,9 +22,9 @@ import (
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/storage"
 	"dynamo/internal/testenv"
-	"dynamo/node/causal"
-	"dynamo/node/sim/oracle"
-	"dynamo/node/wire"
+	"dynamo/node/model/causal"
+	"dynamo/node/model/wire"
+	"dynamo/sim/oracle"
 )
 
 // ledger runs the jobs of each key one after another. Job i raises the field n to i, so a value shows which jobs it

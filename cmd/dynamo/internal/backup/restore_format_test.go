@@ -13,10 +13,10 @@ import (
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/storage"
 	"dynamo/internal/assert"
-	"dynamo/node/causal"
-	"dynamo/node/sim"
-	"dynamo/node/sim/oracle"
-	"dynamo/node/sim/recorded"
+	"dynamo/node/model/causal"
+	"dynamo/sim"
+	"dynamo/sim/oracle"
+	"dynamo/sim/recorded"
 )
 
 func TestRestoreOfRecordedBackups(t *testing.T) {

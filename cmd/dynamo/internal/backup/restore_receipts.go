@@ -10,9 +10,9 @@ import (
 	"slices"
 
 	"dynamo/cmd/dynamo/internal/archive"
-	"dynamo/node/causal"
+	"dynamo/node/model/causal"
+	"dynamo/node/model/wire"
 	"dynamo/node/schema"
-	"dynamo/node/wire"
 )
 
 // receiptLoad restores the receipts of one partition of the backup.

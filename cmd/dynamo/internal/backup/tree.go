@@ -9,12 +9,12 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/bulk"
-	"dynamo/node/causal"
-	"dynamo/node/merkle"
+	"dynamo/node/model/causal"
+	"dynamo/node/model/merkle"
+	"dynamo/node/model/ring"
+	"dynamo/node/model/wire"
 	"dynamo/node/problem"
-	"dynamo/node/ring"
 	"dynamo/node/schema"
-	"dynamo/node/wire"
 )
 
 // keysPerGet bounds the keys in one request for objects.

@@ -14,12 +14,12 @@ import (
 	"dynamo/cmd/dynamo/internal/archive"
 	"dynamo/cmd/dynamo/internal/bulk"
 	"dynamo/cmd/dynamo/internal/resolverfile"
-	"dynamo/node/causal"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
-	"dynamo/node/conflict"
+	"dynamo/node/merging/conflict"
+	"dynamo/node/model/causal"
 	"dynamo/node/schema"
-	"dynamo/node/versions"
+	"dynamo/node/services/versions"
 	"dynamo/resolver"
 )
 

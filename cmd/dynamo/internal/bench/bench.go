@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"dynamo/client"
-	"dynamo/cmd/dynamo/latency"
-	"dynamo/node/jobs"
+	"dynamo/cmd/dynamo/internal/latency"
+	"dynamo/node/base/jobs"
 	"dynamo/node/problem"
 )
 

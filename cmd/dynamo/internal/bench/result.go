@@ -3,7 +3,7 @@ package bench
 import (
 	"time"
 
-	"dynamo/cmd/dynamo/latency"
+	"dynamo/cmd/dynamo/internal/latency"
 )
 
 // OpResult holds the measurements of one request type. Latencies are in microseconds.

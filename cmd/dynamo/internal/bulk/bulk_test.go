@@ -20,7 +20,7 @@ import (
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/internal/assert"
-	"dynamo/node/sim"
+	"dynamo/sim"
 )
 
 func withCluster(t *testing.T, policy string, f func(*testing.T, *clustertest.Cluster)) {

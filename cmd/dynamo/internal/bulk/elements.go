@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"io"
 
-	"dynamo/cmd/dynamo/textfile"
+	"dynamo/internal/textfile"
 )
 
 // elementReader returns the elements of an array that is a member of an object. Several such objects may follow each

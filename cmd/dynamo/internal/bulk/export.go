@@ -16,7 +16,7 @@ import (
 	"dynamo/cmd/dynamo/internal/marks"
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/node/api/httptext"
-	"dynamo/node/conflict"
+	"dynamo/node/merging/conflict"
 	"dynamo/node/schema"
 )
 

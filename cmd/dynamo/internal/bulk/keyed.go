@@ -16,7 +16,7 @@ import (
 	"strings"
 
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/cmd/dynamo/textfile"
+	"dynamo/internal/textfile"
 )
 
 const (

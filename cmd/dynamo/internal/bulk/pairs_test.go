@@ -13,8 +13,8 @@ import (
 
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/cmd/dynamo/textfile"
 	"dynamo/internal/assert"
+	"dynamo/internal/textfile"
 )
 
 const (

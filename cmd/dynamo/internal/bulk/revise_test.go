@@ -16,7 +16,7 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/cmd/dynamo/textfile"
+	"dynamo/internal/textfile"
 )
 
 // revised returns the value that the first row of file gives a key with the stored value, and all messages.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/text/encoding"
 
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/cmd/dynamo/textfile"
+	"dynamo/internal/textfile"
 )
 
 // SourceOptions describe a file to import. Zero values are detected from its content.

@@ -11,7 +11,7 @@ import (
 	"unicode"
 
 	"dynamo/cmd/dynamo/internal/progress"
-	"dynamo/cmd/dynamo/textfile"
+	"dynamo/internal/textfile"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"dynamo/node/certs"
+	"dynamo/node/cluster/certs"
 	"dynamo/node/config"
 )
 

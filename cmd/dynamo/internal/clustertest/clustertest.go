@@ -13,8 +13,8 @@ import (
 	"dynamo/client"
 	"dynamo/internal/testenv"
 	"dynamo/node/config"
-	"dynamo/node/sim"
 	"dynamo/plugins"
+	"dynamo/sim"
 )
 
 // Cluster is a running simulated cluster. Its methods use node n1 and fail the test on errors.

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"dynamo/cmd/dynamo/internal/cli"
-	"dynamo/node/sim/host"
 	"dynamo/plugins/js"
+	"dynamo/sim/host"
 )
 
 // Build identifies the binary. Commit may be empty.

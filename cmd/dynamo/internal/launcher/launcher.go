@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"dynamo/client"
-	"dynamo/cmd/dynamo/moving"
-	"dynamo/node/certs"
+	"dynamo/cmd/dynamo/internal/moving"
+	"dynamo/node/cluster/certs"
 	"dynamo/node/config"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dynamo/internal/usercache"
-	"dynamo/node/versions"
+	"dynamo/node/services/versions"
 	"dynamo/resolver"
 )
 

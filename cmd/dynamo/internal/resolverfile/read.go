@@ -16,7 +16,7 @@ import (
 	"dynamo/client"
 	"dynamo/node/config"
 	"dynamo/node/schema"
-	"dynamo/node/versions"
+	"dynamo/node/services/versions"
 	"dynamo/plugins"
 	"dynamo/plugins/js"
 )

@@ -13,7 +13,7 @@ import (
 
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/node/schema"
-	"dynamo/node/sim"
+	"dynamo/sim"
 )
 
 // TestInterruptedRevertIsRepeated reverts a prefix over several pages. A write between the two runs must

@@ -14,9 +14,9 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/internal/assert"
-	"dynamo/node/peer"
+	"dynamo/node/cluster/peer"
 	"dynamo/node/schema"
-	"dynamo/node/sim"
+	"dynamo/sim"
 )
 
 func TestPaceFollowsTheNode(t *testing.T) {

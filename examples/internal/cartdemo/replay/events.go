@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"dynamo/cmd/dynamo/textfile"
+	"dynamo/internal/textfile"
 )
 
 // csvHeader is the usual header of a file of events. Only customer, sku and quantity are used.

@@ -17,7 +17,7 @@ import (
 	"strconv"
 	"strings"
 
-	"dynamo/node/internal/model/excerpt"
+	"dynamo/node/base/excerpt"
 )
 
 const (

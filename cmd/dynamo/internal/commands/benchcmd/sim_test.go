@@ -7,8 +7,8 @@ import (
 	"dynamo/cmd/dynamo/internal/clitest"
 	"dynamo/cmd/dynamo/internal/commands/benchcmd"
 	"dynamo/internal/assert"
-	"dynamo/node/sim/campaign"
 	"dynamo/resolver/laws"
+	"dynamo/sim/campaign"
 )
 
 // The command printed for a violation must reproduce the run in a shell.

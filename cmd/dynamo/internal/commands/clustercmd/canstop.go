@@ -10,7 +10,7 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/canstop"
 	"dynamo/cmd/dynamo/internal/cli"
-	"dynamo/node/jobs"
+	"dynamo/node/base/jobs"
 )
 
 func newCanStop() *cobra.Command {

@@ -14,8 +14,8 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/canstop"
 	"dynamo/cmd/dynamo/internal/cli"
-	"dynamo/cmd/dynamo/moving"
-	"dynamo/node/jobs"
+	"dynamo/cmd/dynamo/internal/moving"
+	"dynamo/node/base/jobs"
 )
 
 // This file has the commands that the hooks of the Helm chart run. A hook has the image and settings of

@@ -11,7 +11,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/cli"
-	"dynamo/cmd/dynamo/moving"
+	"dynamo/cmd/dynamo/internal/moving"
 	"dynamo/node/schema"
 )
 

@@ -11,7 +11,7 @@ import (
 	"dynamo/cmd/dynamo/internal/clitest"
 	"dynamo/cmd/dynamo/internal/commands/keyspacecmd"
 	"dynamo/internal/assert"
-	"dynamo/node/versions"
+	"dynamo/node/services/versions"
 )
 
 func TestUploadWaitsForCompilation(t *testing.T) {

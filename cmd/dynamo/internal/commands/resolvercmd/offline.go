@@ -12,7 +12,7 @@ import (
 	"dynamo/cmd/dynamo/internal/cli"
 	"dynamo/cmd/dynamo/internal/resolverfile"
 	"dynamo/node/config"
-	"dynamo/node/versions"
+	"dynamo/node/services/versions"
 	"dynamo/resolver"
 )
 

@@ -11,7 +11,7 @@ import (
 	"dynamo/internal/wasm"
 	"dynamo/plugins/js"
 	"dynamo/resolver"
-	"dynamo/resolver/frame"
+	"dynamo/resolver/sandbox/frame"
 )
 
 // constantModule assembles a tiny module that returns resp for every request.

@@ -9,7 +9,7 @@ import (
 
 	"dynamo/cmd/dynamo/internal/clitest"
 	"dynamo/internal/assert"
-	"dynamo/node/certs"
+	"dynamo/node/cluster/certs"
 )
 
 func TestCerts(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"dynamo/cmd/dynamo/internal/commands/resolvercmd"
 	"dynamo/cmd/dynamo/internal/resolverfile"
 	"dynamo/node/config"
-	"dynamo/node/versions"
+	"dynamo/node/services/versions"
 	"dynamo/resolver/laws"
 )
 

@@ -1,0 +1,27 @@
+package health
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"testing"
+
+	"dynamo/node/cluster/peer"
+	"dynamo/node/problem"
+)
+
+func TestMemberWithoutReport(t *testing.T) {
+	for _, c := range []struct {
+		err  error
+		want string
+	}{
+		{context.DeadlineExceeded, `{"id":"n2","reachable":false,"error":"no answer within 1s"}`},
+		{&peer.UnreachableError{Node: "n2", Cause: errors.New("refused")}, `{"id":"n2","reachable":false,"error":"node n2 is unreachable: refused"}`},
+		{&problem.Error{Code: "not_ready", Detail: "the node is starting"}, `{"id":"n2","reachable":true,"error":"the node is starting"}`},
+		{&problem.Error{Code: "overloaded", Detail: "too much", Local: true}, `{"id":"n2","reachable":false,"error":"too much"}`},
+	} {
+		if b, err := json.Marshal(failedReport("n2", c.err)); err != nil || string(b) != c.want {
+			t.Errorf("%v:\n got %s, %v\nwant %s", c.err, b, err, c.want)
+		}
+	}
+}

@@ -1,0 +1,20 @@
+package conflict
+
+import (
+	"dynamo/node/config"
+	"dynamo/node/model/causal"
+)
+
+// Visible returns o as readers see it at the given time, with markers in place of expired values.
+// Under lww an expired winner goes on hiding the other versions.
+func (p Policy) Visible(o causal.Object, nowMs uint64) causal.Object {
+	if o = o.Expire(nowMs); p.Conflict == config.PolicyLWW && o.HasMarker() {
+		return o.Last()
+	}
+	return o
+}
+
+// WithoutMarkers returns o without its expiry markers and the versions that they hide.
+func (p Policy) WithoutMarkers(o causal.Object) causal.Object {
+	return p.Visible(o, 0).WithoutMarkers()
+}

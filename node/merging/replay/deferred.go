@@ -1,0 +1,183 @@
+package replay
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"dynamo/internal/slicesx"
+	"dynamo/node/model/causal"
+)
+
+// In a network partition, a client may read on one side and write on the other. That write cannot be
+// merged until the partition heals, so reads and other writes leave it out, as if it had not arrived:
+//
+//	n1: 5 → 6 → 7     A client reads 7 from n1, and writes 8 to n2.
+//	n2: 5 → 4, 8      n2 lacks 6 and 7. It shows 4, and defers 8.
+//
+// Each such write is a sibling of all others. To keep the object small, a bundle takes their place
+// from time to time, and they move to the version log, from which the merge replays them.
+
+// Unreachable reports whether err is due to versions that may be on a node that did not answer.
+func (r *Replayer) Unreachable(err error) bool {
+	return errors.Is(err, errNoRoom) || (errors.Is(err, errMissing) && r.log.Incomplete())
+}
+
+// MergeReachable is like Merge, but for a cluster with unreachable nodes. It leaves out the siblings
+// that cannot be merged without them, and sets r.Deferred.
+func (r *Replayer) MergeReachable() (State, error) {
+	// If all siblings are awaited, one of them is better than no value.
+	if awaited, _ := r.whole.Awaited(); slices.ContainsFunc(r.heads, func(v version) bool { return !v.Label.SubsetOf(awaited) }) {
+		r.leaveOut(awaited)
+	}
+	return r.mergeOrDefer()
+}
+
+func (r *Replayer) mergeOrDefer() (State, error) {
+	s, err := r.Merge()
+	if r.Unreachable(err) && r.leaveOut(r.unmergeable()) {
+		r.Inexact = ""
+		r.MissingAncestor = causal.MissingNone
+		return r.Merge()
+	}
+	return s, err
+}
+
+// leaveOut adds siblings to r.Deferred and reports whether it has done so. It cannot if another
+// sibling has no history, because the context of the rest would be unknown.
+func (r *Replayer) leaveOut(siblings causal.Dots) bool {
+	if siblings.Empty() || slices.ContainsFunc(r.heads, func(v version) bool { return v.History == nil }) {
+		return false
+	}
+	brief := r.Brief
+	r.Deferred = r.Deferred.Union(siblings)
+	r.lapsedInWhole = r.lapsedInWhole.Union(r.lapsed.Minus(r.expiredAttempts))
+	r.object = r.whole.WithoutAt(r.Deferred, r.ExpiryMs)
+	r.history = newHistory(r.object, r.log)
+	r.Brief = brief
+	return true
+}
+
+// unmergeable returns the siblings that must be left out for a merge to succeed without the
+// unreachable nodes. It starts with the sibling that has the most writes from this side of the
+// partition, and the fewest from the other, so that clients go on seeing the value that they change.
+func (r *Replayer) unmergeable() (labels causal.Dots) {
+	count := func(v version, reachable bool) (n uint64) {
+		for _, dots := range v.seen {
+			if r.log.Reachable(dots.Actor) == reachable {
+				n += dots.To - dots.From + 1
+			}
+		}
+		return n
+	}
+	rank := func(v version) int {
+		switch {
+		case v.IsBundle():
+			return 3
+		case v.Deferred():
+			return 2
+		case v.IsFragment(): // alone, it would pass for the whole value
+			return 1
+		}
+		return 0
+	}
+	heads := slices.SortedFunc(slices.Values(r.heads), func(a, b version) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(count(b, true), count(a, true)),
+			cmp.Compare(count(a, false), count(b, false)), compareTimes(a, b))
+	})
+	// Keep each sibling that can be merged with those kept so far.
+	kept := heads[:1:1]
+	for _, v := range heads[1:] {
+		if _, err := r.merge(append(kept, v)); r.Unreachable(err) {
+			labels = labels.Union(v.Label)
+		} else {
+			kept = append(kept, v)
+		}
+	}
+	return labels
+}
+
+// mergeBundles merges the siblings that are not deferred, and replays all deferred writes on the
+// result.
+func (r *Replayer) mergeBundles(heads []version) (State, error) {
+	all, _ := unionAndIntersection(heads)
+	others := slicesx.Without(heads, version.Deferred)
+	seen, _ := unionAndIntersection(others)
+	if err := r.checkLong(all.Minus(seen)); err != nil {
+		return State{}, err
+	}
+	s, err := r.merge(others)
+	if err != nil {
+		return State{}, err
+	}
+	s.Seen = seen
+	if len(others) == 0 {
+		s = r.largestWithin(all)
+	}
+	s.Value, err = r.replay(s, all)
+	return s, err
+}
+
+// shouldDefer reports whether a write whose history is unreachable is stored as a deferred write. A
+// simple fork stays an ordinary sibling, which does not need storage format 4.
+func (p *Planner) shouldDefer(t causal.Token) bool {
+	if !p.opts.DeferWrites || t.Kind == causal.TokenNone || t.Kind == causal.TokenDetached || t.Expired {
+		return false
+	}
+	if !t.Lapsed.Intersect(p.seen).Empty() {
+		// This replica has a value whose successors have expired. A deferred write could neither supersede it
+		// nor name it in its history, so a merge would bring that value back.
+		return false
+	}
+	return p.replayer.lacksOperations(t) || !p.replayer.Deferred.Empty() || len(p.waiting) > 0 ||
+		contended(p.replayer.whole, t, p.opts.MaxSiblings) || p.checkRoom(p.siblings) != nil
+}
+
+// putDeferred stores a write without merging it and without searching for an earlier attempt. The
+// merge finds its base, and skips it if it is a copy.
+func (p *Planner) putDeferred(w Write, seen causal.Dots, planned Planned) (Planned, error) {
+	if w.GrowthErr != nil {
+		return Planned{}, w.GrowthErr
+	}
+	if len(p.waiting) >= p.opts.MaxSiblings || p.checkRoom(p.waiting) != nil {
+		p.bundle()
+	}
+	if p.checkRoom(p.waiting) != nil {
+		return Planned{}, errNoRoom
+	}
+	change := causal.Change{ID: w.ID, Flags: w.Flags}
+	switch w.Token.Kind {
+	case causal.TokenNothing:
+		change.Kind = causal.KindFromNothing
+	case causal.TokenSiblings:
+		change.Kind = causal.KindResolution
+	}
+	planned.awaitsHistory = true
+	planned.dot = p.addDeferred(p.draft(w.Value, change, seen))
+	return planned, nil
+}
+
+// bundle replaces the waiting versions by one, unless the resolver cannot merge their values.
+func (p *Planner) bundle() {
+	if !p.opts.Checkpoints || p.bundleFailed || len(p.waiting) < 2 {
+		return
+	}
+	s := newVersion(&p.waiting[0]).state()
+	for i := range p.waiting[1:] {
+		v := newVersion(&p.waiting[i+1])
+		value, err := p.replayer.mergeTwoWay(s, v)
+		p.bundleFailed = err != nil
+		if p.bundleFailed {
+			return
+		}
+		s = s.with(v, value)
+	}
+	p.addDeferred(p.draft(s.Value.WithAttributesOf(p.waiting...), causal.Change{Kind: causal.KindBundle}, s.Seen))
+}
+
+func (p *Planner) addDeferred(v version) causal.Dot {
+	p.plan.Drafts = append(p.plan.Drafts, causal.Draft{Value: v.Value, Change: v.Change(), Seen: v.seen.Minus(v.Label), Deferred: true})
+	v.History.Seen.Dots = v.seen
+	p.waiting = append(slices.DeleteFunc(p.waiting, func(w causal.Version) bool { return w.Label.SubsetOf(v.seen) }), *v.Version)
+	return v.Dot()
+}

@@ -1,0 +1,62 @@
+package replay
+
+import (
+	"slices"
+
+	"dynamo/node/model/causal"
+)
+
+// After a long network partition, a merge may have to replay thousands of writes. The key's queue does
+// that in steps, so that the key stays writable. Each step stores its progress as a checkpoint. The
+// siblings that it has not finished stay deferred, as they were during the partition, and new writes go
+// on top of the checkpoint:
+//
+//	step 1:   own side + other side's writes 1 to 40    → new writes     deferred: other side
+//	step 2:   that + other side's writes 41 to 80       → new writes     deferred: other side
+//
+// A write whose client has seen more than the checkpoint cannot be merged yet. It is deferred too, or
+// waits for the end of the merge.
+
+// beginStep makes the state of a paused replay the plan's first version.
+func (p *Planner) beginStep(s State) {
+	r := p.replayer
+	for _, head := range r.heads {
+		if !head.Label.SubsetOf(s.Seen) {
+			r.Deferred = r.Deferred.Union(head.Label)
+		}
+	}
+	p.siblings = slices.DeleteFunc(p.siblings, func(v causal.Version) bool { return v.Label.SubsetOf(r.Deferred) })
+	p.seen = s.Seen
+	p.isStep = true
+	value := r.withSetAttributes(s.Value, r.siblings())
+	_ = r.markSurvivors(s.Value, r.heads) // a queue is not brief
+	r.findMark(false)                     // no later step repeats the merges of this one
+	p.setCurrent(s, nil)
+	p.addCheckpoint(value, s.Seen)
+}
+
+// isBeyondStep reports whether a client with the history seen has read versions that the step
+// has not merged.
+func (p *Planner) isBeyondStep(seen causal.Dots) bool {
+	return p.isStep && !seen.SubsetOf(p.seen)
+}
+
+// putBeyondStep defers a write for which isBeyondStep is true, or returns ErrLong.
+func (p *Planner) putBeyondStep(w Write, seen causal.Dots) (Planned, error) {
+	resolvesSiblings := w.Token.Kind == causal.TokenSiblings // only one resolution may win
+	if resolvesSiblings || !p.shouldDefer(w.Token) {
+		return Planned{}, ErrLong
+	}
+	planned, err := p.putDeferred(w, seen, Planned{token: w.Token, deferred: p.replayer.Deferred})
+	if err != nil { // there is no room, but there will be after the merge
+		return Planned{}, ErrLong
+	}
+	return planned, nil
+}
+
+// withoutPause keeps replays from pausing until the returned function is called.
+func (r *Replayer) withoutPause() (restore func()) {
+	pause := r.pause
+	r.pause = nil
+	return func() { r.pause = pause }
+}

@@ -1,0 +1,158 @@
+package replay
+
+import (
+	"cmp"
+	"errors"
+
+	"dynamo/node/model/causal"
+)
+
+// Errors of operations.
+var (
+	// ErrOperationTooOld refuses an operation whose number is older than those that the key remembers.
+	ErrOperationTooOld = errors.New("the operation's number is too old to tell whether it was applied")
+	// ErrReplicaBehind refuses an operation whose context has versions that the object lacks.
+	ErrReplicaBehind = errors.New("the versions of the context have not arrived")
+)
+
+// Operation is a client's request to change the current value.
+type Operation struct {
+	Key causal.OperationKey
+	// Idempotent records Key, so that a retry has no effect.
+	Idempotent bool
+	// NoReceipt means that a search for the operation's receipt has found none. A number that is too
+	// old for the object then belongs to a first attempt.
+	NoReceipt bool
+	// Always stores a version even if the value does not change.
+	Always bool
+	// InMinority means that the current value may lack writes that a majority has acknowledged.
+	InMinority bool
+	// After is a context that the current value must include.
+	After  causal.Token
+	TimeMs uint64
+	// Flags tell which attributes the operation keeps. They are ignored before storage format 7.
+	Flags causal.WriteFlags
+	// Apply computes the new value from the current one. A tombstone means that the key has no value.
+	Apply func(current causal.Value) (causal.Value, error)
+	// Document, if not nil, is the change document that Apply merges. It is kept from storage format 7 on.
+	Document *causal.Document
+}
+
+// Update adds the result of an operation, unless it is a retry. The new version supersedes exactly
+// the versions from which its input was merged. After an error the plan is unchanged.
+func (p *Planner) Update(op Operation) (Planned, error) {
+	// The retry of an operation is recognized by its idempotency key, which the object records.
+	applied, forgotten := p.plan.Operations.Lookup(op.Key)
+	if applied {
+		return Planned{Retry: true, Result: op.Key.WriteID(), deferred: p.replayer.Deferred}, nil
+	}
+	if forgotten && !op.NoReceipt {
+		return Planned{}, ErrOperationTooOld
+	}
+	s, err := p.Current()
+	if err != nil {
+		return Planned{}, err
+	}
+	// The tombstones of a context that saw no value may have been garbage collected.
+	collected := op.After.Kind == causal.TokenNothing && !p.replayer.log.Incomplete()
+	after := p.replayer.withoutPruned(op.After.Seen.All(), op.After.Heads).Minus(p.replayer.lapsed)
+	switch {
+	case p.isBeyondStep(after):
+		return Planned{}, ErrLong
+	case !collected && !after.SubsetOf(s.Seen):
+		return Planned{}, ErrReplicaBehind
+	}
+	p.checkCurrent()
+	p.replayer.Inexact = ""
+	value, err := op.Apply(s.Value)
+	if err != nil {
+		return Planned{}, err
+	}
+	keepsMark := p.currentMark != nil && !op.After.Marked
+	if p.replayer.resolver.Validates && !keepsMark {
+		if err := p.replayer.markIfRefused(value); err != nil {
+			return Planned{}, err
+		}
+	}
+	if keepsMark && p.replayer.Inexact == InexactInvalid && p.currentInexact != InexactInvalid {
+		p.replayer.Inexact = "" // Rebase has set it, but the current mark outranks it
+	}
+	p.unmarkIfValid(value)
+	planned := Planned{Inexact: cmp.Or(p.replayer.Inexact, p.currentInexact), deferred: p.replayer.Deferred}
+	changesNothing := func() bool { return value.EqualIgnoringTimes(&s.Value) && value.ExpiresMs == s.Value.ExpiresMs }
+	// A merge that has changed nothing may be wrong too, so it leaves a version for a redo to find.
+	keepsDocument := p.opts.Format7 && op.Document != nil && needsDocument(op.Document, s.Value, value)
+	if op.Idempotent {
+		// Record the key even if the operation changed nothing, because a later retry could change the
+		// value.
+		p.plan.Operations = p.plan.Operations.With(op.Key, op.TimeMs)
+	} else if !op.Always && !keepsDocument && changesNothing() {
+		if !p.Changed() {
+			return planned, nil
+		}
+		// If drafts have been merged, no version shows the result yet.
+		planned.Result = p.siblings[0].Change().ID
+		if len(p.siblings) == 1 {
+			return planned, nil
+		}
+	}
+	planned.Result = op.Key.WriteID()
+	value.TimeMs = resultTimeMs(op.TimeMs, s.Value.TimeMs)
+	change := causal.ChangeFrom(planned.Result, s.Value, value)
+	if p.opts.Format7 {
+		change.Flags = op.Flags | p.flagsOf(op.After, value)
+	}
+	if keepsDocument {
+		change.Flags |= causal.MergesDocument
+	}
+	change.Mark = p.markAfter(op.After, p.replayer.Inexact)
+	p.replaceCurrent(p.draft(value, change, s.Seen), nil)
+	if keepsDocument {
+		p.plan.Drafts[len(p.plan.Drafts)-1].Document = op.Document.Encode(&value)
+	}
+	if op.InMinority {
+		p.setInMinority()
+	}
+	return planned, nil
+}
+
+// needsDocument reports whether the change from current to result differs from the edit that the document describes.
+func needsDocument(doc *causal.Document, current, result causal.Value) bool {
+	if doc.Base.SameContent(&doc.Value) { // the client has changed nothing
+		return !result.SameContent(&current)
+	}
+	isSameBase := (doc.Base.Deleted && current.Deleted) || doc.Base.SameContent(&current)
+	return !isSameBase || !doc.Value.SameContent(&result)
+}
+
+// maxClockSkewMs is how far the time of a value may be ahead of an operation without counting as wrong.
+const maxClockSkewMs = 60_000
+
+// resultTimeMs returns the time of an operation's result. It is not earlier than that of its input, whose
+// coordinator may have a slightly faster clock. But a time from clocks that were far ahead is not passed
+// on: all later operations would carry it, and would be missing from the key's value at any earlier time.
+func resultTimeMs(operationMs, inputMs uint64) uint64 {
+	if inputMs > operationMs+maxClockSkewMs {
+		return operationMs
+	}
+	return max(operationMs, inputMs)
+}
+
+// Rebase applies the change from base to value to current, and returns the result.
+func (p *Planner) Rebase(current, base, value causal.Value) (causal.Value, error) {
+	merged, err := p.replayer.rebase(State{Value: current, Seen: p.seen}, base, value)
+	if err == nil && !p.replayer.resolver.IgnoresAncestor {
+		err = p.replayer.markIfRefused(merged)
+	}
+	return merged, err
+}
+
+func (r *Replayer) rebase(s State, base, value causal.Value) (causal.Value, error) {
+	r.sent = []causal.Value{base, value}
+	defer func() { r.sent = nil }()
+	v := version{Version: &causal.Version{Value: value}}
+	if r.resolver.IgnoresAncestor {
+		return r.mergeTwoWay(s, v)
+	}
+	return r.mergeThreeWay(base, s, v)
+}

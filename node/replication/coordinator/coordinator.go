@@ -1,0 +1,199 @@
+package coordinator
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"dynamo/node/cluster"
+	"dynamo/node/cluster/peer"
+	"dynamo/node/config"
+	"dynamo/node/merging/conflict"
+	"dynamo/node/merging/replay"
+	"dynamo/node/model/causal"
+	"dynamo/node/model/wire"
+	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/calls"
+	"dynamo/node/replication/coordinator/internal/replicas"
+	"dynamo/node/replication/replica"
+	"dynamo/node/storage/store"
+)
+
+// Transport calls other nodes. A call to this node is served in process.
+type Transport interface {
+	Call(ctx context.Context, node string, m wire.Message) (wire.Message, error)
+}
+
+// Local is this node's own replica. [replica.Replica] implements it.
+type Local interface {
+	Read(t wire.Target, hints bool) (causal.Object, error)
+	ReadHashed(t wire.Target, hints bool) (causal.Object, causal.Hash, error)
+	AwaitDurable(ctx context.Context, t wire.Target, hints bool) error
+	KeyCompleteness(t wire.Target) replica.Completeness
+	History(m *wire.History) (*wire.HistoryReply, error)
+	Receipts(m *wire.Receipts) (*wire.ReceiptsReply, error)
+	Actor(t wire.Target, hintFor string) causal.Actor
+	CheckRoom(p conflict.Policy, siblings []causal.Version) error
+	OldIncarnations(t wire.Target, least int) causal.Context
+	Write(ctx context.Context, writes []replica.Write, onSync func(error)) []replica.Result
+	Apply(ctx context.Context, t wire.Target, o causal.Object, hintFor string, d store.Durability) error
+}
+
+// Members provides the cluster metadata and the failure detector.
+type Members interface {
+	View() *cluster.View
+	Reachable(id string) bool
+	Observe(id string, err error)
+	// Distance is the minimum round-trip time to a member, or 0 if it is unknown. Farness ranks
+	// members by it: 0 for this node's zone, and equal ranks for similar distances.
+	Distance(id string) time.Duration
+	Farness(id string) int
+}
+
+// Settings are the dependencies of a Coordinator. All fields are required.
+type Settings struct {
+	Self string
+	// Disk is the identity of this node's disk, which can change until the node is ready.
+	Disk      func() causal.NodeID
+	Members   Members
+	Transport Transport
+	Sender    peer.Sender
+	Local     Local
+	Voter     Voter
+	// ProposalNode is [replica.Voter.ProposalNode].
+	ProposalNode func(wire.Target) causal.NodeID
+	// Ceiling, if set, is [replica.Voter.Ceiling].
+	Ceiling func() uint64
+	// StartedWithin, if set, reports whether this node is starting, or became ready less than d ago.
+	StartedWithin func(d time.Duration) bool
+	// ResumedWithin, if set, reports whether the process resumed from a pause less than d ago.
+	ResumedWithin func(d time.Duration) bool
+	// Disconnected, if set, reports whether this node has no open connection to another.
+	Disconnected func(node string) bool
+	// AllowsShortRounds, if set, can rule out early proposals.
+	AllowsShortRounds func() bool
+	// CheckQuota returns an error if this node holds more of a keyspace than its max_bytes.
+	CheckQuota func(cluster.Keyspace) error
+	Merger     *conflict.Merger
+	// AwaitVerdict, if set, waits for the law check of a keyspace's untested resolver. Its error is for the client.
+	AwaitVerdict func(ctx context.Context, keyspace string) error
+	// Flights tracks running requests, for the barriers of garbage collection and membership changes.
+	Flights *replica.InflightTracker
+	Tokens  causal.TokenKey
+	Limits  config.Limits
+	// Stale queues a read repair. It must not block.
+	Stale func(node string, t wire.Target, o causal.Object, generation uint64)
+	// Foreground receives the latency of each client request. It must not block.
+	Foreground func(d time.Duration)
+	// Throttle, if set, returns when background work of that many bytes is allowed, or when ctx ends.
+	Throttle func(ctx context.Context, bytes int) error
+	// Silent, if set, reports whether a node is unreachable although no connection to it has failed, or has just
+	// been. An attempt may have given up on the node right before its return.
+	Silent func(node string) bool
+	// Handover, if set, moves the queues of a slow node.
+	Handover Handover
+	// Barred returns an error while this node must not serve requests, as when it is not a member.
+	Barred func() error
+	// Ready, if set, reports whether this node has completed its start, which compiles the active resolvers.
+	Ready func() bool
+	// DiskHung, if set, returns a not_ready error while this node's disk hangs.
+	DiskHung func() error
+	// Restarted reports whether this node has recently started after an unclean shutdown.
+	Restarted func() bool
+	Now       func() time.Time
+	// ClusterNow is the time by which contexts expire, the same on all nodes even if the clock of one is wrong.
+	ClusterNow func() time.Time
+	// InHorizon reports whether a write of that age still has its receipt. It is called only for a RetryAge.
+	InHorizon func(keyspace uint64, age time.Duration) bool
+	// Horizon, if set, returns the age up to which garbage collection has removed nothing.
+	Horizon func() time.Duration
+	// Timestamp returns the time for a new write.
+	Timestamp func() time.Time
+	// ClockConfirmed reports whether most members agree with Timestamp.
+	ClockConfirmed func() bool
+	Expiry         ExpiryClock
+	// Verify checks the merge laws on siblings that a checkpoint is about to replace.
+	Verify func(ctx context.Context, p conflict.Policy, key []byte, siblings []causal.Version) bool
+	// RandN returns a random number below n.
+	RandN  func(n uint64) uint64
+	Logger *slog.Logger
+}
+
+// Coordinator executes the client requests of one node. It is safe for concurrent use.
+type Coordinator struct {
+	settings Settings
+
+	// Each of these parts owns its state and its locks.
+	work         *calls.WorkGroup
+	peers        *calls.Peers
+	replicas     *replicas.Client
+	queues       *keyQueues
+	checkpoints  *checkpointCalls
+	proposer     *proposer
+	scanner      *keyScanner
+	claims       claims
+	dedup        forwardDedup
+	stats        mergeCounters
+	reuses       reuses
+	failedMerges failedMerges
+
+	// sequence is a source of unique numbers for token nonces and operation ids. It starts at a random
+	// value, so that numbers are not reused after a restart.
+	sequence atomic.Uint64
+}
+
+// New returns a Coordinator. The caller must close it.
+func New(s Settings) *Coordinator {
+	c := &Coordinator{settings: s, work: calls.NewWorkGroup()}
+	c.peers = &calls.Peers{Self: s.Self, Members: s.Members, Transport: s.Transport, Sender: s.Sender, Timeout: s.Limits.RequestTimeout, Work: c.work}
+	c.replicas = replicas.New(s.forReplicas(), c.peers)
+	c.queues = newKeyQueues(c)
+	c.checkpoints = newCheckpointCalls(c)
+	c.proposer = &proposer{c: c}
+	c.scanner = &keyScanner{peers: c.peers, work: c.work, expiry: s.Expiry}
+	c.claims.init(s.Now())
+	c.dedup.init()
+	c.sequence.Store(s.RandN(1 << 52))
+	return c
+}
+
+func (s Settings) forReplicas() replicas.Settings {
+	return replicas.Settings{
+		Local: s.Local, Flights: s.Flights, Stale: s.Stale, Silent: s.Silent,
+		DiskHung: s.DiskHung, RetryWindow: replay.RetryWindowOf(s.Limits.SettleAfter), Logger: s.Logger,
+	}
+}
+
+// Close rejects new requests, waits a few seconds for running ones, and then cancels the rest.
+// Without the wait, a node that has forwarded a write could not tell whether it was applied.
+func (c *Coordinator) Close() {
+	c.work.Close()
+	c.peers.Scheduler.Stop()
+}
+
+// begin registers a request and returns its generation, to be passed to end. It must be called
+// before the request reads the ring, so that a membership change can wait for all requests that
+// still use the old ring.
+func (c *Coordinator) begin() (generation uint64, err error) {
+	if !c.work.AddRequest() {
+		return 0, calls.Stopping()
+	}
+	generation = c.settings.Flights.Begin()
+	if err := c.settings.Barred(); err != nil {
+		c.end(generation)
+		return 0, &problem.Error{Code: problem.NotReady, Detail: err.Error(), Retryable: true}
+	}
+	return generation, nil
+}
+
+// end marks a request as finished.
+func (c *Coordinator) end(generation uint64) {
+	c.settings.Flights.End(generation)
+	c.work.Done()
+}
+
+// observeForeground reports the latency of a client's request, by which background transfers are throttled.
+func (c *Coordinator) observeForeground(began time.Time) {
+	c.settings.Foreground(c.settings.Now().Sub(began))
+}

@@ -1,0 +1,45 @@
+package coordinator
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"dynamo/node/problem"
+	"dynamo/node/storage/store"
+)
+
+// After a failed sync the write may be on disk, and the error must say so.
+func TestFailedDisk(t *testing.T) {
+	err := AsError(fmt.Errorf("%w: sync of the write-ahead log: input/output error", store.ErrFailed))
+	e, ok := errors.AsType[*problem.Error](err)
+	if !ok || e.Code != problem.NotReady || !e.Retryable || !e.MaybeStored || !errors.Is(err, store.ErrFailed) {
+		t.Errorf("unexpected result: %+v", e)
+	}
+	if refusalCode(err) != "" {
+		t.Error("a failed sync counts as a refusal, so the write would be retried elsewhere")
+	}
+}
+
+func TestAsErrorKeepsNil(t *testing.T) {
+	if err := AsError(nil); err != nil {
+		t.Errorf("got %v, want nil", err)
+	}
+}
+
+// A full disk needs an operator, so no other refusal may hide it, whichever node is asked first.
+func TestDiskFullOutranksOtherRefusals(t *testing.T) {
+	for _, codes := range [][2]problem.Code{
+		{problem.Overloaded, problem.DiskFull},
+		{problem.DiskFull, problem.Overloaded},
+		{problem.NotReady, problem.DiskFull},
+	} {
+		var local, forwarded forwardError
+		local.record(&problem.Error{Code: codes[0]})
+		forwarded.record(&problem.Error{Code: codes[1]})
+		local.add(&forwarded)
+		if got := local.clientError().Code; got != problem.DiskFull {
+			t.Errorf("%v: got %s, want disk_full", codes, got)
+		}
+	}
+}

@@ -1,0 +1,34 @@
+package calls
+
+import (
+	"errors"
+
+	"dynamo/node/problem"
+	"dynamo/node/storage/store"
+)
+
+// RefusalCode returns the code of an error that means that a node is up but cannot serve requests now,
+// and "" for other errors. The node has stored nothing, so another one may take its place.
+func RefusalCode(err error) problem.Code {
+	var code problem.Code
+	if e, ok := errors.AsType[*problem.Error](err); ok && !e.MaybeStored {
+		code = e.Code
+	}
+	switch {
+	case code == problem.Overloaded, code == problem.NotReady, code == problem.DiskFull:
+		return code
+	case errors.Is(err, store.ErrDiskFull):
+		return problem.DiskFull
+	case errors.Is(err, store.ErrStalled):
+		return problem.NotReady
+	case errors.Is(err, store.ErrHintsFull):
+		return problem.Overloaded
+	}
+	return ""
+}
+
+// LacksQuorum reports whether an attempt has failed because too few replicas answered, and has stored nothing.
+func LacksQuorum(err error) bool {
+	e, ok := errors.AsType[*problem.Error](err)
+	return ok && e.Code == problem.QuorumUnmet && !e.MaybeStored
+}

@@ -1,0 +1,134 @@
+package coordinator
+
+// A conditional write usually goes to the key's first reachable primary, so that all writes of the key meet in
+// one queue. Forwarding and claiming it are two of its five round trips. Any primary may run a round at any time,
+// so one that expects no other proposer first tries a local round. It expects none if the key is new, or if it has
+// proposed all of the key's writes itself.
+//
+// Two proposers can leave a write undecided, which one queue never does (round.learnOutcome). These rules keep a
+// local round from causing that:
+//
+//   - It runs only for a write with an idempotency key. If another node completes the proposal and then replaces
+//     its version, the receipt still shows that it has taken effect.
+//   - It gives way if the promises show a proposal or a write of another node. A proposer that it has outbid therefore
+//     completes its own proposal, and knows the outcome even without a receipt.
+//   - It runs only if the client waits long enough for two proposers to outbid each other many times.
+//   - It is not repeated. The write is forwarded instead, and once another node has written the key, so are all its
+//     later writes.
+//
+// Example: the primaries are n1, n2 and n3. A client creates a key through n2 and updates it there, and n2 decides
+// both writes. Another client then updates it through n3. n3 sees the writes of n2, and forwards its own to n1.
+// From then on, n2 sees a write of n1, and forwards too.
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dynamo/node/model/causal"
+	"dynamo/node/model/quorum"
+	"dynamo/node/model/wire"
+	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/calls"
+)
+
+const (
+	// localRoundPause is how long a node forwards the writes of new keys after a local round has failed. Clients
+	// that race for new keys would otherwise cost twice as much as in one queue.
+	localRoundPause = 2 * time.Second
+	// minRoundTripsLeft is the number of round trips for which a write must have time to get a local round. Under
+	// contention in the simulator, writes began to miss their deadlines with about 40.
+	minRoundTripsLeft = 100
+)
+
+// mayRunLocalRound reports whether this node, which is a primary, should try a local round for the write.
+func (w *write) mayRunLocalRound() bool {
+	c, p := w.c, &w.p
+	isKeyedPutOrDelete := w.keyed && !w.Operation && w.correction == nil
+	isMoving := p.IsMoving()
+	if !isKeyedPutOrDelete || !needsVote(p, w.kind) || isMoving || w.excludesPlainWrites() {
+		return false
+	}
+	// The promises show only that this node reaches a majority. The node with the queue may reach more.
+	if max(p.R, p.W) > quorum.Majority(len(p.Primaries())) {
+		return false
+	}
+	hostsQueue := len(c.queueHosts(p.Primaries())) == 0
+	isShortOfTime := time.Until(c.peers.Deadline(w.ctx)) < minRoundTripsLeft*c.proposer.roundTripTime(p)
+	if hostsQueue || isShortOfTime {
+		return false
+	}
+	own, err := w.readLocalCopy()
+	if err != nil || own.isLost {
+		return false
+	}
+	if own.object.IsZero() {
+		pauseEnd := c.proposer.localPauseEnd.Load()
+		return pauseEnd == nil || calls.Now().After(*pauseEnd)
+	}
+	return c.isOnlyWriter(p.Target, own.object)
+}
+
+// roundTripTime estimates how long one step of a round takes, because of either distance or load.
+func (pr *proposer) roundTripTime(p *requestPlan) time.Duration {
+	estimate := time.Duration(pr.prepareTime.Load())
+	for _, node := range p.Primaries() {
+		estimate = max(estimate, pr.c.settings.Members.Distance(node))
+	}
+	return estimate
+}
+
+// observePrepare adds the duration of a Prepare to a moving average. It caps outliers, because a short stall would
+// otherwise move the keys of all running writes to their first primaries permanently. A concurrent call may be lost.
+func (pr *proposer) observePrepare(took time.Duration) {
+	average := time.Duration(pr.prepareTime.Load())
+	if average == 0 {
+		average = took
+	}
+	took = min(took, 2*average)
+	pr.prepareTime.Store(int64(average + (took-average)/16))
+}
+
+// isOnlyWriter reports whether this node has proposed all writes that o has seen. That is true if there are none.
+func (c *Coordinator) isOnlyWriter(t wire.Target, o causal.Object) bool {
+	self := c.settings.ProposalNode(t)
+	return !slices.ContainsFunc(o.Context, func(s causal.Seen) bool { return s.Actor.Node != self })
+}
+
+// tryLocalRound runs the write in this node's queue, for one round. If done is false, the attempt never takes
+// effect, and the caller should route the write as usual.
+func (w *write) tryLocalRound() (out outcome, done bool, err error) {
+	attempt := *w
+	attempt.localRound = true
+	out, err = attempt.coordinate()
+	e, failed := errors.AsType[*problem.Error](err)
+	if !failed || e.MaybeStored {
+		return out, true, err
+	}
+	if e.Code == problem.QuorumUnmet {
+		w.c.proposer.localPauseEnd.Store(new(calls.Now().Add(localRoundPause)))
+		return out, false, err
+	}
+	return out, refusalCode(err) == "", err
+}
+
+// prepareLocal is round.prepare for a local round whose client waits until deadline. It completes no proposal.
+// It also gives up early, because the node with the queue may reach primaries that this node cannot.
+func (r *round) prepareLocal(m wire.Prepare, deadline time.Time) error {
+	timeout := min(r.c.peers.HedgeDelay(r.p.Primaries()...), time.Until(deadline)/2)
+	ctx, cancel := context.WithTimeout(r.ctx, timeout)
+	defer cancel()
+	if err := r.promise(ctx, m); err != nil {
+		return err
+	}
+	if _, found := r.state.Unfinished(); found {
+		return otherProposer()
+	}
+	return nil
+}
+
+// otherProposer ends a local round that has found another node at work. No client gets this error.
+func otherProposer() error {
+	return &problem.Error{Code: problem.QuorumUnmet, Detail: "another node decides the writes of this key", Retryable: true}
+}

@@ -1,0 +1,217 @@
+package coordinator
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dynamo/node/merging/conflict"
+	"dynamo/node/merging/replay"
+	"dynamo/node/model/causal"
+	"dynamo/node/problem"
+	"dynamo/node/replication/replica"
+	"dynamo/resolver"
+)
+
+// checkOperation returns an error if the keyspace cannot run an operation.
+func (w *write) checkOperation() error {
+	c, p := w.c, w.p
+	switch {
+	case p.Policy.Module == [32]byte{}:
+		return noOperations(p, "it has no resolver")
+	case !p.Policy.Remembers:
+		return noOperations(p, "the option ancestors is off")
+	case w.clientContext.Expired && !w.late: // a late retry does not run, and so needs no context
+		return badContext(causal.ErrTokenExpired)
+	}
+	if w.Base == nil {
+		m, err := c.settings.Merger.Load(w.ctx, p.Policy.Module)
+		if err != nil {
+			return resolverNotReady(err)
+		}
+		if !m.HasUpdate() {
+			return noOperations(p, "its resolver has no update function")
+		}
+	}
+	return nil
+}
+
+func noOperations(p requestPlan, reason string) error {
+	return &problem.Error{Code: problem.MethodNotAllowed, Detail: fmt.Sprintf("keyspace %s takes no operations: %s", p.Keyspace.Name, reason)}
+}
+
+// update plans an operation. The error is the answer to its client.
+func (g *commitGroup) update(e *queueEntry) (replay.Planned, error) {
+	ch := e.change
+	if err := g.checkRead(ch); err != nil {
+		return replay.Planned{}, err
+	}
+	if !g.planner.Deferred().Empty() && g.p.Strict() {
+		return replay.Planned{}, g.refuseUnreachable() // the current value lacks the deferred writes
+	}
+	id := ch.IdempotencyKey
+	if id == "" {
+		id = g.newOperationID()
+	}
+	var doc *causal.Document
+	if ch.Base != nil {
+		doc = &causal.Document{Base: *ch.Base, Value: ch.Value, Resolver: causal.ResolverTag(g.p.Policy.Module[:])}
+	}
+	planned, err := g.planner.Update(replay.Operation{
+		Key:        g.recordedKey(ch, id),
+		Idempotent: ch.IdempotencyKey != "",
+		InMinority: g.partial,
+		After:      ch.clientContext,
+		TimeMs:     ch.Value.TimeMs,
+		Flags:      ch.operationFlags(),
+		// add does not call update for an operation whose receipt it has found.
+		NoReceipt: ch.keyed,
+		// Of two operations with the same ETag only one may succeed, so even one without an effect must
+		// change the ETag.
+		Always: ch.kind == kindConditional && ch.namesState(),
+		Apply: func(current causal.Value) (causal.Value, error) {
+			if doc != nil {
+				doc.FoundExpired = g.p.HasExpired(current)
+			}
+			return g.apply(e.ctx, ch, id, current)
+		},
+		Document: doc,
+	})
+	if err != nil {
+		return planned, g.operationRefusal(err)
+	}
+	return planned, nil
+}
+
+// hasMinorityAttempt reports whether the first attempt of a repeated operation may have run without a majority.
+// Its client has missed the mark on that response.
+func hasMinorityAttempt(e *queueEntry, written replica.Written) bool {
+	if e.hasStoredAttempt() {
+		return e.receipt.Dot.Actor.InMinority()
+	}
+	if v := findVersion(written, e.id); v != nil {
+		return v.Dot().Actor.InMinority()
+	}
+	return slices.ContainsFunc(written.Object.Context, func(s causal.Seen) bool { return s.Actor.InMinority() })
+}
+
+// operationRefusal is the answer to an operation that the planner has refused with err.
+func (g *commitGroup) operationRefusal(err error) error {
+	_, fromApply := errors.AsType[*problem.Error](err)
+	switch {
+	case fromApply, errors.Is(err, replay.ErrLong):
+		return err
+	case conflict.IsTransient(err):
+		return resolverNotReady(err)
+	case errors.Is(err, replay.ErrReplicaBehind) || g.planner.Unreachable(err):
+		return g.refuseUnreachable()
+	case errors.Is(err, replay.ErrOperationTooOld):
+		return &problem.Error{Code: problem.Conflict, Detail: err.Error()}
+	}
+	g.c.stats.unmerged.Add(1)
+	if failure, ok := errors.AsType[*conflict.Failure](err); ok {
+		g.c.noteFailedMerge(&g.p, g.p.Visible(g.snapshot).WithoutMarkers(), failure.Code)
+	}
+	return &problem.Error{
+		Code:   problem.Conflict,
+		Detail: fmt.Sprintf("the key has siblings that are not merged (%v); read them and write with that context", err),
+	}
+}
+
+// newOperationID generates a NAME/NUMBER id for an operation without an idempotency key. Resolvers
+// may keep a counter for each name, so a name may be reused only on a value that includes all
+// earlier operations under it. A name derived from the local replica's actor guarantees that.
+func (g *commitGroup) newOperationID() string {
+	if g.operationName == "" {
+		name := g.c.settings.RandN(math.MaxUint64)
+		actor := g.proposalActor
+		if !g.p.Voted {
+			actor = g.c.settings.Local.Actor(g.p.Target, g.hintFor)
+		}
+		// A step of a long merge may not have reached this replica's own operations yet, so it keeps the
+		// random name.
+		if !actor.IsZero() && !g.isStep {
+			name = causal.ParseOperationKey(string(causal.AppendActor(nil, actor)) + "/0").Client
+		}
+		g.operationName = strconv.FormatUint(name, 36)
+	}
+	return g.operationName + "/" + strconv.FormatUint(g.c.sequence.Add(1), 10)
+}
+
+// apply checks the conditions of an operation, and returns its result on the current value. ctx is that of
+// its request, so the operation does not wait for a merge slot, or run, after its client has left.
+func (g *commitGroup) apply(ctx context.Context, ch change, id string, current causal.Value) (value causal.Value, err error) {
+	shownVersions := g.p.Visible(g.snapshot).Without(g.planner.Deferred())
+	if g.planner.Changed() {
+		shownVersions = causal.Object{} // no client has an ETag of the drafts
+	}
+	if g.p.HasExpired(current) {
+		current = causal.Value{Deleted: true}
+	}
+	if ch.RefuseIfGone {
+		if err := g.checkNotGone(current); err != nil {
+			return value, err
+		}
+	}
+	var shown Response
+	if !current.Deleted {
+		shown.Value = &current
+	}
+	if err := checkConditions(g.p, ch.WriteRequest, withoutIdleTombstones(g.p, ch.WriteRequest, shownVersions, &current), shown); err != nil {
+		return value, err
+	}
+	if ch.Base != nil {
+		value, err = g.planner.Rebase(current, *ch.Base, ch.Value)
+	} else {
+		value, err = g.c.settings.Merger.Update(ctx, g.p.Policy, g.p.Target.Key, current, ch.Value, id)
+	}
+	f, failed := errors.AsType[*conflict.Failure](err)
+	switch {
+	case err == nil && !g.knowsValue() && !g.isAddition(ctx, ch, id, current, value):
+		return value, valueUnknown()
+	case err == nil:
+		value = ch.withAttributes(value, current, g.p.NowMs)
+		return value, g.checkResultQuota(&ch.WriteRequest, current, value)
+	case !failed || f.Transient():
+		return value, err
+	case f.Code == string(resolver.CodeOversize):
+		return value, &problem.Error{Code: problem.TooLarge, Detail: "the result exceeds max_value_bytes: " + f.Detail}
+	case !g.knowsValue():
+		return value, valueUnknown() // the operation may succeed on the whole value
+	}
+	return value, &problem.Error{Code: problem.OperationRefused, Detail: explainRefusal(f.Detail, current, ch.Value)}
+}
+
+// checkNotGone refuses an operation on a key without a value. Unlike "If-Match: *", it needs no vote: the operation
+// takes its turn in the queue through which deletes pass (delete.go), and its read includes each one that a majority
+// has stored. A client gives up its edit after the refusal, so that must not come from a part of the key's state.
+func (g *commitGroup) checkNotGone(current causal.Value) error {
+	switch {
+	case !current.Deleted && g.knowsValue():
+		return nil
+	case g.partial:
+		return &problem.Error{
+			Code: problem.QuorumUnmet, Retryable: true,
+			Detail: "too few primaries have answered to tell whether the key has a value; repeat the request through another node or later",
+		}
+	case !g.planner.Deferred().Empty():
+		return g.refuseUnreachable()
+	}
+	return &problem.Error{Code: problem.PreconditionFailed, Detail: "the key has no value"}
+}
+
+// explainRefusal names the cause if a resolver for JSON has failed to parse the stored value. Its own
+// message gives only a position, such as "stored value, byte 1: a key is missing". A resolver is taken to
+// be for JSON if the operation is.
+func explainRefusal(message string, current, operation causal.Value) string {
+	blamesValue := !current.Deleted && strings.HasPrefix(message, "stored value")
+	if blamesValue && json.Valid(operation.Bytes) && !json.Valid(current.Bytes) {
+		return fmt.Sprintf("the stored value is not valid JSON (%s); replace it, as with \"dynamo kv put --replace\"", message)
+	}
+	return message
+}

@@ -1,0 +1,48 @@
+package coordinator
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"dynamo/node/merging/replay"
+)
+
+// reuseReportTime is how long a node reports that a context was used for two different writes.
+const reuseReportTime = 15 * time.Minute
+
+// reuses remembers where clients have lately done that. It is a bug of the application, which gets no error for it, so
+// an operator should learn of it. The zero value is empty, and safe for concurrent use.
+type reuses struct {
+	mu struct {
+		sync.Mutex
+		// last has the time of the latest reuse in each keyspace.
+		last map[string]time.Time
+	}
+}
+
+// noteReuse records the keyspace of a response if that has the mark for a reused context.
+func (c *Coordinator) noteReuse(keyspace, inexact string) {
+	if inexact != replay.InexactReused {
+		return
+	}
+	mu := &c.reuses.mu
+	mu.Lock()
+	defer mu.Unlock()
+	if mu.last == nil {
+		mu.last = make(map[string]time.Time)
+	}
+	mu.last[keyspace] = c.settings.Now()
+}
+
+// ReusedContexts returns the keyspaces in which this node has marked a response as reused-context in the last 15
+// minutes, in order.
+func (c *Coordinator) ReusedContexts() []string {
+	mu := &c.reuses.mu
+	mu.Lock()
+	defer mu.Unlock()
+	now := c.settings.Now()
+	maps.DeleteFunc(mu.last, func(_ string, at time.Time) bool { return now.Sub(at) > reuseReportTime })
+	return slices.Sorted(maps.Keys(mu.last))
+}

@@ -1,0 +1,372 @@
+package coordinator
+
+// Keys are spread over the ring by their hashes, so any member may have the next key in byte order. A scan
+// asks all members for their next keys, each with the hash of its object, and merges the replies.
+//
+// Invariants:
+//
+//   - A scan needs replies from R owners of every partition, so it sees each key as a read would.
+//   - It returns only the range of keys that all replies cover. Beyond the end of one reply, a key that is
+//     missing from it says nothing.
+//
+// Example: n1 replies a, c, d and has more. n2 replies a, b, c, e. The scan ends at d. With R=2 and these two
+// owners, a and c are live, and b and d must be read, because the replicas differ.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"dynamo/internal/slicesx"
+	"dynamo/node/cluster"
+	"dynamo/node/cluster/peer"
+	"dynamo/node/config"
+	"dynamo/node/model/causal"
+	"dynamo/node/model/quorum"
+	"dynamo/node/model/ring"
+	"dynamo/node/model/wire"
+	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/calls"
+	"dynamo/node/replication/coordinator/internal/plan"
+)
+
+// scanRequest asks all members for their next keys. A listing consists of one or more scans.
+type scanRequest struct {
+	prefix, after []byte
+	// limit is the number of keys that the caller needs.
+	limit int
+	// siblings asks for keys with several versions, deleted ones among them.
+	siblings bool
+	// all waits for every reachable member, not only until enough have answered.
+	all bool
+}
+
+// scanResult has all keys up to end, in order. end is nil if no keys follow.
+type scanResult struct {
+	keys []scannedKey
+	end  []byte
+	// unanswered are the members that did not reply.
+	unanswered []string
+	// partial means that the replies are partial for some partition.
+	partial bool
+}
+
+// scannedKey is a key that at least one member has listed.
+type scannedKey struct {
+	key   []byte
+	place placement
+	// status tells whether the key has a value, as far as the replies show.
+	status keyStatus
+	// certain is true if a GET would certainly find a value, so that a listing need not read the key.
+	certain bool
+	// hash is the object's hash if R replicas agree on it, and otherwise zero.
+	hash causal.Hash
+	// holders are the members that listed the key.
+	holders []string
+}
+
+// keyStatus tells whether a key has a value.
+type keyStatus int
+
+const (
+	// keyNeedsRead: the replicas differ, and the key has to be read.
+	keyNeedsRead keyStatus = iota
+	keyLive
+	keyAbsent
+)
+
+// placement is the owner sets of a partition. R owners of each set must reply.
+type placement struct {
+	partition ring.Partition
+	sets      []quorum.Set
+}
+
+func placementOf(p *requestPlan, at ring.Partition) placement {
+	there := p.At(at)
+	return placement{at, there.ReadSets()}
+}
+
+// placements caches one sample partition for each distinct combination of owners in a keyspace.
+// Partitions with the same owners need only one quorum check.
+type placements struct {
+	view     *cluster.View
+	keyspace uint64
+	samples  []ring.Partition
+}
+
+// keyScanner asks all members for their keys, for listings of keys and of conflicts. It is safe for
+// concurrent use.
+type keyScanner struct {
+	peers  *calls.Peers
+	work   *calls.WorkGroup
+	expiry ExpiryClock
+	// placementCache is for the keyspace of the latest scan.
+	placementCache atomic.Pointer[placements]
+}
+
+// placements returns the distinct placements of the plan's keyspace.
+func (sc *keyScanner) placements(p requestPlan) []placement {
+	known := sc.placementCache.Load()
+	if known == nil || known.view != p.View || known.keyspace != p.Keyspace.ID() {
+		known = &placements{view: p.View, keyspace: p.Keyspace.ID()}
+		seen := make(map[string]bool)
+		for i := range ring.Partition(p.View.Ring.Q()) {
+			at := placementOf(&p, i)
+			sets := make([]string, len(at.sets))
+			for j, set := range at.sets {
+				sets[j] = strings.Join(slices.Sorted(slices.Values(set.Nodes)), " ")
+			}
+			if name := strings.Join(sets, "\n"); !seen[name] {
+				seen[name] = true
+				known.samples = append(known.samples, i)
+			}
+		}
+		sc.placementCache.Store(known)
+	}
+	all := make([]placement, len(known.samples))
+	for i, at := range known.samples {
+		all[i] = placementOf(&p, at)
+	}
+	return all
+}
+
+// scanReplies has the reply of each member that has answered.
+type scanReplies map[string]*memberKeys
+
+// counts reports whether a member's reply counts toward R. As in a read, that of an unfilled disk
+// does not: it may have lost keys that no other reply lists.
+func (r scanReplies) counts(node string) bool { return r[node] != nil && !r[node].recovering }
+
+// isComplete reports whether a member's reply counts by itself.
+func (r scanReplies) isComplete(node string) bool {
+	return r.counts(node) && !r[node].catchingUp && !r[node].full
+}
+
+// check returns an error unless R replicas of every owner set have replied.
+func (r scanReplies) check(all []placement, failures []quorum.Failure) error {
+	for _, at := range all {
+		if short, ok := quorum.Covered(at.sets, r.counts); !ok {
+			return quorum.Unmet(fmt.Sprintf("the listing of partition %d", at.partition), short.Count(r.counts), short.Need, failures)
+		}
+	}
+	return nil
+}
+
+// memberKeys are the next keys of one member.
+type memberKeys struct {
+	node string
+	keys []wire.ListedKey
+	// end is the last key that the reply covers, or nil if no keys follow.
+	end []byte
+	// recovering and catchingUp are Unsure and CatchingUp of wire.KeysReply.
+	recovering, catchingUp bool
+	// full is Full of wire.KeysReply, if the plan distrusts full disks.
+	full bool
+	err  error
+}
+
+// scan asks every member for its next keys, and returns the range that all replies cover. It
+// needs R replicas of every partition.
+func (sc *keyScanner) scan(ctx context.Context, p requestPlan, s scanRequest) (scanResult, error) {
+	m := &wire.Keys{
+		Keyspace: p.Keyspace.Name, KeyspaceID: p.Keyspace.ID(), Prefix: s.prefix, After: s.after, Siblings: s.siblings,
+		Limit: keysPerMember(s.limit+1, p.Keyspace.N, len(p.List)),
+	}
+	replies := make(chan *memberKeys, len(p.List))
+	for _, id := range p.List {
+		if !sc.work.Spawn(func() { replies <- sc.keysOf(ctx, id, m) }) {
+			return scanResult{}, calls.Stopping()
+		}
+	}
+	all := sc.placements(p)
+	answered := make(scanReplies)
+	var answers []plan.Answer
+	isPartial := func(at placement) bool {
+		there := p.At(at.partition)
+		return there.IsPartial(plan.ByR, answers)
+	}
+	var failures []quorum.Failure
+	outstanding := slices.Clone(p.List)
+	covered, waitsForAll := false, s.all
+	// Further replies can spare a listing its mark, which is not worth a long wait.
+	lateAt := calls.Now().Add(2 * sc.peers.HedgeDelay(p.List...))
+	needsMore := func() bool {
+		if !covered {
+			return true
+		}
+		mayAvoidMark := calls.Now().Before(lateAt) && slices.ContainsFunc(all, isPartial)
+		return (waitsForAll || mayAvoidMark) && slices.ContainsFunc(outstanding, sc.peers.Members.Reachable)
+	}
+	tick := time.NewTicker(calls.CheckInterval) // needsMore also changes without a reply, when a member goes down
+	defer tick.Stop()
+wait:
+	for len(outstanding) > 0 && needsMore() {
+		select {
+		case <-tick.C:
+		case member := <-replies:
+			outstanding = slicesx.Except(outstanding, member.node)
+			if member.err != nil {
+				failures = append(failures, quorum.Failure{Node: member.node, Err: member.err})
+				continue
+			}
+			if member.recovering {
+				failures = append(failures, quorum.Failure{Node: member.node, Err: quorum.ErrRecovering})
+			}
+			member.full = member.full && p.DistrustsFullDisks()
+			answered[member.node] = member
+			answers = append(answers, plan.Answer{Node: member.node, Recovering: member.recovering, Full: member.full})
+			waitsForAll = waitsForAll || member.catchingUp
+			covered = answered.check(all, nil) == nil
+		case <-ctx.Done():
+			failures = append(failures, quorum.Failure{Node: "deadline", Err: ctx.Err()})
+			break wait
+		}
+	}
+	if err := answered.check(all, failures); err != nil {
+		return scanResult{}, err
+	}
+	out := mergeScans(p, answered)
+	out.partial = slices.ContainsFunc(all, isPartial)
+	out.unanswered = slicesx.Filter(p.List, func(id string) bool { return answered[id] == nil })
+	return out, nil
+}
+
+// keysPerMember returns the number of keys to request from each member: its expected share of
+// limit, plus a margin for uneven distribution.
+func keysPerMember(limit, n, members int) int {
+	if members <= n {
+		return limit
+	}
+	return min(limit, limit*n/members+limit/8+8)
+}
+
+// keysOf asks one member for its next keys. It falls back to legacyKeysOf if the member cannot
+// answer wire.Keys.
+func (sc *keyScanner) keysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
+	reply, err := peer.As[*wire.KeysReply](sc.peers.Call(ctx, node, m))
+	e, ok := errors.AsType[*problem.Error](err)
+	lacksIndex := ok && peer.Answered(err) && e.Code == problem.NotReady
+	if lacksIndex {
+		return sc.legacyKeysOf(ctx, node, m)
+	}
+	out := &memberKeys{node: node, err: err}
+	if err != nil {
+		return out
+	}
+	out.keys = reply.Keys
+	out.recovering = reply.Unsure
+	out.catchingUp = reply.CatchingUp
+	out.full = reply.Full
+	if reply.More {
+		out.end = reply.Keys[len(reply.Keys)-1].Key
+	}
+	return out
+}
+
+// minLegacyListLimit is the minimum page size of legacyKeysOf, whose pages include tombstones.
+const minLegacyListLimit = 250
+
+// legacyKeysOf asks a member that is still building its key index.
+func (sc *keyScanner) legacyKeysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
+	// A ListReply cannot say whether the member is catching up.
+	out := &memberKeys{node: node, catchingUp: true}
+	reply, err := peer.As[*wire.ListReply](sc.peers.Call(ctx, node, &wire.List{
+		Keyspace: m.Keyspace, KeyspaceID: m.KeyspaceID, Prefix: m.Prefix, After: m.After, Limit: max(m.Limit, minLegacyListLimit), Conflicts: m.Siblings,
+	}))
+	out.err = err
+	if err != nil {
+		return out
+	}
+	for _, e := range reply.Entries {
+		k := wire.ListedKey{Key: e.Key, Siblings: m.Siblings}
+		if !m.Siblings {
+			o, err := causal.DecodeObject(e.Object)
+			if err != nil {
+				out.err = err
+				return out
+			}
+			if !o.Expire(sc.expiry.ExpiryMs()).HasValue() {
+				continue
+			}
+			k.Siblings = len(o.Versions) > 1
+		}
+		out.keys = append(out.keys, k)
+	}
+	if n := len(reply.Entries); reply.More && n > 0 {
+		out.end = reply.Entries[n-1].Key
+	}
+	return out
+}
+
+// mergeScans combines the replies in the range that all of them cover.
+func mergeScans(p requestPlan, answered scanReplies) scanResult {
+	var out scanResult
+	for _, member := range answered {
+		if member.end != nil && (out.end == nil || bytes.Compare(member.end, out.end) < 0) {
+			out.end = member.end
+		}
+	}
+	type held struct {
+		wire.ListedKey
+		by string
+	}
+	var all []held
+	for id, member := range answered {
+		for _, k := range member.keys {
+			if out.end != nil && bytes.Compare(k.Key, out.end) > 0 {
+				break
+			}
+			all = append(all, held{k, id})
+		}
+	}
+	slices.SortFunc(all, func(a, b held) int { return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.by, b.by)) })
+	// Each run all[from:to] has the members that have listed one key.
+	for from, to := 0, 1; from < len(all); to++ {
+		if to < len(all) && bytes.Equal(all[to].Key, all[from].Key) {
+			continue
+		}
+		k := scannedKey{key: all[from].Key, hash: all[from].Hash}
+		single := true
+		for _, h := range all[from:to] {
+			k.holders = append(k.holders, h.by)
+			single = single && !h.Siblings
+			if h.Hash != k.hash {
+				k.hash = causal.Hash{}
+			}
+		}
+		k.place = placementOf(&p, p.View.Ring.Partition(ring.Hash(p.Keyspace.Name, k.key)))
+		k.classify(answered, single)
+		// Several versions can amount to a delete: by their times under lww, or by a resolver's choice.
+		oneVersion := single && (k.hash != causal.Hash{} || p.Policy.Conflict != config.PolicyResolver)
+		k.certain = k.status == keyLive && (oneVersion || p.Policy.Conflict == config.PolicySiblings)
+		out.keys = append(out.keys, k)
+		from = to
+	}
+	return out
+}
+
+// classify sets the status of the key if R owners of each set agree. Their objects may still differ.
+// If each has a single live version, one of these survives the join. With siblings, none may:
+//
+//	n1 holds a, and a tombstone that has seen b; n2 holds b, and a tombstone that has seen a.
+//	Both have a value, and together there is none.
+func (k *scannedKey) classify(answered scanReplies, single bool) {
+	_, has := quorum.Covered(k.place.sets, func(id string) bool { return answered.isComplete(id) && slices.Contains(k.holders, id) })
+	_, lacks := quorum.Covered(k.place.sets, func(id string) bool { return answered.isComplete(id) && !slices.Contains(k.holders, id) })
+	same := k.hash != causal.Hash{}
+	switch {
+	case has && !lacks && (single || same):
+		k.status = keyLive
+	case lacks && !has:
+		k.status = keyAbsent
+	}
+	if k.status != keyLive {
+		k.hash = causal.Hash{}
+	}
+}

@@ -1,0 +1,92 @@
+package coordinator
+
+import (
+	"errors"
+	"fmt"
+
+	"dynamo/node/merging/conflict"
+	"dynamo/node/problem"
+)
+
+// checkValue refuses a value that the resolver cannot read, if the keyspace, the request or the resolver asks for that.
+func (w *write) checkValue() error {
+	c, p := w.c, &w.p
+	if !w.holdsValue() || w.Value.Deleted {
+		return nil
+	}
+	isChecked := p.Keyspace.Strict || w.CheckValue
+	if !isChecked && w.correction == nil { // the value of a correction stems from accepted writes
+		var err error
+		if isChecked, err = c.settings.Merger.Validates(w.ctx, p.Policy); err != nil {
+			return resolverNotReady(err)
+		}
+	}
+	if !isChecked {
+		return nil
+	}
+	err := c.settings.Merger.CheckValue(w.ctx, p.Policy, w.Key, w.Value)
+	failure, failed := errors.AsType[*conflict.Failure](err)
+	switch {
+	case !failed:
+		return err
+	case failure.Transient():
+		return resolverNotReady(err)
+	}
+	subject := "the resolver of keyspace " + p.Keyspace.Name
+	if p.Keyspace.Strict {
+		subject = fmt.Sprintf("keyspace %s is strict, and its resolver", p.Keyspace.Name)
+	}
+	reason := "cannot read the value"
+	if failure.ExceedsLimit() {
+		reason = fmt.Sprintf("reached a limit of the cluster when it tried to validate a value of %d bytes, which may be valid", len(w.Value.Bytes))
+	}
+	return &problem.Error{Code: problem.ValueRefused, Detail: fmt.Sprintf("%s %s: %s", subject, reason, failure.Detail)}
+}
+
+// needsAbsence reports whether a write is allowed only if the key has no value. Such a write runs in the
+// key's queue, after a quorum read. This node's copy alone could lack a value that was just acknowledged,
+// or that another node is storing now.
+func (w *write) needsAbsence() bool {
+	isBlindPut := w.isPutWithoutContext() && !w.conditional()
+	if !isBlindPut || !w.c.settings.Merger.StaysExact(w.p.Policy) {
+		return false
+	}
+	needsContext, isKnown := w.c.needsContext(&w.p)
+	return needsContext || !isKnown
+}
+
+// needsContext reports whether a keyspace with exact merges refuses a put without a context over a value. That is
+// unknown until this node has loaded the resolver.
+func (c *Coordinator) needsContext(p *requestPlan) (needsContext, isKnown bool) {
+	if p.Keyspace.Strict {
+		return true, true
+	}
+	return c.settings.Merger.NeedsBase(p.Policy)
+}
+
+// checkAbsence refuses a write of kindCreate if the key has a value, unless that is from its own first attempt.
+func (g *commitGroup) checkAbsence(e *queueEntry) error {
+	if e.kind != kindCreate {
+		return nil
+	}
+	if !g.planner.HasValue() {
+		if g.isLost {
+			return nil // no read can succeed, and writing the key again is the remedy
+		}
+		return g.checkRead(e.change)
+	}
+	if e.replayed || e.plannerInput.IsRetry(g.p.Visible(g.snapshot), g.versionLog()) {
+		return nil
+	}
+	switch needsContext, isKnown := g.c.needsContext(&g.p); {
+	case !isKnown:
+		return resolverNotReady(errors.New("it decides whether a put needs a context"))
+	case !needsContext:
+		return nil // the resolver has been loaded since the write was classified
+	}
+	return &problem.Error{
+		Code: problem.ContextRequired,
+		Detail: fmt.Sprintf("the key has a value, and keyspace %s needs to know what the put changes: "+
+			"read the key and send its X-Dynamo-Context with the write, or use If-Match", g.p.Keyspace.Name),
+	}
+}

@@ -1,0 +1,85 @@
+package coordinator
+
+import (
+	"context"
+	"fmt"
+
+	"dynamo/node/merging/conflict"
+	"dynamo/node/model/causal"
+	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/replicas"
+)
+
+// KeyState is the result of a read that several watchers share.
+type KeyState struct {
+	// Response has no Token.
+	Response
+	// NewToken returns a context for one client. Exact merges need a different one for each.
+	NewToken func() string
+	// Hash and Bytes are the hash and the size of the object that was read.
+	Hash  causal.Hash
+	Bytes int
+	// object is that object, as a rule without its past.
+	object causal.Object
+	// ReadInexact is "partial" if the read may have missed writes, even if Response has another mark.
+	ReadInexact string
+}
+
+// ReadChangedSince reads a key for a watch, like a GET with sloppy=false. If reporter is not empty, that
+// member has reported a change to an object with the given hash, and the result includes its copy.
+// earlier, if not nil, is a previous result for the key, from which replicas may send deltas.
+func (c *Coordinator) ReadChangedSince(ctx context.Context, keyspace string, key []byte, reporter string, hash causal.Hash, earlier *KeyState) (KeyState, error) {
+	p, err := c.open(keyspace, key, Options{PrimariesOnly: true})
+	if err != nil {
+		return KeyState{}, err
+	}
+	defer c.end(p.Generation)
+	// A snapshot waits for silent primaries, as a GET does. The read of a reported change does not start without
+	// enough reachable ones: waiting would delay the events of other keys, and the caller retries anyway.
+	if n := len(c.peers.Reachable(p.Primaries())); reporter != "" && n < min(p.R, len(p.Primaries())) {
+		return KeyState{}, &problem.Error{Code: problem.QuorumUnmet, Detail: fmt.Sprintf("the read needs %d replicas, %d are reachable", p.R, n), Retryable: true}
+	}
+	// In a keyspace with ancestors, avoid a minimal read: it may omit Object.Past, which the hash
+	// covers.
+	q := replicas.Query{Minimal: !p.Policy.Remembers}
+	if earlier != nil {
+		q.Held = earlier.object
+	}
+	f, err := c.replicas.Read(ctx, &p.Plan, q)
+	o := f.Object
+	if err == nil && reporter != "" && o.Hash() != hash {
+		var theirs causal.Object
+		theirs, err = c.replicas.CopyOf(ctx, reporter, &p.Plan, o.Hash(), o)
+		o = o.JoinTraced(theirs)
+	}
+	var a Response
+	if err == nil {
+		a, o, err = c.show(ctx, conflict.PathRead, p, o, false)
+	}
+	if err != nil {
+		return KeyState{}, AsError(err)
+	}
+	if a.MergeInterrupted() {
+		return KeyState{}, &problem.Error{Code: problem.NotReady, Detail: "the key's siblings cannot be merged yet: " + a.ResolverError, Retryable: true}
+	}
+	a.Inexact = markPartial(a.Inexact, f.Partial)
+	return KeyState{
+		Response: a, NewToken: func() string { return c.withToken(p, o, a).Token }, Hash: o.Hash(), Bytes: causal.SizeOf(o),
+		object: o.WithoutPast(), ReadInexact: markPartial("", f.Partial),
+	}, nil
+}
+
+// MergeInterrupted reports whether the response has siblings only because of a temporary condition,
+// such as a resolver that is still being compiled.
+func (a Response) MergeInterrupted() bool {
+	return (&conflict.Failure{Code: a.ResolverError}).Transient()
+}
+
+// CheckKeyspace returns the error that any request for the keyspace would get now, or nil.
+func (c *Coordinator) CheckKeyspace(keyspace string) error {
+	p, err := c.open(keyspace, anyKey(), Options{})
+	if err == nil {
+		c.end(p.Generation)
+	}
+	return err
+}

@@ -1,0 +1,152 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"dynamo/node/model/causal"
+	"dynamo/node/model/record"
+	"dynamo/node/model/ring"
+	"dynamo/node/model/wire"
+)
+
+// PartitionReceipts returns at most limit receipts of a partition, for a copy to another node. after is
+// nil or the next of an earlier call, and next is nil at the end. Damaged receipts are skipped.
+func (s *Store) PartitionReceipts(p ring.Partition, after []byte, limit int) (page []wire.ReceiptEntry, next []byte, err error) {
+	if err := s.receipts.writeBackPartition(p); err != nil {
+		return nil, nil, err
+	}
+	return s.receipts.page([]receiptRange{{prefix: binary.BigEndian.AppendUint32(nil, uint32(p))}}, after, limit)
+}
+
+// MissedReceipts is like PartitionReceipts, but for some keys of a tree, and it omits the known receipts. These
+// count toward the limit, so a page may be empty without being the last.
+func (s *Store) MissedReceipts(id TreeID, keys []wire.KnownReceipts, after []byte, limit int) (page []wire.ReceiptEntry, next []byte, err error) {
+	if err := s.writeBackReceipts(id); err != nil {
+		return nil, nil, err
+	}
+	ranges := make([]receiptRange, len(keys))
+	for i, k := range keys {
+		hash := causal.HashOf(k.Key)
+		ranges[i] = receiptRange{prefix: append(record.AppendScope(nil, id.Partition, id.Keyspace), hash[:receiptHashBytes]...), omit: k.Dots}
+	}
+	return s.receipts.page(ranges, after, limit)
+}
+
+// ReceiptHashes returns [wire.ReceiptEntry.Hashes] for a write of a key.
+func ReceiptHashes(key []byte, id causal.WriteID) [2 * receiptHashBytes]byte {
+	return nameOfReceipt(Ref{Key: key}, id).hashes
+}
+
+// receiptRange selects the receipts whose database keys have a prefix, except those of some writes.
+type receiptRange struct {
+	prefix []byte
+	omit   causal.Dots
+}
+
+// page reads up to limit receipts. The prefixes of the ranges begin behind the period.
+func (l *receiptLog) page(ranges []receiptRange, after []byte, limit int) (page []wire.ReceiptEntry, next []byte, err error) {
+	var inPeriods []receiptRange
+	for _, period := range l.periods() {
+		if period.empty() {
+			continue
+		}
+		for _, r := range ranges {
+			inPeriods = append(inPeriods, receiptRange{prefix: append(period.prefix(), r.prefix...), omit: r.omit})
+		}
+	}
+	slices.SortFunc(inPeriods, func(a, b receiptRange) int { return bytes.Compare(a.prefix, b.prefix) })
+	read := 0
+	var from []byte // there is no receipt to read before this key
+	if after != nil {
+		from = slices.Concat(after, []byte{0})
+	}
+	for _, selected := range inPeriods {
+		lower, upper := selected.prefix, record.Successor(selected.prefix)
+		if bytes.Compare(from, upper) >= 0 {
+			continue
+		}
+		if bytes.Compare(from, lower) > 0 {
+			lower = from
+		}
+		// Most keys have no receipts. The first receipt behind a range shows how many further ranges are empty.
+		from = record.Successor(inPeriods[len(inPeriods)-1].prefix)
+		err = l.engine.each(lower, from, func(it *pebble.Iterator) (bool, error) {
+			key := it.Key()
+			if bytes.Compare(key, upper) >= 0 {
+				from = bytes.Clone(key)
+				return false, nil
+			}
+			r, err := decodeReceipt(key, it.Value())
+			if err != nil || len(key) != receiptKeyBytes {
+				l.corruptEntries.Add(1)
+				return true, nil
+			}
+			if !selected.omit.Contains(r.Dot) {
+				hashes := [2 * receiptHashBytes]byte(key[receiptKeyBytes-2*receiptHashBytes:])
+				page = append(page, wire.ReceiptEntry{KeyspaceID: keyspaceOfReceipt(key), Hashes: hashes, Receipt: r})
+			}
+			read++
+			if read >= limit {
+				next = bytes.Clone(key)
+			}
+			return next == nil, nil
+		})
+		if err != nil || next != nil {
+			break
+		}
+	}
+	return page, next, err
+}
+
+// writeBackPartition moves the dirty receipts of a partition to the database.
+func (l *receiptLog) writeBackPartition(p ring.Partition) error {
+	ids := slices.DeleteFunc(l.engine.Trees(), func(id TreeID) bool { return id.Partition != p })
+	return l.engine.writeBackReceipts(ids...)
+}
+
+// AddReceipts stores those receipts from another node's PartitionReceipts that this node lacks, in the
+// current period. It does not wait for a sync.
+func (s *Store) AddReceipts(p ring.Partition, page []wire.ReceiptEntry) error {
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.exit()
+	return s.receipts.addMissing(p, page)
+}
+
+func (l *receiptLog) addMissing(p ring.Partition, page []wire.ReceiptEntry) error {
+	periods := l.periods()
+	current := periods[len(periods)-1]
+	var missing []keyValue
+	for _, e := range page {
+		name := receiptName{tree: TreeID{Partition: p, Keyspace: e.KeyspaceID}, hashes: e.Hashes}
+		hasReceipt := func(period *receiptPeriod) bool {
+			if !period.filter.mayContain(name.hashes[:]) {
+				return false
+			}
+			_, ok, _ := l.get(name.tree, period.key(name)) // an unreadable receipt counts as missing
+			return ok
+		}
+		if !slices.ContainsFunc(periods, hasReceipt) {
+			missing = append(missing, current.encode(name, e.Receipt))
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	b := l.engine.database().NewBatch()
+	if err := writeEntries(b, missing); err != nil {
+		closeBatch(b)
+		return fmt.Errorf("store: adding receipts: %w", err)
+	}
+	if err := l.engine.commit(b); err != nil {
+		return err
+	}
+	l.addToFilters(missing)
+	return nil
+}

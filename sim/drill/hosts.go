@@ -1,0 +1,117 @@
+package drill
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"dynamo/node/base/jobs"
+	"dynamo/node/model/wire"
+	"dynamo/sim"
+	"dynamo/sim/oracle"
+)
+
+// hostDrills lists the drills on the choice of the node that runs a key's queue.
+func hostDrills() []Drill {
+	const promptQuorum = "a write waits for no node while a majority of the primaries is prompt"
+	return []Drill{
+		{"primary-starts", promptQuorum, 4, onCounter(withAncestors, primaryStarts), withInterceptionAndLongContexts},
+		{"all-primaries-start", "a quorum is enough", 7, onCounter(withAncestors, allPrimariesStart), withInterceptionAndLongContexts},
+		cleanupDrill("cleanup-after-start", 2500*time.Millisecond,
+			func(a *account) { a.Stop(a.nodes[0]) }, func(a *account) { a.Start(a.nodes[0]) }),
+		cleanupDrill("cleanup-after-partition", 990*time.Millisecond,
+			func(a *account) { a.cutOff(0) }, func(a *account) { a.Heal() }),
+	}
+}
+
+// restartWithoutResolver restarts the first primaries of the key. It returns when they are reachable again, and
+// need a further second to load the resolver.
+func (c *counter) restartWithoutResolver(primaries int) {
+	c.put(0, c.get(0, 0), 1)
+	c.query = "?sloppy=false"
+	c.awaitRecovery(c.IDs...)
+	c.Stop(c.nodes[:primaries]...)
+	c.Wait(detectionDelay)
+	upload := oracle.Request{Method: http.MethodPut, Path: "/v1/keyspaces/" + oracle.Keyspace + "/resolver", Body: []byte(`{"count":"sum"}`)}
+	if r := upload.Send(c.Ctx, c.Cluster, c.nodes[primaries]); r.Status != http.StatusOK {
+		c.Fatalf("upload: %v", r)
+	}
+
+	loadedAt := c.opts.Now().Add(2500 * time.Millisecond)
+	c.Intercept(func(ctx context.Context, r sim.Request) (wire.Message, error) {
+		if _, isFetch := r.Message.(*wire.ModuleGet); isFetch && !jobs.Pause(ctx, loadedAt.Sub(c.opts.Now())) {
+			return nil, ctx.Err()
+		}
+		return r.Send()
+	})
+	for _, id := range c.nodes[:primaries] {
+		c.Boot(id)
+	}
+	c.Wait(loadedAt.Sub(c.opts.Now()) - time.Second)
+	if c.Node(c.nodes[0]).Readiness() == nil {
+		c.Fatalf("%s is ready without its resolver", c.nodes[0])
+	}
+}
+
+// incrementWithin sends an operation that must succeed within a time.
+func (c *counter) incrementWithin(via int, limit time.Duration) {
+	began := c.opts.Now()
+	c.send(via, incrementRequest(fmt.Sprintf("%d-%d", via, began.UnixNano())), http.StatusNoContent)
+	if took := c.opts.Now().Sub(began); took > limit {
+		c.Errorf("an operation via %s took %v, want at most %v", c.nodes[via], took, limit)
+	}
+}
+
+// primaryStarts sends operations through the other nodes while the one with the key's queue loads its resolver.
+func primaryStarts(c *counter) {
+	c.restartWithoutResolver(1)
+	for via := 1; via <= 3; via++ {
+		c.incrementWithin(via, promptly)
+	}
+	c.heal()
+	c.expectHealed(4)
+}
+
+// allPrimariesStart sends an operation that no primary can run yet. It must succeed as soon as they can.
+func allPrimariesStart(c *counter) {
+	c.restartWithoutResolver(3)
+	c.incrementWithin(3, time.Second+promptly)
+	c.heal()
+	c.expectHealed(2)
+}
+
+// cleanupDrill returns a drill in which the key's first primary misses conditional writes between leave and comeBack.
+// For the time quiet, further ones may still be in the queue of the second primary. The round that removes the records
+// of the outage would outbid them, so it must run later.
+func cleanupDrill(name string, quiet time.Duration, leave, comeBack func(*account)) Drill {
+	play := func(s *stage) {
+		a := s.newAccount(withAncestors)
+		a.create(`{"count":0}`)
+		leave(a)
+		a.Wait(detectionDelay)
+		for via := 1; via <= 2; via++ {
+			put := a.put(fmt.Sprintf(`{"count":%d}`, via))
+			put.IfMatch = a.Get(a.via(via)).ETag
+			a.write(via, put, "")
+		}
+		a.Wait(detectionDelay)
+
+		var hasRun atomic.Bool
+		a.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+			if r.From == a.nodes[0] && r.Message.Kind() == wire.KindPrepare {
+				hasRun.Store(true)
+			}
+			return r.Send()
+		})
+		comeBack(a)
+		a.Wait(quiet)
+		if hasRun.Load() {
+			a.Errorf("%s has run a round within %v of its return", a.nodes[0], quiet)
+		}
+		a.Until(2*detectionDelay, "the first primary removes the records", hasRun.Load)
+		a.expect(`{"count":2}`)
+	}
+	return Drill{name, "a quorum is enough", 3, play, withInterceptionAndLongContexts}
+}

@@ -1,0 +1,146 @@
+package sim
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"dynamo/node"
+	"dynamo/node/cluster"
+	"dynamo/node/config"
+	"dynamo/node/model/wire"
+	"dynamo/node/problem"
+	"dynamo/node/storage/disk"
+)
+
+// olderRelease is how a release looks to its peers.
+type olderRelease struct {
+	maxFormat       int
+	lacksSuccessors bool
+	// refusal is a part of the reason for which it is refused, or "".
+	refusal string
+}
+
+// mixedCluster runs nodes that look like those of another release.
+type mixedCluster struct {
+	*Harness
+	next    cluster.Announcement
+	lacking sync.Map
+}
+
+func simulateMixed(t *testing.T, test func(t *testing.T, c *mixedCluster)) {
+	c := new(mixedCluster)
+	o := newOptions(3, 1, keyspace("notes", config.PolicySiblings))
+	o.Interceptable = true
+	o.ReplaceSeams = func(s *node.Seams) { s.Announcement = c.next }
+	simulateFilled(t, o, func(t *testing.T, h *Harness) {
+		c.Harness = h
+		h.Intercept(func(_ context.Context, r Request) (wire.Message, error) {
+			reply, err := r.Send()
+			_, hasAnswered := err.(*problem.Error)
+			if lacks, _ := c.lacking.Load(r.To); lacks == true && r.Message.Kind() == wire.KindSuccessors && (err == nil || hasAnswered) {
+				return nil, &problem.Error{Code: problem.BadRequest, Detail: "not a request that this node supports"}
+			}
+			return reply, err
+		})
+		test(t, c)
+	})
+}
+
+// restartAs restarts a node as one of r, or of this release if r is zero.
+func (c *mixedCluster) restartAs(id string, r olderRelease) {
+	c.Stop(id)
+	c.next = cluster.Announcement{MaxFormat: r.maxFormat}
+	c.lacking.Store(id, r.lacksSuccessors)
+	c.Boot(id)
+}
+
+// wantReadiness checks that a node stays ready, or unready for a reason, for half a minute.
+func (c *mixedCluster) wantReadiness(id string, reason ...string) {
+	c.Helper()
+	c.Wait(5 * time.Second)
+	for range 300 {
+		err := c.Node(id).Readiness()
+		if (err == nil) != (len(reason) == 0) {
+			c.Fatalf("%s: got readiness %v, want %q", id, err, reason)
+		}
+		for _, part := range reason {
+			if !strings.Contains(err.Error(), part) {
+				c.Fatalf("%s: got readiness %v, want %q", id, err, part)
+			}
+		}
+		c.Wait(100 * time.Millisecond)
+	}
+}
+
+func olderReleases() map[string]olderRelease {
+	return map[string]olderRelease{
+		"0.2 with a flag": {maxFormat: 2, refusal: "does not accept storage format 7"},
+		"0.7":             {maxFormat: 6, refusal: "does not accept storage format 7"},
+		"0.8":             {maxFormat: 7, lacksSuccessors: true, refusal: "runs a release before 0.13"},
+		"0.14":            {maxFormat: 7},
+	}
+}
+
+func TestOneIncompatibleNodeStopsNoOther(t *testing.T) {
+	for name, r := range olderReleases() {
+		t.Run(name, func(t *testing.T) {
+			simulateMixed(t, func(t *testing.T, c *mixedCluster) {
+				c.restartAs("n3", r)
+				if r.refusal == "" {
+					c.wantReadiness("n3")
+				} else {
+					c.wantReadiness("n3", r.refusal)
+				}
+				c.restartAs("n1", olderRelease{})
+				c.wantReadiness("n1")
+				c.wantReadiness("n2")
+				c.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "a"})
+
+				c.restartAs("n3", olderRelease{})
+				c.wantReadiness("n3")
+				c.Expect("notes", "k", "a")
+			})
+		})
+	}
+}
+
+func TestAdmittedNodeMarksItsDirectory(t *testing.T) {
+	simulate(t, newOptions(3, 1), func(t *testing.T, h *Harness) {
+		identity, err := disk.ReadFile(h.Snapshot("n1"), h.opts.Config.Nodes[0].Data+"/"+disk.IdentityName, 999)
+		if err != nil || identity[0] != 6 {
+			t.Errorf("got the identity %x, %v; want version 6, which marks storage format 7", identity, err)
+		}
+	})
+}
+
+func TestNodeThatRefusesAllPeersIsUnready(t *testing.T) {
+	for name, r := range olderReleases() {
+		if r.refusal == "" {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			simulateMixed(t, func(t *testing.T, c *mixedCluster) {
+				c.Stop("n1")
+				c.restartAs("n2", r)
+				c.restartAs("n3", r)
+				c.Wait(10 * time.Second)
+				c.next = cluster.Announcement{}
+				c.Boot("n1")
+				c.wantReadiness("n1", r.refusal, "first run all nodes with release 0.14")
+				select {
+				case <-c.Node("n1").Ready():
+					t.Error("n1 was ready before it refused its peers")
+				default:
+				}
+
+				// The wait ends with its cause.
+				c.Stop("n2")
+				c.Stop("n3")
+				c.Start("n1")
+			})
+		})
+	}
+}

@@ -1,0 +1,39 @@
+package mutants
+
+import (
+	"dynamo/sim/history"
+	"dynamo/sim/oracle"
+)
+
+// contexts returns a mutant for each rule of purges, and of writes whose base may be unknown.
+func contexts() []Mutant {
+	return []Mutant{
+		drilled("write-after-purge", "purge-without-tombstone", "a purge leaves only markers", history.NoResurrection,
+			before("node/replication/coordinator.Coordinator.deleteErased", "", "return nil")),
+		drilled("kept-write-after-purge", "purge-is-an-expiry", "a context from before a purge is not recognized", history.NoResurrection,
+			before("node/merging/replay.Replayer.precedesPurge", "", "return false")),
+		drilled("write-after-purge-on-empty-replica", "purge-missed-by-new-disk", "a primary without the key stores a write unchecked", history.NoResurrection,
+			before("node/replication/coordinator.write.requiredVersions", "Heads", "return causal.Basis{}"),
+			before("node/replication/coordinator.write.mayOutliveFirstAttempt", "HasValue", "return false")),
+		drilled("purge-reaches-new-owner", "purge-keeps-its-plan", "a purge ignores a primary that is added meanwhile", history.NoResurrection,
+			instead("node/replication/coordinator.Coordinator.Purge", "planForwarded", "")),
+		drilled("purge-rewrites-files", "purge-keeps-tables", "the tables of a purged key are not compacted", history.NoResurrection,
+			before("node/storage/store.purgeEraser.compact", "", "return nil")),
+		drilled("purge-rewrites-files", "purge-does-not-warn", "a purge names no unreachable members", history.NoResurrection,
+			never("node/api.Server.purgeKey", "Reachable")),
+		drilled("context-of-missing-key", "missing-key-has-no-context", "a key that was never written has no context", history.NotLost,
+			before("node/replication/coordinator.Coordinator.encodeToken", "", `if !t.Exact() && t.Seen.IsZero() { return "" }`)),
+		drilled("unchecked-second-resolver", "rules-need-a-check", "unchecked rules do not switch ancestors on", oracle.ExactlyOnce,
+			before("node/services/versions.Resolvers.needsAncestors", "", "return check.ThreeWay")),
+		drilled("unchecked-second-resolver", "unverified-unmarked", "merges by an unchecked resolver are not marked", oracle.ExactlyOnce,
+			before("node/merging/conflict.Merger.Merge", "", "p.Lawful = true")),
+		drilled("put-needs-context", "rules-take-blind-put", "merge rules take a put without a context over a value", oracle.ExactlyOnce,
+			before("node/merging/conflict.Merger.NeedsBase", "", "return false, true")),
+		drilled("put-needs-context-at-lagging-node", "creation-trusts-copy", "a creation with r=1 asks no other node whether the key has a value", oracle.ExactlyOnce,
+			after("node/replication/coordinator.write.needs", "kindCreate", "n.majority = w.kind == kindOperation")),
+		drilled("put-without-context-is-marked", "blind-merge-unmarked", "reads that merge puts without a context are not marked", oracle.ExactlyOnce,
+			before("node/merging/replay.Replayer.mergeBlind", "", "return r.mergeTwoWay(s, w)")),
+		drilled("context-of-lost-versions", "lost-context-replaces", "a context whose versions no node has replaces the value", oracle.ExactlyOnce,
+			before("node/merging/replay.Planner.checkHeadsExist", "", "return nil")),
+	}
+}

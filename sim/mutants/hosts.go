@@ -1,0 +1,23 @@
+package mutants
+
+func hosts() []Mutant {
+	const (
+		coordinator  = "node/replication/coordinator.Coordinator."
+		promptQuorum = "a write waits for no node while a majority of the primaries is prompt"
+		noLateWrite  = "an abandoned write does not run later"
+	)
+	return []Mutant{
+		drilled("primary-starts", "starting-node-takes-writes", "a node takes forwarded writes before it has its resolver", promptQuorum,
+			before(coordinator+"checkStarted", "", "return nil")),
+		drilled("all-primaries-start", "all-starting-nodes-refuse", "the last primary also refuses writes while it starts", quorumIsEnough,
+			never(coordinator+"checkStarted", "hasSuccessor")),
+		drilled("cleanup-after-start", "started-node-outbids", "a node that has just started runs a round without a write", quorumIsEnough,
+			after(coordinator+"HandleComplete", "hasJustStarted#1", "hasJustStarted = false")),
+		drilled("cleanup-after-partition", "returned-node-outbids", "a node that has just returned is asked for a round without a write", quorumIsEnough,
+			after("node/replication/coordinator.proposer.requestCompletion", "hasJustReturned#1", "hasJustReturned = false")),
+		drilled("creation-is-abandoned", "abandoned-write-goes-on", "a write goes on after its client has left a resumed node", noLateWrite,
+			after("node/api.request.handleUnlessAbandoned", "bodyBatch", "isSingleWrite = false")),
+		drilled("batch-is-abandoned", "abandoned-batch-goes-on", "a batch goes on after its client has left", noLateWrite,
+			after("node/api.request.handleUnlessAbandoned", "bodyBatch", "isBatch = false")),
+	}
+}
