@@ -9,11 +9,11 @@ import (
 	"dynamo/client"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
-	"dynamo/node/services/versions"
+	"dynamo/node/services/resolvers"
 )
 
 func rulesUpload(rules, check string) schema.Upload {
-	return schema.Upload{Module: []byte(rules), Media: versions.MediaYAML, Check: check}
+	return schema.Upload{Module: []byte(rules), Media: resolvers.MediaYAML, Check: check}
 }
 
 // The keyspace has one value and no conflict, so all test merges are made from that value.

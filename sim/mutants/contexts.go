@@ -24,7 +24,7 @@ func contexts() []Mutant {
 		drilled("context-of-missing-key", "missing-key-has-no-context", "a key that was never written has no context", history.NotLost,
 			before("node/replication/coordinator.Coordinator.encodeToken", "", `if !t.Exact() && t.Seen.IsZero() { return "" }`)),
 		drilled("unchecked-second-resolver", "rules-need-a-check", "unchecked rules do not switch ancestors on", oracle.ExactlyOnce,
-			before("node/services/versions.Resolvers.needsAncestors", "", "return check.ThreeWay")),
+			before("node/services/resolvers.Resolvers.needsAncestors", "", "return check.ThreeWay")),
 		drilled("unchecked-second-resolver", "unverified-unmarked", "merges by an unchecked resolver are not marked", oracle.ExactlyOnce,
 			before("node/merging/conflict.Merger.Merge", "", "p.Lawful = true")),
 		drilled("put-needs-context", "rules-take-blind-put", "merge rules take a put without a context over a value", oracle.ExactlyOnce,

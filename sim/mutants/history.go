@@ -28,7 +28,7 @@ func replicatedHistory() []Mutant {
 		drilled("receipts-outlive-disks", "synced-before-receipts", "a node is synced while it copies receipts", kept,
 			before("node/model/backlog.Backlog.FillingFrom", "", "return nil")),
 		drilled("modules-outlive-disks", "only-active-modules", "a new disk fetches only the active resolver versions", kept,
-			before("node/services/versions.Resolvers.missingVersions", "", "return nil")),
+			before("node/services/resolvers.Resolvers.missingVersions", "", "return nil")),
 		drilled("modules-outlive-disks", "synced-before-modules", "a node is synced while it fetches resolver versions", kept,
 			never("node/cluster/health.WaitsFor", "FetchingModules")),
 		drilled("leave-waits-for-modules", "removed-before-modules", "a node leaves while the others fetch resolver versions", kept,

@@ -33,7 +33,7 @@ type Options struct {
 	Limits config.Limits
 	// RedoCacheBytes is replay.RedoOptions.CacheBytes.
 	RedoCacheBytes int64
-	// RedactChecks is versions.Resolvers.RedactChecks.
+	// RedactChecks is resolvers.Resolvers.RedactChecks.
 	RedactChecks func(ctx context.Context, keyspace string) error
 	// Horizon is horizon.Tracker.Horizon.
 	Horizon func() time.Duration

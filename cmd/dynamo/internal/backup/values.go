@@ -19,7 +19,7 @@ import (
 	"dynamo/node/merging/conflict"
 	"dynamo/node/model/causal"
 	"dynamo/node/schema"
-	"dynamo/node/services/versions"
+	"dynamo/node/services/resolvers"
 	"dynamo/resolver"
 )
 
@@ -46,7 +46,7 @@ func newValueReader(ctx context.Context, k schema.BackupKeyspace, module *schema
 	r := &valueReader{now: now, ttl: ttl, policy: conflict.Policy{
 		Keyspace: k.Name, Conflict: config.Policy(info.Conflict), MaxValueBytes: info.MaxValueBytes, Remembers: info.Ancestors,
 	}}
-	limits := versions.ResolverLimits(config.DefaultLimits())
+	limits := resolvers.ResolverLimits(config.DefaultLimits())
 	limits.OutputBytes, limits.Timeout = info.MaxValueBytes, mergeTimeout
 	blobs := make(map[[32]byte][]byte)
 	if module != nil {

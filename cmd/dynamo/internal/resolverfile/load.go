@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dynamo/internal/usercache"
-	"dynamo/node/services/versions"
+	"dynamo/node/services/resolvers"
 	"dynamo/resolver"
 )
 
@@ -50,7 +50,7 @@ const scriptName = "merge.js"
 
 // WithScriptName replaces the placeholder in err with the script's file name.
 func WithScriptName(file string, err error) error {
-	if err == nil || versions.MediaOf(file) != versions.MediaJavaScript {
+	if err == nil || resolvers.MediaOf(file) != resolvers.MediaJavaScript {
 		return err
 	}
 	return scriptError{err, filepath.Base(file)}

@@ -16,7 +16,7 @@ import (
 	"dynamo/client"
 	"dynamo/node/config"
 	"dynamo/node/schema"
-	"dynamo/node/services/versions"
+	"dynamo/node/services/resolvers"
 	"dynamo/plugins"
 	"dynamo/plugins/js"
 )
@@ -44,7 +44,7 @@ func readResolver(file string, configuration []byte) (module, _ []byte, err erro
 	if err != nil {
 		return nil, nil, err
 	}
-	return versions.Engines{Builtins: plugins.Module, JavaScript: js.Engine}.Translate(media, file, text, configuration)
+	return resolvers.Engines{Builtins: plugins.Module, JavaScript: js.Engine}.Translate(media, file, text, configuration)
 }
 
 // ReadUpload reads a resolver from a file, with its optional configuration and directory of samples.
@@ -59,7 +59,7 @@ func ReadUpload(file, configFile, samplesDir string) (u client.Upload, err error
 		return u, err
 	case media == "":
 		u.Module = source
-	case media == versions.MediaJavaScript:
+	case media == resolvers.MediaJavaScript:
 		u.Script = source
 	default:
 		u.Rules = source
@@ -99,7 +99,7 @@ func readResolverFile(file string) ([]byte, error) {
 // languageOf returns a resolver's media type from its file name. It rejects a text file with an
 // unknown extension.
 func languageOf(file string, text []byte) (string, error) {
-	media := versions.MediaOf(file)
+	media := resolvers.MediaOf(file)
 	if media == "" && len(text) > 0 && !bytes.HasPrefix(text, []byte("\x00asm")) && utf8.Valid(text) {
 		return "", fmt.Errorf("%s is not a WebAssembly module; %s", file, buildAdvice(file))
 	}

@@ -11,11 +11,11 @@ import (
 	"dynamo/cmd/dynamo/internal/clitest"
 	"dynamo/cmd/dynamo/internal/commands/keyspacecmd"
 	"dynamo/internal/assert"
-	"dynamo/node/services/versions"
+	"dynamo/node/services/resolvers"
 )
 
 func TestUploadWaitsForCompilation(t *testing.T) {
-	for detail, waits := range map[string]bool{"node n2: " + versions.StillCompiling: true, "the node is stopping": false} {
+	for detail, waits := range map[string]bool{"node n2: " + resolvers.StillCompiling: true, "the node is stopping": false} {
 		var attempts atomic.Int32
 		n := clitest.NewFakeNode(t, map[string]http.HandlerFunc{"PUT /v1/keyspaces/ks/resolver": func(w http.ResponseWriter, r *http.Request) {
 			if attempts.Add(1) > 2 {

@@ -12,7 +12,7 @@ import (
 	"dynamo/cmd/dynamo/internal/cli"
 	"dynamo/cmd/dynamo/internal/resolverfile"
 	"dynamo/node/config"
-	"dynamo/node/services/versions"
+	"dynamo/node/services/resolvers"
 	"dynamo/resolver"
 )
 
@@ -31,7 +31,7 @@ func (o *Offline) register(c *cobra.Command) {
 func (o *Offline) limits() (resolver.Limits, error) {
 	if o.clusterFile == "" {
 		limits := resolver.DefaultLimits()
-		limits.ExtraFuelPerByte = versions.ResolverLimits(config.DefaultLimits()).ExtraFuelPerByte
+		limits.ExtraFuelPerByte = resolvers.ResolverLimits(config.DefaultLimits()).ExtraFuelPerByte
 		return limits, nil
 	}
 	cluster, err := config.Load(o.clusterFile, func(name string) (string, bool) {
@@ -44,7 +44,7 @@ func (o *Offline) limits() (resolver.Limits, error) {
 	if err != nil {
 		return resolver.Limits{}, err
 	}
-	return versions.ResolverLimits(cluster.Limits), nil
+	return resolvers.ResolverLimits(cluster.Limits), nil
 }
 
 // With calls withResolver with the configuration and limits that the flags select.
@@ -67,7 +67,7 @@ func (o *Offline) With(ctx context.Context, stderr io.Writer, file string, use f
 func WithResolver(ctx context.Context, stderr io.Writer, file string, configuration []byte, limits resolver.Limits, use func(m resolverfile.Loaded) error) error {
 	logger := slog.New(slog.NewTextHandler(stderr, nil))
 	return resolverfile.With(ctx, logger, file, configuration, limits, func(m resolverfile.Loaded) error {
-		cli.Warn(stderr, versions.ModuleWarnings(m.Module))
+		cli.Warn(stderr, resolvers.ModuleWarnings(m.Module))
 		return use(m)
 	})
 }

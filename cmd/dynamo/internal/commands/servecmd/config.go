@@ -16,7 +16,7 @@ import (
 	"dynamo/cmd/dynamo/internal/commands/resolvercmd"
 	"dynamo/cmd/dynamo/internal/resolverfile"
 	"dynamo/node/config"
-	"dynamo/node/services/versions"
+	"dynamo/node/services/resolvers"
 	"dynamo/resolver/laws"
 )
 
@@ -182,17 +182,17 @@ func checkEnvironment(cfg *config.Cluster) error {
 func checkResolverSources(ctx context.Context, stderr io.Writer, cfg *config.Cluster) error {
 	var errs []error
 	for _, k := range cfg.BootstrapKeyspaces() {
-		media := versions.MediaOf(k.Resolver)
+		media := resolvers.MediaOf(k.Resolver)
 		if media == "" {
 			continue
 		}
-		err := resolvercmd.WithResolver(ctx, stderr, k.Resolver, nil, versions.ResolverLimits(cfg.Limits), func(m resolverfile.Loaded) error {
+		err := resolvercmd.WithResolver(ctx, stderr, k.Resolver, nil, resolvers.ResolverLimits(cfg.Limits), func(m resolverfile.Loaded) error {
 			samples, err := laws.SamplesOf(m.Code, m.Module)
 			if err != nil {
 				return err
 			}
 			report := laws.CheckModule(ctx, m.Module, k.Name, nil, k.MaxValueBytes, samples, laws.Options{})
-			if reason := versions.Rejection(media, report); reason != "" {
+			if reason := resolvers.Rejection(media, report); reason != "" {
 				return errors.New(reason)
 			}
 			return ctx.Err()
