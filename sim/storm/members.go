@@ -278,7 +278,7 @@ func (r *run) setWeight(ctx context.Context, id string, weight int) {
 
 // callMembership runs f but stops waiting when ctx is done, because calls to a paused node block.
 // Every membership change must use it: the watcher has to scan before ownership changes; see
-// [watch.Watcher.Scan].
+// [invariants.Watcher.Scan].
 func (r *run) callMembership(ctx context.Context, f func() (schema.MembershipPlan, error)) (schema.MembershipPlan, error) {
 	r.watcher.Scan()
 	type answer struct {

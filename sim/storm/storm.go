@@ -23,12 +23,12 @@ import (
 	"dynamo/resolver"
 	"dynamo/sim"
 	"dynamo/sim/history"
+	"dynamo/sim/invariants"
 	"dynamo/sim/linear"
 	"dynamo/sim/mirror"
 	"dynamo/sim/oracle"
 	"dynamo/sim/plan"
 	"dynamo/sim/variable"
-	"dynamo/sim/watch"
 )
 
 // Request holds the inputs that determine a run.
@@ -94,7 +94,7 @@ func (c Counts) plus(d Counts) Counts {
 
 // InvariantStats holds statistics of the invariant checks during a run and the leak checks after it.
 type InvariantStats struct {
-	watch.Stats
+	invariants.Stats
 	// Settled is nonzero if the run waited for garbage collection to finish. Goroutines and
 	// HeapBytes are the growth from before the run until after the cluster was closed.
 	Settled, Goroutines int
@@ -166,7 +166,7 @@ type run struct {
 	// ancestorsIncomplete is set if some node did not keep ancestors from the start.
 	ancestorsIncomplete bool
 	limits              config.Limits
-	watcher             *watch.Watcher
+	watcher             *invariants.Watcher
 	// dropped is owned by the goroutine of scheduleRecreate until the clients have stopped.
 	dropped   dropTimes
 	resolvers resolverChanges
@@ -236,8 +236,8 @@ const (
 	maxSiblings, siblingRefusal = 8, 24
 )
 
-func (r *run) newWatcher() *watch.Watcher {
-	o := watch.Options{
+func (r *run) newWatcher() *invariants.Watcher {
+	o := invariants.Options{
 		Nodes:        r.plannedNodes,
 		Node:         func(id string) *node.Node { return r.c.Node(id) },
 		Since:        r.elapsed,
@@ -249,16 +249,16 @@ func (r *run) newWatcher() *watch.Watcher {
 		Skew:         r.plan.Skew(),
 	}
 	for _, w := range r.workloads {
-		o.Keyspaces = append(o.Keyspaces, watch.Keyspace{
+		o.Keyspaces = append(o.Keyspaces, invariants.Keyspace{
 			Name: w.keyspace, LWW: w.policy == config.PolicyLWW, Merged: w.resolver != "" && w.keyspace != user, Fleeting: w.keyspace == fleeting,
 		})
 	}
 	if keyspace := drawConditions(r.plan); keyspace != "" {
-		o.Keyspaces = append(o.Keyspaces, watch.Keyspace{Name: keyspace, LWW: keyspace == linear.LWW, Merged: keyspace == linear.Exact})
+		o.Keyspaces = append(o.Keyspaces, invariants.Keyspace{Name: keyspace, LWW: keyspace == linear.LWW, Merged: keyspace == linear.Exact})
 	}
-	o.Keyspaces = append(o.Keyspaces, watch.Keyspace{Name: oracle.LWWKeyspace, LWW: true})
+	o.Keyspaces = append(o.Keyspaces, invariants.Keyspace{Name: oracle.LWWKeyspace, LWW: true})
 	for _, keyspace := range []string{variable.Rules, variable.Functions, variable.LWW, variable.Siblings} {
-		o.Keyspaces = append(o.Keyspaces, watch.Keyspace{
+		o.Keyspaces = append(o.Keyspaces, invariants.Keyspace{
 			Name: keyspace, LWW: keyspace == variable.LWW, Purged: keyspace != variable.Siblings, KeepsExpired: r.plan.Skewed(),
 		})
 	}
@@ -266,7 +266,7 @@ func (r *run) newWatcher() *watch.Watcher {
 	if !r.plan.MajorityClocksCorrect() {
 		o.MajoritySkew = r.plan.Skew()
 	}
-	return watch.New(o)
+	return invariants.New(o)
 }
 
 func (r *run) config() *config.Cluster {

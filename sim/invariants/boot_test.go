@@ -1,4 +1,4 @@
-package watch_test
+package invariants_test
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/replication/coordinator"
 	"dynamo/sim"
-	"dynamo/sim/watch"
+	"dynamo/sim/invariants"
 )
 
 // Between two scans, the last key of a tree is collected and the node restarts. The store then no
@@ -31,12 +31,12 @@ func TestKeyCollectedBeforeRestart(t *testing.T) {
 		}()
 		assert.OK(t, c.StartAll(ctx))
 		began := time.Now()
-		w := watch.New(watch.Options{
+		w := invariants.New(invariants.Options{
 			Nodes: func() []string { return []string{"n1"} }, Node: c.Node, Since: func() time.Duration { return time.Since(began) },
 			Violation: func(promise, key, format string, args ...any) {
 				t.Errorf("%s: %s "+format, append([]any{promise, key}, args...)...)
 			},
-			Keyspaces: []watch.Keyspace{{Name: "ks"}}, Most: 1, Siblings: 8, HintMaxBytes: 1 << 20, SettleAfter: cfg.Limits.SettleAfter,
+			Keyspaces: []invariants.Keyspace{{Name: "ks"}}, Most: 1, Siblings: 8, HintMaxBytes: 1 << 20, SettleAfter: cfg.Limits.SettleAfter,
 		})
 		for _, v := range []causal.Value{{Bytes: []byte("v")}, {Deleted: true}} {
 			if _, err := c.Node("n1").Requests().Write(ctx, coordinator.WriteRequest{Keyspace: "ks", Key: []byte("k"), Value: v}); err != nil {

@@ -1,7 +1,7 @@
-// Package watch periodically scans the stores of a simulated cluster and checks invariants that
+// Package invariants periodically scans the stores of a simulated cluster and checks invariants that
 // must hold at all times. Start reading at [Watcher.Scan]. The store's watch API is checked by
 // package mirror.
-package watch
+package invariants
 
 import (
 	"context"
