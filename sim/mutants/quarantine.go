@@ -7,7 +7,7 @@ import (
 
 // rejoins returns a mutant for each rule that decides whether a node with writes is quarantined, or joins another cluster.
 func rejoins() []Mutant {
-	const peercheck = "node/cluster/peercheck."
+	const peercheck = "node/cluster/admission."
 	return []Mutant{
 		drilled("rejoining-nodes-keep-writes", "rejoin-discards-writes", "a node joins a cluster in which its keyspace was created again", history.NotLost,
 			before(peercheck+"abandonsCluster", "All", "return true")),

@@ -4,7 +4,7 @@ package mutants
 func rollouts() []Mutant {
 	const (
 		promise    = "a replacement of machines stops before it loses data"
-		controller = "node/cluster/peercheck.Controller."
+		controller = "node/cluster/admission.Controller."
 		reporter   = "node/services/status.Reporter."
 	)
 	return []Mutant{

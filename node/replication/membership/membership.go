@@ -18,8 +18,8 @@ import (
 	"dynamo/internal/slicesx"
 	"dynamo/node/base/jobs"
 	"dynamo/node/cluster"
+	"dynamo/node/cluster/admission"
 	"dynamo/node/cluster/peer"
-	"dynamo/node/cluster/peercheck"
 	"dynamo/node/model/wire"
 )
 
@@ -53,7 +53,7 @@ type Options struct {
 	Transport Transport
 	// RefusedDatabase reports whether a running node is refused admission because of its database,
 	// and describes that database.
-	RefusedDatabase func(node string) (peercheck.Database, bool)
+	RefusedDatabase func(node string) (admission.Database, bool)
 	// Refusal returns why this node takes no part in the cluster, or nil.
 	Refusal func() error
 	// JoinRequests returns the nodes that ask to join by auto_join.

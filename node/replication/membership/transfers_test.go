@@ -8,7 +8,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/peercheck"
+	"dynamo/node/cluster/admission"
 )
 
 // A replacement must not ask for another node while its successor is about to get partitions.
@@ -19,7 +19,7 @@ func TestReplacementIsNotReportedAsBlocked(t *testing.T) {
 		running := Start(Options{
 			Self: "n1", State: s, Transport: serialTransport{&fakeMembers{}, make(chan struct{}, 1)},
 			Every: time.Second, CallTimeout: time.Second, Logger: slog.New(slog.DiscardHandler),
-			RefusedDatabase: func(string) (none peercheck.Database, ok bool) { return none, false },
+			RefusedDatabase: func(string) (none admission.Database, ok bool) { return none, false },
 		})
 		_, err := resizeToThree(t.Context(), running)
 		running.Close()

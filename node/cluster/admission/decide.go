@@ -1,4 +1,4 @@
-package peercheck
+package admission
 
 import (
 	"cmp"

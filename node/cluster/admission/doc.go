@@ -1,4 +1,4 @@
-// Package peercheck decides which clusters, disks and processes may exchange data.
+// Package admission decides which clusters, disks and processes may exchange data.
 //
 // On every new connection, two nodes exchange credentials, and both evaluate the pure function
 // checkAdmission for both of them (decide.go). Metadata and data flow only if both are admitted.
@@ -10,4 +10,4 @@
 // A node starts with a survey, in which it exchanges credentials with all reachable peers but admits
 // none. An outdated peer that happens to answer first can therefore not admit a disk that the
 // others would refuse.
-package peercheck
+package admission

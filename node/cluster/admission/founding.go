@@ -1,4 +1,4 @@
-package peercheck
+package admission
 
 // An empty node founds a cluster only if every node of the cluster file, and of the seed name, runs with an empty disk.
 // One that is silent or refuses the handshake may have the data. If the empty nodes served without it, they would report

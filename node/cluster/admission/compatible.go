@@ -1,4 +1,4 @@
-package peercheck
+package admission
 
 // This node refuses a peer that it cannot work beside: one that does not accept its storage format, or that lacks
 // messages which it sends. The operator has then skipped a step of an upgrade, and one side must stop serving.
