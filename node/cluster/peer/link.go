@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"dynamo/node/base/backoff"
+	"dynamo/node/base/jobs"
 )
 
 // linkKey identifies one of the two outgoing connections to a node. See wire.IsBulk.
@@ -55,7 +55,7 @@ func (l *link) dialTimeout() time.Duration {
 	if l.mu.connectTime > 0 {
 		return l.t.opts.DialTimeout + l.mu.connectTime
 	}
-	return backoff.Policy{Min: l.t.opts.DialTimeout, Max: l.t.opts.DialTimeout << maxDoublings}.Delay(l.mu.timeouts)
+	return jobs.Backoff{Min: l.t.opts.DialTimeout, Max: l.t.opts.DialTimeout << maxDoublings}.Delay(l.mu.timeouts)
 }
 
 // dialAttempt is a dial in progress. conn and err are set before done is closed.
@@ -128,7 +128,7 @@ func (l *link) attempt(firstTry context.Context, d *dialAttempt) {
 	if l.mu.closed || errors.Is(d.err, ErrStarting) {
 		return
 	}
-	l.mu.backoff = backoff.Policy{Min: 2 * l.t.opts.MinBackoff, Max: l.t.opts.MaxBackoff}.Next(l.mu.backoff) // jitter may halve it
+	l.mu.backoff = jobs.Backoff{Min: 2 * l.t.opts.MinBackoff, Max: l.t.opts.MaxBackoff}.Next(l.mu.backoff) // jitter may halve it
 	l.mu.err = d.err
 	l.mu.backoffTimer = time.AfterFunc(l.jitter(l.mu.backoff), func() {
 		l.mu.Lock()

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"dynamo/node/base/backoff"
+	"dynamo/node/base/jobs"
 	"dynamo/node/model/causal"
 	"dynamo/resolver"
 )
@@ -51,7 +51,7 @@ func (v mergeResult) ttl() time.Duration {
 	case resolver.Code(v.code) == resolver.CodeTimeout:
 		minTTL, maxTTL = minTimeoutTTL, maxTimeoutTTL
 	}
-	return backoff.Policy{Min: minTTL, Max: maxTTL}.Delay(v.failures - 1)
+	return jobs.Backoff{Min: minTTL, Max: maxTTL}.Delay(v.failures - 1)
 }
 
 // entryOverhead is the memory of an entry with its list element and its place in the map, apart from its value.

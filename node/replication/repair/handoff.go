@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dynamo/node/base/backoff"
 	"dynamo/node/base/jobs"
 	"dynamo/node/cluster"
 	"dynamo/node/cluster/peer"
@@ -159,7 +158,7 @@ func (ho *handoff) updateBackoff(ok bool) {
 		return
 	}
 	ho.failures++
-	pause := backoff.Policy{Min: ho.r.opts.HandoffEvery, Max: maxHandoffBackoff}.Delay(ho.failures - 1)
+	pause := jobs.Backoff{Min: ho.r.opts.HandoffEvery, Max: maxHandoffBackoff}.Delay(ho.failures - 1)
 	ho.notBefore = ho.r.opts.Now().Add(pause)
 }
 
@@ -272,7 +271,7 @@ const maxRejections = 64
 
 // waitToRetry backs off after a rejection. It returns false if the Repairer is closed.
 func (ho *handoff) waitToRetry(rejections int) bool {
-	return jobs.Pause(ho.r.ctx, backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}.Delay(rejections))
+	return jobs.Pause(ho.r.ctx, jobs.Backoff{Min: 10 * time.Millisecond, Max: time.Second}.Delay(rejections))
 }
 
 // deliver sends a hint to its primary. The hint is deleted only if exactly that content was

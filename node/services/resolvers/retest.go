@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"dynamo/node/base/backoff"
 	"dynamo/node/base/jobs"
 	"dynamo/node/cluster"
 	"dynamo/node/merging/conflict"
@@ -83,7 +82,7 @@ func (t *retestSchedule) postpone(b cluster.Binding, now time.Time) {
 	if r.epoch != b.Epoch {
 		r = retest{epoch: b.Epoch, pause: RetestEvery}
 	}
-	r.pause = backoff.Policy{Min: RetestEvery, Max: maxRetestDelay}.Next(r.pause)
+	r.pause = jobs.Backoff{Min: RetestEvery, Max: maxRetestDelay}.Next(r.pause)
 	r.next = now.Add(r.pause)
 	t.mu.byKeyspace[b.Keyspace] = r
 }

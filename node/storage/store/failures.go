@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"dynamo/node/base/backoff"
+	"dynamo/node/base/jobs"
 	"dynamo/node/storage/disk"
 )
 
@@ -93,5 +93,5 @@ func (f *failures) retryDelay() time.Duration {
 	if f.consecutive <= immediateRetries {
 		return 0
 	}
-	return backoff.Policy{Min: time.Millisecond, Max: maxRetryDelay}.Delay(int(f.consecutive - immediateRetries))
+	return jobs.Backoff{Min: time.Millisecond, Max: maxRetryDelay}.Delay(int(f.consecutive - immediateRetries))
 }

@@ -1,4 +1,4 @@
-package backoff
+package jobs
 
 import (
 	"math"
@@ -8,7 +8,7 @@ import (
 )
 
 func TestDelayDoublesUpToMax(t *testing.T) {
-	p := Policy{Min: 3, Max: 25}
+	p := Backoff{Min: 3, Max: 25}
 	var previous time.Duration
 	for n, want := range []time.Duration{3, 6, 12, 24, 25, 25} {
 		previous = p.Next(previous)
@@ -19,7 +19,7 @@ func TestDelayDoublesUpToMax(t *testing.T) {
 }
 
 func TestExtremeArguments(t *testing.T) {
-	p := Policy{Min: time.Hour, Max: math.MaxInt64}
+	p := Backoff{Min: time.Hour, Max: math.MaxInt64}
 	got := []time.Duration{p.Delay(-1), p.Delay(40), p.Delay(math.MaxInt), p.Next(p.Max)}
 	if want := []time.Duration{p.Min, p.Max, p.Max, p.Max}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

@@ -1,13 +1,12 @@
-// Package backoff computes exponentially growing delays for retries and timeouts.
-package backoff
+package jobs
 
 import "time"
 
-// Policy describes a delay that starts at Min and doubles up to Max.
-type Policy struct{ Min, Max time.Duration }
+// Backoff describes a delay that starts at Min and doubles up to Max.
+type Backoff struct{ Min, Max time.Duration }
 
 // Delay returns Min doubled n times, but at most Max. A negative n counts as zero.
-func (p Policy) Delay(n int) time.Duration {
+func (p Backoff) Delay(n int) time.Duration {
 	n = max(n, 0)
 	if p.Min > p.Max>>n {
 		return p.Max
@@ -16,7 +15,7 @@ func (p Policy) Delay(n int) time.Duration {
 }
 
 // Next returns the delay that follows previous. The delay after zero is Min.
-func (p Policy) Next(previous time.Duration) time.Duration {
+func (p Backoff) Next(previous time.Duration) time.Duration {
 	if previous > p.Max/2 {
 		return p.Max
 	}
