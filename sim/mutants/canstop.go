@@ -9,9 +9,9 @@ func canStop() []Mutant {
 	skip := func(step string) Edit { return before(checker+step, "", "return nil") }
 	return []Mutant{
 		drilled("stop-beside-full-disk", "full-disk-counts", "a member with a full disk counts toward a quorum", safe,
-			never("node/cluster/health.Obstacles", "Full")),
+			never("node/cluster/reporting.Obstacles", "Full")),
 		drilled("stop-beside-down-member", "fallbacks-replace-primaries", "one primary and fallback nodes count as enough", safe,
-			before("node/cluster/health.primariesNeeded", "", "return 1")),
+			before("node/cluster/reporting.primariesNeeded", "", "return 1")),
 		drilled("stop-beside-new-disk", "unfilled-member-counts", "a new disk counts while one of its sources is down", safe,
 			before("node/services/status.Reporter.addVoteTroubles", "", "return")),
 		drilled("stop-beside-restarted-member", "restart-counts-as-synced", "a restarted member counts before it has fetched the writes that it missed", safe,

@@ -18,7 +18,7 @@ func replicatedHistory() []Mutant {
 		drilled("fallback-leaves-with-history", "history-only-from-owners", "the logs of fallbacks are not searched", kept,
 			after("node/replication/repair.gapSearch.sources", "PreferenceList", "holders = v.Owners(s.tree.Partition, s.keyspace)")),
 		drilled("history-outlives-disks", "synced-before-history", "a node is synced while it fetches history", kept,
-			never("node/cluster/health.WaitsFor", "FetchingHistory")),
+			never("node/cluster/reporting.WaitsFor", "FetchingHistory")),
 		drilled("history-outlives-owners", "retired-before-history", "a ring is retired while the new owners fetch history", kept,
 			instead("node/replication/membership.Mover.retireIfDone", "awaitBacklogs#1", "")),
 		drilled("fallback-leaves-with-history", "removed-before-history", "a leaving node is removed while its last hints have open gaps", kept,
@@ -30,7 +30,7 @@ func replicatedHistory() []Mutant {
 		drilled("modules-outlive-disks", "only-active-modules", "a new disk fetches only the active resolver versions", kept,
 			before("node/services/resolvers.Resolvers.missingVersions", "", "return nil")),
 		drilled("modules-outlive-disks", "synced-before-modules", "a node is synced while it fetches resolver versions", kept,
-			never("node/cluster/health.WaitsFor", "FetchingModules")),
+			never("node/cluster/reporting.WaitsFor", "FetchingModules")),
 		drilled("leave-waits-for-modules", "removed-before-modules", "a node leaves while the others fetch resolver versions", kept,
 			never("node/replication/membership.Mover.awaitBacklogs", "MissingModules")),
 	}

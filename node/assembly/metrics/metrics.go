@@ -14,9 +14,9 @@ import (
 	"dynamo/node/assembly/reload"
 	"dynamo/node/base/jobs"
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/census"
 	"dynamo/node/cluster/diskwatch"
 	"dynamo/node/cluster/peer"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/merging/conflict"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/replication/repair"
@@ -31,7 +31,7 @@ type Sources struct {
 	Store        Store
 	Members      Members
 	Merger       Merger
-	Census       *census.Counter
+	Census       *reporting.Counter
 	Certificates []*reload.Certificate
 
 	Issuers         func() []grants.IssuerStatus

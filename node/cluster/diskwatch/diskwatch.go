@@ -29,8 +29,8 @@ import (
 	"dynamo/internal/slicesx"
 	"dynamo/node/base/jobs"
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/health"
 	"dynamo/node/cluster/peer"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/model/quorum"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
@@ -125,8 +125,8 @@ func (m *Monitor) surveyWhileSlow(ctx context.Context, view func() *cluster.View
 func (m *Monitor) isMajorityHealthy(ctx context.Context, v *cluster.View, t peer.Transport) bool {
 	owners := slicesx.Filter(cluster.IDs(v.Members), v.Placed)
 	others := slicesx.Except(owners, m.Self)
-	healthy := slices.DeleteFunc(health.Collect(ctx, t, others).Nodes, func(n schema.NodeHealth) bool {
-		return n.HealthReport == nil || !n.Ready || n.Disk.Stalled != "" || health.DiskFull(n)
+	healthy := slices.DeleteFunc(reporting.CollectHealth(ctx, t, others).Nodes, func(n schema.NodeHealth) bool {
+		return n.HealthReport == nil || !n.Ready || n.Disk.Stalled != "" || reporting.DiskFull(n)
 	})
 	return len(healthy) >= quorum.Majority(len(owners))
 }

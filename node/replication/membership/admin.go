@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/health"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/config"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
@@ -172,7 +172,7 @@ func (m *Mover) plan(v *cluster.View, p schema.MembershipPlan) (schema.Membershi
 		return p, membershipError(err)
 	}
 	c := m.countKeys(m.opts.State.View())
-	full := fullDisks(health.Collect(m.ctx, m.opts.Transport, slices.Sorted(maps.Keys(c.copies))).Nodes)
+	full := fullDisks(reporting.CollectHealth(m.ctx, m.opts.Transport, slices.Sorted(maps.Keys(c.copies))).Nodes)
 	if inserted := m.ringAvoiding(v, history, to, full); inserted != nil {
 		to = inserted // as avoidFullDisks will decide
 	}

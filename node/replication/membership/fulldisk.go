@@ -6,7 +6,7 @@ import (
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/health"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/model/ring"
 	"dynamo/node/schema"
 )
@@ -35,7 +35,7 @@ func (m *Mover) avoidFullDisks(v *cluster.View) error {
 	if _, hasJoiners := v.InsertJoiners(v.History()); !hasJoiners || len(v.Receivers(v.Ring)) == 0 {
 		return nil
 	}
-	reports := health.Collect(m.ctx, m.opts.Transport, cluster.IDs(v.Holders())).Nodes
+	reports := reporting.CollectHealth(m.ctx, m.opts.Transport, cluster.IDs(v.Holders())).Nodes
 	full := fullDisks(reports)
 	// No ring is added while a member is down, for the reason given at readyJoiners.
 	if m.ringAvoiding(v, v.History(), v.Ring, full) == nil || !m.allRunning(v) {
@@ -70,7 +70,7 @@ func (m *Mover) ringAvoiding(v *cluster.View, history []ring.Member, planned *ri
 // fullDisks returns the members that have no space, or have refused a transfer for lack of it.
 func fullDisks(reports []schema.NodeHealth) (ids []string) {
 	for _, n := range reports {
-		if health.DiskFull(n) {
+		if reporting.DiskFull(n) {
 			ids = append(ids, n.ID)
 		}
 		if n.HealthReport != nil && n.TransferNeedsSpace != "" {

@@ -8,7 +8,7 @@ import (
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/health"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/schema"
 )
 
@@ -106,7 +106,7 @@ func (m *Mover) refusal() error {
 
 // askForObstacles collects the members' own reasons. actions need an operator, and delays may end by themselves.
 func (m *Mover) askForObstacles(v *cluster.View) (actions, delays []string) {
-	reports := health.Collect(m.ctx, m.opts.Transport, cluster.IDs(v.Holders())).Nodes
+	reports := reporting.CollectHealth(m.ctx, m.opts.Transport, cluster.IDs(v.Holders())).Nodes
 	for _, n := range reports {
 		switch {
 		case n.HealthReport == nil:
@@ -118,7 +118,7 @@ func (m *Mover) askForObstacles(v *cluster.View) (actions, delays []string) {
 		case !v.Placed(n.ID): // it leaves once its hints are delivered
 			for _, hints := range slicesx.Filter(n.Hints, func(h schema.HintsKept) bool { return h.Count > 0 }) {
 				delays = append(delays, fmt.Sprintf("%s: it has hints for %s", n.ID, hints.For))
-				isFull := slices.ContainsFunc(reports, func(to schema.NodeHealth) bool { return to.ID == hints.For && health.DiskFull(to) })
+				isFull := slices.ContainsFunc(reports, func(to schema.NodeHealth) bool { return to.ID == hints.For && reporting.DiskFull(to) })
 				// Hints do not delay a move, which may free the disk. Those for a leaving member go to the new owners.
 				mayResolve := v.Moving() || v.MemberState(hints.For).Status == cluster.Leaving
 				if isFull && !mayResolve {

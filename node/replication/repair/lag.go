@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dynamo/node/cluster/health"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/storage/store"
 )
 
@@ -85,7 +85,7 @@ func (r *Repairer) handedOffBefore(ctx context.Context) (at time.Time, ok bool) 
 	}
 	now := r.opts.Now()
 	var oldest float64
-	for _, m := range health.Collect(ctx, r.opts.Transport, members).Nodes {
+	for _, m := range reporting.CollectHealth(ctx, r.opts.Transport, members).Nodes {
 		if m.HealthReport == nil {
 			return at, false
 		}

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/health"
 	"dynamo/node/cluster/keyspaces"
 	"dynamo/node/cluster/peer"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/config"
 	"dynamo/node/merging/conflict"
 	"dynamo/node/model/ring"
@@ -123,7 +123,7 @@ func (s *Service) Catalog(ctx context.Context) (schema.BackupCatalog, error) {
 		}
 		c.Keyspaces = append(c.Keyspaces, k)
 	}
-	for _, n := range health.Collect(ctx, s.Transport, memberIDs(v)).Nodes {
+	for _, n := range reporting.CollectHealth(ctx, s.Transport, memberIDs(v)).Nodes {
 		if n.HealthReport == nil {
 			c.Unreachable = append(c.Unreachable, n.ID)
 		} else if len(n.Hints) > 0 {

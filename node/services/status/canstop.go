@@ -10,8 +10,8 @@ import (
 	"dynamo/node/base/excerpt"
 	"dynamo/node/base/jobs"
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/health"
 	"dynamo/node/cluster/peer"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
@@ -69,12 +69,12 @@ func (s *Reporter) stopObstacles(ctx context.Context, q schema.StopQuery) []stri
 	v := s.Members.View()
 	holders := cluster.IDs(v.Holders())
 	reports := s.collectAfterCatchUp(ctx, holders)
-	troubles := health.FindTroubles(reports, q.Node)
+	troubles := reporting.FindTroubles(reports, q.Node)
 	s.addVoteTroubles(ctx, v, q.Node, troubles)
 
 	var reasons, needed []string
 	for _, ks := range v.Keyspaces() {
-		reason, lacked := health.Shortfall(v, ks, q.Node, troubles)
+		reason, lacked := reporting.Shortfall(v, ks, q.Node, troubles)
 		if reason != "" {
 			reasons = append(reasons, reason)
 			needed = append(needed, lacked...)
@@ -94,7 +94,7 @@ func (s *Reporter) collectAfterCatchUp(ctx context.Context, members []string) []
 	defer cancel()
 	isCatchingUp := func(m schema.NodeHealth) bool { return m.HealthReport != nil && m.Recovering }
 	for {
-		reports := health.Collect(ctx, s.Transport, members).Nodes
+		reports := reporting.CollectHealth(ctx, s.Transport, members).Nodes
 		if !slices.ContainsFunc(reports, isCatchingUp) || !jobs.Pause(polling, catchUpPollInterval) {
 			return reports
 		}
@@ -103,7 +103,7 @@ func (s *Reporter) collectAfterCatchUp(ctx context.Context, members []string) []
 
 // addVoteTroubles adds the members that look healthy, but do not vote or do not count for reads. A health
 // report omits a refill whose sources are down.
-func (s *Reporter) addVoteTroubles(ctx context.Context, v *cluster.View, stopping string, troubles health.Troubles) {
+func (s *Reporter) addVoteTroubles(ctx context.Context, v *cluster.View, stopping string, troubles reporting.Troubles) {
 	ids := slices.DeleteFunc(cluster.IDs(v.Holders()), func(id string) bool { return id == stopping || len(troubles[id]) > 0 })
 	ctx, cancel := context.WithTimeout(ctx, stopCallTimeout)
 	defer cancel()

@@ -10,7 +10,7 @@ import (
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/health"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/model/wire"
 	"dynamo/node/schema"
 )
@@ -21,7 +21,7 @@ func (s *Reporter) Health(ctx context.Context) schema.ClusterHealth {
 	for _, m := range s.Members.View().Members {
 		ids = append(ids, m.ID)
 	}
-	return health.Collect(ctx, s.Transport, ids)
+	return reporting.CollectHealth(ctx, s.Transport, ids)
 }
 
 // ServeHealth handles a Health message by returning this node's report.
@@ -31,7 +31,7 @@ func (s *Reporter) ServeHealth() (wire.Message, error) {
 }
 
 // healthReport describes this node. CheckSynced, CanStop and Health all judge a member by this report, with
-// health.WaitsFor.
+// reporting.WaitsFor.
 func (s *Reporter) healthReport() schema.HealthReport {
 	st, merges := s.lastStats.Get(s.isDiskSlow(), s.Store.Stats), s.Merger.Totals()
 	r := schema.HealthReport{
@@ -119,7 +119,7 @@ func (s *Reporter) areOthersFilling(ctx context.Context) bool {
 	others := slicesx.Filter(cluster.IDs(v.Members), func(id string) bool {
 		return id != s.Self && v.Placed(id) && s.isRunningSource(id)
 	})
-	return slicesx.All(health.Collect(ctx, s.Transport, others).Nodes, func(n schema.NodeHealth) bool {
+	return slicesx.All(reporting.CollectHealth(ctx, s.Transport, others).Nodes, func(n schema.NodeHealth) bool {
 		return n.HealthReport != nil && len(n.FillingFrom) > 0
 	})
 }

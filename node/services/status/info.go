@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/census"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/model/ring"
 	"dynamo/node/schema"
 	"dynamo/node/storage/store"
@@ -63,5 +63,5 @@ func (s *Reporter) Locate(keyspace string, key []byte) (schema.Location, error) 
 
 // Census implements api.Cluster.
 func (s *Reporter) Census(ctx context.Context) map[string]schema.KeyspaceCounts {
-	return census.CollectByName(ctx, s.Transport, s.Members.View())
+	return reporting.CollectCountsByName(ctx, s.Transport, s.Members.View())
 }

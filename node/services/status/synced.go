@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/health"
 	"dynamo/node/cluster/peer"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/model/backlog"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
@@ -48,7 +48,7 @@ func (s *Reporter) checkSynced(ctx context.Context) error {
 	if len(own.FillingFrom) > 0 {
 		s.StartRepair() // the next pass may be seconds away
 	}
-	waits := health.WaitsFor(schema.NodeHealth{ID: s.Self, HealthReport: &own}, reports)
+	waits := reporting.WaitsFor(schema.NodeHealth{ID: s.Self, HealthReport: &own}, reports)
 	for _, o := range obstacles {
 		if o != "" && !slices.Contains(waits, o) {
 			waits = append(waits, o)
@@ -67,7 +67,7 @@ func (s *Reporter) askMember(ctx context.Context, id string) (report schema.Node
 	ctx, cancel := context.WithTimeout(ctx, syncedTimeout+3*s.Members.Distance(id))
 	defer cancel()
 	reply, err := peer.Call[*wire.HealthReply](ctx, s.Transport, id, &wire.Health{})
-	report = health.Decode(id, reply, err)
+	report = reporting.DecodeHealth(id, reply, err)
 	if errors.Is(err, context.DeadlineExceeded) {
 		s.Members.Observe(id, cluster.ErrOverdue) // if it stays silent, it soon counts as down
 	}
@@ -84,7 +84,7 @@ func (s *Reporter) askMember(ctx context.Context, id string) (report schema.Node
 	if reachesThisNode || isDown(err) {
 		return report, ""
 	}
-	return report, health.CannotReach(id)
+	return report, reporting.CannotReach(id)
 }
 
 // isDown reports whether a call failed because the member is stopped, starting or quarantined.

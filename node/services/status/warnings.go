@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster"
-	"dynamo/node/cluster/health"
+	"dynamo/node/cluster/reporting"
 	"dynamo/node/config"
 	"dynamo/node/model/ring"
 	"dynamo/node/problem"
@@ -28,7 +28,7 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 		out = append(out, "other machines cannot reach node "+s.Self+": "+s.UnreachableReason)
 	}
 	if why := s.stallReason(); why != "" {
-		out = append(out, health.StallWarning(s.Self, why))
+		out = append(out, reporting.StallWarning(s.Self, why))
 	}
 	out = append(out, s.slowNodeWarnings()...)
 	out = append(out, s.lastDamage.Get(s.isDiskSlow(), func() []string { return s.damageWarnings(v) })...)

@@ -1,4 +1,4 @@
-package census
+package reporting
 
 import (
 	"errors"
@@ -35,7 +35,7 @@ func TestCount(t *testing.T) {
 		}
 	})
 	s, now := &countingStore{Store: disk}, time.Unix(0, 0)
-	c := New(s, func() time.Time { return now })
+	c := NewCounter(s, func() time.Time { return now })
 	n := uint64(0)
 	put := func(keyspace uint64, key string, versions ...string) {
 		t.Helper()

@@ -1,4 +1,4 @@
-package census
+package reporting
 
 import (
 	"context"
@@ -18,7 +18,7 @@ func (c *Counter) Serve(v *cluster.View) (wire.Message, error) {
 	if err != nil {
 		return nil, fmt.Errorf("count keys: %w", err)
 	}
-	b, err := json.Marshal(ReportOf(counts))
+	b, err := json.Marshal(CountReportOf(counts))
 	return &wire.CensusReply{Report: b}, err
 }
 
@@ -30,13 +30,13 @@ func keyspaceExists(v *cluster.View) func(keyspace uint64) bool {
 	}
 }
 
-// CollectByName returns the cluster-wide counts by keyspace name, or nil if no member responded.
-func CollectByName(ctx context.Context, t peer.Transport, v *cluster.View) map[string]schema.KeyspaceCounts {
+// CollectCountsByName returns the cluster-wide counts by keyspace name, or nil if no member responded.
+func CollectCountsByName(ctx context.Context, t peer.Transport, v *cluster.View) map[string]schema.KeyspaceCounts {
 	var ids []string
 	for _, m := range v.Members {
 		ids = append(ids, m.ID)
 	}
-	sums, ok := Collect(ctx, t, ids)
+	sums, ok := CollectCounts(ctx, t, ids)
 	if !ok {
 		return nil
 	}

@@ -1,6 +1,4 @@
-// Package health collects the health reports of a cluster's members, and derives from them which
-// members are synced, and whether the cluster can do without one.
-package health
+package reporting
 
 import (
 	"context"
@@ -15,16 +13,16 @@ import (
 	"dynamo/node/schema"
 )
 
-// collectTimeout bounds how long Collect waits for a member.
-const collectTimeout = time.Second
+// healthTimeout bounds how long CollectHealth waits for a member.
+const healthTimeout = time.Second
 
-// Collect requests the members' reports concurrently.
-func Collect(ctx context.Context, t peer.Transport, members []string) schema.ClusterHealth {
+// CollectHealth requests the members' reports concurrently.
+func CollectHealth(ctx context.Context, t peer.Transport, members []string) schema.ClusterHealth {
 	out := schema.ClusterHealth{Nodes: make([]schema.NodeHealth, len(members))}
-	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
 	for i, r := range peer.Broadcast[*wire.HealthReply](ctx, t, members, &wire.Health{}) {
-		out.Nodes[i] = Decode(r.Node, r.Reply, r.Err)
+		out.Nodes[i] = DecodeHealth(r.Node, r.Reply, r.Err)
 	}
 	for _, n := range out.Nodes {
 		if n.HealthReport != nil {
@@ -34,8 +32,8 @@ func Collect(ctx context.Context, t peer.Transport, members []string) schema.Clu
 	return out
 }
 
-// Decode returns the health of a member, given the result of requesting its report.
-func Decode(id string, reply *wire.HealthReply, err error) schema.NodeHealth {
+// DecodeHealth returns the health of a member, given the result of requesting its report.
+func DecodeHealth(id string, reply *wire.HealthReply, err error) schema.NodeHealth {
 	if err != nil {
 		return failedReport(id, err)
 	}
@@ -53,7 +51,7 @@ func failedReport(id string, err error) schema.NodeHealth {
 	case answered:
 		return schema.NodeHealth{ID: id, Reachable: peer.Answered(err), Error: e.Detail}
 	case errors.Is(err, context.DeadlineExceeded):
-		return schema.NodeHealth{ID: id, Error: fmt.Sprintf("no answer within %s", collectTimeout)}
+		return schema.NodeHealth{ID: id, Error: fmt.Sprintf("no answer within %s", healthTimeout)}
 	}
 	return schema.NodeHealth{ID: id, Error: err.Error()}
 }

@@ -1,4 +1,4 @@
-package census
+package reporting
 
 import (
 	"context"
@@ -12,41 +12,41 @@ import (
 	"dynamo/node/storage/store"
 )
 
-// collectTimeout bounds how long Collect waits for a member.
-const collectTimeout = time.Second
+// countsTimeout bounds how long CollectCounts waits for a member.
+const countsTimeout = time.Second
 
-// Report holds a node's counts by keyspace and partition. Other releases read it, so fields may be
+// CountReport holds a node's counts by keyspace and partition. Other releases read it, so fields may be
 // added but must not change their meaning.
-type Report struct {
-	Keyspaces map[uint64][]Part `json:"keyspaces"`
+type CountReport struct {
+	Keyspaces map[uint64][]CountPart `json:"keyspaces"`
 }
 
-// Part holds a node's counts for one partition of a keyspace.
-type Part struct {
+// CountPart holds a node's counts for one partition of a keyspace.
+type CountPart struct {
 	Partition ring.Partition `json:"partition"`
 	schema.KeyspaceCounts
 }
 
-// ReportOf converts local counts to a Report, omitting empty trees.
-func ReportOf(counts map[store.TreeID]schema.KeyspaceCounts) Report {
-	r := Report{Keyspaces: make(map[uint64][]Part)}
+// CountReportOf converts local counts to a CountReport, omitting empty trees.
+func CountReportOf(counts map[store.TreeID]schema.KeyspaceCounts) CountReport {
+	r := CountReport{Keyspaces: make(map[uint64][]CountPart)}
 	for id, c := range counts {
 		if c != (schema.KeyspaceCounts{}) {
-			r.Keyspaces[id.Keyspace] = append(r.Keyspaces[id.Keyspace], Part{id.Partition, c})
+			r.Keyspaces[id.Keyspace] = append(r.Keyspaces[id.Keyspace], CountPart{id.Partition, c})
 		}
 	}
 	return r
 }
 
-// Collect requests the members' reports concurrently and sums them by keyspace. It takes the
+// CollectCounts requests the members' reports concurrently and sums them by keyspace. It takes the
 // maximum over the replicas of each partition, so a partition is missing only if none of its
 // replicas responds. ok is false if no member responded.
-func Collect(ctx context.Context, t peer.Transport, members []string) (sums map[uint64]schema.KeyspaceCounts, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
+func CollectCounts(ctx context.Context, t peer.Transport, members []string) (sums map[uint64]schema.KeyspaceCounts, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, countsTimeout)
 	defer cancel()
 	parts := make(map[store.TreeID]schema.KeyspaceCounts)
 	for _, res := range peer.Broadcast[*wire.CensusReply](ctx, t, members, &wire.Census{}) {
-		var r Report
+		var r CountReport
 		if res.Err != nil || json.Unmarshal(res.Reply.Report, &r) != nil {
 			continue // the member is down
 		}

@@ -1,6 +1,4 @@
-// Package census counts the keys of each keyspace. A [Counter] counts them on one node, and
-// [Collect] combines the members' counts into cluster totals.
-package census
+package reporting
 
 import (
 	"context"
@@ -54,8 +52,8 @@ type sample struct {
 	root merkle.Digest
 }
 
-// New returns a Counter.
-func New(s Store, now func() time.Time) *Counter {
+// NewCounter returns a Counter.
+func NewCounter(s Store, now func() time.Time) *Counter {
 	c := &Counter{store: s, now: now}
 	c.mu.samples = make(map[store.TreeID]sample)
 	return c

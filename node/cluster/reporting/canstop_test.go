@@ -1,4 +1,4 @@
-package health
+package reporting
 
 import (
 	"slices"
