@@ -1,7 +1,7 @@
 // Package sim runs clusters of real nodes in one process. A [Cluster] injects an in-memory network
 // with faults and a file system that loses unsynced writes in a crash. Inside a testing/synctest
 // bubble it runs on virtual time. Everything else, including the storage format, is the production
-// code of package node.
+// code of package assembly.
 package sim
 
 import (
@@ -21,7 +21,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/internal/slicesx"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/cluster"
 	"dynamo/node/cluster/peer"
 	"dynamo/node/config"
@@ -51,15 +51,15 @@ type Options struct {
 	Engine resolver.Engine
 	// JavaScript returns the JavaScript engine. If it is nil, the nodes refuse scripts.
 	JavaScript func() ([]byte, error)
-	// LawRounds is node.Options.LawRounds.
+	// LawRounds is assembly.Options.LawRounds.
 	LawRounds int
-	// MemoryBytes is node.Options.MemoryBytes. A small value makes checkpoints of the store frequent.
+	// MemoryBytes is assembly.Options.MemoryBytes. A small value makes checkpoints of the store frequent.
 	MemoryBytes int64
-	// SummaryBytes is node.Options.SummaryBytes.
+	// SummaryBytes is assembly.Options.SummaryBytes.
 	SummaryBytes int64
-	// TrustSummaries switches node.Options.VerifySummaries off, for tests that count the work of a node.
+	// TrustSummaries switches assembly.Options.VerifySummaries off, for tests that count the work of a node.
 	TrustSummaries bool
-	// MinReceiptAge is node.Options.MinReceiptAge.
+	// MinReceiptAge is assembly.Options.MinReceiptAge.
 	MinReceiptAge time.Duration
 	// PauseNetworkOnly keeps a paused node's disk running. The store rotates its WAL under a mutex,
 	// and goroutines blocked on a mutex stop the virtual time of testing/synctest.
@@ -75,7 +75,7 @@ type Options struct {
 	// Rand, if set, wraps or replaces a node's source of randomness r.
 	Rand func(id string, r io.Reader) io.Reader
 	// ReplaceSeams, if set, may change a node's dependencies before each boot. Faults do not apply to a replacement.
-	ReplaceSeams func(*node.Seams)
+	ReplaceSeams func(*assembly.Seams)
 }
 
 // Cluster is a simulated cluster. Only Node and RoundTrip are safe for concurrent use. The nodes
@@ -90,7 +90,7 @@ type Cluster struct {
 	// mu guards the running nodes, which clients look up concurrently.
 	mu struct {
 		sync.RWMutex
-		nodes   map[string]*node.Node
+		nodes   map[string]*assembly.Node
 		servers map[string]*httpServer
 	}
 	// closing counts the HTTP servers that are shutting down.
@@ -116,7 +116,7 @@ func New(o Options) *Cluster {
 		Network: peer.NewNetwork(peer.NetworkOptions{Rand: fork(rng), Logger: o.Logger, Now: o.Now, Way: o.Way, OnMessage: o.OnMessage}),
 		disks:   make(map[string]*drive), clocks: make(map[string]*clock),
 	}
-	c.mu.nodes, c.mu.servers = make(map[string]*node.Node), make(map[string]*httpServer)
+	c.mu.nodes, c.mu.servers = make(map[string]*assembly.Node), make(map[string]*httpServer)
 	for _, n := range o.Config.Nodes {
 		c.disks[n.ID], c.clocks[n.ID] = newDrive(vfs.NewCrashableMem()), newClock(o.Now)
 	}
@@ -147,7 +147,7 @@ func (c *Cluster) Start(ctx context.Context, id string) error {
 // Boot starts a node from its disk without waiting for readiness, which may require other nodes.
 func (c *Cluster) Boot(ctx context.Context, id string) error { return c.boot(ctx, id, false) }
 
-func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, error) {
+func (c *Cluster) open(ctx context.Context, id string, reset bool) (*assembly.Node, error) {
 	if c.Node(id) != nil {
 		return nil, fmt.Errorf("sim: node %s is running", id)
 	}
@@ -157,7 +157,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 	// the disk must keep working, because Open closes its files and returns the error.
 	var booted, failed atomic.Bool
 	fatal := func(err error) {
-		if !errors.Is(err, node.ErrRestart) { // its disk is healthy and can be closed
+		if !errors.Is(err, assembly.ErrRestart) { // its disk is healthy and can be closed
 			failed.Store(true)
 			if booted.Load() {
 				disk.die()
@@ -169,7 +169,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 	if c.opts.Configure != nil {
 		name, file = c.opts.Configure(id)
 	}
-	o := node.Options{
+	o := assembly.Options{
 		Cluster:       file,
 		ID:            name,
 		Logger:        c.opts.Logger,
@@ -181,7 +181,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 		MemoryBytes:   c.opts.MemoryBytes,
 		SummaryBytes:  c.opts.SummaryBytes,
 		MinReceiptAge: c.opts.MinReceiptAge,
-		Seams: node.Seams{
+		Seams: assembly.Seams{
 			Now:         c.clocks[id].now,
 			Rand:        c.opts.Rand(id, &lockedReader{r: fork(c.rng)}),
 			FS:          disk,
@@ -191,7 +191,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 			// Virtual time does not pass while a real DNS server is asked.
 			Lookup:    func(context.Context, string) ([]string, error) { return []string{"192.0.2.1"}, nil },
 			LookupSRV: c.runningHosts,
-			Transport: func(p peer.Options) (node.Transport, error) {
+			Transport: func(p peer.Options) (assembly.Transport, error) {
 				if c.opts.Interceptable {
 					return interceptedTransport{c.Network.Listen(p), c, id}, nil
 				}
@@ -204,7 +204,7 @@ func (c *Cluster) open(ctx context.Context, id string, reset bool) (*node.Node, 
 	if c.opts.ReplaceSeams != nil {
 		c.opts.ReplaceSeams(&o.Seams)
 	}
-	n, err := node.Open(ctx, o)
+	n, err := assembly.Open(ctx, o)
 	if err != nil {
 		if failed.Load() {
 			c.abandon(id)
@@ -265,7 +265,7 @@ func (c *Cluster) StartAll(ctx context.Context) error {
 }
 
 // Node returns a running node, nil if it is down. It may be called from any goroutine.
-func (c *Cluster) Node(id string) *node.Node {
+func (c *Cluster) Node(id string) *assembly.Node {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.mu.nodes[id]

@@ -16,7 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/internal/assert"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/cluster/peer"
 	"dynamo/node/config"
 	"dynamo/node/model/causal"
@@ -316,7 +316,7 @@ func TestCrashInBoot(t *testing.T) {
 }
 
 // partitionSums formats the key count and checksum of each partition of a node.
-func partitionSums(n *node.Node) string {
+func partitionSums(n *assembly.Node) string {
 	var b strings.Builder
 	for _, p := range n.Partitions() {
 		fmt.Fprintf(&b, "%d: %d %.8s %t, ", p.Partition, p.Count, fmt.Sprint(p.Sum), p.Sound)

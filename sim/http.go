@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"dynamo/node"
 	"dynamo/node/api"
+	"dynamo/node/assembly"
 )
 
 // RoundTrip implements http.RoundTripper. The host of the URL is a node id. Requests reach the
@@ -61,7 +61,7 @@ type httpServer struct {
 }
 
 // dial connects to a node and starts its HTTP server on first use.
-func (c *Cluster) dial(id string) (net.Conn, *node.Node, error) {
+func (c *Cluster) dial(id string) (net.Conn, *assembly.Node, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n := c.mu.nodes[id]

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/model/wire"
@@ -34,7 +34,7 @@ func simulateMixed(t *testing.T, test func(t *testing.T, c *mixedCluster)) {
 	c := new(mixedCluster)
 	o := newOptions(3, 1, keyspace("notes", config.PolicySiblings))
 	o.Interceptable = true
-	o.ReplaceSeams = func(s *node.Seams) { s.Announcement = c.next }
+	o.ReplaceSeams = func(s *assembly.Seams) { s.Announcement = c.next }
 	simulateFilled(t, o, func(t *testing.T, h *Harness) {
 		c.Harness = h
 		h.Intercept(func(_ context.Context, r Request) (wire.Message, error) {

@@ -3,7 +3,7 @@ package sim
 import (
 	"context"
 
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/model/wire"
 )
 
@@ -31,7 +31,7 @@ func (c *Cluster) Intercept(f Interceptor) {
 // interceptedTransport is the transport of a node with Options.Interceptable. It is no peer.Sender,
 // so that every request goes through Call.
 type interceptedTransport struct {
-	node.Transport
+	assembly.Transport
 	c  *Cluster
 	id string
 }

@@ -9,7 +9,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/base/jobs"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
@@ -29,7 +29,7 @@ type Admin struct {
 	Config []byte
 	Rand   *rand.Rand
 	// Node returns any ready node, or nil.
-	Node func() *node.Node
+	Node func() *assembly.Node
 	Note func(format string, args ...any)
 	// Violation is called for each violated guarantee.
 	Violation func(promise, detail string)
@@ -40,7 +40,7 @@ func (a *Admin) equivalentModule() []byte { return rigged.Version(a.Module, a.Nu
 
 // FixResolver replaces a faulty version with a correct one.
 func (a *Admin) FixResolver(ctx context.Context) {
-	a.retry(ctx, "restore a correct version", func(ctx context.Context, at *node.Node) error {
+	a.retry(ctx, "restore a correct version", func(ctx context.Context, at *assembly.Node) error {
 		return a.upload(ctx, at, schema.Upload{Module: a.equivalentModule(), Config: a.Config, Check: schema.CheckStrict})
 	})
 }
@@ -52,7 +52,7 @@ const (
 )
 
 // retry calls f with a newly chosen node until it succeeds, and reports whether it did.
-func (a *Admin) retry(ctx context.Context, action string, f func(ctx context.Context, at *node.Node) error) bool {
+func (a *Admin) retry(ctx context.Context, action string, f func(ctx context.Context, at *assembly.Node) error) bool {
 	for range maxAttempts {
 		if at := a.Node(); at != nil {
 			attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
@@ -70,7 +70,7 @@ func (a *Admin) retry(ctx context.Context, action string, f func(ctx context.Con
 	return false
 }
 
-func (a *Admin) upload(ctx context.Context, at *node.Node, u schema.Upload) error {
+func (a *Admin) upload(ctx context.Context, at *assembly.Node, u schema.Upload) error {
 	_, err := at.Resolvers().Upload(ctx, a.Keyspace, u)
 	if e, ok := errors.AsType[*problem.Error](err); ok && (e.Code == problem.ResolverUnlawful || e.Code == problem.ResolverInvalid) {
 		a.Violation("correct resolvers are accepted", fmt.Sprintf("upload failed: %v", e))
@@ -88,14 +88,14 @@ func (a *Admin) Upgrade(ctx context.Context, method int) {
 	case 1:
 		u.Inactive = true
 	}
-	done := a.retry(ctx, "upload an equivalent version", func(ctx context.Context, at *node.Node) error { return a.upload(ctx, at, u) })
+	done := a.retry(ctx, "upload an equivalent version", func(ctx context.Context, at *assembly.Node) error { return a.upload(ctx, at, u) })
 	if !done || method%4 > 2 {
 		return
 	}
 	id := ""
 	switch method % 4 {
 	case 1:
-		a.retry(ctx, "start a shadow test", func(ctx context.Context, at *node.Node) error {
+		a.retry(ctx, "start a shadow test", func(ctx context.Context, at *assembly.Node) error {
 			up, err := at.Resolvers().Upload(ctx, a.Keyspace, u)
 			if err != nil {
 				return err
@@ -105,13 +105,13 @@ func (a *Admin) Upgrade(ctx context.Context, method int) {
 			return err
 		})
 		jobs.Pause(ctx, time.Duration(a.Rand.IntN(2000))*time.Millisecond)
-		a.retry(ctx, "promote the candidate", func(ctx context.Context, at *node.Node) error {
+		a.retry(ctx, "promote the candidate", func(ctx context.Context, at *assembly.Node) error {
 			_, err := at.Resolvers().Promote(ctx, a.Keyspace, id, schema.CheckStrict)
 			return err
 		})
 	case 2:
 		jobs.Pause(ctx, time.Duration(a.Rand.IntN(2000))*time.Millisecond)
-		a.retry(ctx, "roll back", func(ctx context.Context, at *node.Node) error {
+		a.retry(ctx, "roll back", func(ctx context.Context, at *assembly.Node) error {
 			_, err := at.Resolvers().Rollback(ctx, a.Keyspace, 1)
 			return err
 		})
@@ -133,7 +133,7 @@ func (a *Admin) BindFailing(ctx context.Context, variant int) {
 		a.Violation("correct resolvers are accepted", fmt.Sprintf("%v", err))
 		return
 	}
-	a.retry(ctx, "upload a failing version", func(ctx context.Context, at *node.Node) error {
+	a.retry(ctx, "upload a failing version", func(ctx context.Context, at *assembly.Node) error {
 		_, err := at.Resolvers().Upload(ctx, a.Keyspace, schema.Upload{Module: module, Config: a.Config, Check: check})
 		return err
 	})
@@ -148,7 +148,7 @@ func (a *Admin) BindUnlawful(ctx context.Context) {
 		return
 	}
 	force := []string{schema.CheckWarn, schema.CheckOff}[a.Number%2]
-	a.retry(ctx, "upload an unlawful version", func(ctx context.Context, at *node.Node) error {
+	a.retry(ctx, "upload an unlawful version", func(ctx context.Context, at *assembly.Node) error {
 		up, err := at.Resolvers().Upload(ctx, a.Keyspace, schema.Upload{Module: module, Check: schema.CheckStrict, Inactive: true})
 		if err == nil {
 			a.Violation("unlawful resolvers are refused", fmt.Sprintf("the upload passed the law check: %+v", up.Check))

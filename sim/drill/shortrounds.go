@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dynamo/internal/slicesx"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/cluster/peer"
 	"dynamo/node/model/causal"
 	"dynamo/node/model/paxos"
@@ -64,7 +64,7 @@ func shortRoundDrills() []Drill {
 
 // switchRounds makes the nodes use long rounds while allowsShort is false.
 func switchRounds(o *sim.Options, allowsShort *atomic.Bool) {
-	o.ReplaceSeams = func(s *node.Seams) { s.AllowsShortRounds = allowsShort.Load }
+	o.ReplaceSeams = func(s *assembly.Seams) { s.AllowsShortRounds = allowsShort.Load }
 }
 
 // withLongRounds returns a drill whose nodes use no short rounds.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"dynamo/internal/slicesx"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/cluster"
 	"dynamo/node/model/causal"
 	"dynamo/node/model/merkle"
@@ -34,7 +34,7 @@ const (
 type Options struct {
 	// Nodes lists all possible node IDs. Node returns a running node, or nil.
 	Nodes func() []string
-	Node  func(id string) *node.Node
+	Node  func(id string) *assembly.Node
 	Since func() time.Duration
 	Now   func() time.Time
 	// MajoritySkew is how far the majority of the clocks, by which values expire, may be from Now. It is usually 0.
@@ -119,7 +119,7 @@ type dotValue struct {
 // nodeState holds the observations of one node. It is kept across graceful restarts with the same
 // disk.
 type nodeState struct {
-	node     *node.Node
+	node     *assembly.Node
 	disk     store.Identity
 	roots    map[store.TreeID]merkle.Digest
 	replicas map[store.TreeID]map[string]*replicaState
@@ -258,7 +258,7 @@ func (w *Watcher) Scan() {
 	}
 }
 
-func (w *Watcher) scanReplicas(id string, state *nodeState, d node.Disk) {
+func (w *Watcher) scanReplicas(id string, state *nodeState, d assembly.Disk) {
 	clean := true
 	defer func() {
 		if clean {
@@ -429,7 +429,7 @@ func sameObject(a, b causal.Object) bool {
 	})
 }
 
-func (w *Watcher) scanHints(id string, d node.Disk) {
+func (w *Watcher) scanHints(id string, d assembly.Disk) {
 	var count, bytes int64
 	for _, h := range d.HintStats() {
 		count, bytes = count+h.Count, bytes+h.Bytes

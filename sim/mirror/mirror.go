@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"dynamo/internal/delta"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 	"dynamo/node/services/feed"
@@ -50,7 +50,7 @@ func (m *Mirror) Stats() Stats {
 
 // Follow watches through n until ctx or the stream ends. It resumes where the last call ended, or
 // starts with a snapshot. Calls must not overlap.
-func (m *Mirror) Follow(ctx context.Context, n *node.Node) error {
+func (m *Mirror) Follow(ctx context.Context, n *assembly.Node) error {
 	if n == nil {
 		return errors.New("mirror: the node is down")
 	}
@@ -166,7 +166,7 @@ func describe(r coordinator.Response) string {
 
 // Compare reads, through n, every key that is in the mirror or in a listing of the keyspace. It
 // returns the keys whose last event differs from the read, and those that have ever got a wrong delta.
-func (m *Mirror) Compare(ctx context.Context, n *node.Node) (differences []Difference, err error) {
+func (m *Mirror) Compare(ctx context.Context, n *assembly.Node) (differences []Difference, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	events := make(map[string]*feed.Event)

@@ -4,14 +4,14 @@ import (
 	"context"
 	"errors"
 
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 	"dynamo/node/services/feed"
 )
 
 // Snapshot returns the keys with a prefix as the snapshot of a watch through n shows them, and its mark.
-func Snapshot(ctx context.Context, n *node.Node, keyspace, prefix string) (_ map[string]coordinator.Response, inexact string, _ error) {
+func Snapshot(ctx context.Context, n *assembly.Node, keyspace, prefix string) (_ map[string]coordinator.Response, inexact string, _ error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stream, err := n.Feed().Open(ctx, feed.Request{Keyspace: keyspace, Prefix: []byte(prefix), Snapshot: true, Values: true})

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dynamo/internal/slicesx"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/model/causal"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/storage/store"
@@ -195,7 +195,7 @@ func (r *run) scanImage(i *image) map[string]bool {
 	return r.scan(s)
 }
 
-func (r *run) scan(d node.Disk) map[string]bool {
+func (r *run) scan(d assembly.Disk) map[string]bool {
 	values := make(map[string]bool)
 	add := func(_ []byte, record store.Record) bool {
 		for _, v := range record.Object.Versions {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dynamo/internal/slicesx"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/config"
 	"dynamo/sim"
 )
@@ -142,7 +142,7 @@ func countSetAside(d *sim.Disk) int {
 
 func (r *run) stop(m *machine) {
 	r.check(r.c.Stop(r.ctx, m.name))
-	if err := m.fatal.Swap(nil); err != nil && !errors.Is(*err, node.ErrRestart) {
+	if err := m.fatal.Swap(nil); err != nil && !errors.Is(*err, assembly.ErrRestart) {
 		r.violatef("%s exited: %v", m.name, *err)
 	}
 }

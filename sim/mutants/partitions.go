@@ -37,7 +37,7 @@ func partitions() []Mutant {
 		drilled("renewal-across-partition", "siblings-expire-apart", "exactly merged siblings keep their own deadlines", oracle.ExactlyOnce,
 			always("node/model/causal.Object.withSharedDeadlines", "ExpiresApart")),
 		drilled("renewal-across-partition", "erased-before-renewal", "a replica erases an expired value although it may have missed a renewal", oracle.ExactlyOnce,
-			after("node.Node.expiryGrace", "StoredByID", "return 0")),
+			after("node/assembly.Node.expiryGrace", "StoredByID", "return 0")),
 		drilled("isolated-operation", "isolated-operation-stored", "a node without a quorum stores the operation that it refuses", oracle.Available,
 			before("node/replication/coordinator.commitGroup.checkRead", "", "return nil")),
 		drilled("writes-from-other-side", "no-deferred-writes", "a busy key refuses writes from the other side of a partition", oracle.Available,

@@ -21,7 +21,7 @@ func retention() []Mutant {
 		drilled("value-outlasts-new-disk-ahead", "new-disk-trusts-jump", "a node with a new disk trusts a time that has jumped", history.Expires,
 			before("node/cluster/clockpoll.Poller.adoptTrustedTime", "", "return")),
 		drilled("new-disk-starts-behind", "start-ignores-fence", "a node serves with a generation that the others reject", quorumIsEnough,
-			before("node.Node.adoptGeneration", "", "return")),
+			before("node/assembly.Node.adoptGeneration", "", "return")),
 		drilled("other-keyspace-fills-log", "small-log-is-trimmed", "a full version log trims the keyspace with the smallest share", oracle.ExactlyOnce,
 			before("node/storage/store.versionLog.queuesBySize", "return#-1", "slices.Reverse(queues)")),
 	}

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"dynamo/internal/slicesx"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
@@ -48,7 +48,7 @@ type refusal struct {
 	call
 	err *problem.Error
 	// coordinator is the process of via, and info its description of the cluster.
-	coordinator *node.Node
+	coordinator *assembly.Node
 	info        schema.ClusterInfo
 	// primaries has all members if the request has no key. copies is N.
 	members, primaries []string
@@ -135,7 +135,7 @@ func (f *refusal) locate() bool {
 
 // primariesOf returns the primaries of a key in a node's view. It reports false for a request without a key, and
 // if the node refuses to locate it.
-func primariesOf(n *node.Node, name keyName) ([]string, bool) {
+func primariesOf(n *assembly.Node, name keyName) ([]string, bool) {
 	at, err := n.Requests().Locate(name.keyspace, []byte(name.key))
 	return at.PreferenceList[:min(at.N, len(at.PreferenceList))], err == nil
 }

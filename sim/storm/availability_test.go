@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dynamo/internal/assert"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 	"dynamo/sim"
@@ -37,7 +37,7 @@ func TestExceptionsNeedTheirCause(t *testing.T) {
 	startSlowly := func(f *refusal) {
 		f.distant = true
 		f.primaries, f.copies = nil, 3 // only the coordinator matters
-		f.uptime.nodes["n1"] = &nodeUptime{process: &node.Node{}, boots: 1, bootedAt: time.Second}
+		f.uptime.nodes["n1"] = &nodeUptime{process: &assembly.Node{}, boots: 1, bootedAt: time.Second}
 	}
 	for _, c := range []struct {
 		name              string

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/base/jobs"
 	"dynamo/node/schema"
 	"dynamo/sim/history"
@@ -29,7 +29,7 @@ func (r *run) hasKeyspace(keyspace string) bool {
 }
 
 // createFleeting creates the keyspace fleeting through n.
-func (r *run) createFleeting(ctx context.Context, n *node.Node) error {
+func (r *run) createFleeting(ctx context.Context, n *assembly.Node) error {
 	conflict, copies := "siblings", min(3, r.plan.Nodes)
 	quorum := min(2, copies)
 	_, _, err := n.Keyspaces().PutKeyspace(ctx, fleeting, schema.KeyspaceChange{N: &copies, R: &quorum, W: &quorum, Conflict: &conflict})
@@ -37,7 +37,7 @@ func (r *run) createFleeting(ctx context.Context, n *node.Node) error {
 }
 
 // anyRunningNode returns a running member, or nil.
-func (r *run) anyRunningNode() *node.Node {
+func (r *run) anyRunningNode() *assembly.Node {
 	for _, id := range r.memberIDs() {
 		if n := r.c.Node(id); n != nil {
 			return n
@@ -142,7 +142,7 @@ func (r *run) recreateFleeting(ctx context.Context, rng *rand.Rand, pause time.D
 }
 
 // recreateStep drops or creates the keyspace, depending on the state that n reports.
-func (r *run) recreateStep(ctx context.Context, n *node.Node, pause time.Duration) {
+func (r *run) recreateStep(ctx context.Context, n *assembly.Node, pause time.Duration) {
 	now, err := n.Keyspaces().Keyspace(fleeting)
 	switch {
 	case err == nil && now.Generation > 1:
@@ -189,7 +189,7 @@ func (r *run) resize(ctx context.Context, n int) {
 	})
 }
 
-func isReady(n *node.Node) bool {
+func isReady(n *assembly.Node) bool {
 	select {
 	case <-n.Ready():
 		return true

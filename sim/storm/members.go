@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/cluster"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
@@ -208,7 +208,7 @@ func (r *run) stopFormerMembers(ctx context.Context) error {
 }
 
 // anyReadyNode returns a ready member, or nil.
-func (r *run) anyReadyNode() *node.Node {
+func (r *run) anyReadyNode() *assembly.Node {
 	for _, id := range r.memberIDs() {
 		n := r.c.Node(id)
 		if n == nil || !isReady(n) {
@@ -223,7 +223,7 @@ func (r *run) anyReadyNode() *node.Node {
 }
 
 // memberInfo returns at's view of a member, or the zero value if the member is unknown.
-func memberInfo(at *node.Node, id string) schema.MemberInfo {
+func memberInfo(at *assembly.Node, id string) schema.MemberInfo {
 	for _, m := range at.Cluster().Info().Members {
 		if m.ID == id {
 			return m
@@ -232,7 +232,7 @@ func memberInfo(at *node.Node, id string) schema.MemberInfo {
 	return schema.MemberInfo{}
 }
 
-func (r *run) submitChange(ctx context.Context, at *node.Node, c *memberChange) error {
+func (r *run) submitChange(ctx context.Context, at *assembly.Node, c *memberChange) error {
 	p, err := r.callMembership(ctx, func() (schema.MembershipPlan, error) {
 		switch c.kind {
 		case plan.Leave:

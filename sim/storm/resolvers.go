@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/schema"
 	"dynamo/sim/admin"
 	"dynamo/sim/plan"
@@ -86,7 +86,7 @@ func (r *run) newAdmin(i int) *admin.Admin {
 	return &admin.Admin{
 		Keyspace: w.keyspace, Module: module, Config: w.resolverConfig(), Number: i, Rand: rng, Note: r.logf,
 		Violation: func(promise, detail string) { r.violation(promise, w.keyspace, "%s", detail) },
-		Node: func() *node.Node {
+		Node: func() *assembly.Node {
 			ids := r.memberIDs()
 			if n := r.c.Node(ids[rng.IntN(len(ids))]); n != nil && isReady(n) {
 				return n

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dynamo/internal/slicesx"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/replication/coordinator"
 	"dynamo/sim/history"
 	"dynamo/sim/mirror"
@@ -50,7 +50,7 @@ func (c *client) workSloppy(ctx context.Context) {
 // It must return the key that equals prefix, and may leave out the other keys with that prefix.
 type wayOfReading struct {
 	name string
-	read func(ctx context.Context, n *node.Node, prefix string) (_ map[string]coordinator.Response, inexact string, _ error)
+	read func(ctx context.Context, n *assembly.Node, prefix string) (_ map[string]coordinator.Response, inexact string, _ error)
 	// scans is set if it returns all keys with the prefix.
 	scans bool
 }
@@ -68,14 +68,14 @@ func (r *run) waysOfReading() []wayOfReading {
 }
 
 func getWith(name string, o coordinator.Options) wayOfReading {
-	return wayOfReading{name: name, read: func(ctx context.Context, n *node.Node, key string) (map[string]coordinator.Response, string, error) {
+	return wayOfReading{name: name, read: func(ctx context.Context, n *assembly.Node, key string) (map[string]coordinator.Response, string, error) {
 		a, err := n.Requests().Get(ctx, coordinator.ReadRequest{Keyspace: strict, Key: []byte(key), Options: o})
 		return map[string]coordinator.Response{key: a}, "", err
 	}}
 }
 
 func listWith(name string, o coordinator.Options) wayOfReading {
-	return wayOfReading{name: name, scans: true, read: func(ctx context.Context, n *node.Node, prefix string) (map[string]coordinator.Response, string, error) {
+	return wayOfReading{name: name, scans: true, read: func(ctx context.Context, n *assembly.Node, prefix string) (map[string]coordinator.Response, string, error) {
 		found, inexact := map[string]coordinator.Response{}, ""
 		q := coordinator.ListRequest{Keyspace: strict, Prefix: []byte(prefix), Limit: 1000, Values: true, Options: o}
 		for {
@@ -94,7 +94,7 @@ func listWith(name string, o coordinator.Options) wayOfReading {
 	}}
 }
 
-func readSnapshot(ctx context.Context, n *node.Node, prefix string) (map[string]coordinator.Response, string, error) {
+func readSnapshot(ctx context.Context, n *assembly.Node, prefix string) (map[string]coordinator.Response, string, error) {
 	return mirror.Snapshot(ctx, n, strict, prefix)
 }
 

@@ -17,7 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/config"
 	"dynamo/node/storage/store"
 	"dynamo/resolver"
@@ -239,7 +239,7 @@ const (
 func (r *run) newWatcher() *invariants.Watcher {
 	o := invariants.Options{
 		Nodes:        r.plannedNodes,
-		Node:         func(id string) *node.Node { return r.c.Node(id) },
+		Node:         func(id string) *assembly.Node { return r.c.Node(id) },
 		Since:        r.elapsed,
 		Violation:    r.violation,
 		Most:         r.plan.Nodes + r.plan.Spares(),

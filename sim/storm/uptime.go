@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dynamo/internal/slicesx"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/sim"
 	"dynamo/sim/plan"
 )
@@ -43,7 +43,7 @@ type uptime struct {
 // nodeUptime is the record of one node.
 type nodeUptime struct {
 	// process is nil after the node has stopped.
-	process *node.Node
+	process *assembly.Node
 	// boots counts its starts, the last of which was at bootedAt.
 	boots    int
 	bootedAt time.Duration

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/cluster/peer"
 	"dynamo/node/config"
 	"dynamo/node/model/causal"
@@ -63,8 +63,8 @@ func startSizedCluster(t *testing.T, s size) *sizedCluster {
 	network := &network{listeners: make(map[string]*listener)}
 	c.Harness = sim.NewHarness(t.Context(), t, sim.New(sim.Options{
 		Config: file, Spare: []string{c.spare}, Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now, TrustSummaries: true,
-		ReplaceSeams: func(s *node.Seams) {
-			s.Transport = func(o peer.Options) (node.Transport, error) { return c.listen(network, o) }
+		ReplaceSeams: func(s *assembly.Seams) {
+			s.Transport = func(o peer.Options) (assembly.Transport, error) { return c.listen(network, o) }
 		},
 	}))
 	t.Cleanup(func() {
@@ -99,7 +99,7 @@ func (c *sizedCluster) timeDivisor() time.Duration {
 	return time.Duration(c.size.nodes / baseSize.nodes)
 }
 
-func (c *sizedCluster) listen(network *network, o peer.Options) (node.Transport, error) {
+func (c *sizedCluster) listen(network *network, o peer.Options) (assembly.Transport, error) {
 	isRestarted := o.Addr == c.Member(restartedNode).Peer
 	o.Listener = network.listen(o.Addr)
 	o.Dial = func(ctx context.Context, protocol, address string) (net.Conn, error) {

@@ -56,7 +56,7 @@ func (l memoryLimits) heap() int64 {
 	return l.available() / 4 // other processes may share the machine
 }
 
-// LimitMemory sets the soft memory limit of the Go runtime, and returns node.Options.MemoryLimitBytes,
+// LimitMemory sets the soft memory limit of the Go runtime, and returns assembly.Options.MemoryLimitBytes,
 // MemoryBytes and HeapBytes.
 func LimitMemory() (limitBytes, memoryBytes, heapBytes int64) {
 	l := memoryLimits{runtime: debug.SetMemoryLimit(-1)} // -1 only reads the limit

@@ -6,12 +6,12 @@ import (
 	"os"
 	"slices"
 
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/config"
 )
 
 // reloadFile applies the cluster file to a running node and logs the outcome.
-func reloadFile(n *node.Node, file string, log *slog.Logger) {
+func reloadFile(n *assembly.Node, file string, log *slog.Logger) {
 	variables := map[string]string{}
 	cfg, err := config.Load(file, func(name string) (string, bool) {
 		value, ok := os.LookupEnv(name)

@@ -1,4 +1,4 @@
-package node_test
+package assembly_test
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 
 	"dynamo/client"
 	"dynamo/internal/assert"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/config"
 	"dynamo/plugins"
 	"dynamo/tests/testcluster"
@@ -24,7 +24,7 @@ func TestReadinessNamesCompilerFailure(t *testing.T) {
 	})
 	cfg, err := config.Load(c.File, os.LookupEnv)
 	assert.OK(t, err)
-	n, err := node.Open(t.Context(), node.Options{
+	n, err := assembly.Open(t.Context(), assembly.Options{
 		Cluster: cfg, ID: "n1", Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { t.Error(err) },
 		Builtins: plugins.Module, CompileCommand: []string{"/nonexistent"},
 	})
@@ -52,10 +52,10 @@ func TestReadinessWaitsForSlowCompiler(t *testing.T) {
 	cfg, err := config.Load(c.File, os.LookupEnv)
 	assert.OK(t, err)
 	// run opens the node without cached machine code, calls starting, and closes the node once it is ready.
-	run := func(compiler []string, starting func(*node.Node)) {
-		n, err := node.Open(t.Context(), node.Options{
+	run := func(compiler []string, starting func(*assembly.Node)) {
+		n, err := assembly.Open(t.Context(), assembly.Options{
 			Cluster: cfg, ID: "n1", Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { t.Error(err) },
-			Builtins: plugins.Module, CompileCommand: compiler, Seams: node.Seams{ModuleCache: t.TempDir()},
+			Builtins: plugins.Module, CompileCommand: compiler, Seams: assembly.Seams{ModuleCache: t.TempDir()},
 		})
 		assert.OK(t, err)
 		defer func() {
@@ -66,14 +66,14 @@ func TestReadinessWaitsForSlowCompiler(t *testing.T) {
 		starting(n)
 		testcluster.Eventually(t, "the node is ready", n.Readiness)
 	}
-	run(nil, func(*node.Node) {}) // binds the resolver
+	run(nil, func(*assembly.Node) {}) // binds the resolver
 
 	// This compiler takes longer than the node retries failed fetches, says so with a file, and then waits
 	// for the file finish. It reports success without machine code, so the node compiles the module itself.
 	finish := filepath.Join(t.TempDir(), "finish")
 	const script = `PATH=/bin:/usr/bin; cat >/dev/null; echo ready; sleep 3; touch "$0.awaited"
 		until [ -e "$0" ]; do sleep 0.1; done; echo '{"version":1}'`
-	run([]string{"/bin/sh", "-c", script, finish}, func(n *node.Node) {
+	run([]string{"/bin/sh", "-c", script, finish}, func(n *assembly.Node) {
 		testcluster.Eventually(t, "the compiler has run for a while", func() error {
 			_, err := os.Stat(finish + ".awaited")
 			return err

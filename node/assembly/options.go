@@ -1,11 +1,4 @@
-// Package node assembles one node of a cluster from its components: the store, cluster metadata,
-// peer transport, resolvers, coordinator, background repair and HTTP API.
-//
-// To embed a node in a program, call [Open] with [Options] and wait for [Node.Ready]. Start reading
-// at node.go, which opens the components in order. boot.go has the steps to readiness, and
-// handle.go dispatches the messages of other nodes. Most other files connect the components of
-// one area; the work itself is done in their packages.
-package node
+package assembly
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 //go:build !wasip1
 
-package node
+package assembly
 
 import (
 	"dynamo/node/cluster"

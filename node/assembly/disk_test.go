@@ -1,4 +1,4 @@
-package node_test
+package assembly_test
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"dynamo/internal/assert"
-	"dynamo/node"
+	"dynamo/node/assembly"
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/model/causal"
@@ -29,12 +29,12 @@ import (
 )
 
 // openSingleNode starts a single-node cluster on fs, without an HTTP server.
-func openSingleNode(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error)) *node.Node {
+func openSingleNode(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error)) *assembly.Node {
 	t.Helper()
 	return openListening(t, fs, log, fatal, func(string) (net.Listener, error) { return nil, nil })
 }
 
-func openListening(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error), listen func(string) (net.Listener, error)) *node.Node {
+func openListening(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error), listen func(string) (net.Listener, error)) *assembly.Node {
 	t.Helper()
 	addr := ports.Free(t, 2)
 	cfg := &config.Cluster{
@@ -45,9 +45,9 @@ func openListening(t *testing.T, fs vfs.FS, log *slog.Logger, fatal func(error),
 		}},
 	}
 	cfg.Limits.RequestTimeout = cfg.Limits.MaxTimeout
-	n, err := node.Open(t.Context(), node.Options{
+	n, err := assembly.Open(t.Context(), assembly.Options{
 		Cluster: cfg, ID: "n1", Logger: log, Fatal: fatal,
-		Seams: node.Seams{FS: fs, Listen: listen},
+		Seams: assembly.Seams{FS: fs, Listen: listen},
 	})
 	assert.OK(t, err)
 	select {

@@ -1,4 +1,4 @@
-package node
+package assembly
 
 import (
 	"context"
@@ -11,9 +11,7 @@ import (
 	"dynamo/node/model/wire"
 )
 
-// ErrRestart is passed to [Options.Fatal] when an administrator runs "dynamo cluster join" for a
-// node that the cluster had refused because of its database. The caller must close the node and
-// open it again. The node then moves the old database aside and starts with an empty one.
+// ErrRestart is passed to [Options.Fatal] if the caller must close the node and open it again.
 var ErrRestart = admission.ErrRestart
 
 // directoryCheckInterval is the pause between checks that the data directory is still in place.

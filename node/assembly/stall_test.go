@@ -1,4 +1,4 @@
-package node_test
+package assembly_test
 
 import (
 	"context"
