@@ -7,10 +7,10 @@ import (
 
 // rejoins returns a mutant for each rule that decides whether a node with writes is quarantined, or joins another cluster.
 func rejoins() []Mutant {
-	const peercheck = "node/cluster/admission."
+	const admission = "node/cluster/admission."
 	return []Mutant{
 		drilled("rejoining-nodes-keep-writes", "rejoin-discards-writes", "a node joins a cluster in which its keyspace was created again", history.NotLost,
-			before(peercheck+"abandonsCluster", "All", "return true")),
+			before(admission+"abandonsCluster", "All", "return true")),
 		drilled("rejoining-nodes-need-no-operator", "hints-use-all-keyspaces", "a node with any hint counts every keyspace as used", history.NotLost,
 			before("node/storage/store.Store.HasHints", "isUndercounted", "if len(q.mu.byNode) > 0 { return true }")),
 	}

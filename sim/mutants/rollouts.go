@@ -9,7 +9,7 @@ func rollouts() []Mutant {
 	)
 	return []Mutant{
 		drilled("empty-majority-waits", "silent-node-counts-as-empty", "empty nodes found a cluster although a member is down", promise,
-			after(controller+"findCluster", "allEmpty#1", "allEmpty = true")),
+			before("node/cluster/admission.founding.allAreEmpty", "", "return true")),
 		drilled("volume-was-not-mounted", "stopped-node-counts-as-empty", "an empty disk counts although its node has stopped", promise,
 			before(controller+"forgetStoppedEmptyPeers", "", "return")),
 		drilled("new-machine-is-refused", "refusal-is-forgotten", "after one unanswered probe, a refused node no longer says why", promise,

@@ -76,18 +76,13 @@ type Controller struct {
 	mu struct {
 		sync.Mutex
 		local localState
-		// empty is set until the node has bootstrapped or adopted a cluster and recorded itself in
-		// the metadata. surveying is set while the node collects verdicts and admits no peer.
-		empty, surveying bool
-		// source is the process from which an empty node fetches the metadata.
-		source     string
+		phase phase
+		// source is the peer from which an empty node fetches the metadata, or nil.
+		source     *contact
 		owner      string
 		life       uint64
 		claim      cluster.Claim
 		quarantine verdict
-		// wasQuarantined is set from the start of a quarantine until the node is active again. The
-		// node then restarts its recovery, which may have timed out while it had no peers.
-		wasQuarantined bool
 		// wasAdmitted is set once a peer has admitted this process.
 		wasAdmitted bool
 		// seeds are the nodes that the seed name listed at the last lookup.
@@ -123,7 +118,7 @@ func Open(o Options) (*Controller, error) {
 	c.mu.applicants, c.mu.dialFailures = make(map[string]*applicant), make(map[string]int)
 	c.mu.failedHandshakes, c.mu.incompatible = make(map[string]*failedHandshake), make(map[string]*incompatiblePeer)
 	c.mu.peerVotes.votes = make(map[string]string)
-	c.mu.empty, c.mu.surveying = o.State.Fresh(), true
+	c.mu.phase = firstPhase(!o.State.Fresh())
 	if o.Disk.Restored() {
 		if err := c.restore(); err != nil {
 			return nil, fmt.Errorf("restore the data directory: %w", err)
@@ -144,7 +139,7 @@ func Open(o Options) (*Controller, error) {
 }
 
 func (c *Controller) restore() error {
-	if !c.mu.empty {
+	if !c.mu.phase.isEmpty() {
 		if err := c.opts.State.Restore(identityOf(c.opts.Hello())); err != nil {
 			return err
 		}
@@ -180,8 +175,11 @@ func (c *Controller) storedKeyspaces() []string {
 func (c *Controller) credentialsFor(other peer.Hello, stored []string) *credentials {
 	cr := &credentials{
 		Node: c.opts.Self, Address: c.address, Process: c.process, ClusterID: c.opts.File.ID,
-		Surveying: c.mu.surveying, Quarantine: c.mu.quarantine, Empty: c.mu.empty, Source: c.mu.source,
+		Surveying: !c.mu.phase.admitsPeers(), Quarantine: c.mu.quarantine, Empty: c.mu.phase.isEmpty(),
 		Join: c.joinRequest(), LastIP: c.sessionIPs(),
+	}
+	if c.mu.source != nil {
+		cr.Source = c.mu.source.Process
 	}
 	if cr.Empty {
 		return cr

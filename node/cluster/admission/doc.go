@@ -10,4 +10,7 @@
 // A node starts with a survey, in which it exchanges credentials with all reachable peers but admits
 // none. An outdated peer that happens to answer first can therefore not admit a disk that the
 // others would refuse.
+//
+// The node is always in one phase. The pure function step (phase.go) takes the phase and an event, and
+// returns the next phase and what to do; actions.go carries that out.
 package admission

@@ -1,11 +1,6 @@
 package admission
 
-// An empty node founds a cluster only if every node of the cluster file, and of the seed name, runs with an empty disk.
-// One that is silent or refuses the handshake may have the data. If the empty nodes served without it, they would report
-// stored keys as missing, and let a condition hold a second time.
-//
-// Example: n1 and n2 lose their disks while n3 is down. They stay unready and name n3. When n3 returns, they adopt its
-// cluster and are filled from it.
+// This file tracks the nodes for which an empty node waits before it founds a cluster. The rule is [founding].
 
 import (
 	"errors"
@@ -17,6 +12,7 @@ import (
 	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
 	"dynamo/node/cluster/peer"
+	"dynamo/node/config"
 )
 
 // refusalProbes is the number of unanswered probes after which a peer that has refused this node counts as stopped.
@@ -29,12 +25,25 @@ type failedHandshake struct {
 	probesSince int
 }
 
+// founding collects the facts for the rule of founding. c.mu must be held.
+func (c *Controller) founding() founding {
+	file := c.opts.File
+	return founding{
+		isListed:     slices.ContainsFunc(file.Nodes, func(n config.Node) bool { return n.ID == c.opts.Self }),
+		hasClusterID: file.ID != "",
+		hasBootstrap: file.Bootstrap,
+		allAnswered:  c.allMembersAnswered() && c.allSeedsAnswered(),
+		hasSessions:  len(c.mu.sessions) > 0,
+		peersAgree:   slicesx.All(c.sortedContacts(), func(k *contact) bool { return k.Empty && k.ClusterID == file.ID }),
+	}
+}
+
 // forgetStoppedEmptyPeers makes an empty disk count only while its node is running. The node may return with the
 // volume that was not mounted. c.mu must be held.
 func (c *Controller) forgetStoppedEmptyPeers(results map[string]error) {
 	for node, err := range results {
 		isRunning := err == nil || errors.Is(err, peer.ErrStarting) || peer.IsRefusal(err)
-		if k := c.mu.contacts[node]; c.mu.empty && k != nil && k.Empty && !isRunning {
+		if k := c.mu.contacts[node]; c.mu.phase.isEmpty() && k != nil && k.Empty && !isRunning {
 			delete(c.mu.contacts, node)
 		}
 	}
@@ -61,7 +70,7 @@ func (c *Controller) noteFailedHandshakes(results map[string]error) {
 
 // checkShutOut returns an error if failed handshakes keep this node from founding a cluster. c.mu must be held.
 func (c *Controller) checkShutOut() error {
-	if !c.isSearching() {
+	if !c.hasFoundNoCluster() {
 		return nil
 	}
 	refusing := slicesx.Without(slices.Sorted(maps.Keys(c.mu.failedHandshakes)), c.hasAnswered)
@@ -74,7 +83,7 @@ func (c *Controller) checkShutOut() error {
 
 // checkSilentNodes returns an error that names the nodes for which this one waits before it founds a cluster. c.mu must be held.
 func (c *Controller) checkSilentNodes() error {
-	if !c.isSearching() {
+	if !c.hasFoundNoCluster() {
 		return nil
 	}
 	listed := slices.Concat(cluster.IDs(c.opts.State.View().Holders()), c.mu.seeds)
@@ -92,5 +101,5 @@ func (c *Controller) isWaitingForNodes() bool {
 	return c.checkSilentNodes() != nil
 }
 
-// isSearching reports whether the node is empty, and has found no cluster to adopt. c.mu must be held.
-func (c *Controller) isSearching() bool { return c.mu.empty && c.mu.source == "" }
+// hasFoundNoCluster reports whether the node is empty, and has never chosen a source. c.mu must be held.
+func (c *Controller) hasFoundNoCluster() bool { return c.mu.phase == searching && c.mu.source == nil }

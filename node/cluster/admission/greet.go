@@ -206,7 +206,7 @@ func (c *Controller) endSessions() {
 func (c *Controller) MetadataChanged(v *cluster.View) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.empty {
+	if c.mu.phase.isEmpty() {
 		c.wake.Notify()
 		return
 	}

@@ -3,7 +3,6 @@ package admission
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"dynamo/node/base/jobs"
 	"dynamo/node/cluster"
 	"dynamo/node/cluster/peer"
-	"dynamo/node/config"
 )
 
 const (
@@ -39,7 +37,7 @@ func (c *Controller) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := c.applyVerdicts(); err != nil {
+		if err := c.endRound(); err != nil {
 			return err
 		}
 		if c.Refusal() == nil && !connected {
@@ -126,7 +124,7 @@ func (c *Controller) probe(ctx context.Context, nodes []string) map[string]error
 			hasAnswered := err == nil || errors.Is(err, peer.ErrStarting)
 			if hasAnswered && slices.Contains(members, node) {
 				missing--
-				if missing == 0 && !c.hasJoined() && !c.mu.empty {
+				if missing == 0 && !c.hasJoined() && !c.mu.phase.isEmpty() {
 					grace.Reset(surveyGrace + 4*c.opts.State.Distance(node))
 				}
 			}
@@ -165,7 +163,7 @@ func (c *Controller) connect(ctx context.Context) {
 			nodes = append(nodes, m.ID)
 		}
 	}
-	isRestart := !c.mu.empty
+	isRestart := !c.mu.phase.isEmpty()
 	c.mu.Unlock()
 	// A member that cannot finish its start must not delay a node that has a majority without it.
 	grace := time.AfterFunc(connectTimeout, cancel)
@@ -193,223 +191,4 @@ func (c *Controller) connect(ctx context.Context) {
 		}
 	}
 	c.opts.State.SyncReachable(ctx)
-}
-
-// applyVerdicts takes the step that follows from the verdicts on this node.
-func (c *Controller) applyVerdicts() error {
-	c.mu.Lock()
-	restart, empty, surveying := c.mu.local.SetAside, c.mu.empty, c.mu.surveying
-	quarantined, isRejected := c.mu.quarantine.needsOperator(), c.mu.peerVotes.rejection != ""
-	isIncompatible := c.checkCompatible() != nil
-	yield := c.findContact(startOver) != nil && c.mu.quarantine.Code != twoClusters
-	outdated := c.findContact(renew) != nil
-	c.mu.Unlock()
-	if err := c.saveLocal(); err != nil {
-		return err
-	}
-	switch {
-	case restart:
-		return ErrRestart
-	case isIncompatible:
-		return nil
-	case empty:
-		return c.findCluster()
-	case yield, isRejected && c.opts.State.View().Lineage().Partial && !c.clusterInUse():
-		return c.startOver()
-	case quarantined:
-		return nil
-	case outdated:
-		return c.renew()
-	case surveying:
-		return c.endSurvey()
-	case !c.opts.State.View().Used() && c.clusterInUse():
-		return c.opts.State.MarkUsed()
-	}
-	return nil
-}
-
-// clusterInUse reports whether the cluster has data, or a keyspace that is not from the cluster file.
-func (c *Controller) clusterInUse() bool {
-	v, initial := c.opts.State.View(), c.opts.File.BootstrapKeyspaces()
-	for _, ks := range v.Keyspaces() {
-		if !slices.ContainsFunc(initial, func(k config.Keyspace) bool { return k.Name == ks.Name }) {
-			return true
-		}
-	}
-	return v.Used() || len(c.storedKeyspaces()) > 0
-}
-
-// findCluster makes an empty node adopt the cluster of its peers. If there is none, the node
-// bootstraps a new cluster once all members have turned out to be empty; see founding.go.
-func (c *Controller) findCluster() error {
-	if !c.opts.State.Fresh() {
-		return c.enterCluster() // a peer has sent the metadata
-	}
-	c.mu.Lock()
-	source, _ := c.chooseSource()
-	blocked := c.mu.quarantine.needsOperator() || c.mu.peerVotes.rejection != ""
-	allEmpty := c.allMembersAnswered() && c.allSeedsAnswered() && len(c.mu.sessions) == 0
-	if source != nil && !blocked {
-		if c.mu.source != "" && c.mu.source != source.Process {
-			c.endSessions()
-			c.mu.generation++
-		}
-		c.mu.source, c.mu.surveying = source.Process, false
-		maps.Copy(c.mu.local.Distrusted, source.Distrusted)
-	}
-	c.mu.Unlock()
-	switch {
-	case blocked:
-		return nil
-	case source != nil:
-		if err := c.saveLocal(); err != nil {
-			return err
-		}
-		c.opts.State.ExpectCluster(source.disk)
-		c.opts.State.SyncWith(source.Node)
-		c.mu.Lock()
-		source.fetchFailed = c.opts.State.Fresh()
-		c.mu.Unlock()
-	}
-	mayBootstrap := source == nil && allEmpty
-	if c.opts.State.Fresh() && !mayBootstrap {
-		return nil
-	}
-	return c.enterCluster()
-}
-
-// enterCluster records an empty node in the metadata that it has adopted or derived from its file.
-func (c *Controller) enterCluster() error {
-	if err := c.opts.State.CommitBootstrap(); err != nil {
-		return err
-	}
-	c.opts.Recover()
-	c.mu.Lock()
-	c.mu.owner, c.mu.life = c.opts.Self, c.opts.State.View().MemberState(c.opts.Self).Life
-	c.mu.Unlock()
-	return c.activate()
-}
-
-// endSurvey ends the phase in which the node only collects verdicts, and activates the node. It is
-// called when no peer has objected.
-func (c *Controller) endSurvey() error {
-	c.mu.Lock()
-	first, confirmed := c.mu.claim.Process != c.process, c.allMembersAnswered() && !c.moved
-	for _, k := range c.mu.contacts {
-		if _, member := c.opts.State.View().Member(k.Node); member && (k.Empty || k.verdict.Code != admitted) {
-			confirmed = false
-		}
-	}
-	wasQuarantined := c.mu.wasQuarantined
-	c.mu.Unlock()
-	if wasQuarantined {
-		c.opts.Recover()
-	}
-	// This directory may be a copy of a cleanly stopped one, and would then reuse the dots of the
-	// original. Only a member that has seen the original run again can detect that, so take a new
-	// incarnation unless all members have confirmed the disk.
-	if first && !confirmed && c.opts.Disk.Resumed() {
-		if err := c.opts.Disk.RaiseIncarnation(); err != nil {
-			return fmt.Errorf("raise the incarnation: %w", err)
-		}
-	}
-	return c.activate()
-}
-
-// activate records this process as the current one of its member and begins to admit peers.
-func (c *Controller) activate() error {
-	if err := c.opts.Disk.MarkFormat(); err != nil {
-		return fmt.Errorf("mark the storage format: %w", err)
-	}
-	self, lineage := identityOf(c.opts.Hello()), c.opts.State.View().Lineage()
-	c.mu.Lock()
-	life, latest := c.mu.life, uint64(0)
-	for _, k := range c.mu.contacts {
-		if !k.Empty && k.Cluster.SameCluster(lineage) {
-			latest = max(latest, k.Peer.Claim.Version)
-		}
-	}
-	c.mu.Unlock()
-	claim, err := c.opts.State.Claim(self, life, latest)
-	if err != nil {
-		return err
-	}
-	c.mu.Lock()
-	if c.mu.empty {
-		c.forgetVerdicts()
-	}
-	c.mu.claim, c.mu.local.Disk, c.mu.source = claim, self.Disk, ""
-	c.mu.empty, c.mu.wasQuarantined = false, false
-	c.mu.surveying = c.mu.quarantine.needsOperator()
-	c.evaluate()
-	c.mu.Unlock()
-	return c.saveLocal()
-}
-
-// renew gives the data directory a new disk ID after a peer has recognized it as a snapshot or a
-// former disk. The node keeps its data and catches up with the other replicas.
-func (c *Controller) renew() error {
-	c.opts.Logger.Warn("this data directory is an old copy: it gets a new identity and catches up with the other replicas")
-	if err := c.replaceIdentity(); err != nil {
-		return err
-	}
-	c.opts.Recover()
-	if err := c.activate(); err != nil {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.generation++
-	for _, k := range c.mu.contacts {
-		if k.verdict.Code == renew {
-			k.verdict = verdict{}
-		}
-	}
-	c.evaluate()
-	return nil
-}
-
-// startOver discards the node's cluster metadata, so that it can adopt another cluster, and keeps
-// its data. It also takes a new disk ID, because two clusters that know a common disk would be
-// treated as the same cluster.
-func (c *Controller) startOver() error {
-	c.opts.Logger.Warn("discarding this node's cluster metadata in favour of its peers'; its data is kept")
-	if err := c.replaceIdentity(); err != nil {
-		return err
-	}
-	if err := c.opts.State.Reset(); err != nil {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.empty = true
-	clear(c.mu.applicants)
-	clear(c.mu.peerVotes.votes)
-	c.forgetVerdicts()
-	c.evaluate()
-	c.wake.Notify()
-	return nil
-}
-
-// replaceIdentity closes all connections and takes a new disk ID.
-func (c *Controller) replaceIdentity() error {
-	c.mu.Lock()
-	c.mu.surveying = true
-	c.mu.generation++
-	c.endSessions()
-	c.evaluate()
-	c.mu.Unlock()
-	if err := c.opts.Disk.RenewIdentity(); err != nil {
-		return fmt.Errorf("renew the disk identity: %w", err)
-	}
-	return nil
-}
-
-// forgetVerdicts discards the peers' verdicts on this node, which become invalid when it enters or
-// leaves a cluster. c.mu must be held.
-func (c *Controller) forgetVerdicts() {
-	c.mu.generation++
-	for _, k := range c.mu.contacts {
-		k.verdict = verdict{Code: notYet}
-	}
 }

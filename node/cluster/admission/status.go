@@ -56,8 +56,7 @@ func (c *Controller) evaluate() {
 	if was := c.mu.quarantine; q.Code != was.Code {
 		if q.needsOperator() {
 			c.opts.Logger.Warn("node is not admitted to the cluster", "reason", q.ownMessage(c.opts.Self))
-			c.endSessions()
-			c.mu.surveying, c.mu.wasQuarantined = true, true
+			c.handle(quarantineBegan{})
 		}
 		c.wake.Notify()
 	}
@@ -76,7 +75,7 @@ func (c *Controller) evaluate() {
 		err = shutOut
 	case silent != nil:
 		err = silent
-	case c.mu.surveying, c.mu.empty, c.mu.local.SetAside, c.findContact(renew, startOver) != nil:
+	case c.mu.phase != active, c.mu.local.SetAside, c.findContact(renew, startOver) != nil:
 		err = errStarting
 	}
 	c.refusal.Store(&err)
@@ -99,7 +98,7 @@ func (c *Controller) findQuarantine() verdict {
 	if c.mu.local.DuplicateOf != "" {
 		own = verdict{duplicate, c.mu.local.DuplicateOf}
 	}
-	if c.mu.empty {
+	if c.mu.phase.isEmpty() {
 		_, obstacle := c.chooseSource()
 		return cmp.Or(own, obstacle)
 	}
@@ -151,7 +150,7 @@ func (c *Controller) verified(epoch uint64) bool {
 func (c *Controller) chooseSource() (*contact, verdict) {
 	found := slices.DeleteFunc(c.sortedContacts(), func(k *contact) bool { return k.Empty || k.verdict.Code == clusterNotFound })
 	if len(found) == 0 {
-		if (c.opts.File.ID != "" && !c.mayBootstrap()) || !c.isFounder() {
+		if c.founding().isForbidden() {
 			return nil, verdict{clusterNotFound, cmp.Or(c.opts.File.ID, c.opts.File.Name)}
 		}
 		return nil, verdict{}
