@@ -90,7 +90,7 @@ func newPausedClient(t *testing.T) (c *Client, paused, healthy *atomic.Int32) {
 		}),
 	}})
 	assert.OK(t, err)
-	c.endpoints.turn.Store(0)
+	c.endpoints = c.newEndpoints(0)
 	return c, paused, healthy
 }
 

@@ -8,7 +8,11 @@ package client
 // requests do to the latency: it grows if they wait for each other, and stays if they are only in transit. So the limit
 // rises until the latency is twice that at the lowest limit.
 
-import "time"
+import (
+	"time"
+
+	"dynamo/client/internal/route"
+)
 
 const (
 	// limitStep is the change of the limit with one response. So it changes by half within one round trip.
@@ -74,7 +78,7 @@ func (c *concurrency) raise(requests float64) { c.limit = min(c.limit+requests, 
 // seemsDistant reports whether a time without responses calls for maxRampSlots. Fully used nodes answer in a steady
 // stream, and distant ones in waves. In case they are only busy, that many requests must still stay within maxLatency.
 func (c *concurrency) seemsDistant(silence time.Duration) bool {
-	isGap := c.recent.samples > 0 && silence >= max(c.recent.value/2, minOverdue)
+	isGap := c.recent.samples > 0 && silence >= max(c.recent.value/2, route.MinOverdue)
 	latencyIfBusy := time.Duration(float64(c.recent.value) * maxRampSlots / c.limit)
 	return isGap && latencyIfBusy < c.maxLatency
 }
@@ -85,5 +89,5 @@ func (c *concurrency) stallTime() time.Duration {
 	if c.recent.samples == 0 {
 		return coldStallTime
 	}
-	return max(overdueFactor*c.recent.value, minOverdue)
+	return max(route.OverdueFactor*c.recent.value, route.MinOverdue)
 }

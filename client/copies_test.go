@@ -249,7 +249,7 @@ func TestSlowRequestStaysAtItsAddressOrZone(t *testing.T) {
 func TestNewClientsBeginAtDifferentEndpoints(t *testing.T) {
 	first := map[string]bool{}
 	for range 200 {
-		first[newClient(t, "http://a", "http://b", "http://c").endpoints.order()[0].url] = true
+		first[newClient(t, "http://a", "http://b", "http://c").endpoints.Order()[0].URL()] = true
 	}
 	if len(first) != 3 {
 		t.Errorf("clients began at %v", first)

@@ -7,7 +7,8 @@ import (
 	"errors"
 	"strings"
 	"sync"
-	"time"
+
+	"dynamo/client/internal/route"
 )
 
 // NoticeKind says what a Notice reports. Later releases may add kinds.
@@ -61,34 +62,34 @@ func (c *Client) notifyRetry(path, previous, next string, cause error) {
 	if keyspace, isWatch := strings.CutPrefix(path, "/v1/watch/"); isWatch {
 		n.Keyspace = keyspace
 	} else if strings.HasPrefix(path, "/v1/kv/") {
-		n.Keyspace, n.Key, _ = keyOf(path)
+		n.Keyspace, n.Key, _ = route.KeyOf(path)
 	}
 	c.notify(n)
 }
 
 // notifyOfOutcome reports whether an attempt, which e has observed, has made the client avoid e or use it again.
-func (c *Client) notifyOfOutcome(e *endpoint, err error) {
+func (c *Client) notifyOfOutcome(e *route.Endpoint, o route.Outcome, err error) {
 	switch {
-	case c.opts.OnNotice == nil, errors.Is(err, context.Canceled), errors.Is(err, ErrTokenUnavailable):
-	case stateAfter(err) != stateHealthy:
+	case c.opts.OnNotice == nil, o.IsCanceled, o.LacksToken:
+	case o.State != route.StateHealthy:
 		c.notifyAvoided(e, err)
-	case e.slow.isSet():
+	case e.IsSlow():
 		c.notifyAvoided(e, errNodeSlow)
-	case e.isReportedAvoided.CompareAndSwap(true, false):
-		c.notify(Notice{Kind: NoticeEndpointRestored, Endpoint: e.url})
+	case e.SetReportedAvoided(false):
+		c.notify(Notice{Kind: NoticeEndpointRestored, Endpoint: e.URL()})
 	}
 }
 
 // notifyAvoided reports e once, until it is restored. A client cannot avoid its only endpoint.
-func (c *Client) notifyAvoided(e *endpoint, cause error) {
-	if len(c.endpoints.all) > 1 && e.isReportedAvoided.CompareAndSwap(false, true) {
-		c.notify(Notice{Kind: NoticeEndpointAvoided, Endpoint: e.url, Cause: cause})
+func (c *Client) notifyAvoided(e *route.Endpoint, cause error) {
+	if len(c.endpoints.All()) > 1 && e.SetReportedAvoided(true) {
+		c.notify(Notice{Kind: NoticeEndpointAvoided, Endpoint: e.URL(), Cause: cause})
 	}
 }
 
 // markSilent records that e has left an attempt without a response for too long.
-func (c *Client) markSilent(e *endpoint) {
-	e.health.failed(time.Now(), stateUnreachable)
+func (c *Client) markSilent(e *route.Endpoint) {
+	e.MarkSilent()
 	c.notifyAvoided(e, errNoResponseYet)
 }
 

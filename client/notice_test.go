@@ -134,7 +134,7 @@ func checkNotices(t *testing.T, scenario []string, callback string, want []strin
 	c, err := New(o)
 	assert.OK(t, err)
 	defer c.Close()
-	c.endpoints.turn.Store(uint64(len(o.Endpoints) - 1)) // the call begins at the first endpoint
+	c.endpoints = c.newEndpoints(uint64(len(o.Endpoints) - 1)) // the call begins at the first endpoint
 
 	err = callForNotices(t.Context(), c, scenario[0])
 	lastStep := scenario[len(scenario)-1]

@@ -21,6 +21,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"dynamo/client/internal/route"
 )
 
 const (
@@ -264,6 +266,6 @@ func (q *queue) onSilence() {
 	if isRamping {
 		q.scheduleLocked(rampInterval)
 	} else {
-		q.scheduleLocked(minOverdue)
+		q.scheduleLocked(route.MinOverdue)
 	}
 }

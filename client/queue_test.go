@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/client/internal/route"
 	"dynamo/internal/assert"
 )
 
@@ -194,7 +195,7 @@ func TestSilentNodeHoldsUpNoCall(t *testing.T) {
 		stuck.Go(func() { burst(maxRampSlots, plainPut(t.Context(), c)) })
 		time.Sleep(time.Second)
 		isSilent.Store(false)
-		if failures, took := burst(1000, plainPut(t.Context(), c)); len(failures) > 0 || took > 2*minOverdue {
+		if failures, took := burst(1000, plainPut(t.Context(), c)); len(failures) > 0 || took > 2*route.MinOverdue {
 			t.Errorf("%d calls failed, in %v", len(failures), took)
 		}
 	})

@@ -9,13 +9,15 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"dynamo/client/internal/route"
 )
 
 // silenceCheckInterval is the pause before each probe of an endpoint that has a batch.
 const silenceCheckInterval = time.Second
 
 // untilSilent returns the context for an attempt of a batch that can be repeated. The caller must call stop.
-func (f *failover) untilSilent(parent context.Context, limit *attemptLimit, e *endpoint) (_ context.Context, stop func()) {
+func (f *failover) untilSilent(parent context.Context, limit *attemptLimit, e *route.Endpoint) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	lastChance := f.backoff.deadline.Add(-silenceCheckInterval) // the repetition must begin before the deadline
 	mayLeave := func() bool { return !limit.hasReceived.Load() && time.Now().Before(lastChance) }
@@ -34,9 +36,9 @@ func (f *failover) untilSilent(parent context.Context, limit *attemptLimit, e *e
 }
 
 // shouldLeave reports whether e fails to answer a probe, although another endpoint answers.
-func (c *Client) shouldLeave(ctx context.Context, e *endpoint) bool {
+func (c *Client) shouldLeave(ctx context.Context, e *route.Endpoint) bool {
 	since := time.Now().Add(-silenceCheckInterval / 2) // a recent probe of another batch counts
-	responds := func(e *endpoint) bool { return c.stateSince(ctx, e, since) != stateUnreachable }
-	isAlternative := func(other *endpoint) bool { return other != e && responds(other) }
-	return !responds(e) && slices.ContainsFunc(byHealth(c.endpoints.all), isAlternative)
+	responds := func(e *route.Endpoint) bool { return c.endpoints.StateSince(ctx, e, since) != route.StateUnreachable }
+	isAlternative := func(other *route.Endpoint) bool { return other != e && responds(other) }
+	return !responds(e) && slices.ContainsFunc(route.ByHealth(c.endpoints.All()), isAlternative)
 }

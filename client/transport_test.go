@@ -22,6 +22,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/client/internal/route"
 	"dynamo/internal/assert"
 	"dynamo/node/problem"
 )
@@ -342,10 +343,10 @@ func TestHedgedReadEndsTheFirstAttempt(t *testing.T) {
 			})
 			c, err := New(Options{Endpoints: []string{healthy.Endpoints[0], stalling.Endpoints[0]}, AttemptTimeout: -1})
 			assert.OK(t, err)
-			c.endpoints.turn.Store(0)
+			c.endpoints = c.newEndpoints(0)
 			resp, err := c.Do(t.Context(), Request{Path: "/v1/x", Query: url.Values{"timeout": {"1ms"}}})
 			assert.OK(t, err)
-			if string(resp.Body) != "ok" || c.endpoints.all[1].health.state(time.Now()) == stateHealthy {
+			if string(resp.Body) != "ok" || c.endpoints.All()[1].State(time.Now()) == route.StateHealthy {
 				t.Errorf("got %q, or the first endpoint is not avoided", resp.Body)
 			}
 		})

@@ -70,7 +70,7 @@ func TestWatchReconnects(t *testing.T) {
 			s := &scriptedStreams{scripts: tc.scripts}
 			c, err := New(Options{Endpoints: []string{"http://a", "http://b"}, HTTP: &http.Client{Transport: s}})
 			assert.OK(t, err)
-			c.endpoints.turn.Store(0)
+			c.endpoints = c.newEndpoints(0)
 			for e, err := range c.Watch(t.Context(), "ks", WatchOptions{Snapshot: tc.snapshot}) {
 				if err != nil {
 					s.log = append(s.log, err.Error())

@@ -1,4 +1,5 @@
-// The model of an endpoint's health. client/health.go explains it, and client/testdata/health.txt tests it.
+// The model of an endpoint's health. client/internal/route/health.go explains it.
+// client/testdata/health.txt tests it.
 
 export const OVERDUE_FACTOR = 4;
 export const MIN_OVERDUE_MS = 25;

@@ -1,4 +1,7 @@
-"""The model of an endpoint's health. client/health.go explains it, and testdata/health.txt there tests it."""
+"""The model of an endpoint's health. client/internal/route/health.go explains it.
+
+client/testdata/health.txt tests it.
+"""
 
 import math
 from enum import IntEnum

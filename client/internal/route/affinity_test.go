@@ -1,10 +1,12 @@
-package client
+package route_test
 
 import (
 	"net/http"
 	"strconv"
 	"testing"
 
+	"dynamo/client"
+	"dynamo/client/internal/route"
 	"dynamo/internal/assert"
 	"dynamo/internal/keyhash"
 )
@@ -16,7 +18,7 @@ type forwardingNodes struct {
 }
 
 func (f *forwardingNodes) RoundTrip(r *http.Request) (*http.Response, error) {
-	header := http.Header{HeaderNode: {r.URL.Host}}
+	header := http.Header{client.HeaderNode: {r.URL.Host}}
 	if r.URL.Host != f.coordinator {
 		f.forwarded++
 		header.Set(headerCoordinator, f.coordinator)
@@ -27,12 +29,12 @@ func (f *forwardingNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestOperationsFollowTheirCoordinator(t *testing.T) {
 	for key := range 10 {
 		var nodes forwardingNodes
-		c, err := New(Options{Endpoints: []string{"http://n1", "http://n2", "http://n3"}, HTTP: &http.Client{Transport: &nodes}})
+		c, err := client.New(client.Options{Endpoints: []string{"http://n1", "http://n2", "http://n3"}, HTTP: &http.Client{Transport: &nodes}})
 		assert.OK(t, err)
 		for _, coordinator := range []string{"n2", "n3", "n1"} {
 			nodes = forwardingNodes{coordinator: coordinator}
 			for range 10 {
-				_, err := c.Apply(t.Context(), "ks", strconv.Itoa(key), []byte("{}"), CallOptions{})
+				_, err := c.Apply(t.Context(), "ks", strconv.Itoa(key), []byte("{}"), client.CallOptions{})
 				assert.OK(t, err)
 			}
 			if nodes.forwarded > 2 {
@@ -45,17 +47,17 @@ func TestOperationsFollowTheirCoordinator(t *testing.T) {
 func TestOperationsFollowTheCoordinatorOfTheirPartition(t *testing.T) {
 	const keys, endpoints = 2000, 3
 	var nodes forwardingNodes
-	c, err := New(Options{Endpoints: []string{"http://n0", "http://n1", "http://n2"}, HTTP: &http.Client{Transport: &nodes}})
+	c, err := client.New(client.Options{Endpoints: []string{"http://n0", "http://n1", "http://n2"}, HTTP: &http.Client{Transport: &nodes}})
 	assert.OK(t, err)
 	for i := range keys {
 		key := strconv.Itoa(i)
-		partition := keyhash.Partition(keyhash.Hash("ks", []byte(key)), assumedPartitions)
+		partition := keyhash.Partition(keyhash.Hash("ks", []byte(key)), route.AssumedPartitions)
 		nodes.coordinator = "n" + strconv.Itoa(partition%endpoints)
-		_, err := c.Apply(t.Context(), "ks", key, []byte("{}"), CallOptions{})
+		_, err := c.Apply(t.Context(), "ks", key, []byte("{}"), client.CallOptions{})
 		assert.OK(t, err)
 	}
 	// The client must also learn which node each endpoint is.
-	if nodes.forwarded > assumedPartitions+endpoints {
+	if nodes.forwarded > route.AssumedPartitions+endpoints {
 		t.Errorf("the first operations of %d of %d keys were forwarded", nodes.forwarded, keys)
 	}
 }

@@ -1,4 +1,4 @@
-package client
+package route_test
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/client"
+	"dynamo/client/internal/route"
 	"dynamo/internal/assert"
 	"dynamo/node/schema"
 )
@@ -67,7 +70,7 @@ func (f *fakeCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	case "another server":
 		return w.Result(), nil
 	}
-	w.Header().Set(HeaderNode, info.Node)
+	w.Header().Set(client.HeaderNode, info.Node)
 	var body any
 	switch path := r.URL.Path; {
 	case path == denied:
@@ -108,13 +111,13 @@ func (f *fakeCluster) hosts(path string) (hosts []string) {
 
 // routedClient is a routing client of a fakeCluster.
 type routedClient struct {
-	*Client
+	*client.Client
 	t *testing.T
 	f *fakeCluster
 }
 
 func (f *fakeCluster) client(t *testing.T, zone string, endpoints ...string) routedClient {
-	c, err := New(Options{Endpoints: endpoints, RouteByKey: true, Zone: zone, Token: "secret", HTTP: &http.Client{Transport: f}})
+	c, err := client.New(client.Options{Endpoints: endpoints, RouteByKey: true, Zone: zone, Token: "secret", HTTP: &http.Client{Transport: f}})
 	assert.OK(t, err)
 	t.Cleanup(c.Close)
 	return routedClient{c, t, f}
@@ -125,7 +128,7 @@ func (c routedClient) readFor(seconds int) (waited time.Duration) {
 	c.t.Helper()
 	for range seconds {
 		start := time.Now()
-		if _, err := c.Get(c.t.Context(), "ks", "k", CallOptions{}); err != nil {
+		if _, err := c.Get(c.t.Context(), "ks", "k", client.CallOptions{}); err != nil {
 			c.t.Fatal(err)
 		}
 		waited += time.Since(start)
@@ -135,7 +138,7 @@ func (c routedClient) readFor(seconds int) (waited time.Duration) {
 }
 
 // expect sends a request many times, and checks the set of hosts that get it.
-func (c routedClient) expect(r Request, want string) {
+func (c routedClient) expect(r client.Request, want string) {
 	c.t.Helper()
 	r.Path = cmp.Or(r.Path, "/v1/kv/ks/k")
 	c.f.hosts("")
@@ -150,32 +153,32 @@ func (c routedClient) expect(r Request, want string) {
 }
 
 func TestRouteOrder(t *testing.T) {
-	local := CallOptions{R: "local"}.query()
+	local := url.Values{"r": {"local"}}
 	for _, tc := range []struct {
 		zone string
-		r    Request
+		r    client.Request
 		want string
 	}{
-		{"", Request{}, "n2 n3 n4"},
-		{"", Request{Method: "PUT"}, "n2"},
-		{"", Request{Path: "/v1/kv/single/k"}, "n2"},
-		{"", Request{Path: "/v1/kv/unknown/k"}, "n1"},
-		{"", Request{Path: "/v1/kv/ks"}, "n1"},
-		{"", Request{Path: "/v1/cluster/health"}, "n1"},
-		{"", Request{Query: local}, "n1"},
-		{"", Request{Path: "/v1/kv/local/k"}, "n1"},
-		{"c", Request{}, "n3"},
-		{"a", Request{}, "n4"},
-		{"c", Request{Method: "PUT"}, "n3"},
-		{"c", Request{Method: "DELETE"}, "n3"},
-		{"c", Request{Method: "POST"}, "n2"},
-		{"c", Request{Method: "PATCH"}, "n2"},
-		{"c", Request{Method: "PUT", Header: CallOptions{IfNoneMatch: true}.header()}, "n2"},
-		{"c", Request{Method: "DELETE", Header: CallOptions{IfMatch: "*"}.header()}, "n2"},
-		{"c", Request{Query: local}, "n3"},
-		{"c", Request{Path: "/v1/kv/single/k"}, "n3 n6 n9"},
-		{"misspelled", Request{}, "n2 n3 n4"},
-		{"misspelled", Request{Query: local}, "n1"},
+		{"", client.Request{}, "n2 n3 n4"},
+		{"", client.Request{Method: "PUT"}, "n2"},
+		{"", client.Request{Path: "/v1/kv/single/k"}, "n2"},
+		{"", client.Request{Path: "/v1/kv/unknown/k"}, "n1"},
+		{"", client.Request{Path: "/v1/kv/ks"}, "n1"},
+		{"", client.Request{Path: "/v1/cluster/health"}, "n1"},
+		{"", client.Request{Query: local}, "n1"},
+		{"", client.Request{Path: "/v1/kv/local/k"}, "n1"},
+		{"c", client.Request{}, "n3"},
+		{"a", client.Request{}, "n4"},
+		{"c", client.Request{Method: "PUT"}, "n3"},
+		{"c", client.Request{Method: "DELETE"}, "n3"},
+		{"c", client.Request{Method: "POST"}, "n2"},
+		{"c", client.Request{Method: "PATCH"}, "n2"},
+		{"c", client.Request{Method: "PUT", Header: http.Header{"If-None-Match": {"*"}}}, "n2"},
+		{"c", client.Request{Method: "DELETE", Header: http.Header{"If-Match": {"*"}}}, "n2"},
+		{"c", client.Request{Query: local}, "n3"},
+		{"c", client.Request{Path: "/v1/kv/single/k"}, "n3 n6 n9"},
+		{"misspelled", client.Request{}, "n2 n3 n4"},
+		{"misspelled", client.Request{Query: local}, "n1"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newFakeCluster().client(t, tc.zone, "http://n1:1")
@@ -192,7 +195,7 @@ func TestRoutedUpdateUsesOneNode(t *testing.T) {
 		c.readFor(1)
 		f.hosts("")
 		for range 20 {
-			_, err := c.Update(t.Context(), "ks", "k", func(Value) ([]byte, error) { return nil, nil })
+			_, err := c.Update(t.Context(), "ks", "k", func(client.Value) ([]byte, error) { return nil, nil })
 			if got := f.hosts("/v1/kv"); err != nil || !slices.Equal(got, []string{"n2", "n2"}) {
 				t.Fatal(got, err)
 			}
@@ -211,11 +214,11 @@ func TestRoutingAroundFailedPrimary(t *testing.T) {
 			if waited := c.readFor(50); waited != delay {
 				t.Errorf("n2 %s: reads waited for %v, want %v", fault, waited, delay)
 			}
-			c.expect(Request{}, "n5 n8")
-			c.expect(Request{Method: "POST"}, "n3")
+			c.expect(client.Request{}, "n5 n8")
+			c.expect(client.Request{Method: "POST"}, "n3")
 			f.change(func() { clear(f.faults) })
 			c.readFor(60)
-			c.expect(Request{}, "n2")
+			c.expect(client.Request{}, "n2")
 		})
 	}
 }
@@ -231,7 +234,7 @@ func TestRoutingOutlivesConfiguredEndpoint(t *testing.T) {
 		c.readFor(120)
 		f.change(func() { f.info.Digest, f.ring.Primaries = "2", [][]string{{"n7", "n8", "n9"}} })
 		c.readFor(12)
-		c.expect(Request{}, "n7 n8 n9")
+		c.expect(client.Request{}, "n7 n8 n9")
 	})
 }
 
@@ -246,8 +249,8 @@ func TestRefusedRequestVisitsFewNodes(t *testing.T) {
 				f.faults[m.ID] = "unavailable"
 			}
 		})
-		_, err := c.Do(t.Context(), Request{Path: Path("kv", "ks", "k")})
-		if got := f.hosts("/v1/kv"); err == nil || len(got) != 3+1+maxSpares {
+		_, err := c.Do(t.Context(), client.Request{Path: client.Path("kv", "ks", "k")})
+		if got := f.hosts("/v1/kv"); err == nil || len(got) != 3+1+route.MaxSpares {
 			t.Error(got, err)
 		}
 	})
@@ -294,7 +297,7 @@ func TestRoutingOverConfiguredAddresses(t *testing.T) {
 		}
 		c := f.client(t, "", endpoints...)
 		c.readFor(1)
-		c.expect(Request{}, "outside-n2 outside-n3 outside-n4")
+		c.expect(client.Request{}, "outside-n2 outside-n3 outside-n4")
 	})
 }
 
@@ -326,7 +329,7 @@ func TestRoutingFollowsConfiguredEndpoint(t *testing.T) {
 		c.readFor(1)
 		f.change(func() { f.faults["outside-n1"] = "another cluster" })
 		c.readFor(11)
-		c.expect(Request{}, "outside-n1")
+		c.expect(client.Request{}, "outside-n1")
 	})
 }
 
@@ -343,7 +346,7 @@ func TestIdleAndClosedClientsSendNothing(t *testing.T) {
 		f.change(func() { f.faults["n1"] = "hangs" })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := c.Get(ctx, "ks", "k", CallOptions{}); err == nil {
+		if _, err := c.Get(ctx, "ks", "k", client.CallOptions{}); err == nil {
 			t.Error("the routes were used after an hour")
 		}
 		start := time.Now()
@@ -363,7 +366,7 @@ func FuzzKeyOf(f *testing.F) {
 	f.Add("a/b %\xff")
 	f.Add("..")
 	f.Fuzz(func(t *testing.T, key string) {
-		if keyspace, got, ok := keyOf(Path("kv", "ks", key)); keyspace != "ks" || got != key || ok != (key != "") {
+		if keyspace, got, ok := route.KeyOf(client.Path("kv", "ks", key)); keyspace != "ks" || got != key || ok != (key != "") {
 			t.Errorf("got %q, %q, %t", keyspace, got, ok)
 		}
 	})

@@ -1,4 +1,4 @@
-package client
+package route
 
 import (
 	"os"
@@ -12,7 +12,7 @@ import (
 )
 
 func TestHealthModel(t *testing.T) {
-	cases, err := os.ReadFile("testdata/health.txt")
+	cases, err := os.ReadFile("../../testdata/health.txt")
 	assert.OK(t, err)
 	milliseconds := func(text string) time.Duration {
 		d, err := time.ParseDuration(text + "ms")
@@ -27,8 +27,8 @@ func TestHealthModel(t *testing.T) {
 			continue
 		}
 		now := time.Unix(0, 0).Add(milliseconds(words[0]))
-		kind := requestKind(slices.Index([]string{"untimed", "read", "write", "queued", "bulk"}, words[2]))
-		state := healthState(slices.Index([]string{"healthy", "overdue", "unavailable", "unreachable"}, words[2]))
+		kind := Kind(slices.Index([]string{"untimed", "read", "write", "queued", "bulk"}, words[2]))
+		state := State(slices.Index([]string{"healthy", "overdue", "unavailable", "unreachable"}, words[2]))
 		var got, want any
 		switch words[1] {
 		case "sent":

@@ -1,9 +1,7 @@
-package client
+package route
 
 import (
 	"context"
-	"errors"
-	"net/http"
 	"net/url"
 	"sync"
 	"time"
@@ -21,16 +19,16 @@ type prober struct {
 	}
 }
 
-// start starts the probes that are due. The endpoints are in the order of their health.
-func (p *prober) start(c *Client, endpoints []*endpoint) {
+// StartProbes starts the probes that are due. The endpoints are in the order of their health.
+func (s *shared) StartProbes(endpoints []*Endpoint) {
 	now := time.Now()
 	for _, e := range endpoints {
 		if !e.health.startProbe(now) && !e.slow.startProbe(now) {
 			continue
 		}
 		best := endpoints[0]
-		p.run(func(ctx context.Context) {
-			state := c.probeHealth(ctx, e, best)
+		s.prober.run(func(ctx context.Context) {
+			state := s.probeHealth(ctx, e, best)
 			e.health.probed(time.Now(), state)
 		})
 	}
@@ -61,37 +59,24 @@ func (p *prober) stop() {
 // probeHealth returns the state of e. A refusal does not count if the endpoint best is healthy and gives the same one.
 // For example, all nodes refuse while one is down and a keyspace needs every node, but they serve the other keyspaces.
 // And proxies that do not route /readyz always refuse.
-func (c *Client) probeHealth(ctx context.Context, e, best *endpoint) healthState {
+func (s *shared) probeHealth(ctx context.Context, e, best *Endpoint) State {
 	query := url.Values{"quorum": {"majority"}}
-	resp, err := c.probe(ctx, e, query)
-	e.checkIdentity(resp, err)
-	e.slow.observe(resp)
-	state := stateAfter(err)
-	if state == stateUnavailable && e.slow.isSet() {
-		return stateHealthy // it refuses so that balancers avoid it, but it serves requests
+	r := s.probe(ctx, e, query)
+	e.checkIdentity(r.Outcome)
+	e.slow.observe(r.Outcome)
+	if r.State == StateUnavailable && e.slow.isSet() {
+		return StateHealthy // it refuses so that balancers avoid it, but it serves requests
 	}
-	if state == stateUnavailable && best.health.state(time.Now()) == stateHealthy {
-		if _, bestErr := c.probe(ctx, best, query); isSameRefusal(err, bestErr) {
-			return stateHealthy
-		}
+	if r.State == StateUnavailable && best.health.state(time.Now()) == StateHealthy && s.probe(ctx, best, query).Refusal == r.Refusal {
+		return StateHealthy
 	}
-	return state
-}
-
-func isSameRefusal(first, second error) bool {
-	a, aResponded := errors.AsType[*Error](first)
-	b, bResponded := errors.AsType[*Error](second)
-	if !aResponded || !bResponded || a.Status != b.Status || a.Code != b.Code {
-		return false
-	}
-	isFromProxy := a.Code == "" // its detail names the endpoint
-	return isFromProxy || a.Detail == b.Detail
+	return r.State
 }
 
 // sharedProbe is a probe for which any number of calls can wait. The other fields are set when done is closed.
 type sharedProbe struct {
 	done  chan struct{}
-	state healthState
+	state State
 	ended time.Time
 }
 
@@ -104,41 +89,38 @@ func (p *sharedProbe) endedBefore(t time.Time) bool {
 	}
 }
 
-// stateSince returns the result of a probe of e that has ended at since or later, or stateUnreachable if ctx ends
+// StateSince returns the result of a probe of e that has ended at since or later, or StateUnreachable if ctx ends
 // first. Calls share the probe, so it does not end with ctx.
-func (c *Client) stateSince(ctx context.Context, e *endpoint, since time.Time) healthState {
+func (s *shared) StateSince(ctx context.Context, e *Endpoint, since time.Time) State {
 	if ctx.Err() != nil {
-		return stateUnreachable
+		return StateUnreachable
 	}
-	latest := c.probeSince(e, since)
+	latest := s.probeSince(e, since)
 	select {
 	case <-latest.done:
 		return latest.state
 	case <-ctx.Done():
-		return stateUnreachable
+		return StateUnreachable
 	}
 }
 
 // probeSince returns a probe of e that is running, or has ended at since or later. It starts one if necessary.
-func (c *Client) probeSince(e *endpoint, since time.Time) *sharedProbe {
+func (s *shared) probeSince(e *Endpoint, since time.Time) *sharedProbe {
 	latest := e.sharedProbe.Load()
 	next := &sharedProbe{done: make(chan struct{})}
 	isOutdated := latest == nil || latest.endedBefore(since)
 	if isOutdated && e.sharedProbe.CompareAndSwap(latest, next) {
-		c.prober.run(func(ctx context.Context) {
+		s.prober.run(func(ctx context.Context) {
 			defer close(next.done)
-			_, err := c.probe(ctx, e, nil)
-			next.state, next.ended = stateAfter(err), time.Now()
+			next.state = s.probe(ctx, e, nil).State
+			next.ended = time.Now()
 		})
 	}
 	return e.sharedProbe.Load()
 }
 
-// probe requests /readyz. It sends no token, because the address may lead to an unknown server.
-func (c *Client) probe(ctx context.Context, e *endpoint, query url.Values) (*Response, error) {
+func (s *shared) probe(ctx context.Context, e *Endpoint, query url.Values) Readiness {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	anonymous := *c
-	anonymous.opts.Token, anonymous.tokens = "", nil
-	return anonymous.do(ctx, e.url, Request{Method: http.MethodGet, Path: "/readyz", Query: query})
+	return s.network.Probe(ctx, e.url, query)
 }

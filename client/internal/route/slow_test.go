@@ -1,4 +1,4 @@
-package client
+package route_test
 
 import (
 	"net/http"
@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/client"
 	"dynamo/internal/assert"
 )
 
@@ -42,18 +43,18 @@ func (s *slowCluster) hostsOfCalls(t *testing.T, call func() error) string {
 	return strings.Join(s.hosts("/v1/kv/"), " ")
 }
 
-func newSlowCluster(t *testing.T, o Options) (*slowCluster, *Client) {
+func newSlowCluster(t *testing.T, o client.Options) (*slowCluster, *client.Client) {
 	t.Helper()
 	s := &slowCluster{fakeCluster: newFakeCluster()}
 	o.HTTP = &http.Client{Transport: s}
-	c, err := New(o)
+	c, err := client.New(o)
 	assert.OK(t, err)
 	t.Cleanup(c.Close)
 	return s, c
 }
 
 func TestClientLeavesSlowEndpointAndReturns(t *testing.T) {
-	for name, o := range map[string]Options{
+	for name, o := range map[string]client.Options{
 		"configured": {Endpoints: []string{"http://n1:1", "http://n2:1", "http://n3:1"}},
 		"routed":     {Endpoints: []string{"http://n1:1"}, RouteByKey: true},
 	} {
@@ -80,7 +81,7 @@ func TestClientLeavesSlowEndpointAndReturns(t *testing.T) {
 func TestSlowEndpointServesIfNoOtherDoes(t *testing.T) {
 	for _, endpoints := range [][]string{{"http://n2:1"}, {"http://n1:1", "http://n2:1"}} {
 		synctest.Test(t, func(t *testing.T) {
-			s, c := newSlowCluster(t, Options{Endpoints: endpoints})
+			s, c := newSlowCluster(t, client.Options{Endpoints: endpoints})
 			s.slow.Store("n2", true)
 			call := func() error { return callByName(t.Context(), c, "put") }
 			s.hostsOfCalls(t, call)
@@ -96,9 +97,9 @@ func TestSlowEndpointServesIfNoOtherDoes(t *testing.T) {
 func TestLocalQuorumStaysInZoneOfSlowNode(t *testing.T) {
 	for _, method := range []string{http.MethodGet, http.MethodPut, http.MethodPost} {
 		synctest.Test(t, func(t *testing.T) {
-			s, c := newSlowCluster(t, Options{Endpoints: []string{"http://n1:1"}, RouteByKey: true, Zone: "b"})
+			s, c := newSlowCluster(t, client.Options{Endpoints: []string{"http://n1:1"}, RouteByKey: true, Zone: "b"})
 			call := func() error {
-				return errorOf(c.Do(t.Context(), Request{Method: method, Path: Path("kv", "local", "k")}))
+				return errorOf(c.Do(t.Context(), client.Request{Method: method, Path: client.Path("kv", "local", "k")}))
 			}
 			s.slow.Store("n2", true)
 			s.hostsOfCalls(t, call)

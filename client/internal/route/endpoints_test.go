@@ -1,4 +1,4 @@
-package client
+package route_test
 
 import (
 	"net"
@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"dynamo/client"
 	"dynamo/internal/assert"
 )
 
@@ -23,13 +24,13 @@ func (h *hostRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func TestConditionalWritesOfAKeyGoToOneNode(t *testing.T) {
 	var hosts hostRecorder
-	connect := func(endpoints ...string) *Client {
-		c, err := New(Options{Endpoints: endpoints, HTTP: &http.Client{Transport: &hosts}})
+	connect := func(endpoints ...string) *client.Client {
+		c, err := client.New(client.Options{Endpoints: endpoints, HTTP: &http.Client{Transport: &hosts}})
 		assert.OK(t, err)
 		return c
 	}
 	one, other := connect("http://n1", "http://n2", "http://n3"), connect("http://n3/", "http://n1", "http://n2")
-	hostOf := func(_ Result, err error) string {
+	hostOf := func(_ client.Result, err error) string {
 		assert.OK(t, err)
 		return hosts.last
 	}
@@ -37,17 +38,17 @@ func TestConditionalWritesOfAKeyGoToOneNode(t *testing.T) {
 	for i := range 90 {
 		ctx, key := t.Context(), strconv.Itoa(i)
 		hosts.down = ""
-		first := hostOf(one.Create(ctx, "ks", key, nil, CallOptions{}))
+		first := hostOf(one.Create(ctx, "ks", key, nil, client.CallOptions{}))
 		keysByHost[first]++
-		swap := hostOf(one.CompareAndSet(ctx, "ks", key, `"e"`, nil, CallOptions{}))
-		deletion := hostOf(other.DeleteWithResult(ctx, "ks", key, CallOptions{IfMatch: `"e"`}))
+		swap := hostOf(one.CompareAndSet(ctx, "ks", key, `"e"`, nil, client.CallOptions{}))
+		deletion := hostOf(other.DeleteWithResult(ctx, "ks", key, client.CallOptions{IfMatch: `"e"`}))
 		if swap != first || deletion != first {
 			t.Errorf("the writes of key %s went to %s, %s and %s", key, first, swap, deletion)
 		}
 
 		hosts.down = first
-		second := hostOf(one.Create(ctx, "ks", key, nil, CallOptions{}))
-		if got := hostOf(other.Create(ctx, "ks", key, nil, CallOptions{})); got != second {
+		second := hostOf(one.Create(ctx, "ks", key, nil, client.CallOptions{}))
+		if got := hostOf(other.Create(ctx, "ks", key, nil, client.CallOptions{})); got != second {
 			t.Errorf("without %s, the writes of key %s went to %s and %s", first, key, second, got)
 		}
 	}

@@ -1,10 +1,10 @@
-package client
+package route
 
 // A client cannot tell a slow node from a distant one, but the other members can. A node that they find slow hands
 // over its queues, and says so in each response. The client then prefers its other endpoints, and probes this one
 // until a response lacks the header. The clients for TypeScript and Python do the same.
 //
-// A slow node works, so this is no healthState: it still comes before an endpoint that is overdue or has failed.
+// A slow node works, so this is no State: it still comes before an endpoint that is overdue or has failed.
 
 import (
 	"slices"
@@ -12,13 +12,10 @@ import (
 	"time"
 )
 
-const (
-	headerSlow = "X-Dynamo-Slow"
-	// slowProbePause is the time from a response of a slow node to its next probe.
-	slowProbePause = time.Second
-)
+// slowProbePause is the time from a response of a slow node to its next probe.
+const slowProbePause = time.Second
 
-// slowMark records whether the latest response of an endpoint had headerSlow. It is safe for concurrent use.
+// slowMark records whether the latest response of an endpoint had the header X-Dynamo-Slow. It is safe for concurrent use.
 type slowMark struct {
 	// nextProbe is nil unless the endpoint is slow.
 	nextProbe atomic.Pointer[time.Time]
@@ -26,11 +23,11 @@ type slowMark struct {
 
 func (m *slowMark) isSet() bool { return m.nextProbe.Load() != nil }
 
-// observe records a response, which may be nil.
-func (m *slowMark) observe(resp *Response) {
+// observe records the outcome of an attempt or a probe.
+func (m *slowMark) observe(o Outcome) {
 	switch {
-	case resp == nil:
-	case resp.fields.get(headerSlow) != "":
+	case !o.HasResponse:
+	case o.IsSlow:
 		m.nextProbe.Store(new(time.Now().Add(slowProbePause)))
 	case m.isSet():
 		m.nextProbe.Store(nil)
@@ -47,8 +44,8 @@ func (m *slowMark) startProbe(now time.Time) bool {
 }
 
 // moveSlowLast sorts the slow endpoints to the end, and otherwise keeps the order.
-func moveSlowLast(order []*endpoint) {
-	slices.SortStableFunc(order, func(a, b *endpoint) int {
+func moveSlowLast(order []*Endpoint) {
+	slices.SortStableFunc(order, func(a, b *Endpoint) int {
 		switch isSlow := a.slow.isSet(); {
 		case isSlow == b.slow.isSet():
 			return 0

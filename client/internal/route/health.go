@@ -1,7 +1,7 @@
-package client
+package route
 
 // This file has the model of an endpoint's health. It does no I/O and reads no clock. The clients for TypeScript
-// and Python have the same model, and testdata/health.txt tests all three.
+// and Python have the same model, and client/testdata/health.txt tests all three.
 //
 // A mistake of the model only moves requests to another node, or costs a copy of one. No request is given up
 // because of it, so its limits can be far below any timeout.
@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// An endpoint is overdue after overdueFactor times its usual latency, and at least minOverdue.
-	overdueFactor, minOverdue = 4, 25 * time.Millisecond
+	// OverdueFactor times its usual latency, and at least MinOverdue, is the time after which an endpoint is overdue.
+	OverdueFactor, MinOverdue = 4, 25 * time.Millisecond
 	// A copy of a request costs the nodes work, so it waits longer.
 	copyFactor, minCopyDelay = 8, 100 * time.Millisecond
 	// assumedLatency stands for the usual latency until that is measured.
@@ -30,45 +30,48 @@ const (
 	minHealthPause, maxHealthPause = 500 * time.Millisecond, 16 * time.Second
 )
 
-// requestKind groups requests of similar latency. Between distant zones, for example, a read may take 1 ms
+// Kind groups requests of similar latency. Between distant zones, for example, a read may take 1 ms
 // and a conditional write 200 ms.
-type requestKind int
+type Kind int
 
 const (
-	// kindUntimed is a request whose duration says nothing about its node, such as a long poll.
-	kindUntimed requestKind = iota
-	kindRead
-	kindWrite
-	// kindQueued is an operation or a conditional write.
-	kindQueued
-	// kindBulk is a batch or a page of a scan.
-	kindBulk
-	requestKinds
+	// KindUntimed is a request whose duration says nothing about its node, such as a long poll.
+	KindUntimed Kind = iota
+	// KindRead is the read of one key.
+	KindRead
+	// KindWrite is a put or a delete without a condition.
+	KindWrite
+	// KindQueued is an operation or a conditional write.
+	KindQueued
+	// KindBulk is a batch or a page of a scan.
+	KindBulk
+	kinds
 )
 
-// healthState orders endpoints, the best first.
-type healthState int
+// State orders endpoints, the best first.
+type State int
 
 const (
-	stateHealthy healthState = iota
-	// stateOverdue means that the endpoint owes a response, and has served nothing for unusually long.
-	stateOverdue
-	// stateUnavailable means that it has answered that it cannot serve.
-	stateUnavailable
-	// stateUnreachable means that its latest attempt or probe got no response.
-	stateUnreachable
+	// StateHealthy means that nothing speaks against the endpoint.
+	StateHealthy State = iota
+	// StateOverdue means that the endpoint owes a response, and has served nothing for unusually long.
+	StateOverdue
+	// StateUnavailable means that it has answered that it cannot serve.
+	StateUnavailable
+	// StateUnreachable means that its latest attempt or probe got no response.
+	StateUnreachable
 )
 
 // health is what a client knows about one endpoint. It is safe for concurrent use.
 type health struct {
 	mu struct {
 		sync.Mutex
-		latency [requestKinds]time.Duration
-		samples [requestKinds]int
+		latency [kinds]time.Duration
+		samples [kinds]int
 		// due is the time from which the endpoint is not healthy, or zero.
 		due time.Time
-		// failure is the state after the latest failure, or stateHealthy.
-		failure healthState
+		// failure is the state after the latest failure, or StateHealthy.
+		failure State
 		// probeEnd is when the latest probe has ended, or will time out.
 		probeEnd time.Time
 		// probePause is zero until a probe has passed, and again after a request is served.
@@ -76,42 +79,42 @@ type health struct {
 	}
 }
 
-func (h *health) usualLatencyLocked(kind requestKind) time.Duration {
+func (h *health) usualLatencyLocked(kind Kind) time.Duration {
 	if h.mu.samples[kind] > 0 {
 		return h.mu.latency[kind]
 	}
 	return max(assumedLatency, slices.Max(h.mu.latency[:]))
 }
 
-func (h *health) usualLatency(kind requestKind) time.Duration {
+func (h *health) usualLatency(kind Kind) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.usualLatencyLocked(kind)
 }
 
-func (h *health) overdueAfterLocked(kind requestKind) time.Duration {
-	return max(overdueFactor*h.usualLatencyLocked(kind), minOverdue)
+func (h *health) overdueAfterLocked(kind Kind) time.Duration {
+	return max(OverdueFactor*h.usualLatencyLocked(kind), MinOverdue)
 }
 
 // copyDelay returns how long a request waits for this endpoint alone.
-func (h *health) copyDelay(kind requestKind) time.Duration {
+func (h *health) copyDelay(kind Kind) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return max(copyFactor*h.usualLatencyLocked(kind), minCopyDelay)
 }
 
-func (h *health) state(now time.Time) healthState {
+func (h *health) state(now time.Time) State {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.mu.due.IsZero() || now.Before(h.mu.due) {
 		return h.mu.failure
 	}
-	return max(h.mu.failure, stateOverdue)
+	return max(h.mu.failure, StateOverdue)
 }
 
 // sent records the start of an attempt.
-func (h *health) sent(now time.Time, kind requestKind) {
-	if kind == kindUntimed {
+func (h *health) sent(now time.Time, kind Kind) {
+	if kind == KindUntimed {
 		return
 	}
 	h.mu.Lock()
@@ -123,13 +126,13 @@ func (h *health) sent(now time.Time, kind requestKind) {
 }
 
 // served records a response that shows a working node.
-func (h *health) served(kind requestKind, took time.Duration) {
+func (h *health) served(kind Kind, took time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.mu.due, h.mu.failure, h.mu.probePause = time.Time{}, stateHealthy, 0
+	h.mu.due, h.mu.failure, h.mu.probePause = time.Time{}, StateHealthy, 0
 	latency, samples := &h.mu.latency[kind], h.mu.samples[kind]
 	switch {
-	case kind == kindUntimed:
+	case kind == KindUntimed:
 		return
 	case samples == 0:
 		*latency = took
@@ -142,8 +145,8 @@ func (h *health) served(kind requestKind, took time.Duration) {
 	h.mu.samples[kind] = min(samples+1, coldSamples)
 }
 
-// failed records an attempt that leaves the endpoint in stateUnavailable or stateUnreachable.
-func (h *health) failed(now time.Time, state healthState) {
+// failed records an attempt that leaves the endpoint in StateUnavailable or StateUnreachable.
+func (h *health) failed(now time.Time, state State) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.due = now // restarts the pause, or a probe could bring the endpoint back in time for the retry
@@ -163,7 +166,7 @@ func (h *health) startProbe(now time.Time) bool {
 }
 
 // probed records the state that a probe has found.
-func (h *health) probed(now time.Time, state healthState) {
+func (h *health) probed(now time.Time, state State) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.probeEnd = now
@@ -171,7 +174,7 @@ func (h *health) probed(now time.Time, state healthState) {
 		return // it has served a request meanwhile, which says more
 	}
 	h.mu.failure = state
-	if state == stateHealthy {
+	if state == StateHealthy {
 		h.mu.due = time.Time{}
 		h.mu.probePause = min(2*max(h.mu.probePause, minHealthPause), maxHealthPause)
 	}

@@ -1,4 +1,4 @@
-package client
+package route
 
 import (
 	"context"
@@ -34,9 +34,9 @@ const (
 // router keeps a client's routes up to date. A request starts a refresh when one is due, and does not
 // wait for it. So an idle client sends nothing and has no goroutine.
 type router struct {
-	// client has the configured endpoints and does not route.
-	client Client
-	routes atomic.Pointer[routes]
+	configured *Endpoints
+	zone       string
+	routes     atomic.Pointer[routes]
 	// due is the time of the next refresh, or nil while one is running.
 	due atomic.Pointer[time.Time]
 
@@ -56,29 +56,25 @@ type advertisement struct{ cluster, node, url string }
 
 // candidate is an advertised endpoint, with the schedule of its probes.
 type candidate struct {
-	endpoint
+	Endpoint
 	pause time.Duration
 	due   time.Time
 }
 
-func newRouter(c Client) *router {
-	r := &router{client: c}
+func newRouter(configured *Endpoints, zone string) *router {
+	r := &router{configured: configured, zone: zone}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.due.Store(new(time.Time))
 	return r
 }
 
-// Close ends the client's background work and waits for it: the probes of failed endpoints, which otherwise end
-// within three seconds, and that of Options.RouteByKey. Later requests work, but are not routed.
-func (c *Client) Close() {
-	defer c.prober.stop()
-	if r := c.router; r != nil {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.cancel()
-		r.refreshes.Wait()
-		r.routes.Store(nil)
-	}
+// close ends a running refresh, waits for it, and drops the routes.
+func (r *router) close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cancel()
+	r.refreshes.Wait()
+	r.routes.Store(nil)
 }
 
 // current returns the routes, or nil if they are unknown or too old. It starts a refresh if one is due.
@@ -117,28 +113,28 @@ func (r *router) refresh(ctx context.Context) time.Time {
 func (r *router) fetch(ctx context.Context) (info schema.ClusterInfo, l layout, err error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	order, old := slices.Clone(r.client.endpoints.order()), r.routes.Load()
+	order, old := slices.Clone(r.configured.Order()), r.routes.Load()
 	if old != nil && time.Now().Before(old.expires) {
 		order = old.appendSpares(order)
 	}
-	c, oneNode := r.client.pinned(order), true
+	pinned, oneNode := r.configured.Pinned(order), true
 	get := func(path string, out any) error {
-		resp, err := c.Do(ctx, Request{Path: path})
+		body, node, err := r.configured.network.GetFromAny(ctx, pinned, path)
 		if err != nil {
 			return err
 		}
-		err = json.Unmarshal(resp.Body, out)
-		oneNode = oneNode && resp.Header.Get(HeaderNode) == info.Node
+		err = json.Unmarshal(body, out)
+		oneNode = oneNode && node == info.Node
 		return err
 	}
-	if err := get(Path("cluster"), &info); err != nil {
+	if err := get("/v1/cluster", &info); err != nil {
 		return info, l, err
 	}
 	if old != nil && old.digest != "" && old.digest == info.Digest {
 		return info, old.layout, nil
 	}
 	var placement schema.RingInfo
-	if err := get(Path("cluster", "ring"), &placement); err != nil {
+	if err := get("/v1/cluster/ring", &placement); err != nil {
 		return info, l, err
 	}
 	if bits.OnesCount(uint(len(placement.Primaries))) != 1 {
@@ -147,7 +143,7 @@ func (r *router) fetch(ctx context.Context) (info schema.ClusterInfo, l layout, 
 	var list struct {
 		Keyspaces []schema.KeyspaceInfo `json:"keyspaces"`
 	}
-	if err := get(Path("keyspaces"), &list); err != nil {
+	if err := get("/v1/keyspaces", &list); err != nil {
 		return info, l, err
 	}
 	l = layout{primaries: placement.Primaries, keyspaces: map[string]schema.KeyspaceInfo{}}
@@ -163,7 +159,7 @@ func (r *router) fetch(ctx context.Context) (info schema.ClusterInfo, l layout, 
 // advertisementOf uses https if any configured endpoint does, so that routing never turns TLS off.
 func (r *router) advertisementOf(info schema.ClusterInfo, m schema.MemberInfo) advertisement {
 	scheme := "http://"
-	if slices.ContainsFunc(r.client.opts.Endpoints, func(e string) bool { return strings.HasPrefix(strings.ToLower(e), "https:") }) {
+	if slices.ContainsFunc(r.configured.all, func(e *Endpoint) bool { return strings.HasPrefix(strings.ToLower(e.url), "https:") }) {
 		scheme = "https://"
 	}
 	return advertisement{cluster: info.ID, node: m.ID, url: scheme + m.HTTP}
@@ -176,13 +172,14 @@ func (r *router) updateCandidates(info schema.ClusterInfo) {
 	r.candidates = map[advertisement]*candidate{}
 	for _, m := range info.Members {
 		a := r.advertisementOf(info, m)
+		isConfigured := slices.ContainsFunc(r.configured.all, func(e *Endpoint) bool { return e.url == a.url })
 		u, err := url.Parse(a.url)
-		if err != nil || u.Host != m.HTTP || info.ID == "" || m.Status == "removed" || slices.Contains(r.client.opts.Endpoints, a.url) {
+		if err != nil || u.Host != m.HTTP || info.ID == "" || m.Status == "removed" || isConfigured {
 			continue
 		}
 		r.candidates[a] = old[a]
 		if old[a] == nil {
-			r.candidates[a] = &candidate{endpoint: endpoint{url: a.url, advertised: true}}
+			r.candidates[a] = &candidate{Endpoint: Endpoint{url: a.url, advertised: true}}
 		}
 	}
 	for a, c := range old {
@@ -206,7 +203,7 @@ func (r *router) probeAll(ctx context.Context, info schema.ClusterInfo) {
 			probe(ctx)
 		})
 	}
-	for _, e := range r.client.endpoints.all {
+	for _, e := range r.configured.all {
 		if !e.identified() {
 			start(func(ctx context.Context) {
 				if node, ready := r.readiness(ctx, e); ready && node != "" {
@@ -233,13 +230,13 @@ func (r *router) probeAll(ctx context.Context, info schema.ClusterInfo) {
 // nowhere, or to another server: through a tunnel, 127.0.0.1:7102 can be n2 of a local cluster, which
 // would accept the writes.
 func (r *router) probe(ctx context.Context, a advertisement, c *candidate) {
-	if node, ready := r.readiness(ctx, &c.endpoint); node == a.node {
+	if node, ready := r.readiness(ctx, &c.Endpoint); node == a.node {
 		if !ready {
 			return
 		}
 		var info schema.ClusterInfo
-		resp, err := r.client.do(ctx, c.url, Request{Path: Path("cluster")})
-		if err == nil && json.Unmarshal(resp.Body, &info) == nil && info.ID == a.cluster && info.Node == a.node {
+		body, err := r.configured.network.Get(ctx, c.url, "/v1/cluster")
+		if err == nil && json.Unmarshal(body, &info) == nil && info.ID == a.cluster && info.Node == a.node {
 			c.pause = 0
 			c.node.Store(&node)
 			return
@@ -250,34 +247,31 @@ func (r *router) probe(ctx context.Context, a advertisement, c *candidate) {
 }
 
 // readiness returns the ID of the node at e, if any, and whether it accepts requests.
-func (r *router) readiness(ctx context.Context, e *endpoint) (node string, ready bool) {
-	resp, err := r.client.probe(ctx, e, nil)
-	if resp == nil {
-		return "", false
-	}
-	return resp.Header.Get(HeaderNode), err == nil
+func (r *router) readiness(ctx context.Context, e *Endpoint) (node string, ready bool) {
+	result := r.configured.probe(ctx, e, nil)
+	return result.Node, result.HasResponse && result.Refusal == ""
 }
 
 // newRoutes prefers a member's advertised address to a configured endpoint at which it has responded,
 // because that may be a load balancer.
 func (r *router) newRoutes(info schema.ClusterInfo, l layout) *routes {
-	t := &routes{layout: l, expires: time.Now().Add(routesLifetime), nodes: map[string]*endpoint{}, near: map[*endpoint]bool{}}
-	for _, e := range r.client.endpoints.all {
+	t := &routes{layout: l, expires: time.Now().Add(routesLifetime), nodes: map[string]*Endpoint{}, near: map[*Endpoint]bool{}}
+	for _, e := range r.configured.all {
 		if node := e.node.Load(); node != nil {
 			t.nodes[*node] = e
 		}
 	}
-	var all []*endpoint
+	var all []*Endpoint
 	for _, m := range info.Members {
 		if c := r.candidates[r.advertisementOf(info, m)]; c != nil && c.identified() {
-			t.nodes[m.ID] = &c.endpoint
+			t.nodes[m.ID] = &c.Endpoint
 		}
 		e := t.nodes[m.ID]
 		if e == nil || m.Status == "removed" {
 			continue
 		}
 		all = append(all, e)
-		if zone := r.client.opts.Zone; zone != "" && zone == m.Zone {
+		if r.zone != "" && r.zone == m.Zone {
 			t.near[e], t.spares = true, append(t.spares, e)
 		}
 	}

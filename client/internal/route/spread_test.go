@@ -1,4 +1,4 @@
-package client
+package route_test
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dynamo/client"
 	"dynamo/internal/assert"
 )
 
@@ -37,13 +38,13 @@ func (n *countingNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestCallsSpreadOverTheNodesThatAreUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := &countingNodes{}
-		o := Options{HTTP: &http.Client{Transport: nodes}}
+		o := client.Options{HTTP: &http.Client{Transport: nodes}}
 		var hosts []string
 		for i := range 6 {
 			hosts = append(hosts, fmt.Sprint("n", i))
 			o.Endpoints = append(o.Endpoints, "http://"+hosts[i])
 		}
-		c, err := New(o)
+		c, err := client.New(o)
 		assert.OK(t, err)
 		defer c.Close()
 		// count makes 60 calls in six seconds, and returns the numbers that the nodes have served.
@@ -51,7 +52,7 @@ func TestCallsSpreadOverTheNodesThatAreUp(t *testing.T) {
 			synctest.Wait()
 			nodes.down, nodes.served = down, map[string]int{}
 			for range 60 {
-				_, err := c.Get(t.Context(), "ks", "k", CallOptions{})
+				_, err := c.Get(t.Context(), "ks", "k", client.CallOptions{})
 				assert.OK(t, err)
 				time.Sleep(100 * time.Millisecond)
 			}

@@ -1,4 +1,4 @@
-package client
+package route
 
 // The writes of a key cost least if they all go to one node. The key's context then has one actor, its
 // replicas get the writes in order, and a primary can decide conditions by itself. Clients agree on that node by
@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// headerCoordinator names the node to which a write was forwarded.
-	headerCoordinator = "X-Dynamo-Coordinator"
 	// coordinatorSlots bounds the keys whose coordinator a client remembers. Keys with the same slot replace each other.
 	coordinatorSlots = 1024
 	// assumedPartitions is the default size of a ring. On a larger one, a key's first write is forwarded more often.
@@ -35,24 +33,17 @@ type coordinatorOfKey struct {
 	node    string
 }
 
-func hashOfKey(r Request) (uint64, bool) {
-	keyspace, key, ok := keyOf(r.Path)
+func hashOfKey(path string) (uint64, bool) {
+	keyspace, key, ok := KeyOf(path)
 	return keyhash.Hash(keyspace, []byte(key)), ok
 }
 
-// observe records the coordinator that a response names, if any.
-func (cs *coordinators) observe(r Request, resp *Response) {
-	if resp == nil {
-		return
-	}
-	node := resp.fields.get(headerCoordinator)
-	if node == "" {
-		return
-	}
-	if keyHash, ok := hashOfKey(r); ok {
+// ObserveCoordinator records the node to which the write of a path was forwarded.
+func (e *Endpoints) ObserveCoordinator(path, node string) {
+	if keyHash, ok := hashOfKey(path); ok {
 		known := &coordinatorOfKey{keyHash, node}
-		cs.byKey[keyHash%coordinatorSlots].Store(known)
-		cs.byPartition[keyhash.Partition(keyHash, assumedPartitions)].Store(known)
+		e.coordinators.byKey[keyHash%coordinatorSlots].Store(known)
+		e.coordinators.byPartition[keyhash.Partition(keyHash, assumedPartitions)].Store(known)
 	}
 }
 
@@ -75,16 +66,16 @@ func (cs *coordinators) guess(keyHash uint64) {
 
 // prefer moves the endpoint of the key's coordinator to the front, if it is healthy and not slow. If that
 // endpoint is not known, it takes one that has never responded, to learn its node.
-func (cs *coordinators) prefer(keyHash uint64, order []*endpoint) []*endpoint {
+func (cs *coordinators) prefer(keyHash uint64, order []*Endpoint) []*Endpoint {
 	known := cs.find(keyHash)
 	if known == nil {
 		return order
 	}
-	i := slices.IndexFunc(order, func(e *endpoint) bool { return e.hasRespondedAs(known.node) })
+	i := slices.IndexFunc(order, func(e *Endpoint) bool { return e.hasRespondedAs(known.node) })
 	if i < 0 {
-		i = slices.IndexFunc(order, func(e *endpoint) bool { return e.responder.Load() == nil })
+		i = slices.IndexFunc(order, func(e *Endpoint) bool { return e.responder.Load() == nil })
 	}
-	if i <= 0 || order[i].slow.isSet() || order[i].health.state(time.Now()) != stateHealthy {
+	if i <= 0 || order[i].slow.isSet() || order[i].health.state(time.Now()) != StateHealthy {
 		return order
 	}
 	return slices.Concat(order[i:i+1], order[:i], order[i+1:])

@@ -1,0 +1,6 @@
+package route
+
+const (
+	MaxSpares         = maxSpares
+	AssumedPartitions = assumedPartitions
+)
