@@ -5,5 +5,5 @@
 // Whether a request may be sent again is for the client to decide. This package sends its own requests through a
 // [Network], and knows neither headers nor errors of the API.
 //
-// Start reading at endpoints.go, and then health.go.
+// Start reading at endpoints.go, and then endpoint.go and health.go.
 package route

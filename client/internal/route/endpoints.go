@@ -10,6 +10,18 @@ import (
 	"dynamo/internal/keyhash"
 )
 
+// Options configure Endpoints.
+type Options struct {
+	// URLs are the configured endpoints. At least one is required.
+	URLs    []string
+	Network Network
+	// Turn is where the round-robin order begins.
+	Turn uint64
+	// ByKey and Zone are the client's options RouteByKey and Zone.
+	ByKey bool
+	Zone  string
+}
+
 // Endpoints orders a client's endpoints. It is safe for concurrent use.
 type Endpoints struct {
 	all  []*Endpoint
@@ -21,59 +33,37 @@ type Endpoints struct {
 	*shared
 }
 
-// Endpoint is an address, with what the client knows about it. It is safe for concurrent use.
-type Endpoint struct {
-	url    string
-	health health
-	slow   slowMark
-	// sharedProbe is the latest probe of StateSince, or nil.
-	sharedProbe atomic.Pointer[sharedProbe]
-	// responder is the node ID in the latest response, which may be empty. It is nil before the first one.
-	responder atomic.Pointer[string]
-	// advertised is true if the URL comes from the cluster, and not from Options.URLs. Such an
-	// endpoint gets requests only while its node is identified.
-	advertised bool
-	// node is the ID of the node that a probe of the router has found here. It is nil before that, and
-	// after a request has had no response or one from another node.
-	node atomic.Pointer[string]
-	// isReportedAvoided is true if the client's latest notice says that it avoids the endpoint.
-	isReportedAvoided atomic.Bool
+// shared is what Endpoints have in common with their pinned copies.
+type shared struct {
+	network      Network
+	prober       prober
+	coordinators coordinators
 }
 
-func (e *Endpoint) identified() bool { return e.node.Load() != nil }
-
-// forget stops routing to e until the router has identified its node again.
-func (e *Endpoint) forget() { e.node.Store(nil) }
-
-// Observe records the outcome of an attempt.
-func (e *Endpoint) Observe(kind Kind, started time.Time, o Outcome) {
-	e.checkIdentity(o)
-	e.slow.observe(o)
-	switch {
-	case o.IsOverloaded:
-		e.health.served(KindUntimed, 0) // an overloaded node refuses much faster than it works
-	case o.State == StateHealthy:
-		e.health.served(kind, time.Since(started))
-	case !o.IsCanceled && !o.LacksToken:
-		e.health.failed(time.Now(), o.State)
+// New returns endpoints about which nothing is known yet. It sends no request.
+func New(o Options) *Endpoints {
+	e := &Endpoints{step: 1, shared: &shared{network: o.Network}}
+	e.turn.Store(o.Turn)
+	for _, u := range o.URLs {
+		e.all = append(e.all, &Endpoint{url: u})
 	}
+	if o.ByKey {
+		e.router = newRouter(e, o.Zone)
+	}
+	return e
 }
 
-// checkIdentity records which node has responded. After a failed connection, the address may lead to another server.
-func (e *Endpoint) checkIdentity(o Outcome) {
-	if o.HasResponse && !e.hasRespondedAs(o.Node) {
-		e.responder.Store(new(o.Node))
-	}
-	switch node := e.node.Load(); {
-	case node == nil, o.IsCanceled:
-	case !o.HasResponse, o.Node != *node:
-		e.forget()
-	}
+// Pinned returns endpoints that keep the given order, and do not route. Those that are not healthy still come last.
+func (e *Endpoints) Pinned(order []*Endpoint) *Endpoints {
+	return &Endpoints{all: order, shared: e.shared}
 }
 
-func (e *Endpoint) hasRespondedAs(node string) bool {
-	responder := e.responder.Load()
-	return responder != nil && *responder == node
+// Close ends the probes and the refresh of the routes, and waits for them. Later requests are not routed.
+func (e *Endpoints) Close() {
+	if e.router != nil {
+		e.router.close()
+	}
+	e.prober.stop()
 }
 
 // All returns the configured or pinned endpoints. The caller must not change the list.
