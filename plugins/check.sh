@@ -19,7 +19,7 @@ printf '#!/bin/sh\necho "wasm-opt was run" >&2\nexit 1\n' >"$tools/wasm-opt"
 chmod +x "$tools/wasm-opt"
 PATH="$tools:$PATH" ./build.sh "$out" "$clang"
 (cd .. && ${GO:-go} run ./plugins/seal plugins "$out")
-diff -r "$out" wasm
+diff -r -x wasm.go "$out" wasm
 PATH="$tools:$PATH" js/host.sh "$out/host.wasm" "$clang"
 cmp "$out/host.wasm" js/host.wasm
 echo "plugins-check: the modules match their sources"

@@ -16,6 +16,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
 	"dynamo/plugins"
+	"dynamo/plugins/wasm"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
 )
@@ -34,7 +35,7 @@ func load(t testing.TB, r *resolver.Runtime, name string) *resolver.Module {
 
 // textPlugins lists the plugins whose test values are text. yjs_test.go has the tests of yjs.
 func textPlugins() []string {
-	return slices.DeleteFunc(plugins.Names(), func(name string) bool { return name == "yjs" })
+	return slices.DeleteFunc(wasm.Names(), func(name string) bool { return name == "yjs" })
 }
 
 func newRuntime(t testing.TB) *resolver.Runtime {
@@ -93,7 +94,7 @@ func TestByteOrderMarksAndNumberFormats(t *testing.T) {
 
 func TestModules(t *testing.T) {
 	want := []string{"cart", "json-merge", "json-union", "lww", "max", "min", "or-set", "pn-counter", "set-union", "yjs"}
-	if got := plugins.Names(); !slices.Equal(got, want) {
+	if got := wasm.Names(); !slices.Equal(got, want) {
 		t.Fatalf("names %q, want %q", got, want)
 	}
 	for _, name := range []string{"", ".", "nonesuch", "../wasm/lww", "lww.wasm", "LWW\x00"} {
@@ -121,7 +122,7 @@ func TestModules(t *testing.T) {
 func TestLawful(t *testing.T) {
 	r := newRuntime(t)
 	rounds := testenv.Size(20, 60)
-	for _, name := range plugins.Names() {
+	for _, name := range wasm.Names() {
 		b, _ := plugins.Module(name)
 		m := load(t, r, name)
 		samples, err := laws.Samples(b)
@@ -281,7 +282,7 @@ func TestReadme(t *testing.T) {
 	text, err := os.ReadFile("README.md")
 	assert.OK(t, err)
 	seen := 0
-	for _, name := range plugins.Names() {
+	for _, name := range wasm.Names() {
 		for line := range strings.Lines(string(text)) {
 			cells := strings.Split(line, "|")
 			if len(cells) != 7 || strings.TrimSpace(cells[1]) != "`"+name+"`" || name == "lww" {
@@ -301,7 +302,7 @@ func TestReadme(t *testing.T) {
 			}
 		}
 	}
-	if seen != len(plugins.Names())-1 {
+	if seen != len(wasm.Names())-1 {
 		t.Errorf("the table has examples of %d plugins", seen)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
 	"dynamo/plugins"
+	"dynamo/plugins/wasm"
 	"dynamo/resolver"
 	"dynamo/resolver/laws"
 )
@@ -198,7 +199,7 @@ func TestUpdateRefusals(t *testing.T) {
 
 func TestSampleOperationsAreLawful(t *testing.T) {
 	r := newRuntime(t)
-	for _, name := range append(plugins.Names(), shopRules, orderRules, `"text"`, `"list"`, `"latest"`, `"whole"`, `"latest by at"`,
+	for _, name := range append(wasm.Names(), shopRules, orderRules, `"text"`, `"list"`, `"latest"`, `"whole"`, `"latest by at"`,
 		`{"a":"list by k","a.*.b":"list","a.*.b.*.*":"sum","*":"latest"}`, `{"l":"list","l.*":"latest by at"}`, `{"*":"text"}`,
 		`{"l":"list by p.k","l.*.p.n":"sum"}`, `{"l":"list by p.k","l.*.p":"changed"}`, `{"l":"list","l.*":"latest by m.v, lowest m.n"}`, `"latest by v, lowest m.n"`,
 		`"sum"`, `"set"`, `"min"`, `"changed"`, `{"a\\.\"b.\\*":"sum","*":"changed"}`) {

@@ -101,7 +101,7 @@ func embed(module, samples string) error {
 // sums is the SHA-256 of each file that a module depends on, and of the modules, in the format of sha256sum.
 func sums(dir string) ([]byte, error) {
 	files := []string{"COMPILER", "build.sh"}
-	for _, pattern := range []string{"lib/*", "src/*", "samples/*", "wasm/*", "js/*.[ch]", "js/*.js", "js/host.*"} {
+	for _, pattern := range []string{"lib/*.h", "src/*", "samples/*", "wasm/*.wasm", "js/*.[ch]", "js/*.js", "js/host.*"} {
 		more, err := filepath.Glob(filepath.Join(dir, pattern))
 		if err != nil {
 			return nil, err

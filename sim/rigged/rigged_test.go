@@ -10,6 +10,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/internal/wasm"
 	"dynamo/plugins"
+	builtins "dynamo/plugins/wasm"
 	"dynamo/resolver"
 )
 
@@ -30,7 +31,7 @@ func TestRigged(t *testing.T) {
 		}
 		return string(res.Payload)
 	}
-	for _, name := range plugins.Names() {
+	for _, name := range builtins.Names() {
 		module, _ := plugins.Module(name)
 		trapping, err := Trapping(Version(module, 7), 2)
 		burning, err2 := ExhaustingFuel(module, 2)

@@ -14,7 +14,7 @@ import (
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/cli"
 	"dynamo/node/schema"
-	"dynamo/plugins"
+	"dynamo/plugins/wasm"
 )
 
 func newCompletion() *cobra.Command {
@@ -68,7 +68,7 @@ func completeArguments(c *cobra.Command) {
 		"conflict":   {"siblings", "lww", "resolver"},
 		"durability": {"sync", "buffered"},
 		"check":      {schema.CheckStrict, "samples", "same", "warn", "off"},
-		"builtin":    plugins.Names(),
+		"builtin":    wasm.Names(),
 	} {
 		if c.Flags().Lookup(flag) != nil {
 			// This fails only if the flag is missing or already has a completion.
@@ -116,7 +116,7 @@ func argumentCandidates(c *cobra.Command, args []string, prefix string) ([]strin
 			return nil, cobra.ShellCompDirectiveDefault
 		}
 		var names []string
-		for _, name := range plugins.Names() {
+		for _, name := range wasm.Names() {
 			names = append(names, "builtin:"+name)
 		}
 		return names, cobra.ShellCompDirectiveDefault

@@ -19,6 +19,7 @@ import (
 	"dynamo/node/services/resolvers"
 	"dynamo/plugins"
 	"dynamo/plugins/js"
+	"dynamo/plugins/wasm"
 )
 
 // ReadModule reads a module file, or takes builtin:NAME from this binary.
@@ -29,7 +30,7 @@ func ReadModule(file string) ([]byte, error) {
 	}
 	b, ok := plugins.Module(name)
 	if !ok {
-		return nil, fmt.Errorf("there is no builtin resolver %q: choose one of %s", name, strings.Join(plugins.Names(), ", "))
+		return nil, fmt.Errorf("there is no builtin resolver %q: choose one of %s", name, strings.Join(wasm.Names(), ", "))
 	}
 	return b, nil
 }
@@ -90,7 +91,7 @@ func readResolverFile(file string) ([]byte, error) {
 		return nil, fmt.Errorf("%s is a directory; name the .wasm, .js or .yaml file in it", file)
 	}
 	source, err := os.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) && slices.Contains(plugins.Names(), file) {
+	if errors.Is(err, fs.ErrNotExist) && slices.Contains(wasm.Names(), file) {
 		return nil, fmt.Errorf("%w; for the built-in resolver, write %s%s", err, config.BuiltinPrefix, file)
 	}
 	return source, err

@@ -16,8 +16,8 @@ import (
 	"strings"
 	"text/template"
 
-	"dynamo/plugins"
 	"dynamo/plugins/js"
+	"dynamo/plugins/lib"
 	"dynamo/resolver"
 )
 
@@ -75,7 +75,7 @@ func Projects() []Project {
 				"clang --target=wasm32 -std=c11 -Os -mbulk-memory -ffreestanding -Wall -Wextra -Wno-unused-function -c resolver.c",
 				"clang --target=wasm32 -nostdlib -Wl,--no-entry -Wl,--strip-all -Wl,--stack-first -o resolver.wasm resolver.o",
 			},
-			Library: "dynamo/", library: plugins.Headers(), libraryDir: "dynamo", templates: []string{"votes"},
+			Library: "dynamo/", library: lib.Headers(), libraryDir: "dynamo", templates: []string{"votes"},
 		},
 		{
 			Language: "js", Source: "merge.js", Resolver: "merge.js",
