@@ -5,6 +5,9 @@
 // A [Runtime] compiles modules, and a [Module] runs merges and updates. Start reading at
 // [Runtime.Load] and [Module.Merge].
 //
+// This package is not a public API, except for [TrialMain], which a program with an embedded node
+// needs. To write a resolver in Go, use package [dynamo/resolver/guest].
+//
 // # Sandbox
 //
 // Modules are untrusted. Package fuel validates a binary before the compiler sees it, and

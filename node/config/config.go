@@ -7,6 +7,9 @@
 // possible, a suggestion.
 //
 // All types are plain data and are safe for concurrent reads.
+//
+// The public API is [Load], [Parse] with its [Options], and the fields of [Cluster] and of the types in
+// it. All other names, including methods, can change in any release.
 package config
 
 import (
