@@ -6,4 +6,8 @@
 //
 // Keys come from the raw request target, because path normalization would map distinct keys to the
 // same one. Size limits are enforced while a body is read.
+//
+// This directory is the layer for everything that knows HTTP: routes, headers, tokens, connections and the web
+// console. A handler only translates; the decisions about keys are in node/replication and node/services. The
+// packages of this layer are not a public API, and can change in any release.
 package api

@@ -14,4 +14,9 @@
 //
 // Start with state.go. body.go lists the record kinds, and membership.go describes how members are
 // added and removed.
+//
+// This directory is the layer for what a node knows of the others, and how it reaches them: the transport
+// (peer), gossip, certificates, admission, and the members' clocks and reports. Code belongs here if it
+// concerns members or keyspaces, but no single key. The packages of this layer are not a public API, and can
+// change in any release.
 package cluster

@@ -1,0 +1,9 @@
+// Package model is the layer of a node's values and rules: versions and their join (causal), the ring, hash
+// trees, quorums and votes, and the bytes on disks (record) and between nodes (wire). Code belongs here if it
+// only computes: it does no I/O, and starts no goroutine.
+//
+// Three packages of this layer are in node itself, because users' programs import them: config has the cluster
+// file and the keyspace options, schema the JSON documents of the HTTP API, and problem the error codes.
+//
+// The packages below this directory are not a public API, and can change in any release.
+package model
