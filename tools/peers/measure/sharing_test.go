@@ -77,6 +77,15 @@ func TestRowsOfSharedClients(t *testing.T) {
 	}
 }
 
+// The comparison measures nodes that encrypt, and its page and chart call them dynamo.
+func TestEncryptingStoreHasProductName(t *testing.T) {
+	o, err := parse([]string{"-stores", "dynamo-secret,etcd", "-shared", "dynamo-secret=1,etcd=1"}, io.Discard)
+	assert.OK(t, err)
+	if got, want := describeShares(o.Shared), "dynamo 1, etcd 1"; got != want {
+		t.Errorf("shares = %q, want %q", got, want)
+	}
+}
+
 func TestUsageErrorsOfSharedClients(t *testing.T) {
 	for _, list := range []string{"3", "etcd", "etcd=0", "etcd=65", "etcd=x", "riak=1", "etcd=1,", "etcd=1,etcd=1"} {
 		if _, err := parse([]string{"-shared", list}, io.Discard); !errors.As(err, new(usageError)) {

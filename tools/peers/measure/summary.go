@@ -146,7 +146,7 @@ func product(store string) (name, server string) {
 			return spec.product, spec.server
 		}
 	}
-	return strings.TrimSuffix(store, "-buffered"), ""
+	return strings.TrimSuffix(strings.TrimSuffix(store, "-buffered"), "-secret"), ""
 }
 
 // productTitle returns a name such as "etcd 3.6".
