@@ -23,7 +23,7 @@ import (
 
 var backupKeys = flag.Int("backup.keys", 0, "number of keys for TestBackupSpeed")
 
-// TestBackupSpeed prints the figures of docs/reference/benchmarks.md.
+// TestBackupSpeed prints the speed of a backup and a restore.
 func TestBackupSpeed(t *testing.T) {
 	keys := *backupKeys
 	if keys == 0 {

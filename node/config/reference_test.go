@@ -14,19 +14,14 @@ import (
 )
 
 func TestReference(t *testing.T) {
-	for page, blocks := range map[string]map[string]string{
-		"limits.md":           {"limits": renderLimits(t)},
-		"keyspace-options.md": {"options": renderKeyspaceOptions()},
-	} {
-		if err := refpage.Check("../../docs/reference/"+page, blocks, *rewrite); err != nil {
-			t.Error(err)
-		}
-	}
+	blocks := map[string]string{"limits": renderLimits(t), "options": renderKeyspaceOptions()}
+	assert.OK(t, refpage.Check("../../docs/reference/configuration.md", blocks, *rewrite))
 }
 
 // renderLimits returns the table of all limits.
 func renderLimits(t *testing.T) string {
 	defaults, comments := DefaultLimits(), limitComments(t)
+	tuningAdvice := regexp.MustCompile(` Too (small|large): .*`)
 	var table strings.Builder
 	table.WriteString(refpage.Header("limit", "default", "range", "meaning"))
 	for _, row := range defaults.table() {
@@ -40,6 +35,7 @@ func renderLimits(t *testing.T) string {
 			t.Fatalf("the field of the limit %s needs a comment that starts with its name", row.key)
 		}
 		meaning = strings.TrimPrefix(strings.Join(strings.Fields(meaning), " "), "is ")
+		meaning = tuningAdvice.ReplaceAllString(meaning, "")
 		meaning = strings.ToUpper(meaning[:1]) + meaning[1:]
 		table.WriteString(refpage.Row(name, format(row.value), format(row.lo)+" to "+format(row.hi), meaning))
 	}

@@ -122,7 +122,7 @@ func TestIgnoredLocalesWarn(t *testing.T) {
 	}
 }
 
-// The depths are those of docs/reference/scripts.md.
+// The depths are those of docs/reference/functions.md.
 func TestCallDepth(t *testing.T) {
 	run := runner(t)
 	for recursion, depth := range map[string]int{

@@ -73,7 +73,7 @@ func TestSameResultsAsNodeJS(t *testing.T) {
 
 // Each row of the manual's table must have the script's result, and Node.js must have another.
 func TestDocumentedDifferencesFromNodeJS(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/scripts.md")
+	page, err := os.ReadFile("../../docs/reference/functions.md")
 	assert.OK(t, err)
 	_, section, _ := strings.Cut(string(page), "### Differences from Node.js")
 	section, _, _ = strings.Cut(section, "\n#")

@@ -1,5 +1,5 @@
 // Package authors measures the law check against the bugs that authors of resolvers make, and against right
-// resolvers that look like such bugs. docs/reference/merge3.md lists the kinds.
+// resolvers that look like such bugs. docs/reference/functions.md lists those that the check misses.
 package authors
 
 import (

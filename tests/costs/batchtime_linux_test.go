@@ -9,7 +9,7 @@ import (
 	"dynamo/internal/assert"
 )
 
-// TestBatchTime prints a table of docs/reference/benchmarks.md: what batches of 1,000 lines take on three real nodes,
+// TestBatchTime prints a table: what batches of 1,000 lines take on three real nodes,
 // in a strict keyspace with merge rules.
 func TestBatchTime(t *testing.T) {
 	if *timedBinary == "" {

@@ -26,7 +26,7 @@ var (
 // turnCPU is the least CPU time that the nodes spend in a turn.
 const turnCPU = 60 * time.Millisecond
 
-// TestResolverTime prints a table of docs/reference/benchmarks.md: the CPU time of three real nodes for the loads
+// TestResolverTime prints a table: the CPU time of three real nodes for the loads
 // of TestResolverCosts, as a multiple of that in a keyspace without a resolver.
 func TestResolverTime(t *testing.T) {
 	if *timedBinary == "" {

@@ -97,7 +97,7 @@ func TestLinks(t *testing.T) {
 
 // TestKeysInDocs checks that every key of the cluster file is documented.
 func TestKeysInDocs(t *testing.T) {
-	page, keys := read(t, "docs/reference/configuration.md")+read(t, "docs/reference/keyspace-options.md"), 0
+	page, keys := read(t, "docs/reference/configuration.md"), 0
 	for _, known := range regexp.MustCompile(`d\.mapping\([^{}]*\[\]string\{([^}]*)\}`).FindAllStringSubmatch(read(t, "node/config/parse.go"), -1) {
 		for _, key := range regexp.MustCompile(`\w+`).FindAllString(known[1], -1) {
 			keys++

@@ -19,7 +19,7 @@ import (
 	"dynamo/tests/sizes/shapes"
 )
 
-// The sizes and the memory that docs/reference/limits.md states.
+// The largest inputs under the default limits, and the memory that a node may take for them.
 const (
 	valueBytes    = 1 << 20
 	bodyBytes     = 32 << 20

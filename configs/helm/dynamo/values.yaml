@@ -98,7 +98,7 @@ persistence:
     whenScaled: Retain
 
 # The caches of a node grow until its Go heap is 60 % of the memory limit, or all of the request if there is no limit.
-# Resolvers and their compiler get shares of the same limit, and need no extra memory; see docs/reference/limits.md#memory.
+# Resolvers and their compiler get shares of the same limit, and need no extra memory; see docs/reference/capacity.md#memory.
 resources:
   requests:
     cpu: 500m

@@ -18,29 +18,10 @@ import (
 var rewrite = flag.Bool("rewrite", false, "rewrite the page of TestReference")
 
 func TestReference(t *testing.T) {
-	root := commands.NewRoot(commands.Build{})
-	root.InitDefaultHelpCmd()
 	common := &cobra.Command{}
 	new(cli.Remote).Register(common)
 
-	var index strings.Builder
-	for _, g := range append(root.Groups(), &cobra.Group{Title: "Other commands:"}) {
-		index.WriteString("\n" + refpage.Header(strings.TrimSuffix(g.Title, ":"), "purpose"))
-		for _, top := range root.Commands() {
-			if top.Hidden || top.GroupID != g.ID {
-				continue
-			}
-			for _, c := range cli.VisibleCommands(top) {
-				if c.HasAvailableSubCommands() && c.Use == c.Name() {
-					continue // it only groups other commands
-				}
-				usage := strings.TrimSuffix(strings.TrimPrefix(c.UseLine(), "dynamo "), " [flags]")
-				index.WriteString(refpage.Row("`"+usage+"`", refpage.Text(c.Short)))
-			}
-		}
-	}
 	assert.OK(t, refpage.Check("../../../../docs/reference/commands.md", map[string]string{
-		"index":        index.String(),
 		"common flags": renderFlags(visibleFlags(common)),
 	}, *rewrite))
 }
