@@ -58,7 +58,7 @@ type refusal struct {
 
 // exception is a case in which a request may get a 503 although a quorum is up.
 type exception struct {
-	// row is a part of its row in docs/reference/exceptions.md.
+	// row is a part of its row in docs/internals/testing.md.
 	row     string
 	applies func(refusal) bool
 }
@@ -67,7 +67,7 @@ type exception struct {
 func exceptions() []exception {
 	return []exception{
 		{"It asks all primaries", refusal.lacksAll},
-		{"The node that was storing your write", refusal.lostItsWriter},
+		{"The node that was storing the write", refusal.lostItsWriter},
 		{"Data is moving", refusal.movesBesideFailure},
 		{"a version that an exact merge needs", refusal.lacksVersions},
 		{"A conditional write needs a primary that has just restarted", refusal.needsRestartedVoter},

@@ -17,11 +17,11 @@ import (
 )
 
 func TestExceptionsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/exceptions.md")
+	page, err := os.ReadFile("../../docs/internals/testing.md")
 	assert.OK(t, err)
 	for _, e := range exceptions() {
 		if !strings.Contains(string(page), e.row) {
-			t.Errorf("the manual lacks the exception %q", e.row)
+			t.Errorf("docs/internals/testing.md lacks the exception %q", e.row)
 		}
 	}
 }

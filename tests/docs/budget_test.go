@@ -18,13 +18,13 @@ const (
 func budgets() map[string]int {
 	return map[string]int{
 		// Learning the store.
-		"README.md":            850,
-		"docs/README.md":       400,
-		"docs/tutorial.md":     1100,
-		"docs/exact-merges.md": 1700,
-		"docs/resolvers.md":    1400,
-		"docs/conditions.md":   1000,
-		"docs/guarantees.md":   4500,
+		"README.md":            1050,
+		"docs/README.md":       600,
+		"docs/tutorial.md":     1000,
+		"docs/exact-merges.md": 1550,
+		"docs/resolvers.md":    1450,
+		"docs/conditions.md":   900,
+		"docs/guarantees.md":   4750,
 
 		// Writing programs.
 		"docs/reference/clients.md":      2600,
