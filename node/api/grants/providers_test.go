@@ -49,7 +49,7 @@ func mockProviders() map[string]mockProvider {
 
 // Each row of the table in the docs is tried with a mock on loopback, which takes the place of the host in jwks.
 func TestDocumentedProviders(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/reference/access.md")
+	page, err := os.ReadFile("../../../docs/security.md")
 	assert.OK(t, err)
 	_, table, _ := strings.Cut(string(page), "| provider | `issuer` | `jwks` | `audience` |")
 	table, _, _ = strings.Cut(table, "\n\n")

@@ -26,6 +26,10 @@ A keyspace in use needs --missing or --replace, which make new writes and delete
 To resume an interrupted restore, run the same command again. If the backup is damaged,
 the intact keys are restored, the others are listed, and the exit code is 1.
 
+An exact copy needs all members to be reachable at the start. If the cluster has too few,
+N, R and W are reduced. A keyspace that has failed in the chosen point comes from the last
+earlier point that has it. A partial point is used only if --at names its ID.
+
   dynamo restore /var/backups/dynamo
   dynamo restore /var/backups/dynamo --keyspace carts --as carts-old
   dynamo restore /var/backups/dynamo --keyspace carts --key alice --replace`,
