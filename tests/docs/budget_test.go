@@ -59,13 +59,13 @@ func budgets() map[string]int {
 		"CHANGELOG.md":                       2050,
 
 		// Running a cluster.
-		"docs/deployment.md":        1300,
-		"docs/kubernetes.md":        1500,
-		"docs/security.md":          2300,
-		"docs/operations.md":        1900,
+		"docs/deployment.md":        1200,
+		"docs/kubernetes.md":        1600,
+		"docs/security.md":          2000,
+		"docs/operations.md":        2000,
 		"docs/backup.md":            2300,
 		"docs/monitoring.md":        900,
-		"docs/troubleshooting.md":   3800,
+		"docs/troubleshooting.md":   3600,
 		"docs/reference/proxies.md": 900,
 	}
 }
