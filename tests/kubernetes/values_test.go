@@ -61,6 +61,18 @@ backup: {enabled: true, s3Url: "s3://backups/shop"}`
 	}
 }
 
+// The chart adds a token named metrics by default, so a user who has one cannot see where the second comes from.
+func TestChartWithOwnMetricsToken(t *testing.T) {
+	need(t, "helm")
+	p := &controlPlane{t: t, dir: t.TempDir()}
+	own := p.write("own.yaml", "auth: {tokens: [{name: metrics, role: read}]}")
+	out, err := exec.Command("helm", "template", "dynamo", chart, "--values", own).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "metrics.public") {
+		t.Errorf("got %.200s, %v; want an error that names metrics.public", out, err)
+	}
+	p.helm("template", "dynamo", chart, "--values", own, "--set=metrics.public=true")
+}
+
 // YAML reads an unquoted 0.10 as the number 0.1, which must not become the tag of an image.
 func TestChartWithNumericTag(t *testing.T) {
 	need(t, "helm")

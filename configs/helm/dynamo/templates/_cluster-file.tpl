@@ -12,6 +12,11 @@
 {{- define "dynamo.tokens" -}}
 {{- $tokens := append (.Values.auth.tokens | default list) (dict "name" "admin" "role" "admin") -}}
 {{- if not .Values.metrics.public -}}
+  {{- range $tokens -}}
+    {{- if eq .name "metrics" -}}
+      {{- fail "auth.tokens: the name metrics is that of the token which the chart adds for Prometheus, with the role read in all keyspaces. Remove yours if it has the same rights, because the Secret keeps its value; otherwise rename it, or set metrics.public: true" -}}
+    {{- end -}}
+  {{- end -}}
   {{- $tokens = append $tokens (dict "name" "metrics" "role" "read") -}}
 {{- end -}}
 {{- toJson $tokens -}}
