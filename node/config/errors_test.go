@@ -57,6 +57,7 @@ func TestOneMistake(t *testing.T) {
 		{"[1, 2]", "f:1:1: expected a mapping of keys to values, got a list"},
 		{"cluster: \xff", "f:1:10: byte 0xff is not UTF-8"},
 		{"ä: 1\nb: \x01", "f:2:4: control character U+0001"},
+		{"a\x00:\x00", "f:1:2: control character U+0000 (save the file as UTF-8, or as UTF-16 with a byte order mark)"},
 		{"a: 1\n\tb: 2", "f:2:1: a tab in the indentation (indent with spaces)"},
 		{"cluster: x\nnodes:\n\t- {id: n1}", "f:3:1: a tab in the indentation (indent with spaces)"},
 		{"a: @b", "f:1:1: not valid YAML at or after this position: found character that cannot start any token (indent with spaces, not tabs, and quote values that begin with @, ` or %)"},
