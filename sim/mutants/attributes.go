@@ -47,7 +47,7 @@ func attributes() []Mutant {
 		drilled("expired-put-is-retried-without-key", "unkeyed-retry-revives-value", "a put without an idempotency key looks for no first attempt on other nodes", once,
 			before("node/replication/coordinator.write.needs", "isContextOlderThanTTL", "n.majority = false"),
 			// With format 7, its receipt is a second way to find that attempt.
-			before("node/replication/coordinator.write.addReceiptForDeadline", "", "return")),
+			before("node/replication/coordinator.needsReceiptForDeadline", "", "return false")),
 		drilled("expired-put-is-retried-in-minority", "revived-value-is-unmarked", "a retry without a majority has no mark although its TTL has passed", once,
 			before("node/replication/coordinator.change.isContextOlderThanTTL", "", "return false")),
 	}

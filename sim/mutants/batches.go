@@ -37,7 +37,7 @@ func batches() []Mutant {
 		drilled("write-is-overtaken", "write-checks-once", "the primary that applies a single write does not look for its receipt again", once,
 			after("node/replication/coordinator.write.storeDirectly", "RefuseRetry", "local.RefuseRetry = false")),
 		drilled("write-is-overtaken", "late-delete-keeps-context", "the answer to an overtaken delete covers the versions that it has read", once,
-			before("node/replication/coordinator.write.store", "sentContext#2", "sentContext = w.clientContext")),
+			never("node/replication/coordinator.write.answerOvertaken", "kindDelete")),
 		drilled("batch-is-retried-at-stale-node", "batch-keeps-receipts", "the objects of a batch are replicated without their receipts", once,
 			before("node/replication/coordinator/internal/replicas.receiptsOf", "", "return nil")),
 		drilled("batch-of-deletes-is-retried", "mint-keeps-receipts", "the reply to Mint has no receipts", once,

@@ -30,7 +30,7 @@ func contexts() []Mutant {
 		drilled("put-needs-context", "rules-take-blind-put", "merge rules take a put without a context over a value", oracle.ExactlyOnce,
 			before("node/merging/conflict.Merger.NeedsBase", "", "return false, true")),
 		drilled("put-needs-context-at-lagging-node", "creation-trusts-copy", "a creation with r=1 asks no other node whether the key has a value", oracle.ExactlyOnce,
-			after("node/replication/coordinator.write.needs", "kindCreate", "n.majority = w.kind == kindOperation")),
+			after("node/replication/coordinator.write.needs", "needsMajority", "n.majority = w.kind == kindOperation")),
 		drilled("put-without-context-is-marked", "blind-merge-unmarked", "reads that merge puts without a context are not marked", oracle.ExactlyOnce,
 			before("node/merging/replay.Replayer.mergeBlind", "", "return r.mergeTwoWay(s, w)")),
 		drilled("context-of-lost-versions", "lost-context-replaces", "a context whose versions no node has replaces the value", oracle.ExactlyOnce,

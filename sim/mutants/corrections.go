@@ -7,7 +7,7 @@ func corrections() []Mutant {
 	return []Mutant{
 		drilled("revert-is-overtaken", "reverts-merge", "a correction is merged with a concurrent revert", oracle.ExactlyOnce,
 			never("node/merging/replay.Planner.PutCorrection", "replaces"),
-			never("node/replication/coordinator.write.setFlags", "isRevert"),
+			never("node/replication/coordinator.flagsOf", "isRevert"),
 			// A revert is also a voted write, which is a second reason not to merge with it.
 			before("node/replication/coordinator.commitGroup.hasVotedWriteSince", "", "return false")),
 		drilled("redo-is-overtaken", "redos-merge", "a correction is merged with a concurrent redo", oracle.ExactlyOnce,
@@ -17,7 +17,7 @@ func corrections() []Mutant {
 		drilled("revert-after-condition", "revert-merges-conditions", "a revert is merged with a conditional write since its read", oracle.ExactlyOnce,
 			before("node/replication/coordinator.commitGroup.hasVotedWriteSince", "", "return false")),
 		drilled("revert-beside-conditions", "revert-is-plain", "a revert is a plain write beside conditional ones", oracle.ExactlyOnce,
-			before("node/replication/coordinator.change.conditional", "", "if ch.correction != nil { return false }")),
+			before("node/replication/coordinator.WriteRequest.hasCondition", "", "if r.correction != nil { return false }")),
 		drilled("revert-beside-unvoted-conditions", "revert-passes-queue", "a revert runs beside the queue that checks conditions without a vote", oracle.ExactlyOnce,
 			before("node/replication/coordinator.votesByDefault", "", "return true")),
 		drilled("corrections-in-partition", "minority-corrects", "a correction takes the client's quorums", oracle.ExactlyOnce,

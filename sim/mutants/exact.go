@@ -11,7 +11,7 @@ func exactMerges() []Mutant {
 		drilled("equal-changes", "no-nonce", "equal reads get equal contexts, so equal changes count once", oracle.ExactlyOnce,
 			before("node/replication/coordinator.Coordinator.encodeToken", "Activated", "clear(t.Nonce[:])")),
 		drilled("retry-across-partition", "no-write-ids", "a retry gets a new write id", oracle.ExactlyOnce,
-			before("node/replication/coordinator.write.classify", "needsAbsence", "w.id = t.WriteID(fmt.Sprint(c.settings.RandN(1<<62)), w.Value)")),
+			before("node/replication/coordinator.write.identify", "deletesAll", "if w.exact { w.id = t.WriteID(fmt.Sprint(w.c.settings.RandN(1<<62)), w.Value) }")),
 		drilled("retry-without-quorum", "retry-not-replicated", "a retry is acknowledged before W replicas have a copy", lost,
 			always("node/replication/coordinator.commitGroup.commit", "hasWrites")),
 		drilled("equal-changes", "no-stored-base", "a write that is based on a merged value has no base", oracle.Available,

@@ -34,7 +34,7 @@ func expiry() []Mutant {
 		drilled("late-job-keeps-value-as-batch", "late-operation-shortens-life", "the TTL of an operation counts from its first attempt", history.Expires,
 			before("node/replication/coordinator.change.buildsOnPresentValue", "", "if ch.Operation && !ch.keepDeadline { return false }")),
 		drilled("late-put-keeps-other-writes", "late-put-erases-value", "a put whose TTL has passed overrules the deadline of concurrent writes", history.Expires,
-			never("node/replication/coordinator.write.setFlags", "HasExpired")),
+			never("node/replication/coordinator.flagsOf", "HasExpired")),
 		drilled("late-creation-keeps-later-writes", "late-creation-shortens-life", "the TTL of an operation that creates its key counts from its first attempt", history.Expires,
 			before("node/replication/coordinator.change.buildsOnPresentValue", "", "if ch.keepDeadline { return false }")),
 		drilled("redelivery-revives-nothing", "overdue-operation-revives", "an operation creates a key although its TTL has passed", history.Expires,

@@ -17,7 +17,7 @@ func doubtfulMerges() []Mutant {
 		in("survivor-is-marked", "queue-misses-survivor", "the queue stores such a change without a mark",
 			instead(replay+"Planner.putConcurrent", "markSurvivors", "")),
 		in("survivor-is-marked", "checkout-has-survivor", "a change beside a delete with an ETag is marked",
-			always(coordinator+"write.setFlags", "namesState")),
+			always(coordinator+"flagsOf", "namesState")),
 		in("new-value-is-no-survivor", "new-value-is-survivor", "a change of a concurrent replacement is marked",
 			never(replay+"history.hasSurvivor", "started")),
 		in("new-value-is-no-survivor", "deleted-retry-is-survivor", "the second attempt of a deleted change is marked",

@@ -13,11 +13,11 @@ func resets() []Mutant {
 	}
 	return []Mutant{
 		in("replacement-is-forwarded", "replacements-add-up", "a replacement is an ordinary change",
-			never(coordinator+"write.setFlags", "Replace")),
+			never(coordinator+"flagsOf", "Replace")),
 		in("replacements-on-both-sides", "any-match-adds-up", "a put with If-Match: * and no context is an ordinary change",
-			never(coordinator+"write.setFlags", "replacesAny")),
+			never(coordinator+"flagsOf", "replacesAny")),
 		in("late-delete-after-revert", "revert-adds-up", "a revert is an ordinary change",
-			never(coordinator+"write.setFlags", "isRevert")),
+			never(coordinator+"flagsOf", "isRevert")),
 		in("replacement-is-forwarded", "forwarding-drops-flags", "a forwarded write loses its flags",
 			before(coordinator+"Coordinator.acceptForwarded", "", "m.Flags = 0")),
 		in("late-delete-after-replacement", "delete-beats-value", "the newest reset wins even if it is a delete",
@@ -82,7 +82,7 @@ func resets() []Mutant {
 		in("refused-merge-is-corrected", "corrected-value-marked", "a value that an operation has corrected is still marked as invalid",
 			before(replay+"Planner.unmarkIfValid", "", "return")),
 		in("unkeyed-retry-outlasts-past", "deadline-leaves-no-receipt", "a put with a TTL and without an idempotency key leaves no receipt",
-			before(coordinator+"write.addReceiptForDeadline", "", "return")),
+			before(coordinator+"needsReceiptForDeadline", "", "return false")),
 		in("unkeyed-retry-outlasts-past", "possible-retry-unmarked", "a put that may repeat an expired one has no mark",
 			before(replay+"history.mayRepeatLapsed", "", "return false")),
 		in("first-attempt-outlasts-404", "revived-value-joins-put", "a put after a 404 is merged with a value that may have expired, without a mark",

@@ -43,11 +43,9 @@ type batchLookup struct {
 // that coordinates the write.
 func (l *batchLookup) needsHolder() bool {
 	isHolder := func(node string) bool { return slices.Contains(l.Holders, node) }
-	isFoundHere := isHolder(l.w.c.settings.Self) && !l.isQueued()
+	isFoundHere := isHolder(l.w.c.settings.Self) && !l.w.alwaysInRun()
 	return len(l.Holders) > 0 && !isFoundHere && !l.w.p.Voters().Majority(isHolder)
 }
-
-func (l *batchLookup) isQueued() bool { return l.w.kind.alwaysQueued() || l.w.deletesAll }
 
 // withoutRetries returns the writes that the batch may store. It answers those that have a receipt, and leaves out
 // those for which too few primaries have answered.
@@ -70,7 +68,7 @@ func (b batchWriter) withoutRetries(writes []*batchWrite) []*batchWrite {
 		l := batchLookup{keyed[i], check}
 		l.w.isLookedUp = true
 		l.w.hasReceipt = len(l.Holders) > 0
-		staysInRun := l.isQueued() && slices.Contains(l.Holders, l.w.host)
+		staysInRun := l.w.alwaysInRun() && slices.Contains(l.Holders, l.w.host)
 		if (l.w.hasReceipt || l.Partial) && !staysInRun {
 			l.w.leaveAlone()
 		}

@@ -10,8 +10,8 @@ package coordinator
 // 1.38 times as much on 3 nodes and 1.95 times on 12; for 1,000 puts, 1.15 and 1.16 times. Those are medians of
 // alternating batches to two clusters, in one of which WriteMany made no direct writes.
 //
-// This file stores the direct writes. Those that need their key's queue follow, as runs (runs.go). A write that fits
-// neither way gets Result.Alone, and has stored nothing. The caller then passes it to Write.
+// This file stores the direct writes (ways.go). Those that need their key's queue follow, as runs (runs.go). A write
+// that fits neither way gets Result.Alone, and has stored nothing. The caller then passes it to Write.
 //
 // Example: n1 gets a batch with the keys a and b. It is a primary of a, but not of b. It applies a itself,
 // and sends b in a Mint message to n2, which applies it and returns the object. n1 then sends each node one
@@ -221,7 +221,7 @@ func (b batchWriter) accept(generation uint64, writes []*batchWrite) {
 			if w.followsAlone() || !w.isOpen() {
 				continue
 			}
-			if w.conditional() {
+			if w.hasCondition() {
 				w.leaveAlone() // Write validates it
 				continue
 			}
@@ -322,26 +322,12 @@ func (w *batchWrite) wait() {
 	}
 }
 
-// isOrdinary reports whether the write needs nothing that only Write offers.
-func (w *write) isOrdinary() bool { return !w.conditional() && !w.ReturnValue && !w.partial && !w.late }
-
-// fitsBatch reports whether the write may be stored directly together with others, unless it needs a hint.
-func (w *write) fitsBatch() bool {
-	return w.isOrdinary() && !w.boundForQueue() && !w.deletesAll
-}
-
-// needsHint reports whether a fallback would get the write. Hints cannot be batched. Such a write runs as a
-// separate request, so that the client cannot submit writes faster than their hints are sent.
-func (w *write) needsHint() bool {
-	return len(w.p.Fallbacks()) > 0 && slices.ContainsFunc(w.p.Primaries(), w.c.peers.Unreachable)
-}
-
 // readDeleteContexts runs a quorum read for each delete that has no context, and gives the delete
 // the context of that read. It returns the writes that are ready to be stored.
 func (b batchWriter) readDeleteContexts(writes []*batchWrite) []*batchWrite {
 	c := b.c
 	needsOf := func(w *batchWrite) needs {
-		if !w.deletesCurrent() {
+		if !w.deletesCurrent {
 			return needs{}
 		}
 		return w.needs(causal.Object{})
@@ -357,7 +343,7 @@ func (b batchWriter) readDeleteContexts(writes []*batchWrite) []*batchWrite {
 			w.succeed(w.response(outcome{token: w.Token}))
 		default:
 			// The write may be sent to a primary, so it needs the encoded context.
-			w.Token = c.encodeToken(w.p, w.clientContext, o)
+			w.setToken(c.encodeToken(w.p, w.clientContext, o))
 		}
 		return !w.isFinished()
 	})

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"errors"
 	"fmt"
 
 	"dynamo/node/merging/replay"
@@ -9,50 +8,90 @@ import (
 	"dynamo/node/problem"
 )
 
-// change is a write request with its context decoded and its kind decided; see write.classify.
+// change is a write request with its context decoded and its class decided; see write.identify.
 type change struct {
 	WriteRequest
+	class
 	// clientContext is the decoded form of Token.
 	clientContext causal.Token
-	kind          writeKind
-	// exact is true if the write is stored with an id and a base, for exact merges.
-	exact bool
-	// keyed is true if the write leaves a receipt, usually because it has an idempotency key.
-	keyed bool
-	// flags are those of an exact put. The node that has received the request decides them; see flags.go.
-	flags causal.WriteFlags
-	// deletesAll is true for an exact delete whose client has sent no context; see delete.go.
-	deletesAll bool
-	// forgottenMs is replay.Write.ForgottenMs for such a delete.
-	forgottenMs uint64
-	// late is true for a retry from beyond the horizon; see lateretry.go.
-	late bool
-	// seemsFirstAttempt is true if the client has stated no RetryAge. Only the node that has received the request knows.
-	seemsFirstAttempt bool
 	// id identifies the write in its version and in its receipt. All attempts of a request have the same.
 	id causal.WriteID
+	// forgottenMs is replay.Write.ForgottenMs for a write with deletesAll.
+	forgottenMs uint64
+	// seemsFirstAttempt is true if the client has stated no RetryAge. Only the node that has received the request knows.
+	seemsFirstAttempt bool
 	// isCompared is true once the coordinator has found an earlier request with the same id and body; see retry.go.
 	isCompared bool
 }
 
-// deletesCurrent reports whether the request is a delete that still needs a context. It then deletes the
-// versions that a quorum read finds; see setDeleteContext.
-func (ch change) deletesCurrent() bool { return ch.Value.Deleted && ch.Token == "" && !ch.Operation }
+// identify decodes the request's context, classifies the write, and gives it its id. It returns the traits on which
+// the class is based.
+func (w *write) identify() (traits resolverTraits, err error) {
+	t, err := w.c.decodeToken(w.p, w.Token)
+	if err != nil {
+		return traits, err
+	}
+	w.clientContext = t
+	traits = w.resolverTraits()
+	if w.class, err = classify(&w.WriteRequest, &t, &w.p, traits); err != nil {
+		return traits, err
+	}
 
-func (ch change) isPutWithoutContext() bool {
-	return !ch.Operation && !ch.Value.Deleted && ch.clientContext.Kind == causal.TokenNone
+	if w.Operation {
+		w.id = w.operationKey(w.IdempotencyKey).WriteID()
+		return traits, w.checkOperation()
+	}
+	if w.exact || w.keyed || w.conditional() {
+		w.id = w.writeID(t)
+	}
+	if w.deletesAll && !w.late { // a late retry hopes for a log that reaches beyond the horizon
+		w.forgottenMs = w.Value.TimeMs - min(w.Value.TimeMs, uint64(w.c.settings.Limits.SettleAfter.Milliseconds()))
+	}
+	if !w.exact && t.Kind == causal.TokenDetached {
+		// The keyspace's ancestors option was turned off after the token was issued. The client has
+		// seen only its own write, so it may supersede only that.
+		w.clientContext = plainToken(causal.Basis{Dots: causal.DotsOf(t.Written)})
+	}
+	return traits, nil
+}
+
+// resolverTraits asks the merger what classify must know.
+func (w *write) resolverTraits() resolverTraits {
+	merger := w.c.settings.Merger
+	traits := resolverTraits{mergesExactly: merger.Exact(w.p.Policy)}
+	if traits.mergesExactly && w.putsBlindly(&w.clientContext) && merger.StaysExact(w.p.Policy) {
+		needsContext, isKnown := w.c.needsContext(&w.p)
+		traits.mayNeedContext = needsContext || !isKnown
+	}
+	return traits
+}
+
+// setToken gives the write a context that this node has made for it. This is the only step that changes a class: a
+// delete now knows what it deletes, so only a condition still needs the key's value.
+func (ch *change) setToken(token string) {
+	ch.Token = token
+	ch.deletesCurrent = false
+	if ch.kind == kindDelete {
+		ch.quorum = quorumUnneeded
+	}
+}
+
+// setReaderContext gives a write the context of a client that has read o and received shown.
+func (c *Coordinator) setReaderContext(p requestPlan, ch *change, o causal.Object, shown Response) (err error) {
+	if !ch.exact {
+		ch.clientContext = plainToken(causal.Basis{Context: o.Context})
+		return nil
+	}
+	// Sealing and opening the token gives it a nonce and a size limit, as a client's token has.
+	ch.setToken(c.encodeToken(p, exactToken(p.Visible(o), shown), o))
+	ch.clientContext, err = c.decodeToken(p, ch.Token)
+	if ch.IdempotencyKey == "" {
+		ch.id = ch.clientContext.WriteID("", ch.Value)
+	}
+	return err
 }
 
 func (ch change) hasExactContext() bool { return ch.exact && ch.clientContext.Exact() }
-
-// conditional reports whether the write has a condition. A correction always has one; see correction.go.
-func (ch change) conditional() bool {
-	return ch.requiresETag() || ch.IfNoneMatch || ch.IfModifiedBeforeMs != 0 || ch.correction != nil
-}
-
-// namesState reports whether the write has a condition that holds for one state of the key only. Any
-// condition does, except "If-Match: *".
-func (ch change) namesState() bool { return ch.conditional() && ch.IfMatch != "*" }
 
 // replayWrite returns a put or delete in the form that package replay takes.
 func (ch change) replayWrite() replay.Write {
@@ -81,62 +120,3 @@ func checkSize(p requestPlan, req WriteRequest) error {
 
 // OperationLimit returns the maximum size of an operation in a keyspace with the given max_value_bytes.
 func OperationLimit(maxValueBytes int) int { return max(maxValueBytes, MaxOperationBytes) }
-
-var errOperationContext = errors.New("the context of an operation is valid only for the next operation; read the key, or use return=value")
-
-// classify decodes the request's context, and sets the other fields of w.change.
-// Every node that gets the write classifies it again.
-func (w *write) classify() error {
-	c := w.c
-	t, err := c.decodeToken(w.p, w.Token)
-	if err != nil {
-		return err
-	}
-	w.clientContext = t
-	if w.conditional() || w.IdempotencyKey != "" {
-		w.keyed = w.IdempotencyKey != ""
-		if !w.Operation {
-			w.id = w.writeID(t)
-		}
-	}
-	switch {
-	case w.conditional():
-		w.kind = kindConditional
-	case w.Operation:
-		w.kind = kindOperation
-	default:
-		w.kind = kindDirect
-	}
-
-	// A context of exact merges makes the write exact even if the resolver has changed since the read.
-	wantsExact := c.settings.Merger.Exact(w.p.Policy) || (t.Exact() && w.p.Policy.Remembers)
-	switch {
-	case w.Operation:
-		w.exact = true
-		w.id = w.operationKey(w.IdempotencyKey).WriteID()
-		return w.checkOperation()
-	case t.Kind == causal.TokenOperation:
-		return badContext(errOperationContext)
-	case wantsExact:
-		// An expired context is accepted here, because the version log may still have its history.
-		w.exact = true
-		w.id = w.writeID(t)
-		w.deletesAll = w.deletesCurrent() && w.correction == nil
-		if w.deletesAll && !w.late { // a late retry hopes for a log that reaches beyond the horizon
-			w.forgottenMs = w.Value.TimeMs - min(w.Value.TimeMs, uint64(c.settings.Limits.SettleAfter.Milliseconds()))
-		}
-		if w.needsAbsence() {
-			w.kind = kindCreate
-		}
-	case t.Expired && w.late:
-		// A replay would return a new context with the expired one in it.
-		return retryTooLate()
-	case t.Expired:
-		return badContext(causal.ErrTokenExpired)
-	case t.Kind == causal.TokenDetached:
-		// The keyspace's ancestors option was turned off after the token was issued. The client has
-		// seen only its own write, so it may supersede only that.
-		w.clientContext = plainToken(causal.Basis{Dots: causal.DotsOf(t.Written)})
-	}
-	return nil
-}

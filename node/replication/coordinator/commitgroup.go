@@ -298,7 +298,7 @@ func (g *commitGroup) hasRoomFor(e *queueEntry) bool {
 	}
 	// Drafts have no ETag, so a condition is checked on a stored state. The exception is an operation with
 	// "If-Match: *", which only needs to know whether there is a value. Nor can the context of a delete name drafts.
-	needsStoredState := e.deletesAll || (e.kind == kindConditional && (!e.Operation || e.namesState()))
+	needsStoredState := e.deletesAll || (e.conditional() && (!e.Operation || e.namesState))
 	return !needsStoredState || !g.planner.Changed()
 }
 
@@ -328,7 +328,7 @@ func (g *commitGroup) add(e *queueEntry) (err error) {
 		return valueLost()
 	case e.Operation:
 		e.planned, err = g.update(e)
-	case e.kind == kindConditional:
+	case e.conditional():
 		err = g.putIf(e)
 	case e.deletesAll:
 		err = g.deleteAll(e)
@@ -343,7 +343,7 @@ func (g *commitGroup) add(e *queueEntry) (err error) {
 
 // put plans an exact put or delete.
 func (g *commitGroup) put(e *queueEntry) (err error) {
-	if e.isPutWithoutContext() && !e.conditional() {
+	if e.isBlindPut {
 		g.planner.CheckpointIfDeleted()
 	}
 	if err := g.checkAbsence(e); err != nil {

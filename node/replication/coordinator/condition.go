@@ -45,28 +45,6 @@ import (
 // inexactCondition marks a conditional write on which no majority has voted.
 const inexactCondition = "condition"
 
-// needsVote reports whether a majority of the primaries decides a write of the given kind. It does not
-// where the request or its keyspace asks for more availability than a majority has.
-func needsVote(p *requestPlan, kind writeKind) bool {
-	if kind != kindConditional {
-		return false
-	}
-	return !p.Sloppy || votesWith(p, p.W, p.LocalW)
-}
-
-// votesByDefault reports whether a majority decides the key's conditional writes that set no quorums.
-func votesByDefault(p *requestPlan) bool { return votesWith(p, p.Keyspace.W, false) }
-
-// votesWith reports whether a majority decides a sloppy conditional write with the write quorum w.
-func votesWith(p *requestPlan, w int, localQuorum bool) bool {
-	if len(p.List) == 1 {
-		return true // in a cluster of one node, a vote costs no availability
-	}
-	// A majority of fewer than three does not survive the loss of a node.
-	tooFewVoters := slices.ContainsFunc(p.Voters(), func(set []string) bool { return len(set) < 3 })
-	return !tooFewVoters && !localQuorum && w >= p.majority()
-}
-
 // runConditional is like run, but for an entry of kindConditional. It repeats the entry after a lost round.
 func (qs *keyQueues) runConditional(attempt *queueEntry) (outcome, error) {
 	e := *attempt // planning changes an entry, so each further attempt gets a copy of the original

@@ -1,7 +1,7 @@
 package coordinator
 
-// A delete without a context means whatever the key has. With exact merges, a write that it has not seen would bring
-// the value back, or a part of it. Three rules prevent that:
+// A delete without a context means whatever the key has, so it first reads the key. With exact merges, a write that it
+// has not seen would bring the value back, or a part of it. Three rules prevent that:
 //
 //  1. The delete runs in the key's queue, and covers all that the queue has stored. So each operation comes either
 //     before it or after it. If the delete needs a vote, the queue stands still during the round, up to holdLimit.
@@ -41,6 +41,62 @@ const responseMargin = 100 * time.Millisecond
 // errLaterWrite ends the repetitions of a delete. No client gets it.
 var errLaterWrite = errors.New("a write has followed the delete")
 
+// coordinateDelete is the path of kindDelete. It is that of kindDirect, with a step before the delete is stored and one
+// after.
+func (w *write) coordinateDelete() (outcome, error) {
+	f, err := w.learn()
+	if err != nil {
+		return outcome{}, err
+	}
+	if out, isAnswered, err := w.answerIfRetry(f); isAnswered {
+		return out, err
+	}
+	nothingToDelete, err := w.useCurrentValue(f)
+	if err != nil {
+		return outcome{}, err
+	}
+	out := outcome{token: w.Token}
+	if !nothingToDelete {
+		if out, err = w.store(); err != nil {
+			return outcome{}, err
+		}
+		out = w.repeatIfUndone(out)
+	}
+	out.inexact = markPartial(out.inexact, w.partial)
+	return out, nil
+}
+
+// useCurrentValue gives the delete the context of its read. nothingToDelete means that this has found no version, so
+// that no write is needed.
+func (w *write) useCurrentValue(f findings) (nothingToDelete bool, err error) {
+	o := f.Object
+	w.hasFreshCopy = false // a merge can take long
+	if f.readErr != nil {
+		if own, _ := w.readLocalCopy(); own.isLost {
+			return false, w.setDeleteContext(w.ctx, o) // the tombstone takes the place of the lost value
+		}
+		return false, f.readErr
+	}
+	if w.exact && w.replayWrite().IsRetry(w.p.Visible(o), w.versionLog()) {
+		return false, nil // the planner finds its first attempt too
+	}
+	// A keyed delete is stored even then. Without its receipt, a retry would delete a later value.
+	nothingToDelete = len(o.Versions) == 0 && !w.keyed
+	return nothingToDelete, w.setDeleteContext(w.ctx, o)
+}
+
+// setDeleteContext gives a delete the context of a client that has read o. A merge of o ends with ctx.
+func (w *write) setDeleteContext(ctx context.Context, o causal.Object) (err error) {
+	var shown Response
+	if w.exact {
+		shown, o, err = w.c.show(ctx, conflict.PathRead, w.p, o, false)
+		if err != nil {
+			return err
+		}
+	}
+	return w.c.setReaderContext(w.p, &w.change, o, shown)
+}
+
 // deleteAll plans a delete without a context. It has got one from its read, to which this adds what has been stored
 // since. That of a run gets its first context here. The group must have no drafts.
 func (g *commitGroup) deleteAll(e *queueEntry) error {
@@ -50,7 +106,7 @@ func (g *commitGroup) deleteAll(e *queueEntry) error {
 	}
 	seen := e.clientContext.Seen
 	hasNewVersions := !seen.Covers(g.snapshot) && missingDots(g.snapshot, seen).Empty()
-	lacksContext := e.run != nil && e.deletesCurrent()
+	lacksContext := e.run != nil && e.deletesCurrent
 	if isRepetition || ((hasNewVersions || lacksContext) && !e.plannerInput.IsRetry(g.p.Visible(g.snapshot), g.versionLog())) {
 		shown, err := g.showSnapshot()
 		if err != nil {

@@ -10,16 +10,41 @@ import (
 
 	"dynamo/node/merging/replay"
 	"dynamo/node/model/causal"
-	"dynamo/node/model/record"
-	"dynamo/node/replication/coordinator/internal/replicas"
 	"dynamo/node/replication/replica"
 )
 
-// localWrite is a write that is ready to be applied to this node's copy.
-type localWrite struct {
-	replica.Write
-	// planned is zero unless the write is exact.
-	planned replay.Planned
+// coordinateDirect is the path of kindDirect.
+func (w *write) coordinateDirect() (outcome, error) {
+	f, err := w.learn()
+	if err != nil {
+		return outcome{}, err
+	}
+	if out, isAnswered, err := w.answerIfRetry(f); isAnswered {
+		return out, err
+	}
+	out, err := w.store()
+	out.inexact = markPartial(out.inexact, w.partial)
+	return out, err
+}
+
+// store stores a put or delete whose receipt was not found: directly, or in the key's queue if the key is busy.
+func (w *write) store() (outcome, error) {
+	if err := w.claim(); err != nil {
+		return outcome{}, err
+	}
+	if w.busy || w.late { // the queue refuses a late retry, unless the key shows its first attempt
+		return w.runInQueue()
+	}
+
+	out, err := w.storeDirectly()
+	if errors.Is(err, replica.ErrContended) {
+		// The key is busy after all, and nothing was stored.
+		return w.runInQueue()
+	}
+	if errors.Is(err, replica.ErrHasReceipt) {
+		return w.answerOvertaken()
+	}
+	return out, AsError(err)
 }
 
 // storeDirectly applies the write to this node's copy and replicates it. It fails with
@@ -42,6 +67,13 @@ func (w *write) storeDirectly() (outcome, error) {
 	out := w.outcomeOf(local.planned, written)
 	out.localQuorum = localQuorum
 	return out, nil
+}
+
+// localWrite is a write that is ready to be applied to this node's copy.
+type localWrite struct {
+	replica.Write
+	// planned is zero unless the write is exact.
+	planned replay.Planned
 }
 
 // planLocal returns the update of this node's copy for a write that is not bound for the queue. It fails
@@ -102,57 +134,6 @@ func (w *write) planExact(update replica.Write) (localWrite, error) {
 	update.Contended = kept.needsQueue
 	return localWrite{Write: update, planned: planned}, nil
 }
-
-// refreshCopy joins this node's copy into w.known, unless the write has not waited since it last did so.
-func (w *write) refreshCopy() error {
-	if w.hasFreshCopy {
-		return nil
-	}
-	own, err := w.readLocalCopy()
-	if err != nil {
-		return err
-	}
-	o := own.object
-	if !o.Context.Covers(w.known.Context) {
-		o = o.JoinTraced(w.known)
-	}
-	w.known = o
-	w.hasFreshCopy = true
-	return nil
-}
-
-// localCopy is what this node has stored of a key.
-type localCopy struct {
-	object causal.Object
-	hash   causal.Hash
-	isLost bool
-}
-
-// readLocalCopy returns this node's replica of the key, or its hints if it is a fallback. It is not an
-// error if all copies of the value are lost, because writing the key again is the remedy for that.
-func (w *write) readLocalCopy() (localCopy, error) {
-	o, hash, err := w.c.settings.Local.ReadHashed(w.p.Target, w.hintFor != "")
-	if errors.Is(err, record.ErrLost) {
-		return localCopy{isLost: true}, nil
-	}
-	return localCopy{object: o, hash: hash}, err
-}
-
-// needsQueue reports whether the key is busy: whether o, this node's copy, is such that the exact write
-// cannot be stored directly.
-func (w *write) needsQueue(o causal.Object) bool {
-	o = w.p.Visible(o)
-	if w.deletesCurrent() {
-		// Only in the queue can the delete come between two operations. But the queue may be in another zone, so
-		// a delete with a local quorum goes there only if the key shows that it is in use.
-		return !w.p.LocalW || o.HasCheckpoint() || o.HasDeferred() || len(o.Operations()) > 0
-	}
-	hasRoom := w.c.settings.Local.CheckRoom(w.p.Policy, o.WithoutMarkers().Versions) == nil
-	return !hasRoom || replay.NeedsQueue(o, w.replayWrite(), w.c.settings.Limits.MaxSiblings)
-}
-
-// versionLog returns the key's earlier versions, as far as any reachable node has logged them.
-func (w *write) versionLog() *replicas.Log { return w.c.replicas.NewLog(w.ctx, &w.p.Plan) }
 
 // outcomeOf returns the outcome of a write that was stored directly.
 func (w *write) outcomeOf(planned replay.Planned, written replica.Written) outcome {

@@ -19,9 +19,9 @@
 //
 // Most of these files open with an overview, and many with an example.
 //
-//   - A PUT: write.go has the steps and the kinds of writes. forward.go passes a write to another node,
-//     needs.go decides what to ask other replicas, direct.go stores it, and outcome.go answers it.
-//     retry.go recognizes a repeated one.
+//   - A PUT: write.go has the steps, and class.go decides what a write is. route.go chooses its coordinator, and
+//     ways.go the way in which that stores it. direct.go is the path of most: needs.go and learn.go find out what
+//     to ask other replicas, retry.go recognizes a repeated write, and outcome.go answers it.
 //   - A GET: get.go has the replicas read, and show.go turns their join into a response.
 //   - An operation, or a write to a busy key: queue.go, then commitgroup.go.
 //   - A DELETE without a context: delete.go.

@@ -43,7 +43,7 @@ func (w *write) setDeadline() {
 		// The deadline applies only to a value that the write brings or creates. It counts from the first attempt, so
 		// that a retry does not revive that value.
 		ttl -= w.RetryAge
-	case hasPassed && !w.conditional(): // with a condition, the vote finds an earlier attempt
+	case hasPassed && !w.hasCondition(): // with a condition, the vote finds an earlier attempt
 		w.keepDeadline = true // see isOverdue
 	}
 	w.Value.ExpiresMs = w.c.settings.Expiry.DeadlineMs(ttl)
@@ -52,7 +52,7 @@ func (w *write) setDeadline() {
 // buildsOnPresentValue reports whether a write changes the value that the key has now. Other clients may have written
 // that value since the first attempt, so the age of a retry must not shorten its life.
 func (ch change) buildsOnPresentValue() bool {
-	return !ch.IfNoneMatch && (ch.Operation || ch.conditional())
+	return !ch.IfNoneMatch && (ch.Operation || ch.hasCondition())
 }
 
 // isOverdue reports whether an operation has a TTL of its own, which has passed since its first attempt. It gives that

@@ -5,58 +5,46 @@ package coordinator
 
 import "dynamo/node/model/causal"
 
-// setFlags gives an exact put its flags. It follows classify and keepAttributes on the node that has received the request.
-func (w *write) setFlags() {
-	if !w.exact {
-		w.flags = 0
-		return
+// flagsOf returns the flags of an exact write, for classify. Those of the node that has received the request count,
+// because only it has all fields of the request.
+func flagsOf(r *WriteRequest, t *causal.Token, p *requestPlan, cl class) causal.WriteFlags {
+	flags := r.keptFlags
+	isRevert := r.correction != nil && r.correction.Revert
+	replacesAny := r.IfMatch == "*" && r.Token == ""
+	if !r.Operation && (r.Replace || isRevert || replacesAny) {
+		flags |= causal.Reset
 	}
-	isRevert := w.correction != nil && w.correction.Revert
-	replacesAny := w.IfMatch == "*" && w.Token == ""
-	if !w.Operation && (w.Replace || isRevert || replacesAny) {
-		w.flags |= causal.Reset
-	}
-	if w.deletesAll && !w.namesState() {
-		w.flags |= causal.DeletesAll
+	if cl.deletesAll && !cl.namesState {
+		flags |= causal.DeletesAll
 	}
 	// A retry whose own TTL has passed must not take concurrent writes with it.
-	if w.RetryAge > 0 && !w.Operation && !w.Value.Deleted && w.p.HasExpired(w.Value) {
-		w.flags |= causal.KeepsDeadline
+	if r.RetryAge > 0 && !r.Operation && !r.Value.Deleted && p.HasExpired(r.Value) {
+		flags |= causal.KeepsDeadline
 	}
-	w.flags |= w.creationFlags()
-	w.addReceiptForDeadline()
+	return flags | creationFlags(r, t, p)
 }
 
 // creationFlags returns the flags of a put that creates a key, as that of a client's update does. It comes before all
 // concurrent writes, so it must not overrule their attributes with those that it has merely left out. A replacement
 // does set them, or a late change could bring back those of a deleted value.
-func (w *write) creationFlags() (flags causal.WriteFlags) {
-	isUpdate := w.RefuseIfGone || w.MarkIfGone
-	creates := w.IfNoneMatch || (isUpdate && w.clientContext.Kind == causal.TokenNothing)
-	if !creates || w.Operation || w.Value.Deleted || w.Replace || w.correction != nil {
+func creationFlags(r *WriteRequest, t *causal.Token, p *requestPlan) (flags causal.WriteFlags) {
+	isUpdate := r.RefuseIfGone || r.MarkIfGone
+	creates := r.IfNoneMatch || (isUpdate && t.Kind == causal.TokenNothing)
+	if !creates || r.Operation || r.Value.Deleted || r.Replace || r.correction != nil {
 		return 0
 	}
-	if len(w.Value.Metadata) == 0 {
+	if len(r.Value.Metadata) == 0 {
 		flags |= causal.KeepsMetadata
 	}
 	switch {
-	case w.TTL != nil || w.Value.OwnTTL:
+	case r.TTL != nil || r.Value.OwnTTL:
 		// The client has chosen the deadline.
-	case w.p.Keyspace.TTL > 0:
+	case p.Keyspace.TTL > 0:
 		flags |= causal.RenewsDeadline
-	case w.Value.ExpiresMs == 0:
+	case r.Value.ExpiresMs == 0:
 		flags |= causal.KeepsDeadline
 	}
 	return flags
-}
-
-// addReceiptForDeadline makes a put with a deadline leave a receipt, although it has no idempotency key. Its version is
-// dropped when the key expires, and a retry would then bring the value back. The context decides, so that all
-// attempts agree.
-func (w *write) addReceiptForDeadline() {
-	if w.kind == kindDirect && w.exact && w.clientContext.TagsWrites && w.Value.ExpiresMs != 0 {
-		w.keyed = true
-	}
 }
 
 // operationFlags returns the flags for the result of an operation; see withAttributes.

@@ -385,7 +385,7 @@ func (c *Coordinator) acceptForwarded(ctx context.Context, generation uint64, m 
 	req := WriteRequest{
 		Keyspace: m.Keyspace, Key: m.Key, Token: m.Token, Value: m.Value, IfMatch: m.IfMatch, IfNoneMatch: m.IfNoneMatch,
 		Operation: m.Operation, Base: m.Base, IdempotencyKey: m.IdempotencyKey, Options: Options{RequestID: m.RequestID},
-		keepDeadline: m.KeepDeadline, correction: m.Correction, RefuseIfGone: m.RefuseIfGone, MarkIfGone: m.MarkIfGone,
+		keepDeadline: m.KeepDeadline, correction: m.Correction, RefuseIfGone: m.RefuseIfGone, MarkIfGone: m.MarkIfGone, late: m.Late,
 		ReturnValue: !m.Brief, // if the write is forwarded again, the sender may need the values
 	}
 	if m.Operation && m.RefuseIfGone {
@@ -395,12 +395,11 @@ func (c *Coordinator) acceptForwarded(ctx context.Context, generation uint64, m 
 		req.IfMatchAny = m.Conditions.ETags
 		req.IfModifiedBeforeMs = m.Conditions.ModifiedBeforeMs
 	}
-	w := write{c: c, ctx: ctx, p: p, change: change{WriteRequest: req, late: m.Late}}
-	if err := w.classify(); err != nil {
+	w := write{c: c, ctx: ctx, p: p, change: change{WriteRequest: req}}
+	if _, err := w.identify(); err != nil {
 		return write{}, staleMetadata(err)
 	}
-	w.flags = m.Flags
-	w.addReceiptForDeadline()
+	w.flags = m.Flags // see flagsOf
 	return w, nil
 }
 

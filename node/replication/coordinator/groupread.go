@@ -104,7 +104,7 @@ func (g *commitGroup) gather(entries []*queueEntry, n needs) (findings, error) {
 
 // checkRead returns the error of the quorum read, unless a write that depends on the value may do without one.
 func (g *commitGroup) checkRead(ch change) error {
-	if ch.quorumNeed(g.p.Sloppy) == quorumPreferred && len(g.answers) >= g.p.RequiredAnswers() {
+	if ch.quorum == quorumPreferred && len(g.answers) >= g.p.RequiredAnswers() {
 		return nil
 	}
 	return g.readErr

@@ -37,7 +37,7 @@ func (w *write) keepAttributes() error {
 	}
 	known := found && complete
 	if w.Keep.Metadata {
-		w.flags |= causal.KeepsMetadata
+		w.keptFlags |= causal.KeepsMetadata
 	}
 	if w.Keep.Metadata && known && !old.Deleted {
 		w.Value.Metadata = old.Metadata
@@ -47,9 +47,9 @@ func (w *write) keepAttributes() error {
 	}
 	hasDefaultTTL := w.p.Keyspace.TTL > 0
 	if hasDefaultTTL && !old.OwnTTL {
-		w.flags |= causal.RenewsDeadline
+		w.keptFlags |= causal.RenewsDeadline
 	} else {
-		w.flags |= causal.KeepsDeadline
+		w.keptFlags |= causal.KeepsDeadline
 	}
 	switch {
 	case !hasDefaultTTL && !known:

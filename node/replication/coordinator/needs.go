@@ -118,15 +118,13 @@ func (c *Coordinator) patience(p *requestPlan) time.Duration {
 	return 2 * c.peers.HedgeDelay(p.Primaries()...)
 }
 
-// needs returns what the write must learn, on a node whose copy of the key is own.
+// needs returns what the write must learn: what its class asks for, and what own, this node's copy of the key, lacks.
 func (w *write) needs(own causal.Object) needs {
-	n := needs{versions: missingDots(own, w.requiredVersions()), quorum: w.quorumNeed(w.p.Sloppy)}
+	n := needs{versions: missingDots(own, w.requiredVersions()), quorum: w.quorum}
 	wantsReceipt := w.keyed
 	switch {
 	case n.quorum != quorumUnneeded:
-		// An operation must not depend on R: removing an element that it has not read would have no effect.
-		// Nor must a creation, which would be merged with the value that it has missed.
-		n.majority = w.kind == kindOperation || w.kind == kindCreate
+		n.majority = w.needsMajority
 		n.essential = true
 	case w.hasExactContext():
 		mustFindAttempt := w.late || w.mayOutliveFirstAttempt(own) || w.mayBeRefused(own)
@@ -136,7 +134,7 @@ func (w *write) needs(own causal.Object) needs {
 		n.essential = w.isContextOlderThanTTL()
 	default:
 		// An exact put without a context is marked if the key has a value, which this node may have missed.
-		n.majority = w.exact && w.isPutWithoutContext() && !w.p.Visible(own).HasValue()
+		n.majority = w.exact && w.isBlindPut && !w.p.Visible(own).HasValue()
 		n.essential = n.majority || w.keyed
 	}
 	if wantsReceipt && !w.isLookedUp {
@@ -158,17 +156,6 @@ func (w *write) mayMissReceipt(own causal.Object) bool {
 	wouldKnowAttempt := len(own.Operations()) > 0 && own.WouldRecord(w.operationKey(w.IdempotencyKey))
 	countsOnce := !mayExpire && wouldKnowAttempt && w.c.settings.Merger.Exact(w.p.Policy)
 	return countsOnce && !expectsAttempt
-}
-
-// quorumNeed tells how far the write depends on the key's current value.
-func (ch change) quorumNeed(sloppy bool) quorumNeed {
-	switch {
-	case ch.conditional(), ch.deletesCurrent(), ch.kind.alwaysQueued() && !sloppy:
-		return quorumRequired
-	case ch.kind.alwaysQueued():
-		return quorumPreferred
-	}
-	return quorumUnneeded
 }
 
 // requiredVersions returns the part of the client's context whose versions the coordinator should have.

@@ -73,7 +73,7 @@ func (g *commitGroup) update(e *queueEntry) (replay.Planned, error) {
 		NoReceipt: ch.keyed,
 		// Of two operations with the same ETag only one may succeed, so even one without an effect must
 		// change the ETag.
-		Always: ch.kind == kindConditional && ch.namesState(),
+		Always: ch.namesState,
 		Apply: func(current causal.Value) (causal.Value, error) {
 			if doc != nil {
 				doc.FoundExpired = g.p.HasExpired(current)

@@ -166,6 +166,15 @@ func failAll(entries []*queueEntry, err error) {
 	}
 }
 
+// coordinateQueued is the path of the kinds that are always queued. They depend on the current value, so their commit
+// group does their reads and looks for their receipts. It continues in commitGroup.add.
+func (w *write) coordinateQueued() (outcome, error) {
+	if err := w.claim(); err != nil {
+		return outcome{}, err
+	}
+	return w.runInQueue()
+}
+
 // runInQueue runs the write in this node's queue of the key, and waits for its outcome.
 func (w *write) runInQueue() (outcome, error) {
 	out, err := w.storeInQueue()
@@ -187,7 +196,7 @@ func (w *write) storeInQueue() (outcome, error) {
 	if err != nil {
 		return outcome{}, err
 	}
-	if w.kind == kindConditional {
+	if w.conditional() {
 		return w.c.queues.runConditional(e)
 	}
 	return w.c.queues.run(e)

@@ -145,7 +145,7 @@ func (g *commitGroup) recordedKey(ch change, id string) causal.OperationKey {
 // Such a retry needs no other node, unless sloppy=false asks for a lookup on a majority, or its mark depends on
 // the other replicas.
 func (w *write) findLocalAttempt() (_ findings, found bool) {
-	needsMajority := w.deletesCurrent() || (!w.p.Sloppy && !w.hasExactContext())
+	needsMajority := w.deletesCurrent || (!w.p.Sloppy && !w.hasExactContext())
 	if !w.keyed || needsMajority {
 		return findings{}, false
 	}
@@ -158,6 +158,21 @@ func (w *write) findLocalAttempt() (_ findings, found bool) {
 	o, err := causal.DecodeObject(reply.Object)
 	f := findings{Findings: replicas.Findings{Object: o, Receipts: receiptsByID{first.ID: first}}}
 	return f, err == nil && o.Context.Contains(first.Dot)
+}
+
+// answerIfRetry is answerRetry for a write that this node may not have claimed yet. Unless isAnswered is true, the write
+// must be stored.
+func (w *write) answerIfRetry(f findings) (_ outcome, isAnswered bool, err error) {
+	out, isRetry, err := w.answerRetry(f)
+	if err != nil {
+		return outcome{}, true, err
+	}
+	if !isRetry {
+		return outcome{}, false, nil
+	}
+	// The receipt may be that of this very request, if another node has claimed and stored it.
+	// The claim then fails, and the client gets that node's answer, which is not marked as a retry.
+	return out, true, w.claim()
 }
 
 // answerRetry looks in f for the receipt of a put or delete. If there is one, it replicates the key again and
@@ -197,13 +212,16 @@ func (w *write) answerRetry(f findings) (_ outcome, isRetry bool, err error) {
 	}
 	out := c.retryOutcome(w.ctx, p, w.change, first, written.Object)
 	out.localQuorum = localQuorum
-	out.inexact = markPartial(out.inexact, f.Partial && w.deletesCurrent())
+	out.inexact = markPartial(out.inexact, f.Partial && w.deletesCurrent)
 	return out, true, nil
 }
 
 // answerOvertaken answers a write whose receipt has reached this node after the lookup had missed it. Storing
 // the write could undo later ones: under lww it would replace them, and so would a delete without a context.
 func (w *write) answerOvertaken() (outcome, error) {
+	if w.kind == kindDelete {
+		w.clientContext = causal.Token{} // the answer must not cover what this attempt has read
+	}
 	f, err := w.learn()
 	if err != nil {
 		return outcome{}, err
@@ -246,7 +264,7 @@ func (c *Coordinator) retryOutcome(ctx context.Context, p requestPlan, ch change
 	case visible.WithoutMarkers().Live().Equal(own.Label):
 		// The version is still the key's only one.
 		t = replay.NewToken(causal.TokenVersion, visible)
-	case ch.conditional() || ch.deletesCurrent():
+	case ch.conditional() || ch.deletesCurrent:
 		// The first attempt got its context from the coordinator, so that of the request does not tell
 		// what the version has replaced.
 		t = replay.RetryToken(causal.Token{Kind: causal.TokenDetached}, first.Dot, visible)
@@ -269,7 +287,7 @@ func (c *Coordinator) retryOutcome(ctx context.Context, p requestPlan, ch change
 // hasMissedValue reports whether the first attempt of a put or delete has needed the key's value, and may have
 // lacked it. A receipt does not record the mark, so this goes by the node of the attempt, and by what it has left.
 func (ch change) hasMissedValue(p *requestPlan, first causal.Receipt, o causal.Object) bool {
-	neededValue := ch.kind == kindCreate || ch.deletesCurrent()
+	neededValue := ch.kind == kindCreate || ch.deletesCurrent
 	if !neededValue || p.IsFallbackActor(first.Dot.Actor) {
 		return neededValue
 	}
@@ -287,8 +305,7 @@ func (ch change) inexactOnRetry(o causal.Object) string {
 	if ch.kind == kindCreate {
 		return "" // the first attempt was stored, so the key had no value
 	}
-	isBlindPut := ch.Token == "" && !ch.conditional() && !ch.Value.Deleted
-	if ch.exact && isBlindPut && o.Basis().All().Exceeds(1) {
+	if ch.exact && ch.isBlindPut && o.Basis().All().Exceeds(1) {
 		return replay.InexactNoContext // the key has had another write, which this one may have overridden
 	}
 	return ""

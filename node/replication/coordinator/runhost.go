@@ -139,7 +139,7 @@ func queuedPart(writes []*batchWrite) (queued []*batchWrite) {
 		if w.isFinished() {
 			continue
 		}
-		needsQueue := len(queued) > 0 || w.boundForQueue() || w.deletesAll
+		needsQueue := len(queued) > 0 || w.needsRun()
 		if !w.isOpen() || !w.exact || !needsQueue {
 			break
 		}

@@ -110,12 +110,6 @@ func nextRun(writes []*batchWrite) (run []*batchWrite) {
 	return run
 }
 
-// fitsRun reports whether the write may be sent to its host together with others.
-func (w *write) fitsRun() bool {
-	staysInZone := w.p.LocalW && !w.boundForQueue()
-	return w.isOrdinary() && !staysInZone
-}
-
 // prepareRuns learns what the hosts would have to ask other nodes. It returns the runs that are ready.
 func (b batchWriter) prepareRuns(runs []*keyRun) []*keyRun {
 	var unread []*keyRun

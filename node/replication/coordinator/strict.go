@@ -43,18 +43,6 @@ func (w *write) checkValue() error {
 	return &problem.Error{Code: problem.ValueRefused, Detail: fmt.Sprintf("%s %s: %s", subject, reason, failure.Detail)}
 }
 
-// needsAbsence reports whether a write is allowed only if the key has no value. Such a write runs in the
-// key's queue, after a quorum read. This node's copy alone could lack a value that was just acknowledged,
-// or that another node is storing now.
-func (w *write) needsAbsence() bool {
-	isBlindPut := w.isPutWithoutContext() && !w.conditional()
-	if !isBlindPut || !w.c.settings.Merger.StaysExact(w.p.Policy) {
-		return false
-	}
-	needsContext, isKnown := w.c.needsContext(&w.p)
-	return needsContext || !isKnown
-}
-
 // needsContext reports whether a keyspace with exact merges refuses a put without a context over a value. That is
 // unknown until this node has loaded the resolver.
 func (c *Coordinator) needsContext(p *requestPlan) (needsContext, isKnown bool) {

@@ -102,6 +102,10 @@ type WriteRequest struct {
 	// IfModifiedBeforeMs, if not 0, requires that the key was last written or deleted, or has expired, before
 	// this time. Only nodes of release 0.14 forward such a write.
 	IfModifiedBeforeMs uint64
+	// late is true for a retry from beyond the horizon; see lateretry.go.
+	late bool
+	// keptFlags record the attributes that keepAttributes has taken from the replaced value.
+	keptFlags causal.WriteFlags
 	// correction is set for the write of a revert or a redo.
 	correction *wire.Correction
 	// CheckValue refuses a value that the resolver cannot read, even if the keyspace is not strict.

@@ -3,32 +3,14 @@ package coordinator
 // This file follows a put, delete or operation from the client's request to its result. The steps are
 // in order:
 //
-//  1. accept validates the request on the node that received it, and decides its kind.
-//  2. route chooses the node that coordinates it, usually a primary, and forwards it there (forward.go).
-//  3. coordinate runs on that node. If its copy of the key does not suffice (needs.go), it asks the other
-//     replicas once.
-//  4. It stores the write directly (direct.go), or hands it to the key's queue (queue.go). The kinds that are
-//     always queued share step 3 there.
+//  1. accept validates the request on the node that received it, and has it classified (class.go).
+//  2. route chooses the node that coordinates it, usually a primary, and forwards it there (route.go).
+//  3. coordinateHere runs on that node, and takes the path of the write's kind. If the node's copy of the key does not
+//     suffice (needs.go), it asks the other replicas once.
+//  4. It stores the write directly (direct.go), or hands it to the key's queue (queue.go); see ways.go. The kinds
+//     that are always queued share step 3 there.
 //  5. Either way, the new object goes to all replicas, and W of them must acknowledge it (package replicas).
 //  6. The receiving node turns the outcome into a response (outcome.go).
-//
-// The kind decides steps 3 and 4:
-//
-//	kind                   when                           finds an earlier attempt by  stored
-//	---------------------  -----------------------------  ---------------------------  ----------------------
-//	kindDirect             a put or delete                receipt; if exact, also the  directly; in the queue
-//	                                                      version log                  if the key is busy
-//	kindCreate             a put without a context that   receipt, version log         in the queue, if the
-//	                       must not meet a value                                       key has no value
-//	kindOperation          an operation                   receipt, the operation keys  in the queue
-//	                                                      in the object
-//	kindConditional        any request with a condition   receipt; if exact, also the  in the queue, usually
-//	                                                      version log                  by a Paxos round
-//
-// Two properties are independent of the kind. An exact write is stored with an id and a base, so that
-// the resolver can merge it with concurrent writes. A keyed write leaves a receipt, as a rule for its
-// idempotency key (retry.go). Two more depend on the moment, so they are decided on the coordinator: whether the key
-// is busy (write.needsQueue), and whether the primaries vote on a condition (needsVote).
 //
 // Invariants:
 //
@@ -46,27 +28,9 @@ package coordinator
 import (
 	"cmp"
 	"context"
-	"errors"
 
-	"dynamo/internal/slicesx"
 	"dynamo/node/model/causal"
-	"dynamo/node/replication/replica"
 )
-
-// writeKind selects the path of a write on its coordinator; see the table above.
-type writeKind uint8
-
-const (
-	kindDirect writeKind = iota
-	kindCreate
-	kindOperation
-	kindConditional
-)
-
-// alwaysQueued reports whether writes of this kind run in the key's queue even if the key is not busy.
-func (k writeKind) alwaysQueued() bool {
-	return k == kindCreate || k == kindOperation || k == kindConditional
-}
 
 // write is a put, delete or operation in progress on this node. It belongs to one goroutine.
 //
@@ -144,7 +108,7 @@ func (w *write) execute() (Response, error) {
 	return w.response(out), nil
 }
 
-// accept validates a client's write, plans it, and sets its timestamp, expiry deadline and kind.
+// accept validates a client's write, plans it, and sets its timestamp, expiry deadline and class.
 func (c *Coordinator) accept(ctx context.Context, generation uint64, req WriteRequest) (write, error) {
 	p, err := c.planRequest(ctx, generation, req.Keyspace, req.Key, req.Options)
 	if err != nil {
@@ -163,7 +127,8 @@ func (c *Coordinator) accept(ctx context.Context, generation uint64, req WriteRe
 	w.seemsFirstAttempt = req.RetryAge == 0
 	w.Value.TimeMs = uint64(c.settings.Timestamp().UnixMilli())
 	w.setDeadline()
-	if err := w.classify(); err != nil {
+	traits, err := w.identify()
+	if err != nil {
 		return write{}, err
 	}
 	if err := w.checkValue(); err != nil {
@@ -173,195 +138,23 @@ func (c *Coordinator) accept(ctx context.Context, generation uint64, req WriteRe
 		if err := w.keepAttributes(); err != nil {
 			return write{}, err
 		}
+		// The flags, and the need for a receipt, depend on the attributes.
+		if w.class, err = classify(&w.WriteRequest, &w.clientContext, &w.p, traits); err != nil {
+			return write{}, err
+		}
 	}
-	w.setFlags()
 	return w, nil
 }
 
-// route finds a node that coordinates the write, and returns its outcome. It skips nodes that are
-// unreachable or that refuse the write, as one with a full disk does.
-func (w *write) route() (outcome, error) {
-	c, self := w.c, w.c.settings.Self
-	isPrimary := w.p.IsPrimary(self)
-	failures := &forwardError{}
-
-	// First choice: this node, as a primary.
-	if isPrimary && w.mayRunLocalRound() && c.checkDisk() == nil {
-		if out, done, err := w.tryLocalRound(); done {
-			return out, err
-		}
-	}
-	if isPrimary {
-		out, err := w.tryThisNode("")
-		if refusalCode(err) == "" {
-			return out, err
-		}
-		failures.record(err)
-	}
-
-	// The remaining choices share one claim, so only one of them can store the write.
-	claimID := c.claims.begin()
-	defer c.claims.end(claimID)
-	otherFallbacks := slicesx.Except(w.p.Fallbacks(), self)
-	allowsFallbacks := w.p.Sloppy && !needsVote(&w.p, w.kind) // fallbacks do not vote
-	hasFallback := allowsFallbacks && (!isPrimary || len(otherFallbacks) > 0)
-
-	// Second choice: another primary. Suspects are worth their delays only if no other node can take the write.
-	primaries := slicesx.Except(w.p.Primaries(), self)
-	if hasFallback && len(c.peers.Reachable(w.p.List)) >= w.p.W {
-		primaries = c.peers.Reachable(primaries)
-	}
-	out, err := w.forward(primaries, claimID, hasFallback)
-	if f, ok := errors.AsType[*forwardError](err); ok && f.noQuorum != nil {
-		return outcome{}, f.noQuorum // a fallback would ask the same replicas
-	}
-	if err != nil && !isPrimary && needsVote(&w.p, w.kind) && c.claims.denyIfUnclaimed(claimID, w.p.Primaries()) {
-		return outcome{}, unclaimedError(err)
-	}
-	if !failures.add(err) {
-		return out, err
-	}
-
-	// Third choice: this node, as a fallback.
-	if allowsFallbacks && !isPrimary {
-		if !c.claims.take(claimID, self) {
-			return outcome{}, coordinatorLost()
-		}
-		out, err := w.tryThisNode(w.p.HintFor(self))
-		if refusalCode(err) == "" {
-			return out, err
-		}
-		c.claims.release(claimID, self)
-		failures.record(err)
-	}
-
-	// Last choice: another fallback.
-	if allowsFallbacks && len(otherFallbacks) > 0 {
-		out, err := w.forward(otherFallbacks, claimID, false)
-		if !failures.add(err) {
-			return out, err
-		}
-	}
-	return outcome{}, failures.clientError()
-}
-
-// tryThisNode calls coordinateOrForward on a copy of the write. Coordinating changes a write, as when a
-// delete gets a context. The next node that route tries, and the response, need it as the client sent it.
-func (w *write) tryThisNode(hintFor string) (outcome, error) {
-	if err := w.c.checkDisk(); err != nil {
-		return outcome{}, err
-	}
-	attempt := *w
-	attempt.hintFor = hintFor
-	w.hasFreshCopy = false // for a later attempt
-	return attempt.coordinateOrForward()
-}
-
-// coordinateOrForward coordinates the write on this node, unless a better node accepts it.
-func (w *write) coordinateOrForward() (outcome, error) {
-	c := w.c
-	w.checkBusy()
-	better := w.betterCoordinators()
-	if len(better) == 0 {
-		return w.coordinate()
-	}
-
-	// This node now acts as the forwarding node, so it must hold the write before it offers it to others.
-	if err := w.claim(); err != nil {
-		return outcome{}, err
-	}
-	w.hasFreshCopy = false
-	claimID := c.claims.begin()
-	defer c.claims.end(claimID)
-	out, err := w.forward(better, claimID, true)
-	if _, noneAccepted := errors.AsType[*forwardError](err); !noneAccepted {
-		return out, err
-	}
-	if !c.claims.take(claimID, c.settings.Self) {
-		return outcome{}, coordinatorLost()
-	}
-	return w.coordinate()
-}
-
-// checkBusy sets w.busy. It ignores a read error, which storing the write reports.
-func (w *write) checkBusy() {
-	if w.exact && !w.kind.alwaysQueued() && w.refreshCopy() == nil {
-		w.busy = w.needsQueue(w.known)
-	}
-}
-
-// betterCoordinators returns the nodes that should coordinate the write instead of this one. For a write
-// that needs the key's queue, those come earlier in the preference list. For any other write, they are
-// the primaries that can store it without adding an actor to the key's context.
-func (w *write) betterCoordinators() []string {
-	isPrimary := w.hintFor == ""
-	switch {
-	case w.boundForQueue() && isPrimary:
-		return w.c.queueHosts(w.p.Primaries())
-	case w.boundForQueue():
-		return w.c.queueHosts(w.p.Fallbacks())
-	case isPrimary:
-		return w.preferredWriters()
-	}
-	return nil
-}
-
-// boundForQueue reports whether the write is already known to need the key's queue.
-func (w *write) boundForQueue() bool { return w.kind.alwaysQueued() || w.busy }
-
-// coordinateHere executes the write on this node. It claims a forwarded write before it stores it.
+// coordinateHere executes the write on this node, by the path of its kind. Each claims a forwarded write before it
+// stores it.
 func (w *write) coordinateHere() (outcome, error) {
-	if w.kind.alwaysQueued() {
-		// These depend on the current value, so the queue does their reads and looks for their receipts.
-		if err := w.claim(); err != nil {
-			return outcome{}, err
-		}
-		return w.runInQueue()
+	switch w.kind {
+	case kindDirect:
+		return w.coordinateDirect()
+	case kindDelete:
+		return w.coordinateDelete()
+	default:
+		return w.coordinateQueued()
 	}
-
-	f, err := w.learn()
-	if err != nil {
-		return outcome{}, err
-	}
-	out, isRetry, err := w.answerRetry(f)
-	if err != nil {
-		return outcome{}, err
-	}
-	if isRetry {
-		// The receipt may be that of this very request, if another node has claimed and stored it.
-		// The claim then fails, and the client gets that node's answer, which is not marked as a retry.
-		return out, w.claim()
-	}
-	out, err = w.store(f)
-	if err == nil {
-		out = w.repeatIfUndone(out)
-	}
-	out.inexact = markPartial(out.inexact, w.partial)
-	return out, err
-}
-
-// store stores a put or delete whose receipt was not among f.
-func (w *write) store(f findings) (outcome, error) {
-	sentContext := w.clientContext // a delete without a context is about to get one
-	nothingToDelete, err := w.useCurrentValue(f)
-	if err != nil || nothingToDelete {
-		return outcome{token: w.Token}, err
-	}
-	if err := w.claim(); err != nil {
-		return outcome{}, err
-	}
-	if w.busy || w.late { // the queue refuses a late retry, unless the key shows its first attempt
-		return w.runInQueue()
-	}
-
-	out, err := w.storeDirectly()
-	if errors.Is(err, replica.ErrContended) {
-		// The key is busy after all, and nothing was stored.
-		return w.runInQueue()
-	}
-	if errors.Is(err, replica.ErrHasReceipt) {
-		w.clientContext = sentContext
-		return w.answerOvertaken()
-	}
-	return out, AsError(err)
 }

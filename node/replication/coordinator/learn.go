@@ -1,17 +1,18 @@
 package coordinator
 
-// This file has the steps of a put or delete before it is stored or queued: it learns what it needs (needs.go), and
-// checks a condition or gets a context from that.
+// A put or delete that is not always queued learns by itself what it needs (needs.go), before it is stored. groupread.go
+// does the same for a commit group.
 
 import (
-	"context"
+	"errors"
 	"time"
 
 	"dynamo/node/config"
-	"dynamo/node/merging/conflict"
 	"dynamo/node/model/causal"
 	"dynamo/node/model/quorum"
+	"dynamo/node/model/record"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/replicas"
 )
 
 // localNeeds returns the needs of a put or delete on this node.
@@ -70,54 +71,40 @@ func (w *write) catchUp(o causal.Object) {
 	}
 }
 
-// useCurrentValue gives a context to a delete that has none. nothingToDelete
-// means that such a delete has found no version, and needs no write.
-func (w *write) useCurrentValue(f findings) (nothingToDelete bool, err error) {
-	p, o := w.p, f.Object
-	if w.quorumNeed(p.Sloppy) == quorumUnneeded {
-		return false, nil
-	}
-	w.hasFreshCopy = false // a merge can take long
-	if f.readErr != nil {
-		if own, _ := w.readLocalCopy(); own.isLost && !w.conditional() {
-			return false, w.setDeleteContext(w.ctx, o) // the tombstone takes the place of the lost value
-		}
-		return false, f.readErr
-	}
-	if w.exact && w.replayWrite().IsRetry(p.Visible(o), w.versionLog()) {
-		return false, nil // its first attempt has passed the conditions, and the planner finds that attempt too
-	}
-	if !w.deletesCurrent() {
-		return false, nil
-	}
-	// A keyed delete is stored even then. Without its receipt, a retry would delete a later value.
-	nothingToDelete = len(o.Versions) == 0 && !w.keyed
-	return nothingToDelete, w.setDeleteContext(w.ctx, o)
-}
-
-// setDeleteContext gives a delete the context of a client that has read o. A merge of o ends with ctx.
-func (w *write) setDeleteContext(ctx context.Context, o causal.Object) (err error) {
-	var shown Response
-	if w.exact {
-		shown, o, err = w.c.show(ctx, conflict.PathRead, w.p, o, false)
-		if err != nil {
-			return err
-		}
-	}
-	return w.c.setReaderContext(w.p, &w.change, o, shown)
-}
-
-// setReaderContext gives a write the context of a client that has read o and received shown.
-func (c *Coordinator) setReaderContext(p requestPlan, ch *change, o causal.Object, shown Response) (err error) {
-	if !ch.exact {
-		ch.clientContext = plainToken(causal.Basis{Context: o.Context})
+// refreshCopy joins this node's copy into w.known, unless the write has not waited since it last did so.
+func (w *write) refreshCopy() error {
+	if w.hasFreshCopy {
 		return nil
 	}
-	// Sealing and opening the token gives it a nonce and a size limit, as a client's token has.
-	ch.Token = c.encodeToken(p, exactToken(p.Visible(o), shown), o)
-	ch.clientContext, err = c.decodeToken(p, ch.Token)
-	if ch.IdempotencyKey == "" {
-		ch.id = ch.clientContext.WriteID("", ch.Value)
+	own, err := w.readLocalCopy()
+	if err != nil {
+		return err
 	}
-	return err
+	o := own.object
+	if !o.Context.Covers(w.known.Context) {
+		o = o.JoinTraced(w.known)
+	}
+	w.known = o
+	w.hasFreshCopy = true
+	return nil
 }
+
+// localCopy is what this node has stored of a key.
+type localCopy struct {
+	object causal.Object
+	hash   causal.Hash
+	isLost bool
+}
+
+// readLocalCopy returns this node's replica of the key, or its hints if it is a fallback. It is not an
+// error if all copies of the value are lost, because writing the key again is the remedy for that.
+func (w *write) readLocalCopy() (localCopy, error) {
+	o, hash, err := w.c.settings.Local.ReadHashed(w.p.Target, w.hintFor != "")
+	if errors.Is(err, record.ErrLost) {
+		return localCopy{isLost: true}, nil
+	}
+	return localCopy{object: o, hash: hash}, err
+}
+
+// versionLog returns the key's earlier versions, as far as any reachable node has logged them.
+func (w *write) versionLog() *replicas.Log { return w.c.replicas.NewLog(w.ctx, &w.p.Plan) }
