@@ -10,6 +10,7 @@ import (
 	"dynamo/node/cluster/peer"
 	"dynamo/node/config"
 	"dynamo/node/replication/coordinator"
+	"dynamo/node/services/listing"
 )
 
 // A metadata listing returns sizes without values. Its pages end early if the values are large.
@@ -26,7 +27,7 @@ func TestListMetaWithLargeValues(t *testing.T) {
 		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k00", Value: "newer", Options: all})
 		pages, seen := 0, 0
 		for after := []byte(nil); ; pages++ {
-			page, err := h.Node("n2").Requests().List(h.Ctx, coordinator.ListRequest{Keyspace: "notes", After: after, Limit: 1000, Meta: true})
+			page, err := h.Node("n2").Requests().List(h.Ctx, listing.Request{Keyspace: "notes", After: after, Limit: 1000, Meta: true})
 			assert.OK(t, err)
 			for _, e := range page.Entries {
 				want, siblings := large+seen, 0
@@ -57,7 +58,7 @@ func TestListLastPage(t *testing.T) {
 		}
 		var after []byte
 		for _, want := range []string{"b", ""} {
-			page, err := h.Node("n2").Requests().List(h.Ctx, coordinator.ListRequest{Keyspace: "notes", After: after, Limit: 2})
+			page, err := h.Node("n2").Requests().List(h.Ctx, listing.Request{Keyspace: "notes", After: after, Limit: 2})
 			if err != nil || len(page.Entries) != 2 || string(page.Next) != want {
 				t.Fatalf("page after %q: got %d keys and cursor %q, want 2 and %q; error %v", after, len(page.Entries), page.Next, want, err)
 			}
@@ -81,7 +82,7 @@ func TestListSkipsDeletedKeys(t *testing.T) {
 		}
 		for _, limit := range []int{1, 100} {
 			began := time.Now()
-			page, err := h.Node("n1").Requests().List(h.Ctx, coordinator.ListRequest{Keyspace: "jobs", Limit: limit})
+			page, err := h.Node("n1").Requests().List(h.Ctx, listing.Request{Keyspace: "jobs", Limit: limit})
 			if took := time.Since(began); err != nil || len(page.Entries) != 1 || string(page.Entries[0].Key) != "next" || page.Next != nil || took > 30*time.Millisecond {
 				t.Errorf("limit %d: got %d keys and cursor %q after %v, error %v; want only the live key within 30ms", limit, len(page.Entries), page.Next, took, err)
 			}
@@ -101,7 +102,7 @@ func TestListWithOneNodeDown(t *testing.T) {
 			for _, id := range []string{"n1", "n2"} {
 				for _, values := range []bool{false, true} {
 					began, got := time.Now(), ""
-					page, err := h.Node(id).Requests().List(h.Ctx, coordinator.ListRequest{Keyspace: "notes", Limit: 9, Values: values, Options: options})
+					page, err := h.Node(id).Requests().List(h.Ctx, listing.Request{Keyspace: "notes", Limit: 9, Values: values, Options: options})
 					for _, e := range page.Entries {
 						got += string(e.Key)
 						if values && string(e.Answer.Value.Bytes) != "x" {

@@ -16,6 +16,7 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 	"dynamo/plugins"
 )
 
@@ -57,7 +58,7 @@ func TestKeyThatMergesToDeletedIsAbsent(t *testing.T) {
 			if a := h.Get(Call{Via: "n3", Keyspace: "ks", Key: "k"}); a.Found() || !a.Deleted {
 				t.Errorf("%s: read: got %+v, want deleted", name, a)
 			}
-			if page, err := h.Node("n3").Requests().List(h.Ctx, coordinator.ListRequest{Keyspace: "ks", Limit: 10}); err != nil || len(page.Entries) != 0 {
+			if page, err := h.Node("n3").Requests().List(h.Ctx, listing.Request{Keyspace: "ks", Limit: 10}); err != nil || len(page.Entries) != 0 {
 				t.Errorf("%s: listing: got %+v, %v; want no keys", name, page, err)
 			}
 			if err := send(h, "n3", coordinator.WriteRequest{IfMatch: "*"}); !isCode(err, problem.PreconditionFailed) || !strings.Contains(err.Error(), "the key has no value") {

@@ -7,8 +7,8 @@ import (
 
 	"dynamo/node/config"
 	"dynamo/node/merging/conflict"
-	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 )
 
 // Each node independently quarantines a module that runs out of fuel on five keys, and the
@@ -52,11 +52,11 @@ func TestQuarantineReleaseReachesAllNodes(t *testing.T) {
 			t.Fatalf("first conflict on n3: got %q, want fuel", got)
 		}
 		// Failed merges during listings do not count toward a quarantine.
-		if page, err := h.Node("n3").Requests().List(h.Ctx, coordinator.ListRequest{Keyspace: "notes", Limit: 8, Meta: true}); err != nil || len(page.Entries) != 8 || page.Entries[0].Answer.ResolverError != "fuel" {
+		if page, err := h.Node("n3").Requests().List(h.Ctx, listing.Request{Keyspace: "notes", Limit: 8, Meta: true}); err != nil || len(page.Entries) != 8 || page.Entries[0].Answer.ResolverError != "fuel" {
 			t.Fatalf("List = %+v, %v; want 8 entries with fuel errors", page, err)
 		}
 		time.Sleep(10 * time.Second) // until the cached failures expire
-		if page, err := h.Node("n3").Requests().Conflicts(h.Ctx, coordinator.ConflictRequest{Keyspace: "notes", Limit: 8}); err != nil || len(page.Entries) != 8 || page.Entries[0].Why != "fuel" {
+		if page, err := h.Node("n3").Requests().Conflicts(h.Ctx, listing.ConflictRequest{Keyspace: "notes", Limit: 8}); err != nil || len(page.Entries) != 8 || page.Entries[0].Why != "fuel" {
 			t.Fatalf("Conflicts = %+v, %v; want 8 entries with fuel errors", page, err)
 		}
 		time.Sleep(10 * time.Second)

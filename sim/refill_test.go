@@ -11,6 +11,7 @@ import (
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
+	"dynamo/node/services/listing"
 )
 
 // A write is acknowledged by n1 and n2. Then n2 loses its disk while n1 is down.
@@ -35,7 +36,7 @@ func TestUnfilledDiskDoesNotCount(t *testing.T) {
 						t.Errorf("%s: read of %s via %s: got %v, want quorum_unmet", stage, key, via, err)
 					}
 				}
-				_, err := requests.List(h.Ctx, coordinator.ListRequest{Keyspace: "notes", Limit: 10})
+				_, err := requests.List(h.Ctx, listing.Request{Keyspace: "notes", Limit: 10})
 				if !isCode(err, problem.QuorumUnmet) {
 					t.Errorf("%s: listing via %s: got %v, want quorum_unmet", stage, via, err)
 				}

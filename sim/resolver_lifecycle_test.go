@@ -15,9 +15,10 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 )
 
-func listConflicts(h *Harness, id string, req coordinator.ConflictRequest) coordinator.ConflictPage {
+func listConflicts(h *Harness, id string, req listing.ConflictRequest) listing.ConflictPage {
 	h.Helper()
 	ctx, cancel := context.WithTimeout(h.Ctx, 10*time.Second)
 	defer cancel()
@@ -48,7 +49,7 @@ func TestConflictList(t *testing.T) {
 		time.Sleep(time.Minute)
 		for _, id := range []string{"n1", "n4"} {
 			var got []string
-			req := coordinator.ConflictRequest{Keyspace: "notes", Limit: 2}
+			req := listing.ConflictRequest{Keyspace: "notes", Limit: 2}
 			for {
 				page := listConflicts(h, id, req)
 				if len(page.Entries) > 2 || len(page.Unheard) > 0 {
@@ -70,27 +71,27 @@ func TestConflictList(t *testing.T) {
 				t.Fatalf("%s: got %v, want %s", id, got, want)
 			}
 		}
-		for _, e := range listConflicts(h, "n3", coordinator.ConflictRequest{Keyspace: "carts", Limit: 10}).Entries {
+		for _, e := range listConflicts(h, "n3", listing.ConflictRequest{Keyspace: "carts", Limit: 10}).Entries {
 			t.Errorf("unexpected conflict %q in an empty keyspace", e.Key)
 		}
 		h.Put(Call{Via: "n2", Keyspace: "carts", Key: "good", Value: apples, Options: all})
 		h.Put(Call{Via: "n2", Keyspace: "carts", Key: "good", Value: pears, Options: all})
 		h.Put(Call{Via: "n2", Keyspace: "carts", Key: "bad", Value: apples, Options: all})
 		h.Put(Call{Via: "n2", Keyspace: "carts", Key: "bad", Value: "no cart", Options: all})
-		page := listConflicts(h, "n3", coordinator.ConflictRequest{Keyspace: "carts", Limit: 10})
+		page := listConflicts(h, "n3", listing.ConflictRequest{Keyspace: "carts", Limit: 10})
 		if len(page.Entries) != 2 || page.Entries[0].Why != "guest_error" || page.Entries[1].Merged == "" || page.Entries[1].Why != "" {
 			t.Fatalf("got %+v, want one guest_error and one merged conflict", page)
 		}
-		if page = listConflicts(h, "n3", coordinator.ConflictRequest{Keyspace: "carts", Limit: 10, Unmerged: true}); len(page.Entries) != 1 {
+		if page = listConflicts(h, "n3", listing.ConflictRequest{Keyspace: "carts", Limit: 10, Unmerged: true}); len(page.Entries) != 1 {
 			t.Fatalf("unmerged only: got %+v, want 1 entry", page)
 		}
 		h.Stop("n5")
-		page = listConflicts(h, "n1", coordinator.ConflictRequest{Keyspace: "carts", Limit: 10})
+		page = listConflicts(h, "n1", listing.ConflictRequest{Keyspace: "carts", Limit: 10})
 		if len(page.Entries) != 2 || fmt.Sprint(page.Unheard) != "[n5]" {
 			t.Fatalf("got %+v, want 2 entries and n5 unreachable", page)
 		}
 		h.Put(Call{Via: "n1", Keyspace: "carts", Key: "bad", Value: apples, Token: h.Get(Call{Via: "n1", Keyspace: "carts", Key: "bad"}).Token})
-		if page = listConflicts(h, "n1", coordinator.ConflictRequest{Keyspace: "carts", Limit: 10}); len(page.Entries) != 1 {
+		if page = listConflicts(h, "n1", listing.ConflictRequest{Keyspace: "carts", Limit: 10}); len(page.Entries) != 1 {
 			t.Fatalf("after a covering write: got %+v, want 1 entry", page)
 		}
 	})

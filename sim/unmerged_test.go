@@ -9,6 +9,7 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 )
 
 func TestKnownConflictsRunNoResolver(t *testing.T) {
@@ -51,7 +52,7 @@ func testKnownConflicts(t *testing.T, h *Harness, hasAncestors bool) {
 		before := merges()
 		for _, via := range nodes {
 			var got []string
-			req := coordinator.ConflictRequest{Keyspace: "ks", Known: true, Limit: 1}
+			req := listing.ConflictRequest{Keyspace: "ks", Known: true, Limit: 1}
 			for isFirst := true; isFirst || req.After != nil; isFirst = false {
 				page, err := h.Node(via).Requests().Conflicts(h.Ctx, req)
 				assert.OK(t, err)

@@ -5,8 +5,8 @@ import (
 
 	"dynamo/node/api/httptext"
 	"dynamo/node/config"
-	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 )
 
 func (s *Server) conflictRoutes() []resource {
@@ -20,7 +20,7 @@ func (s *Server) conflictRoutes() []resource {
 
 // listConflicts handles GET /v1/conflicts/{keyspace}.
 func (s *Server) listConflicts(c *request) error {
-	r := coordinator.ConflictRequest{Keyspace: c.keyspace, Memory: &c.memory.response}
+	r := listing.ConflictRequest{Keyspace: c.keyspace, Memory: &c.memory.response}
 	var err error
 	if r.Limit, err = c.query.number("limit", defaultListKeys, 1, maxListKeys); err != nil {
 		return err

@@ -6,8 +6,8 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"dynamo/node/api/httptext"
-	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 )
 
 const (
@@ -25,7 +25,7 @@ func listedKey(key []byte) schema.ListedKey {
 	return schema.ListedKey{KeyBase64: key}
 }
 
-func describeKey(e coordinator.ListEntry) schema.ListedMeta {
+func describeKey(e listing.Entry) schema.ListedMeta {
 	v := e.Answer.Newest()
 	return schema.ListedMeta{
 		ListedKey: listedKey(e.Key), Size: e.Size, ContentType: safeContentType(v.ContentType), Time: timeOf(v.TimeMs),
@@ -82,12 +82,12 @@ func (c *request) respondMarked(inexact string, document any) error {
 	return c.respondJSON(fasthttp.StatusOK, document)
 }
 
-func (c *request) parseListRequest() (coordinator.ListRequest, error) {
+func (c *request) parseListRequest() (listing.Request, error) {
 	o, err := c.options()
 	if err != nil {
-		return coordinator.ListRequest{}, err
+		return listing.Request{}, err
 	}
-	r := coordinator.ListRequest{Keyspace: c.keyspace, Options: o, Memory: &c.memory.response}
+	r := listing.Request{Keyspace: c.keyspace, Options: o, Memory: &c.memory.response}
 	if r.Limit, err = c.query.number("limit", defaultListKeys, 1, maxListKeys); err != nil {
 		return r, err
 	}

@@ -13,6 +13,7 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 )
 
 // recordingKV records writes and returns the same response to every request.
@@ -32,8 +33,8 @@ func (r recordingKV) Write(_ context.Context, w coordinator.WriteRequest) (coord
 	return r.response, nil
 }
 
-func (r recordingKV) List(context.Context, coordinator.ListRequest) (coordinator.ListPage, error) {
-	return coordinator.ListPage{Entries: []coordinator.ListEntry{{Key: []byte("k"), Answer: &r.response}}}, nil
+func (r recordingKV) List(context.Context, listing.Request) (listing.Page, error) {
+	return listing.Page{Entries: []listing.Entry{{Key: []byte("k"), Answer: &r.response}}}, nil
 }
 
 func startRecording(t *testing.T, a coordinator.Response) (*testServer, chan coordinator.WriteRequest) {

@@ -9,7 +9,6 @@ import (
 	"dynamo/node/cluster/keyspaces"
 	"dynamo/node/model/merkle"
 	"dynamo/node/model/ring"
-	"dynamo/node/replication/coordinator"
 	"dynamo/node/replication/membership"
 	"dynamo/node/schema"
 	"dynamo/node/services/feed"
@@ -17,8 +16,8 @@ import (
 	"dynamo/node/storage/store"
 )
 
-// Requests returns the node's coordinator, which reads and writes keys.
-func (n *Node) Requests() *coordinator.Coordinator { return n.coordinator }
+// Requests returns the parts of the node that read and write keys.
+func (n *Node) Requests() *Requests { return n.requests }
 
 // Resolvers returns the service that administers resolvers.
 func (n *Node) Resolvers() *resolvers.Resolvers { return n.resolvers }

@@ -25,7 +25,7 @@ const drainTimeout = time.Second
 func (n *Node) APIOptions() api.Options {
 	return api.Options{
 		Node:            n.opts.ID,
-		KV:              n.coordinator,
+		KV:              n.requests,
 		Usage:           n.usage,
 		Feed:            n.feed,
 		WatchedKeyBytes: n.memory.WatchedKeyBytes,

@@ -37,7 +37,7 @@ func (n *Node) openStatus() error {
 		Members:           n.state,
 		Store:             n.store,
 		Merger:            n.merger,
-		Locator:           n.coordinator,
+		Locator:           n.requests,
 		Transport:         n.transport,
 		Horizon:           n.horizon,
 		Clock:             n.clock,

@@ -71,6 +71,7 @@ type Node struct {
 	replica            *replica.Replica
 	voter              *replica.Voter
 	coordinator        *coordinator.Coordinator
+	requests           *Requests
 	feed               *feed.Feed
 	laws               *resolvers.Laws
 	resolvers          *resolvers.Resolvers

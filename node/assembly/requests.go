@@ -9,7 +9,9 @@ import (
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/replication/replica"
 	"dynamo/node/services/backupserver"
+	"dynamo/node/services/explain"
 	"dynamo/node/services/feed"
+	"dynamo/node/services/listing"
 	"dynamo/node/services/undo"
 	"dynamo/node/storage/store"
 )
@@ -55,12 +57,18 @@ func (n *Node) openReplica() error {
 	return err
 }
 
+// Requests serves the requests of clients for keys.
+type Requests struct {
+	*coordinator.Coordinator
+	*listing.Lister
+	*explain.Explainer
+}
+
 func (n *Node) openCoordinator() error {
 	limits := n.opts.Cluster.Limits
 	limits.MaxInflightBytes = n.memory.CommitGroupBytes
 	n.coordinator = coordinator.New(coordinator.Settings{
 		Self:              n.opts.ID,
-		Disk:              func() causal.NodeID { return n.store.Identity().Node },
 		Members:           n.state,
 		InHorizon:         n.horizon.Covers,
 		Horizon:           n.horizon.Horizon,
@@ -100,6 +108,17 @@ func (n *Node) openCoordinator() error {
 		Disconnected:   n.isDisconnected,
 	})
 	n.onClose(func(context.Context) error { n.coordinator.Close(); return nil })
+	n.requests = &Requests{
+		Coordinator: n.coordinator,
+		Lister:      listing.New(n.coordinator, n.transport),
+		Explainer: &explain.Explainer{
+			Coordinator: n.coordinator,
+			Self:        n.opts.ID,
+			Disk:        func() causal.NodeID { return n.store.Identity().Node },
+			Transport:   n.transport,
+			Logger:      n.log,
+		},
+	}
 	return nil
 }
 
@@ -133,6 +152,7 @@ func (n *Node) openBackup() error {
 func (n *Node) openUndo() error {
 	n.undo = undo.New(undo.Options{
 		Coordinator: n.coordinator,
+		Lister:      n.requests.Lister,
 		Merger:      n.merger,
 		Scan:        n.backup.Read,
 		Horizon:     n.horizon.Horizon,
@@ -150,7 +170,7 @@ func (n *Node) openFeed() error {
 	limits := n.opts.Cluster.Limits
 	limits.MaxInflightBytes = n.memory.InflightBytes
 	n.feed = feed.New(feed.Options{
-		Reader:      n.coordinator,
+		Reader:      n.requests,
 		Members:     n.state,
 		Transport:   n.transport,
 		Horizon:     n.horizon.Horizon,

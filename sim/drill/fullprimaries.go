@@ -6,6 +6,7 @@ import (
 
 	"dynamo/node/model/causal"
 	"dynamo/node/replication/coordinator"
+	"dynamo/node/services/listing"
 	"dynamo/sim"
 )
 
@@ -92,7 +93,7 @@ func fullPrimaryBesidePausedOne(s *stage) {
 	const timeout = time.Second
 	ctx, cancel := context.WithTimeout(s.Ctx, timeout)
 	defer cancel()
-	page, err := requests.List(ctx, coordinator.ListRequest{Keyspace: notes, Limit: 10, Values: true})
+	page, err := requests.List(ctx, listing.Request{Keyspace: notes, Limit: 10, Values: true})
 	if err != nil || len(page.Entries) != 1 {
 		s.Errorf("listing: got %+v, %v", page, err)
 	}
@@ -103,7 +104,7 @@ func fullPrimaryBesidePausedOne(s *stage) {
 func (s *stage) expectEveryRead(key, value, mark string) {
 	for _, via := range s.IDs {
 		requests := s.Node(via).Requests()
-		page, err := requests.List(s.Ctx, coordinator.ListRequest{Keyspace: notes, Limit: 10, Values: true})
+		page, err := requests.List(s.Ctx, listing.Request{Keyspace: notes, Limit: 10, Values: true})
 		s.Must(err)
 		if len(page.Entries) != 1 {
 			s.Fatalf("%s lists %d keys, want 1", via, len(page.Entries))

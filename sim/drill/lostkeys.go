@@ -10,6 +10,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
+	"dynamo/node/services/listing"
 	"dynamo/sim"
 )
 
@@ -63,7 +64,7 @@ func (s *stage) expectLostKey(via string) {
 	if keys := s.unreadableKeys(via, notes, coordinator.Options{}); !slices.Equal(keys, []int{0}) {
 		s.Errorf("reads of keys %v via %s fail, want only key 0", keys, via)
 	}
-	page, err := s.Node(via).Requests().List(s.Ctx, coordinator.ListRequest{Keyspace: notes, Limit: 100})
+	page, err := s.Node(via).Requests().List(s.Ctx, listing.Request{Keyspace: notes, Limit: 100})
 	if err != nil || len(page.Entries) != damageKeys {
 		s.Errorf("%s lists %d of %d keys: %v", via, len(page.Entries), damageKeys, err)
 	}

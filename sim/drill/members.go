@@ -13,6 +13,7 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 	"dynamo/sim"
 	"dynamo/sim/history"
 )
@@ -225,7 +226,7 @@ func cancelJoinBesideFailure(s *stage) {
 func (s *stage) tryListing(via string) error {
 	ctx, cancel := context.WithTimeout(s.Ctx, s.ReadTimeout)
 	defer cancel()
-	_, err := s.Node(via).Requests().List(ctx, coordinator.ListRequest{Keyspace: notes, Limit: 10})
+	_, err := s.Node(via).Requests().List(ctx, listing.Request{Keyspace: notes, Limit: 10})
 	return err
 }
 

@@ -11,6 +11,7 @@ import (
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 	"dynamo/node/services/feed"
+	"dynamo/node/services/listing"
 	"dynamo/sim/history"
 	"dynamo/sim/oracle"
 )
@@ -45,7 +46,7 @@ func strictReadsBesideFullDisks(s *stage) {
 			check("read", got, err)
 			line := requests.GetMany(s.Ctx, []coordinator.ReadRequest{read})[0]
 			check("batch", line.Answer, line.Err)
-			page, err := requests.List(s.Ctx, coordinator.ListRequest{Keyspace: notes, Limit: 10, Values: true, Options: o})
+			page, err := requests.List(s.Ctx, listing.Request{Keyspace: notes, Limit: 10, Values: true, Options: o})
 			if len(page.Entries) != 1 || page.Inexact != partialMark {
 				s.Fatalf("listing through %s with %+v: got %+v, %v; want the key with a mark", via, o, page, err)
 			}

@@ -16,6 +16,7 @@ import (
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 	"dynamo/node/services/feed"
+	"dynamo/node/services/listing"
 )
 
 // Promise is violated if a mirror differs from reads after writes and faults have stopped.
@@ -170,7 +171,7 @@ func (m *Mirror) Compare(ctx context.Context, n *assembly.Node) (differences []D
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	events := make(map[string]*feed.Event)
-	for r := (coordinator.ListRequest{Keyspace: m.Keyspace, Limit: 1000}); ; {
+	for r := (listing.Request{Keyspace: m.Keyspace, Limit: 1000}); ; {
 		page, err := n.Requests().List(ctx, r)
 		if err != nil {
 			return nil, err

@@ -18,8 +18,8 @@ import (
 	"dynamo/node/base/jobs"
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
-	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 )
 
 // listingInterval is the pause between the listings of listPeriodically.
@@ -211,7 +211,7 @@ func (r *run) listPeriodically(ctx context.Context, keyspace string) {
 		r.noteMoving(n.Cluster().Info().Moving)
 		began := r.elapsed()
 		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.limits.RequestTimeout)
-		_, err := n.Requests().List(request, coordinator.ListRequest{Keyspace: keyspace, Prefix: []byte("absent"), Limit: 1})
+		_, err := n.Requests().List(request, listing.Request{Keyspace: keyspace, Prefix: []byte("absent"), Limit: 1})
 		cancel()
 		r.checkError(via, keyName{keyspace: keyspace}, began, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"dynamo/node/merging/conflict"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 	"dynamo/node/storage/store"
 	"dynamo/sim/history"
 )
@@ -275,7 +276,7 @@ func (r *run) checkLists(ctx context.Context, results map[keyName]readResult) {
 
 func (r *run) list(ctx context.Context, id, keyspace string) (map[string]bool, error) {
 	out := map[string]bool{}
-	q := coordinator.ListRequest{Keyspace: keyspace, Limit: 23}
+	q := listing.Request{Keyspace: keyspace, Limit: 23}
 	for {
 		page, err := r.c.Node(id).Requests().List(ctx, q)
 		if err != nil {

@@ -106,7 +106,7 @@ func (c *client) callMany(
 			calls[i] = c.beginCall(call{via: node, name: k, isWrite: ops[i].Kind != history.Get, isConditional: ops[i].Guarded})
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
-		results = f(ctx, n.Requests())
+		results = f(ctx, n.Requests().Coordinator)
 		cancel()
 	}
 	answers := make([]coordinator.Response, len(keys))
@@ -298,7 +298,7 @@ func (c *client) retryBatch(ctx context.Context, keys []keyName, writes []coordi
 		return
 	}
 	findsReceipts := n.Cluster().Info().Format.Active >= 4 && !c.distant
-	for i, retry := range writeBatch(ctx, n.Requests(), writes) {
+	for i, retry := range writeBatch(ctx, n.Requests().Coordinator, writes) {
 		first := &results[i]
 		refusal, isProblem := errors.AsType[*problem.Error](retry.Err)
 		bothSucceeded := first.Err == nil && retry.Err == nil

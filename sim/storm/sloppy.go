@@ -13,6 +13,7 @@ import (
 	"dynamo/internal/slicesx"
 	"dynamo/node/assembly"
 	"dynamo/node/replication/coordinator"
+	"dynamo/node/services/listing"
 	"dynamo/sim/history"
 	"dynamo/sim/mirror"
 )
@@ -77,7 +78,7 @@ func getWith(name string, o coordinator.Options) wayOfReading {
 func listWith(name string, o coordinator.Options) wayOfReading {
 	return wayOfReading{name: name, scans: true, read: func(ctx context.Context, n *assembly.Node, prefix string) (map[string]coordinator.Response, string, error) {
 		found, inexact := map[string]coordinator.Response{}, ""
-		q := coordinator.ListRequest{Keyspace: strict, Prefix: []byte(prefix), Limit: 1000, Values: true, Options: o}
+		q := listing.Request{Keyspace: strict, Prefix: []byte(prefix), Limit: 1000, Values: true, Options: o}
 		for {
 			page, err := n.Requests().List(ctx, q)
 			for _, e := range page.Entries {

@@ -513,7 +513,7 @@ func (g *commitGroup) outcomeOf(e *queueEntry, written replica.Written) (out out
 	if e.Operation && out.replayed {
 		partial = hasMinorityAttempt(e, written)
 	}
-	out.inexact = markPartial(out.inexact, partial)
+	out.inexact = MarkPartial(out.inexact, partial)
 	if e.Operation {
 		g.narrowToOwnVersion(&out, e, written)
 		if !g.knowsValue() {

@@ -16,6 +16,7 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator/internal/calls"
 	"dynamo/node/replication/coordinator/internal/replicas"
+	"dynamo/node/replication/coordinator/internal/scan"
 	"dynamo/node/replication/replica"
 	"dynamo/node/storage/store"
 )
@@ -53,9 +54,7 @@ type Members interface {
 
 // Settings are the dependencies of a Coordinator. All fields are required.
 type Settings struct {
-	Self string
-	// Disk is the identity of this node's disk, which can change until the node is ready.
-	Disk      func() causal.NodeID
+	Self      string
 	Members   Members
 	Transport Transport
 	Sender    peer.Sender
@@ -131,7 +130,7 @@ type Coordinator struct {
 	queues       *keyQueues
 	checkpoints  *checkpointCalls
 	proposer     *proposer
-	scanner      *keyScanner
+	scanner      *scan.Scanner
 	claims       claims
 	dedup        forwardDedup
 	stats        mergeCounters
@@ -151,7 +150,7 @@ func New(s Settings) *Coordinator {
 	c.queues = newKeyQueues(c)
 	c.checkpoints = newCheckpointCalls(c)
 	c.proposer = &proposer{c: c}
-	c.scanner = &keyScanner{peers: c.peers, work: c.work, expiry: s.Expiry}
+	c.scanner = scan.New(c.peers, s.Expiry)
 	c.claims.init(s.Now())
 	c.dedup.init()
 	c.sequence.Store(s.RandN(1 << 52))

@@ -62,7 +62,7 @@ func (w *write) coordinateDelete() (outcome, error) {
 		}
 		out = w.repeatIfUndone(out)
 	}
-	out.inexact = markPartial(out.inexact, w.partial)
+	out.inexact = MarkPartial(out.inexact, w.partial)
 	return out, nil
 }
 

@@ -23,7 +23,7 @@ func (w *write) coordinateDirect() (outcome, error) {
 		return out, err
 	}
 	out, err := w.store()
-	out.inexact = markPartial(out.inexact, w.partial)
+	out.inexact = MarkPartial(out.inexact, w.partial)
 	return out, err
 }
 

@@ -7,6 +7,7 @@
 //
 //	coordinator        what a client has asked for: writes, queues, votes, merges and responses
 //	internal/replicas  reads a key from its replicas, and writes an object to them
+//	internal/scan      finds the next keys of a keyspace on all members
 //	internal/plan      which nodes a request asks, and whether their answers suffice; no I/O
 //	internal/calls     one call to one node: its deadline, its errors, and when the node counts as slow or down
 //
@@ -28,7 +29,8 @@
 //   - A conditional write: the examples in write.go and condition.go, then round.go for the Paxos round
 //     that decides it. It runs in a commit group, so read commitgroup.go too. shortround.go saves a step.
 //   - A heal after a network partition: the example in queue.go, then checkpoint.go and steps.go.
-//   - Many keys at once: batch.go, batchwrite.go and runs.go for batches, and scan.go and list.go for listings.
+//   - Many keys at once: batch.go, batchwrite.go and runs.go.
+//   - Listings and explanations are in node/services. reading.go has the steps that they take here.
 //
 // docs/internals/source-map.md defines the terms.
 package coordinator

@@ -54,7 +54,7 @@ func (c *Coordinator) respondToRead(ctx context.Context, p requestPlan, f replic
 	if f.Partial && !p.LocalR && p.CanVote(f.Answers) {
 		resp.Quorum = scopeMajority
 	}
-	resp.Inexact = markPartial(resp.Inexact, f.Partial)
+	resp.Inexact = MarkPartial(resp.Inexact, f.Partial)
 	if resp.Inexact == inexactPartial {
 		c.stats.countInexact(inexactPartial)
 	}
@@ -65,8 +65,8 @@ func (c *Coordinator) respondToRead(ctx context.Context, p requestPlan, f replic
 // plan.IsPartial.
 const inexactPartial = "partial"
 
-// markPartial returns the mark of a response. There is room for only one, so an earlier one stays.
-func markPartial(mark string, partial bool) string {
+// MarkPartial returns the mark of a response. There is room for only one, so an earlier one stays.
+func MarkPartial(mark string, partial bool) string {
 	if partial && mark == "" {
 		return inexactPartial
 	}

@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"errors"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/internal/fair"
 	"dynamo/node/model/causal"
-	"dynamo/node/model/quorum"
 	"dynamo/node/replication/coordinator/internal/replicas"
 	"dynamo/node/replication/memory"
 )
@@ -55,23 +53,4 @@ func TestReadReservesMemory(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestListReadStopsAtItsLimit(t *testing.T) {
-	const valueBytes = 1 << 20
-	o := objectOfSize(valueBytes)
-	local := scannedKey{key: []byte("k"), hash: o.Hash(), place: placement{sets: []quorum.Set{{Nodes: []string{"n1"}}}}}
-	keys := slices.Repeat([]scannedKey{local}, 100)
-	synctest.Test(t, func(t *testing.T) {
-		c := (&readCluster{objects: map[string]causal.Object{"n1": o}}).coordinator()
-		defer c.Close()
-		found, err := newListRead(&listing{c: c}, keys).run(t.Context(), true)
-		if want := maxListBytes / valueBytes; err != nil || len(found) != want {
-			t.Errorf("got %d objects and %v, want %d", len(found), err, want)
-		}
-		limited := &listing{c: c, req: ListRequest{Memory: reservationWith(t, 3*valueBytes)}}
-		if _, err := newListRead(limited, keys).run(t.Context(), true); !errors.Is(err, memory.ErrExhausted) {
-			t.Errorf("got %v, want ErrExhausted", err)
-		}
-	})
 }

@@ -124,7 +124,7 @@ func (w *write) responseWithValue(out outcome) (Response, error) {
 	resp.Deferred = resp.Deferred.Union(out.deferred)
 	resp.Inexact = cmp.Or(out.inexact, resp.Inexact)
 	if hasReachedR := !w.p.Sloppy && w.p.W >= w.p.R; !w.kind.alwaysQueued() && !hasReachedR {
-		resp.Inexact = markPartial(resp.Inexact, w.p.IsPartial(plan.ByR, w.reachablePrimaries()))
+		resp.Inexact = MarkPartial(resp.Inexact, w.p.IsPartial(plan.ByR, w.reachablePrimaries()))
 	}
 	resp.Quorum = quorumScope(w.p.LocalW, out.localQuorum)
 	return resp, nil

@@ -212,7 +212,7 @@ func (w *write) answerRetry(f findings) (_ outcome, isRetry bool, err error) {
 	}
 	out := c.retryOutcome(w.ctx, p, w.change, first, written.Object)
 	out.localQuorum = localQuorum
-	out.inexact = markPartial(out.inexact, f.Partial && w.deletesCurrent)
+	out.inexact = MarkPartial(out.inexact, f.Partial && w.deletesCurrent)
 	return out, true, nil
 }
 

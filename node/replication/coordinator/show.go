@@ -156,14 +156,14 @@ func (c *Coordinator) visibleState(ctx context.Context, path conflict.Path, p re
 	return resp
 }
 
-// waitsForNodes reports whether a merge has failed only because some nodes did not answer.
-func waitsForNodes(res conflict.Result) bool {
+// WaitsForNodes reports whether a merge has failed only because some nodes did not answer.
+func WaitsForNodes(res conflict.Result) bool {
 	return res.Code == conflict.CodeHistoryMissing && res.Lack == causal.MissingUnreachable
 }
 
-// failureCode returns the reason why siblings were not merged, for diagnostics.
-func failureCode(res conflict.Result) string {
-	if waitsForNodes(res) {
+// FailureCode returns the reason why siblings were not merged, for diagnostics.
+func FailureCode(res conflict.Result) string {
+	if WaitsForNodes(res) {
 		return string(problem.HistoryUnreachable)
 	}
 	return res.Code

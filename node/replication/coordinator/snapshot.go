@@ -102,12 +102,12 @@ func (s *Snapshot) Show(ctx context.Context, o causal.Object, raw bool) (Respons
 
 // Mark marks a response that was made from the snapshot as partial, if its read has needed fallbacks or full disks.
 func (s *Snapshot) Mark(resp Response) Response {
-	resp.Inexact = markPartial(resp.Inexact, s.partial)
+	resp.Inexact = MarkPartial(resp.Inexact, s.partial)
 	return resp
 }
 
 // Inexact returns the mark of the snapshot's read, or "".
-func (s *Snapshot) Inexact() string { return markPartial("", s.partial) }
+func (s *Snapshot) Inexact() string { return MarkPartial("", s.partial) }
 
 // Go runs work that outlives its request. Close cancels the context and waits for f. Go reports false
 // after Close.

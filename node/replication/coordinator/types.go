@@ -188,20 +188,6 @@ func (resp Response) Newest() causal.Value {
 	return slices.MaxFunc(resp.Siblings, func(v, w causal.Value) int { return cmp.Compare(v.TimeMs, w.TimeMs) })
 }
 
-// withoutBytes returns a copy with only the metadata of the values.
-func (resp Response) withoutBytes() Response {
-	if resp.Value != nil {
-		v := *resp.Value
-		v.Bytes = nil
-		resp.Value = &v
-	}
-	resp.Siblings = slices.Clone(resp.Siblings)
-	for i := range resp.Siblings {
-		resp.Siblings[i].Bytes = nil
-	}
-	return resp
-}
-
 // SiblingInexact returns "bundle" if no client wrote the sibling with the given index, because it is a
 // merge of deferred writes without their ancestors. Otherwise it returns "".
 func (resp Response) SiblingInexact(sibling int) string {
@@ -211,38 +197,18 @@ func (resp Response) SiblingInexact(sibling int) string {
 	return ""
 }
 
-// DotsOf returns the dots of the sibling with the given index, formatted as in Explain.
-func (resp Response) DotsOf(sibling int) []string { return dotStrings(resp.Dots[sibling]) }
+// DotsOf returns the dots of the sibling with the given index, formatted by DotStrings.
+func (resp Response) DotsOf(sibling int) []string { return DotStrings(resp.Dots[sibling]) }
 
-// ListRequest pages through the keys of a keyspace in byte order.
-type ListRequest struct {
-	Keyspace string
-	Prefix   []byte
-	After    []byte
-	Limit    int
-	Values   bool
-	// Meta requests the same information as Values, but omits the values' bytes.
-	Meta bool
-	// MaxBytes, if not 0, lowers the size of the values at which a page ends early.
-	MaxBytes int
-	Options
-	// Memory, if not nil, is charged for the objects that are read. The caller releases it.
-	Memory *memory.Reservation
-}
+// maxShownDots bounds the dots shown for one version.
+const maxShownDots = 64
 
-// ListEntry is one live key.
-type ListEntry struct {
-	Key []byte
-	// Answer is the response to a GET. It is set only with ListRequest.Values or Meta.
-	Answer *Response
-	// Size is that of the value, or of the newest sibling; only with ListRequest.Meta.
-	Size int
-}
-
-// ListPage is one page of a listing. Next is the After of the next page, or nil on the last one.
-type ListPage struct {
-	Entries []ListEntry
-	Next    []byte
-	// Inexact is "partial" if the page may lack keys or changes that only fallbacks have.
-	Inexact string
+// DotStrings formats the first dots of a set for clients.
+func DotStrings(s causal.Dots) []string {
+	ds := s.List(maxShownDots)
+	out := make([]string, len(ds))
+	for i, d := range ds {
+		out[i] = d.String()
+	}
+	return out
 }

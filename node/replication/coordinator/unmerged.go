@@ -16,9 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"dynamo/internal/slicesx"
 	"dynamo/node/base/concurrent"
-	"dynamo/node/cluster/peer"
 	"dynamo/node/config"
 	"dynamo/node/merging/conflict"
 	"dynamo/node/model/causal"
@@ -133,7 +131,7 @@ func (c *Coordinator) noteMerge(ctx context.Context, p *requestPlan, o causal.Ob
 			return bytes.Equal(note.Key, p.Target.Key) && note.heads.SubsetOf(o.Heads())
 		})
 	} else if ctx.Err() == nil {
-		c.noteFailedMerge(p, o, failureCode(res))
+		c.noteFailedMerge(p, o, FailureCode(res))
 	}
 }
 
@@ -188,37 +186,15 @@ func (c *Coordinator) hasOtherSiblings(ctx context.Context, keyspace string, not
 	return !o.NeedsMerge() || !note.heads.SubsetOf(o.Heads())
 }
 
-// knownConflicts returns a page of the keys whose merge some member has seen fail.
-func (c *Coordinator) knownConflicts(ctx context.Context, p requestPlan, req ConflictRequest) (page ConflictPage) {
-	ctx, cancel := context.WithTimeout(ctx, conflictScanTimeout+2*c.peers.LongestRoundTrip(p.List...))
-	defer cancel()
-	page.Unheard = slicesx.Filter(p.List, c.peers.Unreachable)
-	asked := slicesx.Without(p.List, func(node string) bool { return slices.Contains(page.Unheard, node) })
-	var keys []wire.UnmergedKey
-	for _, r := range peer.Broadcast[*wire.UnmergedReply](ctx, c.settings.Transport, asked, &wire.Unmerged{Keyspace: req.Keyspace}) {
-		if r.Err != nil {
-			page.Unheard = append(page.Unheard, r.Node)
-			continue
-		}
-		keys = append(keys, r.Reply.Keys...)
+// conflictBegan is when the second of an object's versions was written.
+func conflictBegan(o causal.Object) time.Time {
+	var times []uint64
+	for _, v := range o.Versions {
+		times = append(times, v.TimeMs)
 	}
-	slices.Sort(page.Unheard)
-	slices.SortStableFunc(keys, func(a, b wire.UnmergedKey) int { return bytes.Compare(a.Key, b.Key) })
-	after := req.After
-	for _, k := range keys {
-		if bytes.Compare(k.Key, after) <= 0 {
-			continue // it is on an earlier page, or several members have reported it
-		}
-		if len(page.Entries) == req.Limit {
-			page.Next = after
-			break
-		}
-		e := ConflictEntry{Key: k.Key, Count: int(k.Siblings), Why: k.Why}
-		if k.SinceMs > 0 {
-			e.Since = time.UnixMilli(int64(min(k.SinceMs, 1<<52))).UTC()
-		}
-		page.Entries = append(page.Entries, e)
-		after = k.Key
+	if len(times) < 2 {
+		return time.Time{}
 	}
-	return page
+	slices.Sort(times)
+	return time.UnixMilli(int64(min(times[1], 1<<52))).UTC()
 }

@@ -62,10 +62,10 @@ func (c *Coordinator) ReadChangedSince(ctx context.Context, keyspace string, key
 	if a.MergeInterrupted() {
 		return KeyState{}, &problem.Error{Code: problem.NotReady, Detail: "the key's siblings cannot be merged yet: " + a.ResolverError, Retryable: true}
 	}
-	a.Inexact = markPartial(a.Inexact, f.Partial)
+	a.Inexact = MarkPartial(a.Inexact, f.Partial)
 	return KeyState{
 		Response: a, NewToken: func() string { return c.withToken(p, o, a).Token }, Hash: o.Hash(), Bytes: causal.SizeOf(o),
-		object: o.WithoutPast(), ReadInexact: markPartial("", f.Partial),
+		object: o.WithoutPast(), ReadInexact: MarkPartial("", f.Partial),
 	}, nil
 }
 

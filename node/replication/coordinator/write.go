@@ -98,7 +98,7 @@ func (w *write) execute() (Response, error) {
 	if err != nil {
 		return Response{}, w.clientError(err)
 	}
-	out.inexact = markPartial(out.inexact, w.partial)
+	out.inexact = MarkPartial(out.inexact, w.partial)
 	if out.inexact == inexactCondition || out.inexact == inexactPartial {
 		c.stats.countInexact(out.inexact)
 	}

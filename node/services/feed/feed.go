@@ -33,6 +33,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
+	"dynamo/node/services/listing"
 )
 
 const (
@@ -47,7 +48,7 @@ const (
 // Reader reads keys from the cluster.
 type Reader interface {
 	ReadChangedSince(ctx context.Context, keyspace string, key []byte, reporter string, hash causal.Hash, earlier *coordinator.KeyState) (coordinator.KeyState, error)
-	List(ctx context.Context, r coordinator.ListRequest) (coordinator.ListPage, error)
+	List(ctx context.Context, r listing.Request) (listing.Page, error)
 	// CheckKeyspace returns the error that any request for the keyspace would get now, or nil.
 	CheckKeyspace(keyspace string) error
 }

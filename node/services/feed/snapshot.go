@@ -12,6 +12,7 @@ import (
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/replication/memory"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 type snapshot struct {
 	feed *Feed
 	// next is the request for the next page of a prefix.
-	next coordinator.ListRequest
+	next listing.Request
 	// keys has the unread keys of a watch with a list of keys.
 	keys   []string
 	events []*Event
@@ -43,7 +44,7 @@ type snapshot struct {
 
 func newSnapshot(f *Feed, r Request, watched selection) *snapshot {
 	mem := r.Memory.NewReservation()
-	s := &snapshot{feed: f, keys: watched.keys, memory: mem, next: coordinator.ListRequest{
+	s := &snapshot{feed: f, keys: watched.keys, memory: mem, next: listing.Request{
 		Keyspace: r.Keyspace, Prefix: r.Prefix, Limit: firstPageKeys, Values: r.Values, Meta: !r.Values,
 		Options: coordinator.Options{PrimariesOnly: true}, Memory: mem,
 	}}

@@ -13,6 +13,7 @@ import (
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
+	"dynamo/node/services/listing"
 )
 
 // maxScans is the number of pages that one request reads, however few of their keys have changed.
@@ -20,7 +21,7 @@ const maxScans = 32
 
 // ChangedKeys returns a page of the keys that may have changed since a time, including deleted ones.
 // They are ordered by partition. The cursor is a partition and the last key that was scanned in it.
-func (s *Service) ChangedKeys(ctx context.Context, req coordinator.ListRequest, since time.Time) (out coordinator.ListPage, err error) {
+func (s *Service) ChangedKeys(ctx context.Context, req listing.Request, since time.Time) (out listing.Page, err error) {
 	view, ks, err := s.opts.Coordinator.HistoryKeyspace(req.Keyspace)
 	if err != nil {
 		return out, err
@@ -41,7 +42,7 @@ func (s *Service) ChangedKeys(ctx context.Context, req coordinator.ListRequest, 
 		return out, fail(problem.BadKey, "prefix has %d bytes; the limit is %d (max_key_bytes)", len(req.Prefix), s.opts.Limits.MaxKeyBytes)
 	}
 	// A scan does not notice that writes have bypassed full primaries. A listing with the same quorum does.
-	listed, err := s.opts.Coordinator.List(ctx, coordinator.ListRequest{
+	listed, err := s.opts.Lister.List(ctx, listing.Request{
 		Keyspace: ks.Name, Prefix: req.Prefix, Limit: 1, Options: coordinator.Options{R: coordinator.Quorum(ks.N - ks.W + 1)},
 	})
 	if err != nil {
@@ -61,7 +62,7 @@ func (s *Service) ChangedKeys(ctx context.Context, req coordinator.ListRequest, 
 			after, err = addChanged(&out, page, req, sinceMs)
 		}
 		if err != nil {
-			return coordinator.ListPage{}, err
+			return listing.Page{}, err
 		}
 		if after == nil {
 			partition++
@@ -76,7 +77,7 @@ func (s *Service) ChangedKeys(ctx context.Context, req coordinator.ListRequest, 
 
 // addChanged adds the changed keys of a page to out. It returns the key after which the scan continues,
 // or nil at the end of the partition or of the prefix.
-func addChanged(out *coordinator.ListPage, page *wire.BackupPage, req coordinator.ListRequest, sinceMs uint64) (after []byte, err error) {
+func addChanged(out *listing.Page, page *wire.BackupPage, req listing.Request, sinceMs uint64) (after []byte, err error) {
 	for _, e := range page.Entries {
 		after = e.Key
 		if !bytes.HasPrefix(e.Key, req.Prefix) {
@@ -90,7 +91,7 @@ func addChanged(out *coordinator.ListPage, page *wire.BackupPage, req coordinato
 			return nil, fmt.Errorf("decode key %q: %w", e.Key, err)
 		}
 		if mayHaveChanged(o, sinceMs) {
-			if out.Entries = append(out.Entries, coordinator.ListEntry{Key: e.Key}); len(out.Entries) == req.Limit {
+			if out.Entries = append(out.Entries, listing.Entry{Key: e.Key}); len(out.Entries) == req.Limit {
 				return after, nil
 			}
 		}

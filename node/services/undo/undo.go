@@ -22,11 +22,13 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 )
 
 // Options are the dependencies of a Service. All fields are required.
 type Options struct {
 	Coordinator *coordinator.Coordinator
+	Lister      *listing.Lister
 	Merger      *conflict.Merger
 	// Scan reads a page of a partition, including tombstones, which listings leave out.
 	Scan   func(ctx context.Context, keyspace string, m *wire.BackupRead) (*wire.BackupPage, error)

@@ -1,4 +1,4 @@
-package coordinator
+package listing
 
 import (
 	"cmp"
@@ -8,31 +8,42 @@ import (
 	"sync/atomic"
 
 	"dynamo/node/base/concurrent"
+	"dynamo/node/cluster"
 	"dynamo/node/cluster/peer"
 	"dynamo/node/model/causal"
-	"dynamo/node/model/quorum"
 	"dynamo/node/model/wire"
-	"dynamo/node/replication/coordinator/internal/replicas"
+	"dynamo/node/replication/coordinator"
+	"dynamo/node/replication/memory"
 )
+
+// source is the part of a coordinator.Reading that a listRead uses.
+type source interface {
+	Keyspace() cluster.Keyspace
+	Peers() coordinator.Peers
+	AvoidsOwnDisk() bool
+	ReadLocal(k *coordinator.ScannedKey) (_ causal.Object, found bool)
+	ReadKey(ctx context.Context, key []byte, mem *memory.Reservation) (coordinator.Copy, error)
+}
 
 // listRead reads the objects of consecutive keys of a listing. Their sizes are not known beforehand, and large
 // values may follow a thousand small ones, so it stops once it has the bytes of a whole page.
 type listRead struct {
-	l    *listing
-	keys []scannedKey
+	from source
+	req  *Request
+	keys []coordinator.ScannedKey
 	// objects, errs and skipped have an element for each key. A key is skipped if the size limit was reached.
 	objects []causal.Object
 	errs    []error
 	skipped []bool
-	// reservedBytes is the size of the objects, which is reserved in ListRequest.Memory.
+	// reservedBytes is the size of the objects, which is reserved in Request.Memory.
 	reservedBytes atomic.Int64
 	// partial means that the read of some key was partial.
 	partial atomic.Bool
 }
 
-func newListRead(l *listing, keys []scannedKey) *listRead {
+func newListRead(from source, req *Request, keys []coordinator.ScannedKey) *listRead {
 	n := len(keys)
-	return &listRead{l: l, keys: keys, objects: make([]causal.Object, n), errs: make([]error, n), skipped: make([]bool, n)}
+	return &listRead{from: from, req: req, keys: keys, objects: make([]causal.Object, n), errs: make([]error, n), skipped: make([]bool, n)}
 }
 
 // run returns the objects of the first keys, at least one. Unless all is set, it does not read keys that
@@ -40,16 +51,16 @@ func newListRead(l *listing, keys []scannedKey) *listRead {
 func (r *listRead) run(ctx context.Context, all bool) ([]causal.Object, error) {
 	remote := make(map[string][]int)
 	var needQuorum []int
-	avoidsOwnDisk := r.l.c.checkDisk() != nil
+	avoidsOwnDisk := r.from.AvoidsOwnDisk()
 	for i, k := range r.keys {
 		switch {
-		case k.certain && !all:
+		case k.Certain && !all:
 			// The scan has shown that the key has a value.
 		case r.skip(i):
-		case k.hash == causal.Hash{}, avoidsOwnDisk:
+		case k.Hash == causal.Hash{}, avoidsOwnDisk:
 			needQuorum = append(needQuorum, i)
 		case !r.readLocal(i):
-			from := k.holders[i%len(k.holders)]
+			from := k.Holders[i%len(k.Holders)]
 			remote[from] = append(remote[from], i)
 		}
 		if r.errs[i] != nil {
@@ -81,14 +92,14 @@ func (r *listRead) run(ctx context.Context, all bool) ([]causal.Object, error) {
 // skip marks the key with index i as skipped if the size limit is reached, and reports whether it is. The
 // first key is always read, so that the listing makes progress.
 func (r *listRead) skip(i int) bool {
-	r.skipped[i] = i > 0 && r.reservedBytes.Load() > int64(r.l.maxBytes())
+	r.skipped[i] = i > 0 && r.reservedBytes.Load() > int64(r.req.maxBytes())
 	return r.skipped[i]
 }
 
 // keep stores the object of a key, or the error if it does not fit into the request's memory.
 func (r *listRead) keep(i int, o causal.Object) {
 	size := causal.SizeOf(o)
-	r.errs[i] = r.l.req.Memory.Reserve(size)
+	r.errs[i] = r.req.Memory.Reserve(size)
 	if r.errs[i] == nil {
 		r.objects[i] = o
 		r.reservedBytes.Add(int64(size))
@@ -97,37 +108,29 @@ func (r *listRead) keep(i int, o causal.Object) {
 
 // readLocal uses this node's copy of a key, and reports whether it has one with the expected hash.
 func (r *listRead) readLocal(i int) bool {
-	settings, k := &r.l.c.settings, r.keys[i]
-	isOwner := slices.ContainsFunc(k.place.sets, func(set quorum.Set) bool { return slices.Contains(set.Nodes, settings.Self) })
-	if !isOwner {
-		return false
+	o, found := r.from.ReadLocal(&r.keys[i])
+	if found {
+		r.keep(i, o)
 	}
-	target := r.l.p.Target
-	target.Key = k.key
-	o, hash, err := settings.Local.ReadHashed(target, false)
-	if err != nil || hash != k.hash {
-		return false
-	}
-	r.keep(i, o)
-	return true
+	return found
 }
 
 // fetch reads the keys at the given indexes from one member. It returns the indexes that are left for
 // readQuorum, because it did not get the object with the expected hash, or has reached the size limit.
 func (r *listRead) fetch(ctx context.Context, node string, at []int) (left []int) {
-	m := &wire.ObjectsGet{KeyspaceID: r.l.p.Keyspace.ID()}
+	m := &wire.ObjectsGet{KeyspaceID: r.from.Keyspace().ID()}
 	for _, i := range at {
-		m.Keys = append(m.Keys, r.keys[i].key)
+		m.Keys = append(m.Keys, r.keys[i].Key)
 	}
 	for len(at) > 0 && !r.skip(at[0]) {
-		reply, err := peer.As[*wire.ObjectsReply](r.l.c.peers.Call(ctx, node, m))
+		reply, err := peer.As[*wire.ObjectsReply](r.from.Peers().Call(ctx, node, m))
 		if err != nil || len(reply.Entries) == 0 || len(reply.Entries) > len(at) {
 			break
 		}
 		for j, e := range reply.Entries {
 			i := at[j]
 			o, err := causal.DecodeObject(e.Object)
-			if err != nil || causal.HashOf(e.Object) != r.keys[i].hash {
+			if err != nil || causal.HashOf(e.Object) != r.keys[i].Hash {
 				left = append(left, i)
 				continue
 			}
@@ -146,16 +149,10 @@ func (r *listRead) readQuorum(ctx context.Context, i int) {
 	if r.skip(i) {
 		return
 	}
-	c, listPlan := r.l.c, &r.l.p
-	p, err := c.plan(listPlan.Generation, listPlan.Keyspace.Name, r.keys[i].key, Options{R: Quorum(listPlan.AskedR), PrimariesOnly: !listPlan.Sloppy})
-	if err != nil {
-		r.errs[i] = err
-		return
-	}
-	f, err := c.replicas.Read(ctx, &p.Plan, replicas.Query{Memory: r.l.req.Memory})
-	r.objects[i], r.errs[i] = f.Object, err
-	r.reservedBytes.Add(int64(f.ReservedBytes))
-	if f.Partial {
+	found, err := r.from.ReadKey(ctx, r.keys[i].Key, r.req.Memory)
+	r.objects[i], r.errs[i] = found.Object, err
+	r.reservedBytes.Add(int64(found.ReservedBytes))
+	if found.Partial {
 		r.partial.Store(true)
 	}
 }

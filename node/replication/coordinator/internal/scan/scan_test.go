@@ -1,15 +1,17 @@
-package coordinator
+package scan
 
 import (
 	"context"
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"dynamo/node/model/causal"
 	"dynamo/node/model/quorum"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/calls"
 )
 
 func TestClassifyScannedKey(t *testing.T) {
@@ -39,33 +41,38 @@ func TestClassifyScannedKey(t *testing.T) {
 		"old and new owners have it":                   {two, map[string]byte{"n1": a, "n2": a, "n3": 0, "n4": a}, "", "", keyLive, true},
 	} {
 		answered, single := make(map[string]*memberKeys), true
-		k := scannedKey{place: placement{sets: c.sets}}
+		k := Key{place: placement{sets: c.sets}}
 		for id, what := range c.has {
 			answered[id] = &memberKeys{node: id, recovering: c.recovering == id}
 			if what == 0 {
 				continue
 			}
 			h := (causal.Hash{what})
-			if len(k.holders) == 0 {
-				k.hash = h
-			} else if k.hash != h {
-				k.hash = causal.Hash{}
+			if len(k.Holders) == 0 {
+				k.Hash = h
+			} else if k.Hash != h {
+				k.Hash = causal.Hash{}
 			}
-			k.holders = append(k.holders, id)
+			k.Holders = append(k.Holders, id)
 			single = single && c.siblings == ""
 		}
 		k.classify(answered, single)
-		if k.status != c.want || k.hash != (causal.Hash{}) != c.same {
-			t.Errorf("%s: %d, hash %x; want %d", name, k.status, k.hash, c.want)
+		if k.status != c.want || k.Hash != (causal.Hash{}) != c.same {
+			t.Errorf("%s: %d, hash %x; want %d", name, k.status, k.Hash, c.want)
 		}
 	}
 }
 
 // legacyMember runs a release without key lists.
 type legacyMember struct {
-	*fakeCluster
+	calls.Members
 	asked []int
 }
+
+func (*legacyMember) Reachable(string) bool         { return true }
+func (*legacyMember) Observe(string, error)         {}
+func (*legacyMember) Distance(string) time.Duration { return 0 }
+func (*legacyMember) ExpiryMs() uint64              { return 0 }
 
 func (e *legacyMember) Call(_ context.Context, _ string, m wire.Message) (wire.Message, error) {
 	l, ok := m.(*wire.List)
@@ -86,12 +93,11 @@ func (e *legacyMember) Call(_ context.Context, _ string, m wire.Message) (wire.M
 }
 
 func TestKeysOfEarlierReleases(t *testing.T) {
-	s := &fakeCluster{}
-	c := s.coordinator()
-	defer c.Close()
-	e := &legacyMember{fakeCluster: s}
-	c.peers.Transport = e
-	got := c.scanner.keysOf(t.Context(), "n2", &wire.Keys{Limit: 2})
+	e := &legacyMember{}
+	peers := &calls.Peers{Self: "n1", Members: e, Transport: e, Timeout: time.Hour, Work: calls.NewWorkGroup()}
+	defer peers.Scheduler.Stop()
+	defer peers.Work.Close()
+	got := New(peers, e).keysOf(t.Context(), "n2", &wire.Keys{Limit: 2})
 	want := []wire.ListedKey{{Key: []byte("alive")}, {Key: []byte("both"), Siblings: true}}
 	if got.err != nil || fmt.Sprint(got.keys) != fmt.Sprint(want) || string(got.end) != "deleted" || !slices.Equal(e.asked, []int{minLegacyListLimit}) {
 		t.Errorf("got %+v with list limits %d, want %+v ending at the deleted key", got, e.asked, want)

@@ -1,4 +1,6 @@
-package coordinator
+// Package explain shows where a key is, what each node has of it, and how a read would merge that. It serves the
+// command "dynamo kv explain" and the console.
+package explain
 
 import (
 	"cmp"
@@ -20,24 +22,30 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/model/ring"
 	"dynamo/node/model/wire"
+	"dynamo/node/replication/coordinator"
 	"dynamo/node/replication/replica"
 	"dynamo/node/schema"
-	"dynamo/resolver"
 )
 
-// explainDots bounds the dots shown for one version.
-const explainDots = 64
+// Explainer collects the copies of a key from all nodes. All fields are required. It is safe for concurrent use.
+type Explainer struct {
+	Coordinator *coordinator.Coordinator
+	Self        string
+	// Disk is the identity of this node's disk, which can change until the node is ready.
+	Disk      func() causal.NodeID
+	Transport coordinator.Transport
+	Logger    *slog.Logger
+}
 
 // Explain returns the copies of a key on all primaries and in all hints, and the result of reading
 // them together.
-func (c *Coordinator) Explain(ctx context.Context, keyspace string, key []byte) (schema.Explanation, error) {
-	p, err := c.open(keyspace, key, Options{})
+func (x *Explainer) Explain(ctx context.Context, keyspace string, key []byte) (schema.Explanation, error) {
+	reading, err := x.Coordinator.Open(keyspace, key, coordinator.Options{})
 	if err != nil {
 		return schema.Explanation{}, err
 	}
-	defer c.end(p.Generation)
-	explainer := explainer{self: c.settings.Self, disk: c.settings.Disk, transport: c.settings.Transport, logger: c.settings.Logger}
-	loc := locate(p)
+	defer reading.Close()
+	loc := locate(&reading)
 	e := schema.Explanation{
 		Keyspace: keyspace, Hash: loc.Hash, Partition: loc.Partition,
 		PreferenceList: loc.PreferenceList, Replicas: []schema.ExplainReplica{},
@@ -50,13 +58,13 @@ func (c *Coordinator) Explain(ctx context.Context, keyspace string, key []byte) 
 	// all is the join of the primaries and the hints. A fallback's own replica is left out, as in a read.
 	var all causal.Object
 	pasts := make(map[string][]string)
-	for i, rows := range explainer.inspectAll(ctx, p) {
+	for i, rows := range x.inspectAll(ctx, &reading) {
 		for _, row := range rows {
 			maps.Copy(pasts, row.pasts)
 			if d, past, ok := row.object.SoleVersion(); ok {
 				pasts[d.String()] = replica.FormatDots(past)
 			}
-			if i < len(p.Primaries()) || row.HintFor != "" {
+			if i < len(reading.Primaries()) || row.HintFor != "" {
 				e.Replicas = append(e.Replicas, row.ExplainReplica)
 				all = all.JoinTraced(row.object)
 			}
@@ -64,44 +72,34 @@ func (c *Coordinator) Explain(ctx context.Context, keyspace string, key []byte) 
 	}
 	for _, r := range e.Replicas {
 		for i, v := range r.Versions {
-			r.Versions[i].Expired = v.Expired || (!v.Expires.IsZero() && v.Expires.UnixMilli() <= int64(p.NowMs))
+			r.Versions[i].Expired = v.Expired || (!v.Expires.IsZero() && v.Expires.UnixMilli() <= int64(reading.NowMs()))
 			if len(v.Dots) == 1 && v.Replaced == nil {
 				r.Versions[i].Replaced = pasts[v.Dots[0]]
 			}
 		}
 	}
-	e.Actors = explainer.actors(p.View, all.Context)
-	all = p.Visible(all)
-	p.Policy = c.readerPolicy(p)
-	res := c.settings.Merger.Merge(ctx, conflict.PathExplain, p.Policy, p.Target.Key, all)
-	if res.Code == string(resolver.CodeCanceled) && ctx.Err() != nil {
-		return schema.Explanation{}, fmt.Errorf("explain: merge: %w", ctx.Err())
+	e.Actors = x.actors(reading.View(), all.Context)
+	all = reading.Visible(all)
+	res, err := reading.Merge(ctx, all)
+	if err != nil {
+		return schema.Explanation{}, fmt.Errorf("explain: merge: %w", err)
 	}
-	e.Result = explainResult(p, res)
+	e.Result = explainResult(&reading, res)
 	e.Changes = explainChanges(all, res.Steps)
 	if res.Long {
 		e.Result.Replay = replay.Divergence(all)
-		c.checkpoints.startIfNeeded(p, all)
 	}
 	return e, nil
 }
 
-// explainer collects the copies of a key from all nodes, for Explain.
-type explainer struct {
-	self      string
-	disk      func() causal.NodeID
-	transport Transport
-	logger    *slog.Logger
-}
-
 // actors maps each actor in seen to the name of the node that owns the actor's disk.
-func (x explainer) actors(v *cluster.View, seen causal.Context) map[string]string {
+func (x *Explainer) actors(v *cluster.View, seen causal.Context) map[string]string {
 	out := make(map[string]string)
 	for _, s := range seen {
 		node := v.OwnerOf(s.Actor.Node)
-		if s.Actor.Node == x.disk() {
+		if s.Actor.Node == x.Disk() {
 			// The metadata lists this node's disk only after it has connected to another member.
-			node = x.self
+			node = x.Self
 		}
 		if node != "" {
 			out[s.Actor.String()] = node
@@ -110,21 +108,21 @@ func (x explainer) actors(v *cluster.View, seen causal.Context) map[string]strin
 	return out
 }
 
-func locate(p requestPlan) schema.Location {
-	h := ring.Hash(p.Target.Keyspace, p.Target.Key)
+func locate(reading *coordinator.Reading) schema.Location {
+	h := ring.Hash(reading.Target().Keyspace, reading.Target().Key)
 	return schema.Location{
-		Hash: fmt.Sprintf("%016x", h), Partition: uint32(p.View.Ring.Partition(h)), PreferenceList: p.List, N: p.Keyspace.N,
+		Hash: fmt.Sprintf("%016x", h), Partition: uint32(reading.View().Ring.Partition(h)), PreferenceList: reading.Nodes(), N: reading.Keyspace().N,
 	}
 }
 
 // Locate returns the partition and preference list of a key.
-func (c *Coordinator) Locate(keyspace string, key []byte) (schema.Location, error) {
-	p, err := c.open(keyspace, key, Options{})
+func (x *Explainer) Locate(keyspace string, key []byte) (schema.Location, error) {
+	reading, err := x.Coordinator.Open(keyspace, key, coordinator.Options{})
 	if err != nil {
 		return schema.Location{}, err
 	}
-	defer c.end(p.Generation)
-	return locate(p), nil
+	defer reading.Close()
+	return locate(&reading), nil
 }
 
 // inspected is one copy of a key on one node: its replica or a hint.
@@ -137,30 +135,31 @@ type inspected struct {
 
 // inspectAll asks every node of the preference list, in its order. It uses at most half of the
 // remaining time, so that an unresponsive node leaves time for the merge.
-func (x explainer) inspectAll(ctx context.Context, p requestPlan) [][]inspected {
+func (x *Explainer) inspectAll(ctx context.Context, reading *coordinator.Reading) [][]inspected {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
 		defer cancel()
 	}
-	out := make([][]inspected, len(p.List))
-	concurrent.ForEach(len(p.List), len(p.List), func(i int) { out[i] = x.inspect(ctx, p, p.List[i], i < len(p.Primaries())) })
+	nodes := reading.Nodes()
+	out := make([][]inspected, len(nodes))
+	concurrent.ForEach(len(nodes), len(nodes), func(i int) { out[i] = x.inspect(ctx, reading, nodes[i], i < len(reading.Primaries())) })
 	return out
 }
 
 // inspect returns the replica of one node, followed by its hints.
-func (x explainer) inspect(ctx context.Context, p requestPlan, id string, primary bool) []inspected {
+func (x *Explainer) inspect(ctx context.Context, reading *coordinator.Reading, id string, primary bool) []inspected {
 	own := inspected{ExplainReplica: schema.ExplainReplica{Node: id, Role: "fallback", Context: map[string]uint64{}, Versions: []schema.ExplainVersion{}}}
 	if primary {
 		own.Role = "primary"
 	}
-	reply, err := peer.Call[*wire.InspectReply](ctx, x.transport, id, &wire.Inspect{Target: p.Target})
+	reply, err := peer.Call[*wire.InspectReply](ctx, x.Transport, id, &wire.Inspect{Target: reading.Target()})
 	if err != nil {
 		own.Error = err.Error()
 		return []inspected{own}
 	}
 	own.Reachable = true
-	own.pasts = x.pasts(ctx, p, id)
+	own.pasts = x.pasts(ctx, reading, id)
 	rows := []inspected{own.with("", reply.Own)}
 	for _, h := range reply.Hints {
 		row := own
@@ -172,11 +171,11 @@ func (x explainer) inspect(ctx context.Context, p requestPlan, id string, primar
 
 // pasts asks a node which dots the siblings have superseded. It returns nil if the node cannot
 // tell.
-func (x explainer) pasts(ctx context.Context, p requestPlan, id string) map[string][]string {
+func (x *Explainer) pasts(ctx context.Context, reading *coordinator.Reading, id string) map[string][]string {
 	var out map[string][]string
-	if m, err := peer.Call[*wire.PastsReply](ctx, x.transport, id, &wire.Pasts{Target: p.Target}); err == nil {
+	if m, err := peer.Call[*wire.PastsReply](ctx, x.Transport, id, &wire.Pasts{Target: reading.Target()}); err == nil {
 		if err := json.Unmarshal(m.Report, &out); err != nil {
-			x.logger.Warn("failed to read the dots that siblings replaced", "node", id, "err", err)
+			x.Logger.Warn("failed to read the dots that siblings replaced", "node", id, "err", err)
 		}
 	}
 	return out
@@ -208,7 +207,7 @@ func (i inspected) with(hintFor string, object []byte) inspected {
 func explainVersion(v causal.Version) schema.ExplainVersion {
 	sum := sha256.Sum256(v.Bytes)
 	e := schema.ExplainVersion{
-		Dots: dotStrings(v.Label), Live: dotStrings(v.Live), Replaced: replaced(v), Time: time.UnixMilli(int64(v.TimeMs)).UTC(), Deleted: v.Deleted,
+		Dots: coordinator.DotStrings(v.Label), Live: coordinator.DotStrings(v.Live), Replaced: replaced(v), Time: time.UnixMilli(int64(v.TimeMs)).UTC(), Deleted: v.Deleted,
 		Size: len(v.Bytes), SHA256: hex.EncodeToString(sum[:]), ContentType: v.ContentType,
 	}
 	if v.History != nil {
@@ -233,16 +232,7 @@ func replaced(v causal.Version) []string {
 	return replica.FormatDots(v.History.Before(v.Label))
 }
 
-func dotStrings(s causal.Dots) []string {
-	ds := s.List(explainDots)
-	out := make([]string, len(ds))
-	for i, d := range ds {
-		out[i] = d.String()
-	}
-	return out
-}
-
-func explainResult(p requestPlan, res conflict.Result) schema.ExplainResult {
+func explainResult(reading *coordinator.Reading, res conflict.Result) schema.ExplainResult {
 	out := schema.ExplainResult{Siblings: res.Count, Status: 404}
 	switch res.Kind {
 	case conflict.Single:
@@ -250,19 +240,20 @@ func explainResult(p requestPlan, res conflict.Result) schema.ExplainResult {
 	case conflict.Conflict:
 		out.Status = 300
 	}
-	if res.Long || waitsForNodes(res) {
+	if res.Long || coordinator.WaitsForNodes(res) {
 		out.Status = 503
 	}
 	if !res.Deferred.Empty() {
-		out.Deferred = new(dotStrings(res.Deferred))
+		out.Deferred = new(coordinator.DotStrings(res.Deferred))
 	}
 	inexact := inexactReason(res)
 	// A value that wins over a concurrent delete is inexact without a resolver call.
 	if res.Merged == "" && res.Code == "" && inexact == "" {
 		return out
 	}
+	module := reading.Policy().Module
 	out.Merge = &schema.ExplainMerge{
-		Resolver: hex.EncodeToString(p.Policy.Module[:]), Outcome: cmp.Or(failureCode(res), "merged"), Fuel: res.Fuel, Micros: micros(res.Duration),
+		Resolver: hex.EncodeToString(module[:]), Outcome: cmp.Or(coordinator.FailureCode(res), "merged"), Fuel: res.Fuel, Micros: micros(res.Duration),
 		Inexact: inexact, Detail: cmp.Or(res.Detail, inexactDetail(inexact)), Output: res.Output,
 	}
 	if res.Code == "" && res.Lack != causal.MissingNone {

@@ -1,5 +1,5 @@
-package coordinator
-
+// Package scan finds the next keys of a keyspace, for listings.
+//
 // Keys are spread over the ring by their hashes, so any member may have the next key in byte order. A scan
 // asks all members for their next keys, each with the hash of its object, and merges the replies.
 //
@@ -11,6 +11,7 @@ package coordinator
 //
 // Example: n1 replies a, c, d and has more. n2 replies a, b, c, e. The scan ends at d. With R=2 and these two
 // owners, a and c are live, and b and d must be read, because the replicas differ.
+package scan
 
 import (
 	"bytes"
@@ -36,39 +37,47 @@ import (
 	"dynamo/node/replication/coordinator/internal/plan"
 )
 
-// scanRequest asks all members for their next keys. A listing consists of one or more scans.
-type scanRequest struct {
-	prefix, after []byte
-	// limit is the number of keys that the caller needs.
-	limit int
-	// siblings asks for keys with several versions, deleted ones among them.
-	siblings bool
-	// all waits for every reachable member, not only until enough have answered.
-	all bool
+// Request asks all members for their next keys. A listing consists of one or more scans.
+type Request struct {
+	Prefix, After []byte
+	// Limit is the number of keys that the caller needs.
+	Limit int
+	// Siblings asks for keys with several versions, deleted ones among them.
+	Siblings bool
+	// All waits for every reachable member, not only until enough have answered.
+	All bool
 }
 
-// scanResult has all keys up to end, in order. end is nil if no keys follow.
-type scanResult struct {
-	keys []scannedKey
-	end  []byte
-	// unanswered are the members that did not reply.
-	unanswered []string
-	// partial means that the replies are partial for some partition.
-	partial bool
+// Result has all keys up to End, in order. End is nil if no keys follow.
+type Result struct {
+	Keys []Key
+	End  []byte
+	// Unanswered are the members that did not reply.
+	Unanswered []string
+	// Partial means that the replies are partial for some partition.
+	Partial bool
 }
 
-// scannedKey is a key that at least one member has listed.
-type scannedKey struct {
-	key   []byte
+// Key is a key that at least one member has listed.
+type Key struct {
+	Key   []byte
 	place placement
 	// status tells whether the key has a value, as far as the replies show.
 	status keyStatus
-	// certain is true if a GET would certainly find a value, so that a listing need not read the key.
-	certain bool
-	// hash is the object's hash if R replicas agree on it, and otherwise zero.
-	hash causal.Hash
-	// holders are the members that listed the key.
-	holders []string
+	// Certain is true if a GET would certainly find a value, so that a listing need not read the key.
+	Certain bool
+	// Hash is the object's hash if R replicas agree on it, and otherwise zero.
+	Hash causal.Hash
+	// Holders are the members that listed the key.
+	Holders []string
+}
+
+// IsAbsent reports whether R owners agree that the key has no value.
+func (k *Key) IsAbsent() bool { return k.status == keyAbsent }
+
+// HasOwner reports whether a node is one of the key's owners.
+func (k *Key) HasOwner(node string) bool {
+	return slices.ContainsFunc(k.place.sets, func(set quorum.Set) bool { return slices.Contains(set.Nodes, node) })
 }
 
 // keyStatus tells whether a key has a value.
@@ -87,7 +96,7 @@ type placement struct {
 	sets      []quorum.Set
 }
 
-func placementOf(p *requestPlan, at ring.Partition) placement {
+func placementOf(p *plan.Plan, at ring.Partition) placement {
 	there := p.At(at)
 	return placement{at, there.ReadSets()}
 }
@@ -100,24 +109,31 @@ type placements struct {
 	samples  []ring.Partition
 }
 
-// keyScanner asks all members for their keys, for listings of keys and of conflicts. It is safe for
+// Scanner asks all members for their keys, for listings of keys and of conflicts. It is safe for
 // concurrent use.
-type keyScanner struct {
+type Scanner struct {
 	peers  *calls.Peers
-	work   *calls.WorkGroup
-	expiry ExpiryClock
+	expiry Clock
 	// placementCache is for the keyspace of the latest scan.
 	placementCache atomic.Pointer[placements]
 }
 
+// Clock is the cluster's time for deadlines.
+type Clock interface {
+	ExpiryMs() uint64
+}
+
+// New returns a Scanner that calls the members through peers.
+func New(peers *calls.Peers, expiry Clock) *Scanner { return &Scanner{peers: peers, expiry: expiry} }
+
 // placements returns the distinct placements of the plan's keyspace.
-func (sc *keyScanner) placements(p requestPlan) []placement {
+func (sc *Scanner) placements(p *plan.Plan) []placement {
 	known := sc.placementCache.Load()
 	if known == nil || known.view != p.View || known.keyspace != p.Keyspace.ID() {
 		known = &placements{view: p.View, keyspace: p.Keyspace.ID()}
 		seen := make(map[string]bool)
 		for i := range ring.Partition(p.View.Ring.Q()) {
-			at := placementOf(&p, i)
+			at := placementOf(p, i)
 			sets := make([]string, len(at.sets))
 			for j, set := range at.sets {
 				sets[j] = strings.Join(slices.Sorted(slices.Values(set.Nodes)), " ")
@@ -131,25 +147,25 @@ func (sc *keyScanner) placements(p requestPlan) []placement {
 	}
 	all := make([]placement, len(known.samples))
 	for i, at := range known.samples {
-		all[i] = placementOf(&p, at)
+		all[i] = placementOf(p, at)
 	}
 	return all
 }
 
-// scanReplies has the reply of each member that has answered.
-type scanReplies map[string]*memberKeys
+// memberReplies has the reply of each member that has answered.
+type memberReplies map[string]*memberKeys
 
 // counts reports whether a member's reply counts toward R. As in a read, that of an unfilled disk
 // does not: it may have lost keys that no other reply lists.
-func (r scanReplies) counts(node string) bool { return r[node] != nil && !r[node].recovering }
+func (r memberReplies) counts(node string) bool { return r[node] != nil && !r[node].recovering }
 
 // isComplete reports whether a member's reply counts by itself.
-func (r scanReplies) isComplete(node string) bool {
+func (r memberReplies) isComplete(node string) bool {
 	return r.counts(node) && !r[node].catchingUp && !r[node].full
 }
 
 // check returns an error unless R replicas of every owner set have replied.
-func (r scanReplies) check(all []placement, failures []quorum.Failure) error {
+func (r memberReplies) check(all []placement, failures []quorum.Failure) error {
 	for _, at := range all {
 		if short, ok := quorum.Covered(at.sets, r.counts); !ok {
 			return quorum.Unmet(fmt.Sprintf("the listing of partition %d", at.partition), short.Count(r.counts), short.Need, failures)
@@ -171,21 +187,21 @@ type memberKeys struct {
 	err  error
 }
 
-// scan asks every member for its next keys, and returns the range that all replies cover. It
-// needs R replicas of every partition.
-func (sc *keyScanner) scan(ctx context.Context, p requestPlan, s scanRequest) (scanResult, error) {
+// Scan asks every member for its next keys, and returns the range that all replies cover. It
+// needs R replicas of every partition. policy is the keyspace's conflict policy.
+func (sc *Scanner) Scan(ctx context.Context, p *plan.Plan, policy config.Policy, s Request) (Result, error) {
 	m := &wire.Keys{
-		Keyspace: p.Keyspace.Name, KeyspaceID: p.Keyspace.ID(), Prefix: s.prefix, After: s.after, Siblings: s.siblings,
-		Limit: keysPerMember(s.limit+1, p.Keyspace.N, len(p.List)),
+		Keyspace: p.Keyspace.Name, KeyspaceID: p.Keyspace.ID(), Prefix: s.Prefix, After: s.After, Siblings: s.Siblings,
+		Limit: keysPerMember(s.Limit+1, p.Keyspace.N, len(p.List)),
 	}
 	replies := make(chan *memberKeys, len(p.List))
 	for _, id := range p.List {
-		if !sc.work.Spawn(func() { replies <- sc.keysOf(ctx, id, m) }) {
-			return scanResult{}, calls.Stopping()
+		if !sc.peers.Work.Spawn(func() { replies <- sc.keysOf(ctx, id, m) }) {
+			return Result{}, calls.Stopping()
 		}
 	}
 	all := sc.placements(p)
-	answered := make(scanReplies)
+	answered := make(memberReplies)
 	var answers []plan.Answer
 	isPartial := func(at placement) bool {
 		there := p.At(at.partition)
@@ -193,7 +209,7 @@ func (sc *keyScanner) scan(ctx context.Context, p requestPlan, s scanRequest) (s
 	}
 	var failures []quorum.Failure
 	outstanding := slices.Clone(p.List)
-	covered, waitsForAll := false, s.all
+	covered, waitsForAll := false, s.All
 	// Further replies can spare a listing its mark, which is not worth a long wait.
 	lateAt := calls.Now().Add(2 * sc.peers.HedgeDelay(p.List...))
 	needsMore := func() bool {
@@ -229,11 +245,11 @@ wait:
 		}
 	}
 	if err := answered.check(all, failures); err != nil {
-		return scanResult{}, err
+		return Result{}, err
 	}
-	out := mergeScans(p, answered)
-	out.partial = slices.ContainsFunc(all, isPartial)
-	out.unanswered = slicesx.Filter(p.List, func(id string) bool { return answered[id] == nil })
+	out := mergeScans(p, policy, answered)
+	out.Partial = slices.ContainsFunc(all, isPartial)
+	out.Unanswered = slicesx.Filter(p.List, func(id string) bool { return answered[id] == nil })
 	return out, nil
 }
 
@@ -248,7 +264,7 @@ func keysPerMember(limit, n, members int) int {
 
 // keysOf asks one member for its next keys. It falls back to legacyKeysOf if the member cannot
 // answer wire.Keys.
-func (sc *keyScanner) keysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
+func (sc *Scanner) keysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
 	reply, err := peer.As[*wire.KeysReply](sc.peers.Call(ctx, node, m))
 	e, ok := errors.AsType[*problem.Error](err)
 	lacksIndex := ok && peer.Answered(err) && e.Code == problem.NotReady
@@ -273,7 +289,7 @@ func (sc *keyScanner) keysOf(ctx context.Context, node string, m *wire.Keys) *me
 const minLegacyListLimit = 250
 
 // legacyKeysOf asks a member that is still building its key index.
-func (sc *keyScanner) legacyKeysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
+func (sc *Scanner) legacyKeysOf(ctx context.Context, node string, m *wire.Keys) *memberKeys {
 	// A ListReply cannot say whether the member is catching up.
 	out := &memberKeys{node: node, catchingUp: true}
 	reply, err := peer.As[*wire.ListReply](sc.peers.Call(ctx, node, &wire.List{
@@ -305,11 +321,11 @@ func (sc *keyScanner) legacyKeysOf(ctx context.Context, node string, m *wire.Key
 }
 
 // mergeScans combines the replies in the range that all of them cover.
-func mergeScans(p requestPlan, answered scanReplies) scanResult {
-	var out scanResult
+func mergeScans(p *plan.Plan, policy config.Policy, answered memberReplies) Result {
+	var out Result
 	for _, member := range answered {
-		if member.end != nil && (out.end == nil || bytes.Compare(member.end, out.end) < 0) {
-			out.end = member.end
+		if member.end != nil && (out.End == nil || bytes.Compare(member.end, out.End) < 0) {
+			out.End = member.end
 		}
 	}
 	type held struct {
@@ -319,7 +335,7 @@ func mergeScans(p requestPlan, answered scanReplies) scanResult {
 	var all []held
 	for id, member := range answered {
 		for _, k := range member.keys {
-			if out.end != nil && bytes.Compare(k.Key, out.end) > 0 {
+			if out.End != nil && bytes.Compare(k.Key, out.End) > 0 {
 				break
 			}
 			all = append(all, held{k, id})
@@ -331,21 +347,21 @@ func mergeScans(p requestPlan, answered scanReplies) scanResult {
 		if to < len(all) && bytes.Equal(all[to].Key, all[from].Key) {
 			continue
 		}
-		k := scannedKey{key: all[from].Key, hash: all[from].Hash}
+		k := Key{Key: all[from].Key, Hash: all[from].Hash}
 		single := true
 		for _, h := range all[from:to] {
-			k.holders = append(k.holders, h.by)
+			k.Holders = append(k.Holders, h.by)
 			single = single && !h.Siblings
-			if h.Hash != k.hash {
-				k.hash = causal.Hash{}
+			if h.Hash != k.Hash {
+				k.Hash = causal.Hash{}
 			}
 		}
-		k.place = placementOf(&p, p.View.Ring.Partition(ring.Hash(p.Keyspace.Name, k.key)))
+		k.place = placementOf(p, p.View.Ring.Partition(ring.Hash(p.Keyspace.Name, k.Key)))
 		k.classify(answered, single)
 		// Several versions can amount to a delete: by their times under lww, or by a resolver's choice.
-		oneVersion := single && (k.hash != causal.Hash{} || p.Policy.Conflict != config.PolicyResolver)
-		k.certain = k.status == keyLive && (oneVersion || p.Policy.Conflict == config.PolicySiblings)
-		out.keys = append(out.keys, k)
+		oneVersion := single && (k.Hash != causal.Hash{} || policy != config.PolicyResolver)
+		k.Certain = k.status == keyLive && (oneVersion || policy == config.PolicySiblings)
+		out.Keys = append(out.Keys, k)
 		from = to
 	}
 	return out
@@ -356,10 +372,10 @@ func mergeScans(p requestPlan, answered scanReplies) scanResult {
 //
 //	n1 holds a, and a tombstone that has seen b; n2 holds b, and a tombstone that has seen a.
 //	Both have a value, and together there is none.
-func (k *scannedKey) classify(answered scanReplies, single bool) {
-	_, has := quorum.Covered(k.place.sets, func(id string) bool { return answered.isComplete(id) && slices.Contains(k.holders, id) })
-	_, lacks := quorum.Covered(k.place.sets, func(id string) bool { return answered.isComplete(id) && !slices.Contains(k.holders, id) })
-	same := k.hash != causal.Hash{}
+func (k *Key) classify(answered memberReplies, single bool) {
+	_, has := quorum.Covered(k.place.sets, func(id string) bool { return answered.isComplete(id) && slices.Contains(k.Holders, id) })
+	_, lacks := quorum.Covered(k.place.sets, func(id string) bool { return answered.isComplete(id) && !slices.Contains(k.Holders, id) })
+	same := k.Hash != causal.Hash{}
 	switch {
 	case has && !lacks && (single || same):
 		k.status = keyLive
@@ -367,6 +383,6 @@ func (k *scannedKey) classify(answered scanReplies, single bool) {
 		k.status = keyAbsent
 	}
 	if k.status != keyLive {
-		k.hash = causal.Hash{}
+		k.Hash = causal.Hash{}
 	}
 }

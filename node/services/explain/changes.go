@@ -1,4 +1,4 @@
-package coordinator
+package explain
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"dynamo/node/merging/replay"
 	"dynamo/node/model/causal"
 	"dynamo/node/model/valuediff"
+	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 )
 
@@ -99,7 +100,7 @@ func explainBase(o causal.Object, base *causal.Value) *schema.ExplainValue {
 
 // explainValue describes v and, unless base is nil, its differences from base.
 func explainValue(v causal.Value, label causal.Dots, base *causal.Value) schema.ExplainValue {
-	out := schema.ExplainValue{Dots: dotStrings(label), Deleted: v.Deleted, Size: len(v.Bytes), Preview: valuediff.Preview(v)}
+	out := schema.ExplainValue{Dots: coordinator.DotStrings(label), Deleted: v.Deleted, Size: len(v.Bytes), Preview: valuediff.Preview(v)}
 	if base != nil {
 		out.Diff, out.DiffOmitted = valuediff.Diff(*base, v)
 	}
