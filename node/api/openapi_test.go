@@ -55,3 +55,25 @@ func walkObjects(path string, v any, visit func(path string, o map[string]any)) 
 		}
 	}
 }
+
+// The manual leaves the fields of the documents to the OpenAPI description.
+func TestOpenAPIDescribesEachField(t *testing.T) {
+	s := &Server{opts: Options{Faults: newFakeAdmin()}}
+	encoded, err := describeRoutes(s.table())
+	assert.OK(t, err)
+	var document map[string]any
+	assert.OK(t, json.Unmarshal(encoded, &document))
+	schemas := document["components"].(map[string]any)["schemas"].(map[string]any)
+	walkObjects("", document, func(path string, o map[string]any) {
+		properties, _ := o["properties"].(map[string]any)
+		for name, p := range properties {
+			property := p.(map[string]any)
+			if target, ok := property["$ref"].(string); ok {
+				property = schemas[strings.TrimPrefix(target, "#/components/schemas/")].(map[string]any)
+			}
+			if property["description"] == nil {
+				t.Errorf(`%s: %s has no description: give it a comment, and run "make reference"`, path, name)
+			}
+		}
+	})
+}

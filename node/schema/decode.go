@@ -1,6 +1,7 @@
 package schema
 
-// DecodedValue is the content of a binary value, for display. It is empty if the format is unknown.
+// DecodedValue is the content of a binary value, for display. It is empty for an unknown format, a
+// partial update, and a document over 2 MiB or 100,000 items.
 type DecodedValue struct {
 	// Format is "yjs".
 	Format string `json:"format,omitempty"`

@@ -8,7 +8,7 @@ import (
 
 // KeyspaceInfo is a keyspace as the API shows it.
 type KeyspaceInfo struct {
-	Name          string `json:"name"`
+	Name          string `json:"name"` // its name
 	N             int    `json:"n"`
 	R             int    `json:"r"`
 	W             int    `json:"w"`
@@ -20,8 +20,8 @@ type KeyspaceInfo struct {
 	Strict        bool   `json:"strict"`
 	MaxBytes      int64  `json:"max_bytes,omitempty"`
 	TTL           TTL    `json:"ttl,omitempty"`
-	Generation    uint64 `json:"generation"`
-	Resolver      string `json:"resolver_sha256,omitempty"`
+	Generation    uint64 `json:"generation"`                // tells keyspaces apart that have had the same name
+	Resolver      string `json:"resolver_sha256,omitempty"` // the SHA-256 of the active resolver
 	// ResolverKind and ResolverName describe the active resolver; see [ResolverVersion].
 	ResolverKind ResolverKind `json:"resolver_kind,omitempty"`
 	ResolverName string       `json:"resolver_name,omitempty"`
@@ -90,7 +90,8 @@ func optionTexts(document any, localR, localW bool) map[string]string {
 	return texts
 }
 
-// KeyspaceCounts holds the statistics of a keyspace or a part of it.
+// KeyspaceCounts holds the statistics of a keyspace or a part of it. They can lag after a restart or a repair, and
+// leave out members that take more than a second to respond.
 type KeyspaceCounts struct {
 	// Keys counts the keys that have a value.
 	Keys uint64 `json:"keys"`

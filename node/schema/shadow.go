@@ -4,26 +4,26 @@ import "time"
 
 // ShadowStart lists the members that now run a candidate, and the unreachable members.
 type ShadowStart struct {
-	SHA256  string   `json:"sha256"`
-	Nodes   []string `json:"nodes"`
-	Unheard []string `json:"unheard,omitempty"`
+	SHA256  string   `json:"sha256"`            // of the candidate
+	Nodes   []string `json:"nodes"`             // the members that run it
+	Unheard []string `json:"unheard,omitempty"` // the members that did not respond
 }
 
 // ShadowStatus compares a candidate with the active version. It has totals and each member's
 // report.
 type ShadowStatus struct {
-	Calls     uint64 `json:"calls"`
-	Equal     uint64 `json:"equal"`
-	Different uint64 `json:"different"`
+	Calls     uint64 `json:"calls"`     // the candidate's merges, including failed ones
+	Equal     uint64 `json:"equal"`     // conflicts with the same result
+	Different uint64 `json:"different"` // conflicts with different results
 	// EqualShare is Equal / (Equal + Different), or 0 if both are 0.
 	EqualShare     float64                 `json:"equal_share"`
-	Failures       uint64                  `json:"failures"`
-	ActiveFailures uint64                  `json:"active_failures"`
-	Dropped        uint64                  `json:"dropped"`
-	Fuel           uint64                  `json:"fuel"`
-	MeanMicros     float64                 `json:"mean_micros"`
-	Nodes          map[string]ShadowReport `json:"nodes"`
-	Unheard        []string                `json:"unheard,omitempty"`
+	Failures       uint64                  `json:"failures"`          // those of the candidate
+	ActiveFailures uint64                  `json:"active_failures"`   // conflicts that only the candidate merged
+	Dropped        uint64                  `json:"dropped"`           // conflicts that were skipped
+	Fuel           uint64                  `json:"fuel"`              // the total of all calls
+	MeanMicros     float64                 `json:"mean_micros"`       // the average call, in microseconds
+	Nodes          map[string]ShadowReport `json:"nodes"`             // the reports by node ID
+	Unheard        []string                `json:"unheard,omitempty"` // the members that did not respond
 }
 
 // Add adds a member's report to the totals.
@@ -46,8 +46,8 @@ func (s *ShadowStatus) Add(r ShadowReport) {
 
 // ShadowReport compares a candidate with the active version on one node's conflicts.
 type ShadowReport struct {
-	SHA256 string    `json:"sha256"`
-	Since  time.Time `json:"since"`
+	SHA256 string    `json:"sha256"` // of the candidate
+	Since  time.Time `json:"since"`  // when the test began on this node
 	// Calls counts the candidate's merges, including failed ones.
 	Calls uint64 `json:"calls"`
 	// Equal and Different count the conflicts that both versions merged. ActiveFailures counts
@@ -70,17 +70,17 @@ type ShadowReport struct {
 
 // ShadowExample is a conflict for which the two versions had different results.
 type ShadowExample struct {
-	Key       []byte       `json:"key_base64"`
-	Siblings  int          `json:"siblings"`
+	Key       []byte       `json:"key_base64"` // the key of the conflict
+	Siblings  int          `json:"siblings"`   // their number
 	Active    ShadowResult `json:"active"`
 	Candidate ShadowResult `json:"candidate"`
 }
 
 // ShadowResult is one version's result for a conflict. Value is truncated to 1 KiB.
 type ShadowResult struct {
-	Status      string `json:"status"` // value, deleted or error
-	Value       []byte `json:"value_base64,omitempty"`
-	ContentType string `json:"content_type,omitempty"`
-	Error       string `json:"error,omitempty"`
-	Detail      string `json:"detail,omitempty"`
+	Status      string `json:"status"`                 // value, deleted or error
+	Value       []byte `json:"value_base64,omitempty"` // the first KiB of the merged value
+	ContentType string `json:"content_type,omitempty"` // of the value
+	Error       string `json:"error,omitempty"`        // the code of a failure
+	Detail      string `json:"detail,omitempty"`       // the failure as text
 }

@@ -2,13 +2,13 @@ package schema
 
 // ClusterUsage is the answer of GET /v1/cluster/usage: all members, in the order of GET /v1/cluster.
 type ClusterUsage struct {
-	Nodes []NodeUsage `json:"nodes"`
+	Nodes []NodeUsage `json:"nodes"` // one for each member
 }
 
 // NodeUsage is the usage of one member, or the error from requesting it.
 type NodeUsage struct {
-	ID    string `json:"id"`
-	Error string `json:"error,omitempty"`
+	ID    string `json:"id"`              // the member's ID
+	Error string `json:"error,omitempty"` // why there is no report
 	// Keyspaces is sorted by name. It is empty after an error.
 	Keyspaces []KeyspaceUsage `json:"keyspaces"`
 }
@@ -16,8 +16,8 @@ type NodeUsage struct {
 // KeyspaceUsage is what one keyspace uses of one node. Other releases read it, so fields may be added but
 // must keep their meaning. Counters begin at 0 when the node starts, and in a new generation of the keyspace.
 type KeyspaceUsage struct {
-	Name       string `json:"name"`
-	Generation uint64 `json:"generation"`
+	Name       string `json:"name"`       // the keyspace's name
+	Generation uint64 `json:"generation"` // tells keyspaces apart that have had the same name
 
 	// Reads, Writes and Batches count the requests that the node has received from clients. BatchLines
 	// counts the lines of those batches that have run.

@@ -14,7 +14,7 @@ const maxEvidenceBytes = 64 << 10
 
 // Equation is a tested equation. Its inputs are named a, b, c and so on, and f is the merge.
 type Equation struct {
-	Law string `json:"law"`
+	Law string `json:"law"` // the name of the law
 	// Text is the equation, such as "f(f(a,b),c) = f(a,b,c)".
 	Text string `json:"equation"`
 	// Inputs are the siblings; nil is a delete. TimesMs are their times, in ms since 1970.

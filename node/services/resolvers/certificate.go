@@ -27,14 +27,14 @@ const (
 
 // LawCertificate is the result of a law check, as it is stored and shown in a resolver's status.
 type LawCertificate struct {
-	Time time.Time `json:"time"`
+	Time time.Time `json:"time"` // when the check ran
 	// Live is true if the inputs came from real conflicts rather than samples.
 	Live      bool            `json:"live"`
-	Outcome   laws.Outcome    `json:"outcome"`
-	Tested    int             `json:"tested"`
-	Failed    int             `json:"failed"`
-	Laws      map[string]int  `json:"laws,omitempty"`
-	Evidence  []laws.Equation `json:"evidence"`
+	Outcome   laws.Outcome    `json:"outcome"`        // lawful, unlawful, inconclusive or untested
+	Tested    int             `json:"tested"`         // the number of equations
+	Failed    int             `json:"failed"`         // those on which the module failed
+	Laws      map[string]int  `json:"laws,omitempty"` // the number of equations by law
+	Evidence  []laws.Equation `json:"evidence"`       // some of the equations
 	Violation *laws.Violation `json:"violation,omitempty"`
 	// Detail and Findings are those of [dynamo/node/schema.ResolverCheck].
 	Detail   string   `json:"detail,omitempty"`

@@ -32,6 +32,9 @@ type object = map[string]any
 func Build(routes []Route) ([]byte, error) {
 	s := schemas{}
 	operations, parameters := describeOperations(s), describeParameters()
+	if err := s.addDescriptions(); err != nil {
+		return nil, err
+	}
 	paths := map[string]object{}
 	for _, r := range routes {
 		if isInternal(r.Path) {
