@@ -28,7 +28,8 @@ const (
 // Notice describes something that a client does by itself; see Options.OnNotice. Fields that do not apply are empty.
 type Notice struct {
 	Kind NoticeKind
-	// Keyspace and Key are those of the call. A batch, a scan and a watch have no Key.
+	// Keyspace and Key are those of the call. A batch, a scan and a watch have no Key. A key can be a secret, such as
+	// a session ID, and the text of a network error in Cause contains it too.
 	Keyspace, Key string
 	// Endpoint is the URL of the endpoint that is avoided or restored, or that had the attempt before a retry.
 	Endpoint string

@@ -22,6 +22,9 @@ const finalRefusalAge = time.Minute
 
 // IsRetryTooLate reports whether the cluster can no longer tell if a write was stored. The error is final: read
 // the key to decide whether to make the change again. MaybeStored is true for it.
+//
+// The client also reports it if the context of an undecided write has expired, or if its retry is refused with 4xx a
+// minute or more after the first attempt, because further retries would get the same. An outage never causes that.
 func IsRetryTooLate(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && e.Code == string(problem.RetryTooLate)

@@ -40,6 +40,7 @@ export interface CandidateOptions extends Abortable {
 }
 
 export interface TryOptions extends CandidateOptions {
+  /** The key that the resolver gets. */
   key?: string;
   /** The common ancestor of the siblings. Mark it as deleted if the key had no value. */
   ancestor?: TrySibling;
@@ -48,6 +49,21 @@ export interface TryOptions extends CandidateOptions {
 export interface TrashOptions extends Abortable {
   /** Selects a keyspace in the trash. */
   generation?: number;
+}
+
+interface UndeleteOptions extends TrashOptions {
+  /** Restores the keyspace although nodes are down, and so perhaps without some of its data. */
+  acceptDataLoss?: boolean;
+}
+
+interface SourceOptions extends Abortable {
+  /** By default, the active version. */
+  version?: number;
+}
+
+interface PromoteOptions extends CandidateOptions {
+  /** The mode of the law check. */
+  check?: CheckMode;
 }
 
 /**
@@ -101,10 +117,7 @@ export class AdminCalls {
   }
 
   /** Restores the most recently deleted keyspace of this name. `acceptDataLoss` does so although nodes are down. */
-  async undeleteKeyspace(
-    name: string,
-    options: TrashOptions & { acceptDataLoss?: boolean } = {},
-  ): Promise<KeyspaceInfo> {
+  async undeleteKeyspace(name: string, options: UndeleteOptions = {}): Promise<KeyspaceInfo> {
     const { generation, acceptDataLoss, signal } = checkOptions('undeleteKeyspace', options);
     return this.#json('POST', target(name, '/undelete', { generation, accept_data_loss: acceptDataLoss }), { signal });
   }
@@ -131,7 +144,7 @@ export class AdminCalls {
   }
 
   /** Returns the rules, the script or the module of a version, by default the active one. */
-  async resolverSource(keyspace: string, options: Abortable & { version?: number } = {}): Promise<ResolverSource> {
+  async resolverSource(keyspace: string, options: SourceOptions = {}): Promise<ResolverSource> {
     const { version, signal } = checkOptions('resolverSource', options);
     return this.#json('GET', target(keyspace, '/resolver/source', { version }), { signal });
   }
@@ -173,10 +186,7 @@ export class AdminCalls {
   }
 
   /** Activates a candidate, by default that of the shadow test. */
-  async promoteResolver(
-    keyspace: string,
-    options: CandidateOptions & { check?: CheckMode } = {},
-  ): Promise<ResolverUpload> {
+  async promoteResolver(keyspace: string, options: PromoteOptions = {}): Promise<ResolverUpload> {
     const { candidate, check, signal } = checkOptions('promoteResolver', options);
     const body = candidate ? jsonBody({ sha256: candidate }) : {};
     return this.#json('POST', target(keyspace, '/resolver/promote', { check }), { ...body, signal });

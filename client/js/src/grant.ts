@@ -20,6 +20,7 @@ export interface Claims {
   audience?: string;
   /** The time until the token expires. A token cannot be revoked, so keep it short. */
   ttlSeconds: number;
+  /** The keys that the user may access, each with a role. */
   grants?: Grant[];
 }
 

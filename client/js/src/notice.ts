@@ -14,7 +14,7 @@ export interface Notice {
    */
   kind: 'retry' | 'endpoint_avoided' | 'endpoint_restored' | 'condition_dropped';
   keyspace?: string;
-  /** A batch, a scan and a watch have none. */
+  /** A batch, a scan and a watch have none. It can be a secret, such as a session ID. */
   key?: Key;
   /** The URL of the endpoint that is avoided or restored, or that had the attempt before a retry. */
   endpoint?: string;

@@ -11,14 +11,19 @@ Quorum = int | Literal["one", "quorum", "all", "local"]
 
 class ValueOptions(TypedDict, total=False):
     r: Quorum | None
+    """The replicas that must answer a read; by default the keyspace's R."""
     w: Quorum | None
+    """The replicas that must store a write; by default the keyspace's W."""
     sloppy: bool | None
     """With False, only primaries count toward the quorums."""
     content_type: str | None
+    """That of the value, or of the operation."""
     ttl: float | timedelta | None
     """The value's lifetime in seconds, or 0 for no expiry. By default, a put gets the keyspace's ttl."""
     meta: Mapping[str, str] | None
+    """Is stored with the value. Without it, a put stores none, and an update or an operation keeps it."""
     return_value: bool
+    """Requests the key's new value in the result."""
 
 
 class UpdateOptions(ValueOptions, total=False):
@@ -40,12 +45,17 @@ class WriteOptions(ValueOptions, total=False):
     if_match: str | None
     """Fails with precondition_failed unless the key has this ETag, or with "*" any value."""
     if_absent: bool
+    """Fails with precondition_failed if the key has a value."""
     idempotency_key: str | None
     """Identifies the retries of a write. A write that the client may repeat gets one automatically."""
     first_attempt: datetime | float | None
     """When the write was first sent, or any earlier time, as a datetime or a result of time.time(). A job
     queue or an outbox stores it with the idempotency_key. A repetition that nodes can no longer recognize
-    then fails with retry_too_late instead of counting twice. A TTL counts from this time.
+    then fails with retry_too_late instead of counting twice.
+
+    The TTL of a put counts from this time, unless it has a condition on an existing value. So does that of an
+    update that creates its key. Other TTLs count from now, but an operation on a missing key expires at once
+    if its TTL has passed since this time.
     """
 
 
@@ -53,7 +63,8 @@ class PutOptions(WriteOptions, total=False):
     replace: bool
     """Replaces the value or its siblings. With exact merges, concurrent replacements do not add up. If no
     majority has ordered them, the result is inexact; with sloppy=False, the call fails instead. It cannot be
-    combined with a context or a condition.
+    combined with a context or a condition. idempotency_key then covers only the retries within one call: a
+    second call reads again, and can replace newer writes.
     """
 
 
