@@ -12,6 +12,8 @@ import (
 	"dynamo/tests/testcluster"
 )
 
+const clientsPage = "docs/reference/clients.md"
+
 // TestOtherModules builds the documentation's Go programs in separate modules, as a reader would,
 // and runs them against a node.
 func TestOtherModules(t *testing.T) {
@@ -25,9 +27,8 @@ func TestOtherModules(t *testing.T) {
 	interrupt := terminal.start(example{command: "./dynamo up -f '" + c.File + "'", output: []string{"Ctrl-C stops all nodes."}})
 
 	t.Run("client", func(t *testing.T) {
-		const page = "docs/reference/clients.md"
-		program, examples := findProgram(t, page, "dynamo/client")
-		s := newReader(t, page, c.Binary, node.URL())
+		program, examples := findProgram(t, clientsPage, "dynamo/client")
+		s := newReader(t, clientsPage, c.Binary, node.URL())
 		s.save("main.go", program)
 		here := strings.NewReplacer("/path/to/dynamo", "'"+root+"'", "127.0.0.1:7101", node.HTTP)
 		for _, e := range examples {

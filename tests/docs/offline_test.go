@@ -1,9 +1,14 @@
 package docs
 
 import (
-	"regexp"
+	"strings"
 	"testing"
 	"time"
+)
+
+const (
+	offlinePage   = "docs/recipes/offline.md"
+	outboxProgram = "client/python/examples/outbox.py"
 )
 
 // refusingStore refuses the change to 10, and then loses the connection, so that the device cannot read the list.
@@ -58,14 +63,13 @@ func TestOutboxStopsAfterDoubtfulEdit(t *testing.T) { runOutbox(t, forgetfulStor
 
 // runOutbox runs the class of the recipe with another main program.
 func runOutbox(t *testing.T, main string) {
-	const page = "docs/recipes/offline.md"
-	skipWithoutPrograms(t, page)
-	class := regexp.MustCompile("(?s)```python\n(.*?\n)ann, bob = ").FindStringSubmatch(read(t, page))
-	if class == nil {
-		t.Fatalf("%s has no program in Python", page)
+	skipWithoutPrograms(t, offlinePage)
+	class, _, found := strings.Cut(read(t, outboxProgram), "ann, bob = ")
+	if !found {
+		t.Fatalf("%s has no main program", outboxProgram)
 	}
-	s := newReader(t, page, "", "")
-	s.save("offline.py", class[1]+main)
+	s := newReader(t, outboxProgram, "", "")
+	s.save("offline.py", class+main)
 	installClient(t, s.dir, root, "offline.py")
-	s.run(example{command: "python3 offline.py >&2"}, time.Minute)
+	s.run(example{command: "python3 offline.py http://127.0.0.1:1 >&2"}, time.Minute)
 }
