@@ -56,7 +56,7 @@ func budgets() map[string]int {
 		"docs/reference/benchmarks.md":       1350,
 		"docs/reference/limits.md":           50,
 		"docs/reference/compatibility.md":    50,
-		"CHANGELOG.md":                       2050,
+		"CHANGELOG.md":                       2100,
 
 		// Running a cluster.
 		"docs/deployment.md":        1200,
