@@ -73,6 +73,6 @@ func batches() []Mutant {
 		drilled("successor-meets-ancestor", "successor-drops-ancestor", "an object that is stored as it is replaces one with a history", history.NotLost,
 			always(change+"isSucceededBy", "HasHistory")),
 		drilled("wrong-hash-is-scrubbed", "scrub-keeps-cached-hash", "the check of a tree leaves a wrong hash in the record cache", equal,
-			before("node/storage/store.recordCache.remove", "", "return")),
+			before("node/storage/store/internal/recordcache.Cache.Remove", "", "return")),
 	}
 }

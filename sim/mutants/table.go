@@ -178,7 +178,7 @@ func disks() []Mutant {
 		drilled("hint-holders-lose-power", "hint-not-durable", "a hint is acknowledged before it is on the disk", lost,
 			before("node/replication/replica.Replica.apply", "checkSpace", `if hintFor != "" { d = store.Buffered }`)),
 		guarded("hot-copy-stays", "a write does not update the record cache", lost,
-			after("node/storage/store.recordCache.set", "changes", "if s.find(key, sum) != nil { return }")),
+			after("node/storage/store/internal/recordcache.Cache.Set", "changes", "if s.find(key, sum) != nil { return }")),
 		guarded("summary-misses-sibling", "a replica keeps its summary when it gets a sibling", lost,
 			before("node/storage/store.summarizer.set", "", "if t.byKey[keyHash].context != 0 && m.context == 0 && !m.isZero() { return }")),
 		drilled("summaries-run-out", "unsummarized-key-is-new", "a key without a summary counts as new although some replicas have none", lost,

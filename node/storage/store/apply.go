@@ -8,6 +8,7 @@ import (
 
 	"dynamo/node/model/causal"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/recordcache"
 )
 
 // maxGroupKeys is the maximum number of keys that are locked together.
@@ -47,8 +48,8 @@ type Mutation struct {
 	// Succession, if not nil, is filled in by Apply if it changes a replica.
 	Succession *record.Succession
 
-	key []byte     // database key
-	old cacheEntry // current record
+	key []byte            // database key
+	old recordcache.Entry // current record
 	// unread, if not zero, is the summary of the current record, and takes the place of old.
 	unread summary
 }
@@ -169,7 +170,7 @@ func (s *Store) applyGroup(ctx context.Context, group []*Mutation) (seq uint64, 
 		if m.Err == nil {
 			m.Err = s.mutate(m)
 		}
-		m.old, m.unread = cacheEntry{}, summary{}
+		m.old, m.unread = recordcache.Entry{}, summary{}
 	}
 	for _, i := range stripes {
 		seq = max(seq, s.stripes[i].last)
@@ -184,18 +185,18 @@ func (s *Store) mutate(m *Mutation) error {
 	switch {
 	case !m.unread.isZero():
 		old, c.from = s.summaries.unreadRecord(m.unread, m.Replaces)
-	case m.old.raw == nil:
-	case string(m.old.raw) == record.Lost:
-		c.from.raw, c.damaged = m.old.raw, true
+	case m.old.Raw == nil:
+	case string(m.old.Raw) == record.Lost:
+		c.from.raw, c.damaged = m.old.Raw, true
 	default:
-		r, err := m.old.decode(m.key)
+		r, err := m.old.Decode(m.key)
 		if err != nil {
 			return s.corrupt(m.Ref, "", err)
 		}
-		old, c.from = r, newEncodedRecord(m.old.raw, r.Object, m.old.hash)
+		old, c.from = r, newEncodedRecord(m.old.Raw, r.Object, m.old.Hash)
 	}
-	ahead := s.history.stillLogged(m.Ref.Keyspace, m.old.decoded.loggedAhead())
-	old.LoggedAhead = ahead.loggedDots()
+	ahead := s.history.stillLogged(m.Ref.Keyspace, m.old.Decoded.LoggedAhead())
+	old.LoggedAhead = ahead.LoggedDots()
 	r, err := m.result(&c, old)
 	if err != nil {
 		return err

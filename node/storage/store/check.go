@@ -337,7 +337,7 @@ func (s *Store) reindex(ref Ref) error {
 			return nil // keep the entry, which has the hash of the intact record
 		}
 		c.replaceWith(raw, r, r.Object.Hash())
-		s.cache.remove(key) // it has the same hash as the index entry if that came with a Successor
+		s.cache.Remove(key) // it has the same hash as the index entry if that came with a Successor
 	}
 	defer s.expiry.noteEntry(ref, c.to.deadlines)
 	d := s.newDirtyRecord(&c)

@@ -234,7 +234,7 @@ func TestWriteBackChangesNoResult(t *testing.T) {
 				out = append(out, fmt.Sprint(e))
 				return len(out) < limit
 			}))
-			s.cache.clear()
+			s.cache.Clear()
 			for i := range 20 {
 				out = append(out, fmt.Sprint(s.Entry(own(0, 1, numberedKey(i)))), fmt.Sprint(s.Get(own(0, 1, numberedKey(i)))))
 			}

@@ -77,7 +77,7 @@ func (s *Store) dropTrees(match func(keyspace uint64) bool) error {
 	if err := s.commit(b); err != nil {
 		return err
 	}
-	s.cache.clear()
+	s.cache.Clear()
 	for _, id := range ids {
 		t := s.trees.get(id)
 		// Readers may still have t, and must find it empty.

@@ -41,18 +41,18 @@ func (s *Store) ReplaceCorrupt(ctx context.Context, ref Ref, o causal.Object) (b
 // false if the replica is not cached, or is intact on disk.
 func (s *Store) RestoreCorrupt(ctx context.Context, ref Ref) (bool, error) {
 	key, err := ref.Encode()
-	if cached, _ := s.cache.get(key); cached.raw == nil {
+	if cached, _ := s.cache.Get(key); cached.Raw == nil {
 		// Return before overwrite reads the corrupt record, which would count as another failed read.
 		return false, err
 	}
 	ok, err := s.overwrite(ref, func(c *change) (bool, error) {
-		cached, _ := s.cache.get(key)
-		if cached.raw == nil || bytes.Equal(cached.raw, c.from.raw) {
+		cached, _ := s.cache.Get(key)
+		if cached.Raw == nil || bytes.Equal(cached.Raw, c.from.raw) {
 			return false, nil
 		}
-		r, err := cached.decode(key)
-		c.from.hash = cached.hash
-		c.replaceWith(cached.raw, r, cached.hash)
+		r, err := cached.Decode(key)
+		c.from.hash = cached.Hash
+		c.replaceWith(cached.Raw, r, cached.Hash)
 		return err == nil, nil
 	})
 	if !ok {

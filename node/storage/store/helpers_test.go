@@ -107,7 +107,7 @@ func wantValue(t testing.TB, s *Store, ref Ref, want string) {
 // putRaw writes directly to the database and clears the cache.
 func putRaw(t testing.TB, s *Store, key, raw []byte) {
 	t.Helper()
-	s.cache.clear()
+	s.cache.Clear()
 	assert.OK(t, database(t, s).Set(key, raw, pebble.NoSync))
 }
 

@@ -66,7 +66,7 @@ func (s *Store) batchHistory(c *change) (*pebble.Batch, []record.AgeRecord, erro
 	if len(c.evicted) == 0 && len(c.packed) == 0 {
 		return nil, nil, nil
 	}
-	stored := c.object.WithoutOldest(c.ahead.loggedDots()) // the next newer version is the closest source
+	stored := c.object.WithoutOldest(c.ahead.LoggedDots()) // the next newer version is the closest source
 	if c.ref.HintFor != "" && !stored.HasHistory() {
 		stored = causal.Object{} // the delivery of a hint logs only versions with a history
 	}

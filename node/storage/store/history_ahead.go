@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"dynamo/node/model/causal"
+	"dynamo/node/storage/store/internal/recordcache"
 )
 
 // Each write of a key with a full past evicts one version. Logging that version applies all deltas of the past and
@@ -30,25 +31,6 @@ const (
 	// duplicates of keys that keep dropping out of the cache.
 	aheadShare = 4
 )
-
-// loggedAhead describes the past versions of a replica that are in the version log already. It is immutable, and nil
-// stands for a replica that has logged nothing since it was cached.
-type loggedAhead struct {
-	dots causal.Dots
-	// position is a place in the keyspace's age index that is not after the record of any of the dots.
-	position uint64
-	// erasures is the result of erasureCounts.sum for the dots, from before they were logged.
-	erasures uint64
-	// total is the number of versions that the replica has logged since it was cached.
-	total int
-}
-
-func (a *loggedAhead) loggedDots() causal.Dots {
-	if a == nil {
-		return nil
-	}
-	return a.dots
-}
 
 // erasureCounts counts how often log entries were removed or replaced by markers, other than by age. A node can have a
 // key both as a replica and as a hint, and they share their entries. If the hint expires, it thus erases entries that
@@ -81,8 +63,8 @@ func (e *erasureCounts) addMarkers(c *change) {
 }
 
 // stillLogged returns a, or nil if the log may have lost some of its versions.
-func (l *versionLog) stillLogged(keyspace uint64, a *loggedAhead) *loggedAhead {
-	if a == nil || l.queue(keyspace).start.Bytes > a.position || l.erasures.sum(a.dots) != a.erasures {
+func (l *versionLog) stillLogged(keyspace uint64, a *recordcache.LoggedAhead) *recordcache.LoggedAhead {
+	if a == nil || l.queue(keyspace).start.Bytes > a.Position || l.erasures.sum(a.Dots) != a.Erasures {
 		return nil
 	}
 	return a
@@ -90,7 +72,7 @@ func (l *versionLog) stillLogged(keyspace uint64, a *loggedAhead) *loggedAhead {
 
 // logAhead adds the oldest versions of the new past to a change that logs anyway, and sets c.ahead. before is the
 // result of stillLogged for the old record.
-func (l *versionLog) logAhead(c *change, before *loggedAhead) {
+func (l *versionLog) logAhead(c *change, before *recordcache.LoggedAhead) {
 	// Expiry and purges remove the log entries of a key that has no value.
 	if !c.object.HasValue() {
 		return
@@ -100,28 +82,28 @@ func (l *versionLog) logAhead(c *change, before *loggedAhead) {
 	if len(c.evicted) == 0 || c.from.hash == c.to.hash {
 		return
 	}
-	after := &loggedAhead{position: l.queue(c.ref.Keyspace).end.Bytes, total: len(c.evicted)}
+	after := &recordcache.LoggedAhead{Position: l.queue(c.ref.Keyspace).end.Bytes, Total: len(c.evicted)}
 	c.ahead = after
 	if before == nil {
 		return
 	}
-	after.total += before.total
-	count := min(int64(before.total/aheadShare), maxAheadVersions, l.spareEntries(c.object.ValueBytes()))
+	after.Total += before.Total
+	count := min(int64(before.Total/aheadShare), maxAheadVersions, l.spareEntries(c.object.ValueBytes()))
 	oldest := c.object.OldestPast(int(count))
 	dots := make([]causal.Dot, len(oldest))
 	c.evicted = slices.Grow(c.evicted, len(oldest))
 	for i := range oldest {
 		dots[i] = oldest[i].Dot()
 		// A concurrent write can leave the past before versions that were logged ahead.
-		if before.dots.Contains(dots[i]) {
-			after.position = before.position
+		if before.Dots.Contains(dots[i]) {
+			after.Position = before.Position
 			continue
 		}
 		c.evicted = append(c.evicted, oldest[i])
-		after.total++
+		after.Total++
 	}
-	after.dots = causal.DotsOf(dots...)
-	after.erasures = l.erasures.sum(after.dots)
+	after.Dots = causal.DotsOf(dots...)
+	after.Erasures = l.erasures.sum(after.Dots)
 }
 
 // spareEntries returns how many entries for values of this size fit into the first half of the log. Beyond that,

@@ -95,7 +95,7 @@ func TestKeyThatLeavesTheCacheLogsFewDuplicates(t *testing.T) {
 		k := newBusyKey(t, 1<<30)
 		for k.writes < 200 {
 			k.write(cachedWrites)
-			k.s.cache.clear()
+			k.s.cache.Clear()
 		}
 		distinct := k.inLog(k.object.Basis().All()).Count()
 		if entries := k.s.history.queue(k.ref.Keyspace).end.Entries; entries > distinct+distinct/aheadShare {
@@ -118,7 +118,7 @@ func TestEvictedVersionIsAlwaysInTheLog(t *testing.T) {
 		for step := range 8 {
 			switch rapid.SampledFrom([]string{"uncache", "lose log", "erase entries", "concurrent write", "none"}).Draw(r, "event") {
 			case "uncache":
-				k.s.cache.clear()
+				k.s.cache.Clear()
 			case "lose log":
 				assert.OK(t, k.s.history.drop(k.ref.Keyspace))
 			case "erase entries": // as the expiry of a hint for the same key does

@@ -28,13 +28,13 @@ func (s *Store) loadGroup(group []*Mutation) {
 			m.unread = found.summary
 			continue
 		}
-		if m.old, _ = s.cache.get(m.key); m.old.raw != nil {
+		if m.old, _ = s.cache.Get(m.key); m.old.Raw != nil {
 			continue
 		}
 		if d := s.findDirty(m.Ref); d == nil {
 			missing = append(missing, m)
 		} else {
-			m.old.raw = d.raw
+			m.old.Raw = d.raw
 		}
 	}
 	if len(missing) <= sampleReads {
@@ -72,7 +72,7 @@ func (s *Store) loadFromDB(sorted []*Mutation) {
 		if raw, err := s.seekValue(it, m.key); err != nil {
 			m.Err = s.readError(m.Ref, "", err)
 		} else {
-			m.old.raw = raw
+			m.old.Raw = raw
 		}
 	}
 }

@@ -181,7 +181,7 @@ func openOnce(fs FS, o Options, openErr error) (*Store, error) {
 	s.history.init(o, s, &s.clock, &s.counts.corrupt, s.receipts.size)
 	s.hints.init(o, s, &s.clock)
 	s.trees.init()
-	s.cache.setLimit(o.HotBytes)
+	s.cache.SetLimit(o.HotBytes)
 	s.expiry.maxLeafBytes = o.ExpiryBytes
 	s.stamps.bufferBytes = o.ChangeBufferBytes
 	s.checkpoints.wake = concurrent.NewSignal()

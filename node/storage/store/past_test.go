@@ -8,7 +8,6 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/model/causal"
-	"dynamo/node/model/record"
 )
 
 // withSuccessor supersedes the value of o by one of the given size that differs in a byte.
@@ -24,13 +23,13 @@ func TestPastStaysEncoded(t *testing.T) {
 	var want causal.Object
 	for n := range 40 {
 		if n%2 == 0 {
-			s.cache.clear()
+			s.cache.Clear()
 		}
 		written := mustUpdate(t, s, ref, Buffered, func(r Record) (Record, error) {
 			return Record{Object: withSuccessor(r.Object, n, 1024), Own: testActor(1)}, nil
 		})
 		want = withSuccessor(want, n, 1024)
-		if cached, _ := s.cache.get(mustKey(t, ref)); n > 3 && cached.decoded.get() == nil {
+		if cached, _ := s.cache.Get(mustKey(t, ref)); n > 3 && cached.Decoded.Get() == nil {
 			t.Fatalf("write %d has not cached the index of its past", n)
 		}
 		got, err := s.Get(ref)
@@ -39,40 +38,6 @@ func TestPastStaysEncoded(t *testing.T) {
 		}
 		if n > 3 && (len(written.Object.Past) != 1 || len(got.Object.Past) != 0) { // the first writes add actors
 			t.Fatalf("write %d has decoded %d past versions, and the read %d", n, len(written.Object.Past), len(got.Object.Past))
-		}
-	}
-}
-
-// The cache counts the memory of records with a past, whether or not that can stay encoded. It reserves
-// room for the longest past.
-func TestCacheCountsThePast(t *testing.T) {
-	for _, c := range []struct {
-		valueBytes int
-		collapsed  bool
-	}{{20, false}, {1100, false}, {9000, false}, {1100, true}} {
-		var full causal.Object
-		for n := range 40 {
-			full = withSuccessor(full, n, c.valueBytes)
-			if c.collapsed && n == 35 {
-				full, _ = full.Collapse(full.Versions[0].Value, causal.Provenance{Epoch: 1})
-			}
-		}
-		var h recordCache
-		var e record.Encoder
-		h.setLimit(1 << 30)
-		fill := func() {
-			for i := range 300 {
-				key := mustKey(t, own(0, 1, numberedKey(i)))
-				var entry cacheEntry
-				entry.raw, _ = e.Encode(key, Record{Object: full})
-				if _, err := entry.decode(key); err != nil {
-					t.Fatal(err)
-				}
-				h.write(key, entry)
-			}
-		}
-		if counted, used := measureCache(&h, fill); used < counted*4/10 || used > counted*11/10 {
-			t.Errorf("%+v: the cache counts %d bytes, and takes %d", c, counted, used)
 		}
 	}
 }

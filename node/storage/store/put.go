@@ -10,6 +10,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/model/merkle"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/recordcache"
 )
 
 // encodedRecord is a record as it is stored, with the properties that the index needs.
@@ -38,7 +39,7 @@ type change struct {
 	ref      Ref
 	key      []byte
 	from, to encodedRecord
-	// parts estimates the memory of the new object; see partsOf.
+	// parts estimates the memory of the new object; see recordcache.PartsOf.
 	parts int
 	// object is the new object, and own the actor of its record.
 	object causal.Object
@@ -48,7 +49,7 @@ type change struct {
 	packed   []causal.PackedEntry
 	receipts []causal.Receipt
 	// ahead describes the past versions of object that are in the log after this change.
-	ahead *loggedAhead
+	ahead *recordcache.LoggedAhead
 	// missed are the dots to add to the replica's gap.
 	missed causal.Dots
 	// damaged means that the old record cannot be decoded. from.flags is then unknown, and from.hash
@@ -62,21 +63,21 @@ type change struct {
 // replaceWith sets the new record: raw, which holds r. hash is that of its object.
 func (c *change) replaceWith(raw []byte, r Record, hash causal.Hash) {
 	c.to = newEncodedRecord(raw, r.Object, hash)
-	c.parts = partsOf(r.Object)
+	c.parts = recordcache.PartsOf(r.Object)
 	c.object, c.own = r.Object, r.Own
 }
 
 // cacheEntry returns the entry for the new record, which is zero if there is nothing to cache.
-func (c *change) cacheEntry() cacheEntry {
+func (c *change) cacheEntry() recordcache.Entry {
 	if c.to.raw == nil || record.IsPlaceholder(c.to.raw) {
-		return cacheEntry{}
+		return recordcache.Entry{}
 	}
-	e := newCacheEntry(c.to.raw, c.to.hash, c.parts)
+	e := recordcache.NewEntry(c.to.raw, c.to.hash, c.parts)
 	// The written object has the index of its past. A later request would have to parse all versions for it.
 	if c.object.HasPast() {
-		e.decoded.ahead = c.ahead
+		e.Decoded.Ahead = c.ahead
 		if r, ok := record.DecodeWritten(c.to.raw, c.object); ok {
-			e.decoded.set(r)
+			e.Decoded.Set(r)
 		}
 	}
 	return e
@@ -191,9 +192,9 @@ func (s *Store) putReplica(c *change, receipts []keyValue, history *pebble.Batch
 	t.countChange(c)
 
 	// The cache changes under the tree's lock, because dropTrees clears it under that lock.
-	s.cache.begin(c.key)
+	s.cache.Begin(c.key)
 	s.addDirty(t, d, summarized)
-	s.cache.set(c.key, cached)
+	s.cache.Set(c.key, cached)
 	s.addDirtyReceipts(t, receipts) // last, so that a reader that finds a receipt also finds its version
 	t.publish()
 	s.expiry.noteEntry(c.ref, c.to.deadlines)

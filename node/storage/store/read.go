@@ -46,40 +46,40 @@ func (s *Store) GetCached(ref Ref) (object []byte, h causal.Hash, ok bool) {
 	if s.failure() != nil {
 		return nil, h, false
 	}
-	c, _ := s.cache.get(key)
-	if c.raw == nil {
+	c, _ := s.cache.Get(key)
+	if c.Raw == nil {
 		return nil, h, false
 	}
-	object, err := record.ObjectBytesChecked(c.raw)
+	object, err := record.ObjectBytesChecked(c.Raw)
 	if err != nil {
 		return nil, h, false
 	}
 	s.counts.reads.Add(1)
-	return object, c.hash, true
+	return object, c.Hash, true
 }
 
 // readReplica reads a replica and the hash of its object through the cache.
 func (s *Store) readReplica(ref Ref, key []byte) (r Record, h causal.Hash, err error) {
-	c, changes := s.cache.get(key)
-	found := c.raw != nil
+	c, changes := s.cache.Get(key)
+	found := c.Raw != nil
 	if !found {
 		if s.findSummary(ref).isNew {
 			return r, h, nil
 		}
-		if c.raw, err = s.lookup(ref, key); err != nil {
+		if c.Raw, err = s.lookup(ref, key); err != nil {
 			return r, h, s.readError(ref, "", err)
 		}
-		if c.raw == nil {
+		if c.Raw == nil {
 			return r, h, nil
 		}
 	}
-	if r, err = c.decode(key); err != nil {
+	if r, err = c.Decode(key); err != nil {
 		return Record{}, h, s.corrupt(ref, "", err)
 	}
 	if !found {
-		s.cache.add(key, c, changes)
+		s.cache.Add(key, c, changes)
 	}
-	return r, c.hash, nil
+	return r, c.Hash, nil
 }
 
 // read reads a hint from the database. The record aliases the returned bytes, which are nil if there

@@ -62,7 +62,7 @@ func (s *Store) Stats() Stats {
 		JournalWrittenBytes: j.AppendedBytes,
 		Commits:             c.commits.Load(),
 	}
-	st.HotBytes, st.HotLimitBytes = s.cache.size()
+	st.HotBytes, st.HotLimitBytes = s.cache.Size()
 	for _, h := range s.HintStats() {
 		st.Hints += h.Count
 		st.HintBytes += h.Bytes
@@ -89,4 +89,13 @@ func (s *Store) DiskSpace() (free, total uint64, err error) {
 		return 0, 0, fmt.Errorf("store: disk space of %s: %w", s.dir, err)
 	}
 	return u.AvailBytes, u.TotalBytes, nil
+}
+
+// ResizeCache replaces Options.HotBytes, the size of the record cache.
+func (s *Store) ResizeCache(bytes int64) { s.cache.SetLimit(max(bytes, 0)) }
+
+// CachedBytes returns the memory that the record cache uses.
+func (s *Store) CachedBytes() int64 {
+	bytes, _ := s.cache.Size()
+	return bytes
 }

@@ -32,6 +32,7 @@ import (
 	"dynamo/node/schema"
 	"dynamo/node/storage/disk"
 	"dynamo/node/storage/store/internal/journal"
+	"dynamo/node/storage/store/internal/recordcache"
 )
 
 // Errors that callers branch on.
@@ -69,7 +70,7 @@ type Store struct {
 	fatal       func(error)
 	hints       hintQueue
 	trees       trees
-	cache       recordCache
+	cache       recordcache.Cache
 	summaries   summarizer
 	encoder     record.Encoder
 	lists       lists
@@ -213,7 +214,7 @@ func (s *Store) shutdown() error {
 	case <-s.failed.ch:
 	}
 	s.stamps.close()
-	s.cache.clear() // otherwise GetCached, which does not call enter, would keep answering
+	s.cache.Clear() // otherwise GetCached, which does not call enter, would keep answering
 	if err := s.failure(); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package store
+package recordcache
 
 import "math/bits"
 
@@ -62,14 +62,14 @@ func (a *cellArray) remove(cell int32) (moved int32) {
 }
 
 // shouldPack reports whether a new entry goes into a cell. A decoded record cannot, because it points into its bytes.
-func (s *cacheShard) shouldPack(key []byte, c cacheEntry) bool {
-	return len(s.index) >= minEntriesToPack && c.decoded == nil && len(key)+len(c.raw) <= maxCellBytes
+func (s *cacheShard) shouldPack(key []byte, c Entry) bool {
+	return len(s.index) >= minEntriesToPack && c.Decoded == nil && len(key)+len(c.Raw) <= maxCellBytes
 }
 
 // insertPacked makes room for a slot, and inserts it with a copy of its key and record in a cell.
 func (s *cacheShard) insertPacked(slot cacheSlot, key []byte) {
-	raw := slot.raw
-	slot.raw = nil
+	raw := slot.Raw
+	slot.Raw = nil
 	slot.keyBytes = uint16(len(key))
 	slot.packedBytes = uint16(len(key) + len(raw))
 	s.evictDownTo(s.limit - slot.size()) // first, because it moves cells

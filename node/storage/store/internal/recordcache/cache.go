@@ -1,4 +1,5 @@
-package store
+// Package recordcache keeps recently used replicas of the store in memory. It never reads the disk.
+package recordcache
 
 import (
 	"bytes"
@@ -8,25 +9,26 @@ import (
 	"dynamo/node/model/record"
 )
 
-// recordCache holds recently used replicas with their hashes. A hit saves the database lookup, the
+// Cache holds recently used replicas with their hashes. A hit saves the database lookup, the
 // checksum and the hashing.
 //
 // Entries are always current. A writer replaces an entry under the locks of the key and its tree. A
 // reader may add an entry only if no write in the shard has overlapped its lookup. Otherwise a slow
 // reader could cache a version that has just been overwritten, and later reads would go back in time:
 //
-//	reader   get: a miss, changes is 7; reads v1 from the database
-//	writer   begin; makes v2 visible; set: changes is 8. The entry may be evicted at once.
-//	reader   add(v1, 7) is ignored, because changes is no longer 7
+//	reader   Get: a miss, changes is 7; reads v1 from the database
+//	writer   Begin; makes v2 visible; Set: changes is 8. The entry may be evicted at once.
+//	reader   Add(v1, 7) is ignored, because changes is no longer 7
 //
 // The cache can be most of the heap, so it gives the garbage collector little to do: the index has no
-// pointers, and a large cache packs small records into pages; see cache_cells.go.
-type recordCache struct {
-	shards [cacheShards]cacheShard
+// pointers, and a large cache packs small records into pages; see cells.go.
+type Cache struct {
+	shards [Shards]cacheShard
 }
 
 const (
-	cacheShards = 64
+	// Shards is the number of parts that have their own lock, and an equal share of the limit.
+	Shards = 64
 	// cacheSlotBytes is the memory of a slot and its place in the index, with their average spare capacity.
 	cacheSlotBytes = 128
 	// An entry may take 1/maxEntryShare of a shard. A larger one would evict too many others.
@@ -48,13 +50,13 @@ type cacheShard struct {
 	bytes, limit int
 	// changes counts the finished writes.
 	changes uint64
-	// writing counts the writes that have called begin but not yet set.
+	// writing counts the writes that have called Begin but not yet Set.
 	writing int
 }
 
-// cacheSlot is empty if raw is nil and it is not packed.
+// cacheSlot is empty if Raw is nil and it is not packed.
 type cacheSlot struct {
-	cacheEntry
+	Entry
 	key string
 	// sum is the checksum of key.
 	sum uint32
@@ -66,45 +68,45 @@ type cacheSlot struct {
 }
 
 func (c *cacheSlot) packed() bool   { return c.packedBytes > 0 }
-func (c *cacheSlot) occupied() bool { return c.raw != nil || c.packed() }
+func (c *cacheSlot) occupied() bool { return c.Raw != nil || c.packed() }
 
 func (c *cacheSlot) size() int {
 	if c.packed() {
 		return cacheSlotBytes + cellBytes(int(c.packedBytes))
 	}
-	return c.cacheEntry.size(len(c.key))
+	return c.Entry.size(len(c.key))
 }
 
 // size returns the memory that c takes in the cache. The allocator rounds a key up to about 16 bytes.
-func (c *cacheEntry) size(keyBytes int) int {
-	return cacheSlotBytes + (keyBytes+15)&^15 + cap(c.raw) + c.decoded.size()
+func (c *Entry) size(keyBytes int) int {
+	return cacheSlotBytes + (keyBytes+15)&^15 + cap(c.Raw) + c.Decoded.size()
 }
 
 // shard returns the shard of a key, and the key's checksum.
-func (rc *recordCache) shard(key []byte) (*cacheShard, uint32) {
+func (rc *Cache) shard(key []byte) (*cacheShard, uint32) {
 	sum := crc32.Checksum(key, record.Castagnoli())
-	return &rc.shards[sum%cacheShards], sum
+	return &rc.shards[sum%Shards], sum
 }
 
-// get returns the entry for key. On a miss, its raw is nil. changes is the shard's write counter,
-// which add uses to detect a concurrent write.
-func (rc *recordCache) get(key []byte) (c cacheEntry, changes uint64) {
+// Get returns the entry for key. On a miss, its Raw is nil. changes is the shard's write counter,
+// which Add uses to detect a concurrent write.
+func (rc *Cache) Get(key []byte) (c Entry, changes uint64) {
 	s, sum := rc.shard(key)
 	s.Lock()
 	defer s.Unlock()
 	if slot := s.find(key, sum); slot != nil {
-		c = slot.cacheEntry
+		c = slot.Entry
 		if slot.packed() {
 			_, raw := s.unpack(slot)
-			c.raw = bytes.Clone(raw)
+			c.Raw = bytes.Clone(raw)
 		}
 		slot.used = true
 	}
 	return c, s.changes
 }
 
-// add caches the result of a lookup, unless a write has overlapped it. changes is from get.
-func (rc *recordCache) add(key []byte, c cacheEntry, changes uint64) {
+// Add caches the result of a lookup, unless a write has overlapped it. changes is from Get.
+func (rc *Cache) Add(key []byte, c Entry, changes uint64) {
 	s, sum := rc.shard(key)
 	s.Lock()
 	defer s.Unlock()
@@ -113,16 +115,16 @@ func (rc *recordCache) add(key []byte, c cacheEntry, changes uint64) {
 	}
 }
 
-// begin announces a write. It must be followed by set.
-func (rc *recordCache) begin(key []byte) {
+// Begin announces a write. It must be followed by Set.
+func (rc *Cache) Begin(key []byte) {
 	s, _ := rc.shard(key)
 	s.Lock()
 	defer s.Unlock()
 	s.writing++
 }
 
-// set completes a write. The zero entry removes the key.
-func (rc *recordCache) set(key []byte, c cacheEntry) {
+// Set completes a write. The zero entry removes the key.
+func (rc *Cache) Set(key []byte, c Entry) {
 	s, sum := rc.shard(key)
 	s.Lock()
 	defer s.Unlock()
@@ -131,14 +133,14 @@ func (rc *recordCache) set(key []byte, c cacheEntry) {
 	s.put(key, sum, c)
 }
 
-// remove forgets a key. The caller holds its stripe.
-func (rc *recordCache) remove(key []byte) {
-	rc.begin(key)
-	rc.set(key, cacheEntry{})
+// Remove forgets a key. The caller holds its stripe.
+func (rc *Cache) Remove(key []byte) {
+	rc.Begin(key)
+	rc.Set(key, Entry{})
 }
 
-// size returns the memory of all entries, and its limit.
-func (rc *recordCache) size() (bytes, limit int64) {
+// Size returns the memory of all entries, and its limit.
+func (rc *Cache) Size() (bytes, limit int64) {
 	for i := range rc.shards {
 		s := &rc.shards[i]
 		s.Lock()
@@ -149,19 +151,19 @@ func (rc *recordCache) size() (bytes, limit int64) {
 	return bytes, limit
 }
 
-// setLimit bounds the memory of all entries, and evicts those beyond it.
-func (rc *recordCache) setLimit(bytes int64) {
+// SetLimit bounds the memory of all entries, and evicts those beyond it.
+func (rc *Cache) SetLimit(bytes int64) {
 	for i := range rc.shards {
 		s := &rc.shards[i]
 		s.Lock()
-		s.limit = int(bytes / cacheShards)
+		s.limit = int(bytes / Shards)
 		s.evictDownTo(s.limit)
 		s.Unlock()
 	}
 }
 
-// clear removes all entries.
-func (rc *recordCache) clear() {
+// Clear removes all entries.
+func (rc *Cache) Clear() {
 	for i := range rc.shards {
 		s := &rc.shards[i]
 		s.Lock()
@@ -190,18 +192,18 @@ func (s *cacheShard) find(key []byte, sum uint32) *cacheSlot {
 }
 
 // put replaces the entry of a key. If c is zero or too large, it only removes the old entry.
-func (s *cacheShard) put(key []byte, sum uint32, c cacheEntry) {
+func (s *cacheShard) put(key []byte, sum uint32, c Entry) {
 	size := c.size(len(key))
-	fits := c.raw != nil && size <= s.limit/maxEntryShare
+	fits := c.Raw != nil && size <= s.limit/maxEntryShare
 	old := s.find(key, sum)
 	if old != nil && !old.packed() && fits {
 		s.bytes += size - old.size()
-		old.cacheEntry = c
+		old.Entry = c
 		old.used = true
 		s.evictDownTo(s.limit)
 		return
 	}
-	slot := cacheSlot{cacheEntry: c, sum: sum, used: old != nil}
+	slot := cacheSlot{Entry: c, sum: sum, used: old != nil}
 	s.remove(sum)
 	switch {
 	case !fits:
@@ -285,13 +287,4 @@ func (s *cacheShard) evictDownTo(bytes int) {
 			s.remove(slot.sum)
 		}
 	}
-}
-
-// ResizeCache replaces Options.HotBytes, the size of the record cache.
-func (s *Store) ResizeCache(bytes int64) { s.cache.setLimit(max(bytes, 0)) }
-
-// CachedBytes returns the memory that the record cache uses.
-func (s *Store) CachedBytes() int64 {
-	bytes, _ := s.cache.size()
-	return bytes
 }

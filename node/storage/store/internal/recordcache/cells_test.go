@@ -1,4 +1,4 @@
-package store
+package recordcache
 
 import (
 	"bytes"
@@ -8,7 +8,7 @@ import (
 )
 
 // keysOfFirstShard returns keys that fill one shard, so that it packs its entries.
-func keysOfFirstShard(cache *recordCache, count int) (keys [][]byte) {
+func keysOfFirstShard(cache *Cache, count int) (keys [][]byte) {
 	for i := 0; len(keys) < count; i++ {
 		key := fmt.Append(nil, "key-", i)
 		if s, _ := cache.shard(key); s == &cache.shards[0] {
@@ -21,7 +21,7 @@ func keysOfFirstShard(cache *recordCache, count int) (keys [][]byte) {
 // Overwrites, removals and evictions move the cells of other keys.
 func TestPackedEntriesStayCurrent(t *testing.T) {
 	const shardBytes = 2 << 20
-	var cache recordCache
+	var cache Cache
 	shard := &cache.shards[0]
 	keys := keysOfFirstShard(&cache, 6*minEntriesToPack)
 	written := make([][]byte, len(keys))
@@ -31,7 +31,7 @@ func TestPackedEntriesStayCurrent(t *testing.T) {
 	packedHits := 0
 
 	for _, limit := range []int64{shardBytes, shardBytes / 3, shardBytes / 20, shardBytes} {
-		cache.setLimit(limit * cacheShards)
+		cache.SetLimit(limit * Shards)
 		for range 10_000 {
 			i := rng.IntN(len(keys))
 			if read[i] != nil && !bytes.Equal(read[i], written[i]) {
@@ -42,23 +42,23 @@ func TestPackedEntriesStayCurrent(t *testing.T) {
 				written[i] = make([]byte, 1+rng.IntN(2*maxCellBytes>>rng.IntN(8)))
 				_, _ = source.Read(written[i]) // never fails
 			}
-			cache.begin(keys[i])
-			cache.set(keys[i], cacheEntry{raw: bytes.Clone(written[i])})
+			cache.Begin(keys[i])
+			cache.Set(keys[i], Entry{Raw: bytes.Clone(written[i])})
 
 			i = rng.IntN(len(keys))
-			got, _ := cache.get(keys[i])
-			if got.raw == nil {
+			got, _ := cache.Get(keys[i])
+			if got.Raw == nil {
 				continue
 			}
-			if !bytes.Equal(got.raw, written[i]) {
-				t.Fatalf("%s has %d bytes that differ from the %d of its last write", keys[i], len(got.raw), len(written[i]))
+			if !bytes.Equal(got.Raw, written[i]) {
+				t.Fatalf("%s has %d bytes that differ from the %d of its last write", keys[i], len(got.Raw), len(written[i]))
 			}
-			read[i] = got.raw
+			read[i] = got.Raw
 			if _, sum := cache.shard(keys[i]); shard.find(keys[i], sum).packed() {
 				packedHits++
 			}
 		}
-		if size, _ := cache.size(); size > limit {
+		if size, _ := cache.Size(); size > limit {
 			t.Errorf("the cache has %d bytes, want at most %d", size, limit)
 		}
 	}
@@ -66,7 +66,7 @@ func TestPackedEntriesStayCurrent(t *testing.T) {
 		t.Errorf("only %d reads found a packed entry", packedHits)
 	}
 
-	cache.setLimit(0)
+	cache.SetLimit(0)
 	for size, cells := range shard.cells {
 		if len(cells.pages) > 0 {
 			t.Errorf("the empty cache keeps %d pages for cells of %d bytes", len(cells.pages), size)
