@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/node/model/clock"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // metaClock is the name of savedClock in the metadata.
@@ -27,7 +28,7 @@ type savedClock struct {
 
 // ageClock gives the times in index entries, hints, receipts and the version log.
 type ageClock struct {
-	*clock.Local
+	engine.Clock
 	// hintDowntimeMs is the downtime that the clock has skipped since the store last had no hints.
 	hintDowntimeMs atomic.Int64
 	// trustedMs is the argument of the last SaveClock before Open.

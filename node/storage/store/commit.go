@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // This file makes changes durable and visible. Every change is a pebble batch, and becomes one entry of the
@@ -104,7 +105,7 @@ func (s *Store) commit(b *pebble.Batch) error {
 // commitSync is commit followed by a wait for the sync.
 func (s *Store) commitSync(b *pebble.Batch) error {
 	if err := s.space.checkBlocked(); err != nil {
-		closeBatch(b)
+		engine.CloseBatch(b)
 		return err
 	}
 	if err := s.commit(b); err != nil {
@@ -126,7 +127,7 @@ func (s *Store) commitWithDelta(direct, deferred *pebble.Batch, replica *recordD
 		return 0, err
 	}
 	if deferred != nil {
-		defer closeBatch(deferred)
+		defer engine.CloseBatch(deferred)
 	}
 	if direct == nil {
 		// Nothing goes to pebble now, so commitMu is not needed. This is the path of an ordinary write.
@@ -164,14 +165,10 @@ func (s *Store) applyLogged(b *pebble.Batch) (err error) {
 	if err := s.db.Apply(b, pebble.NoSync); err != nil {
 		return s.fail(fmt.Errorf("store: commit: %w", err))
 	}
-	closeBatch(b)
+	engine.CloseBatch(b)
 	s.counts.commits.Add(1)
 	s.pressure.applied(size, s.memTable)
 	return nil
-}
-
-func closeBatch(b *pebble.Batch) {
-	_ = b.Close() // a failure only keeps its buffer from being reused
 }
 
 // failOnPanic turns a panic in pebble into a failure of the store. Pebble may still hold its locks,

@@ -12,6 +12,7 @@ import (
 
 	"dynamo/node/model/merkle"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // A write of a replica goes to the journal and stays in memory as a dirty record. The dirty records of
@@ -122,7 +123,7 @@ func (s *Store) addDirty(t *tree, d *dirtyRecord, m summary) {
 
 // addDirtyReceipts makes the receipts of a dirty record visible. The caller has held t.mu since it added that
 // record.
-func (s *Store) addDirtyReceipts(t *tree, receipts []keyValue) {
+func (s *Store) addDirtyReceipts(t *tree, receipts []engine.Entry) {
 	for _, e := range receipts {
 		t.view.Lock()
 		s.dirtyBytes.Add(t.view.receipts.add(e))
@@ -182,7 +183,7 @@ func (s *Store) dirtyReceiptKeys(id TreeID) []string {
 	defer t.view.Unlock()
 	keys := make([]string, t.view.receipts.len())
 	for i := range keys {
-		keys[i] = string(t.view.receipts.at(i).key)
+		keys[i] = string(t.view.receipts.at(i).Key)
 	}
 	return keys
 }

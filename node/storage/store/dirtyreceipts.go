@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // dirtyReceipts are the receipts of a tree that the database lacks, in the order of their writes. Unlike dirty
@@ -43,22 +45,22 @@ func (d *dirtyReceipts) len() int { return len(d.places) }
 // size returns the sum of the results of add.
 func (d *dirtyReceipts) size() int64 { return d.usedBytes + int64(d.len())*dirtyReceiptOverheadBytes }
 
-func (d *dirtyReceipts) at(i int) keyValue { return d.entryAt(d.places[i]) }
+func (d *dirtyReceipts) at(i int) engine.Entry { return d.entryAt(d.places[i]) }
 
-func (d *dirtyReceipts) entryAt(p receiptPlace) keyValue {
+func (d *dirtyReceipts) entryAt(p receiptPlace) engine.Entry {
 	entry := d.blocks[p.block][p.start:p.end:p.end]
-	return keyValue{entry[:receiptKeyBytes], entry[receiptKeyBytes:]}
+	return engine.Entry{Key: entry[:receiptKeyBytes], Value: entry[receiptKeyBytes:]}
 }
 
 // add appends a receipt, and returns by how many bytes the memory has grown.
-func (d *dirtyReceipts) add(e keyValue) (growth int64) {
-	size, last := len(e.key)+len(e.value), len(d.blocks)-1
+func (d *dirtyReceipts) add(e engine.Entry) (growth int64) {
+	size, last := len(e.Key)+len(e.Value), len(d.blocks)-1
 	if last < 0 || len(d.blocks[last])+size > cap(d.blocks[last]) {
 		d.blocks = append(d.blocks, slices.Grow([]byte(nil), max(size, int(min(d.usedBytes, maxReceiptBlockBytes)))))
 		last++
 	}
 	start := len(d.blocks[last])
-	d.blocks[last] = append(append(d.blocks[last], e.key...), e.value...)
+	d.blocks[last] = append(append(d.blocks[last], e.Key...), e.Value...)
 	d.places = append(d.places, receiptPlace{uint32(last), uint32(start), uint32(start + size)})
 	d.usedBytes += int64(size)
 	return int64(size + dirtyReceiptOverheadBytes)
@@ -71,13 +73,13 @@ func (d *dirtyReceipts) find(key []byte) []byte {
 		index.latest = make(map[uint64]uint32, d.len())
 	}
 	for i := len(index.earlier); i < d.len(); i++ {
-		hash := lastHashOf(d.at(i).key)
+		hash := lastHashOf(d.at(i).Key)
 		index.earlier = append(index.earlier, index.latest[hash])
 		index.latest[hash] = uint32(i + 1)
 	}
 	for n := index.latest[lastHashOf(key)]; n > 0; n = index.earlier[n-1] {
-		if e := d.at(int(n - 1)); bytes.Equal(e.key, key) {
-			return e.value
+		if e := d.at(int(n - 1)); bytes.Equal(e.Key, key) {
+			return e.Value
 		}
 	}
 	return nil
@@ -87,11 +89,11 @@ func (d *dirtyReceipts) find(key []byte) []byte {
 func (d *dirtyReceipts) write(b *pebble.Batch) (err error) {
 	sorted := slices.Clone(d.places)
 	slices.SortFunc(sorted, func(p, q receiptPlace) int {
-		return cmp.Or(bytes.Compare(d.entryAt(p).key, d.entryAt(q).key), cmp.Compare(p.block, q.block), cmp.Compare(p.start, q.start))
+		return cmp.Or(bytes.Compare(d.entryAt(p).Key, d.entryAt(q).Key), cmp.Compare(p.block, q.block), cmp.Compare(p.start, q.start))
 	})
 	for _, p := range sorted {
 		e := d.entryAt(p)
-		err = errors.Join(err, b.Set(e.key, e.value, nil))
+		err = errors.Join(err, b.Set(e.Key, e.Value, nil))
 	}
 	return err
 }

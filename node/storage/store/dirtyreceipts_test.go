@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"pgregory.net/rapid"
+
+	"dynamo/node/storage/store/internal/engine"
 )
 
 func TestDirtyReceiptsBehaveLikeAMap(t *testing.T) {
@@ -19,7 +21,7 @@ func TestDirtyReceiptsBehaveLikeAMap(t *testing.T) {
 			key[1], key[len(key)-1] = rapid.ByteMax(3).Draw(t, "period"), rapid.ByteMax(20).Draw(t, "hash")
 			if rapid.Bool().Draw(t, "adds") {
 				value := bytes.Repeat([]byte{byte(d.len())}, rapid.IntRange(1, 300).Draw(t, "length"))
-				size += d.add(keyValue{key, value})
+				size += d.add(engine.Entry{Key: key, Value: value})
 				model[string(key)] = string(value)
 			} else if got := d.find(key); string(got) != model[string(key)] {
 				t.Fatalf("%x: got %x, want %x", key, got, model[string(key)])

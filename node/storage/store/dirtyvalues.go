@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // dirtyValues maps database keys to values that are newer than the database. A nil value is a deletion.
@@ -15,16 +17,16 @@ type dirtyValues map[string][]byte
 const dirtyValueOverheadBytes = 80
 
 // set adds or replaces an entry, and returns by how many bytes the memory has grown.
-func (d *dirtyValues) set(e keyValue) (growth int64) {
+func (d *dirtyValues) set(e engine.Entry) (growth int64) {
 	if *d == nil {
 		*d = make(dirtyValues)
 	}
-	if old, ok := (*d)[string(e.key)]; ok {
-		growth = int64(cap(e.value) - cap(old))
+	if old, ok := (*d)[string(e.Key)]; ok {
+		growth = int64(cap(e.Value) - cap(old))
 	} else {
-		growth = int64(len(e.key) + cap(e.value) + dirtyValueOverheadBytes)
+		growth = int64(len(e.Key) + cap(e.Value) + dirtyValueOverheadBytes)
 	}
-	(*d)[string(e.key)] = e.value
+	(*d)[string(e.Key)] = e.Value
 	return growth
 }
 
@@ -40,17 +42,6 @@ func (d dirtyValues) size() (bytes int64) {
 func (d dirtyValues) write(b *pebble.Batch) (err error) {
 	for _, key := range slices.Sorted(maps.Keys(d)) {
 		err = errors.Join(err, setOrDelete(b, []byte(key), d[key], false))
-	}
-	return err
-}
-
-// keyValue is a database entry. A nil value is a deletion.
-type keyValue struct{ key, value []byte }
-
-// writeEntries adds entries to b.
-func writeEntries(b *pebble.Batch, entries []keyValue) (err error) {
-	for _, e := range entries {
-		err = errors.Join(err, setOrDelete(b, e.key, e.value, false))
 	}
 	return err
 }

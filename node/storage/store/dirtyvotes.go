@@ -3,6 +3,8 @@ package store
 import (
 	"fmt"
 	"sync"
+
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // A vote goes to the journal and stays in memory until the next checkpoint or scan, under the rules of dirty.go.
@@ -24,11 +26,11 @@ type dirtyVotes struct {
 }
 
 // commitVotes logs entries atomically and makes them visible. It does not wait for a sync.
-func (s *Store) commitVotes(entries ...keyValue) error {
+func (s *Store) commitVotes(entries ...engine.Entry) error {
 	defer s.checkBacklog()
 	b := s.db.NewBatch()
-	if err := writeEntries(b, entries); err != nil {
-		closeBatch(b)
+	if err := engine.WriteEntries(b, entries); err != nil {
+		engine.CloseBatch(b)
 		return fmt.Errorf("store: writing a vote: %w", err)
 	}
 	s.votes.mu.Lock()

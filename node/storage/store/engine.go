@@ -2,33 +2,41 @@ package store
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"dynamo/node/storage/store/internal/engine"
 )
 
-// engine is what the parts of a Store that keep their own state need from it. It gives them no access
-// to its locks.
-type engine interface {
-	// database is for reads and new batches. Writes must go through commit.
-	database() *pebble.DB
-	enter() error
-	exit()
-	each(lower, upper []byte, fn func(*pebble.Iterator) (bool, error)) error
-	value(key []byte) ([]byte, error)
-	commit(b *pebble.Batch) error
-	Trees() []TreeID
-	findDirtyReceipt(id TreeID, key []byte) []byte
-	dirtyReceiptKeys(id TreeID) []string
-	writeBackReceipts(ids ...TreeID) error
-	excise(span pebble.KeyRange, done func()) error
-	markLogLost(neededBytes int64) error
-	read(ref Ref, key []byte) (Record, []byte, error)
-	readError(ref Ref, name string, err error) error
-	corrupt(ref Ref, name string, err error) error
+// storeEngine implements engine.Engine, so that Store need not export these methods.
+type storeEngine struct{ *Store }
+
+func (e storeEngine) Database() *pebble.DB                  { return e.db }
+func (e storeEngine) Enter() error                          { return e.enter() }
+func (e storeEngine) Exit()                                 { e.exit() }
+func (e storeEngine) Value(key []byte) ([]byte, error)      { return e.value(key) }
+func (e storeEngine) Commit(b *pebble.Batch) error          { return e.commit(b) }
+func (e storeEngine) DirtyReceiptKeys(id TreeID) []string   { return e.dirtyReceiptKeys(id) }
+func (e storeEngine) WriteBackReceipts(ids ...TreeID) error { return e.writeBackReceipts(ids...) }
+func (e storeEngine) MarkLogLost(neededBytes int64) error   { return e.markLogLost(neededBytes) }
+
+func (e storeEngine) Each(lower, upper []byte, fn func(*pebble.Iterator) (bool, error)) error {
+	return e.each(lower, upper, fn)
 }
 
-func (s *Store) database() *pebble.DB { return s.db }
+func (e storeEngine) FindDirtyReceipt(id TreeID, key []byte) []byte {
+	return e.findDirtyReceipt(id, key)
+}
+
+func (e storeEngine) Excise(span pebble.KeyRange, done func()) error { return e.excise(span, done) }
+
+func (e storeEngine) Read(ref Ref, key []byte) (Record, []byte, error) { return e.read(ref, key) }
+
+func (e storeEngine) ReadError(ref Ref, name string, err error) error {
+	return e.readError(ref, name, err)
+}
+
+func (e storeEngine) Corrupt(ref Ref, name string, err error) error { return e.corrupt(ref, name, err) }
 
 // excise removes a key range without reading it. If it succeeds, it calls done before any other commit.
 func (s *Store) excise(span pebble.KeyRange, done func()) (err error) {
@@ -40,7 +48,7 @@ func (s *Store) excise(span pebble.KeyRange, done func()) (err error) {
 	defer s.failOnPanic(&err)
 	// The journal gets the equivalent range deletion, so that a replay does not restore the keys.
 	b := s.db.NewBatch()
-	defer closeBatch(b)
+	defer engine.CloseBatch(b)
 	if err := b.DeleteRange(span.Start, span.End, nil); err != nil {
 		return err
 	}
@@ -50,19 +58,4 @@ func (s *Store) excise(span pebble.KeyRange, done func()) (err error) {
 	s.journal.Append(b.Repr())
 	done()
 	return nil
-}
-
-// deleteKeys removes entries of a hint queue or the version log, without a sync.
-func deleteKeys(e engine, keys [][]byte) error {
-	if err := e.enter(); err != nil {
-		return err
-	}
-	defer e.exit()
-	b := e.database().NewBatch()
-	for _, k := range keys {
-		if err := b.Delete(k, nil); err != nil {
-			return fmt.Errorf("store: removing an entry: %w", err)
-		}
-	}
-	return e.commit(b)
 }

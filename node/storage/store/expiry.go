@@ -14,6 +14,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/model/merkle"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // Each replica drops expired values by itself. Index entries have the deadlines, and the earliest one
@@ -310,7 +311,7 @@ func (s *Store) dropLog(keyspace uint64, dots causal.Dots) error {
 			return len(keys) < trimBatchEntries
 		})
 		if err == nil && len(keys) > 0 {
-			err = deleteKeys(s, keys)
+			err = engine.DeleteKeys(storeEngine{s}, keys)
 		}
 		if err != nil || len(keys) < trimBatchEntries {
 			return err

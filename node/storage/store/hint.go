@@ -13,6 +13,7 @@ import (
 
 	"dynamo/node/model/causal"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // Hint is an object kept for another node until it can be delivered (Dynamo paper, section 4.6).
@@ -43,7 +44,7 @@ type HintStat struct {
 // first, so each also has a queue entry under a sequence number, which points to the record. Both change in one
 // batch. A hint keeps its place in the queue when it grows.
 type hintQueue struct {
-	engine engine
+	engine engine.Engine
 	clock  *ageClock
 	log    *slog.Logger
 	// maxBytes limits the size of all hints. It is 0 for no bound.
@@ -70,7 +71,7 @@ type hintTotal struct {
 	oldestKnown bool
 }
 
-func (q *hintQueue) init(o Options, e engine, c *ageClock) {
+func (q *hintQueue) init(o Options, e engine.Engine, c *ageClock) {
 	q.engine = e
 	q.clock = c
 	q.log = o.Logger

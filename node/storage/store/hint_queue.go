@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 func (q *hintQueue) nextPosition() record.QueuePosition {
@@ -113,7 +114,7 @@ func (q *hintQueue) findOldest(node string) time.Time {
 	before := q.mu.byNode[node]
 	q.mu.Unlock()
 	var head record.QueuePosition
-	err := q.engine.each(record.QueueKey(node, before.oldest.Seq), record.Successor(record.AppendQueueNode(nil, node)), func(it *pebble.Iterator) (bool, error) {
+	err := q.engine.Each(record.QueueKey(node, before.oldest.Seq), record.Successor(record.AppendQueueNode(nil, node)), func(it *pebble.Iterator) (bool, error) {
 		v, err := it.ValueAndErr()
 		if err != nil {
 			return false, err
@@ -150,7 +151,7 @@ func (q *hintQueue) scan(node string, after uint64, fn func(Hint) bool) error {
 	}
 	var first error
 	var dangling [][]byte
-	err := q.engine.each(record.QueueKey(node, after+1), record.Successor(record.AppendQueueNode(nil, node)), func(it *pebble.Iterator) (bool, error) {
+	err := q.engine.Each(record.QueueKey(node, after+1), record.Successor(record.AppendQueueNode(nil, node)), func(it *pebble.Iterator) (bool, error) {
 		h, err := q.queued(it)
 		if err != nil && first == nil {
 			first = err
@@ -163,7 +164,7 @@ func (q *hintQueue) scan(node string, after uint64, fn func(Hint) bool) error {
 	// A dangling entry belongs to a hint that was removed concurrently, or was unreadable when it
 	// was removed.
 	if len(dangling) > 0 {
-		first = errors.Join(first, deleteKeys(q.engine, dangling))
+		first = errors.Join(first, engine.DeleteKeys(q.engine, dangling))
 	}
 	if first != nil {
 		return first
@@ -177,18 +178,18 @@ func (q *hintQueue) queued(it *pebble.Iterator) (Hint, error) {
 	name := fmt.Sprintf("queue entry %x", it.Key())
 	v, err := it.ValueAndErr()
 	if err != nil {
-		return Hint{}, q.engine.readError(Ref{}, name, err)
+		return Hint{}, q.engine.ReadError(Ref{}, name, err)
 	}
 	p, key, err := record.DecodeQueueEntry(it.Key(), v)
 	if err != nil {
-		return Hint{}, q.engine.corrupt(Ref{}, name, err)
+		return Hint{}, q.engine.Corrupt(Ref{}, name, err)
 	}
 	key = bytes.Clone(key)
 	ref, err := record.DecodeRef(key)
 	if err != nil {
-		return Hint{}, q.engine.corrupt(Ref{}, name, err)
+		return Hint{}, q.engine.Corrupt(Ref{}, name, err)
 	}
-	r, raw, err := q.engine.read(ref, key)
+	r, raw, err := q.engine.Read(ref, key)
 	if err != nil || raw == nil || r.Place.Seq != p.Seq {
 		return Hint{}, err
 	}
@@ -203,7 +204,7 @@ func (q *hintQueue) open() error {
 		return err
 	}
 	lower := []byte{record.FamilyHint}
-	err = q.engine.each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
+	err = q.engine.Each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
 		ref, err := record.DecodeRef(it.Key())
 		if err != nil {
 			return true, nil // ScanHints reports it
@@ -243,7 +244,7 @@ func (q *hintQueue) open() error {
 func (q *hintQueue) readQueue() (queued map[string]int64, heads map[string]record.QueuePosition, err error) {
 	queued, heads = make(map[string]int64), make(map[string]record.QueuePosition)
 	lower := []byte{record.FamilyQueue}
-	err = q.engine.each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
+	err = q.engine.Each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
 		node, seq, err := record.DecodeQueueKey(it.Key())
 		if err != nil {
 			return true, nil // skip the malformed key
@@ -271,14 +272,14 @@ const enqueueBatchHints = 1000
 // the next Open after a crash.
 func (q *hintQueue) enqueue(node string) error {
 	lower := record.AppendHintNode(nil, node)
-	b := q.engine.database().NewBatch()
+	b := q.engine.Database().NewBatch()
 	n := 0
 	commit := func() error {
-		err := q.engine.commit(b)
-		b = q.engine.database().NewBatch()
+		err := q.engine.Commit(b)
+		b = q.engine.Database().NewBatch()
 		return err
 	}
-	err := q.engine.each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
+	err := q.engine.Each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
 		key := bytes.Clone(it.Key())
 		v, err := it.ValueAndErr()
 		if err != nil {

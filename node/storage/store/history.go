@@ -22,16 +22,16 @@ func (s *Store) History(keyspace uint64, dots causal.Dots, fn func(d causal.Dot,
 }
 
 func (l *versionLog) read(keyspace uint64, dots causal.Dots, fn func(d causal.Dot, entry []byte) bool) error {
-	if err := l.engine.enter(); err != nil {
+	if err := l.engine.Enter(); err != nil {
 		return err
 	}
-	defer l.engine.exit()
+	defer l.engine.Exit()
 	return l.readOpen(keyspace, dots, fn)
 }
 
 // readOpen is like read, for a caller that keeps the store open.
 func (l *versionLog) readOpen(keyspace uint64, dots causal.Dots, fn func(d causal.Dot, entry []byte) bool) error {
-	it, err := l.engine.database().NewIter(nil)
+	it, err := l.engine.Database().NewIter(nil)
 	if err != nil {
 		return fmt.Errorf("store: reading the version log: %w", err)
 	}

@@ -77,7 +77,7 @@ func (l *versionLog) markCorrupt() {
 // tableBytes returns the size of the log's tables in a span, including trimmed entries that have not
 // been compacted yet.
 func (l *versionLog) tableBytes(span pebble.KeyRange) int64 {
-	size, err := l.engine.database().EstimateDiskUsage(span.Start, span.End)
+	size, err := l.engine.Database().EstimateDiskUsage(span.Start, span.End)
 	if err != nil {
 		return 0
 	}
@@ -183,7 +183,7 @@ func (l *versionLog) discard(span pebble.KeyRange, reason trimReason) error {
 	if reason == trimDiskSpace {
 		neededBytes = l.bytes.Load()
 	}
-	err := l.engine.excise(span, func() {
+	err := l.engine.Excise(span, func() {
 		var keyspaces int
 		var size int64
 		for _, q := range l.queues() {
@@ -199,5 +199,5 @@ func (l *versionLog) discard(span pebble.KeyRange, reason trimReason) error {
 	if err != nil {
 		return fmt.Errorf("store: discarding the version log: %w", err)
 	}
-	return l.engine.markLogLost(neededBytes)
+	return l.engine.MarkLogLost(neededBytes)
 }

@@ -13,6 +13,7 @@ import (
 
 	"dynamo/node/base/concurrent"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 const (
@@ -39,8 +40,8 @@ const (
 //
 // A dot that is logged twice is counted twice, and removed with its first record.
 type versionLog struct {
-	engine engine
-	clock  *ageClock
+	engine engine.Engine
+	clock  *engine.Clock
 	log    *slog.Logger
 	// corruptEntries counts the entries that could not be decoded.
 	corruptEntries *atomic.Uint64
@@ -101,7 +102,7 @@ func (l *versionLog) retention() time.Duration {
 	return l.absences.extend(l.now().UnixMilli(), l.maxAge)
 }
 
-func (l *versionLog) init(o Options, e engine, c *ageClock, corruptEntries *atomic.Uint64, receiptBytes func() int64) {
+func (l *versionLog) init(o Options, e engine.Engine, c *engine.Clock, corruptEntries *atomic.Uint64, receiptBytes func() int64) {
 	l.engine = e
 	l.clock = c
 	l.log = o.Logger.With("dir", o.Dir)
@@ -133,7 +134,7 @@ func (l *versionLog) open(diskSpace func() (free, total uint64, err error)) erro
 // record of its age index.
 func (l *versionLog) loadAgeQueues() (err error) {
 	span := historySpan()
-	it, err := l.engine.database().NewIter(&pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End})
+	it, err := l.engine.Database().NewIter(&pebble.IterOptions{LowerBound: span.Start, UpperBound: span.End})
 	if err != nil {
 		return err
 	}
@@ -223,12 +224,12 @@ func (l *versionLog) appended(records []record.AgeRecord) {
 
 // countWrite counts the history of a write that has changed a record. That leaves out the history that a new
 // disk copies from other nodes, which says nothing about the rate of writes.
-func (l *versionLog) countWrite(logged []record.AgeRecord, receipts []keyValue) {
+func (l *versionLog) countWrite(logged []record.AgeRecord, receipts []engine.Entry) {
 	for _, a := range logged {
 		l.writtenLogBytes.Add(int64(a.Bytes))
 	}
 	for _, r := range receipts {
-		l.writtenReceiptBytes.Add(int64(len(r.key) + len(r.value)))
+		l.writtenReceiptBytes.Add(int64(len(r.Key) + len(r.Value)))
 	}
 }
 

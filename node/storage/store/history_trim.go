@@ -208,13 +208,13 @@ func (l *versionLog) queuesBySize() []ageQueue {
 // trimQueue removes one batch of due records, with their entries, from the front of q. The caller
 // holds trimMu.
 func (l *versionLog) trimQueue(q ageQueue, reason trimReason, due func(record.AgeRecord) bool) error {
-	b := l.engine.database().NewBatch()
+	b := l.engine.Database().NewBatch()
 	// start becomes the position of the first record that stays, and oldestMs its time.
 	start := q.end
 	oldestMs := q.oldestMs
 	var newestRemovedMs int64
 	lower, upper := record.AgeKey(q.keyspace, q.start.Bytes), record.AgeKey(q.keyspace, q.end.Bytes)
-	err := l.engine.each(lower, upper, func(it *pebble.Iterator) (bool, error) {
+	err := l.engine.Each(lower, upper, func(it *pebble.Iterator) (bool, error) {
 		a, err := ageRecordAt(it)
 		if err != nil {
 			return false, err
@@ -232,7 +232,7 @@ func (l *versionLog) trimQueue(q ageQueue, reason trimReason, due func(record.Ag
 		return nil
 	}
 	if err == nil {
-		err = l.engine.commit(b)
+		err = l.engine.Commit(b)
 	}
 	if err == nil {
 		l.removed(q.keyspace, start, oldestMs, reason)
@@ -264,11 +264,11 @@ func (l *versionLog) drop(keyspace uint64) error {
 	if q.empty() {
 		return nil
 	}
-	b, span := l.engine.database().NewBatch(), keyspaceSpan(keyspace)
+	b, span := l.engine.Database().NewBatch(), keyspaceSpan(keyspace)
 	if err := b.DeleteRange(span.Start, span.End, nil); err != nil {
 		return fmt.Errorf("store: dropping the version log of keyspace %016x: %w", keyspace, err)
 	}
-	err := l.engine.commit(b)
+	err := l.engine.Commit(b)
 	if err == nil {
 		l.removed(keyspace, q.end, q.oldestMs, trimDropped)
 	}

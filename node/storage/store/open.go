@@ -177,9 +177,9 @@ func openOnce(fs FS, o Options, openErr error) (*Store, error) {
 	s.fs = watchedFS{fs, &s.watch.reads}
 	s.failed.ctx, s.failed.cancel = context.WithCancel(context.Background())
 	s.failed.ch = s.failed.ctx.Done()
-	s.receipts.init(o, s, &s.clock, &s.counts.corrupt)
-	s.history.init(o, s, &s.clock, &s.counts.corrupt, s.receipts.size)
-	s.hints.init(o, s, &s.clock)
+	s.receipts.init(o, storeEngine{s}, &s.clock.Clock, &s.counts.corrupt)
+	s.history.init(o, storeEngine{s}, &s.clock.Clock, &s.counts.corrupt, s.receipts.size)
+	s.hints.init(o, storeEngine{s}, &s.clock)
 	s.trees.init()
 	s.cache.SetLimit(o.HotBytes)
 	s.expiry.maxLeafBytes = o.ExpiryBytes

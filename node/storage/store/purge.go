@@ -11,6 +11,7 @@ import (
 	"dynamo/node/base/jobs"
 	"dynamo/node/model/causal"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // A purge replaces a key's record, but the old bytes stay in the version log, the journal and the tables.
@@ -105,7 +106,7 @@ func (e purgeEraser) run(ctx context.Context) (err error) {
 			return err
 		}
 		keys := record.MetaKeys(note.name)
-		if err := deleteKeys(s, keys[:]); err != nil {
+		if err := engine.DeleteKeys(storeEngine{s}, keys[:]); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/model/merkle"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 	"dynamo/node/storage/store/internal/recordcache"
 )
 
@@ -103,7 +104,7 @@ func (s *Store) put(c *change) error {
 		if b == nil {
 			b = s.db.NewBatch()
 		}
-		if err := writeEntries(b, receipts); err != nil {
+		if err := engine.WriteEntries(b, receipts); err != nil {
 			return fmt.Errorf("store: writing a receipt of %s: %w", c.ref, err)
 		}
 	}
@@ -159,7 +160,7 @@ func (s *Store) putHint(c *change, b *pebble.Batch, logged []record.AgeRecord) (
 
 // putReplica commits a replica with its index entry, list entries, branch digest and receipts, and updates
 // the tree and the cache. history has the entries for the version log, or is nil.
-func (s *Store) putReplica(c *change, receipts []keyValue, history *pebble.Batch, logged []record.AgeRecord) (seq uint64, err error) {
+func (s *Store) putReplica(c *change, receipts []engine.Entry, history *pebble.Batch, logged []record.AgeRecord) (seq uint64, err error) {
 	if c.damaged && c.from.hash == (causal.Hash{}) {
 		if c.from.hash, err = s.indexedHash(c.ref); err != nil {
 			return 0, err
@@ -172,7 +173,7 @@ func (s *Store) putReplica(c *change, receipts []keyValue, history *pebble.Batch
 	if asDelta == nil {
 		err = d.writeRecord(b)
 	}
-	err = errors.Join(err, d.writeEntry(b), d.writeLists(b, c.ref.Tree()), writeEntries(b, receipts))
+	err = errors.Join(err, d.writeEntry(b), d.writeLists(b, c.ref.Tree()), engine.WriteEntries(b, receipts))
 	cached := c.cacheEntry()
 	summarized := s.summaries.summarize(c.ref.Key, c.to, c.object, c.own)
 

@@ -15,6 +15,7 @@ import (
 	"dynamo/node/base/concurrent"
 	"dynamo/node/model/causal"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // A receipt records that a write with an idempotency key has taken effect, so that its retry does not. It is
@@ -53,8 +54,8 @@ const (
 
 // receiptLog stores the receipts. It is safe for concurrent use.
 type receiptLog struct {
-	engine engine
-	clock  *ageClock
+	engine engine.Engine
+	clock  *engine.Clock
 	// corruptEntries counts the receipts that could not be decoded.
 	corruptEntries *atomic.Uint64
 	// A period ends after maxAge, or earlier if it is full, but never before minAge.
@@ -95,12 +96,12 @@ func (p *receiptPeriod) key(name receiptName) []byte {
 }
 
 // encode returns the database entry for a receipt in this period, and counts its size.
-func (p *receiptPeriod) encode(name receiptName, r causal.Receipt) keyValue {
+func (p *receiptPeriod) encode(name receiptName, r causal.Receipt) engine.Entry {
 	var buf [typicalReceiptBytes]byte
 	key := p.key(name)
 	value := record.AppendBlob(make([]byte, 0, typicalReceiptBytes), key, causal.AppendReceipt(buf[:0], r))
 	p.bytes.Add(int64(len(key) + len(value)))
-	return keyValue{key, value}
+	return engine.Entry{Key: key, Value: value}
 }
 
 // periodOf returns the start of the period in the database key of a receipt.
@@ -180,12 +181,12 @@ func (s *Store) MayHaveReceipts(ref Ref, ids []causal.WriteID) bool {
 
 // encodeReceipts returns the database entries for new receipts of a key, in the current period. The caller
 // must call receiptLog.addToFilters once it has stored them.
-func (s *Store) encodeReceipts(ref Ref, receipts []causal.Receipt) ([]keyValue, error) {
+func (s *Store) encodeReceipts(ref Ref, receipts []causal.Receipt) ([]engine.Entry, error) {
 	if len(receipts) == 0 {
 		return nil, nil
 	}
 	period := s.receipts.currentPeriod()
-	entries := make([]keyValue, 0, len(receipts))
+	entries := make([]engine.Entry, 0, len(receipts))
 	for _, r := range receipts {
 		name := nameOfReceipt(ref, r.ID)
 		entries = append(entries, period.encode(name, r))
@@ -196,7 +197,7 @@ func (s *Store) encodeReceipts(ref Ref, receipts []causal.Receipt) ([]keyValue, 
 	return entries, nil
 }
 
-func (l *receiptLog) init(o Options, e engine, c *ageClock, corruptEntries *atomic.Uint64) {
+func (l *receiptLog) init(o Options, e engine.Engine, c *engine.Clock, corruptEntries *atomic.Uint64) {
 	l.engine = e
 	l.clock = c
 	l.corruptEntries = corruptEntries
@@ -208,7 +209,7 @@ func (l *receiptLog) init(o Options, e engine, c *ageClock, corruptEntries *atom
 
 // open finds the stored periods, and continues the latest.
 func (l *receiptLog) open() (err error) {
-	db := l.engine.database()
+	db := l.engine.Database()
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte{record.FamilyReceipt}, UpperBound: []byte{record.FamilyReceipt + 1}})
 	if err != nil {
 		return err
@@ -277,7 +278,7 @@ func (l *receiptLog) trim(maxBytes int64, diskFull bool) error {
 			continue
 		}
 		// Otherwise a later write-back would restore some of the period's receipts.
-		if err := l.engine.writeBackReceipts(l.engine.Trees()...); err != nil {
+		if err := l.engine.WriteBackReceipts(l.engine.Trees()...); err != nil {
 			return err
 		}
 		if age < l.maxAge {
@@ -290,11 +291,11 @@ func (l *receiptLog) trim(maxBytes int64, diskFull bool) error {
 				return err
 			}
 		}
-		b := l.engine.database().NewBatch()
+		b := l.engine.Database().NewBatch()
 		if err := b.DeleteRange(p.prefix(), record.Successor(p.prefix()), nil); err != nil {
 			return fmt.Errorf("store: removing receipts: %w", err)
 		}
-		if err := l.engine.commit(b); err != nil {
+		if err := l.engine.Commit(b); err != nil {
 			return err
 		}
 	}
@@ -316,10 +317,10 @@ func (l *receiptLog) find(ref Ref, ids []causal.WriteID) (found []causal.Receipt
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	if err := l.engine.enter(); err != nil {
+	if err := l.engine.Enter(); err != nil {
 		return nil, err
 	}
-	defer l.engine.exit()
+	defer l.engine.Exit()
 	periods := l.periods()
 	for _, id := range ids {
 		hash := hashOfWrite(ref, id)
@@ -341,9 +342,9 @@ func (l *receiptLog) find(ref Ref, ids []causal.WriteID) (found []causal.Receipt
 
 // get returns the receipt with a database key, and reports whether it exists.
 func (l *receiptLog) get(id TreeID, key []byte) (r causal.Receipt, ok bool, err error) {
-	value := l.engine.findDirtyReceipt(id, key)
+	value := l.engine.FindDirtyReceipt(id, key)
 	if value == nil {
-		value, err = l.engine.value(key)
+		value, err = l.engine.Value(key)
 	}
 	if value == nil || err != nil {
 		return r, false, err
@@ -354,7 +355,7 @@ func (l *receiptLog) get(id TreeID, key []byte) (r causal.Receipt, ok bool, err 
 
 // scan visits the receipts whose names have the same hash of the key as name.
 func (l *receiptLog) scan(name receiptName, fn func(causal.Receipt) bool) error {
-	if err := l.engine.writeBackReceipts(name.tree); err != nil {
+	if err := l.engine.WriteBackReceipts(name.tree); err != nil {
 		return err
 	}
 	more := true
@@ -364,7 +365,7 @@ func (l *receiptLog) scan(name receiptName, fn func(causal.Receipt) bool) error 
 		}
 		// The receipts of one key differ only in the last hash.
 		prefix := period.key(name)[:receiptKeyBytes-receiptHashBytes]
-		err := l.engine.each(prefix, record.Successor(prefix), func(it *pebble.Iterator) (bool, error) {
+		err := l.engine.Each(prefix, record.Successor(prefix), func(it *pebble.Iterator) (bool, error) {
 			if r, err := decodeReceipt(it.Key(), it.Value()); err != nil {
 				l.corruptEntries.Add(1)
 			} else {

@@ -14,6 +14,7 @@ import (
 
 	"dynamo/node/model/causal"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // All keyspaces share the periods of receipts, and a bulk load can fill one in minutes. That must not shorten
@@ -70,17 +71,17 @@ func (c receiptCarry) reportLoss(keyspaces []uint64) error {
 
 func (c receiptCarry) copyKeyspaces(keyspaces map[uint64]bool) error {
 	isCarried := func(keyspace uint64) bool { return keyspaces[keyspace] }
-	return c.scan(isCarried, func(page []keyValue) error {
-		b := c.log.engine.database().NewBatch()
-		if err := writeEntries(b, page); err != nil {
-			closeBatch(b)
+	return c.scan(isCarried, func(page []engine.Entry) error {
+		b := c.log.engine.Database().NewBatch()
+		if err := engine.WriteEntries(b, page); err != nil {
+			engine.CloseBatch(b)
 			return fmt.Errorf("store: carrying receipts over: %w", err)
 		}
-		if err := c.log.engine.commit(b); err != nil {
+		if err := c.log.engine.Commit(b); err != nil {
 			return err
 		}
 		for _, e := range page {
-			c.to.bytes.Add(int64(len(e.key) + len(e.value)))
+			c.to.bytes.Add(int64(len(e.Key) + len(e.Value)))
 		}
 		c.log.addToFilters(page)
 		return nil
@@ -92,9 +93,9 @@ func (c receiptCarry) copyKeyspaces(keyspaces map[uint64]bool) error {
 func (c receiptCarry) smallestKeyspaces(maxBytes int64) (chosen map[uint64]bool, rest []uint64, err error) {
 	sizes := make(map[uint64]int64)
 	mayFit := func(keyspace uint64) bool { return sizes[keyspace] <= maxBytes }
-	err = c.scan(mayFit, func(page []keyValue) error {
+	err = c.scan(mayFit, func(page []engine.Entry) error {
 		for _, e := range page {
-			sizes[keyspaceOfReceipt(e.key)] += int64(len(e.key) + len(e.value))
+			sizes[keyspaceOfReceipt(e.Key)] += int64(len(e.Key) + len(e.Value))
 		}
 		return nil
 	})
@@ -112,13 +113,13 @@ func (c receiptCarry) smallestKeyspaces(maxBytes int64) (chosen map[uint64]bool,
 }
 
 // scan calls fn with the receipts of the wanted keyspaces that are still needed, as entries of c.to.
-func (c receiptCarry) scan(wanted func(keyspace uint64) bool, fn func(page []keyValue) error) error {
+func (c receiptCarry) scan(wanted func(keyspace uint64) bool, fn func(page []engine.Entry) error) error {
 	upper := record.Successor(c.from.prefix())
 	for lower := c.from.prefix(); lower != nil; {
-		var page []keyValue
+		var page []engine.Entry
 		var next []byte
 		keys := 0
-		err := c.log.engine.each(lower, upper, func(it *pebble.Iterator) (bool, error) {
+		err := c.log.engine.Each(lower, upper, func(it *pebble.Iterator) (bool, error) {
 			key := it.Key()
 			keys++
 			switch {
@@ -145,7 +146,7 @@ func (c receiptCarry) scan(wanted func(keyspace uint64) bool, fn func(page []key
 }
 
 // appendCarried appends the entry that a receipt of c.from has in c.to, unless it is damaged or old enough.
-func (c receiptCarry) appendCarried(page []keyValue, key, value []byte) []keyValue {
+func (c receiptCarry) appendCarried(page []engine.Entry, key, value []byte) []engine.Entry {
 	var r causal.Receipt
 	var suffix []byte
 	blob, err := record.DecodeBlob(key, value)
@@ -166,7 +167,7 @@ func (c receiptCarry) appendCarried(page []keyValue, key, value []byte) []keyVal
 	prefix := c.to.appendPrefix(make([]byte, 0, receiptKeyBytes))
 	newKey := append(prefix, key[len(prefix):]...)
 	blob = binary.AppendUvarint(causal.AppendReceipt(nil, r), storedBeforeMs)
-	return append(page, keyValue{newKey, record.AppendBlob(nil, newKey, blob)})
+	return append(page, engine.Entry{Key: newKey, Value: record.AppendBlob(nil, newKey, blob)})
 }
 
 // keyspaceOfReceipt returns the keyspace in the database key of a receipt.

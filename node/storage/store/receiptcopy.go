@@ -12,6 +12,7 @@ import (
 	"dynamo/node/model/record"
 	"dynamo/node/model/ring"
 	"dynamo/node/model/wire"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // PartitionReceipts returns at most limit receipts of a partition, for a copy to another node. after is
@@ -75,7 +76,7 @@ func (l *receiptLog) page(ranges []receiptRange, after []byte, limit int) (page 
 		}
 		// Most keys have no receipts. The first receipt behind a range shows how many further ranges are empty.
 		from = record.Successor(inPeriods[len(inPeriods)-1].prefix)
-		err = l.engine.each(lower, from, func(it *pebble.Iterator) (bool, error) {
+		err = l.engine.Each(lower, from, func(it *pebble.Iterator) (bool, error) {
 			key := it.Key()
 			if bytes.Compare(key, upper) >= 0 {
 				from = bytes.Clone(key)
@@ -106,7 +107,7 @@ func (l *receiptLog) page(ranges []receiptRange, after []byte, limit int) (page 
 // writeBackPartition moves the dirty receipts of a partition to the database.
 func (l *receiptLog) writeBackPartition(p ring.Partition) error {
 	ids := slices.DeleteFunc(l.engine.Trees(), func(id TreeID) bool { return id.Partition != p })
-	return l.engine.writeBackReceipts(ids...)
+	return l.engine.WriteBackReceipts(ids...)
 }
 
 // AddReceipts stores those receipts from another node's PartitionReceipts that this node lacks, in the
@@ -122,7 +123,7 @@ func (s *Store) AddReceipts(p ring.Partition, page []wire.ReceiptEntry) error {
 func (l *receiptLog) addMissing(p ring.Partition, page []wire.ReceiptEntry) error {
 	periods := l.periods()
 	current := periods[len(periods)-1]
-	var missing []keyValue
+	var missing []engine.Entry
 	for _, e := range page {
 		name := receiptName{tree: TreeID{Partition: p, Keyspace: e.KeyspaceID}, hashes: e.Hashes}
 		hasReceipt := func(period *receiptPeriod) bool {
@@ -139,12 +140,12 @@ func (l *receiptLog) addMissing(p ring.Partition, page []wire.ReceiptEntry) erro
 	if len(missing) == 0 {
 		return nil
 	}
-	b := l.engine.database().NewBatch()
-	if err := writeEntries(b, missing); err != nil {
-		closeBatch(b)
+	b := l.engine.Database().NewBatch()
+	if err := engine.WriteEntries(b, missing); err != nil {
+		engine.CloseBatch(b)
 		return fmt.Errorf("store: adding receipts: %w", err)
 	}
-	if err := l.engine.commit(b); err != nil {
+	if err := l.engine.Commit(b); err != nil {
 		return err
 	}
 	l.addToFilters(missing)

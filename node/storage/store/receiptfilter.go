@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // Nearly every lookup of a receipt is for a first attempt, and finds nothing. A Bloom filter for each period
@@ -156,10 +157,10 @@ func (f *receiptFilter) rebuild(scan func(add func(key []byte)) error) error {
 
 // addToFilters adds receipts to the filters of their periods. The receipts must already be visible, as dirty
 // receipts or in the database.
-func (l *receiptLog) addToFilters(receipts []keyValue) {
+func (l *receiptLog) addToFilters(receipts []engine.Entry) {
 	for _, e := range receipts {
 		for _, p := range l.periods() {
-			if p.startMs == periodOf(e.key) && p.filter.add(e.key) {
+			if p.startMs == periodOf(e.Key) && p.filter.add(e.Key) {
 				l.rebuildDue.Notify()
 			}
 		}
@@ -194,7 +195,7 @@ func (l *receiptLog) scanKeys(p *receiptPeriod, fn func(key []byte)) error {
 	// receipts come first, as in a lookup.
 	var key []byte
 	for _, id := range l.engine.Trees() {
-		for _, dirty := range l.engine.dirtyReceiptKeys(id) {
+		for _, dirty := range l.engine.DirtyReceiptKeys(id) {
 			key = append(key[:0], dirty...)
 			if periodOf(key) == p.startMs {
 				fn(key)
@@ -206,7 +207,7 @@ func (l *receiptLog) scanKeys(p *receiptPeriod, fn func(key []byte)) error {
 	for lower := p.prefix(); lower != nil; {
 		var nextPage []byte
 		keys := 0
-		err := l.engine.each(lower, upper, func(it *pebble.Iterator) (bool, error) {
+		err := l.engine.Each(lower, upper, func(it *pebble.Iterator) (bool, error) {
 			if keys == rebuildPageKeys {
 				nextPage = bytes.Clone(it.Key())
 				return false, nil

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/node/storage/disk"
+	"dynamo/node/storage/store/internal/engine"
 	"dynamo/node/storage/store/internal/journal"
 )
 
@@ -86,7 +87,7 @@ func (s *Store) replayJournal(fs FS, o Options) (err error) {
 	s.journal, err = s.openJournal(fs, o, func(entry []byte) error {
 		entries++
 		b := s.db.NewBatch()
-		defer closeBatch(b)
+		defer engine.CloseBatch(b)
 		if err := s.loadEntry(b, entry); err != nil {
 			return err
 		}

@@ -31,6 +31,7 @@ import (
 	"dynamo/node/model/record"
 	"dynamo/node/schema"
 	"dynamo/node/storage/disk"
+	"dynamo/node/storage/store/internal/engine"
 	"dynamo/node/storage/store/internal/journal"
 	"dynamo/node/storage/store/internal/recordcache"
 )
@@ -38,12 +39,12 @@ import (
 // Errors that callers branch on.
 var (
 	// ErrClosed is returned by operations that start after Close.
-	ErrClosed = errors.New("store: closed")
+	ErrClosed = engine.ErrClosed
 	// ErrFailed is returned by all operations after a write or sync has failed, because the state in
 	// memory may then be ahead of the disk.
-	ErrFailed = errors.New("store: stopped after a disk failure")
+	ErrFailed = engine.ErrFailed
 	// ErrCorrupt is wrapped by a *CorruptError.
-	ErrCorrupt = errors.New("store: corrupt")
+	ErrCorrupt = engine.ErrCorrupt
 	// ErrLocked means that another process or Store has the directory open.
 	ErrLocked = errors.New("store: directory is in use")
 	// ErrHintsFull refuses a hint that would not fit into Options.HintMaxBytes. Nothing was written.

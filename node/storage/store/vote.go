@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/engine"
 )
 
 // Vote returns the vote for a key, which is zero if there is none.
@@ -45,9 +46,9 @@ func (s *Store) PutVote(ref Ref, v record.Vote) error {
 		return err
 	}
 	defer s.exit()
-	e := keyValue{key: record.VoteKey(ref)}
+	e := engine.Entry{Key: record.VoteKey(ref)}
 	if v.Ballot != 0 {
-		e.value = record.EncodeVote(e.key, v)
+		e.Value = record.EncodeVote(e.Key, v)
 	}
 	return s.commitVotes(e)
 }
@@ -101,5 +102,5 @@ func (s *Store) PutVoteStamp(stamp record.VoteStamp) error {
 	// The stamp is stored like other metadata, in two copies.
 	keys := record.MetaKeys(record.MetaVoteStamp)
 	raw := record.AppendBlob(nil, keys[0], record.EncodeVoteStamp(stamp))
-	return s.commitVotes(keyValue{keys[0], raw}, keyValue{keys[1], raw})
+	return s.commitVotes(engine.Entry{Key: keys[0], Value: raw}, engine.Entry{Key: keys[1], Value: raw})
 }
