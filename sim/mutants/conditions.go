@@ -66,7 +66,7 @@ func conditions() []Mutant {
 		drilled("crash-fetches-missed-receipts", "missed-receipts-stay-lost", "a restored snapshot fetches no receipts", "a retry takes effect once",
 			never("node/storage/store.Store.ChangedKeys", "openedMs")),
 		drilled("crash-fetches-missed-receipts", "known-receipts-are-sent", "a node fetches all receipts of a changed key", "catching up costs only the missed writes",
-			always("node/storage/store.receiptLog.page", "Contains")),
+			always("node/storage/store/internal/receiptlog.Log.page", "Contains")),
 		drilled("distant-rounds-end", "endless-rounds", "a round that finds no record leaves one", "conditional writes are decided while a majority of the primaries is up",
 			after("node/replication/coordinator.proposer.completeRound", "needed#1", "needed = true")),
 		drilled("old-key-is-replaced", "round-searches-history", "a conditional write without a context searches the key's whole history", "conditional writes are decided while a majority of the primaries is up",

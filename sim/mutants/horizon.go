@@ -20,7 +20,7 @@ func horizons() []Mutant {
 		drilled("log-has-every-version", "versions-ahead-not-logged", "versions count as logged ahead although the log lacks them", oracle.ExactlyOnce,
 			after("node/storage/store.versionLog.logAhead", "DotsOf", "c.evicted = c.evicted[:1]")),
 		drilled("receipts-shorten-horizon", "receipt-loss-unreported", "receipts are removed early without shortening the horizon", oracle.ExactlyOnce,
-			before("node/storage/store.receiptCarry.reportLoss", "", "return nil")),
+			before("node/storage/store/internal/receiptlog.receiptCarry.reportLoss", "", "return nil")),
 		drilled("idle-key-knows-retry", "idle-key-forgets-operations", "garbage collection removes the operation keys of an idle key", oracle.ExactlyOnce,
 			before("node/model/causal.Object.WithoutAncestors", "", "return o.WithoutHistory()")),
 		drilled("late-retries", "retry-age-ignored", "a retry beyond the horizon counts as a first attempt", oracle.ExactlyOnce,

@@ -13,6 +13,7 @@ import (
 	"dynamo/node/model/merkle"
 	"dynamo/node/model/record"
 	"dynamo/node/storage/store/internal/engine"
+	"dynamo/node/storage/store/internal/receiptlog"
 )
 
 // A write of a replica goes to the journal and stays in memory as a dirty record. The dirty records of
@@ -126,14 +127,14 @@ func (s *Store) addDirty(t *tree, d *dirtyRecord, m summary) {
 func (s *Store) addDirtyReceipts(t *tree, receipts []engine.Entry) {
 	for _, e := range receipts {
 		t.view.Lock()
-		s.dirtyBytes.Add(t.view.receipts.add(e))
+		s.dirtyBytes.Add(t.view.receipts.Add(e))
 		t.view.Unlock()
 	}
 }
 
 // dirtyBytes estimates the memory of the dirty records and receipts. The caller holds t.mu.
 func (t *tree) dirtyBytes() int64 {
-	size := t.view.receipts.size()
+	size := t.view.receipts.Size()
 	for _, d := range t.view.dirty {
 		size += d.size()
 	}
@@ -148,7 +149,7 @@ func (s *Store) clearDirty(t *tree) {
 	defer t.view.Unlock()
 	t.view.dirtyCapacity = len(t.view.dirty)
 	t.view.dirty, t.view.changedLists = nil, 0
-	t.view.receipts = dirtyReceipts{}
+	t.view.receipts = receiptlog.Dirty{}
 }
 
 // findDirty returns nil if the database is up to date for ref.
@@ -170,7 +171,7 @@ func (s *Store) findDirtyReceipt(id TreeID, key []byte) []byte {
 	}
 	t.view.Lock()
 	defer t.view.Unlock()
-	return t.view.receipts.find(key)
+	return t.view.receipts.Find(key)
 }
 
 // dirtyReceiptKeys returns the database keys of a tree's receipts that the database may not have yet.
@@ -181,11 +182,7 @@ func (s *Store) dirtyReceiptKeys(id TreeID) []string {
 	}
 	t.view.Lock()
 	defer t.view.Unlock()
-	keys := make([]string, t.view.receipts.len())
-	for i := range keys {
-		keys[i] = string(t.view.receipts.at(i).Key)
-	}
-	return keys
+	return t.view.receipts.Keys()
 }
 
 // dirtyEntries returns the dirty records that change the index within the range of a call of Entries,
@@ -247,7 +244,7 @@ func (s *Store) writeBackReceipts(ids ...TreeID) error {
 		// Lock mu and not view, to wait for a write that has added its record but not its receipts yet.
 		t.mu.Lock()
 		var err error
-		if t.view.receipts.len() > 0 {
+		if t.view.receipts.Len() > 0 {
 			err = s.writeBackLocked(t)
 		}
 		t.mu.Unlock()
@@ -297,7 +294,7 @@ func (s *Store) writeBackLocked(t *tree) (err error) {
 			err = errors.Join(err, setBranch(b, t.id, branch, t.mu.Branch(branch)))
 		}
 	}
-	err = errors.Join(err, t.view.receipts.write(b))
+	err = errors.Join(err, t.view.receipts.Write(b))
 	if err != nil {
 		return fmt.Errorf("store: writing back partition %d: %w", t.id.Partition, err)
 	}

@@ -125,7 +125,7 @@ func (s *Store) trimStep(ctx context.Context) (more bool, err error) {
 	case s.writesBlocked():
 		return false, nil // deletions are writes too
 	}
-	if err := s.receipts.trim(s.history.totalLimit()/receiptShare, s.RecentlyFull()); err != nil {
+	if err := s.receipts.Trim(s.history.totalLimit()/receiptShare, s.RecentlyFull()); err != nil {
 		return false, err
 	}
 	return s.history.trimBatch()

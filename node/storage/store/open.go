@@ -16,6 +16,7 @@ import (
 	"dynamo/node/base/concurrent"
 	"dynamo/node/storage/disk"
 	"dynamo/node/storage/store/background"
+	"dynamo/node/storage/store/internal/receiptlog"
 )
 
 // FS is the file system below a store: the disk, or memory in a simulation.
@@ -177,8 +178,9 @@ func openOnce(fs FS, o Options, openErr error) (*Store, error) {
 	s.fs = watchedFS{fs, &s.watch.reads}
 	s.failed.ctx, s.failed.cancel = context.WithCancel(context.Background())
 	s.failed.ch = s.failed.ctx.Done()
-	s.receipts.init(o, storeEngine{s}, &s.clock.Clock, &s.counts.corrupt)
-	s.history.init(o, storeEngine{s}, &s.clock.Clock, &s.counts.corrupt, s.receipts.size)
+	receipts := receiptlog.Options{MinAge: o.MinReceiptAge, MaxAge: o.HistoryAge, BeforeLoss: o.BeforeReceiptLoss}
+	s.receipts.Init(receipts, storeEngine{s}, &s.clock.Clock, &s.counts.corrupt)
+	s.history.init(o, storeEngine{s}, &s.clock.Clock, &s.counts.corrupt, s.receipts.Size)
 	s.hints.init(o, storeEngine{s}, &s.clock)
 	s.trees.init()
 	s.cache.SetLimit(o.HotBytes)
@@ -297,7 +299,7 @@ func (s *Store) rebuild() error {
 	if err := s.openStamps(); err != nil {
 		return err
 	}
-	if err := s.receipts.open(); err != nil {
+	if err := s.receipts.Open(); err != nil {
 		return fmt.Errorf("opening the receipts: %w", err)
 	}
 	if err := s.openGaps(); err != nil {

@@ -92,10 +92,7 @@ func (s *Store) put(c *change) error {
 	if err != nil {
 		return err
 	}
-	receipts, err := s.encodeReceipts(c.ref, c.receipts)
-	if err != nil {
-		return err
-	}
+	receipts := s.receipts.Encode(c.ref, c.receipts)
 	unchanged := !c.damaged && c.from.unreadBytes == 0 && bytes.Equal(c.from.raw, c.to.raw)
 	makesDirtyRecord := !unchanged && c.ref.HintFor == ""
 	if len(receipts) > 0 && !makesDirtyRecord {
@@ -128,7 +125,7 @@ func (s *Store) put(c *change) error {
 	if err != nil {
 		return err
 	}
-	s.receipts.addToFilters(receipts)
+	s.receipts.AddToFilters(receipts)
 	if counter == &s.counts.updates {
 		s.space.replaced(c)
 		s.history.countWrite(logged, receipts)

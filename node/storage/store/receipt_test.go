@@ -12,6 +12,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/node/model/causal"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/receiptlog"
 )
 
 func testReceipt(n byte) causal.Receipt {
@@ -62,8 +63,8 @@ func TestReceiptLifetime(t *testing.T) {
 		bytes       int64
 	}{
 		{"settle_after", time.Hour, time.Hour, 1 << 30},
-		{"short settle_after", time.Second, minReceiptPeriod, 1 << 30},
-		{"little space", 25 * time.Hour, minReceiptPeriod, 8},
+		{"short settle_after", time.Second, receiptlog.MinPeriod, 1 << 30},
+		{"little space", 25 * time.Hour, receiptlog.MinPeriod, 8},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			const stepsPerPeriod = 4
@@ -110,7 +111,7 @@ func TestTrimRemovesDirtyReceipts(t *testing.T) {
 	storeReceipt(t, s, own(0, 1, "k"), 1)
 	for range 2 {
 		hours.Add(1)
-		assert.OK(t, s.receipts.trim(1<<30, false))
+		assert.OK(t, s.receipts.Trim(1<<30, false))
 	}
 	mustClose(t, s)
 	if hasReceipt(t, mustOpen(t, o), own(0, 1, "k"), 1) {

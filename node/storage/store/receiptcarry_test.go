@@ -11,6 +11,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/node/model/causal"
 	"dynamo/node/model/ring"
+	"dynamo/node/storage/store/internal/receiptlog"
 )
 
 // A load that fills every period shortens the life of its own receipts only. Those of a small keyspace last for
@@ -24,9 +25,9 @@ func TestBulkLoadKeepsReceiptsOfOtherKeyspaces(t *testing.T) {
 	)
 	var step atomic.Int64
 	o := testOptions(vfs.NewMem(), 1)
-	o.HistoryAge = periodsPerAge * minReceiptPeriod
-	o.HistoryBytes = receiptShare * loadReceipts * typicalReceiptBytes
-	o.Now = func() time.Time { return time.Unix(1e9, 0).Add(time.Duration(step.Load()) * minReceiptPeriod) }
+	o.HistoryAge = periodsPerAge * receiptlog.MinPeriod
+	o.HistoryBytes = receiptShare * loadReceipts * receiptlog.TypicalBytes
+	o.Now = func() time.Time { return time.Unix(1e9, 0).Add(time.Duration(step.Load()) * receiptlog.MinPeriod) }
 	s := mustOpen(t, o)
 	load := func(now byte) {
 		for p := range ring.Partition(2) {

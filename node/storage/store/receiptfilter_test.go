@@ -2,7 +2,6 @@ package store
 
 import (
 	"encoding/binary"
-	"errors"
 	"flag"
 	"testing"
 	"testing/synctest"
@@ -13,6 +12,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/node/model/causal"
 	"dynamo/node/model/ring"
+	"dynamo/node/storage/store/internal/receiptlog"
 	"dynamo/tests/cputime"
 )
 
@@ -53,7 +53,7 @@ func keyedWrite(t testing.TB, s *Store, n int, value string) {
 // The filter is rebuilt twice during the writes, and again after each restart.
 func TestReceiptFilterGrowsAndSurvivesRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const writes = 3 * minFilterWords * receiptsPerWord
+		const writes = 3 * receiptlog.MinFilterReceipts
 		wantAllReceipts := func(s *Store) {
 			t.Helper()
 			for n := range writes {
@@ -94,7 +94,7 @@ func TestReceiptFilterGrowsAndSurvivesRestarts(t *testing.T) {
 
 func TestReceiptFilterRebuildLeavesRecordsDirty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const writes = minFilterWords * receiptsPerWord
+		const writes = receiptlog.MinFilterReceipts
 		o := testOptions(vfs.NewMem(), 1)
 		o.MemTableBytes = 32 << 20 // no checkpoint is due
 		s := mustOpen(t, o)
@@ -102,7 +102,7 @@ func TestReceiptFilterRebuildLeavesRecordsDirty(t *testing.T) {
 			keyedWrite(t, s, n, "v")
 		}
 		synctest.Wait()
-		if s.receipts.currentPeriod().filter.needsRebuild() {
+		if s.receipts.NeedsRebuild() {
 			t.Fatal("the full filter was not rebuilt")
 		}
 		for n := range writes {
@@ -112,46 +112,6 @@ func TestReceiptFilterRebuildLeavesRecordsDirty(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestReceiptFilterOfNewPeriodFitsTheSameLoad(t *testing.T) {
-	const previous = 10 * minFilterWords * receiptsPerWord
-	var f receiptFilter
-	f.initEmpty(previous)
-	for n := range uint64(previous + previous/2) {
-		if f.add(binary.BigEndian.AppendUint64(nil, n)) {
-			t.Fatalf("a rebuild is due after %d receipts", n+1)
-		}
-	}
-}
-
-// A rebuild must keep the receipts that are added during its scan. If it fails, it must exclude none.
-func TestReceiptFilterRebuild(t *testing.T) {
-	stored, concurrent, absent := []byte("\x01stored."), []byte("\x02concurr"), []byte("\x03absent.")
-	var f receiptFilter
-	f.initUnknown(1)
-	if !f.needsRebuild() || !f.mayContain(stored) {
-		t.Fatal("an unknown filter needs no rebuild, or excludes a receipt")
-	}
-
-	errScan := errors.New("scan failed")
-	err := f.rebuild(func(func([]byte)) error { return errScan })
-	if !errors.Is(err, errScan) || f.needsRebuild() || !f.mayContain(stored) {
-		t.Fatalf("after a failed scan: got %v, needsRebuild %t, mayContain %t", err, f.needsRebuild(), f.mayContain(stored))
-	}
-
-	assert.OK(t, f.rebuild(func(add func([]byte)) error {
-		if !f.mayContain(stored) {
-			t.Error("the unfinished filter answers lookups")
-		}
-		f.add(concurrent)
-		add(stored)
-		return nil
-	}))
-	if !f.mayContain(stored) || !f.mayContain(concurrent) || f.mayContain(absent) {
-		t.Errorf("got %t, %t and %t for the stored, the concurrent and the absent receipt",
-			f.mayContain(stored), f.mayContain(concurrent), f.mayContain(absent))
-	}
 }
 
 var benchReceipts = flag.Int("receipts", 200_000, "number of stored receipts in BenchmarkReceiptCost")
@@ -243,7 +203,7 @@ func awaitBackgroundWork(s *Store) {
 	for {
 		m := s.db.Metrics()
 		busy := m.Flush.NumInProgress > 0 || m.Compact.NumInProgress > 0
-		if !busy && !s.receipts.currentPeriod().filter.needsRebuild() {
+		if !busy && !s.receipts.NeedsRebuild() {
 			return
 		}
 		time.Sleep(50 * time.Millisecond)

@@ -33,6 +33,7 @@ import (
 	"dynamo/node/storage/disk"
 	"dynamo/node/storage/store/internal/engine"
 	"dynamo/node/storage/store/internal/journal"
+	"dynamo/node/storage/store/internal/receiptlog"
 	"dynamo/node/storage/store/internal/recordcache"
 )
 
@@ -77,7 +78,7 @@ type Store struct {
 	lists       lists
 	pressure    pressure
 	history     versionLog
-	receipts    receiptLog
+	receipts    receiptlog.Log
 	votes       dirtyVotes
 	gaps        gapIndex
 	expiry      expirySchedule

@@ -13,6 +13,7 @@ import (
 
 	"dynamo/node/model/merkle"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/receiptlog"
 )
 
 // trees are the hash trees of a disk, one for each partition and keyspace. Anti-entropy compares them.
@@ -61,7 +62,7 @@ type tree struct {
 		dirty        map[string]*dirtyRecord
 		changedLists uint8
 		// receipts has the receipts of the writes that made the dirty records.
-		receipts dirtyReceipts
+		receipts receiptlog.Dirty
 		// dirtyCapacity is the initial size of dirty, which is the one that it had at the last write-back. A steady
 		// load then need not grow it.
 		dirtyCapacity int

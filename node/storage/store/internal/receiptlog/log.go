@@ -1,4 +1,7 @@
-package store
+// Package receiptlog keeps the store's receipts of writes with idempotency keys. log.go has their keys and periods,
+// filter.go answers most lookups from memory, carry.go shares the space among keyspaces, and copy.go reads and adds
+// receipts for other nodes.
+package receiptlog
 
 import (
 	"cmp"
@@ -19,11 +22,11 @@ import (
 )
 
 // A receipt records that a write with an idempotency key has taken effect, so that its retry does not. It is
-// logged in the same journal entry as the write, and stays in memory with its dirty record (dirty.go).
+// logged in the same journal entry as the write, and stays in memory with its dirty record (see Dirty).
 //
 // Receipts are grouped by the period in which they were stored, so that they need no index by age. A
 // lookup reads the current period and the one before. When a period ends, one range deletion removes
-// the one before it. Each period has a filter, which answers most lookups (receiptfilter.go).
+// the one before it. Each period has a filter, which answers most lookups (filter.go).
 //
 // Invariant: a receipt is kept for at least the length of one period, and a period lasts at least minAge.
 //
@@ -35,32 +38,30 @@ import (
 // A receipt that is stored with a hint has a second entry, in which the hash of the key is inverted. Handoff
 // sends only those, because a node that also has a replica of a busy key can have millions of its receipts.
 //
-// A period is named by its start on Store.Clock, in milliseconds. Dropping a keyspace does not remove its
+// A period is named by its start on the store's clock, in milliseconds. Dropping a keyspace does not remove its
 // receipts. No lookup finds them any more, and they are removed with their period.
 
 const (
-	// minReceiptPeriod is the shortest time for which an idempotency key is remembered. It takes
+	// MinPeriod is the shortest time for which an idempotency key is remembered. It takes
 	// precedence over the size limit.
-	minReceiptPeriod = 10 * time.Minute
-	// Receipts get up to 1/receiptShare of the version log's size limit.
-	receiptShare = 4
+	MinPeriod = 10 * time.Minute
 	// receiptHashBytes is the length of each hash in the key of a receipt.
 	receiptHashBytes = 8
 	// receiptKeyBytes is the length of that key.
 	receiptKeyBytes = 1 + 8 + record.ScopeBytes + 2*receiptHashBytes
-	// typicalReceiptBytes is about the size of a receipt, both as a value in memory and with its key in a table.
-	typicalReceiptBytes = 72
+	// TypicalBytes is about the size of a receipt, both as a value in memory and with its key in a table.
+	TypicalBytes = 72
 )
 
-// receiptLog stores the receipts. It is safe for concurrent use.
-type receiptLog struct {
+// Log stores the receipts. It is safe for concurrent use.
+type Log struct {
 	engine engine.Engine
 	clock  *engine.Clock
 	// corruptEntries counts the receipts that could not be decoded.
 	corruptEntries *atomic.Uint64
-	// A period ends after maxAge, or earlier if it is full, but never before minAge.
+	// minAge and maxAge are from Options.
 	minAge, maxAge time.Duration
-	// beforeLoss is Options.BeforeReceiptLoss.
+	// beforeLoss is Options.BeforeLoss.
 	beforeLoss func(keyspaces []uint64, age time.Duration) error
 	// rebuildDue is notified when a filter needs to be rebuilt.
 	rebuildDue concurrent.Signal
@@ -97,9 +98,9 @@ func (p *receiptPeriod) key(name receiptName) []byte {
 
 // encode returns the database entry for a receipt in this period, and counts its size.
 func (p *receiptPeriod) encode(name receiptName, r causal.Receipt) engine.Entry {
-	var buf [typicalReceiptBytes]byte
+	var buf [TypicalBytes]byte
 	key := p.key(name)
-	value := record.AppendBlob(make([]byte, 0, typicalReceiptBytes), key, causal.AppendReceipt(buf[:0], r))
+	value := record.AppendBlob(make([]byte, 0, TypicalBytes), key, causal.AppendReceipt(buf[:0], r))
 	p.bytes.Add(int64(len(key) + len(value)))
 	return engine.Entry{Key: key, Value: value}
 }
@@ -109,11 +110,11 @@ func periodOf(key []byte) (startMs int64) { return int64(binary.BigEndian.Uint64
 
 // receiptName is the part of a receipt's database key that follows the period.
 type receiptName struct {
-	tree   TreeID
+	tree   record.TreeID
 	hashes [2 * receiptHashBytes]byte
 }
 
-func nameOfReceipt(ref Ref, id causal.WriteID) receiptName {
+func nameOfReceipt(ref record.Ref, id causal.WriteID) receiptName {
 	name := receiptName{tree: ref.Tree()}
 	ofKey := causal.HashOf(ref.Key)
 	copy(name.hashes[:receiptHashBytes], ofKey[:])
@@ -131,27 +132,19 @@ func (n receiptName) hinted() receiptName {
 }
 
 // hashOfWrite returns the end of a receipt's database key.
-func hashOfWrite(ref Ref, id causal.WriteID) [receiptHashBytes]byte {
+func hashOfWrite(ref record.Ref, id causal.WriteID) [receiptHashBytes]byte {
 	var buf [128]byte
 	hash := causal.HashOf(append(append(buf[:0], id[:]...), ref.Key...))
 	return [receiptHashBytes]byte(hash[:])
 }
 
-// MinReceiptAge returns the time for which receipts are kept even if there is no space for them.
-func (s *Store) MinReceiptAge() time.Duration { return s.receipts.minAge }
-
-// Receipts returns the receipts of a key that have one of the ids.
-func (s *Store) Receipts(ref Ref, ids []causal.WriteID) (found []causal.Receipt, err error) {
-	return s.receipts.find(ref, ids)
-}
-
-// ScanReceipts calls fn for each receipt of a key, until fn returns false. It skips damaged ones. For
+// Scan calls fn for each receipt of a key, until fn returns false. It skips damaged ones. For
 // the ref of a hint, it visits only the receipts that were stored with hints.
-func (s *Store) ScanReceipts(ref Ref, fn func(causal.Receipt) bool) error {
+func (l *Log) Scan(ref record.Ref, fn func(causal.Receipt) bool) error {
 	name := nameOfReceipt(ref, causal.WriteID{})
 	if ref.HintFor != "" {
 		found := false
-		err := s.receipts.scan(name.hinted(), func(r causal.Receipt) bool {
+		err := l.scan(name.hinted(), func(r causal.Receipt) bool {
 			found = true
 			return fn(r)
 		})
@@ -160,16 +153,13 @@ func (s *Store) ScanReceipts(ref Ref, fn func(causal.Receipt) bool) error {
 		}
 		// The hint may be from a release before 0.6, which stored no second entries.
 	}
-	return s.receipts.scan(name, fn)
+	return l.scan(name, fn)
 }
 
-// MayHaveReceipts returns false only if Receipts would find nothing. It uses only the key of ref, and never
+// MayHave returns false only if Find would find nothing. It uses only the key of ref, and never
 // waits for the disk.
-func (s *Store) MayHaveReceipts(ref Ref, ids []causal.WriteID) bool {
-	if s.failure() != nil {
-		return true // Receipts reports the error
-	}
-	periods := s.receipts.periods()
+func (l *Log) MayHave(ref record.Ref, ids []causal.WriteID) bool {
+	periods := l.periods()
 	for _, id := range ids {
 		hash := hashOfWrite(ref, id)
 		if slices.ContainsFunc(periods, func(p *receiptPeriod) bool { return p.filter.mayContain(hash[:]) }) {
@@ -179,13 +169,13 @@ func (s *Store) MayHaveReceipts(ref Ref, ids []causal.WriteID) bool {
 	return false
 }
 
-// encodeReceipts returns the database entries for new receipts of a key, in the current period. The caller
-// must call receiptLog.addToFilters once it has stored them.
-func (s *Store) encodeReceipts(ref Ref, receipts []causal.Receipt) ([]engine.Entry, error) {
+// Encode returns the database entries for new receipts of a key, in the current period. The caller
+// must call AddToFilters once it has stored them.
+func (l *Log) Encode(ref record.Ref, receipts []causal.Receipt) []engine.Entry {
 	if len(receipts) == 0 {
-		return nil, nil
+		return nil
 	}
-	period := s.receipts.currentPeriod()
+	period := l.currentPeriod()
 	entries := make([]engine.Entry, 0, len(receipts))
 	for _, r := range receipts {
 		name := nameOfReceipt(ref, r.ID)
@@ -194,21 +184,30 @@ func (s *Store) encodeReceipts(ref Ref, receipts []causal.Receipt) ([]engine.Ent
 			entries = append(entries, period.encode(name.hinted(), r))
 		}
 	}
-	return entries, nil
+	return entries
 }
 
-func (l *receiptLog) init(o Options, e engine.Engine, c *engine.Clock, corruptEntries *atomic.Uint64) {
+// Options are the store's options for receipts.
+type Options struct {
+	// A period ends after MaxAge, or earlier if it is full, but never before MinAge, which is MinPeriod by default.
+	MinAge, MaxAge time.Duration
+	// BeforeLoss, if set, is called before the receipts of keyspaces are removed early.
+	BeforeLoss func(keyspaces []uint64, age time.Duration) error
+}
+
+// Init prepares the log without using the database. corruptEntries counts the receipts that cannot be decoded.
+func (l *Log) Init(o Options, e engine.Engine, c *engine.Clock, corruptEntries *atomic.Uint64) {
 	l.engine = e
 	l.clock = c
 	l.corruptEntries = corruptEntries
-	l.minAge = cmp.Or(o.MinReceiptAge, minReceiptPeriod)
-	l.maxAge = o.HistoryAge
-	l.beforeLoss = o.BeforeReceiptLoss
+	l.minAge = cmp.Or(o.MinAge, MinPeriod)
+	l.maxAge = o.MaxAge
+	l.beforeLoss = o.BeforeLoss
 	l.rebuildDue = concurrent.NewSignal()
 }
 
-// open finds the stored periods, and continues the latest.
-func (l *receiptLog) open() (err error) {
+// Open finds the stored periods, and continues the latest.
+func (l *Log) Open() (err error) {
 	db := l.engine.Database()
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte{record.FamilyReceipt}, UpperBound: []byte{record.FamilyReceipt + 1}})
 	if err != nil {
@@ -224,7 +223,7 @@ func (l *receiptLog) open() (err error) {
 			return err
 		}
 		p.bytes.Store(max(int64(size), 1)) // the estimate leaves out the memtables
-		p.filter.initUnknown(int(size / typicalReceiptBytes))
+		p.filter.initUnknown(int(size / TypicalBytes))
 		periods = append(periods, p)
 		ok = it.SeekGE(end)
 	}
@@ -236,14 +235,14 @@ func (l *receiptLog) open() (err error) {
 }
 
 // newPeriod returns a period that starts now, and is likely to get about expected receipts.
-func (l *receiptLog) newPeriod(expected int) *receiptPeriod {
+func (l *Log) newPeriod(expected int) *receiptPeriod {
 	p := &receiptPeriod{startMs: l.clock.Now().UnixMilli()}
 	p.filter.initEmpty(expected)
 	return p
 }
 
-// size returns the approximate size of all receipts in bytes.
-func (l *receiptLog) size() (bytes int64) {
+// Size returns the approximate size of all receipts in bytes.
+func (l *Log) Size() (bytes int64) {
 	for _, p := range l.periods() {
 		bytes += p.bytes.Load()
 	}
@@ -251,21 +250,21 @@ func (l *receiptLog) size() (bytes int64) {
 }
 
 // periods returns the periods, oldest first. The slice must not be modified.
-func (l *receiptLog) periods() []*receiptPeriod {
+func (l *Log) periods() []*receiptPeriod {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.periods
 }
 
-func (l *receiptLog) currentPeriod() *receiptPeriod {
+func (l *Log) currentPeriod() *receiptPeriod {
 	periods := l.periods()
 	return periods[len(periods)-1]
 }
 
-// trim ends the current period if it is due, and removes the earlier ones. maxBytes is the space for all
+// Trim ends the current period if it is due, and removes the earlier ones. maxBytes is the space for all
 // receipts. Unless the disk is full, small keyspaces keep theirs for maxAge even if the space runs
-// out (receiptcarry.go). Only one goroutine may call trim.
-func (l *receiptLog) trim(maxBytes int64, diskFull bool) error {
+// out (carry.go). Only one goroutine may call Trim.
+func (l *Log) Trim(maxBytes int64, diskFull bool) error {
 	periods := l.periods()
 	last := len(periods) - 1
 	age := l.clock.Age(time.UnixMilli(periods[last].startMs))
@@ -313,7 +312,8 @@ func decodeReceipt(key, value []byte) (r causal.Receipt, err error) {
 	return r, err
 }
 
-func (l *receiptLog) find(ref Ref, ids []causal.WriteID) (found []causal.Receipt, err error) {
+// Find returns the receipts of a key that have one of the ids.
+func (l *Log) Find(ref record.Ref, ids []causal.WriteID) (found []causal.Receipt, err error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
@@ -341,7 +341,7 @@ func (l *receiptLog) find(ref Ref, ids []causal.WriteID) (found []causal.Receipt
 }
 
 // get returns the receipt with a database key, and reports whether it exists.
-func (l *receiptLog) get(id TreeID, key []byte) (r causal.Receipt, ok bool, err error) {
+func (l *Log) get(id record.TreeID, key []byte) (r causal.Receipt, ok bool, err error) {
 	value := l.engine.FindDirtyReceipt(id, key)
 	if value == nil {
 		value, err = l.engine.Value(key)
@@ -354,7 +354,7 @@ func (l *receiptLog) get(id TreeID, key []byte) (r causal.Receipt, ok bool, err 
 }
 
 // scan visits the receipts whose names have the same hash of the key as name.
-func (l *receiptLog) scan(name receiptName, fn func(causal.Receipt) bool) error {
+func (l *Log) scan(name receiptName, fn func(causal.Receipt) bool) error {
 	if err := l.engine.WriteBackReceipts(name.tree); err != nil {
 		return err
 	}
@@ -379,3 +379,6 @@ func (l *receiptLog) scan(name receiptName, fn func(causal.Receipt) bool) error 
 	}
 	return nil
 }
+
+// MinAge returns the time for which receipts are kept even if there is no space for them.
+func (l *Log) MinAge() time.Duration { return l.minAge }

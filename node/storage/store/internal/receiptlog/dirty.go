@@ -1,4 +1,4 @@
-package store
+package receiptlog
 
 import (
 	"bytes"
@@ -12,14 +12,14 @@ import (
 	"dynamo/node/storage/store/internal/engine"
 )
 
-// dirtyReceipts are the receipts of a tree that the database lacks, in the order of their writes. Unlike dirty
+// Dirty has the receipts of a tree that the database lacks, in the order of their writes. Unlike dirty
 // records, they accumulate with every write, so they have no pointers for the garbage collector to follow.
-type dirtyReceipts struct {
+type Dirty struct {
 	// blocks have the keys and values. A block never grows, so nothing is copied twice.
 	blocks    [][]byte
 	places    []receiptPlace
 	usedBytes int64
-	// Only find uses the index, under the lock of the tree's view. It first adds the receipts since its last call.
+	// Only Find uses the index, under the lock of the tree's view. It first adds the receipts since its last call.
 	index struct {
 		// latest maps the hash at the end of a key to the last receipt with it. earlier has, for each receipt, the one
 		// before it with the same hash. Both count from 1, and 0 is none.
@@ -40,20 +40,21 @@ const (
 
 func lastHashOf(key []byte) uint64 { return binary.BigEndian.Uint64(key[len(key)-receiptHashBytes:]) }
 
-func (d *dirtyReceipts) len() int { return len(d.places) }
+// Len returns the number of receipts.
+func (d *Dirty) Len() int { return len(d.places) }
 
-// size returns the sum of the results of add.
-func (d *dirtyReceipts) size() int64 { return d.usedBytes + int64(d.len())*dirtyReceiptOverheadBytes }
+// Size returns the sum of the results of Add.
+func (d *Dirty) Size() int64 { return d.usedBytes + int64(d.Len())*dirtyReceiptOverheadBytes }
 
-func (d *dirtyReceipts) at(i int) engine.Entry { return d.entryAt(d.places[i]) }
+func (d *Dirty) at(i int) engine.Entry { return d.entryAt(d.places[i]) }
 
-func (d *dirtyReceipts) entryAt(p receiptPlace) engine.Entry {
+func (d *Dirty) entryAt(p receiptPlace) engine.Entry {
 	entry := d.blocks[p.block][p.start:p.end:p.end]
 	return engine.Entry{Key: entry[:receiptKeyBytes], Value: entry[receiptKeyBytes:]}
 }
 
-// add appends a receipt, and returns by how many bytes the memory has grown.
-func (d *dirtyReceipts) add(e engine.Entry) (growth int64) {
+// Add appends a receipt, and returns by how many bytes the memory has grown.
+func (d *Dirty) Add(e engine.Entry) (growth int64) {
 	size, last := len(e.Key)+len(e.Value), len(d.blocks)-1
 	if last < 0 || len(d.blocks[last])+size > cap(d.blocks[last]) {
 		d.blocks = append(d.blocks, slices.Grow([]byte(nil), max(size, int(min(d.usedBytes, maxReceiptBlockBytes)))))
@@ -66,13 +67,13 @@ func (d *dirtyReceipts) add(e engine.Entry) (growth int64) {
 	return int64(size + dirtyReceiptOverheadBytes)
 }
 
-// find returns the latest value of a key, or nil. It takes amortized constant time.
-func (d *dirtyReceipts) find(key []byte) []byte {
+// Find returns the latest value of a key, or nil. It takes amortized constant time.
+func (d *Dirty) Find(key []byte) []byte {
 	index := &d.index
-	if index.latest == nil && d.len() > 0 {
-		index.latest = make(map[uint64]uint32, d.len())
+	if index.latest == nil && d.Len() > 0 {
+		index.latest = make(map[uint64]uint32, d.Len())
 	}
-	for i := len(index.earlier); i < d.len(); i++ {
+	for i := len(index.earlier); i < d.Len(); i++ {
 		hash := lastHashOf(d.at(i).Key)
 		index.earlier = append(index.earlier, index.latest[hash])
 		index.latest[hash] = uint32(i + 1)
@@ -85,8 +86,8 @@ func (d *dirtyReceipts) find(key []byte) []byte {
 	return nil
 }
 
-// write adds the receipts to b, in key order. Of those with the same key, the latest comes last.
-func (d *dirtyReceipts) write(b *pebble.Batch) (err error) {
+// Write adds the receipts to b, in key order. Of those with the same key, the latest comes last.
+func (d *Dirty) Write(b *pebble.Batch) (err error) {
 	sorted := slices.Clone(d.places)
 	slices.SortFunc(sorted, func(p, q receiptPlace) int {
 		return cmp.Or(bytes.Compare(d.entryAt(p).Key, d.entryAt(q).Key), cmp.Compare(p.block, q.block), cmp.Compare(p.start, q.start))
@@ -96,4 +97,13 @@ func (d *dirtyReceipts) write(b *pebble.Batch) (err error) {
 		err = errors.Join(err, b.Set(e.Key, e.Value, nil))
 	}
 	return err
+}
+
+// Keys returns the database keys of the receipts.
+func (d *Dirty) Keys() []string {
+	keys := make([]string, d.Len())
+	for i := range keys {
+		keys[i] = string(d.at(i).Key)
+	}
+	return keys
 }

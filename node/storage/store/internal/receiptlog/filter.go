@@ -1,4 +1,4 @@
-package store
+package receiptlog
 
 import (
 	"bytes"
@@ -31,6 +31,8 @@ const (
 	receiptsPerWord = 6
 	// minFilterWords is the size of the smallest filter.
 	minFilterWords = 1 << 10
+	// MinFilterReceipts is the number of receipts that fill the smallest filter.
+	MinFilterReceipts = minFilterWords * receiptsPerWord
 	// rebuildPageKeys is the number of keys that a rebuild reads with one iterator. An iterator keeps obsolete
 	// tables from being deleted, and delays Close.
 	rebuildPageKeys = 1 << 12
@@ -146,7 +148,7 @@ func (f *receiptFilter) rebuild(scan func(add func(key []byte)) error) error {
 	defer f.mu.Unlock()
 	f.mu.next = nil
 	if err != nil {
-		f.mu.limit = max(2*f.mu.count, minFilterWords*receiptsPerWord)
+		f.mu.limit = max(2*f.mu.count, MinFilterReceipts)
 		return err
 	}
 	f.mu.current = next
@@ -155,9 +157,9 @@ func (f *receiptFilter) rebuild(scan func(add func(key []byte)) error) error {
 	return nil
 }
 
-// addToFilters adds receipts to the filters of their periods. The receipts must already be visible, as dirty
+// AddToFilters adds receipts to the filters of their periods. The receipts must already be visible, as dirty
 // receipts or in the database.
-func (l *receiptLog) addToFilters(receipts []engine.Entry) {
+func (l *Log) AddToFilters(receipts []engine.Entry) {
 	for _, e := range receipts {
 		for _, p := range l.periods() {
 			if p.startMs == periodOf(e.Key) && p.filter.add(e.Key) {
@@ -167,30 +169,32 @@ func (l *receiptLog) addToFilters(receipts []engine.Entry) {
 	}
 }
 
-// rebuildReceiptFilters rebuilds the filters that are unknown or full. It runs until the store closes or fails.
-func (s *Store) rebuildReceiptFilters() {
-	l := &s.receipts
-	for {
-		for _, p := range l.periods() {
-			for p.filter.needsRebuild() {
-				err := p.filter.rebuild(func(add func(key []byte)) error { return l.scanKeys(p, add) })
-				if errors.Is(err, ErrClosed) || errors.Is(err, ErrFailed) {
-					return
-				}
-				if err != nil {
-					s.log.Warn("failed to rebuild the filter of the receipts: their lookups are slower", "dir", s.dir, "err", err)
-				}
+// RebuildFilters rebuilds the filters that are unknown or full, and passes failures to warn. It returns an error
+// only if the store has closed or failed. Calls must not overlap.
+func (l *Log) RebuildFilters(warn func(error)) error {
+	for _, p := range l.periods() {
+		for p.filter.needsRebuild() {
+			err := p.filter.rebuild(func(add func(key []byte)) error { return l.scanKeys(p, add) })
+			if errors.Is(err, engine.ErrClosed) || errors.Is(err, engine.ErrFailed) {
+				return err
+			}
+			if err != nil {
+				warn(err)
 			}
 		}
-		if s.waitFor(l.rebuildDue) != nil {
-			return
-		}
 	}
+	return nil
 }
+
+// RebuildDue is notified when RebuildFilters has new work.
+func (l *Log) RebuildDue() <-chan struct{} { return l.rebuildDue }
+
+// NeedsRebuild reports whether the filter of the current period is unknown or full.
+func (l *Log) NeedsRebuild() bool { return l.currentPeriod().filter.needsRebuild() }
 
 // scanKeys calls fn for the database key of each receipt in a period, twice if the receipt is written back
 // meanwhile. fn must not keep the key.
-func (l *receiptLog) scanKeys(p *receiptPeriod, fn func(key []byte)) error {
+func (l *Log) scanKeys(p *receiptPeriod, fn func(key []byte)) error {
 	// A write-back would also insert all dirty records, which costs much more than the scan. The dirty
 	// receipts come first, as in a lookup.
 	var key []byte

@@ -1,4 +1,4 @@
-package store
+package receiptlog
 
 import (
 	"bytes"
@@ -36,7 +36,7 @@ const carryShare = 4
 
 // receiptCarry copies the receipts of one period to a later one.
 type receiptCarry struct {
-	log      *receiptLog
+	log      *Log
 	from, to *receiptPeriod
 	// endMs is the end of from.
 	endMs int64
@@ -51,7 +51,7 @@ func (c receiptCarry) run(maxBytes int64) error {
 	if err == nil && len(carried) > 0 {
 		err = c.copyKeyspaces(carried)
 	}
-	if !errors.Is(err, ErrCorrupt) {
+	if !errors.Is(err, engine.ErrCorrupt) {
 		return err
 	}
 	// A damaged block must not keep the period from being removed. Any keyspace may have had receipts behind it.
@@ -83,7 +83,7 @@ func (c receiptCarry) copyKeyspaces(keyspaces map[uint64]bool) error {
 		for _, e := range page {
 			c.to.bytes.Add(int64(len(e.Key) + len(e.Value)))
 		}
-		c.log.addToFilters(page)
+		c.log.AddToFilters(page)
 		return nil
 	})
 }

@@ -1,4 +1,4 @@
-package store
+package receiptlog
 
 import (
 	"bytes"
@@ -15,19 +15,19 @@ import (
 	"dynamo/node/storage/store/internal/engine"
 )
 
-// PartitionReceipts returns at most limit receipts of a partition, for a copy to another node. after is
+// PartitionPage returns at most limit receipts of a partition, for a copy to another node. after is
 // nil or the next of an earlier call, and next is nil at the end. Damaged receipts are skipped.
-func (s *Store) PartitionReceipts(p ring.Partition, after []byte, limit int) (page []wire.ReceiptEntry, next []byte, err error) {
-	if err := s.receipts.writeBackPartition(p); err != nil {
+func (l *Log) PartitionPage(p ring.Partition, after []byte, limit int) (page []wire.ReceiptEntry, next []byte, err error) {
+	if err := l.writeBackPartition(p); err != nil {
 		return nil, nil, err
 	}
-	return s.receipts.page([]receiptRange{{prefix: binary.BigEndian.AppendUint32(nil, uint32(p))}}, after, limit)
+	return l.page([]receiptRange{{prefix: binary.BigEndian.AppendUint32(nil, uint32(p))}}, after, limit)
 }
 
-// MissedReceipts is like PartitionReceipts, but for some keys of a tree, and it omits the known receipts. These
+// MissedPage is like PartitionPage, but for some keys of a tree, and it omits the known receipts. These
 // count toward the limit, so a page may be empty without being the last.
-func (s *Store) MissedReceipts(id TreeID, keys []wire.KnownReceipts, after []byte, limit int) (page []wire.ReceiptEntry, next []byte, err error) {
-	if err := s.writeBackReceipts(id); err != nil {
+func (l *Log) MissedPage(id record.TreeID, keys []wire.KnownReceipts, after []byte, limit int) (page []wire.ReceiptEntry, next []byte, err error) {
+	if err := l.engine.WriteBackReceipts(id); err != nil {
 		return nil, nil, err
 	}
 	ranges := make([]receiptRange, len(keys))
@@ -35,12 +35,12 @@ func (s *Store) MissedReceipts(id TreeID, keys []wire.KnownReceipts, after []byt
 		hash := causal.HashOf(k.Key)
 		ranges[i] = receiptRange{prefix: append(record.AppendScope(nil, id.Partition, id.Keyspace), hash[:receiptHashBytes]...), omit: k.Dots}
 	}
-	return s.receipts.page(ranges, after, limit)
+	return l.page(ranges, after, limit)
 }
 
-// ReceiptHashes returns [wire.ReceiptEntry.Hashes] for a write of a key.
-func ReceiptHashes(key []byte, id causal.WriteID) [2 * receiptHashBytes]byte {
-	return nameOfReceipt(Ref{Key: key}, id).hashes
+// Hashes returns [wire.ReceiptEntry.Hashes] for a write of a key.
+func Hashes(key []byte, id causal.WriteID) [2 * receiptHashBytes]byte {
+	return nameOfReceipt(record.Ref{Key: key}, id).hashes
 }
 
 // receiptRange selects the receipts whose database keys have a prefix, except those of some writes.
@@ -50,7 +50,7 @@ type receiptRange struct {
 }
 
 // page reads up to limit receipts. The prefixes of the ranges begin behind the period.
-func (l *receiptLog) page(ranges []receiptRange, after []byte, limit int) (page []wire.ReceiptEntry, next []byte, err error) {
+func (l *Log) page(ranges []receiptRange, after []byte, limit int) (page []wire.ReceiptEntry, next []byte, err error) {
 	var inPeriods []receiptRange
 	for _, period := range l.periods() {
 		if period.empty() {
@@ -105,27 +105,19 @@ func (l *receiptLog) page(ranges []receiptRange, after []byte, limit int) (page 
 }
 
 // writeBackPartition moves the dirty receipts of a partition to the database.
-func (l *receiptLog) writeBackPartition(p ring.Partition) error {
-	ids := slices.DeleteFunc(l.engine.Trees(), func(id TreeID) bool { return id.Partition != p })
+func (l *Log) writeBackPartition(p ring.Partition) error {
+	ids := slices.DeleteFunc(l.engine.Trees(), func(id record.TreeID) bool { return id.Partition != p })
 	return l.engine.WriteBackReceipts(ids...)
 }
 
-// AddReceipts stores those receipts from another node's PartitionReceipts that this node lacks, in the
-// current period. It does not wait for a sync.
-func (s *Store) AddReceipts(p ring.Partition, page []wire.ReceiptEntry) error {
-	if err := s.enter(); err != nil {
-		return err
-	}
-	defer s.exit()
-	return s.receipts.addMissing(p, page)
-}
-
-func (l *receiptLog) addMissing(p ring.Partition, page []wire.ReceiptEntry) error {
+// AddMissing stores the receipts of a page that this node lacks, in the current period. The caller keeps the
+// store open.
+func (l *Log) AddMissing(p ring.Partition, page []wire.ReceiptEntry) error {
 	periods := l.periods()
 	current := periods[len(periods)-1]
 	var missing []engine.Entry
 	for _, e := range page {
-		name := receiptName{tree: TreeID{Partition: p, Keyspace: e.KeyspaceID}, hashes: e.Hashes}
+		name := receiptName{tree: record.TreeID{Partition: p, Keyspace: e.KeyspaceID}, hashes: e.Hashes}
 		hasReceipt := func(period *receiptPeriod) bool {
 			if !period.filter.mayContain(name.hashes[:]) {
 				return false
@@ -148,6 +140,6 @@ func (l *receiptLog) addMissing(p ring.Partition, page []wire.ReceiptEntry) erro
 	if err := l.engine.Commit(b); err != nil {
 		return err
 	}
-	l.addToFilters(missing)
+	l.AddToFilters(missing)
 	return nil
 }

@@ -1,4 +1,4 @@
-package store
+package receiptlog
 
 import (
 	"bytes"
@@ -14,22 +14,22 @@ import (
 
 func TestDirtyReceiptsBehaveLikeAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var d dirtyReceipts
+		var d Dirty
 		model, size := map[string]string{}, int64(0)
 		for range rapid.IntRange(0, 200).Draw(t, "steps") {
 			key := make([]byte, receiptKeyBytes) // some keys are equal, and others have only the same hash
 			key[1], key[len(key)-1] = rapid.ByteMax(3).Draw(t, "period"), rapid.ByteMax(20).Draw(t, "hash")
 			if rapid.Bool().Draw(t, "adds") {
-				value := bytes.Repeat([]byte{byte(d.len())}, rapid.IntRange(1, 300).Draw(t, "length"))
-				size += d.add(engine.Entry{Key: key, Value: value})
+				value := bytes.Repeat([]byte{byte(d.Len())}, rapid.IntRange(1, 300).Draw(t, "length"))
+				size += d.Add(engine.Entry{Key: key, Value: value})
 				model[string(key)] = string(value)
-			} else if got := d.find(key); string(got) != model[string(key)] {
+			} else if got := d.Find(key); string(got) != model[string(key)] {
 				t.Fatalf("%x: got %x, want %x", key, got, model[string(key)])
 			}
 		}
 		var b pebble.Batch
-		if err := d.write(&b); err != nil || d.size() != size {
-			t.Fatalf("got size %d, %v; want %d", d.size(), err, size)
+		if err := d.Write(&b); err != nil || d.Size() != size {
+			t.Fatalf("got size %d, %v; want %d", d.Size(), err, size)
 		}
 		written, keys := map[string]string{}, []string{}
 		for r := b.Reader(); len(r) > 0; {
