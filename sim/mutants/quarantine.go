@@ -12,7 +12,7 @@ func rejoins() []Mutant {
 		drilled("rejoining-nodes-keep-writes", "rejoin-discards-writes", "a node joins a cluster in which its keyspace was created again", history.NotLost,
 			before(admission+"abandonsCluster", "All", "return true")),
 		drilled("rejoining-nodes-need-no-operator", "hints-use-all-keyspaces", "a node with any hint counts every keyspace as used", history.NotLost,
-			before("node/storage/store.Store.HasHints", "isUndercounted", "if len(q.mu.byNode) > 0 { return true }")),
+			before("node/storage/store/internal/hintqueue.Queue.MayHave", "isUndercounted", "if len(q.mu.byNode) > 0 { return true }")),
 	}
 }
 

@@ -206,7 +206,7 @@ func (s *Store) mutate(m *Mutation) error {
 	}
 	c.evicted, c.packed, c.receipts, c.missed = r.Evicted, r.Packed, r.Receipts, r.Missed
 	if !r.Object.IsZero() {
-		r.Place = s.hints.position(m.Ref, old)
+		r.Place = s.hints.Position(m.Ref, old)
 		var raw []byte
 		if c.succession.IsZero() {
 			raw, m.Object = s.encoder.Encode(m.key, r)
@@ -223,7 +223,7 @@ func (s *Store) mutate(m *Mutation) error {
 	if err := s.space.admitChange(&c); err != nil {
 		return err
 	}
-	if err := s.hints.admit(m.Ref, m.key, c.from.raw, c.to.raw); err != nil {
+	if err := s.hints.Admit(m.Ref, m.key, c.from.raw, c.to.raw); err != nil {
 		return err
 	}
 	if err := s.notePurge(m, old.Object, r.Object); err != nil {

@@ -105,7 +105,7 @@ func (s *Store) SaveClock(trustedMs uint64) error {
 
 // forgetHintDowntime resets the downtime if there are no hints, because none has waited through it.
 func (s *Store) forgetHintDowntime() {
-	if s.hints.empty() {
+	if s.hints.Empty() {
 		s.clock.hintDowntimeMs.Store(0)
 	}
 }

@@ -181,7 +181,7 @@ func openOnce(fs FS, o Options, openErr error) (*Store, error) {
 	receipts := receiptlog.Options{MinAge: o.MinReceiptAge, MaxAge: o.HistoryAge, BeforeLoss: o.BeforeReceiptLoss}
 	s.receipts.Init(receipts, storeEngine{s}, &s.clock.Clock, &s.counts.corrupt)
 	s.history.init(o, storeEngine{s}, &s.clock.Clock, &s.counts.corrupt, s.receipts.Size)
-	s.hints.init(o, storeEngine{s}, &s.clock)
+	s.hints.Init(storeEngine{s}, &s.clock.Clock, o.Logger, o.HintMaxBytes)
 	s.trees.init()
 	s.cache.SetLimit(o.HotBytes)
 	s.expiry.maxLeafBytes = o.ExpiryBytes
@@ -308,7 +308,7 @@ func (s *Store) rebuild() error {
 	if err := s.history.open(s.DiskSpace); err != nil {
 		return fmt.Errorf("opening the version log: %w", err)
 	}
-	if err := s.hints.open(); err != nil {
+	if err := s.hints.Open(); err != nil {
 		return err
 	}
 	s.forgetHintDowntime()

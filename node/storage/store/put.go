@@ -144,13 +144,13 @@ func (s *Store) putHint(c *change, b *pebble.Batch, logged []record.AgeRecord) (
 	if b == nil {
 		b = s.db.NewBatch()
 	}
-	err := errors.Join(setOrDelete(b, c.key, c.to.raw, c.badBlock), s.hints.batch(b, c.ref, c.key, c.from.raw, c.to.raw))
+	err := errors.Join(setOrDelete(b, c.key, c.to.raw, c.badBlock), s.hints.Batch(b, c.ref, c.key, c.from.raw, c.to.raw))
 	if err != nil {
 		return 0, fmt.Errorf("store: writing %s: %w", c.ref, err)
 	}
 	seq, err := s.commitParts(b, nil, logged)
 	if err == nil {
-		s.hints.changed(c.ref, c.key, c.from.raw, c.to.raw)
+		s.hints.Changed(c.ref, c.key, c.from.raw, c.to.raw)
 	}
 	return seq, err
 }

@@ -32,6 +32,7 @@ import (
 	"dynamo/node/schema"
 	"dynamo/node/storage/disk"
 	"dynamo/node/storage/store/internal/engine"
+	"dynamo/node/storage/store/internal/hintqueue"
 	"dynamo/node/storage/store/internal/journal"
 	"dynamo/node/storage/store/internal/receiptlog"
 	"dynamo/node/storage/store/internal/recordcache"
@@ -49,7 +50,7 @@ var (
 	// ErrLocked means that another process or Store has the directory open.
 	ErrLocked = errors.New("store: directory is in use")
 	// ErrHintsFull refuses a hint that would not fit into Options.HintMaxBytes. Nothing was written.
-	ErrHintsFull = errors.New("store: no more room for hints")
+	ErrHintsFull = hintqueue.ErrFull
 	// ErrUnusable is wrapped by an *UnusableError.
 	ErrUnusable = errors.New("store: database cannot be opened")
 )
@@ -70,7 +71,7 @@ type Store struct {
 	id          *disk.IdentityStore
 	stop        disk.Stop // how the last run ended
 	fatal       func(error)
-	hints       hintQueue
+	hints       hintqueue.Queue
 	trees       trees
 	cache       recordcache.Cache
 	summaries   summarizer

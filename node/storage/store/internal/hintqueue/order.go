@@ -1,4 +1,4 @@
-package store
+package hintqueue
 
 import (
 	"bytes"
@@ -12,12 +12,12 @@ import (
 	"dynamo/node/storage/store/internal/engine"
 )
 
-func (q *hintQueue) nextPosition() record.QueuePosition {
+func (q *Queue) nextPosition() record.QueuePosition {
 	return record.QueuePosition{Seq: q.seq.Add(1), FirstMs: uint64(max(q.clock.Now().UnixMilli(), 1))}
 }
 
-// position returns the position for the record that replaces old. A hint keeps its position.
-func (q *hintQueue) position(ref Ref, old Record) record.QueuePosition {
+// Position returns the position for the record that replaces old. A hint keeps its position.
+func (q *Queue) Position(ref record.Ref, old record.Record) record.QueuePosition {
 	switch {
 	case ref.HintFor == "":
 		return record.QueuePosition{}
@@ -27,8 +27,8 @@ func (q *hintQueue) position(ref Ref, old Record) record.QueuePosition {
 	return q.nextPosition()
 }
 
-// admit returns ErrHintsFull if a change would exceed the limit on hints.
-func (q *hintQueue) admit(ref Ref, key, was, raw []byte) error {
+// Admit returns ErrFull if a change would exceed the limit on hints.
+func (q *Queue) Admit(ref record.Ref, key, was, raw []byte) error {
 	grow := int64(len(raw) - len(was))
 	if was == nil {
 		grow += int64(len(key))
@@ -40,7 +40,7 @@ func (q *hintQueue) admit(ref Ref, key, was, raw []byte) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.mu.bytes+grow > q.maxBytes {
-		return fmt.Errorf("%w: %d bytes are kept, the limit is %d", ErrHintsFull, q.mu.bytes, q.maxBytes)
+		return fmt.Errorf("%w: %d bytes are kept, the limit is %d", ErrFull, q.mu.bytes, q.maxBytes)
 	}
 	return nil
 }
@@ -49,13 +49,13 @@ func (q *hintQueue) admit(ref Ref, key, was, raw []byte) error {
 func storedPosition(key, raw []byte) record.QueuePosition {
 	r, err := record.Decode(key, raw)
 	if err != nil {
-		return record.QueuePosition{} // ScanQueue removes the dangling entry
+		return record.QueuePosition{} // Scan removes the dangling entry
 	}
 	return r.Place
 }
 
-// batch adds the queue changes to b for a hint that changes from was to raw.
-func (q *hintQueue) batch(b *pebble.Batch, ref Ref, key, was, raw []byte) error {
+// Batch adds the queue changes to b for a hint that changes from was to raw.
+func (q *Queue) Batch(b *pebble.Batch, ref record.Ref, key, was, raw []byte) error {
 	if ref.HintFor == "" {
 		return nil
 	}
@@ -82,13 +82,13 @@ func (q *hintQueue) batch(b *pebble.Batch, ref Ref, key, was, raw []byte) error 
 }
 
 // setOldest sets the head of the queue. A position without a time, as of an unreadable hint, leaves it unknown.
-func (t *hintTotal) setOldest(p record.QueuePosition) {
+func (t *total) setOldest(p record.QueuePosition) {
 	t.oldest = p
 	t.oldestKnown = p.FirstMs != 0
 }
 
 // updateOldest updates the cached head of the queue after a hint has changed from was to raw.
-func (q *hintQueue) updateOldest(node string, key, was, raw []byte) {
+func (q *Queue) updateOldest(node string, key, was, raw []byte) {
 	if was != nil && raw != nil {
 		return // the hint keeps its position
 	}
@@ -109,7 +109,7 @@ func (q *hintQueue) updateOldest(node string, key, was, raw []byte) {
 }
 
 // findOldest reads and caches the head of a node's queue.
-func (q *hintQueue) findOldest(node string) time.Time {
+func (q *Queue) findOldest(node string) time.Time {
 	q.mu.Lock()
 	before := q.mu.byNode[node]
 	q.mu.Unlock()
@@ -138,14 +138,10 @@ func (q *hintQueue) findOldest(node string) time.Time {
 	return head.Time()
 }
 
-// ScanQueue calls fn for the hints for a node with sequence numbers above after, oldest first, until
+// Scan calls fn for the hints for a node with sequence numbers above after, oldest first, until
 // fn returns false. Concurrent changes may or may not be seen. fn may keep the hints. Unreadable
 // hints are skipped, and the first is returned as the error at the end.
-func (s *Store) ScanQueue(node string, after uint64, fn func(Hint) bool) error {
-	return s.hints.scan(node, after, fn)
-}
-
-func (q *hintQueue) scan(node string, after uint64, fn func(Hint) bool) error {
+func (q *Queue) Scan(node string, after uint64, fn func(Hint) bool) error {
 	if len(node) > record.MaxNodeBytes {
 		return record.ErrNodeID
 	}
@@ -174,20 +170,20 @@ func (q *hintQueue) scan(node string, after uint64, fn func(Hint) bool) error {
 
 // queued returns the hint for the queue entry at the iterator, or the zero Hint if it no longer
 // exists.
-func (q *hintQueue) queued(it *pebble.Iterator) (Hint, error) {
+func (q *Queue) queued(it *pebble.Iterator) (Hint, error) {
 	name := fmt.Sprintf("queue entry %x", it.Key())
 	v, err := it.ValueAndErr()
 	if err != nil {
-		return Hint{}, q.engine.ReadError(Ref{}, name, err)
+		return Hint{}, q.engine.ReadError(record.Ref{}, name, err)
 	}
 	p, key, err := record.DecodeQueueEntry(it.Key(), v)
 	if err != nil {
-		return Hint{}, q.engine.Corrupt(Ref{}, name, err)
+		return Hint{}, q.engine.Corrupt(record.Ref{}, name, err)
 	}
 	key = bytes.Clone(key)
 	ref, err := record.DecodeRef(key)
 	if err != nil {
-		return Hint{}, q.engine.Corrupt(Ref{}, name, err)
+		return Hint{}, q.engine.Corrupt(record.Ref{}, name, err)
 	}
 	r, raw, err := q.engine.Read(ref, key)
 	if err != nil || raw == nil || r.Place.Seq != p.Seq {
@@ -196,24 +192,24 @@ func (q *hintQueue) queued(it *pebble.Iterator) (Hint, error) {
 	return Hint{Ref: ref, Record: r, Bytes: len(key) + len(raw), Seq: p.Seq, First: p.Time()}, nil
 }
 
-// open computes the totals of hints. It reads their values only if the queue is incomplete,
+// Open computes the totals of hints. It reads their values only if the queue is incomplete,
 // as it is in data of earlier releases. Hints in a corrupt file are skipped.
-func (q *hintQueue) open() error {
+func (q *Queue) Open() error {
 	queued, heads, err := q.readQueue()
-	if err != nil && !errors.Is(err, ErrCorrupt) {
+	if err != nil && !errors.Is(err, engine.ErrCorrupt) {
 		return err
 	}
 	lower := []byte{record.FamilyHint}
 	err = q.engine.Each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
 		ref, err := record.DecodeRef(it.Key())
 		if err != nil {
-			return true, nil // ScanHints reports it
+			return true, nil // the store's ScanHints reports it
 		}
 		v := it.LazyValue()
 		q.add(ref, 1, int64(len(it.Key())+v.Len()))
 		return true, nil
 	})
-	if err != nil && !errors.Is(err, ErrCorrupt) {
+	if err != nil && !errors.Is(err, engine.ErrCorrupt) {
 		return err // corruption is counted and logged
 	}
 	q.isUndercounted = err != nil
@@ -233,7 +229,7 @@ func (q *hintQueue) open() error {
 	}
 	q.mu.Unlock()
 	for _, node := range incomplete {
-		if err := q.enqueue(node); err != nil && !errors.Is(err, ErrCorrupt) {
+		if err := q.enqueue(node); err != nil && !errors.Is(err, engine.ErrCorrupt) {
 			return err
 		}
 	}
@@ -241,7 +237,7 @@ func (q *hintQueue) open() error {
 }
 
 // readQueue counts the intact queue entries of each node and finds the first.
-func (q *hintQueue) readQueue() (queued map[string]int64, heads map[string]record.QueuePosition, err error) {
+func (q *Queue) readQueue() (queued map[string]int64, heads map[string]record.QueuePosition, err error) {
 	queued, heads = make(map[string]int64), make(map[string]record.QueuePosition)
 	lower := []byte{record.FamilyQueue}
 	err = q.engine.Each(lower, record.Successor(lower), func(it *pebble.Iterator) (bool, error) {
@@ -249,7 +245,7 @@ func (q *hintQueue) readQueue() (queued map[string]int64, heads map[string]recor
 		if err != nil {
 			return true, nil // skip the malformed key
 		}
-		storeMax(&q.seq, seq)
+		q.raiseSeq(seq)
 		v, err := it.ValueAndErr()
 		if err != nil {
 			return pebble.IsCorruptionError(err), nil
@@ -270,7 +266,7 @@ const enqueueBatchHints = 1000
 
 // enqueue adds a node's hints to its queue, in key order. It runs during Open, and resumes at
 // the next Open after a crash.
-func (q *hintQueue) enqueue(node string) error {
+func (q *Queue) enqueue(node string) error {
 	lower := record.AppendHintNode(nil, node)
 	b := q.engine.Database().NewBatch()
 	n := 0
@@ -289,13 +285,13 @@ func (q *hintQueue) enqueue(node string) error {
 		if err != nil {
 			return true, nil // reported when the hint is read
 		}
-		storeMax(&q.seq, r.Place.Seq) // its queue entry may be lost
+		q.raiseSeq(r.Place.Seq) // its queue entry may be lost
 		if r.Place.Seq == 0 {
 			r.Place = q.nextPosition()
 			if err := b.Set(key, record.Append(nil, key, r), nil); err != nil {
 				return false, err
 			}
-			q.add(Ref{HintFor: node}, 0, record.PlaceBytes)
+			q.add(record.Ref{HintFor: node}, 0, record.PlaceBytes)
 		}
 		k := record.QueueKey(node, r.Place.Seq)
 		if err := b.Set(k, record.QueueEntry(k, r.Place, key), nil); err != nil {
@@ -307,7 +303,7 @@ func (q *hintQueue) enqueue(node string) error {
 		}
 		return true, nil
 	})
-	if err == nil || errors.Is(err, ErrCorrupt) {
+	if err == nil || errors.Is(err, engine.ErrCorrupt) {
 		err = errors.Join(err, commit())
 	}
 	q.mu.Lock()
@@ -318,3 +314,6 @@ func (q *hintQueue) enqueue(node string) error {
 	q.log.Info("rebuilt the hint queue", "for", node, "hints", n)
 	return err
 }
+
+// raiseSeq makes later positions follow seq. Only Open calls it, while there are no writers.
+func (q *Queue) raiseSeq(seq uint64) { q.seq.Store(max(q.seq.Load(), seq)) }
