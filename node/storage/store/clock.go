@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dynamo/node/model/clock"
+	"dynamo/node/storage/store/internal/absence"
 	"dynamo/node/storage/store/internal/engine"
 )
 
@@ -21,9 +22,9 @@ type savedClock struct {
 	HintDowntimeMs int64  `json:"hint_downtime_ms,omitempty"`
 	TrustedMs      uint64 `json:"trusted_ms,omitempty"`
 	WallLeadMs     int64  `json:"wall_lead_ms,omitempty"`
-	// Absences and ObservedMs are the state of the absenceLog.
-	Absences   []absence `json:"absences,omitempty"`
-	ObservedMs int64     `json:"observed_ms,omitempty"`
+	// Absences and ObservedMs are the state of the absence.Log.
+	Absences   []absence.Period `json:"absences,omitempty"`
+	ObservedMs int64            `json:"observed_ms,omitempty"`
 }
 
 // ageClock gives the times in index entries, hints, receipts and the version log.
@@ -61,7 +62,7 @@ func (s *Store) openClock() error {
 	s.clock.wallLeadMs = max(saved.WallLeadMs, s.now().UnixMilli()-s.clock.openedMs)
 	s.clock.trustedMs = saved.TrustedMs
 	if s.history.memberAbsent != nil {
-		s.history.absences.resume(saved.Absences, cmp.Or(saved.ObservedMs, saved.LocalMs))
+		s.history.absences.Resume(saved.Absences, cmp.Or(saved.ObservedMs, saved.LocalMs))
 	}
 	s.clock.hintDowntimeMs.Store(saved.HintDowntimeMs + skipped.Milliseconds())
 	return nil
@@ -86,7 +87,7 @@ func (s *Store) SaveClock(trustedMs uint64) error {
 		return nil
 	}
 	s.forgetHintDowntime()
-	absences, observedMs := s.history.absences.save()
+	absences, observedMs := s.history.absences.Save()
 	now := s.clock.Checkpoint()
 	b, err := json.Marshal(savedClock{
 		LocalMs:        now.Local.UnixMilli(),

@@ -13,6 +13,7 @@ import (
 
 	"dynamo/node/base/concurrent"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/absence"
 	"dynamo/node/storage/store/internal/engine"
 )
 
@@ -50,7 +51,7 @@ type versionLog struct {
 	maxBytes int64
 	// memberAbsent is Options.MemberAbsent, and absences has its results.
 	memberAbsent func() bool
-	absences     absenceLog
+	absences     absence.Log
 	// bytes is the size of all queues.
 	bytes atomic.Int64
 	// removedBytes is the size of the entries that were trimmed or have expired since Open.
@@ -99,7 +100,7 @@ func (l *versionLog) age(timeMs int64) time.Duration { return l.clock.Age(time.U
 
 // retention returns the age at which entries are removed.
 func (l *versionLog) retention() time.Duration {
-	return l.absences.extend(l.now().UnixMilli(), l.maxAge)
+	return l.absences.Extend(l.now().UnixMilli(), l.maxAge)
 }
 
 func (l *versionLog) init(o Options, e engine.Engine, c *engine.Clock, corruptEntries *atomic.Uint64, receiptBytes func() int64) {
@@ -287,7 +288,7 @@ func (l *versionLog) stats() HistoryStats {
 	}
 	stats.Written = HistorySize{LogBytes: l.writtenLogBytes.Load(), ReceiptBytes: l.writtenReceiptBytes.Load()}
 	stats.MaxBytes, stats.RoomBytes = l.maxBytes, l.spaceLimit.Load()
-	stats.Absence = l.absences.current(l.now().UnixMilli())
+	stats.Absence = l.absences.Current(l.now().UnixMilli())
 	stats.Lost = make(map[uint64]time.Duration)
 	l.mu.Lock()
 	defer l.mu.Unlock()

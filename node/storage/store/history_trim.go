@@ -11,11 +11,12 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/absence"
 )
 
 const (
-	// trimInterval is how often the version log is checked for expired entries.
-	trimInterval = 5 * time.Second
+	// trimInterval is how often the version log is checked for expired entries. Each check also observes the members.
+	trimInterval = absence.Interval
 	// trimBatchEntries is about how many entries one batch removes. Writes wait while it commits.
 	trimBatchEntries = 256
 	// One batch may make the largest keyspace's log smaller than the next one by 1/trimShareTolerance.
@@ -131,10 +132,10 @@ func (s *Store) trimStep(ctx context.Context) (more bool, err error) {
 	return s.history.trimBatch()
 }
 
-// observeMembers records whether a member is absent; see absence.go.
+// observeMembers records whether a member is absent; see package absence.
 func (l *versionLog) observeMembers() {
 	if l.memberAbsent != nil {
-		l.absences.observe(l.now().UnixMilli(), l.memberAbsent())
+		l.absences.Observe(l.now().UnixMilli(), l.memberAbsent())
 	}
 }
 

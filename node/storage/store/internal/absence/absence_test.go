@@ -1,4 +1,4 @@
-package store
+package absence
 
 import (
 	"math/rand/v2"
@@ -12,15 +12,15 @@ func TestAbsencesExtendRetention(t *testing.T) {
 	// The members come and go so often with the lower odds that absences have to be joined.
 	for _, odds := range []int{3, 50} {
 		rng := rand.New(rand.NewPCG(1, uint64(odds)))
-		var l absenceLog
+		var l Log
 		observed := []bool{false}
 		nowMs := int64(1e12)
-		l.observe(nowMs, false)
+		l.Observe(nowMs, false)
 		for range 2000 {
 			absent := observed[len(observed)-1] != (rng.IntN(odds) == 0)
 			observed = append(observed, absent)
-			nowMs += trimInterval.Milliseconds()
-			l.observe(nowMs, absent)
+			nowMs += Interval.Milliseconds()
+			l.Observe(nowMs, absent)
 
 			var want time.Duration
 			for i, present := len(observed)-1, 0; ; i-- {
@@ -30,9 +30,9 @@ func TestAbsencesExtendRetention(t *testing.T) {
 				if present > wantPresent {
 					break
 				}
-				want += trimInterval
+				want += Interval
 			}
-			got := l.extend(nowMs, wantPresent*trimInterval)
+			got := l.Extend(nowMs, wantPresent*Interval)
 			if got < want || (odds == 50 && got != want) || len(l.mu.absences) > maxAbsences {
 				t.Fatalf("odds %d: got %v with %d absences, want %v", odds, got, len(l.mu.absences), want)
 			}
@@ -42,12 +42,12 @@ func TestAbsencesExtendRetention(t *testing.T) {
 
 func TestOwnPauseIsAbsence(t *testing.T) {
 	const startMs, pause = 1e12, 62 * time.Hour
-	var l absenceLog
-	l.observe(startMs, false)
+	var l Log
+	l.Observe(startMs, false)
 	nowMs := startMs + pause.Milliseconds()
-	before := l.extend(nowMs, time.Hour) // a writer may trim before the next observation
-	l.observe(nowMs, false)
-	if after, want := l.extend(nowMs, time.Hour), pause+time.Hour; before != want || after != want {
+	before := l.Extend(nowMs, time.Hour) // a writer may trim before the next observation
+	l.Observe(nowMs, false)
+	if after, want := l.Extend(nowMs, time.Hour), pause+time.Hour; before != want || after != want {
 		t.Errorf("got %v and %v, want %v", before, after, want)
 	}
 }
