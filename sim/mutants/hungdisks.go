@@ -19,7 +19,7 @@ func hungDisks() []Mutant {
 		drilled("all-disks-hang", "all-nodes-withdraw", "a node withdraws although no majority is healthy", likeDown,
 			before(monitor+"isMajorityHealthy", "", "return true")),
 		drilled("read-hangs", "reads-are-not-timed", "a node does not notice that a read hangs", likeDown,
-			before("node/storage/store.watchedFile.ReadAt", "", "return f.File.ReadAt(p, offset)")),
+			before("node/storage/store/internal/tablefs.watchedFile.ReadAt", "", "return f.File.ReadAt(p, offset)")),
 		drilled("read-hangs", "blocked-handler-is-silent", "a request whose handler waits for the disk gets no answer", likeDown,
 			before("node/api/door.Door.AnswerOverdue", "", "return")),
 	}

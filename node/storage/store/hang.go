@@ -111,33 +111,3 @@ func (s *Store) syncProbeFile() error {
 	_, err = f.WriteAt([]byte{'\n'}, 0)
 	return errors.Join(err, f.SyncData(), f.Close())
 }
-
-// watchedFS times the reads of tables.
-type watchedFS struct {
-	FS
-	reads *hang.Watch
-}
-
-func (w watchedFS) Unwrap() FS { return w.FS }
-
-func (w watchedFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
-	if !isTable(path) {
-		return w.FS.Open(path, options...)
-	}
-	defer w.reads.End(w.reads.Begin())
-	f, err := w.FS.Open(path, options...)
-	if err != nil {
-		return nil, err
-	}
-	return &watchedFile{f, w.reads}, nil
-}
-
-type watchedFile struct {
-	vfs.File
-	reads *hang.Watch
-}
-
-func (f *watchedFile) ReadAt(p []byte, offset int64) (int, error) {
-	defer f.reads.End(f.reads.Begin())
-	return f.File.ReadAt(p, offset)
-}

@@ -17,6 +17,7 @@ import (
 	"dynamo/node/storage/disk"
 	"dynamo/node/storage/store/background"
 	"dynamo/node/storage/store/internal/receiptlog"
+	"dynamo/node/storage/store/internal/tablefs"
 )
 
 // FS is the file system below a store: the disk, or memory in a simulation.
@@ -143,7 +144,7 @@ func Open(o Options) (*Store, error) {
 	if fs == nil {
 		fs = vfs.Default
 	}
-	fs = badBlockFS{hideMarkerFS{fs}}
+	fs = tablefs.BadBlocks{FS: hideMarkerFS{fs}}
 	s, err := openOnce(fs, o, nil)
 	if u, ok := errors.AsType[*UnusableError](err); ok {
 		// The cause may be a damaged table. The second attempt repairs the tables first.
@@ -175,7 +176,7 @@ func Open(o Options) (*Store, error) {
 func openOnce(fs FS, o Options, openErr error) (*Store, error) {
 	s := &Store{dir: o.Dir, log: o.Logger, fatal: o.OnFatal, onCorrupt: o.OnCorrupt, now: o.Now, memTable: uint64(o.MemTableBytes)}
 	s.watch.init(func() bool { return s.space.isBlocked() })
-	s.fs = watchedFS{fs, &s.watch.reads}
+	s.fs = tablefs.Watched{FS: fs, Reads: &s.watch.reads}
 	s.failed.ctx, s.failed.cancel = context.WithCancel(context.Background())
 	s.failed.ch = s.failed.ctx.Done()
 	receipts := receiptlog.Options{MinAge: o.MinReceiptAge, MaxAge: o.HistoryAge, BeforeLoss: o.BeforeReceiptLoss}

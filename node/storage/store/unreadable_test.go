@@ -14,6 +14,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/tablefs"
 )
 
 func TestUnreadableBlockIsRepaired(t *testing.T) {
@@ -85,7 +86,7 @@ func TestOtherIOErrorsAreNotDamage(t *testing.T) {
 				broken.Store(true)
 				failed := 0
 				for i := range values {
-					if _, err := s.Get(layeredRef(i)); errors.Is(err, errDiskFailed) {
+					if _, err := s.Get(layeredRef(i)); errors.Is(err, tablefs.ErrDiskFailed) {
 						failed++
 					} else if err != nil {
 						t.Fatal(err)

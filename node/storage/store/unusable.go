@@ -8,9 +8,9 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/node/storage/disk"
+	"dynamo/node/storage/store/internal/tablefs"
 )
 
 // checkUsable returns an *UnusableError if the database has data but has lost the file that names its
@@ -43,6 +43,17 @@ func checkUsable(fsys FS, db string) error {
 	return nil
 }
 
+// diskAdvice follows the text of an I/O error that the store cannot repair.
+const diskAdvice = "check the kernel log, and replace the disk if the error persists"
+
+// withDiskAdvice adds advice to an I/O error.
+func withDiskAdvice(err error) error {
+	if !disk.IOError(err) || errors.Is(err, ErrNeedsRepair) {
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, diskAdvice)
+}
+
 // classifyOpenError rewrites errors that come from the environment, such as wrong permissions or a
 // full or failed disk, and adds advice. These do not indicate damage, so the result does not wrap
 // ErrUnusable and the database is never moved aside. Other errors keep their cause.
@@ -61,7 +72,7 @@ func classifyOpenError(dir string, err error) error {
 		advice = "free some disk space"
 	case disk.TooManyFiles(cause):
 		advice = "raise the limit of open files"
-	case errors.Is(cause, errDiskFailed):
+	case errors.Is(cause, tablefs.ErrDiskFailed):
 		advice = diskAdvice
 	default:
 		return withDiskAdvice(err)
@@ -72,17 +83,17 @@ func classifyOpenError(dir string, err error) error {
 // checkAccess finds the wrong permissions that pebble.Open does not report: it retries forever in a
 // directory that it cannot write, and opens tables only on first use. Other errors are left to pebble.
 func checkAccess(fsys FS, db string) error {
-	if err := writeProbe(fsys, db); errors.Is(err, fs.ErrPermission) {
+	if err := tablefs.WriteProbe(fsys, db); errors.Is(err, fs.ErrPermission) {
 		return err
 	} else if disk.IOError(err) {
-		return fmt.Errorf("%w: %w", errDiskFailed, err)
+		return fmt.Errorf("%w: %w", tablefs.ErrDiskFailed, err)
 	}
 	names, err := fsys.List(db)
 	if err != nil {
 		return fmt.Errorf("store: listing %s: %w", db, err)
 	}
 	for _, name := range names {
-		if !isTable(name) {
+		if !tablefs.IsTable(name) {
 			continue
 		}
 		f, err := fsys.Open(fsys.PathJoin(db, name))
@@ -94,16 +105,6 @@ func checkAccess(fsys FS, db string) error {
 		}
 	}
 	return nil
-}
-
-// writeProbe creates, syncs and removes an empty file.
-func writeProbe(fsys FS, dir string) error {
-	probe := fsys.PathJoin(dir, "write-probe")
-	f, err := fsys.Create(probe, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close(), fsys.Remove(probe))
 }
 
 // unusedPath returns path, or if that exists, the first of path-2, path-3 and so on that does not.

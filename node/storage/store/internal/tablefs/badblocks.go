@@ -1,4 +1,5 @@
-package store
+// Package tablefs wraps the file system through which pebble reads its tables, to notice bad blocks and reads that hang.
+package tablefs
 
 import (
 	"errors"
@@ -16,26 +17,25 @@ import (
 // maxProbedTables bounds the reads that tell a bad block from a failed disk.
 const maxProbedTables = 4
 
-// errDiskFailed is wrapped by the I/O errors of a disk on which other operations fail too.
-var errDiskFailed = errors.New("the whole disk is failing")
+// ErrDiskFailed is wrapped by the I/O errors of a disk on which other operations fail too.
+var ErrDiskFailed = errors.New("the whole disk is failing")
 
-// diskAdvice follows the text of an I/O error that the store cannot repair.
-const diskAdvice = "check the kernel log, and replace the disk if the error persists"
-
-// badBlockFS reports an unreadable block of a table as corruption, so that it is repaired like a wrong
+// BadBlocks reports an unreadable block of a table as corruption, so that it is repaired like a wrong
 // checksum. A bad sector never returns wrong bytes, nor does a file system with checksums.
 //
 // A repair gives up the contents of such blocks. So an error counts only if it repeats while the rest
 // of the disk works.
 //
 // It also verifies the checksums of large blocks; see checksum.go.
-type badBlockFS struct{ FS }
+type BadBlocks struct{ disk.FS }
 
-func (b badBlockFS) Unwrap() FS { return b.FS }
+// Unwrap returns the file system below.
+func (b BadBlocks) Unwrap() disk.FS { return b.FS }
 
-func (b badBlockFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
+// Open opens a file, and checks its reads if it is a table.
+func (b BadBlocks) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
 	f, err := b.FS.Open(path, options...)
-	if !isTable(path) {
+	if !IsTable(path) {
 		return f, err
 	}
 	if disk.IOError(err) {
@@ -50,11 +50,12 @@ func (b badBlockFS) Open(path string, options ...vfs.OpenOption) (vfs.File, erro
 	return &badBlockFile{f, b, path}, nil
 }
 
-func isTable(name string) bool { return strings.HasSuffix(name, ".sst") }
+// IsTable reports whether a file is a table.
+func IsTable(name string) bool { return strings.HasSuffix(name, ".sst") }
 
 type badBlockFile struct {
 	vfs.File
-	fs   badBlockFS
+	fs   BadBlocks
 	path string
 }
 
@@ -80,9 +81,9 @@ func (f *badBlockFile) retry(p []byte, offset int64, cause error) (n int, err er
 
 // retry repeats an operation on a table that has failed with an I/O error, and classifies the result.
 // It probes the disk first, so that an outage that ends meanwhile is not taken for a bad block.
-func (b badBlockFS) retry(path string, cause error, op func() error) error {
+func (b BadBlocks) retry(path string, cause error, op func() error) error {
 	if dir := b.PathDir(path); !b.readable(dir) || !b.writable(dir) {
-		return fmt.Errorf("%w: %w", errDiskFailed, cause)
+		return fmt.Errorf("%w: %w", ErrDiskFailed, cause)
 	}
 	err := op()
 	if disk.IOError(err) {
@@ -92,9 +93,9 @@ func (b badBlockFS) retry(path string, cause error, op func() error) error {
 }
 
 // readable reports whether the start of any table can be read.
-func (b badBlockFS) readable(dir string) bool {
+func (b BadBlocks) readable(dir string) bool {
 	names, _ := b.List(dir) // empty after an error
-	names = slices.DeleteFunc(names, func(name string) bool { return !isTable(name) })
+	names = slices.DeleteFunc(names, func(name string) bool { return !IsTable(name) })
 	return slices.ContainsFunc(names[:min(len(names), maxProbedTables)], func(name string) bool {
 		f, err := b.FS.Open(b.PathJoin(dir, name))
 		if err != nil {
@@ -106,15 +107,17 @@ func (b badBlockFS) readable(dir string) bool {
 }
 
 // writable reports whether a sync reaches the disk. The page cache may answer reads without it.
-func (b badBlockFS) writable(dir string) bool {
-	err := writeProbe(b.FS, dir)
+func (b BadBlocks) writable(dir string) bool {
+	err := WriteProbe(b.FS, dir)
 	return !disk.IOError(err) && !errors.Is(err, syscall.EROFS)
 }
 
-// withDiskAdvice adds advice to an I/O error.
-func withDiskAdvice(err error) error {
-	if !disk.IOError(err) || errors.Is(err, ErrNeedsRepair) {
+// WriteProbe creates, syncs and removes an empty file.
+func WriteProbe(fsys disk.FS, dir string) error {
+	probe := fsys.PathJoin(dir, "write-probe")
+	f, err := fsys.Create(probe, vfs.WriteCategoryUnspecified)
+	if err != nil {
 		return err
 	}
-	return fmt.Errorf("%w; %s", err, diskAdvice)
+	return errors.Join(f.Sync(), f.Close(), fsys.Remove(probe))
 }

@@ -1,4 +1,4 @@
-package store
+package tablefs
 
 import (
 	"encoding/binary"
