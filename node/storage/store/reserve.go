@@ -198,7 +198,7 @@ func (g *spaceGuard) retryWithBallast(n int, err error, write func() error) erro
 	}
 	g.exhausted(err)
 	for {
-		if err = write(); !disk.NoSpace(err) || !g.ballast.releaseSmall(n, int(g.keptSmall.Load())) {
+		if err = write(); !disk.NoSpace(err) || !g.ballast.ReleaseSmall(n, int(g.keptSmall.Load())) {
 			return err
 		}
 	}
@@ -213,7 +213,7 @@ func (g *spaceGuard) exhausted(err error) {
 	g.free.Store(0)
 	g.unclaimed.Store(0)
 	g.setFull("err", err)
-	g.ballast.releaseMain()
+	g.ballast.ReleaseMain()
 	if g.started.Load() {
 		g.s.journal.DropSpare()
 	}

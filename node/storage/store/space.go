@@ -13,6 +13,7 @@ import (
 	"dynamo/internal/logrepeat"
 	"dynamo/node/base/concurrent"
 	"dynamo/node/storage/store/background"
+	"dynamo/node/storage/store/internal/ballast"
 )
 
 // This file keeps a node alive on a full disk. Pebble needs free space in order to free space: a delete is a
@@ -21,7 +22,7 @@ import (
 //	free space
 //	above watermark       all writes are taken
 //	below watermark       only deletes are taken; the version log is discarded (history_discard.go)
-//	below critical        deletes are refused too, and the ballast is released (ballast.go)
+//	below critical        deletes are refused too, and the ballast is released (package ballast)
 //	none                  the journal waits for space (reserve.go)
 //
 // Reading the free space for each write would be too slow. A periodic check reads it, and writes subtract an
@@ -94,7 +95,7 @@ type spaceGuard struct {
 	keptSmall atomic.Int32
 	started   atomic.Bool
 	stopped   chan struct{}
-	ballast   ballast
+	ballast   ballast.Ballast
 	layout    layout
 	reclaimer reclaimer
 	waiting   waitingWrites
@@ -138,15 +139,15 @@ func newSpaceGuard(s *Store, l SpaceLimits) *spaceGuard {
 	g.reclaimer.urgent = concurrent.NewSignal()
 	g.watermark = min(l.MinFreeBytes, int64(total/100)*int64(l.MinFreePercent))
 	g.critical = g.watermark / criticalShare
-	g.ballast.init(s, min(maxBallast, int64(total/ballastShare), g.critical))
-	g.probeBytes = max(g.ballast.main().bytes, minJournalBytes)
+	g.ballast.Init(s.fs, s.dir, min(ballast.MaxBytes, int64(total/ballast.DiskShare), g.critical), s.free, s.log)
+	g.probeBytes = max(g.ballast.MainBytes(), minJournalBytes)
 	g.layout.init(s, g.watermark, int64(total))
 	g.waiting.add(0) // creates its channel
 	if int64(free) < g.critical {
-		g.ballast.releaseMain()
+		g.ballast.ReleaseMain()
 	}
 	if free, err := s.free(); err == nil && free < minOpenBytes {
-		g.ballast.releaseSmall(0, 0)
+		g.ballast.ReleaseSmall(0, 0)
 	}
 	return g
 }
@@ -169,7 +170,7 @@ func (g *spaceGuard) start() {
 	if g == nil {
 		return
 	}
-	g.keptSmall.Store(int32(g.ballast.smallHeld() / 2))
+	g.keptSmall.Store(int32(g.ballast.SmallHeld() / 2))
 	g.mu.Lock()
 	g.check()
 	g.mu.Unlock()
@@ -298,14 +299,14 @@ func (g *spaceGuard) check() {
 	// A compaction gives its space back, so it is no reason to refuse deletes or to release the ballast.
 	compacting := g.compactingBytes(int64(free))
 	if int64(free)+compacting < g.critical {
-		g.ballast.releaseMain()
+		g.ballast.ReleaseMain()
 	}
 
 	// left is what will be free once the accepted writes are in tables, and the ballast is back.
 	unflushed := g.s.unflushedBytes()
 	left := int64(free) - unlogged - unflushed
-	if g.ballast.owed.Load() {
-		left -= g.ballast.main().bytes
+	if g.ballast.IsOwed() {
+		left -= g.ballast.MainBytes()
 	}
 	if g.waiting.count.Load() > 0 {
 		// A write is failing for lack of space. The cause may be a quota, which the free space does not show.
@@ -376,11 +377,11 @@ func (g *spaceGuard) fitJournal(headroom int64, canFlush bool) {
 }
 
 // allocateBallast creates the ballast as far as the disk stays above the watermark; see
-// ballast.allocate.
+// [ballast.Ballast.Allocate].
 func (g *spaceGuard) allocateBallast(renew bool) {
 	if !g.full.Load() {
-		g.ballast.allocate(g.watermark, renew)
-		g.keptSmall.Store(int32(g.ballast.smallHeld() / 2))
+		g.ballast.Allocate(g.watermark, renew)
+		g.keptSmall.Store(int32(g.ballast.SmallHeld() / 2))
 	}
 }
 
@@ -391,7 +392,7 @@ func (g *spaceGuard) makeRoom() {
 	}
 	if free, err := g.s.free(); err == nil && free < g.s.unflushedBytes()+g.critical {
 		g.s.journal.DropSpare()
-		g.ballast.releaseMain()
+		g.ballast.ReleaseMain()
 	}
 }
 
@@ -404,8 +405,8 @@ func (s *Store) Space() SpaceStats {
 	st := SpaceStats{
 		Guarded: true, Free: g.free.Load(), Watermark: g.watermark, Full: g.full.Load(), Refused: g.refused.Load(),
 	}
-	if f := g.ballast.main(); f.held.Load() {
-		st.Ballast = f.bytes
+	if g.ballast.IsHeld() {
+		st.Ballast = g.ballast.MainBytes()
 	}
 	return st
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"dynamo/internal/assert"
+	"dynamo/node/storage/store/internal/ballast"
 )
 
 const (
@@ -36,7 +37,7 @@ func optionsWithSpaceLimits(fs FS, seed byte) Options {
 
 func ballastBytes(t *testing.T, f FS) int64 {
 	t.Helper()
-	info, err := f.Stat(testDir + "/" + ballastName)
+	info, err := f.Stat(testDir + "/" + ballast.Name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
 	}
@@ -51,7 +52,7 @@ func TestFullDiskRefusesWritesUntilThereIsSpace(t *testing.T) {
 		s := mustOpen(t, optionsWithSpaceLimits(disk, 1))
 		synctest.Wait()
 		assert.OK(t, s.CheckSpace(1000))
-		if got := ballastBytes(t, disk); got != diskTotal/ballastShare || s.Space().Ballast != got {
+		if got := ballastBytes(t, disk); got != diskTotal/ballast.DiskShare || s.Space().Ballast != got {
 			t.Fatalf("ballast of %d bytes, %+v", got, s.Space())
 		}
 		hint := hintFor("n2", 0, 1, "h")
@@ -174,7 +175,7 @@ func TestBallastIsAllocated(t *testing.T) {
 			t.Fatalf("no ballast: %+v", s.Space())
 		}
 	}
-	info, err := os.Stat(dir + "/" + ballastName)
+	info, err := os.Stat(dir + "/" + ballast.Name)
 	assert.OK(t, err)
 	if st, ok := info.Sys().(*syscall.Stat_t); !ok || st.Blocks*512 < 2*mib {
 		t.Errorf("the ballast has %+v blocks, want 2 MiB", info.Sys())

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"dynamo/node/storage/disk"
+	"dynamo/node/storage/store/internal/ballast"
 	"dynamo/node/storage/store/internal/journal"
 	"dynamo/node/storage/store/internal/salvage"
 )
@@ -84,7 +85,7 @@ func (s *Store) checkNotLost() error {
 		return err == nil
 	}
 	// The ballast is created after the database, and thus covers a crash of the first run.
-	if !disk.HadDatabase(s.fs, s.dir) && (!exists(disk.IdentityName) || !exists(ballastName)) {
+	if !disk.HadDatabase(s.fs, s.dir) && (!exists(disk.IdentityName) || !exists(ballast.Name)) {
 		return nil
 	}
 	return fmt.Errorf("store: the database in %s is missing, and no other node has its data; nothing was deleted: "+
