@@ -14,6 +14,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/model/merkle"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/deadlines"
 	"dynamo/node/storage/store/internal/engine"
 )
 
@@ -58,41 +59,41 @@ type expirySchedule struct {
 	// leaf. Writers add a deadline after their entry is visible.
 	mu struct {
 		sync.Mutex
-		next map[TreeID]*treeDeadlines
-		// leafBytes is the sum of treeDeadlines.leafBytes.
+		next map[TreeID]*deadlines.Tree
+		// leafBytes is the sum of deadlines.Tree.LeafBytes.
 		leafBytes int64
 		logs      []expiredLog
 	}
 }
 
 // update calls fn with the deadlines of a tree and with mu held, and accounts for their memory.
-func (e *expirySchedule) update(id TreeID, fn func(*treeDeadlines)) {
+func (e *expirySchedule) update(id TreeID, fn func(*deadlines.Tree)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.mu.next == nil {
-		e.mu.next = make(map[TreeID]*treeDeadlines)
+		e.mu.next = make(map[TreeID]*deadlines.Tree)
 	}
 	t := e.mu.next[id]
 	if t == nil {
-		t = new(treeDeadlines)
+		t = new(deadlines.Tree)
 		e.mu.next[id] = t
 	}
-	before := t.leafBytes()
+	before := t.LeafBytes()
 	fn(t)
 	e.mu.leafBytes -= before
-	if t.earliestMs == 0 {
+	if t.EarliestMs == 0 {
 		delete(e.mu.next, id)
 	} else {
-		e.mu.leafBytes += t.leafBytes()
+		e.mu.leafBytes += t.LeafBytes()
 	}
 }
 
 func (e *expirySchedule) addBranch(id TreeID, branch int, deadlineMs uint64) {
-	e.update(id, func(t *treeDeadlines) { t.addBranch(branch, deadlineMs) })
+	e.update(id, func(t *deadlines.Tree) { t.AddBranch(branch, deadlineMs) })
 }
 
 func (e *expirySchedule) removeTree(id TreeID) {
-	e.update(id, func(t *treeDeadlines) { *t = treeDeadlines{} })
+	e.update(id, func(t *deadlines.Tree) { *t = deadlines.Tree{} })
 }
 
 // noteEntry schedules a key whose index entry has been written.
@@ -101,7 +102,7 @@ func (e *expirySchedule) noteEntry(ref Ref, d causal.Deadlines) {
 		return
 	}
 	leaf := merkle.PositionOf(ref.Key)
-	e.update(ref.Tree(), func(t *treeDeadlines) { t.addLeaf(leaf, d.NextMs, e.mu.leafBytes < e.maxLeafBytes) })
+	e.update(ref.Tree(), func(t *deadlines.Tree) { t.AddLeaf(leaf, d.NextMs, e.mu.leafBytes < e.maxLeafBytes) })
 }
 
 // noteChange schedules the removal of a key's version log if an expiry has left it without a value, whether
@@ -129,11 +130,11 @@ func (e *expirySchedule) hasDue(id TreeID, nowMs uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	t := e.mu.next[id]
-	return t != nil && t.earliestMs <= nowMs
+	return t != nil && t.EarliestMs <= nowMs
 }
 
-func (e *expirySchedule) takeDue(id TreeID, nowMs uint64) (due [merkle.Branches][]leafSpan) {
-	e.update(id, func(t *treeDeadlines) { due = t.takeDue(nowMs) })
+func (e *expirySchedule) takeDue(id TreeID, nowMs uint64) (due [merkle.Branches][]deadlines.Span) {
+	e.update(id, func(t *deadlines.Tree) { due = t.TakeDue(nowMs) })
 	return due
 }
 
@@ -225,7 +226,7 @@ func (w *sweeper) sweep(ctx context.Context) (err error) {
 }
 
 // sweepLeaves expires the due keys in some leaves of one branch, and schedules their other keys.
-func (w *sweeper) sweepLeaves(ctx context.Context, id TreeID, spans []leafSpan, nowMs uint64) error {
+func (w *sweeper) sweepLeaves(ctx context.Context, id TreeID, spans []deadlines.Span, nowMs uint64) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"dynamo/node/model/merkle"
 	"dynamo/node/model/record"
+	"dynamo/node/storage/store/internal/deadlines"
 )
 
 // Entry returns the index entry of a replica.
@@ -46,14 +47,14 @@ func (s *Store) Entries(id TreeID, from, to merkle.Position, after []byte, fn fu
 }
 
 // spanEntries is like Entries for each of some ordered spans, but searches the tree's dirty records only once.
-func (s *Store) spanEntries(id TreeID, spans []leafSpan, fn func(Entry)) error {
-	dirty := s.dirtyEntries(id, spans[0].from, spans[len(spans)-1].to, nil)
+func (s *Store) spanEntries(id TreeID, spans []deadlines.Span, fn func(Entry)) error {
+	dirty := s.dirtyEntries(id, spans[0].From, spans[len(spans)-1].To, nil)
 	countBefore := func(leaf merkle.Position) int {
 		return sort.Search(len(dirty), func(i int) bool { return dirty[i].position >= leaf })
 	}
 	for _, span := range spans {
-		inSpan := dirty[countBefore(span.from):countBefore(span.to)]
-		err := s.mergeEntries(id, inSpan, record.IndexScope(id, span.from), span.to, func(e Entry) bool {
+		inSpan := dirty[countBefore(span.From):countBefore(span.To)]
+		err := s.mergeEntries(id, inSpan, record.IndexScope(id, span.From), span.To, func(e Entry) bool {
 			fn(e)
 			return true
 		})

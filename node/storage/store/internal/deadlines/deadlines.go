@@ -1,4 +1,5 @@
-package store
+// Package deadlines remembers, in bounded memory, which parts of a hash tree have values that expire, and when.
+package deadlines
 
 import (
 	"cmp"
@@ -27,23 +28,24 @@ func (d leafDeadline) leaf() merkle.Position { return merkle.Position(d >> deadl
 
 func (d leafDeadline) ms() uint64 { return uint64(d) & maxDeadlineMs }
 
-// leafSpan is the leaves in [from, to).
-type leafSpan struct{ from, to merkle.Position }
+// Span is the leaves in [From, To).
+type Span struct{ From, To merkle.Position }
 
-// treeDeadlines says when the parts of a tree must be scanned for expired values. A deadline of 0 means none.
-type treeDeadlines struct {
-	earliestMs uint64
+// Tree says when the parts of a tree must be scanned for expired values. A deadline of 0 means none.
+type Tree struct {
+	// EarliestMs is the earliest of all deadlines. Callers only read it.
+	EarliestMs uint64
 	// leaves is sorted, and has at most one element for each leaf.
 	leaves []leafDeadline
 	// branches has the deadlines that leaves lacks: those from before Open, and those for which there was no memory.
 	branches [merkle.Branches]uint64
 }
 
-// leafBytes returns the memory of t.leaves.
-func (t *treeDeadlines) leafBytes() int64 { return int64(cap(t.leaves)) * leafDeadlineBytes }
+// LeafBytes returns the memory of t.leaves.
+func (t *Tree) LeafBytes() int64 { return int64(cap(t.leaves)) * leafDeadlineBytes }
 
-// addLeaf schedules a leaf. If that needs more memory and mayGrow is false, it schedules the whole branch.
-func (t *treeDeadlines) addLeaf(leaf merkle.Position, ms uint64, mayGrow bool) {
+// AddLeaf schedules a leaf. If that needs more memory and mayGrow is false, it schedules the whole branch.
+func (t *Tree) AddLeaf(leaf merkle.Position, ms uint64, mayGrow bool) {
 	i, found := slices.BinarySearchFunc(t.leaves, leaf, func(d leafDeadline, leaf merkle.Position) int {
 		return cmp.Compare(d.leaf(), leaf)
 	})
@@ -53,24 +55,25 @@ func (t *treeDeadlines) addLeaf(leaf merkle.Position, ms uint64, mayGrow bool) {
 	case mayGrow || len(t.leaves) < cap(t.leaves):
 		t.leaves = slices.Insert(t.leaves, i, newLeafDeadline(leaf, ms))
 	default:
-		t.addBranch(leaf.Branch(), ms)
+		t.AddBranch(leaf.Branch(), ms)
 	}
-	t.earliestMs = causal.EarlierDeadline(t.earliestMs, ms)
+	t.EarliestMs = causal.EarlierDeadline(t.EarliestMs, ms)
 }
 
-func (t *treeDeadlines) addBranch(branch int, ms uint64) {
+// AddBranch schedules all leaves of a branch.
+func (t *Tree) AddBranch(branch int, ms uint64) {
 	t.branches[branch] = causal.EarlierDeadline(t.branches[branch], ms)
-	t.earliestMs = causal.EarlierDeadline(t.earliestMs, ms)
+	t.EarliestMs = causal.EarlierDeadline(t.EarliestMs, ms)
 }
 
-// takeDue removes the deadlines up to nowMs. It returns their leaves for each branch, in order.
-func (t *treeDeadlines) takeDue(nowMs uint64) (due [merkle.Branches][]leafSpan) {
-	t.earliestMs = 0
+// TakeDue removes the deadlines up to nowMs. It returns their leaves for each branch, in order.
+func (t *Tree) TakeDue(nowMs uint64) (due [merkle.Branches][]Span) {
+	t.EarliestMs = 0
 	later := t.leaves[:0]
 	for _, d := range t.leaves {
 		if d.ms() > nowMs {
 			later = append(later, d)
-			t.earliestMs = causal.EarlierDeadline(t.earliestMs, d.ms())
+			t.EarliestMs = causal.EarlierDeadline(t.EarliestMs, d.ms())
 			continue
 		}
 		branch := d.leaf().Branch()
@@ -83,21 +86,21 @@ func (t *treeDeadlines) takeDue(nowMs uint64) (due [merkle.Branches][]leafSpan) 
 
 	for branch, ms := range t.branches {
 		if ms == 0 || ms > nowMs {
-			t.earliestMs = causal.EarlierDeadline(t.earliestMs, ms)
+			t.EarliestMs = causal.EarlierDeadline(t.EarliestMs, ms)
 			continue
 		}
 		from := merkle.Position(branch * merkle.Leaves)
-		due[branch] = []leafSpan{{from, from + merkle.Leaves}}
+		due[branch] = []Span{{from, from + merkle.Leaves}}
 		t.branches[branch] = 0
 	}
 	return due
 }
 
 // appendLeaf extends the last span if it can, because each span takes a database iterator.
-func appendLeaf(spans []leafSpan, leaf merkle.Position) []leafSpan {
-	if last := len(spans) - 1; last >= 0 && spans[last].to == leaf {
-		spans[last].to++
+func appendLeaf(spans []Span, leaf merkle.Position) []Span {
+	if last := len(spans) - 1; last >= 0 && spans[last].To == leaf {
+		spans[last].To++
 		return spans
 	}
-	return append(spans, leafSpan{leaf, leaf + 1})
+	return append(spans, Span{leaf, leaf + 1})
 }
