@@ -10,6 +10,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/model/causal"
+	"dynamo/node/storage/store/internal/garbage"
 )
 
 func TestQuietStoreReclaimsGarbage(t *testing.T) {
@@ -73,17 +74,17 @@ func TestBusyStorePostponesCompaction(t *testing.T) {
 			mustUpdate(t, f.s, f.ref(i), Sync, writeTombstone)
 		}
 		tablesAfterReads := func(intervals int) int64 {
-			for range intervals * 2 * idleAccesses {
+			for range intervals * 2 * garbage.IdleAccesses {
 				_, err := f.s.Get(f.ref(0))
 				assert.OK(t, err)
-				time.Sleep(reclaimInterval / (2 * idleAccesses))
+				time.Sleep(reclaimInterval / (2 * garbage.IdleAccesses))
 			}
 			return f.s.db.Metrics().Total().TablesSize
 		}
-		if tables := tablesAfterReads(quietChecks / 2); tables < keys*valueBytes {
+		if tables := tablesAfterReads(garbage.QuietChecks / 2); tables < keys*valueBytes {
 			t.Errorf("the tables were compacted to %d KiB soon after the deletes, while reads went on", tables>>10)
 		}
-		if tables := tablesAfterReads(quietChecks); tables > valueBytes {
+		if tables := tablesAfterReads(garbage.QuietChecks); tables > valueBytes {
 			t.Errorf("the tables still have %d KiB", tables>>10)
 		}
 		mustClose(t, f.s)
@@ -150,7 +151,7 @@ func TestPauseAfterSomeOverwritesCausesNoCompaction(t *testing.T) {
 
 // Each burst overwrites all keys. A rewrite of the tables shows as a checkpoint during the pause.
 func TestBurstsOfOverwritesEarnTheirCompactions(t *testing.T) {
-	const keys, valueBytes, bursts = 20, 100 << 10, earnedShare + 5
+	const keys, valueBytes, bursts = 20, 100 << 10, garbage.EarnedShare + 5
 	for _, c := range []struct {
 		name  string
 		pause time.Duration
@@ -226,7 +227,7 @@ func TestSpaceComesBackWithoutBeingEarned(t *testing.T) {
 				for i := range keys {
 					mustUpdate(t, f.s, f.ref(i), Sync, c.update(f, i))
 				}
-				if got := f.rewritesWithin((idleChecks + 2) * reclaimInterval); got != c.want {
+				if got := f.rewritesWithin((garbage.IdleChecks + 2) * reclaimInterval); got != c.want {
 					t.Errorf("the tables were rewritten: %t, want %t", got, c.want)
 				}
 				mustClose(t, f.s)
@@ -268,7 +269,7 @@ func TestShrunkValuesGiveTheirSpaceBack(t *testing.T) {
 						mustUpdate(t, f.s, f.ref(old), Sync, write(f.value(old)))
 					}
 				}
-				if !f.rewritesWithin((idleChecks + 2) * reclaimInterval) {
+				if !f.rewritesWithin((garbage.IdleChecks + 2) * reclaimInterval) {
 					t.Error("the tables were not rewritten")
 				}
 				mustClose(t, f.s)
@@ -290,7 +291,7 @@ func TestJournalIsReleasedAfterDeletesButNotAfterOverwrites(t *testing.T) {
 		for i := range keys / 2 {
 			mustUpdate(t, f.s, f.ref(i), Sync, writeTombstone)
 		}
-		if !f.rewritesWithin((idleChecks + 2) * reclaimInterval) {
+		if !f.rewritesWithin((garbage.IdleChecks + 2) * reclaimInterval) {
 			t.Error("the deletes caused no rewrite")
 		}
 		mustClose(t, f.s)
@@ -304,23 +305,6 @@ func (f *fullDisk) rewritesWithin(d time.Duration) bool {
 	time.Sleep(d)
 	synctest.Wait()
 	return f.s.db.Metrics().Flush.Count > before
-}
-
-func TestNewValuesHideGarbageOnlyUntilTheyAreFlushed(t *testing.T) {
-	var w garbageWatch
-	for _, step := range []struct {
-		count garbageCount
-		want  int64
-	}{
-		{garbageCount{created: 30, deleted: 25}, 0},
-		{garbageCount{created: 30, deleted: 25, flushed: 10}, 5},
-		{garbageCount{created: 30, deleted: 35, flushed: 10}, 15},
-	} {
-		w.update(step.count, 0)
-		if got := w.deletedBytes(); got != step.want {
-			t.Errorf("after %+v: got %d bytes of garbage, want %d", step.count, got, step.want)
-		}
-	}
 }
 
 // newCompactedDisk returns a store whose keys are all in tables. Its memtable has the default size, so that no

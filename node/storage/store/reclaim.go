@@ -14,6 +14,7 @@ import (
 	"dynamo/node/base/concurrent"
 	"dynamo/node/model/record"
 	"dynamo/node/storage/disk"
+	"dynamo/node/storage/store/internal/garbage"
 )
 
 const (
@@ -39,12 +40,12 @@ type reclaimer struct {
 	// replacedBytes is the size of the records that were deleted, or changed on a full disk, since the
 	// whole database was last compacted.
 	replacedBytes atomic.Int64
-	// These are the totals of a garbageCount since Open, without the version log.
+	// These are the totals of a garbage.Count since Open, without the version log.
 	deletedBytes, removedBytes, overwrittenBytes, createdBytes, flushedBytes atomic.Int64
 	// shrunkBytes is how far the records are below their largest total size since the last compaction.
 	shrunkBytes atomic.Int64
 
-	compression compressionSampler
+	compression garbage.Sampler
 	mu          struct {
 		sync.Mutex
 		// dropped are the dropped trees that have yet to be compacted.
@@ -107,7 +108,7 @@ func (g *spaceGuard) runReclaimer() {
 		// If compacted is set, the whole database was compacted after the journal entry seq.
 		compacted bool
 		seq       uint64
-		garbage   garbageWatch
+		watch     garbage.Watch
 	)
 	t := time.NewTicker(reclaimInterval)
 	defer t.Stop()
@@ -120,19 +121,19 @@ func (g *spaceGuard) runReclaimer() {
 			err = g.compact(ctx, g.reclaimer.takeDropped())
 		case <-t.C:
 			last := g.s.journal.Last()
-			garbage.update(g.garbage(), g.s.counts.reads.Load()+g.s.counts.updates.Load())
+			watch.Update(g.garbage(), g.s.counts.reads.Load()+g.s.counts.updates.Load())
 			if compacted && last == seq {
 				continue // nothing has changed since the last compaction
 			}
 			shortOfSpace := g.refused.Load() != refused || g.full.Load()
-			if !shortOfSpace && !g.mostlyDeleted() && !g.hasQuietGarbage(&garbage) {
+			if !shortOfSpace && !g.mostlyDeleted() && !g.hasQuietGarbage(&watch) {
 				continue
 			}
-			garbage.reset()
+			watch.Reset()
 			g.reclaimer.shrunkBytes.Store(0)
 			refused = g.refused.Load()
 			err = g.compactAll(ctx)
-			garbage.compactedBytes = g.s.db.Metrics().Total().TablesSize
+			watch.CompactedBytes = g.s.db.Metrics().Total().TablesSize
 			compacted = err == nil
 			seq = last
 			t.Reset(reclaimInterval)

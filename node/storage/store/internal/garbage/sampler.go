@@ -1,4 +1,4 @@
-package store
+package garbage
 
 import (
 	"sync/atomic"
@@ -12,26 +12,26 @@ const (
 	sampleIntervalBytes = 256 << 10
 )
 
-// compressionSampler estimates the size of records in a table. Compressing each one would slow down writes, so it
+// Sampler estimates the size of records in a table. Compressing each one would slow down writes, so it
 // assumes that they compress like the latest sample. It is safe for concurrent use.
-type compressionSampler struct {
+type Sampler struct {
 	seenBytes atomic.Int64
 	// savedPercent is the share of the latest sample that compression has removed.
 	savedPercent atomic.Int64
 }
 
-// compressedBytes returns the estimate for a record.
-func (c *compressionSampler) compressedBytes(raw []byte) int64 {
+// CompressedBytes returns the estimate for a record.
+func (c *Sampler) CompressedBytes(raw []byte) int64 {
 	size := int64(len(raw))
 	seen := c.seenBytes.Add(size)
 	if seen/sampleIntervalBytes != (seen-size)/sampleIntervalBytes {
 		c.savedPercent.Store(savedPercent(raw))
 	}
-	return c.estimate(len(raw))
+	return c.Estimate(len(raw))
 }
 
-// estimate is like compressedBytes for a record of which only the size is known.
-func (c *compressionSampler) estimate(size int) int64 {
+// Estimate is like CompressedBytes for a record of which only the size is known.
+func (c *Sampler) Estimate(size int) int64 {
 	return int64(size) - int64(size)*c.savedPercent.Load()/100
 }
 
