@@ -9,8 +9,9 @@
 // [ErrCorrupt], never "not found". Otherwise a quorum of two could report an acknowledged write as
 // missing.
 //
-// Several parts keep their own state, and use the database through the interface engine: versionLog
-// (history*.go), hintQueue (hint*.go) and receiptLog (receipt*.go). spaceGuard (space.go) handles a full disk.
+// Several parts keep their own state, and use the database through [engine.Engine]: versionLog
+// (history*.go), and the packages hintqueue and receiptlog. spaceGuard (space.go) handles a full disk. The other
+// packages below internal, such as journal and recordcache, know nothing of a Store.
 //
 // All methods may be called concurrently.
 package store

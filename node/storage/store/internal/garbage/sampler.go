@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// A compressionSampler examines up to sampleBytes of one record in each sampleIntervalBytes.
+	// A Sampler examines up to sampleBytes of one record in each sampleIntervalBytes.
 	sampleBytes         = 4 << 10
 	sampleIntervalBytes = 256 << 10
 )
