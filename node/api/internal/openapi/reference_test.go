@@ -119,7 +119,8 @@ func (types declaredStructs) fieldTexts(name string) map[string]string {
 		for _, w := range word.FindAllString(f.Doc.Text(), -1) {
 			namedBy[w] = f.Doc.Text()
 		}
-		switch field := f.Names[0].Name; {
+		field := f.Names[0].Name
+		switch {
 		case f.Doc != nil:
 			own[names[field]] = forUsers(f.Doc.Text(), names)
 		case f.Comment != nil:
