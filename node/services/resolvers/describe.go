@@ -56,13 +56,20 @@ func KindOf(module, configuration []byte) schema.ResolverKind {
 type contents struct {
 	kind        schema.ResolverKind
 	configBytes int
+	configHash  [32]byte
 	isOldEngine bool
 }
 
 func contentsFrom(module, configuration []byte) contents {
 	kind := KindOf(module, configuration)
 	isOldEngine := (kind == schema.KindScript && !bytes.Contains(module, []byte(fieldOrderMark))) || OldBuiltin(sha256.Sum256(module)) != ""
-	return contents{kind: kind, configBytes: len(configuration), isOldEngine: isOldEngine}
+	return contents{kind: kind, configBytes: len(configuration), configHash: sha256.Sum256(configuration), isOldEngine: isOldEngine}
+}
+
+// hasSameSource reports whether two versions are the same merge rules or the same script, whatever their engines.
+func (c contents) hasSameSource(other contents) bool {
+	hasEngine := c.kind == schema.KindRules || c.kind == schema.KindScript
+	return hasEngine && c.kind == other.kind && c.configHash == other.configHash
 }
 
 // contentsOf returns the zero value if the version's module is not on this node's disk.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/internal/wasm"
 	"dynamo/node/cluster"
+	"dynamo/node/config"
 	"dynamo/node/merging/conflict"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
@@ -49,6 +51,22 @@ func (f *fixture) engineState() (code, warnings string) {
 		code = failure.Code
 	}
 	return code, strings.Join(f.EngineWarnings(v), "\n")
+}
+
+// A release that changes an engine does not make the cluster file differ from the active version.
+func TestFileWithAnotherEngineDoesNotDiffer(t *testing.T) {
+	f := newFixture(t)
+	f.settings.JavaScript = func() ([]byte, error) { return engineWith(scriptEngineMark + fieldOrderMark), nil }
+	earlierEngine := engineWith(scriptEngineMark + fieldOrderMark + " of an earlier release")
+	assert.OK(t, f.Restore(t.Context(), cluster.Binding{Keyspace: "notes"}, earlierEngine, []byte(`"sum"`)))
+	for script, differs := range map[string]bool{`"sum"`: false, `"max"`: true} {
+		file := filepath.Join(t.TempDir(), "merge.js")
+		assert.OK(t, os.WriteFile(file, []byte(script), 0o600))
+		f.WarnDifferences([]config.Keyspace{{Name: "notes", Resolver: file}})
+		if got := f.IgnoredSettings(); (len(got) > 0) != differs {
+			t.Errorf("the file has %s: got the warnings %q", script, got)
+		}
+	}
 }
 
 const replacedTextFinding = "the result depends on a text that JSON.stringify has taken from an equal object\n  base  private"

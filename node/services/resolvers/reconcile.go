@@ -31,7 +31,7 @@ const (
 )
 
 // BindInitial binds the resolvers in the cluster file to keyspaces that have never had one. Every
-// node calls it, and all arrive at the same binding. It also renews old engines, which would differ from the file.
+// node calls it, and all arrive at the same binding. It also renews old engines.
 func (r *Resolvers) BindInitial(ctx context.Context, keyspaces []config.Keyspace) {
 	defer r.bindErr.Store(nil)
 	r.renewEngines(ctx)
@@ -107,7 +107,9 @@ func (r *Resolvers) WarnDifferences(keyspaces []config.Keyspace) {
 		case err != nil:
 			r.settings.Logger.Warn("failed to read a resolver of the cluster file", "keyspace", ks.Name, "err", err)
 		case ks.Resolver == config.BuiltinPrefix+active.Builtin: // its module may be from another release
-		case resolver.Identity(u.Module, u.Config) != active.SHA256:
+		case resolver.Identity(u.Module, u.Config) == active.SHA256:
+		case contentsFrom(u.Module, u.Config).hasSameSource(r.contentsOf(active.SHA256)): // only the engine differs
+		default:
 			logrepeat.Always(r.settings.Logger).Warn("resolver in the cluster file differs from the active one and is ignored",
 				"keyspace", ks.Name, "resolver", ks.Resolver, "advice", cluster.ApplyAdvice(ks.Name))
 			ignored = append(ignored, ignoredResolver{ks.Name, ks.Resolver, active.SHA256})
