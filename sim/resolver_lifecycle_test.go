@@ -2,7 +2,9 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"slices"
 	"testing"
@@ -16,6 +18,7 @@ import (
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 	"dynamo/node/services/listing"
+	"dynamo/resolver"
 )
 
 func listConflicts(h *Harness, id string, req listing.ConflictRequest) listing.ConflictPage {
@@ -100,6 +103,44 @@ func TestConflictList(t *testing.T) {
 // configurableModule is like trapModule, but accepts only configurations that start with "A".
 func configurableModule() []byte {
 	return moduleWithConfigure(0x20, 0, 0x2d, 0, 0, 0x41, 0xc1, 0, 0x47)
+}
+
+// A node that has missed an upload is ready while it compiles the module. It refuses puts during that time only if the
+// resolver has a validate function. Scripts and Go modules always have the export that answers this question.
+func TestPutsWhileMissedResolverCompiles(t *testing.T) {
+	for name, validates := range map[string]int64{"without validate": 0, "with validate": 1} {
+		t.Run(name, func(t *testing.T) {
+			var engine slowEngine
+			o := newOptions(3, 34, keyspace("notes", config.PolicySiblings))
+			o.Engine = &engine
+			simulate(t, o, func(t *testing.T, h *Harness) {
+				var err error
+				engine.runtime, err = resolver.New(resolver.Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now})
+				assert.OK(t, err)
+				defer func() { assert.OK(t, engine.runtime.Close(h.Ctx)) }()
+				module := wasm.Resolver(16, []byte{wasm.OpUnreachable}).
+					WithExport("dynamo_validates_v1", wasm.Func{Results: "i", Code: wasm.I32(validates)}).Encode()
+				h.Cut([]string{"n1", "n2"}, []string{"n3"})
+				h.Wait(10 * time.Second)
+				h.MustDo(h.Node("n1").Resolvers().Upload(h.Ctx, "notes", schema.Upload{Module: module, Check: schema.CheckOff}))
+
+				engine.delay.Store(int64(time.Minute))
+				h.Heal()
+				h.Wait(30 * time.Second)
+				if st, err := h.Node("n3").Resolvers().Status("notes"); err != nil || st.Active == nil || st.Loaded {
+					t.Fatalf("got %+v, %v; want an active version that is not loaded", st, err)
+				}
+				_, err = h.TryPut(Call{Via: "n3", Keyspace: "notes", Key: "k", Value: "v"})
+				e, isRefused := errors.AsType[*problem.Error](err)
+				if validates == 0 {
+					assert.OK(t, err)
+				} else if !isRefused || e.Code != problem.NotReady {
+					t.Errorf("got %v, want not_ready", err)
+				}
+				h.Wait(time.Minute) // for the compilation
+			})
+		})
+	}
 }
 
 // trapModule returns a module that traps on every merge.

@@ -339,6 +339,18 @@ func TestRelease(t *testing.T) {
 	}
 }
 
+// Bindings of older releases do not say whether the resolver has a validate function.
+func TestSameUploadAfterUpgradeIsNoNewVersion(t *testing.T) {
+	t.Parallel()
+	s := openIsolated(t, clusterFile(3), &disk{})
+	for _, lacksValidate := range []bool{false, true} {
+		b, err := s.Bind(t.Context(), Binding{Keyspace: "default", SHA256: [32]byte{1}, LacksValidate: lacksValidate})
+		if err != nil || b.Version != 1 {
+			t.Errorf("got %+v, %v; want version 1", b, err)
+		}
+	}
+}
+
 // A later law check updates only the binding that it checked. Bindings of older releases have no
 // Outcome, so their verdict comes from Lawful.
 func TestLaterLawCheckChangesNoVersion(t *testing.T) {

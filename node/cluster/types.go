@@ -102,6 +102,9 @@ type Binding struct {
 	// Waived means that the upload accepted a module that had not passed the law check, with check=warn
 	// or check=off. Such a version keeps merging if it turns out to be unlawful.
 	Waived bool
+	// LacksValidate means that the resolver is known to have no validate function, so that a node can take puts while it
+	// compiles the module. Older releases do not write it.
+	LacksValidate bool
 }
 
 // Certified reports whether the version is lawful and needs no further law check.

@@ -113,6 +113,8 @@ type Policy struct {
 	CheckMerges bool
 	// Waived is true if the version's upload accepted that it may break the merge laws.
 	Waived bool
+	// LacksValidate is true if the version's upload has found no validate function.
+	LacksValidate bool
 	// Releases is the number of times that the active version was released from quarantine.
 	Releases uint64
 	// Quiet is true if all replicas are equal and no write is in flight, so a missing ancestor

@@ -46,7 +46,7 @@ func (s *Merger) NeedsBase(p Policy) (needsBase, isKnown bool) {
 // depends on a compilation which takes longer than Options.Patience. A module that fails to load has no such function,
 // because a broken resolver must not stop writes.
 func (s *Merger) Validates(ctx context.Context, p Policy) (bool, error) {
-	if p.Module == ([32]byte{}) {
+	if p.Module == ([32]byte{}) || p.LacksValidate {
 		return false, nil
 	}
 	if t, isKnown := s.modules.traits(p.Module); isKnown {

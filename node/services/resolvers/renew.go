@@ -146,7 +146,7 @@ func (r *Resolvers) renew(ctx context.Context, ks cluster.Keyspace, b cluster.Bi
 			return err
 		}
 	}
-	b.SHA256, b.Size, b.ABI = id, len(module), string(m.Info().ABI)
+	b.SHA256, b.Size, b.ABI, b.LacksValidate = id, len(module), string(m.Info().ABI), !m.Validates()
 	if err := r.settings.Bindings.Renew(ctx, was, b); err != nil {
 		return coordinator.MetadataError(err)
 	}

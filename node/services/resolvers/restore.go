@@ -18,7 +18,7 @@ func (r *Resolvers) Restore(ctx context.Context, b cluster.Binding, module, conf
 	if err != nil {
 		return err
 	}
-	b.ABI = string(m.Info().ABI)
+	b.ABI, b.LacksValidate = string(m.Info().ABI), !m.Validates()
 	b, err = r.settings.Bindings.Bind(ctx, b)
 	if err != nil {
 		return coordinator.MetadataError(err)
