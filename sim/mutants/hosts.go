@@ -14,7 +14,7 @@ func hosts() []Mutant {
 		drilled("cleanup-after-start", "started-node-outbids", "a node that has just started runs a round without a write", quorumIsEnough,
 			after(coordinator+"HandleComplete", "hasJustStarted#1", "hasJustStarted = false")),
 		drilled("cleanup-after-partition", "returned-node-outbids", "a node that has just returned is asked for a round without a write", quorumIsEnough,
-			after("node/replication/coordinator.proposer.requestCompletion", "hasJustReturned#1", "hasJustReturned = false")),
+			after("node/replication/coordinator.Coordinator.requestCompletion", "hasJustReturned#1", "hasJustReturned = false")),
 		drilled("creation-is-abandoned", "abandoned-write-goes-on", "a write goes on after its client has left a resumed node", noLateWrite,
 			after("node/api.request.handleUnlessAbandoned", "bodyBatch", "isSingleWrite = false")),
 		drilled("batch-is-abandoned", "abandoned-batch-goes-on", "a batch goes on after its client has left", noLateWrite,

@@ -93,7 +93,7 @@ func minorities() []Mutant {
 		drilled("releases-share-messages", "shared-releases-are-ignored", "a voter keeps the proposals that one message releases together", oracle.Available,
 			before("node/replication/replica.Voter.releaseMany", "", "return &wire.Ack{}, nil")),
 		drilled("voter-pauses-during-round", "round-gives-up-early", "a round that has sent its proposal does not wait for a silent voter", oracle.Available,
-			before("node/replication/coordinator.round.learnOutcome", "OutlastSilence", "return false")),
+			before("node/replication/coordinator/internal/rounds.Round.learnOutcome", "OutlastSilence", "return false")),
 		drilled("lost-keys-are-written", "lost-key-refuses-writes", "a write fails if the local copy is lost", oracle.Available,
 			never("node/replication/coordinator.write.readLocalCopy", "ErrLost")),
 	}

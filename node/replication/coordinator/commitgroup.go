@@ -42,6 +42,7 @@ import (
 	"dynamo/node/replication/coordinator/internal/calls"
 	"dynamo/node/replication/coordinator/internal/plan"
 	"dynamo/node/replication/coordinator/internal/replicas"
+	"dynamo/node/replication/coordinator/internal/rounds"
 	"dynamo/node/replication/replica"
 )
 
@@ -95,7 +96,7 @@ type commitGroup struct {
 
 	// The remaining fields are used only if p.voted is set; see condition.go. round decides the group, and
 	// proposalActor creates its dots.
-	round         *round
+	round         *rounds.Round
 	proposalActor causal.Actor
 	// refused are the entries whose errors wait for the end of the round.
 	refused []refusedEntry
@@ -129,7 +130,7 @@ func (qs *keyQueues) runGroup(entries []*queueEntry) remainder {
 		return remainder{}
 	}
 	if first.task == taskCompleteRound {
-		first.finish(outcome{}, c.proposer.completeRound(ctx, p))
+		first.finish(outcome{}, c.proposer.Complete(ctx, p.Plan))
 		return remainder{}
 	}
 	g := &commitGroup{c: c, ctx: first.withUser(withTraces(ctx, entries)), p: p, hintFor: first.hintFor, receipts: receiptsByID{}}
@@ -145,10 +146,10 @@ func (qs *keyQueues) runGroup(entries []*queueEntry) remainder {
 	}
 	defer g.memory.Release()
 	if p.Voted {
-		g.round = c.proposer.beginRound(ctx, p, g.timeout(entries))
-		defer g.round.end()
+		g.round = c.proposer.Begin(ctx, p.Plan, g.timeout(entries))
+		defer g.round.End()
 		// If the group has any other entry, this node acts as the host of the key's queue.
-		g.round.isLocal = slicesx.All(entries, func(e *queueEntry) bool { return e.localRound })
+		g.round.IsLocal = slicesx.All(entries, func(e *queueEntry) bool { return e.localRound })
 	}
 	if err := g.readOwnCopy(entries); err != nil {
 		failAll(entries, err)
@@ -419,7 +420,7 @@ func (g *commitGroup) commit() (stored bool) {
 	// The group has only refusals, retries, operations without an effect, and requests for a checkpoint
 	// that the key does not need.
 	if len(g.refused) > 0 {
-		g.answerRefused(g.round.cancelUndecided() == nil)
+		g.answerRefused(g.round.CancelUndecided() == nil)
 	}
 	hasWrites := slices.ContainsFunc(g.accepted, func(e *queueEntry) bool { return e.task == taskWrite })
 	if !hasWrites || g.snapshot.IsZero() {

@@ -2,7 +2,7 @@ package coordinator
 
 // A conditional write is checked in a queue of its key, which orders it among the conditional writes on
 // this node. Another node may run a queue for the key too, as during a network partition. So a majority of
-// the primaries usually votes on the result (round.go). Writes with a vote have a queue of their own, so
+// the primaries usually votes on the result (package rounds). Writes with a vote have a queue of their own, so
 // that other writes rarely wait for one. Without a vote, the response is marked as inexact.
 //
 // Invariants of a write with a vote:
@@ -28,10 +28,10 @@ package coordinator
 //     (outcome.go). Release runs in the background.
 //
 // If the ETags differ in step 3, the entry goes to commitGroup.refused instead. It gets its 412 after
-// round.cancelUndecided.
+// Round.CancelUndecided.
 //
 // If another node takes a higher ballot during step 2, the round is lost, and runConditional starts again
-// from step 1. During step 4, the other node may complete the proposal, so round.learnOutcome first finds
+// from step 1. During step 4, the other node may complete the proposal, so Round.learnOutcome first finds
 // out what has become of it. runConditional starts again only if the proposal can no longer take effect.
 
 import (
@@ -39,6 +39,9 @@ import (
 	"slices"
 
 	"dynamo/node/model/wire"
+	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/plan"
+	"dynamo/node/replication/coordinator/internal/rounds"
 	"dynamo/node/replication/replica"
 )
 
@@ -50,7 +53,7 @@ func (qs *keyQueues) runConditional(attempt *queueEntry) (outcome, error) {
 	e := *attempt // planning changes an entry, so each further attempt gets a copy of the original
 	c, p := qs.c, e.p
 	attempt.mayBeShort = e.correction == nil
-	backoffLimit := firstBackoff
+	backoffLimit := rounds.FirstBackoff
 	for {
 		p.Voted = needsVote(&p, e.kind)
 		if p.Voted && e.hintFor != "" {
@@ -62,8 +65,8 @@ func (qs *keyQueues) runConditional(attempt *queueEntry) (outcome, error) {
 		if err == nil && !p.Voted {
 			out.inexact = inexactCondition
 		}
-		mayRepeat := errors.Is(err, errRoundLost) && !e.localRound
-		if !mayRepeat || !c.proposer.backOff(e.ctx, c.peers.Deadline(e.ctx), &backoffLimit) {
+		mayRepeat := errors.Is(err, rounds.ErrLost) && !e.localRound
+		if !mayRepeat || !c.proposer.BackOff(e.ctx, c.peers.Deadline(e.ctx), &backoffLimit) {
 			return out, err
 		}
 		// The round may have been lost because the key's primaries have changed.
@@ -95,15 +98,15 @@ func (g *commitGroup) newPrepare(entries []*queueEntry) wire.Prepare {
 // snapshot, and adds the receipts of the entries to g.receipts.
 func (g *commitGroup) collectPromises(entries []*queueEntry) (err error) {
 	m := g.newPrepare(entries)
-	if g.round.isLocal {
-		err = g.round.prepareLocal(m, g.c.peers.Deadline(entries[0].ctx))
+	if g.round.IsLocal {
+		err = g.round.PrepareLocal(m, g.c.peers.Deadline(entries[0].ctx))
 	} else {
-		err = g.round.prepare(m)
+		err = g.round.Prepare(m)
 	}
 	if err != nil {
 		return err
 	}
-	g.snapshot, err = g.round.promises.collect(g.snapshot, g.receipts)
+	g.snapshot, err = g.round.Collect(g.snapshot, g.receipts)
 	if err != nil {
 		return err
 	}
@@ -112,8 +115,8 @@ func (g *commitGroup) collectPromises(entries []*queueEntry) (err error) {
 
 // chooseActor sets g.proposalActor, unless the snapshot shows that a local round must give way.
 func (g *commitGroup) chooseActor() (err error) {
-	if g.round.isLocal && !g.c.isOnlyWriter(g.p.Target, g.snapshot) {
-		return otherProposer()
+	if g.round.IsLocal && !g.c.isOnlyWriter(g.p.Target, g.snapshot) {
+		return rounds.OtherProposer()
 	}
 	g.proposalActor, err = g.c.settings.Voter.ProposalActor(g.p.Target, g.snapshot)
 	return err
@@ -197,16 +200,16 @@ func (g *commitGroup) propose(update replica.Write) (stored bool) {
 	}
 	stored = err == nil
 	g.answer(written, false, err)
-	// A decided proposal overrules all undecided ones, as cancelUndecided does.
+	// A decided proposal overrules all undecided ones, as CancelUndecided does.
 	g.answerRefused(stored)
 	return stored
 }
 
-// decide is round.propose for the group's new object, and counts a success.
+// decide is Round.Propose for the group's new object, and counts a success.
 func (g *commitGroup) decide(written replica.Written) error {
-	err := g.round.propose(g.snapshot, written, g.proposalActor)
+	err := g.round.Propose(g.snapshot, written, g.proposalActor)
 	if err == nil {
-		g.c.proposer.stats.stored.Add(uint64(len(g.accepted)))
+		g.c.votes.stored.Add(uint64(len(g.accepted)))
 		g.c.stats.countMinted(written.Minted)
 	}
 	return err
@@ -225,10 +228,36 @@ func (g *commitGroup) answerRefused(final bool) {
 	for _, refused := range g.refused {
 		err := refused.err
 		if final {
-			g.c.proposer.stats.refused.Add(1)
+			g.c.votes.refused.Add(1)
 		} else {
-			err = g.round.failure(g.round.promises)
+			err = g.round.Failure()
 		}
 		refused.entry.finish(outcome{}, err)
 	}
+}
+
+// replan returns p with the current metadata. It fails if this node can no longer run rounds.
+func (c *Coordinator) replan(p requestPlan) (requestPlan, error) {
+	next, err := c.planForwarded(p.Generation, p.Target, Options{R: Quorum(p.AskedR), W: Quorum(p.AskedW), PrimariesOnly: !p.Sloppy})
+	if err != nil {
+		return p, err
+	}
+	if !next.IsPrimary(c.settings.Self) {
+		return p, notPrimary()
+	}
+	next.Voted = p.Voted
+	next.Options = p.Options
+	return next, nil
+}
+
+// replanRound is replan for rounds.Settings.
+func (c *Coordinator) replanRound(p plan.Plan) (plan.Plan, error) {
+	next, err := c.replan(requestPlan{Plan: p})
+	return next.Plan, err
+}
+
+// notPrimary refuses a round on a fallback. Before a node that has lost its disk votes again, it waits for
+// the running rounds of the other primaries. It would miss a round on any other node.
+func notPrimary() error {
+	return &problem.Error{Code: problem.NotReady, Detail: "only a primary of the key can decide a conditional write", Retryable: true}
 }

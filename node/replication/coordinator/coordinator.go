@@ -15,7 +15,9 @@ import (
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator/internal/calls"
+	"dynamo/node/replication/coordinator/internal/plan"
 	"dynamo/node/replication/coordinator/internal/replicas"
+	"dynamo/node/replication/coordinator/internal/rounds"
 	"dynamo/node/replication/coordinator/internal/scan"
 	"dynamo/node/replication/replica"
 	"dynamo/node/storage/store"
@@ -39,6 +41,17 @@ type Local interface {
 	OldIncarnations(t wire.Target, least int) causal.Context
 	Write(ctx context.Context, writes []replica.Write, onSync func(error)) []replica.Result
 	Apply(ctx context.Context, t wire.Target, o causal.Object, hintFor string, d store.Durability) error
+}
+
+// Voter is this node's acceptor. [replica.Voter] implements it.
+type Voter interface {
+	BeginRound() (end func())
+	ProposalActor(t wire.Target, o causal.Object) (causal.Actor, error)
+	Propose(w replica.Write, o causal.Object, actor causal.Actor) (replica.Written, error)
+	Abandoned(age time.Duration) ([]store.Ref, error)
+	ReleasedTrees() []store.TreeID
+	Released(id store.TreeID, after []byte, limit int) (refs []store.Ref, next []byte, err error)
+	OpenProposals() int
 }
 
 // Members provides the cluster metadata and the failure detector.
@@ -129,14 +142,17 @@ type Coordinator struct {
 	replicas     *replicas.Client
 	queues       *keyQueues
 	checkpoints  *checkpointCalls
-	proposer     *proposer
+	proposer     *rounds.Proposer
 	scanner      *scan.Scanner
 	claims       claims
 	dedup        forwardDedup
 	stats        mergeCounters
+	votes        voteCounters
 	reuses       reuses
 	failedMerges failedMerges
 
+	// localPauseEnd is the end of the latest localRoundPause, or nil.
+	localPauseEnd atomic.Pointer[time.Time]
 	// sequence is a source of unique numbers for token nonces and operation ids. It starts at a random
 	// value, so that numbers are not reused after a restart.
 	sequence atomic.Uint64
@@ -149,7 +165,7 @@ func New(s Settings) *Coordinator {
 	c.replicas = replicas.New(s.forReplicas(), c.peers)
 	c.queues = newKeyQueues(c)
 	c.checkpoints = newCheckpointCalls(c)
-	c.proposer = &proposer{c: c}
+	c.proposer = rounds.New(s.forRounds(c.replanRound), c.peers, c.replicas)
 	c.scanner = scan.New(c.peers, s.Expiry)
 	c.claims.init(s.Now())
 	c.dedup.init()
@@ -161,6 +177,13 @@ func (s Settings) forReplicas() replicas.Settings {
 	return replicas.Settings{
 		Local: s.Local, Flights: s.Flights, Stale: s.Stale, Silent: s.Silent,
 		DiskHung: s.DiskHung, RetryWindow: replay.RetryWindowOf(s.Limits.SettleAfter), Logger: s.Logger,
+	}
+}
+
+func (s Settings) forRounds(replan func(plan.Plan) (plan.Plan, error)) rounds.Settings {
+	return rounds.Settings{
+		Voter: s.Voter, Flights: s.Flights, Replan: replan, Ceiling: s.Ceiling, Disconnected: s.Disconnected,
+		AllowsShortRounds: s.AllowsShortRounds, Now: s.Now, RandN: s.RandN,
 	}
 }
 

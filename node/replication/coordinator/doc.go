@@ -6,6 +6,7 @@
 // Each of these packages imports only those below it:
 //
 //	coordinator        what a client has asked for: writes, queues, votes, merges and responses
+//	internal/rounds    the Paxos proposer, which decides and stores the object of a conditional write
 //	internal/replicas  reads a key from its replicas, and writes an object to them
 //	internal/scan      finds the next keys of a keyspace on all members
 //	internal/plan      which nodes a request asks, and whether their answers suffice; no I/O
@@ -26,7 +27,7 @@
 //   - A GET: get.go has the replicas read, and show.go turns their join into a response.
 //   - An operation, or a write to a busy key: queue.go, then commitgroup.go.
 //   - A DELETE without a context: delete.go.
-//   - A conditional write: the examples in write.go and condition.go, then round.go for the Paxos round
+//   - A conditional write: the examples in write.go and condition.go, then package rounds for the Paxos round
 //     that decides it. It runs in a commit group, so read commitgroup.go too. shortround.go saves a step.
 //   - A heal after a network partition: the example in queue.go, then checkpoint.go and steps.go.
 //   - Many keys at once: batch.go, batchwrite.go and runs.go.

@@ -1,14 +1,12 @@
 package coordinator
 
 import (
-	"context"
 	"errors"
 
 	"dynamo/node/cluster/keyspaces"
 	"dynamo/node/model/record"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator/internal/calls"
-	"dynamo/node/replication/replica"
 )
 
 // AsError converts err to the *problem.Error that the client receives. It returns nil for nil.
@@ -20,15 +18,7 @@ func AsError(err error) error {
 }
 
 // asProblem is like AsError, for an error that is not nil.
-func asProblem(err error) *problem.Error {
-	if e, ok := errors.AsType[*problem.Error](replica.AsProblem(err)); ok {
-		return e
-	}
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return &problem.Error{Code: problem.QuorumUnmet, Detail: "the deadline passed", Retryable: true, MaybeStored: true, Err: err}
-	}
-	return &problem.Error{Code: problem.Internal, Detail: "internal error", Err: err}
-}
+func asProblem(err error) *problem.Error { return calls.AsProblem(err) }
 
 // errNotAdmitted is the cause of the error for a write that was refused before its key's queue. No other node
 // is tried, because that would start a second queue for the key.

@@ -39,8 +39,8 @@ func (c *Coordinator) CompleteRounds(ctx context.Context, j *jobs.Job) {
 		j.Work(func() {
 			refs, err := c.settings.Voter.Abandoned(abandonedAge)
 			if err == nil {
-				c.proposer.completeAll(ctx, refs)
-				err = c.proposer.removeReleased(ctx)
+				c.completeAll(ctx, refs)
+				err = c.removeReleased(ctx)
 			}
 			if err != nil && ctx.Err() == nil {
 				c.settings.Logger.Warn("failed to clean up votes", "err", err)
@@ -53,20 +53,20 @@ func (c *Coordinator) CompleteRounds(ctx context.Context, j *jobs.Job) {
 // primaries vote. It stops after a while, so that abandoned proposals do not wait for a backlog.
 //
 // The rounds are throttled, because the records of a whole move or outage become removable at the same moment.
-func (pr *proposer) removeReleased(ctx context.Context) error {
-	voter := pr.c.settings.Voter
+func (c *Coordinator) removeReleased(ctx context.Context) error {
+	voter := c.settings.Voter
 	deadline := calls.Now().Add(abandonedAge)
 	for _, id := range voter.ReleasedTrees() {
 		var after []byte
 		// The first page is a single record, which shows whether all primaries vote.
 		limit := 1
-		for ctx.Err() == nil && calls.Now().Before(deadline) && !pr.mustKeepReleased(id) {
+		for ctx.Err() == nil && calls.Now().Before(deadline) && !c.mustKeepReleased(id) {
 			refs, next, err := voter.Released(id, after, limit)
 			if err != nil {
 				return err
 			}
-			completed := pr.completeAll(ctx, refs)
-			pr.throttleRounds(ctx, len(refs), deadline)
+			completed := c.completeAll(ctx, refs)
+			c.throttleRounds(ctx, len(refs), deadline)
 			if !completed || next == nil {
 				break
 			}
@@ -78,19 +78,18 @@ func (pr *proposer) removeReleased(ctx context.Context) error {
 }
 
 // throttleRounds waits until the throttle has granted some rounds, or until the deadline.
-func (pr *proposer) throttleRounds(ctx context.Context, rounds int, deadline time.Time) {
-	if rounds == 0 || pr.c.settings.Throttle == nil {
+func (c *Coordinator) throttleRounds(ctx context.Context, rounds int, deadline time.Time) {
+	if rounds == 0 || c.settings.Throttle == nil {
 		return
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	_ = pr.c.settings.Throttle(ctx, rounds*roundCost) // the caller checks ctx and the deadline
+	_ = c.settings.Throttle(ctx, rounds*roundCost) // the caller checks ctx and the deadline
 }
 
 // mustKeepReleased reports whether this node needs the released records of a partition and keyspace, and no
 // round can remove them now.
-func (pr *proposer) mustKeepReleased(id store.TreeID) bool {
-	c := pr.c
+func (c *Coordinator) mustKeepReleased(id store.TreeID) bool {
 	v := c.settings.Members.View()
 	ks, stored := v.StoredByID(id.Keyspace)
 	if !stored {
@@ -107,12 +106,12 @@ func (pr *proposer) mustKeepReleased(id store.TreeID) bool {
 }
 
 // completeAll asks for a round for each key, and reports whether all have succeeded.
-func (pr *proposer) completeAll(ctx context.Context, refs []store.Ref) bool {
+func (c *Coordinator) completeAll(ctx context.Context, refs []store.Ref) bool {
 	var failed atomic.Bool
 	concurrent.ForEach(len(refs), concurrentLeftovers, func(i int) {
-		if err := pr.requestCompletion(ctx, refs[i]); err != nil {
+		if err := c.requestCompletion(ctx, refs[i]); err != nil {
 			failed.Store(true)
-			pr.c.settings.Logger.Debug("failed to complete a round", "partition", refs[i].Partition, "err", err)
+			c.settings.Logger.Debug("failed to complete a round", "partition", refs[i].Partition, "err", err)
 		}
 	})
 	return !failed.Load()
@@ -120,8 +119,7 @@ func (pr *proposer) completeAll(ctx context.Context, refs []store.Ref) bool {
 
 // requestCompletion asks the node with the key's queue for a round without a write. There it cannot compete
 // with the rounds of clients. It does nothing while no majority is reachable.
-func (pr *proposer) requestCompletion(ctx context.Context, ref store.Ref) error {
-	c := pr.c
+func (c *Coordinator) requestCompletion(ctx context.Context, ref store.Ref) error {
 	ks, inUse := c.settings.Members.View().KeyspaceByID(ref.Keyspace)
 	if !inUse {
 		return nil // the proposal stays in the trash with its keyspace
@@ -174,41 +172,4 @@ func (c *Coordinator) HandleComplete(ctx context.Context, m *wire.Complete) (wir
 		return nil, AsError(err)
 	}
 	return &wire.Ack{}, nil
-}
-
-// completeRound completes a key's proposal if there is one, and otherwise removes its records.
-func (pr *proposer) completeRound(ctx context.Context, p requestPlan) error {
-	r := pr.beginRound(ctx, p, pr.c.settings.Limits.RequestTimeout)
-	defer r.end()
-	r.releasesAtOnce = true
-	releasing := pr.releasingBallot(&p)
-	if releasing != 0 {
-		pr.c.work.Spawn(pr.sendReleases)
-	}
-	if err := r.promise(ctx, wire.Prepare{}); err != nil {
-		return err
-	}
-	r.promises.awaitRest(pr.c.peers.HedgeDelay(p.Primaries()...))
-	proposal, found := r.state.Unfinished()
-	if !found && !r.state.MayRefuse() { // a round without all primaries would leave records again
-		return &problem.Error{Code: problem.NotReady, Detail: "a primary of the key does not vote", Retryable: true}
-	}
-
-	// The sender may have seen a record that a Release on its way is about to remove. A round for that
-	// record would leave its own record for a moment, and so cause the next request. With long round trips,
-	// that would never end.
-	needed := found
-	for _, v := range r.promises.votes {
-		if v.Accepted != 0 && v.Accepted != releasing {
-			needed = true
-		}
-	}
-	if !needed {
-		return nil
-	}
-	_, err := r.decide(proposal)
-	if err == nil && found {
-		pr.stats.completed.Add(1)
-	}
-	return err
 }

@@ -5,7 +5,7 @@ package coordinator
 // so one that expects no other proposer first tries a local round. It expects none if the key is new, or if it has
 // proposed all of the key's writes itself.
 //
-// Two proposers can leave a write undecided, which one queue never does (round.learnOutcome). These rules keep a
+// Two proposers can leave a write undecided, which one queue never does (Round.learnOutcome). These rules keep a
 // local round from causing that:
 //
 //   - It runs only for a write with an idempotency key. If another node completes the proposal and then replaces
@@ -21,7 +21,6 @@ package coordinator
 // From then on, n2 sees a write of n1, and forwards too.
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"time"
@@ -55,7 +54,7 @@ func (w *write) mayRunLocalRound() bool {
 		return false
 	}
 	hostsQueue := len(c.queueHosts(p.Primaries())) == 0
-	isShortOfTime := time.Until(c.peers.Deadline(w.ctx)) < minRoundTripsLeft*c.proposer.roundTripTime(p)
+	isShortOfTime := time.Until(c.peers.Deadline(w.ctx)) < minRoundTripsLeft*c.proposer.RoundTripTime(&p.Plan)
 	if hostsQueue || isShortOfTime {
 		return false
 	}
@@ -64,30 +63,10 @@ func (w *write) mayRunLocalRound() bool {
 		return false
 	}
 	if own.object.IsZero() {
-		pauseEnd := c.proposer.localPauseEnd.Load()
+		pauseEnd := c.localPauseEnd.Load()
 		return pauseEnd == nil || calls.Now().After(*pauseEnd)
 	}
 	return c.isOnlyWriter(p.Target, own.object)
-}
-
-// roundTripTime estimates how long one step of a round takes, because of either distance or load.
-func (pr *proposer) roundTripTime(p *requestPlan) time.Duration {
-	estimate := time.Duration(pr.prepareTime.Load())
-	for _, node := range p.Primaries() {
-		estimate = max(estimate, pr.c.settings.Members.Distance(node))
-	}
-	return estimate
-}
-
-// observePrepare adds the duration of a Prepare to a moving average. It caps outliers, because a short stall would
-// otherwise move the keys of all running writes to their first primaries permanently. A concurrent call may be lost.
-func (pr *proposer) observePrepare(took time.Duration) {
-	average := time.Duration(pr.prepareTime.Load())
-	if average == 0 {
-		average = took
-	}
-	took = min(took, 2*average)
-	pr.prepareTime.Store(int64(average + (took-average)/16))
 }
 
 // isOnlyWriter reports whether this node has proposed all writes that o has seen. That is true if there are none.
@@ -107,28 +86,8 @@ func (w *write) tryLocalRound() (out outcome, done bool, err error) {
 		return out, true, err
 	}
 	if e.Code == problem.QuorumUnmet {
-		w.c.proposer.localPauseEnd.Store(new(calls.Now().Add(localRoundPause)))
+		w.c.localPauseEnd.Store(new(calls.Now().Add(localRoundPause)))
 		return out, false, err
 	}
 	return out, refusalCode(err) == "", err
-}
-
-// prepareLocal is round.prepare for a local round whose client waits until deadline. It completes no proposal.
-// It also gives up early, because the node with the queue may reach primaries that this node cannot.
-func (r *round) prepareLocal(m wire.Prepare, deadline time.Time) error {
-	timeout := min(r.c.peers.HedgeDelay(r.p.Primaries()...), time.Until(deadline)/2)
-	ctx, cancel := context.WithTimeout(r.ctx, timeout)
-	defer cancel()
-	if err := r.promise(ctx, m); err != nil {
-		return err
-	}
-	if _, found := r.state.Unfinished(); found {
-		return otherProposer()
-	}
-	return nil
-}
-
-// otherProposer ends a local round that has found another node at work. No client gets this error.
-func otherProposer() error {
-	return &problem.Error{Code: problem.QuorumUnmet, Detail: "another node decides the writes of this key", Retryable: true}
 }

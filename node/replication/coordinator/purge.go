@@ -9,6 +9,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator/internal/replicas"
+	"dynamo/node/replication/coordinator/internal/rounds"
 	"dynamo/node/replication/replica"
 )
 
@@ -71,11 +72,11 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 // has refused for the moment.
 func (c *Coordinator) completeBeforePurge(ctx context.Context, p requestPlan) error {
 	deadline := c.peers.Deadline(ctx)
-	backoffLimit := firstBackoff
+	backoffLimit := rounds.FirstBackoff
 	for {
-		err := c.proposer.requestCompletion(ctx, replica.Ref(p.View, p.Target, ""))
+		err := c.requestCompletion(ctx, replica.Ref(p.View, p.Target, ""))
 		mayRepeat := err != nil && slicesx.All(p.Primaries(), c.settings.Members.Reachable)
-		if !mayRepeat || !c.proposer.backOff(ctx, deadline, &backoffLimit) {
+		if !mayRepeat || !c.proposer.BackOff(ctx, deadline, &backoffLimit) {
 			return err
 		}
 	}

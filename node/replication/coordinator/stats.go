@@ -126,13 +126,13 @@ type VoteStats struct {
 	Open int
 }
 
-type voteCounters struct{ stored, refused, undecided, lost, completed atomic.Uint64 }
+type voteCounters struct{ stored, refused atomic.Uint64 }
 
 // VoteStats returns the current counts.
 func (c *Coordinator) VoteStats() VoteStats {
-	s := &c.proposer.stats
+	undecided, lost, completed := c.proposer.Stats()
 	return VoteStats{
-		Stored: s.stored.Load(), Refused: s.refused.Load(), Undecided: s.undecided.Load(),
-		Lost: s.lost.Load(), Completed: s.completed.Load(), Open: c.settings.Voter.OpenProposals(),
+		Stored: c.votes.stored.Load(), Refused: c.votes.refused.Load(), Undecided: undecided,
+		Lost: lost, Completed: completed, Open: c.settings.Voter.OpenProposals(),
 	}
 }

@@ -25,7 +25,7 @@ import (
 )
 
 // This file is the acceptor of the Paxos rounds that decide conditional writes. Package paxos has the
-// rules, and coordinator/round.go the proposer.
+// rules, and coordinator/internal/rounds the proposer.
 //
 // For each key, the acceptor has:
 //

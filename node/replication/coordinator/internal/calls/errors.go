@@ -1,9 +1,11 @@
 package calls
 
 import (
+	"context"
 	"errors"
 
 	"dynamo/node/problem"
+	"dynamo/node/replication/replica"
 	"dynamo/node/storage/store"
 )
 
@@ -31,4 +33,15 @@ func RefusalCode(err error) problem.Code {
 func LacksQuorum(err error) bool {
 	e, ok := errors.AsType[*problem.Error](err)
 	return ok && e.Code == problem.QuorumUnmet && !e.MaybeStored
+}
+
+// AsProblem converts an error, which must not be nil, to the one that the client receives.
+func AsProblem(err error) *problem.Error {
+	if e, ok := errors.AsType[*problem.Error](replica.AsProblem(err)); ok {
+		return e
+	}
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return &problem.Error{Code: problem.QuorumUnmet, Detail: "the deadline passed", Retryable: true, MaybeStored: true, Err: err}
+	}
+	return &problem.Error{Code: problem.Internal, Detail: "internal error", Err: err}
 }

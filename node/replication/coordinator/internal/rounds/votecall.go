@@ -1,4 +1,4 @@
-package coordinator
+package rounds
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"dynamo/node/model/quorum"
 	"dynamo/node/model/wire"
 	"dynamo/node/replication/coordinator/internal/calls"
+	"dynamo/node/replication/coordinator/internal/plan"
 	"dynamo/node/replication/replica"
 )
 
@@ -20,7 +21,7 @@ import (
 // it never asks a fallback, and takes replies only while its owner waits in awaitUntil or awaitRest. It is
 // not safe for concurrent use.
 type voteCall struct {
-	proposer *proposer
+	proposer *Proposer
 	peers    *calls.Peers
 	voters   paxos.Voters
 	message  wire.Message
@@ -45,17 +46,17 @@ var errOutbid = errors.New("another node is deciding a write of this key")
 var errStepSkipped = errors.New("the node has not answered this step")
 
 // votersToAsk returns the primaries. It leaves out those that seem to be down, unless a majority needs them.
-func (pr *proposer) votersToAsk(p *requestPlan) []string {
-	if peers := pr.c.peers; p.Voters().Majority(peers.Members.Reachable) {
+func (pr *Proposer) votersToAsk(p *plan.Plan) []string {
+	if peers := pr.peers; p.Voters().Majority(peers.Members.Reachable) {
 		return peers.Reachable(p.Primaries())
 	}
 	return p.Primaries()
 }
 
 // newCall returns the call of a Prepare or an Accept, which has asked no node yet.
-func (pr *proposer) newCall(p *requestPlan, m wire.Message, timeout time.Duration) *voteCall {
+func (pr *Proposer) newCall(p *plan.Plan, m wire.Message, timeout time.Duration) *voteCall {
 	return &voteCall{
-		proposer: pr, peers: pr.c.peers, voters: p.Voters(), message: m, timeout: timeout, started: calls.Now(),
+		proposer: pr, peers: pr.peers, voters: p.Voters(), message: m, timeout: timeout, started: calls.Now(),
 		replies: make(chan peer.Result[wire.Message], len(p.Primaries())), votes: make(map[string]*wire.Vote),
 	}
 }

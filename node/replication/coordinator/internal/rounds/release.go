@@ -1,4 +1,4 @@
-package coordinator
+package rounds
 
 // No client waits for the last step of a round, so the releases of many rounds share one message to each node. A
 // late or lost Release is harmless: this node's next Prepare of the key repeats it, and any other proposer
@@ -21,30 +21,30 @@ const (
 // pendingRelease is a release that has not been sent. done is called when its nodes have answered or failed.
 type pendingRelease struct {
 	message *wire.Release
-	queue   queueID
+	key     keyID
 	nodes   []string
 	done    func()
 }
 
 // release tells the primaries in the background that they may drop the proposal. The caller must not use
 // accepts any more.
-func (r *round) release(accepts *voteCall) {
-	c, p, state := r.c, r.p, r.state
-	id := queueIDOf(&p, "")
-	c.proposer.releasing.Store(id, state.Ballot)
-	generation := c.settings.Flights.Extend(p.Generation)
+func (r *Round) release(accepts *voteCall) {
+	pr, p, state := r.pr, r.p, r.state
+	id := keyIDOf(&p)
+	pr.releasing.Store(id, state.Ballot)
+	generation := pr.settings.Flights.Extend(p.Generation)
 	r.users.Add(1)
 	done := func() {
-		c.proposer.releasing.CompareAndDelete(id, state.Ballot)
-		c.settings.Flights.End(generation)
-		r.end()
+		pr.releasing.CompareAndDelete(id, state.Ballot)
+		pr.settings.Flights.End(generation)
+		r.End()
 	}
-	started := c.work.Spawn(func() {
+	started := pr.peers.Work.Spawn(func() {
 		// If all primaries have accepted, they may also forget the ballot, and the round leaves nothing
 		// behind. That is worth waiting for.
-		accepts.awaitRest(c.peers.HedgeDelay(accepts.outstanding...))
+		accepts.awaitRest(pr.peers.HedgeDelay(accepts.outstanding...))
 		m := &wire.Release{All: state.Unanimous(), Target: p.Target, Ballot: state.Ballot}
-		c.proposer.queueRelease(pendingRelease{m, id, c.proposer.votersToAsk(&p), done}, r.releasesAtOnce)
+		pr.queueRelease(pendingRelease{m, id, pr.votersToAsk(&p), done}, r.releasesAtOnce)
 	})
 	if !started {
 		done()
@@ -52,7 +52,7 @@ func (r *round) release(accepts *voteCall) {
 }
 
 // queueRelease adds a release to those that wait. The call that has added the first one sends them all.
-func (pr *proposer) queueRelease(release pendingRelease, atOnce bool) {
+func (pr *Proposer) queueRelease(release pendingRelease, atOnce bool) {
 	pr.releases.Lock()
 	pr.releases.waiting = append(pr.releases.waiting, release)
 	count := len(pr.releases.waiting)
@@ -67,22 +67,22 @@ func (pr *proposer) queueRelease(release pendingRelease, atOnce bool) {
 }
 
 // sendReleases sends the waiting releases, and waits for the replies.
-func (pr *proposer) sendReleases() {
+func (pr *Proposer) sendReleases() {
 	pr.releases.Lock()
 	releases := pr.releases.waiting
 	pr.releases.waiting = nil
 	pr.releases.Unlock()
 
 	// A ballot that all primaries have accepted has replaced the key's earlier records.
-	unanimous := make(map[queueID]uint64)
+	unanimous := make(map[keyID]uint64)
 	for _, r := range releases {
 		if r.message.All {
-			unanimous[r.queue] = max(unanimous[r.queue], r.message.Ballot)
+			unanimous[r.key] = max(unanimous[r.key], r.message.Ballot)
 		}
 	}
 	byNode := make(map[string][]*wire.Release)
 	for _, r := range releases {
-		if r.message.Ballot >= unanimous[r.queue] {
+		if r.message.Ballot >= unanimous[r.key] {
 			for _, node := range r.nodes {
 				byNode[node] = append(byNode[node], r.message)
 			}
@@ -99,8 +99,8 @@ func (pr *proposer) sendReleases() {
 }
 
 // releaseOn sends releases to one node, and counts the calls in replies.
-func (pr *proposer) releaseOn(node string, messages []*wire.Release, replies *sync.WaitGroup) {
-	peers, nodes, timeout := pr.c.peers, []string{node}, pr.c.settings.Limits.RequestTimeout
+func (pr *Proposer) releaseOn(node string, messages []*wire.Release, replies *sync.WaitGroup) {
+	peers, nodes, timeout := pr.peers, []string{node}, pr.peers.Timeout
 	var m wire.Message = &wire.ReleaseMany{Releases: messages}
 	if len(messages) == 1 {
 		m = messages[0]

@@ -1,34 +1,4 @@
-package coordinator
-
-// This file is the Paxos proposer for conditional writes. Package paxos has the rules, and replica.Voter is
-// the acceptor. There is no log: a proposal is the key's finished object, and once it is stored, the
-// replicas are the state. A round has four steps:
-//
-//	step     method   the primaries                                  the proposer waits for
-//	-------  -------  ---------------------------------------------  ---------------------------------
-//	Prepare  promise  refuse lower ballots from now on, and return   a majority
-//	                  their open proposal, or else their object
-//	Accept   decide   sync the proposal, hidden from readers         a majority; the proposal is chosen
-//	Apply    store    join the object, as for any write              a majority that has also accepted
-//	Release  release  drop the proposal                              nothing
-//
-// A commit group calls prepare, which repeats promise until no earlier proposal is unfinished. It then calls
-// propose for a new write, or cancelUndecided if it has only refusals. decide calls store and release
-// itself. propose also waits for W replicas, which may be more than a majority. With three primaries, the first
-// two steps usually share a message; see shortround.go.
-//
-// Invariants:
-//
-//   - A proposer checks a condition only after it has completed any proposal that the promises reveal.
-//   - No replica stores a proposal before it is chosen, and no acceptor drops one before a majority has
-//     stored it. So every later round finds it, as a proposal or in an object.
-//   - Once Accept has been sent, the write may take effect without this node. A failure is then reported
-//     with MaybeStored, unless a later ballot of this node has cancelled the proposal.
-//
-// Example: n1 proposes x under ballot 10, and only n2 accepts it before n3 sends Prepare with ballot 11.
-// n1 misses its majority, but cannot simply check its condition again. If n3 got its promises from n2 and
-// itself, it has found x and completes it. n1's condition would then fail because of n1's own write. So n1
-// prepares ballot 12 and looks at the objects; see round.learnOutcome.
+package rounds
 
 import (
 	"bytes"
@@ -37,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -48,6 +17,7 @@ import (
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator/internal/calls"
+	"dynamo/node/replication/coordinator/internal/plan"
 	"dynamo/node/replication/coordinator/internal/replicas"
 	"dynamo/node/replication/replica"
 	"dynamo/node/storage/store"
@@ -58,88 +28,23 @@ const (
 	refusalWait = 20 * time.Millisecond
 	// maxCompletions is the number of earlier rounds that a proposer completes before it backs off.
 	maxCompletions = 3
-	// firstBackoff limits the first pause after a lost round. The limit doubles up to calls.BaseHedgeDelay.
-	firstBackoff = 2 * time.Millisecond
 	// rivalRoundTrips is what another proposer needs after its Prepare: Accept and Apply to complete the proposal that
 	// it has found, and then Prepare and Accept for its own.
 	rivalRoundTrips = 4
 )
 
-// Voter is this node's acceptor. [replica.Voter] implements it.
-type Voter interface {
-	BeginRound() (end func())
-	ProposalActor(t wire.Target, o causal.Object) (causal.Actor, error)
-	Propose(w replica.Write, o causal.Object, actor causal.Actor) (replica.Written, error)
-	Abandoned(age time.Duration) ([]store.Ref, error)
-	ReleasedTrees() []store.TreeID
-	Released(id store.TreeID, after []byte, limit int) (refs []store.Ref, next []byte, err error)
-	OpenProposals() int
-}
+// receiptsByID holds the receipts that the promises have.
+type receiptsByID = map[causal.WriteID]causal.Receipt
 
-// proposer starts the rounds of a node, and holds the state that they share. It is safe for concurrent use.
-type proposer struct {
-	c *Coordinator
-	// ballot is the highest ballot that this node has used or has been refused by.
-	ballot atomic.Uint64
-	// releasing maps a queueID to the ballot whose Release may still be on its way.
-	releasing sync.Map
-	// releases are those that wait to be sent together; see release.go.
-	releases struct {
-		sync.Mutex
-		waiting []pendingRelease
-	}
-	// prepareTime is the time.Duration that a successful Prepare usually takes; see observePrepare.
-	prepareTime atomic.Int64
-	// localPauseEnd is the end of the latest localRoundPause, or nil.
-	localPauseEnd atomic.Pointer[time.Time]
-	stats         voteCounters
-}
+// ErrLost marks a failure that another round may overcome.
+var ErrLost = errors.New("the round was lost")
 
-// nextBallot returns a ballot that is at least least, and above all earlier ones of this node.
-func (pr *proposer) nextBallot(least uint64) uint64 {
-	for {
-		last := pr.ballot.Load()
-		next := max(last+1, least)
-		if pr.ballot.CompareAndSwap(last, next) {
-			return next
-		}
-	}
-}
-
-// clockBallot returns the least ballot for a new round. Ballots follow the clock, so that a node's first one is usually
-// above those of other nodes.
-func (pr *proposer) clockBallot() uint64 { return uint64(max(pr.c.settings.Now().UnixMicro(), 0)) }
-
-// releasingBallot returns the ballot of the key's last round if its Release may still be on its way, or 0.
-func (pr *proposer) releasingBallot(p *requestPlan) uint64 {
-	if ballot, ok := pr.releasing.Load(queueIDOf(p, "")); ok {
-		return ballot.(uint64)
-	}
-	return 0
-}
-
-// backOff pauses for a random time below limit, so that competing proposers stop outbidding each other,
-// and doubles the limit. It reports false, at once, if too little time is left for another round.
-func (pr *proposer) backOff(ctx context.Context, deadline time.Time, limit *time.Duration) bool {
-	doubled := 2 * *limit
-	if ctx.Err() != nil || pr.c.work.Context().Err() != nil || time.Until(deadline) < doubled {
-		return false
-	}
-	pr.stats.lost.Add(1)
-	time.Sleep(time.Duration(pr.c.settings.RandN(uint64(*limit))))
-	*limit = min(doubled, calls.BaseHedgeDelay)
-	return true
-}
-
-// errRoundLost marks a failure that another round may overcome.
-var errRoundLost = errors.New("the round was lost")
-
-// round is the work of the proposer for one commit group. It takes a new ballot whenever it prepares. It is
+// Round is the work of the proposer for one commit group. It takes a new ballot whenever it prepares. It is
 // not safe for concurrent use, and must be ended.
-type round struct {
-	c   *Coordinator
+type Round struct {
+	pr  *Proposer
 	ctx context.Context
-	p   requestPlan
+	p   plan.Plan
 	// timeout limits each step.
 	timeout time.Duration
 	// state and promises belong to the current ballot.
@@ -147,10 +52,10 @@ type round struct {
 	promises *voteCall
 	// prepareTime is how long the latest successful Prepare has taken.
 	prepareTime time.Duration
-	// isLocal means that this is a local round; see localround.go.
-	isLocal bool
+	// IsLocal means that this is a local round; see coordinator/localround.go.
+	IsLocal bool
 	// continuesBallot means that a short round has begun the current ballot and not used it up. early is set if the next
-	// proposal travels with Prepare. See shortround.go.
+	// proposal travels with Prepare. See short.go.
 	continuesBallot bool
 	early           *earlyProposal
 	// unconfirmed is an early proposal of which this node does not know that a majority's promises have allowed it.
@@ -170,21 +75,23 @@ type round struct {
 	users      atomic.Int32
 }
 
-func (pr *proposer) beginRound(ctx context.Context, p requestPlan, timeout time.Duration) *round {
-	r := &round{c: pr.c, ctx: ctx, p: p, timeout: timeout, unregister: pr.c.settings.Voter.BeginRound()}
+// Begin starts a round for the key of p. timeout limits each of its steps.
+func (pr *Proposer) Begin(ctx context.Context, p plan.Plan, timeout time.Duration) *Round {
+	r := &Round{pr: pr, ctx: ctx, p: p, timeout: timeout, unregister: pr.settings.Voter.BeginRound()}
 	r.users.Store(1)
 	return r
 }
 
-func (r *round) end() {
+// End ends the round. Its Release may still be on its way.
+func (r *Round) End() {
 	if r.users.Add(-1) == 0 {
 		r.unregister()
 	}
 }
 
-// prepare gets promises from a majority in which no node has an unfinished proposal. m says what else the
+// Prepare gets promises from a majority in which no node has an unfinished proposal. m says what else the
 // primaries should return.
-func (r *round) prepare(m wire.Prepare) error {
+func (r *Round) Prepare(m wire.Prepare) error {
 	for completed := 0; ; completed++ {
 		if err := r.promise(r.ctx, m); err != nil {
 			return err
@@ -202,13 +109,41 @@ func (r *round) prepare(m wire.Prepare) error {
 		if _, err := r.decide(proposal); err != nil {
 			return err
 		}
-		r.c.proposer.stats.completed.Add(1)
+		r.pr.stats.completed.Add(1)
 	}
 }
 
+// PrepareLocal is Prepare for a local round whose client waits until deadline. It completes no proposal.
+// It also gives up early, because the node with the queue may reach primaries that this node cannot.
+func (r *Round) PrepareLocal(m wire.Prepare, deadline time.Time) error {
+	timeout := min(r.pr.peers.HedgeDelay(r.p.Primaries()...), time.Until(deadline)/2)
+	ctx, cancel := context.WithTimeout(r.ctx, timeout)
+	defer cancel()
+	if err := r.promise(ctx, m); err != nil {
+		return err
+	}
+	if _, found := r.state.Unfinished(); found {
+		return OtherProposer()
+	}
+	return nil
+}
+
+// OtherProposer ends a local round that has found another node at work. No client gets this error.
+func OtherProposer() error {
+	return &problem.Error{Code: problem.QuorumUnmet, Detail: "another node decides the writes of this key", Retryable: true}
+}
+
+// Collect returns o joined with the objects of the current ballot's promises, and adds their receipts to receipts.
+func (r *Round) Collect(o causal.Object, receipts receiptsByID) (causal.Object, error) {
+	return r.promises.collect(o, receipts)
+}
+
+// Failure returns the error for a round that has ended without its effect after its Prepare.
+func (r *Round) Failure() error { return r.failure(r.promises) }
+
 // newBallot takes the next ballot. m is its Prepare, which no node gets yet.
-func (r *round) newBallot(m wire.Prepare) {
-	pr := r.c.proposer
+func (r *Round) newBallot(m wire.Prepare) {
+	pr := r.pr
 	state := paxos.NewRound(r.p.Voters(), pr.nextBallot(pr.clockBallot()))
 	m.Target = r.p.Target
 	m.Rings = r.p.View.Rings()
@@ -223,12 +158,12 @@ func (r *round) newBallot(m wire.Prepare) {
 
 // promise sends Prepare, and waits for the promises of a majority until ctx ends. It takes a new ballot, unless a short
 // round has left one.
-func (r *round) promise(ctx context.Context, m wire.Prepare) error {
+func (r *Round) promise(ctx context.Context, m wire.Prepare) error {
 	if !r.continuesBallot {
 		r.newBallot(m)
 	}
 	r.continuesBallot = false
-	pr, state, promises := r.c.proposer, r.state, r.promises
+	pr, state, promises := r.pr, r.state, r.promises
 	promises.askRest(pr.votersToAsk(&r.p))
 	// The promise of a node that is catching up counts only beside those that it names; see package backlog.
 	isPrepared := func() bool {
@@ -245,10 +180,10 @@ func (r *round) promise(ctx context.Context, m wire.Prepare) error {
 // decide has a proposal accepted, stored on a majority and released. An empty proposal stores nothing, and
 // only overrules those with lower ballots. decide returns the replication of the proposal, which is nil for
 // an empty one. After an error, another round may still complete the proposal.
-func (r *round) decide(proposal []byte) (*replicas.Write, error) {
+func (r *Round) decide(proposal []byte) (*replicas.Write, error) {
 	state := r.state
 	accept := &wire.Accept{Target: r.p.Target, Rings: r.p.View.Rings(), Ballot: state.Ballot, Generation: r.p.Generation, Proposal: proposal}
-	accepts := r.c.proposer.newCall(&r.p, accept, r.timeout)
+	accepts := r.pr.newCall(&r.p, accept, r.timeout)
 	accepts.onVote = func(node string, _ *wire.Vote) { state.OnAccept(node) }
 	if early := r.early; early != nil {
 		r.early = nil
@@ -256,7 +191,7 @@ func (r *round) decide(proposal []byte) (*replicas.Write, error) {
 			return nil, err
 		}
 	}
-	accepts.askRest(r.c.proposer.votersToAsk(&r.p))
+	accepts.askRest(r.pr.votersToAsk(&r.p))
 	if !accepts.awaitUntil(r.ctx, state.Chosen, accepts.mayVote, nil) {
 		if accepts.mayHaveRival {
 			r.giveWay()
@@ -284,17 +219,17 @@ func (r *round) decide(proposal []byte) (*replicas.Write, error) {
 }
 
 // giveWay lets a proposer that has just outbid this round finish. A new ballot before then would outbid it in turn, and
-// between distant nodes the pauses of backOff are too short to end that cycle. The wait is part of the round, so that
+// between distant nodes the pauses of BackOff are too short to end that cycle. The wait is part of the round, so that
 // the key's other conditional writes on this node give way too.
-func (r *round) giveWay() {
+func (r *Round) giveWay() {
 	// A majority may be nearer than the farthest primary. But a Prepare may also have waited for a stalled node.
-	roundTrip := min(r.prepareTime, r.c.peers.LongestRoundTrip(r.p.Primaries()...))
+	roundTrip := min(r.prepareTime, r.pr.peers.LongestRoundTrip(r.p.Primaries()...))
 	jobs.Pause(r.ctx, rivalRoundTrips*roundTrip)
 }
 
 // store replicates a chosen proposal. It reports whether a majority has both accepted and stored it, so it
 // also goes on taking the replies to Accept.
-func (r *round) store(accepts *voteCall, m wire.Apply) (replication *replicas.Write, durable bool) {
+func (r *Round) store(accepts *voteCall, m wire.Apply) (replication *replicas.Write, durable bool) {
 	state, primaries := r.state, r.p.Primaries()
 	// The results of the replication arrive on other goroutines. They become events, which awaitUntil
 	// runs on this one, so state and failed need no lock.
@@ -322,20 +257,20 @@ func (r *round) store(accepts *voteCall, m wire.Apply) (replication *replicas.Wr
 }
 
 // replicate sends an object to all replicas, like any write. onResult may be nil.
-func (r *round) replicate(m wire.Apply, onResult func(node string, err error)) *replicas.Write {
+func (r *Round) replicate(m wire.Apply, onResult func(node string, err error)) *replicas.Write {
 	// Only for its own proposal does this node know which past versions the replicas probably have.
 	var source *replica.Written
 	if r.isOwn(m) {
 		source = &r.own
 	}
-	return r.c.replicas.Replicate(r.ctx, &r.p.Plan, m, source, calls.Now().Add(r.timeout), onResult)
+	return r.pr.replicas.Replicate(r.ctx, &r.p, m, source, calls.Now().Add(r.timeout), onResult)
 }
 
 // isOwn reports whether m has the object that this round proposes.
-func (r *round) isOwn(m wire.Apply) bool { return bytes.Equal(m.Object, r.ownObject) }
+func (r *Round) isOwn(m wire.Apply) bool { return bytes.Equal(m.Object, r.ownObject) }
 
-// cancelUndecided makes sure that no proposal with a lower ballot takes effect.
-func (r *round) cancelUndecided() error {
+// CancelUndecided makes sure that no proposal with a lower ballot takes effect.
+func (r *Round) CancelUndecided() error {
 	// If all primaries promise and none has a proposal, there is nothing to cancel. That saves a sync.
 	r.promises.awaitRest(refusalWait)
 	if r.state.MayRefuse() {
@@ -345,9 +280,9 @@ func (r *round) cancelUndecided() error {
 	return err
 }
 
-// propose has a write decided, and returns when W replicas have it. snapshot is the object from which
+// Propose has a write decided, and returns when W replicas have it. snapshot is the object from which
 // it was made, under actor. An error without MaybeStored means that the write never takes effect.
-func (r *round) propose(snapshot causal.Object, written replica.Written, actor causal.Actor) error {
+func (r *Round) Propose(snapshot causal.Object, written replica.Written, actor causal.Actor) error {
 	m := written.Message(r.p.Target, store.Sync)
 	r.own = written
 	r.ownObject = m.Object
@@ -356,7 +291,7 @@ func (r *round) propose(snapshot causal.Object, written replica.Written, actor c
 	if err == nil {
 		return replication.Wait() // W may be more than a majority
 	}
-	if errors.Is(err, errWithdrawn) {
+	if errors.Is(err, ErrWithdrawn) {
 		r.own, r.ownObject = replica.Written{}, nil
 		return err
 	}
@@ -366,16 +301,16 @@ func (r *round) propose(snapshot causal.Object, written replica.Written, actor c
 
 // learnOutcome finds out whether this node's proposal m has taken effect, after deciding it has failed with
 // err. Another proposer may have completed it, or may still do so. firstDot is the first dot that m creates.
-// The result is as for propose.
-func (r *round) learnOutcome(m wire.Apply, firstDot causal.Dot, err error) error {
+// The result is as for Propose.
+func (r *Round) learnOutcome(m wire.Apply, firstDot causal.Dot, err error) error {
 	deadline := calls.Now().Add(r.timeout)
-	backoffLimit := firstBackoff
+	backoffLimit := FirstBackoff
 	mayRepeat := func() bool {
-		if errors.Is(err, errRoundLost) {
-			return r.c.proposer.backOff(r.ctx, deadline, &backoffLimit)
+		if errors.Is(err, ErrLost) {
+			return r.pr.BackOff(r.ctx, deadline, &backoffLimit)
 		}
 		// Only this round can learn the outcome, so it waits for silent voters although that holds up the queue.
-		return r.c.replicas.OutlastSilence(r.ctx, deadline, &r.p.Plan, err)
+		return r.pr.replicas.OutlastSilence(r.ctx, deadline, &r.p, err)
 	}
 	for mayRepeat() {
 		// This completes the proposal if it is still the latest one that a majority knows.
@@ -410,16 +345,16 @@ func (r *round) learnOutcome(m wire.Apply, firstDot causal.Dot, err error) error
 			return r.failure(r.promises)
 		}
 	}
-	r.c.proposer.stats.undecided.Add(1)
+	r.pr.stats.undecided.Add(1)
 	e := &problem.Error{Code: problem.QuorumUnmet, Detail: "the outcome of the conditional write is unknown", Retryable: true, MaybeStored: true}
 	if err != nil {
-		e.Detail += ": " + asProblem(err).Detail
+		e.Detail += ": " + calls.AsProblem(err).Detail
 	}
 	return e
 }
 
 // awaitReplicas returns when W replicas have this node's proposal m, which has taken effect.
-func (r *round) awaitReplicas(m wire.Apply) error {
+func (r *Round) awaitReplicas(m wire.Apply) error {
 	if r.ownReplication != nil && r.ownReplication.Wait() == nil {
 		return nil
 	}
@@ -428,8 +363,8 @@ func (r *round) awaitReplicas(m wire.Apply) error {
 
 // readAgain prepares a new ballot under the current rings, and returns the join of a majority's objects. It
 // adds to receipts those that the majority has for the writes of this node's proposal.
-func (r *round) readAgain(receipts receiptsByID) (o causal.Object, err error) {
-	r.p, err = r.c.replan(r.p)
+func (r *Round) readAgain(receipts receiptsByID) (o causal.Object, err error) {
+	r.p, err = r.pr.settings.Replan(r.p)
 	if err != nil {
 		return o, err
 	}
@@ -437,7 +372,7 @@ func (r *round) readAgain(receipts receiptsByID) (o causal.Object, err error) {
 	for _, receipt := range r.own.Receipts {
 		m.IDs = append(m.IDs, receipt.ID)
 	}
-	if err := r.prepare(m); err != nil {
+	if err := r.Prepare(m); err != nil {
 		return o, err
 	}
 	return r.promises.collect(o, receipts)
@@ -448,8 +383,8 @@ func (r *round) readAgain(receipts receiptsByID) (o causal.Object, err error) {
 // An undecided earlier attempt of the same request has the same dot and receipt. It may have been made from
 // another snapshot, and would then replace other versions or, as an operation, have another result. That is
 // impossible only in a local round: its write is a put or delete, and its snapshot has no write of another node.
-func (r *round) isProvenByReceipt(found receiptsByID, firstDot causal.Dot) bool {
-	return r.isLocal && slices.ContainsFunc(r.own.Receipts, func(receipt causal.Receipt) bool {
+func (r *Round) isProvenByReceipt(found receiptsByID, firstDot causal.Dot) bool {
+	return r.IsLocal && slices.ContainsFunc(r.own.Receipts, func(receipt causal.Receipt) bool {
 		isNew := receipt.Dot.Actor == firstDot.Actor && receipt.Dot.Counter >= firstDot.Counter
 		return isNew && found[receipt.ID] == receipt
 	})
@@ -471,45 +406,25 @@ func hasVersions(o causal.Object, written replica.Written, firstDot causal.Dot) 
 	return len(proposed) > 0 && slicesx.All(proposed, isStored)
 }
 
-// failure returns the error for a step that has missed its majority. It wraps errRoundLost if a majority
+// failure returns the error for a step that has missed its majority. It wraps ErrLost if a majority
 // seems able to vote, so that another round is worth trying.
-func (r *round) failure(call *voteCall) error {
+func (r *Round) failure(call *voteCall) error {
 	var detail strings.Builder
 	detail.WriteString("a conditional write needs a majority of the key's primaries")
 	diskFull := make(map[string]bool)
 	for _, f := range call.failures {
 		fmt.Fprintf(&detail, "; %s: %v", f.Node, f.Err)
-		diskFull[f.Node] = refusalCode(f.Err) == problem.DiskFull
+		diskFull[f.Node] = calls.RefusalCode(f.Err) == problem.DiskFull
 	}
 	hasSpace := func(node string) bool { return !diskFull[node] }
-	canVote := func(node string) bool { return r.c.settings.Members.Reachable(node) && hasSpace(node) }
+	canVote := func(node string) bool { return r.pr.peers.Members.Reachable(node) && hasSpace(node) }
 
 	e := &problem.Error{Code: problem.QuorumUnmet, Detail: detail.String(), Retryable: true}
 	switch {
 	case !call.voters.Majority(hasSpace):
 		e.Code = problem.DiskFull
 	case call.voters.Majority(canVote):
-		e.Err = errRoundLost
+		e.Err = ErrLost
 	}
 	return e
-}
-
-// replan returns p with the current metadata. It fails if this node can no longer run rounds.
-func (c *Coordinator) replan(p requestPlan) (requestPlan, error) {
-	next, err := c.planForwarded(p.Generation, p.Target, Options{R: Quorum(p.AskedR), W: Quorum(p.AskedW), PrimariesOnly: !p.Sloppy})
-	if err != nil {
-		return p, err
-	}
-	if !next.IsPrimary(c.settings.Self) {
-		return p, notPrimary()
-	}
-	next.Voted = p.Voted
-	next.Options = p.Options
-	return next, nil
-}
-
-// notPrimary refuses a round on a fallback. Before a node that has lost its disk votes again, it waits for
-// the running rounds of the other primaries. It would miss a round on any other node.
-func notPrimary() error {
-	return &problem.Error{Code: problem.NotReady, Detail: "only a primary of the key can decide a conditional write", Retryable: true}
 }
