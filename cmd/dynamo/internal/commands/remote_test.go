@@ -127,7 +127,7 @@ func TestAdminCommands(t *testing.T) {
 		"POST /v1/keyspaces/ks/resolver/rollback": clitest.RespondWith(`{"version":1,"sha256":"def","active":true}`),
 		"DELETE /v1/keyspaces/ks/resolver":        clitest.RespondWith(clitest.KeyspaceJSON),
 		"GET /v1/cluster":                         clitest.RespondWith(`{"name":"demo","partitions":64,"node":"n1","members":[{"id":"n1","zone":"a","status":"up","reachable":true}]}`),
-		"GET /v1/cluster/health":               clitest.RespondWith(`{"nodes":[{"id":"n1"},{"id":"n2","waits_for":["it is being filled from n1"]}]}`),
+		"GET /v1/cluster/health":                  clitest.RespondWith(`{"nodes":[{"id":"n1"},{"id":"n2","waits_for":["it is being filled from n1"]}]}`),
 		"POST /v1/cluster/accept-loss":            clitest.RespondWith(""),
 		"GET /v1/cluster/ring":                    clitest.RespondWith(`{"hash":"ab","partition":3,"preference_list":["n1","n2"],"n":9,"primaries":[["n1","n2"]]}`),
 		"GET /v1/explain/ks/k":                    clitest.RespondWith(explanation),

@@ -20,7 +20,7 @@ func TestStatusNamesFullDisks(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n := clitest.NewFakeNode(t, map[string]http.HandlerFunc{
-				"GET /v1/cluster":           clitest.RespondWith(`{"name":"demo","node":"n1"}`),
+				"GET /v1/cluster":        clitest.RespondWith(`{"name":"demo","node":"n1"}`),
 				"GET /v1/cluster/health": clitest.RespondWith(`{"nodes":[{"id":"n1"},{"id":"n2","disk":` + tc.disk + `}]}`),
 			})
 			code, out, errs := n.Run(t, "cluster", "status")
