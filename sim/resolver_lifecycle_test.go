@@ -143,6 +143,33 @@ func TestPutsWhileMissedResolverCompiles(t *testing.T) {
 	}
 }
 
+// A resolver that unites values needs no context, also while a node cannot load it.
+func TestPutWithoutContextWhileResolverIsBroken(t *testing.T) {
+	ks := keyspace("carts", config.PolicySiblings)
+	ks.Ancestors, ks.N, ks.R, ks.W = true, 1, 1, 1
+	o := newOptions(1, 35, ks)
+	simulate(t, o, func(t *testing.T, h *Harness) {
+		cart, err := os.ReadFile("../plugins/wasm/cart.wasm")
+		assert.OK(t, err)
+		h.MustDo(h.Node("n1").Resolvers().Upload(h.Ctx, "carts", schema.Upload{Module: cart}))
+		h.Put(Call{Via: "n1", Keyspace: "carts", Key: "k", Value: `{"items":{"tea":1}}`})
+
+		h.Stop("n1")
+		limit := o.Config.Limits.ResolverModuleBytes
+		o.Config.Limits.ResolverModuleBytes = len(cart) / 2
+		h.Start("n1")
+		if st, err := h.Node("n1").Resolvers().Status("carts"); err != nil || st.Loaded {
+			t.Fatalf("got %+v, %v; want a version that is not loaded", st, err)
+		}
+		h.Put(Call{Via: "n1", Keyspace: "carts", Key: "k", Value: `{"items":{"mug":1}}`})
+
+		h.Stop("n1")
+		o.Config.Limits.ResolverModuleBytes = limit
+		h.Start("n1")
+		h.ExpectNow(Call{Via: "n1", Keyspace: "carts", Key: "k"}, `{"items":{"mug":1,"tea":1}}`)
+	})
+}
+
 // trapModule returns a module that traps on every merge.
 func trapModule() []byte { return moduleWithConfigure(0x41, 0) }
 

@@ -127,7 +127,7 @@ func (s *State) bindResolver(ctx context.Context, b Binding, setOptions func(*ch
 				b = b.WithViolation(KeyViolation)
 			}
 			same := now
-			same.Outcome, same.LacksValidate = b.Outcome, b.LacksValidate
+			same.Outcome, same.LacksValidate, same.NeedsNoBase = b.Outcome, b.LacksValidate, b.NeedsNoBase
 			sameQuarantine := (now.Violation() == "") == (b.Violation() == "")
 			if b == same && sameQuarantine && now.HasKeyViolation() == b.HasKeyViolation() {
 				return nil

@@ -339,12 +339,12 @@ func TestRelease(t *testing.T) {
 	}
 }
 
-// Bindings of older releases do not say whether the resolver has a validate function.
+// Bindings of older releases have neither LacksValidate nor NeedsNoBase.
 func TestSameUploadAfterUpgradeIsNoNewVersion(t *testing.T) {
 	t.Parallel()
 	s := openIsolated(t, clusterFile(3), &disk{})
-	for _, lacksValidate := range []bool{false, true} {
-		b, err := s.Bind(t.Context(), Binding{Keyspace: "default", SHA256: [32]byte{1}, LacksValidate: lacksValidate})
+	for _, isKnown := range []bool{false, true} {
+		b, err := s.Bind(t.Context(), Binding{Keyspace: "default", SHA256: [32]byte{1}, LacksValidate: isKnown, NeedsNoBase: isKnown})
 		if err != nil || b.Version != 1 {
 			t.Errorf("got %+v, %v; want version 1", b, err)
 		}

@@ -102,9 +102,9 @@ type Binding struct {
 	// Waived means that the upload accepted a module that had not passed the law check, with check=warn
 	// or check=off. Such a version keeps merging if it turns out to be unlawful.
 	Waived bool
-	// LacksValidate means that the resolver is known to have no validate function, so that a node can take puts while it
-	// compiles the module. Older releases do not write it.
-	LacksValidate bool
+	// LacksValidate means that the resolver is known to have no validate function, and NeedsNoBase that it is known to
+	// unite values without a base. They let a node take puts before it has loaded the module. Older releases write neither.
+	LacksValidate, NeedsNoBase bool
 }
 
 // Certified reports whether the version is lawful and needs no further law check.

@@ -113,8 +113,9 @@ type Policy struct {
 	CheckMerges bool
 	// Waived is true if the version's upload accepted that it may break the merge laws.
 	Waived bool
-	// LacksValidate is true if the version's upload has found no validate function.
-	LacksValidate bool
+	// LacksValidate is true if the version's upload has found no validate function, and NeedsNoBase if it has found
+	// that the resolver unites values without a base.
+	LacksValidate, NeedsNoBase bool
 	// Releases is the number of times that the active version was released from quarantine.
 	Releases uint64
 	// Quiet is true if all replicas are equal and no write is in flight, so a missing ancestor

@@ -36,8 +36,11 @@ func (m *modules) traits(sha [32]byte) (t traits, isKnown bool) {
 
 // NeedsBase reports whether the policy's resolver merges only changes, as merge rules and merge3 functions do. They
 // would drop parts of a value that has no base, or of the stored one. Other resolvers unite the two. isKnown is false
-// before the module's first compilation.
+// before the module's first compilation, unless the policy has the answer.
 func (s *Merger) NeedsBase(p Policy) (needsBase, isKnown bool) {
+	if p.NeedsNoBase {
+		return false, true
+	}
 	t, isKnown := s.modules.traits(p.Module)
 	return t.isRules || t.features&resolver.FeatureMerge3 != 0, isKnown
 }

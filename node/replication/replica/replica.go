@@ -396,7 +396,7 @@ func PolicyOf(v *cluster.View, ks cluster.Keyspace) conflict.Policy {
 		p.Violation = b.Violation()
 		p.KeyViolation = b.HasKeyViolation()
 		p.Waived = b.Waived
-		p.LacksValidate = b.LacksValidate
+		p.LacksValidate, p.NeedsNoBase = b.LacksValidate, b.NeedsNoBase
 		p.Releases = v.Releases(ks.Name)
 	}
 	return p

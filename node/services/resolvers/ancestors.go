@@ -22,7 +22,7 @@ import (
 
 // bind activates a module, switches ancestors on if it needs them, and records the result in up.
 func (r *Resolvers) bind(ctx context.Context, b cluster.Binding, m *resolver.Module, up *schema.ResolverUpload) error {
-	b.LacksValidate = !m.Validates()
+	b = r.withTraits(b, m)
 	needed := r.needsAncestors(b, m, up.Check)
 	var err error
 	if !needed && r.needsTrial(b) {

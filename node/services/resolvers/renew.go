@@ -146,8 +146,8 @@ func (r *Resolvers) renew(ctx context.Context, ks cluster.Keyspace, b cluster.Bi
 			return err
 		}
 	}
-	b.SHA256, b.Size, b.ABI, b.LacksValidate = id, len(module), string(m.Info().ABI), !m.Validates()
-	if err := r.settings.Bindings.Renew(ctx, was, b); err != nil {
+	b.SHA256, b.Size, b.ABI = id, len(module), string(m.Info().ABI)
+	if err := r.settings.Bindings.Renew(ctx, was, r.withTraits(b, m)); err != nil {
 		return coordinator.MetadataError(err)
 	}
 	r.settings.Logger.Info("resolver engine renewed", "keyspace", ks.Name, "sha256", hex.EncodeToString(id[:]))

@@ -18,8 +18,8 @@ func (r *Resolvers) Restore(ctx context.Context, b cluster.Binding, module, conf
 	if err != nil {
 		return err
 	}
-	b.ABI, b.LacksValidate = string(m.Info().ABI), !m.Validates()
-	b, err = r.settings.Bindings.Bind(ctx, b)
+	b.ABI = string(m.Info().ABI)
+	b, err = r.settings.Bindings.Bind(ctx, r.withTraits(b, m))
 	if err != nil {
 		return coordinator.MetadataError(err)
 	}

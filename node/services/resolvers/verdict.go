@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"dynamo/node/cluster"
+	"dynamo/node/merging/conflict"
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 	"dynamo/resolver"
@@ -88,5 +89,12 @@ func bindingAfter(u schema.Upload, m *resolver.Module, check schema.ResolverChec
 		headline, _ := laws.RedactFinding(check.Findings[i])
 		b = b.WithViolation(headline)
 	}
+	return b
+}
+
+// withTraits returns b with what other nodes must know of its module, m, to take puts before they have loaded it.
+func (r *Resolvers) withTraits(b cluster.Binding, m *resolver.Module) cluster.Binding {
+	needsBase, isKnown := r.settings.Merger.NeedsBase(conflict.Policy{Module: b.SHA256})
+	b.LacksValidate, b.NeedsNoBase = !m.Validates(), isKnown && !needsBase
 	return b
 }
