@@ -7,8 +7,8 @@ package admission
 //	other disks:  surveying ─────────────────► active
 //	                  └────► quarantined ◄───────┘
 //
-// A quarantined node becomes active once the objections have ended. A node that abandons its
-// cluster starts again with searching.
+// A quarantined node becomes active once the objections have ended, and one that takes a new disk ID surveys
+// again. A node returns to searching if it abandons its cluster, or gets an objection while it is empty.
 type phase int
 
 const (

@@ -66,7 +66,7 @@ func (w *write) resolverTraits() resolverTraits {
 	return traits
 }
 
-// setToken gives the write a context that this node has made for it. This is the only step that changes a class: a
+// setToken gives the write a context that this node has made for it. That changes its class: a
 // delete now knows what it deletes, so only a condition still needs the key's value.
 func (ch *change) setToken(token string) {
 	ch.Token = token

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// refusalWait is how long cancelUndecided waits for the last promises.
+	// refusalWait is how long CancelUndecided waits for the last promises.
 	refusalWait = 20 * time.Millisecond
 	// maxCompletions is the number of earlier rounds that a proposer completes before it backs off.
 	maxCompletions = 3

@@ -189,7 +189,7 @@ func (l *Log) RebuildFilters(warn func(error)) error {
 // RebuildDue is notified when RebuildFilters has new work.
 func (l *Log) RebuildDue() <-chan struct{} { return l.rebuildDue }
 
-// NeedsRebuild reports whether the filter of the current period is unknown or full.
+// NeedsRebuild reports to tests whether the filter of the current period is unknown or full.
 func (l *Log) NeedsRebuild() bool { return l.currentPeriod().filter.needsRebuild() }
 
 // scanKeys calls fn for the database key of each receipt in a period, twice if the receipt is written back
