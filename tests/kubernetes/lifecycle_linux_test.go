@@ -264,10 +264,10 @@ func (r *release) checkKeys(keys []string) {
 	})
 }
 
-// expectMerge writes concurrent values, and waits until a read returns their merge.
-func (r *release) expectMerge(keyspace, want string, values ...string) {
+// expectMerge writes concurrent values with the given flags, and waits until a read returns their merge.
+func (r *release) expectMerge(keyspace string, flags []string, want string, values ...string) {
 	for _, v := range values {
-		r.dynamo(podName(0), "kv", "put", keyspace, "alice", v)
+		r.dynamo(podName(0), append([]string{"kv", "put", keyspace, "alice", v}, flags...)...)
 	}
 	eventually(r.t, "merge in "+keyspace, func() error {
 		if out, err := r.tryDynamo(podName(1), "kv", "get", keyspace, "alice"); err != nil || !strings.Contains(out, want) {
@@ -279,7 +279,7 @@ func (r *release) expectMerge(keyspace, want string, values ...string) {
 
 func (r *release) useCluster() {
 	r.helm("test", "dynamo", "--timeout", timeout.String())
-	r.expectMerge("carts", `{"items":{"apple":2,"pear":1}}`, `{"items":{"apple":2}}`, `{"items":{"pear":1}}`)
+	r.expectMerge("carts", nil, `{"items":{"apple":2,"pear":1}}`, `{"items":{"apple":2}}`, `{"items":{"pear":1}}`)
 }
 
 func (r *release) upgradeRelease() {
@@ -292,7 +292,11 @@ func (r *release) upgradeRelease() {
 func (r *release) addKeyspace() {
 	r.expectNoRestart(func() {
 		r.upgrade("--values", "testdata/notes.yaml")
-		r.expectMerge("notes", `{"tags":["a","b"]}`, `{"tags":["a"]}`, `{"tags":["b"]}`)
+		// Merge rules refuse a put without a context over a value, so both writers start from one read.
+		r.dynamo(podName(0), "kv", "put", "notes", "alice", `{"tags":[]}`)
+		var read struct{ Context string }
+		assert.OK(r.t, json.Unmarshal([]byte(r.dynamo(podName(0), "kv", "get", "notes", "alice", "-o", "json")), &read))
+		r.expectMerge("notes", []string{"--context", read.Context}, `{"tags":["a","b"]}`, `{"tags":["a"]}`, `{"tags":["b"]}`)
 		r.upgrade("--set-json", `keyspaces=[{"name": "carts"}, {"name": "notes"}]`)
 	})
 	if out := r.dynamo(podName(0), "keyspace", "show", "notes", "-o", "json"); !strings.Contains(out, `"conflict":"siblings"`) {
