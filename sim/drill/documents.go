@@ -206,6 +206,7 @@ func redoOfLostDocument(c *counter) {
 	c.put(0, c.get(0, 10), 12)
 	c.split()
 	c.send(0, countDocument(10, 3, "till/1"), http.StatusNoContent)
+	c.Wait(2 * detectionDelay) // until then, the node still tries to replicate the write, with its document
 	c.heal()
 	c.Wait(detectionDelay)
 	c.rollBack(0)
