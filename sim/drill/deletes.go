@@ -26,6 +26,7 @@ func deleteDrills() []Drill {
 		accountDrill("delete-among-operations", 5, deleteAmongOperations),
 		accountDrill("put-overtakes-delete", 3, putOvertakesDelete),
 		accountDrill("put-overtakes-distant-delete", 4, putOvertakesDistantDelete),
+		accountDrill("distant-delete-is-retried", 4, distantDeleteIsRetried),
 		accountDrill("repeated-delete-stalls", 4, repeatedDeleteStalls),
 		accountDrill("write-follows-delete", 3, writeFollowsDelete),
 		accountDrill("write-follows-lost-delete", 3, writeFollowsLostDelete),
@@ -131,6 +132,29 @@ func putOvertakesDelete(a *account) {
 		race(atMostOnce, "concurrent-delete")
 		a.expect(countOf(5))
 	}
+}
+
+// distantDeleteIsRetried repeats a delete through a node that is next to the first primary, and far from the others. That
+// node soon asks the second primary too, unless its neighbour has claimed the write.
+func distantDeleteIsRetried(a *account) {
+	const oneWay = 140 * time.Millisecond
+	a.Network.SetFaults(peer.Faults{MinDelay: oneWay, MaxDelay: oneWay})
+	a.Network.SetLink(a.nodes[0], a.nodes[atFallback], peer.Faults{})
+	a.Network.SetLink(a.nodes[atFallback], a.nodes[0], peer.Faults{})
+	a.Wait(3 * time.Minute) // until the nodes have forgotten the earlier, shorter round trips
+	a.create(countOf(70))
+	a.Wait(time.Second)
+	deletion := a.deletion("")
+	for attempt := range 2 {
+		ctx, cancel := context.WithTimeout(a.Ctx, 2*time.Second)
+		resp, err := a.Node(a.nodes[atFallback]).Requests().Write(ctx, deletion)
+		cancel()
+		if isRetry := attempt > 0; err != nil || resp.Replayed != isRetry {
+			a.Errorf("attempt %d: got replayed = %t and %v, want %t", attempt+1, resp.Replayed, err, isRetry)
+		}
+		a.Wait(time.Second)
+	}
+	a.expect()
 }
 
 // putOvertakesDistantDelete is like putOvertakesDelete, for a forwarded delete whose timeout is only a few round trips.

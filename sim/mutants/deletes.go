@@ -34,6 +34,8 @@ func deletes() []Mutant {
 			before(coordinator+"write.repeatIfUndone", "", "return out")),
 		in("put-overtakes-delete", "keyed-delete-repeats", "a delete with an idempotency key is stored twice",
 			never(coordinator+"write.repeatIfUndone", "IdempotencyKey")),
+		in("distant-delete-is-retried", "retry-is-claimed-late", "a forwarded retry is claimed only after a lookup and a replication",
+			never(coordinator+"write.answerIfRetry", "hasReceipt")),
 		in("put-overtakes-distant-delete", "delete-repeats-too-late", "the repetition of a delete uses the time that its response needs",
 			before(coordinator+"write.hasTimeToRepeat", "", "return true"),
 			before(coordinator+"write.followUpContext", "", "return context.WithCancel(w.ctx)")),

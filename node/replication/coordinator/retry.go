@@ -163,6 +163,14 @@ func (w *write) findLocalAttempt() (_ findings, found bool) {
 // answerIfRetry is answerRetry for a write that this node may not have claimed yet. Unless isAnswered is true, the write
 // must be stored.
 func (w *write) answerIfRetry(f findings) (_ outcome, isAnswered bool, err error) {
+	// If a lookup and a replication both came before the claim, the forwarding node could turn to another primary
+	// meanwhile, which would start all over. A node that has not just reached a majority claims only after the
+	// replication, because it may be unable to finish.
+	if _, hasReceipt := f.Receipts[w.id]; hasReceipt && !w.p.LacksMajority(f.Answers) {
+		if err := w.claim(); err != nil {
+			return outcome{}, true, err
+		}
+	}
 	out, isRetry, err := w.answerRetry(f)
 	if err != nil {
 		return outcome{}, true, err
