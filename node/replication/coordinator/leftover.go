@@ -132,7 +132,8 @@ func (c *Coordinator) requestCompletion(ctx context.Context, ref store.Ref) erro
 		return nil
 	}
 	host := c.queueHost(p.Primaries())
-	hasJustReturned := c.settings.Silent != nil && c.settings.Silent(host) // although it is reachable
+	// If this node is the one that was cut off, it is the other primaries that seem to have returned.
+	hasJustReturned := c.settings.Silent != nil && slices.ContainsFunc(c.peers.Reachable(p.Primaries()), c.settings.Silent)
 	if hasJustReturned {
 		return hostIsChanging()
 	}
