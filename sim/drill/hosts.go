@@ -23,7 +23,20 @@ func hostDrills() []Drill {
 			func(a *account) { a.Stop(a.nodes[0]) }, func(a *account) { a.Start(a.nodes[0]) }),
 		cleanupDrill("cleanup-after-partition", 990*time.Millisecond,
 			func(a *account) { a.cutOff(0) }, func(a *account) { a.Heal() }),
+		cleanupDrill("cleanup-of-own-records", 990*time.Millisecond, leaveWithRecords, func(a *account) { a.Heal() }),
 	}
+}
+
+// leaveWithRecords cuts off the first primary while it has the records of a round that the third has missed.
+func leaveWithRecords(a *account) {
+	a.cutOff(2)
+	put := a.put(`{"count":9}`)
+	put.IfMatch = a.Get(a.via(0)).ETag
+	a.write(0, put, "")
+	a.Wait(deliveryTime)
+	a.Heal()
+	a.cutOff(0)
+	a.Wait(700 * time.Millisecond) // the cleanup runs once a second, and must fall into the quiet time
 }
 
 // restartWithoutResolver restarts the first primaries of the key. It returns when they are reachable again, and

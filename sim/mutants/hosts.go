@@ -15,6 +15,8 @@ func hosts() []Mutant {
 			after(coordinator+"HandleComplete", "hasJustStarted#1", "hasJustStarted = false")),
 		drilled("cleanup-after-partition", "returned-node-outbids", "a node that has just returned is asked for a round without a write", quorumIsEnough,
 			after("node/replication/coordinator.Coordinator.requestCompletion", "hasJustReturned#1", "hasJustReturned = false")),
+		drilled("cleanup-of-own-records", "returned-node-asks-itself", "a node that has just returned asks itself for such a round", quorumIsEnough,
+			after("node/replication/coordinator.Coordinator.requestCompletion", "hasJustReturned#1", "hasJustReturned = c.settings.Silent(host)")),
 		drilled("creation-is-abandoned", "abandoned-write-goes-on", "a write goes on after its client has left a resumed node", noLateWrite,
 			after("node/api.request.handleUnlessAbandoned", "bodyBatch", "isSingleWrite = false")),
 		drilled("batch-is-abandoned", "abandoned-batch-goes-on", "a batch goes on after its client has left", noLateWrite,
