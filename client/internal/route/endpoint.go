@@ -20,7 +20,7 @@ type Endpoint struct {
 	// node is the ID of the node that a probe of the router has found here. It is nil before that, and
 	// after a request has had no response or one from another node.
 	node atomic.Pointer[string]
-	// isReportedAvoided is true if the client's latest notice says that it avoids the endpoint.
+	// isReportedAvoided is true if the client's latest notice has reported the endpoint as avoided.
 	isReportedAvoided atomic.Bool
 }
 
