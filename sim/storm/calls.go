@@ -35,8 +35,10 @@ type call struct {
 	// needsAll means that the client has asked for all replicas, and needsOne that one acknowledgement suffices.
 	needsAll, needsOne     bool
 	isWrite, isConditional bool
-	// proposers are the nodes that could run the round of a conditional write when it began. They are recorded only
-	// in plans that move partitions.
+	// isCorrection is true for a revert or a redo. It has a round like a conditional write.
+	isCorrection bool
+	// proposers are the nodes that could run the round of a write when it began. They are recorded only in plans that
+	// move partitions.
 	proposers []string
 	// starting are the nodes that were not ready when it began. They may be ready by the time their refusal arrives.
 	starting []string
@@ -84,7 +86,7 @@ func (r *run) beginCall(c call) call {
 		process := r.uptime.node(id).process
 		return process == nil || isReady(process)
 	})
-	if c.isConditional && r.plan.MovesPartitions() {
+	if (c.isConditional || c.isCorrection) && r.plan.MovesPartitions() {
 		c.proposers = r.proposersOf(c.name)
 	}
 	if c.isWrite {
@@ -178,6 +180,7 @@ func callOf(req *http.Request) call {
 		needsAll: isPurge || query.Get("r") == "all" || query.Get("w") == "all",
 		needsOne: query.Get("w") == "1" || query.Get("w") == "one" || query.Get("w") == "local",
 		isWrite:  isWrite, isConditional: isWrite && condition != "",
+		isCorrection: req.Method == http.MethodPost && route == "history",
 	}
 }
 
