@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
@@ -67,4 +68,20 @@ func keyIsCreatedOnTwoSides(a *account) {
 	}
 	a.expectMark("no-context")
 	a.expect(`{"items":["0","1"]}`)
+}
+
+// strictQueuedRetryIsNotMarked is like strictRetryIsNotMarked, for a creation and the other writes that use the key's queue.
+func strictQueuedRetryIsNotMarked(a *account) {
+	a.options = coordinator.Options{PrimariesOnly: true}
+	conditional := a.put(countOf(5))
+	conditional.IfMatch, conditional.R = "*", coordinator.QuorumAll
+	for _, req := range []coordinator.WriteRequest{a.put(countOf(1)), a.operation(`{"add":{"count":1}}`), conditional, a.deletion("")} {
+		a.write(0, req, "")
+		a.Wait(deliveryTime)
+		a.block(wire.KindRead)
+		if !a.write(0, req, "").Replayed {
+			a.Errorf("the retry of %s is no replay", req.IdempotencyKey)
+		}
+		a.block()
+	}
 }

@@ -48,6 +48,7 @@ func minorityDrills() []Drill {
 		drill("put-needs-context", 4, withAncestors, putNeedsContext),
 		drill("put-needs-context-at-lagging-node", 3, withAncestors, putNeedsContextAtLaggingNode),
 		drill("key-is-created-on-two-sides", 3, withAncestors, keyIsCreatedOnTwoSides),
+		drill("strict-queued-retry-is-not-marked", 3, withAncestors, strictQueuedRetryIsNotMarked),
 	}
 }
 

@@ -511,8 +511,11 @@ func (g *commitGroup) outcomeOf(e *queueEntry, written replica.Written) (out out
 	}
 	out.replayed = out.replayed || e.replayed
 	partial := g.partial && e.kind.alwaysQueued()
-	if e.Operation && out.replayed {
+	switch {
+	case out.replayed && e.Operation:
 		partial = hasMinorityAttempt(e, written)
+	case out.replayed:
+		partial = partial && mayMarkRetry(&g.p, g.readErr)
 	}
 	out.inexact = MarkPartial(out.inexact, partial)
 	if e.Operation {

@@ -201,8 +201,7 @@ func (w *write) answerRetry(f findings) (_ outcome, isRetry bool, err error) {
 		}
 	}
 
-	// With sloppy=false, the first attempt would have failed with its read. So one that fails now is no reason for a mark.
-	if !p.Sloppy && f.readErr != nil {
+	if !mayMarkRetry(&p, f.readErr) {
 		f.Partial, w.partial = false, false
 	}
 
@@ -223,6 +222,10 @@ func (w *write) answerRetry(f findings) (_ outcome, isRetry bool, err error) {
 	out.inexact = MarkPartial(out.inexact, f.Partial && w.deletesCurrent)
 	return out, true, nil
 }
+
+// mayMarkRetry reports whether a retry is marked as partial if its read was. With sloppy=false, the first attempt
+// would have failed with its read, so one that fails now is no reason for a mark.
+func mayMarkRetry(p *requestPlan, readErr error) bool { return p.Sloppy || readErr == nil }
 
 // answerOvertaken answers a write whose receipt has reached this node after the lookup had missed it. Storing
 // the write could undo later ones: under lww it would replace them, and so would a delete without a context.
