@@ -8,6 +8,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/calls"
 )
 
 func TestClassify(t *testing.T) {
@@ -146,7 +147,7 @@ func TestClassify(t *testing.T) {
 			got, err := classify(&tc.req, &tc.context, &p, tc.traits)
 			if tc.wantErr == "" {
 				assert.OK(t, err)
-			} else if err == nil || asProblem(err).Code != tc.wantErr {
+			} else if err == nil || calls.AsProblem(err).Code != tc.wantErr {
 				t.Fatalf("got %v, want %s", err, tc.wantErr)
 			}
 			if got != tc.want {

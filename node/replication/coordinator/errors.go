@@ -14,11 +14,8 @@ func AsError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return asProblem(err)
+	return calls.AsProblem(err)
 }
-
-// asProblem is like AsError, for an error that is not nil.
-func asProblem(err error) *problem.Error { return calls.AsProblem(err) }
 
 // errNotAdmitted is the cause of the error for a write that was refused before its key's queue. No other node
 // is tried, because that would start a second queue for the key.

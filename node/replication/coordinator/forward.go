@@ -69,7 +69,7 @@ func (f *forwardError) clientError() *problem.Error {
 // unclaimedError returns the client's error for a write with a vote that no primary has claimed, and none still
 // can. It has no MaybeStored, so that a client may go on without the condition, as replace does.
 func unclaimedError(err error) error {
-	e := *asProblem(err)
+	e := *calls.AsProblem(err)
 	if f, ok := errors.AsType[*forwardError](err); ok {
 		e = *f.clientError()
 	}
@@ -84,7 +84,7 @@ func (f *forwardError) record(err error) bool {
 		if f.reason != problem.DiskFull { // a full disk needs an operator, so it outranks other reasons
 			f.reason = code
 		}
-		f.detail = cmp.Or(f.detail, asProblem(err).Detail)
+		f.detail = cmp.Or(f.detail, calls.AsProblem(err).Detail)
 		return true
 	}
 	if _, answered := errors.AsType[*problem.Error](err); answered {

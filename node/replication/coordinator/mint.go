@@ -164,7 +164,7 @@ func (w *batchWrite) minted() *wire.Minted {
 		return &wire.Minted{}
 	}
 	if w.result.Err != nil {
-		return &wire.Minted{Failure: &wire.Failure{Why: *asProblem(w.result.Err)}}
+		return &wire.Minted{Failure: &wire.Failure{Why: *calls.AsProblem(w.result.Err)}}
 	}
 	resp := &w.result.Answer
 	m := &wire.Minted{Token: resp.Token, ETag: resp.ETag, Inexact: resp.Inexact, ExpiresMs: resp.ExpiresMs}

@@ -13,6 +13,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/calls"
 	"dynamo/node/replication/coordinator/internal/plan"
 	"dynamo/node/replication/coordinator/internal/replicas"
 	"dynamo/node/replication/replica"
@@ -204,7 +205,7 @@ func (w *write) operationValue(out outcome) Response {
 
 // clientError returns the error for the client of a write that has failed with err.
 func (w *write) clientError(err error) error {
-	e := asProblem(err)
+	e := calls.AsProblem(err)
 	if w.rulesOutEarlierAttempts(e.Code) {
 		final := *e
 		final.Final = true

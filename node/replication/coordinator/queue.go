@@ -133,7 +133,7 @@ func (e *queueEntry) hasStoredAttempt() bool { return e.receipt.Dot.Counter != 0
 func (e *queueEntry) finish(out outcome, err error) {
 	e.out = out
 	e.err = AsError(err)
-	if e.run != nil && err != nil && (isHandedBack(e.err) || asProblem(err).MaybeStored) {
+	if e.run != nil && err != nil && (isHandedBack(e.err) || calls.AsProblem(err).MaybeStored) {
 		e.run.stopped.Store(true)
 	}
 	close(e.done)
