@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"dynamo/node/model/wire"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/storage/disk"
 	"dynamo/node/storage/store"
@@ -29,10 +30,15 @@ func damageDrills() []Drill {
 		configure(o)
 		o.Config.Keyspaces[len(o.Config.Keyspaces)-1].Strict = true
 	}
+	interceptable := func(o *sim.Options) {
+		configure(o)
+		o.Interceptable = true
+	}
 	return []Drill{
 		{"bad-blocks-on-all-disks", history.NotLost, 3, badBlocksOnAllDisks, configure},
 		{"tables-are-lost", history.NotLost, 3, tablesAreLost, configure},
 		{"all-copies-are-damaged", history.NotLost, 3, allCopiesAreDamaged, configure},
+		{"damaged-key-exists-nowhere", history.NotLost, 3, damagedKeyExistsNowhere, interceptable},
 		{"lost-keys-are-written", history.NotLost, 3, lostKeysAreWritten, strict},
 		{"lost-keys-move", history.NotLost, 2, lostKeysMove, withLostKeys},
 	}
@@ -187,4 +193,29 @@ func allCopiesAreDamaged(s *stage) {
 	}
 	s.Put(sim.Call{Via: s.IDs[1], Keyspace: baskets, Key: "0", Value: `["new"]`})
 	s.Expect(baskets, "0", `["new"]`)
+}
+
+// damagedKeyExistsNowhere damages a record that no other replica has, as if its key had been deleted and collected. After
+// a power failure, the others are still catching up when the node asks them. The key must end as absent, not as lost.
+func damagedKeyExistsNowhere(s *stage) {
+	damaged, others := s.IDs[0], s.IDs[1:]
+	s.Converge()
+	s.PowerCut(others...)
+	if _, err := s.TryPut(sim.Call{Via: damaged, Keyspace: notes, Key: "0", Value: noiseValue(0, 1)}); err == nil {
+		s.Errorf("a put was acknowledged by a single node")
+	}
+	s.Stop(damaged)
+	s.damageKey(damaged, 0, flipBit)
+
+	s.block(wire.KindTreeCompare)
+	for _, id := range others {
+		s.Boot(id)
+	}
+	s.restartForRepair(damaged)
+	s.block()
+	s.Wait(15 * time.Second)
+	if s.warnsOfLostKeys(damaged) {
+		s.Errorf("the status reports a lost key that no client has written")
+	}
+	s.Expect(notes, "0")
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dynamo/internal/logrepeat"
+	"dynamo/internal/slicesx"
 	"dynamo/node/base/concurrent"
 	"dynamo/node/cluster/peer"
 	"dynamo/node/model/causal"
@@ -213,6 +214,10 @@ func (cr *CorruptionRepairer) repairRecord(ref store.Ref) error {
 		// A node that has not answered may have the only good copy.
 		return errors.New("no reachable replica has the key, and some nodes do not answer")
 	}
+	if o.IsZero() && found.allCatchingUp {
+		// The record may be that of a deleted key. After a power failure, all such keys would be marked as lost.
+		return errors.New("no other replica has the key, but all are still catching up")
+	}
 	if o.IsZero() && (found.corrupt > 0 || found.intact == 0) {
 		// No node has an intact copy. Mark the key as lost, because discarding the record would turn
 		// an acknowledged write into a 404.
@@ -263,11 +268,15 @@ type otherCopies struct {
 	intact, corrupt int
 	// incomplete means that some node did not answer.
 	incomplete bool
+	// allCatchingUp means that all other primaries lack the key, and are catching up after a crash. That takes at most
+	// recoveryTimeout, and their answers count afterwards.
+	allCatchingUp bool
 }
 
 // gather reads the key from all other nodes. It fails unless every reachable primary answers.
 func (cr *CorruptionRepairer) gather(ref store.Ref, t wire.Target) (found otherCopies, err error) {
 	primaries, fallbacks := cr.opts.Replicas(ref.Partition, ref.Keyspace)
+	catchingUp := 0
 	for i, id := range slices.Concat(primaries, fallbacks) {
 		if id == cr.opts.Self {
 			continue
@@ -279,6 +288,8 @@ func (cr *CorruptionRepairer) gather(ref store.Ref, t wire.Target) (found otherC
 		fallback := i >= len(primaries)
 		o, err := cr.read(id, &wire.Read{Target: t, WantObject: true, Hints: fallback})
 		switch {
+		case errors.Is(err, errCatchingUp) && !fallback:
+			catchingUp++
 		case errors.Is(err, errAbsenceUnconfirmed):
 			// The node may have lost the key, so its answer proves nothing.
 		case fallback:
@@ -292,6 +303,7 @@ func (cr *CorruptionRepairer) gather(ref store.Ref, t wire.Target) (found otherC
 		}
 		found.joined = found.joined.JoinTraced(o)
 	}
+	found.allCatchingUp = catchingUp > 0 && catchingUp == len(slicesx.Except(primaries, cr.opts.Self))
 	return found, nil
 }
 
@@ -301,7 +313,10 @@ func isCorrupt(err error) bool {
 	return err != nil && strings.Contains(err.Error(), store.ErrCorrupt.Error())
 }
 
-var errAbsenceUnconfirmed = errors.New("the replica lacks the key, but is recovering")
+var (
+	errAbsenceUnconfirmed = errors.New("the replica lacks the key, but is recovering")
+	errCatchingUp         = fmt.Errorf("%w from a crash", errAbsenceUnconfirmed)
+)
 
 func (cr *CorruptionRepairer) read(node string, r *wire.Read) (causal.Object, error) {
 	ctx, cancel := context.WithTimeout(cr.ctx, cr.opts.CallTimeout)
@@ -313,13 +328,15 @@ func (cr *CorruptionRepairer) read(node string, r *wire.Read) (causal.Object, er
 	if err != nil {
 		return causal.Object{}, err
 	}
-	if len(rr.Object) == 0 && (rr.Unsure || rr.CatchingUp) {
+	switch {
+	case len(rr.Object) > 0:
+		return causal.DecodeObject(rr.Object)
+	case rr.Unsure:
 		return causal.Object{}, errAbsenceUnconfirmed
+	case rr.CatchingUp:
+		return causal.Object{}, errCatchingUp
 	}
-	if len(rr.Object) == 0 {
-		return causal.Object{}, nil
-	}
-	return causal.DecodeObject(rr.Object)
+	return causal.Object{}, nil
 }
 
 // readTrashed reads a node's own copy of a key whose keyspace is in the trash.
