@@ -66,7 +66,7 @@ func (o *operator) followMessages() bool {
 	for _, m := range o.inUse() {
 		o.seen[m] = o.status(m)
 		if o.seen[m] == "" && via != nil {
-			for _, w := range o.c.Node(via.name).Cluster().Info().Warnings {
+			for _, w := range o.warningsOfCluster(via) {
 				if strings.HasPrefix(w, "the process at "+m.config().Peer) {
 					o.seen[m] = w
 				}
@@ -109,6 +109,18 @@ func (o *operator) followMessages() bool {
 		}
 	}
 	return false
+}
+
+// warningsOfCluster returns the warnings of all ready nodes in the cluster of via. Only the nodes that a
+// refused process contacts can report it.
+func (o *operator) warningsOfCluster(via *machine) (warnings []string) {
+	id := o.c.Node(via.name).Cluster().Info().ID
+	for _, m := range o.ready() {
+		if info := o.c.Node(m.name).Cluster().Info(); info.ID == id {
+			warnings = append(warnings, info.Warnings...)
+		}
+	}
+	return warnings
 }
 
 // join runs the join command that a message suggests for m. A node that was removed from another
