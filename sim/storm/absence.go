@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/node/model/clock"
 	"dynamo/sim/plan"
 )
 
@@ -20,6 +21,22 @@ func (r *run) minReceiptAge() time.Duration {
 		return r.limits.SettleAfter
 	}
 	return 0
+}
+
+func (r *run) absenceTime(f plan.Fault) time.Duration {
+	return r.limits.SettleAfter * time.Duration(f.Percent) / 100
+}
+
+// expiryDelay bounds how much later than usual the replicas drop an expired value, and watchers get its event. A node
+// cannot tell a long absence from a jump of the clocks, so it keeps to the time that it had saved. New disks may adopt
+// that time, and so all replicas of a key can be late.
+func (r *run) expiryDelay() (delay time.Duration) {
+	for _, f := range r.plan.Faults {
+		if f.Kind == plan.Absence {
+			delay += clock.CheckpointInterval + detectionDelay + r.absenceTime(f)
+		}
+	}
+	return delay
 }
 
 // runAbsence executes fault i, an Absence or a LongCut. Only the old keys get requests meanwhile, which keeps
@@ -62,7 +79,7 @@ func (r *run) runAbsence(ctx context.Context, i int) error {
 		r.oldKeys.BurstVia(ctx, absent)
 	}
 	r.oldKeys.BurstVia(ctx, present)
-	if err := r.sleep(ctx, r.limits.SettleAfter*time.Duration(f.Percent)/100); err != nil {
+	if err := r.sleep(ctx, r.absenceTime(f)); err != nil {
 		return err
 	}
 

@@ -58,7 +58,7 @@ func (r *run) checkMirror(ctx context.Context) {
 	}
 	var differences []mirror.Difference
 	var err error
-	for deadline, attempt := r.elapsed()+mirrorTimeout, 0; attempt < 3 || r.elapsed() < deadline; attempt++ {
+	for deadline, attempt := r.elapsed()+mirrorTimeout+r.expiryDelay(), 0; attempt < 3 || r.elapsed() < deadline; attempt++ {
 		differences, err = r.mirror.Compare(ctx, r.c.Node(r.memberIDs()[0]))
 		differences = slices.DeleteFunc(differences, r.showsLostWrite)
 		if (err == nil && len(differences) == 0) || !jobs.Pause(ctx, time.Second) {
