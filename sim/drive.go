@@ -70,6 +70,10 @@ type drive struct {
 		countdown int
 		clone     func() *vfs.MemFS
 		snapshot  *vfs.MemFS
+
+		// failedReads counts the reads that have failed at the time readFailedAt.
+		failedReads  int
+		readFailedAt time.Time
 	}
 }
 
@@ -245,6 +249,22 @@ func (d *drive) injectedError(path string, kind DiskFault) error {
 		return fmt.Errorf("%s: %w", path, syscall.ENOSPC)
 	}
 	return nil
+}
+
+// pauseIfSpinning lets virtual time pass once many reads have failed at one moment. If a disk fails just after a start,
+// pebble repeats its first scan of the tables without a pause. Other readers may hold a mutex, and must not sleep.
+func (d *drive) pauseIfSpinning() {
+	const maxFailures, pause = 1000, 100 * time.Millisecond
+	d.mu.Lock()
+	if now := time.Now(); !now.Equal(d.mu.readFailedAt) {
+		d.mu.readFailedAt, d.mu.failedReads = now, 0
+	}
+	d.mu.failedReads++
+	isSpinning := d.mu.failedReads%maxFailures == 0
+	d.mu.Unlock()
+	if isSpinning {
+		time.Sleep(pause)
+	}
 }
 
 // faults returns the number of injected errors.
@@ -424,6 +444,7 @@ func (f *driveFile) ReadAt(b []byte, at int64) (int, error) {
 		f.d.waitWhile(HangReads)
 	}
 	if err := f.d.injectedError(f.path, FailRead); err != nil {
+		f.d.pauseIfSpinning()
 		return 0, err
 	}
 	return f.File.ReadAt(b, at)

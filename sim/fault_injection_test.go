@@ -230,6 +230,25 @@ func TestWALFailure(t *testing.T) {
 	}
 }
 
+// Pebble repeats the first scan of its tables without a pause, for as long as a read fails.
+func TestFailingReadsLetTimePass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDrive(vfs.NewCrashableMem())
+		f, err := d.Create("1.sst", vfs.WriteCategoryUnspecified)
+		assert.OK(t, err)
+		d.setFault(FailRead)
+		began := time.Now()
+		for range 10_000 {
+			if _, err := f.ReadAt(make([]byte, 1), 0); !errors.Is(err, ErrDisk) {
+				t.Fatalf("got %v, want ErrDisk", err)
+			}
+		}
+		if time.Since(began) == 0 {
+			t.Error("no time has passed")
+		}
+	})
+}
+
 // After a fatal error, the simulated drive is cut off from the node's database. Closing the database
 // must still succeed.
 func TestStopWithHealthyDatabase(t *testing.T) {
