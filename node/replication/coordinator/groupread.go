@@ -95,7 +95,9 @@ func (g *commitGroup) missingDots(entries []*queueEntry) causal.Dots {
 func (g *commitGroup) gather(entries []*queueEntry, n needs) (findings, error) {
 	ctx, cancel := context.WithTimeout(g.ctx, g.timeout(entries))
 	defer cancel()
-	n.mayBePruned = !n.versions.Empty() && slices.ContainsFunc(entries, func(e *queueEntry) bool { return e.clientContext.Expired })
+	// The dots of an expired context are usually pruned, and a sibling is deferred because a search has failed before.
+	hasExpiredContext := slices.ContainsFunc(entries, func(e *queueEntry) bool { return e.clientContext.Expired })
+	n.expectsMiss = !n.versions.Empty() && (hasExpiredContext || g.snapshot.HasDeferred())
 	f, err := g.c.gather(ctx, &g.p, n, g.c.patience(&g.p))
 	g.join(f.Object)
 	maps.Copy(g.receipts, f.Receipts)

@@ -47,6 +47,18 @@ func TestSkippedNodeHasNotAnswered(t *testing.T) {
 // Garbage collection has pruned the dots of an expired context, so no replica has them. The key's other writes wait
 // until all replicas have said so.
 func TestSearchForExpiredContextTakesOneRoundTrip(t *testing.T) {
+	checkSearchTakesOneRoundTrip(t, causal.Object{}, causal.Token{Expired: true})
+}
+
+// Each commit group searches again for the versions that a deferred sibling awaits.
+func TestSearchForDeferredSiblingTakesOneRoundTrip(t *testing.T) {
+	draft := causal.Draft{Seen: overwritten(1).Live(), Deferred: true}
+	snapshot, _ := causal.Object{}.PutBatch(causal.Batch{Drafts: []causal.Draft{draft}}, causal.Actor{Seq: 2})
+	checkSearchTakesOneRoundTrip(t, snapshot, causal.Token{})
+}
+
+// checkSearchTakesOneRoundTrip lets a commit group search for a version that no replica has.
+func checkSearchTakesOneRoundTrip(t *testing.T, snapshot causal.Object, clientContext causal.Token) {
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip = 10 * time.Millisecond
 		s := &readCluster{objects: map[string]causal.Object{}}
@@ -56,9 +68,9 @@ func TestSearchForExpiredContextTakesOneRoundTrip(t *testing.T) {
 		for node := range s.answers {
 			c.peers.StatsOf(node).Record(roundTrip)
 		}
-		g := &commitGroup{c: c, ctx: t.Context(), p: requestPlan{Plan: *readPlan(2, "n1", "n2", "n3")}}
+		g := &commitGroup{c: c, ctx: t.Context(), snapshot: snapshot, p: requestPlan{Plan: *readPlan(2, "n1", "n2", "n3")}}
 		entry := &queueEntry{write: write{ctx: t.Context()}}
-		entry.clientContext.Expired = true
+		entry.clientContext = clientContext
 		for range 4 {
 			start := time.Now()
 			f, err := g.gather([]*queueEntry{entry}, needs{versions: overwritten(1).Live()})

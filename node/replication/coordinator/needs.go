@@ -36,8 +36,8 @@ type needs struct {
 	minimalLookup bool
 	// versions are the dots that the client has seen, and the local copy lacks.
 	versions causal.Dots
-	// mayBePruned means that probably no replica has them any more, so that all would be asked in the end.
-	mayBePruned bool
+	// expectsMiss means that probably no reachable replica has them, so that all would be asked in the end.
+	expectsMiss bool
 	// quorum asks for the objects of R replicas, and majority for those of a majority of the primaries.
 	quorum   quorumNeed
 	majority bool
@@ -102,7 +102,7 @@ func (c *Coordinator) query(p *requestPlan, n needs, patience time.Duration) rep
 	q := replicas.Query{
 		SkipQuorum: n.quorum == quorumUnneeded, Majority: n.majority, Versions: n.versions, Receipts: n.receipts,
 		Standard: plan.ByMajority, Patience: patience, Insist: n.quorum == quorumRequired || n.requiresMajority(p),
-		Minimal:       p.HasAllData(c.settings.Self) && !n.mayBePruned, // a node without the data asks all at once too
+		Minimal:       p.HasAllData(c.settings.Self) && !n.expectsMiss, // a node without the data asks all at once too
 		MinimalLookup: n.minimalLookup,
 	}
 	// A client that reads from less than a majority has chosen to. It is told only if there is none.
