@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/base/jobs"
 	"dynamo/node/model/causal"
 	"dynamo/sim/mirror"
@@ -58,7 +59,14 @@ func (r *run) checkMirror(ctx context.Context) {
 	}
 	var differences []mirror.Difference
 	var err error
-	for deadline, attempt := r.elapsed()+mirrorTimeout+r.expiryDelay(), 0; attempt < 3 || r.elapsed() < deadline; attempt++ {
+	began := r.elapsed()
+	hasTime := func() bool {
+		if err == nil && slicesx.All(differences, lacksExpiry) {
+			return r.elapsed()-began < mirrorTimeout+r.expiryDelay()
+		}
+		return r.elapsed()-began < mirrorTimeout
+	}
+	for attempt := 0; attempt < 3 || hasTime(); attempt++ {
 		differences, err = r.mirror.Compare(ctx, r.c.Node(r.memberIDs()[0]))
 		differences = slices.DeleteFunc(differences, r.showsLostWrite)
 		if (err == nil && len(differences) == 0) || !jobs.Pause(ctx, time.Second) {
@@ -73,6 +81,9 @@ func (r *run) checkMirror(ctx context.Context) {
 		r.violation(mirror.Promise, r.mirror.Keyspace+"/"+d.Key, "%s", d)
 	}
 }
+
+// lacksExpiry reports whether the mirror still has a value with a deadline, which a read no longer shows.
+func lacksExpiry(d mirror.Difference) bool { return d.Event.ExpiresMs != 0 && d.Read.Expired }
 
 // showsLostWrite reports whether the difference is due to a write that was lost when its
 // coordinator crashed. That is allowed: like a read, an event can show a write before it is
