@@ -252,7 +252,7 @@ func (d *drive) injectedError(path string, kind DiskFault) error {
 }
 
 // pauseIfSpinning lets virtual time pass once many reads have failed at one moment. If a disk fails just after a start,
-// pebble repeats its first scan of the tables without a pause. Other readers may hold a mutex, and must not sleep.
+// pebble repeats its first scan of the tables without a pause. The pause is rare, because other readers may hold a mutex.
 func (d *drive) pauseIfSpinning() {
 	const maxFailures, pause = 1000, 100 * time.Millisecond
 	d.mu.Lock()

@@ -391,7 +391,7 @@ func (c *writer) revert(ctx context.Context) {
 	targets := slicesx.Filter(c.states[c.historyFrom:], func(s state) bool {
 		// A second revert to the same time would count as a retry.
 		isUsed := slices.ContainsFunc(c.revertedTo, s.until.Equal)
-		// Garbage collection may have removed an old tombstone. If the next write has named it, nothing shows its time.
+		// If the next write had the context of a tombstone that was collected, the store cannot tell when the key was deleted.
 		mayBeCollected := !s.exists && s.until.Sub(s.since) > c.w.opts.Retention
 		return !isUsed && !mayBeCollected && s.until.Sub(s.since) > 2*revertMargin && c.w.since(s.until) < c.w.opts.Retention/2
 	})

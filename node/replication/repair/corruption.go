@@ -215,7 +215,7 @@ func (cr *CorruptionRepairer) repairRecord(ref store.Ref) error {
 		return errors.New("no reachable replica has the key, and some nodes do not answer")
 	}
 	if o.IsZero() && found.allCatchingUp {
-		// The record may be that of a deleted key. After a power failure, all such keys would be marked as lost.
+		// The record may be that of a deleted key. Without this wait, a power failure would mark it as lost.
 		return errors.New("no other replica has the key, but all are still catching up")
 	}
 	if o.IsZero() && (found.corrupt > 0 || found.intact == 0) {
@@ -268,8 +268,8 @@ type otherCopies struct {
 	intact, corrupt int
 	// incomplete means that some node did not answer.
 	incomplete bool
-	// allCatchingUp means that all other primaries lack the key, and are catching up after a crash. That takes at most
-	// recoveryTimeout, and their answers count afterwards.
+	// allCatchingUp means that all other primaries lack the key, and are catching up after a crash. Their answers
+	// count once that has ended, which a corrupt record does not prevent; see finishRecoveryIfDone.
 	allCatchingUp bool
 }
 
