@@ -60,6 +60,21 @@ func putNeedsContextAtLaggingNode(a *account) {
 	}
 }
 
+// creationAtIsolatedNode sends a put to a node that has missed the delete of the key, and reaches no other. It must not
+// say that the key has a value, because its client would give up instead of trying the next node.
+func creationAtIsolatedNode(a *account) {
+	a.create(countOf(1))
+	a.cutOff(0)
+	a.write(1, a.deletion(a.context(1)), "")
+	for _, options := range []coordinator.Options{{}, {PrimariesOnly: true}} {
+		a.options = options
+		a.expectRefusal(0, a.put(countOf(2)))
+		a.expectRefusal(0, unkeyed(a.put(countOf(2))))
+	}
+	a.write(1, a.put(countOf(3)), "")
+	a.expect(countOf(3))
+}
+
 // keyIsCreatedOnTwoSides stores a put on a side of a network partition that lacks the key's value.
 func keyIsCreatedOnTwoSides(a *account) {
 	a.isolateFirst()

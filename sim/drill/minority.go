@@ -47,6 +47,7 @@ func minorityDrills() []Drill {
 		drill("blind-put-at-lagging-node", 3, withAncestors, blindPutAtLaggingNode),
 		drill("put-needs-context", 4, withAncestors, putNeedsContext),
 		drill("put-needs-context-at-lagging-node", 3, withAncestors, putNeedsContextAtLaggingNode),
+		drill("creation-at-isolated-node", 3, withAncestors, creationAtIsolatedNode),
 		drill("key-is-created-on-two-sides", 3, withAncestors, keyIsCreatedOnTwoSides),
 		drill("strict-queued-retry-is-not-marked", 3, withAncestors, strictQueuedRetryIsNotMarked),
 	}

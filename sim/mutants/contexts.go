@@ -31,6 +31,8 @@ func contexts() []Mutant {
 			before("node/merging/conflict.Merger.NeedsBase", "", "return false, true")),
 		drilled("put-needs-context-at-lagging-node", "creation-trusts-copy", "a creation with r=1 asks no other node whether the key has a value", oracle.ExactlyOnce,
 			after("node/replication/coordinator.write.needs", "needsMajority", "n.majority = w.kind == kindOperation")),
+		drilled("creation-at-isolated-node", "stale-value-refuses-creation", "a node without a quorum says that the key has a value", oracle.ExactlyOnce,
+			before("node/replication/coordinator.commitGroup.checkAbsence", "checkRead#-1", "g.readErr = nil")),
 		drilled("strict-queued-retry-is-not-marked", "strict-retry-is-marked", "a retry with sloppy=false is marked because its read has failed", oracle.ExactlyOnce,
 			before("node/replication/coordinator.mayMarkRetry", "", "return true")),
 		drilled("put-without-context-is-marked", "blind-merge-unmarked", "reads that merge puts without a context are not marked", oracle.ExactlyOnce,

@@ -66,6 +66,10 @@ func (g *commitGroup) checkAbsence(e *queueEntry) error {
 	if e.replayed || e.plannerInput.IsRetry(g.p.Visible(g.snapshot), g.versionLog()) {
 		return nil
 	}
+	// Without a quorum, the value may be one that has been deleted or has expired.
+	if err := g.checkRead(e.change); err != nil {
+		return err
+	}
 	switch needsContext, isKnown := g.c.needsContext(&g.p); {
 	case !isKnown:
 		return resolverNotReady(errors.New("it decides whether a put needs a context"))
