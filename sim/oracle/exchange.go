@@ -190,7 +190,7 @@ func (w *Workload) errorPermitted(e *exchange) bool {
 	case "bad_context":
 		return w.mayHaveExpired(e) || w.mayLookExpired(e)
 	case "stale_context":
-		if e.request.IfGone != "" && e.basis.mayBeGone() {
+		if e.basis.mayBeGone != nil && !e.request.isConditional() && e.basis.mayBeGone() {
 			return true
 		}
 		return !e.isRead() && (w.opts.MayConflict() || (faulty && w.mayHaveExpired(e)))

@@ -294,7 +294,8 @@ func (c *client) replace(ctx context.Context, k *sharedKey, s *sharedSnapshot) {
 		case isBlind:
 			q.IfMatch, b = "*", basis{key: k.name}
 		case s.found():
-			q.IfMatch = s.read.ETag
+			// Without its condition, the put is refused if the value has expired and the key has a new one.
+			q.IfMatch, b.mayBeGone = s.read.ETag, k.hasShortTTL
 		default:
 			q.IfNoneMatch = "*"
 		}

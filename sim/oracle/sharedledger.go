@@ -356,6 +356,13 @@ func (l *sharedLedger) mayHaveLostValue() bool {
 	return slices.ContainsFunc(l.calls, func(c *call) bool { return (c.isReset() || c.ttl > 0) && c.outcome != refused })
 }
 
+// hasShortTTL reports whether a call may have let a value expire.
+func (l *sharedLedger) hasShortTTL() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.calls, func(c *call) bool { return c.ttl > 0 && c.outcome != refused })
+}
+
 // hasDeletion reports whether a deletion may have taken effect.
 func (l *sharedLedger) hasDeletion() bool {
 	l.mu.Lock()
