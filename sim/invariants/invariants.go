@@ -369,6 +369,10 @@ func (w *Watcher) checkReplica(id string, k keyID, h *replicaState, r store.Reco
 	if quiet {
 		h.reaped = h.reaped.Union(h.object.Markers()) // may also return if garbage collection missed a replica
 	}
+	if quiet && onlyTombstones(h.object) {
+		// The key may have been collected and written again since the last scan.
+		h.reaped = h.reaped.Union(h.object.Live().Unseen(o.Context))
+	}
 	h.updateIdleActors(o, lastScan)
 	w.shareIdleActors(h, o)
 	h.object, h.own, h.gone, h.changed, h.seen = o, r.Own, false, lastScan, h.seen.Join(o.Context)

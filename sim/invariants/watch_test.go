@@ -200,3 +200,23 @@ func TestViolations(t *testing.T) {
 		}
 	}
 }
+
+// A key can be collected and written again between two scans. Only then may its tombstone return.
+func TestTombstoneReturnsBesideNewValue(t *testing.T) {
+	gone, _ := causal.Object{}.Put(nil, actor(1), causal.Value{Deleted: true})
+	fresh, _ := causal.Object{}.Put(nil, actor(2), value("new"))
+	successor, _ := gone.Put(gone.Context, actor(2), value("new"))
+	for _, c := range []struct {
+		next      causal.Object
+		mayReturn bool
+	}{{fresh, true}, {successor, false}} {
+		b := newFixture(false)
+		b.sees("n1", gone)
+		b.now += settleAfter
+		b.sees("n1", c.next)
+		b.sees("n1", causal.Object{Context: gone.Context.Join(fresh.Context), Versions: append(gone.Versions[:1:1], c.next.Versions...)})
+		if got := b.violations.String(); strings.Contains(got, "do not reappear") == c.mayReturn {
+			t.Errorf("mayReturn=%t: found %q", c.mayReturn, got)
+		}
+	}
+}
