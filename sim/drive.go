@@ -70,10 +70,6 @@ type drive struct {
 		countdown int
 		clone     func() *vfs.MemFS
 		snapshot  *vfs.MemFS
-
-		// failedReads counts the reads that have failed at the time readFailedAt.
-		failedReads  int
-		readFailedAt time.Time
 	}
 }
 
@@ -251,18 +247,11 @@ func (d *drive) injectedError(path string, kind DiskFault) error {
 	return nil
 }
 
-// pauseIfSpinning lets virtual time pass once many reads have failed at one moment. If a disk fails just after a start,
-// pebble repeats its first scan of the tables without a pause. The pause is rare, because other readers may hold a mutex.
+// pauseIfSpinning lets virtual time pass after very many failed reads. If a disk fails just after a start, pebble
+// repeats its first scan of the tables without a pause. The pause is rare, because other readers may hold a mutex.
 func (d *drive) pauseIfSpinning() {
-	const maxFailures, pause = 1000, 100 * time.Millisecond
-	d.mu.Lock()
-	if now := time.Now(); !now.Equal(d.mu.readFailedAt) {
-		d.mu.readFailedAt, d.mu.failedReads = now, 0
-	}
-	d.mu.failedReads++
-	isSpinning := d.mu.failedReads%maxFailures == 0
-	d.mu.Unlock()
-	if isSpinning {
+	const failuresPerPause, pause = 10_000, 500 * time.Millisecond
+	if d.faults()%failuresPerPause == 0 {
 		time.Sleep(pause)
 	}
 }
