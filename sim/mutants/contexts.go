@@ -31,7 +31,7 @@ func contexts() []Mutant {
 			before("node/merging/conflict.Merger.NeedsBase", "", "return false, true")),
 		drilled("put-needs-context-at-lagging-node", "creation-trusts-copy", "a creation with r=1 asks no other node whether the key has a value", oracle.ExactlyOnce,
 			after("node/replication/coordinator.write.needs", "needsMajority", "n.majority = w.kind == kindOperation")),
-		drilled("creation-at-isolated-node", "stale-value-refuses-creation", "a node without a quorum says that the key has a value", oracle.ExactlyOnce,
+		drilled("creation-at-isolated-node", "stale-value-refuses-creation", "a node without a quorum refuses a creation with 428", oracle.ExactlyOnce,
 			before("node/replication/coordinator.commitGroup.checkAbsence", "checkRead#-1", "g.readErr = nil")),
 		drilled("strict-queued-retry-is-not-marked", "strict-retry-is-marked", "a retry with sloppy=false is marked because its read has failed", oracle.ExactlyOnce,
 			before("node/replication/coordinator.mayMarkRetry", "", "return true")),
