@@ -75,6 +75,11 @@ func Scripts() map[string]Plan {
 		"all-old-beside-removed": {Nodes: 4, Steps: []Step{
 			do(Collect), do(Leave, "n4"), do(Start), do(Rollback, "n1", "n2", "n3"), expect("all members are quarantined", "n1", "n2", "n3"),
 		}},
+		// n4 has handed over its data, and only it remembers that it has left.
+		"removal-is-rolled-back": {Nodes: 4, Steps: []Step{
+			do(Leave, "n4"), do(Start), do(Crash, "n1", "n2", "n3"), do(Rollback, "n1", "n2", "n3"), expect("was removed", "n4"),
+			do(Join, "n4"), ready("n4"),
+		}},
 		"last-copies": {Nodes: 4, Steps: []Step{
 			do(Collect), do(Rollback, "n1", "n2", "n3"), do(Join, "n1"), expect("older than garbage collection", "n1"),
 		}},

@@ -44,6 +44,8 @@ func admission() []Mutant {
 			never("node/cluster/admission.checkDiskAge", "MetAll")),
 		scripted("foreign-disk", "foreign-data-discarded", "join sets a foreign database aside without --discard-data", reported,
 			never("node/replication/membership.Mover.planSetAside", "Foreign")),
+		scripted("removal-is-rolled-back", "join-changes-nothing", "join does not readmit a node that alone remembers its removal", reported,
+			after("node/cluster/admission.Controller.RefusedDatabase", "MemberState", "knowsRemoval = true")),
 		scripted("last-copies", "last-copy-set-aside", "join sets the last copy of a partition aside", reported,
 			never("node/replication/membership.Mover.planSetAside", "LostPartitions")),
 	}

@@ -82,13 +82,16 @@ func (c *Controller) RefusedDatabase(node string) (Database, bool) {
 	if a == nil {
 		return Database{}, false
 	}
+	view := c.opts.State.View()
 	refusedWhileEmpty := a.Empty && a.verdict.Code != duplicate
-	removedWithoutData := !a.HasData && a.verdict.Code == removed
-	if refusedWhileEmpty || removedWithoutData {
+	// A join is enough for a removed node without data, provided that it outranks the node's own record of the removal.
+	// It does not if the members have lost that record, as in a rollback to snapshots.
+	knowsRemoval := view.MemberState(node).Version >= a.Self.Version
+	if refusedWhileEmpty || (a.verdict.Code == removed && !a.HasData && knowsRemoval) {
 		return Database{}, false
 	}
 	db := Database{Foreign: a.verdict.Code == foreign || a.verdict.Code == wrongCluster, Address: a.Address}
-	if a.HasData && a.Cluster.SameCluster(c.opts.State.View().Lineage()) {
+	if a.HasData && a.Cluster.SameCluster(view.Lineage()) {
 		db.Owner = a.Owner
 	}
 	db.SetAside = func() {
