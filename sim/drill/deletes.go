@@ -25,6 +25,7 @@ func deleteDrills() []Drill {
 	return []Drill{
 		accountDrill("delete-among-operations", 5, deleteAmongOperations),
 		accountDrill("put-overtakes-delete", 3, putOvertakesDelete),
+		accountDrill("first-attempt-meets-delete", 3, firstAttemptMeetsDelete),
 		accountDrill("put-overtakes-distant-delete", 4, putOvertakesDistantDelete),
 		accountDrill("distant-delete-is-retried", 4, distantDeleteIsRetried),
 		accountDrill("repeated-delete-stalls", 4, repeatedDeleteStalls),
@@ -132,6 +133,45 @@ func putOvertakesDelete(a *account) {
 		race(atMostOnce, "concurrent-delete")
 		a.expect(countOf(5))
 	}
+}
+
+// firstAttemptMeetsDelete deletes a put whose first attempt is on the third primary, which answers again only when the
+// tombstone is sent. That attempt does not survive, so the delete has no mark, unless another put has built on it.
+func firstAttemptMeetsDelete(a *account) {
+	race := func(hasSuccessor bool, mark string) {
+		a.nextKey()
+		a.create(countOf(70))
+		token, third := a.context(2), a.nodes[2]
+		var isDeleting, isHealed atomic.Bool
+		a.interceptWithoutSweeps(func(_ context.Context, r sim.Request) (wire.Message, error) {
+			if isDeleting.Load() && r.Message.Kind() == wire.KindApply {
+				isHealed.Store(true)
+			}
+			if !isHealed.Load() && (r.From == third) != (r.To == third) {
+				return nil, errRefused()
+			}
+			return r.Send()
+		})
+		defer a.Intercept(nil)
+		a.options = coordinator.Options{R: 1, W: 1}
+		put := a.change(token, 75)
+		first := a.write(2, put, "")
+		if hasSuccessor {
+			a.write(2, a.change(first.Token, 77), "")
+		}
+		a.options = coordinator.Options{}
+		a.write(0, put, "")
+		a.Wait(deliveryTime)
+		isDeleting.Store(true)
+		a.write(0, a.deletion(""), mark)
+	}
+	race(true, deleteMark)
+	a.expect(countOf(2))
+	race(false, "")
+	a.expect()
+	a.stopMergingDeletes()
+	race(false, "")
+	a.expect()
 }
 
 // distantDeleteIsRetried repeats a delete through a node that is next to the first primary, and far from the others. That

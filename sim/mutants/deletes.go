@@ -28,6 +28,8 @@ func deletes() []Mutant {
 			never(coordinator+"write.mayRunLocalRound", "excludesPlainWrites")),
 		in("put-overtakes-delete", "undone-delete-unnoticed", "a delete does not look for puts that have survived it",
 			before(coordinator+"write.isUndone", "", "return false")),
+		in("first-attempt-meets-delete", "attempt-survives-delete", "a delete is marked for another attempt of a put that it has removed",
+			before(replay+"history.hasAttemptAmong", "", "return false")),
 		in("put-overtakes-delete", "delete-is-checked-early", "a primary is checked for such puts before it has the delete",
 			always(coordinator+"Coordinator.copyAfter", "Covers")),
 		in("put-overtakes-delete", "undone-delete-stays", "a delete that a put has survived is not repeated",

@@ -21,7 +21,7 @@ func doubtfulMerges() []Mutant {
 		in("new-value-is-no-survivor", "new-value-is-survivor", "a change of a concurrent replacement is marked",
 			never(replay+"history.hasSurvivor", "started")),
 		in("new-value-is-no-survivor", "deleted-retry-is-survivor", "the second attempt of a deleted change is marked",
-			always(replay+"history.hasSurvivor", "isAttemptWiped")),
+			before(replay+"history.hasAttemptAmong", "", "return false")),
 		in("expired-value-is-added", "queue-adds-expired-value", "a write after a 404 is added to the expired value without a mark",
 			before(replay+"mayRevive", "", "return false")),
 		in("expired-value-is-added", "read-adds-expired-value", "a read adds an expired value to its successor without a mark",

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/model/causal"
 )
 
@@ -66,11 +67,11 @@ func SurvivesDelete(o causal.Object, log Log, dot causal.Dot) bool {
 	// Such a change was stored at about the same time, so it is among the first versions that the delete lacks.
 	unseen := earliest(h.seen.Minus(tombstone.seen), maxPageVersions)
 	h.fetch(unseen)
-	_, found = h.find(func(v version) bool {
+	changes := slicesx.Filter(slices.Collect(h.known()), func(v version) bool {
 		isConcurrent := v.Label.SubsetOf(unseen) && !v.seen.Contains(dot)
 		return isConcurrent && v.changesValueOf(tombstone)
 	})
-	return found
+	return slices.ContainsFunc(changes, func(v version) bool { return !h.hasAttemptAmong(v, tombstone.seen) })
 }
 
 // changesValueOf reports whether v is a change of a value that shares some history with the one that tombstone removes.

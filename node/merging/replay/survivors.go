@@ -117,7 +117,13 @@ func (h *history) hasSurvivor(tombstone causal.Dot, candidates, all causal.Dots)
 		if !v.changesValueOf(deletion) || !v.seen.Intersect(started).Empty() {
 			return false
 		}
-		_, isAttemptWiped, _ := h.findDuplicate(v.Summary().ID, wiped.Minus(v.seen), h.startOf(v.Label)) // a gap proves nothing
-		return !isAttemptWiped
+		return !h.hasAttemptAmong(v, wiped)
 	}), nil
+}
+
+// hasAttemptAmong reports whether dots are known to have another attempt of the write v. Its attempts count once, so a
+// reset that removes one of them removes all.
+func (h *history) hasAttemptAmong(v version, dots causal.Dots) bool {
+	_, found, _ := h.findDuplicate(v.Summary().ID, dots.Minus(v.seen), h.startOf(v.Label)) // a gap proves nothing
+	return found
 }
