@@ -167,11 +167,16 @@ func (r *run) inMajority(m *machine) bool {
 	return isMajority(r.inUse()) && isMajority(r.machines[:r.plan.Nodes])
 }
 
-// adminNode returns a ready node of the cluster that has the most ready nodes, or nil.
+// adminNode returns a ready node of the cluster that has the most ready nodes. If no node is ready, it returns one that
+// only waits for its partitions, because that accepts commands too, or else nil.
 func (o *operator) adminNode() *machine {
+	candidates := o.ready()
+	if len(candidates) == 0 {
+		candidates = slices.DeleteFunc(o.inUse(), func(m *machine) bool { return !strings.Contains(o.status(m), "has no partitions yet") })
+	}
 	var best *machine
 	size, largest := make(map[string]int), 0
-	for _, m := range o.ready() {
+	for _, m := range candidates {
 		id := o.c.Node(m.name).Cluster().Info().ID
 		size[id]++
 		if size[id] > largest {
