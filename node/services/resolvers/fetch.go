@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -46,8 +47,19 @@ func (r *Resolvers) Fetch(ctx context.Context, sha [32]byte) ([]byte, error) {
 	return nil, fmt.Errorf("module %s: %w", hex.EncodeToString(sha[:8]), errModuleNotFound)
 }
 
-// downloadFromAny asks the other members in turn, until one sends the module. Requests wait for the fetch of an
-// active resolver, so a silent member must not delay the next one for long. If no member sends the module, err has
+// sources returns the other members in the order in which a fetch asks them. The one that has sent the last module is
+// first, because a version has up to three parts, and it probably has them all.
+func (r *Resolvers) sources() []string {
+	members := slicesx.Except(cluster.IDs(r.settings.Catalog.View().Members), r.settings.Self)
+	last := r.lastSource.Load()
+	if last == nil || !slices.Contains(members, *last) {
+		return members
+	}
+	return append([]string{*last}, slicesx.Except(members, *last)...)
+}
+
+// downloadFromAny asks more and more of the other members, until one sends the module. Requests wait for the fetch of
+// an active resolver, so a silent member must not delay the next one for long. If no member sends the module, err has
 // the errors of all that failed.
 func (r *Resolvers) downloadFromAny(ctx context.Context, sha [32]byte) (module []byte, found bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -61,13 +73,13 @@ func (r *Resolvers) downloadFromAny(ctx context.Context, sha [32]byte) (module [
 		found  bool
 		err    error
 	}
-	unasked := slicesx.Without(cluster.IDs(r.settings.Catalog.View().Members), func(id string) bool { return id == r.settings.Self })
+	unasked := r.sources()
 	results := make(chan result, len(unasked))
-	delay := fetchHedgeDelay
+	delay, toAsk := fetchHedgeDelay, 1
 	var errs []error
 	for unanswered := len(unasked); unanswered > 0; {
 		var hedge <-chan time.Time
-		if len(unasked) > 0 {
+		for ; toAsk > 0 && len(unasked) > 0; toAsk-- {
 			member := unasked[0]
 			unasked = unasked[1:]
 			downloads.Go(func() {
@@ -79,14 +91,17 @@ func (r *Resolvers) downloadFromAny(ctx context.Context, sha [32]byte) (module [
 		select {
 		case <-hedge:
 			delay *= 2 // on a slow link, many downloads at once would all time out
+			toAsk = 1
 		case got := <-results:
 			if got.found {
+				r.lastSource.Store(new(got.member))
 				return got.module, true, nil
 			}
 			if got.err != nil {
 				errs = append(errs, fmt.Errorf("%s: %w", got.member, got.err))
 			}
 			unanswered--
+			toAsk = 2 // a module that few members have must not cost a round trip for each of the others
 		}
 	}
 	return nil, false, errors.Join(errs...)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -53,6 +54,40 @@ func TestFetchWaitsForSlowMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		if got, err := f.Fetch(t.Context(), sha256.Sum256(module)); err != nil || !slices.Equal(got, module) {
 			t.Errorf("got %d bytes, %v; want the module", len(got), err)
+		}
+	})
+}
+
+// Requests wait for all three parts of a version, so a round trip for each member and part would exceed their timeout.
+func TestFetchFindsOnlyCopyInFewRoundTrips(t *testing.T) {
+	const roundTrip = 100 * time.Millisecond
+	var members []string
+	for i := range 15 {
+		members = append(members, fmt.Sprintf("m%02d", i))
+	}
+	// The search for the first part asks 1, 2, 4 and 8 members.
+	parts := []struct {
+		content    string
+		roundTrips time.Duration
+	}{{"manifest", 4}, {"module", 1}, {"configuration", 1}}
+	f := newFixtureBeside(t, members...)
+	synctest.Test(t, func(t *testing.T) {
+		for _, part := range parts {
+			for _, id := range members {
+				reply := &wire.ModuleReply{}
+				if id == members[len(members)-1] {
+					reply = &wire.ModuleReply{Found: true, Module: []byte(part.content)}
+				}
+				f.others.answers[id] = func(ctx context.Context, _ wire.Message) (wire.Message, error) {
+					jobs.Pause(ctx, roundTrip)
+					return reply, nil
+				}
+			}
+			began := time.Now()
+			got, err := f.Fetch(t.Context(), sha256.Sum256([]byte(part.content)))
+			if took := time.Since(began); err != nil || string(got) != part.content || took > part.roundTrips*roundTrip {
+				t.Errorf("got %q, %v after %v; want %q within %v", got, err, took, part.content, part.roundTrips*roundTrip)
+			}
 		}
 	})
 }

@@ -108,6 +108,8 @@ type Resolvers struct {
 	retestSchedule retestSchedule
 	renewals       renewals
 	bindErr        atomic.Pointer[error] // see BindError
+	// lastSource is the member that has sent the last fetched module.
+	lastSource atomic.Pointer[string]
 	// contents caches the results of contentsOf.
 	contents sync.Map
 	// twoWay maps a keyspace to the hash of a version that this node has found not to need ancestors.

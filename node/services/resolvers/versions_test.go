@@ -131,9 +131,15 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
+	return newFixtureBeside(t, "n2", "n3")
+}
+
+// newFixtureBeside is like newFixture, for a cluster with the given other members.
+func newFixtureBeside(t *testing.T, otherMembers ...string) *fixture {
+	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	file := config.Builtin(t.TempDir())
-	for _, id := range []string{"n2", "n3"} {
+	for _, id := range otherMembers {
 		n := file.Nodes[0]
 		n.ID, n.HTTP, n.Peer, n.Gossip = id, id+":1", id+":2", id+":3"
 		file.Nodes = append(file.Nodes, n)
