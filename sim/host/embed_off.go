@@ -1,6 +1,0 @@
-//go:build !simulator
-
-package host
-
-// built is empty without the simulator build tag; see embed.go.
-const built = ""
