@@ -245,6 +245,39 @@ test('the edit of a collection keeps its guard if a document with `empty` sends 
   assert.deepEqual([node.value('a/0'), document.refused.length], [null, 1]);
 });
 
+for (const [name, arrange] of Object.entries({
+  'already has a value': (node) => node.store('a/0', { n: 5 }),
+  'gets a value just before the creation arrives': (node) => {
+    node.onLine = (line, serve) => {
+      if (isWrite(line) && !node.value('a/0')) node.store('a/0', { n: 5 });
+      return serve();
+    };
+  },
+})) {
+  test(`a creation from before loaded is refused with its later edits if the key ${name}`, async (t) => {
+    const { node, open, reconnect } = setUp(t, 0);
+    node.isReachable = false;
+    const first = await open();
+    for (const key of ['a/0', 'a/1']) await first.edit(key, (old) => old ?? { n: 100 });
+    for (const key of ['a/0', 'a/1']) await first.edit(key, increment);
+    await first.close();
+    arrange(node);
+    const orders = await open();
+    await reconnect(orders);
+    assert.deepEqual(numbers(orders), { 'a/0': 5, 'a/1': 101 });
+    assert.deepEqual(refusedOf(orders), [['a/0', 101, 'precondition_failed', false]]);
+  });
+}
+
+test('a creation from after loaded is merged with that of another client', async (t) => {
+  const { node, openOffline, reconnect } = setUp(t, 0);
+  const orders = await openOffline();
+  await orders.edit('a/0', () => ({ n: 1 }));
+  node.store('a/0', { n: 5 });
+  await reconnect(orders);
+  assert.deepEqual([numbers(orders), orders.refused], [{ 'a/0': 6 }, []]);
+});
+
 test('a delete is refused if the store has changes that the device has not seen', async (t) => {
   const { node, openOffline, reconnect } = setUp(t, 4);
   const orders = await openOffline();

@@ -150,3 +150,15 @@ test('tabs that keep editing at once make one change each, and each sees its lat
   }
   assert.deepEqual([state.forks.length, steps.unsentEdits(state)], [2, 30]);
 });
+
+test('an edit that meets the refusal of a creation from before loaded is refused too', () => {
+  const store = new Store();
+  store.set({ other: 1 });
+  let keys = 0;
+  const add = (state, draft) => steps.addDraft(state, { empty: null, edits: 1, ...draft }, () => `key/${++keys}`);
+  const blank = steps.initialState(null);
+  const origin = add(blank, { origin: blank, value: '{"a":1}', isBeforeLoad: true });
+  const edited = add(steps.startAttempt(origin, store.read(), 0), { origin, value: '{"a":2}' });
+  const { sent, refused } = steps.startAttempt(edited, store.read(), 0);
+  assert.deepEqual([sent, refused.map(({ value }) => value)], [undefined, ['{"a":2}']]);
+});
