@@ -30,7 +30,6 @@ import (
 
 	"dynamo/node/model/causal"
 	"dynamo/node/model/record"
-	"dynamo/node/schema"
 	"dynamo/node/storage/disk"
 	"dynamo/node/storage/store/internal/engine"
 	"dynamo/node/storage/store/internal/hintqueue"
@@ -297,17 +296,6 @@ func (s *Store) RenewIdentity() error {
 	}
 	s.log.Warn("took a new disk identity", "dir", s.dir, "was", was.Node, "is", s.Identity().Node)
 	return nil
-}
-
-// MarkFormat durably marks the data directory, so that releases without the current storage format refuse to open it.
-// The caller must do so before it stores objects. Open does not, so that a node which finds its peers too old can go
-// back to its previous release.
-func (s *Store) MarkFormat() error {
-	if err := s.enter(); err != nil {
-		return err
-	}
-	defer s.exit()
-	return s.id.MarkFormat(schema.LatestFormat)
 }
 
 // Owns reports whether a is an actor of this disk's current incarnation. Only those may create dots.
