@@ -12,64 +12,95 @@ import (
 	"dynamo/internal/testenv"
 )
 
-// device is a browser profile whose tabs share one collection.
+// device is a browser profile whose tabs share their collections.
 type device struct {
 	tabs   []*tab
 	cables []*cable
 }
 
-// openLedger opens the collection in a tab. The tab notes every entry that it shows, also across reloads.
+// openLedger opens the collections in a tab. The tab notes every entry that it shows, also across reloads. A sale
+// creates a document, and adds its entry to two that are never deleted.
 const openLedger = `
 window.docs = await openAll('ledger/');
+[window.sales, window.stock] = [await openAll('sales/'), await openAll('stock/')];
+window.all = [docs, sales, stock];
 window.idsOf = (values) => [...values].flatMap((value) => value?.items.map(({ id }) => id) ?? []);
 const note = () => { for (const id of idsOf(docs.values.values())) localStorage[id] = 'seen'; };
 docs.subscribe(note);
-note();`
+note();
+window.saleOf = (id) => {
+	const add = (old) => ({ title: 'sold', count: (old?.count ?? 0) + 1, items: [...(old?.items ?? []), { id }] });
+	return [[stock, 'stock/tea', add], [sales, 'sales/' + id, add], [stock, 'stock/cups', add]];
+};`
 
 // ledgerStep makes one change, and returns its key. It returns "" if there is no document, or the call fails.
 const ledgerStep = `async (action, id, pick) => {
 	const key = action === 'create' ? 'ledger/' + id : [...docs.values.keys()][pick % docs.values.size];
 	if (!key) return '';
+	const add = (value) => { value.count++; value.items.push({ id }); };
 	const change = {
 		create: () => docs.edit(key, () => ({ title: id, count: 1, items: [{ id }] })),
-		edit: () => docs.edit(key, (value) => { value.count++; value.items.push({ id }); }),
+		edit: () => docs.edit(key, add),
+		sell: () => editTogether([...saleOf(id), [docs, key, add]]),
+		decline: () => editTogether([...saleOf('declined'), [docs, key, () => { throw new Error('no credit'); }]]),
 		delete: () => docs.delete(key),
 	}[action];
 	return change().then(() => key, () => '');
+}`
+
+// sellUntilReload goes on selling after it has returned. The IDs of these sales begin with its argument.
+const sellUntilReload = `async (id) => {
+	await editTogether(saleOf(id));
+	(async () => { for (let i = 0; i < 50; i++) await editTogether(saleOf(id + '-' + i)); })();
+	return true;
 }`
 
 // ledger has the changes that the devices have accepted.
 type ledger struct {
 	entries  map[string][]string  // by key
 	deleters map[string][]*device // by key
+	sales    []string
 }
 
 // TestOfflineLedger creates, edits and deletes documents in the tabs of two devices, while nodes and networks fail.
 // Each entry must be stored once, be reported as refused, or be deleted by a device that has shown it.
+// Each sale must be whole.
 func TestOfflineLedger(t *testing.T) {
 	s := startSite(t, 3)
 	devices := []*device{s.newDevice(t), s.newDevice(t)}
 	seed := testenv.FirstSeed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
-	l := ledger{map[string][]string{}, map[string][]*device{}}
+	l := ledger{entries: map[string][]string{}, deleters: map[string][]*device{}}
 	steps := 0
 	work := func() {
 		for range 25 {
 			steps++
 			d, id := devices[random.IntN(len(devices))], fmt.Sprint("e", steps)
-			action := []string{"create", "create", "edit", "edit", "edit", "edit", "edit", "delete"}[random.IntN(8)]
+			actions := []string{"create", "create", "edit", "edit", "edit", "edit", "edit", "delete", "sell", "sell", "decline"}
+			action := actions[random.IntN(len(actions))]
 			key := call[string](d.tabs[random.IntN(len(d.tabs))], ledgerStep, action, id, random.IntN(1000))
 			if key != "" && action == "delete" {
 				l.deleters[key] = append(l.deleters[key], d)
 			} else if key != "" {
 				l.entries[key] = append(l.entries[key], id)
 			}
+			if key != "" && action == "sell" {
+				l.sales = append(l.sales, id)
+			}
 		}
+	}
+	reloadWhileSelling := func(d *device) {
+		steps++
+		p, id := d.tabs[1], fmt.Sprint("e", steps)
+		call[bool](p, sellUntilReload, id)
+		l.sales = append(l.sales, id)
+		p.reload()
+		runInTab(connect(p, d.cables...), openLedger)
 	}
 	sync := func(devices ...*device) {
 		for _, d := range devices {
 			for _, p := range d.tabs {
-				runInTab(p, `await docs.whenSynced()`)
+				runInTab(p, `await Promise.all(all.map((collection) => collection.whenSynced()))`)
 			}
 		}
 	}
@@ -82,8 +113,10 @@ func TestOfflineLedger(t *testing.T) {
 	work()
 	devices[0].setCut(true)
 	work()
-	devices[0].tabs[1].reload()
-	runInTab(connect(devices[0].tabs[1], devices[0].cables...), openLedger)
+	for range 3 {
+		reloadWhileSelling(devices[0])
+	}
+	reloadWhileSelling(devices[1])
 	sync(devices[1])
 	restart(t, s.Nodes[0])
 	s.waitSynced(t)
@@ -97,7 +130,8 @@ func TestOfflineLedger(t *testing.T) {
 	sync(devices...)
 	sync(devices...)
 	s.checkLedger(t, l, devices)
-	t.Logf("seed %d: %d documents, %d of them with a delete", seed, len(l.entries), len(l.deleters))
+	s.checkSales(t, l, devices)
+	t.Logf("seed %d: %d documents, %d of them with a delete, and %d sales", seed, len(l.entries), len(l.deleters), len(l.sales))
 }
 
 func (s *site) newDevice(t *testing.T) *device {
@@ -108,7 +142,8 @@ func (s *site) newDevice(t *testing.T) *device {
 	first := open(t, s.browser, s.url)
 	d.tabs = []*tab{first, first.openTab(s.url)}
 	for _, p := range d.tabs {
-		runInTab(connect(p, d.cables...), openLedger)
+		// A creation from before the stock is loaded could be refused.
+		runInTab(connect(p, d.cables...), openLedger+`await stock.whenSynced()`)
 	}
 	return d
 }
@@ -166,6 +201,35 @@ func (s *site) checkLedger(t *testing.T, l ledger, devices []*device) {
 	for _, d := range devices {
 		for _, p := range d.tabs {
 			p.waitForValue(`() => JSON.stringify(Object.fromEntries([...docs.values.keys()].sort().map((key) => [key, docs.values.get(key).count])))`, string(counts))
+		}
+	}
+}
+
+// checkSales expects all parts of each sale that was accepted, and all or none of one that a reload has interrupted.
+func (s *site) checkSales(t *testing.T, l ledger, devices []*device) {
+	sold := call[[]string](devices[0].tabs[0], `() => idsOf(sales.values.values()).sort()`)
+	for _, id := range l.sales {
+		if !slices.Contains(sold, id) {
+			t.Errorf("the sale %s is lost", id)
+		}
+	}
+	for _, id := range sold {
+		if stored := s.stored(t, "sales/"+id); stored == nil || stored.Count != 1 || id == "declined" {
+			t.Errorf("the store has %+v for the sale %s", stored, id)
+		}
+	}
+	for _, key := range []string{"stock/tea", "stock/cups"} {
+		stored := s.stored(t, key)
+		if stored == nil {
+			t.Fatalf("%s has no value", key)
+		}
+		var ids []string
+		for _, item := range stored.Items {
+			ids = append(ids, item.ID)
+		}
+		slices.Sort(ids)
+		if stored.Count != len(sold) || !slices.Equal(ids, sold) {
+			t.Errorf("%s has counted %d sales, with the entries %v; want %v", key, stored.Count, ids, sold)
 		}
 	}
 }

@@ -18,6 +18,7 @@ func TestOfflinePages(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *cable){
 		"Vue": s.testVue, "NetworkFirst": s.testNetworkFirst, "CacheFirst": s.testCacheFirst,
 		"FrozenTab": s.testFrozenTab, "PlainHTTP": s.testPlainHTTP,
+		"IdleFrozenTab": s.testIdleFrozenTab, "LostConnection": s.testLostConnection,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, newCable(t, s.Nodes[0].HTTP)) })
 	}
@@ -120,12 +121,8 @@ func (s *site) testFrozenTab(t *testing.T, network *cable) {
 			window.fetch = (url) => new Promise(() => stuck.add(url.includes('r=quorum')).size === 2 && resolve());
 			list.edit((value) => { value.count = 1; });
 		})`)
-	setState := func(state page.SetWebLifecycleStateState) {
-		_, err := chromedp.Call(frozen.ctx, page.SetWebLifecycleState, page.SetWebLifecycleStateParams{State: state})
-		assert.OK(t, err)
-	}
-	setState(page.SetWebLifecycleStateStateFrozen)
-	defer setState(page.SetWebLifecycleStateStateActive)
+	setLifecycle(frozen, page.SetWebLifecycleStateStateFrozen)
+	defer setLifecycle(frozen, page.SetWebLifecycleStateStateActive)
 
 	for _, key := range "abcdef" {
 		s.patch(t, "frozen-"+string(key), `{"title":"new"}`)
@@ -135,6 +132,58 @@ func (s *site) testFrozenTab(t *testing.T, network *cable) {
 	if got := s.stored(t, "frozen-a"); got.Count != 2 {
 		t.Errorf("the store has %+v, want the edits of both tabs", got)
 	}
+}
+
+func setLifecycle(p *tab, state page.SetWebLifecycleStateState) {
+	p.t.Helper()
+	_, err := chromedp.Call(p.ctx, page.SetWebLifecycleState, page.SetWebLifecycleStateParams{State: state})
+	assert.OK(p.t, err)
+}
+
+// testIdleFrozenTab freezes a tab that has just used the storage. It still gets the messages of the visible tab, and
+// its own listener of the freeze edits too. An access to a storage would block the visible tab.
+func (s *site) testIdleFrozenTab(t *testing.T, network *cable) {
+	const openBoth = `window.lists = [await openList('idle'), await openList('idle-local', { storage: localStorage })];
+		window.count = () => Promise.all(lists.map((list) => list.edit((value) => { value.count = (value.count ?? 0) + 1; })));
+		window.synced = () => Promise.all(lists.map((list) => list.whenSynced()));
+		await synced();`
+	frozen := connect(open(t, s.browser, s.url), network)
+	visible := connect(frozen.openTab(s.url), network)
+	runInTab(visible, openBoth)
+	frozen.setHidden(true)
+	runInTab(frozen, `let isFrozen = false;
+		window.accesses = 0;
+		for (const [object, name] of [[IDBDatabase.prototype, 'transaction'], [indexedDB, 'open'], [navigator.locks, 'request']]) {
+			const method = object[name];
+			object[name] = function (...args) {
+				if (isFrozen && !String(args[0]).endsWith('#turn')) accesses++;
+				return method.apply(this, args);
+			};
+		}
+		addEventListener('resume', () => { isFrozen = false; }, { capture: true });
+		document.addEventListener('freeze', () => { isFrozen = true; count(); });`+openBoth)
+	setLifecycle(frozen, page.SetWebLifecycleStateStateFrozen)
+	runInTab(visible, `for (let i = 0; i < 3; i++) await count().then(synced)`)
+	setLifecycle(frozen, page.SetWebLifecycleStateStateActive)
+
+	runInTab(frozen, `await synced()`)
+	frozen.waitForValue(`() => lists.map((list) => list.value.count) + ' with ' + accesses + ' accesses'`, "4,4 with 0 accesses")
+}
+
+// testLostConnection aborts all transactions of the present connection to IndexedDB, as Safari can.
+func (s *site) testLostConnection(t *testing.T, network *cable) {
+	network.setCut(true)
+	p := connect(open(t, s.browser, s.url), network)
+	runInTab(p, `const list = await openList('lost');
+		const { transaction } = IDBDatabase.prototype;
+		let lost;
+		IDBDatabase.prototype.transaction = function (...args) {
+			const begun = transaction.apply(this, args);
+			if (this === (lost ??= this)) queueMicrotask(() => begun.abort());
+			return begun;
+		};
+		const count = () => list.edit((value) => { value.count = 1; });
+		await count().catch(count)`)
 }
 
 // testPlainHTTP opens more documents than the browser has connections, in a page without Web Locks.

@@ -481,6 +481,148 @@ test('an edit touches only its own document', async (t) => {
   assert.deepEqual([reads.mock.callCount(), writes.mock.callCount()], [2, 1]);
 });
 
+/** Sells with the collections a/ and b/: it creates a document, and counts in one of each. */
+const sell = (a, b, name) =>
+  OfflineCollection.editTogether([
+    [a, `a/${name}`, () => ({ n: 1 })],
+    [a, 'a/0', increment],
+    [b, 'b/0', increment],
+  ]);
+const books = (a, b) => [a.values.size - 1, a.values.get('a/0').n, b.values.get('b/0').n];
+
+/** Returns the collections a/ and b/, which have different locks, and are offline. */
+async function openTill({ node, open }, options) {
+  const openBoth = async () => [await open('a/', options), await open('b/', { user: 'bob', ...options })];
+  if (node.isReachable) for (const offline of await openBoth()) await offline.close();
+  node.isReachable = false;
+  return openBoth();
+}
+
+test('edits together show at once and whole, and keep their order among other edits', async (t) => {
+  const device = setUp(t, 1);
+  const [a, b] = await openTill(device);
+  const seen = new Set();
+  for (const offline of [a, b]) offline.subscribe(() => seen.add(books(a, b).join()));
+  const sales = [];
+  for (let i = 1; i <= 20; i++) {
+    sales.push(sell(a, b, i));
+    assert.deepEqual(books(a, b), [i, i, i]);
+    for (let ticks = 0; ticks < i * i; ticks++) await null; // each sale meets another step of a transaction
+  }
+  await Promise.all(sales);
+  for (const text of seen) assert.equal(new Set(text.split(',')).size, 1, `a listener has seen ${text}`);
+
+  const double = (value) => (value.n *= 2);
+  const twice = [b, 'b/0', double];
+  await Promise.all([
+    b.edit('b/0', increment),
+    OfflineCollection.editTogether([twice, twice]),
+    b.edit('b/0', increment),
+  ]);
+  await Promise.all([a, b].map(device.reconnect));
+  assert.deepEqual([books(a, b), device.node.value('b/0').n], [[20, 20, 85], 85]);
+});
+
+for (const [name, fault] of Object.entries({
+  ends: () => new Promise(() => {}),
+  'fails from then on': () => Promise.reject(new Error('off')),
+  'fails once': (isFirst, write) => (isFirst ? Promise.reject(new Error('off')) : write()),
+})) {
+  test(`edits together are stored all or none if the device ${name} at any write`, async (t) => {
+    for (let writes = 0, hasFailed = true; hasFailed; writes++) {
+      await t.test(`after ${writes} writes`, async (t) => {
+        const device = setUp(t, 1);
+        const { clock, node, texts, storage } = device;
+        let left = Infinity;
+        let end;
+        const ended = new Promise((resolve) => (end = resolve));
+        const limited = (write) => (name, text) =>
+          left-- > 0 ? write(name, text) : Promise.race([fault(left === -1, () => write(name, text)), ended]);
+        const failing = { ...storage, setItem: limited(storage.setItem), removeItem: limited(storage.removeItem) };
+        const [a, b] = await openTill(device, { storage: failing });
+        await sell(a, b, 'first');
+        await clock.advance(0);
+        left = writes;
+        let outcome;
+        sell(a, b, 'second').then(
+          () => (outcome = 2),
+          () => (outcome = 1),
+        );
+        await clock.advance(MINUTE);
+        hasFailed = outcome !== 2;
+        if (outcome) assert.deepEqual(books(a, b), [outcome, outcome, outcome]);
+
+        const restarted = await openTill(device, { storage: { ...storage } });
+        const sales = outcome ?? 1;
+        assert.deepEqual(books(...restarted), [sales, sales, sales]);
+        await Promise.all(restarted.map(device.reconnect));
+        assert.deepEqual([node.value('a/0').n, node.value('b/0').n, texts.size], [sales, sales, 4 + sales]);
+        end();
+      });
+    }
+  });
+}
+
+test('edits together fail with an edit on which one builds, and take those along that build on them', async (t) => {
+  const device = setUp(t, 3);
+  const [a, b] = await openTill(device);
+  let fail;
+  t.mock.method(device.storage, 'setItem', () => new Promise((_, reject) => (fail = reject)), { times: 1 });
+  const edits = [a.edit('a/0', increment)];
+  await device.clock.advance(0);
+  const unchanged = [a, 'a/0', () => {}];
+  edits.push(OfflineCollection.editTogether([unchanged, [b, 'b/0', increment]]), b.edit('b/0', increment));
+  fail(new Error('full'));
+  await Promise.all(edits.map((edit) => assert.rejects(edit, /full/)));
+  assert.deepEqual([books(a, b), a.unsent, b.unsent], [[2, 0, 0], 0, 0]);
+  await sell(a, b, 'next');
+  assert.deepEqual(books(...(await openTill(device))), [3, 1, 1]);
+});
+
+test('two collections can edit the same document together', async (t) => {
+  const { node, open, openOffline, reconnect } = setUp(t, 1);
+  const both = [await openOffline(), await open('a/0')];
+  await reconnect(both[1]);
+  await OfflineCollection.editTogether(both.map((offline) => [offline, 'a/0', increment]));
+  await Promise.all(both.map(reconnect));
+  assert.deepEqual([node.value('a/0').n, both.map(numbers)], [2, [{ 'a/0': 2 }, { 'a/0': 2 }]]);
+});
+
+test('one wrong edit keeps the others from being made', async (t) => {
+  const device = setUp(t, 1);
+  const { storage, open, openDocument } = device;
+  const [a, b] = await openTill(device);
+  const [closed, loggedOut] = [await open('c/'), await open('d/', { user: 'eve' })];
+  await closed.close();
+  device.texts.delete('+dynamo-offline/eve/orders/d%2F');
+  const create = () => ({ n: 1 });
+  for (const [edit, message] of [
+    [[b, 'b/0', () => assert.fail('no credit')], /no credit/],
+    [[b, 'a/0', increment], /begins with "b\/"/],
+    [[b, 'b/0'], /needs a function/],
+    [[await openDocument('b/0'), 'b/0', increment], /of the form/],
+    [[await open('b/', { storage: { ...storage } }), 'b/0', increment], /the same storage/],
+    [[closed, 'c/0', create], /is closed/],
+    [[loggedOut, 'd/0', create], /was deleted/],
+  ]) {
+    await assert.rejects(OfflineCollection.editTogether([[a, 'a/0', increment], edit]), message);
+    assert.deepEqual([books(a, b), a.unsent], [[0, 0, 0], 0]);
+  }
+  await OfflineCollection.editTogether([]);
+  assert.deepEqual(books(...(await openTill(device))), [0, 0, 0]);
+});
+
+test('a burst of edits calls a listener at once, and once more for the rest', async (t) => {
+  const orders = await setUp(t, 100).openOffline();
+  const seen = [];
+  orders.subscribe(() => seen.push(orders.unsent));
+  const edits = [...orders.values.keys()].map((key) => orders.edit(key, increment));
+  assert.deepEqual(seen, [1]);
+  await null;
+  assert.deepEqual(seen, [1, 100]);
+  await Promise.all(edits);
+});
+
 test('a collection checks its arguments', async (t) => {
   const { storage, open } = setUp(t, 1);
   const orders = await open();

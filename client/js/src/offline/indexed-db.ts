@@ -1,5 +1,6 @@
 // Transactions on the texts in IndexedDB. A request costs far more than the bytes that it reads.
 import { Scope } from '../scope.js';
+import { onFreeze, whenAwake } from './freeze.js';
 import type { Texts, Transact, Wanted } from './transact.js';
 
 const DATABASE = 'dynamo-offline';
@@ -74,7 +75,7 @@ export async function transactInIndexedDB(...[wanted, change]: Parameters<Transa
   const scope = new Scope();
   let wasFrozen = false;
   try {
-    const transaction = await begin();
+    const transaction = await whenAwake(begin);
     // A transaction that waits for a frozen page would block those of all other tabs.
     const giveWay = () => {
       try {
@@ -82,7 +83,7 @@ export async function transactInIndexedDB(...[wanted, change]: Parameters<Transa
         wasFrozen = true;
       } catch {} // it is being committed, and needs this page no more
     };
-    globalThis.document?.addEventListener?.('freeze', giveWay, { signal: scope.signal });
+    onFreeze(giveWay, scope.signal);
     const table = transaction.objectStore(TABLE);
     const texts = change(await readTable(table, wanted));
     if (texts.size === 0) return;
@@ -95,6 +96,7 @@ export async function transactInIndexedDB(...[wanted, change]: Parameters<Transa
       transaction.onabort = () => reject(transaction.error ?? new Error(`failed to store ${[...texts.keys()][0]}`));
     });
   } catch (error) {
+    disconnect(); // Safari can lose a connection without closing it
     if (!wasFrozen) throw error;
   } finally {
     scope.close();

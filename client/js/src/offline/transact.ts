@@ -1,5 +1,15 @@
 // What the engine needs of a storage.
 
+/** A place for texts that outlasts the program, such as a folder. The empty text stands for none. */
+export interface OfflineStorage {
+  getItem(name: string): string | null | undefined | Promise<string | null | undefined>;
+  setItem(name: string, text: string): unknown;
+  /** Returns all names. Only a collection needs it. */
+  getAllKeys?(): readonly string[] | Promise<readonly string[]>;
+  /** Without it, a text is removed by setting the empty one. */
+  removeItem?(name: string): unknown;
+}
+
 /** Texts by their names. */
 export type Texts = Map<string, string>;
 

@@ -4,6 +4,7 @@ import { OfflineCollection, OfflineDocument } from 'dynamo-client/offline';
 
 Object.assign(globalThis, {
   connect: (endpoints) => Object.assign(globalThis, { endpoints, client: new Client({ endpoints, timeoutMs: 60000 }) }),
-  openList: (key) => OfflineDocument.open(client, 'docs', key, { empty: { items: [] } }),
+  openList: (key, options) => OfflineDocument.open(client, 'docs', key, { empty: { items: [] }, ...options }),
   openAll: (prefix) => OfflineCollection.open(client, 'docs', prefix),
+  editTogether: OfflineCollection.editTogether,
 });
