@@ -32,7 +32,7 @@ func TestConflictsOverHTTP(t *testing.T) {
 	if len(page.Conflicts) != 1 || page.Conflicts[0].Why != "trap true" || page.Conflicts[0].Count != 100 {
 		t.Fatalf("unexpected result: %+v", page)
 	}
-	for _, bad := range []string{"limit=0", "limit=1001", "unmerged=1", "prefix=a"} {
+	for _, bad := range []string{"limit=0", "limit=1001", "unmerged=2", "prefix=a"} {
 		h.do(t, "GET", "/v1/conflicts/ks?"+bad, "").problem(t, 400, "bad_request")
 	}
 }

@@ -32,10 +32,12 @@ var errStopping = errors.New("the node is stopping")
 // members, and fails while this node is being refilled, is slow, or has withdrawn because its disk hangs. With
 // synced=true, the node must also have caught up with the members that it reaches.
 func (s *Server) readiness(c *request) error {
-	level, given := c.query.get("quorum")
+	level, _ := c.query.get("quorum")
 	majority := level == "majority" && s.opts.Majority != nil
-	quorum := level == "true" || majority
-	if given && !quorum && level != "false" {
+	quorum, err := c.query.boolean("quorum", false)
+	if majority {
+		quorum = true
+	} else if err != nil {
 		return badRequest("quorum=%q must be true, false or majority", level)
 	}
 	synced, err := c.query.boolean("synced", false)

@@ -136,9 +136,44 @@ func TestUnexpectedBody(t *testing.T) {
 	for _, body := range []string{"Content-Length: 30\r\n\r\nGET /healthz HTTP/1.1\r\nHost: x\r\n", "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"} {
 		w := dial(t, h.addr)
 		w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n%s", body)
-		w.read("GET").want(t, 200)
+		w.read("GET").problem(t, 400, "bad_request")
 		w.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
 		w.wantClosed()
+	}
+}
+
+// A body may have parameters, without which the request would do something else.
+func TestBodiesAreNeverIgnored(t *testing.T) {
+	h := start(t, func(o *Options) { o.Faults, o.History = newFakeAdmin(), changedHistory{} })
+	for _, r := range h.table() {
+		path := strings.NewReplacer("{keyspace}", "ks", "{key}", "k").Replace(r.pattern)
+		for _, e := range r.endpoints {
+			if e.body != bodyNone {
+				continue
+			}
+			t.Run(e.method+" "+path, func(t *testing.T) {
+				for _, body := range []string{"r=1", "dry_run=true", `{"dry_run":true}`, "{}" + strings.Repeat(" ", 10_000) + "r=1"} {
+					chunked := dial(t, h.addr)
+					chunked.send("%s %s HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", e.method, path, len(body), body)
+					for _, a := range []testResponse{h.do(t, e.method, path, body), chunked.read(e.method)} {
+						if p := a.problem(t, 400, "bad_request"); !strings.Contains(p["detail"].(string), "takes no body") {
+							t.Errorf("rejected for another reason: %v", p)
+						}
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestEmptyObjectIsNoBody(t *testing.T) {
+	w := dial(t, start(t).addr) // the connection stays open
+	for _, body := range []string{
+		"Content-Length: 2\r\n\r\n{}", "Content-Length: 3\r\n\r\n{}\n",
+		"Transfer-Encoding: chunked\r\n\r\n1\r\n{\r\n1\r\n}\r\n0\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+	} {
+		w.send("DELETE /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n%s", body)
+		w.read("DELETE").want(t, 204)
 	}
 }
 
