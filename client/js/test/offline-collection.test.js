@@ -11,6 +11,7 @@ const DAY = 24 * 60 * MINUTE;
 
 const noRoute = () => Promise.reject(new TypeError('Failed to fetch'));
 const isWrite = ({ op }) => op !== 'get';
+const found = (entry) => ({ status: 200, ...entry, value_base64: btoa(entry.text) });
 const increment = (value) => value.n++;
 const numbers = ({ values }) => Object.fromEntries([...values].map(([key, { n }]) => [key, n]));
 const refusedOf = ({ refused }) =>
@@ -405,6 +406,91 @@ test('a value that has expired is gone before its event arrives', async (t) => {
   await clock.advance(2 * MINUTE);
   await orders.whenSynced();
   assert.deepEqual(numbers(orders), { 'a/0': 0 });
+});
+
+for (const [kind, open, shown] of [
+  ['collection', (device) => device.open(), ({ values }) => values.get('a/0')?.n],
+  ['document', (device) => device.openDocument('a/0'), ({ value }) => value?.n],
+]) {
+  for (const aheadMs of [0, 5000]) {
+    test(`a ${kind} drops a value at its deadline, if the device's clock is ${aheadMs} ms ahead`, async (t) => {
+      const device = setUp(t, 0);
+      const { clock, node } = device;
+      const expires = new Date(clock.now + 40 * DAY).toISOString();
+      node.store('a/0', { n: 1 }, { expires });
+      const isEarly = () => clock.now < Date.parse(expires) + aheadMs;
+      node.onLine = (_, serve) => (isEarly() ? found(node.entries.get('a/0')) : serve());
+      const offline = await open(device);
+      clock.sleep(40 * DAY - 2 * MINUTE);
+      node.requests.length = 0;
+      await clock.advance(2 * MINUTE - 1);
+      assert.deepEqual([shown(offline), node.requests.filter(({ lines }) => lines.length > 0)], [1, []]);
+      await clock.advance(1 + 2 * aheadMs);
+      assert.equal(shown(offline), undefined);
+    });
+  }
+
+  /** Returns an open copy that has read the old value after the event of a new one, and the function that ends that. */
+  const readTooEarly = async (device, value) => {
+    const { clock, node } = device;
+    const [offline, old] = [await open(device), node.entries.get('a/0')];
+    node.onLine = () => found(old);
+    node.store('a/0', value);
+    await clock.advance(0);
+    assert.equal(shown(offline), 0);
+    return [offline, () => (node.onLine = (_, serve) => serve())];
+  };
+
+  for (const value of [{ n: 1 }, null]) {
+    test(`a ${kind} reads until it finds the state of its latest event, ${JSON.stringify(value)}`, async (t) => {
+      const device = setUp(t, 1);
+      const { clock, node } = device;
+      const [offline, replicate] = await readTooEarly(device, value);
+      node.requests.length = 0;
+      await clock.advance(10 * MINUTE);
+      assert.ok(node.requests.length <= 10, `${node.requests.length} requests`);
+      replicate();
+      await clock.advance(10 * MINUTE);
+      node.requests.length = 0;
+      await clock.advance(60 * MINUTE);
+      assert.deepEqual([shown(offline), node.requests], [value?.n, []]);
+    });
+  }
+
+  test(`a ${kind} finds that state in whenSynced, and after a reload`, async (t) => {
+    const device = setUp(t, 1);
+    const [offline, replicate] = await readTooEarly(device, { n: 1 });
+    await offline.whenSynced(); // no majority has the write
+    replicate();
+    await offline.whenSynced();
+    assert.equal(shown(offline), 1);
+
+    device.node.store('a/0', { n: 0 });
+    await offline.close();
+    const [closed, replicateAgain] = await readTooEarly(device, { n: 2 });
+    await device.clock.advance(10 * MINUTE);
+    await closed.close();
+    replicateAgain();
+    assert.equal(shown(await open(device)), 2);
+  });
+}
+
+test('whenSynced does not take a read for current that began before it, and has missed an event', async (t) => {
+  const { clock, node, open } = setUp(t, 1);
+  const [orders, old] = [await open(), node.entries.get('a/0')];
+  node.onRequest = (_, serve) => {
+    const response = serve();
+    return new Promise((resolve) => setTimeout(() => resolve(response), 100));
+  };
+  node.onLine = t.mock.fn(
+    (_, serve) => serve(),
+    () => found(old),
+    { times: 1 },
+  );
+  node.store('a/0', { n: 1 });
+  await clock.advance(0);
+  const [shown] = await Promise.all([orders.whenSynced().then(() => numbers(orders)), clock.advance(MINUTE)]);
+  assert.deepEqual(shown, { 'a/0': 1 });
 });
 
 test('whenSynced ends although the store keeps changing', async (t) => {

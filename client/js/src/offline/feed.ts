@@ -15,7 +15,7 @@ export const ETAG_UNKNOWN = '?';
 
 export interface FeedListener {
   /** The store has reported these ETags, by the IDs of their documents. */
-  announce(etags: Iterable<[id: string, etag: string]>): void;
+  announce(etags: [id: string, etag: string][]): void;
   /** Returns the documents that the device has, or is about to have. */
   knownIds(): string[];
   /** The feed works again after an error. */

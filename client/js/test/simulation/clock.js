@@ -20,6 +20,12 @@ export class VirtualClock {
     replace(t, performance, 'now', () => this.now);
   }
 
+  /** Lets time pass while the timers stand still, as on a device that sleeps. */
+  sleep(ms) {
+    this.now += ms;
+    for (const timer of this.#timers) timer.at += ms;
+  }
+
   /** Runs the timers of the next `ms` in order, each with all the promises that it settles. */
   async advance(ms) {
     const end = this.now + ms;
