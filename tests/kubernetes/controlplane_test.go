@@ -32,7 +32,7 @@ const (
 	namespace = "shop"
 	apiToken  = "test-token"
 
-	previousRelease = "1ab4da6c8469" // 0.14
+	previousRelease = "838461221295" // 0.15
 
 	core = "/api/v1/namespaces/" + namespace
 	apps = "/apis/apps/v1/namespaces/" + namespace

@@ -41,7 +41,7 @@ func (p *controlPlane) checkGeneratedCertificates() map[string][]byte {
 	return secret
 }
 
-// checkUpgradeWithoutTLS replaces the release by one of the previous chart with its defaults, and takes both ways out.
+// checkUpgradeWithoutTLS replaces the release by one of the previous chart without TLS, and moves that to TLS.
 func (p *controlPlane) checkUpgradeWithoutTLS() {
 	previous := filepath.Join(p.dir, "previous.tgz")
 	if err := exec.Command("git", "-C", "../..", "archive", "--output", previous, previousRelease+":configs/helm").Run(); err != nil {
@@ -49,7 +49,7 @@ func (p *controlPlane) checkUpgradeWithoutTLS() {
 	}
 	p.helm("uninstall", "dynamo")
 	assert.OK(p.t, p.call("DELETE", core+"/secrets/"+generatedCertificates, "", nil))
-	p.helm("install", "dynamo", previous)
+	p.helm("install", "dynamo", previous, "--set", "tls.enabled=false,tls.http=off")
 
 	upgrade := func(flags string) []string {
 		return append([]string{"upgrade", "dynamo", chart, "--no-hooks"}, strings.Fields(flags)...) // no controller runs the jobs
@@ -63,13 +63,12 @@ func (p *controlPlane) checkUpgradeWithoutTLS() {
 			}
 		}
 	}
-	wantRefusals("", "--reuse-values", "--set tls.peers=accept", "--set tls.http=accept", "--set tls.http=off", "--set tls.existingSecret=own")
+	wantRefusals("--reset-values", "--set tls.peers=accept", "--set tls.http=accept", "--set tls.http=off", "--set tls.existingSecret=own")
 
-	p.helm(upgrade("--reuse-values --set tls.http=off")...)
+	p.helm(upgrade("--reuse-values")...)
 	if file := p.clusterFile(); !file.Insecure || file.TLS != (config.TLS{}) {
 		p.t.Errorf("without certificates: %+v", file)
 	}
-	wantRefusals("--reset-values")
 
 	p.helm(upgrade("--set tls.peers=accept,tls.http=accept")...)
 	first := p.secret(generatedCertificates)

@@ -21,9 +21,9 @@ func TestChartWithReleasedValues(t *testing.T) {
 	p := &controlPlane{t: t, dir: t.TempDir()} // rendering needs no API server
 	defaults := p.releasedFile(previousRelease, "configs/helm/dynamo/values.yaml")
 	allParts := p.releasedFile(previousRelease, "tests/kubernetes/"+everything)
-	// The defaults have no TLS, so they need one of the two choices that the refusal names.
 	choices := []string{
 		allParts,
+		p.write("none.yaml", "{}"),
 		p.write("move.yaml", "tls: {enabled: true, peers: accept, http: accept}"),
 		p.write("stay.yaml", "tls: {enabled: false, http: off}"),
 	}

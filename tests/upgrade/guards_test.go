@@ -11,7 +11,7 @@ import (
 	"dynamo/tests/testcluster"
 )
 
-// Only n1 is upgraded, so the queues of most keys are on nodes that do not know operations which need a value.
+// Only n1 is upgraded, so the queues of most keys are on nodes of the previous release.
 func TestGuardedEditsInMixedCluster(t *testing.T) {
 	const keys, addTea = 20, `{"add":{"tea":1}}`
 	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{
@@ -63,13 +63,6 @@ func TestGuardedEditsInMixedCluster(t *testing.T) {
 	refused := failsWith("precondition_failed")
 	create := client.BatchItem{Op: client.BatchApply, Value: []byte(addTea), IfNoneMatch: true}
 	edit := client.BatchItem{Op: client.BatchApply, Value: []byte(addTea), IfExists: true}
-
-	// The TypeScript client recognizes a node of the previous release by these messages.
-	forAll("n2", create, failsWith(`unknown field "if_none_match"`))
-	forAll("n2", edit, failsWith(`unknown field "if_gone"`))
-	if r := c.await(400, "n2", "POST", "/v1/kv/carts/k0", addTea, "X-Dynamo-If-Gone", "refuse"); !strings.Contains(string(r.Body), `"X-Dynamo-If-Gone applies only to a PUT`) {
-		t.Errorf("got the refusal %s", r.Body)
-	}
 
 	forAll("n1", edit, refused)
 	forAll("n1", create, succeeds)

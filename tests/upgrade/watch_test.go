@@ -11,7 +11,7 @@ import (
 )
 
 // moveWatch resumes one watch of two keys through each of the nodes in turn, and edits a large value
-// meanwhile. Release 0.4 has neither watches of keys nor deltas, and must not cause a reset.
+// meanwhile. No release may cause a reset.
 func (c *cluster) moveWatch(nodes ...string) {
 	const keyspace, key = "watched", "doc/a"
 	ctx, cancel := context.WithTimeout(c.t.Context(), 3*testcluster.Timeout)
