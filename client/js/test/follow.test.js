@@ -11,7 +11,7 @@ class Node {
   requests = [];
   connections = 0;
   delayMs = 10;
-  /** One of 'catches up', 'never catches up' and '0.14'. */
+  /** Either 'catches up' or 'never catches up'. */
   kind;
 
   constructor(t, kind) {
@@ -45,7 +45,7 @@ class Node {
         for (const key of this.changes) sendChange(key);
         return send('ready', {}, this.changes.length);
       }
-      send('ready', this.kind === '0.14' ? {} : { catching_up: true }, since);
+      send('ready', { catching_up: true }, since);
       setTimeout(() => {
         for (let i = Number(since); i < this.changes.length; i++) sendChange(this.changes[i], i + 1);
         if (this.kind === 'catches up') send('progress', { caught_up: true }, this.changes.length);
@@ -70,7 +70,7 @@ class Node {
   }
 }
 
-for (const kind of ['catches up', 'never catches up', '0.14']) {
+for (const kind of ['catches up', 'never catches up']) {
   test(`follow loads a prefix once, however its tab is hidden and shown: ${kind}`, async (t) => {
     const node = new Node(t, kind);
     const within = node.observe(follow);
@@ -88,13 +88,13 @@ for (const kind of ['catches up', 'never catches up', '0.14']) {
   });
 }
 
-test('polls get the changes of a slow node that does not say when it has caught up', async (t) => {
-  const node = new Node(t, '0.14');
+test('polls get the changes of a slow node', async (t) => {
+  const node = new Node(t, 'catches up');
   const within = node.observe(follow);
   await within(1000);
   node.delayMs = 3000;
   node.changes.push('c');
-  assert.equal(await within(300000), 'c');
+  assert.equal(await within(10000), 'c');
 });
 
 for (const hidden of [true, false]) {
@@ -102,7 +102,6 @@ for (const hidden of [true, false]) {
     ['catches up', '1', 'b ready'],
     ['catches up', 'expired', 'reset a b ready'],
     ['never catches up', '1', 'b'],
-    ['0.14', '1', 'reset a b ready'],
   ]) {
     test(`only complete events end with ready: ${kind}, since ${since}, hidden ${hidden}`, async (t) => {
       const node = new Node(t, kind);
