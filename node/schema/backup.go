@@ -19,7 +19,7 @@ type BackupCatalog struct {
 	Keyspaces []BackupKeyspace `json:"keyspaces"`
 	// Hints counts the hints on reachable members.
 	Hints int64 `json:"hints"`
-	// HintHolders are the members that have these hints. Release 0.14 sends neither them nor ReceiptSeconds.
+	// HintHolders are the members that have these hints.
 	HintHolders []string `json:"hint_holders,omitempty"`
 	// Unreachable are the members that have not said whether they have hints.
 	Unreachable []string `json:"unreachable,omitempty"`

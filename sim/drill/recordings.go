@@ -1,14 +1,9 @@
 package drill
 
 import (
-	"maps"
-	"path"
-	"slices"
-	"strings"
 	"time"
 
 	"dynamo/node/config"
-	"dynamo/node/storage/disk"
 	"dynamo/sim"
 	"dynamo/sim/history"
 	"dynamo/sim/recorded"
@@ -34,13 +29,8 @@ func (s *stage) continueRecording(r *recorded.Recording) {
 	o := s.opts.simOptions(file)
 	h := sim.NewHarness(s.Ctx, s.Reporter, sim.New(o))
 	defer h.Close()
+	h.PlantFiles(file, r.Files)
 	for _, n := range file.Nodes {
-		for _, name := range slices.Sorted(maps.Keys(r.Files)) {
-			if strings.HasPrefix(name, n.Data+"/") {
-				s.Must(disk.MakeDir(h.LiveDisk(n.ID), path.Dir(name)))
-				s.Must(disk.ReplaceFile(h.LiveDisk(n.ID), path.Dir(name), path.Base(name), r.Files[name]))
-			}
-		}
 		h.SetFree(n.ID, ampleBytes)
 	}
 	// restartAt lets time pass while the nodes are down, which is cheaper than simulating it.

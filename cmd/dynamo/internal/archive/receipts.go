@@ -88,12 +88,6 @@ func (s *Snapshot) receiptBlocks(id TreeID) (data, index []Block) {
 	return data, index
 }
 
-// HasReceipts reports whether a tree has any receipts.
-func (s *Snapshot) HasReceipts(id TreeID) bool {
-	data, _ := s.receiptBlocks(id)
-	return len(data) > 0
-}
-
 // ReceiptDots returns the dots of a tree's receipts, by key. It reads only indexes.
 func (s *Snapshot) ReceiptDots(ctx context.Context, id TreeID) (map[string]causal.Dots, error) {
 	byKey := make(map[string]causal.Dots)

@@ -131,9 +131,6 @@ func TestUnreadableHintsDoNotFailBackup(t *testing.T) {
 	withHinted(t, "siblings", "old", func(t *testing.T, h *hinted) {
 		h.write(h.keys[1], "new")
 		h.heal()
-		h.refuseNewModes()
-		h.backup()
-		h.expectLog("pending hints")
 		h.isSilent.Store(true)
 		h.backup()
 		h.expectLog("pending hints")

@@ -107,10 +107,6 @@ func (c *receiptCopy) copyKeys(ctx context.Context, keys [][]byte, added map[str
 				return err
 			}
 			return c.copyKeys(ctx, keys[len(keys)/2:], added)
-		case isUnknownMode(err):
-			c.coverage = archive.ReceiptsUnknown
-			c.tree.run.lacksReceipts.Store(true)
-			return nil
 		case err != nil:
 			return err
 		case page.Partial:

@@ -20,11 +20,14 @@ import (
 
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/archive"
+	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/storage"
+	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
 	"dynamo/node/model/causal"
 	"dynamo/node/model/wire"
 	"dynamo/sim/oracle"
+	"dynamo/sim/recorded"
 )
 
 // ledger runs the jobs of each key one after another. Job i raises the field n to i, so a value shows which jobs it
@@ -351,45 +354,51 @@ func TestProgressIncludesReceipts(t *testing.T) {
 	})
 }
 
-// refuseNewModes makes the next backup meet a node of release 0.14.
-func (f *fixture) refuseNewModes() {
-	f.intercept = func(r *http.Request) (*http.Response, error) {
-		if m, err := wire.Decode(wire.KindBackupRead, peekBody(r)); err == nil && m.(*wire.BackupRead).Mode > wire.BackupGet {
-			return refusal(http.StatusBadRequest, "bad_request"), nil
-		}
-		return f.RoundTrip(r)
-	}
-}
-
+// Release 0.14 has written points without receipts.
 func TestIncrementAddsMissingReceipts(t *testing.T) {
-	withFixture(t, "lww", func(t *testing.T, f *fixture) {
-		l, created := f.newLedger(12, false), time.Now()
-		l.runAll()
-		f.expectJob("ks", "ran", created, "stored")
-		time.Sleep(10 * time.Second)
-		f.refuseNewModes()
-		old := f.backup().Manifest
-		f.expectLog("the point lacks receipts")
-		// Only the catalog comes from a node that is not upgraded yet.
-		f.hideIDs(map[string][]string{"/v1/backup": {"receipt_seconds"}})
-		if s := f.backup(); s.Manifest.Parent != old.ID || s.Changed != 0 {
-			t.Errorf("the next point has the parent %q, and %d changes", s.Manifest.Parent, s.Changed)
+	r, err := recorded.Load("0.14")
+	assert.OK(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		f := &fixture{t: t, storage: recordedStorage(t, r)}
+		f.Cluster = clustertest.Continue(t, r)
+		old := f.points()[0].Manifest
+		if m := f.backup().Manifest; m.Parent != old.ID {
+			t.Errorf("the next point has the parent %q, want %s", m.Parent, old.ID)
 		}
-		time.Sleep(time.Second)
-		f.backup()
-		f.restore(RestoreOptions{At: old.ID, Keyspaces: []string{"ks"}, As: "old"})
-		f.expectLog("keyspace ks lacks receipts")
-		f.expectJob("old", "ran", created, "retry_too_late")
+		// The key has not changed since the old point.
+		repeatCreation := func(keyspace string) oracle.Response {
+			q := oracle.Request{
+				Method: "PUT", Path: "/v1/kv/" + keyspace + "/receipts", Body: []byte("first"),
+				IdempotencyKey: "create", IfNoneMatch: "*", RetryAge: time.Since(r.End) + time.Minute,
+			}
+			return q.Send(t.Context(), f.Cluster, "n2")
+		}
 
-		f.restore(RestoreOptions{Keyspaces: []string{"ks"}, As: "new"})
+		f.restore(RestoreOptions{At: old.ID, Keyspaces: []string{"notes"}, As: "old"})
+		f.expectLog("keyspace notes lacks receipts")
+		if got := repeatCreation("old"); got.Code != "retry_too_late" {
+			t.Errorf("without its receipt, a retry got %d %s", got.Status, got.Detail)
+		}
+
+		f.restore(RestoreOptions{Keyspaces: []string{"notes"}, As: "new"})
 		if strings.Contains(f.log.String(), "lacks receipts") {
 			t.Errorf("got %q", &f.log)
 		}
-		l.deliverAgain(f, "new")
+		if got := repeatCreation("new"); !got.Replayed {
+			t.Errorf("with its receipt, a retry got %d %s", got.Status, got.Detail)
+		}
+	})
+}
 
+func TestEndpointWithoutReceiptsIsRefused(t *testing.T) {
+	withFixture(t, "lww", func(t *testing.T, f *fixture) {
+		f.backup()
 		f.hideIDs(map[string][]string{"/v1/backup": {"receipt_seconds"}})
-		_, err := f.job().Restore(t.Context(), RestoreOptions{Keyspaces: []string{"ks"}, As: "refused"})
-		f.expectError(err, "use only upgraded nodes")
+		_, err := f.job().Backup(t.Context(), Options{})
+		f.expectError(err, "use the same release")
+		f.hideIDs(map[string][]string{"/v1/backup": {"receipt_seconds"}})
+		_, err = f.job().Restore(t.Context(), RestoreOptions{Keyspaces: []string{"ks"}, As: "refused"})
+		f.expectError(err, "use the same release")
 	})
 }
 

@@ -31,7 +31,8 @@ func TestRestoreOfRecordedBackups(t *testing.T) {
 	}
 }
 
-func testRestoreOf(t *testing.T, r *recorded.Recording) {
+// recordedStorage returns a copy of the backup of a recording, and advances virtual time to the recording's end.
+func recordedStorage(t *testing.T, r *recorded.Recording) storage.Storage {
 	dir := t.TempDir()
 	for name, content := range r.Files {
 		if name, ok := strings.CutPrefix(name, recorded.BackupDir); ok {
@@ -40,7 +41,12 @@ func testRestoreOf(t *testing.T, r *recorded.Recording) {
 		}
 	}
 	time.Sleep(time.Until(r.End.Add(time.Minute))) // virtual time starts in the year 2000
-	f := &fixture{Cluster: clustertest.Start(t, 1, sim.Config(4, partitions)), t: t, storage: storage.Dir(dir)}
+	return storage.Dir(dir)
+}
+
+func testRestoreOf(t *testing.T, r *recorded.Recording) {
+	f := &fixture{t: t, storage: recordedStorage(t, r)}
+	f.Cluster = clustertest.Start(t, 1, sim.Config(4, partitions))
 	for _, p := range f.points() {
 		if !p.Complete() {
 			t.Errorf("point %s: %v", p.ID, p.Err)

@@ -129,19 +129,13 @@ func (b *receiptBuffer) flushLocked(ctx context.Context) error {
 	return nil
 }
 
-// checkReceipts fails if the endpoint cannot store the receipts of a keyspace, and warns if the point lacks some.
-func (r *restoreRun) checkReceipts(k *source, catalog schema.BackupCatalog) error {
-	has, lacks := false, false
+// warnOfMissingReceipts warns if the point lacks some receipts of a keyspace.
+func (r *restoreRun) warnOfMissingReceipts(k *source, catalog schema.BackupCatalog) {
+	lacks := false
 	for p, end := r.partitionRange(k); p < end; p++ {
-		id := archive.TreeID{Keyspace: k.Name, Partition: p}
-		has = has || k.snapshot.HasReceipts(id)
-		lacks = lacks || k.snapshot.ReceiptCoverage(id) == archive.ReceiptsUnknown
-	}
-	if has && catalog.ReceiptSeconds == 0 {
-		return fmt.Errorf("the endpoint runs an earlier release, and cannot restore the receipts of keyspace %s; use only upgraded nodes as endpoints", k.Name)
+		lacks = lacks || k.snapshot.ReceiptCoverage(archive.TreeID{Keyspace: k.Name, Partition: p}) == archive.ReceiptsUnknown
 	}
 	if lacks && !r.writesIntoOrigin(k, catalog) {
 		r.Meter.Warnf("keyspace %s lacks receipts in this point; deliver its jobs again only with the time of their first attempt", k.Name)
 	}
-	return nil
 }

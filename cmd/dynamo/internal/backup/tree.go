@@ -13,7 +13,6 @@ import (
 	"dynamo/node/model/merkle"
 	"dynamo/node/model/ring"
 	"dynamo/node/model/wire"
-	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -78,7 +77,7 @@ func (t *treeCopy) copyHinted(ctx context.Context) error {
 	}
 	t.receipts.holders = t.run.hintHolders
 	defer func() { t.receipts.holders = nil }()
-	err := t.readPages(ctx, wire.BackupRead{Mode: wire.BackupHinted, HintHolders: t.run.hintHolders}, func(entries []wire.ListEntry) error {
+	return t.readPages(ctx, wire.BackupRead{Mode: wire.BackupHinted, HintHolders: t.run.hintHolders}, func(entries []wire.ListEntry) error {
 		if len(entries) == 0 {
 			return nil
 		}
@@ -101,15 +100,7 @@ func (t *treeCopy) copyHinted(ctx context.Context) error {
 		}
 		return t.receipts.flush(ctx)
 	})
-	if isUnknownMode(err) {
-		t.run.lacksHints.Store(true)
-		return nil
-	}
-	return err
 }
-
-// isUnknownMode reports whether err is the response of a node of release 0.14 to a read of hints or receipts.
-func isUnknownMode(err error) bool { return hasCode(err, problem.BadRequest) }
 
 func (t *treeCopy) read(ctx context.Context, m wire.BackupRead) (*wire.BackupPage, error) {
 	m.Tree, m.AllowPartial = t.source, t.run.allowPartial

@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"dynamo/client"
+	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
 	"dynamo/node/config"
 	"dynamo/plugins"
 	"dynamo/sim"
+	"dynamo/sim/recorded"
 )
 
 // Cluster is a running simulated cluster. Its methods use node n1 and fail the test on errors.
@@ -33,11 +35,26 @@ func Start(t *testing.T, seed uint64, file *config.Cluster) *Cluster {
 // StartWith is like Start, with further options. It sets those for time and resolvers.
 func StartWith(t *testing.T, o sim.Options) *Cluster {
 	t.Helper()
+	return start(t, o, nil)
+}
+
+// Continue starts the cluster of a recording from its disks. Virtual time must have passed the recording's end.
+func Continue(t *testing.T, r *recorded.Recording) *Cluster {
+	t.Helper()
+	file, err := config.Parse(r.Files[recorded.ClusterFile], config.Options{File: recorded.ClusterFile})
+	assert.OK(t, err)
+	return start(t, sim.Options{Config: file, Seed: 1}, r.Files)
+}
+
+// start starts a cluster whose disks have the given files.
+func start(t *testing.T, o sim.Options, files map[string][]byte) *Cluster {
+	t.Helper()
 	o.Config.Limits.ResolverTimeout = time.Minute
 	o.Logger, o.Now = cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), time.Now
 	o.ModuleCache, o.LawRounds, o.Builtins = testenv.ModuleCache(), 1, plugins.Module
 	h := sim.NewHarness(t.Context(), t, sim.New(o))
 	t.Cleanup(h.Close)
+	h.PlantFiles(o.Config, files)
 	h.StartAll()
 	h.Wait(5 * time.Second) // new nodes count as recovering until they have met
 	return &Cluster{h.Cluster, t, h}
