@@ -1,5 +1,4 @@
-// Package plan generates the fault schedule of a simulation ([Draw]) and shrinks a failing [Plan]
-// to a smaller one that still fails.
+// Package plan generates the fault schedule of a simulation ([Draw]).
 package plan
 
 import (
