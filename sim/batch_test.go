@@ -34,7 +34,7 @@ func TestBatchSendsFewMessagesPerNode(t *testing.T) {
 	o.Config.Partitions = 64
 	o.OnMessage = func(_, _ string, m, _ wire.Message) {
 		switch m.(type) {
-		case *wire.Read, *wire.ReadMany, *wire.Write, *wire.Apply, *wire.Mint, *wire.Claim, *wire.ObjectsPut:
+		case *wire.Read, *wire.ReadMany, *wire.Change, *wire.Apply, *wire.Mint, *wire.Claim, *wire.ObjectsPut:
 			messages.Add(1)
 		}
 	}

@@ -162,14 +162,14 @@ func (m *Monitor) Admit(request wire.Message) error {
 	switch request := request.(type) {
 	case *wire.Health, *wire.Claim, *wire.Clock, *wire.TrustedTime, *wire.FenceGet, *wire.QueueNotice:
 		return nil // these need no disk
-	case *wire.Write, *wire.Change, *wire.Mint, *wire.Runs:
+	case *wire.Change, *wire.Mint, *wire.Runs:
 		// The coordinator calls Hung, once it knows that the request is no duplicate of one that it has claimed.
 		return nil
 	case *wire.Read:
 		if !isProbe(request) {
 			return m.sidelined()
 		}
-	case *wire.ReadMany, *wire.Keys, *wire.List, *wire.Poll, *wire.Inspect, *wire.History, *wire.HistoryBatch, *wire.Pasts,
+	case *wire.ReadMany, *wire.Keys, *wire.Poll, *wire.Inspect, *wire.History, *wire.HistoryBatch, *wire.Pasts,
 		*wire.Receipts, *wire.ReceiptsCheck, *wire.ModuleGet, *wire.BackupRead, *wire.Census, *wire.Usage:
 		return m.sidelined()
 	}

@@ -34,7 +34,7 @@ func isLargeReply(size int) bool { return size > maxSmallReplyBytes }
 // onlyReads reports whether a request can have a large reply, and can safely be handled twice.
 func onlyReads(k wire.Kind) bool {
 	switch k {
-	case wire.KindRead, wire.KindReadMany, wire.KindInspect, wire.KindList, wire.KindKeys, wire.KindTreeKeys, wire.KindObjectsGet,
+	case wire.KindRead, wire.KindReadMany, wire.KindInspect, wire.KindKeys, wire.KindTreeKeys, wire.KindObjectsGet,
 		wire.KindHistory, wire.KindHistoryBatch, wire.KindBackupRead, wire.KindModuleGet:
 		return true
 	}

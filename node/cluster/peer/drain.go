@@ -21,7 +21,7 @@ import (
 const drainTimeout = 2 * time.Second
 
 func isForwardedWrite(k wire.Kind) bool {
-	return k == wire.KindWrite || k == wire.KindChange || k == wire.KindMint || k == wire.KindRuns
+	return k == wire.KindChange || k == wire.KindMint || k == wire.KindRuns
 }
 
 // stopping is the reply to a forwarded write that arrives during Close.

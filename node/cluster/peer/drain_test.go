@@ -35,13 +35,13 @@ func TestCloseAnswersForwardedWrites(t *testing.T) {
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		wg.Go(func() {
-			if _, err := n1.Call(t.Context(), "n2", &wire.Write{}); err != nil {
+			if _, err := n1.Call(t.Context(), "n2", &wire.Change{}); err != nil {
 				t.Errorf("write that began before Close: %v", err)
 			}
 		})
 		wg.Go(func() {
 			time.Sleep(drainTimeout / 4)
-			_, err := n1.Call(t.Context(), "n2", &wire.Write{})
+			_, err := n1.Call(t.Context(), "n2", &wire.Change{})
 			if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.NotReady || e.MaybeStored {
 				t.Errorf("write that began during Close: got %v, want not_ready", err)
 			}
@@ -65,7 +65,7 @@ func TestCloseAbandonsSlowForwardedWrite(t *testing.T) {
 			return nil, ctx.Err()
 		}})
 		go func() {
-			_, err := n1.Call(t.Context(), "n2", &wire.Write{})
+			_, err := n1.Call(t.Context(), "n2", &wire.Change{})
 			errs <- err
 		}()
 		await(t, entered, errs)
@@ -87,11 +87,11 @@ func TestCloseDeliversRepliesOnBusySocket(t *testing.T) {
 	entered, errs := make(chan struct{}), make(chan error)
 	n1 := f.start(t, nodeSpec{id: "n1", handler: echo})
 	n2 := f.start(t, nodeSpec{id: "n2", handler: func(ctx context.Context, from string, m wire.Message) (wire.Message, error) {
-		if m.Kind() != wire.KindWrite {
+		if m.Kind() != wire.KindChange {
 			return echo(ctx, from, m)
 		}
 		close(entered)
-		return &wire.WriteReply{Object: value}, nil
+		return &wire.ChangeReply{WriteReply: wire.WriteReply{Object: value}}, nil
 	}})
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -103,7 +103,7 @@ func TestCloseDeliversRepliesOnBusySocket(t *testing.T) {
 		})
 	}
 	go func() {
-		_, err := n1.Call(t.Context(), "n2", &wire.Write{Value: causal.Value{Bytes: []byte("v")}})
+		_, err := n1.Call(t.Context(), "n2", &wire.Change{Write: wire.Write{Value: causal.Value{Bytes: []byte("v")}}})
 		errs <- err
 	}()
 	<-entered

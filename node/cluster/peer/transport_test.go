@@ -36,12 +36,12 @@ func echo(_ context.Context, from string, m wire.Message) (wire.Message, error) 
 		return &wire.ReadReply{Hash: m.Known, Object: []byte(from + " " + string(m.Key))}, nil
 	case *wire.Apply:
 		return &wire.Ack{}, nil
-	case *wire.Write:
-		return &wire.WriteReply{Object: m.Value.Bytes, Token: m.Token}, nil
+	case *wire.Change:
+		return &wire.ChangeReply{WriteReply: wire.WriteReply{Object: m.Value.Bytes, Token: m.Token}}, nil
 	case *wire.Inspect:
 		return &wire.InspectReply{Own: m.Key}, nil
-	case *wire.List:
-		return &wire.ListReply{Entries: []wire.ListEntry{{Key: m.Prefix}}}, nil
+	case *wire.Keys:
+		return &wire.KeysReply{Keys: []wire.ListedKey{{Key: m.Prefix}}}, nil
 	case *wire.MetaSync:
 		return &wire.MetaSyncReply{Digest: m.Digest, State: m.State}, nil
 	case *wire.ModuleGet:
@@ -268,9 +268,12 @@ func conformEcho(t *testing.T, f fabric) {
 		{&wire.Ping{}, &wire.Ack{}},
 		{&wire.Read{Target: wire.Target{Key: []byte("k")}, Known: causal.Hash{1}}, &wire.ReadReply{Hash: causal.Hash{1}, Object: []byte("FROM k")}},
 		{&wire.Apply{Object: []byte("o")}, &wire.Ack{}},
-		{&wire.Write{Value: causal.Value{Bytes: []byte("v")}, Token: "t"}, &wire.WriteReply{Object: []byte("v"), Token: "t"}},
+		{
+			&wire.Change{Write: wire.Write{Value: causal.Value{Bytes: []byte("v")}, Token: "t"}},
+			&wire.ChangeReply{WriteReply: wire.WriteReply{Object: []byte("v"), Token: "t"}},
+		},
 		{&wire.Inspect{Target: wire.Target{Key: []byte("k")}}, &wire.InspectReply{Own: []byte("k")}},
-		{&wire.List{Prefix: []byte("p")}, &wire.ListReply{Entries: []wire.ListEntry{{Key: []byte("p")}}}},
+		{&wire.Keys{Prefix: []byte("p")}, &wire.KeysReply{Keys: []wire.ListedKey{{Key: []byte("p")}}}},
 		{&wire.MetaSync{Digest: digest, State: []byte("s")}, &wire.MetaSyncReply{Digest: digest, State: []byte("s")}},
 		{&wire.ModuleGet{SHA256: digest}, &wire.ModuleReply{Found: true, Module: digest[:]}},
 		{&wire.ModulePut{Module: []byte("m")}, &wire.Ack{}},
@@ -304,12 +307,12 @@ func conformConcurrency(t *testing.T, f fabric) {
 				size := 1 << ((caller + 5*round) % 21)
 				payload := bytes.Repeat([]byte{byte(caller)}, size)
 				payload[size-1] = byte(round)
-				reply, err := n1.Call(ctx, "n2", &wire.Write{Value: causal.Value{Bytes: payload}})
+				reply, err := n1.Call(ctx, "n2", &wire.Change{Write: wire.Write{Value: causal.Value{Bytes: payload}}})
 				if err != nil {
 					t.Error(err)
 					return
 				}
-				if !bytes.Equal(reply.(*wire.WriteReply).Object, payload) {
+				if !bytes.Equal(reply.(*wire.ChangeReply).Object, payload) {
 					t.Errorf("caller %d got the answer to another call", caller)
 				}
 			}

@@ -41,10 +41,8 @@ func (m *Apply) valueBytes() int {
 
 func (m *Accept) valueBytes() int { return len(m.Proposal) }
 
-func (m *Write) valueBytes() int { return len(m.Value.Bytes) }
-
 func (m *Change) valueBytes() int {
-	n := m.Write.valueBytes()
+	n := len(m.Value.Bytes)
 	if m.Base != nil {
 		n += len(m.Base.Bytes)
 	}

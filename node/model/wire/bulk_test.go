@@ -28,8 +28,6 @@ func TestLargeMessagesAreBulk(t *testing.T) {
 		"object with a long log": {&Apply{Log: [][]byte{half, half}}, true},
 		"small proposal":         {&Accept{Proposal: half}, false},
 		"large proposal":         {&Accept{Proposal: large}, true},
-		"small write":            {&Write{Value: causal.Value{Bytes: half}}, false},
-		"large write":            {&Write{Value: causal.Value{Bytes: large}}, true},
 		"small change":           {&Change{Base: &causal.Value{Bytes: half}}, false},
 		"large change":           {&Change{Write: Write{Value: causal.Value{Bytes: large}}}, true},
 		"change of a large base": {&Change{Base: &causal.Value{Bytes: large}}, true},

@@ -7,7 +7,7 @@ import (
 )
 
 // Keys lists a node's live keys of a keyspace in byte order, without their objects. A node that
-// cannot list them efficiently answers not_ready. The caller then falls back to List.
+// is rebuilding its key lists answers not_ready.
 //
 //	keys := u8 flags (1 siblings)  bytes keyspace  u64 keyspaceID  bytes prefix  bytes after  varint limit
 type Keys struct {

@@ -9,7 +9,7 @@ import (
 // Kind is the byte that identifies a message type on the wire. Values must never be reused.
 type Kind uint8
 
-// The kinds of messages.
+// The kinds of messages. A retired one leaves a gap.
 const (
 	KindPing Kind = iota + 1
 	KindAck
@@ -17,12 +17,12 @@ const (
 	KindRead
 	KindReadReply
 	KindApply
-	KindWrite
-	KindWriteReply
+	_
+	_
 	KindInspect
 	KindInspectReply
-	KindList
-	KindListReply
+	_
+	_
 	KindMetaSync
 	KindMetaSyncReply
 	KindModuleGet
@@ -86,7 +86,7 @@ const (
 	KindComplete
 	KindVoteBarrier
 	KindVoteBarrierReply
-	_ // a number is never used again
+	_
 	KindVotesGet
 	KindVotesReply
 	KindReceiptsGet
@@ -142,12 +142,8 @@ var kinds = [...]kindInfo{
 	KindRead:               {"read", KindReadReply, neverBulk, func(d *Decoder) Message { return d.read() }},
 	KindReadReply:          {"read-reply", 0, neverBulk, func(d *Decoder) Message { return d.readReply() }},
 	KindApply:              {"apply", KindAck, bulkIfLarge, func(d *Decoder) Message { return d.apply() }},
-	KindWrite:              {"write", KindWriteReply, bulkIfLarge, func(d *Decoder) Message { return d.write() }},
-	KindWriteReply:         {"write-reply", 0, neverBulk, func(d *Decoder) Message { return d.writeReply() }},
 	KindInspect:            {"inspect", KindInspectReply, neverBulk, func(d *Decoder) Message { return &Inspect{Target: d.target()} }},
 	KindInspectReply:       {"inspect-reply", 0, neverBulk, func(d *Decoder) Message { return d.inspectReply() }},
-	KindList:               {"list", KindListReply, alwaysBulk, func(d *Decoder) Message { return d.list() }},
-	KindListReply:          {"list-reply", 0, neverBulk, func(d *Decoder) Message { return d.listReply() }},
 	KindMetaSync:           {"meta-sync", KindMetaSyncReply, alwaysBulk, func(d *Decoder) Message { return d.metaSync() }},
 	KindMetaSyncReply:      {"meta-sync-reply", 0, neverBulk, func(d *Decoder) Message { return (*MetaSyncReply)(d.metaSync()) }},
 	KindModuleGet:          {"module-get", KindModuleReply, alwaysBulk, func(d *Decoder) Message { return d.moduleGet() }},

@@ -27,7 +27,7 @@ func (*VoteBarrier) AppendTo(dst []byte) []byte { return dst }
 //
 //	voteBarrierReply := u8 flags (1 active, 2 recovering, 4 lost)  bytes rings  uvarint mark
 type VoteBarrierReply struct {
-	// Active is false only if a node of the previous release has never voted.
+	// Active is always true. The previous release expects its bit.
 	Active bool
 	// Recovering and Lost mean that the node's votes may be outdated, after an unclean shutdown, or
 	// incomplete, because its disk is new.
