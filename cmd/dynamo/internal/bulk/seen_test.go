@@ -2,11 +2,9 @@ package bulk
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"dynamo/cmd/dynamo/internal/clustertest"
-	"dynamo/internal/assert"
 )
 
 func TestDifferentRecordsOfOneKey(t *testing.T) {
@@ -31,32 +29,15 @@ func TestDifferentRecordsOfOneKey(t *testing.T) {
 	})
 }
 
-func TestSeenKeysBeyondMemory(t *testing.T) {
-	const keys = 4 * minSlots
-	seen := newSeenKeys(minSlots * slotBytes)
-	defer seen.close()
+func TestSeenKeys(t *testing.T) {
+	const keys = 4096
+	seen := newSeenKeys()
 	for round, value := range []string{"a", "b", "a"} {
 		for i := range keys {
-			line, isSame, err := seen.add(Record{Key: fmt.Sprint(i), Values: []Value{{Bytes: []byte(value)}}, Line: round*keys + i + 1})
-			assert.OK(t, err)
+			line, isSame := seen.add(Record{Key: fmt.Sprint(i), Values: []Value{{Bytes: []byte(value)}}, Line: round*keys + i + 1})
 			if line != min(round, 1)*(i+1) || isSame != (round == 2) {
 				t.Fatalf("round %d, key %d: got line %d and %t", round, i, line, isSame)
 			}
 		}
-	}
-	if seen.table.file == nil {
-		t.Error("the table is still in memory")
-	}
-}
-
-// A file without room for its slots gives the same fault as a full disk.
-func TestSeenKeysWithoutRoom(t *testing.T) {
-	seen := newSeenKeys(0)
-	defer seen.close()
-	_, _, err := seen.add(Record{Key: "a", Line: 1})
-	assert.OK(t, err)
-	assert.OK(t, seen.table.file.Truncate(0))
-	if _, _, err := seen.add(Record{Key: "b", Line: 2}); err == nil || !strings.Contains(err.Error(), "TMPDIR") {
-		t.Errorf("got %v, want an error that names TMPDIR", err)
 	}
 }
