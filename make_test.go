@@ -66,6 +66,35 @@ func TestRunPatternsSelectTests(t *testing.T) {
 	}
 }
 
+// Pages, messages and the steps of CI name targets that exist, and a newcomer meets few of them.
+func TestMakeTargets(t *testing.T) {
+	const maxListed = 50
+	makefile := readAll(t, "Makefile")
+	if n := len(regexp.MustCompile(`(?m)^[a-z0-9-]+:.*## `).FindAllString(makefile, -1)); n > maxListed {
+		t.Errorf(`"make help-all" lists %d targets, want at most %d: make one a SCOPE of another`, n, maxListed)
+	}
+	rules := map[string]bool{}
+	for _, m := range regexp.MustCompile(`(?m)^([a-z][\w./ -]*):`).FindAllStringSubmatch(makefile, -1) {
+		for name := range strings.FieldsSeq(m[1]) {
+			rules[name] = true
+		}
+	}
+	const target = `([a-z][a-z0-9-]*)(?: SCOPE=([a-z]+))?`
+	pages := readAll(t, "*.md", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "tests/README.md")
+	named := regexp.MustCompile("`make "+target).FindAllStringSubmatch(pages, -1)
+	for _, steps := range regexp.MustCompile(`(?m)^\t+\w+\+?=\(([^)]*)\)`).FindAllStringSubmatch(readAll(t, ".ci/run"), -1) {
+		named = append(named, regexp.MustCompile(target+`(?: \w+=\w+)?`).FindAllStringSubmatch(steps[1], -1)...)
+	}
+	if len(named) < maxListed {
+		t.Errorf("found only %d mentions of targets", len(named))
+	}
+	for _, m := range named {
+		if name := strings.TrimSuffix(m[1]+"."+m[2], "."); !rules[name] {
+			t.Errorf("the Makefile has no rule %s for %s", name, m[0])
+		}
+	}
+}
+
 func TestCoreListNamesQuickTests(t *testing.T) {
 	mutants := readAll(t, "sim/mutants/*.go")
 	for line := range strings.Lines(readAll(t, "tests/core.txt")) {

@@ -5,6 +5,7 @@ go 1.26.0
 tool (
 	golang.org/x/exp/cmd/apidiff
 	golang.org/x/perf/cmd/benchstat
+	golang.org/x/tools/cmd/stress
 	honnef.co/go/tools/cmd/staticcheck
 	mvdan.cc/gofumpt
 )

@@ -16,7 +16,7 @@ import (
 	"dynamo/resolver/laws"
 )
 
-// buildModule compiles the guest and embeds its samples as `make examples` does, and returns the module.
+// buildModule compiles the guest and embeds its samples as `make cart-module` does, and returns the module.
 func buildModule(t *testing.T) []byte {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "cart.wasm")

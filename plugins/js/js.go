@@ -24,7 +24,7 @@ var types embed.FS
 func Types() fs.FS { return types }
 
 // ErrMissing is returned by Engine if the binary was built without the engine.
-var ErrMissing = errors.New("this binary was built without the JavaScript engine: install Node.js and npm, then run make build")
+var ErrMissing = errors.New("this binary was built without the JavaScript engine: install Node.js and npm, then run make binary")
 
 // Engine returns a copy of the module.
 func Engine() ([]byte, error) {

@@ -31,7 +31,7 @@ func binaryToTest(t testing.TB) string {
 	binary, err := filepath.Abs(*dynamoFlag)
 	assert.OK(t, err)
 	if _, err := os.Stat(binary); err != nil {
-		t.Fatalf("%v: run `make build`", err)
+		t.Fatalf("%v: run `make binary`", err)
 	}
 	return binary
 }

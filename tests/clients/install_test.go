@@ -20,7 +20,7 @@ var installFlag = flag.Bool("install", false, "install the clients from a clone 
 // TestInstallFromGit installs each client as docs/reference/clients.md describes, and merges a cart with it.
 func TestInstallFromGit(t *testing.T) {
 	if !*installFlag {
-		t.Skip("needs -install: run make clients-install")
+		t.Skip("needs -install: run make clients SCOPE=install")
 	}
 	head, err := exec.Command("git", "rev-parse", "HEAD").Output()
 	if err != nil {

@@ -27,7 +27,7 @@ var runtimesFlag = flag.Bool("runtimes", false, "run the TypeScript client in ot
 // TestRuntimes runs testdata/runtimes in the real programs, because each has its own implementation of fetch.
 func TestRuntimes(t *testing.T) {
 	if !*runtimesFlag {
-		t.Skip("needs -runtimes: run make clients-runtimes")
+		t.Skip("needs -runtimes: run make clients SCOPE=runtimes")
 	}
 	endpoint := startCartNode(t)
 

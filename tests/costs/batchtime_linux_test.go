@@ -13,7 +13,7 @@ import (
 // in a strict keyspace with merge rules.
 func TestBatchTime(t *testing.T) {
 	if *timedBinary == "" {
-		t.Skip(`run by "make bench-batches"`)
+		t.Skip(`run by "make bench SCOPE=batches"`)
 	}
 	const lines = 1000
 	rules := resolverFile{content: []byte("items.*: sum\n"), extension: ".yaml"}

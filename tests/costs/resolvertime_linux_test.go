@@ -30,7 +30,7 @@ const turnCPU = 60 * time.Millisecond
 // of TestResolverCosts, as a multiple of that in a keyspace without a resolver.
 func TestResolverTime(t *testing.T) {
 	if *timedBinary == "" {
-		t.Skip(`run by "make bench-resolvers"`)
+		t.Skip(`run by "make bench SCOPE=resolvers"`)
 	}
 	if *timedRounds < 1 {
 		t.Fatal("-rounds must be at least 1")

@@ -34,7 +34,7 @@ func TestEdits(t *testing.T) {
 		edits       = 50
 	)
 	if *editedBytes <= 0 {
-		t.Skip("run with make growth-edits")
+		t.Skip("run with make bench SCOPE=edits")
 	}
 	binary := *editsBinary
 	if binary == "" {

@@ -40,7 +40,7 @@ type sizedCluster struct {
 // TestKeys loads JSON values of 1 KiB into one cluster for each size and binary, and prints their costs.
 func TestKeys(t *testing.T) {
 	if *keysFlag == "" {
-		t.Skip("run with make growth-keys")
+		t.Skip("run with make bench SCOPE=keys")
 	}
 	sizes := []int{0}
 	for size := range strings.SplitSeq(*keysFlag, ",") {

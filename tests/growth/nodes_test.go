@@ -35,7 +35,7 @@ var (
 // a node of a small cluster would get more of them, and share each sync and system call among more.
 func TestNodes(t *testing.T) {
 	if *nodesFlag == "" {
-		t.Skip("run with make growth-nodes")
+		t.Skip("run with make bench SCOPE=nodes")
 	}
 	if *nodesRate < 1 || *nodesDuration < time.Second {
 		t.Fatal("-growth.nodes.rate must be positive, and -growth.nodes.duration must be at least 1s")

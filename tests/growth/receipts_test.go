@@ -22,7 +22,7 @@ const receiptKeyspace = "orders"
 // new one. It does so again after a kill -9, and reports the one-time cost of that start separately.
 func TestReceipts(t *testing.T) {
 	if *storedReceipts <= 0 {
-		t.Skip("run with make growth-receipts")
+		t.Skip("run with make bench SCOPE=receipts")
 	}
 	var builder testcluster.Builder
 	defer builder.Remove()

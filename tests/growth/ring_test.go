@@ -19,7 +19,7 @@ const replicas = 3
 // TestRing prints how evenly rings spread their replicas, and how many a membership change copies.
 func TestRing(t *testing.T) {
 	if !*ringFlag {
-		t.Skip("run with make growth-ring")
+		t.Skip("run with make bench SCOPE=ring")
 	}
 	fmt.Println("| members | partitions | zones | emptiest and fullest node, to the mean | copied by a join, to the mean | by a leave | time to build |")
 	fmt.Println("| --- | --- | --- | --- | --- | --- | --- |")

@@ -46,7 +46,7 @@ const (
 func need(t *testing.T, programs ...string) {
 	t.Helper()
 	if !*enabled {
-		t.Skip("run by make chart-test and make kubernetes")
+		t.Skip("run by make kubernetes SCOPE=chart and make kubernetes")
 	}
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: tools.sh install | missing
 #
-# Installs the programs of "make chart-test" and "make kubernetes" in bin/kubernetes, or lists those that are missing.
+# Installs the programs of "make kubernetes SCOPE=chart" and "make kubernetes" in bin/kubernetes, or lists those that are missing.
 set -euo pipefail
 tools=$(cd "$(dirname "$0")/../.." && pwd)/bin/kubernetes
 

@@ -1,5 +1,5 @@
 // Package overload measures how a cluster and the Go client recover from a spike. Run it with
-// "make bench-overload". Start reading at TestOverload.
+// "make bench SCOPE=overload". Start reading at TestOverload.
 package overload
 
 import (
@@ -46,7 +46,7 @@ const (
 // serve. So each call is a small patch of a large document.
 func TestOverload(t *testing.T) {
 	if *spikeFlag <= 0 {
-		t.Skip("run with make bench-overload")
+		t.Skip("run with make bench SCOPE=overload")
 	}
 	cluster := startCluster(t)
 	c := cluster.Client()
