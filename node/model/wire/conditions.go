@@ -8,7 +8,7 @@ import "encoding/binary"
 type Conditions struct {
 	// ETags, if not empty, requires that the key has one of them.
 	ETags []string
-	// ModifiedBeforeMs, if not 0, requires that the key's last change is earlier.
+	// ModifiedBeforeMs is always 0. The previous release expects its byte.
 	ModifiedBeforeMs uint64
 }
 
