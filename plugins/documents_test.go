@@ -69,7 +69,7 @@ func TestDocumentRules(t *testing.T) {
 			{``, `{"state":"z","x":1}`, `{"state":null}`, `{"state":null,"x":1}`},
 			{``, `{"state":"z"}`, `{}`, `refused: state: without a common ancestor`},
 			{`{}`, `{"pos":{"a":1,"at":10}}`, `{"pos":{"a":2,"at":9}}`, `{"pos":{"a":1,"at":10}}`},
-			{`{}`, `{"pos":{"at":1}}`, `{"pos":{}}`, `refused: pos: the rule needs objects`},
+			{`{}`, `{"pos":{"at":1}}`, `{"pos":{"a":1}}`, `refused: pos: the rule needs objects`},
 
 			{`{"note":"a\nb\nc"}`, `{"note":"A\nb\nc"}`, `{"note":"a\nb\nC"}`, `{"note":"A\nb\nC"}`},
 			{`{"note":"a\nb"}`, `{"note":"a\nx"}`, `{"note":"a\ny"}`, `refused: note: both sides edited the text at line 2`},

@@ -157,7 +157,7 @@ func (c editChecker) elements(array any) (out []string) {
 	}
 	elements, _ := array.([]any)
 	for _, e := range elements {
-		out = append(out, marshal(c.T, e))
+		out = append(out, marshal(c.T, outline(e)))
 	}
 	return out
 }
@@ -316,7 +316,7 @@ func TestUnchangedPartsAndNull(t *testing.T) {
 }
 
 func TestSiblingsAreCountedWithoutTheAncestor(t *testing.T) {
-	_, err := mergeFrom(load(t, newRuntime(t), "json-merge"), `{}`, `{"a":1}`, `[]`)
+	_, err := mergeFrom(load(t, newRuntime(t), "json-merge"), `{}`, `{"a":1}`, `[1]`)
 	if want := "sibling 1, byte 0: not an object"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}

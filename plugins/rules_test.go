@@ -124,7 +124,7 @@ func TestRules(t *testing.T) {
 		{`{"tags":"set"}`, `{"tags":"x"}`, `{"tags":["y"]}`, "tags: the rule set needs arrays"},
 		{`{"tags":"max"}`, `{"tags":["x"]}`, `{"tags":["y"]}`, "tags: the rule needs two numbers"},
 		{`"sum"`, `"x"`, `"y"`, "the value: the rule sum needs numbers"},
-		{`{"a":"sum"}`, `[]`, `{}`, "sibling 0, byte 0: not an object"},
+		{`{"a":"sum"}`, `[1]`, `{}`, "sibling 0, byte 0: not an object"},
 	} {
 		m, err := loadRules(t, r, c.rules)
 		if err != nil {
@@ -336,6 +336,11 @@ func (m ruleModel) merge(field []string, values []any) (any, error) {
 	isObject := func(v any) bool { _, ok := v.(map[string]any); return ok }
 	isList := func(v any) bool { _, ok := v.([]any); return ok }
 	isNumber := func(v any) bool { _, ok := v.(json.Number); return ok }
+	if i := slices.IndexFunc(values, isObject); i >= 0 {
+		for k, v := range values {
+			values[k] = emptyLike(v, values[i])
+		}
+	}
 	if !slices.ContainsFunc(values, func(v any) bool { return !reflect.DeepEqual(v, values[0]) }) {
 		return values[0], nil
 	}
@@ -408,6 +413,56 @@ func listOf(elements map[string]bool) any {
 // absent represents a missing field.
 type absent struct{}
 
+// isEmpty reports whether v is missing, null, [] or {}.
+func isEmpty(v any) bool {
+	return v == nil || v == any(absent{}) || reflect.DeepEqual(v, []any{}) || reflect.DeepEqual(v, map[string]any{})
+}
+
+// emptyLike returns v, but with the type of model if v is [] or {}, and model an array or object.
+func emptyLike(v, model any) any {
+	if v == nil || !isEmpty(v) {
+		return v
+	}
+	switch model.(type) {
+	case []any:
+		return []any{}
+	case map[string]any:
+		return map[string]any{}
+	}
+	return v
+}
+
+// isRespelled reports whether two values without timestamps differ only in their empty parts.
+func isRespelled(o, v any) bool { return reflect.DeepEqual(outline(o), outline(v)) }
+
+// outline returns v without its empty fields, and with nil for other empty values.
+func outline(v any) any {
+	switch v := v.(type) {
+	case []any:
+		if len(v) > 0 {
+			out := slices.Clone(v)
+			for i, e := range v {
+				out[i] = outline(e)
+			}
+			return out
+		}
+	case map[string]any:
+		out := map[string]any{}
+		for k, member := range v {
+			if member = outline(member); member != nil {
+				out[k] = member
+			}
+		}
+		if len(out) > 0 {
+			return out
+		}
+	case absent:
+	default:
+		return v
+	}
+	return nil
+}
+
 func number(v any) *big.Rat {
 	n := new(big.Rat)
 	if text, ok := v.(json.Number); ok {
@@ -422,6 +477,9 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 		x, _ := json.Marshal(a)
 		y, _ := json.Marshal(b)
 		return a == absent{} == (b == absent{}) && string(x) == string(y)
+	}
+	if reflect.TypeOf(a) != reflect.TypeOf(b) && !isEmpty(o) && !same(a, o) && !same(b, o) && a != any(absent{}) && b != any(absent{}) {
+		a, b = emptyLike(a, o), emptyLike(b, o)
 	}
 	x, isObject := a.(map[string]any)
 	y, alsoObject := b.(map[string]any)
@@ -456,6 +514,18 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 	}
 	if same(b, o) {
 		return alone(a)
+	}
+	_, isArray := a.([]any)
+	_, alsoArray := b.([]any)
+	if rule := m.ruleFor(field); !isArray || !alsoArray || (rule != "set" && rule != "changed") {
+		switch onlyA, onlyB := isRespelled(o, a), isRespelled(o, b); {
+		case onlyA && onlyB && (a == any(absent{}) || b == any(absent{})):
+			return absent{}, nil
+		case onlyA && onlyB && compareValues(nil, a, b) < 0, onlyA && !onlyB:
+			return b, nil
+		case onlyB:
+			return a, nil
+		}
 	}
 	removed := a == any(absent{}) || b == any(absent{})
 	kind := func(v any, is func(any) bool) bool { return v == nil || v == any(absent{}) || is(v) }
@@ -494,7 +564,9 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 			return alone(a)
 		}
 		rest, err := m.mergeThreeWay(field, o, a, map[string]any{})
-		if fields, _ := rest.(map[string]any); len(fields) == 0 {
+		fields, _ := rest.(map[string]any)
+		maps.DeleteFunc(fields, func(k string, v any) bool { _, isOld := o.(map[string]any)[k]; return !isOld && isRespelled(nil, v) })
+		if len(fields) == 0 {
 			return absent{}, err
 		}
 		return rest, nil

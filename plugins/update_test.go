@@ -142,7 +142,7 @@ func TestUpdateRefusals(t *testing.T) {
 			{`{}`, `PATCH []`, "the patch must be an object"},
 			{`{}`, `{"add":{"items.tea":"1"}}`, "items.tea: add needs a number"},
 			{`{"items":{"tea":"x"}}`, `{"add":{"items.tea":1}}`, "items.tea: the rule is sum, but the stored value is not a number"},
-			{`{"items":[]}`, `{"add":{"items.tea":1}}`, "items: the stored value is not an object"},
+			{`{"items":[1]}`, `{"add":{"items.tea":1}}`, "items: the stored value is not an object"},
 			{`{"last":1}`, `{"see":{"last":"2"}}`, "last: see needs a value of the same type"},
 			{`{}`, `{"insert":{"tags":"a"}}`, "tags: insert and remove need an array"},
 			{`{}`, `{"add":{"items.*":1}}`, "cannot contain *"},
@@ -156,7 +156,7 @@ func TestUpdateRefusals(t *testing.T) {
 			{`{}`, `{"Add":{}}`, `unknown operation "Add": use add,`},
 			{`{}`, `{}`, "must be a non-empty object"},
 			{`{}`, ``, "operation, byte 0: a value is missing"},
-			{`[]`, `{"add":{}}`, "stored value, byte 0: not an object"},
+			{`[1]`, `{"add":{}}`, "stored value, byte 0: not an object"},
 		},
 		orderRules: {
 			{`{}`, `{"add":{"l.tea.n":1}}`, `l: there is no entry with the id "tea"`},

@@ -13,6 +13,7 @@ declare function greatest<T>(values: readonly T[], by?: (value: T) => unknown): 
  * one side is kept, and of two changes the greater. Arrays are not merged element by element: it
  * throws if one side changed a field to an array and another side changed it to a different value.
  * `null` counts as such a value only if that array and the ancestor's array both have elements.
+ * Another spelling of the same time, or of a missing or empty value, loses to a real change.
  */
 declare function mergeFields<T extends object>(values: readonly T[], ancestor?: T, merged?: { [K in keyof T]?: Dynamo.Result<T[K]> }): T
 

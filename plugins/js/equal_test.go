@@ -44,8 +44,11 @@ func TestUnchangedFieldsAreFound(t *testing.T) {
 			values = append(values, fmt.Sprintf("[%d, () => (%s)]", i, v))
 		}
 	}
-	// If one side has removed a field, it stays removed only if the other side has not changed it.
-	const mismatches = `[%s].flatMap(([i, a], _, all) => all.filter(([k, b]) => ('f' in mergeFields([{}, {f: [a()]}], {f: [b()]})) === (i === k)).map(([, b]) => a + ' and ' + b))`
+	// Two new arrays are merged only if they are equal.
+	const (
+		areEqual   = `(() => { try { return !!mergeFields([{f: [a()]}, {f: [b()]}], {}) } catch { return false } })()`
+		mismatches = `[%s].flatMap(([i, a], _, all) => all.filter(([k, b]) => ` + areEqual + ` !== (i === k)).map(([, b]) => a + ' and ' + b))`
+	)
 	m := fmt.Sprintf(mismatches, strings.Join(values, ","))
 	if got, err := eval(m); err != nil || got != "[]" {
 		t.Errorf("wrong comparisons: %s, %v", got, err)

@@ -78,6 +78,40 @@
 	const same = (a, b) => a === b || a !== undefined && b !== undefined && (equalData(a, b) ?? !compare(a, b))
 
 	const hasElements = v => Array.isArray(v) && v.length > 0
+	const isEmptyArray = v => Array.isArray(v) && !v.length
+	// asRecord returns {} for the other spellings of an empty map.
+	const asRecord = v => v == null || isEmptyArray(v) ? {} : v
+
+	// The timestamps of lib/timestamp.h: a date, an optional time, and an optional zone.
+	const months = 'Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec'
+	const timestamp = new RegExp(String.raw`^(?:(\d{4})-(0[1-9]|1[0-2])-([0-2]\d|3[01])|(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun), ([0-2]?\d|3[01]) (${months}) (\d{4}))` +
+		String.raw`(?:[Tt ]([01]\d|2[0-4]):([0-5]\d)(?::([0-5]\d|60))?(?:[.,](\d*))? ?` +
+		String.raw`(?:(?:([+-])([01]\d|2[0-3])(?::?([0-5]\d))?(?: [A-Z]*)?|[Zz]|UTC|GMT)(?:\[.*\])?)?)?$`, 's')
+
+	// instantOf returns the whole seconds of a timestamp since an arbitrary epoch, and its decimals.
+	const instantOf = text => {
+		const m = timestamp.exec(text), day = m && +(m[3] ?? m[4])
+		if (!day) return undefined
+		const year = +(m[1] ?? m[6]) + 400, month = m[2] ? m[2] - 1 : months.indexOf(m[5]) / 4 // Date.UTC takes the year 26 for 1926
+		const zone = (m[11] === '-' ? -1 : 1) * ((m[12] ?? 0) * 60 + +(m[13] ?? 0))
+		return { seconds: Date.UTC(year, month, day, m[7] ?? 0, (m[8] ?? 0) - zone, m[9] ?? 0) / 1000, decimals: m[10] ?? '' }
+	}
+
+	// isRespelled reports whether a program that has only decoded and encoded was can have written v. It follows
+	// lib/spelling.h: a time may have another zone or fewer decimals, and undefined, null, [] and {} are all empty.
+	const isRespelled = (was, v) => {
+		if (was === v) return true
+		if (typeof was === 'object') was = comparable(was)
+		if (typeof v === 'object') v = comparable(v)
+		if (typeof was === 'string' && typeof v === 'string') {
+			const a = instantOf(was), b = a && instantOf(v)
+			return !!b && a.seconds === b.seconds && a.decimals.padEnd(b.decimals.length, '0').startsWith(b.decimals)
+		}
+		if (hasElements(was) && hasElements(v)) return was.length === v.length && was.every((e, i) => isRespelled(e, v[i]))
+		const a = asRecord(was), b = asRecord(v)
+		if (!isRecord(a) || !isRecord(b)) return same(was, v)
+		return Object.keys({ ...a, ...b }).every(field => isRespelled(fieldOf(a, field), fieldOf(b, field)))
+	}
 
 	// arraysConflict reports whether one side wrote an array and another side a different value. null
 	// removes the elements that its writer saw, so it conflicts only if there were any and some remain.
@@ -91,10 +125,19 @@
 		const changed = values.filter(v => !same(v, was)), present = changed.filter(v => v !== undefined)
 		if (!changed.length) return was
 		if (changed.every(v => same(v, changed[0]))) return changed[0]
+		if (!changed.every(isRecord)) {
+			const edited = changed.filter(v => !isRespelled(was, v))
+			if (!edited.length) return present.length < changed.length ? undefined : greatest(present)
+			if (edited.length < changed.length) return mergeField(field, edited, was)
+		}
+		if (isRecord(was) && present.some(isEmptyArray)) return mergeField(field, changed.map(v => isEmptyArray(v) ? {} : v), was)
 		if (arraysConflict(present, was)) throw new Error(`mergeFields cannot merge the arrays in ${JSON.stringify(field)}`)
 		if (!present.some(isRecord)) return greatest(present)
 		// Removing an object, or writing null in its place, removes the fields that the writer saw.
 		const merged = mergeFields(changed.map(v => v ?? {}).filter(isRecord), isRecord(was) ? was : undefined)
+		if (isRecord(was) && changed.some(v => v == null)) {
+			for (const name in merged) if (isRespelled(undefined, merged[name]) && !Object.hasOwn(was, name)) delete merged[name]
+		}
 		if (Object.keys(merged).length) return merged
 		return present.length < changed.length ? undefined : isRecord(was) && present.includes(null) ? null : merged
 	}
@@ -103,6 +146,7 @@
 
 	const mergeFields = globalThis.mergeFields = (records, ancestor, merged) => {
 		const result = { ...merged }
+		if (!records.every(isRecord)) records = records.map(r => isEmptyArray(r) ? {} : r)
 		if (!records.every(isRecord)) throw new TypeError('mergeFields needs objects')
 		const { hasOwn } = Object
 		const [first, second] = records, isThreeWay = records.length === 2 && isRecord(ancestor)

@@ -3,6 +3,7 @@
 #ifndef ARRAYS_H
 #define ARRAYS_H
 
+#include "spelling.h"
 #include "text.h"
 
 static int has_element(const struct node *v, enum kind kind) {
@@ -129,7 +130,9 @@ static NOINLINE i32 moved_from(const i32 *removals, const struct lines *l, i32 f
 // If both sides changed one element that is itself an array of arrays, such as a ring of a polygon,
 // it is merged in the same way. Other elements are never split: without an id, an edit of a point
 // or a record cannot be told from its replacement by another one.
-static NOINLINE struct node *merge_elements(const struct node *o, const struct node *a, const struct node *b, const struct scope *s, i32 index) {
+static NOINLINE struct node *merge_elements(const struct node *o, const struct node *a, const struct node *b, const struct scope *s, i32 index,
+                                            int restores_all) {
+  restore_elements(o, a, b, restores_all);
   struct node original = element_lines(o), left = element_lines(a), right = element_lines(b);
   struct chunks c;
   if (!begin_chunks(&c, &original, &left, &right)) return NULL;
@@ -142,7 +145,7 @@ static NOINLINE struct node *merge_elements(const struct node *o, const struct n
       const struct node *was = nested_rows(o, &c.left.old, &c.original, c.to);
       const struct node *x = nested_rows(a, &c.left.new, &c.x, c.i - 1), *y = nested_rows(b, &c.right.new, &c.y, c.k - 1);
       if (!was || !x || !y) return refuse_array(s, "both sides changed the array at index ", at, a, b);
-      struct node *rows = merge_elements(was, x, y, s, at);
+      struct node *rows = merge_elements(was, x, y, s, at, restores_all);
       if (!rows) return NULL;
       rows->len++;
       lines = rows;
@@ -172,9 +175,15 @@ static NOINLINE struct node *merge_elements(const struct node *o, const struct n
   return error ? NULL : merged;
 }
 
-// merge_array merges two arrays with their ancestor. null counts as an empty array.
+// merge_array merges two arrays with their ancestor. null counts as an empty array. Respelled elements
+// stay, unless they are in the way of an edit.
 static struct node *merge_array(const struct node *o, const struct node *a, const struct node *b, const struct scope *s) {
-  return merge_elements(o, a, b, s, -1);
+  u8 *top = heap_top;
+  struct node *merged = merge_elements(o, a, b, s, -1, 0);
+  if (merged || !elements_in(o) || !has_spellings(o) || lacks_memory()) return merged;
+  error = NULL;
+  heap_top = top;
+  return merge_elements(o, a, b, s, -1, 1);
 }
 
 #endif

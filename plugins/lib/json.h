@@ -30,6 +30,13 @@ struct node {
 #define MAX_EXP 100000    // magnitude of the exponent in scientific notation
 #define MAX_PLAIN_EXP 21  // digits before the point in canonical text without an exponent
 
+static int is_missing(const struct node *n) { return !n || n->kind == NUL; }
+
+static int is_container(const struct node *n) { return n->kind == ARRAY || n->kind == OBJECT; }
+
+// is_empty reports whether a value is missing, null, [] or {}.
+static int is_empty(const struct node *n) { return is_missing(n) || (is_container(n) && !n->child); }
+
 static i32 compare_keys(const struct node *a, const struct node *b) { return compare(a->key, a->key_len, b->key, b->key_len); }
 
 static struct node *merge_sorted(struct node *a, struct node *b) {

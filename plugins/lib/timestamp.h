@@ -8,6 +8,7 @@ struct timestamp {
   i64 seconds;        // since an arbitrary epoch
   const u8 *fraction; // the decimals of the second, without trailing zeros
   u32 fraction_len;
+  u32 decimals; // including trailing zeros
 };
 
 // read_digits reads a number of exactly count digits, and reports whether it is at most max.
@@ -73,7 +74,7 @@ static NOINLINE int parse_timestamp(const struct node *string, struct timestamp 
   if (skip(&r, ':') && !read_digits(&r, 2, 60, &second)) return 0;
   t->seconds += hour * 3600 + minute * 60 + second;
   if (skip(&r, '.') || skip(&r, ','))
-    for (t->fraction = r.at; is_digit(&r);)
+    for (t->fraction = r.at; is_digit(&r); t->decimals++)
       if (*r.at++ != '0') t->fraction_len = (u32)(r.at - t->fraction);
   return read_zone(&r, t);
 }

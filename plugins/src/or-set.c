@@ -69,8 +69,8 @@ static int read_sets(struct sibling *s, u32 n) {
         refuse(&s[i], "a set may only have the fields adds and removes");
         return 0;
       }
-    if (r && !(removes_tail = append_tags(&s[i], r, removes_tail))) return 0;
-    if (!a) continue;
+    if (!is_empty(r) && !(removes_tail = append_tags(&s[i], r, removes_tail))) return 0;
+    if (is_empty(a)) continue;
     if (a->kind != OBJECT) {
       refuse(&s[i], "adds must be an object, {element:[tag]}");
       return 0;

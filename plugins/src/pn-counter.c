@@ -12,10 +12,10 @@ EXPORT("dynamo_features_v1") i32 dynamo_features_v1(void) { return HAS_UPDATE | 
 static struct node plus = {.kind = OBJECT, KEY("p")}, minus = {.kind = OBJECT, KEY("n"), .next = &plus};
 static struct node result = {.kind = OBJECT, .child = &minus};
 
-// append_counts appends the counts of p or n, which may be missing. It returns the new tail, or
+// append_counts appends the counts of p or n, which may be missing or empty. It returns the new tail, or
 // NULL on failure.
 static struct node **append_counts(struct sibling *s, struct node *side, struct node **tail) {
-  if (!side) return tail;
+  if (is_empty(side)) return tail;
   if (side->kind != OBJECT) {
     refuse(s, "p and n must be objects, {actor:count}");
     return NULL;

@@ -114,6 +114,11 @@ func (t *tree) set(name string, member *tree) {
 
 func (t *tree) isScalar() bool { return t.kind != '{' && t.kind != '[' }
 
+// isEmpty reports whether t is null, [] or {}.
+func (t *tree) isEmpty() bool {
+	return (t.kind == 'v' && t.text == "null") || (!t.isScalar() && len(t.children) == 0)
+}
+
 func (t *tree) isFloat() bool { return t.kind == '0' && strings.ContainsAny(t.text, ".eE") }
 
 // valuesAt returns the sorted normal keys of all fields of v that have this path.

@@ -30,6 +30,7 @@ func merge(t *testing.T, values ...string) string {
 func TestMerge(t *testing.T) {
 	for _, c := range []struct{ a, b, want string }{
 		{`{"items":{}}`, `{"items":{}}`, `{"items":{}}`},
+		{`{"items":[]}`, `{"items":null}`, `{"items":{}}`},
 		{`{"items":{"apple":1}}`, `{"items":{"pear":2}}`, `{"items":{"apple":1,"pear":2}}`},
 		{`{"items":{"apple":1}}`, `{"items":{"apple":3}}`, `{"items":{"apple":3}}`},
 		{"\ufeff" + `{"items":{"a":3.0,"b":0.25e2}}`, `{"items":{"a":-0,"c":1000e-3}}`, `{"items":{"a":3,"b":25,"c":1}}`},
@@ -68,7 +69,7 @@ func TestMergeFrom(t *testing.T) {
 
 func TestRejectsInvalidCarts(t *testing.T) {
 	for _, bad := range []string{
-		``, `null`, `[]`, `{}`, `{"items":null}`, `{"items":[]}`, `{"things":{}}`, `{"items":{},"more":1}`,
+		``, `null`, `[]`, `{}`, `{"items":[1]}`, `{"items":0}`, `{"things":{}}`, `{"items":{},"more":1}`,
 		`{"items":{"a":-1}}`, `{"items":{"a":1.5}}`, `{"items":{"a":1e-2}}`, `{"items":{"a":1e99999999999999999999}}`, `{"items":{"a":1e9223372036854775807}}`,
 		`{"items":{"a":"1"}}`, `{"items":{"a":null}}`,
 		`{"items":{"a":9007199254740992}}`, `{"items":{"a":1,"a":2}}`, `{"items":{"a":{}}}`, `{"items":{"a":1}} x`,

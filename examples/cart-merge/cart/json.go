@@ -129,7 +129,7 @@ func parseGeneral(text []byte) (cart, error) {
 	if err := expect(d, json.Delim('{'), "items"); err != nil {
 		return nil, fmt.Errorf("not a cart: %w", err)
 	}
-	c, err := parseItems(d)
+	c, err := parseStoredItems(d)
 	if err != nil {
 		return nil, err
 	}
@@ -146,11 +146,31 @@ func newDecoder(text []byte) *json.Decoder {
 	return d
 }
 
+// parseStoredItems is like parseItems, but also accepts null and [], which Go and PHP write for an empty map.
+func parseStoredItems(d *json.Decoder) (cart, error) {
+	switch start, err := d.Token(); {
+	case err != nil:
+		return nil, fmt.Errorf("items: %w", err)
+	case start == nil:
+		return nil, nil
+	case start == json.Delim('[') && !d.More():
+		return nil, expect(d, json.Delim(']'))
+	case start != json.Delim('{'):
+		return nil, fmt.Errorf("items must be an object, not %v", start)
+	}
+	return parseQuantities(d)
+}
+
 // parseItems reads an object that maps SKUs to quantities.
 func parseItems(d *json.Decoder) (cart, error) {
 	if err := expect(d, json.Delim('{')); err != nil {
 		return nil, fmt.Errorf("items: %w", err)
 	}
+	return parseQuantities(d)
+}
+
+// parseQuantities reads the rest of such an object, after its opening brace.
+func parseQuantities(d *json.Decoder) (cart, error) {
 	var c cart
 	for d.More() {
 		sku, err := parseSKU(d)
