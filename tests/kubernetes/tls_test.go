@@ -41,6 +41,16 @@ func (p *controlPlane) checkGeneratedCertificates() map[string][]byte {
 	return secret
 }
 
+// checkOtherClusterDomain checks that the chart does not reuse a certificate whose names are wrong.
+func (p *controlPlane) checkOtherClusterDomain() {
+	const want = "the Secret " + generatedCertificates + " has a certificate for the clusterDomain cluster.local,"
+	for _, domain := range []string{"k8s.example.com", "cluster", "cluster.local.example"} {
+		if out, err := p.tryHelm("install", "dynamo", chart, "--set", "clusterDomain="+domain); err == nil || !strings.Contains(out, want) {
+			p.t.Fatalf("clusterDomain=%s: got %v, want a refusal that names the Secret\n%s", domain, err, tail(out, 5))
+		}
+	}
+}
+
 // checkUpgradeWithoutTLS replaces the release by one of the previous chart without TLS, and moves that to TLS.
 func (p *controlPlane) checkUpgradeWithoutTLS() {
 	previous := filepath.Join(p.dir, "previous.tgz")
