@@ -2,11 +2,13 @@ package mistakes
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"dynamo/node/cluster"
+	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -167,6 +169,14 @@ func (r *run) command(via *machine, kind Kind, machines []*machine) error {
 		return keyspaces.DropKeyspace(ctx, orders)
 	case Purge:
 		r.notePurge()
+		err := keyspaces.PurgeKeyspace(ctx, orders, 0)
+		if e, ok := errors.AsType[*problem.Error](err); !ok || e.Code != problem.Conflict {
+			return err
+		}
+		// The name is also in the trash, so the operator deletes the keyspace first.
+		if err := keyspaces.DropKeyspace(ctx, orders); err != nil {
+			return err
+		}
 		return keyspaces.PurgeKeyspace(ctx, orders, 0)
 	case Undelete:
 		_, err := keyspaces.UndeleteKeyspace(ctx, orders, 0, false)

@@ -2,8 +2,12 @@ package keyspaces
 
 import (
 	"context"
+	"fmt"
+	"strconv"
+	"strings"
 
 	"dynamo/node/cluster"
+	"dynamo/node/problem"
 	"dynamo/node/schema"
 )
 
@@ -51,12 +55,24 @@ func (k *Keyspaces) DropKeyspace(ctx context.Context, name string) error {
 }
 
 // PurgeKeyspace permanently deletes a generation that is in the trash. Generation 0 means the
-// keyspace in use or, if there is none, the most recently dropped one.
+// keyspace in use or, if there is none, the most recently dropped one. It is refused if the name is both in use and in the trash.
 func (k *Keyspaces) PurgeKeyspace(ctx context.Context, name string, generation uint64) error {
-	if _, used := k.catalog.View().Keyspace(name); used && generation == 0 {
-		return MetadataError(k.catalog.DropKeyspace(ctx, name))
+	v := k.catalog.View()
+	live, used := v.Keyspace(name)
+	if !used || generation != 0 {
+		return MetadataError(k.catalog.PurgeKeyspace(ctx, name, generation))
 	}
-	return MetadataError(k.catalog.PurgeKeyspace(ctx, name, generation))
+	var trashed []string
+	for _, t := range v.Trash() {
+		if t.Name == name {
+			trashed = append(trashed, strconv.FormatUint(t.Generation, 10))
+		}
+	}
+	if len(trashed) > 0 {
+		return &problem.Error{Code: problem.Conflict, Detail: fmt.Sprintf("keyspace %s is both in use, as generation %d, and in the trash, as generation %s; "+
+			"select the one to purge with --generation, and first delete the one in use if you mean that", name, live.Generation, strings.Join(trashed, " and "))}
+	}
+	return MetadataError(k.catalog.DropKeyspace(ctx, name))
 }
 
 // UndeleteKeyspace brings a keyspace back from the trash; see [cluster.State.Undelete].
