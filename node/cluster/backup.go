@@ -83,6 +83,11 @@ func (v *View) RestoreProgress(k Keyspace, id string) RestoreProgress {
 	return p
 }
 
+// RestoreSteps returns a number that changes whenever a restore by writes into a keyspace begins or finishes.
+func (v *View) RestoreSteps(k Keyspace) uint64 {
+	return v.doc.records[generationKey(kindRestoreProgress, k)].version
+}
+
 // RecordBackup records a complete backup of those keyspaces that still exist.
 func (s *State) RecordBackup(ctx context.Context, keyspaceIDs []uint64, started time.Time) error {
 	_, err := s.applyAndBroadcast(ctx, func(c *change) error {

@@ -23,6 +23,10 @@ type BackupCatalog struct {
 	HintHolders []string `json:"hint_holders,omitempty"`
 	// Unreachable are the members that have not said whether they have hints.
 	Unreachable []string `json:"unreachable,omitempty"`
+	// WriteCopies has, for each keyspace, the fewest nodes that acknowledge a write with its default W. Release 0.15 does not send it.
+	WriteCopies map[string]int `json:"write_copies,omitempty"`
+	// RestoreSteps has a number for each keyspace that a restore has written. It changes with each restore by writes.
+	RestoreSteps map[string]uint64 `json:"restore_steps,omitempty"`
 	// ReceiptSeconds is the longest time for which the nodes keep a receipt.
 	ReceiptSeconds int64 `json:"receipt_seconds,omitempty"`
 	// Restoring names the keyspaces with an unfinished restore. They are not in Keyspaces.

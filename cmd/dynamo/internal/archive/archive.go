@@ -43,8 +43,10 @@ type Point struct {
 	files             []string
 }
 
-// Complete reports whether the point is finished, not partial and not known to be damaged.
-func (p *Point) Complete() bool { return p.Finished && p.Err == nil && !p.Manifest.Partial }
+// Complete reports whether the point is finished, has all writes and is not known to be damaged.
+func (p *Point) Complete() bool {
+	return p.Finished && p.Err == nil && !p.Manifest.Partial && len(p.Manifest.Incomplete) == 0
+}
 
 // idTime returns the time in the point's id, or the zero time if it is not a date.
 func (p *Point) idTime() time.Time {

@@ -325,6 +325,28 @@ func TestPruneKeepsWholeChains(t *testing.T) {
 	m.expect(only, last)
 }
 
+func TestPruneKeepsIncompletePoints(t *testing.T) {
+	m := newMemory(t)
+	want := []string{m.add("ks", true).ID}
+	for range 2 {
+		incomplete, err := m.begin("ks", true).Finish(t.Context(), Outcome{Incomplete: []string{"ks"}})
+		assert.OK(t, err)
+		want = append(want, incomplete.ID)
+	}
+	want = append(want, m.add("other", true).ID)
+	assert.OK(t, m.prune(Retention{Last: 1}))
+	for _, id := range want {
+		if m.open().byID[id] == nil {
+			t.Errorf("prune has deleted %s of %q", id, want)
+		}
+	}
+	last := m.add("ks", true).ID
+	assert.OK(t, m.prune(Retention{Last: 1}))
+	if points := m.open().Points(); len(points) != 2 || points[1].ID != last {
+		t.Errorf("%d points stay beside a later complete one", len(points))
+	}
+}
+
 func TestPruneCountsForEachClusterAndKeyspace(t *testing.T) {
 	m := newMemory(t)
 	m.add("weekly", true)

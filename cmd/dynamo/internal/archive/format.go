@@ -100,10 +100,15 @@ type Manifest struct {
 	// that list is empty.
 	Partial          bool     `json:"partial,omitempty"`
 	PartialKeyspaces []string `json:"partial_keyspaces,omitempty"`
+	// Incomplete names the keyspaces for which enough replicas answered, but whose latest writes may be on
+	// unreachable members alone. Unlike a partial one, such a copy is the best that a restore can choose.
+	Incomplete []string `json:"incomplete_keyspaces,omitempty"`
 	// Failed names the keyspaces that the run could not copy. They are not in Keyspaces.
 	Failed    []string                `json:"failed_keyspaces,omitempty"`
 	Keyspaces []schema.BackupKeyspace `json:"keyspaces"`
 	Packs     []Pack                  `json:"packs"`
+	// RestoreSteps is that of the catalog.
+	RestoreSteps map[string]uint64 `json:"restore_steps,omitempty"`
 	// Summaries has the ids of the points whose summaries together cover the chain up to this point.
 	// The last one is this point's.
 	Summaries []string `json:"summaries,omitempty"`
@@ -121,6 +126,11 @@ func (m *Manifest) Keyspace(name string) (k schema.BackupKeyspace, ok bool) {
 func (m *Manifest) Covers(name string) bool {
 	_, ok := m.Keyspace(name)
 	return ok && (!m.Partial || (len(m.PartialKeyspaces) > 0 && !slices.Contains(m.PartialKeyspaces, name)))
+}
+
+// HasAllWrites is like Covers, but false for an incomplete keyspace.
+func (m *Manifest) HasAllWrites(name string) bool {
+	return m.Covers(name) && !slices.Contains(m.Incomplete, name)
 }
 
 // Keys returns the number of keys in the point, including tombstones.

@@ -38,6 +38,7 @@ type PrunePlan struct {
 // keptChains returns the ids of the chains that must not be pruned. These are the chains with a
 // point that r selects, with a backup that may still be running, with the last finished point of a
 // cluster (which its next backup extends), or with the newest complete point of one of its keyspaces.
+// An incomplete point stays if a complete one would, but does not take its place.
 func (a *Archive) keptChains(r Retention, now time.Time) map[string]bool {
 	type clusterKeyspace struct{ cluster, keyspace string }
 	kept, hasLast, newer := make(map[string]bool), make(map[string]bool), make(map[clusterKeyspace]int)
@@ -56,7 +57,9 @@ func (a *Archive) keptChains(r Retention, now time.Time) map[string]bool {
 			id := (clusterKeyspace{p.Cluster, k.Name})
 			if p.Finished && p.Err == nil && m.Covers(k.Name) {
 				keep = keep || newer[id] < max(r.Last, 1)
-				newer[id]++
+				if m.HasAllWrites(k.Name) {
+					newer[id]++
+				}
 			}
 		}
 		if keep {

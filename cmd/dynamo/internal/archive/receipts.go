@@ -78,6 +78,20 @@ func (s *Snapshot) ReceiptCoverage(id TreeID) ReceiptCoverage {
 	return layers[len(layers)-1].Receipts.Coverage
 }
 
+// MayLackCopiedReceipts reports whether a restore may have written into a keyspace since Base was read. It can have added
+// receipts to keys that it has not changed.
+func (w *Writer) MayLackCopiedReceipts(keyspace string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	m := w.mu.manifest
+	steps := m.RestoreSteps[keyspace]
+	if m.Parent == "" {
+		return steps != 0
+	}
+	parent := w.archive.byID[m.Parent].Manifest
+	return steps != 0 && (steps != parent.RestoreSteps[keyspace] || !parent.Covers(keyspace))
+}
+
 // receiptBlocks returns the blocks of a tree's receipts, those of the newest layer first.
 func (s *Snapshot) receiptBlocks(id TreeID) (data, index []Block) {
 	for _, l := range slices.Backward(s.layers[id]) {

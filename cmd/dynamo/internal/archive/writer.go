@@ -161,9 +161,9 @@ func (w *Writer) AddModule(ctx context.Context, sha256 string, m schema.BackupMo
 
 // Outcome names the keyspaces that a run has not copied completely.
 type Outcome struct {
-	// Partial keyspaces are part of the point. Failed ones and those that were Deleted during the run
+	// Partial and Incomplete keyspaces are part of the point. Failed ones and those that were Deleted during the run
 	// are not; their layers only serve as the base of the next increment.
-	Partial, Failed, Deleted []string
+	Partial, Incomplete, Failed, Deleted []string
 }
 
 // Finish writes the manifest, which makes the point usable.
@@ -175,7 +175,7 @@ func (w *Writer) Finish(ctx context.Context, o Outcome) (*Manifest, error) {
 		return nil, w.mu.err
 	}
 	m := w.mu.manifest
-	m.Partial, m.PartialKeyspaces, m.Failed = len(o.Partial) > 0, o.Partial, o.Failed
+	m.Partial, m.PartialKeyspaces, m.Incomplete, m.Failed = len(o.Partial) > 0, o.Partial, o.Incomplete, o.Failed
 	m.Keyspaces = slices.DeleteFunc(m.Keyspaces, func(k schema.BackupKeyspace) bool {
 		return slices.Contains(o.Failed, k.Name) || slices.Contains(o.Deleted, k.Name)
 	})

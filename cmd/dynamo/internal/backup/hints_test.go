@@ -127,17 +127,38 @@ func TestBackupHasHintedOperations(t *testing.T) {
 	})
 }
 
-func TestUnreadableHintsDoNotFailBackup(t *testing.T) {
+// expectIncomplete runs a backup that must store an incomplete point, and name the fallbacks.
+func (h *hinted) expectIncomplete() {
+	h.t.Helper()
+	before, _ := h.Node("n1").Keyspaces().Keyspace("ks")
+	s, err := h.job().Backup(h.t.Context(), Options{})
+	for _, node := range h.fallbacks {
+		h.expectError(err, node)
+	}
+	if points := h.points(); s.Manifest == nil || points[len(points)-1].Complete() || !points[len(points)-1].Finished {
+		h.t.Fatalf("got the manifest %+v, want an incomplete point", s.Manifest)
+	}
+	if after, _ := h.Node("n1").Keyspaces().Keyspace("ks"); !after.LastBackup.Equal(before.LastBackup) {
+		h.t.Error("the incomplete point counts as the last backup")
+	}
+	other := h.otherCluster(1)
+	if got := other.restore(RestoreOptions{}).Point; got != s.Manifest.ID {
+		h.t.Errorf("restored %s, want the newest point %s", got, s.Manifest.ID)
+	}
+	other.expectLog("keyspace ks is incomplete")
+}
+
+func TestUnreadableHintsMakeBackupIncomplete(t *testing.T) {
 	withHinted(t, "siblings", "old", func(t *testing.T, h *hinted) {
 		h.write(h.keys[1], "new")
 		h.heal()
 		h.isSilent.Store(true)
-		h.backup()
-		h.expectLog("pending hints")
+		h.expectIncomplete()
 	})
 }
 
-func TestBackupNamesMembersBehindASplit(t *testing.T) {
+// One member cannot acknowledge a write by itself.
+func TestBackupWithoutOneHolder(t *testing.T) {
 	withHinted(t, "siblings", "old", func(t *testing.T, h *hinted) {
 		h.write(h.keys[1], "new")
 		h.heal()
@@ -147,7 +168,28 @@ func TestBackupNamesMembersBehindASplit(t *testing.T) {
 		}
 		h.Cut([]string{holder}, slices.DeleteFunc([]string{"n1", "n2", "n3", "n4", "n5"}, func(id string) bool { return id == holder }))
 		time.Sleep(10 * time.Second)
+		if m := h.backup().Manifest; h.log.Len() > 0 || !m.HasAllWrites("ks") {
+			t.Errorf("got the messages %q, and the incomplete keyspaces %q", &h.log, m.Incomplete)
+		}
+		h.otherCluster(1).expectPoint("", values{h.keys[0]: "old", h.keys[1]: "new", "unhinted": "old"})
+	})
+}
+
+// The zone has one primary of each key, so the backup has its quorum. But it also has two nodes, which acknowledge writes.
+func TestBackupWithoutOneZone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file := sim.Config(4, partitions)
+		for i, zone := range []string{"a", "b", "c", "c"} {
+			file.Nodes[i].Zone = zone
+		}
+		h := &hinted{fixture: &fixture{Cluster: clustertest.Start(t, 1, file), t: t, storage: storage.Dir(t.TempDir())}, fallbacks: []string{"n3", "n4"}}
+		h.CreateKeyspace("ks", "siblings")
 		h.backup()
-		h.expectLog("did not reach " + holder)
+		h.Cut([]string{"n1", "n2"}, h.fallbacks)
+		time.Sleep(10 * time.Second)
+		h.write("k", "new")
+		h.expectIncomplete()
+		h.heal()
+		h.expectPoint(h.backup().Manifest.ID, values{"k": "new"})
 	})
 }

@@ -44,7 +44,7 @@ func (c *receiptCopy) add(ctx context.Context, key []byte) error {
 func (c *receiptCopy) finish(ctx context.Context) error {
 	t := c.tree
 	var err error
-	if base := t.run.writer.Base; base.ReceiptCoverage(t.id) < archive.ReceiptsOfAll {
+	if base := t.run.writer.Base; base.ReceiptCoverage(t.id) < archive.ReceiptsOfAll || t.run.writer.MayLackCopiedReceipts(t.id.Keyspace) {
 		isWanted := func([]byte) bool { return err == nil && c.coverage != archive.ReceiptsUnknown }
 		indexErr := base.Hashes(ctx, t.id, isWanted, func(key []byte, _ causal.Hash) {
 			if err == nil {

@@ -246,6 +246,41 @@ func TestReceiptsAfterRestoreByWrites(t *testing.T) {
 	})
 }
 
+// A restore by writes copies receipts without their dots, also to keys that it does not change.
+func TestBackupHasCopiedReceipts(t *testing.T) {
+	for _, policy := range []string{"lww", "sum"} {
+		withFixture(t, policy, func(t *testing.T, f *fixture) {
+			l := f.newLedger(6, policy == "sum")
+			l.runAll()
+			l.runAll()
+			f.CreateKeyspace("other", policy)
+			f.Do("PUT", "/v1/kv/other/a0", `{"n":2}`)
+			f.Do("PUT", "/v1/kv/other/b1", `{"n":7}`)
+			first := f.backup().Manifest
+			f.Must(f.restore(RestoreOptions{Keyspaces: []string{"ks"}, As: "other", Replace: true}).Err())
+			if f.backup().Manifest.Parent != first.ID {
+				t.Fatal("the test needs an increment")
+			}
+			l.runAll() // these jobs are in no backup of "other"
+			f.Must(f.restore(RestoreOptions{Keyspaces: []string{"other"}, As: "exact"}).Err())
+			f.Must(f.restore(RestoreOptions{Keyspaces: []string{"other"}, As: "written", Missing: true}).Err())
+			f.backup()
+			for _, name := range []string{"other", "exact", "written"} {
+				f.Must(f.restore(RestoreOptions{Keyspaces: []string{name}, As: name + "-copy"}).Err())
+				if n := l.deliverAgain(f, name+"-copy"); n != 2*len(l.keys) {
+					t.Errorf("the copy of %s has %d jobs", name, n)
+				}
+			}
+
+			// A key that keeps its value gets none of them.
+			f.CreateKeyspace("kept", policy)
+			f.Do("PUT", "/v1/kv/kept/a0", `{"n":0}`)
+			f.Must(f.restore(RestoreOptions{Keyspaces: []string{"other"}, As: "kept", Missing: true}).Err())
+			l.deliverAgain(f, "kept")
+		})
+	}
+}
+
 // The response to a retry names a version that a restore by writes has not stored.
 func TestWriteAfterRestoredRetry(t *testing.T) {
 	withFixture(t, "sum", func(t *testing.T, f *fixture) {

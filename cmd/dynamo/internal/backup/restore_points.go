@@ -103,6 +103,15 @@ func earlierPoint(points []*archive.Point, p *archive.Point, test func(*archive.
 // pointFor returns the point from which a keyspace is restored, or nil. That is the selected point,
 // unless its run has not copied the keyspace completely.
 func (r *restoreRun) pointFor(selected *archive.Point, name string) *archive.Point {
+	p := r.choosePoint(selected, name)
+	if p != nil && slices.Contains(p.Manifest.Incomplete, name) {
+		r.Meter.Warnf("keyspace %s is incomplete in restore point %s, and may lack writes that unreachable nodes had acknowledged", name, p.ID)
+	}
+	return p
+}
+
+// choosePoint passes over the points in which a keyspace has failed or is partial.
+func (r *restoreRun) choosePoint(selected *archive.Point, name string) *archive.Point {
 	_, has := selected.Manifest.Keyspace(name)
 	switch {
 	case selected.Manifest.Covers(name):

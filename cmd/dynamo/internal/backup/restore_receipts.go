@@ -2,8 +2,12 @@ package backup
 
 // A restored key gets the receipts of exactly those writes that its object includes, which are the dots in its context.
 // A missing receipt would let a job count twice. One too many would drop a job that ran while the backup was reading.
+//
+// A restore by writes gives a key the effects of jobs, but not their dots. So it marks the dots of the receipts that it copies,
+// and these count as included in any later object of the key.
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +18,11 @@ import (
 	"dynamo/node/model/wire"
 	"dynamo/node/schema"
 )
+
+// copiedMark begins the disk ID in the dot of a copied receipt. Backups and nodes store it.
+const copiedMark = "restored"
+
+func isCopied(r causal.Receipt) bool { return bytes.HasPrefix(r.Dot.Actor.Node[:], []byte(copiedMark)) }
 
 // receiptLoad restores the receipts of one partition of the backup.
 type receiptLoad struct {
@@ -54,8 +63,12 @@ func (l *receiptLoad) send(ctx context.Context, put func(context.Context, []arch
 	damage, err := l.k.snapshot.Receipts(ctx, l.tree, func(batch []archive.KeyReceipts) error {
 		var entries []archive.Entry
 		for _, e := range batch {
-			seen := l.contexts[string(e.Key)]
-			if included := slices.DeleteFunc(e.Receipts, func(r causal.Receipt) bool { return !seen.Contains(r.Dot) }); len(included) > 0 {
+			seen, isRestored := l.contexts[string(e.Key)]
+			included := slices.DeleteFunc(e.Receipts, func(r causal.Receipt) bool { return !isCopied(r) && !seen.Contains(r.Dot) })
+			for i := 0; i < len(included) && l.k.copiesReceipts; i++ {
+				copy(included[i].Dot.Actor.Node[:], copiedMark) // the other half keeps the dots distinct
+			}
+			if isRestored && len(included) > 0 {
 				entries = append(entries, archive.Entry{Key: e.Key, Object: wire.AppendReceiptList(nil, included)})
 			}
 		}

@@ -72,12 +72,12 @@ func (t *treeCopy) set(ctx context.Context, key, object []byte, previous causal.
 
 // copyHinted copies the keys that have hints. It must come first, because a delivered hint is deleted.
 func (t *treeCopy) copyHinted(ctx context.Context) error {
-	if len(t.run.hintHolders) == 0 {
+	if len(t.run.catalog.HintHolders) == 0 {
 		return nil
 	}
-	t.receipts.holders = t.run.hintHolders
+	t.receipts.holders = t.run.catalog.HintHolders
 	defer func() { t.receipts.holders = nil }()
-	return t.readPages(ctx, wire.BackupRead{Mode: wire.BackupHinted, HintHolders: t.run.hintHolders}, func(entries []wire.ListEntry) error {
+	return t.readPages(ctx, wire.BackupRead{Mode: wire.BackupHinted, HintHolders: t.run.catalog.HintHolders}, func(entries []wire.ListEntry) error {
 		if len(entries) == 0 {
 			return nil
 		}
