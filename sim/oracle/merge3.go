@@ -54,7 +54,8 @@ const list = (base = [], older = [], newer = []) => {
   const merged = [...kept, ...added.reverse()]
   return merged.length > 0 ? merged : undefined
 }
-const rules = { count: sum, checksum: sum, marks: nested(sum), stock: nested(sum), flags: nested(overwrite), items: list }
+const latest = (base, older, newer) => newer === base ? older : newer
+const rules = { note: latest, count: sum, checksum: sum, marks: nested(sum), stock: nested(sum), flags: nested(overwrite), items: list }
 
 export const merge3 = (base, older, newer) => byField(base, older, newer, (b, o, n, field) => (rules[field] ?? overwrite)(b, o, n))
 

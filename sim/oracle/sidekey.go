@@ -173,7 +173,7 @@ func (c *client) putEntry(ctx context.Context, k *sideKey, s *sideSnapshot, ttl 
 }
 
 // putBlind writes a value that has only a new entry, without a context. Merge rules refuse it if the key has a value.
-// A node that lacks the value stores it, and its merge without an ancestor keeps the entries of both sides.
+// A node that lacks the value stores it, as a change from nothing.
 func (c *client) putBlind(ctx context.Context, k *sideKey) {
 	hadValue := k.kind == saves && slices.ContainsFunc(k.entries, func(e *entry) bool { return e.added == acknowledged })
 	e := &entry{blind: true}
@@ -262,8 +262,8 @@ func (k *sideKey) decode(r Response) (all sideDocument, err error) {
 			return all, err
 		}
 		if k.kind == saves {
-			if want := k.lastSave(d); d.Count != want {
-				return all, fmt.Errorf("count is %d, want %d, the largest that was saved", d.Count, want)
+			if want := k.sumOfSaves(d); d.Count != want {
+				return all, fmt.Errorf("count is %d, want %d, the sum of the first puts", d.Count, want)
 			}
 		}
 		// Only a 300 can show a bundle, whose count is not exact.
@@ -272,17 +272,20 @@ func (k *sideKey) decode(r Response) (all sideDocument, err error) {
 		}
 		all = sideDocument{union(all.Stock, d.Stock), union(all.Flags, d.Flags), max(all.Count, d.Count)}
 	}
+	if k.kind == saves {
+		all.Count = k.sumOfSaves(all)
+	}
 	return all, nil
 }
 
-// lastSave returns the highest number in d that a PUT without a context wrote.
-func (k *sideKey) lastSave(d sideDocument) (last int) {
+// sumOfSaves returns the sum of the numbers in d that PUTs without a context wrote.
+func (k *sideKey) sumOfSaves(d sideDocument) (sum int) {
 	for n := range d.Flags {
 		if k.entry(n).blind {
-			last = max(last, n)
+			sum += n
 		}
 	}
-	return last
+	return sum
 }
 
 // UnmergedSideKeys returns the side keys and shared keys for which a host returns siblings. Like Verify, it checks

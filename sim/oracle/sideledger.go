@@ -15,8 +15,8 @@ type sideDocument struct {
 	Stock map[int]int `json:"stock,omitempty"`
 	// Flags holds the entries of PATCHes and of PUTs without a context.
 	Flags map[int]int `json:"flags,omitempty"`
-	// Count is the highest number in Flags for a key of the kind saves. It is a sum, of which a merge
-	// without an ancestor keeps the largest. A merge with an ancestor would add them up.
+	// Count is the sum of the numbers in Flags for a key of the kind saves, because each PUT that has created
+	// the key counts once.
 	// In an old key, it is the number of entries in Stock.
 	Count int `json:"count,omitempty"`
 }

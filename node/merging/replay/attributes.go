@@ -128,14 +128,14 @@ func (r *Replayer) withSay(sides []version, same sameFunc, sets setsFunc) []vers
 // overrules reports whether w has a write that sets an attribute, while the writes that only v has keep it. It is
 // false if that is not known, or if none of those has flags, as before storage format 7.
 func (r *Replayer) overrules(w, v version, sets setsFunc) bool {
-	if v.History != nil && v.kind().IsWrite() && v.Change().Flags == 0 {
+	if v.History != nil && v.kind().IsWrite() && v.Change().Flags.OfClient() == 0 {
 		return false // the usual case needs no search
 	}
 	// Two attempts of one write cancel out.
 	settersOfV := make(map[causal.WriteID][]causal.Dot)
 	hasFlags := false
 	err := r.scanOwnWrites(v, w, func(s causal.Summary) {
-		hasFlags = hasFlags || s.Flags != 0
+		hasFlags = hasFlags || s.Flags.OfClient() != 0
 		if sets(s, &w.Value) {
 			settersOfV[s.ID] = append(settersOfV[s.ID], s.Dot)
 		}

@@ -102,6 +102,15 @@ func newCluster7(t *testing.T) *testCluster {
 	return c
 }
 
+// newCluster8 is like newCluster7, with storage format 8.
+func newCluster8(t *testing.T) *testCluster {
+	c := newCluster7(t)
+	c.options.InTimeOrder = true
+	return c
+}
+
+func (c *testCluster) orderFlag() causal.WriteFlags { return (&Planner{opts: c.options}).orderFlag() }
+
 // held is a client's value and context, with the mark of the response.
 type held struct {
 	value   []byte
@@ -164,12 +173,12 @@ func (c *testCluster) write(h held, value []byte) Write {
 	if !v.Deleted {
 		v.ExpiresMs = c.deadline()
 	}
-	return Write{ID: h.token.WriteID("", v), Token: h.token, Value: v}
+	return Write{ID: h.token.WriteID("", v), Token: h.token, Value: v, Flags: c.orderFlag()}
 }
 
 func (c *testCluster) replacement(h held, value ...byte) Write {
 	w := c.write(h, value)
-	w.Flags = causal.Reset
+	w.Flags |= causal.Reset
 	return w
 }
 
@@ -231,6 +240,7 @@ func incrementOperation(key string, counter int) Operation {
 
 func (c *testCluster) update(node int, op Operation) error {
 	b := NewPlanner(c.replayer(node), c.options)
+	op.Flags |= c.orderFlag()
 	_, err := b.Update(op)
 	c.commit(node, b)
 	return err

@@ -455,8 +455,7 @@ func (h *history) largestKnownWithin(seen causal.Dots) State {
 
 func (h *history) largestDecodedWithin(seen causal.Dots) (best version) {
 	for v := range h.known() {
-		exact := v.History != nil && !v.Expired && v.kind() != causal.KindDetached && !v.IsBundle()
-		if exact && v.seen.SubsetOf(seen) && (best.Version == nil || largestFirst(v, best) < 0) {
+		if v.hasWholeValue() && v.seen.SubsetOf(seen) && (best.Version == nil || largestFirst(v, best) < 0) {
 			best = v
 		}
 	}

@@ -51,6 +51,8 @@ type Options struct {
 	// Format7 allows the versions to have flags and marks. Write.Flags is not affected. Nodes always set it;
 	// tests clear it to make versions as they were stored before that format.
 	Format7 bool
+	// InTimeOrder gives checkpoints that flag, which needs storage format 8. Writes bring their own.
+	InTimeOrder bool
 	// MarkLifetime is the time for which new versions take over a mark, and NowMs the current time; see marks.go.
 	MarkLifetime time.Duration
 	NowMs        uint64
@@ -128,8 +130,9 @@ func (p *Planner) Begin() (finished bool) {
 		if p.opts.Checkpoints { // a paused replay must be able to store its progress
 			r.pause = p.opts.Pause
 		}
+		r.keepsPrefix = p.opts.Checkpoints && p.opts.DeferWrites
 		merged, err := r.mergeOrDefer()
-		r.pause = nil
+		r.pause, r.keepsPrefix = nil, false
 		step, _ = errors.AsType[*unfinished](err)
 		p.setCurrent(merged, err)
 		// After these merges, the siblings may have data that the value lacks, and a client may want them.
@@ -143,11 +146,17 @@ func (p *Planner) Begin() (finished bool) {
 	p.siblings = slices.Clone(r.object.WithoutMarkers().Versions)
 	p.supersede(r.expiredAttempts)
 	p.seen = r.seen
-	if step != nil {
+	var merged causal.Dots
+	switch {
+	case step == nil:
+	case step.isPrefix && p.opts.DeferWrites:
+		p.beginStepBeside(step.State)
+		merged = step.Seen
+	default:
 		p.beginStep(step.State)
 	}
 	for _, v := range r.whole.Versions {
-		if v.Deferred() && v.Label.SubsetOf(r.Deferred) {
+		if v.Deferred() && v.Label.SubsetOf(r.Deferred.Minus(merged)) && v.Change().Kind != causal.KindCheckpoint {
 			p.waiting = append(p.waiting, v)
 		}
 	}
@@ -186,6 +195,7 @@ func (p *Planner) Changed() bool {
 func (p *Planner) Finish() causal.Batch {
 	if p.needsCheckpoint && p.opts.Checkpoints {
 		p.checkCurrent()
+		p.storePrefix()
 		p.addCheckpoint(p.current.Value, p.current.Seen)
 	}
 	return p.plan
@@ -211,10 +221,18 @@ func mayMergeToDelete(siblings []causal.Version) bool {
 
 // addCheckpoint adds the merged value of the history seen. The merge of fragments is a fragment too.
 func (p *Planner) addCheckpoint(value causal.Value, seen causal.Dots) {
-	p.replaceCurrent(p.draft(value, causal.Change{Kind: causal.KindCheckpoint, Mark: p.currentMark}, seen), nil)
+	p.replaceCurrent(p.draft(value, causal.Change{Kind: causal.KindCheckpoint, Flags: p.orderFlag(), Mark: p.currentMark}, seen), nil)
 	if p.isFragment(seen) && p.opts.KeepsFragments {
 		p.setInMinority()
 	}
+}
+
+// orderFlag returns the flags of a version that is no write.
+func (p *Planner) orderFlag() causal.WriteFlags {
+	if p.opts.InTimeOrder {
+		return causal.InTimeOrder
+	}
+	return 0
 }
 
 // flagsOf returns the flags that follow from the context of a write and from its value.

@@ -33,11 +33,13 @@ func TestRandomHistories(t *testing.T) {
 		"expiry, no checkpoints": {expiry: true},
 		"expiry, lost log, keep": {checkpoints: true, expiry: true, loseLog: true, keep: true},
 	} {
-		for seed := first; seed < first+count; seed++ {
-			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
+		for run := range 2 * count {
+			seed, inTimeOrder := first+run/2, run%2 == 1
+			t.Run(fmt.Sprint(name, "/", seed, "/", inTimeOrder), func(t *testing.T) {
 				r := randomRun{testCluster: newCluster(t), rand: rand.New(rand.NewPCG(seed, 1)), counterOf: map[causal.WriteID]int{}, counterAt: map[causal.Dot]int{}}
 				r.options.Checkpoints, r.options.KeepStale, r.lossy = config.checkpoints, config.keep, config.loseLog
 				r.expiry = config.expiry
+				r.options.InTimeOrder, r.options.Format7 = inTimeOrder, inTimeOrder
 				if config.dependent { // no merge then equals a written value, so forks are combined in steps
 					r.resolver.Merge = func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
 						v, err := sumCounters(base, a, b)
@@ -80,6 +82,7 @@ func (r *randomRun) run() {
 			r.prepare(r.checkedRead(node))
 		case step < 45:
 			op := incrementOperation(fmt.Sprint("client", len(r.counterOf)), len(r.counterOf))
+			op.Flags = r.orderFlag()
 			apply, deadline := op.Apply, r.deadline()
 			op.Apply = func(current causal.Value) (causal.Value, error) {
 				v, err := apply(current)

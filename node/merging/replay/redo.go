@@ -18,8 +18,8 @@ import (
 //	stored   2 → four clients write 3 → merged as 3 → a client writes 4
 //	redone   2 → four clients write 3 → merged as 6 → the same change gives 7
 //
-// Applying all changes in one sequence would be shorter, but wrong. Changes that do not commute
-// would meet in another order than they did, and healthy keys would change.
+// Applying all changes in one sequence would be shorter, but wrong for versions from before storage format 8.
+// Changes that do not commute would meet in another order than they did, and healthy keys would change.
 
 const (
 	// maxBatchVersions bounds the search for the first write of a batch.
@@ -172,7 +172,10 @@ func (d *redo) fix(v version) error {
 		}
 	case v.isReset(): // a replacement does not depend on what its client had read
 	default:
-		if value, err = d.replayer(nil, d.r.resolver).mergeThreeWay(read, State{Value: right}, v); err != nil {
+		move := func(s State, v version) (causal.Value, error) {
+			return d.replayer(nil, d.r.resolver).mergeThreeWay(read, s, v)
+		}
+		if value, err = inTurn(State{Value: right}, v, move); err != nil {
 			return err
 		}
 	}

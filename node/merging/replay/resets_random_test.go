@@ -54,10 +54,7 @@ func TestRandomResets(t *testing.T) {
 					steps = append(steps, s)
 				}
 				steps = append(steps, resetStep{kind: "join", from: 1}, resetStep{kind: "join", from: 2}, resetStep{kind: "change", number: len(steps)})
-				if _, err := runResets(t, steps, config.losesDeletes); err != nil {
-					trace, err := runResets(t, shrinkResets(t, steps, config.losesDeletes), config.losesDeletes)
-					t.Fatalf("%v\n%s", err, strings.Join(trace, "\n"))
-				}
+				checkResets(t, steps, config.losesDeletes)
 			})
 		}
 	}
@@ -92,9 +89,7 @@ func TestShrunkResets(t *testing.T) {
 				s.isBusy = s.kind == "queue"
 				steps = append(steps, s)
 			}
-			if trace, err := runResets(t, steps, true); err != nil {
-				t.Fatalf("%v\n%s", err, strings.Join(trace, "\n"))
-			}
+			checkResets(t, steps, true)
 		})
 	}
 }
@@ -114,13 +109,24 @@ type resetRequest struct {
 	knew map[int]uint64
 }
 
+// checkResets plays steps under storage formats 7 and 8.
+func checkResets(t *testing.T, steps []resetStep, losesDeletes bool) {
+	for format, newCluster := range []func(*testing.T) *testCluster{newCluster7, newCluster8} {
+		run := func(steps []resetStep) ([]string, error) { return runResets(newCluster(t), steps, losesDeletes) }
+		if _, err := run(steps); err != nil {
+			trace, err := run(shrinkResets(steps, run))
+			t.Fatalf("format %d: %v\n%s", 7+format, err, strings.Join(trace, "\n"))
+		}
+	}
+}
+
 // shrinkResets removes steps for as long as the run still fails.
-func shrinkResets(t *testing.T, steps []resetStep, losesDeletes bool) []resetStep {
+func shrinkResets(steps []resetStep, run func([]resetStep) ([]string, error)) []resetStep {
 	for before := 0; before != len(steps); {
 		before = len(steps)
 		for i := len(steps) - 1; i >= 0; i-- {
 			fewer := slices.Concat(steps[:i], steps[i+1:])
-			if _, err := runResets(t, fewer, losesDeletes); err != nil {
+			if _, err := run(fewer); err != nil {
 				steps = fewer
 			}
 		}
@@ -137,8 +143,8 @@ type resetRun struct {
 	sentMs   uint64
 }
 
-func runResets(t *testing.T, steps []resetStep, losesDeletes bool) (trace []string, _ error) {
-	r := resetRun{testCluster: newCluster7(t), requests: map[int]*resetRequest{}, numberAt: map[causal.Dot]int{}}
+func runResets(c *testCluster, steps []resetStep, losesDeletes bool) (trace []string, _ error) {
+	r := resetRun{testCluster: c, requests: map[int]*resetRequest{}, numberAt: map[causal.Dot]int{}}
 	r.resolver.MergesDeletes = !losesDeletes
 	for _, s := range steps {
 		var err error

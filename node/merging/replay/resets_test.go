@@ -92,10 +92,11 @@ func TestResetWithDetachedContext(t *testing.T) {
 		isDelete bool
 		want     []byte
 		mark     string
+		err      error
 	}{
 		{puts: 1, want: []byte{20 + 3}},
 		{puts: 1, isDelete: true, want: []byte{60 + 3}},
-		{puts: 2, want: []byte{20}},
+		{puts: 2, want: []byte{60 + 3 + 2}, err: errUnreadChanges},
 		{puts: 2, isDelete: true, mark: InexactDelete},
 	} {
 		c := startAt7(t, 50)
@@ -111,11 +112,25 @@ func TestResetWithDetachedContext(t *testing.T) {
 		if test.isDelete {
 			w = c.write(mine, nil)
 		}
-		wantEqual(t, c.mustSend(0, w).inexact, test.mark)
+		next, _, err := c.send(0, w)
+		wantError(t, err, test.err)
+		wantEqual(t, next.inexact, test.mark)
 		if test.mark == "" {
 			c.want(0, test.want...)
 		}
 	}
+}
+
+// A context stays detached although the other changes have cancelled out.
+func TestReplacementWithDetachedContextThatLacksNothing(t *testing.T) {
+	c := startAt7(t, 50)
+	c.options.MaxSiblings = 1
+	mine := c.read(0)
+	c.put(0, c.read(0), 50)
+	mine = c.put(0, c.put(0, mine, 51), 52)
+	wantEqual(t, mine.token.Kind, causal.TokenDetached)
+	c.mustSend(0, c.replacement(mine, 20))
+	c.want(0, 20)
 }
 
 // valueCounter counts the versions that are read with their values.

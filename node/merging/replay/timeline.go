@@ -481,7 +481,7 @@ func (r *Replayer) mergeThen(heads, writes []version) (causal.Value, error) {
 	}
 	s.Seen, _ = unionAndIntersection(heads)
 	for _, w := range writes {
-		value, err := r.add(s, w)
+		value, err := r.mergeLast(s, w)
 		if err != nil {
 			return causal.Value{}, err
 		}

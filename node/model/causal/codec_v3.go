@@ -60,7 +60,7 @@ func (o Object) Format() int {
 func (v *Version) format() int {
 	switch {
 	case v.History != nil && v.History.flagsV7() != 0:
-		return objectV7
+		return int(v.History.format())
 	case v.Change().hasPackedBase():
 		return objectV5
 	case v.OwnTTL:

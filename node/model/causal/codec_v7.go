@@ -13,6 +13,9 @@ import (
 //	mark      := bytes reason  uvarint sinceMs
 const objectV7 = 7
 
+// objectV8 is objectV7 with the write flags [InTimeOrder] and [Creates].
+const objectV8 = 8
+
 // Flags of an extension in format 7.
 const (
 	extWriteFlags = 1 << 5
@@ -39,9 +42,15 @@ const (
 	ReusesContext
 	// SawMark means that the context came from a read with a mark.
 	SawMark
+	// InTimeOrder means that concurrent writes take effect in the order of their times. Checkpoints and bundles have it
+	// too. It needs storage format 8, and so does the next flag.
+	InTimeOrder
+	// Creates means that a put has no context, and would have been refused if the key had had a value.
+	Creates
 
 	// AllWriteFlags has every flag. A summary has no room for more.
-	AllWriteFlags = SawMark<<1 - 1
+	AllWriteFlags = Creates | (Creates - 1)
+	flagsOfV8     = InTimeOrder | Creates
 
 	// DeletesAll means that a delete had no context, and was meant to leave nothing. It is valid only on a tombstone,
 	// where releases 0.9 to 0.11 never set this bit, and ignore it.
@@ -53,6 +62,17 @@ const (
 
 // Has reports whether f has any of the given flags.
 func (f WriteFlags) Has(flags WriteFlags) bool { return f&flags != 0 }
+
+// OfClient returns the flags that a write can have in storage format 7. They tell what its client has meant.
+func (f WriteFlags) OfClient() WriteFlags { return f &^ flagsOfV8 }
+
+// format returns the lowest object format for a version that has flags or a mark.
+func (c *Change) format() byte {
+	if c.Flags.Has(flagsOfV8) {
+		return objectV8
+	}
+	return objectV7
+}
 
 // Mark records that the value of a version rests on a merge that was not exact. It is immutable.
 type Mark struct {

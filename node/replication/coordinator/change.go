@@ -94,9 +94,10 @@ func (c *Coordinator) setReaderContext(p requestPlan, ch *change, o causal.Objec
 func (ch change) hasExactContext() bool { return ch.exact && ch.clientContext.Exact() }
 
 // replayWrite returns a put or delete in the form that package replay takes.
-func (ch change) replayWrite() replay.Write {
+func (w *write) replayWrite() replay.Write {
+	ch := &w.change
 	return replay.Write{
-		ID: ch.id, Token: ch.clientContext, Value: ch.Value, Keyed: ch.IdempotencyKey != "", Flags: ch.flags,
+		ID: ch.id, Token: ch.clientContext, Value: ch.Value, Keyed: ch.IdempotencyKey != "", Flags: ch.flags | w.orderFlag(),
 		RefuseIfGone: ch.RefuseIfGone, MarkIfGone: ch.MarkIfGone, ForgottenMs: ch.forgottenMs,
 	}
 }

@@ -3,7 +3,10 @@ package coordinator
 // The version of an exact write records what its client has meant; see [causal.WriteFlags].
 // The merges of reads go by the versions alone, so all nodes agree on them.
 
-import "dynamo/node/model/causal"
+import (
+	"dynamo/node/model/causal"
+	"dynamo/node/schema"
+)
 
 // flagsOf returns the flags of an exact write, for classify. Those of the node that has received the request count,
 // because only it has all fields of the request.
@@ -22,6 +25,18 @@ func flagsOf(r *WriteRequest, t *causal.Token, p *requestPlan, cl class) causal.
 		flags |= causal.KeepsDeadline
 	}
 	return flags | creationFlags(r, t, p)
+}
+
+// mergesInTimeOrder reports whether new versions get the flag [causal.InTimeOrder].
+func (p *requestPlan) mergesInTimeOrder() bool { return p.View.Allows(schema.Format8) }
+
+// orderFlag returns the flag that the node which stores a write adds to those of its class. A redo gets none, because it
+// makes up for earlier merges. A fork in time order would repeat those with the right resolver, and then add the redo.
+func (w *write) orderFlag() causal.WriteFlags {
+	if isRedo := w.correction != nil && !w.correction.Revert; isRedo || !w.p.mergesInTimeOrder() {
+		return 0
+	}
+	return causal.InTimeOrder
 }
 
 // creationFlags returns the flags of a put that creates a key, as that of a client's update does. It comes before all

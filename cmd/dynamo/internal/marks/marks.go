@@ -82,6 +82,8 @@ func explain(reason string) string {
 		consequence = "a value has won over a concurrent delete"
 	case "expired":
 		consequence = "this value may include one that has expired"
+	case "unordered":
+		consequence = "earlier versions were gone, so an earlier change may have won over a later one"
 	case "resolved":
 		consequence = "a client's value has replaced siblings that had no exact merge"
 	case "unverified":

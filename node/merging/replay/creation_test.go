@@ -1,0 +1,82 @@
+package replay
+
+import (
+	"fmt"
+	"testing"
+
+	"dynamo/internal/assert"
+	"dynamo/node/model/causal"
+)
+
+// create stores a put without a context, with an idempotency key of its own, as the queue of a strict keyspace does.
+func (c *testCluster) create(node int, knowsAbsence bool, value ...byte) {
+	c.t.Helper()
+	w := c.write(held{}, value)
+	w.ID, w.Keyed = w.Token.WriteID(fmt.Sprint(c.clock), w.Value), true
+	w.Flags |= causal.Creates
+	w.KnowsAbsence = knowsAbsence
+	p := NewPlanner(c.replayer(node), c.options)
+	_, err := p.Put(w)
+	assert.OK(c.t, err)
+	c.commit(node, p)
+}
+
+func TestCreations(t *testing.T) {
+	remove := func(c *testCluster, node int) { c.put(node, c.read(node)) }
+	for name, test := range map[string]struct {
+		run  func(c *testCluster)
+		want []byte
+		mark string
+	}{
+		"different ones add up": {want: []byte{90}, run: func(c *testCluster) {
+			c.create(0, true, 30)
+			c.create(1, true, 60)
+		}},
+		"equal ones count once": {want: []byte{35}, run: func(c *testCluster) {
+			c.create(0, true, 30)
+			c.sell(0, 2)
+			c.create(1, true, 30)
+			c.sell(1, 3)
+			c.create(2, true, 30)
+		}},
+		"after a shared delete": {want: []byte{31}, run: func(c *testCluster) {
+			c.create(0, true, 30)
+			remove(c, 0)
+			c.heal()
+			c.create(0, true, 30)
+			c.create(1, true, 30)
+			c.sell(1, 1)
+		}},
+		"an equal one was deleted before": {want: []byte{30}, run: func(c *testCluster) {
+			c.create(0, true, 30)
+			remove(c, 0)
+			c.create(1, false, 30)
+		}},
+		"both are deleted": {want: []byte{2}, run: func(c *testCluster) {
+			c.create(0, true, 30)
+			c.create(1, true, 30)
+			c.join(2, 0)
+			c.sell(2, 2)
+			remove(c, 0)
+			remove(c, 1)
+		}},
+		"fallbacks have missed an older key": {want: []byte{91}, mark: InexactNoContext, run: func(c *testCluster) {
+			c.create(0, true, 30)
+			c.sell(0, 1)
+			c.create(1, false, 60)
+		}},
+		"fallbacks seed an older key again": {want: []byte{31}, mark: InexactNoContext, run: func(c *testCluster) {
+			c.create(0, true, 30)
+			c.sell(0, 1)
+			c.create(1, false, 30)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster8(t)
+			test.run(c)
+			c.heal()
+			c.want(0, test.want...)
+			wantEqual(t, c.read(0).inexact, test.mark)
+		})
+	}
+}

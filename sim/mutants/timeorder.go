@@ -1,0 +1,48 @@
+package mutants
+
+import "dynamo/sim/oracle"
+
+// timeOrders returns a mutant for each rule on the order of concurrent changes, and on first puts.
+func timeOrders() []Mutant {
+	const (
+		replay      = "node/merging/replay."
+		coordinator = "node/replication/coordinator."
+	)
+	in := func(drill, name, rule string, edits ...Edit) Mutant {
+		return drilled(drill, name, rule, oracle.Meant, edits...)
+	}
+	largestFirst := before(replay+"Replayer.followsTime", "", "return false")
+	return []Mutant{
+		in("later-change-wins", "side-counts-as-of-last-write", "all changes of a side count at the time of its last write", largestFirst),
+		in("competing-queues", "busy-forks-ignore-times", "the same, in the forks of a busy key", largestFirst),
+		in("long-fork-keeps-order", "any-version-is-prefix", "a merge starts from a version that lacks earlier writes",
+			before(replay+"comesBefore", "", "return false")),
+		in("long-fork-keeps-order", "actors-are-replayed-in-turn", "a merge applies all writes of one actor before those of the next",
+			before(replay+"streams.next", "range", "slices.SortFunc(s.actors, func(a, b stream) int { return -timeOrder(a.page[0], b.page[0]) })")),
+		in("change-counts-at-first-attempt", "retry-moves-change", "a write counts at the time of its retry",
+			before(replay+"comesBefore", "", "return false")),
+		in("removal-is-retried-at-majority", "first-attempt-always-counts", "an operation counts as it has run without a majority, although its retry had one",
+			before(replay+"replayProgress.replaceMinorityAttempt", "", "return s.Value, nil")),
+		in("crash-during-replay", "prefix-claims-all", "the prefix of a paused merge covers the writes that it has not reached",
+			before(replay+"replayProgress.runInTimeOrder", "unfinished", "p.state.Seen = p.state.Seen.Union(p.todo)")),
+		in("writes-from-other-side", "bundle-is-prefix", "a merge starts from a bundle",
+			before(replay+"version.hasWholeValue", "", "if v.IsBundle() { return true }"),
+			before(replay+"comesBefore", "", "return false")),
+		in("queue-follows-fast-clock", "queue-goes-by-clocks", "the queue merges a write as the older side if its clock is behind",
+			before(replay+"Planner.timeInQueue", "", "return v.TimeMs"),
+			before(replay+"inTurn", "", "return merge(s, w)")),
+		in("queue-follows-fast-clock", "document-goes-by-clocks", "the same, for a change document",
+			before(coordinator+"commitGroup.timeOfDocument", "", "return ch.Value.TimeMs")),
+		in("shown-value-survives-format-8", "order-ignores-flag", "versions of earlier releases are merged in time order",
+			before(replay+"version.isInTimeOrder", "", "return true"),
+			before(replay+"checkOrdered", "", "return nil")),
+		in("creations-on-both-sides", "creation-has-no-base", "two first puts are merged without an ancestor",
+			before(coordinator+"commitGroup.withCreation", "", "return e.plannerInput")),
+		in("creations-on-both-sides", "equal-creations-add-up", "seeding a key twice doubles its value",
+			before(replay+"replayProgress.hasEqualCreation", "", "return false, nil")),
+		in("creation-on-fallbacks", "unchecked-creation-is-unmarked", "a first put that no primary has checked is added to an older key without a mark",
+			instead(coordinator+"commitGroup.withCreation", "knowsValue", "w.KnowsAbsence = true")),
+		in("replacement-lacks-changes", "replacement-removes-unread", "a replacement removes changes that its client has never read",
+			before(replay+"Replayer.checkAllRead", "", "return nil")),
+	}
+}
