@@ -223,6 +223,9 @@ func (q Request) encodeLine(key string) []byte {
 	if q.Replace {
 		line["replace"] = true
 	}
+	if q.IfMatch != "" {
+		line["if_match"] = q.IfMatch
+	}
 	if len(q.Meta) > 0 {
 		line["meta"] = q.Meta
 	}

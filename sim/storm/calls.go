@@ -20,6 +20,7 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/schema"
 	"dynamo/node/services/listing"
+	"dynamo/sim/variable"
 )
 
 // listingInterval is the pause between the listings of listPeriodically.
@@ -175,6 +176,9 @@ func callOf(req *http.Request) call {
 	isWrite := req.Method != http.MethodGet && req.Method != http.MethodHead
 	isPurge := req.Method == http.MethodDelete && route == "history"
 	condition := cmp.Or(req.Header.Get("If-Match"), req.Header.Get("If-None-Match"))
+	if keyspace == variable.LWW && req.Header.Get("X-Dynamo-Replace") == "" {
+		condition = cmp.Or(condition, req.Header.Get("X-Dynamo-Context"))
+	}
 	return call{
 		via: req.URL.Host, name: keyName{keyspace, key}, timeout: timeout,
 		needsAll: isPurge || query.Get("r") == "all" || query.Get("w") == "all",

@@ -123,8 +123,22 @@ func withContext(build builder) func(*writer, context.Context) {
 		}
 		wr := build(c)
 		wr.Context = c.basis.context
-		c.write(ctx, wr)
+		used := c.basis
+		if succeeded(c.write(ctx, wr).Response) && c.keyspace == LWW && wr.ttl != shortTTL && oneIn(c.rng, 2) {
+			c.writeStale(ctx, used)
+		}
 	}
+}
+
+// writeStale sends a put or delete with a context from before the last write. Under lww, it must be refused.
+func (c *writer) writeStale(ctx context.Context, old basis) {
+	if c.mode != usesMajorities || !c.isAvailable() {
+		return
+	}
+	wr := pick(c.rng, (*writer).newPut, (*writer).newDelete)(c)
+	wr.Context, wr.refusal, wr.batch = old.context, http.StatusConflict, oneIn(c.rng, 4)
+	c.kind, c.basis.received = "stale write", old.received
+	c.write(ctx, wr)
 }
 
 // ifMatch sends a write with the ETag of a new read, or sometimes with one that must not match.
@@ -357,6 +371,7 @@ func (c *writer) replace(ctx context.Context) {
 	plain := c.newPut()
 	plain.Context = read.Context
 	if !mergesExactly(c.keyspace) {
+		plain.Replace = true
 		c.write(ctx, plain)
 		return
 	}
@@ -411,7 +426,7 @@ func (c *writer) revert(ctx context.Context) {
 func (c *writer) purge(ctx context.Context) {
 	late := c.newPut()
 	late.Context, late.refusal = c.basis.context, http.StatusConflict
-	canSendLate := mergesExactly(c.keyspace) && c.current().exists && c.hasContext() && !c.basis.onlyOperations
+	canSendLate := c.keyspace != Siblings && c.current().exists && c.hasContext() && !c.basis.onlyOperations
 	received := c.basis.received
 
 	wr := c.newDelete()

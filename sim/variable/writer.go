@@ -280,7 +280,8 @@ func (c *writer) mayRefuse(q request, a answer) bool {
 	case "bad_context":
 		return mayHaveExpired || o.ClockError > 0
 	case "stale_context":
-		return mayHaveExpired || o.MayConflict(c.keyspace)
+		// Under lww, only another write of the key is a cause, and the key has no other writer.
+		return c.keyspace != LWW && (mayHaveExpired || o.MayConflict(c.keyspace))
 	case "operation_refused":
 		// A check inside an operation holds only where it runs, which may be a stale replica.
 		mayBeStale := q.Context == "" && q.quorums == defaultQuorums && !o.NoFallbacks && a.disturbed

@@ -170,6 +170,9 @@ func (t Token) hashWrite(idempotencyKey string, v Value) WriteID {
 	if idempotencyKey != "" {
 		return hashID('k', context, []byte(idempotencyKey))
 	}
+	if t.Unique && !t.Exact() {
+		context = append(context, t.Nonce[:]...)
+	}
 	digest := v.Digest()
 	return hashID('v', context, digest[:])
 }

@@ -4,12 +4,12 @@ import "encoding/binary"
 
 // Conditions are those of a Change beyond Write.IfMatch and Write.IfNoneMatch.
 //
-//	conditions := uvarint count  count * bytes etag  uvarint modifiedBeforeMs
+//	conditions := uvarint count  count * bytes etag  u8 flags (1 unchanged)
 type Conditions struct {
 	// ETags, if not empty, requires that the key has one of them.
 	ETags []string
-	// ModifiedBeforeMs is always 0. The previous release expects its byte.
-	ModifiedBeforeMs uint64
+	// Unchanged requires that the key has not changed since the write's context. It needs storage format 8.
+	Unchanged bool
 }
 
 func (c *Conditions) appendTo(dst []byte) []byte {
@@ -17,7 +17,7 @@ func (c *Conditions) appendTo(dst []byte) []byte {
 	for _, tag := range c.ETags {
 		dst = AppendBytes(dst, tag)
 	}
-	return binary.AppendUvarint(dst, c.ModifiedBeforeMs)
+	return AppendFlags(dst, c.Unchanged)
 }
 
 func (d *Decoder) conditions() *Conditions {
@@ -25,7 +25,7 @@ func (d *Decoder) conditions() *Conditions {
 	for n := d.Count(1); n > 0 && d.err == nil; n-- {
 		c.ETags = append(c.ETags, d.String())
 	}
-	c.ModifiedBeforeMs = d.Uvarint()
+	c.Unchanged = d.Flags(1) != 0
 	return c
 }
 

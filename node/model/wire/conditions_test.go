@@ -13,7 +13,8 @@ import (
 func TestGoldenConditionsAndCorrections(t *testing.T) {
 	write := Write{Target: Target{Keyspace: "ks", Key: []byte("k")}}
 	for prefix, m := range map[string]*Change{
-		"4000" + "02" + "0161" + "0162" + "05": {Write: write, Conditions: &Conditions{[]string{"a", "b"}, 5}},
+		"4000" + "02" + "0161" + "0162" + "00": {Write: write, Conditions: &Conditions{ETags: []string{"a", "b"}}},
+		"4000" + "00" + "01":                   {Write: write, Conditions: &Conditions{Unchanged: true}},
 		"8000" + "01" + "06":                   {Write: write, Correction: &Correction{true, 6}},
 		"8000" + "00" + "00":                   {Write: write, Correction: &Correction{}},
 	} {

@@ -29,6 +29,7 @@
 //   - A DELETE without a context: delete.go.
 //   - A conditional write: the examples in write.go and condition.go, then package rounds for the Paxos round
 //     that decides it. It runs in a commit group, so read commitgroup.go too. shortround.go saves a step.
+//     lww.go makes a context a condition.
 //   - A heal after a network partition: the example in queue.go, then checkpoint.go and steps.go.
 //   - Many keys at once: batch.go, batchwrite.go and runs.go.
 //   - Listings and explanations are in node/services. reading.go has the steps that they take here.

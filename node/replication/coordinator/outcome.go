@@ -211,16 +211,21 @@ func (w *write) clientError(err error) error {
 		final.Final = true
 		return &final
 	}
+	if w.ifUnchanged && e.Code == problem.QuorumUnmet {
+		explained := *e
+		explained.Detail += contextNeedsMajority
+		return &explained
+	}
 	return e
 }
 
 // rulesOutEarlierAttempts reports whether a refusal shows that no earlier attempt of the request takes effect.
 func (w *write) rulesOutEarlierAttempts(refusal problem.Code) bool {
-	switch refusal {
-	case problem.PreconditionFailed:
+	switch {
+	case refusal == problem.PreconditionFailed, refusal == problem.StaleContext && w.ifUnchanged:
 		// The round has found no receipt of an earlier attempt, and has cancelled any that was undecided.
 		return w.keyed && needsVote(&w.p, w.kind)
-	case problem.StaleContext:
+	case refusal == problem.StaleContext:
 		// A browser repeats a request unnoticed if its node fails. The lookup can miss an attempt on that node.
 		return w.keyed && w.RefuseIfGone && !slices.ContainsFunc(w.p.Primaries(), w.c.peers.Unreachable)
 	}

@@ -45,14 +45,20 @@ func badContext(err error) *problem.Error {
 	return &problem.Error{Code: problem.BadContext, Detail: err.Error(), Err: err}
 }
 
-// encodeToken seals the context of a client that has read or written o. Each token for exact merges
-// gets its own nonce.
+// encodeToken seals the context of a client that has read or written o. Each token for exact merges,
+// or that can be a condition, gets its own nonce.
 func (c *Coordinator) encodeToken(p requestPlan, t causal.Token, o causal.Object) string {
 	if t.Exact() {
 		binary.BigEndian.PutUint64(t.Nonce[:], c.settings.RandN(math.MaxUint64))
 		binary.BigEndian.PutUint32(t.Nonce[8:], uint32(c.sequence.Add(1)))
 		t.Activated = true
 		t.TagsWrites = true
+	}
+	if t.Unique = !t.Exact() && checksContexts(&p); t.Unique {
+		// Most requests get such a token, so it costs no random number. Its nonce must only differ from those of
+		// other tokens for the same versions.
+		t.Nonce = [12]byte{}
+		binary.BigEndian.PutUint64(t.Nonce[:], c.sequence.Add(1))
 	}
 	// A context that is too large loses actors, but keeps those of the current siblings. A write
 	// with it may then leave a sibling that it could have replaced, but never replaces too much.

@@ -14,7 +14,7 @@ import (
 type KeyState struct {
 	// Response has no Token.
 	Response
-	// NewToken returns a context for one client. Exact merges need a different one for each.
+	// NewToken returns a context for one client. Exact merges and lww need a different one for each.
 	NewToken func() string
 	// Hash and Bytes are the hash and the size of the object that was read.
 	Hash  causal.Hash
