@@ -37,7 +37,7 @@ async function replaceOnce(put: Put, options: WriteOptions, attempt: ReplaceAtte
   const { current, hasLost, rereads } = attempt;
   const { context, etag, found, deferred } = current;
   const plain = { ...options, context, idempotencyKey: options.idempotencyKey ?? randomKey() };
-  if (!isExactContext(context ?? '')) return put(plain);
+  if (!isExactContext(context ?? '')) return put(plain, { isReplacement: true });
 
   const condition = hasLost && found ? { ifMatch: '*', context: undefined } : { ifMatch: etag };
   const conditional = { ...plain, ...condition };

@@ -100,6 +100,7 @@ export function writer({ shown, reread, policy, ask }) {
         sendUnconditionally(write, {
           ...write.seen.basis,
           context: shown().reader.context || write.seen.basis.context,
+          overwrites: keyspace.conflict === 'lww',
         }),
       );
     } else {
