@@ -3,7 +3,11 @@ package bench
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+
+	"dynamo/client"
+	"dynamo/node/problem"
 )
 
 // Values of bench --writes. The last two increment the counter in {"count":N}.
@@ -18,7 +22,17 @@ func (w *worker) incrementByOperation(ctx context.Context, key string) error {
 	return err
 }
 
+// incrementByPut starts again if another write was first, until ctx ends.
 func (w *worker) incrementByPut(ctx context.Context, key string) error {
+	for {
+		err := w.tryIncrementByPut(ctx, key)
+		if e, ok := errors.AsType[*client.Error](err); !ok || !w.IsLWW || e.Code != string(problem.StaleContext) {
+			return err
+		}
+	}
+}
+
+func (w *worker) tryIncrementByPut(ctx context.Context, key string) error {
 	v, err := w.cl.Get(ctx, w.Keyspace, key, w.Call)
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package bulk
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"reflect"
 	"regexp"
 	"strings"
@@ -145,4 +146,64 @@ func TestDamagedStamps(t *testing.T) {
 		{file: "id,_exported\na,yes\n", message: "rename the column"},
 		{file: "key,value,content_type,_exported\na,x,text/plain,r" + rest, o: withoutKey(), message: "other columns"},
 	})
+}
+
+// withRival returns a client before whose first writes another client changes the key.
+func withRival(c *clustertest.Cluster, times int, change func()) *client.Client {
+	return c.Retrying(func(r *http.Request) (*http.Response, error) {
+		if isWrite := r.Method == http.MethodPost && !r.URL.Query().Has("r"); isWrite && times > 0 {
+			times--
+			change()
+		}
+		return c.RoundTrip(r)
+	})
+}
+
+func TestWriteDuringImportUnderLWW(t *testing.T) {
+	const fields, whole = `{"name":%q,"paid":%d}`, `{"_exported":1,"name":%q,"paid":%d}`
+	for name, tc := range map[string]struct {
+		form, options string
+		hasNoStamps   bool
+		rivals        int
+		want          Counts
+		wantName      string
+		wantPaid      int
+	}{
+		"a row of fields":        {form: fields, rivals: 1, want: Counts{Refused: 1}, wantName: "Frist", wantPaid: 50},
+		"a row of a whole value": {form: whole, rivals: 1, want: Counts{Refused: 1}, wantName: "Frist", wantPaid: 50},
+		"w=1":                    {form: fields, options: `"w":1`, rivals: 1, want: Counts{Refused: 1}, wantName: "Frist", wantPaid: 50},
+		"a row without a stamp":  {form: fields, hasNoStamps: true, rivals: 1, want: Counts{Written: 1}, wantName: "First"},
+		"a key that never rests": {form: fields, hasNoStamps: true, rivals: 100, want: Counts{Refused: 1}, wantName: "Frist", wantPaid: 50},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, "lww", func(t *testing.T, c *clustertest.Cluster) {
+				c.Set("ks", "ann", fmt.Sprintf(tc.form, "Frist", 0))
+				c.Do("PUT", "/v1/keyspaces/ks", "{"+tc.options+"}")
+				file := strings.ReplaceAll(exportedCSV(t, c), "Frist", "First")
+				if tc.hasNoStamps {
+					file = withoutStamps(file)
+				}
+				cl := withRival(c, tc.rivals, func() { c.Set("ks", "ann", fmt.Sprintf(tc.form, "Frist", 50)) })
+				if s := importText(t, cl, "ks", file); s.Counts != tc.want {
+					t.Errorf("got %s, want %s", s, tc.want)
+				}
+				c.Expect("ks", map[string]string{"ann": fmt.Sprintf(tc.form, tc.wantName, tc.wantPaid)})
+			})
+		})
+	}
+}
+
+func TestOnlyMissingKeepsAConcurrentWriteUnderLWW(t *testing.T) {
+	for onlyMissing, want := range map[bool]string{false: "restored", true: "by a client"} {
+		withCluster(t, "lww", func(t *testing.T, c *clustertest.Cluster) {
+			w, err := NewWriter(t.Context(), withRival(c, 1, func() { c.Set("ks", "a", "by a client") }), "ks", progress.New(t.Output(), ""))
+			c.Must(err)
+			w.OnlyMissing = onlyMissing
+			c.Must(w.Write(t.Context(), []Record{{Key: "a", Values: []Value{{Bytes: []byte("restored"), ContentType: "text/plain"}}}}))
+			if w.Counts().Refused != 0 {
+				t.Errorf("got %s", w.Counts())
+			}
+			c.Expect("ks", map[string]string{"a": want})
+		})
+	}
 }
