@@ -132,6 +132,22 @@ test('after a reset, the snapshot finds what is new, changed and gone', async (t
   assert.ok(!node.requests.some(({ lines }) => lines.some(({ key }) => key === 'a/2')));
 });
 
+test('the stored cursor follows the copy, so that a store that goes back resets it', async (t) => {
+  const { clock, node, texts, open } = setUp(t, 1);
+  const orders = await open();
+  const cursor = () => JSON.parse(texts.get('+dynamo-offline//orders/a%2F')).position.cursor;
+  for (const [wait, want] of [
+    [() => orders.whenSynced(), 'c3'],
+    [() => clock.advance(15000), 'c4'],
+  ]) {
+    node.store('a/0', { n: 1 });
+    await clock.advance(0);
+    await wait();
+    await clock.advance(0);
+    assert.equal(cursor(), want);
+  }
+});
+
 test('a stored cursor never hides a document that could not be read', async (t) => {
   const { clock, node, open } = setUp(t, 3);
   const first = await open();
