@@ -77,7 +77,8 @@ type PollFilter struct {
 //	             [scan]
 type PollReply struct {
 	Changes []ChangedKey
-	// Next is the position up to which all changes have been sent. It does not advance during a scan.
+	// Next is the position up to which all changes have been sent. It does not advance during a scan. With a disk and
+	// the epoch 0, it means that the poll's position is from a state that this disk has lost.
 	Next Position
 	Scan *ScanState
 	// More means that further changes may be waiting. If it is false, the caller has caught up: Next

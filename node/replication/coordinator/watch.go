@@ -7,6 +7,7 @@ import (
 	"dynamo/node/merging/conflict"
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/plan"
 	"dynamo/node/replication/coordinator/internal/replicas"
 )
 
@@ -23,6 +24,9 @@ type KeyState struct {
 	object causal.Object
 	// ReadInexact is "partial" if the read may have missed writes, even if Response has another mark.
 	ReadInexact string
+	// AwaitSpread is nil if each later read finds this state or a newer one. Otherwise it waits for that until ctx
+	// ends, and reports whether it holds.
+	AwaitSpread func(ctx context.Context) bool
 }
 
 // ReadChangedSince reads a key for a watch, like a GET with sloppy=false. If reporter is not empty, that
@@ -51,6 +55,9 @@ func (c *Coordinator) ReadChangedSince(ctx context.Context, keyspace string, key
 		var theirs causal.Object
 		theirs, err = c.replicas.CopyOf(ctx, reporter, &p.Plan, o.Hash(), o)
 		o = o.JoinTraced(theirs)
+		if !theirs.IsZero() {
+			hash = theirs.Hash()
+		}
 	}
 	var a Response
 	if err == nil {
@@ -63,10 +70,26 @@ func (c *Coordinator) ReadChangedSince(ctx context.Context, keyspace string, key
 		return KeyState{}, &problem.Error{Code: problem.NotReady, Detail: "the key's siblings cannot be merged yet: " + a.ResolverError, Retryable: true}
 	}
 	a.Inexact = MarkPartial(a.Inexact, f.Partial)
-	return KeyState{
+	state := KeyState{
 		Response: a, NewToken: func() string { return c.withToken(p, o, a).Token }, Hash: o.Hash(), Bytes: causal.SizeOf(o),
 		object: o.WithoutPast(), ReadInexact: MarkPartial("", f.Partial),
-	}, nil
+	}
+	state.AwaitSpread = c.spreadWaiter(&p.Plan, state.Hash, append([]plan.Answer{{Node: reporter, Hash: hash}}, f.Answers...))
+	return state, nil
+}
+
+// spreadWaiter returns KeyState.AwaitSpread for the object with a hash.
+func (c *Coordinator) spreadWaiter(p *plan.Plan, hash causal.Hash, answers []plan.Answer) func(context.Context) bool {
+	var holders []string
+	for _, a := range answers {
+		if a.Hash == hash {
+			holders = append(holders, a.Node)
+		}
+	}
+	if replicas.IsSpread(p, holders) {
+		return nil
+	}
+	return func(ctx context.Context) bool { return c.replicas.AwaitSpread(ctx, p, hash, holders) }
 }
 
 // MergeInterrupted reports whether the response has siblings only because of a temporary condition,

@@ -70,7 +70,7 @@ func (h *hub) filterChanges(changes []wire.ChangedKey, only *subscriber) []wire.
 	defer h.mu.Unlock()
 	return slices.DeleteFunc(changes, func(c wire.ChangedKey) bool {
 		// Keep the change if the key is being read, because that read may send an older state.
-		return h.mu.reading[string(c.Key)] == nil && h.allSentLocked(h.recipientsLocked(c.Key, only), c)
+		return h.mu.reading[string(c.Key)] == nil && h.allSent(h.recipientsLocked(c.Key, only), c)
 	})
 }
 
@@ -84,13 +84,14 @@ func (h *hub) recipientsLocked(key []byte, only *subscriber) []*subscriber {
 	return nil
 }
 
-func (h *hub) allSentLocked(subscribers []*subscriber, c wire.ChangedKey) bool {
+func (h *hub) allSent(subscribers []*subscriber, c wire.ChangedKey) bool {
 	return !slices.ContainsFunc(subscribers, func(s *subscriber) bool { return !h.feed.sent.isLast(h.id, s.id, string(c.Key), c.Hash) })
 }
 
 // readAndQueue reads a changed key and queues an event for all matching subscribers or, if the
-// parameter only is not nil, for that one. It returns the subscribers to wake.
-func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedKey, only *subscriber) ([]*subscriber, error) {
+// parameter only is not nil, for that one. It returns the subscribers to wake. It may wait for other replicas to get
+// the state, until the result of patience ends.
+func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedKey, only *subscriber, patience func() context.Context) ([]*subscriber, error) {
 	audience := uint64(allSubscribers)
 	if only != nil {
 		audience = only.id
@@ -110,7 +111,12 @@ func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedK
 	state, err := h.feed.read(ctx, h.config.name, c.Key, reporter, c.Hash, h.feed.sources.state(source))
 
 	var asDelta *Event
+	sent := state.Hash
 	if err == nil {
+		isRepeated := h.allSent(recipients, wire.ChangedKey{Key: c.Key, Hash: state.Hash})
+		if !isRepeated && state.AwaitSpread != nil && !state.AwaitSpread(patience()) {
+			sent = unspread()
+		}
 		// This takes too long for the hub's lock. Until the read has ended, the source may be removed,
 		// but it cannot be replaced.
 		asDelta = newDeltaEvent(c.Key, h.feed.sources.state(source), &state)
@@ -142,7 +148,7 @@ func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedK
 			receivers = append(receivers, s)
 		}
 	}
-	h.feed.sent.record(h.id, audience, key, state.Hash, sequence)
+	h.feed.sent.record(h.id, audience, key, sent, sequence)
 	h.feed.sources.update(source, &state, receivers, live)
 	return recipients, nil
 }
@@ -160,7 +166,7 @@ func (h *hub) beginRead(ctx context.Context, c wire.ChangedKey, only *subscriber
 			return nil, 0, err
 		}
 	}
-	if recipients = h.recipientsLocked(c.Key, only); h.allSentLocked(recipients, c) {
+	if recipients = h.recipientsLocked(c.Key, only); h.allSent(recipients, c) {
 		return nil, 0, nil
 	}
 	h.mu.reading[string(c.Key)] = make(chan struct{})

@@ -14,6 +14,9 @@
 //   - Reads of one key run in sequence, and go only to subscribers that existed at their start.
 //   - A position advances only when the events of all earlier changes have been queued.
 //
+// A read after that event finds the state too. If n1 reports a write that n2 and n3 still lack, a read of these two
+// would miss it. So the event is repeated for each replica that reports the write, until each read includes one that has it.
+//
 // A client's cursor holds one position per disk and is the only state that outlives a connection.
 package feed
 

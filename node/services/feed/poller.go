@@ -2,6 +2,7 @@ package feed
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"dynamo/node/base/concurrent"
@@ -21,6 +22,9 @@ const (
 	// batchDelay is the pause after a poll whose changes needed no event. It lets such changes
 	// accumulate, so that they take fewer polls.
 	batchDelay = 2 * time.Millisecond
+	// maxSpreadWait is how long the events of one poll wait for more replicas to get their states. That is not needed for
+	// correctness, but saves the repetition of these events. It is long enough for a read repair.
+	maxSpreadWait = 100 * time.Millisecond
 )
 
 // poller turns the changes of one member into events. A key that cannot be read holds the position
@@ -34,6 +38,8 @@ type poller struct {
 	wait    time.Duration
 	// startedAt is the start of the current poll or scan. All changes before completeAt were fetched.
 	startedAt, completeAt time.Time
+	// wentBack means that the member has answered the last poll by saying that its disk has lost the position.
+	wentBack bool
 
 	failed map[string]causal.Hash
 	// retryTimer is nil if failed keys can be retried at once.
@@ -48,6 +54,7 @@ func newPoller(h *hub, member string, only *subscriber) *poller {
 func (p *poller) fetch(ctx context.Context) (*wire.PollReply, error) {
 	o := &p.hub.feed.opts
 	request, wait := p.request, p.wait
+	p.wentBack = false
 	if p.retryTimer != nil {
 		wait = min(wait, retryInterval)
 	} else if len(p.failed) > 0 {
@@ -72,6 +79,10 @@ func (p *poller) fetch(ctx context.Context) (*wire.PollReply, error) {
 	if err != nil {
 		return nil, err
 	}
+	p.wentBack = wentBack(reply)
+	if p.wentBack {
+		reply.Next = wire.Position{}
+	}
 	p.request.HeadOnly, p.request.Since, p.request.Scan = false, reply.Next, reply.Scan
 	if !reply.More {
 		p.completeAt = p.startedAt
@@ -89,8 +100,14 @@ func (p *poller) deliver(ctx context.Context, changes []wire.ChangedKey, commit 
 	}
 	todo := h.filterChanges(append(p.dueRetries(), changes...), p.only)
 	recipients, errs := make([][]*subscriber, len(todo)), make([]error, len(todo))
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	patience := sync.OnceValue(func() context.Context {
+		time.AfterFunc(maxSpreadWait, stop)
+		return waiting
+	})
 	concurrent.ForEach(len(todo), maxParallelReads, func(i int) {
-		recipients[i], errs[i] = h.readAndQueue(ctx, p.member, todo[i], p.only)
+		recipients[i], errs[i] = h.readAndQueue(ctx, p.member, todo[i], p.only, patience)
 	})
 	for i, err := range errs {
 		if err == nil {

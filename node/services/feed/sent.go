@@ -14,6 +14,10 @@ const (
 	allSubscribers = 0
 )
 
+// unspread is recorded in place of the hash of a state that a read may still miss. So the next replica that reports
+// that state causes another event.
+func unspread() causal.Hash { return causal.Hash{0: 0xff, len(causal.Hash{}) - 1: 0xff} }
+
 // sentCache remembers the last event of recently changed keys, so that the reports of N replicas
 // cause one read and one event. It never evicts an entry before an older one. All hubs share it.
 type sentCache struct {

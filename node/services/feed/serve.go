@@ -26,10 +26,24 @@ type pollSender struct {
 }
 
 // ServePoll answers a poll from the change log of this node's disk.
+func (f *Feed) ServePoll(ctx context.Context, from string, log *changelog.Log, disk causal.NodeID, m *wire.Poll) (*wire.PollReply, error) {
+	reply, err := f.answer(ctx, from, log, disk, m)
+	if err != nil {
+		return nil, err
+	}
+	if reply.Scan != nil {
+		log.Publish(ctx, stampOf(reply.Scan.Head))
+	} else {
+		log.Publish(ctx, stampOf(reply.Next))
+	}
+	return reply, nil
+}
+
+// answer returns the reply to a poll.
 //
 // If the poll may wait, it first ends the one that this node still holds for the same hub. The hub has abandoned
 // that one, and many of them would use up the slots for polls of its connection.
-func (f *Feed) ServePoll(ctx context.Context, from string, log *changelog.Log, disk causal.NodeID, m *wire.Poll) (*wire.PollReply, error) {
+func (f *Feed) answer(ctx context.Context, from string, log *changelog.Log, disk causal.NodeID, m *wire.Poll) (*wire.PollReply, error) {
 	sender, matches := pollSender{node: from, keyspace: m.KeyspaceID}, prefixMatcher(m)
 	if m.Filter != nil {
 		sender.hub = m.Filter.Hub
@@ -111,8 +125,13 @@ func Serve(ctx context.Context, log *changelog.Log, disk causal.NodeID, m *wire.
 	if m.HeadOnly {
 		return &wire.PollReply{Next: head}, nil
 	}
+	isOfDisk := func(p wire.Position) bool { return p.Disk == head.Disk && p.Epoch != 0 }
+	isLost := func(p wire.Position) bool { return isOfDisk(p) && log.HasLost(stampOf(p)) }
+	if isLost(m.Since) || (m.Scan != nil && isLost(m.Scan.Head)) {
+		return &wire.PollReply{Next: wire.Position{Disk: head.Disk}, More: true}, nil
+	}
 	valid := func(p wire.Position) bool {
-		return p.Disk == head.Disk && log.Covers(stampOf(p)) && !stampOf(p).After(stampOf(head))
+		return isOfDisk(p) && !stampOf(p).After(stampOf(head))
 	}
 	p := newPage(matches)
 	if valid(m.Since) {
@@ -189,6 +208,10 @@ func positionOf(disk causal.NodeID, s record.Stamp) wire.Position {
 }
 
 func stampOf(p wire.Position) record.Stamp { return record.Stamp{Epoch: p.Epoch, Counter: p.Counter} }
+
+// wentBack reports whether a reply says that the poll's position is beyond the state of the disk. Such a reply leads to
+// the beginning of the disk, from where a node of release 0.15 simply goes on.
+func wentBack(r *wire.PollReply) bool { return r.Next.Epoch == 0 && r.Next != wire.Position{} }
 
 // reached reports whether p is on the same disk as target and not before it.
 func reached(p, target wire.Position) bool {

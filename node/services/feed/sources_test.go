@@ -64,7 +64,7 @@ func (s *sourcesTest) setVersion(version int) {
 
 // report reads a key. It reports a hash that no read returns, as a stale replica would.
 func (s *sourcesTest) report(key string, only *subscriber) {
-	_, _ = s.hub.readAndQueue(context.Background(), "n1", wire.ChangedKey{Key: []byte(key)}, only) // the events show a failure
+	_, _ = s.hub.readAndQueue(context.Background(), "n1", wire.ChangedKey{Key: []byte(key)}, only, context.Background) // the events show a failure
 }
 
 func (s *sourcesTest) drain(sub *subscriber) []*Event {

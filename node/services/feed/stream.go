@@ -247,6 +247,8 @@ func (s *Stream) forward(ctx context.Context, sub *subscriber, caughtUp concurre
 		select {
 		case <-cutOff:
 			return errIsolated
+		case <-sub.hubWentBack:
+			return errWentBack
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-sub.hub.ctx.Done():

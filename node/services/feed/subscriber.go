@@ -28,6 +28,9 @@ const (
 // ErrSlow ends the stream of a client that does not keep up with the changes.
 var ErrSlow = errors.New("the client reads too slowly")
 
+// errWentBack ends a stream that may have shown keys which are gone without a tombstone.
+var errWentBack = &ResetError{"the disk of a member has gone back to an earlier state"}
+
 // subscriber is the state of one stream in a hub.
 type subscriber struct {
 	hub            *hub
@@ -51,6 +54,10 @@ type subscriber struct {
 	// subscribed. No entries are added or removed later. members has its keys, in the hub's order.
 	progress map[*member]*progress
 	members  []*member
+
+	// hubWentBack is the hub's wentBack at the time of the subscription. wentBack means the same for a position in start.
+	hubWentBack <-chan struct{}
+	wentBack    bool
 
 	closed bool
 	queue  []*Event
@@ -83,7 +90,7 @@ func (h *hub) subscribe(r Request, start cursor, abort context.CancelCauseFunc) 
 		hub: h, id: h.mu.sequence, selection: watched, terms: terms, values: r.Values, deltas: r.Deltas,
 		start: start, isResumed: r.Cursor != "", members: slices.Clone(h.mu.members),
 		abort: abort, wake: concurrent.NewSignal(), progress: make(map[*member]*progress), memory: r.Memory.NewReservation(),
-		entries: make([]entry[*subscriber], len(terms)), memberDone: concurrent.NewSignal(),
+		entries: make([]entry[*subscriber], len(terms)), memberDone: concurrent.NewSignal(), hubWentBack: h.mu.wentBack,
 	}
 	for _, m := range h.mu.members {
 		position, listed := start.find(m.hash)
@@ -166,6 +173,13 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 		if err != nil {
 			jobs.Pause(ctx, retryInterval)
 			continue
+		}
+		if p.wentBack {
+			h.mu.Lock()
+			s.wentBack = true
+			h.mu.Unlock()
+			s.wake.Notify()
+			return
 		}
 		if skipping && placementOf(h.feed.opts.Members.View(), h.config.name) != s.start.placement {
 			p.request.Since = wire.Position{}
@@ -284,6 +298,9 @@ func (s *subscriber) take() ([]*Event, cursor, error) {
 	defer h.mu.Unlock()
 	if s.closed {
 		return nil, cursor{}, ErrSlow
+	}
+	if s.wentBack || s.hubWentBack != h.mu.wentBack {
+		return nil, cursor{}, errWentBack
 	}
 	c := s.start
 	c.entries = make([]cursorEntry, 0, len(h.mu.members))

@@ -42,7 +42,9 @@ type Log struct {
 	index             Index
 	firstEpoch, epoch uint64
 	maxBytes          int64
-	mu                struct {
+	// publisher is nil until Remember.
+	publisher *publisher
+	mu        struct {
 		sync.Mutex
 		counter uint64
 		// pending has the counters of the changes that are not visible yet, in ascending order.
@@ -81,6 +83,9 @@ func New(index Index, firstEpoch, epoch uint64, maxBytes int64) *Log {
 // Close releases the buffers and stops their timers, which would otherwise keep the Log and its Index
 // from being garbage collected.
 func (l *Log) Close() {
+	if l.publisher != nil {
+		l.publisher.close()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, b := range l.mu.buffers {
@@ -173,12 +178,6 @@ func (l *Log) dropBuffer(keyspace uint64) {
 		l.mu.bytes -= b.bytes
 		delete(l.mu.buffers, keyspace)
 	}
-}
-
-// Covers reports whether a reader can resume from stamp without missing changes. It is false if the
-// stamp's epoch is unknown to this disk, for example after a rollback to a snapshot.
-func (l *Log) Covers(stamp record.Stamp) bool {
-	return l.firstEpoch <= stamp.Epoch && stamp.Epoch <= l.epoch
 }
 
 // Recent returns the changes of a keyspace in (since, head], in stamp order. While there are none, it

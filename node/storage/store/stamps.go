@@ -25,6 +25,9 @@ const (
 	epochsBytes = 17
 )
 
+// metaEpochEnds names what [changelog.Log.Remember] stores. Release 0.15 ignores it.
+const metaEpochEnds = "epoch-ends"
+
 // stamps is the state of change tracking. A disk stamps no changes until it is first watched, and
 // all changes from then on.
 type stamps struct {
@@ -47,7 +50,7 @@ func (s *Store) ChangeLog() (*changelog.Log, error) {
 		return l, nil
 	}
 	epoch := s.nextEpoch(0)
-	if err := s.startEpoch(epoch, epoch); err != nil {
+	if err := s.startEpoch(epoch, 0, epoch); err != nil {
 		return nil, err
 	}
 	// Wait until the writes that began without a stamp are visible.
@@ -58,7 +61,7 @@ func (s *Store) ChangeLog() (*changelog.Log, error) {
 }
 
 // openStamps starts a new epoch if stamps are enabled. If their metadata is damaged, the next watch
-// enables them again, and watchers read this disk from the beginning.
+// enables them again, and watchers with a position on this disk get a reset.
 func (s *Store) openStamps() error {
 	b, _, err := s.Meta(metaEpochs)
 	if err != nil && !errors.Is(err, ErrCorrupt) {
@@ -68,7 +71,7 @@ func (s *Store) openStamps() error {
 		return nil
 	}
 	first, latest := binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:])
-	return s.startEpoch(first, s.nextEpoch(latest))
+	return s.startEpoch(first, latest, s.nextEpoch(latest))
 }
 
 // nextEpoch returns an epoch above latest. It is at least the current Unix time, so that a disk
@@ -77,12 +80,20 @@ func (s *Store) nextEpoch(latest uint64) uint64 {
 	return max(latest+1, uint64(max(s.now().Unix(), 0)))
 }
 
-func (s *Store) startEpoch(first, epoch uint64) error {
+func (s *Store) startEpoch(first, previous, epoch uint64) error {
 	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{epochsV1}, first), epoch)
 	if err := s.PutMeta(metaEpochs, b); err != nil {
 		return fmt.Errorf("store: starting an epoch of stamps: %w", err)
 	}
-	s.stamps.log.Store(changelog.New(s, first, epoch, s.stamps.bufferBytes))
+	l := changelog.New(s, first, epoch, s.stamps.bufferBytes)
+	ends, _, err := s.Meta(metaEpochEnds)
+	if err == nil || errors.Is(err, ErrCorrupt) {
+		err = l.Remember(ends, previous, s.now, func(b []byte) error { return s.PutMeta(metaEpochEnds, b) })
+	}
+	if err != nil {
+		return fmt.Errorf("store: recording the epochs of stamps: %w", err)
+	}
+	s.stamps.log.Store(l)
 	return nil
 }
 

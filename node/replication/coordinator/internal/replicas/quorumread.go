@@ -386,7 +386,7 @@ func (r *quorumRead) updateResult() {
 	r.answers = r.answers[:0]
 	for _, from := range r.replicas {
 		if from.replied && (r.hasObject(from.hash) || r.useBare()) {
-			r.answers = append(r.answers, plan.Answer{Node: from.Node, Recovering: from.recovering, Full: from.full})
+			r.answers = append(r.answers, plan.Answer{Node: from.Node, Recovering: from.recovering, Full: from.full, Hash: from.hash})
 		}
 	}
 }
