@@ -145,6 +145,29 @@ func (w *writeRecorder) last() coordinator.WriteRequest {
 	return w.writes[len(w.writes)-1]
 }
 
+func TestDeviceKeysAreTheSameForAllUsers(t *testing.T) {
+	kv := &writeRecorder{KV: newFakeKV()}
+	h := start(t, withIssuer(t), func(o *Options) { o.KV = kv })
+	shared := testissuer.KeyGrant("ks", "write", "k")
+	send := func(authorization, key string) coordinator.WriteRequest {
+		h.do(t, "POST", "/v1/kv/ks/k", "{}", authorization, "Idempotency-Key: "+key)
+		return kv.last()
+	}
+	// Stored receipts depend on this string.
+	const key, stored = "dynamo-device:secret/7", "dynamo-device:NVG4kwpD86-1oitlqcdv/7"
+	for _, authorization := range []string{"Authorization: Bearer ops-secret", bearer("ann", shared), bearer("bob", shared)} {
+		if got := send(authorization, key); got.IdempotencyKey != stored || got.IsKeyOfUser {
+			t.Errorf("got %q and IsKeyOfUser %t, want %q", got.IdempotencyKey, got.IsKeyOfUser, stored)
+		}
+		if got := send(authorization, stored); got.IdempotencyKey == stored {
+			t.Errorf("a client that knows the stored key can use it")
+		}
+	}
+	if !send(bearer("ann", shared), "till/7").IsKeyOfUser {
+		t.Errorf("the key of a user is not marked, so its late retry by another user would be stored")
+	}
+}
+
 func TestGrantWritesAreRestricted(t *testing.T) {
 	kv := &writeRecorder{KV: newFakeKV()}
 	h := start(t, withIssuer(t), func(o *Options) { o.KV = kv })

@@ -81,6 +81,12 @@ func decodeChange(body []byte, maxValueBytes int) (base *causal.Value, value cau
 	if doc.Base != nil {
 		base = &causal.Value{Bytes: *doc.Base, ContentType: value.ContentType}
 	}
+	if !doc.Time.IsZero() {
+		if doc.Time.UnixMilli() <= 0 {
+			return nil, value, badRequest("the time of a change document must be after 1970")
+		}
+		base.TimeMs = uint64(doc.Time.UnixMilli())
+	}
 	if max(len(base.Bytes), len(value.Bytes)) > maxValueBytes {
 		detail := "the base or the value exceeds " + itoa(maxValueBytes) + " bytes (max_value_bytes)"
 		return nil, value, &problem.Error{Code: problem.TooLarge, Detail: detail}

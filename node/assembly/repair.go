@@ -108,12 +108,14 @@ func (n *Node) openRepairer() error {
 		History:      n.replica,
 		HistoryStats: n.store.HistoryStats,
 		RaiseHorizon: n.state.RaiseHorizon,
-		Keys:         n.replica.Keys,
-		HandoffEvery: handoffInterval,
-		CallTimeout:  n.opts.Cluster.Limits.RequestTimeout,
-		QueueLength:  repairQueue,
-		QueueBytes:   int(n.memory.ReadRepairBytes),
-		Logger:       n.log,
+
+		RecordCollection: n.state.RecordCollection,
+		Keys:             n.replica.Keys,
+		HandoffEvery:     handoffInterval,
+		CallTimeout:      n.opts.Cluster.Limits.RequestTimeout,
+		QueueLength:      repairQueue,
+		QueueBytes:       int(n.memory.ReadRepairBytes),
+		Logger:           n.log,
 	})
 	n.onClose(func(context.Context) error {
 		n.repairer.Close()

@@ -39,6 +39,8 @@ type BackupCatalog struct {
 	Disks []string `json:"disks,omitempty"`
 	// Restored maps each keyspace that an exact restore has filled to the RestoreRequest.ID.
 	Restored map[string]string `json:"restored,omitempty"`
+	// HasEras means that the endpoint takes RestoreRequest.Origins. Release 0.15 does not.
+	HasEras bool `json:"has_eras,omitempty"`
 }
 
 // BackupKeyspace is the definition of a keyspace. It is also stored in manifests, so its fields and
@@ -55,6 +57,34 @@ type BackupKeyspace struct {
 	History []BackupResolverVersion `json:"history,omitempty"`
 	// Keys includes tombstones. In a BackupCatalog it is an estimate.
 	Keys uint64 `json:"keys"`
+	Era  Era    `json:"era,omitzero"`
+}
+
+// Era is the life of a keyspace between two restores.
+type Era struct {
+	ID string `json:"id"`
+	// Origins has the backup from which the era was restored, then that from which the backup's era was, and so on.
+	Origins []EraOrigin `json:"origins,omitempty"`
+}
+
+// EraOrigin is a backup that has been restored.
+type EraOrigin struct {
+	// Era is the ID of the era that it has copied. It is empty for a backup from before release 0.16.
+	Era     string    `json:"era,omitempty"`
+	Started time.Time `json:"started"`
+	// IsRollback means that it was restored into its own cluster, so that the later writes were given up on purpose.
+	IsRollback bool `json:"rollback,omitempty"`
+}
+
+// BackupNote tells an offline device which of its acknowledged changes a restore can lose, or has lost.
+type BackupNote struct {
+	Era
+	// Now is the cluster's time, and LastBackup the start of the last complete backup.
+	Now, LastBackup time.Time
+	// RestorePoint is the time of the latest write that a restore may have brought.
+	RestorePoint time.Time
+	// Format is the active storage format.
+	Format int
 }
 
 // BackupResolver is the active resolver of a keyspace, with the limits under which it runs.
@@ -129,6 +159,8 @@ type RestoreRequest struct {
 	Module        *BackupModule   `json:"module,omitempty"`
 	NextPartition int             `json:"next_partition,omitempty"`
 	Horizon       time.Time       `json:"horizon,omitzero"`
+	// Origins, in one of the two steps that finish a restore, become those of the keyspace's era.
+	Origins []EraOrigin `json:"origins,omitempty"`
 	// OwnModulesOnly is set by the node for a caller who must not get the resolvers of other keyspaces.
 	OwnModulesOnly bool `json:"-"`
 }

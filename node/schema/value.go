@@ -126,7 +126,13 @@ type Change struct {
 	Base        *[]byte `json:"base_base64,omitempty"`
 	Value       *[]byte `json:"value_base64"`           // the client's value now
 	ContentType string  `json:"content_type,omitempty"` // of both values; by default application/octet-stream
+	// Time is the cluster's time just before the first attempt. The change is merged as one from that time.
+	Time time.Time `json:"time,omitzero"`
 }
+
+// DeviceKeyPrefix begins an idempotency key that belongs to a device, and not to the user of the token. The rest of its
+// name must be a random secret.
+const DeviceKeyPrefix = "dynamo-device:"
 
 // BatchResult is the result of one operation of a batch.
 type BatchResult struct {

@@ -3,6 +3,7 @@ package causal
 import (
 	"cmp"
 	"encoding/binary"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -131,6 +132,51 @@ func (o Object) WouldRecord(k OperationKey) bool {
 	_, forgotten := v.Operations.Lookup(k)
 	hasWholeHistory := v.History.Seen.Context.Covers(o.Context)
 	return hasWholeHistory && !forgotten && len(v.Operations) < MaxClients
+}
+
+// originClient is no client. Its usedMs is the time since which the list has been kept.
+const originClient = 0
+
+// WithOrigin returns ops with a note that they have been recorded since sinceMs, unless that is 0. Nothing else keeps that
+// time on a busy key: old versions leave it, and each client has the time of its last operation. The note is the
+// first entry to go when there are too many.
+func (ops Operations) WithOrigin(sinceMs uint64) Operations {
+	if _, ok := ops.find(originClient); ok || sinceMs == 0 || len(ops) >= MaxClients-1 {
+		return ops
+	}
+	return ops.union(Operations{{client: originClient, usedMs: sinceMs, runs: []numberRun{{0, 0}}}})
+}
+
+// RecordingSinceMs returns a time at which the key already existed, so that no later operation has been collected with
+// it. It reports false if operations may have been lost in an expiry. useOrigin includes the note of WithOrigin.
+func (o Object) RecordingSinceMs(useOrigin bool) (sinceMs uint64, ok bool) {
+	o = o.Traced().DecodePast()
+	var seen Dots
+	sinceMs = math.MaxUint64
+	for _, v := range o.Versions {
+		if v.History == nil || v.Expired {
+			return 0, false
+		}
+		seen = seen.Union(v.History.Seen.All())
+		for _, c := range v.Operations {
+			if useOrigin || c.client != originClient {
+				sinceMs = min(sinceMs, c.usedMs)
+			}
+		}
+	}
+	for v := range o.All() {
+		sinceMs = min(sinceMs, v.TimeMs)
+	}
+	return sinceMs, o.Basis().All().SubsetOf(seen)
+}
+
+// MayHaveDropped reports whether k can have been removed for lack of room, if it was applied at usedMs or later.
+func (o Object) MayHaveDropped(k OperationKey, usedMs uint64) bool {
+	return slices.ContainsFunc(o.Versions, func(v Version) bool {
+		_, forgotten := v.Operations.Lookup(k)
+		hasOlder := slices.ContainsFunc(v.Operations, func(c clientNumbers) bool { return c.usedMs < usedMs })
+		return forgotten || (len(v.Operations) >= MaxClients && !hasOlder)
+	})
 }
 
 // With returns ops with the operation k added. It marks k's client as the most recently used, even

@@ -4,12 +4,15 @@ import "encoding/binary"
 
 // Conditions are those of a Change beyond Write.IfMatch and Write.IfNoneMatch.
 //
-//	conditions := uvarint count  count * bytes etag  u8 flags (1 unchanged)
+//	conditions := uvarint count  count * bytes etag  u8 flags (1 unchanged, 2 first attempt)  [uvarint firstAttemptMs]
 type Conditions struct {
 	// ETags, if not empty, requires that the key has one of them.
 	ETags []string
 	// Unchanged requires that the key has not changed since the write's context. It needs storage format 8.
 	Unchanged bool
+	// FirstAttemptMs, if not 0, lets a late retry run if the key proves that it has had no attempt since that time.
+	// It needs storage format 8.
+	FirstAttemptMs uint64
 }
 
 func (c *Conditions) appendTo(dst []byte) []byte {
@@ -17,7 +20,11 @@ func (c *Conditions) appendTo(dst []byte) []byte {
 	for _, tag := range c.ETags {
 		dst = AppendBytes(dst, tag)
 	}
-	return AppendFlags(dst, c.Unchanged)
+	dst = AppendFlags(dst, c.Unchanged, c.FirstAttemptMs != 0)
+	if c.FirstAttemptMs != 0 {
+		dst = binary.AppendUvarint(dst, c.FirstAttemptMs)
+	}
+	return dst
 }
 
 func (d *Decoder) conditions() *Conditions {
@@ -25,7 +32,13 @@ func (d *Decoder) conditions() *Conditions {
 	for n := d.Count(1); n > 0 && d.err == nil; n-- {
 		c.ETags = append(c.ETags, d.String())
 	}
-	c.Unchanged = d.Flags(1) != 0
+	f := d.Flags(2)
+	c.Unchanged = f&1 != 0
+	if f&2 != 0 {
+		if c.FirstAttemptMs = d.Uvarint(); c.FirstAttemptMs == 0 {
+			d.Fail("no first attempt")
+		}
+	}
 	return c
 }
 

@@ -95,12 +95,14 @@ type collectorOptions struct {
 	Age          func(changed time.Time) time.Duration
 	Now          func() time.Time
 	Logger       *slog.Logger
+
+	RecordCollection func(context.Context, cluster.Keyspace, time.Duration) error
 }
 
 func newCollector(o Options, p passes) *collector {
 	return &collector{ctx: p.ctx, passes: p, spent: make(spentTracker), scans: make(map[store.TreeID]treeScan), rewriting: make(chan struct{}, 1), opts: collectorOptions{
 		Self: o.Self, View: o.View, Members: o.Members, Transport: o.Transport, Trees: o.Trees, Copies: o.Copies, Merger: o.Merger,
-		SettleAfter: o.SettleAfter, RaiseHorizon: o.RaiseHorizon, Age: o.Age, Now: o.Now, Logger: o.Logger,
+		SettleAfter: o.SettleAfter, RaiseHorizon: o.RaiseHorizon, RecordCollection: o.RecordCollection, Age: o.Age, Now: o.Now, Logger: o.Logger,
 	}}
 }
 

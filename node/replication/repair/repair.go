@@ -113,6 +113,8 @@ type Options struct {
 	// RaiseHorizon, if set, is called before garbage is removed. It makes all members reject disks
 	// that are old enough to bring the removed data back.
 	RaiseHorizon func(context.Context) error
+	// RecordCollection, if set, is [cluster.State.RecordCollection].
+	RecordCollection func(context.Context, cluster.Keyspace, time.Duration) error
 	// ShortOfSpace, if set, reports whether the disk is full or has recently been.
 	ShortOfSpace func() bool
 	// Throttle configures the rate limit of background work.

@@ -231,6 +231,11 @@ func (gc *collector) settleKeys(v *cluster.View, keys []candidate) (cleaned int,
 				size += len(next)
 			}
 		}
+		if counts.Reaped > 0 && ks.Remembers && gc.opts.RecordCollection != nil {
+			if err := gc.opts.RecordCollection(gc.ctx, ks, gc.opts.SettleAfter); err != nil {
+				return cleaned, err
+			}
+		}
 		if err := gc.settleApply(primaries, apply, changed, counts); err != nil {
 			return cleaned, err
 		}
