@@ -1,14 +1,16 @@
-// An offline document that release 0.14 has stored. recorded/record-offline.js describes its edits.
+// A document that release 0.14 has stored, and a collection of 0.15. The scripts in recorded describe their edits.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Client } from 'dynamo-client';
-import { OfflineDocument } from 'dynamo-client/offline';
+import { OfflineCollection, OfflineDocument } from 'dynamo-client/offline';
 import { replace, VirtualClock } from './simulation/clock.js';
+import { DocumentNode } from './simulation/documents.js';
 
 const MINUTE = 60000;
 const TITLE = 'Zoë’s list';
-const recording = JSON.parse(readFileSync(new URL('recorded/offline-0.14.json', import.meta.url), 'utf8'));
+const load = (name) => JSON.parse(readFileSync(new URL(`recorded/${name}.json`, import.meta.url), 'utf8'));
+const recording = load('offline-0.14');
 
 const respond = (status, body, headers) =>
   new Response(body, { status, headers: { 'x-dynamo-node': 'n1', ...headers } });
@@ -77,3 +79,44 @@ for (const hasArrived of [true, false]) {
     ]);
   });
 }
+
+test('a collection of 0.15 sends its edits once to a node that knows the keys of devices', async (t) => {
+  const { time, texts, values, receipts } = load('collection-0.15');
+  const clock = new VirtualClock(t);
+  clock.now = time + MINUTE;
+  const node = Object.assign(new DocumentNode(), {
+    isReachable: false,
+    receipts: new Set(receipts),
+    oldestCursor: 100,
+  });
+  for (const [key, value] of Object.entries(values)) node.store(key, value);
+  replace(t, globalThis, 'fetch', async (url, init) => {
+    const response = await node.fetch(url, init);
+    response.headers.set('x-dynamo-backup', `era=a&now=${clock.now}&backup=0&format=8`);
+    return response;
+  });
+  const storage = {
+    getItem: (name) => texts[name],
+    setItem: (name, text) => (texts[name] = text),
+    getAllKeys: () => Object.keys(texts),
+  };
+  const client = new Client({ endpoints: ['http://127.0.0.1:1'] });
+  const docs = await OfflineCollection.open(client, 'shop', '', { user: 'ann', storage });
+  const expect = (forked, unsent) => {
+    const numbers = Object.fromEntries([...docs.values].map(([key, { n }]) => [key, n]));
+    assert.deepEqual([numbers, docs.unsent], [{ created: 7, forked, idle: 10, lost: 13, refused: 10 }, unsent]);
+    assert.deepEqual(
+      docs.refused.map(({ key, base, value }) => [key, base, value]),
+      [['refused', undefined, { n: 99 }]],
+    );
+  };
+  try {
+    expect(15, 6);
+    node.isReachable = true;
+    await clock.advance(MINUTE);
+    expect(16, 0);
+    assert.deepEqual([node.value('lost'), node.value('deleted')], [{ n: 13 }, null]);
+  } finally {
+    await docs.close();
+  }
+});

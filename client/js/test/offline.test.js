@@ -518,7 +518,8 @@ test('the stored form has these bytes', async (t) => {
   const document = await open();
   node.faults.push(refusal, loseResponse);
   for (const n of [10, 2, 5]) await set(document, n);
-  assert.deepEqual([...texts], [[NAME, VERSION_1]]);
+  const withBase = VERSION_1.replace('"1-1-1/1",', String.raw`"1-1-1/1","base":"{\"n\":1}",`);
+  assert.deepEqual([...texts], [[NAME, withBase]]);
 });
 
 test('a copy of version 1 opens, and one of an unknown version is left alone', async (t) => {
@@ -529,8 +530,8 @@ test('a copy of version 1 opens, and one of an unknown version is left alone', a
   await restored.whenSynced();
   assert.deepEqual([node.value.n, refusedOf(restored)], [5, [[10, 'operation_refused', false]]]);
 
-  texts.set(NAME, '{"version":3}');
-  await assert.rejects(open(), /has the format 3/);
-  await assert.rejects(restored.dismiss(), /has the format 3/);
-  assert.equal(texts.get(NAME), '{"version":3}');
+  texts.set(NAME, '{"version":4}');
+  await assert.rejects(open(), /has the format 4/);
+  await assert.rejects(restored.dismiss(), /has the format 4/);
+  assert.equal(texts.get(NAME), '{"version":4}');
 });
