@@ -18,7 +18,13 @@ type cluster struct {
 // startCluster starts nodes and waits until they are ready. yaml is appended to the cluster file.
 func startCluster(t testing.TB, binary string, nodes []*testcluster.Node, yaml string) *cluster {
 	t.Helper()
-	c := testcluster.New(t, testcluster.Config{Binary: binary, Name: "shop", Nodes: nodes, YAML: yaml})
+	return startClusterWith(t, testcluster.Config{Binary: binary, Nodes: nodes, YAML: yaml})
+}
+
+func startClusterWith(t testing.TB, config testcluster.Config) *cluster {
+	t.Helper()
+	config.Name = "shop"
+	c := testcluster.New(t, config)
 	c.Start()
 	c.WaitReady()
 	return &cluster{c, c.Client()}

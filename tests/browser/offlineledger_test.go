@@ -4,12 +4,18 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"dynamo/client"
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
+	"dynamo/tests/testcluster"
+	"dynamo/tests/testissuer"
 )
 
 // device is a browser profile whose tabs share their collections.
@@ -64,9 +70,9 @@ type ledger struct {
 
 // TestOfflineLedger creates, edits and deletes documents in the tabs of two devices, while nodes and networks fail.
 // Each entry must be stored once, be reported as refused, or be deleted by a device that has shown it.
-// Each sale must be whole.
+// Each sale must be whole. That holds through a change of user, and the restore of a lost cluster.
 func TestOfflineLedger(t *testing.T) {
-	s := startSite(t, 3)
+	s := startSiteWithUsers(t)
 	devices := []*device{s.newDevice(t), s.newDevice(t)}
 	seed := testenv.FirstSeed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -105,9 +111,22 @@ func TestOfflineLedger(t *testing.T) {
 		}
 	}
 
+	location := t.TempDir()
+
 	work()
 	sync(devices...)
 	sync(devices...)
+	backup := s.command(t, "backup", location)
+	assert.OK(t, backup.Start())
+	work()
+	assert.OK(t, backup.Wait())
+	sync(devices[0])
+	l.sales = append(l.sales, "last-of-shift")
+	runInTab(devices[0].tabs[0], loseResponses)
+	runInTab(devices[0].tabs[1], loseResponses)
+	runInTab(devices[0].tabs[0], `await editTogether(saleOf('last-of-shift'))`)
+	devices[0].tabs[0].waitForValue(`() => String(localStorage.hasLostResponse)`, "true")
+	changeUser(devices[0].tabs[0], "bob")
 	work()
 	s.Nodes[0].Kill()
 	work()
@@ -131,7 +150,72 @@ func TestOfflineLedger(t *testing.T) {
 	sync(devices...)
 	s.checkLedger(t, l, devices)
 	s.checkSales(t, l, devices)
+
+	for _, d := range devices {
+		d.setCut(true)
+	}
+	work()
+	s.loseAndRestore(t, location)
+	for _, d := range devices {
+		d.setCut(false)
+		sync(d)
+	}
+	for range 3 { // a document that returns lets another device send its edits
+		sync(devices...)
+	}
+	s.checkLedger(t, l, devices)
+	s.checkSales(t, l, devices)
 	t.Logf("seed %d: %d documents, %d of them with a delete, and %d sales", seed, len(l.entries), len(l.deleters), len(l.sales))
+}
+
+const adminToken, signingKey = "token-of-the-admin", "the-key-with-which-the-application-signs"
+
+func startSiteWithUsers(t *testing.T) *site {
+	keyFile, secretFile := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "secret")
+	assert.OK(t, os.WriteFile(keyFile, []byte(signingKey), 0o600))
+	assert.OK(t, os.WriteFile(secretFile, []byte("the-secret-that-only-the-nodes-know"), 0o600))
+	return startSiteWith(t, testcluster.Config{
+		Nodes: testcluster.Nodes(t, 3), Token: adminToken,
+		YAML: fmt.Sprintf("secret_file: %q\ntokens: [{name: admin, token: %s, role: admin}]\nissuers: [{name: app, key_file: %q, keyspaces: [docs]}]\n",
+			secretFile, adminToken, keyFile),
+	})
+}
+
+// changeUser gives all tabs of a device the token of a user.
+func changeUser(p *tab, user string) {
+	claims := testissuer.Claims("app", user, time.Now().Add(time.Hour), testissuer.PrefixGrant("docs", "write", ""))
+	call[bool](p, `(token) => Boolean(localStorage.token = token)`, testissuer.Shared(signingKey).Sign(claims))
+}
+
+// loseResponses drops the response to each change that is sent with the present token.
+const loseResponses = `
+const [send, authorization] = [fetch, 'Bearer ' + localStorage.token];
+window.fetch = async (url, init) => {
+	const response = await send(url, init);
+	const isChange = init.method === 'POST' && !new TextDecoder().decode(init.body).startsWith('{"op":"get"');
+	if (!isChange || new Headers(init.headers).get('authorization') !== authorization) return response;
+	localStorage.hasLostResponse = true;
+	throw new TypeError('Failed to fetch');
+}`
+
+func (s *site) command(t *testing.T, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(t.Context(), s.Binary, args...)
+	cmd.Env = append(cmd.Environ(), "DYNAMO_ENDPOINT="+s.Nodes[1].URL(), "DYNAMO_TOKEN="+adminToken)
+	return cmd
+}
+
+func (s *site) loseAndRestore(t *testing.T, location string) {
+	for _, n := range s.Nodes {
+		n.Kill()
+		assert.OK(t, os.RemoveAll(n.DataDir))
+	}
+	s.Start()
+	s.WaitReady()
+	s.waitSynced(t)
+	if out, err := s.command(t, "restore", location).CombinedOutput(); err != nil {
+		t.Fatalf("restore: %v\n%s", err, out)
+	}
+	s.waitSynced(t)
 }
 
 func (s *site) newDevice(t *testing.T) *device {
@@ -140,6 +224,7 @@ func (s *site) newDevice(t *testing.T) *device {
 		d.cables = append(d.cables, newCable(t, n.HTTP))
 	}
 	first := open(t, s.browser, s.url)
+	changeUser(first, "ann")
 	d.tabs = []*tab{first, first.openTab(s.url)}
 	for _, p := range d.tabs {
 		// A creation from before the stock is loaded could be refused.

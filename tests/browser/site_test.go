@@ -74,6 +74,11 @@ type site struct {
 
 func startSite(t testing.TB, nodes int) *site {
 	t.Helper()
+	return startSiteWith(t, testcluster.Config{Nodes: testcluster.Nodes(t, nodes)})
+}
+
+func startSiteWith(t testing.TB, config testcluster.Config) *site {
+	t.Helper()
 	binary, dir := binaryToTest(t), t.TempDir()
 	installLibraries(t)
 	bundle(t, "testdata/offline", "page.mjs", "vue.mjs", "pouchdb.mjs", "workbox.mjs", "--bundle", "--format=esm", "--outdir="+dir,
@@ -86,8 +91,9 @@ func startSite(t testing.TB, nodes int) *site {
 	t.Cleanup(server.Close)
 
 	s := &site{url: server.URL, plainURL: strings.Replace(server.URL, "127.0.0.1", plainHost, 1)}
-	s.cluster = startCluster(t, binary, testcluster.Nodes(t, nodes),
-		fmt.Sprintf("cors_origins: [%q, %q]\nkeyspaces: [{name: docs, resolver: %q, strict: true}]\n", s.url, s.plainURL, rules))
+	config.Binary = binary
+	config.YAML += fmt.Sprintf("cors_origins: [%q, %q]\nkeyspaces: [{name: docs, resolver: %q, strict: true}]\n", s.url, s.plainURL, rules)
+	s.cluster = startClusterWith(t, config)
 	s.browser = startBrowser(t, *chromiumFlag)
 	return s
 }
