@@ -64,6 +64,15 @@ func (s *suite) testOverwriteUnseen(t *testing.T) {
 	p.click(save())
 	p.waitForText("Value returned to clients", `"again"`)
 	s.wantValue(t, "latest", "order", `"again"`)
+
+	// On a busy key, the second "Save anyway" has no condition, not even that of its context.
+	p.click(edit())
+	saveAfter(func() { s.put(t, "latest", "order", "busy 1", text) }, "busy 1", `"last"`)
+	p.clickBefore(button("Save anyway"), func() { s.put(t, "latest", "order", "busy 2", text) })
+	p.waitForText("replaces whatever the key holds")
+	p.clickBefore(button("Save anyway"), func() { s.put(t, "latest", "order", "busy 3", text) })
+	p.waitForNoText("Not saved", "Current value")
+	s.wantValue(t, "latest", "order", `"last"`)
 }
 
 // testDeleteUnseen deletes a key under lww that an application changes while the request is on its way.
