@@ -23,6 +23,14 @@ func (c *testCluster) create(node int, knowsAbsence bool, value ...byte) {
 
 func TestCreations(t *testing.T) {
 	remove := func(c *testCluster, node int) { c.put(node, c.read(node)) }
+	reseed := func(c *testCluster, rounds int) {
+		c.create(0, true, 30)
+		c.create(1, true, 30)
+		for i := range 2 * rounds {
+			remove(c, i%2)
+			c.create(i%2, true, 30)
+		}
+	}
 	for name, test := range map[string]struct {
 		run  func(c *testCluster)
 		want []byte
@@ -52,6 +60,38 @@ func TestCreations(t *testing.T) {
 			remove(c, 0)
 			c.create(1, false, 30)
 		}},
+		"one side deletes the seed, and seeds again": {want: []byte{31}, run: func(c *testCluster) {
+			c.create(0, true, 30)
+			c.create(1, true, 30)
+			remove(c, 0)
+			c.create(0, true, 30)
+			c.sell(1, 1)
+		}},
+		"the later side does that": {want: []byte{30}, run: func(c *testCluster) {
+			c.create(0, true, 30)
+			c.create(1, true, 30)
+			remove(c, 1)
+			c.create(1, true, 30)
+		}},
+		"both sides do that": {want: []byte{30}, run: func(c *testCluster) { reseed(c, 5) }},
+		"both sides do that too often": {want: []byte{30}, mark: InexactNoContext, run: func(c *testCluster) {
+			c.resolver.Merge = func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
+				v, err := sumCounters(base, a, b)
+				if (a.Deleted || b.Deleted) && v.Bytes[0] == 0 {
+					v = v.Tombstone()
+				}
+				return v, err
+			}
+			reseed(c, maxCreationEvents)
+		}},
+		"a delete of another value spares the seed": {want: []byte{30}, run: func(c *testCluster) {
+			c.create(0, true, 30)
+			remove(c, 0)
+			c.create(0, true, 5)
+			c.create(1, true, 30)
+			remove(c, 0)
+			c.create(2, true, 30)
+		}},
 		"both are deleted": {want: []byte{2}, run: func(c *testCluster) {
 			c.create(0, true, 30)
 			c.create(1, true, 30)
@@ -79,4 +119,22 @@ func TestCreations(t *testing.T) {
 			wantEqual(t, c.read(0).inexact, test.mark)
 		})
 	}
+}
+
+// The receipt of the first attempt may not have reached this replica.
+func TestRetryOfDeletedCreation(t *testing.T) {
+	c := newCluster8(t)
+	w := c.write(held{}, []byte{30})
+	w.ID, w.Keyed, w.KnowsAbsence = w.Token.WriteID("seed", w.Value), true, true
+	w.Flags |= causal.Creates
+	attempt := func() {
+		p := NewPlanner(c.replayer(0), c.options)
+		_, err := p.Put(w)
+		assert.OK(t, err)
+		c.commit(0, p)
+	}
+	attempt()
+	c.put(0, c.read(0))
+	attempt()
+	c.want(0)
 }

@@ -12,9 +12,12 @@ type resetIndex struct {
 	searched causal.Dots
 	// resets are the dots of all resets except the detached ones. detached are those of the detached ones that have
 	// the flag [causal.Reset].
-	resets, detached causal.Dots
+	resets   dotList
+	detached causal.Dots
 	// outlines has the resets that have been read, without their values and bases.
 	outlines map[causal.Dot]version
+	// writes serves the searches and replays that resets need.
+	writes writeIndex
 }
 
 // resetsOutside returns resets in seen that the history other lacks, without their values and bases. It leaves out
@@ -28,9 +31,11 @@ func (h *history) resetsOutside(seen, other causal.Dots) ([]version, error) {
 		return nil, err
 	}
 	var resets []version
-	rest := h.index.resets.Intersect(dots)
-	for size := uint64(1); !rest.Empty(); size = min(2*size, maxPageVersions) {
-		page := lastOfEachActor(rest, size)
+	for rest, size := dots, 1; ; size = min(2*size, maxPageVersions) {
+		page := h.index.resets.last(rest, size)
+		if page.Empty() {
+			return resets, nil
+		}
 		if err := h.readResets(page); err != nil {
 			return nil, err
 		}
@@ -41,7 +46,6 @@ func (h *history) resetsOutside(seen, other causal.Dots) ([]version, error) {
 		}
 		rest = rest.Minus(page)
 	}
-	return resets, nil
 }
 
 // hasDetachedReset reports whether resetsOutside has left out a reset among dots because it is detached.
@@ -65,7 +69,9 @@ func (h *history) indexResets(dots causal.Dots, sinceMs func() uint64) error {
 	if err != nil {
 		return err
 	}
-	h.index.resets = h.index.resets.Union(causal.DotsOf(resets...))
+	for d := range causal.DotsOf(resets...).All() {
+		h.index.resets.add(d)
+	}
 	h.index.detached = h.index.detached.Union(causal.DotsOf(detached...))
 	if old.Empty() { // otherwise the gaps are harmless only at this time
 		h.index.searched = h.index.searched.Union(unsearched)

@@ -207,6 +207,33 @@ func TestLongForkIsMergedInSteps(t *testing.T) {
 	}
 }
 
+// A client writes through two coordinators whose clocks differ, so the times of its writes go back and forth.
+func TestStepsAdvanceDespiteClockSkew(t *testing.T) {
+	c := fieldCluster(t)
+	for i := range 100 {
+		c.set(2, 2, byte(1+i))
+		c.clock += 50
+		c.set(0, 0, byte(1+i))
+		c.join(1, 0)
+		c.clock -= 45
+		c.set(1, 1, byte(1+i))
+		c.join(0, 1)
+	}
+	c.heal()
+	c.clock += 100
+	for steps := 1; ; steps++ {
+		versions := 0
+		c.options.Pause = func() bool { versions++; return versions >= 30 }
+		if c.setByOperation(0, 3, 1) {
+			break
+		}
+		if steps == 30 {
+			t.Fatal("30 steps of 30 versions have not merged 300 writes")
+		}
+	}
+	c.want(0, 100, 100, 100, 1)
+}
+
 // With several queues, no checkpoint has all earlier writes. The merges must not grow with the age of the key.
 func TestOverlappingQueuesHaveBoundedMerges(t *testing.T) {
 	c := fieldCluster(t)
