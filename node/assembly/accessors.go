@@ -12,6 +12,7 @@ import (
 	"dynamo/node/replication/membership"
 	"dynamo/node/schema"
 	"dynamo/node/services/feed"
+	"dynamo/node/services/lwwswitch"
 	"dynamo/node/services/resolvers"
 	"dynamo/node/storage/store"
 )
@@ -26,11 +27,15 @@ func (n *Node) Resolvers() *resolvers.Resolvers { return n.resolvers }
 func (n *Node) Keyspaces() *keyspaces.Keyspaces {
 	k := n.uncheckedKeyspaces()
 	k.Checker = n.resolvers
+	limits := n.opts.Cluster.Limits
+	k.Switcher = &lwwswitch.Switcher{
+		Coordinator: n.coordinator, Transport: n.transport, RequestTimeout: limits.RequestTimeout, MaxTimeout: limits.MaxTimeout, RandN: n.randN,
+	}
 	return k
 }
 
-// uncheckedKeyspaces is like Keyspaces, but does not check options against the active resolver. A restore
-// replaces both.
+// uncheckedKeyspaces is like Keyspaces, but does not check options against the active resolver and the stored
+// values. A restore replaces the resolver of an empty keyspace.
 func (n *Node) uncheckedKeyspaces() *keyspaces.Keyspaces {
 	return keyspaces.New(catalog{n.state, n.mover}, n.opts.Cluster)
 }

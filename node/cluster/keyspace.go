@@ -40,6 +40,9 @@ type Keyspace struct {
 	Strict bool `json:"strict,omitempty"`
 	// MaxBytes limits the size of the live keys on each node, or is 0.
 	MaxBytes int64 `json:"max_bytes,omitempty"`
+	// RequiresBase means that a resolver which needs a base leaves siblings without one unmerged. It is false only while
+	// the keyspace has had such a resolver since before storage format 8: its readers have seen those siblings merged.
+	RequiresBase bool `json:"requires_base,omitempty"`
 	// Dropped means that this generation is in the trash or purged.
 	Dropped bool `json:"dropped,omitempty"`
 	// InRestore is true if an unfinished restore closes the keyspace to clients. See backup.go.

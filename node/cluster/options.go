@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"dynamo/node/config"
+	"dynamo/node/schema"
 )
 
 // A keyspace has one record, of which a join keeps the greater. So that this does not undo a
@@ -130,10 +131,22 @@ func (c *change) updateKeyspace(was, k Keyspace) error {
 func (c *change) putKeyspace(was, k Keyspace, put func(key string, body any) error) error {
 	key := keyspaceKey(k.Name)
 	k.id, k.InRestore = was.id, was.InRestore
+	k.RequiresBase = c.requiresBase(was, k)
 	if reflect.DeepEqual(was, k) {
 		return nil
 	}
 	return put(key, c.stamped(was, k, c.old.doc.records[key].version+1).body())
+}
+
+// requiresBase returns Keyspace.RequiresBase for k, which replaces was.
+func (c *change) requiresBase(was, k Keyspace) bool {
+	return k.RequiresBase || (k.Conflict == config.PolicyResolver && c.old.Allows(schema.Format8) && !c.old.mayMergeWithoutBase(was))
+}
+
+// mayMergeWithoutBase reports whether the active resolver of k may be one that needs a base.
+func (v *View) mayMergeWithoutBase(k Keyspace) bool {
+	b, isBound := v.Active(k.Name)
+	return k.Conflict == config.PolicyResolver && isBound && !b.NeedsNoBase
 }
 
 // mergeKeyspaces returns joined, the join of ours and theirs, with the changes of options that the join

@@ -52,6 +52,7 @@ type BackupKeyspace struct {
 	// the command does not know.
 	Options       json.RawMessage `json:"options"`
 	AutoAncestors bool            `json:"auto_ancestors,omitempty"`
+	RequiresBase  bool            `json:"requires_base,omitempty"` // siblings whose base is unknown stay unmerged
 	Resolver      *BackupResolver `json:"resolver,omitempty"`
 	// History has the resolver's versions other than the active one, oldest first.
 	History []BackupResolverVersion `json:"history,omitempty"`

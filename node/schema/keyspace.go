@@ -2,6 +2,7 @@ package schema
 
 import (
 	"encoding/json"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -59,6 +60,45 @@ type KeyspaceChange struct {
 	Strict *bool `json:"strict,omitempty"`
 	// MaxBytes limits the keyspace's data on each node. Zero removes the limit.
 	MaxBytes *int64 `json:"max_bytes,omitempty"`
+	// Siblings is the query parameter of that name.
+	Siblings SiblingRemedy `json:"-"`
+}
+
+// SiblingRemedy says what a switch to lww does with siblings. The zero value is like KeepSiblings.
+type SiblingRemedy string
+
+// Values of [SiblingRemedy].
+const (
+	// KeepSiblings refuses the switch.
+	KeepSiblings SiblingRemedy = "keep"
+	// MergeSiblings stores the merged values. Unmerged siblings still refuse the switch.
+	MergeSiblings SiblingRemedy = "merge"
+	// DropSiblings also replaces unmerged siblings by the newest.
+	DropSiblings SiblingRemedy = "drop"
+)
+
+// ConflictCounts has the numbers of keys that keep a keyspace from switching to lww.
+type ConflictCounts struct {
+	// Keys counts the keys that still have siblings.
+	Keys int `json:"keys"`
+	// Unmerged counts those of them whose readers get status 300.
+	Unmerged int `json:"unmerged"`
+	// Stored counts the keys whose siblings the request has replaced by one value.
+	Stored int `json:"stored"`
+	// Incomplete means that the search has ended early, so there may be more.
+	Incomplete bool `json:"incomplete,omitempty"`
+}
+
+// Describe returns one of the counts as text, such as "at least 2 keys".
+func (c ConflictCounts) Describe(keys int) string {
+	text := strconv.Itoa(keys) + " keys"
+	if keys == 1 {
+		text = "1 key"
+	}
+	if c.Incomplete {
+		return "at least " + text
+	}
+	return text
 }
 
 // Options returns the fields of k as text, by their names in JSON.

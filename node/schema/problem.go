@@ -15,4 +15,6 @@ type Problem struct {
 	Hint string `json:"hint,omitempty"`
 	// Check is the law check that a resolver did not pass.
 	Check *ResolverCheck `json:"check,omitempty"`
+	// Conflicts counts the keys that have prevented a switch to lww.
+	Conflicts *ConflictCounts `json:"conflicts,omitempty"`
 }

@@ -30,10 +30,16 @@ type OptionChecker interface {
 	CheckOptions(ctx context.Context, was, next cluster.Keyspace) error
 }
 
+// LWWSwitcher calls commit, which sets the policy lww, only while that drops no siblings.
+type LWWSwitcher interface {
+	Switch(ctx context.Context, keyspace string, remedy schema.SiblingRemedy, commit func() error) error
+}
+
 // Keyspaces administers keyspaces (GET, PUT, DELETE /v1/keyspaces).
 type Keyspaces struct {
-	// Checker may be nil.
-	Checker OptionChecker
+	// Checker and Switcher may be nil.
+	Checker  OptionChecker
+	Switcher LWWSwitcher
 
 	catalog Catalog
 	file    *config.Cluster
@@ -86,17 +92,33 @@ func (k *Keyspaces) PutKeyspace(ctx context.Context, name string, c schema.Keysp
 	if exists && trial.N != was.N {
 		update = k.catalog.ResizeKeyspace
 	}
-	v, err = update(ctx, name, func(v *cluster.View, ks *cluster.Keyspace) error {
+	needsSwitch := func(from, to cluster.Keyspace) bool {
+		return k.Switcher != nil && from.Generation != 0 && from.Conflict != config.PolicyLWW && to.Conflict == config.PolicyLWW
+	}
+	edit := func(v *cluster.View, ks *cluster.Keyspace) error {
 		created = ks.Generation == 0
 		if exists && ks.Generation != was.Generation {
 			return droppedMeanwhile()
 		}
+		current := *ks
 		err := k.edit(v, ks, given)
 		ks.Remembers = ks.Ancestors || ks.TriesAncestors()
+		if needsSwitch(current, *ks) && !needsSwitch(was, trial) {
+			return &problem.Error{Code: problem.Conflict, Detail: "the keyspace got another conflict policy meanwhile", Retryable: true}
+		}
 		return err
-	})
+	}
+	commit := func() (err error) {
+		v, err = update(ctx, name, edit)
+		return MetadataError(err)
+	}
+	if needsSwitch(was, trial) {
+		err = k.Switcher.Switch(ctx, name, c.Siblings, commit)
+	} else {
+		err = commit()
+	}
 	if err != nil {
-		return schema.KeyspaceInfo{}, false, MetadataError(err)
+		return schema.KeyspaceInfo{}, false, err
 	}
 	ks, ok := v.Keyspace(name)
 	if !ok {

@@ -45,6 +45,16 @@ func (s *Merger) NeedsBase(p Policy) (needsBase, isKnown bool) {
 	return t.isRules || t.features&resolver.FeatureMerge3 != 0, isKnown
 }
 
+// expectsBase reports whether the policy has exact merges, and a loaded resolver that needs a base.
+func (s *Merger) expectsBase(p Policy) bool {
+	needsBase, _ := s.NeedsBase(p)
+	return p.Remembers && needsBase
+}
+
+// RequiresBase reports whether siblings whose base is unknown stay unmerged. The rule sum would make 13 of the
+// siblings 12 and 13, although both may be changes of a 10.
+func (s *Merger) RequiresBase(p Policy) bool { return p.RequiresBase && s.expectsBase(p) }
+
 // Validates reports whether the policy's resolver has a validate function. It fails with a transient *Failure if that
 // depends on a compilation which takes longer than Options.Patience. A module that fails to load has no such function,
 // because a broken resolver must not stop writes.

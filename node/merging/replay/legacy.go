@@ -8,8 +8,8 @@ import (
 )
 
 // Versions from before a keyspace had exact merges have neither an id nor a base. If their ancestor is
-// gone, they are merged without one, and the result is marked InexactLegacy. Later changes on top of
-// such a version still take effect exactly:
+// gone, they are merged without one, and the result is marked InexactLegacy, unless the resolver
+// requires a base. Later changes on top of such a version still take effect exactly:
 //
 //	old: 5                 Two old siblings, with the rule "sum".
 //	old: 7 → new: +3       The result is the merge of 5 and 7 without an ancestor, plus 3.
@@ -55,6 +55,10 @@ func (r *Replayer) mergeLegacy(heads []version, cause error) (State, error) {
 
 // mergeUntraced merges two values whose ancestor is missing for the given reason, and marks the result.
 func (r *Replayer) mergeUntraced(s State, v version, reason error) (causal.Value, error) {
+	isSameWrite := s.Value.SameContent(&v.Value) && s.Value.TimeMs == v.TimeMs
+	if r.resolver.RequiresBase && !s.Value.Deleted && !v.Deleted && !isSameWrite {
+		return causal.Value{}, reason
+	}
 	r.Inexact = InexactLegacy
 	r.MissingAncestor = r.missingReason(reason)
 	return r.mergeTwoWay(s, v)

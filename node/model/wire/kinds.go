@@ -122,6 +122,9 @@ const (
 	KindSuccessors
 	KindPropose
 	KindProposeReply
+	KindPauseWrites
+	KindRoots
+	KindRootsReply
 )
 
 // kindInfo describes a message type.
@@ -246,6 +249,10 @@ var kinds = [...]kindInfo{
 
 	KindPropose:      {"propose", KindProposeReply, bulkIfLarge, func(d *Decoder) Message { return d.propose() }},
 	KindProposeReply: {"propose-reply", 0, neverBulk, func(d *Decoder) Message { return d.proposeReply() }},
+
+	KindPauseWrites: {"pause-writes", KindAck, neverBulk, func(d *Decoder) Message { return d.pauseWrites() }},
+	KindRoots:       {"roots", KindRootsReply, neverBulk, func(d *Decoder) Message { return &Roots{d.Uint64()} }},
+	KindRootsReply:  {"roots-reply", 0, neverBulk, func(d *Decoder) Message { return d.rootsReply() }},
 }
 
 func (k Kind) info() kindInfo {

@@ -10,10 +10,12 @@ import (
 	"dynamo/internal/slicesx"
 	"dynamo/node/base/concurrent"
 	"dynamo/node/cluster/peer"
+	"dynamo/node/merging/conflict"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/replication/memory"
+	"dynamo/node/schema"
 )
 
 // conflictScanTimeout limits the wait for unresponsive members. A partial list is more useful than
@@ -106,6 +108,23 @@ func (ls *Lister) Conflicts(ctx context.Context, req ConflictRequest) (ConflictP
 			return ConflictPage{}, coordinator.AsError(err)
 		}
 		after = s.End
+	}
+}
+
+// CountHistoryMissing counts the keys whose siblings have no exact merge, until ctx ends.
+func (ls *Lister) CountHistoryMissing(ctx context.Context, keyspace string) (counts schema.ConflictCounts) {
+	for req := (ConflictRequest{Keyspace: keyspace, Limit: 100}); ; {
+		page, err := ls.Conflicts(ctx, req)
+		for _, e := range page.Entries {
+			if e.Why == conflict.CodeHistoryMissing {
+				counts.Keys++
+			}
+		}
+		counts.Incomplete = counts.Incomplete || err != nil || ctx.Err() != nil || len(page.Unheard) > 0
+		req.After = page.Next
+		if req.After == nil || ctx.Err() != nil {
+			return counts
+		}
 	}
 }
 

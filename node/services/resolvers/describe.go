@@ -53,6 +53,11 @@ func KindOf(module, configuration []byte) schema.ResolverKind {
 	return schema.KindModule
 }
 
+// IsRules reports whether a module and its configuration are merge rules.
+func IsRules(module, configuration []byte) bool {
+	return KindOf(module, configuration) == schema.KindRules
+}
+
 // contents describes the stored bytes of a version.
 type contents struct {
 	kind        schema.ResolverKind

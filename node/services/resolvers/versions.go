@@ -59,7 +59,7 @@ type ModuleStore interface {
 }
 
 // Settings configures Resolvers. All fields except BuiltinNames, JavaScript, Example, RecordFindings, RewriteChecks,
-// Answers and one of CertificateIn and Certificate are required.
+// Answers, CountHistoryMissing and one of CertificateIn and Certificate are required.
 type Settings struct {
 	Self      string
 	Catalog   interface{ View() *cluster.View }
@@ -82,6 +82,8 @@ type Settings struct {
 	Conflicts func(v *cluster.View, ks cluster.Keyspace) []conflict.Conflicted
 	// TryStored merges the siblings of a key with a module; see [coordinator.Coordinator.TryStored].
 	TryStored func(ctx context.Context, keyspace string, key []byte, module [32]byte) (conflict.Result, []causal.Version, error)
+	// CountHistoryMissing counts the keys whose readers get that error, until ctx ends.
+	CountHistoryMissing func(ctx context.Context, keyspace string) schema.ConflictCounts
 	// Values returns a sample of the values of a keyspace on this node.
 	Values func(ks cluster.Keyspace) [][]byte
 	// CertificateIn is [Laws.CertificateIn].
@@ -194,6 +196,7 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 	b.Keyspace, b.Generation = keyspace, ks.Generation
 	b.SHA256, b.Builtin = id, u.Builtin
 	b.Size, b.ABI = up.Size, up.ABI
+	hasRequiredBase := r.requiresBase(r.settings.Catalog.View(), keyspace)
 	if err := r.bind(ctx, b, m, &up); err != nil {
 		return schema.ResolverUpload{}, err
 	}
@@ -201,6 +204,9 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 		source.FileEpoch = active.Epoch
 	}
 	r.recordSource(ctx, ks, source)
+	if !hasRequiredBase && !u.Alone {
+		r.reportBaseless(ctx, keyspace, &up)
+	}
 	r.settings.Logger.Info("resolver activated", "keyspace", keyspace, "version", up.Version, "sha256", up.SHA256, "check", up.Check.Outcome,
 		"ancestors", up.Ancestors, "reason", up.AncestorsReason)
 	return up, nil

@@ -9,8 +9,12 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
+	"dynamo/cmd/dynamo/internal/clustertest"
+	"dynamo/cmd/dynamo/internal/storage"
 	"dynamo/node/schema"
+	"dynamo/sim"
 )
 
 func TestAtLeast(t *testing.T) {
@@ -107,4 +111,22 @@ func TestRetriedBatchMakesNoSibling(t *testing.T) {
 			f.Expect(o.As, f.Dump("ks"))
 		}
 	})
+}
+
+// Readers of a copy get what those of the original got: the siblings, or a value that was merged before storage format 8.
+func TestRestoreOfSiblingsWithoutBase(t *testing.T) {
+	for format, want := range map[int]string{schema.Format7: `{"n":13}`, schema.Format8: `{"n":12}|{"n":13}`} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := clustertest.StartWith(t, sim.Options{Config: sim.Config(3, partitions), Seed: 1, MaxFormat: format})
+			f := &fixture{Cluster: cluster, t: t, storage: storage.Dir(t.TempDir())}
+			f.CreateKeyspace("ks", "siblings")
+			f.Set("ks", "k", `{"n":12}`, `{"n":13}`)
+			f.Do("PUT", "/v1/keyspaces/ks/resolver", `{"n":"sum"}`)
+			f.Expect("ks", values{"k": want})
+			f.backup()
+			other := f.otherCluster(3)
+			other.restore(RestoreOptions{Keyspaces: []string{"ks"}})
+			other.Expect("ks", values{"k": want})
+		})
+	}
 }

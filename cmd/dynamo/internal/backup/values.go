@@ -45,6 +45,7 @@ func newValueReader(ctx context.Context, k schema.BackupKeyspace, module *schema
 	}
 	r := &valueReader{now: now, ttl: ttl, policy: conflict.Policy{
 		Keyspace: k.Name, Conflict: config.Policy(info.Conflict), MaxValueBytes: info.MaxValueBytes, Remembers: info.Ancestors,
+		RequiresBase: k.RequiresBase,
 	}}
 	limits := resolvers.ResolverLimits(config.DefaultLimits())
 	limits.OutputBytes, limits.Timeout = info.MaxValueBytes, mergeTimeout
@@ -64,7 +65,7 @@ func newValueReader(ctx context.Context, k schema.BackupKeyspace, module *schema
 		return nil, err
 	}
 	r.merger = conflict.New(conflict.Options{
-		Runtime: r.runtime, Logger: logger, Now: time.Now, ViewBytes: 1 << 20,
+		Runtime: r.runtime, Logger: logger, Now: time.Now, ViewBytes: 1 << 20, IsRules: resolvers.IsRules,
 		Fetch: func(_ context.Context, sha [32]byte) ([]byte, error) { return blobs[sha], nil },
 	})
 	if module != nil {
