@@ -19,6 +19,7 @@ func TestConsoleCare(t *testing.T) {
 	s := &suite{browser: startBrowser(t, *chromiumFlag)}
 	s.cluster = startCluster(t, binary, testcluster.Nodes(t, 1), "") // one node, so that no vote times out on a busy machine
 	t.Run("EditedSettings", s.testEditedSettings)
+	t.Run("SwitchToLWW", s.testSwitchToLWW)
 	t.Run("SettingsOfDeletedKeyspace", s.testSettingsOfDeletedKeyspace)
 	t.Run("ChangedResolver", s.testChangedResolver)
 	t.Run("ChangedPolicy", s.testChangedPolicy)

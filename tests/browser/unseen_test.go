@@ -298,3 +298,30 @@ func (s *suite) testChangedPlan(t *testing.T) {
 	p.visit(three.page())
 	p.waitForText("dynamo serve -f " + three.File + " --node " + old.ID)
 }
+
+func (s *suite) testSwitchToLWW(t *testing.T) {
+	s.admin(t, http.MethodPut, `{"conflict":"siblings"}`, "switched")
+	json := client.CallOptions{ContentType: "application/json"}
+	s.put(t, "switched", "unmerged", `{"n":1}`, json)
+	s.put(t, "switched", "unmerged", `{"n":2}`, json)
+	s.activateRules(t, "switched", `{"n":"sum"}`)
+	for _, read := range []client.Value{s.get(t, "switched", "merged"), s.get(t, "switched", "merged")} {
+		json.Context = read.Context
+		s.put(t, "switched", "merged", `{"n":3}`, json)
+	}
+	p := s.openWithToasts(t, s.page("keyspaces"))
+	p.click(button("Settings of switched"))
+	p.choose(element{"combobox", "Concurrent writes"}, "lww")
+	p.click(save())
+	p.waitForText("The siblings of 1 key are not merged")
+	p.answer("Cancel")
+	if got := s.get(t, "switched", "unmerged"); len(got.Siblings) != 2 {
+		t.Errorf("got %+v, want both siblings", got)
+	}
+	p.click(save())
+	p.answer("Drop siblings")
+	p.waitForText("Settings saved")
+	if got := s.get(t, "switched", "merged"); string(got.Bytes) != `{"n":6}` {
+		t.Errorf("got %+v, want the merged value", got)
+	}
+}

@@ -2,7 +2,7 @@
 import { call, json, Problem } from './api.js';
 import { h, button, act, say, reload, resolverName } from './ui.js';
 import { findKeyspace } from './catalog.js';
-import { confirmIfChanged, sure } from './confirm.js';
+import { confirm, confirmIfChanged, sure } from './confirm.js';
 import { formDraft, mayDiscard } from './drafts.js';
 
 /** @type {Record<Api.Keyspace['conflict'], string>} */
@@ -77,6 +77,35 @@ function mayChange(verb, k, edits) {
 }
 
 /**
+ * Sends a change of a keyspace. If that is a switch to lww which would drop siblings, it has their merged values stored.
+ * It has the others dropped only if the user agrees, and otherwise returns undefined.
+ * @param {string} name
+ * @param {import('./api.js').Request} request
+ * @returns {Promise<{warning?: string} | undefined>}
+ */
+async function update(name, request) {
+  for (let remedy = ''; ;) {
+    try {
+      return await json('PUT', `/v1/keyspaces/${name}${remedy && `?siblings=${remedy}`}`, request);
+    } catch (e) {
+      const left = e instanceof Problem && e.conflicts;
+      if (!left) throw e;
+      if (!remedy && left.keys > left.unmerged) {
+        say('Storing the merged values.');
+        remedy = 'merge';
+      } else if (remedy !== 'drop' && left.unmerged) {
+        const keys = `${left.incomplete ? 'at least ' : ''}${left.unmerged} ${left.unmerged === 1 ? 'key' : 'keys'}`;
+        const effect = `The siblings of ${keys} are not merged. The switch to lww keeps the newest sibling of each key, and drops the others.`;
+        if (!(await confirm(`Drop siblings in ${name}?`, effect, 'Drop siblings'))) return undefined;
+        remedy = 'drop';
+      } else if (!(left.incomplete && left.stored)) {
+        throw e; // otherwise the request has only run out of time
+      }
+    }
+  }
+}
+
+/**
  * Settings form of keyspace k, or of a new keyspace.
  * @param {import('./drafts.js').Place} place
  * @param {Api.Keyspace} [k]
@@ -116,7 +145,8 @@ export function keyspaceForm(place, k) {
     const edits = draft.edits();
     if (!(await mayChange('Save', k, edits))) return;
     const request = { body: bodyOf(edits), headers: { 'If-Match': '*' }, timeout };
-    done('Settings saved.', (await json('PUT', `/v1/keyspaces/${k.name}`, request)).warning);
+    const saved = await update(k.name, request);
+    if (saved) done('Settings saved.', saved.warning);
   };
   const drop = async (/** @type {Api.Keyspace} */ k) => {
     if (!(await mayChange('Delete', k, {}))) return;
