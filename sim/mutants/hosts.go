@@ -8,9 +8,15 @@ func hosts() []Mutant {
 	)
 	return []Mutant{
 		drilled("primary-starts", "starting-node-takes-writes", "a node takes forwarded writes before it has its resolver", promptQuorum,
-			before(coordinator+"checkStarted", "", "return nil")),
+			before(coordinator+"checkModule", "", "return nil")),
 		drilled("all-primaries-start", "all-starting-nodes-refuse", "the last primary also refuses writes while it starts", quorumIsEnough,
-			never(coordinator+"checkStarted", "hasSuccessor")),
+			never(coordinator+"checkModule", "hasSuccessor")),
+		drilled("upload-is-missed", "missing-module-checks-nothing", "the node that checks a write for another ignores its value", quorumIsEnough,
+			always(coordinator+"HandleCheckWrite", "Operation")),
+		drilled("upload-is-missed", "node-without-module-runs-queue", "a node without the module offers no write to the other primaries", promptQuorum,
+			never("node/replication/coordinator.write.betterCoordinators", "lacksModule")),
+		drilled("rivals-far-apart", "timeout-ignores-distance", "the default timeout does not follow the distance", quorumIsEnough,
+			before("node/cluster.State.QuorumDistance", "", "return 0")),
 		drilled("cleanup-after-start", "started-node-outbids", "a node that has just started runs a round without a write", quorumIsEnough,
 			after(coordinator+"HandleComplete", "hasJustStarted#1", "hasJustStarted = false")),
 		drilled("cleanup-after-partition", "returned-node-outbids", "a node that has just returned is asked for a round without a write", quorumIsEnough,

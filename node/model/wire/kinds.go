@@ -125,6 +125,7 @@ const (
 	KindPauseWrites
 	KindRoots
 	KindRootsReply
+	KindCheckWrite
 )
 
 // kindInfo describes a message type.
@@ -253,6 +254,7 @@ var kinds = [...]kindInfo{
 	KindPauseWrites: {"pause-writes", KindAck, neverBulk, func(d *Decoder) Message { return d.pauseWrites() }},
 	KindRoots:       {"roots", KindRootsReply, neverBulk, func(d *Decoder) Message { return &Roots{d.Uint64()} }},
 	KindRootsReply:  {"roots-reply", 0, neverBulk, func(d *Decoder) Message { return d.rootsReply() }},
+	KindCheckWrite:  {"check-write", KindAck, bulkIfLarge, func(d *Decoder) Message { return d.checkWrite() }},
 }
 
 func (k Kind) info() kindInfo {

@@ -163,7 +163,7 @@ func (c *Coordinator) HandleComplete(ctx context.Context, m *wire.Complete) (wir
 	if !p.IsPrimary(c.settings.Self) {
 		return nil, notPrimary()
 	}
-	// The sender cannot tell for how long this node has passed writes on to the next primary; see checkStarted.
+	// The sender cannot tell for how long this node has passed writes on to the next primary; see checkModule.
 	hasJustStarted := c.settings.StartedWithin != nil && c.settings.StartedWithin(abandonedAge)
 	if hasJustStarted {
 		return nil, hostIsChanging()
