@@ -50,6 +50,10 @@ func failedReport(id string, err error) schema.NodeHealth {
 	switch {
 	case answered:
 		return schema.NodeHealth{ID: id, Reachable: peer.Answered(err), Error: e.Detail}
+	case peer.IsRefusal(err):
+		return schema.NodeHealth{ID: id, Error: err.Error(), Obstacle: schema.ObstacleRefused}
+	case errors.Is(err, peer.ErrStarting):
+		return schema.NodeHealth{ID: id, Error: err.Error(), Obstacle: schema.ObstacleStarting}
 	case errors.Is(err, context.DeadlineExceeded):
 		return schema.NodeHealth{ID: id, Error: fmt.Sprintf("no answer within %s", healthTimeout)}
 	}

@@ -17,14 +17,17 @@ import (
 func outageWarnings(ctx context.Context, r *cli.Remote, info schema.ClusterInfo, reports schema.ClusterHealth) (warnings []string) {
 	var down []string
 	for _, m := range info.Members {
-		i := slices.IndexFunc(reports.Nodes, func(n schema.NodeHealth) bool { return n.ID == m.ID })
+		report := schema.NodeHealth{ID: m.ID}
+		if i := slices.IndexFunc(reports.Nodes, func(n schema.NodeHealth) bool { return n.ID == m.ID }); i >= 0 {
+			report = reports.Nodes[i]
+		}
 		switch {
 		case m.Status == "removed":
 		case !m.Reachable:
 			down = append(down, m.ID)
-			warnings = append(warnings, fmt.Sprintf("node %s is down, or %s cannot reach it: start, replace or remove it", m.ID, info.Node))
-		case i >= 0 && reports.Nodes[i].Error != "": // the failure detector needs some seconds
-			warnings = append(warnings, fmt.Sprintf("node %s has not reported its health: %s", m.ID, reports.Nodes[i].Error))
+			warnings = append(warnings, unreachableWarning(info, report))
+		case report.Error != "": // the failure detector needs some seconds
+			warnings = append(warnings, fmt.Sprintf("node %s has not reported its health: %s", m.ID, report.Error))
 		}
 	}
 	if len(down) == 0 {
@@ -35,6 +38,22 @@ func outageWarnings(ctx context.Context, r *cli.Remote, info schema.ClusterInfo,
 		effects = append(effects, "failed to check whether requests fail: "+err.Error())
 	}
 	return append(warnings, effects...)
+}
+
+// unreachableWarning says why the node that has answered does not reach a member.
+func unreachableWarning(info schema.ClusterInfo, member schema.NodeHealth) string {
+	isFounded := info.ID != ""
+	switch {
+	case member.Obstacle == schema.ObstacleRefused:
+		return fmt.Sprintf("node %s is running, but has no connection with %s: %s", member.ID, info.Node, member.Error)
+	case member.Obstacle == schema.ObstacleStarting && !isFounded:
+		return fmt.Sprintf("node %s is running, and waits with %s for the founding of the cluster", member.ID, info.Node)
+	case member.Obstacle == schema.ObstacleStarting:
+		return fmt.Sprintf("node %s is running, but it or %s is still starting: /readyz of that node says what it waits for", member.ID, info.Node)
+	case !isFounded:
+		return fmt.Sprintf("node %s is down, or %s cannot reach it: start it", member.ID, info.Node)
+	}
+	return fmt.Sprintf("node %s is down, or %s cannot reach it: start, replace or remove it", member.ID, info.Node)
 }
 
 // effectsOfOutage returns the warnings about the requests that fail while some members are down.
