@@ -10,7 +10,11 @@ import (
 	"dynamo/node/model/ring"
 )
 
-const kindUnfilled = "unfilled"
+const (
+	kindUnfilled = "unfilled"
+	// lostKeysSuffix ends the key of a report of ReportLostKeys.
+	lostKeysSuffix = "/lost-keys"
+)
 
 // Unfilled names partitions that a new disk could fill only from copies that were unfilled
 // themselves. Acknowledged writes may be lost there. Each node reports them in a record of its own,
@@ -65,10 +69,40 @@ func (v *View) Unfilled() Unfilled {
 	return all
 }
 
+// readLostKeys returns the reports of ReportLostKeys that have not been cleared.
+func (v *View) readLostKeys() (reports []Unfilled) {
+	for _, key := range v.unfilledKeys() {
+		if u := v.unfilledRecord(key); len(u.Keyspaces) > 0 && strings.HasSuffix(key, lostKeysSuffix) {
+			reports = append(reports, u)
+		}
+	}
+	return reports
+}
+
+// HasLostKeys reports whether any keyspace has lost keys whose names are unknown; see [State.ReportLostKeys].
+func (v *View) HasLostKeys() bool { return len(v.lostKeys) > 0 }
+
+// HasLostKeysIn is like HasLostKeys, for one partition of a keyspace.
+func (v *View) HasLostKeysIn(keyspace uint64, p ring.Partition) bool {
+	return slices.ContainsFunc(v.lostKeys, func(u Unfilled) bool {
+		_, hasPartition := slices.BinarySearch(u.Partitions, p)
+		return hasPartition && slices.Contains(u.Keyspaces, keyspace)
+	})
+}
+
 // ReportUnfilled adds to this node's report.
 func (s *State) ReportUnfilled(ctx context.Context, u Unfilled) error {
+	return s.addToReport(ctx, kindUnfilled+"/"+s.opts.Self, u)
+}
+
+// ReportLostKeys is like ReportUnfilled, for partitions whose only copy has lost keys that it cannot name. No operator
+// has decided that, so until [State.AcceptLoss], no node takes a missing key there for one that does not exist.
+func (s *State) ReportLostKeys(ctx context.Context, u Unfilled) error {
+	return s.addToReport(ctx, kindUnfilled+"/"+s.opts.Self+lostKeysSuffix, u)
+}
+
+func (s *State) addToReport(ctx context.Context, key string, u Unfilled) error {
 	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
-		key := kindUnfilled + "/" + c.self
 		return c.put(key, c.old.unfilledRecord(key).union(u))
 	})
 	if err != nil {

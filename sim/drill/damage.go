@@ -41,6 +41,7 @@ func damageDrills() []Drill {
 		{"damaged-key-exists-nowhere", history.NotLost, 3, damagedKeyExistsNowhere, interceptable},
 		{"lost-keys-are-written", history.NotLost, 3, lostKeysAreWritten, strict},
 		{"lost-keys-move", history.NotLost, 2, lostKeysMove, withLostKeys},
+		{"unknown-keys-are-lost", history.NotLost, 2, unknownKeysAreLost, withLostKeys},
 	}
 }
 

@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/services/listing"
+	"dynamo/node/storage/disk"
 	"dynamo/sim"
 )
 
@@ -50,6 +52,61 @@ func lostKeysMove(s *stage) {
 		s.Errorf("status reports a lost key that was written again")
 	}
 	s.Expect(notes, "0", `["new"]`)
+}
+
+// unknownKeysAreLost damages every block of a single node that has the name of one key. No key may read as absent, also
+// after a restart, until the operator accepts the loss.
+func unknownKeysAreLost(s *stage) {
+	const only, keys, damaged = "n1", 300, 7
+	s.IDs = []string{only}
+	call := func(key int) sim.Call {
+		return sim.Call{Via: only, Keyspace: notes, Key: noiseValue(key, 0)[2:300], Value: "v"}
+	}
+	for key := range keys {
+		s.Put(call(key))
+	}
+	s.Stop(only)
+	fs, dir := s.Snapshot(only), "/"+only+"/db"
+	names, err := fs.List(dir)
+	s.Must(err)
+	for _, name := range slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, ".sst") }) {
+		file, err := disk.ReadFile(fs, dir+"/"+name, 64<<20)
+		s.Must(err)
+		part := []byte(call(damaged).Key[100:132])
+		for at := bytes.Index(file, part); at >= 0; at = bytes.Index(file, part) {
+			flipBit(file, at)
+		}
+		s.Must(disk.ReplaceFile(fs, dir, name, file))
+	}
+	s.Restore(only, fs)
+	s.restartForRepair(only)
+
+	list := func() error {
+		_, err := s.Node(only).Requests().List(s.Ctx, listing.Request{Keyspace: notes, Limit: 1})
+		return err
+	}
+	for range 2 {
+		intact := 0
+		for key := range keys {
+			if a, err := s.TryGet(call(key)); err == nil && a.Value == nil {
+				s.Fatalf("key %d reads as absent", key)
+			} else if err == nil {
+				intact++
+			}
+		}
+		if intact < keys/2 || list() == nil {
+			s.Errorf("%d of %d keys can be read, and a listing returns %v; want most, and an error", intact, keys, list())
+		}
+		s.Stop(only)
+		s.Start(only)
+	}
+	s.Put(call(keys))
+	s.ExpectNow(call(keys), "v")
+
+	s.Must(s.Node(only).Cluster().AcceptLoss(s.Ctx))
+	s.Wait(15 * time.Second)
+	s.Must(list())
+	s.ExpectNow(call(damaged))
 }
 
 func (s *stage) warnsOfLostKeys(id string) bool {

@@ -69,6 +69,8 @@ type Item struct {
 	// not asked the members for some of them yet.
 	Count      int
 	Unsearched bool
+	// Unreported means that the cluster metadata does not show yet which Objects of a Damage no other owner has.
+	Unreported bool
 }
 
 // Backlog is all that a node lacks. It is empty most of the time, and is immutable.
@@ -102,6 +104,12 @@ func (b Backlog) IsUnverified() bool { return b.has(Objects, Unverified) }
 
 // Refilling reports whether the disk lacks writes that the node has acknowledged.
 func (b Backlog) Refilling() bool { return b.has(Objects, NewDisk, Damage) }
+
+// HasUnreportedLoss reports whether the disk has lost keys, which the cluster metadata does not show yet.
+func (b Backlog) HasUnreportedLoss() bool {
+	item, _ := b.find(Objects, Damage)
+	return item.Unreported
+}
 
 // Unfilled lists the members from which the node must fetch before all its replicas count.
 func (b Backlog) Unfilled() []string {

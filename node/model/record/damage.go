@@ -22,6 +22,18 @@ var (
 	ErrLost    = errors.New("all copies of the value are lost; write the key again")
 )
 
+// ErrMayBeLost is the error for a key without a record, after its only replica has lost keys that it cannot name. It
+// matches ErrLost.
+var ErrMayBeLost error = mayBeLostError{}
+
+type mayBeLostError struct{}
+
+func (mayBeLostError) Error() string {
+	return `damaged tables have lost keys whose names are unknown; to go on without them, run "dynamo cluster accept-loss"`
+}
+
+func (mayBeLostError) Is(target error) bool { return target == ErrLost }
+
 // IsPlaceholder reports whether a stored value is Damaged or Lost.
 func IsPlaceholder(value []byte) bool { return string(value) == Damaged || string(value) == Lost }
 

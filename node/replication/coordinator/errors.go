@@ -7,6 +7,7 @@ import (
 	"dynamo/node/model/record"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator/internal/calls"
+	"dynamo/node/replication/replica"
 )
 
 // AsError converts err to the *problem.Error that the client receives. It returns nil for nil.
@@ -36,8 +37,12 @@ func UnknownKeyspace(name string) error { return keyspaces.Unknown(name) }
 func MetadataError(err error) error { return keyspaces.MetadataError(err) }
 
 // valueLost is the error for a write that depends on a value of which no copy is intact.
-func valueLost() error {
-	return &problem.Error{Code: problem.QuorumUnmet, Detail: record.ErrLost.Error(), Retryable: true, Err: record.ErrLost}
+func valueLost(p *requestPlan) error {
+	err := record.ErrLost
+	if p.View.HasLostKeysIn(p.Target.KeyspaceID, replica.Ref(p.View, p.Target, "").Partition) {
+		err = record.ErrMayBeLost
+	}
+	return &problem.Error{Code: problem.QuorumUnmet, Detail: err.Error(), Retryable: true, Err: err}
 }
 
 // coordinatorLost is the error for a forwarded write with an unknown outcome.

@@ -35,7 +35,8 @@ func (r *Repairer) Backlog() backlog.Backlog {
 	}
 
 	cause, owners := r.refillCause(v, progress), r.otherOwners(v)
-	b = append(b, backlog.Item{Kind: backlog.Objects, Cause: cause, From: slicesx.Filter(owners, progress.lacks)})
+	isUnreported := progress.Damaged && !progress.LossReported
+	b = append(b, backlog.Item{Kind: backlog.Objects, Cause: cause, From: slicesx.Filter(owners, progress.lacks), Unreported: isUnreported})
 	if cause == backlog.FirstDisk || r.opts.Votes == nil {
 		return b
 	}

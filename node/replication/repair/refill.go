@@ -44,6 +44,8 @@ type refillProgress struct {
 	Active bool `json:"active"`
 	// Damaged means that the disk is not new, but has lost keys whose names are unknown.
 	Damaged bool `json:"damaged,omitempty"`
+	// LossReported means that the cluster metadata names the partitions of a damaged disk that have no other owner.
+	LossReported bool `json:"loss_reported,omitempty"`
 	// VotesLost means that the disk is not new, but lacks writes on which it has voted.
 	VotesLost bool `json:"votes_lost,omitempty"`
 	// Fetched lists the members with which all shared trees were exchanged.
@@ -120,11 +122,17 @@ func (r *Repairer) advanceRefill(fetched []string) {
 	lacks := r.Backlog()
 	replaced := lacks.Refilling()
 	after := &refillProgress{
-		Active:    true,
-		Damaged:   before.Damaged,
-		VotesLost: before.VotesLost,
-		Fetched:   slices.Clone(before.Fetched),
-		Unfilled:  make(map[string][]string),
+		Active:       true,
+		Damaged:      before.Damaged,
+		LossReported: before.Damaged,
+		VotesLost:    before.VotesLost,
+		Fetched:      slices.Clone(before.Fetched),
+		Unfilled:     make(map[string][]string),
+	}
+	// This does not wait for the end of the refill, or a member that is down would keep the loss from being accepted.
+	reportsLoss := before.Damaged && !before.LossReported
+	if reportsLoss && !r.reportLostKeys(v) {
+		return
 	}
 	maps.Copy(after.Unfilled, before.Unfilled)
 	if replaced {
@@ -138,7 +146,7 @@ func (r *Repairer) advanceRefill(fetched []string) {
 	lacksVotes := !lacks.MayVote(r.otherOwners(v))
 	after.Active = slices.ContainsFunc(lacks.Unfetched(), after.lacks) || lacksVotes
 	unchanged := len(after.Fetched) == len(before.Fetched) && maps.EqualFunc(after.Unfilled, before.Unfilled, slices.Equal)
-	if after.Active && unchanged {
+	if after.Active && unchanged && !reportsLoss {
 		return
 	}
 	if replaced {
@@ -187,7 +195,7 @@ func (r *Repairer) recover(votesLost bool) {
 	defer r.refill.mu.Unlock()
 	r.refill.requested.Add(1)
 	before := r.refill.progress.Load()
-	r.saveRefill(&refillProgress{Active: true, Damaged: before.Damaged, VotesLost: before.VotesLost || votesLost})
+	r.saveRefill(&refillProgress{Active: true, Damaged: before.Damaged, LossReported: before.LossReported, VotesLost: before.VotesLost || votesLost})
 	r.TriggerAntiEntropy()
 }
 

@@ -61,6 +61,8 @@ type Members interface {
 	Responding(node string) bool
 	// ReportUnfilled records partitions that were refilled without a complete copy.
 	ReportUnfilled(ctx context.Context, u cluster.Unfilled) error
+	// ReportLostKeys records partitions whose only copy has lost keys that it cannot name.
+	ReportLostKeys(ctx context.Context, u cluster.Unfilled) error
 	// Placed reports whether a node is a member with partitions. Hints for other nodes are redirected.
 	Placed(node string) bool
 	// Primaries returns the owners of a key.

@@ -53,7 +53,7 @@ func unfilledPartitions(v *cluster.View, self string, before, after *refillProgr
 			owners := v.Established(p, ks).Owners
 			sources := sourcesAmong(v, self, owners)
 			fetchedLastSource := slices.ContainsFunc(sources, before.lacks) && !slices.ContainsFunc(sources, after.lacks)
-			endsWithoutSources := len(sources) == 0 && !after.Active
+			endsWithoutSources := len(sources) == 0 && !after.Active && !after.LossReported
 			ends := fetchedLastSource || endsWithoutSources
 			// A source is filled if it had fetched from all owners of this partition.
 			filled := func(source string) bool {
@@ -68,4 +68,29 @@ func unfilledPartitions(v *cluster.View, self string, before, after *refillProgr
 		}
 	}
 	return u
+}
+
+// reportLostKeys records the partitions that a damaged disk can fetch from no other owner. It reports whether it has
+// succeeded.
+func (r *Repairer) reportLostKeys(v *cluster.View) bool {
+	var u cluster.Unfilled
+	for _, ks := range v.Stored() {
+		for p := range ring.Partition(v.Ring.Q()) {
+			owners := v.Established(p, ks).Owners
+			if slices.Contains(owners, r.opts.Self) && len(sourcesAmong(v, r.opts.Self, owners)) == 0 {
+				u.Partitions = append(u.Partitions, p)
+				if !slices.Contains(u.Keyspaces, ks.ID()) {
+					u.Keyspaces = append(u.Keyspaces, ks.ID())
+				}
+			}
+		}
+	}
+	if len(u.Partitions) == 0 {
+		return true
+	}
+	err := r.opts.Members.ReportLostKeys(r.ctx, u)
+	if err != nil {
+		r.opts.Logger.Warn("failed to report lost keys", "err", err)
+	}
+	return err == nil
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"dynamo/internal/slicesx"
 	"dynamo/node/model/backlog"
+	"dynamo/node/model/record"
 	"dynamo/node/model/ring"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
@@ -20,6 +21,8 @@ type Completeness struct {
 	Behind []string
 	// Full means that the disk refuses writes, which fallbacks may have acknowledged in its place. The replica still counts.
 	Full bool
+	// LacksKeys means that the partition's only copy has lost keys that it cannot name. The others are still served.
+	LacksKeys bool
 }
 
 // Counts reports whether the replica counts toward a quorum, at least beside the owners in Behind.
@@ -29,7 +32,7 @@ func (c Completeness) Counts() bool { return !c.Recovering && len(c.MissingSourc
 func (c Completeness) CatchingUp() bool { return c.Counts() && len(c.Behind) > 0 }
 
 // Complete reports whether the replica counts toward a quorum by itself.
-func (c Completeness) Complete() bool { return c.Counts() && len(c.Behind) == 0 }
+func (c Completeness) Complete() bool { return c.Counts() && len(c.Behind) == 0 && !c.LacksKeys }
 
 // Err returns the reason why the replica is not complete, or nil.
 func (c Completeness) Err() error {
@@ -39,6 +42,8 @@ func (c Completeness) Err() error {
 		detail = "its new disk has not been filled yet"
 	case len(c.MissingSources) > 0:
 		detail = "its new disk has not been filled from node " + c.MissingSources[0] + " yet"
+	case c.LacksKeys:
+		detail = record.ErrMayBeLost.Error()
 	case len(c.Behind) > 0:
 		detail = "catching up with node " + c.Behind[0] + " after an unclean shutdown"
 	default:
@@ -57,12 +62,18 @@ func (r *Replica) backlog() backlog.Backlog {
 func (r *Replica) isFull() bool { return r.opts.Full != nil && r.opts.Full() }
 
 // isComplete reports whether all replicas of this node are complete, without looking at any partition.
-func (r *Replica) isComplete() bool { return len(r.backlog()) == 0 }
+func (r *Replica) isComplete() bool { return len(r.backlog()) == 0 && !r.opts.View().HasLostKeys() }
 
 // Completeness returns the state of one partition of a keyspace.
 func (r *Replica) Completeness(id store.TreeID) Completeness {
-	state := r.backlog().Replica(r.otherOwners(id))
-	return Completeness{Recovering: state.Unverified, MissingSources: state.Missing, Behind: state.Behind, Full: r.isFull()}
+	lacks := r.backlog() // before the metadata, to which a loss moves from here
+	v, others := r.opts.View(), r.otherOwners(id)
+	state := lacks.Replica(others)
+	isOnlyCopy := len(others) == 0 && owns(v, r.opts.Self, id)
+	return Completeness{
+		Recovering: state.Unverified, MissingSources: state.Missing, Behind: state.Behind, Full: r.isFull(),
+		LacksKeys: (isOnlyCopy && lacks.HasUnreportedLoss()) || v.HasLostKeysIn(id.Keyspace, id.Partition),
+	}
 }
 
 // otherOwners returns the other members that own a tree, or nil if this node does not own it.
@@ -90,7 +101,7 @@ func (r *Replica) keyspaceCompleteness(keyspace uint64) (least Completeness) {
 	}
 	for p := range ring.Partition(r.opts.View().Ring.Q()) {
 		c := r.Completeness(store.TreeID{Partition: p, Keyspace: keyspace})
-		if !c.Counts() {
+		if !c.Counts() || c.LacksKeys {
 			return c
 		}
 		if c.CatchingUp() {

@@ -32,6 +32,9 @@ func (r *Replica) Keys(ctx context.Context, m *wire.Keys) (*wire.KeysReply, erro
 		list = record.ListSiblings
 	}
 	state := r.keyspaceCompleteness(m.KeyspaceID)
+	if state.LacksKeys && !m.Siblings {
+		return nil, state.Err()
+	}
 	out := &wire.KeysReply{Unsure: !state.Counts(), CatchingUp: state.CatchingUp(), Full: r.isFull()}
 	limit := min(max(m.Limit, 1), maxKeys)
 	nowMs := r.opts.Clock.ExpiryMs()

@@ -111,9 +111,13 @@ func unfilledWarnings(v *cluster.View) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("%d of %d partitions were refilled only from unfilled copies, so acknowledged writes may be lost (keyspaces: %s): "+
-		`restore the data from a backup if you need it, then clear this warning with "dynamo cluster accept-loss"`,
-		len(u.Partitions), v.Ring.Q(), strings.Join(names, ", "))}
+	format := "%d of %d partitions were refilled only from unfilled copies, so acknowledged writes may be lost (keyspaces: %s): " +
+		`restore the data from a backup if you need it, then clear this warning with "dynamo cluster accept-loss"`
+	if v.HasLostKeys() {
+		format = "%d of %d partitions may have lost keys with damaged tables, so listings and the reads of missing keys fail (keyspaces: %s): " +
+			`delete each keyspace and restore it from a backup, or go on without those keys after "dynamo cluster accept-loss"`
+	}
+	return []string{fmt.Sprintf(format, len(u.Partitions), v.Ring.Q(), strings.Join(names, ", "))}
 }
 
 // AcceptLoss implements api.Cluster.
