@@ -3,6 +3,7 @@ package drill
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"net/http"
 	"path"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"dynamo/node/cluster/peer"
+	"dynamo/node/config"
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
@@ -24,6 +26,7 @@ func limitDrills() []Drill {
 	return []Drill{
 		{"round-trip-rises", history.Adapts, 3, roundTripRises, nil},
 		{"quota", history.Quota, 5, quotaIsEnforced, nil},
+		{"signed-tokens-leave-a-reserve", history.Quota, 5, signedTokensLeaveReserve, withIssuer},
 		{"quota-with-exact-merges", history.Quota, 3, onCounter(withAncestors, quotaWithExactMerges), nil},
 		{"quota-counts-deleted-values", history.Quota, 3, onCounter(withAncestors, quotaCountsDeletedValues), withTinyLog},
 		{"quota-takes-smaller-values", history.Quota, 3, onCounter(withAncestors, quotaTakesSmallerChanges), withLongContexts},
@@ -127,6 +130,40 @@ func quotaIsEnforced(s *stage) {
 	s.Put(sim.Call{Via: nodes[0], Keyspace: notes, Key: key, Value: "missed"})
 	s.setMaxBytes(nodes[0], notes, maxBytes)
 	s.Expect(notes, key, large, "missed")
+}
+
+func withIssuer(o *sim.Options) {
+	o.Config.Issuers = []config.Issuer{{Name: "app", Keys: []string{strings.Repeat("k", 32)}}}
+}
+
+// signedTokensLeaveReserve fills the disk of a key's last primary, which coordinates few of its writes. The watermark
+// is 5 % of its 1 GiB.
+func signedTokensLeaveReserve(s *stage) {
+	key, nodes := s.pickKey(notes, 0)
+	s.Put(sim.Call{Via: nodes[0], Keyspace: notes, Key: key, Value: "value"})
+	expect := func(when string, isSigned bool, v causal.Value, wantsRefusal bool) {
+		s.Wait(3 * time.Second) // the node reports its disk
+		for _, via := range nodes {
+			req := coordinator.WriteRequest{Keyspace: notes, Key: []byte(key), Value: v, IsSigned: isSigned}
+			req.Token = s.Get(sim.Call{Via: via, Keyspace: notes, Key: key}).Token
+			_, err := s.TryWrite(via, req)
+			e, _ := errors.AsType[*problem.Error](err)
+			if isRefused := e != nil && e.Code == problem.QuotaExceeded; isRefused != wantsRefusal || (err != nil && !isRefused) {
+				s.Errorf("%s: a write of %q via %s: got %v, want a refusal: %t", when, v.Bytes, via, err, wantsRefusal)
+			}
+		}
+	}
+	value := func(text string) causal.Value { return causal.Value{Bytes: []byte(text)} }
+
+	s.SetFree(nodes[2], 200<<20)
+	expect("within the reserve", true, value("larger value"), true)
+	expect("within the reserve", true, value("equal"), false)
+	s.SetFree(nodes[2], 100<<20)
+	expect("at its end", true, value("tiny"), true)
+	expect("another token", false, value("larger value"), false)
+	expect("a delete", true, causal.Value{Deleted: true}, false)
+	s.SetFree(nodes[2], 400<<20)
+	expect("with space", true, value("larger value"), false)
 }
 
 // quotaWithExactMerges tries each path of an exact write beyond the limit: direct, through the queue, as an

@@ -24,6 +24,7 @@ func TestGoldenBytesOfDeltas(t *testing.T) {
 		{&History{Target: target, Dots: dots, Values: true, Packed: true}, "03" + targetHex + dotsHex},
 		{&Change{Write: Write{Target: target, Brief: true}}, "00000000000000" + "08" + targetHex + "0000000000000000"},
 		{&Change{Write: Write{Target: target, Flags: causal.Reset}}, "00000000000000" + "20" + targetHex + "0000000000000000" + "01"},
+		{&Change{Write: Write{Target: target, MustNotGrow: true}}, "00000000000000" + "00" + targetHex + "0000000000000000" + "0001"},
 		{&Change{Write: Write{Target: target, Late: true}}, "00000000000000" + "10" + targetHex + "0000000000000000"},
 		{&Change{Write: Write{Target: target, RefuseIfGone: true}}, "00000000000000" + "40" + targetHex + "0000000000000000"},
 		{&Change{Write: Write{Target: target, MarkIfGone: true}}, "00000000000000" + "80" + targetHex + "0000000000000000"},

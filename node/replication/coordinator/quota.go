@@ -3,17 +3,51 @@ package coordinator
 import (
 	"errors"
 
+	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/merging/replay"
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
 )
 
-// checkQuota returns the error for a write in case it makes its value larger. That is nil for a delete, and
-// while this node holds at most the keyspace's max_bytes.
+func (r *WriteRequest) isDelete() bool { return r.Value.Deleted && !r.Operation }
+
+// checkShortage limits a client's write with a signed token by the disks of the key's primaries; see package quota.
+func (w *write) checkShortage() error {
+	if !w.IsSigned || w.isDelete() {
+		return nil
+	}
+	s, worst := &w.c.settings, cluster.NoShortage
+	for _, node := range w.p.Primaries() {
+		if node == s.Self {
+			worst = max(worst, s.Shortage())
+		} else if shortage := w.p.View.Shortage(node); shortage > worst && s.Members.Reachable(node) {
+			worst = shortage
+		}
+	}
+	if worst >= cluster.OnlyDeletes {
+		return reserveReached()
+	}
+	w.mustNotGrow = worst == cluster.NoGrowth
+	return nil
+}
+
+func reserveReached() error {
+	return &problem.Error{
+		Code:   problem.QuotaExceeded,
+		Detail: "the users of signed tokens have used up their share of the disks; delete keys, or ask the operator to add space",
+	}
+}
+
+// checkQuota returns the error for a write in case it makes its value larger. That is nil for a delete, and while this
+// node holds at most the keyspace's max_bytes, unless checkShortage has limited the write.
 func (c *Coordinator) checkQuota(p *requestPlan, req *WriteRequest) error {
-	isDelete := req.Value.Deleted && !req.Operation
-	if p.Keyspace.MaxBytes == 0 || isDelete {
+	switch {
+	case req.isDelete():
+		return nil
+	case req.mustNotGrow:
+		return reserveReached()
+	case p.Keyspace.MaxBytes == 0:
 		return nil
 	}
 	return c.settings.CheckQuota(p.Keyspace)

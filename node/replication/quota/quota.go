@@ -1,4 +1,5 @@
-// Package quota enforces the keyspace option max_bytes on one node.
+// Package quota enforces the keyspace option max_bytes on one node, and keeps the users of signed tokens from
+// filling its disk.
 package quota
 
 import (

@@ -51,6 +51,9 @@ func (s *Reporter) Warnings(v *cluster.View) []string {
 		if v.Placed(m.ID) {
 			nodes++
 		}
+		if v.Shortage(m.ID) != cluster.NoShortage {
+			out = append(out, "the disk of "+m.ID+" is nearly full, so users with signed tokens cannot add data: make space on it, or add a node to its zone")
+		}
 	}
 	for _, ks := range v.Keyspaces() {
 		if ks.N == 1 && nodes > 1 {

@@ -67,6 +67,8 @@ type spaceGuard struct {
 	// Writes are refused below watermark bytes of free space. Below critical, deletes are refused too
 	// and the ballast is released. Both are fixed at Open.
 	watermark, critical int64
+	// total is the size of the disk at Open.
+	total int64
 	// probeBytes is the estimated use after which a write reads the free space. If another program fills
 	// the disk, the writes that are admitted until then fit into the ballast.
 	probeBytes int64
@@ -118,6 +120,8 @@ type SpaceStats struct {
 	// Free is the usable space, Watermark the level below which writes are refused, and Ballast the
 	// size of the reserve, in bytes.
 	Free, Watermark, Ballast int64
+	// Total is the size of the disk, and Written the estimated use of space that Free does not show yet.
+	Total, Written int64
 	// Full is true if writes are refused; Refused counts the refused writes.
 	Full    bool
 	Refused uint64
@@ -134,7 +138,7 @@ func newSpaceGuard(s *Store, l SpaceLimits) *spaceGuard {
 		s.log.Info("free disk space is not monitored", "dir", s.dir, "err", err)
 		return nil
 	}
-	g := &spaceGuard{s: s, stopped: make(chan struct{})}
+	g := &spaceGuard{s: s, total: int64(total), stopped: make(chan struct{})}
 	g.reclaimer.wake = concurrent.NewSignal()
 	g.reclaimer.urgent = concurrent.NewSignal()
 	g.watermark = min(l.MinFreeBytes, int64(total/100)*int64(l.MinFreePercent))
@@ -404,6 +408,7 @@ func (s *Store) Space() SpaceStats {
 	}
 	st := SpaceStats{
 		Guarded: true, Free: g.free.Load(), Watermark: g.watermark, Full: g.full.Load(), Refused: g.refused.Load(),
+		Total: g.total, Written: g.written.Load(),
 	}
 	if g.ballast.IsHeld() {
 		st.Ballast = g.ballast.MainBytes()
