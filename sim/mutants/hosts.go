@@ -16,7 +16,7 @@ func hosts() []Mutant {
 		drilled("upload-is-missed", "node-without-module-runs-queue", "a node without the module offers no write to the other primaries", promptQuorum,
 			never("node/replication/coordinator.write.betterCoordinators", "lacksModule")),
 		drilled("rivals-far-apart", "timeout-ignores-distance", "the default timeout does not follow the distance", quorumIsEnough,
-			before("node/cluster.State.QuorumDistance", "", "return 0")),
+			before("node/cluster.State.QuorumDistance", "", "return 0, 0")),
 		drilled("cleanup-after-start", "started-node-outbids", "a node that has just started runs a round without a write", quorumIsEnough,
 			after(coordinator+"HandleComplete", "hasJustStarted#1", "hasJustStarted = false")),
 		drilled("cleanup-after-partition", "returned-node-outbids", "a node that has just returned is asked for a round without a write", quorumIsEnough,

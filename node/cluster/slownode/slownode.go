@@ -131,6 +131,9 @@ func (m *Monitor) Aside() string {
 	return ""
 }
 
+// IsHosting reports whether this node's queues are on it, and are not moving.
+func (m *Monitor) IsHosting() bool { return m.phase.Load().kind == hosting }
+
 // CheckPrompt returns an error while clients should prefer other nodes.
 func (m *Monitor) CheckPrompt() error {
 	if kind := m.phase.Load().kind; kind != draining && kind != aside {
