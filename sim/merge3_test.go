@@ -117,6 +117,9 @@ func TestMerge3MarksMergesWithoutAncestor(t *testing.T) {
 			p.expect("12", "")
 		})
 	})
+}
+
+func TestMerge3AddsUpCreations(t *testing.T) {
 	for _, changes := range testenv.Sample(2, []int{0, 40}) {
 		t.Run(fmt.Sprintf("created on both sides, with %d changes", changes), func(t *testing.T) {
 			simulatePolls(t, func(p polls) {
@@ -130,16 +133,12 @@ func TestMerge3MarksMergesWithoutAncestor(t *testing.T) {
 						token = p.put(via, token, 200-100*i+change)
 					}
 				}
-				want := fmt.Sprint(100 + changes)
-				p.expect(want, "no-context")
-				p.Wait(2 * time.Minute)
-				if changes == 0 {
-					p.expect(want, "no-context")
-				} else {
-					p.Expect("polls", "k", want, fmt.Sprint(200+changes)) // the version log has expired
-				}
-				p.put("n1", p.Get(Call{Via: "n1", Keyspace: "polls", Key: "k"}).Token, 300)
-				p.expect("300", "")
+				want := fmt.Sprint(200 + 100 + 2*changes)
+				p.expect(want, "")
+				p.Wait(2 * time.Minute) // the version log expires
+				p.expect(want, "")
+				p.put("n1", p.Get(Call{Via: "n1", Keyspace: "polls", Key: "k"}).Token, 7)
+				p.expect("7", "")
 			})
 		})
 	}

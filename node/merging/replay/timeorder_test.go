@@ -273,7 +273,8 @@ func TestRandomOrder(t *testing.T) {
 		for seed := first; seed < first+*seeds; seed++ {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
 				r := orderRun{testCluster: fieldCluster(t), rand: rand.New(rand.NewPCG(seed, 3)), changes: map[causal.WriteID][2][]byte{}}
-				if versions := 0; config.pauseEvery > 0 {
+				if config.pauseEvery > 0 {
+					versions := 0
 					r.options.Pause = func() bool { versions++; return versions%config.pauseEvery == 0 }
 				}
 				for range 300 {

@@ -54,7 +54,8 @@ func (c *Coordinator) encodeToken(p requestPlan, t causal.Token, o causal.Object
 		t.Activated = true
 		t.TagsWrites = true
 	}
-	if t.Unique = !t.Exact() && checksContexts(&p); t.Unique {
+	t.Unique = !t.Exact() && checksContexts(&p)
+	if t.Unique {
 		// Most requests get such a token, so it costs no random number. Its nonce must only differ from those of
 		// other tokens for the same versions.
 		t.Nonce = [12]byte{}
