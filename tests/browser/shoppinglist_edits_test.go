@@ -14,6 +14,7 @@ import (
 func TestShoppingListEdits(t *testing.T) {
 	s := startShoppingList(t)
 	t.Run("AddedAgain", s.testAddedAgain)
+	t.Run("TwoTabs", s.testTwoTabs)
 	t.Run("SignOut", s.testSignOut)
 	t.Run("DoubleClick", s.testDoubleClick)
 	t.Run("ExpiredLogin", s.testExpiredLogin)
@@ -50,6 +51,37 @@ func (s *listSuite) testAddedAgain(t *testing.T) {
 	addItems(phone, "milk", "eggs", "tea")
 	phone.click(workOffline)
 	allList("1 eggs, 1 milk, 2 tea", phone, laptop)
+}
+
+// Two tabs add an item at the same instant, with and without a connection.
+func (s *listSuite) testTwoTabs(t *testing.T) {
+	first := s.device(t, "hal")
+	second := first.openTab(s.url)
+	allList("", second)
+	addAtOnce := func(a, b string) {
+		// An open transaction holds back both edits, so that neither tab can see the other's before it makes its own.
+		runScript(first, `const opening = indexedDB.open('dynamo-offline');
+			await new Promise((resolve) => { opening.onsuccess = resolve; });
+			const store = opening.result.transaction('documents', 'readwrite').objectStore('documents');
+			window.isHeld = true;
+			(function hold() { if (window.isHeld) store.count().onsuccess = hold; })();
+			opening.result.close()`)
+		const add = `document.querySelector('#name').value = %q; document.querySelector('#add').requestSubmit()`
+		runScript(first, fmt.Sprintf(add, a))
+		runScript(second, fmt.Sprintf(add, b))
+		runScript(first, `window.isHeld = false`)
+	}
+	addAtOnce("milk", "tea")
+	allList("1 milk, 1 tea", first, second)
+	first.click(workOffline)
+	first.waitForText("Offline")
+	second.waitForText("Offline")
+	addAtOnce("jam", "rice")
+	for _, p := range []*tab{first, second} {
+		p.waitForText("Offline, 2 unsent", "1 jam", "1 rice")
+	}
+	first.click(workOffline)
+	allList("1 jam, 1 milk, 1 rice, 1 tea", first, second)
 }
 
 func (s *listSuite) testSignOut(t *testing.T) {

@@ -11,8 +11,10 @@ const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
 /** @type {OfflineDocument<List>} */
 let list;
 let hasSynced = false;
+/** The number of this tab's edits that the device has yet to store. */
+let storing = 0;
 let renderedRows = '';
-/** Stays in the status line until the next edit. */
+/** Stays in the status line until the next edit, or a click on OK. */
 let failure = '';
 /** @type {Error | undefined} */
 let notedError;
@@ -25,10 +27,14 @@ const offlineClient = new Client({ endpoints: [location.origin], token: () => Pr
 const offlineSetting = `work-offline:${user}`;
 const isOffline = () => localStorage.getItem(offlineSetting) === 'true';
 
+const key = user ? `${user}/shopping` : 'shopping';
+/** @param {Client} through */
+const open = (through) => OfflineDocument.open(through, 'lists', key, { empty: /** @type {List} */ ({}), user });
+/** Runs `f` when the earlier edits of all tabs are on the device. @param {() => Promise<void>} f */
+const inTurn = (f) => navigator.locks.request(`edit:${key}`, f);
+
 async function openList() {
-  const key = user ? `${user}/shopping` : 'shopping';
-  const empty = /** @type {List} */ ({});
-  const opened = await OfflineDocument.open(isOffline() ? offlineClient : client, 'lists', key, { empty, user });
+  const opened = await open(isOffline() ? offlineClient : client);
   list?.close();
   list = opened;
   hasSynced = false;
@@ -44,17 +50,31 @@ function showSynced() {
 
 async function saveAndForget() {
   localStorage.removeItem(offlineSetting);
-  await list?.close(); // it waits until the device has stored the last edit
-  await openList();
+  await inTurn(openList);
   if (list.unsent > 0) await list.whenSynced();
   if (list.refused.length > 0) throw list.refused[0].error;
   await list.forget();
 }
 
-/** @param {(value: List) => void} change */
+/**
+ * Only the server can merge edits that two tabs make at the same instant, and until then just one of them shows. So
+ * the tabs take turns, and each edit starts from the list that the device has stored.
+ * @param {(value: List) => void} change
+ */
 function edit(change) {
   failure = '';
-  list.edit(change).catch(showFailure);
+  storing++;
+  render();
+  const store = async () => {
+    const stored = await open(offlineClient);
+    await stored.edit(change).finally(() => stored.close());
+  };
+  inTurn(store)
+    .catch(showFailure)
+    .then(() => {
+      storing--;
+      render();
+    });
 }
 
 /** @param {unknown} error */
@@ -132,13 +152,14 @@ function row({ name, quantity, bought }) {
 }
 
 function render() {
+  if (!list) return; // it could not be opened
   const { value, unsent, error, refused } = list;
   if (error !== notedError) noteError(error);
   notedError = error;
   const status = isOffline() ? 'Offline' : error ? 'Retrying' : unsent > 0 || !hasSynced ? 'Syncing' : 'Up to date';
   const count = unsent > 0 ? `, ${unsent} unsent` : '';
   const reason = status === 'Retrying' ? `. ${describe(error)}` : '';
-  element('status').textContent = failure || status + count + reason;
+  element('status').textContent = failure || (storing > 0 ? 'Saving' : status + count + reason);
   element('status').title = String(error ?? '');
   element('refused').hidden = refused.length === 0;
   offlineInput.checked = isOffline();
@@ -157,12 +178,15 @@ element('add').onsubmit = (event) => {
   if (name) add(name);
   nameInput.value = '';
 };
-element('dismiss').onclick = () => list.dismiss().catch(showFailure);
+element('dismiss').onclick = () => {
+  failure = '';
+  list.dismiss().catch(showFailure);
+};
 // Any tab would send the edits of all, so they go offline together.
 offlineInput.onchange = () => {
   localStorage.setItem(offlineSetting, String(offlineInput.checked));
   openList().catch(showFailure);
 };
-window.addEventListener('storage', ({ key }) => key === offlineSetting && openList().catch(showFailure));
+window.addEventListener('storage', (event) => event.key === offlineSetting && openList().catch(showFailure));
 await openList().catch(showFailure);
 element('app').hidden = false;
