@@ -21,8 +21,6 @@ import (
 func TestTextEditorEdits(t *testing.T) {
 	s := startTextEditor(t)
 	t.Run("OtherDocument", s.testOtherDocument)
-	t.Run("ReplacedParagraph", s.testReplacedParagraph)
-	t.Run("ReplacedWhileClosed", s.testReplacedWhileClosed)
 	t.Run("DeletedWhileClosed", s.testDeletedWhileClosed)
 	t.Run("DeletedWhileTyping", s.testDeletedWhileTyping)
 	t.Run("CreatedOnce", s.testCreatedOnce)
@@ -65,76 +63,6 @@ func (s *editorSuite) testOtherDocument(t *testing.T) {
 		allShow(name+"|Ann:|Bob: later", ann)
 		bob.waitForNoText("not saved yet")
 	}
-}
-
-// editBlock runs a command of the editor with the cursor in a block.
-func editBlock(p *tab, block int, command string) {
-	p.t.Helper()
-	placeCursor(p, block)
-	runScript(p, `document.querySelector('.tiptap').editor.commands.`+command)
-}
-
-// offersLostText waits until the page offers exactly these paragraphs for copying.
-func offersLostText(p *tab, want string) {
-	p.t.Helper()
-	p.waitForValue(`() => document.querySelector('#lost:not([hidden]) textarea')?.value ?? ''`, want)
-}
-
-func (s *editorSuite) testReplacedParagraph(t *testing.T) {
-	for i, command := range []string{"setHeading({level: 2})", "toggleBulletList()", "deleteNode('paragraph')"} {
-		ann, bob, _ := s.startSharing(t, fmt.Sprint("Replaced ", i))
-		bob.click(workOffline)
-		placeCursor(bob, 2)
-		typeText(bob, " tent")
-		editBlock(ann, 2, command)
-		ann.waitForText("Saved")
-		bob.click(workOffline)
-		offersLostText(bob, "Bob: tent")
-		waitForLocalCopy(bob)
-		bob.reload()
-		offersLostText(bob, "Bob: tent")
-		offersLostText(ann, "")
-		bob.click(element{"button", "Discard"})
-		offersLostText(bob, "")
-	}
-
-	// Nothing is lost if the other user has seen the text, or if its author removes it.
-	ann, bob, _ := s.startSharing(t, "Seen")
-	typeText(bob, " tent")
-	allShow("Seen|Ann:|Bob: tent", ann, bob)
-	editBlock(ann, 2, "setHeading({level: 2})")
-	bob.waitForValue(`() => String(document.querySelectorAll('.tiptap h2').length)`, "1")
-	typeText(ann, "s")
-	editBlock(ann, 1, "deleteNode('paragraph')")
-	allShow("Seen|Bob: tents", ann, bob)
-	offersLostText(ann, "")
-	offersLostText(bob, "")
-
-	// Text is also lost after it was saved, if the user who replaces its paragraph is offline.
-	ann, bob, _ = s.startSharing(t, "Unseen")
-	ann.click(workOffline)
-	editBlock(ann, 2, "setHeading({level: 2})")
-	typeText(bob, " tent")
-	allShow("Unseen|Ann:|Bob: tent", bob)
-	ann.click(workOffline)
-	offersLostText(bob, "Bob: tent")
-}
-
-func (s *editorSuite) testReplacedWhileClosed(t *testing.T) {
-	ann, bob, _ := s.startSharing(t, "Closed")
-	bob.click(workOffline)
-	placeCursor(bob, 2)
-	typeText(bob, " tent")
-	editBlock(ann, 2, "setHeading({level: 2})")
-	ann.waitForText("Saved")
-	runScript(bob, `location.hash = ''`)
-	bob.waitForText("Closed has lost text that you typed")
-	bob.click(element{"link", "Closed"})
-	offersLostText(bob, "Bob: tent")
-	bob.click(element{"button", "Discard"})
-	offersLostText(bob, "")
-	runScript(bob, `location.hash = ''`)
-	bob.waitForValue(`() => document.title + document.querySelector('#unsent').textContent`, "Documents")
 }
 
 func deleteDocument(p *tab) {
@@ -299,7 +227,7 @@ func (s *editorSuite) testPhone(t *testing.T) {
 	p.setViewport(390, 700, 1)
 	const title = "Internationalization"
 	const inView = `() => {
-		const {top, bottom} = document.querySelector('.tiptap h1').getBoundingClientRect();
+		const {top, bottom} = document.querySelector('.ql-editor h1').getBoundingClientRect();
 		return String(top >= 0 && bottom <= innerHeight);
 	}`
 	createDocument(p, "shared/", title)

@@ -28,6 +28,7 @@ type editorSuite struct {
 	login      *login
 	pageServer *testcluster.Process
 	url        string
+	issuer     string
 	browser    context.Context
 	// ann and bob have separate browser profiles.
 	ann, bob *tab
@@ -111,11 +112,16 @@ func (s *editorSuite) testShared(t *testing.T) {
 	typeText(ann, " tent")
 	typeText(bob, " food")
 	allShow("Trip|Ann: tent|Bob: food", ann, bob)
-	// The label of a cursor is part of the text of its line.
-	const lineWithCursor = `() => document.querySelector('.collaboration-carets__label')?.closest('p')?.textContent.replaceAll('\u2060', '') ?? ''`
-	ann.waitForValue(lineWithCursor, "Bob: foodbob")
-	bob.waitForValue(lineWithCursor, "Ann: tentann")
+	const linesWithCursors = `() => [...document.querySelectorAll('.ql-cursor')].map((cursor) => {
+		const {x, y, height} = cursor.querySelector('.ql-cursor-caret').getBoundingClientRect();
+		const line = document.elementsFromPoint(x, y + height / 2).find((element) => element.matches('p'));
+		return line?.textContent + cursor.querySelector('.ql-cursor-name').textContent;
+	}).join()`
+	ann.waitForValue(linesWithCursors, "Bob: foodbob")
+	bob.waitForValue(linesWithCursors, "Ann: tentann")
+	ann.setViewport(1280, 520, 1)
 	ann.screenshot("text-editor", "body", 16)
+	ann.setViewport(1280, 900, 1)
 
 	offline := element{"checkbox", "Work offline"}
 	bob.click(offline)
@@ -166,6 +172,7 @@ func (s *editorSuite) testDeleted(t *testing.T) {
 	ann.waitForValue(`() => document.title`, "Documents")
 
 	bob.reload()
+	bob.click(workOffline)
 	bob.waitForText("This document was deleted")
 	shows(bob, "Draft|Ann:|Bob: late")
 	openDocument(ann, key)
@@ -322,7 +329,7 @@ func startTextEditor(t *testing.T) *editorSuite {
 		"example-login", "test-login", // so that the example does not start its own
 	).Replace("keyspaces:" + yaml)
 
-	s := &editorSuite{url: page, login: startLogin(t, issuer, "text-editor", page)}
+	s := &editorSuite{url: page, issuer: issuer, login: startLogin(t, issuer, "text-editor", page)}
 	c := testcluster.New(t, testcluster.Config{Binary: binary, Nodes: testcluster.Nodes(t, 3), YAML: yaml, Token: adminToken})
 	c.Start()
 	c.WaitReady()
@@ -365,7 +372,7 @@ func (s *editorSuite) startSharing(t *testing.T, title string) (ann, bob *tab, k
 	ann, bob = s.tabs(t)
 	key = createDocument(ann, "shared/", title)
 	typeText(ann, "Ann:")
-	ann.apply(editor, `function() { this.editor.commands.splitBlock(); return ''; }`)
+	typeKeys(ann, kb.Enter)
 	typeText(ann, "Bob:")
 	openDocument(bob, key)
 	allShow(title+"|Ann:|Bob:", ann, bob)
@@ -396,16 +403,20 @@ func openDocument(p *tab, key string) {
 	p.waitForValue(`() => document.title`, path.Base(key))
 }
 
+// blocks is the CSS selector of the editor's lines.
+const blocks = `.ql-editor :is(p, h1, h2, li, blockquote, .ql-code-block)`
+
 // placeCursor puts the cursor at the end of a block. The title is block 0.
 func placeCursor(p *tab, block int) {
 	p.t.Helper()
-	p.apply(editor, `function(block) {
-		let end = 0;
-		for (let i = 0; i <= block; i++) end += this.editor.state.doc.child(i).nodeSize;
-		this.editor.commands.setTextSelection(end - 1);
-		this.editor.view.focus();
+	p.apply(editor, `function(selector, block) {
+		const line = document.querySelectorAll(selector)[block];
+		if (!line) return 'there is no such block';
+		this.focus();
+		if (line.textContent) getSelection().collapse(line.lastChild, line.lastChild.length);
+		else getSelection().collapse(line, 0);
 		return '';
-	}`, block)
+	}`, blocks, block)
 }
 
 func typeText(p *tab, text string) {
@@ -416,10 +427,27 @@ func typeText(p *tab, text string) {
 	}
 }
 
-// shows waits until the editor has a text, with "|" between its blocks.
+// typeKeys presses keys as a keyboard does. Unlike tab.press, it types nothing for a key that the editor has handled.
+func typeKeys(p *tab, keys string) {
+	p.t.Helper()
+	for _, key := range keys {
+		events := kb.Encode(key)
+		down, up := events[0], events[len(events)-1]
+		down.Text = events[1].Text
+		for _, event := range []*input.DispatchKeyEventParams{down, up} {
+			_, err := chromedp.Call(p.ctx, input.DispatchKeyEvent, *event)
+			assert.OK(p.t, err)
+		}
+	}
+}
+
+// editorText is a JavaScript function that returns the editor's text, with "|" between its blocks.
+const editorText = `() => [...document.querySelectorAll('` + blocks + `')].map((block) => block.textContent).join('|')`
+
+// shows waits until the editor has a text.
 func shows(p *tab, want string) {
 	p.t.Helper()
-	p.waitForValue(`() => document.querySelector('.tiptap')?.editor.getText({blockSeparator: '|'}) ?? 'no editor'`, want)
+	p.waitForValue(editorText, want)
 }
 
 // allShow waits until all tabs show a text, and have saved their edits.

@@ -2,14 +2,14 @@
 // sessions in memory. An application would use its own provider instead, such as Keycloak.
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import { text } from 'node:stream/consumers';
-import Provider from 'oidc-provider';
+import Provider, { errors } from 'oidc-provider';
 
 /** @import { RequestListener } from 'node:http' */
 /** @import { Configuration, JWK, KoaContextWithOIDC } from 'oidc-provider' */
 
 const DAY_SECONDS = 24 * 60 * 60;
 const USER_NAME = /^[a-z0-9]{1,30}$/;
-const FORM = `<!doctype html>
+const HEAD = `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
@@ -20,11 +20,13 @@ const FORM = `<!doctype html>
   body { max-width: 24rem; margin: 4rem auto; padding: 0 1rem; }
   input, button { font: inherit; padding: 0.25rem 0.75rem; }
 </style>
-<h1>Example login</h1>
+<h1>Example login</h1>`;
+// A second submission would cancel the first, whose code is valid only once.
+const FORM = `${HEAD}
 <p>Choose any name of letters and digits, such as ann or bob. There are no passwords.</p>
-<form method="post">
+<form method="post" onsubmit="this.send.disabled = true; setTimeout(() => { this.send.disabled = false; }, 3000)">
   <input name="name" aria-label="Name" pattern="[A-Za-z0-9]{1,30}" size="14" autocomplete="off" required autofocus>
-  <button>Continue</button>
+  <button id="send">Continue</button>
 </form>`;
 
 /** @returns {JWK} a private RS256 key */
@@ -61,6 +63,10 @@ export function createLogin({ issuer, audience, page }, settings) {
         getResourceServerInfo: () => ({ audience, scope: '', accessTokenFormat: 'jwt' }),
       },
     },
+    renderError(context, { error, error_description: reason = error }) {
+      context.type = 'html';
+      context.body = `${HEAD}<p>Signing in has failed: ${escapeHTML(reason)}.</p><a href="${page}/">Back to the page</a>`;
+    },
     loadExistingGrant: grantWithoutConsent,
     issueRefreshToken: () => true,
     rotateRefreshToken: false,
@@ -85,10 +91,18 @@ export function createLogin({ issuer, audience, page }, settings) {
       return;
     }
     context.status = 303;
-    context.redirect(await provider.interactionResult(context.req, context.res, { login: { accountId: name } }));
+    try {
+      context.redirect(await provider.interactionResult(context.req, context.res, { login: { accountId: name } }));
+    } catch (error) {
+      if (!(error instanceof errors.SessionNotFound)) throw error;
+      context.redirect(`${page}/`); // the form has been used, or has expired. The page knows who is signed in
+    }
   });
   return provider.callback();
 }
+
+/** @param {string} text */
+const escapeHTML = (text) => text.replace(/[&<>]/g, (character) => `&#${character.charCodeAt(0)};`);
 
 /** @param {KoaContextWithOIDC} context */
 async function grantWithoutConsent({ oidc }) {

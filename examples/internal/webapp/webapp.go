@@ -138,9 +138,11 @@ func newPageConfig(cluster *config.Cluster) pageConfig {
 func pageHandler(dir string, cluster *config.Cluster, origin string) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", http.FileServer(http.Dir(dir+"/web")))
-	mux.HandleFunc("/bundle.js", func(w http.ResponseWriter, r *http.Request) {
-		http.ServeFile(w, r, "examples/dist/"+path.Base(dir)+".js")
-	})
+	for _, bundled := range []string{"/bundle.js", "/style.css"} {
+		mux.HandleFunc(bundled, func(w http.ResponseWriter, r *http.Request) {
+			http.ServeFile(w, r, "examples/dist/"+path.Base(dir)+path.Ext(bundled))
+		})
+	}
 	mux.HandleFunc("/offline.js", func(w http.ResponseWriter, r *http.Request) {
 		http.ServeFile(w, r, "examples/internal/web/offline.js")
 	})

@@ -5,7 +5,6 @@ import { YjsProvider } from 'dynamo-client/yjs';
 import { fetchUpdates, IndexeddbPersistence } from 'y-indexeddb';
 import * as Y from 'yjs';
 import { KEYSPACE } from './library.js';
-import { TypedParagraphs } from './typed.js';
 
 /** Returns the keys of the documents that have unsent edits in this browser. @param {string} user */
 export function unsentKeys(user) {
@@ -13,20 +12,24 @@ export function unsentKeys(user) {
   return Object.keys(localStorage).flatMap((name) => (name.startsWith(prefix) ? name.slice(prefix.length) : []));
 }
 
-/** @param {string} user @param {string} key */
-const unsentMark = (user, key) => `unsent:${encodeURIComponent(user)}:${key}`;
+/**
+ * Returns the name of a document's entry in local storage, which each edit renews. A tab that works offline on the
+ * document holds a lock of the same name.
+ * @param {string} user
+ * @param {string} key
+ */
+export const unsentMark = (user, key) => `unsent:${encodeURIComponent(user)}:${key}`;
 
 /** A Y.Doc with a copy in the browser and a connection to the cluster. */
 export class SyncedDocument {
   doc = new Y.Doc();
   isLoaded = false;
-  /** Holds the user's copies of paragraphs, and is never sent. */
-  #notes = new Y.Doc();
-  #typed = new TypedParagraphs(this.doc, this.#notes.getMap());
-  #localCopies;
+  isOffline = false;
+  #localCopy;
   #loading;
   #mark;
   #onChange;
+  #releaseLock = () => {};
 
   /**
    * @param {Session} session
@@ -39,26 +42,25 @@ export class SyncedDocument {
     this.key = key;
     this.#mark = unsentMark(user, key);
     this.#onChange = () => this.doc.isDestroyed || onChange();
-    this.#localCopies = [
-      new IndexeddbPersistence(`${user}:${key}`, this.doc),
-      new IndexeddbPersistence(`typed ${user}:${key}`, this.#notes),
-    ];
+    this.#localCopy = new IndexeddbPersistence(`${user}:${key}`, this.doc);
     this.provider = new YjsProvider(client, KEYSPACE, key, this.doc, {
       ...options,
       connect: false,
       onStatus: (_, error) => {
         noteError(error);
-        this.#checkSaved();
+        this.checkSaved();
       },
     });
-    this.doc.on('update', (_update, _origin, _doc, { local }) => {
-      if (local && !options.readOnly) localStorage.setItem(this.#mark, crypto.randomUUID());
+    this.doc.on('update', (_update, origin) => {
+      const isEdit = origin !== this.provider && origin !== this.#localCopy;
+      if (isEdit && !options.readOnly) localStorage.setItem(this.#mark, crypto.randomUUID());
       queueMicrotask(this.#onChange);
     });
     // Only after the local copy has loaded does the status "synced" cover the edits in it.
-    this.#loading = Promise.all(this.#localCopies.map(({ whenSynced }) => whenSynced)).then(() => {
+    this.#loading = this.#localCopy.whenSynced.then(() => {
       this.isLoaded = true;
-      this.provider.connect();
+      if (!this.isOffline) this.provider.connect();
+      this.#onChange();
     });
   }
 
@@ -66,37 +68,37 @@ export class SyncedDocument {
     return this.provider.error instanceof DynamoError && this.provider.error.code === 'not_found';
   }
 
-  /** True from an edit until the cluster has it, or its author has seen that it is lost. */
+  /** True from an edit until the cluster has it. */
   get isUnsent() {
     return this.#mark in localStorage;
   }
 
-  get lostText() {
-    return this.isLoaded ? this.#typed.lost.map(([, text]) => text).join('\n') : '';
-  }
-
-  discardLostText() {
-    this.#typed.discardLost();
-    this.#checkSaved();
-  }
-
   /** @param {boolean} offline */
-  async setOffline(offline) {
-    await this.#loading;
-    if (offline) this.provider.disconnect();
-    else this.provider.connect();
+  setOffline(offline) {
+    this.isOffline = offline;
+    this.#releaseLock();
+    if (offline) {
+      const released = new Promise((resolve) => {
+        this.#releaseLock = () => resolve(undefined);
+      });
+      navigator.locks.request(this.#mark, { mode: 'shared' }, () => released);
+      this.provider.disconnect();
+    } else if (this.isLoaded) this.provider.connect();
+    this.#onChange();
   }
 
-  /** Goes online, and waits until the cluster has all edits. */
+  /** Goes online, and waits until the cluster has all edits, also those of other tabs. */
   async save() {
     if (!this.isUnsent) return;
-    await this.setOffline(false);
+    await this.#loading;
+    await fetchUpdates(this.#localCopy);
+    this.setOffline(false);
     await this.provider.whenSynced();
   }
 
   close() {
+    this.#releaseLock();
     this.doc.destroy(); // this also ends the local copy and the provider, which sends the last edits
-    this.#notes.destroy();
   }
 
   /** Deletes the document from the cluster and from this browser. */
@@ -104,16 +106,16 @@ export class SyncedDocument {
     await this.provider.client.delete(KEYSPACE, this.key);
     this.provider.destroy();
     localStorage.removeItem(this.#mark);
-    await Promise.all(this.#localCopies.map((copy) => copy.clearData()));
+    await this.#localCopy.clearData();
   }
 
-  /** Removes the mark if nothing is unsent. Other tabs write to the same local copy, and renew the mark. */
-  async #checkSaved() {
+  /** Sends what other tabs have written to the local copy, and removes the mark if nothing is unsent. */
+  async checkSaved() {
     this.#onChange();
     const mark = localStorage.getItem(this.#mark);
-    const isSaved = () => this.provider.status === 'synced' && !this.lostText;
+    const isSaved = () => this.provider.status === 'synced';
     if (!mark || !isSaved()) return;
-    await Promise.all(this.#localCopies.map((copy) => fetchUpdates(copy)));
+    await fetchUpdates(this.#localCopy);
     if (isSaved() && localStorage.getItem(this.#mark) === mark) localStorage.removeItem(this.#mark);
     this.#onChange();
   }

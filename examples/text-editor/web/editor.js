@@ -1,13 +1,13 @@
+/** @import Quill from 'quill' */
+/** @import { Awareness } from 'y-protocols/awareness' */
 /** @import { Session } from '../../internal/web/session.js' */
-import { Editor } from '@tiptap/core';
-import { Collaboration } from '@tiptap/extension-collaboration';
-import { CollaborationCaret } from '@tiptap/extension-collaboration-caret';
-import { StarterKit } from '@tiptap/starter-kit';
 import { describe, element } from '../../internal/web/ui.js';
+import { convert, deltaOf, isUnconverted, needsConversion, treeOf } from './convert.js';
 import { SyncedDocument } from './document.js';
-import { contentOf } from './library.js';
+import { bind, createQuill } from './quill.js';
 
 const CURSOR_KEYSPACE = 'cursors';
+const CONVERSION_RETRY_MS = 2000;
 const COLOURS = ['#b91c1c', '#1d4ed8', '#047857', '#7e22ce', '#b45309', '#0e7490'];
 const LABELS = {
   connecting: 'Connecting',
@@ -20,68 +20,100 @@ const LABELS = {
 
 /** The document that the page shows, with its editor and its status line. */
 export class OpenDocument {
+  #session;
   #user;
-  /** @type {Editor | undefined} */
+  /** @type {Quill | undefined} */
   #editor;
+  /** Shows a document of the earlier editor until it is converted. @type {Quill | undefined} */
+  #preview;
+  #hasTreeChanged = false;
+  #isConverting = false;
+  /** @type {unknown} */
+  #conversionError;
 
   /** @param {Session} session @param {string} user @param {string} key @param {boolean} readOnly */
   constructor(session, user, key, readOnly) {
     const awarenessKeyspace = session.keyspaces.includes(CURSOR_KEYSPACE) ? CURSOR_KEYSPACE : undefined;
+    this.#session = session;
     this.#user = user;
     this.key = key;
     this.synced = new SyncedDocument(session, user, key, { readOnly, awarenessKeyspace }, () => this.#render());
-    this.synced.provider.awareness.on('change', () => this.#render());
+    this.synced.provider.awareness.on('change', () => this.#renderPeople());
+    treeOf(this.synced.doc).observeDeep(() => {
+      this.#hasTreeChanged = true;
+    });
     this.#render();
+    this.#renderPeople();
   }
 
   close() {
-    this.#editor?.destroy();
     this.synced.close();
   }
 
   #label() {
-    const { provider, isLoaded, isDeleted, isUnsent } = this.synced;
+    const { doc, provider, isLoaded, isDeleted, isUnsent, isOffline } = this.synced;
     const { status, error, readOnly } = provider;
     if (!isLoaded) return 'Opening';
     if (isDeleted && isUnsent) return 'This document was deleted. Copy your last edits, and then click Delete.';
     if (isDeleted) return 'This document was deleted';
+    if (isOffline) return LABELS.disconnected;
     if (error) return status === 'disconnected' ? describe(error) : `${LABELS[status]}. ${describe(error)}`;
-    if (status === 'synced' && !this.#editor) return 'There is no such document';
-    return status === 'synced' && readOnly ? 'Read only' : LABELS[status];
+    if (status !== 'synced') return LABELS[status];
+    if (!this.#editor && !this.#preview) return 'There is no such document';
+    if (readOnly) return 'Read only';
+    if (this.#conversionError) return `Converting. ${describe(this.#conversionError)}`;
+    return isUnconverted(doc) ? 'Converting' : LABELS.synced;
   }
 
   #render() {
-    const { doc, provider, isDeleted, lostText } = this.synced;
+    const { doc, provider, isDeleted } = this.synced;
     if (doc.isDestroyed) return;
+    if (isUnconverted(doc)) this.#renderPreview();
     // A document has at least its title. An empty editor would let a mistyped link create a key.
-    if (contentOf(doc).length > 0 && !this.#editor) this.#startEditor();
-    if (isDeleted && this.#editor?.isEditable) this.#editor.setEditable(false);
+    else if (doc.store.clients.size > 0 && !this.#editor) this.#startEditor();
+    if (isDeleted) this.#editor?.disable();
+    if (this.#hasTreeChanged && provider.status === 'synced' && !provider.readOnly) this.#convert();
     element('status').textContent = this.#label();
     element('status').title = provider.error?.message ?? '';
-    element('lost').hidden = !lostText;
-    /** @type {HTMLTextAreaElement} */ (element('lost-text')).value = lostText;
+  }
 
-    const { awareness } = provider;
-    const others = [...awareness.getStates()].filter(([clientID]) => clientID !== awareness.clientID);
+  #renderPeople() {
+    const { doc, provider } = this.synced;
+    if (doc.isDestroyed) return;
+    const others = [...provider.awareness.getStates()].filter(([clientID]) => clientID !== provider.awareness.clientID);
     const names = new Set(others.flatMap(([, state]) => state.user?.name ?? []));
     element('people').textContent = names.size > 0 ? `Also here: ${[...names].sort().join(', ')}` : '';
+  }
+
+  #renderPreview() {
+    this.#preview ??= createQuill(element('editor'), true);
+    this.#preview.updateContents(this.#preview.getContents().diff(deltaOf(treeOf(this.synced.doc))));
   }
 
   #startEditor() {
     const { doc, provider } = this.synced;
     const nameSum = [...this.#user].reduce((sum, character) => sum + character.charCodeAt(0), 0);
-    const user = { name: this.#user, color: COLOURS[nameSum % COLOURS.length] };
-    this.#editor = new Editor({
-      element: null,
-      editable: !provider.readOnly,
-      editorProps: { attributes: { 'aria-label': 'Text', role: 'textbox' } },
-      extensions: [
-        // Yjs has its own undo history, and each client would add its own trailing paragraph.
-        StarterKit.configure({ undoRedo: false, trailingNode: false }),
-        Collaboration.configure({ fragment: contentOf(doc) }),
-        CollaborationCaret.configure({ provider, user }),
-      ],
-    });
-    this.#editor.mount(element('editor')); // only now, because it sets the awareness state, which calls #render
+    this.#editor = createQuill(element('editor'), provider.readOnly);
+    bind(this.#editor, doc, /** @type {Awareness} */ (/** @type {unknown} */ (provider.awareness)));
+    provider.awareness.setLocalStateField('user', { name: this.#user, color: COLOURS[nameSum % COLOURS.length] });
+  }
+
+  /** The result arrives through the provider, like the edit of another user. */
+  async #convert() {
+    if (this.#isConverting) return;
+    this.#isConverting = true;
+    this.#hasTreeChanged = false;
+    try {
+      if (needsConversion(this.synced.doc)) await convert(this.#session.client, this.key);
+      this.#conversionError = undefined;
+    } catch (error) {
+      this.#session.noteError(error);
+      this.#conversionError = error;
+      this.#hasTreeChanged = true;
+      this.#render();
+      await new Promise((resolve) => setTimeout(resolve, CONVERSION_RETRY_MS));
+    }
+    this.#isConverting = false;
+    this.#render();
   }
 }

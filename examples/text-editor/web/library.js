@@ -64,15 +64,13 @@ export class Library {
 function newDocument(prefix, title) {
   // Each document gets a new key, so that local copies of a deleted one never merge into it.
   const key = `${prefix}${crypto.randomUUID()}/${title.replaceAll('/', '∕')}`;
-  const heading = new Y.XmlElement('heading');
-  heading.insert(0, [new Y.XmlText(title)]);
   const doc = new Y.Doc();
-  contentOf(doc).insert(0, [heading, new Y.XmlElement('paragraph')]);
+  contentOf(doc).applyDelta([{ insert: title }, { insert: '\n', attributes: { header: 1 } }, { insert: '\n' }]);
   return { key, update: Y.encodeStateAsUpdate(doc) };
 }
 
 /** @param {string} key */
 export const titleOf = (key) => key.slice(key.lastIndexOf('/') + 1);
 
-/** Returns the shared type that the editor is bound to. @param {Y.Doc} doc */
-export const contentOf = (doc) => doc.getXmlFragment('default');
+/** Returns the text that the editor is bound to. @param {Y.Doc} doc */
+export const contentOf = (doc) => doc.getText();

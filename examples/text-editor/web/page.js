@@ -1,3 +1,4 @@
+import { DynamoError } from 'dynamo-client';
 import { startSession } from '../../internal/web/session.js';
 import { describe, element, ignoreSecondClicks } from '../../internal/web/ui.js';
 import { OpenDocument } from './editor.js';
@@ -5,6 +6,8 @@ import { Library, titleOf } from './library.js';
 import { Outbox } from './outbox.js';
 
 const LIST_INTERVAL_MS = 30000;
+const RETRY_INTERVAL_MS = 2000;
+const MIN_ERROR_MS = 8000;
 
 const titleInput = /** @type {HTMLInputElement} */ (element('title'));
 const folderInput = /** @type {HTMLSelectElement} */ (element('folder'));
@@ -20,6 +23,10 @@ const session = await startSession(() => outbox.save(current?.synced));
 const user = session.user ?? 'guest';
 const library = new Library(session.client, user);
 const outbox = new Outbox(session, user, renderOutbox);
+/** The entry of session storage with the key of the open document, while "Work offline" is ticked. */
+const offlineSetting = `work-offline:${user}`;
+/** From this time on, a successful request shows that the cause of the displayed error has gone. */
+let errorEndsAt = Infinity;
 let renderedList = '';
 let renderedOutbox = '';
 
@@ -62,34 +69,63 @@ function renderOutbox() {
 
 async function refreshList() {
   if (document.hidden) return;
-  await library.refresh().catch(session.noteError); // while offline, the last list stays
+  try {
+    await library.refresh();
+    if (Date.now() >= errorEndsAt) showError('');
+  } catch (error) {
+    session.noteError(error); // the last list stays
+    if (errorEndsAt < Infinity) errorEndsAt = 0;
+  }
   renderList();
 }
 
 /** Opens the document that the address names, so that a link to it can be shared. */
 function openFromAddress() {
   const key = new URLSearchParams(location.hash.slice(1)).get('key');
-  current?.close();
+  const previous = current;
+  previous?.close();
   element('editor').replaceChildren();
   current = key ? new OpenDocument(session, user, key, !library.mayWrite(key)) : undefined;
-  outbox.sendAllExcept(current?.key);
+  if (previous) outbox.add(previous.key);
+  outbox.remove(current?.key);
   document.title = key ? titleOf(key) : 'Documents';
   element('document').hidden = !key;
   element('delete').hidden = !key || !library.mayWrite(key);
-  offlineInput.checked = false;
+  setOffline(Boolean(key) && sessionStorage.getItem(offlineSetting) === key);
   renderList();
   scrollTo(0, 0);
 }
 
+/** The setting lasts until the tab leaves the document. @param {boolean} offline */
+function setOffline(offline) {
+  if (offline && current) sessionStorage.setItem(offlineSetting, current.key);
+  else sessionStorage.removeItem(offlineSetting);
+  offlineInput.checked = offline;
+  current?.synced.setOffline(offline);
+  showError('');
+}
+
+/** @param {string} text @param {boolean} [isOutage] */
+function showError(text, isOutage) {
+  errorEndsAt = isOutage ? Date.now() + MIN_ERROR_MS : Infinity;
+  element('error').textContent = text;
+  if (text) element('error').scrollIntoView({ block: 'nearest' });
+}
+
+async function retry() {
+  await outbox.takeOver(() => current?.synced);
+  if (Date.now() >= errorEndsAt) await refreshList();
+  setTimeout(retry, RETRY_INTERVAL_MS);
+}
+
 /** Runs an action that needs the cluster, and shows its error. @param {() => Promise<void>} action */
 async function change(action) {
-  element('error').textContent = '';
+  showError('');
   try {
     await action();
   } catch (error) {
     session.noteError(error);
-    element('error').textContent = describe(error);
-    element('error').scrollIntoView({ block: 'nearest' });
+    showError(describe(error), error instanceof DynamoError && ![403, 413, 422, 507].includes(error.status));
   }
   await refreshList();
 }
@@ -106,6 +142,7 @@ element('create').onsubmit = (event) => {
   });
 };
 element('delete').onclick = () => {
+  if (offlineInput.checked) return showError('Untick "Work offline" to delete this document.');
   if (!confirm('Delete this document for everyone?')) return;
   const chosen = current;
   change(async () => {
@@ -113,8 +150,7 @@ element('delete').onclick = () => {
     if (current === chosen) location.hash = '';
   });
 };
-element('discard').onclick = () => current?.synced.discardLostText();
-offlineInput.onchange = () => current?.synced.setOffline(offlineInput.checked);
+offlineInput.onchange = () => setOffline(offlineInput.checked);
 addEventListener('hashchange', openFromAddress);
 document.addEventListener('visibilitychange', refreshList);
 addEventListener('focus', refreshList);
@@ -125,3 +161,4 @@ element('app').hidden = false;
 history.scrollRestoration = 'manual';
 openFromAddress();
 refreshList();
+retry();
