@@ -32,7 +32,7 @@ func rules() element                     { return element{"textbox", "Rules"} }
 func testRules() element                 { return button("Test rules") }
 func mergedValue() element               { return element{"generic", "Merged value"} }
 func samples() element                   { return element{"textbox", "Samples"} }
-func activate() element                  { return button("Activate") }
+func activate() element                  { return button("Activate for *") }
 func startShadow() element               { return button("Start shadow test") }
 func openCandidate(name string) element  { return button("Open candidate " + name) }
 func closeCandidate(name string) element { return button("Close candidate " + name) }

@@ -29,7 +29,8 @@ type tab struct {
 	browserErrors browserErrors
 }
 
-// element identifies a page element by role and accessible name, as a screen reader does.
+// element identifies a page element by role and accessible name, as a screen reader does. A * at the end
+// of the name stands for any text.
 type element struct{ role, name string }
 
 var errNoElement = errors.New("no such element")
@@ -237,7 +238,8 @@ func (p *tab) query(ctx context.Context, e element) ([]runtime.RemoteObjectID, e
 			return nil, err
 		}
 		// Chromium keeps the space between a label's text and its field.
-		if name = strings.TrimSpace(name); name != e.name {
+		name = strings.TrimSpace(name)
+		if start, isPrefix := strings.CutSuffix(e.name, "*"); name != e.name && !(isPrefix && strings.HasPrefix(name, start)) {
 			others = append(others, name)
 			continue
 		}

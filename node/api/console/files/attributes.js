@@ -34,6 +34,20 @@ export function keptAttributes({ expires, meta }, { clockOffset }) {
   return { ttl: String(seconds), meta };
 }
 
+/**
+ * The attributes of a merge by hand: the latest deadline, and all metadata. Of fields with one name, the newest counts.
+ * @param {Value[]} siblings
+ * @returns {Pick<Value, 'expires' | 'meta'>}
+ */
+export function mergedAttributes(siblings) {
+  const values = siblings.filter((s) => !s.deleted).sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
+  const deadline = Math.max(...values.map((s) => (s.expires ? Date.parse(s.expires) : Infinity)));
+  return {
+    expires: Number.isFinite(deadline) ? new Date(deadline).toISOString() : undefined,
+    meta: Object.fromEntries(values.flatMap((s) => Object.entries(s.meta ?? {}))),
+  };
+}
+
 /** @param {string} line */
 function parseMetadataLine(line) {
   const match = /^\s*([\w!#$%&'*+.^`|~-]+)\s*:(.*)$/s.exec(line);
@@ -47,8 +61,9 @@ function parseMetadataLine(line) {
  * @param {{status: number, clockOffset: number}} reading
  */
 export function attributeFields(value, reading) {
-  const exists = reading.status === 200;
-  const ttl = h('input', { name: 'ttl', size: 16, placeholder: exists ? 'unchanged' : 'keyspace default' });
+  const exists = reading.status === 200 || reading.status === 300;
+  const kept = reading.status === 300 ? 'longest of the siblings' : 'unchanged';
+  const ttl = h('input', { name: 'ttl', size: 18, placeholder: exists ? kept : 'keyspace default' });
   const lines = Object.entries(value.meta ?? {}).map(([name, text]) => `${name}: ${text}`);
   const meta = h('textarea.metadata', {
     name: 'meta',

@@ -174,7 +174,7 @@ export function candidates({ keyspace, signal, places, write, origin, selection,
     try {
       await json('POST', `${path}/promote?check=${check}`, { body: { sha256: c.sha256 }, timeout: 90_000 });
     } catch (e) {
-      if (e instanceof Problem && e.code === 'resolver_invalid' && e.message.includes('check=warn')) {
+      if (e instanceof Problem && e.code === 'resolver_invalid' && e.detail.includes('check=warn')) {
         objections.set(c.sha256, e.message.replace(/; the resolver was not activated.*/, ''));
         draw();
         return say('Not activated.', true);
@@ -318,12 +318,15 @@ export function candidates({ keyspace, signal, places, write, origin, selection,
         broken || objection
           ? sure(
               'Activate anyway',
-              objection ?? 'The resolver breaks a merge law.',
+              [
+                h('p', objection ?? 'The resolver breaks a merge law.'),
+                h('p', `It would become the resolver of ${keyspace}.`),
+              ],
               'This can lose data. Activate?',
               () => activate(c, 'warn', shown),
             )
           : button(
-              'Activate',
+              `Activate for ${keyspace}`,
               act(() => activate(c, 'strict', shown)),
               { class: 'main' },
             ),

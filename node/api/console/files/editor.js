@@ -1,7 +1,7 @@
 // The form that edits the value of a key.
 import { basisOf, write, textOf, utf8, Problem } from './api.js';
 import { h, button, panel, act, size } from './ui.js';
-import { attributeFields } from './attributes.js';
+import { attributeFields, mergedAttributes } from './attributes.js';
 import { formDraft, mayDiscard } from './drafts.js';
 import { pretty, compact } from './json.js';
 import { withLineEnds } from './lines.js';
@@ -16,6 +16,7 @@ import { overwrites } from './writes.js';
  * @property {string} over the names of the versions that a save replaces
  * @property {Pick<Reading, 'status' | 'clockOffset'>} reader
  * @property {Pick<Value, 'type' | 'expires' | 'meta'> & {size: number, text: string | null}} value
+ * @property {string[]} [typesOfJSON] the content types of the versions that are JSON objects or arrays
  * @property {string} [start] the text of the sibling that the user has started from
  * @property {Record<string, string[]>} sent the attributes of earlier attempts, by their idempotency key
  */
@@ -27,6 +28,8 @@ const maxStarts = 8;
 const editableText = ({ bytes, document }) => (bytes.length > editable || document ? null : textOf(bytes));
 /** @param {string} type */
 const isJSON = (type) => /[/+]json\s*(;|$)/i.test(type);
+/** @param {string} text */
+const beginsLikeJSON = (text) => /^\s*[[{]/.test(text);
 /** @param {string} detail */
 const invalid = (detail) => new Problem(0, { detail });
 
@@ -37,12 +40,13 @@ export function openedOn(reader, over) {
   const only = status === 200 ? siblings[0] : null;
   const value = {
     type: siblings.find((s) => s.type)?.type ?? 'application/json',
-    expires: only?.expires,
-    meta: only?.meta,
+    ...(only ? { expires: only.expires, meta: only.meta } : mergedAttributes(siblings)),
     size: only?.bytes.length ?? 0,
     text: only ? editableText(only) : '',
   };
-  return { basis: basisOf(reader), over, reader: { status, clockOffset }, value, sent: {} };
+  const isDocument = (/** @type {string} */ text) => beginsLikeJSON(text) && compact(text) !== null;
+  const typesOfJSON = siblings.filter((s) => isDocument(editableText(s) ?? '')).map((s) => s.type);
+  return { basis: basisOf(reader), over, reader: { status, clockOffset }, value, typesOfJSON, sent: {} };
 }
 
 /**
@@ -73,9 +77,11 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
   const fileType = h('input', { size: 24, spellcheck: 'false' });
   const typeLabel = h('label', 'Content type ', type);
   const file = h('input', { type: 'file', required: text === null, onchange: chooseFile });
+  const removeButton = button('Remove file', removeFile, { hidden: true });
   const { fields, entered, edited } = attributeFields(value, reader);
   const policy = h('p.soft');
   const changed = h('p.note.warn', { hidden: true, role: 'status' });
+  const room = h('div.room', policy, changed);
   let isWarned = false;
   let mergesExactly = false;
 
@@ -86,6 +92,13 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
     fileType.value = draft.edits().type ?? (chosen?.type || unknown);
     typeLabel.replaceChildren('Content type ', chosen ? fileType : type);
     area.hidden = !!chosen;
+    removeButton.hidden = !chosen;
+  }
+
+  function removeFile() {
+    file.value = '';
+    chooseFile();
+    file.focus();
   }
 
   /** The bytes to save, and their type. */
@@ -94,7 +107,9 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
     const contentType = (chosen ? fileType : type).value;
     if (!chosen && reader.status === 300 && !area.value.trim())
       throw invalid('The editor is empty. Start from a sibling, or enter the merged value.');
-    if (isJSON(contentType) && compact(chosen ? (textOf(chosen) ?? '') : area.value) === null)
+    // Clients such as "curl -d" store JSON with another content type.
+    const wasJSON = !chosen && opened.typesOfJSON?.includes(contentType) && beginsLikeJSON(area.value);
+    if ((isJSON(contentType) || wasJSON) && compact(chosen ? (textOf(chosen) ?? '') : area.value) === null)
       throw invalid('The value is not valid JSON. Correct it, or change the content type.');
     const typed = () => (isCompact && compact(area.value)) || withLineEnds(area.value, opened.start ?? text ?? '');
     return { bytes: chosen ?? utf8(typed()), contentType };
@@ -158,10 +173,9 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
     { onsubmit: act(() => submit(save, { isWarned })) },
     text === null ? h('p', `${noText}. Upload a file instead.`) : area,
     reader.status === 300 && h('p.row', 'Start from', siblings.slice(-maxStarts).map(startButton)),
-    h('p.row', typeLabel, h('label', 'or upload ', file)),
+    h('p.row', typeLabel, h('label', 'or upload ', file), removeButton),
     fields,
-    policy,
-    changed,
+    room,
     h('p.row', h('button.main', 'Save'), button('Cancel', act(cancel))),
   );
   const draft = formDraft(form, place, opened);
@@ -176,7 +190,9 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
     const [concurrent, afterChange] = effects(options);
     setText(policy, over ? concurrent : 'This is the first version of the key.');
     setText(changed, `The key has changed since you opened the editor. ${afterChange}`);
+    room.dataset.note = changed.textContent ?? '';
     changed.hidden = !isOutdated;
+    policy.hidden = isOutdated;
     isWarned = isOutdated && !overwrites(options);
     mergesExactly = !isGone && options.conflict === 'resolver' && !!options.ancestors && !overwrites(options);
   }

@@ -1,6 +1,7 @@
 // Results of law checks: outcome, counterexample, and a check with samples of the user.
 import { json, fromBase64, toBase64, textOf, utf8, sentence, Problem } from './api.js';
 import { pretty } from './json.js';
+import { inConsoleTerms } from './terms.js';
 import { h, button, badge, act, plural, size } from './ui.js';
 
 /** @type {Record<string, string>} */
@@ -55,7 +56,7 @@ export function counterexample(check) {
       h('div', h('h3.mono', sides[0]), marked(one, other)),
       sides.length > 1 && h('div', h('h3.mono', sides[1]), marked(other, one)),
     ),
-    h('p.note.bad', check.loss),
+    h('p.note.bad', inConsoleTerms(check.loss ?? '')),
     check.question &&
       h('p', 'Samples and stored values keep all laws. Correct the resolver only if such siblings can occur.'),
   ];

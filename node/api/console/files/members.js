@@ -199,15 +199,15 @@ function changeForm(change, id, signal) {
   let body = { id };
   const place = draftOf(`new node ${id}`);
   // Without accept_data_loss, the node would refuse to show a plan that loses data.
-  /** @returns {Promise<Api.Plan>} */
-  const readPlan = () =>
+  /** @param {AbortSignal} [signal] @returns {Promise<Api.Plan>} */
+  const readPlan = (signal) =>
     json('POST', `/v1/cluster/${change}?preview=true&accept_data_loss=true`, { body, signal, timeout: 30_000 });
   const show = (/** @type {Api.Plan} */ found) =>
     plan.replaceChildren(...confirmation(change, id, found, (acceptDataLoss) => start(found, acceptDataLoss)));
   const preview = async () => {
     keepFocus(plan, () => plan.replaceChildren(h('p.soft', { role: 'status' }, 'Loading the plan…')));
     try {
-      show(await readPlan());
+      show(await readPlan(signal));
     } catch (e) {
       if (signal.aborted) return;
       plan.replaceChildren(h('p.note.bad', { role: 'alert' }, messageOf(e)), h('p', button('Try again', preview)));

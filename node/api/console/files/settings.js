@@ -1,7 +1,7 @@
 // The form that creates a keyspace, or changes its settings.
 import { call, json, Problem } from './api.js';
 import { h, button, act, say, reload, resolverName } from './ui.js';
-import { findKeyspace } from './catalog.js';
+import { findKeyspace, rememberKeyspace } from './catalog.js';
 import { confirm, confirmIfChanged, sure } from './confirm.js';
 import { formDraft, mayDiscard } from './drafts.js';
 
@@ -111,10 +111,14 @@ async function update(name, request) {
  * @param {Api.Keyspace} [k]
  */
 export function keyspaceForm(place, k) {
-  /** @param {string} name @param {string} label @param {Props} [more] */
-  const number = (name, label, more) => {
+  /** @param {string} name @param {string} label */
+  const number = (name, label) => {
     const value = k?.[/** @type {'n' | 'r' | 'w'} */ (name)] ?? '';
-    return h('label', `${label} `, h('input.short', { name, type: 'number', min: 1, max: 99, value, ...more }));
+    return h(
+      'label',
+      `${label} `,
+      h('input.short', { name, type: 'number', min: 1, max: 99, value, required: value !== '' }),
+    );
   };
   /** @param {string} name @param {string} label @param {Record<string, string>} options @param {string} [value] */
   const choice = (name, label, options, value) => {
@@ -139,6 +143,7 @@ export function keyspaceForm(place, k) {
       const detail = `Keyspace ${name.value} already exists. Choose another name, or change its settings.`;
       throw new Problem(0, { detail });
     }
+    rememberKeyspace(name.value);
     done(`Keyspace ${name.value} created.`, (await answer.json()).warning);
   };
   const save = async (/** @type {Api.Keyspace} */ k) => {

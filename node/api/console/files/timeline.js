@@ -1,5 +1,5 @@
 // The history of a key: its versions with their changes, the value at the time of each, and reverts.
-import { listVersions, read, revert, messageOf, Problem } from './api.js';
+import { may, listVersions, read, revert, messageOf, Problem } from './api.js';
 import {
   h,
   button,
@@ -25,12 +25,21 @@ const maxReverts = 100;
 
 /** Takes the place of the history in a keyspace without ancestors. @param {string} keyspace */
 export const withoutHistory = (keyspace) =>
-  h('p.soft', `This key has no history, because the option ancestors of ${keyspace} is off.`);
+  h(
+    'p.soft',
+    `This key has no history, because the option ancestors of ${keyspace} is off. `,
+    may('admin') && h('a', { href: `#/keyspaces?settings=${keyspace}` }, 'Change the setting “Ancestors”'),
+  );
+
+const needsAllNodes = 'The history needs all nodes that store this key, and one of them is unreachable.';
+/** Whether a request has failed for that reason, without any effect. @param {unknown} e */
+const lacksNode = (e) =>
+  e instanceof Problem && !e.maybeStored && ['quorum_unmet', 'history_unreachable'].includes(e.code);
 
 const whyMissing = 'Nodes keep versions for about a day, and only from the time at which ancestors were turned on.';
 /** An error of a view or a revert. @param {unknown} e */
 const historyFailure = (e) => [
-  failure(e),
+  failure(lacksNode(e) ? needsAllNodes : e),
   e instanceof Problem && e.code === 'history_missing' && h('p', `${whyMissing} A backup may still have the value.`),
 ];
 
@@ -103,7 +112,7 @@ export function timeline({ keyspace, key, signal, reread }) {
       if (!opened) [listed, loaded, problem] = [found, requested, ''];
     } catch (e) {
       if (!(e instanceof Problem) && !signal.aborted) throw e;
-      problem = messageOf(e);
+      problem = lacksNode(e) ? needsAllNodes : messageOf(e);
     } finally {
       loading = false;
     }
@@ -178,6 +187,7 @@ export function timeline({ keyspace, key, signal, reread }) {
         const { outcome } = await revert(keyspace, key, to, { etag: isBusy ? undefined : look.reader.etag });
         say(noEffect[outcome] ?? 'Reverted.');
       } catch (e) {
+        if (lacksNode(e)) return say(`Not reverted. ${needsAllNodes}`, true);
         if (!(e instanceof Problem) || e.status !== 412) throw e;
         return reveal(await open(version, () => plan(version, refusals + 1)));
       }

@@ -1,7 +1,7 @@
 // Deleted keyspaces that can still be restored.
-import { call, may } from './api.js';
+import { call, may, Problem } from './api.js';
 import { h, button, panel, table, act, say, since, duration, reload } from './ui.js';
-import { sure } from './confirm.js';
+import { confirm, sure } from './confirm.js';
 
 /** @param {Api.Trash} trash */
 export function trashPanel(trash) {
@@ -22,7 +22,14 @@ export function trashPanel(trash) {
 /** @param {Api.TrashedKeyspace} k */
 function actions({ name, generation }) {
   const undelete = async () => {
-    await call('POST', `/v1/keyspaces/${name}/undelete?generation=${generation}`, { timeout: 30_000 });
+    const path = `/v1/keyspaces/${name}/undelete?generation=${generation}`;
+    try {
+      await call('POST', path, { timeout: 30_000 });
+    } catch (e) {
+      if (!(e instanceof Problem) || !e.detail.includes('--accept-data-loss')) throw e;
+      if (!(await confirm(`Undelete ${name}`, `${e.message}.`, 'Undelete anyway'))) return;
+      await call('POST', `${path}&accept_data_loss=true`, { timeout: 30_000 });
+    }
     say(`Keyspace ${name} restored.`);
     reload();
   };
