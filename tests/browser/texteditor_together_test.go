@@ -101,7 +101,7 @@ func (s *editorSuite) testChangedParagraph(t *testing.T) {
 	} {
 		ann, bob := s.startEmpty(t, c.title)
 		typeText(bob, "milk")
-		typeKeys(ann, c.shortcut + "oat milk")
+		typeKeys(ann, c.shortcut+"oat milk")
 		allShow(c.title+"|oat milk", ann)
 		bob.click(workOffline)
 		both := waitForEither(ann, c.title+"|", "oat milk", "milk")
