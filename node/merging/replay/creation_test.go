@@ -138,3 +138,16 @@ func TestRetryOfDeletedCreation(t *testing.T) {
 	attempt()
 	c.want(0)
 }
+
+// Puts without a context from before a keyspace had a resolver are no creations: the second may have met the first.
+func TestOldPutsWithoutContextDoNotAddUp(t *testing.T) {
+	c := newCluster8(t)
+	c.resolver.RequiresBase = true
+	o := c.objects[0]
+	for _, n := range []byte{5, 7} {
+		o, _ = o.PutWithHistory(causal.Basis{}, c.actors[0], causal.Value{Bytes: []byte{n}})
+	}
+	c.store(0, o)
+	_, err := c.tryRead(0)
+	wantError(t, err, ErrHistory)
+}

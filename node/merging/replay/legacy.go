@@ -53,6 +53,17 @@ func (r *Replayer) mergeLegacy(heads []version, cause error) (State, error) {
 	return s, nil
 }
 
+// hasUnrelatedOldValues reports whether two different values without an id have no history in common. Nothing tells whether
+// their clients found no value, or sent no context to overwrite one, so they are no changes from nothing.
+func hasUnrelatedOldValues(heads []version) bool {
+	isOldValue := func(v version) bool { return hasNoID(v) && !v.Deleted }
+	return slices.ContainsFunc(heads, func(a version) bool {
+		return isOldValue(a) && slices.ContainsFunc(heads, func(b version) bool {
+			return isOldValue(b) && a.seen.Intersect(b.seen).Empty() && !a.SameContent(&b.Value)
+		})
+	})
+}
+
 // mergeUntraced merges two values whose ancestor is missing for the given reason, and marks the result.
 func (r *Replayer) mergeUntraced(s State, v version, reason error) (causal.Value, error) {
 	isSameWrite := s.Value.SameContent(&v.Value) && s.Value.TimeMs == v.TimeMs
