@@ -53,6 +53,11 @@ type sideKey struct {
 	kind sideKind
 	// wrong is set once a read has returned an incorrect value.
 	wrong bool
+	// began is the time of the run at which the key was first used.
+	began time.Duration
+	// mayUnite is set once a PUT without a context may be merged without a base, which keeps the larger count: because the
+	// resolver was replaced, or because garbage collection had turned the key into an old one that the PUT has missed.
+	mayUnite bool
 	sideLedger
 }
 
@@ -68,7 +73,7 @@ func (c *client) runSideKeys(ctx context.Context, kind sideKind) {
 	// The three clients together make about half as many changes as those of the document.
 	think := 8 * c.w.opts.Think / time.Duration(c.w.opts.Clients)
 	for ctx.Err() == nil {
-		k := &sideKey{name: fmt.Sprint(kind, "-", len(c.w.sideKeys[kind])), kind: kind}
+		k := &sideKey{name: fmt.Sprint(kind, "-", len(c.w.sideKeys[kind])), kind: kind, began: c.w.opts.Elapsed()}
 		c.w.sideKeys[kind] = append(c.w.sideKeys[kind], k)
 		c.w.count(func(s *Stats) { s.SideKeys++ })
 		var held *sideSnapshot
@@ -184,6 +189,8 @@ func (c *client) putBlind(ctx context.Context, k *sideKey) {
 	}
 	r := c.writeSideKey(ctx, k, fmt.Sprint("+", n, " without context"), basis{key: k.name}, Request{Method: http.MethodPut, Body: encode(d)})
 	e.added = r.outcome
+	mayBeCollected := c.w.opts.Elapsed()-k.began >= c.w.opts.ContextLifetime
+	k.mayUnite = k.mayUnite || (r.outcome != refused && (mayBeCollected || c.w.opts.MayConflict()))
 	mayHaveValue := slices.ContainsFunc(k.entries, func(e *entry) bool { return e.added != refused })
 	switch {
 	case hadValue && c.w.opts.Healthy() && r.outcome == acknowledged:
@@ -262,7 +269,8 @@ func (k *sideKey) decode(r Response) (all sideDocument, err error) {
 			return all, err
 		}
 		if k.kind == saves {
-			if want := k.sumOfSaves(d); d.Count != want {
+			want, largest := k.sumOfSaves(d)
+			if d.Count != want && (!k.mayUnite || d.Count < largest || d.Count > want) {
 				return all, fmt.Errorf("count is %d, want %d, the sum of the first puts", d.Count, want)
 			}
 		}
@@ -273,19 +281,19 @@ func (k *sideKey) decode(r Response) (all sideDocument, err error) {
 		all = sideDocument{union(all.Stock, d.Stock), union(all.Flags, d.Flags), max(all.Count, d.Count)}
 	}
 	if k.kind == saves {
-		all.Count = k.sumOfSaves(all)
+		all.Count, _ = k.sumOfSaves(all)
 	}
 	return all, nil
 }
 
-// sumOfSaves returns the sum of the numbers in d that PUTs without a context wrote.
-func (k *sideKey) sumOfSaves(d sideDocument) (sum int) {
+// sumOfSaves returns the sum and the largest of the numbers in d that PUTs without a context wrote.
+func (k *sideKey) sumOfSaves(d sideDocument) (sum, largest int) {
 	for n := range d.Flags {
 		if k.entry(n).blind {
-			sum += n
+			sum, largest = sum+n, max(largest, n)
 		}
 	}
-	return sum
+	return sum, largest
 }
 
 // UnmergedSideKeys returns the side keys and shared keys for which a host returns siblings. Like Verify, it checks
