@@ -190,7 +190,7 @@ func (c *client) putBlind(ctx context.Context, k *sideKey) {
 	r := c.writeSideKey(ctx, k, fmt.Sprint("+", n, " without context"), basis{key: k.name}, Request{Method: http.MethodPut, Body: encode(d)})
 	e.added = r.outcome
 	mayBeCollected := c.w.opts.Elapsed()-k.began >= c.w.opts.ContextLifetime
-	k.mayUnite = k.mayUnite || (r.outcome != refused && (mayBeCollected || c.w.opts.MayConflict()))
+	k.mayUnite = k.mayUnite || (r.outcome != refused && (mayBeCollected || c.w.opts.ChangesResolver || c.w.opts.MayConflict()))
 	mayHaveValue := slices.ContainsFunc(k.entries, func(e *entry) bool { return e.added != refused })
 	switch {
 	case hadValue && c.w.opts.Healthy() && r.outcome == acknowledged:

@@ -52,6 +52,7 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		MinHorizon:       r.minReceiptAge() - clockSlack,
 		DamagedDisks:     r.plan.Has(plan.FlipTables, plan.ReadError, plan.HangAll),
 		WrongClocks:      r.plan.Skewed(),
+		ChangesResolver:  r.plan.Has(plan.Upgrade, plan.Failing, plan.Unlawful),
 		FewPrimaries:     r.plan.Has(plan.Resize) || r.replicationFactor() < 3,
 		Now:              r.opts.Now,
 		Transport:        r,
