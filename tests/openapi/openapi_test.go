@@ -81,7 +81,7 @@ func callResolvers(v *validator) {
 	selection := fmt.Sprintf(` {"sha256":%q}`, candidate.SHA256)
 	v.call(200, "POST"+path+"/shadow"+selection)
 	v.call(428, `PUT /v1/kv/exact/a {"count":5}`)
-	v.call(200, "GET /v1/kv/exact/forked")
+	v.call(300, "GET /v1/kv/exact/forked") // its siblings are from before the rules, and have no base
 	v.call(200, "GET /v1/explain/exact/forked")
 	v.call(200, "GET /v1/explain/exact/a")
 	callHistory(v)
