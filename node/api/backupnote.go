@@ -3,6 +3,7 @@ package api
 import (
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"dynamo/node/schema"
@@ -25,15 +26,16 @@ func (c *request) setBackupNote() {
 // encodeBackupNote returns the header in the form of a query, with times in milliseconds.
 func encodeBackupNote(n schema.BackupNote) string {
 	ms := func(t time.Time) string { return strconv.FormatInt(max(t.UnixMilli(), 0), 10) }
-	text := "era=" + url.QueryEscape(n.ID) + "&now=" + ms(n.Now) + "&backup=" + ms(n.LastBackup) + "&format=" + itoa(n.Format)
+	var text strings.Builder
+	text.WriteString("era=" + url.QueryEscape(n.ID) + "&now=" + ms(n.Now) + "&backup=" + ms(n.LastBackup) + "&format=" + itoa(n.Format))
 	if len(n.Origins) > 0 {
-		text += "&restored=" + ms(n.RestorePoint)
+		text.WriteString("&restored=" + ms(n.RestorePoint))
 	}
 	for _, o := range n.Origins {
-		text += "&from=" + url.QueryEscape(o.Era) + "." + ms(o.Started)
+		text.WriteString("&from=" + url.QueryEscape(o.Era) + "." + ms(o.Started))
 		if o.IsRollback {
-			text += ".rollback"
+			text.WriteString(".rollback")
 		}
 	}
-	return text
+	return text.String()
 }

@@ -203,7 +203,7 @@ func (b Backlog) Warnings(self string, isBlocking func(id string) bool) []string
 	}
 	var warnings []string
 	for _, id := range slicesx.Filter(sources, isBlocking) {
-		warnings = append(warnings, fmt.Sprintf(format+": if %[2]s is down, start, replace or remove it", self, id))
+		warnings = append(warnings, fmt.Sprintf(format+": unless it is running, start, replace or remove %[2]s", self, id))
 	}
 	return warnings
 }
