@@ -105,8 +105,8 @@ func configurableModule() []byte {
 	return moduleWithConfigure(0x20, 0, 0x2d, 0, 0, 0x41, 0xc1, 0, 0x47)
 }
 
-// A node that has missed an upload is ready while it compiles the module. It refuses puts during that time only if the
-// resolver has a validate function. Scripts and Go modules always have the export that answers this question.
+// A node that has missed an upload is ready while it compiles the module. If the resolver has a validate function,
+// another node checks its puts meanwhile, here with a function that refuses all. Scripts and Go modules always have the export that answers this question.
 func TestPutsWhileMissedResolverCompiles(t *testing.T) {
 	for name, validates := range map[string]int64{"without validate": 0, "with validate": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -134,8 +134,8 @@ func TestPutsWhileMissedResolverCompiles(t *testing.T) {
 				e, isRefused := errors.AsType[*problem.Error](err)
 				if validates == 0 {
 					assert.OK(t, err)
-				} else if !isRefused || e.Code != problem.NotReady {
-					t.Errorf("got %v, want not_ready", err)
+				} else if !isRefused || e.Code != problem.ValueRefused {
+					t.Errorf("got %v, want value_refused", err)
 				}
 				h.Wait(time.Minute) // for the compilation
 			})
