@@ -81,7 +81,7 @@ func keyIsCreatedOnTwoSides(a *account) {
 	for via, mark := range []string{partialMark, ""} {
 		a.write(via, a.put(fmt.Sprintf(`{"items":["%d"]}`, via)), mark)
 	}
-	a.expectMark("no-context")
+	a.expectMark("")
 	a.expect(`{"items":["0","1"]}`)
 }
 

@@ -50,7 +50,7 @@ func TestJobsFindWrongClients(t *testing.T) {
 	}{
 		{"no-condition", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
 			return goclient.Connect(withoutAdvice{transport}, hosts, faults)
-		}, "is lost"},
+		}, "stale_context"},
 		{"no-key", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
 			l, err := goclient.Connect(transport, hosts, faults)
 			return withoutKeys{l}, err
