@@ -91,8 +91,8 @@ func (c *clientConn) pause(d time.Duration) bool {
 	}
 }
 
-// staysSilent waits for d, and reports whether replies are outstanding and nothing has arrived.
-func (c *clientConn) staysSilent(d time.Duration) bool {
+// isUnresponsiveAfter waits for d, and reports whether replies are outstanding and nothing has arrived.
+func (c *clientConn) isUnresponsiveAfter(d time.Duration) bool {
 	before := c.nc.progress.Load()
 	return c.pause(d) && c.nc.progress.Load() == before && c.awaitsReplies()
 }
@@ -130,11 +130,11 @@ func (l *link) checkSilence(c *clientConn) {
 		}
 		return
 	}
-	if !c.staysSilent(delay) {
+	if !c.isUnresponsiveAfter(delay) {
 		return
 	}
 	c.ping()
-	if !c.staysSilent(2 * delay) {
+	if !c.isUnresponsiveAfter(2 * delay) {
 		return
 	}
 	c.suspend()

@@ -90,8 +90,8 @@ func (h *hub) allSent(subscribers []*subscriber, c wire.ChangedKey) bool {
 
 // readAndQueue reads a changed key and queues an event for all matching subscribers or, if the
 // parameter only is not nil, for that one. It returns the subscribers to wake. It may wait for other replicas to get
-// the state, until the result of patience ends.
-func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedKey, only *subscriber, patience func() context.Context) ([]*subscriber, error) {
+// the state, until the context that spreadContext returns is done.
+func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedKey, only *subscriber, spreadContext func() context.Context) ([]*subscriber, error) {
 	audience := uint64(allSubscribers)
 	if only != nil {
 		audience = only.id
@@ -114,7 +114,7 @@ func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedK
 	sent := state.Hash
 	if err == nil {
 		isRepeated := h.allSent(recipients, wire.ChangedKey{Key: c.Key, Hash: state.Hash})
-		if !isRepeated && state.AwaitSpread != nil && !state.AwaitSpread(patience()) {
+		if !isRepeated && state.AwaitSpread != nil && !state.AwaitSpread(spreadContext()) {
 			sent = unspread()
 		}
 		// This takes too long for the hub's lock. Until the read has ended, the source may be removed,

@@ -59,8 +59,8 @@ type hub struct {
 		sequence uint64
 		// cutOff is closed and replaced by checkReach.
 		cutOff chan struct{}
-		// wentBack is closed and replaced when a member's disk has lost changes that the hub has delivered.
-		wentBack chan struct{}
+		// rolledBack is closed and replaced when a member's disk has lost changes that the hub has delivered.
+		rolledBack chan struct{}
 	}
 }
 
@@ -102,7 +102,7 @@ func startHub(f *Feed, c keyspaceConfig) *hub {
 	h := &hub{feed: f, id: f.lastHubID.Add(1), config: c, ctx: ctx, partitionCount: f.opts.Members.View().Ring.Q()}
 	h.mu.reading = make(map[string]chan struct{})
 	h.mu.cutOff = make(chan struct{})
-	h.mu.wentBack = make(chan struct{})
+	h.mu.rolledBack = make(chan struct{})
 	h.updateMembers(true)
 	f.wg.Go(func() {
 		defer stop()
@@ -207,9 +207,9 @@ func (h *hub) poll(m *member, p *poller) (*wire.PollReply, error) {
 		h.dropFilterLocked(m)
 		return nil, err
 	}
-	if p.wentBack {
-		close(h.mu.wentBack)
-		h.mu.wentBack = make(chan struct{})
+	if p.rolledBack {
+		close(h.mu.rolledBack)
+		h.mu.rolledBack = make(chan struct{})
 	}
 	h.onReplyLocked(m, reply)
 	if m.remote != nil {

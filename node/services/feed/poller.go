@@ -38,8 +38,8 @@ type poller struct {
 	wait    time.Duration
 	// startedAt is the start of the current poll or scan. All changes before completeAt were fetched.
 	startedAt, completeAt time.Time
-	// wentBack means that the member has answered the last poll by saying that its disk has lost the position.
-	wentBack bool
+	// rolledBack means that the member has answered the last poll by saying that its disk has lost the position.
+	rolledBack bool
 
 	failed map[string]causal.Hash
 	// retryTimer is nil if failed keys can be retried at once.
@@ -54,7 +54,7 @@ func newPoller(h *hub, member string, only *subscriber) *poller {
 func (p *poller) fetch(ctx context.Context) (*wire.PollReply, error) {
 	o := &p.hub.feed.opts
 	request, wait := p.request, p.wait
-	p.wentBack = false
+	p.rolledBack = false
 	if p.retryTimer != nil {
 		wait = min(wait, retryInterval)
 	} else if len(p.failed) > 0 {
@@ -79,8 +79,8 @@ func (p *poller) fetch(ctx context.Context) (*wire.PollReply, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.wentBack = wentBack(reply)
-	if p.wentBack {
+	p.rolledBack = rolledBack(reply)
+	if p.rolledBack {
 		reply.Next = wire.Position{}
 	}
 	p.request.HeadOnly, p.request.Since, p.request.Scan = false, reply.Next, reply.Scan
@@ -102,12 +102,12 @@ func (p *poller) deliver(ctx context.Context, changes []wire.ChangedKey, commit 
 	recipients, errs := make([][]*subscriber, len(todo)), make([]error, len(todo))
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
-	patience := sync.OnceValue(func() context.Context {
+	spreadContext := sync.OnceValue(func() context.Context {
 		time.AfterFunc(maxSpreadWait, stop)
 		return waiting
 	})
 	concurrent.ForEach(len(todo), maxParallelReads, func(i int) {
-		recipients[i], errs[i] = h.readAndQueue(ctx, p.member, todo[i], p.only, patience)
+		recipients[i], errs[i] = h.readAndQueue(ctx, p.member, todo[i], p.only, spreadContext)
 	})
 	for i, err := range errs {
 		if err == nil {

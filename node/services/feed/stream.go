@@ -247,7 +247,7 @@ func (s *Stream) forward(ctx context.Context, sub *subscriber, caughtUp concurre
 		select {
 		case <-cutOff:
 			return errIsolated
-		case <-sub.hubWentBack:
+		case <-sub.hubRolledBack:
 			return errWentBack
 		case <-ctx.Done():
 			return context.Cause(ctx)

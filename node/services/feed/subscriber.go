@@ -55,9 +55,9 @@ type subscriber struct {
 	progress map[*member]*progress
 	members  []*member
 
-	// hubWentBack is the hub's wentBack at the time of the subscription. wentBack means the same for a position in start.
-	hubWentBack <-chan struct{}
-	wentBack    bool
+	// hubRolledBack is the hub's rolledBack at the time of the subscription. rolledBack means the same for a position in start.
+	hubRolledBack <-chan struct{}
+	rolledBack    bool
 
 	closed bool
 	queue  []*Event
@@ -90,7 +90,7 @@ func (h *hub) subscribe(r Request, start cursor, abort context.CancelCauseFunc) 
 		hub: h, id: h.mu.sequence, selection: watched, terms: terms, values: r.Values, deltas: r.Deltas,
 		start: start, isResumed: r.Cursor != "", members: slices.Clone(h.mu.members),
 		abort: abort, wake: concurrent.NewSignal(), progress: make(map[*member]*progress), memory: r.Memory.NewReservation(),
-		entries: make([]entry[*subscriber], len(terms)), memberDone: concurrent.NewSignal(), hubWentBack: h.mu.wentBack,
+		entries: make([]entry[*subscriber], len(terms)), memberDone: concurrent.NewSignal(), hubRolledBack: h.mu.rolledBack,
 	}
 	for _, m := range h.mu.members {
 		position, listed := start.find(m.hash)
@@ -174,9 +174,9 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 			jobs.Pause(ctx, retryInterval)
 			continue
 		}
-		if p.wentBack {
+		if p.rolledBack {
 			h.mu.Lock()
-			s.wentBack = true
+			s.rolledBack = true
 			h.mu.Unlock()
 			s.wake.Notify()
 			return
@@ -299,7 +299,7 @@ func (s *subscriber) take() ([]*Event, cursor, error) {
 	if s.closed {
 		return nil, cursor{}, ErrSlow
 	}
-	if s.wentBack || s.hubWentBack != h.mu.wentBack {
+	if s.rolledBack || s.hubRolledBack != h.mu.rolledBack {
 		return nil, cursor{}, errWentBack
 	}
 	c := s.start
