@@ -155,10 +155,12 @@ func (s *Store) writesBlocked() bool {
 // enforceLimit makes a writer trim one batch if the background job has fallen behind. The
 // caller holds no locks.
 func (l *versionLog) enforceLimit() {
-	if l.bytes.Load() > l.maxBytes {
+	if l.isOverLimit() {
 		_, _ = l.trimBatch() // must not fail the write; the job retries and reports the error
 	}
 }
+
+func (l *versionLog) isOverLimit() bool { return l.bytes.Load() > l.maxBytes }
 
 // trimBatch removes one batch of entries if the version log exceeds its age or size limit. It reports
 // whether there was anything to trim.

@@ -105,6 +105,22 @@ func (rc *Cache) Get(key []byte) (c Entry, changes uint64) {
 	return c, s.changes
 }
 
+// RawBytes returns the length of a cached record, or 0. Unlike Get, it copies nothing.
+func (rc *Cache) RawBytes(key []byte) int {
+	s, sum := rc.shard(key)
+	s.Lock()
+	defer s.Unlock()
+	switch slot := s.find(key, sum); {
+	case slot == nil:
+		return 0
+	case slot.packed():
+		_, raw := s.unpack(slot)
+		return len(raw)
+	default:
+		return len(slot.Raw)
+	}
+}
+
 // Add caches the result of a lookup, unless a write has overlapped it. changes is from Get.
 func (rc *Cache) Add(key []byte, c Entry, changes uint64) {
 	s, sum := rc.shard(key)
