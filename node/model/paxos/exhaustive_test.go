@@ -1,14 +1,18 @@
 package paxos
 
-import "testing"
+import (
+	"math/bits"
+	"testing"
+)
 
 // This file visits every state that two rounds of one key can reach on three nodes. A message that was sent can be
 // delivered at any later time, never or repeatedly. A proposer acts on any of the promises so far, at any later time or
 // never, which covers lost and late replies and its own crash. In some searches, one acceptor restarts. In each state, the check also runs
 // a third round against each majority.
 //
-// The writes have no condition, so that each round proposes. There is one winner if each write that takes effect was
-// made from all earlier ones. model_test.go has longer histories, moves and lost disks, in random schedules.
+// A round either proposes a write without a condition, or cancels, as one does whose condition has failed. There is one
+// winner if each write that takes effect was made from all earlier ones. No majority of the replicas may hide an
+// acknowledged write from a reader. model_test.go has longer histories, moves and lost disks, in random schedules.
 
 const (
 	acceptUnconfirmed flaw = "the proposer accepts an early proposal that is not confirmed"
@@ -17,6 +21,19 @@ const (
 	ignoreRepetition  flaw = "a repeated early proposal is answered like the first"
 	forgetDecline     flaw = "a restart forgets a decline"
 	withdrawEarly     flaw = "one decline withdraws an early proposal"
+)
+
+// These flaws would save the round trip of Apply; see docs/internals/decisions/0027-a-write-waits-for-its-replicas.md.
+// A commit makes an acceptor store the proposal from its record, and release it.
+const (
+	commitWhenChosen flaw = "acceptors commit a proposal as soon as it is chosen"
+	// With this flaw, readers respect open records, and a round that cancels proposes its snapshot if its promises differ.
+	answerWhenChosen flaw = "a write is acknowledged and committed as soon as it is chosen"
+)
+
+const (
+	missedByRound  = "a round misses a write that has taken effect"
+	missedByReader = "a reader misses an acknowledged write"
 )
 
 const trio = "abc"
@@ -82,6 +99,9 @@ type state struct {
 	bases     [5]set
 	effective set
 	restarted bool
+	// hidden has, for each acknowledged write, the nodes on which a reader could have missed it at any time since.
+	acknowledged set
+	hidden       [5]set
 }
 
 // contender describes a round. It is a long one if it has no receivers.
@@ -89,6 +109,7 @@ type contender struct {
 	node      int
 	ballot    uint8
 	receivers set
+	cancels   bool
 }
 
 type search struct {
@@ -141,6 +162,7 @@ func (x *search) visit(s state) {
 			s.nodes[n].ceiling = 0
 		}
 	}
+	x.checkReaders(&s)
 	if _, ok := x.visited[s]; !ok {
 		x.visited[s] = struct{}{}
 		x.pending = append(x.pending, s)
@@ -192,24 +214,39 @@ func (x *search) advance(s state, i int, arrived set) {
 		p.phase, p.withdrawn = preparing, true
 	case p.phase == preparing && r.Prepared():
 		p.phase = accepting
-		if proposal, found := r.Unfinished(); !found {
-			p.write = uint8(2*i + 2)
-			for n, replica := range p.replicas {
-				if arrived.has(n) {
-					s.bases[p.write] |= replica
-				}
-			}
-		} else if len(proposal) > 0 {
+		snapshot, differ := p.snapshot(arrived)
+		switch proposal, found := r.Unfinished(); {
+		case len(proposal) > 0:
 			p.write = proposal[0]
+		case !found && !x.contenders[i].cancels, x.flaw == answerWhenChosen && (found || differ):
+			p.write = uint8(2*i + 2)
+			s.bases[p.write] = snapshot
 		}
 	case p.phase == accepting && r.Chosen() && p.write != 0:
 		p.phase = storing
-	case p.phase == accepting && r.Chosen(), p.phase == storing && r.Durable():
+		if x.flaw == answerWhenChosen {
+			s.acknowledged |= 1 << p.write
+		}
+	case p.phase == accepting && r.Chosen():
 		p.phase = releasing
+	case p.phase == storing && r.Durable():
+		p.phase = releasing
+		s.acknowledged |= 1 << p.write
 	default:
 		return
 	}
 	x.visit(s)
+}
+
+// snapshot returns the join of the replicas in some promises, and whether those differ.
+func (p *proposerState) snapshot(arrived set) (joined set, differ bool) {
+	common := ^set(0)
+	for n, replica := range p.replicas {
+		if arrived.has(n) {
+			joined, common = joined|replica, common&replica
+		}
+	}
+	return joined, joined != common
 }
 
 func (x *search) deliverPrepare(s state, i, n int) {
@@ -275,13 +312,25 @@ func (x *search) deliverAccept(s state, i, n int) {
 	}
 }
 
-func (x *search) deliverApply(s state, i, n int) {
+// store joins the proposal of round i into the replica of node n.
+func (x *search) store(s *state, i, n int) {
 	write := s.rounds[i].write
-	x.checkWrite(&s, write)
+	x.checkWrite(s, write)
 	s.effective |= 1 << write
 	s.nodes[n].replica |= 1<<write | s.bases[write]
 	s.rounds[i].stored |= 1 << n
+}
+
+func (x *search) deliverApply(s state, i, n int) {
+	x.store(&s, i, n)
 	x.visit(s)
+}
+
+func (x *search) deliverCommit(s state, i, n int) {
+	if own := s.nodes[n].record; own.ballot == x.contenders[i].ballot && own.write != 0 {
+		x.store(&s, i, n)
+		x.deliverRelease(s, i, n)
+	}
 }
 
 func (x *search) deliverRelease(s state, i, n int) {
@@ -311,6 +360,24 @@ func (x *search) checkWrite(s *state, write uint8) {
 	}
 }
 
+// checkReaders checks what a reader would find that begins after an acknowledgement, and asks its nodes at different times.
+func (x *search) checkReaders(s *state) {
+	for write := range s.hidden {
+		if !s.acknowledged.has(write) {
+			continue
+		}
+		for n, a := range s.nodes {
+			showsRecord := x.flaw == answerWhenChosen && a.record.write != 0
+			if !a.replica.has(write) && !showsRecord {
+				s.hidden[write] |= 1 << n
+			}
+		}
+		if bits.OnesCount8(uint8(s.hidden[write])) > len(trio)/2 {
+			x.violation = missedByReader
+		}
+	}
+}
+
 // checkThirdRound checks what a round with a higher ballot would do, with each majority.
 func (x *search) checkThirdRound(s *state) {
 	for absent := range trio {
@@ -324,7 +391,7 @@ func (x *search) checkThirdRound(s *state) {
 		if proposal, found := r.Unfinished(); len(proposal) > 0 {
 			x.checkWrite(s, proposal[0])
 		} else if !found && s.effective&^read != 0 {
-			x.violation = "a round misses a write that has taken effect"
+			x.violation = missedByRound
 		}
 	}
 }
@@ -356,7 +423,10 @@ func (x *search) expand(s state) {
 			if p.phase >= storing && p.write != 0 {
 				x.deliverApply(s, i, n)
 			}
-			if p.phase == releasing {
+			switch commits := x.flaw == commitWhenChosen || x.flaw == answerWhenChosen; {
+			case commits && p.phase >= storing && p.write != 0:
+				x.deliverCommit(s, i, n)
+			case p.phase == releasing:
 				x.deliverRelease(s, i, n)
 			}
 		}
@@ -382,8 +452,9 @@ func explore(contenders [2]contender, f flaw, withRestart bool) (violation strin
 
 // The round on b has the higher ballot.
 var (
-	longOnA, shortOnA = contender{0, 1, 0}, contender{0, 1, 0b110}
-	longOnB, shortOnB = contender{1, 2, 0}, contender{1, 2, 0b101}
+	longOnA, shortOnA = contender{0, 1, 0, false}, contender{0, 1, 0b110, false}
+	longOnB, shortOnB = contender{1, 2, 0, false}, contender{1, 2, 0b101, false}
+	cancelOnB         = contender{1, 2, 0, true}
 )
 
 func TestEveryStateOfTwoRounds(t *testing.T) {
@@ -391,13 +462,14 @@ func TestEveryStateOfTwoRounds(t *testing.T) {
 		rounds      [2]contender
 		withRestart bool
 	}{
-		"long, then short":  {[2]contender{longOnA, shortOnB}, true},
-		"short, then long":  {[2]contender{shortOnA, longOnB}, true},
-		"both short":        {[2]contender{shortOnA, shortOnB}, false},
-		"equal ballots":     {[2]contender{shortOnA, {1, 1, 0b101}}, false},
-		"one proposer":      {[2]contender{shortOnA, {0, 2, 0b110}}, false},
-		"one receiver":      {[2]contender{{0, 1, 0b100}, {1, 2, 0b100}}, true},
-		"rival is receiver": {[2]contender{{0, 1, 0b010}, {1, 2, 0b001}}, false},
+		"long, then short":   {[2]contender{longOnA, shortOnB}, true},
+		"short, then long":   {[2]contender{shortOnA, longOnB}, true},
+		"short, then cancel": {[2]contender{shortOnA, cancelOnB}, false},
+		"both short":         {[2]contender{shortOnA, shortOnB}, false},
+		"equal ballots":      {[2]contender{shortOnA, {1, 1, 0b101, false}}, false},
+		"one proposer":       {[2]contender{shortOnA, {0, 2, 0b110, false}}, false},
+		"one receiver":       {[2]contender{{0, 1, 0b100, false}, {1, 2, 0b100, false}}, true},
+		"rival is receiver":  {[2]contender{{0, 1, 0b010, false}, {1, 2, 0b001, false}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if testing.Short() && c.rounds[0] != longOnA {
@@ -420,6 +492,17 @@ func TestSearchFindsFlaws(t *testing.T) {
 				t.Error("no violation")
 			}
 			t.Logf("after %d states: %s", states, violation)
+		})
+	}
+}
+
+func TestSearchFindsFlawsOfCommits(t *testing.T) {
+	for f, want := range map[flaw]string{commitWhenChosen: missedByRound, answerWhenChosen: missedByReader} {
+		t.Run(string(f), func(t *testing.T) {
+			violation, states := explore([2]contender{shortOnA, cancelOnB}, f, false)
+			if violation != want {
+				t.Errorf("got %q after %d states, want %q", violation, states, want)
+			}
 		})
 	}
 }
