@@ -26,6 +26,8 @@ func TestTextEditorTogether(t *testing.T) {
 	t.Run("EmptyParagraph", s.testEmptyParagraph)
 	t.Run("OnlineWhileTyping", s.testOnlineWhileTyping)
 	t.Run("ChangedParagraph", s.testChangedParagraph)
+	t.Run("HeadingAndList", s.testHeadingAndList)
+	t.Run("RandomEdits", s.testRandomEdits)
 	t.Run("InputMethod", s.testInputMethod)
 	t.Run("Undo", s.testUndo)
 	t.Run("CaretInView", s.testCaretInView)
@@ -121,6 +123,38 @@ func (s *editorSuite) testChangedParagraph(t *testing.T) {
 	allShow("Removed|Ann:", ann)
 	bob.click(workOffline)
 	allShow("Removed|Ann: tent", ann, bob)
+}
+
+// Ann makes a heading of a line, and Bob a list. Both see the same, also after a reload.
+func (s *editorSuite) testHeadingAndList(t *testing.T) {
+	ann, bob := s.startEmpty(t, "Kinds")
+	typeKeys(bob, "- milk")
+	typeKeys(ann, "## Shop")
+	bob.click(workOffline)
+	both := waitForEither(ann, "Kinds|", "Shop", "milk")
+	const heading = `() => 'Kinds|' + document.querySelector('.ql-editor h2')?.textContent`
+	for _, p := range []*tab{ann, bob} {
+		allShow(both, p)
+		p.waitForValue(heading, both)
+		p.reload()
+		p.waitForValue(heading, both)
+	}
+}
+
+// Editors that have the same updates show the same text and formats.
+func (s *editorSuite) testRandomEdits(t *testing.T) {
+	esbuild := exec.Command("node_modules/.bin/esbuild", "../tests/browser/testdata/quill.mjs", "--bundle",
+		"--alias:yjs=yjs", "--alias:quill=quill", "--alias:y-protocols=y-protocols")
+	esbuild.Dir = root + "/examples"
+	script, err := esbuild.Output()
+	assert.OK(t, err)
+	p := open(t, s.browser, "about:blank")
+	runScript(p, string(script))
+	for seed := range 40 {
+		if got := call[string](p, `editAtRandom`, seed); got != "" {
+			t.Errorf("seed %d: the stored text and the editors differ:\n%s", seed, got)
+		}
+	}
 }
 
 func (s *editorSuite) testInputMethod(t *testing.T) {

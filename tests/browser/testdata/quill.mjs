@@ -1,0 +1,75 @@
+// Random edits in three editors of the example, which exchange their updates late.
+import Quill from 'quill';
+import { Awareness } from 'y-protocols/awareness';
+import * as Y from 'yjs';
+import { contentOf } from '../../../examples/text-editor/web/library.js';
+import { bind, createQuill } from '../../../examples/text-editor/web/quill.js';
+
+const LINE_FORMATS = [
+  ['header', 1],
+  ['header', 2],
+  ['header', false],
+  ['list', 'bullet'],
+  ['list', 'ordered'],
+  ['list', false],
+  ['indent', 1],
+  ['blockquote', true],
+  ['code-block', true],
+];
+
+/** @param {Uint8Array} update @param {number} clientID */
+function openEditor(update, clientID) {
+  const doc = new Y.Doc();
+  doc.clientID = clientID;
+  Y.applyUpdate(doc, update);
+  const parent = document.body.appendChild(document.createElement('div'));
+  parent.hidden = true; // saves the time of layouts
+  const quill = createQuill(parent, false);
+  bind(quill, doc, new Awareness(doc));
+  doc.on('destroy', () => parent.remove());
+  return { doc, quill };
+}
+
+/** Returns "" if all editors end with the stored text and equal formats, also a newly opened one. @param {number} seed */
+window.editAtRandom = async (seed) => {
+  let state = seed;
+  /** @param {number} n */
+  const below = (n) => {
+    state = (Math.imul(state, 1664525) + 1013904223) >>> 0;
+    return (state >>> 8) % n;
+  };
+  const first = new Y.Doc();
+  first.clientID = 9;
+  const end = seed % 2 ? '\n' : 'x'; // concurrent deletes can take the final line end
+  contentOf(first).applyDelta([{ insert: 'T' }, { insert: '\n', attributes: { header: 1 } }, { insert: end }]);
+  const editors = [1, 2, 3].map((id) => openEditor(Y.encodeStateAsUpdate(first), id));
+  const send = (from, to) => Y.applyUpdate(to.doc, Y.encodeStateAsUpdate(from.doc));
+  for (let step = 0; step < 25; step++) {
+    const editor = editors[below(3)];
+    const { quill } = editor;
+    const index = below(quill.getLength());
+    const length = Math.min(1 + below(4), quill.getLength() - 1 - index);
+    [
+      () => quill.insertText(index, String.fromCharCode(97 + step), Quill.sources.USER),
+      () => quill.insertText(index, String.fromCharCode(65 + step), Quill.sources.USER),
+      () => quill.insertText(index, '\n', Quill.sources.USER),
+      () => quill.deleteText(index, length, Quill.sources.USER),
+      () => quill.formatText(index, length, 'bold', below(3) > 0, Quill.sources.USER),
+      () => quill.formatLine(index, length, ...LINE_FORMATS[below(LINE_FORMATS.length)], Quill.sources.USER),
+      () => quill.history.undo(),
+      () => send(editors[below(3)], editor),
+    ][below(8)]();
+    await Promise.resolve();
+  }
+  for (const from of [...editors, ...editors]) for (const to of editors) send(from, to);
+  await Promise.resolve();
+  editors.push(openEditor(Y.encodeStateAsUpdate(editors[0].doc), 4));
+  const stored = contentOf(editors[0].doc).toString();
+  const contents = editors.map(({ quill }) => quill.getContents());
+  const hasText = editors[0].quill.getText() === (stored.endsWith('\n') ? stored : `${stored}\n`);
+  for (const { doc } of editors) doc.destroy();
+  const areEqual = contents.every((content) => content.diff(contents[0]).length() === 0);
+  return hasText && areEqual
+    ? ''
+    : [stored, ...contents.map(({ ops }) => ops)].map((x) => JSON.stringify(x)).join('\n');
+};
