@@ -1,8 +1,13 @@
 package browser
 
 import (
+	"encoding/json"
 	"fmt"
+	"os"
+	"strings"
 	"testing"
+
+	"dynamo/internal/assert"
 )
 
 // openInTipTap opens a document with testdata/tiptap.mjs, in a new tab of a user's browser.
@@ -96,4 +101,23 @@ func (s *editorSuite) testUnconverted(t *testing.T) {
 	placeCursor(ann, 1)
 	typeText(ann, " two")
 	shows(bob, title+"|one two")
+}
+
+// A converted document has the tree and the text, and less than half as much again.
+func (s *editorSuite) testConvertedSize(t *testing.T) {
+	ann, _ := s.tabs(t)
+	const key = "shared/4/Long"
+	prose, err := os.ReadFile(root + "/docs/guarantees.md")
+	assert.OK(t, err)
+	html, err := json.Marshal("<p>" + strings.NewReplacer("<", "", "\n\n", "</p><p>").Replace(string(prose)) + "</p>")
+	assert.OK(t, err)
+	editInTipTap(s.openInTipTap(ann, "ann", key), fmt.Sprintf(`setContent(%s)`, html))
+	before := len(s.get(t, "docs", key).Bytes)
+	openDocument(ann, key)
+	ann.waitForValue(`() => document.querySelector('#status').textContent`, "Saved")
+	after := len(s.get(t, "docs", key).Bytes)
+	t.Logf("%d bytes became %d", before, after)
+	if after <= before || after > before*5/2 {
+		t.Errorf("got %d bytes from %d, want more, and at most 2.5 times as many", after, before)
+	}
 }

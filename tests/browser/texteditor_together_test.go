@@ -36,6 +36,7 @@ func TestTextEditorTogether(t *testing.T) {
 	t.Run("LoginTwice", s.testLoginTwice)
 	t.Run("TipTap", s.testTipTap)
 	t.Run("Conversion", s.testConversion)
+	t.Run("ConvertedSize", s.testConvertedSize)
 	t.Run("Unconverted", s.testUnconverted)
 	t.Run("ClosedTab", s.testClosedTab)
 	t.Run("HangingServer", s.testHangingServer) // these two are last, because they replace the page's server

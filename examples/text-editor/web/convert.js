@@ -11,8 +11,22 @@ import { contentOf, KEYSPACE } from './library.js';
 /** @param {Y.Doc} doc */
 export const treeOf = (doc) => doc.getXmlFragment('default');
 
-/** Its entry "tree" has the tree as it was last converted, as the JSON of a delta. @param {Y.Doc} doc @returns {Y.Map<string>} */
+/**
+ * Its entry "tree" has the tree as it was last converted, as the JSON of a delta. That is a third copy of the text, so
+ * it is compressed.
+ * @param {Y.Doc} doc
+ * @returns {Y.Map<Uint8Array<ArrayBuffer>>}
+ */
 const recordOf = (doc) => doc.getMap('converted');
+
+/** @param {BlobPart} data @param {CompressionStream | DecompressionStream} stream */
+const through = (data, stream) => new Response(new Blob([data]).stream().pipeThrough(stream));
+
+/** Returns the tree as it was last converted. @param {Y.Doc} doc */
+async function baseOf(doc) {
+  const record = recordOf(doc).get('tree');
+  return new Delta(record ? await through(record, new DecompressionStream('deflate')).json() : []);
+}
 
 /** Reports whether a document has only a tree. @param {Y.Doc} doc */
 export const isUnconverted = (doc) => treeOf(doc).length > 0 && !recordOf(doc).has('tree');
@@ -26,7 +40,7 @@ export const isUnconverted = (doc) => treeOf(doc).length > 0 && !recordOf(doc).h
 export async function convert(client, key) {
   for (;;) {
     const value = await client.get(KEYSPACE, key, { sloppy: false });
-    const update = value.found && conversionOf(value.bytes());
+    const update = value.found && (await conversionOf(value.bytes()));
     if (!update) return;
     try {
       const options = { contentType: 'application/octet-stream', ifMatch: value.etag ?? '"unknown"', sloppy: false };
@@ -39,20 +53,22 @@ export async function convert(client, key) {
 }
 
 /** Reports whether the text lacks something of the tree. @param {Y.Doc} doc */
-export function needsConversion(doc) {
-  return treeOf(doc).length > 0 && JSON.stringify(deltaOf(treeOf(doc)).ops) !== recordOf(doc).get('tree');
+export async function needsConversion(doc) {
+  if (isUnconverted(doc)) return true;
+  return treeOf(doc).length > 0 && JSON.stringify(await baseOf(doc)) !== JSON.stringify(deltaOf(treeOf(doc)));
 }
 
 /** Returns the update that converts a stored document, if it needs one. @param {Uint8Array} stored */
-function conversionOf(stored) {
+async function conversionOf(stored) {
   const doc = new Y.Doc();
   Y.applyUpdate(doc, stored);
-  if (!needsConversion(doc)) return undefined;
+  if (!(await needsConversion(doc))) return undefined;
   const state = Y.encodeStateVector(doc);
-  const base = new Delta(JSON.parse(recordOf(doc).get('tree') ?? '[]'));
+  const base = await baseOf(doc);
   const tree = deltaOf(treeOf(doc));
   const text = new Delta(contentOf(doc).toDelta());
-  recordOf(doc).set('tree', JSON.stringify(tree.ops));
+  const record = await through(JSON.stringify(tree.ops), new CompressionStream('deflate')).arrayBuffer();
+  recordOf(doc).set('tree', new Uint8Array(record));
   contentOf(doc).applyDelta(base.diff(text).transform(base.diff(tree), true).ops);
   return Y.encodeStateAsUpdate(doc, state);
 }

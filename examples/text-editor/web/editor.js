@@ -104,7 +104,7 @@ export class OpenDocument {
     this.#isConverting = true;
     this.#hasTreeChanged = false;
     try {
-      if (needsConversion(this.synced.doc)) await convert(this.#session.client, this.key);
+      if (await needsConversion(this.synced.doc)) await convert(this.#session.client, this.key);
       this.#conversionError = undefined;
     } catch (error) {
       this.#session.noteError(error);
