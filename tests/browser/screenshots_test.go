@@ -29,7 +29,9 @@ func TestScreenshots(t *testing.T) {
 	s.startTraffic(t, "sessions")
 
 	// Open the overview first, because its charts start when the page loads.
-	overview := open(t, s.browser, s.page())
+	overview := open(t, s.browser, "about:blank")
+	overview.runBeforePages(fmt.Sprintf(usualPathJS, s.File))
+	overview.visit(s.page())
 	t.Run("Merge", s.screenshotMerge)
 	t.Run("History", s.screenshotHistory)
 	t.Run("Resolver", s.screenshotResolver)
@@ -42,7 +44,7 @@ func TestScreenshots(t *testing.T) {
 	overview.screenshot("overview", clusterState, 15)
 
 	s.Nodes[3].Kill()
-	overview.refreshUntil("n4 is unreachable", "Reads and writes continue", "hold")
+	overview.refreshUntil("n4 is unreachable", "Reads and writes continue", "hold", "dynamo serve -f /etc/dynamo/cluster.yaml --node n4")
 	if *screenshotsFlag != "" {
 		overview.waitForNoText("a few seconds", "under a second")
 	}
@@ -51,6 +53,16 @@ func TestScreenshots(t *testing.T) {
 	overview.setViewport(390, 1400, 2)
 	overview.screenshot("phone", ".top, .verdict, .rates", 14)
 }
+
+// usualPathJS replaces the temporary path of the cluster file, which the console shows in commands, by that of the manual.
+const usualPathJS = `{
+	const send = fetch;
+	window.fetch = async (url, options) => {
+		const response = await send(url, options);
+		if (!String(url).split('?')[0].endsWith('/v1/cluster')) return response;
+		return new Response((await response.text()).replace(%q, '/etc/dynamo/cluster.yaml'), response);
+	};
+}`
 
 // waitForFullCharts waits until the lines of the overview's charts span their full width.
 func (p *tab) waitForFullCharts() {
