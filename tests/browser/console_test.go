@@ -61,6 +61,7 @@ func TestConsole(t *testing.T) {
 	t.Run("ExactKeyspace", s.testExactKeyspace)
 	t.Run("Expiry", s.testExpiry)
 	t.Run("Trash", s.testTrash)
+	t.Run("UndeleteAnyway", s.testUndeleteAnyway)
 	t.Run("Usage", s.testUsage)
 	t.Run("Markup", s.testMarkup)
 	t.Run("StoredPage", s.testStoredPage)

@@ -1,9 +1,11 @@
 package browser
 
 import (
+	"net/http"
 	"testing"
 
 	"dynamo/client"
+	"dynamo/tests/testcluster"
 )
 
 // testTrash deletes a keyspace, undeletes it, and then deletes and purges it.
@@ -28,4 +30,28 @@ func (s *suite) testTrash(t *testing.T) {
 	p.click(button("Purge oops permanently?"))
 	p.waitForText("Keyspace oops purged")
 	p.waitForNoText("Undelete")
+}
+
+// testUndeleteAnyway undeletes a keyspace while a node is down that may have the only copy of a write.
+func (s *suite) testUndeleteAnyway(t *testing.T) {
+	own := &suite{browser: s.browser, cluster: startCluster(t, s.Binary, testcluster.Nodes(t, 3), "")}
+	own.createKeyspace(t, "risky", `{"conflict":"siblings","w":1}`)
+	own.put(t, "risky", "k", "still here", client.CallOptions{ContentType: "text/plain", W: "all"})
+	own.admin(t, http.MethodDelete, "", "risky")
+	own.Node("n3").Kill()
+	p := own.openWithToasts(t, own.page("keyspaces"))
+	undelete := func() {
+		p.click(button("Undelete risky, generation 1"))
+		p.waitForText("unavailable: n3; start them and retry, or choose “Undelete anyway”")
+	}
+	undelete()
+	p.answer("Cancel")
+	if _, err := own.settingsOf(t, "risky"); err == nil {
+		t.Error("the keyspace is back after Cancel")
+	}
+	undelete()
+	p.answer("Undelete anyway")
+	p.waitForText("Keyspace risky restored")
+	p.visit(own.page("keys", "risky"))
+	p.waitForText("still here")
 }
