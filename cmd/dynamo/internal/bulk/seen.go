@@ -31,16 +31,17 @@ func (s *seenKeys) add(r Record) (line int, isSame bool) {
 	return earlier.line, found && earlier.hash == hash
 }
 
-func (s *seenKeys) hash(r Record) uint64 {
-	var h maphash.Hash
-	h.SetSeed(s.seeds[0])
-	maphash.WriteComparable(&h, r.stamp)
-	for _, v := range r.Values {
-		maphash.WriteComparable(&h, [...]string{string(v.Bytes), v.ContentType, string(v.TTL)})
-		maphash.WriteComparable(&h, v.Expires.UnixMilli())
-		if len(v.Meta) > 0 {
-			fmt.Fprintf(&h, "%q", v.Meta)
-		}
+func (s *seenKeys) hash(r Record) (sum uint64) {
+	seed := s.seeds[0]
+	if r.stamp != (stamp{}) {
+		sum = maphash.Comparable(seed, r.stamp)
 	}
-	return h.Sum64()
+	for _, v := range r.Values {
+		parts := [6]uint64{sum, maphash.Bytes(seed, v.Bytes), maphash.String(seed, v.ContentType), maphash.Bytes(seed, v.TTL), uint64(v.Expires.UnixMilli())}
+		if len(v.Meta) > 0 {
+			parts[5] = maphash.String(seed, fmt.Sprintf("%q", v.Meta))
+		}
+		sum = maphash.Comparable(seed, parts)
+	}
+	return sum
 }

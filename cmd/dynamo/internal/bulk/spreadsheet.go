@@ -107,7 +107,7 @@ func powerOfTen(n int) *big.Rat {
 // looksRounded reports whether text is a number that a spreadsheet has shortened, such as 1.23457E+17 or 1.2E-05.
 // Labels such as 2E-14, and numbers as programs write them, such as 2.5e-05, are not.
 func looksRounded(text string) bool {
-	i := strings.IndexAny(text, "eE")
+	i := indexOfExponent(text)
 	if i < 0 || len(text) < i+len("E+1") || strings.Trim(text[i+2:], "0123456789") != "" {
 		return false
 	}
