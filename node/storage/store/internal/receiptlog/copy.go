@@ -60,48 +60,52 @@ func (l *Log) page(ranges []receiptRange, after []byte, limit int) (page []wire.
 			inPeriods = append(inPeriods, receiptRange{prefix: append(period.prefix(), r.prefix...), omit: r.omit})
 		}
 	}
+	if len(inPeriods) == 0 {
+		return nil, nil, nil
+	}
 	slices.SortFunc(inPeriods, func(a, b receiptRange) int { return bytes.Compare(a.prefix, b.prefix) })
+	lower, upper := inPeriods[0].prefix, record.Successor(inPeriods[len(inPeriods)-1].prefix)
+	if bytes.Compare(after, lower) >= 0 {
+		lower = slices.Concat(after, []byte{0})
+	}
 	read := 0
-	var from []byte // there is no receipt to read before this key
-	if after != nil {
-		from = slices.Concat(after, []byte{0})
-	}
-	for _, selected := range inPeriods {
-		lower, upper := selected.prefix, record.Successor(selected.prefix)
-		if bytes.Compare(from, upper) >= 0 {
-			continue
+	err = l.engine.Each(lower, upper, func(it *pebble.Iterator) (bool, error) {
+		if inPeriods = seekRange(it, inPeriods); len(inPeriods) == 0 {
+			return false, nil
 		}
-		if bytes.Compare(from, lower) > 0 {
-			lower = from
+		key := it.Key()
+		r, err := decodeReceipt(key, it.Value())
+		if err != nil || len(key) != receiptKeyBytes {
+			l.corruptEntries.Add(1)
+			return true, nil
 		}
-		// Most keys have no receipts. The first receipt behind a range shows how many further ranges are empty.
-		from = record.Successor(inPeriods[len(inPeriods)-1].prefix)
-		err = l.engine.Each(lower, from, func(it *pebble.Iterator) (bool, error) {
-			key := it.Key()
-			if bytes.Compare(key, upper) >= 0 {
-				from = bytes.Clone(key)
-				return false, nil
-			}
-			r, err := decodeReceipt(key, it.Value())
-			if err != nil || len(key) != receiptKeyBytes {
-				l.corruptEntries.Add(1)
-				return true, nil
-			}
-			if !selected.omit.Contains(r.Dot) {
-				hashes := [2 * receiptHashBytes]byte(key[receiptKeyBytes-2*receiptHashBytes:])
-				page = append(page, wire.ReceiptEntry{KeyspaceID: keyspaceOfReceipt(key), Hashes: hashes, Receipt: r})
-			}
-			read++
-			if read >= limit {
-				next = bytes.Clone(key)
-			}
-			return next == nil, nil
-		})
-		if err != nil || next != nil {
-			break
+		if !inPeriods[0].omit.Contains(r.Dot) {
+			hashes := [2 * receiptHashBytes]byte(key[receiptKeyBytes-2*receiptHashBytes:])
+			page = append(page, wire.ReceiptEntry{KeyspaceID: keyspaceOfReceipt(key), Hashes: hashes, Receipt: r})
 		}
-	}
+		read++
+		if read >= limit {
+			next = bytes.Clone(key)
+		}
+		return next == nil, nil
+	})
 	return page, next, err
+}
+
+// seekRange advances an iterator until it is in one of some sorted ranges. It returns the ranges from that one on, or
+// none at the end. A backup asks for all keys of a tree, so most receipts need no seek.
+func seekRange(it *pebble.Iterator, ranges []receiptRange) []receiptRange {
+	for len(ranges) > 0 {
+		switch prefix := ranges[0].prefix; {
+		case bytes.HasPrefix(it.Key(), prefix):
+			return ranges
+		case bytes.Compare(it.Key(), prefix) > 0:
+			ranges = ranges[1:]
+		case !it.SeekGE(prefix):
+			return nil
+		}
+	}
+	return nil
 }
 
 // writeBackPartition moves the dirty receipts of a partition to the database.
