@@ -40,7 +40,8 @@ type feature struct {
 	keyspace string
 	// least is the least that the job needs. If it is nil, that is http.
 	least, http, goClient func(*user, job)
-	// command has the arguments of a command, with the variables of user.run. $new is an empty keyspace.
+	// command has the arguments of a command, with the variables of user.run. $new is an empty keyspace, and
+	// $merging one with rules and the keys, and a tenth more that were created twice.
 	command []string
 }
 
@@ -50,12 +51,18 @@ func features() []feature {
 	twoPuts := func(u *user, j job) {
 		u.request("PUT", j.path(), j.value, "X-Dynamo-Context", u.request("PUT", j.path(), j.value).Get("X-Dynamo-Context"))
 	}
+	twoBatches := func(u *user, j job) {
+		u.batchPut(j)
+		u.batchPut(j)
+	}
 	words := strings.Fields
 	return []feature{
 		{"get", documents, plainKeyspace, nil, (*user).get, (*user).goGet, words("kv get $keyspace $key")},
 		{"put", documents, "", nil, (*user).put, (*user).goPut, words("kv put $keyspace $key @$file.json")},
 		{"put, delete", documents, "", twoPuts, (*user).putDelete, (*user).goPutDelete, nil},
 		{"create, compare-and-set", documents, "", twoPuts, (*user).createSet, (*user).goCreateSet, nil},
+		{"put, put with its context under lww", documents, "", twoPuts, inKeyspace("lww", twoPuts), nil, nil},
+		{"two first puts, get", siblings, "", (*user).createTwice, inKeyspace("rules", (*user).createTwice), nil, nil},
 		{"update", documents, plainKeyspace, nil, (*user).update, (*user).goUpdate, nil},
 		{"operation", documents, "rules", (*user).update, (*user).operate, (*user).goOperate, words("kv update $keyspace $key " + increment)},
 		{"batch of puts", keys, "", nil, (*user).batchPut, (*user).goBatchPut, nil},
@@ -72,10 +79,16 @@ func features() []feature {
 		{"backup", keys, "keys", (*user).batchGet, nil, nil, words("backup $file.backup --keyspace $keyspace --full")},
 		{"restore", keys, "keys", (*user).batchPut, nil, nil, words("restore $file.backup --as $new")},
 		{"restore by writes", keys, "keys", (*user).batchPut, nil, nil, words("restore $file.backup --as $new --missing")},
+		{"switch to lww", keys, "keys", (*user).batchGet, nil, nil, words("keyspace update $merging --conflict lww")},
+		{onlyTypeScript + "get by bare fetch", documents, plainKeyspace, (*user).get, nil, nil, nil},
+		{onlyTypeScript + "editTogether, twice", versions, "", twoBatches, nil, nil, nil},
 		{"run of rules", siblings, "", (*user).parse, nil, nil, words("resolver run rules.yaml $file.json $file.json")},
 		{"run of a script", siblings, "", (*user).parse, nil, nil, words("resolver run script.js $file.json $file.json")},
 	}
 }
+
+// onlyTypeScript begins the names of the jobs that only Node.js runs.
+const onlyTypeScript = "TypeScript: "
 
 const increment = `{"add":{"n":1}}`
 
@@ -127,6 +140,33 @@ func (u *user) operate(j job) { u.request("POST", j.path(), []byte(increment)) }
 func (u *user) putDelete(j job) {
 	u.put(j)
 	u.request("DELETE", j.path(), nil)
+}
+
+func inKeyspace(keyspace string, call func(*user, job)) func(*user, job) {
+	return func(u *user, j job) {
+		j.Keyspace = keyspace
+		call(u, j)
+	}
+}
+
+// createTwice makes two concurrent first puts of a key, and reads it. Without rules, that returns both values.
+func (u *user) createTwice(j job) {
+	read := func(status int) string {
+		resp := u.open("GET", j.path(), nil)
+		defer resp.Body.Close()
+		if _, err := io.Copy(io.Discard, resp.Body); err != nil || resp.StatusCode != status {
+			u.t.Fatalf("GET %s: %s, %v", j.path(), resp.Status, err)
+		}
+		return resp.Header.Get("X-Dynamo-Context")
+	}
+	first, second := read(http.StatusNotFound), read(http.StatusNotFound)
+	u.request("PUT", j.path(), j.value, "X-Dynamo-Context", first)
+	u.request("PUT", j.path(), changeDigit(j.value), "X-Dynamo-Context", second)
+	if j.Keyspace == plainKeyspace {
+		read(http.StatusMultipleChoices)
+	} else {
+		read(http.StatusOK)
+	}
 }
 
 func (u *user) createSet(j job) {

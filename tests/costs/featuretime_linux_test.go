@@ -37,7 +37,7 @@ func TestFeatureTime(t *testing.T) {
 	typeScript := plain.startDriver("node", "../clients/testdata/features.mjs")
 	python := plain.startDriver("python3", "../clients/testdata/features.py")
 	for _, f := range slices.Repeat(features()[:2], 10) { // until Node.js has compiled the path of a request
-		plain.driverCalls(f, f.inputs[0], typeScript)()
+		plain.driverCalls(f, f.inputs[0], typeScript, true)()
 	}
 	fmt.Println("| feature | input | least | HTTP | encrypted nodes | Go | TypeScript | Python | command |\n" + strings.Repeat("| --- ", 9) + "|")
 	for _, f := range features() {
@@ -50,7 +50,8 @@ func TestFeatureTime(t *testing.T) {
 		for _, in := range f.inputs {
 			turns := []func() float64{
 				plain.calls(f, in, f.least), plain.calls(f, in, f.http), encrypted.calls(f, in, f.http), plain.calls(f, in, f.goClient),
-				plain.driverCalls(f, in, typeScript), plain.driverCalls(f, in, python), plain.commandCalls(f, in),
+				plain.driverCalls(f, in, typeScript, f.goClient != nil || strings.HasPrefix(f.name, onlyTypeScript)),
+				plain.driverCalls(f, in, python, f.goClient != nil), plain.commandCalls(f, in),
 				plain.commandCalls(feature{command: []string{"version"}}, input{bytes: 1}),
 			}
 			// The interfaces take turns. Other work only adds time, so the best turn counts.
@@ -105,6 +106,7 @@ func newUser(t *testing.T, yaml string) *user {
 	rules := cartResolver{name: "rules", resolverFile: resolverFile{content: []byte("n: sum\n"), extension: ".yaml"}}
 	u := &user{timedCluster: startTimedCluster(t, yaml, []cartResolver{rules}), prepared: map[string]bool{}}
 	u.goClient = u.Client(u.Nodes[0].ID)
+	u.command("keyspace", "create", "lww", "--conflict", "lww")
 	assert.OK(t, os.WriteFile(filepath.Join(u.Dir, "script.js"), []byte("export const merge3 = (base, a, b) => ({ ...a, ...b });\n"), 0o600))
 	return u
 }
@@ -205,8 +207,8 @@ func (u *user) calls(f feature, in input, call func(*user, job)) func() float64 
 	}
 }
 
-func (u *user) driverCalls(f feature, in input, driver func(turn any)) func() float64 {
-	if f.goClient == nil {
+func (u *user) driverCalls(f feature, in input, driver func(turn any), hasFeature bool) func() float64 {
+	if !hasFeature {
 		return nil
 	}
 	return func() float64 {
@@ -228,8 +230,22 @@ func (u *user) commandCalls(f feature, in input) func() float64 {
 			u.request("PUT", "/v1/keyspaces/"+keyspace, []byte("{}"))
 			defer u.request("DELETE", "/v1/keyspaces/"+keyspace, nil)
 		}
+		if i := slices.Index(args, "$merging"); i >= 0 {
+			args[i] = keyspace
+			u.createMerging(keyspace, j)
+			defer u.request("DELETE", "/v1/keyspaces/"+keyspace, nil)
+		}
 		return u.seconds(func() { u.run(j, args...) })
 	}
+}
+
+func (u *user) createMerging(keyspace string, j job) {
+	u.run(j, "resolver", "upload", keyspace, "rules.yaml", "--create")
+	u.batch(keyspace, j.puts())
+	for i := range j.Keys / 10 {
+		u.createTwice(job{Keyspace: keyspace, Key: fmt.Sprint("twice", i), value: j.value})
+	}
+	u.awaitIdle(time.Second) // the nodes check the resolver in the background
 }
 
 // run runs a command, in whose arguments $keyspace, $key and $file are those of j. A watch ends after j.Keys lines.

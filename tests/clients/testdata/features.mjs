@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { Client } from '../../../client/js/dist/index.js';
+import { OfflineCollection } from '../../../client/js/dist/offline.js';
 
 const client = new Client({ endpoints: [process.argv[2]], timeoutMs: 120000 });
 const json = { contentType: 'application/json' };
@@ -15,6 +16,24 @@ async function expectAll(job, elements) {
     count++;
   }
   if (count !== job.Keys) throw new Error(`got ${count} of ${job.Keys} keys`);
+}
+
+async function editTogether(job, value) {
+  const texts = new Map();
+  const storage = {
+    getItem: (name) => texts.get(name),
+    setItem: (name, text) => texts.set(name, text),
+    removeItem: (name) => texts.delete(name),
+    getAllKeys: () => [...texts.keys()],
+  };
+  const documents = await OfflineCollection.open(client, 'rules', job.Key, { storage });
+  await documents.whenSynced();
+  for (const change of [() => JSON.parse(value), (document) => ({ ...document, n: document.n + 1 })]) {
+    await OfflineCollection.editTogether(keys(job).map((key) => [documents, key, change]));
+    await documents.whenSynced();
+  }
+  if (documents.refused.length > 0) throw documents.refused[0].error;
+  await documents.close();
 }
 
 const features = {
@@ -43,6 +62,9 @@ const features = {
   list: (job) => expectAll(job, client.scan(job.Keyspace)),
   scan: (job) => expectAll(job, client.scan(job.Keyspace, { values: true })),
   'watch from a snapshot': (job) => expectAll(job, client.watch(job.Keyspace, { snapshot: true, values: true })),
+  'TypeScript: get by bare fetch': async (job) =>
+    (await fetch(`${process.argv[2]}/v1/kv/${job.Keyspace}/${job.Key}`)).arrayBuffer(),
+  'TypeScript: editTogether, twice': editTogether,
 };
 
 for await (const line of createInterface({ input: process.stdin })) {
