@@ -248,7 +248,7 @@ func (s *Stream) forward(ctx context.Context, sub *subscriber, caughtUp concurre
 		case <-cutOff:
 			return errIsolated
 		case <-sub.hubRolledBack:
-			return errWentBack
+			return errRolledBack
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-sub.hub.ctx.Done():

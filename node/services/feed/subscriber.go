@@ -28,8 +28,8 @@ const (
 // ErrSlow ends the stream of a client that does not keep up with the changes.
 var ErrSlow = errors.New("the client reads too slowly")
 
-// errWentBack ends a stream that may have shown keys which are gone without a tombstone.
-var errWentBack = &ResetError{"the disk of a member has gone back to an earlier state"}
+// errRolledBack ends a stream that may have shown keys which are gone without a tombstone.
+var errRolledBack = &ResetError{"the disk of a member has gone back to an earlier state"}
 
 // subscriber is the state of one stream in a hub.
 type subscriber struct {
@@ -300,7 +300,7 @@ func (s *subscriber) take() ([]*Event, cursor, error) {
 		return nil, cursor{}, ErrSlow
 	}
 	if s.rolledBack || s.hubRolledBack != h.mu.rolledBack {
-		return nil, cursor{}, errWentBack
+		return nil, cursor{}, errRolledBack
 	}
 	c := s.start
 	c.entries = make([]cursorEntry, 0, len(h.mu.members))
