@@ -9,7 +9,10 @@ import (
 	"dynamo/node/schema"
 )
 
-const headerBackup = "X-Dynamo-Backup"
+const (
+	headerBackup = "X-Dynamo-Backup"
+	headerStored = "X-Dynamo-Stored"
+)
 
 // setBackupNote serves offline devices, whose requests all have sloppy=false. It must follow the request's writes,
 // so that its time is not earlier than theirs.

@@ -57,41 +57,43 @@ func (c *request) makeOperation(r *coordinator.WriteRequest) error {
 	case mediaMergePatch:
 		r.Value.ContentType = media // lets modules compare it byte by byte
 	case mediaChange:
-		var value causal.Value
-		r.Base, value, err = decodeChange(r.Value.Bytes, ks.MaxValueBytes)
-		r.Value.Bytes, r.Value.ContentType = value.Bytes, value.ContentType
+		err = decodeChange(r, ks.MaxValueBytes)
 	}
 	return err
 }
 
-// decodeChange parses a change document.
-func decodeChange(body []byte, maxValueBytes int) (base *causal.Value, value causal.Value, err error) {
+// decodeChange replaces the Value of r, which is a change document, by its parts.
+func decodeChange(r *coordinator.WriteRequest, maxValueBytes int) error {
 	var doc schema.Change
-	if err := decodeJSON(body, &doc); err != nil {
-		return nil, value, err
+	if err := decodeJSON(r.Value.Bytes, &doc); err != nil {
+		return err
 	}
-	if doc.Value == nil {
-		return nil, value, badRequest("a change document requires value_base64")
+	if doc.Value == nil && doc.Stored.IsZero() {
+		return badRequest("a change document requires value_base64")
 	}
 	if err := checkContentType("content_type", doc.ContentType); err != nil {
-		return nil, value, err
+		return err
 	}
-	value = causal.Value{Bytes: *doc.Value, ContentType: safeContentType(doc.ContentType)}
-	base = &causal.Value{Deleted: true}
-	if doc.Base != nil {
-		base = &causal.Value{Bytes: *doc.Base, ContentType: value.ContentType}
-	}
-	if !doc.Time.IsZero() {
-		if doc.Time.UnixMilli() <= 0 {
-			return nil, value, badRequest("the time of a change document must be after 1970")
+	valueOf := func(bytes *[]byte) causal.Value {
+		if bytes == nil {
+			return causal.Value{Deleted: true}
 		}
-		base.TimeMs = uint64(doc.Time.UnixMilli())
+		return causal.Value{Bytes: *bytes, ContentType: safeContentType(doc.ContentType)}
+	}
+	base, value := valueOf(doc.Base), valueOf(doc.Value)
+	for _, t := range []time.Time{doc.Time, doc.Stored} {
+		if !t.IsZero() && t.UnixMilli() <= 0 {
+			return badRequest("the times of a change document must be after 1970")
+		}
 	}
 	if max(len(base.Bytes), len(value.Bytes)) > maxValueBytes {
 		detail := "the base or the value exceeds " + itoa(maxValueBytes) + " bytes (max_value_bytes)"
-		return nil, value, &problem.Error{Code: problem.TooLarge, Detail: detail}
+		return &problem.Error{Code: problem.TooLarge, Detail: detail}
 	}
-	return base, value, nil
+	base.TimeMs, r.StoredMs = uint64(max(doc.Time.UnixMilli(), 0)), uint64(max(doc.Stored.UnixMilli(), 0))
+	r.Base, r.BuildsOnLost = &base, doc.BuildsOnLost
+	r.Value.Bytes, r.Value.ContentType, r.Value.Deleted = value.Bytes, value.ContentType, value.Deleted
+	return nil
 }
 
 // idempotencyKey returns the Idempotency-Key header without quotes, or "" if there is none.

@@ -342,10 +342,13 @@ func TestGetIfMatch(t *testing.T) {
 
 func FuzzDecodeChange(f *testing.F) {
 	f.Add([]byte(`{"base_base64":"NQ==","value_base64":"Ng==","content_type":"a/b"}`))
+	f.Add([]byte(`{"stored":"2027-01-08T12:00:00Z"}`))
 	f.Add([]byte("null"))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		base, value, err := decodeChange(body, 8)
-		if err == nil && (len(base.Bytes) > 8 || len(value.Bytes) > 8 || value.ContentType != safeContentType(value.ContentType)) {
+		r := coordinator.WriteRequest{Value: causal.Value{Bytes: body}}
+		err := decodeChange(&r, 8)
+		base, value := r.Base, r.Value
+		if err == nil && (len(base.Bytes) > 8 || len(value.Bytes) > 8 || (!value.Deleted && value.ContentType != safeContentType(value.ContentType))) {
 			t.Errorf("accepted %v, %v", base, value)
 		}
 	})

@@ -49,6 +49,7 @@ func (v *View) Era(k Keyspace) schema.Era {
 func (s *State) RecordOrigins(ctx context.Context, k Keyspace, origins []schema.EraOrigin, isExact bool) error {
 	_, err := s.applyAndBroadcast(ctx, func(c *change) error {
 		body := eraBody{Era: schema.Era{ID: c.old.Era(k).ID, Origins: origins[:min(len(origins), maxEraOrigins)]}}
+		body.BeganMs = s.opts.ClusterNow().UnixMilli()
 		if isExact || slices.ContainsFunc(origins, func(o schema.EraOrigin) bool { return o.Era == body.ID }) {
 			body.ID = eraID(body.ID, s.opts.ClusterNow().UnixNano())
 		}

@@ -64,6 +64,8 @@ type BackupKeyspace struct {
 // Era is the life of a keyspace between two restores.
 type Era struct {
 	ID string `json:"id"`
+	// BeganMs is the end of its restore, or 0.
+	BeganMs int64 `json:"began_ms,omitempty"`
 	// Origins has the backup from which the era was restored, then that from which the backup's era was, and so on.
 	Origins []EraOrigin `json:"origins,omitempty"`
 }
@@ -73,6 +75,8 @@ type EraOrigin struct {
 	// Era is the ID of the era that it has copied. It is empty for a backup from before release 0.16.
 	Era     string    `json:"era,omitempty"`
 	Started time.Time `json:"started"`
+	// BeganMs is that of the era.
+	BeganMs int64 `json:"began_ms,omitempty"`
 	// IsRollback means that it was restored into its own cluster, so that the later writes were given up on purpose.
 	IsRollback bool `json:"rollback,omitempty"`
 }

@@ -126,8 +126,13 @@ type Change struct {
 	Base        *[]byte `json:"base_base64,omitempty"`
 	Value       *[]byte `json:"value_base64"`           // the client's value now
 	ContentType string  `json:"content_type,omitempty"` // of both values; by default application/octet-stream
-	// Time is the cluster's time just before the first attempt. The change is merged as one from that time.
+	// Time is the cluster's time just before the first attempt.
 	Time time.Time `json:"time,omitzero"`
+	// Stored marks a change that a restore has lost, with the time at which it was first stored. It gets that place
+	// among the other lost changes. Without a value, it is a delete.
+	Stored time.Time `json:"stored,omitzero"`
+	// BuildsOnLost marks a new change whose base may include lost ones. It follows them, even if they arrive later.
+	BuildsOnLost bool `json:"builds_on_lost,omitempty"`
 }
 
 // DeviceKeyPrefix begins an idempotency key that belongs to a device, and not to the user of the token. The rest of its
@@ -144,4 +149,6 @@ type BatchResult struct {
 	MaybeStored *bool  `json:"maybe_stored,omitempty"` // whether a failed write may still take effect
 	// Replayed marks the retry of a write that an earlier attempt has stored.
 	Replayed bool `json:"replayed,omitempty"`
+	// Stored is as in X-Dynamo-Stored.
+	Stored time.Time `json:"stored,omitzero"`
 }

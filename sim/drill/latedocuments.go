@@ -33,7 +33,11 @@ func lateDocumentDrills() []Drill {
 		drill("late-document-after-collection", lateDocumentAfterCollection),
 		drill("late-document-on-one-replica", lateDocumentOnOneReplica),
 		drill("late-document-after-rewrite", lateDocumentAfterRewrite),
+		drill("late-document-after-import", lateDocumentAfterImport),
 		drill("resent-document-is-older", resentDocumentIsOlder),
+		drill("resent-documents-keep-order", resentDocumentsKeepOrder),
+		drill("resent-document-keeps-correction", resentDocumentKeepsCorrection),
+		drill("resent-document-without-log", resentDocumentWithoutLog),
 	}
 }
 
@@ -64,6 +68,20 @@ func (c *counter) retryOf(d deviceChange) oracle.Request {
 	return q
 }
 
+// resendOf returns the request of a device for a change that a restore has lost.
+func (c *counter) resendOf(d deviceChange) oracle.Request {
+	var doc schema.Change
+	c.Must(json.Unmarshal(d.request.Body, &doc))
+	doc.Time, doc.Stored = d.first, d.first
+	d.request.Body, _ = json.Marshal(doc)
+	return d.request
+}
+
+func (c *counter) mergeCountBy(rule string) {
+	c.request(0, http.MethodPut, "/v1/keyspaces/"+oracle.Keyspace+"/resolver?check=warn", `{"count":"`+rule+`"}`, http.StatusOK)
+	c.Wait(2 * detectionDelay)
+}
+
 // expectStoredOnce sends a retry through all nodes. Only the first of them may store it.
 func (c *counter) expectStoredOnce(firstVia int, q oracle.Request) {
 	for i := range c.nodes {
@@ -84,11 +102,11 @@ func lateDocumentIsStored(c *counter) {
 	c.Wait(5 * time.Second)
 	first, second := c.newChange(20, 1, "till/2"), c.newChange(20, 2, "other/1")
 	c.Wait(weekend)
+	c.expectStoredOnce(0, retried(countDocument(20, 4, "outbox/1"), weekend))
 	c.expectStoredOnce(atFallback, c.retryOf(first))
 	if r := c.sendAlone(1, c.retryOf(second)); r.Status != http.StatusNoContent {
 		c.Errorf("a line of a batch: got %v", r)
 	}
-	c.expectStoredOnce(0, retried(countDocument(20, 4, "outbox/1"), weekend))
 	c.expectHealed(27)
 }
 
@@ -174,17 +192,79 @@ func lateDocumentAfterRewrite(c *counter) {
 	c.expectHealed(2)
 }
 
+// lateDocumentAfterImport gives an old key a value with the change, as an import from the cluster that had stored it does.
+func lateDocumentAfterImport(c *counter) {
+	c.send(0, countDocument(0, 1, "other/1"), http.StatusNoContent)
+	c.Wait(time.Minute)
+	first := c.opts.Now()
+	c.Wait(time.Second)
+	c.replace(0, 2)
+	c.Wait(weekend)
+	c.expectTooLate(1, retried(countDocument(1, 1, "outbox/1"), c.opts.Now().Sub(first)))
+	c.expectHealed(2)
+}
+
 // resentDocumentIsOlder sends changes again after another client has corrected the field, through each node.
 func resentDocumentIsOlder(c *counter) {
-	c.request(0, http.MethodPut, "/v1/keyspaces/"+oracle.Keyspace+"/resolver?check=warn", `{"count":"latest"}`, http.StatusOK)
-	c.Wait(2 * detectionDelay)
+	c.mergeCountBy("latest")
 	c.put(0, c.get(0, 0), 1)
 	for via := range c.nodes {
+		c.Wait(time.Second)
 		lost := c.newChange(1+via, 100, fmt.Sprint("till/", via))
 		c.Wait(time.Second)
 		c.put(0, c.get(0, 1+via), 2+via)
 		c.Wait(time.Second)
-		c.send(via, retried(c.retryOf(lost), 0), http.StatusNoContent)
+		c.send(via, c.resendOf(lost), http.StatusNoContent)
 		c.get(0, 2+via)
 	}
+}
+
+// resentDocumentsKeepOrder sends more changes than an object remembers, the last one first. That takes back all others.
+func resentDocumentsKeepOrder(c *counter) {
+	c.mergeCountBy("changed")
+	c.put(0, c.get(0, 0), 1)
+	var lost []deviceChange
+	for i := 1; i <= writesToEvictPast; i++ {
+		c.Wait(time.Millisecond)
+		lost = append(lost, c.newChange(i, 1, fmt.Sprint("till-", i, "/1")))
+	}
+	c.Wait(time.Millisecond)
+	lost = append(lost, c.newChange(1+writesToEvictPast, -writesToEvictPast, "last/1"))
+	c.Wait(time.Second)
+	// The restore would have given the key one time up to which its versions are the backup's.
+	c.MustDo(c.Node(c.nodes[0]).Backups().Restore(c.Ctx, oracle.Keyspace, schema.RestoreRequest{
+		Step: schema.RestoreFinishWrites, ID: "point", Origins: []schema.EraOrigin{{Era: "lost", Started: lost[0].first}},
+	}))
+	c.recordRestorePoint(0, 0)
+	c.Wait(detectionDelay)
+	for i := range lost {
+		c.send(i%len(c.nodes), c.resendOf(lost[(i+len(lost)-1)%len(lost)]), http.StatusNoContent)
+	}
+	c.get(0, 1)
+}
+
+// resentDocumentKeepsCorrection has a rule under which the greater value wins.
+func resentDocumentKeepsCorrection(c *counter) {
+	c.mergeCountBy("changed")
+	c.put(0, c.get(0, 0), 1)
+	c.Wait(time.Second)
+	lost := c.newChange(1, 100, "till/1")
+	c.Wait(time.Second)
+	c.put(0, c.get(0, 1), 2)
+	c.send(atFallback, c.resendOf(lost), http.StatusUnprocessableEntity)
+	c.get(0, 2)
+}
+
+// resentDocumentWithoutLog returns after the logs have dropped the key's versions. Only a counter needs no order.
+func resentDocumentWithoutLog(c *counter) {
+	c.put(0, c.get(0, 0), 1)
+	c.Wait(time.Second)
+	first, second := c.newChange(1, 1000, "till/1"), c.newChange(1001, 1000, "till/2")
+	c.Wait(time.Second)
+	c.increment(0, 1, writesToEvictPast)
+	c.Wait(weekend)
+	c.send(1, c.resendOf(first), http.StatusNoContent)
+	c.mergeCountBy("latest")
+	c.send(1, c.resendOf(second), http.StatusUnprocessableEntity)
+	c.get(0, 1001+writesToEvictPast)
 }

@@ -59,7 +59,7 @@ func (d *redo) redoDocument(v version, read, right causal.Value) (value causal.V
 		doc, err = causal.DecodeDocument(entry, v.Version)
 	}
 	isMissing, isActive := entry == nil || err != nil, doc.Resolver == d.Active
-	if isMissing || doc.LacksValues {
+	if isMissing || doc.LacksValues || doc.OrderMs != 0 { // a resent document was not merged into read alone
 		if isMissing || !isActive {
 			d.out.UnknownBases++
 		}

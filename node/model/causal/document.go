@@ -1,6 +1,7 @@
 package causal
 
 import (
+	"encoding/binary"
 	"iter"
 	"slices"
 )
@@ -18,20 +19,23 @@ import (
 //
 // The entry has the version's write id and time, and this value:
 //
-//	document := u8 flags (foundExpired, hasValues)  8 bytes resolver  [base value  base base]
+//	document := u8 flags (foundExpired, hasValues, hasOrder)  8 bytes resolver  [uvarint orderMs]  [base value  base base]
 //
-// The document's value is encoded like a stored base of the version, and its base like one of that value.
+// The document's value is encoded like a stored base of the version, and its base like one of that value. An order needs
+// storage format 8.
 
 // documentBit distinguishes the Seq in the dot of a document from that in the dot of its version.
 const documentBit = 1 << 60
 
 // maxDocumentBytes bounds the encoded values of a document. Beyond it they are left out, because the log stores
-// a large value as a small delta, and a client that formats it differently would multiply that size.
+// a large value as a small delta, and a client that formats it differently would multiply that size. Those of a
+// document with an order are always kept, because later merges need them.
 const maxDocumentBytes = 16 << 10
 
 const (
 	documentFoundExpired = 1 << iota
 	documentHasValues
+	documentHasOrder
 )
 
 // ResolverTag is the start of a resolver's hash.
@@ -46,16 +50,27 @@ type Document struct {
 	Resolver    ResolverTag
 	// FoundExpired means that the base of the version had expired, so the document was merged into no value.
 	FoundExpired bool
+	// OrderMs, if not 0, is the document's place among those that a restore has lost.
+	OrderMs uint64
 }
 
 // Encode returns the document for a [Draft] with the value result.
 func (doc *Document) Encode(result *Value) []byte {
 	values := slices.Concat(smallestBase(&doc.Value, result), smallestBase(&doc.Base, &doc.Value))
-	if len(values) > maxDocumentBytes {
+	if len(values) > maxDocumentBytes && doc.OrderMs == 0 {
 		values = nil
 	}
 	flags := flag(doc.FoundExpired, documentFoundExpired) | flag(values != nil, documentHasValues)
-	return slices.Concat([]byte{flags}, doc.Resolver[:], values)
+	var order []byte
+	if doc.OrderMs != 0 {
+		flags, order = flags|documentHasOrder, binary.AppendUvarint(nil, doc.OrderMs)
+	}
+	return slices.Concat([]byte{flags}, doc.Resolver[:], order, values)
+}
+
+// HasOrder reports whether the document in a log entry has OrderMs.
+func HasOrder(entry *Version) bool {
+	return len(entry.Bytes) > 0 && entry.Bytes[0]&documentHasOrder != 0
 }
 
 // smallestBase encodes base as a plain or packed difference from value.
@@ -117,9 +132,12 @@ func DecodeDocument(entry, v *Version) (Document, error) {
 	if entry.Change().ID != v.Change().ID || entry.TimeMs != v.TimeMs {
 		d.fail("document of another write")
 	}
-	flags := d.flags(documentFoundExpired | documentHasValues)
+	flags := d.flags(documentFoundExpired | documentHasValues | documentHasOrder)
 	doc := Document{FoundExpired: flags&documentFoundExpired != 0, LacksValues: flags&documentHasValues == 0}
 	copy(doc.Resolver[:], d.take(uint64(len(doc.Resolver))))
+	if flags&documentHasOrder != 0 {
+		doc.OrderMs = d.uvarint()
+	}
 	if !doc.LacksValues {
 		doc.Value = d.base(&v.Value)
 		doc.Base = d.base(&doc.Value)

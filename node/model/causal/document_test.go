@@ -36,11 +36,13 @@ func TestDocumentRoundTrip(t *testing.T) {
 			}
 		})
 		want := Document{Base: value.Draw(t, "base"), Value: value.Draw(t, "value"), Resolver: ResolverTag{7}, FoundExpired: rapid.Bool().Draw(t, "expired")}
+		want.OrderMs = rapid.Uint64().Draw(t, "order")
 		v, entry := logDocument(t, want, value.Draw(t, "result"))
 		got, err := DecodeDocument(&entry, &v)
 		assert.OK(t, err)
 		if got.Base.Compare(want.Base) != 0 || got.Value.Compare(want.Value) != 0 || got.LacksValues ||
-			got.Resolver != want.Resolver || got.FoundExpired != want.FoundExpired {
+			got.Resolver != want.Resolver || got.FoundExpired != want.FoundExpired ||
+			got.OrderMs != want.OrderMs || HasOrder(&entry) != (want.OrderMs != 0) {
 			t.Fatalf("got %+v, want %+v", got, want)
 		}
 		v.History.ID[0]++

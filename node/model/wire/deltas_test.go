@@ -29,6 +29,7 @@ func TestGoldenBytesOfDeltas(t *testing.T) {
 		{&Change{Write: Write{Target: target, RefuseIfGone: true}}, "00000000000000" + "40" + targetHex + "0000000000000000"},
 		{&Change{Write: Write{Target: target, MarkIfGone: true}}, "00000000000000" + "80" + targetHex + "0000000000000000"},
 		{&ChangeReply{WriteReply: WriteReply{Object: []byte{7}}, Brief: &BriefResult{"e", 5}}, "01070000" + "10" + "0165" + "05"},
+		{&ChangeReply{WriteReply: WriteReply{Object: []byte{7}}, StoredMs: 5}, "01070000" + "20" + "05"},
 	} {
 		b := tt.m.AppendTo(nil)
 		if got := hex.EncodeToString(b); got != tt.want {

@@ -90,8 +90,8 @@ func (d *Decoder) change() *Change {
 
 // ChangeReply answers Change and Checkpoint.
 //
-//	changeReply := writeReply  bytes inexact  u8 flags (1 local, 2 own, 4 replayed, 8 deferred, 16 brief)
-//	               [dots deferred]  [bytes etag  uvarint expiresMs]
+//	changeReply := writeReply  bytes inexact  u8 flags (1 local, 2 own, 4 replayed, 8 deferred, 16 brief, 32 stored)
+//	               [dots deferred]  [bytes etag  uvarint expiresMs]  [uvarint storedMs]
 type ChangeReply struct {
 	WriteReply
 	// Inexact is the reason why the write was not merged exactly, or empty.
@@ -104,6 +104,8 @@ type ChangeReply struct {
 	Deferred causal.Dots
 	// Brief, if not nil, takes the place of the values, and Object is the zero object. See Write.Brief.
 	Brief *BriefResult
+	// StoredMs, if not 0, is the time of the version that the write of a device has made. It needs storage format 8.
+	StoredMs uint64
 }
 
 // BriefResult has the parts of a write's response that depend on the stored values.
@@ -114,19 +116,22 @@ type BriefResult struct {
 
 // AppendTo implements Message.
 func (m *ChangeReply) AppendTo(dst []byte) []byte {
-	dst = AppendFlags(AppendBytes(m.WriteReply.AppendTo(dst), m.Inexact), m.Local, m.Own, m.Replayed, !m.Deferred.Empty(), m.Brief != nil)
+	dst = AppendFlags(AppendBytes(m.WriteReply.AppendTo(dst), m.Inexact), m.Local, m.Own, m.Replayed, !m.Deferred.Empty(), m.Brief != nil, m.StoredMs != 0)
 	if !m.Deferred.Empty() {
 		dst = causal.AppendDots(dst, m.Deferred)
 	}
 	if m.Brief != nil {
 		dst = binary.AppendUvarint(AppendBytes(dst, m.Brief.ETag), m.Brief.ExpiresMs)
 	}
+	if m.StoredMs != 0 {
+		dst = binary.AppendUvarint(dst, m.StoredMs)
+	}
 	return dst
 }
 
 func (d *Decoder) changeReply() *ChangeReply {
 	m := &ChangeReply{WriteReply: *d.writeReply(), Inexact: d.String()}
-	f := d.Flags(5)
+	f := d.Flags(6)
 	m.Local, m.Own, m.Replayed = f&1 != 0, f&2 != 0, f&4 != 0
 	if f&8 != 0 {
 		if m.Deferred = d.dots(); m.Deferred.Empty() {
@@ -136,6 +141,7 @@ func (d *Decoder) changeReply() *ChangeReply {
 	if f&16 != 0 {
 		m.Brief = &BriefResult{ETag: d.String(), ExpiresMs: d.Uvarint()}
 	}
+	m.StoredMs = d.optionalTime(f&32 != 0)
 	return m
 }
 

@@ -44,6 +44,8 @@ type outcome struct {
 	coordinator string
 	// replayed means that an earlier attempt had stored the write.
 	replayed bool
+	// storedMs is Response.StoredMs.
+	storedMs uint64
 	// fetchOwnVersion, if not nil, returns the value for object from the version log. It is set only
 	// between the key's queue and write.withOwnVersion.
 	fetchOwnVersion func(context.Context) causal.Object
@@ -83,6 +85,7 @@ func (w *write) response(out outcome) Response {
 		ExpiresMs: w.storedDeadline(w.p.Visible(out.object), out.replayed),
 		Replayed:  out.replayed,
 		Deferred:  out.deferred,
+		StoredMs:  out.storedMs,
 
 		Coordinator: out.coordinator,
 	}

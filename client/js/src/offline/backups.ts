@@ -45,6 +45,9 @@ export function parseBackups(header: string | null): Backups | undefined {
   return { era, now, last: number('backup'), format: number('format'), restored: number('restored'), origins };
 }
 
+/** From then on, all nodes know the idempotency keys of devices, and the times of a change. */
+export const hasFormat8 = (backups?: Backups): boolean => (backups?.format ?? 0) >= 8;
+
 /** Tells what the restores since a moment may have done to the writes up to it. */
 export function fateOf({ era, at }: Moment, backups: Backups): 'intact' | 'lost' | 'rolledBack' {
   const { origins } = backups;

@@ -6,10 +6,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { Client, signToken } from 'dynamo-client';
 import { OfflineCollection } from 'dynamo-client/offline';
+import { randomOf } from '../simulation/random.js';
 
 const { DYNAMO_ENDPOINT, DYNAMO_CONTROL, DYNAMO_TOKEN, DYNAMO_BIN, SIGNING_KEY, BACKUPS } = process.env;
 /** A change that follows a backup by this long is known to be missing from it. */
 const MARGIN_MS = 8000;
+const SEED = Number(process.env.TEST_SEED ?? Math.floor(Math.random() * 2 ** 31));
 const OPTIONS = { timeout: 600000 };
 
 const office = new Client({ endpoints: [DYNAMO_ENDPOINT], token: DYNAMO_TOKEN, timeoutMs: 60000 });
@@ -40,10 +42,10 @@ async function dynamo(...args) {
   return (await promisify(execFile)(DYNAMO_BIN, args)).stderr;
 }
 
-async function openDevice(t, name, prefix) {
-  const device = { isOnline: true, user: 'ann' };
+/** A device with the `texts` of another is offline at first. */
+async function openDevice(t, name, prefix, texts = new Map()) {
+  const device = { isOnline: texts.size === 0, user: 'ann', texts };
   devices.set(name, device);
-  const texts = new Map();
   const storage = {
     getItem: (name) => texts.get(name),
     setItem: (name, text) => texts.set(name, text),
@@ -59,7 +61,7 @@ async function openDevice(t, name, prefix) {
     device.isOnline = true;
     await docs.whenSynced();
   };
-  await sync();
+  if (device.isOnline) await sync();
   const edit = async (key, change) => {
     await (change ? docs.edit(prefix + key, change) : docs.delete(prefix + key));
     if (device.isOnline && !device.onLostResponse) await docs.whenSynced();
@@ -75,18 +77,18 @@ async function openDevice(t, name, prefix) {
   return Object.assign(device, { docs, sync, edit, add, addWithoutResponse, refused });
 }
 
-async function stored(prefix) {
-  const numbers = {};
+async function stored(prefix, part = ({ n }) => n) {
+  const parts = {};
   for await (const { key, value } of office.scan('shop', { prefix, values: true }))
-    numbers[key.slice(prefix.length)] = value.json().n;
-  return numbers;
+    parts[key.slice(prefix.length)] = part(value.json());
+  return parts;
 }
 
 const put = (key, value) =>
   office.put('shop', key, JSON.stringify(value), { contentType: 'application/json', replace: true });
 
 await office.putKeyspace('shop', { strict: true });
-await office.uploadResolver('shop', { rules: 'n: sum\nstatus: latest' });
+await office.uploadResolver('shop', { rules: 'n: sum\nstatus: latest\nlines: list by id\ntags: set' });
 
 test('a lost response counts once across the activation of format 8, and a change of user', OPTIONS, async (t) => {
   const [same, other] = [await openDevice(t, 'same', 'user/'), await openDevice(t, 'other', 'user/')];
@@ -145,6 +147,100 @@ test('devices send again what a lost cluster had, also after a second restore', 
   await dynamo('restore', location);
   for (const device of [creator, editor]) await device.sync();
   assert.deepEqual([await stored('lost/'), creator.refused(), editor.refused()], [want, [], [byOffice]]);
+});
+
+const whole = (value) => value;
+const newOrder = () => ({ n: 0, status: 'a', note: 'a', lines: [], tags: [] });
+
+/** The store's own values before the loss are the oracle. Only a document that has had a delete may have refusals. */
+test(`the order in which devices return does not matter, TEST_SEED=${SEED}`, OPTIONS, async (t) => {
+  const { below, pick } = randomOf(SEED);
+  const [prefix, location, names] = ['any/', `${BACKUPS}/any`, ['a', 'b', 'c']];
+  const keys = Array.from({ length: 24 }, (_, i) => `k${i}`);
+  const mayBeDeleted = (key) => keys.indexOf(key) % 3 === 0;
+  for (const key of keys.slice(0, 12)) await put(prefix + key, newOrder());
+  const tills = await Promise.all(names.map((name) => openDevice(t, name, prefix)));
+  await dynamo('backup', location);
+  await sleep(MARGIN_MS);
+
+  let id = 0;
+  const changes = [
+    (order) => (order.n += below(9) - 4),
+    (order) => (order.status = pick(names)),
+    (order) => (order.note = pick(names)),
+    (order) => order.lines.push({ id: ++id, note: 'a' }),
+    (order) => order.lines.pop(),
+    (order) => Object.assign(order.lines[0] ?? {}, { note: pick(names) }),
+    (order, tag = pick(names)) => {
+      order.tags = order.tags.includes(tag) ? order.tags.filter((t) => t !== tag) : [...order.tags, tag].sort();
+    },
+  ];
+  const change = ({ docs }, key) => {
+    if (!docs.values.has(prefix + key)) return docs.edit(prefix + key, newOrder);
+    if (mayBeDeleted(key) && !below(5)) return docs.delete(prefix + key);
+    return docs.edit(prefix + key, (order) => void pick(changes)(order));
+  };
+  for (let step = 0; step < 16; step++) {
+    // The edits of those who are active together are concurrent. The others' bases have them.
+    const active = [...new Set([pick(tills), pick(tills)])];
+    for (const till of active) await till.sync();
+    for (const till of active) for (const key of keys) await change(till, key);
+    await Promise.all(active.map((till) => till.sync()));
+    for (const { docs } of active) await docs.dismiss();
+  }
+  for (const till of tills) await till.sync();
+  const before = await stored(prefix, whole);
+  for (const { docs } of tills) await docs.close();
+
+  for (const order of ['abc', 'acb', 'bac', 'bca', 'cab', 'cba', 'at once']) {
+    await control('lose');
+    await dynamo('restore', location);
+    const back = await Promise.all(names.map((name, i) => openDevice(t, name, prefix, new Map(tills[i].texts))));
+    if (order !== 'at once') for (const name of order) await devices.get(name).sync();
+    for (let i = 0; i < back.length; i++) await Promise.all(back.map((till) => till.sync()));
+    const after = await stored(prefix, whole);
+    const refused = back.flatMap(({ docs }) => docs.refused);
+    for (const key of keys) {
+      const errors = refused.filter((refusal) => refusal.key === prefix + key).map(({ error }) => error.message);
+      if (mayBeDeleted(key) && errors.length > 0) t.diagnostic(`${order}: ${key}: ${errors[0]}`);
+      else assert.deepEqual({ key, order, value: after[key], errors }, { key, order, value: before[key], errors: [] });
+    }
+    for (const { docs } of back) await docs.close();
+  }
+});
+
+test('a lost edit undoes neither a correction nor an unsent edit that builds on it', OPTIONS, async (t) => {
+  const [prefix, location] = ['fix/', `${BACKUPS}/fix`];
+  const lines = (note) => ({ lines: [{ id: 1, note }] });
+  // Without a rule, the greater value wins.
+  const cases = {
+    latest: { lost: { status: 'z' }, correction: { status: 'b' }, want: { status: 'b' } },
+    smaller: { lost: { note: 'b', n: 1 }, correction: { note: 'z' }, want: { note: 'z', n: 1 } },
+    greater: { lost: { note: 'z' }, correction: { note: 'b' }, want: { note: 'b' }, isRefused: true },
+    entry: { lost: lines('z'), correction: lines('b'), want: lines('b'), isRefused: true },
+    removed: { lost: lines('z'), correction: { lines: [] }, want: { lines: [] }, isRefused: true },
+    same: { lost: { note: 'z', n: 1 }, correction: { note: 'z', n: 2 }, want: { note: 'z', n: 3 } },
+    other: { lost: { status: 'z' }, correction: { note: 'b' }, want: { status: 'z', note: 'b' } },
+    unsent: { lost: { status: 'z', note: 'z' }, unsent: { status: 'a', note: 'a' }, want: {} },
+  };
+  const first = { ...newOrder(), ...lines('a') };
+  const each = Object.entries(cases);
+  for (const [key] of each) await put(prefix + key, first);
+  const [a, b] = [await openDevice(t, 'a', prefix), await openDevice(t, 'b', prefix)];
+  await dynamo('backup', location);
+  await sleep(MARGIN_MS);
+  for (const [key, { lost }] of each) await a.edit(key, (order) => ({ ...order, ...lost }));
+  await b.sync();
+  a.isOnline = b.isOnline = false;
+  for (const [key, { unsent }] of each) if (unsent) await b.edit(key, (order) => ({ ...order, ...unsent }));
+  await control('lose');
+  await dynamo('restore', location);
+  for (const [key, { correction }] of each) if (correction) await put(prefix + key, { ...first, ...correction });
+  for (const device of [b, a]) await device.sync();
+  const want = Object.fromEntries(each.map(([key, { want }]) => [key, { ...first, ...want }]));
+  assert.deepEqual(await stored(prefix, whole), want);
+  const refusedKeys = each.filter(([, { isRefused }]) => isRefused).map(([key]) => key);
+  assert.deepEqual([a.refused().map(([key]) => key), b.refused()], [refusedKeys.sort(), []]);
 });
 
 test('a rollback stays, and the edits that build on a lost one are refused', OPTIONS, async (t) => {

@@ -70,14 +70,15 @@ export class DocumentNode {
     if ((if_none_match && entry) || (if_match && if_match !== entry?.etag)) {
       return failure(412, 'precondition_failed', { maybe_stored: false });
     }
+    const change = op === 'delete' ? {} : JSON.parse(decode(value_base64));
+    const [base, value] = [change.base_base64, change.value_base64].map((text) => JSON.parse(decode(text)));
+    if (change.stored && base && !entry) return failure(412, 'precondition_failed');
     this.receipts.add(receipt);
-    if (op === 'delete') {
-      assert.ok(if_match);
+    if (!change.value_base64) {
+      assert.ok(if_match ?? change.stored);
       this.store(key, null);
       return { status: 204 };
     }
-    const change = JSON.parse(decode(value_base64));
-    const [base, value] = [change.base_base64, change.value_base64].map((text) => JSON.parse(decode(text)));
     const merged = { ...this.value(key) };
     for (const [name, field] of Object.entries(value)) {
       if (name === 'n') merged.n = (merged.n ?? 0) + field - (base?.n ?? 0);

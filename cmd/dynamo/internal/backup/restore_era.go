@@ -14,7 +14,7 @@ func (r *restoreRun) originsOf(k *source, catalog schema.BackupCatalog) []schema
 	if !catalog.HasEras || (isByWrites && r.filter() != nil) || r.writesIntoOrigin(k, catalog) {
 		return nil
 	}
-	origin := schema.EraOrigin{Era: k.Era.ID, Started: k.point.Manifest.Time, IsRollback: k.point.IsOf(catalog)}
+	origin := schema.EraOrigin{Era: k.Era.ID, BeganMs: k.Era.BeganMs, Started: k.point.Manifest.Time, IsRollback: k.point.IsOf(catalog)}
 	return append([]schema.EraOrigin{origin}, k.Era.Origins...)
 }
 
