@@ -28,6 +28,7 @@ func TestConsoleEveryday(t *testing.T) {
 	t.Run("ActivateAndLeave", s.testActivateAndLeave)
 	t.Run("NewKeyspace", s.testNewKeyspace)
 	t.Run("PolicyAfterRemoval", s.testPolicyAfterRemoval)
+	t.Run("LateBody", s.testLateBody)
 	t.Run("TokenCharacters", s.testTokenCharacters)
 	t.Run("LinkToAncestors", s.testLinkToAncestors)
 	t.Run("ControlsInMessages", s.testControlsInMessages)
@@ -131,6 +132,17 @@ func (s *suite) testPolicyAfterRemoval(t *testing.T) {
 	p.waitForText("None. Clients get the siblings.")
 	p.click(link("Keyspaces"))
 	p.waitForText("latest siblings")
+}
+
+// The time limit of a request ends between the headers and the body of its response.
+func (s *suite) testLateBody(t *testing.T) {
+	p := s.openWithToasts(t, s.page("keyspaces"))
+	p.fill(field("Name"), "later")
+	p.onNextWrite(`async (send) => new Response(new ReadableStream({
+		start: (body) => body.error(new DOMException('signal timed out', 'TimeoutError')),
+	}), await send())`)
+	p.click(button("Create"))
+	p.waitForText("The response did not arrive in full")
 }
 
 func (s *suite) testTokenCharacters(t *testing.T) {
