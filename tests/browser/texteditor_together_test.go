@@ -334,7 +334,10 @@ func (s *editorSuite) testRecipe(t *testing.T) {
 		_, rest, _ := strings.Cut(string(manual), "Save this as `"+name+"`:\n\n```")
 		_, rest, _ = strings.Cut(rest, "\n")
 		code, _, _ := strings.Cut(rest, "```")
-		return strings.NewReplacer("http://127.0.0.1:8001", s.issuer, "http://127.0.0.1:7131", s.Nodes[0].URL(), "users/", "private/").Replace(code)
+		return strings.NewReplacer(
+			"http://127.0.0.1:8001", s.issuer, "http://127.0.0.1:7131", s.Nodes[0].URL(), "users/", "private/",
+			"./quill.js", "./text-editor/web/quill.js",
+		).Replace(code)
 	}
 	dir := t.TempDir()
 	assert.OK(t, os.WriteFile(filepath.Join(dir, "index.html"), []byte(file("index.html")), 0o600))

@@ -4,7 +4,8 @@
 import { DynamoError } from 'dynamo-client';
 import { Delta } from 'quill';
 import * as Y from 'yjs';
-import { contentOf, KEYSPACE } from './library.js';
+import { KEYSPACE } from './library.js';
+import { contentOf } from './quill.js';
 
 /** @typedef {Record<string, unknown>} Formats */
 

@@ -1,5 +1,6 @@
 /** @import { Client } from 'dynamo-client' */
 import * as Y from 'yjs';
+import { contentOf } from './quill.js';
 
 export const KEYSPACE = 'docs';
 
@@ -71,6 +72,3 @@ function newDocument(prefix, title) {
 
 /** @param {string} key */
 export const titleOf = (key) => key.slice(key.lastIndexOf('/') + 1);
-
-/** Returns the text that the editor is bound to. @param {Y.Doc} doc */
-export const contentOf = (doc) => doc.getText();

@@ -2,8 +2,7 @@
 import Quill from 'quill';
 import { Awareness } from 'y-protocols/awareness';
 import * as Y from 'yjs';
-import { contentOf } from '../../../examples/text-editor/web/library.js';
-import { bind, createQuill } from '../../../examples/text-editor/web/quill.js';
+import { bind, contentOf, createQuill } from '../../../examples/text-editor/web/quill.js';
 
 const LINE_FORMATS = [
   ['header', 1],
