@@ -58,6 +58,13 @@ func unfinishedChanges(v *cluster.View) []schema.WaitReason {
 			add(member, "the transfers of its change to finish")
 		}
 	}
+	if len(changes) == 0 {
+		for _, member := range v.Former {
+			if v.Ring.Tokens(member.ID) > 0 {
+				add(member, "its partitions to be reassigned")
+			}
+		}
+	}
 	return changes
 }
 

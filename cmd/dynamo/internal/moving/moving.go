@@ -170,7 +170,7 @@ func (s Source) Await(ctx context.Context, want map[string]string, out io.Writer
 			if err := checkCancelled(statuses, want, started); err != nil {
 				return err
 			}
-			if !t.Moving && reached(statuses, want) && !isWaiting(t, want) {
+			if !t.Moving && reached(statuses, want) && !isWaiting(t, want) && !hasDataToMove(info, want) {
 				meter.Printf("done: %s", memberStatuses(statuses, want))
 				return nil
 			}
@@ -219,6 +219,14 @@ func checkCancelled(statuses, want map[string]string, started map[string]bool) e
 // isWaiting reports whether a member in want still has a pending change.
 func isWaiting(t schema.Transfers, want map[string]string) bool {
 	return slices.ContainsFunc(t.Waiting, func(w schema.WaitReason) bool { return want[w.Node] != "" })
+}
+
+// hasDataToMove reports whether data is moving, or a removed member in want still owns partitions. The list of
+// transfers may come from another node than info, which has not learned of the change yet.
+func hasDataToMove(info schema.ClusterInfo, want map[string]string) bool {
+	return info.Moving || slices.ContainsFunc(info.Members, func(m schema.MemberInfo) bool {
+		return want[m.ID] == "removed" && m.Partitions > 0
+	})
 }
 
 func reached(statuses, want map[string]string) bool {
