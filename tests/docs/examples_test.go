@@ -17,7 +17,11 @@ type example struct {
 
 // fails reports whether the documented output ends with an error message of the CLI.
 func (e example) fails() bool {
-	return len(e.output) > 0 && strings.HasPrefix(e.output[len(e.output)-1], "dynamo: ")
+	if len(e.output) == 0 {
+		return false
+	}
+	last := e.output[len(e.output)-1]
+	return strings.HasPrefix(last, "dynamo: ") && !strings.HasPrefix(last, "dynamo: done: ")
 }
 
 // launchesCluster reports whether the command runs until it is interrupted.
