@@ -26,8 +26,8 @@ type Actor struct {
 
 // Compare orders actors by node, incarnation and sequence.
 func (a Actor) Compare(b Actor) int {
-	if c := bytes.Compare(a.Node[:], b.Node[:]); c != 0 {
-		return c
+	if a.Node != b.Node {
+		return bytes.Compare(a.Node[:], b.Node[:])
 	}
 	if c := cmp.Compare(a.Incarnation, b.Incarnation); c != 0 {
 		return c

@@ -107,7 +107,19 @@ func (s Dots) Union(t Dots) Dots {
 	case len(t) == 0:
 		return s
 	}
-	return append(append(make(Dots, 0, len(s)+len(t)), s...), t...).normal()
+	out := make(Dots, 0, len(s)+len(t))
+	for len(s) > 0 || len(t) > 0 {
+		if len(s) == 0 || (len(t) > 0 && compareRanges(t[0], s[0]) < 0) {
+			s, t = t, s
+		}
+		if last := len(out) - 1; last >= 0 && s[0].From <= out[last].To+1 && s[0].Actor == out[last].Actor {
+			out[last].To = max(out[last].To, s[0].To)
+		} else {
+			out = append(out, s[0])
+		}
+		s = s[1:]
+	}
+	return out
 }
 
 // Intersect returns the dots that are in both.
