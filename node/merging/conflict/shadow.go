@@ -157,9 +157,7 @@ func (h *shadow) close() {
 // enqueueShadow queues a conflict and the active resolver's result for the keyspace's shadow, if
 // any. It never blocks.
 func (s *Merger) enqueueShadow(p Policy, key []byte, in siblings, active Result) {
-	s.shadows.mu.RLock()
-	h := s.shadows.mu.byKeyspace[p.Keyspace]
-	s.shadows.mu.RUnlock()
+	h := s.shadowOf(p.Keyspace)
 	if h == nil || active.Code == string(resolver.CodeCanceled) || active.Code == CodePending {
 		return
 	}
@@ -272,4 +270,11 @@ func shadowResult(res Result) schema.ShadowResult {
 	}
 	b := res.Value.Bytes
 	return schema.ShadowResult{Status: "value", Value: bytes.Clone(b[:min(len(b), exampleBytes)]), ContentType: res.Value.ContentType}
+}
+
+// shadowOf returns the shadow of a keyspace, or nil.
+func (s *Merger) shadowOf(keyspace string) *shadow {
+	s.shadows.mu.RLock()
+	defer s.shadows.mu.RUnlock()
+	return s.shadows.mu.byKeyspace[keyspace]
 }

@@ -45,6 +45,12 @@ func (s *Merger) NeedsBase(p Policy) (needsBase, isKnown bool) {
 	return t.isRules || t.features&resolver.FeatureMerge3 != 0, isKnown
 }
 
+// IsRules reports whether the policy's resolver has been compiled, and consists of merge rules.
+func (s *Merger) IsRules(p Policy) bool {
+	t, _ := s.modules.traits(p.Module)
+	return t.isRules
+}
+
 // expectsBase reports whether the policy has exact merges, and a loaded resolver that needs a base.
 func (s *Merger) expectsBase(p Policy) bool {
 	needsBase, _ := s.NeedsBase(p)

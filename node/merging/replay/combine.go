@@ -36,6 +36,8 @@ type branch struct {
 	// blind counts the writes without a context.
 	blind  int
 	resets int
+	// creations counts the writes with the flag [causal.Creates].
+	creations int
 	// flags has the flags of all writes.
 	flags causal.WriteFlags
 	// reusesContext means that the other side has a different write with the context of one of these, and that
@@ -64,6 +66,9 @@ func (b *branch) add(s causal.Summary, isCopy bool) {
 	b.flags |= s.Flags
 	if isReset(s) {
 		b.resets++
+	}
+	if s.Creates() {
+		b.creations++
 	}
 	if isCopy {
 		b.copies = appendForReplay(b.copies, s.Dot)
@@ -204,6 +209,8 @@ func (r *Replayer) combine(a State, b version) (causal.Value, error) {
 	// A side with old versions cannot be replayed. A side with writes that have no context should be,
 	// because a three-way merge would add them up as if they were changes.
 	switch {
+	case onlyA.creations > 0 && onlyB.creations > 0 && onlyA.blind+onlyB.blind == 0:
+		return r.tryStrategies([]strategy{replayB, replayA}) // only a replay counts equal creations once
 	case onlyA.hasOld && onlyB.blind > 0:
 		return replayB()
 	case onlyA.hasOld:

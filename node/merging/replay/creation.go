@@ -16,6 +16,11 @@ import (
 // A coordinator that reaches only fallbacks cannot know whether the key has a value. Its creation remains a write without
 // a context, and a merge in which it meets a value is marked.
 
+// isCreation reports whether a write may have created its key. Before storage format 8, creations had no flag.
+func isCreation(s causal.Summary) bool {
+	return s.Creates() || (s.Kind == causal.KindNoContext && !s.Flags.Has(causal.InTimeOrder))
+}
+
 // isNewCreation reports whether w is a creation on a key that is known to have no value. The retry of one whose value has
 // been deleted since is not: it stays a write without a context, for which Put finds the first attempt.
 func (p *Planner) isNewCreation(w Write) bool {

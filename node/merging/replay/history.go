@@ -296,26 +296,30 @@ func (h *history) scanWrites(dots causal.Dots, visit func(causal.Summary)) error
 }
 
 func (h *history) scanPages(dots causal.Dots, visit func(causal.Summary)) error {
-	h.decodePast(dots)
-	h.summarize()
-	visitWrite := func(s causal.Summary) {
+	return h.scanVersions(dots, func(s causal.Summary) {
 		if s.Kind.IsWrite() {
 			h.noteDelete(s)
 			visit(s)
 		}
-	}
+	})
+}
+
+// scanVersions is like scanPages, but also visits the versions that are no writes.
+func (h *history) scanVersions(dots causal.Dots, visit func(causal.Summary)) error {
+	h.decodePast(dots)
+	h.summarize()
 	var page []causal.Dot
 	for d := range dots.All() {
 		if s, ok := h.summaries[d]; ok {
-			visitWrite(s)
+			visit(s)
 		} else if page = append(page, d); len(page) == PageDots {
-			if err := h.scanLog(causal.DotsOf(page...), visitWrite); err != nil {
+			if err := h.scanLog(causal.DotsOf(page...), visit); err != nil {
 				return err
 			}
 			page = page[:0]
 		}
 	}
-	return h.scanLog(causal.DotsOf(page...), visitWrite)
+	return h.scanLog(causal.DotsOf(page...), visit)
 }
 
 func (h *history) scanLog(page causal.Dots, visit func(causal.Summary)) error {

@@ -67,7 +67,8 @@ func hasUnrelatedOldValues(heads []version) bool {
 // mergeUntraced merges two values whose ancestor is missing for the given reason, and marks the result.
 func (r *Replayer) mergeUntraced(s State, v version, reason error) (causal.Value, error) {
 	isSameWrite := s.Value.SameContent(&v.Value) && s.Value.TimeMs == v.TimeMs
-	if r.resolver.RequiresBase && !s.Value.Deleted && !v.Deleted && !isSameWrite {
+	refuses := r.resolver.RequiresBase || (r.resolver.NeedsBase && v.isInTimeOrder()) // no earlier release has shown v
+	if refuses && !s.Value.Deleted && !v.Deleted && !isSameWrite {
 		return causal.Value{}, reason
 	}
 	r.Inexact = InexactLegacy

@@ -188,6 +188,9 @@ func (d *redo) fix(v version) error {
 	if v.kind() != causal.KindCheckpoint {
 		history.Change = causal.ChangeFrom(v.Summary().ID, right, fixed.Value)
 		history.Flags = v.Change().Flags
+		if (history.Kind == causal.KindFromBase) != (v.kind() == causal.KindFromBase) {
+			history.Flags &^= causal.Adds // it would get its other meaning
+		}
 	}
 	d.bytes += d.fixed.set(v, fixed)
 	if d.bytes > 2*maxTimelineBytes {

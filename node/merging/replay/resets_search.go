@@ -9,7 +9,7 @@ import (
 // resetIndex caches where the resets of a key are, so that a replay searches each dot only once.
 type resetIndex struct {
 	// searched are the dots for which the next two fields are complete.
-	searched causal.Dots
+	searched searchedDots
 	// resets are the dots of all resets except the detached ones. detached are those of the detached ones that have
 	// the flag [causal.Reset].
 	resets   dotList
@@ -55,9 +55,8 @@ func (h *history) hasDetachedReset(dots causal.Dots) bool {
 
 // indexResets adds the resets among dots to the index. See scanRecent for sinceMs.
 func (h *history) indexResets(dots causal.Dots, sinceMs func() uint64) error {
-	unsearched := dots.Minus(h.index.searched)
 	var resets, detached []causal.Dot
-	old, err := h.scanRecent(unsearched, sinceMs, func(s causal.Summary) {
+	err := h.index.searched.extend(h, dots, sinceMs, func(s causal.Summary) {
 		switch {
 		case !isReset(s) || s.Kind == causal.KindNoContext:
 		case s.Kind != causal.KindDetached:
@@ -73,9 +72,6 @@ func (h *history) indexResets(dots causal.Dots, sinceMs func() uint64) error {
 		h.index.resets.add(d)
 	}
 	h.index.detached = h.index.detached.Union(causal.DotsOf(detached...))
-	if old.Empty() { // otherwise the gaps are harmless only at this time
-		h.index.searched = h.index.searched.Union(unsearched)
-	}
 	return nil
 }
 

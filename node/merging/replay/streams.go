@@ -4,19 +4,26 @@ import (
 	"cmp"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/model/causal"
 )
 
-// streams yields a set of versions in time order; see timeorder.go. It holds one page of each actor's versions.
+// maxHeldBesideStreams is like maxHeldVersions. It is small because every lookup searches those versions, and most can be
+// had again from the pages.
+const maxHeldBesideStreams = 16
+
+// streams yields a set of versions in time order; see timeorder.go. It holds two pages of each actor's versions.
 type streams struct {
 	r      *Replayer
-	actors []stream
+	actors []*stream
 }
 
 // stream has the remaining versions of one actor.
 type stream struct {
 	page   []version
 	unread causal.Dots
+	// recent has the last two pages, whole.
+	recent [2][]version
 	// size is the length of the next page.
 	size uint64
 }
@@ -25,9 +32,9 @@ func newStreams(r *Replayer, dots causal.Dots) *streams {
 	s := &streams{r: r}
 	for i, d := range dots {
 		if i == 0 || d.Actor != dots[i-1].Actor {
-			s.actors = append(s.actors, stream{size: 1})
+			s.actors = append(s.actors, &stream{size: 1})
 		}
-		last := &s.actors[len(s.actors)-1]
+		last := s.actors[len(s.actors)-1]
 		last.unread = append(last.unread, d)
 	}
 	return s
@@ -38,9 +45,8 @@ func (s *streams) next(todo causal.Dots) (version, error) {
 	if err := s.fill(); err != nil {
 		return version{}, err
 	}
-	slices.SortFunc(s.actors, func(a, b stream) int { return timeOrder(a.page[0], b.page[0]) })
-	for i := range s.actors {
-		a := &s.actors[i]
+	slices.SortFunc(s.actors, func(a, b *stream) int { return timeOrder(a.page[0], b.page[0]) })
+	for _, a := range s.actors {
 		if v := a.page[0]; v.seen.Intersect(todo).SubsetOf(v.Label) {
 			a.page = a.page[1:]
 			return v, nil
@@ -51,7 +57,7 @@ func (s *streams) next(todo causal.Dots) (version, error) {
 
 // fill reads the next page of each actor that has used up its last one, with one request.
 func (s *streams) fill() error {
-	s.actors = slices.DeleteFunc(s.actors, func(a stream) bool { return len(a.page) == 0 && a.unread.Empty() })
+	s.actors = slices.DeleteFunc(s.actors, func(a *stream) bool { return len(a.page) == 0 && a.unread.Empty() })
 	var wanted causal.Dots
 	for _, a := range s.actors {
 		if len(a.page) == 0 {
@@ -62,26 +68,23 @@ func (s *streams) fill() error {
 		return nil
 	}
 	found := s.r.read(wanted)
-	for i := range s.actors {
-		a := &s.actors[i]
+	for _, a := range s.actors {
 		if len(a.page) > 0 {
 			continue
 		}
 		// A log returns only a part of a page whose values are too large.
 		dots := earliest(a.unread, a.size)
-		for d := range dots.All() {
-			v, ok := found[d]
-			if !ok {
-				break
-			}
-			a.page = append(a.page, v)
-		}
+		a.page = leadingRun(found, dots)
 		if len(a.page) == 0 {
 			if a.size == 1 {
 				return errMissing
 			}
 			a.size = 1
 			return s.fill()
+		}
+		s.r.completePage(a.page)
+		if slicesx.All(a.page, func(v version) bool { return v.History != nil && !v.collapsed() }) { // as in a log
+			a.recent = [2][]version{a.page, a.recent[0]}
 		}
 		a.unread = a.unread.Minus(earliest(dots, uint64(len(a.page))))
 		if valueBytes(a.page) < smallPageBytes {
@@ -93,17 +96,39 @@ func (s *streams) fill() error {
 	return nil
 }
 
-// read returns the versions with these dots, as far as they are found. Unlike fetch, it does not add to the known versions,
-// all of which each lookup searches.
-func (h *history) read(dots causal.Dots) map[causal.Dot]version {
+// pageEntry is the version for a dot. A collapsed version stands for several.
+type pageEntry struct {
+	dot causal.Dot
+	version
+}
+
+// leadingRun returns the versions of the first dots, up to the first that the sorted entries lack.
+func leadingRun(entries []pageEntry, dots causal.Dots) []version {
+	first, _ := dots.Min()
+	i, _ := slices.BinarySearchFunc(entries, first, func(e pageEntry, d causal.Dot) int { return e.dot.Compare(d) })
+	run := make([]version, 0, dots.Count())
+	for d := range dots.All() {
+		if i == len(entries) || entries[i].dot != d {
+			break
+		}
+		run = append(run, entries[i].version)
+		i++
+	}
+	return run
+}
+
+// read returns the versions with these dots in the order of their dots, as far as they are found. Unlike fetch, it does not
+// add to the known versions, all of which each lookup searches.
+func (h *history) read(dots causal.Dots) []pageEntry {
 	h.decodePast(dots)
-	found := make(map[causal.Dot]version)
+	found := make([]pageEntry, 0, dots.Count())
 	var held causal.Dots
 	for v := range h.known() {
 		held = held.Union(v.Label.Intersect(dots))
 	}
 	for d := range held.All() {
-		found[d], _ = h.lookup(d)
+		v, _ := h.lookup(d)
+		found = append(found, pageEntry{d, v})
 	}
 	if rest := dots.Minus(held); !rest.Empty() {
 		h.usedLog = true
@@ -111,14 +136,82 @@ func (h *history) read(dots causal.Dots) map[causal.Dot]version {
 		for i := range logged {
 			v := newVersion(&logged[i])
 			v.seen = h.withoutPruned(v.seen, v.Label)
-			found[v.Dot()] = v
+			found = append(found, pageEntry{v.Dot(), v})
 		}
 	}
-	for d, v := range found {
-		v.seen = h.complete(v.seen)
-		found[d] = v
-	}
+	slices.SortFunc(found, func(a, b pageEntry) int { return a.dot.Compare(b.dot) })
 	return found
+}
+
+// completePage completes the histories of some versions. That rarely adds anything, which it finds out for all at once.
+func (h *history) completePage(page []version) {
+	some, all := page[0].seen, page[0].seen
+	for _, v := range page[1:] {
+		if !all.SubsetOf(v.seen) {
+			all = all.Intersect(v.seen)
+		}
+		if some.SubsetOf(v.seen) {
+			some = v.seen
+		} else {
+			some = some.Union(v.seen)
+		}
+	}
+	h.decodePastBeyond(all)
+	if _, mayAdd := h.find(func(v version) bool { return v.Label.SubsetOf(some) && !v.seen.SubsetOf(all) }); mayAdd {
+		for i := range page {
+			page[i].seen = h.complete(page[i].seen)
+		}
+	}
+}
+
+// streamLog is a Log that answers from the recent pages of some streams where it can. A reset looks up the versions just
+// before it, and each of those lookups could otherwise take a round trip.
+type streamLog struct {
+	Log
+	actors []*stream
+}
+
+// split returns the recent versions with these dots, and the other dots.
+func (l streamLog) split(dots causal.Dots) (found []causal.Version, rest causal.Dots) {
+	for _, a := range l.actors {
+		for _, page := range a.recent {
+			if len(page) == 0 {
+				continue
+			}
+			first, last := page[0].Dot(), page[len(page)-1].Dot()
+			if first.Actor != last.Actor || last.Counter-first.Counter != uint64(len(page)-1) {
+				continue // it has a gap
+			}
+			held := dots.Intersect(causal.Dots{{Actor: first.Actor, From: first.Counter, To: last.Counter}})
+			for d := range held.All() {
+				found = append(found, *page[d.Counter-first.Counter].Version)
+			}
+			dots = dots.Minus(held)
+		}
+	}
+	return found, dots
+}
+
+func (l streamLog) Versions(dots causal.Dots) []causal.Version {
+	found, rest := l.split(dots)
+	switch {
+	case len(found) == 0:
+		return l.Log.Versions(rest)
+	case rest.Empty():
+		return found
+	}
+	return append(found, l.Log.Versions(rest)...)
+}
+
+func (l streamLog) Summaries(dots causal.Dots) (summaries []causal.Summary) {
+	found, rest := l.split(dots)
+	if !rest.Empty() {
+		summaries = l.Log.Summaries(rest)
+	}
+	for i := range found {
+		summaries = append(summaries, found[i].Summary())
+	}
+	return summaries
 }
 
 // timeOrder orders the versions of different actors that have not seen each other. A version that is no write changes

@@ -195,6 +195,12 @@ type Summary struct {
 	Derived bool
 }
 
+// Creates reports whether the write has the flag [Creates].
+func (s Summary) Creates() bool { return s.Flags.Has(Creates) && s.Kind != KindFromBase }
+
+// Adds reports whether the write has the flag [Adds].
+func (s Summary) Adds() bool { return s.Flags.Has(Adds) && s.Kind == KindFromBase }
+
 // Summary returns the summary of a version that has a history.
 func (v *Version) Summary() Summary {
 	s := Summary{Dot: v.Dot(), ID: v.History.ID, Kind: v.History.Kind, Flags: v.History.Flags}

@@ -58,6 +58,9 @@ const (
 	// MergesDocument means that the resolver has computed the value from a change document; see document.go. It is
 	// valid only on the result of an operation, where releases 0.9 to 0.12 never set this bit, and ignore it.
 	MergesDocument = ReusesContext
+	// Adds means that an operation has only added to sums of merge rules, so that it commutes with all others that have. It
+	// is valid only with [KindFromBase], which no creation has; see [Summary.Creates] and [Summary.Adds].
+	Adds = Creates
 )
 
 // Has reports whether f has any of the given flags.

@@ -26,16 +26,40 @@ func valueUnknown() error {
 // key's value. The host cannot see into a module, so it goes by the verbs of the built-in resolvers, and by
 // what the operation makes of no value.
 func (g *commitGroup) isAddition(ctx context.Context, ch change, id string, current, result causal.Value) bool {
-	isPatch := strings.Contains(strings.ToLower(ch.Value.ContentType), "merge-patch")
 	adds, removes := verbsOf(ch.Value.Bytes)
 	switch {
-	case isPatch || ch.Base != nil || removes || isEmpty(result):
+	case ch.isPatch() || ch.Base != nil || removes || isEmpty(result):
 		return false
 	case current.Deleted || (adds && !result.SameContent(&current)):
 		return true
 	}
 	alone, err := g.c.settings.Merger.Update(ctx, g.p.Policy, g.p.Target.Key, causal.Value{Deleted: true}, ch.Value, id)
 	return err == nil && !isEmpty(alone)
+}
+
+func (ch change) isPatch() bool {
+	return strings.Contains(strings.ToLower(ch.Value.ContentType), "merge-patch")
+}
+
+// addsToSums reports whether an operation that has succeeded on current gets the flag [causal.Adds]. Merge rules take the
+// verb add only for fields with the rule sum.
+func (g *commitGroup) addsToSums(ch change, current causal.Value) bool {
+	if ch.Base != nil || ch.isPatch() || g.p.HasExpired(current) {
+		return false
+	}
+	return hasOnlyAdd(ch.Value.Bytes) && g.c.settings.Merger.IsRules(g.p.Policy)
+}
+
+// hasOnlyAdd reports whether an operation is a JSON object whose only member is "add". It allocates nothing.
+func hasOnlyAdd(operation []byte) bool {
+	rest, found := bytes.CutSuffix(bytes.TrimSpace(operation), []byte("}"))
+	for _, token := range [...]string{"{", `"add"`, ":"} {
+		if !found {
+			return false
+		}
+		rest, found = bytes.CutPrefix(bytes.TrimSpace(rest), []byte(token))
+	}
+	return found && json.Valid(rest)
 }
 
 // verbsOf reports whether an operation is a JSON object with a verb that adds, and with one that removes.

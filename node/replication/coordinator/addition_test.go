@@ -39,3 +39,20 @@ func TestIsEmpty(t *testing.T) {
 		}
 	}
 }
+
+func TestHasOnlyAdd(t *testing.T) {
+	for operation, want := range map[string]bool{
+		`{"add":1}`: true,
+		" {\n\"add\" : {\"a.b\": -1, \"c\": 2} }\n": true,
+		`{"add":{"n":1},"remove":{"tags":["a"]}}`:   false,
+		`{"see":{"n":1},"add":{"n":1}}`:             false,
+		`{"add":{"n":1}} {"remove":{}}`:             false,
+		`{"added":1}`:                               false,
+		`{"add":}`:                                  false,
+		``:                                          false,
+	} {
+		if got := hasOnlyAdd([]byte(operation)); got != want {
+			t.Errorf("hasOnlyAdd(%q) = %v, want %v", operation, got, want)
+		}
+	}
+}

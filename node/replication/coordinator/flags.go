@@ -31,7 +31,7 @@ func flagsOf(r *WriteRequest, t *causal.Token, p *requestPlan, cl class) causal.
 func (p *requestPlan) mergesInTimeOrder() bool { return p.View.Allows(schema.Format8) }
 
 // orderFlag returns the flag that the node which stores a write adds to those of its class. A redo gets none, because it
-// makes up for earlier merges. A fork in time order would repeat those with the right resolver, and then add the redo.
+// makes up for earlier merges. A fork in time order must therefore keep its value; see replay/formats.go.
 func (w *write) orderFlag() causal.WriteFlags {
 	if isRedo := w.correction != nil && !w.correction.Revert; isRedo || !w.p.mergesInTimeOrder() {
 		return 0

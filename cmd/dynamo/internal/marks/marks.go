@@ -83,7 +83,7 @@ func explain(reason string) string {
 	case "expired":
 		consequence = "this value may include one that has expired"
 	case "unordered":
-		consequence = "earlier versions were gone, so an earlier change may have won over a later one"
+		consequence = "earlier versions were gone or unreadable, so an earlier change may have won over a later one"
 	case "resolved":
 		consequence = "a client's value has replaced siblings that had no exact merge"
 	case "unverified":
