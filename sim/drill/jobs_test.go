@@ -29,6 +29,15 @@ func (t withoutAdvice) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
+// withoutContext also drops the context of each write, which under lww is a condition by itself.
+type withoutContext struct{ withoutAdvice }
+
+func (t withoutContext) RoundTrip(req *http.Request) (*http.Response, error) {
+	req = req.Clone(req.Context())
+	req.Header.Del("X-Dynamo-Context")
+	return t.withoutAdvice.RoundTrip(req)
+}
+
 // withoutKeys is a client that ignores the idempotency keys of its jobs.
 type withoutKeys struct{ oracle.Library }
 
@@ -51,6 +60,9 @@ func TestJobsFindWrongClients(t *testing.T) {
 		{"no-condition", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
 			return goclient.Connect(withoutAdvice{transport}, hosts, faults)
 		}, "stale_context"},
+		{"no-context", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
+			return goclient.Connect(withoutContext{withoutAdvice{transport}}, hosts, faults)
+		}, "is lost"},
 		{"no-key", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
 			l, err := goclient.Connect(transport, hosts, faults)
 			return withoutKeys{l}, err
