@@ -13,9 +13,7 @@ package storm
 
 import (
 	"cmp"
-	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"dynamo/internal/slicesx"
@@ -38,8 +36,6 @@ const (
 	detourRoundTrips = 8
 	// expiredSearchRoundTrips is what a commit group takes to find that no node has the versions of an expired context.
 	expiredSearchRoundTrips = 5
-	// lateAnswerTime is how far a node whose disk hangs may exceed the timeout of a request.
-	lateAnswerTime = 250 * time.Millisecond
 )
 
 // refusal is a request that has just ended with a 503, and what the checker knows about its time.
@@ -96,24 +92,6 @@ func (r *run) mayRefuse(c call, err *problem.Error) bool {
 		return true
 	}
 	return slices.ContainsFunc(exceptions(), func(e exception) bool { return e.applies(f) })
-}
-
-// defaultTimeout returns the timeout that a call gets now if it sets none.
-func (r *run) defaultTimeout(c call) time.Duration {
-	n := r.c.Node(c.via)
-	if n == nil {
-		return r.limits.RequestTimeout
-	}
-	return min(max(r.limits.RequestTimeout, n.TimeNeeded(c.name.keyspace)), r.limits.MaxTimeout)
-}
-
-// checkAnswerTime reports a violation if a node whose disk hangs has answered the request of a key too late.
-func (r *run) checkAnswerTime(c call, req *http.Request, defaultTimeout time.Duration) {
-	hasPlainTimeout := strings.HasPrefix(req.URL.Path, "/v1/kv/") && c.name.key != "" && !req.URL.Query().Has("wait")
-	took := r.elapsed() - c.began
-	if hasPlainTimeout && r.uptime.node(c.via).hung.since(c.began) && took > cmp.Or(c.timeout, defaultTimeout)+lateAnswerTime {
-		r.violation(QuorumIsEnough, c.name.String(), "%s, whose disk hangs, has answered a request of %.3fs after %v", c.via, c.began.Seconds(), took)
-	}
 }
 
 // locate finds the members and primaries. It reports false if nothing is promised, because the keyspace is being

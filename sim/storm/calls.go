@@ -143,13 +143,12 @@ func (r *run) proposersOf(name keyName) []string {
 func (r *run) RoundTrip(req *http.Request) (*http.Response, error) {
 	c := r.beginCall(callOf(req))
 	r.noteContext(c, req.Header.Get("X-Dynamo-Context"))
-	defaultTimeout := r.defaultTimeout(c)
 	resp, err := r.c.RoundTrip(req)
 	if err != nil {
 		r.endCall(c, err)
 		return nil, err
 	}
-	r.checkAnswerTime(c, req, max(defaultTimeout, r.defaultTimeout(c)))
+	r.checkAnswerTime(c, req)
 	r.endCall(c, errorOf(req, resp))
 	return resp, nil
 }

@@ -19,6 +19,20 @@ func healthyNetwork() peer.Faults {
 	return peer.Faults{MinDelay: 50 * time.Microsecond, MaxDelay: time.Millisecond}
 }
 
+// networkFaults returns the state of the links that a fault affects.
+func networkFaults(f plan.Fault) peer.Faults {
+	links, delay := healthyNetwork(), time.Duration(f.Percent)*time.Millisecond
+	switch {
+	case f.Kind == plan.LossyNetwork:
+		links.MaxDelay, links.Loss, links.Duplicate = delay, 0.05, 0.05
+	case f.Kind == plan.Slow:
+		links.MinDelay, links.MaxDelay = delay, 2*delay
+	case f.Kind == plan.Reorder:
+		links.Late, links.LateBy = 1/3., 10*delay
+	}
+	return links
+}
+
 // faultEvent is a scheduled action of a fault, such as its beginning or end.
 type faultEvent struct {
 	at    time.Duration
@@ -200,17 +214,12 @@ func (r *run) applyFaults() {
 	now := healthyNetwork()
 	r.c.ClearSlow()
 	for i, f := range r.plan.Faults {
-		delay := time.Duration(f.Percent) * time.Millisecond
 		switch {
 		case !r.nemesis.active[i]:
 		case f.Kind == plan.LossyNetwork:
-			now.MaxDelay, now.Loss, now.Duplicate = delay, 0.05, 0.05
-		case f.Kind == plan.Slow:
-			r.c.Slow(peer.Faults{MinDelay: delay, MaxDelay: 2 * delay}, f.Nodes...)
-		case f.Kind == plan.Reorder:
-			reordering := healthyNetwork()
-			reordering.Late, reordering.LateBy = 1/3., 10*delay
-			r.c.Slow(reordering, f.Nodes...)
+			now = networkFaults(f)
+		case f.Kind == plan.Slow, f.Kind == plan.Reorder:
+			r.c.Slow(networkFaults(f), f.Nodes...)
 		}
 	}
 	r.c.Network.SetFaults(now)

@@ -39,6 +39,7 @@ const (
 // startResolverChange applies resolver fault i in the background.
 func (r *run) startResolverChange(i int) {
 	f, a := r.plan.Faults[i], r.newAdmin(i)
+	r.noteResolverChange(a.Keyspace)
 	r.resolvers.wg.Go(func() {
 		switch f.Kind {
 		case plan.Unlawful:

@@ -38,6 +38,10 @@ type uptime struct {
 	forgotAt time.Duration
 	// recreation lasts from the drop of the keyspace fleeting until all nodes have the new one.
 	recreation period
+	// faults has the time during which each fault was active, by its index in the plan.
+	faults map[int]period
+	// changedResolvers are the keyspaces whose resolver a fault has begun to change.
+	changedResolvers []string
 }
 
 // nodeUptime is the record of one node.
@@ -81,7 +85,7 @@ func (p *period) update(holds bool, now time.Duration) (begins bool) {
 func (p period) since(t time.Duration) bool { return p.isOpen || (p.ended > 0 && p.ended > t) }
 
 func newUptime() *uptime {
-	return &uptime{nodes: map[string]*nodeUptime{}, fixedAt: map[sim.Link]time.Duration{}}
+	return &uptime{nodes: map[string]*nodeUptime{}, fixedAt: map[sim.Link]time.Duration{}, faults: map[int]period{}}
 }
 
 func selfLink(id string) sim.Link { return sim.Link{From: id, To: id} }
@@ -172,6 +176,13 @@ func (r *run) noteRecreation(isUnderWay bool) {
 	r.uptime.recreation.update(isUnderWay, r.elapsed())
 }
 
+// noteResolverChange records that a keyspace is about to get another resolver.
+func (r *run) noteResolverChange(keyspace string) {
+	r.uptime.Lock()
+	defer r.uptime.Unlock()
+	r.uptime.changedResolvers = append(r.uptime.changedResolvers, keyspace)
+}
+
 // noteReplacedDisk records that a node's disk is no longer intact.
 func (r *run) noteReplacedDisk(id string) {
 	r.uptime.Lock()
@@ -206,6 +217,11 @@ func (r *run) noteBrokenLinks(cut []sim.Link) {
 	u, now := r.uptime, r.elapsed()
 	u.Lock()
 	defer u.Unlock()
+	for i := range r.plan.Faults {
+		active := u.faults[i]
+		active.update(r.nemesis.active[i], now)
+		u.faults[i] = active
+	}
 	for id, n := range u.nodes {
 		n.paused.update(r.hasFault(id, plan.Pause), now)
 		// The delays of a slow node can add up to more than the timeout of a request.
