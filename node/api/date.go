@@ -40,13 +40,17 @@ func (s *Server) resetResponse(r *fasthttp.Response, now time.Time) {
 	d.header.CopyTo(h)
 }
 
-// httpDate formats the time of a write for Last-Modified. It is capped at the response's Date,
+// appendDate formats the time of a write for Last-Modified. It is capped at the response's Date,
 // because the node that took the write may have a faster clock.
-func (c *request) httpDate(ms uint64) string {
+func (c *request) appendDate(dst []byte, ms uint64) []byte {
 	t := timeOf(ms)
 	if t.After(c.date) {
 		t = c.date
 	}
+	return fasthttp.AppendHTTPDate(dst, t)
+}
+
+func (c *request) setLastModified(ms uint64) {
 	var buf [len(time.RFC1123)]byte
-	return string(fasthttp.AppendHTTPDate(buf[:0], t))
+	c.http.Response.Header.SetCanonical([]byte("Last-Modified"), c.appendDate(buf[:0], ms))
 }

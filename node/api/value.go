@@ -114,7 +114,7 @@ func (c *request) respondValue(v *causal.Value) {
 func (c *request) partHeader(v causal.Value) textproto.MIMEHeader {
 	h := textproto.MIMEHeader{}
 	h.Set("Content-Type", safeContentType(v.ContentType))
-	h.Set("Last-Modified", c.httpDate(v.TimeMs))
+	h.Set("Last-Modified", string(c.appendDate(nil, v.TimeMs)))
 	if v.Deleted {
 		h.Set(headerDeleted, "true")
 	}

@@ -45,7 +45,7 @@ func (c *Coordinator) ReadChangedSince(ctx context.Context, keyspace string, key
 	}
 	// In a keyspace with ancestors, avoid a minimal read: it may omit Object.Past, which the hash
 	// covers.
-	q := replicas.Query{Minimal: !p.Policy.Remembers}
+	q := replicas.Query{Minimal: !p.Policy.Remembers, WantsHashes: true}
 	if earlier != nil {
 		q.Held = earlier.object
 	}
@@ -74,18 +74,21 @@ func (c *Coordinator) ReadChangedSince(ctx context.Context, keyspace string, key
 		Response: a, NewToken: func() string { return c.withToken(p, o, a).Token }, Hash: o.Hash(), Bytes: causal.SizeOf(o),
 		object: o.WithoutPast(), ReadInexact: MarkPartial("", f.Partial),
 	}
-	state.AwaitSpread = c.spreadWaiter(&p.Plan, state.Hash, append([]plan.Answer{{Node: reporter, Hash: hash}}, f.Answers...))
-	return state, nil
-}
-
-// spreadWaiter returns KeyState.AwaitSpread for the object with a hash.
-func (c *Coordinator) spreadWaiter(p *plan.Plan, hash causal.Hash, answers []plan.Answer) func(context.Context) bool {
 	var holders []string
-	for _, a := range answers {
-		if a.Hash == hash {
+	if hash == state.Hash {
+		holders = append(holders, reporter)
+	}
+	for _, a := range f.Answers {
+		if f.Hashes[a.Node] == state.Hash {
 			holders = append(holders, a.Node)
 		}
 	}
+	state.AwaitSpread = c.spreadWaiter(&p.Plan, state.Hash, holders)
+	return state, nil
+}
+
+// spreadWaiter returns KeyState.AwaitSpread for the object with a hash, which holders are known to have had.
+func (c *Coordinator) spreadWaiter(p *plan.Plan, hash causal.Hash, holders []string) func(context.Context) bool {
 	if replicas.IsSpread(p, holders) {
 		return nil
 	}

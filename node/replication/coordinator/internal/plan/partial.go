@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"dynamo/internal/slicesx"
-	"dynamo/node/model/causal"
 	"dynamo/node/model/quorum"
 )
 
@@ -15,8 +14,6 @@ type Answer struct {
 	Recovering bool
 	// Full means that the node's disk is full, or has been a moment ago.
 	Full bool
-	// Hash is that of the node's object. Only the read of a key sets it.
-	Hash causal.Hash
 }
 
 // Standard is the set of primaries whose writes a result is expected to include.

@@ -61,6 +61,7 @@ type quorumRead struct {
 	// The next fields do not change once there is a result. object is the join at that time, even without a quorum.
 	object        causal.Object
 	answers       []plan.Answer
+	hashes        map[string]causal.Hash // nil without Query.WantsHashes
 	reservedBytes int
 	allAnswered   bool
 	// awaitsLocalSync means that the reader must wait for this node's disk; see replica.ReadsAwaitSync. Other replicas
@@ -118,6 +119,9 @@ func (c *Client) startRead(ctx context.Context, p *plan.Plan, q *Query, g *goal,
 	r.allowBare = minimal && p.Keyspace.Remembers && !r.lww && g == nil // a write needs the past
 	r.replicas = r.replicasBuf[:0]
 	r.answers = r.answersBuf[:0]
+	if q.WantsHashes {
+		r.hashes = make(map[string]causal.Hash)
+	}
 	r.init(ctx, c, r, rule, p.Generation, batch)
 	r.mu.Lock()
 	// A new owner that is still receiving the partition would often differ, and make a minimal read ask all.
@@ -162,7 +166,7 @@ func (r *quorumRead) wait(p *plan.Plan, q *Query) (Findings, error) {
 	// For a query that wants only some versions, it does not matter who has supplied them.
 	hasAllItWants := q.SkipQuorum && !q.Majority && q.Versions.SeenBy(r.object.Context)
 	return Findings{
-		Object: r.object, Answers: r.answers, Partial: !hasAllItWants && p.IsPartial(q.Standard, r.answers),
+		Object: r.object, Answers: r.answers, Hashes: r.hashes, Partial: !hasAllItWants && p.IsPartial(q.Standard, r.answers),
 		AllAnswered: r.allAnswered, LocalQuorum: r.localQuorum, ReservedBytes: r.reservedBytes,
 	}, err
 }
@@ -384,9 +388,13 @@ func (r *quorumRead) updateResult() {
 		r.object = r.joined
 	}
 	r.answers = r.answers[:0]
+	clear(r.hashes)
 	for _, from := range r.replicas {
 		if from.replied && (r.hasObject(from.hash) || r.useBare()) {
-			r.answers = append(r.answers, plan.Answer{Node: from.Node, Recovering: from.recovering, Full: from.full, Hash: from.hash})
+			r.answers = append(r.answers, plan.Answer{Node: from.Node, Recovering: from.recovering, Full: from.full})
+			if r.hashes != nil {
+				r.hashes[from.Node] = from.hash
+			}
 		}
 	}
 }
