@@ -54,12 +54,13 @@ const list = (base = [], older = [], newer = []) => {
   const merged = [...kept, ...added.reverse()]
   return merged.length > 0 ? merged : undefined
 }
-const latest = (base, older, newer) => newer === base ? older : newer
+const latest = (base, older, newer) => newer === base ? older : older === base ? newer : newer ?? older
 const rules = { note: latest, count: sum, checksum: sum, marks: nested(sum), stock: nested(sum), flags: nested(overwrite), items: list }
 
 export const merge3 = (base, older, newer) => byField(base, older, newer, (b, o, n, field) => (rules[field] ?? overwrite)(b, o, n))
 
-export function update(doc = {}, { add = {}, insert, remove, flags = {} }) {
+export function update(doc = {}, { add = {}, insert, remove, flags = {}, note }) {
+  if (note !== undefined) doc.note = note
   for (const [path, amount] of Object.entries(add)) {
     const [field, member] = path.split('.')
     const parent = member === undefined ? doc : (doc[field] ??= {})

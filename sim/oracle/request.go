@@ -189,6 +189,8 @@ func (w *Workload) send(ctx context.Context, e *exchange) Response {
 	q, b, query := e.request, e.basis, ""
 	if b.needsAll {
 		query = "?w=all"
+	} else if b.needsMajority {
+		query = "?sloppy=false"
 	}
 	switch {
 	case e.batch:

@@ -61,5 +61,5 @@ func (l *ledger) checkOrder(v value, b bounds) error {
 
 // demandsTimeOrder reports whether the store has the times and the versions that the order needs.
 func (w *Workload) demandsTimeOrder() bool {
-	return !w.opts.WrongClocks && !w.opts.MayConflict()
+	return !w.opts.WrongClocks && !w.opts.MayConflict() && w.opts.HasFormat8 == nil
 }

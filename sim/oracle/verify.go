@@ -215,6 +215,9 @@ func (w *Workload) Finish(ctx context.Context, hosts []string, interval time.Dur
 	for i, k := range w.jobKeys {
 		w.verifyJobKey(ctx, k, hosts[i%len(hosts)])
 	}
+	for _, k := range slices.Concat(w.editedKeys[:]...) {
+		w.verifyEditedKey(ctx, k, hosts)
+	}
 	if !merged {
 		if !w.canResolve() {
 			return
