@@ -29,7 +29,8 @@ type device struct {
 const openLedger = `
 window.docs = await openAll('ledger/');
 [window.sales, window.stock] = [await openAll('sales/'), await openAll('stock/')];
-window.all = [docs, sales, stock];
+window.boards = await openAll('boards/');
+window.all = [docs, sales, stock, boards];
 window.idsOf = (values) => [...values].flatMap((value) => value?.items.map(({ id }) => id) ?? []);
 const note = () => { for (const id of idsOf(docs.values.values())) localStorage[id] = 'seen'; };
 docs.subscribe(note);
@@ -70,15 +71,17 @@ type ledger struct {
 
 // TestOfflineLedger creates, edits and deletes documents in the tabs of two devices, while nodes and networks fail.
 // Each entry must be stored once, be reported as refused, or be deleted by a device that has shown it.
-// Each sale must be whole. That holds through a change of user, and the restore of a lost cluster.
+// Each sale must be whole, and each board as on one machine. That holds through a change of user and of the resolver, and
+// the restore of a lost cluster.
 func TestOfflineLedger(t *testing.T) {
 	s := startSiteWithUsers(t)
 	devices := []*device{s.newDevice(t), s.newDevice(t)}
 	seed := testenv.FirstSeed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	l := ledger{entries: map[string][]string{}, deleters: map[string][]*device{}}
+	boards := s.startBoards(t, devices, seed)
 	steps := 0
-	work := func() {
+	trade := func() {
 		for range 25 {
 			steps++
 			d, id := devices[random.IntN(len(devices))], fmt.Sprint("e", steps)
@@ -94,6 +97,10 @@ func TestOfflineLedger(t *testing.T) {
 				l.sales = append(l.sales, id)
 			}
 		}
+	}
+	work := func() {
+		trade()
+		boards.work()
 	}
 	reloadWhileSelling := func(d *device) {
 		steps++
@@ -139,6 +146,7 @@ func TestOfflineLedger(t *testing.T) {
 	sync(devices[1])
 	restart(t, s.Nodes[0])
 	s.waitSynced(t)
+	boards.changeResolver()
 	s.cutOff(t, "n3", "n1", "n2")
 	devices[0].setCut(false)
 	work()
@@ -150,11 +158,12 @@ func TestOfflineLedger(t *testing.T) {
 	sync(devices...)
 	s.checkLedger(t, l, devices)
 	s.checkSales(t, l, devices)
+	boards.check()
 
 	for _, d := range devices {
 		d.setCut(true)
 	}
-	work()
+	trade()
 	s.loseAndRestore(t, location)
 	for _, d := range devices {
 		d.setCut(false)
@@ -165,6 +174,7 @@ func TestOfflineLedger(t *testing.T) {
 	}
 	s.checkLedger(t, l, devices)
 	s.checkSales(t, l, devices)
+	boards.checkRestored()
 	t.Logf("seed %d: %d documents, %d of them with a delete, and %d sales", seed, len(l.entries), len(l.deleters), len(l.sales))
 }
 

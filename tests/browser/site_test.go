@@ -64,6 +64,8 @@ func bundle(t testing.TB, dir string, args ...string) {
 		"--alias:dynamo-client="+dist+"/index.js", "--alias:dynamo-client/offline="+dist+"/offline.js")...)
 }
 
+const siteRules = "title: latest\nnote: latest\ncount: sum\nitems: list by id\n"
+
 // site serves an empty page with the globals of testdata/offline/page.mjs, and runs a cluster that accepts its
 // requests. The keyspace docs has merge rules.
 type site struct {
@@ -86,7 +88,7 @@ func startSiteWith(t testing.TB, config testcluster.Config) *site {
 	const page = `<!doctype html><link rel="icon" href="data:,"><main></main><script type="module" src="page.js"></script>`
 	assert.OK(t, os.WriteFile(filepath.Join(dir, "index.html"), []byte(page), 0o600))
 	rules := filepath.Join(dir, "rules.yaml")
-	assert.OK(t, os.WriteFile(rules, []byte("title: latest\ncount: sum\nitems: list by id\n"), 0o600))
+	assert.OK(t, os.WriteFile(rules, []byte(siteRules), 0o600))
 	server := httptest.NewServer(http.FileServer(http.Dir(dir)))
 	t.Cleanup(server.Close)
 
