@@ -170,6 +170,7 @@ func TestEmptyObjectIsNoBody(t *testing.T) {
 	w := dial(t, start(t).addr) // the connection stays open
 	for _, body := range []string{
 		"Content-Length: 2\r\n\r\n{}", "Content-Length: 3\r\n\r\n{}\n",
+		"Content-Length: 3\r\n\r\n{ }", "Content-Length: 4\r\n\r\n{\r\n}", // as pretty printers write it
 		"Transfer-Encoding: chunked\r\n\r\n1\r\n{\r\n1\r\n}\r\n0\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
 	} {
 		w.send("DELETE /v1/kv/ks/k HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n%s", body)
