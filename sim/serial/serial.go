@@ -149,7 +149,7 @@ type search struct {
 
 // explains reports whether the attempts that are not done can lead from m to the document.
 func (s *search) explains(done []bool, m state) bool {
-	position := fmt.Sprint(done, m.document(), m.undecided)
+	position := fmt.Sprint(done, m.fingerprint())
 	if s.visited[position] {
 		return false
 	}

@@ -70,6 +70,7 @@ func TestCheck(t *testing.T) {
 		{"clock is behind", []stored{{1, 2, "a:1"}, {2, 1, "b:1"}}, nil, document(2, []int{1}, 1, 2), ""},
 		{"retry counts once", with(stored{2, 5, "b:2"}), nil, document(3, []int{4}, 1, 2, 3, 4), ""},
 		{"retry moves its change", with(stored{2, 5, "b:2"}), nil, document(2, []int{4}, 1, 2, 3, 4), differs},
+		{"majority repeats a change", []stored{{1, 1, "a:1"}, {2, 2, "bm:1"}, {3, 3, "a:2"}, {2, 4, "a:3"}}, nil, document(2, nil, 1, 2, 3), ""},
 		{"changes survive a delete", with(stored{5, 5, "b:2"}), nil, document(0, []int{4}, 2, 4), ""},
 		{"delete removes unseen changes", with(stored{5, 5, "b:2"}), nil, Document{}, differs},
 		{"value beats delete", with(stored{6, 5, "a:4"}, stored{5, 6, "b:2"}), nil, document(6, []int{4, 6}, 2, 4, 6), ""},

@@ -1,6 +1,7 @@
 package serial
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 )
@@ -91,6 +92,16 @@ func (m state) document() (d Document) {
 	}
 	d.Note = m.note
 	return d
+}
+
+// fingerprint is equal for states that any further writes make the same of.
+func (m state) fingerprint() string {
+	var applied []int
+	for _, w := range m.applied {
+		applied = append(applied, w.Number)
+	}
+	slices.Sort(applied)
+	return fmt.Sprint(m.document(), m.withSurvivingNote().note, m.undecided, applied)
 }
 
 func (w *Write) added() []int { return without(w.Value.Items, w.Base.Items) }
