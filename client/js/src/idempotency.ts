@@ -16,6 +16,11 @@ export function isExactContext(context: string): boolean {
   return context.startsWith('Ag'); // version 2 in base64
 }
 
+/** Reports whether a context was issued under lww, where it is a condition. */
+export function isConditionContext(context: string): boolean {
+  return context.startsWith('Aw'); // version 3 in base64
+}
+
 /** The `maybeStored` of a BatchError also counts the items that have succeeded, so its results decide. */
 function isUndecided(error: unknown): boolean {
   if (error instanceof BatchError) return error.results.some((result) => result.error?.maybeStored);

@@ -31,6 +31,11 @@ def is_exact_context(context: str) -> bool:
     return context.startswith("Ag")  # version 2 in base64
 
 
+def is_condition_context(context: str) -> bool:
+    """Reports whether a context was issued under lww, where it is a condition."""
+    return context.startswith("Aw")  # version 3 in base64
+
+
 @dataclass
 class OperationName:
     """The NAME of some idempotency keys, with the last NUMBER that it has issued."""
