@@ -19,6 +19,8 @@ func timeOrders() []Mutant {
 			before(replay+"comesBefore", "", "return false")),
 		in("larger-side-changes-later", "actors-are-replayed-in-turn", "a merge applies all writes of one actor before those of the next",
 			before(replay+"streams.next", "range", "slices.SortFunc(s.actors, func(a, b *stream) int { return -timeOrder(a.page[0], b.page[0]) })")),
+		in("offline-edit-repeats-a-change", "edit-is-not-stored", "a change document counts only as what it has changed on its side",
+			before(replay+"keepsEdit", "", "return false")),
 		in("long-fork-keeps-order", "every-write-commutes", "a long fork is merged as if all its writes were additions",
 			before("node/model/causal.Summary.Adds", "", "return true")),
 		in("unreadable-value-is-overwritten", "overwritten-value-stops-merge", "a fork stays unmerged because of a value that is long overwritten",

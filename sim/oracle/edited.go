@@ -124,11 +124,9 @@ type editMode int
 const (
 	// An operation adds to the counter, and adds or removes an item.
 	asOperation editMode = iota
-	// A change document also sets the note.
+	// A PUT or a change document also sets the note, and adds or removes a pinned item. An operation is a change from the
+	// node's value, not from the client's, so it changes nothing on a node that already has the item.
 	asDocument
-	// A PUT also adds or removes a pinned item. The others are stored as a change from the node's value, not from the
-	// client's. So on a node that already has the item, they would lose to an earlier removal on the other side of a split.
-	asPut
 )
 
 // newEdit records a random change of a document.
@@ -148,10 +146,10 @@ func (c *client) newEdit(k *editedKey, label string, base serial.Document, mode 
 	} else if d.Items[i] > 0 {
 		d.Items = slices.Delete(d.Items, i, i+1)
 	}
-	if mode >= asDocument && c.chance(0.3) {
+	if mode == asDocument && c.chance(0.3) {
 		d.Note = e.Number
 	}
-	if mode == asPut && k.resets == nil && c.chance(0.6) {
+	if mode == asDocument && k.resets == nil && c.chance(0.6) {
 		pinned := -1 - c.rng.IntN(pinnedItems)
 		if i := slices.Index(d.Items, pinned); i >= 0 {
 			d.Items = slices.Delete(d.Items, i, i+1)
@@ -188,7 +186,7 @@ func (c *client) sendEdit(ctx context.Context, k *editedKey, e serial.Write, b b
 // editWithPuts saves a form several times, each time with the context of the previous response.
 func (c *client) editWithPuts(ctx context.Context, k *editedKey, s *editedCopy) {
 	for {
-		e, at := c.newEdit(k, "put", s.Document, asPut), c.w.opts.Elapsed()
+		e, at := c.newEdit(k, "put", s.Document, asDocument), c.w.opts.Elapsed()
 		token, ok := c.sendEdit(ctx, k, e, s.basis, Request{Method: http.MethodPut, Context: s.context, Body: encode(e.Value)})
 		if !ok || !c.chance(c.mix.Chained) || !c.think(ctx) {
 			return
@@ -274,7 +272,7 @@ func (c *client) editWithUpdate(ctx context.Context, k *editedKey) {
 			c.finishEdit(k, e, refused)
 		}
 		c.think(ctx)
-		e = c.newEdit(k, "update", c.w.parseEdited(k.name, read), asPut)
+		e = c.newEdit(k, "update", c.w.parseEdited(k.name, read), asDocument)
 		return encode(e.Value), nil
 	}
 	var r Response

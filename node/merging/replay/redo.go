@@ -191,6 +191,9 @@ func (d *redo) fix(v version) error {
 		if (history.Kind == causal.KindFromBase) != (v.kind() == causal.KindFromBase) {
 			history.Flags &^= causal.Adds // it would get its other meaning
 		}
+		if edit, found := v.Edit(); found {
+			history.Change = history.WithEdit(edit, &fixed.Value)
+		}
 	}
 	d.bytes += d.fixed.set(v, fixed)
 	if d.bytes > 2*maxTimelineBytes {

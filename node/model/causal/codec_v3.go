@@ -223,6 +223,8 @@ type storedBase struct {
 	packed bool
 	delta  []byte
 	parts  [3][]byte
+	// edit is the encoded [Edit], or nil.
+	edit []byte
 }
 
 // storedBase reads a base without copying the bytes that it shares with value.
@@ -234,6 +236,9 @@ func (d *decoder) storedBase(value *Value) storedBase {
 		b.delta = d.take(d.uvarint())
 	} else {
 		b.parts = d.differenceParts(value.Bytes)
+	}
+	if flags&flagEdit != 0 {
+		b.edit = d.take(d.uvarint())
 	}
 	return b
 }

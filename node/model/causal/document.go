@@ -7,7 +7,7 @@ import (
 )
 
 // A change document is merged into the key's value when it arrives, and its version has only the result. To
-// repeat that merge, a redo needs the document. A version has no room for it, so it gets an entry of its own in
+// repeat that merge, a redo needs the document and its resolver. They get an entry of their own in
 // the version log, under a dot that is derived from the version's:
 //
 //	object   a:7 = 13, base 12, MergesDocument
@@ -19,10 +19,9 @@ import (
 //
 // The entry has the version's write id and time, and this value:
 //
-//	document := u8 flags (foundExpired, hasValues, hasOrder)  8 bytes resolver  [uvarint orderMs]  [base value  base base]
+//	document := u8 flags (foundExpired, hasValues, hasOrder)  8 bytes resolver  [uvarint orderMs]  [edit]
 //
-// The document's value is encoded like a stored base of the version, and its base like one of that value. An order needs
-// storage format 8.
+// edit.go has the encoding of an edit. An order needs storage format 8.
 
 // documentBit distinguishes the Seq in the dot of a document from that in the dot of its version.
 const documentBit = 1 << 60
@@ -56,7 +55,7 @@ type Document struct {
 
 // Encode returns the document for a [Draft] with the value result.
 func (doc *Document) Encode(result *Value) []byte {
-	values := slices.Concat(smallestBase(&doc.Value, result), smallestBase(&doc.Base, &doc.Value))
+	values := Edit{doc.Base, doc.Value}.encode(result)
 	if len(values) > maxDocumentBytes && doc.OrderMs == 0 {
 		values = nil
 	}
@@ -71,12 +70,6 @@ func (doc *Document) Encode(result *Value) []byte {
 // HasOrder reports whether the document in a log entry has OrderMs.
 func HasOrder(entry *Version) bool {
 	return len(entry.Bytes) > 0 && entry.Bytes[0]&documentHasOrder != 0
-}
-
-// smallestBase encodes base as a plain or packed difference from value.
-func smallestBase(base, value *Value) []byte {
-	c, _ := Change{base: appendBase(nil, base, value)}.Packed(value)
-	return c.base
 }
 
 // MayHaveDocument reports whether v has the flag MergesDocument. A put with a reused context has the same bit.
@@ -139,8 +132,8 @@ func DecodeDocument(entry, v *Version) (Document, error) {
 		doc.OrderMs = d.uvarint()
 	}
 	if !doc.LacksValues {
-		doc.Value = d.base(&v.Value)
-		doc.Base = d.base(&doc.Value)
+		e := d.edit(&v.Value)
+		doc.Base, doc.Value = e.Base, e.Value
 	}
 	return doc, d.end()
 }

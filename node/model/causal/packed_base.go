@@ -19,7 +19,7 @@ const objectV5 = 5
 
 const (
 	flagPackedBase = 1 << 7
-	flagsOfBase    = flagDeleted | flagSameType | flagPackedBase
+	flagsOfBase    = flagDeleted | flagSameType | flagPackedBase | flagEdit
 )
 
 func (c Change) hasPackedBase() bool { return len(c.base) > 0 && c.base[0]&flagPackedBase != 0 }
@@ -43,6 +43,7 @@ func (c Change) Packed(value *Value) (Change, bool) {
 		return c, false
 	}
 	packed := appendBytes(append([]byte{flags | flagPackedBase}, header...), difference)
+	packed = append(packed, d.b...) // the edit, if there is one
 	if len(packed) >= len(c.base) {
 		return c, false
 	}
