@@ -167,7 +167,7 @@ func (s *search) explains(done []bool, m state) bool {
 
 // results returns the states that an attempt can make of m. In two cases, the store has a choice.
 func (s *search) results(m state, a attempt) []state {
-	next := m.with(a.Write)
+	next := m.with(a)
 	isRepeatedByMajority := func(b attempt) bool { return b.Write == a.Write && !b.isInMinority() }
 	isOtherReset := func(b attempt) bool { return b.Write != a.Write && b.Kind != Change }
 	switch {

@@ -50,9 +50,11 @@ func TestCheck(t *testing.T) {
 		{Number: 4, Base: document(2, []int{1}, 1, 2), Value: document(2, []int{1, 4}, 1, 2, 4)},
 		{Number: 5, Kind: Delete, Base: document(3, nil, 1, 3)},
 		{Number: 6, Kind: Replacement, Base: first, Value: document(6, []int{6}, 6)},
+		{Number: 7, Kind: Replacement, Base: first, Value: document(7, []int{7}, 7)},
 	}
 	fork := []stored{{1, 1, "a:1"}, {2, 2, "a:2"}, {3, 3, "b:1"}, {4, 4, "a:3"}}
 	with := func(more ...stored) []stored { return append(fork[:len(fork):len(fork)], more...) }
+	lateReplacement := []stored{{1, 1, "a:1"}, {6, 2, "b:2"}, {7, 3, "a:2"}, {2, 4, "b:1"}}
 	const differs = "but one machine has"
 	for _, c := range []struct {
 		name     string
@@ -74,6 +76,8 @@ func TestCheck(t *testing.T) {
 		{"changes survive a delete", with(stored{5, 5, "b:2"}), nil, document(0, []int{4}, 2, 4), ""},
 		{"delete removes unseen changes", with(stored{5, 5, "b:2"}), nil, Document{}, differs},
 		{"value beats delete", with(stored{6, 5, "a:4"}, stored{5, 6, "b:2"}), nil, document(6, []int{4, 6}, 2, 4, 6), ""},
+		{"newest replacement wins", lateReplacement, nil, document(2, []int{7}, 2, 7), ""},
+		{"last replacement wins", lateReplacement, nil, document(6, []int{6}, 2, 6), differs},
 		{"acknowledged write is missing", fork[:1], map[int]Outcome{2: Acknowledged}, first, "but is not stored"},
 		{"refused write is stored", fork[:1], map[int]Outcome{1: Refused}, first, "but is stored"},
 	} {

@@ -4,13 +4,16 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 )
 
 // state is the key after some writes. It has the value of one reset, plus the changes that no reset has seen.
 type state struct {
 	// start is that reset, or nil.
-	start   *Write
-	changes []*Write
+	start *Write
+	// startTime is the time of its first attempt.
+	startTime time.Time
+	changes   []*Write
 	// note is kept apart, because a change that is overwritten does not return with the removal of the later one.
 	note int
 	// applied has all writes so far.
@@ -23,7 +26,8 @@ type state struct {
 }
 
 // with returns the state after one more attempt. A write counts at its first.
-func (m state) with(w *Write) state {
+func (m state) with(a attempt) state {
+	w := a.Write
 	if slices.Contains(m.applied, w) {
 		return m.withUndecided(w)
 	}
@@ -33,15 +37,15 @@ func (m state) with(w *Write) state {
 		m.changes = append(m.changes, w)
 	} else {
 		m.changes = slices.DeleteFunc(m.changes, w.hasSeen)
-		if w.Kind == Replacement || m.start == nil || w.hasSeen(m.start) { // a value beats a concurrent delete
-			m.start = w
+		if m.isOverruledBy(a) {
+			m.start, m.startTime = w, a.time
 		}
 	}
 
-	switch {
-	case w.Kind == Delete && m.note == w.Base.Note:
+	switch onlyRemoves := w.Kind == Delete || (w.Kind == Replacement && m.start != w); {
+	case onlyRemoves && m.note == w.Base.Note:
 		m.note = m.start.Value.Note
-	case w.setsNote():
+	case !onlyRemoves && w.setsNote():
 		m.note, m.undecided.note = w.Number, false
 	}
 	m.undecided.items = maps.Clone(m.undecided.items)
@@ -49,6 +53,15 @@ func (m state) with(w *Write) state {
 		delete(m.undecided.items, item)
 	}
 	return m.withUndecided(w)
+}
+
+// isOverruledBy reports whether a reset takes the place of start. Of concurrent resets, a value beats a delete, and then
+// the newest wins. That need not be the last in order, because an actor can store a write after newer ones.
+func (m state) isOverruledBy(reset attempt) bool {
+	if m.start == nil || reset.hasSeen(m.start) {
+		return true
+	}
+	return reset.Kind == Replacement && (m.start.Kind == Delete || !reset.time.Before(m.startTime))
 }
 
 // withSurvivingNote brings back the last note that no reset has seen, although it was overwritten.
