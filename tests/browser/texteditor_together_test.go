@@ -269,7 +269,7 @@ func (s *editorSuite) testLoginTwice(t *testing.T) {
 
 	runScript(p, `setTimeout(() => history.back())`)
 	p.fill(name, "hal")
-	p.apply(submit, `function() { setTimeout(() => this.click()); return this.disabled ? 'it is disabled' : ''; }`)
+	p.apply(submit, `function() { if (this.disabled) return 'it is disabled'; setTimeout(() => this.click()); return ''; }`)
 	p.waitForText("Signed in as hal")
 
 	// The step after the form has been used too.
