@@ -51,13 +51,17 @@ keyspaces: [{name: counters, conflict: siblings}]
 	load.restart(c.IDs()...)
 
 	t.Log("change the secret")
-	oldContext, err := c.Client("n1").Put(t.Context(), "default", "k", nil, client.CallOptions{})
-	assert.OK(c.t, err)
-	for _, secrets := range []string{oldSecret + "\n" + newSecret, newSecret + "\n" + oldSecret, newSecret} {
+	// Under lww, a context serves one write, so each step has a key of its own.
+	keys, oldContexts := []string{"a", "b", "c"}, make([]string, 3)
+	for i, key := range keys {
+		oldContexts[i], err = c.Client("n1").Put(t.Context(), "default", key, nil, client.CallOptions{})
+		assert.OK(c.t, err)
+	}
+	for i, secrets := range []string{oldSecret + "\n" + newSecret, newSecret + "\n" + oldSecret, newSecret} {
 		c.logsAfter("secret_changed=true", func() { c.write("secret", secrets) }, c.Nodes...)
 		load.progress()
 		load.restart("n5") // so that there are handshakes with the reloaded secrets
-		_, err := c.Client("n2").Put(t.Context(), "default", "k", nil, client.CallOptions{Context: oldContext})
+		_, err := c.Client("n2").Put(t.Context(), "default", keys[i], nil, client.CallOptions{Context: oldContexts[i]})
 		if secrets != newSecret {
 			assert.OK(c.t, err)
 		} else if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != "bad_context" {
