@@ -174,3 +174,20 @@ func TestSlowHandlerKeepsItsConnection(t *testing.T) {
 		}
 	})
 }
+
+// A slow reply causes pings, which no caller has sent.
+func TestPingsOfAConnectionAreNoRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &tcpFabric{pipes: new(memnet.Network)}
+		n1 := f.start(t, nodeSpec{id: "n1", handler: echo})
+		n2 := f.start(t, nodeSpec{id: "n2", handler: func(ctx context.Context, from string, m wire.Message) (wire.Message, error) {
+			time.Sleep(10 * pingDelay)
+			return echo(ctx, from, m)
+		}})
+		_, err := n1.Call(t.Context(), "n2", read("k"))
+		assert.OK(t, err)
+		if requests := n2.Stats().Requests; requests != 1 {
+			t.Errorf("%d requests, want 1", requests)
+		}
+	})
+}
