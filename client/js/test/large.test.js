@@ -18,10 +18,10 @@ async function importWithoutBuffer() {
 
 const withoutBuffer = await importWithoutBuffer();
 
-/** Returns the least CPU time of three runs. */
+/** Returns the least CPU time of ten runs. The collection of a large heap can slow three in a row. */
 async function cpuTime(run) {
   let least = Infinity;
-  for (let round = 0; round < 3; round++) {
+  for (let round = 0; round < 10; round++) {
     const start = process.cpuUsage();
     await run();
     const { user, system } = process.cpuUsage(start);
