@@ -140,6 +140,24 @@ class Parser {
     return true;
   }
 
+  /** Reads null or [], which Go and PHP write for an empty map, and reports whether one was there. */
+  skipEmptyMap(): bool {
+    if (this.peek() == 0x5b) {
+      this.at++;
+      return this.expect(0x5d);
+    }
+    const isNull = this.end - this.at >= 4 && load<u32>(this.at) == 0x6c6c756e; // the bytes of "null"
+    if (isNull) this.at += 4;
+    return isNull;
+  }
+
+  /** Reads the cart's closing brace. */
+  finish(): bool {
+    if (!this.expect(0x7d)) return false;
+    this.peek();
+    return this.at == this.end || this.refuse("something follows the cart");
+  }
+
   cart(): bool {
     const items = this.items;
     let sorted = true;
@@ -148,7 +166,9 @@ class Parser {
     if (!this.expect(0x7b) || !this.string()) return false;
     // The bytes of "items".
     if (this.textEnd - this.text != 5 || load<u32>(this.text) != 0x6d657469 || load<u8>(this.text + 4) != 0x73) return this.refuse(NOT_A_CART);
-    if (!this.expect(0x3a) || !this.expect(0x7b)) return false;
+    if (!this.expect(0x3a)) return false;
+    if (this.skipEmptyMap()) return this.finish();
+    if (this.error.length > 0 || !this.expect(0x7b)) return false;
     let more = this.peek() != 0x7d;
     while (more) {
       if (!this.string()) return false;
@@ -160,9 +180,7 @@ class Parser {
       more = this.peek() == 0x2c;
       if (more) this.at++;
     }
-    if (!this.expect(0x7d) || !this.expect(0x7d)) return false;
-    this.peek();
-    if (this.at != this.end) return this.refuse("something follows the cart");
+    if (!this.expect(0x7d) || !this.finish()) return false;
     if (sorted) return true;
     items.sort(compareSKU);
     for (let i = 1; i < items.length; i++) {

@@ -355,6 +355,27 @@ static int compare_sku(const item *a, const item *b) {
 	return a->size == b->size ? 0 : a->size < b->size ? -1 : 1;
 }
 
+/* skip_empty_map reads null or [], which Go and PHP write for an empty map, and reports whether one was there. */
+static bool skip_empty_map(parser *p) {
+	if (next_is(p, '[')) {
+		p->at++;
+		return expect(p, ']');
+	}
+	const uint8_t *s = p->at;
+	bool is_null = p->end - s >= 4 && s[0] == 'n' && s[1] == 'u' && s[2] == 'l' && s[3] == 'l';
+	if (is_null)
+		p->at += 4;
+	return is_null;
+}
+
+/* finish_cart reads the cart's closing brace. */
+static bool finish_cart(parser *p) {
+	if (!expect(p, '}'))
+		return false;
+	skip_space(p);
+	return p->at == p->end || refuse(p, "something follows the cart");
+}
+
 static bool parse_items(parser *p, list *l) {
 	const uint8_t *name;
 	uint32_t size;
@@ -364,7 +385,11 @@ static bool parse_items(parser *p, list *l) {
 		return false;
 	if (!is_items(name, size))
 		return refuse(p, "not a cart: want items");
-	if (!expect(p, ':') || !expect(p, '{'))
+	if (!expect(p, ':'))
+		return false;
+	if (skip_empty_map(p))
+		return finish_cart(p);
+	if (!expect(p, '{'))
 		return false;
 	bool more = !next_is(p, '}');
 	while (more) {
@@ -380,10 +405,7 @@ static bool parse_items(parser *p, list *l) {
 		if (more)
 			p->at++;
 	}
-	if (!expect(p, '}') || !expect(p, '}'))
-		return false;
-	skip_space(p);
-	return p->at == p->end || refuse(p, "something follows the cart");
+	return expect(p, '}') && finish_cart(p);
 }
 
 /* --- sorting: rarely needed, because merged carts are already sorted --- */

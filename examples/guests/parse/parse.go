@@ -143,6 +143,9 @@ func parseCart(text []byte) ([]item, error) {
 		return nil, errShape
 	}
 	p.expect(':')
+	if p.skipEmptyMap() {
+		return nil, p.finish()
+	}
 	p.expect('{')
 	items := make([]item, 0, len(text)/16+1)
 	sorted := true
@@ -158,12 +161,7 @@ func parseCart(text []byte) ([]item, error) {
 		}
 	}
 	p.expect('}')
-	p.expect('}')
-	p.peek()
-	if p.err == nil && p.at < len(p.text) {
-		p.err = errMore
-	}
-	if p.err == nil && !sorted {
+	if p.finish() == nil && !sorted {
 		slices.SortFunc(items, func(a, b item) int { return bytes.Compare(a.sku, b.sku) })
 		for i := range items[1:] {
 			if bytes.Equal(items[i].sku, items[i+1].sku) {
@@ -172,6 +170,30 @@ func parseCart(text []byte) ([]item, error) {
 		}
 	}
 	return items, p.err
+}
+
+// skipEmptyMap reads null or [], which Go and PHP write for an empty map, and reports whether one was there.
+func (p *parser) skipEmptyMap() bool {
+	if p.peek() == '[' {
+		p.at++
+		p.expect(']')
+		return true
+	}
+	isNull := bytes.HasPrefix(p.text[p.at:], []byte("null"))
+	if isNull {
+		p.at += len("null")
+	}
+	return isNull
+}
+
+// finish reads the cart's closing brace, and returns the first error.
+func (p *parser) finish() error {
+	p.expect('}')
+	p.peek()
+	if p.at < len(p.text) {
+		p.fail(errMore)
+	}
+	return p.err
 }
 
 // peek returns the next byte behind spaces, 0 at the end.

@@ -161,6 +161,9 @@ impl<'a> Parser<'a> {
             return Err(NOT_A_CART.into());
         }
         self.expect(b':')?;
+        if self.skip_empty_map()? {
+            return self.finish(items);
+        }
         self.expect(b'{')?;
         if self.peek() != Some(b'}') {
             loop {
@@ -175,6 +178,25 @@ impl<'a> Parser<'a> {
             }
         }
         self.expect(b'}')?;
+        self.finish(items)
+    }
+
+    /// skip_empty_map reads null or [], which Go and PHP write for an empty map, and reports whether one was there.
+    fn skip_empty_map(&mut self) -> Result<bool> {
+        if self.peek() == Some(b'[') {
+            self.at += 1;
+            self.expect(b']')?;
+            return Ok(true);
+        }
+        let is_null = self.text.as_bytes()[self.at..].starts_with(b"null");
+        if is_null {
+            self.at += 4;
+        }
+        Ok(is_null)
+    }
+
+    /// finish reads the cart's closing brace.
+    fn finish(&mut self, items: Vec<Item<'a>>) -> Result<Vec<Item<'a>>> {
         self.expect(b'}')?;
         match self.peek() {
             None => Ok(items),
