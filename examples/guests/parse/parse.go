@@ -179,7 +179,7 @@ func (p *parser) skipEmptyMap() bool {
 		p.expect(']')
 		return true
 	}
-	isNull := bytes.HasPrefix(p.text[p.at:], []byte("null"))
+	isNull := p.peek() == 'n' && bytes.HasPrefix(p.text[p.at:], []byte("null"))
 	if isNull {
 		p.at += len("null")
 	}

@@ -19,6 +19,7 @@ func FuzzMerge(f *testing.F) {
 	f.Add([]byte(`{"items":{"a":1e9223372036854775807}}`), []byte(`{"items":{"a":0e-99999999999999999999}}`))
 	f.Add([]byte(`{"items":{"a":10000000000000000000e-18}}`), []byte(`{"items":{"a":0.000000000000000000001E+21}}`))
 	f.Add([]byte(`{"items":{"a":1.5}}`), []byte(`{"items":{"a":00.0}}`))
+	f.Add([]byte(`{"items":null}`), []byte(`{"\`))
 	f.Fuzz(func(t *testing.T, a, b []byte) {
 		want, wantErr := cart.Merge([][]byte{a, b})
 		got, err := Merge([][]byte{a, b})
