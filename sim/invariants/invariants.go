@@ -281,7 +281,8 @@ func (w *Watcher) scanReplicas(id string, state *nodeState, d assembly.Disk) {
 	for _, tree := range trees {
 		root, _ := d.TreeRoot(tree)
 		released := state.mayHaveReleased(tree, state.node.Misplaced(tree), func() bool { return state.node.Cluster().Info().Moving })
-		if state.roots[tree] == root {
+		// A scan that has failed may have noted some keys, so the tree is scanned again even if it is empty now.
+		if scanned, found := state.roots[tree]; found && scanned == root {
 			continue
 		}
 		copies := state.replicas[tree]
@@ -302,6 +303,7 @@ func (w *Watcher) scanReplicas(id string, state *nodeState, d assembly.Disk) {
 		})
 		if err != nil {
 			clean = false
+			delete(state.roots, tree)
 			continue // the node is stopping, or has detected corruption itself
 		}
 		state.roots[tree] = root
