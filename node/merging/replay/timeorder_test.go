@@ -114,6 +114,33 @@ func TestWriteCountsAtItsFirstAttempt(t *testing.T) {
 }
 
 // The queue applies its writes as they arrive, so their times must say the same.
+// latestSurvivesDelete is like latestWins, but a delete removes only the fields that have not changed since its base.
+func latestSurvivesDelete(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
+	if a.Deleted {
+		a, b = b, a
+	}
+	if !b.Deleted {
+		return latestWins(base, a, b)
+	}
+	return causal.Value{Bytes: withChange(nil, base.Value.Bytes, a.Bytes), TimeMs: max(a.TimeMs, b.TimeMs)}, nil
+}
+
+// The delete has seen only one attempt of the replacement, so the two changes are applied again, to no value.
+func TestChangesSurviveALaterDelete(t *testing.T) {
+	c := fieldCluster(t)
+	c.resolver.Merge, c.resolver.MergesDeletes = latestSurvivesDelete, true
+	c.set(0, 0, 3)
+	c.heal()
+	replacement := c.replacement(c.read(0), 6, 0, 0, 0)
+	c.mustSend(0, replacement)
+	c.mustSend(1, replacement)
+	c.set(2, 1, 1)
+	c.set(2, 0, 7)
+	c.put(1, c.read(1))
+	c.heal()
+	c.want(0, 7, 1, 0, 0)
+}
+
 func TestQueueKeepsItsOrder(t *testing.T) {
 	c := fieldCluster(t)
 	c.options.MaxSiblings = 1
