@@ -143,6 +143,9 @@ func (w *Write) WithoutIdempotencyKey() *Write {
 // it as conditional, so the caller must know that the version is current and no write is undecided.
 func (w *Write) WithoutCondition() *Write {
 	w.request.IfMatch, w.request.IfNoneMatch = "", ""
+	if w.key.Keyspace == LWW {
+		w.request.Context = "" // it would be a condition too
+	}
 	return w.WithoutIdempotencyKey()
 }
 
