@@ -17,8 +17,48 @@ import (
 func healDrills() []Drill {
 	return []Drill{
 		counterDrill("writes-during-replay", writesDuringReplay, withInterceptionAndLongContexts),
+		counterDrill("short-merge-is-slow", shortMergeIsSlow, withInterceptionAndLongContexts),
 		counterDrill("read-version-is-lost", readVersionIsLost, nil),
 	}
+}
+
+// slowVersions makes each version take 10 ms to fetch.
+func (c *counter) slowVersions() {
+	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
+		if r.Message.Kind() == wire.KindHistoryBatch { // with a filled log, the replay would take no time
+			return nil, &problem.Error{Code: problem.Overloaded}
+		}
+		if m, ok := r.Message.(*wire.History); ok && m.Values {
+			time.Sleep(time.Duration(m.Dots.Count()) * 10 * time.Millisecond)
+		}
+		return r.Send()
+	})
+}
+
+// shortMergeIsSlow lets the merge of a short fork take a few hundred milliseconds, as on a busy machine. The
+// operations that wait for it must get the whole value.
+func shortMergeIsSlow(c *counter) {
+	const writes, later = 50, 30
+	c.put(0, c.get(0, 0), 1)
+	c.splitWithoutMajority()
+	for via := range 2 {
+		c.increment(via, 1, writes)
+	}
+	c.slowVersions()
+	c.Heal()
+	c.query = ""
+	for i := range later {
+		c.Wait(100 * time.Millisecond)
+		c.send(0, incrementRequest(fmt.Sprint("b/", i)), http.StatusNoContent)
+	}
+	for _, id := range c.nodes {
+		if steps := c.Node(id).Requests().MergeStats().ReplaySteps; steps > 0 {
+			c.Errorf("%s has merged the fork in %d steps", id, steps+1)
+		}
+	}
+	c.Intercept(nil)
+	c.heal()
+	c.expectHealed(1 + 2*writes + later)
 }
 
 // writesDuringReplay keeps writing a key while node 0 replays a long side. Requests for versions are
@@ -42,15 +82,7 @@ func writesDuringReplay(c *counter) {
 	// Without this operation, node 0 needs no replay if its first write after the split already sees the other side.
 	c.send(0, incrementRequest("b/first"), http.StatusNoContent)
 	count++
-	c.Intercept(func(_ context.Context, r sim.Request) (wire.Message, error) {
-		if r.Message.Kind() == wire.KindHistoryBatch { // with a filled log, the replay would take no time
-			return nil, &problem.Error{Code: problem.Overloaded}
-		}
-		if m, ok := r.Message.(*wire.History); ok && m.Values {
-			time.Sleep(time.Duration(m.Dots.Count()) * 10 * time.Millisecond)
-		}
-		return r.Send()
-	})
+	c.slowVersions()
 	c.Heal()
 	c.query = ""
 	steps := func() uint64 { return c.Node(c.nodes[0]).Requests().MergeStats().ReplaySteps }

@@ -9,6 +9,8 @@ package coordinator
 import (
 	"slices"
 	"time"
+
+	"dynamo/node/merging/replay"
 )
 
 const (
@@ -16,6 +18,9 @@ const (
 	// which it stores its progress in any case.
 	minStepTime = 100 * time.Millisecond
 	maxStepTime = 5 * time.Second
+	// shortForkStepTime takes the place of minStepTime for a short fork, as a busy key has without any fault. Its merge
+	// is slow only if the machine is, and a step would hide acknowledged writes from the operations in it.
+	shortForkStepTime = time.Second
 )
 
 // needsWholeValue reports whether the entry must wait for the end of a long merge, whatever its context.
@@ -53,7 +58,7 @@ func withoutAbandoned(parked []*queueEntry) []*queueEntry {
 }
 
 // stepTimer returns the function that tells a replay when to end the group's step, for replay.Options.Pause.
-func (g *commitGroup) stepTimer(entries []*queueEntry) func() bool {
+func (g *commitGroup) stepTimer(entries []*queueEntry, r *replay.Replayer) func() bool {
 	now := g.c.settings.Now
 	id := queueIDOf(&g.p, g.hintFor)
 	began := now()
@@ -70,6 +75,8 @@ func (g *commitGroup) stepTimer(entries []*queueEntry) func() bool {
 		case replayed > maxStepTime:
 			return true
 		case replayed < max(minStepTime, scanned):
+			return false
+		case replayed < shortForkStepTime && !r.HasLongFork():
 			return false
 		}
 		return anyCanRunInStep(entries) || g.c.queues.hasEntryForStep(id)
