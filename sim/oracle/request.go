@@ -104,19 +104,23 @@ func (q Request) Send(ctx context.Context, transport http.RoundTripper, host str
 	if err != nil {
 		return Response{Code: "malformed", Detail: err.Error()}
 	}
-	req.GetBody = nil // The transport must not retry a write without the ledger knowing.
 	req.Header.Set("Accept", "application/json")
 	if q.Body != nil {
 		req.Header.Set("Content-Type", cmp.Or(q.ContentType, "application/json"))
 	}
 	for name, value := range map[string]string{
-		"X-Dynamo-Context": q.Context, "Idempotency-Key": q.IdempotencyKey, "X-Dynamo-TTL": q.TTL,
+		"X-Dynamo-Context": q.Context, "X-Dynamo-TTL": q.TTL,
 		"If-Match": q.IfMatch, "If-None-Match": q.IfNoneMatch, "X-Dynamo-Keep": q.Keep,
 		"X-Dynamo-If-Gone": q.IfGone,
 	} {
 		if value != "" {
 			req.Header.Set(name, value)
 		}
+	}
+	if q.IdempotencyKey != "" {
+		// The name is in lower case, because net/http otherwise repeats the write after a connection error, and reports
+		// only the last attempt.
+		req.Header["idempotency-key"] = []string{q.IdempotencyKey}
 	}
 	if q.Keep != "" {
 		req.Header.Set("X-Dynamo-Keep-Sent", "true")
