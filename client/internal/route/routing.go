@@ -1,7 +1,6 @@
 package route
 
 import (
-	"cmp"
 	"math/rand/v2"
 	"net/url"
 	"slices"
@@ -140,14 +139,10 @@ func (t *routes) order(r Request, keyspace, key string, configured []*Endpoint) 
 	// The node with the key's queue comes first in any zone, but a slow one must not push a local quorum out of its zone.
 	hasSlowPrimary := slices.ContainsFunc(routed, func(e *Endpoint) bool { return e.slow.isSet() })
 	prefersNear := r.Access != AccessQueue || (local && hasSlowPrimary)
-	moveSlowLast(order)
-	rank := func(e *Endpoint) int {
-		if prefersNear && t.near[e] && e.identified() {
-			return 0
-		}
-		return 1
+	order = withLast(order, (*Endpoint).IsSlow)
+	if prefersNear {
+		order = withLast(order, func(e *Endpoint) bool { return !t.near[e] || !e.identified() })
 	}
-	slices.SortStableFunc(order, func(a, b *Endpoint) int { return cmp.Compare(rank(a), rank(b)) })
 	return ByHealth(order)
 }
 

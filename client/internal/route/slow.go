@@ -7,7 +7,6 @@ package route
 // A slow node works, so this is no State: it still comes before an endpoint that is overdue or has failed.
 
 import (
-	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -41,17 +40,4 @@ func (m *slowMark) startProbe(now time.Time) bool {
 		return false
 	}
 	return m.nextProbe.CompareAndSwap(due, new(now.Add(probeTimeout)))
-}
-
-// moveSlowLast sorts the slow endpoints to the end, and otherwise keeps the order.
-func moveSlowLast(order []*Endpoint) {
-	slices.SortStableFunc(order, func(a, b *Endpoint) int {
-		switch isSlow := a.slow.isSet(); {
-		case isSlow == b.slow.isSet():
-			return 0
-		case isSlow:
-			return 1
-		}
-		return -1
-	})
 }
