@@ -17,7 +17,9 @@ func TestOrderKeepsBadEndpointBehindGoodOne(t *testing.T) {
 				e.Observe(KindUntimed, time.Now(), Outcome{HasResponse: true})
 			}
 		},
-		"slow": func(e *Endpoint, isBad bool) { e.Observe(KindUntimed, time.Now(), Outcome{HasResponse: true, IsSlow: isBad}) },
+		"slow": func(e *Endpoint, isBad bool) {
+			e.Observe(KindUntimed, time.Now(), Outcome{HasResponse: true, IsSlow: isBad})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			endpoints := New(Options{URLs: []string{"bad", "changing", "good"}})
