@@ -42,12 +42,28 @@ func startBrowser(t testing.TB, path string) context.Context {
 type browserErrors struct {
 	mu    sync.Mutex
 	found []string
+	// failedRequests do not fail a test, but can explain why it has failed.
+	failedRequests []string
 }
 
 func (c *browserErrors) add(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.found = append(c.found, fmt.Sprintf(format, args...))
+}
+
+func (c *browserErrors) addFailedRequest(e *log.Entry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.failedRequests = append(c.failedRequests, e.URL+": "+e.Text)
+}
+
+// latestFailedRequests returns a line for each of the last few.
+func (c *browserErrors) latestFailedRequests() string {
+	const maxLines = 20
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return strings.Join(c.failedRequests[max(len(c.failedRequests)-maxLines, 0):], "\n")
 }
 
 // listen is called with every event of a tab.
@@ -67,8 +83,10 @@ func (c *browserErrors) listen(event any) {
 			c.add("console.%s: %s %s", e.Type, a.Description, a.Value)
 		}
 	case *log.EventEntryAdded:
-		// Ignore failed requests and error statuses, which the web console handles itself.
-		if e.Entry.Source != log.EntrySourceNetwork && (e.Entry.Level == log.EntryLevelError || e.Entry.Level == log.EntryLevelWarning) {
+		// The web console handles failed requests and error statuses itself.
+		if e.Entry.Source == log.EntrySourceNetwork {
+			c.addFailedRequest(e.Entry)
+		} else if e.Entry.Level == log.EntryLevelError || e.Entry.Level == log.EntryLevelWarning {
 			c.add("%s: %s", e.Entry.Source, e.Entry.Text)
 		}
 	case *network.EventRequestWillBeSent:

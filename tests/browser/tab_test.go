@@ -63,6 +63,7 @@ func openIn(t testing.TB, browser context.Context, profile chromedp.ContextOptio
 		}
 		if t.Failed() {
 			t.Logf("the page when the test ended:\n%s", p.text())
+			t.Logf("its latest failed requests:\n%s", p.browserErrors.latestFailedRequests())
 		}
 	})
 	p.visit(url)
