@@ -1,8 +1,6 @@
 package wire
 
 import (
-	"encoding/binary"
-
 	"dynamo/node/model/causal"
 	"dynamo/node/model/merkle"
 )
@@ -31,11 +29,6 @@ const (
 
 // BackupRead reads a page of one tree. The backup command sends it to any node over HTTP, and that
 // node sends it to the replicas.
-//
-//	backupRead := tree  uvarint mode  u8 flags (1 allow partial)  u64 branches  bytes after  keys  bytes rings
-//	              [uvarint count  count * bytes holder]  [uvarint count  count * (bytes key  dots)  cursors]
-//
-// The modes from BackupHinted on have the first optional part, and BackupReceipts also has the second.
 type BackupRead struct {
 	Tree
 	Mode         BackupMode
@@ -55,80 +48,53 @@ type BackupRead struct {
 	Cursors []ReceiptCursor
 }
 
+func (m *BackupRead) code(c *codec) {
+	m.Tree.code(c)
+	bounded(c, &m.Mode, BackupReceipts)
+	c.flags(&m.AllowPartial)
+	c.u64(&m.Branches)
+	c.key(&m.After)
+	c.keys(&m.Keys)
+	c.string(&m.Rings)
+	if m.Mode >= BackupHinted {
+		c.strings(&m.HintHolders)
+	}
+	if m.Mode == BackupReceipts {
+		c.knownReceipts(&m.Known)
+		c.cursors(&m.Cursors)
+	}
+}
+
 // ReceiptCursor is the position among the receipts of one node.
-//
-//	cursors := uvarint count  count * (bytes node  bytes after)
 type ReceiptCursor struct {
 	Node string
 	// After is a ReceiptsPage.Next, so it is empty if the node has sent all receipts.
 	After []byte
 }
 
-func appendCursors(dst []byte, cursors []ReceiptCursor) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(cursors)))
-	for _, c := range cursors {
-		dst = AppendBytes(AppendBytes(dst, c.Node), c.After)
+func (c *codec) cursors(list *[]ReceiptCursor) {
+	for cursor := range each(c, list, 2) {
+		c.string(&cursor.Node)
+		c.key(&cursor.After)
 	}
-	return dst
-}
-
-func (d *Decoder) cursors() (cursors []ReceiptCursor) {
-	for n := d.Count(2); n > 0 && d.err == nil; n-- {
-		cursors = append(cursors, ReceiptCursor{d.String(), d.Key()})
-	}
-	return cursors
 }
 
 // AppendReceiptList appends receipts in the form in which a backup transfers and stores them.
 func AppendReceiptList(dst []byte, receipts []causal.Receipt) []byte {
-	return appendReceipts(dst, receipts)
+	c := codec{Decoder: Decoder{b: dst}}
+	c.receipts(&receipts)
+	return c.b
 }
 
 // DecodeReceiptList is the inverse of AppendReceiptList. It is safe on arbitrary input.
 func DecodeReceiptList(b []byte) ([]causal.Receipt, error) {
-	d := NewDecoder(b)
-	receipts := d.receipts()
-	return receipts, d.End()
-}
-
-// AppendTo implements Message.
-func (m *BackupRead) AppendTo(dst []byte) []byte {
-	dst = AppendFlags(binary.AppendUvarint(m.appendTo(dst), uint64(m.Mode)), m.AllowPartial)
-	dst = AppendBytes(binary.BigEndian.AppendUint64(dst, m.Branches), m.After)
-	dst = AppendBytes(appendKeys(dst, m.Keys), m.Rings)
-	if m.Mode >= BackupHinted {
-		dst = binary.AppendUvarint(dst, uint64(len(m.HintHolders)))
-		for _, node := range m.HintHolders {
-			dst = AppendBytes(dst, node)
-		}
-	}
-	if m.Mode == BackupReceipts {
-		dst = appendCursors(appendKnownReceipts(dst, m.Known), m.Cursors)
-	}
-	return dst
-}
-
-func (d *Decoder) backupRead() *BackupRead {
-	tree, mode := d.tree(), d.Uvarint()
-	if mode > uint64(BackupReceipts) {
-		d.Fail("unknown backup mode")
-	}
-	m := &BackupRead{Tree: tree, Mode: BackupMode(mode), AllowPartial: d.Flags(1) != 0, Branches: d.Uint64(), After: d.Key(), Keys: d.keys(), Rings: d.String()}
-	if m.Mode >= BackupHinted {
-		for n := d.Count(1); n > 0 && d.err == nil; n-- {
-			m.HintHolders = append(m.HintHolders, d.String())
-		}
-	}
-	if m.Mode == BackupReceipts {
-		m.Known, m.Cursors = d.knownReceipts(), d.cursors()
-	}
-	return m
+	var receipts []causal.Receipt
+	c := decoding(b)
+	c.receipts(&receipts)
+	return receipts, c.End()
 }
 
 // BackupPage answers BackupRead.
-//
-//	backupPage := u8 flags (1 more, 2 partial, 4 unavailable, 8 skipped, 16 cursors)  u64 diverged  uvarint unmerged
-//	              uvarint count  count * digest  uvarint count  count * (bytes key  bytes object)  [cursors]
 type BackupPage struct {
 	// More is true if further keys may follow the last entry.
 	More bool
@@ -146,35 +112,22 @@ type BackupPage struct {
 	Cursors []ReceiptCursor
 }
 
-// AppendTo implements Message.
-func (m *BackupPage) AppendTo(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint64(AppendFlags(dst, m.More, m.Partial, m.Unavailable, m.Skipped, len(m.Cursors) > 0), m.Diverged)
-	dst = (&TreeDigestsReply{m.Digests}).AppendTo(binary.AppendUvarint(dst, m.Unmerged))
-	dst = appendEntries(dst, m.Entries)
-	if len(m.Cursors) > 0 {
-		dst = appendCursors(dst, m.Cursors)
+func (m *BackupPage) code(c *codec) {
+	hasCursors := len(m.Cursors) > 0
+	c.flags(&m.More, &m.Partial, &m.Unavailable, &m.Skipped, &hasCursors)
+	c.u64(&m.Diverged)
+	c.uvarint(&m.Unmerged)
+	c.digests(&m.Digests)
+	c.entries(&m.Entries)
+	c.check(!m.More || len(m.Entries) > 0, "empty page before the end")
+	if hasCursors {
+		c.cursors(&m.Cursors)
+		c.check(len(m.Cursors) > 0, "no cursors")
 	}
-	return dst
-}
-
-func (d *Decoder) backupPage() *BackupPage {
-	flags := d.Flags(5)
-	m := &BackupPage{flags&1 != 0, flags&2 != 0, flags&4 != 0, d.Uint64(), d.Uvarint(), d.treeDigestsReply().Digests, d.entries(), flags&8 != 0, nil}
-	if flags&16 != 0 {
-		if m.Cursors = d.cursors(); m.Cursors == nil {
-			d.Fail("no cursors")
-		}
-	}
-	if m.More && len(m.Entries) == 0 {
-		d.Fail("empty page before the end")
-	}
-	return m
 }
 
 // RestoreCheck asks a member to confirm that it has no object, tombstone or hint of a keyspace. The
 // reply is an Ack, or a failure with the code conflict.
-//
-//	restoreCheck := u64 keyspaceID  bytes restoreID
 type RestoreCheck struct {
 	KeyspaceID uint64
 	// RestoreID, if set, makes the member first confirm that this restore has closed the keyspace,
@@ -182,12 +135,17 @@ type RestoreCheck struct {
 	RestoreID string
 }
 
-// AppendTo implements Message.
-func (m *RestoreCheck) AppendTo(dst []byte) []byte {
-	return AppendBytes(binary.BigEndian.AppendUint64(dst, m.KeyspaceID), m.RestoreID)
+func (m *RestoreCheck) code(c *codec) {
+	c.u64(&m.KeyspaceID)
+	c.string(&m.RestoreID)
 }
 
 // Kind implements Message.
 func (*BackupRead) Kind() Kind   { return KindBackupRead }
 func (*BackupPage) Kind() Kind   { return KindBackupPage }
 func (*RestoreCheck) Kind() Kind { return KindRestoreCheck }
+
+// AppendTo implements Message.
+func (m *BackupRead) AppendTo(dst []byte) []byte   { return encode(dst, m) }
+func (m *BackupPage) AppendTo(dst []byte) []byte   { return encode(dst, m) }
+func (m *RestoreCheck) AppendTo(dst []byte) []byte { return encode(dst, m) }

@@ -12,30 +12,29 @@ func (*ReadManyReply) Kind() Kind { return KindReadManyReply }
 func (*Mint) Kind() Kind          { return KindMint }
 func (*MintReply) Kind() Kind     { return KindMintReply }
 
+// AppendTo implements Message.
+func (m *ReadMany) AppendTo(dst []byte) []byte      { return encode(dst, m) }
+func (m *ReadManyReply) AppendTo(dst []byte) []byte { return encode(dst, m) }
+
 // MaxBatchItems is the maximum number of keys in a ReadMany or Mint.
 const MaxBatchItems = 4096
 
 // ReadMany combines several reads.
-//
-//	readMany := items of read
-//	items    := uvarint count  count * (u32 length  item)
 type ReadMany struct{ Reads []*Read }
 
-// AppendTo implements Message.
-func (m *ReadMany) AppendTo(dst []byte) []byte { return appendItems(dst, m.Reads) }
-
-func (d *Decoder) readMany() *ReadMany { return &ReadMany{decodeItems(d, (*Decoder).read)} }
+func (m *ReadMany) code(c *codec) {
+	for read := range items(c, &m.Reads) {
+		read.code(c)
+	}
+}
 
 // ReadManyReply answers the first reads of a ReadMany: as many as fit, but at least one.
-//
-//	readManyReply := items of readReply
 type ReadManyReply struct{ Replies []*ReadReply }
 
-// AppendTo implements Message.
-func (m *ReadManyReply) AppendTo(dst []byte) []byte { return appendItems(dst, m.Replies) }
-
-func (d *Decoder) readManyReply() *ReadManyReply {
-	return &ReadManyReply{decodeItems(d, (*Decoder).readReply)}
+func (m *ReadManyReply) code(c *codec) {
+	for reply := range items(c, &m.Replies) {
+		reply.code(c)
+	}
 }
 
 // Mint asks a primary to apply writes to its replicas and to return the resulting objects, which the

@@ -5,8 +5,6 @@ import "dynamo/node/model/causal"
 // CheckWrite asks whether the keyspace's resolver accepts a write, on behalf of a node that lacks the module. It stores
 // nothing. The reply is an Ack, or the failure that the client gets. A receiver that lacks the module too answers
 // not_ready at once. It needs storage format 8.
-//
-//	checkWrite := u8 flags (1 operation, 2 always)  target  sha256  fullValue
 type CheckWrite struct {
 	Target
 	// Module is the version of the resolver that is active on the sender.
@@ -18,20 +16,17 @@ type CheckWrite struct {
 	Always bool
 }
 
-// Kind implements Message.
-func (*CheckWrite) Kind() Kind { return KindCheckWrite }
-
-// AppendTo implements Message.
-func (m *CheckWrite) AppendTo(dst []byte) []byte {
-	dst = m.Target.appendTo(AppendFlags(dst, m.Operation, m.Always))
-	return causal.AppendFullValue(append(dst, m.Module[:]...), &m.Value)
+func (m *CheckWrite) code(c *codec) {
+	c.flags(&m.Operation, &m.Always)
+	m.Target.code(c)
+	c.fixed(m.Module[:])
+	c.fullValue(&m.Value)
 }
 
 func (m *CheckWrite) valueBytes() int { return len(m.Value.Bytes) }
 
-func (d *Decoder) checkWrite() *CheckWrite {
-	f := d.Flags(2)
-	m := &CheckWrite{Operation: f&1 != 0, Always: f&2 != 0, Target: d.target(), Module: d.moduleFetch().SHA256}
-	m.Value = d.valueBy(causal.DecodeFullValue)
-	return m
-}
+// Kind implements Message.
+func (*CheckWrite) Kind() Kind { return KindCheckWrite }
+
+// AppendTo implements Message.
+func (m *CheckWrite) AppendTo(dst []byte) []byte { return encode(dst, m) }

@@ -13,6 +13,11 @@ func (*Checkpoint) Kind() Kind   { return KindCheckpoint }
 func (*History) Kind() Kind      { return KindHistory }
 func (*HistoryReply) Kind() Kind { return KindHistoryReply }
 
+// AppendTo implements Message.
+func (m *Checkpoint) AppendTo(dst []byte) []byte   { return encode(dst, m) }
+func (m *History) AppendTo(dst []byte) []byte      { return encode(dst, m) }
+func (m *HistoryReply) AppendTo(dst []byte) []byte { return encode(dst, m) }
+
 // Change forwards a put, delete or operation to a coordinator.
 //
 //	change := u8 flags (1 operation, 2 base, 4 plain, 8 local r, 16 local w, 32 keep deadline, 64 conditions,
@@ -147,22 +152,18 @@ func (d *Decoder) changeReply() *ChangeReply {
 
 // Checkpoint asks a key's first reachable primary to store the merged value of siblings that can only
 // be merged with the version log. It is idempotent.
-//
-//	checkpoint := target  dots heads
 type Checkpoint struct {
 	Target
 	// Heads are the siblings that the sender has read.
 	Heads causal.Dots
 }
 
-// AppendTo implements Message.
-func (m *Checkpoint) AppendTo(dst []byte) []byte {
-	return causal.AppendDots(m.Target.appendTo(dst), m.Heads)
+func (m *Checkpoint) code(c *codec) {
+	m.Target.code(c)
+	c.dots(&m.Heads)
 }
 
 // History asks for versions of a key from the node's copies and its version log.
-//
-//	history := u8 flags (1 values, 2 packed)  target  dots
 type History struct {
 	Target
 	Dots causal.Dots
@@ -172,20 +173,13 @@ type History struct {
 	Packed bool
 }
 
-// AppendTo implements Message.
-func (m *History) AppendTo(dst []byte) []byte {
-	return causal.AppendDots(m.Target.appendTo(AppendFlags(dst, m.Values, m.Packed)), m.Dots)
-}
-
-func (d *Decoder) history() *History {
-	f := d.Flags(2)
-	return &History{Values: f&1 != 0, Packed: f&2 != 0, Target: d.target(), Dots: d.dots()}
+func (m *History) code(c *codec) {
+	c.flags(&m.Values, &m.Packed)
+	m.Target.code(c)
+	c.dots(&m.Dots)
 }
 
 // HistoryReply answers History.
-//
-//	historyReply := u8 flags (1 more)  dots  blobs
-//	blobs        := uvarint count  count * bytes
 type HistoryReply struct {
 	// Dots are those that were found. Entries has an element for each, in the same order.
 	Dots    causal.Dots
@@ -194,40 +188,11 @@ type HistoryReply struct {
 	More bool
 }
 
-// AppendTo implements Message.
-func (m *HistoryReply) AppendTo(dst []byte) []byte {
-	return appendBlobs(causal.AppendDots(AppendFlags(dst, m.More), m.Dots), m.Entries)
-}
-
-func (d *Decoder) historyReply() *HistoryReply {
-	m := &HistoryReply{More: d.Flags(1) != 0, Dots: d.dots(), Entries: d.blobs()}
-	if n := uint64(len(m.Entries)); m.Dots.Exceeds(n) || m.Dots.Count() != n || (m.More && n == 0) {
-		d.Fail("dots and entries do not match")
-	}
-	return m
-}
-
-func (d *Decoder) dots() causal.Dots {
-	dots, rest, err := causal.DecodeDots(d.b)
-	d.b = rest
-	if err != nil {
-		d.Fail("bad dots")
-	}
-	return dots
-}
-
-func appendBlobs(dst []byte, blobs [][]byte) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(blobs)))
-	for _, b := range blobs {
-		dst = AppendBytes(dst, b)
-	}
-	return dst
-}
-
-// blobs reads log entries or their summaries.
-func (d *Decoder) blobs() (out [][]byte) {
-	for n := d.Count(1 + causal.SummaryBytes); n > 0 && d.err == nil; n-- {
-		out = append(out, d.Blob())
-	}
-	return out
+func (m *HistoryReply) code(c *codec) {
+	c.flags(&m.More)
+	c.dots(&m.Dots)
+	c.logEntries(&m.Entries)
+	n := uint64(len(m.Entries))
+	c.check(!m.Dots.Exceeds(n) && m.Dots.Count() == n, "dots and entries do not match")
+	c.check(!m.More || n > 0, "empty page before the end")
 }

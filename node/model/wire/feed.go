@@ -1,7 +1,7 @@
 package wire
 
 import (
-	"encoding/binary"
+	"math"
 
 	"dynamo/node/model/causal"
 	"dynamo/node/model/ring"
@@ -9,17 +9,19 @@ import (
 
 // Position is a point in the sequence of changes on one disk. The zero value is the beginning of any
 // disk.
-//
-//	position := 6 bytes disk  uvarint epoch  uvarint counter
 type Position struct {
 	// Disk is the start of the disk's UUID. It only has to tell the disks of one member apart.
 	Disk           [6]byte
 	Epoch, Counter uint64
 }
 
+func (p *Position) code(c *codec) {
+	c.fixed(p.Disk[:])
+	c.uvarint(&p.Epoch)
+	c.uvarint(&p.Counter)
+}
+
 // ScanState is the progress of an unfinished index scan.
-//
-//	scan := position head  uvarint partition  bytes key
 type ScanState struct {
 	// Head is the position that the scan reaches when it finishes.
 	Head      Position
@@ -27,10 +29,13 @@ type ScanState struct {
 	Key       []byte
 }
 
+func (s *ScanState) code(c *codec) {
+	s.Head.code(c)
+	bounded(c, &s.Partition, math.MaxUint32)
+	c.key(&s.Key)
+}
+
 // Poll asks a member for the keys that have changed on its disk.
-//
-//	poll := u8 flags (1 head only, 2 scan, 4 prefixes, 8 filter)  uvarint keyspace  bytes prefix  position  uvarint wait
-//	        [scan]  [uvarint count  count * bytes prefix]  [filter]
 type Poll struct {
 	KeyspaceID uint64
 	Prefix     []byte
@@ -48,6 +53,25 @@ type Poll struct {
 	Filter *PollFilter
 }
 
+func (m *Poll) code(c *codec) {
+	hasScan, hasPrefixes, hasFilter := m.Scan != nil, len(m.Prefixes) > 0, m.Filter != nil
+	c.flags(&m.HeadOnly, &hasScan, &hasPrefixes, &hasFilter)
+	c.uvarint(&m.KeyspaceID)
+	c.key(&m.Prefix)
+	m.Since.code(c)
+	bounded(c, &m.WaitMs, math.MaxUint32)
+	if optional(c, &m.Scan, hasScan) {
+		m.Scan.code(c)
+	}
+	if hasPrefixes {
+		c.keys(&m.Prefixes)
+		c.check(len(m.Prefixes) > 0, "no prefixes")
+	}
+	if optional(c, &m.Filter, hasFilter) {
+		m.Filter.code(c)
+	}
+}
+
 // MaxFilterTerms is the maximum length of each list in a PollFilter.
 const MaxFilterTerms = 1 << 17
 
@@ -56,9 +80,6 @@ const MaxFilterTerms = 1 << 17
 //
 // A poll with HeadOnly returns the position from which other polls apply the added terms. It also returns the changes
 // of the added keys between Since and that position, or sets More if it cannot list all of them.
-//
-//	filter := u8 flags (1 whole)  uvarint hub  uvarint id  uvarint sequence  bytes partitions  terms added  terms removed
-//	terms  := uvarint count  count * u64
 type PollFilter struct {
 	// Hub tells the sender's filters of one keyspace apart. ID is new for each whole filter.
 	Hub, ID uint64
@@ -71,10 +92,24 @@ type PollFilter struct {
 	Added, Removed []uint64
 }
 
+func (f *PollFilter) code(c *codec) {
+	c.flags(&f.Whole)
+	c.uvarint(&f.Hub)
+	c.uvarint(&f.ID)
+	c.uvarint(&f.Sequence)
+	c.bytes(&f.Partitions, maxKeyBytes)
+	c.terms(&f.Added)
+	c.terms(&f.Removed)
+}
+
+func (c *codec) terms(list *[]uint64) {
+	for term := range each(c, list, 8) {
+		c.u64(term)
+	}
+	c.check(len(*list) <= MaxFilterTerms, "too many terms")
+}
+
 // PollReply answers Poll.
-//
-//	pollReply := u8 flags (1 more, 2 scan, 4 unknown filter)  position  uvarint count  count * (bytes key  16 bytes hash)
-//	             [scan]
 type PollReply struct {
 	Changes []ChangedKey
 	// Next is the position up to which all changes have been sent. It does not advance during a scan. With a disk and
@@ -88,115 +123,29 @@ type PollReply struct {
 	UnknownFilter bool
 }
 
+func (m *PollReply) code(c *codec) {
+	hasScan := m.Scan != nil
+	c.flags(&m.More, &hasScan, &m.UnknownFilter)
+	m.Next.code(c)
+	for change := range each(c, &m.Changes, 1+len(causal.Hash{})) {
+		c.key(&change.Key)
+		c.fixed(change.Hash[:])
+	}
+	if optional(c, &m.Scan, hasScan) {
+		m.Scan.code(c)
+	}
+}
+
 // ChangedKey is a key with the hash of its object after a change.
 type ChangedKey struct {
 	Key  []byte
 	Hash causal.Hash
 }
 
-// AppendTo implements Message.
-func (m *Poll) AppendTo(dst []byte) []byte {
-	dst = binary.AppendUvarint(AppendFlags(dst, m.HeadOnly, m.Scan != nil, len(m.Prefixes) > 0, m.Filter != nil), m.KeyspaceID)
-	dst = appendPosition(AppendBytes(dst, m.Prefix), m.Since)
-	dst = appendScan(binary.AppendUvarint(dst, uint64(m.WaitMs)), m.Scan)
-	if len(m.Prefixes) > 0 {
-		dst = appendBlobs(dst, m.Prefixes)
-	}
-	if f := m.Filter; f != nil {
-		dst = binary.AppendUvarint(binary.AppendUvarint(AppendFlags(dst, f.Whole), f.Hub), f.ID)
-		dst = AppendBytes(binary.AppendUvarint(dst, f.Sequence), f.Partitions)
-		dst = appendTerms(appendTerms(dst, f.Added), f.Removed)
-	}
-	return dst
-}
-
-func (d *Decoder) poll() *Poll {
-	f := d.Flags(4)
-	m := &Poll{HeadOnly: f&1 != 0, KeyspaceID: d.Uvarint(), Prefix: d.Key(), Since: d.diskPosition(), WaitMs: d.Uint32(), Scan: d.scan(f&2 != 0)}
-	if f&4 != 0 {
-		m.Prefixes = d.keys()
-		if len(m.Prefixes) == 0 {
-			d.Fail("no prefixes")
-		}
-	}
-	if f&8 != 0 {
-		m.Filter = &PollFilter{
-			Whole: d.Flags(1) != 0, Hub: d.Uvarint(), ID: d.Uvarint(), Sequence: d.Uvarint(),
-			Partitions: d.Bytes(maxKeyBytes), Added: d.terms(), Removed: d.terms(),
-		}
-	}
-	return m
-}
-
-func appendTerms(dst []byte, terms []uint64) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(terms)))
-	for _, t := range terms {
-		dst = binary.BigEndian.AppendUint64(dst, t)
-	}
-	return dst
-}
-
-func (d *Decoder) terms() []uint64 {
-	n := d.Count(8)
-	if n > MaxFilterTerms {
-		d.Fail("too many terms")
-	}
-	if n == 0 || d.err != nil {
-		return nil
-	}
-	terms := make([]uint64, n)
-	for i := range terms {
-		terms[i] = d.Uint64()
-	}
-	return terms
-}
-
-// AppendTo implements Message.
-func (m *PollReply) AppendTo(dst []byte) []byte {
-	dst = appendPosition(AppendFlags(dst, m.More, m.Scan != nil, m.UnknownFilter), m.Next)
-	dst = binary.AppendUvarint(dst, uint64(len(m.Changes)))
-	for _, c := range m.Changes {
-		dst = append(AppendBytes(dst, c.Key), c.Hash[:]...)
-	}
-	return appendScan(dst, m.Scan)
-}
-
-func (d *Decoder) pollReply() *PollReply {
-	f := d.Flags(3)
-	m := &PollReply{More: f&1 != 0, UnknownFilter: f&4 != 0, Next: d.diskPosition()}
-	for n := d.Count(1 + len(causal.Hash{})); n > 0 && d.err == nil; n-- {
-		c := ChangedKey{Key: d.Key()}
-		copy(c.Hash[:], d.Take(uint64(len(c.Hash))))
-		m.Changes = append(m.Changes, c)
-	}
-	m.Scan = d.scan(f&2 != 0)
-	return m
-}
-
-func appendPosition(dst []byte, p Position) []byte {
-	return binary.AppendUvarint(binary.AppendUvarint(append(dst, p.Disk[:]...), p.Epoch), p.Counter)
-}
-
-func (d *Decoder) diskPosition() (p Position) {
-	copy(p.Disk[:], d.Take(uint64(len(p.Disk))))
-	p.Epoch, p.Counter = d.Uvarint(), d.Uvarint()
-	return p
-}
-
-func appendScan(dst []byte, s *ScanState) []byte {
-	if s == nil {
-		return dst
-	}
-	return AppendBytes(binary.AppendUvarint(appendPosition(dst, s.Head), uint64(s.Partition)), s.Key)
-}
-
-func (d *Decoder) scan(present bool) *ScanState {
-	if !present {
-		return nil
-	}
-	return &ScanState{Head: d.diskPosition(), Partition: ring.Partition(d.Uint32()), Key: d.Key()}
-}
-
 // Kind implements Message.
 func (*Poll) Kind() Kind      { return KindPoll }
 func (*PollReply) Kind() Kind { return KindPollReply }
+
+// AppendTo implements Message.
+func (m *Poll) AppendTo(dst []byte) []byte      { return encode(dst, m) }
+func (m *PollReply) AppendTo(dst []byte) []byte { return encode(dst, m) }

@@ -1,10 +1,6 @@
 package wire
 
-import (
-	"fmt"
-
-	"dynamo/node/model/ring"
-)
+import "fmt"
 
 // Kind is the byte that identifies a message type on the wire. Values must never be reused.
 type Kind uint8
@@ -136,125 +132,139 @@ type kindInfo struct {
 	// bulk chooses the connection of a request. A reply has neverBulk, because it returns on the
 	// connection of its request.
 	bulk   bulkRule
-	decode func(*Decoder) Message
+	decode func(*codec) Message
 }
 
 var kinds = [...]kindInfo{
-	KindPing:               {"ping", KindAck, neverBulk, func(d *Decoder) Message { return &Ping{} }},
-	KindAck:                {"ack", 0, neverBulk, func(d *Decoder) Message { return &Ack{} }},
-	KindFailure:            {"failure", 0, neverBulk, func(d *Decoder) Message { return d.failure() }},
-	KindRead:               {"read", KindReadReply, neverBulk, func(d *Decoder) Message { return d.read() }},
-	KindReadReply:          {"read-reply", 0, neverBulk, func(d *Decoder) Message { return d.readReply() }},
-	KindApply:              {"apply", KindAck, bulkIfLarge, func(d *Decoder) Message { return d.apply() }},
-	KindInspect:            {"inspect", KindInspectReply, neverBulk, func(d *Decoder) Message { return &Inspect{Target: d.target()} }},
-	KindInspectReply:       {"inspect-reply", 0, neverBulk, func(d *Decoder) Message { return d.inspectReply() }},
-	KindMetaSync:           {"meta-sync", KindMetaSyncReply, alwaysBulk, func(d *Decoder) Message { return d.metaSync() }},
-	KindMetaSyncReply:      {"meta-sync-reply", 0, neverBulk, func(d *Decoder) Message { return (*MetaSyncReply)(d.metaSync()) }},
-	KindModuleGet:          {"module-get", KindModuleReply, alwaysBulk, func(d *Decoder) Message { return d.moduleGet() }},
-	KindModuleReply:        {"module-reply", 0, neverBulk, func(d *Decoder) Message { return &ModuleReply{Found: d.Flags(1) != 0, Module: d.Blob()} }},
-	KindModulePut:          {"module-put", KindAck, alwaysBulk, func(d *Decoder) Message { return &ModulePut{Module: d.Blob(), Config: d.Blob()} }},
-	KindTreeCompare:        {"tree-compare", KindTreeCompareReply, neverBulk, func(d *Decoder) Message { return d.treeCompare() }},
-	KindTreeCompareReply:   {"tree-compare-reply", 0, neverBulk, func(d *Decoder) Message { return d.treeCompareReply() }},
-	KindTreeDigests:        {"tree-digests", KindTreeDigestsReply, neverBulk, func(d *Decoder) Message { return d.treeDigests() }},
-	KindTreeDigestsReply:   {"tree-digests-reply", 0, neverBulk, func(d *Decoder) Message { return d.treeDigestsReply() }},
-	KindTreeKeys:           {"tree-keys", KindTreeKeysReply, alwaysBulk, func(d *Decoder) Message { return d.treeKeys() }},
-	KindTreeKeysReply:      {"tree-keys-reply", 0, neverBulk, func(d *Decoder) Message { return d.treeKeysReply() }},
-	KindObjectsGet:         {"objects-get", KindObjectsReply, alwaysBulk, func(d *Decoder) Message { return d.objectsGet() }},
-	KindObjectsReply:       {"objects-reply", 0, neverBulk, func(d *Decoder) Message { return d.objectsReply() }},
-	KindObjectsPut:         {"objects-put", KindAck, alwaysBulk, func(d *Decoder) Message { return d.objectsPut(false) }},
-	KindSettleBarrier:      {"settle-barrier", KindSettleBarrierReply, neverBulk, func(d *Decoder) Message { return &SettleBarrier{} }},
-	KindSettleBarrierReply: {"settle-barrier-reply", 0, neverBulk, func(d *Decoder) Message { return &SettleBarrierReply{d.Uvarint()} }},
-	KindSettleFence:        {"settle-fence", KindSettleFenceReply, neverBulk, func(d *Decoder) Message { return d.settleFence() }},
-	KindSettleFenceReply:   {"settle-fence-reply", 0, neverBulk, func(d *Decoder) Message { return d.settleFenceReply() }},
-	KindSettleCheck:        {"settle-check", KindSettleCheckReply, neverBulk, func(d *Decoder) Message { return d.settleCheck() }},
-	KindSettleCheckReply:   {"settle-check-reply", 0, neverBulk, func(d *Decoder) Message { return d.settleCheckReply() }},
-	KindSettleApply:        {"settle-apply", KindSettleApplyReply, alwaysBulk, func(d *Decoder) Message { return d.settleApply() }},
-	KindSettleApplyReply:   {"settle-apply-reply", 0, neverBulk, func(d *Decoder) Message { return &SettleApplyReply{d.Uvarint()} }},
-	KindClaim:              {"claim", KindAck, neverBulk, func(d *Decoder) Message { return &Claim{d.Uvarint()} }},
-	KindResolverAct:        {"resolver-act", KindResolverActReply, neverBulk, func(d *Decoder) Message { return d.resolverAct() }},
-	KindResolverActReply:   {"resolver-act-reply", 0, neverBulk, func(d *Decoder) Message { return &ResolverActReply{Done: d.Flags(1) != 0, Report: d.Blob()} }},
-	KindMoveState:          {"move-state", KindMoveStateReply, neverBulk, func(d *Decoder) Message { return d.moveState() }},
-	KindMoveStateReply:     {"move-state-reply", 0, neverBulk, func(d *Decoder) Message { return d.moveStateReply() }},
-	KindHealth:             {"health", KindHealthReply, neverBulk, func(d *Decoder) Message { return &Health{} }},
-	KindHealthReply:        {"health-reply", 0, neverBulk, func(d *Decoder) Message { return &HealthReply{d.Blob()} }},
-	KindPasts:              {"pasts", KindPastsReply, neverBulk, func(d *Decoder) Message { return &Pasts{d.target()} }},
-	KindPastsReply:         {"pasts-reply", 0, neverBulk, func(d *Decoder) Message { return &PastsReply{d.Blob()} }},
-	KindCensus:             {"census", KindCensusReply, neverBulk, func(d *Decoder) Message { return &Census{} }},
-	KindCensusReply:        {"census-reply", 0, neverBulk, func(d *Decoder) Message { return &CensusReply{d.Blob()} }},
-	KindObjectsKeep:        {"objects-keep", KindAck, alwaysBulk, func(d *Decoder) Message { return d.objectsPut(true) }},
-	KindClock:              {"clock", KindClockReply, neverBulk, func(d *Decoder) Message { return &Clock{} }},
-	KindClockReply:         {"clock-reply", 0, neverBulk, func(d *Decoder) Message { return d.clockReply() }},
-	KindKeys:               {"keys", KindKeysReply, alwaysBulk, func(d *Decoder) Message { return d.keysRequest() }},
-	KindKeysReply:          {"keys-reply", 0, neverBulk, func(d *Decoder) Message { return d.keysReply() }},
-	KindChange:             {"change", KindChangeReply, bulkIfLarge, func(d *Decoder) Message { return d.change() }},
-	KindChangeReply:        {"change-reply", 0, neverBulk, func(d *Decoder) Message { return d.changeReply() }},
-	KindCheckpoint:         {"checkpoint", KindChangeReply, neverBulk, func(d *Decoder) Message { return &Checkpoint{d.target(), d.dots()} }},
-	KindHistory:            {"history", KindHistoryReply, alwaysBulk, func(d *Decoder) Message { return d.history() }},
-	KindHistoryReply:       {"history-reply", 0, neverBulk, func(d *Decoder) Message { return d.historyReply() }},
-	KindSurvey:             {"survey", KindSurveyReply, neverBulk, func(d *Decoder) Message { return &Survey{d.String()} }},
-	KindSurveyReply:        {"survey-reply", 0, neverBulk, func(d *Decoder) Message { return d.surveyReply() }},
-	KindReadMany:           {"read-many", KindReadManyReply, alwaysBulk, func(d *Decoder) Message { return d.readMany() }},
-	KindReadManyReply:      {"read-many-reply", 0, neverBulk, func(d *Decoder) Message { return d.readManyReply() }},
-	KindMint:               {"mint", KindMintReply, alwaysBulk, func(d *Decoder) Message { return d.mint() }},
-	KindMintReply:          {"mint-reply", 0, neverBulk, func(d *Decoder) Message { return d.mintReply() }},
-	KindBackupRead:         {"backup-read", KindBackupPage, alwaysBulk, func(d *Decoder) Message { return d.backupRead() }},
-	KindBackupPage:         {"backup-page", 0, neverBulk, func(d *Decoder) Message { return d.backupPage() }},
-	KindRestoreCheck:       {"restore-check", KindAck, neverBulk, func(d *Decoder) Message { return &RestoreCheck{d.Uint64(), d.String()} }},
-	KindPoll:               {"poll", KindPollReply, neverBulk, func(d *Decoder) Message { return d.poll() }},
-	KindPollReply:          {"poll-reply", 0, neverBulk, func(d *Decoder) Message { return d.pollReply() }},
-	KindReceipts:           {"receipts", KindReceiptsReply, neverBulk, func(d *Decoder) Message { return d.receiptsRequest() }},
-	KindReceiptsReply:      {"receipts-reply", 0, neverBulk, func(d *Decoder) Message { return d.receiptsReply() }},
-	KindPrepare:            {"prepare", KindVote, neverBulk, func(d *Decoder) Message { return d.prepare() }},
-	KindAccept:             {"accept", KindVote, bulkIfLarge, func(d *Decoder) Message { return d.accept() }},
-	KindVote:               {"vote", 0, neverBulk, func(d *Decoder) Message { return d.vote() }},
-	KindRelease:            {"release", KindAck, neverBulk, func(d *Decoder) Message { return d.release() }},
-	KindComplete:           {"complete", KindAck, neverBulk, func(d *Decoder) Message { return &Complete{d.target()} }},
-	KindVoteBarrier:        {"vote-barrier", KindVoteBarrierReply, neverBulk, func(*Decoder) Message { return &VoteBarrier{} }},
-	KindVoteBarrierReply:   {"vote-barrier-reply", 0, neverBulk, func(d *Decoder) Message { return d.voteBarrierReply() }},
-	KindVotesGet:           {"votes-get", KindVotesReply, alwaysBulk, func(d *Decoder) Message { return &VotesGet{d.String(), d.voteKey()} }},
-	KindVotesReply:         {"votes-reply", 0, neverBulk, func(d *Decoder) Message { return d.votesReply() }},
-	KindReceiptsGet:        {"receipts-get", KindReceiptsPage, alwaysBulk, func(d *Decoder) Message { return &ReceiptsGet{ring.Partition(d.Uint32()), d.Key()} }},
-	KindReceiptsPage:       {"receipts-page", 0, neverBulk, func(d *Decoder) Message { return d.receiptsPage() }},
-	KindTrustedTime:        {"trusted-time", KindClockReply, neverBulk, func(*Decoder) Message { return &TrustedTime{} }},
+	KindPing:               {"ping", KindAck, neverBulk, noPayload[Ping]},
+	KindAck:                {"ack", 0, neverBulk, noPayload[Ack]},
+	KindFailure:            {"failure", 0, neverBulk, decode[Failure]},
+	KindRead:               {"read", KindReadReply, neverBulk, decode[Read]},
+	KindReadReply:          {"read-reply", 0, neverBulk, decode[ReadReply]},
+	KindApply:              {"apply", KindAck, bulkIfLarge, decode[Apply]},
+	KindInspect:            {"inspect", KindInspectReply, neverBulk, decode[Inspect]},
+	KindInspectReply:       {"inspect-reply", 0, neverBulk, decode[InspectReply]},
+	KindMetaSync:           {"meta-sync", KindMetaSyncReply, alwaysBulk, decode[MetaSync]},
+	KindMetaSyncReply:      {"meta-sync-reply", 0, neverBulk, decode[MetaSyncReply]},
+	KindModuleGet:          {"module-get", KindModuleReply, alwaysBulk, decode[ModuleGet]},
+	KindModuleReply:        {"module-reply", 0, neverBulk, decode[ModuleReply]},
+	KindModulePut:          {"module-put", KindAck, alwaysBulk, decode[ModulePut]},
+	KindTreeCompare:        {"tree-compare", KindTreeCompareReply, neverBulk, decode[TreeCompare]},
+	KindTreeCompareReply:   {"tree-compare-reply", 0, neverBulk, decode[TreeCompareReply]},
+	KindTreeDigests:        {"tree-digests", KindTreeDigestsReply, neverBulk, decode[TreeDigests]},
+	KindTreeDigestsReply:   {"tree-digests-reply", 0, neverBulk, decode[TreeDigestsReply]},
+	KindTreeKeys:           {"tree-keys", KindTreeKeysReply, alwaysBulk, decode[TreeKeys]},
+	KindTreeKeysReply:      {"tree-keys-reply", 0, neverBulk, decode[TreeKeysReply]},
+	KindObjectsGet:         {"objects-get", KindObjectsReply, alwaysBulk, decode[ObjectsGet]},
+	KindObjectsReply:       {"objects-reply", 0, neverBulk, decode[ObjectsReply]},
+	KindObjectsPut:         {"objects-put", KindAck, alwaysBulk, decode[ObjectsPut]},
+	KindSettleBarrier:      {"settle-barrier", KindSettleBarrierReply, neverBulk, noPayload[SettleBarrier]},
+	KindSettleBarrierReply: {"settle-barrier-reply", 0, neverBulk, decode[SettleBarrierReply]},
+	KindSettleFence:        {"settle-fence", KindSettleFenceReply, neverBulk, decode[SettleFence]},
+	KindSettleFenceReply:   {"settle-fence-reply", 0, neverBulk, decode[SettleFenceReply]},
+	KindSettleCheck:        {"settle-check", KindSettleCheckReply, neverBulk, decode[SettleCheck]},
+	KindSettleCheckReply:   {"settle-check-reply", 0, neverBulk, decode[SettleCheckReply]},
+	KindSettleApply:        {"settle-apply", KindSettleApplyReply, alwaysBulk, decode[SettleApply]},
+	KindSettleApplyReply:   {"settle-apply-reply", 0, neverBulk, decode[SettleApplyReply]},
+	KindClaim:              {"claim", KindAck, neverBulk, decode[Claim]},
+	KindResolverAct:        {"resolver-act", KindResolverActReply, neverBulk, decode[ResolverAct]},
+	KindResolverActReply:   {"resolver-act-reply", 0, neverBulk, decode[ResolverActReply]},
+	KindMoveState:          {"move-state", KindMoveStateReply, neverBulk, decode[MoveState]},
+	KindMoveStateReply:     {"move-state-reply", 0, neverBulk, decode[MoveStateReply]},
+	KindHealth:             {"health", KindHealthReply, neverBulk, noPayload[Health]},
+	KindHealthReply:        {"health-reply", 0, neverBulk, decode[HealthReply]},
+	KindPasts:              {"pasts", KindPastsReply, neverBulk, decode[Pasts]},
+	KindPastsReply:         {"pasts-reply", 0, neverBulk, decode[PastsReply]},
+	KindCensus:             {"census", KindCensusReply, neverBulk, noPayload[Census]},
+	KindCensusReply:        {"census-reply", 0, neverBulk, decode[CensusReply]},
+	KindObjectsKeep:        {"objects-keep", KindAck, alwaysBulk, decodeObjectsKeep},
+	KindClock:              {"clock", KindClockReply, neverBulk, noPayload[Clock]},
+	KindClockReply:         {"clock-reply", 0, neverBulk, decode[ClockReply]},
+	KindKeys:               {"keys", KindKeysReply, alwaysBulk, decode[Keys]},
+	KindKeysReply:          {"keys-reply", 0, neverBulk, decode[KeysReply]},
+	KindChange:             {"change", KindChangeReply, bulkIfLarge, func(c *codec) Message { return c.change() }},
+	KindChangeReply:        {"change-reply", 0, neverBulk, func(c *codec) Message { return c.changeReply() }},
+	KindCheckpoint:         {"checkpoint", KindChangeReply, neverBulk, decode[Checkpoint]},
+	KindHistory:            {"history", KindHistoryReply, alwaysBulk, decode[History]},
+	KindHistoryReply:       {"history-reply", 0, neverBulk, decode[HistoryReply]},
+	KindSurvey:             {"survey", KindSurveyReply, neverBulk, decode[Survey]},
+	KindSurveyReply:        {"survey-reply", 0, neverBulk, decode[SurveyReply]},
+	KindReadMany:           {"read-many", KindReadManyReply, alwaysBulk, decode[ReadMany]},
+	KindReadManyReply:      {"read-many-reply", 0, neverBulk, decode[ReadManyReply]},
+	KindMint:               {"mint", KindMintReply, alwaysBulk, func(c *codec) Message { return c.mint() }},
+	KindMintReply:          {"mint-reply", 0, neverBulk, func(c *codec) Message { return c.mintReply() }},
+	KindBackupRead:         {"backup-read", KindBackupPage, alwaysBulk, decode[BackupRead]},
+	KindBackupPage:         {"backup-page", 0, neverBulk, decode[BackupPage]},
+	KindRestoreCheck:       {"restore-check", KindAck, neverBulk, decode[RestoreCheck]},
+	KindPoll:               {"poll", KindPollReply, neverBulk, decode[Poll]},
+	KindPollReply:          {"poll-reply", 0, neverBulk, decode[PollReply]},
+	KindReceipts:           {"receipts", KindReceiptsReply, neverBulk, decode[Receipts]},
+	KindReceiptsReply:      {"receipts-reply", 0, neverBulk, decode[ReceiptsReply]},
+	KindPrepare:            {"prepare", KindVote, neverBulk, decode[Prepare]},
+	KindAccept:             {"accept", KindVote, bulkIfLarge, decode[Accept]},
+	KindVote:               {"vote", 0, neverBulk, decode[Vote]},
+	KindRelease:            {"release", KindAck, neverBulk, decode[Release]},
+	KindComplete:           {"complete", KindAck, neverBulk, decode[Complete]},
+	KindVoteBarrier:        {"vote-barrier", KindVoteBarrierReply, neverBulk, noPayload[VoteBarrier]},
+	KindVoteBarrierReply:   {"vote-barrier-reply", 0, neverBulk, decode[VoteBarrierReply]},
+	KindVotesGet:           {"votes-get", KindVotesReply, alwaysBulk, decode[VotesGet]},
+	KindVotesReply:         {"votes-reply", 0, neverBulk, decode[VotesReply]},
+	KindReceiptsGet:        {"receipts-get", KindReceiptsPage, alwaysBulk, decode[ReceiptsGet]},
+	KindReceiptsPage:       {"receipts-page", 0, neverBulk, decode[ReceiptsPage]},
+	KindTrustedTime:        {"trusted-time", KindClockReply, neverBulk, noPayload[TrustedTime]},
+	KindWipeCheck:          {"wipe-check", KindWipeCheckReply, neverBulk, decode[WipeCheck]},
+	KindWipeCheckReply:     {"wipe-check-reply", 0, neverBulk, decode[WipeCheckReply]},
+	KindMissingDots:        {"missing-dots", KindMissingDotsReply, alwaysBulk, decode[MissingDots]},
+	KindMissingDotsReply:   {"missing-dots-reply", 0, neverBulk, decode[MissingDotsReply]},
+	KindVersionsPut:        {"versions-put", KindAck, alwaysBulk, decode[VersionsPut]},
+	KindReceiptsPut:        {"receipts-put", KindAck, alwaysBulk, decode[ReceiptsPut]},
+	KindModuleFetch:        {"module-fetch", KindAck, neverBulk, decode[ModuleFetch]},
+	KindHistoryBatch:       {"history-batch", KindHistoryBatchReply, alwaysBulk, decode[HistoryBatch]},
+	KindHistoryBatchReply:  {"history-batch-reply", 0, neverBulk, decode[HistoryBatchReply]},
+	KindBacklog:            {"backlog", KindBacklogReply, neverBulk, noPayload[Backlog]},
+	KindBacklogReply:       {"backlog-reply", 0, neverBulk, decode[BacklogReply]},
+	KindReceiptsCheck:      {"receipts-check", KindReceiptsCheckReply, bulkIfLarge, decode[ReceiptsCheck]},
+	KindReceiptsCheckReply: {"receipts-check-reply", 0, neverBulk, decode[ReceiptsCheckReply]},
+	KindUsage:              {"usage", KindUsageReply, alwaysBulk, noPayload[Usage]},
+	KindUsageReply:         {"usage-reply", 0, neverBulk, decode[UsageReply]},
+	KindReleaseMany:        {"release-many", KindAck, neverBulk, decode[ReleaseMany]},
+	KindMissedReceipts:     {"missed-receipts", KindReceiptsPage, alwaysBulk, decode[MissedReceipts]},
+	KindMoveProgress:       {"move-progress", KindMoveProgressReply, neverBulk, noPayload[MoveProgress]},
+	KindMoveProgressReply:  {"move-progress-reply", 0, neverBulk, decode[MoveProgressReply]},
+	KindRuns:               {"runs", KindRunsReply, alwaysBulk, func(c *codec) Message { return c.runs() }},
+	KindRunsReply:          {"runs-reply", 0, neverBulk, func(c *codec) Message { return c.runsReply() }},
+	KindFenceGet:           {"fence-get", KindFenceReply, neverBulk, noPayload[FenceGet]},
+	KindFenceReply:         {"fence-reply", 0, neverBulk, decode[FenceReply]},
+	KindComplaint:          {"complaint", KindAck, neverBulk, decode[Complaint]},
+	KindQueueNotice:        {"queue-notice", KindAck, neverBulk, decode[QueueNotice]},
+	KindUnmerged:           {"unmerged", KindUnmergedReply, alwaysBulk, decode[Unmerged]},
+	KindUnmergedReply:      {"unmerged-reply", 0, neverBulk, decode[UnmergedReply]},
+	KindSuccessors:         {"successors", KindAck, alwaysBulk, decodeSuccessors},
+	KindPropose:            {"propose", KindProposeReply, bulkIfLarge, decode[Propose]},
+	KindProposeReply:       {"propose-reply", 0, neverBulk, decode[ProposeReply]},
+	KindPauseWrites:        {"pause-writes", KindAck, neverBulk, decode[PauseWrites]},
+	KindRoots:              {"roots", KindRootsReply, neverBulk, decode[Roots]},
+	KindRootsReply:         {"roots-reply", 0, neverBulk, decode[RootsReply]},
+	KindCheckWrite:         {"check-write", KindAck, bulkIfLarge, decode[CheckWrite]},
+}
 
-	KindWipeCheck:         {"wipe-check", KindWipeCheckReply, neverBulk, func(d *Decoder) Message { return &WipeCheck{d.String()} }},
-	KindWipeCheckReply:    {"wipe-check-reply", 0, neverBulk, func(d *Decoder) Message { return d.wipeCheckReply() }},
-	KindMissingDots:       {"missing-dots", KindMissingDotsReply, alwaysBulk, func(d *Decoder) Message { return &MissingDots{d.tree(), d.Key()} }},
-	KindMissingDotsReply:  {"missing-dots-reply", 0, neverBulk, func(d *Decoder) Message { return d.missingDotsReply() }},
-	KindVersionsPut:       {"versions-put", KindAck, alwaysBulk, func(d *Decoder) Message { return &VersionsPut{d.target(), d.blobs()} }},
-	KindReceiptsPut:       {"receipts-put", KindAck, alwaysBulk, func(d *Decoder) Message { return d.receiptsPut() }},
-	KindModuleFetch:       {"module-fetch", KindAck, neverBulk, func(d *Decoder) Message { return d.moduleFetch() }},
-	KindHistoryBatch:      {"history-batch", KindHistoryBatchReply, alwaysBulk, func(d *Decoder) Message { return d.historyBatch() }},
-	KindHistoryBatchReply: {"history-batch-reply", 0, neverBulk, func(d *Decoder) Message { return d.historyBatchReply() }},
-	KindBacklog:           {"backlog", KindBacklogReply, neverBulk, func(*Decoder) Message { return &Backlog{} }},
-	KindBacklogReply:      {"backlog-reply", 0, neverBulk, func(d *Decoder) Message { return d.backlogReply() }},
+// decode decodes a message of type T.
+func decode[T any, P interface {
+	*T
+	Message
+	coder
+}](c *codec) Message {
+	m := P(new(T))
+	m.code(c)
+	return m
+}
 
-	KindReceiptsCheck:      {"receipts-check", KindReceiptsCheckReply, bulkIfLarge, func(d *Decoder) Message { return d.receiptsCheck() }},
-	KindReceiptsCheckReply: {"receipts-check-reply", 0, neverBulk, func(d *Decoder) Message { return d.receiptsCheckReply() }},
-	KindUsage:              {"usage", KindUsageReply, alwaysBulk, func(d *Decoder) Message { return &Usage{} }},
-	KindUsageReply:         {"usage-reply", 0, neverBulk, func(d *Decoder) Message { return &UsageReply{d.Blob()} }},
-	KindReleaseMany:        {"release-many", KindAck, neverBulk, func(d *Decoder) Message { return d.releaseMany() }},
-	KindMissedReceipts:     {"missed-receipts", KindReceiptsPage, alwaysBulk, func(d *Decoder) Message { return d.missedReceipts() }},
-	KindMoveProgress:       {"move-progress", KindMoveProgressReply, neverBulk, func(*Decoder) Message { return &MoveProgress{} }},
-	KindMoveProgressReply:  {"move-progress-reply", 0, neverBulk, func(d *Decoder) Message { return d.moveProgressReply() }},
-	KindRuns:               {"runs", KindRunsReply, alwaysBulk, func(d *Decoder) Message { return d.runs() }},
-	KindRunsReply:          {"runs-reply", 0, neverBulk, func(d *Decoder) Message { return d.runsReply() }},
-	KindFenceGet:           {"fence-get", KindFenceReply, neverBulk, func(*Decoder) Message { return &FenceGet{} }},
-	KindFenceReply:         {"fence-reply", 0, neverBulk, func(d *Decoder) Message { return &FenceReply{d.Uvarint()} }},
-	KindComplaint:          {"complaint", KindAck, neverBulk, func(d *Decoder) Message { return &Complaint{d.Uvarint()} }},
-	KindQueueNotice:        {"queue-notice", KindAck, neverBulk, func(d *Decoder) Message { return &QueueNotice{d.Flags(1) != 0} }},
-	KindUnmerged:           {"unmerged", KindUnmergedReply, alwaysBulk, func(d *Decoder) Message { return &Unmerged{d.String()} }},
-	KindUnmergedReply:      {"unmerged-reply", 0, neverBulk, func(d *Decoder) Message { return d.unmergedReply() }},
-
-	KindSuccessors: {"successors", KindAck, alwaysBulk, func(d *Decoder) Message { return d.successors() }},
-
-	KindPropose:      {"propose", KindProposeReply, bulkIfLarge, func(d *Decoder) Message { return d.propose() }},
-	KindProposeReply: {"propose-reply", 0, neverBulk, func(d *Decoder) Message { return d.proposeReply() }},
-
-	KindPauseWrites: {"pause-writes", KindAck, neverBulk, func(d *Decoder) Message { return d.pauseWrites() }},
-	KindRoots:       {"roots", KindRootsReply, neverBulk, func(d *Decoder) Message { return &Roots{d.Uint64()} }},
-	KindRootsReply:  {"roots-reply", 0, neverBulk, func(d *Decoder) Message { return d.rootsReply() }},
-	KindCheckWrite:  {"check-write", KindAck, bulkIfLarge, func(d *Decoder) Message { return d.checkWrite() }},
+// noPayload decodes a message of a type T without fields.
+func noPayload[T any, P interface {
+	*T
+	Message
+}](*codec) Message {
+	return P(new(T))
 }
 
 func (k Kind) info() kindInfo {
@@ -289,20 +299,20 @@ func Kinds() (all []Kind) {
 // Empty returns a message of kind k without content. k must be one of Kinds.
 func (k Kind) Empty() Message {
 	// A decoder that has already failed returns zero values, and formats no error.
-	return k.info().decode(&Decoder{err: ErrMalformed})
+	return k.info().decode(&codec{Decoder{err: ErrMalformed}, true})
 }
 
 // Decode decodes a payload. It is safe on arbitrary input, and errors wrap ErrMalformed. Byte
 // slices in the result alias b, and are nil if empty.
 func Decode(kind Kind, b []byte) (Message, error) {
-	d := NewDecoder(b)
+	c := decoding(b)
 	var m Message
 	if decode := kind.info().decode; decode != nil {
-		m = decode(d)
+		m = decode(c)
 	} else {
-		d.Fail("unknown kind")
+		c.Fail("unknown kind")
 	}
-	if err := d.End(); err != nil {
+	if err := c.End(); err != nil {
 		return nil, fmt.Errorf("%s: %w", kind, err)
 	}
 	return m, nil

@@ -1,20 +1,16 @@
 package wire
 
-import (
-	"encoding/binary"
-	"slices"
-
-	"dynamo/node/model/causal"
-)
-
-// Kind implements Message.
-func (*ReceiptsCheck) Kind() Kind      { return KindReceiptsCheck }
-func (*ReceiptsCheckReply) Kind() Kind { return KindReceiptsCheckReply }
+import "dynamo/node/model/causal"
 
 // ReceiptsCheck asks a node which writes of a batch have left a receipt there.
-//
-//	receiptsCheck := uvarint count  count * (target  16 bytes write id)
 type ReceiptsCheck struct{ Writes []KeyedWrite }
+
+func (m *ReceiptsCheck) code(c *codec) {
+	for w := range each(c, &m.Writes, minKeyedWriteBytes) {
+		w.Target.code(c)
+		c.fixed(w.ID[:])
+	}
+}
 
 // KeyedWrite names a write with an idempotency key.
 type KeyedWrite struct {
@@ -24,26 +20,6 @@ type KeyedWrite struct {
 
 // minKeyedWriteBytes is the size of an encoded KeyedWrite with an empty keyspace name and key.
 const minKeyedWriteBytes = 1 + 8 + 1 + len(causal.WriteID{})
-
-// AppendTo implements Message.
-func (m *ReceiptsCheck) AppendTo(dst []byte) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(m.Writes)))
-	for i := range m.Writes {
-		dst = m.Writes[i].appendTo(dst)
-		dst = append(dst, m.Writes[i].ID[:]...)
-	}
-	return dst
-}
-
-func (d *Decoder) receiptsCheck() *ReceiptsCheck {
-	m := &ReceiptsCheck{}
-	n := d.Count(minKeyedWriteBytes)
-	m.Writes = slices.Grow(m.Writes, min(n, MaxBatchItems))
-	for range n {
-		m.Writes = append(m.Writes, KeyedWrite{d.target(), causal.WriteID(d.hash())})
-	}
-	return m
-}
 
 func (m *ReceiptsCheck) valueBytes() (n int) {
 	for i := range m.Writes {
@@ -67,51 +43,18 @@ const (
 )
 
 // ReceiptsCheckReply has one state for each write of a ReceiptsCheck.
-//
-//	receiptsCheckReply := uvarint count  count * u8 state
 type ReceiptsCheckReply struct{ States []ReceiptState }
 
+func (m *ReceiptsCheckReply) code(c *codec) {
+	for state := range each(c, &m.States, 1) {
+		bounded(c, state, ReceiptCatchingUp)
+	}
+}
+
+// Kind implements Message.
+func (*ReceiptsCheck) Kind() Kind      { return KindReceiptsCheck }
+func (*ReceiptsCheckReply) Kind() Kind { return KindReceiptsCheckReply }
+
 // AppendTo implements Message.
-func (m *ReceiptsCheckReply) AppendTo(dst []byte) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(m.States)))
-	for _, state := range m.States {
-		dst = append(dst, byte(state))
-	}
-	return dst
-}
-
-func (d *Decoder) receiptsCheckReply() *ReceiptsCheckReply {
-	m := &ReceiptsCheckReply{}
-	for _, state := range d.Take(uint64(d.Count(1))) {
-		if ReceiptState(state) > ReceiptCatchingUp {
-			d.Fail("unknown receipt state")
-		}
-		m.States = append(m.States, ReceiptState(state))
-	}
-	return m
-}
-
-// appendReceiptLists appends one list of receipts for each item of a message. Their number is implied.
-func appendReceiptLists(dst []byte, lists [][]causal.Receipt) []byte {
-	for _, receipts := range lists {
-		dst = appendReceipts(dst, receipts)
-	}
-	return dst
-}
-
-// receiptLists reads the optional end of a message with n items. At least one list must have a receipt.
-func (d *Decoder) receiptLists(n int) [][]causal.Receipt {
-	if d.Len() == 0 {
-		return nil
-	}
-	lists := make([][]causal.Receipt, n)
-	total := 0
-	for i := range lists {
-		lists[i] = d.receipts()
-		total += len(lists[i])
-	}
-	if total == 0 {
-		d.Fail("no receipts")
-	}
-	return lists
-}
+func (m *ReceiptsCheck) AppendTo(dst []byte) []byte      { return encode(dst, m) }
+func (m *ReceiptsCheckReply) AppendTo(dst []byte) []byte { return encode(dst, m) }

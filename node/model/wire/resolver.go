@@ -1,29 +1,28 @@
 package wire
 
-// ModuleGet asks for a resolver module, a configuration, or a manifest of both, by its hash: 32 bytes.
+// ModuleGet asks for a resolver module, a configuration, or a manifest of both, by its hash.
 type ModuleGet struct{ SHA256 [32]byte }
 
-// AppendTo implements Message.
-func (m *ModuleGet) AppendTo(dst []byte) []byte { return append(dst, m.SHA256[:]...) }
+func (m *ModuleGet) code(c *codec) { c.fixed(m.SHA256[:]) }
 
-// ModuleReply answers ModuleGet: u8 flags (1 found), bytes module.
+// ModuleReply answers ModuleGet.
 type ModuleReply struct {
 	Found  bool
 	Module []byte
 }
 
-// AppendTo implements Message.
-func (m *ModuleReply) AppendTo(dst []byte) []byte {
-	return AppendBytes(AppendFlags(dst, m.Found), m.Module)
+func (m *ModuleReply) code(c *codec) {
+	c.flags(&m.Found)
+	c.blob(&m.Module)
 }
 
-// ModulePut sends a resolver module and its configuration: bytes module, bytes config. The node
+// ModulePut sends a resolver module and its configuration. The node
 // replies after compiling the module, or with the compile error. It is idempotent.
 type ModulePut struct{ Module, Config []byte }
 
-// AppendTo implements Message.
-func (m *ModulePut) AppendTo(dst []byte) []byte {
-	return AppendBytes(AppendBytes(dst, m.Module), m.Config)
+func (m *ModulePut) code(c *codec) {
+	c.blob(&m.Module)
+	c.blob(&m.Config)
 }
 
 // Act is an action on a keyspace's resolver. Values must never be reused.
@@ -41,7 +40,7 @@ const (
 	ActShadowReport
 )
 
-// ResolverAct requests an action on a resolver version: u8 act, bytes keyspace, 32 bytes hash. It
+// ResolverAct requests an action on a resolver version. It
 // is idempotent.
 type ResolverAct struct {
 	Act      Act
@@ -49,20 +48,21 @@ type ResolverAct struct {
 	SHA256   [32]byte
 }
 
-// AppendTo implements Message.
-func (m *ResolverAct) AppendTo(dst []byte) []byte {
-	return append(AppendBytes(append(dst, byte(m.Act)), m.Keyspace), m.SHA256[:]...)
+func (m *ResolverAct) code(c *codec) {
+	c.u8((*uint8)(&m.Act))
+	c.string(&m.Keyspace)
+	c.fixed(m.SHA256[:])
 }
 
-// ResolverActReply answers ResolverAct: u8 flags (1 done), bytes report.
+// ResolverActReply answers ResolverAct.
 type ResolverActReply struct {
 	Done   bool
 	Report []byte
 }
 
-// AppendTo implements Message.
-func (m *ResolverActReply) AppendTo(dst []byte) []byte {
-	return AppendBytes(AppendFlags(dst, m.Done), m.Report)
+func (m *ResolverActReply) code(c *codec) {
+	c.flags(&m.Done)
+	c.blob(&m.Report)
 }
 
 // Kind implements Message.
@@ -72,18 +72,9 @@ func (*ModulePut) Kind() Kind        { return KindModulePut }
 func (*ResolverAct) Kind() Kind      { return KindResolverAct }
 func (*ResolverActReply) Kind() Kind { return KindResolverActReply }
 
-func (d *Decoder) moduleGet() *ModuleGet {
-	m := &ModuleGet{}
-	copy(m.SHA256[:], d.Take(32))
-	return m
-}
-
-func (d *Decoder) resolverAct() *ResolverAct {
-	m := &ResolverAct{}
-	if act := d.Take(1); act != nil {
-		m.Act = Act(act[0])
-	}
-	m.Keyspace = d.String()
-	copy(m.SHA256[:], d.Take(32))
-	return m
-}
+// AppendTo implements Message.
+func (m *ModuleGet) AppendTo(dst []byte) []byte        { return encode(dst, m) }
+func (m *ModuleReply) AppendTo(dst []byte) []byte      { return encode(dst, m) }
+func (m *ModulePut) AppendTo(dst []byte) []byte        { return encode(dst, m) }
+func (m *ResolverAct) AppendTo(dst []byte) []byte      { return encode(dst, m) }
+func (m *ResolverActReply) AppendTo(dst []byte) []byte { return encode(dst, m) }

@@ -3,49 +3,40 @@ package wire
 import (
 	"encoding/binary"
 	"hash/crc32"
-	"slices"
 
 	"dynamo/node/model/record"
 )
 
-// An ObjectsPut with Successions is a message of KindSuccessors.
+// successors is an ObjectsPut with Successions, which is a message of KindSuccessors.
 //
-//	successors := u32 CRC-32C of the rest  u8 flags (1 buffered)  uvarint count  count * succession  objectsPut
-//	succession := 16 bytes previous  16 bytes hash  16 bytes tree change
-//
-// The receiver does not hash these objects. Without the checksum, one that was damaged on its way would have the
-// hash of the intact one, and anti-entropy would not see it.
+// It starts with a CRC-32C of the rest, because the receiver does not hash these objects. Without the checksum, one that
+// was damaged on its way would have the hash of the intact one, and anti-entropy would not see it.
+type successors ObjectsPut
 
 const successionBytes = 3 * 16
 
-func (m *ObjectsPut) appendSuccessors(dst []byte) []byte {
-	const checksumBytes = 4
-	start := len(dst)
-	dst = slices.Grow(dst, 16+len(m.Successions)*successionBytes+m.objectsBytes())
-	dst = AppendFlags(append(dst, make([]byte, checksumBytes)...), m.Buffered)
-	dst = binary.AppendUvarint(dst, uint64(len(m.Successions)))
-	for i := range m.Successions {
-		s := &m.Successions[i]
-		dst = append(append(append(dst, s.Previous[:]...), s.Hash[:]...), s.TreeChange[:]...)
+func (m *successors) code(c *codec) {
+	var sum uint32
+	c.u32(&sum)
+	if c.decoding && sum != crc32.Checksum(c.b, record.Castagnoli()) {
+		c.Fail("wrong checksum")
 	}
-	dst = m.appendObjects(dst)
-	binary.BigEndian.PutUint32(dst[start:], crc32.Checksum(dst[start+checksumBytes:], record.Castagnoli()))
-	return dst
+	start := len(c.b)
+	c.flags(&m.Buffered)
+	for s := range each(c, &m.Successions, successionBytes) {
+		c.fixed(s.Previous[:])
+		c.fixed(s.Hash[:])
+		c.fixed(s.TreeChange[:])
+	}
+	(*ObjectsPut)(m).code(c)
+	c.check(len(m.Entries) == len(m.Successions), "wrong number of successions")
+	if !c.decoding {
+		binary.BigEndian.PutUint32(c.b[start-crc32.Size:], crc32.Checksum(c.b[start:], record.Castagnoli()))
+	}
 }
 
-func (d *Decoder) successors() *ObjectsPut {
-	if sum := d.Take(4); d.err == nil && binary.BigEndian.Uint32(sum) != crc32.Checksum(d.b, record.Castagnoli()) {
-		d.Fail("wrong checksum")
-	}
-	buffered := d.Flags(1) != 0
-	successions := make([]record.Succession, d.Count(successionBytes))
-	for i := range successions {
-		successions[i] = record.Succession{Previous: d.hash(), Hash: d.hash(), TreeChange: d.hash()}
-	}
-	m := d.objectsPut(buffered)
-	if len(m.Entries) != len(successions) {
-		d.Fail("wrong number of successions")
-	}
-	m.Successions = successions
+func decodeSuccessors(c *codec) Message {
+	m := &ObjectsPut{Successions: []record.Succession{}} // not nil, which would be another kind
+	(*successors)(m).code(c)
 	return m
 }

@@ -3,17 +3,15 @@ package wire
 // Usage asks a member what each keyspace uses of it.
 type Usage struct{}
 
-// Kind implements Message.
-func (*Usage) Kind() Kind { return KindUsage }
-
-// AppendTo implements Message.
-func (*Usage) AppendTo(dst []byte) []byte { return dst }
-
-// UsageReply answers Usage: bytes report.
+// UsageReply answers Usage.
 type UsageReply struct{ Report []byte }
 
+func (m *UsageReply) code(c *codec) { c.blob(&m.Report) }
+
 // Kind implements Message.
+func (*Usage) Kind() Kind      { return KindUsage }
 func (*UsageReply) Kind() Kind { return KindUsageReply }
 
 // AppendTo implements Message.
-func (m *UsageReply) AppendTo(dst []byte) []byte { return AppendBytes(dst, m.Report) }
+func (*Usage) AppendTo(dst []byte) []byte        { return dst }
+func (m *UsageReply) AppendTo(dst []byte) []byte { return encode(dst, m) }

@@ -1,31 +1,17 @@
 package wire
 
 import (
-	"encoding/binary"
+	"math"
 
 	"dynamo/node/model/causal"
 	"dynamo/node/model/paxos"
 	"dynamo/node/model/ring"
 )
 
-// Kind implements Message.
-func (*VoteBarrier) Kind() Kind      { return KindVoteBarrier }
-func (*VoteBarrierReply) Kind() Kind { return KindVoteBarrierReply }
-func (*VotesGet) Kind() Kind         { return KindVotesGet }
-func (*ReceiptsGet) Kind() Kind      { return KindReceiptsGet }
-func (*MissedReceipts) Kind() Kind   { return KindMissedReceipts }
-func (*ReceiptsPage) Kind() Kind     { return KindReceiptsPage }
-func (*VotesReply) Kind() Kind       { return KindVotesReply }
-
-// VoteBarrier asks a node to finish the rounds that it has begun as a proposer. It has no body.
+// VoteBarrier asks a node to finish the rounds that it has begun as a proposer.
 type VoteBarrier struct{}
 
-// AppendTo implements Message.
-func (*VoteBarrier) AppendTo(dst []byte) []byte { return dst }
-
 // VoteBarrierReply answers VoteBarrier.
-//
-//	voteBarrierReply := u8 flags (1 active, 2 recovering, 4 lost)  bytes rings  uvarint mark
 type VoteBarrierReply struct {
 	// Active is always true. The previous release expects its bit.
 	Active bool
@@ -38,39 +24,34 @@ type VoteBarrierReply struct {
 	Mark uint64
 }
 
-// AppendTo implements Message.
-func (m *VoteBarrierReply) AppendTo(dst []byte) []byte {
-	return binary.AppendUvarint(AppendBytes(AppendFlags(dst, m.Active, m.Recovering, m.Lost), m.Rings), m.Mark)
-}
-
-func (d *Decoder) voteBarrierReply() *VoteBarrierReply {
-	f := d.Flags(3)
-	return &VoteBarrierReply{f&1 != 0, f&2 != 0, f&4 != 0, d.String(), d.ballot()}
+func (m *VoteBarrierReply) code(c *codec) {
+	c.flags(&m.Active, &m.Recovering, &m.Lost)
+	c.string(&m.Rings)
+	c.ballot(&m.Mark)
 }
 
 // VoteKey names the record of a key.
-//
-//	voteKey := tree  bytes key
 type VoteKey struct {
 	Tree
 	Key []byte
 }
 
-func (k *VoteKey) appendTo(dst []byte) []byte { return AppendBytes(k.Tree.appendTo(dst), k.Key) }
-
-func (d *Decoder) voteKey() VoteKey { return VoteKey{d.tree(), d.Key()} }
+func (k *VoteKey) code(c *codec) {
+	k.Tree.code(c)
+	c.key(&k.Key)
+}
 
 // VotesGet asks for a page of a node's records of the keys that the sender owns.
-//
-//	votesGet := bytes rings  voteKey after
 type VotesGet struct {
 	Rings string
 	// After is zero for the first page.
 	After VoteKey
 }
 
-// AppendTo implements Message.
-func (m *VotesGet) AppendTo(dst []byte) []byte { return m.After.appendTo(AppendBytes(dst, m.Rings)) }
+func (m *VotesGet) code(c *codec) {
+	c.string(&m.Rings)
+	m.After.code(c)
+}
 
 // VoteEntry is the record of a key.
 type VoteEntry struct {
@@ -79,9 +60,6 @@ type VoteEntry struct {
 }
 
 // VotesReply answers VotesGet.
-//
-//	votesReply := u8 flags (1 more)  uvarint promised  voteKey last  uvarint count
-//	              count * (voteKey  uvarint ballot  bytes proposal)
 type VotesReply struct {
 	// More means that the next page starts after Last.
 	More bool
@@ -91,46 +69,41 @@ type VotesReply struct {
 	Entries  []VoteEntry
 }
 
-// AppendTo implements Message.
-func (m *VotesReply) AppendTo(dst []byte) []byte {
-	dst = m.Last.appendTo(binary.AppendUvarint(AppendFlags(dst, m.More), m.Promised))
-	dst = binary.AppendUvarint(dst, uint64(len(m.Entries)))
-	for _, e := range m.Entries {
-		dst = AppendBytes(binary.AppendUvarint(e.appendTo(dst), e.Ballot), e.Proposal)
+func (m *VotesReply) code(c *codec) {
+	c.flags(&m.More)
+	c.ballot(&m.Promised)
+	m.Last.code(c)
+	for e := range each(c, &m.Entries, treeBytes+3) {
+		e.VoteKey.code(c)
+		c.ballot(&e.Ballot)
+		c.blob(&e.Proposal)
 	}
-	return dst
-}
-
-func (d *Decoder) votesReply() *VotesReply {
-	m := &VotesReply{More: d.Flags(1) != 0, Promised: d.ballot(), Last: d.voteKey()}
-	for n := d.Count(treeBytes + 3); n > 0 && d.err == nil; n-- {
-		m.Entries = append(m.Entries, VoteEntry{d.voteKey(), paxos.Record{Ballot: d.ballot(), Proposal: d.Blob()}})
-	}
-	return m
 }
 
 // ReceiptsGet asks for a page of a node's receipts of a partition.
-//
-//	receiptsGet := uvarint partition  bytes after
 type ReceiptsGet struct {
 	Partition ring.Partition
 	// After is empty, or the Next of the previous page.
 	After []byte
 }
 
-// AppendTo implements Message.
-func (m *ReceiptsGet) AppendTo(dst []byte) []byte {
-	return AppendBytes(binary.AppendUvarint(dst, uint64(m.Partition)), m.After)
+func (m *ReceiptsGet) code(c *codec) {
+	bounded(c, &m.Partition, math.MaxUint32)
+	c.key(&m.After)
 }
 
 // MissedReceipts asks for a page of a node's receipts of some keys, except those that the sender has.
-//
-//	missedReceipts := tree  bytes after  uvarint count  count * (bytes key  dots)
 type MissedReceipts struct {
 	Tree
 	// After is empty, or the Next of the previous page.
 	After []byte
 	Keys  []KnownReceipts
+}
+
+func (m *MissedReceipts) code(c *codec) {
+	m.Tree.code(c)
+	c.key(&m.After)
+	c.knownReceipts(&m.Keys)
 }
 
 // KnownReceipts names the receipts that a node has of a key, by the dots of their writes.
@@ -139,28 +112,11 @@ type KnownReceipts struct {
 	Dots causal.Dots
 }
 
-// AppendTo implements Message.
-func (m *MissedReceipts) AppendTo(dst []byte) []byte {
-	return appendKnownReceipts(AppendBytes(m.appendTo(dst), m.After), m.Keys)
-}
-
-func appendKnownReceipts(dst []byte, keys []KnownReceipts) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(keys)))
-	for _, k := range keys {
-		dst = causal.AppendDots(AppendBytes(dst, k.Key), k.Dots)
+func (c *codec) knownReceipts(list *[]KnownReceipts) {
+	for k := range each(c, list, 2) {
+		c.key(&k.Key)
+		c.dots(&k.Dots)
 	}
-	return dst
-}
-
-func (d *Decoder) missedReceipts() *MissedReceipts {
-	return &MissedReceipts{Tree: d.tree(), After: d.Key(), Keys: d.knownReceipts()}
-}
-
-func (d *Decoder) knownReceipts() (keys []KnownReceipts) {
-	for n := d.Count(2); n > 0 && d.err == nil; n-- {
-		keys = append(keys, KnownReceipts{Key: d.Key(), Dots: d.dots()})
-	}
-	return keys
 }
 
 // ReceiptEntry is a receipt with the part of its database key that is the same on all nodes.
@@ -171,38 +127,40 @@ type ReceiptEntry struct {
 	Receipt causal.Receipt
 }
 
+func (c *codec) receiptEntries(list *[]ReceiptEntry) {
+	for e := range each(c, list, 8+16) {
+		c.u64(&e.KeyspaceID)
+		c.fixed(e.Hashes[:])
+		c.receipt(&e.Receipt)
+	}
+}
+
 // ReceiptsPage answers ReceiptsGet and MissedReceipts.
-//
-//	receiptsPage := bytes next  uvarint count  count * (u64 keyspace  16 bytes hashes  receipt)
 type ReceiptsPage struct {
 	// Next is empty on the last page.
 	Next    []byte
 	Entries []ReceiptEntry
 }
 
+func (m *ReceiptsPage) code(c *codec) {
+	c.key(&m.Next)
+	c.receiptEntries(&m.Entries)
+}
+
+// Kind implements Message.
+func (*VoteBarrier) Kind() Kind      { return KindVoteBarrier }
+func (*VoteBarrierReply) Kind() Kind { return KindVoteBarrierReply }
+func (*VotesGet) Kind() Kind         { return KindVotesGet }
+func (*VotesReply) Kind() Kind       { return KindVotesReply }
+func (*ReceiptsGet) Kind() Kind      { return KindReceiptsGet }
+func (*MissedReceipts) Kind() Kind   { return KindMissedReceipts }
+func (*ReceiptsPage) Kind() Kind     { return KindReceiptsPage }
+
 // AppendTo implements Message.
-func (m *ReceiptsPage) AppendTo(dst []byte) []byte {
-	return appendReceiptEntries(AppendBytes(dst, m.Next), m.Entries)
-}
-
-func appendReceiptEntries(dst []byte, entries []ReceiptEntry) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(entries)))
-	for _, e := range entries {
-		dst = causal.AppendReceipt(append(binary.BigEndian.AppendUint64(dst, e.KeyspaceID), e.Hashes[:]...), e.Receipt)
-	}
-	return dst
-}
-
-func (d *Decoder) receiptsPage() *ReceiptsPage {
-	return &ReceiptsPage{Next: d.Key(), Entries: d.receiptEntries()}
-}
-
-func (d *Decoder) receiptEntries() (entries []ReceiptEntry) {
-	for n := d.Count(8 + 16); n > 0 && d.err == nil; n-- {
-		e := ReceiptEntry{KeyspaceID: d.Uint64()}
-		copy(e.Hashes[:], d.Take(uint64(len(e.Hashes))))
-		e.Receipt = d.receipt()
-		entries = append(entries, e)
-	}
-	return entries
-}
+func (*VoteBarrier) AppendTo(dst []byte) []byte        { return dst }
+func (m *VoteBarrierReply) AppendTo(dst []byte) []byte { return encode(dst, m) }
+func (m *VotesGet) AppendTo(dst []byte) []byte         { return encode(dst, m) }
+func (m *VotesReply) AppendTo(dst []byte) []byte       { return encode(dst, m) }
+func (m *ReceiptsGet) AppendTo(dst []byte) []byte      { return encode(dst, m) }
+func (m *MissedReceipts) AppendTo(dst []byte) []byte   { return encode(dst, m) }
+func (m *ReceiptsPage) AppendTo(dst []byte) []byte     { return encode(dst, m) }
