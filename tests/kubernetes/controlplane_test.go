@@ -32,7 +32,7 @@ const (
 	namespace = "shop"
 	apiToken  = "test-token"
 
-	previousRelease = "838461221295" // 0.15
+	previousRelease = "21fc49e97a20" // 0.16
 
 	core = "/api/v1/namespaces/" + namespace
 	apps = "/apis/apps/v1/namespaces/" + namespace
