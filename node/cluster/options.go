@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"dynamo/node/config"
-	"dynamo/node/schema"
 )
 
 // A keyspace has one record, of which a join keeps the greater. So that this does not undo a
@@ -140,7 +139,7 @@ func (c *change) putKeyspace(was, k Keyspace, put func(key string, body any) err
 
 // requiresBase returns Keyspace.RequiresBase for k, which replaces was.
 func (c *change) requiresBase(was, k Keyspace) bool {
-	return k.RequiresBase || (k.Conflict == config.PolicyResolver && c.old.Allows(schema.Format8) && !c.old.mayMergeWithoutBase(was))
+	return k.RequiresBase || (k.Conflict == config.PolicyResolver && !c.old.mayMergeWithoutBase(was))
 }
 
 // mayMergeWithoutBase reports whether the active resolver of k may be one that needs a base.

@@ -23,7 +23,7 @@ type BackupCatalog struct {
 	HintHolders []string `json:"hint_holders,omitempty"`
 	// Unreachable are the members that have not said whether they have hints.
 	Unreachable []string `json:"unreachable,omitempty"`
-	// WriteCopies has, for each keyspace, the fewest nodes that acknowledge a write with its default W. Release 0.15 does not send it.
+	// WriteCopies has, for each keyspace, the fewest nodes that acknowledge a write with its default W.
 	WriteCopies map[string]int `json:"write_copies,omitempty"`
 	// RestoreSteps has a number for each keyspace that a restore has written. It changes with each restore by writes.
 	RestoreSteps map[string]uint64 `json:"restore_steps,omitempty"`
@@ -39,7 +39,7 @@ type BackupCatalog struct {
 	Disks []string `json:"disks,omitempty"`
 	// Restored maps each keyspace that an exact restore has filled to the RestoreRequest.ID.
 	Restored map[string]string `json:"restored,omitempty"`
-	// HasEras means that the endpoint takes RestoreRequest.Origins. Release 0.15 does not.
+	// HasEras is always true. The command refuses an endpoint without it, which is of a release before 0.16.
 	HasEras bool `json:"has_eras,omitempty"`
 }
 

@@ -13,9 +13,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/seeded"
-	"dynamo/node/schema"
 	"dynamo/plugins"
-	"dynamo/sim"
 	"dynamo/sim/goclient"
 	"dynamo/sim/oracle"
 )
@@ -58,25 +56,19 @@ func TestJobsFindWrongClients(t *testing.T) {
 		connect oracle.ConnectFunc
 		// want is a part of a violation.
 		want string
-		// maxFormat, if not 0, holds the storage format back.
-		maxFormat int
 	}{
-		// From storage format 8 on, the context is a condition by itself, and this client loses nothing.
-		{"no-condition", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
-			return goclient.Connect(withoutAdvice{transport}, hosts, faults)
-		}, "is lost", schema.Format7},
 		{"no-context", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
 			return goclient.Connect(withoutContext{withoutAdvice{transport}}, hosts, faults)
-		}, "is lost", 0},
+		}, "is lost"},
 		{"no-key", func(transport http.RoundTripper, hosts []string, faults *rand.Rand) (oracle.Library, error) {
 			l, err := goclient.Connect(transport, hosts, faults)
 			return withoutKeys{l}, err
-		}, "counts 2 times", 0},
+		}, "counts 2 times"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			seeded.Parallel(t)
 			seeded.Test(t, 1, func(t *testing.T) {
-				broken := runJobs(t, tc.connect, tc.maxFormat)
+				broken := runJobs(t, tc.connect)
 				if !slices.ContainsFunc(broken, func(v string) bool { return strings.Contains(v, tc.want) }) {
 					t.Errorf("got violations %q, want %q", broken, tc.want)
 				}
@@ -118,20 +110,15 @@ func TestJobsShareWrites(t *testing.T) {
 			l, err := goclient.Connect(transport, hosts, faults)
 			return savingLibrary{l, new(atomic.Int64), &hasShared}, err
 		}
-		if broken := runJobs(t, connect, 0); len(broken) > 0 || !hasShared.Load() {
+		if broken := runJobs(t, connect); len(broken) > 0 || !hasShared.Load() {
 			t.Errorf("got violations %q; calls have shared a write: %t", broken, hasShared.Load())
 		}
 	})
 }
 
 // runJobs runs a scenario of jobs with clients that reach all nodes, and returns its violations.
-func runJobs(t *testing.T, connect oracle.ConnectFunc, maxFormat int) []string {
+func runJobs(t *testing.T, connect oracle.ConnectFunc) []string {
 	d := scenario{clients: 1, mix: oracle.Mix{Jobs: true}, think: 100 * time.Millisecond, roaming: true}.drill()
-	configure := d.configure
-	d.configure = func(o *sim.Options) {
-		configure(o)
-		o.MaxFormat = maxFormat
-	}
 	broken, err := d.Run(t.Context(), Options{
 		Seed: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Builtins: plugins.Module, ModuleCache: moduleCache(),
 		Connect: connect, Changes: 400,

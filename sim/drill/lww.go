@@ -5,7 +5,6 @@ import (
 	"path"
 	"strings"
 
-	"dynamo/node/schema"
 	"dynamo/sim"
 	"dynamo/sim/history"
 	"dynamo/sim/oracle"
@@ -16,17 +15,12 @@ func lwwDrills() []Drill {
 	lww := func(name string, nodes int, play func(*counter), configure func(*sim.Options)) Drill {
 		return Drill{name, history.NotLost, nodes, onCounter(withAncestors, inKeyspace("lww", withDefaultQuorums(play))), configure}
 	}
-	holdFormat := func(o *sim.Options) {
-		withLongContexts(o)
-		o.MaxFormat = schema.Format7
-	}
 	return []Drill{
 		lww("lww-stale-write", 5, staleWriteIsRefused, withLongContexts),
 		lww("lww-retry", 5, retryWithContextSucceeds, withLongContexts),
 		lww("lww-overwrite", 5, overwritesIgnoreChanges, withLongContexts),
 		lww("lww-split", 3, contextNeedsMajority, withLongContexts),
 		lww("lww-write-after-purge", 3, contextPrecedesPurge, withLongContexts),
-		lww("lww-before-format-8", 3, contextOfFormat7, holdFormat),
 	}
 }
 
@@ -154,17 +148,4 @@ func contextPrecedesPurge(c *counter) {
 	c.request(0, http.MethodDelete, strings.Replace(c.path, "/kv/", "/history/", 1), "", http.StatusNoContent)
 	c.sendStale(1, putRequest(read, 2))
 	c.put(1, c.get(1, 0), 3)
-}
-
-// contextOfFormat7 uses contexts without a nonce, before and after the activation of format 8.
-func contextOfFormat7(c *counter) {
-	absent := c.get(0, 0)
-	c.put(0, "", 1)
-	c.put(1, absent, 2)
-	ann, bob := c.get(0, 2), c.get(0, 2)
-	c.ActivateLatestFormat()
-	c.Wait(detectionDelay)
-	c.put(0, ann, 3)
-	c.sendStale(1, putRequest(bob, 3))
-	c.get(2, 3)
 }

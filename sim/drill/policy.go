@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dynamo/node/cluster"
 	"dynamo/node/model/wire"
 	"dynamo/node/schema"
 	"dynamo/sim"
@@ -20,10 +21,6 @@ import (
 // policyDrills check that no change of a keyspace's conflict policy gives readers a wrong value.
 func policyDrills() []Drill {
 	const promise = history.NotLost
-	atFormat7 := func(o *sim.Options) {
-		withLongContexts(o)
-		o.MaxFormat = schema.Format7
-	}
 	withRules := func(name string, nodes int, play func(*counter)) Drill {
 		return Drill{name, promise, nodes, onCounter(withAncestors, play), withInterceptionAndLongContexts}
 	}
@@ -37,12 +34,11 @@ func policyDrills() []Drill {
 		withRules("switch-pauses-writes", 3, switchPausesWrites),
 		withRules("switch-awaits-running-write", 4, switchAwaitsRunningWrite),
 		withRules("pause-ends-by-itself", 3, pauseEndsByItself),
-		{"switch-before-format-8", promise, 3, onCounter(withAncestors, switchStoresMergedValues), atFormat7},
 		{"switch-drops-only-on-request", promise, 3, withoutResolver(switchDropsOnlyOnRequest), withLongContexts},
 		{"switch-keeps-value-beside-marker", promise, 3, withoutResolver(switchKeepsValueBesideMarker), withLongContexts},
 		{"rules-need-a-base", promise, 3, withoutResolver(rulesNeedABase), withLongContexts},
 		{"change-beside-baseless-sibling", promise, 3, withoutResolver(changeBesideBaselessSibling), withLongContexts},
-		{"baseless-merge-outlasts-upgrade", promise, 3, withoutResolver(baselessMergeOutlastsUpgrade), atFormat7},
+		{"baseless-merge-outlasts-upgrade", promise, 3, withoutResolver(baselessMergeOutlastsUpgrade), withLongContexts},
 	}
 }
 
@@ -343,9 +339,11 @@ func baselessMergeOutlastsUpgrade(c *counter) {
 		}
 	}
 	c.forkTen()
-	c.uploadRules(oracle.Rules, 0)
-	expectMarked()
-	c.ActivateLatestFormat()
+	c.uploadRules(oracle.Rules, 1)
+	c.MustDo(c.Node(c.nodes[0]).Metadata().UpdateKeyspace(c.Ctx, oracle.Keyspace, func(_ *cluster.View, ks *cluster.Keyspace) error {
+		ks.RequiresBase = false // as in a keyspace that has had its rules since then
+		return nil
+	}))
 	c.Wait(detectionDelay)
 	expectMarked()
 	c.administer(c.nodes[0], "", `{"durability":"buffered"}`)

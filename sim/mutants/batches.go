@@ -43,7 +43,7 @@ func batches() []Mutant {
 		drilled("batch-of-deletes-is-retried", "mint-keeps-receipts", "the reply to Mint has no receipts", once,
 			before("node/replication/coordinator.batchWrite.receipts", "", "return nil")),
 		drilled("batch-of-deletes-is-retried", "mint-computes-ids", "the receipt of a delete depends on the context that its batch has read", once,
-			never(writer+"acceptMint", "hasID#2")),
+			never(writer+"acceptMint", "hasID#1")),
 		drilled("batch-of-deletes-is-retried", "absent-key-leaves-no-receipt", "a batch does not store the keyed delete of an absent key", once,
 			after(writer+"readDeleteContexts", "nothingToDelete#1", "nothingToDelete = len(o.Versions) == 0")),
 		drilled("run-at-lagging-host", "run-trusts-copy", "a run is planned on a copy that lacks what its batch has read", oracle.ExactlyOnce,

@@ -68,8 +68,6 @@ func deletes() []Mutant {
 			before(coordinator+"commitGroup.checkNotGone", "", "return nil")),
 		in("edits-race-delete", "edit-is-voted", "such an operation is decided by a vote, beside the queue of the deletes",
 			before(coordinator+"write.identify", "", `if w.Operation && w.RefuseIfGone { w.IfMatch, w.RefuseIfGone = "*", false }`)),
-		in("edit-is-forwarded", "forwarded-edit-is-voted", "such an operation needs a vote if the previous release forwards it",
-			never(coordinator+"Coordinator.acceptForwarded", "RefuseIfGone")),
 		in("edit-in-minority", "minority-refuses-edit", "a minority that has missed the value refuses such an operation for good",
 			never(coordinator+"commitGroup.checkNotGone", "partial")),
 		in("edit-in-minority", "fragment-is-a-value", "an addition on a fallback counts as the key's value",

@@ -16,7 +16,5 @@ func lwwContexts() []Mutant {
 			before(pkg+"isContextCondition", "", "r.Replace = false")),
 		drilled("lww-write-after-purge", "lww-purge-is-no-change", "a context from before a purge brings the value back", history.NotLost,
 			before(pkg+"Coordinator.checkUnchanged", "", "t.Absent = true")),
-		drilled("lww-before-format-8", "lww-condition-before-format-8", "a context is a condition while a downgrade is possible", history.NotLost,
-			before(pkg+"checksContexts", "", "return p.Policy.Conflict == config.PolicyLWW")),
 	}
 }

@@ -31,7 +31,7 @@ func TestOfflineRestore(t *testing.T) {
 			secretFile, token, keyFile),
 	})
 	n := c.Nodes[0]
-	assert.OK(t, n.Start("--max-format", "7"))
+	assert.OK(t, n.Start("--max-format", "8"))
 	c.WaitReady()
 
 	// /restart starts the node without a limit of its format, and /lose also erases its disk.

@@ -5,18 +5,17 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"dynamo/internal/assert"
+	"dynamo/node/schema"
 	"dynamo/sim/goclient"
 	"dynamo/sim/oracle"
 	"dynamo/tests/testcluster"
 )
 
-// TestUpgradeEqualsOneMachine edits documents in all ways before, during and after a rolling upgrade. The order of
-// changes counts from the activation of storage format 8 on, and all else throughout.
+// TestUpgradeEqualsOneMachine edits documents in all ways before, during and after a rolling upgrade.
 func TestUpgradeEqualsOneMachine(t *testing.T) {
 	current, previous := builder.Binary(t), previousBinary(t)
 	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 3)})}
@@ -30,12 +29,11 @@ func TestUpgradeEqualsOneMachine(t *testing.T) {
 	defer transport.CloseIdleConnections()
 	assert.OK(t, oracle.Setup(t.Context(), transport, hosts, "{}"))
 
-	var hasFormat8 atomic.Bool
 	began := time.Now()
 	w := oracle.New(oracle.Options{
 		Mix:     oracle.Mix{Retries: 0.1, Chained: 0.4, Batches: 0.15, EditedKeys: true},
 		Clients: 1, Think: 200 * time.Millisecond, RetryFor: time.Minute, ContextLifetime: time.Hour,
-		Transport: transport, Connect: goclient.Connect, HasFormat8: hasFormat8.Load,
+		Transport: transport, Connect: goclient.Connect,
 		Hosts:     func(int) []string { return hosts },
 		Healthy:   func() bool { return false }, // The clients also use the node that restarts.
 		Elapsed:   func() time.Duration { return time.Since(began) },
@@ -67,8 +65,7 @@ func TestUpgradeEqualsOneMachine(t *testing.T) {
 		c.WaitReady(n.ID)
 		c.waitForResolver(oracle.Keyspace)
 	}
-	c.waitForFormat(8, 8)
-	hasFormat8.Store(true)
+	c.waitForFormat(schema.LatestFormat, schema.LatestFormat)
 	edit(300)
 	stop()
 	w.Finish(t.Context(), hosts, 300*time.Millisecond)

@@ -55,7 +55,7 @@ func CheckStart(found, maxFormat int) error {
 // Sync activates the highest format that all members accept.
 func (g Gate) Sync() error {
 	if g.obstacle(g.Metadata.View()) != "" {
-		return g.Metadata.RecordFormat(schema.Format7)
+		return g.Metadata.RecordFormat(schema.LowestFormat)
 	}
 	return g.Metadata.RecordFormat(schema.LatestFormat)
 }
@@ -82,7 +82,7 @@ func (g Gate) Run(ctx context.Context) {
 // Info returns the format for the cluster status.
 func (g Gate) Info() schema.FormatInfo {
 	v := g.Metadata.View()
-	active := max(v.ActiveFormat(), schema.Format7)
+	active := max(v.ActiveFormat(), schema.LowestFormat)
 	info := schema.FormatInfo{Active: active, Available: max(active, schema.LatestFormat)}
 	if active < schema.LatestFormat {
 		if obstacle := g.obstacle(v); obstacle != "" {

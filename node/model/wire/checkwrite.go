@@ -4,7 +4,7 @@ import "dynamo/node/model/causal"
 
 // CheckWrite asks whether the keyspace's resolver accepts a write, on behalf of a node that lacks the module. It stores
 // nothing. The reply is an Ack, or the failure that the client gets. A receiver that lacks the module too answers
-// not_ready at once. It needs storage format 8.
+// not_ready at once.
 type CheckWrite struct {
 	Target
 	// Module is the version of the resolver that is active on the sender.

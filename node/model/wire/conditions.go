@@ -9,12 +9,11 @@ import "encoding/binary"
 type Conditions struct {
 	// ETags, if not empty, requires that the key has one of them.
 	ETags []string
-	// Unchanged requires that the key has not changed since the write's context. It needs storage format 8.
+	// Unchanged requires that the key has not changed since the write's context.
 	Unchanged bool
 	// FirstAttemptMs, if not 0, lets a late retry run if the key proves that it has had no attempt since that time.
-	// It needs storage format 8.
 	FirstAttemptMs uint64
-	// StoredMs and BuildsOnLost put a change document in order with those that a restore has lost. They need storage format 8.
+	// StoredMs and BuildsOnLost put a change document in order with those that a restore has lost.
 	StoredMs     uint64
 	BuildsOnLost bool
 }

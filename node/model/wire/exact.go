@@ -109,7 +109,7 @@ type ChangeReply struct {
 	Deferred causal.Dots
 	// Brief, if not nil, takes the place of the values, and Object is the zero object. See Write.Brief.
 	Brief *BriefResult
-	// StoredMs, if not 0, is the time of the version that the write of a device has made. It needs storage format 8.
+	// StoredMs, if not 0, is the time of the version that the write of a device has made.
 	StoredMs uint64
 }
 

@@ -3,10 +3,7 @@ package coordinator
 // The version of an exact write records what its client has meant; see [causal.WriteFlags].
 // The merges of reads go by the versions alone, so all nodes agree on them.
 
-import (
-	"dynamo/node/model/causal"
-	"dynamo/node/schema"
-)
+import "dynamo/node/model/causal"
 
 // flagsOf returns the flags of an exact write, for classify. Those of the node that has received the request count,
 // because only it has all fields of the request.
@@ -27,13 +24,10 @@ func flagsOf(r *WriteRequest, t *causal.Token, p *requestPlan, cl class) causal.
 	return flags | creationFlags(r, t, p)
 }
 
-// mergesInTimeOrder reports whether new versions get the flag [causal.InTimeOrder].
-func (p *requestPlan) mergesInTimeOrder() bool { return p.View.Allows(schema.Format8) }
-
 // orderFlag returns the flag that the node which stores a write adds to those of its class. A redo gets none, because it
 // makes up for earlier merges. A fork in time order must therefore keep its value; see replay/formats.go.
 func (w *write) orderFlag() causal.WriteFlags {
-	if isRedo := w.correction != nil && !w.correction.Revert; isRedo || !w.p.mergesInTimeOrder() {
+	if isRedo := w.correction != nil && !w.correction.Revert; isRedo || w.c.settings.Unordered {
 		return 0
 	}
 	return causal.InTimeOrder

@@ -3,8 +3,8 @@ package coordinator
 // Under lww, a write drops every version of its key. So the context of a put or delete is a condition, which holds while
 // the key still shows the write that its client has read. Such a write is of kindConditional; see condition.go.
 //
-// The node that has received the request decides that, and tells the coordinator. The two may disagree about the
-// storage format, and a coordinator also gets contexts that a node has made for a delete.
+// The node that has received the request decides that, and tells the coordinator. A coordinator also gets contexts
+// that a node has made for a delete.
 //
 // A retry would fail the condition because of its own first attempt, so the write leaves a receipt. Without an
 // idempotency key, its id is made of the body and of the nonce that each context has:
@@ -18,7 +18,6 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
-	"dynamo/node/schema"
 )
 
 // needsCondition reports whether a write that changes the value of a read must be conditional. Under lww, nothing else
@@ -30,7 +29,7 @@ func needsCondition(p *requestPlan) bool {
 
 // checksContexts reports whether the contexts of the keyspace can be conditions, and therefore have a nonce.
 func checksContexts(p *requestPlan) bool {
-	return p.Policy.Conflict == config.PolicyLWW && p.View.Allows(schema.Format8)
+	return p.Policy.Conflict == config.PolicyLWW
 }
 
 // isContextCondition reports whether the context of a client's request is a condition. A condition that names a state

@@ -217,13 +217,7 @@ func (b batchWriter) acceptMint(generation uint64, m *wire.Mint, writes []batchW
 		if err != nil || !w.p.IsPrimary(c.settings.Self) {
 			continue
 		}
-		// A node of the previous release may not know yet that receipts are available. The write would then be stored
-		// without a lookup, or without a receipt.
-		hasID := len(m.IDs) > 0 && m.IDs[i] != causal.WriteID{}
-		if w.keyed != hasID {
-			continue
-		}
-		if hasID {
+		if hasID := len(m.IDs) > 0 && m.IDs[i] != (causal.WriteID{}); hasID {
 			w.id = m.IDs[i]
 			w.isLookedUp = true
 		}

@@ -63,7 +63,7 @@ func (w *write) awaitModule(err error) bool {
 // is as in wire.CheckWrite.
 func (w *write) checkElsewhere(always bool) (isChecked bool, refusal error) {
 	c, p := w.c, &w.p
-	if !w.lacksModule || !p.View.Allows(schema.Format8) {
+	if !w.lacksModule {
 		return false, nil
 	}
 	m := &wire.CheckWrite{Target: p.Target, Module: p.Policy.Module, Operation: !w.holdsValue(), Always: always}

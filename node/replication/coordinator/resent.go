@@ -10,16 +10,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
 	"dynamo/node/replication/replica"
-	"dynamo/node/schema"
 )
-
-// checkResent refuses what a node of release 0.15 would merge like any other document.
-func checkResent(p requestPlan, req WriteRequest) error {
-	if req.StoredMs == 0 && !req.BuildsOnLost {
-		return nil
-	}
-	return p.View.CheckFormat(schema.Format8)
-}
 
 // orderMs returns causal.Document.OrderMs.
 func (ch change) orderMs(current causal.Value) uint64 {
@@ -61,7 +52,7 @@ func (g *commitGroup) restored(storedMs uint64) replay.Restored {
 
 // storedMs returns the time of the version that a device's write has made, or 0.
 func (g *commitGroup) storedMs(e *queueEntry, written replica.Written) uint64 {
-	if !e.isFromDevice() || !g.p.View.Allows(schema.Format8) {
+	if !e.isFromDevice() {
 		return 0
 	}
 	if v := findVersion(written, e.id); v != nil {

@@ -210,7 +210,7 @@ func positionOf(disk causal.NodeID, s record.Stamp) wire.Position {
 func stampOf(p wire.Position) record.Stamp { return record.Stamp{Epoch: p.Epoch, Counter: p.Counter} }
 
 // rolledBack reports whether a reply says that the poll's position is beyond the state of the disk. Such a reply leads to
-// the beginning of the disk, from where a node of release 0.15 simply goes on.
+// the beginning of the disk.
 func rolledBack(r *wire.PollReply) bool { return r.Next.Epoch == 0 && r.Next != wire.Position{} }
 
 // reached reports whether p is on the same disk as target and not before it.

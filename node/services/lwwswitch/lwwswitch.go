@@ -9,9 +9,6 @@
 //
 // Siblings need not be on one disk: each side of a split may have one of them, as a replica or as a hint. So a switch
 // needs all members, waits for their hints, and compares their replicas; see survey.go.
-//
-// Before storage format 8, a member may know neither the pause nor that comparison. A switch then only has the
-// first step, for the siblings that some member has together.
 package lwwswitch
 
 import (
@@ -99,13 +96,9 @@ func (sw *Switcher) Switch(ctx context.Context, keyspace string, remedy schema.S
 
 // attempt takes the three steps.
 func (s *switching) attempt(ctx context.Context, commit func()) error {
-	s.isLastSearch = !s.reading.View().Allows(schema.Format8)
+	s.isLastSearch = false
 	if err := s.clearSiblings(ctx); err != nil {
 		return err
-	}
-	if s.isLastSearch {
-		commit()
-		return nil
 	}
 	s.hasSearched, s.isLastSearch = true, true
 	length := min(s.RequestTimeout+pauseRoundTrips*s.reading.Peers().LongestRoundTrip(s.members()...), s.MaxTimeout)

@@ -15,7 +15,6 @@ import (
 	"dynamo/node/model/ring"
 	"dynamo/node/model/wire"
 	"dynamo/node/replication/coordinator"
-	"dynamo/node/schema"
 )
 
 // pageKeys is the number of keys that a survey lists at a time.
@@ -29,14 +28,12 @@ func (s *switching) survey(ctx context.Context, visit func(keys [][]byte) error)
 	if i := slices.IndexFunc(s.members(), s.reading.Peers().Unreachable); i >= 0 {
 		return errNoAnswer(s.members()[i])
 	}
+	if err := s.checkHints(ctx); err != nil {
+		return err
+	}
 	differing := make(map[string]bool)
-	if s.reading.View().Allows(schema.Format8) {
-		if err := s.checkHints(ctx); err != nil {
-			return err
-		}
-		if err := s.compareReplicas(ctx, differing); err != nil {
-			return err
-		}
+	if err := s.compareReplicas(ctx, differing); err != nil {
+		return err
 	}
 	var keys [][]byte
 	for _, key := range slices.Sorted(maps.Keys(differing)) {

@@ -425,13 +425,13 @@ func TestIncrementAddsMissingReceipts(t *testing.T) {
 	})
 }
 
-func TestEndpointWithoutReceiptsIsRefused(t *testing.T) {
+func TestEndpointOfOldReleaseIsRefused(t *testing.T) {
 	withFixture(t, "lww", func(t *testing.T, f *fixture) {
 		f.backup()
-		f.hideIDs(map[string][]string{"/v1/backup": {"receipt_seconds"}})
+		f.hideIDs(map[string][]string{"/v1/backup": {"has_eras"}})
 		_, err := f.job().Backup(t.Context(), Options{})
 		f.expectError(err, "use the same release")
-		f.hideIDs(map[string][]string{"/v1/backup": {"receipt_seconds"}})
+		f.hideIDs(map[string][]string{"/v1/backup": {"has_eras"}})
 		_, err = f.job().Restore(t.Context(), RestoreOptions{Keyspaces: []string{"ks"}, As: "refused"})
 		f.expectError(err, "use the same release")
 	})

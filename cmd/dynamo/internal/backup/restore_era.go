@@ -11,7 +11,7 @@ import (
 // some values. See node/cluster/era.go.
 func (r *restoreRun) originsOf(k *source, catalog schema.BackupCatalog) []schema.EraOrigin {
 	isByWrites := r.opts.Missing || r.opts.Replace
-	if !catalog.HasEras || (isByWrites && r.filter() != nil) || r.writesIntoOrigin(k, catalog) {
+	if (isByWrites && r.filter() != nil) || r.writesIntoOrigin(k, catalog) {
 		return nil
 	}
 	origin := schema.EraOrigin{Era: k.Era.ID, BeganMs: k.Era.BeganMs, Started: k.point.Manifest.Time, IsRollback: k.point.IsOf(catalog)}

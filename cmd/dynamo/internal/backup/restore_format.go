@@ -20,7 +20,7 @@ func (r *restoreRun) checkFormat(ctx context.Context, keyspaces []*source) error
 	if err := r.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("cluster")}, nil, &info); err != nil {
 		return err
 	}
-	available := max(info.Format.Available, schema.Format7)
+	available := info.Format.Available
 	if available >= schema.LatestFormat {
 		return nil
 	}

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,7 +14,6 @@ import (
 	"dynamo/cmd/dynamo/internal/storage"
 	"dynamo/internal/assert"
 	"dynamo/node/model/causal"
-	"dynamo/node/schema"
 	"dynamo/sim"
 	"dynamo/sim/oracle"
 	"dynamo/sim/recorded"
@@ -76,41 +74,6 @@ func TestRestoreOfDeferredWrite(t *testing.T) {
 		other := f.otherCluster(3)
 		other.restore(RestoreOptions{})
 		other.Expect("ks", values{"plain": "1", "deferred": "2"})
-	})
-}
-
-func TestRestoreBeforeFormat8(t *testing.T) {
-	withFixture(t, "sum", func(t *testing.T, f *fixture) {
-		f.Do("PUT", "/v1/keyspaces/ks/resolver", `{"n":"sum"}`)
-		time.Sleep(5 * time.Second) // until all members have the resolver
-		f.Set("ks", "k", `{"n":1}`)
-		f.CreateKeyspace("plain", "siblings")
-		f.Set("plain", "k", "1")
-		f.backup()
-
-		held := &fixture{t: t, storage: f.storage, Cluster: clustertest.StartWith(t, sim.Options{
-			Config: sim.Config(3, partitions), Seed: 3, MaxFormat: schema.Format7,
-		})}
-		_, err := held.job().Restore(t.Context(), RestoreOptions{})
-		f.expectError(err, `key "k" needs storage format 8, so nothing was restored`)
-		f.expectError(err, "--max-format")
-		for _, name := range []string{"ks", "plain"} {
-			if _, err := held.Node("n1").Keyspaces().Keyspace(name); err == nil {
-				t.Errorf("the refused restore has created keyspace %s", name)
-			}
-		}
-		held.restore(RestoreOptions{Keyspaces: []string{"plain"}})
-		held.Expect("plain", values{"k": "1"})
-
-		// The command of release 0.15 does not check the format.
-		held.intercept = func(r *http.Request) (*http.Response, error) {
-			if r.URL.Path == "/v1/cluster" {
-				return f.RoundTrip(r)
-			}
-			return held.RoundTrip(r)
-		}
-		_, err = held.job().Restore(t.Context(), RestoreOptions{Keyspaces: []string{"ks"}})
-		f.expectError(err, "storage format 8, which is not active yet")
 	})
 }
 

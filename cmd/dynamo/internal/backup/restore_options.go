@@ -87,7 +87,6 @@ func (r *restoreRun) optionsFor(ctx context.Context, k *source) (json.RawMessage
 // begin runs the step RestoreBegin.
 func (r *restoreRun) begin(ctx context.Context, k *source) (_ schema.RestoreStatus, err error) {
 	definition := k.BackupKeyspace
-	definition.Era = schema.Era{} // release 0.15 refuses the field
 	if definition.Options, err = r.optionsFor(ctx, k); err != nil {
 		return schema.RestoreStatus{}, err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"dynamo/cmd/dynamo/internal/clustertest"
 	"dynamo/cmd/dynamo/internal/storage"
+	"dynamo/node/cluster"
 	"dynamo/node/schema"
 	"dynamo/sim"
 )
@@ -115,13 +116,19 @@ func TestRetriedBatchMakesNoSibling(t *testing.T) {
 
 // Readers of a copy get what those of the original got: the siblings, or a value that was merged before storage format 8.
 func TestRestoreOfSiblingsWithoutBase(t *testing.T) {
-	for format, want := range map[int]string{schema.Format7: `{"n":13}`, schema.Format8: `{"n":12}|{"n":13}`} {
+	for isOld, want := range map[bool]string{true: `{"n":13}`, false: `{"n":12}|{"n":13}`} {
 		synctest.Test(t, func(t *testing.T) {
-			cluster := clustertest.StartWith(t, sim.Options{Config: sim.Config(3, partitions), Seed: 1, MaxFormat: format})
-			f := &fixture{Cluster: cluster, t: t, storage: storage.Dir(t.TempDir())}
+			f := &fixture{Cluster: clustertest.Start(t, 1, sim.Config(3, partitions)), t: t, storage: storage.Dir(t.TempDir())}
 			f.CreateKeyspace("ks", "siblings")
 			f.Set("ks", "k", `{"n":12}`, `{"n":13}`)
 			f.Do("PUT", "/v1/keyspaces/ks/resolver", `{"n":"sum"}`)
+			if isOld {
+				_, err := f.Node("n1").Metadata().UpdateKeyspace(t.Context(), "ks", func(_ *cluster.View, ks *cluster.Keyspace) error {
+					ks.RequiresBase = false
+					return nil
+				})
+				f.Must(err)
+			}
 			f.Expect("ks", values{"k": want})
 			f.backup()
 			other := f.otherCluster(3)
