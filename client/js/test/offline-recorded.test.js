@@ -1,4 +1,4 @@
-// A document that release 0.14 has stored, and a collection of 0.15. The scripts in recorded describe their edits.
+// What the releases from 0.14 on have stored on a device. The scripts in recorded describe the edits.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -120,3 +120,59 @@ test('a collection of 0.15 sends its edits once to a node that knows the keys of
     await docs.close();
   }
 });
+
+for (const prefix of ['one/', 'many/']) {
+  const kind = prefix === 'one/' ? 'documents' : 'a collection';
+  test(`the edits and refusals of ${kind} of 0.16 outlast the return of a document and a restore`, async (t) => {
+    const { time, note, texts, values, receipts } = load('restore-0.16');
+    const opened = [];
+    t.after(() => Promise.all(opened.map((offline) => offline.close())));
+    const clock = new VirtualClock(t);
+    clock.now = time + MINUTE;
+    let node = Object.assign(new DocumentNode(), { isReachable: false, receipts: new Set(receipts) });
+    node.oldestCursor = Infinity;
+    for (const [key, value] of Object.entries(values)) node.store(key, value);
+    let header = note;
+    replace(t, globalThis, 'fetch', async (url, init) => {
+      const response = await node.fetch(url, init);
+      response.headers.set('x-dynamo-backup', `${header}&now=${clock.now}`);
+      return response;
+    });
+    const storage = {
+      getItem: (name) => texts[name],
+      setItem: (name, text) => (texts[name] = text),
+      getAllKeys: () => Object.keys(texts),
+    };
+    const client = new Client({ endpoints: ['http://127.0.0.1:1'] });
+    const options = { user: 'ann', storage };
+    const keys = ['lost', 'missing', 'refused', 'resent'].map((name) => prefix + name);
+    if (prefix === 'many/') opened.push(await OfflineCollection.open(client, 'shop', prefix, options));
+    else for (const key of keys) opened.push(await OfflineDocument.open(client, 'shop', key, options));
+    const shown = () => keys.map((key, i) => (prefix === 'many/' ? opened[0].values.get(key) : opened[i].value)?.n);
+    const stored = () => keys.map((key) => node.value(key)?.n);
+    const unsent = () => opened.reduce((sum, offline) => sum + offline.unsent, 0);
+    const refused = () =>
+      opened
+        .flatMap((offline) => offline.refused)
+        .map(({ key, base, value, error }) => [key.slice(prefix.length), base.n, value.n, error.code])
+        .sort();
+    const final = ['refused', 10, 99, 'operation_refused'];
+    const all = [['missing', 10, 11, 'restored'], ['missing', 111, 113, 'restored'], final];
+    assert.deepEqual([shown(), unsent(), refused()], [[13, undefined, 10, 11], 2, all]);
+
+    node.isReachable = true;
+    await clock.advance(MINUTE);
+    assert.deepEqual([stored(), unsent(), refused()], [[13, undefined, 10, 11], 0, all]);
+
+    node.store(`${prefix}missing`, { n: 10 });
+    await clock.advance(MINUTE);
+    assert.deepEqual([shown(), stored(), unsent(), refused()], [[13, 13, 10, 11], [13, 13, 10, 11], 0, [final]]);
+
+    node.isReachable = false;
+    node = Object.assign(new DocumentNode(), { oldestCursor: Infinity });
+    for (const key of keys) node.store(key, { n: 10 }, { etag: '"restored"' });
+    header = note.replace('era=b', 'era=c');
+    await clock.advance(2 * MINUTE);
+    assert.deepEqual([shown(), stored(), unsent(), refused()], [[13, 13, 10, 11], [13, 13, 10, 11], 0, [final]]);
+  });
+}
