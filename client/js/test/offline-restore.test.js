@@ -93,6 +93,7 @@ function setUp(t) {
     };
     const device = {
       textOf: (key) => texts.get(`dynamo-offline//shop/${key}`),
+      rewrite: (key, change) => texts.set(`dynamo-offline//shop/${key}`, change(device.textOf(key))),
       async reopen() {
         await device.docs?.close();
         const client = new Client({ endpoints: ['http://127.0.0.1:1'], timeoutMs: 10 * MINUTE, retryTimeoutMs: 0 });
@@ -312,3 +313,79 @@ for (const jump of [365 * DAY, -365 * DAY]) {
     assert.deepEqual(cluster.ages, [null, '60']);
   });
 }
+
+/** Returns a device whose edit of `k` is refused, because a restore has lost that document. */
+async function withMissingDocument({ clock, cluster, newDevice }) {
+  const point = cluster.endBackup();
+  const till = await newDevice();
+  await clock.advance(MINUTE);
+  cluster.node.store('k', { n: 1 });
+  await till.sync();
+  await till.add('k', 1);
+  cluster.restore(point);
+  await till.sync();
+  assert.deepEqual(refusedOf(till.docs), [['k', 1, 2, 'restored']]);
+  return till;
+}
+
+test('a refusal that waits for its document is recognized whatever its text', async (t) => {
+  const world = setUp(t);
+  const till = await withMissingDocument(world);
+  await till.docs.close();
+  till.rewrite('k', (text) => text.replace(/"detail":"[^"]*"/, '"detail":"in other words"'));
+  await till.reopen();
+  world.cluster.node.store('k', { n: 1 });
+  await till.sync();
+  assert.deepEqual([world.cluster.node.value('k'), refusedOf(till.docs)], [{ n: 2 }, []]);
+});
+
+test('the return of a document takes back only the refusals whose edits are sent', async (t) => {
+  const world = setUp(t);
+  const { clock, cluster } = world;
+  const till = await withMissingDocument(world);
+  await till.add('k', 10); // the user gives up waiting
+  await till.sync();
+  cluster.node.store('k', null);
+  await clock.advance(MINUTE);
+  clock.sleep(2 * DAY);
+  const later = cluster.endBackup();
+  await clock.advance(MINUTE);
+  cluster.node.store('k', { n: 100 });
+  await till.sync();
+  await till.add('k', 5);
+  cluster.restore(later);
+  await till.sync();
+  assert.equal(till.docs.refused.length, 2);
+  cluster.node.store('k', { n: 100 });
+  await till.sync();
+  assert.deepEqual([cluster.node.value('k'), refusedOf(till.docs)], [{ n: 105 }, [['k', 1, 2, 'restored']]]);
+});
+
+test("an attempt without an answer is not repeated for another user, if a proxy hides the cluster's time", async (t) => {
+  const clock = new VirtualClock(t);
+  const node = new DocumentNode();
+  node.onRequest = (lines, serve) => {
+    const response = serve();
+    return lines.some(isWrite) ? noRoute() : response;
+  };
+  replace(t, globalThis, 'fetch', node.fetch);
+  let sub = 'ann';
+  const token = () => `header.${Buffer.from(JSON.stringify({ iss: 'app', sub })).toString('base64url')}.signature`;
+  const client = new Client({ endpoints: ['http://127.0.0.1:1'], token, tokenMaxAgeMs: 0 });
+  const texts = new Map();
+  const storage = {
+    getItem: (name) => texts.get(name),
+    setItem: (name, text) => texts.set(name, text),
+    getAllKeys: () => [...texts.keys()],
+  };
+  const docs = await OfflineCollection.open(client, 'shop', '', { storage });
+  try {
+    await docs.edit('k', () => ({ n: 1 }));
+    await clock.advance(0);
+    sub = 'bob';
+    await clock.advance(MINUTE);
+    assert.deepEqual([node.value('k'), refusedOf(docs)], [{ n: 1 }, [['k', undefined, 1, 'retry_too_late']]]);
+  } finally {
+    await docs.close();
+  }
+});

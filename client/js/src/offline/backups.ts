@@ -15,8 +15,6 @@ export interface Backups {
   now: number;
   /** The start of the last complete backup, or 0. */
   last: number;
-  /** The active storage format. */
-  format: number;
   /** The time of the latest write that a restore may have brought. */
   restored: number;
   /** The backup from which the era was restored, then that from which the backup's era was, and so on. */
@@ -32,7 +30,7 @@ export interface Moment {
 /** Exceeds the difference between the clocks of two nodes, and the margin of a restored keyspace's horizon. */
 const MARGIN_MS = 7000;
 
-/** Returns undefined for the response of a node of release 0.15, or from a proxy that removes the header. */
+/** Returns undefined if a proxy has removed the header. */
 export function parseBackups(header: string | null): Backups | undefined {
   const fields = new URLSearchParams(header ?? '');
   const number = (name: string) => Number(fields.get(name)) || 0;
@@ -42,11 +40,8 @@ export function parseBackups(header: string | null): Backups | undefined {
     const [era = '', started, flag] = text.split('.');
     return { era, started: Number(started), isRollback: flag === 'rollback' };
   });
-  return { era, now, last: number('backup'), format: number('format'), restored: number('restored'), origins };
+  return { era, now, last: number('backup'), restored: number('restored'), origins };
 }
-
-/** From then on, all nodes know the idempotency keys of devices, and the times of a change. */
-export const hasFormat8 = (backups?: Backups): boolean => (backups?.format ?? 0) >= 8;
 
 /** Tells what the restores since a moment may have done to the writes up to it. */
 export function fateOf({ era, at }: Moment, backups: Backups): 'intact' | 'lost' | 'rolledBack' {

@@ -1,4 +1,4 @@
-// Devices on the node of TestOfflineRestore in tests/clients. It has storage format 7 until its first restart.
+// Devices on the node of TestOfflineRestore in tests/clients.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';
@@ -90,7 +90,7 @@ const put = (key, value) =>
 await office.putKeyspace('shop', { strict: true });
 await office.uploadResolver('shop', { rules: 'n: sum\nstatus: latest\nlines: list by id\ntags: set' });
 
-test('a lost response counts once across the activation of format 8, and a change of user', OPTIONS, async (t) => {
+test('a lost response counts once across the activation of a format, and a change of user', OPTIONS, async (t) => {
   const [same, other] = [await openDevice(t, 'same', 'user/'), await openDevice(t, 'other', 'user/')];
   await same.add('a', 100);
   await other.add('b', 100);
@@ -99,7 +99,7 @@ test('a lost response counts once across the activation of format 8, and a chang
   await control('restart');
   other.user = 'bob';
   await Promise.all([same.sync(), other.sync()]);
-  assert.deepEqual([same.refused(), other.refused()], [[], [['b', 100, 101, 'retry_too_late']]]);
+  assert.deepEqual([same.refused(), other.refused()], [[], []]);
 
   await same.addWithoutResponse('a', 10);
   same.user = 'bob';
