@@ -125,7 +125,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} merges without an ancestor ({{ $labels.reason }}): changes may be overridden"
+          summary: "{{ $labels.instance }} gives inexact results ({{ $labels.reason }}): changes may be overridden"
           runbook: docs/exact-merges.md#inexact-merges
       - alert: DynamoHorizonShortened
         expr: max without (instance, pod) (dynamo_keyspace_horizon_shortened) == 1

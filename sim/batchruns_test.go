@@ -17,6 +17,7 @@ import (
 	"dynamo/node/cluster/peer"
 	"dynamo/node/config"
 	"dynamo/node/schema"
+	"dynamo/sim/oracle"
 )
 
 const addOne = `{"add":{"count":1}}`
@@ -264,6 +265,10 @@ func TestBatchMarksLineOutOfOrder(t *testing.T) {
 			if fmt.Sprint(got) != want {
 				t.Errorf("got %v, want %s", got, want)
 			}
+		}
+		metrics := oracle.Request{Method: http.MethodGet, Path: "/metrics"}.Send(h.Ctx, h.Cluster, "n1")
+		if want := `dynamo_inexact_merges_total{reason="out-of-order"} 1` + "\n"; !strings.Contains(string(metrics.Body), want) {
+			t.Errorf("the metrics lack %s", want)
 		}
 	})
 }

@@ -6,13 +6,11 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"dynamo/node/api/batch"
+	"dynamo/node/schema"
 )
 
-// inexactOutOfOrder marks a write that only the repetition of its batch has stored, although an earlier attempt had
-// stored a later write of its key.
-const inexactOutOfOrder = "out-of-order"
-
-// markOutOfOrder sets that mark. The write cannot be refused instead: a failure leaves no receipt, so a node cannot
+// markOutOfOrder marks each write that only the repetition of its batch has stored, although an earlier attempt had
+// stored a later write of its key. The write cannot be refused instead: a failure leaves no receipt, so a node cannot
 // tell a write that the resolver has refused from one that lacked a quorum, and that the client wants to have counted.
 func (b *batchRun) markOutOfOrder(lines []batch.Line) {
 	mayBeRepetition := b.keyName != "" || b.repeated
@@ -35,7 +33,7 @@ func (b *batchRun) markOutOfOrder(lines []batch.Line) {
 		}
 		for _, earlier := range stored[w.key] {
 			if earlier.Inexact == "" {
-				earlier.Inexact = inexactOutOfOrder
+				earlier.Inexact = schema.MarkOutOfOrder
 			}
 		}
 		delete(stored, w.key)

@@ -49,12 +49,14 @@ func (s *Server) listKeys(c *request) error {
 	for i, e := range page.Entries {
 		if r.Meta {
 			out.Keys = append(out.Keys, describeKey(e))
+			s.metrics.countMark(e.Answer.Inexact)
 			continue
 		}
 		k := listedKey(e.Key)
 		if e.Answer != nil {
 			v := answerOf(*e.Answer)
 			k.Answer = &v
+			s.metrics.countMarks(&v)
 			c.private = c.private || e.Answer.Private
 			size += sizeOf(v)
 		}

@@ -41,6 +41,9 @@ func (c *request) wantsSiblingsAsJSON() bool {
 // respondSiblings responds with 300 and the siblings, as multipart or JSON.
 func (c *request) respondSiblings(a coordinator.Response) error {
 	c.http.Response.SetStatusCode(fasthttp.StatusMultipleChoices)
+	for i := range a.Siblings {
+		c.server.metrics.countMark(a.SiblingInexact(i))
+	}
 	size := siblingsSize(a.Siblings)
 	if c.wantsSiblingsAsJSON() {
 		if err := c.growResponse(encodingCopies * base64.StdEncoding.EncodedLen(size)); err != nil {

@@ -32,9 +32,6 @@ func (c collector) resolvers(m sink) {
 		m.counter("merges_by_ancestor_total", "Merges in keyspaces with ancestors, by why one was missing: none, untraced (written before the option was on), forgotten (no node has it), away (a node did not answer) or costly (too many writes to replay).", v, "missing", why)
 	}
 	exact := c.MergeStats()
-	for reason, v := range exact.Inexact {
-		m.counter("inexact_merges_total", "Reads and writes that were answered with X-Dynamo-Inexact, by its value.", v, "reason", reason)
-	}
 	for code, v := range exact.Refused {
 		m.counter("merge_refusals_total", "Requests refused because they could not be merged exactly, by code: stale_context, history_unreachable, bad_context (expired) or conflict (an operation on unmerged siblings).", v, "code", string(code))
 	}

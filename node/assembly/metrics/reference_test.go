@@ -22,7 +22,7 @@ var blockOf = map[string]string{
 	"newMetrics": "requests",
 	"keyspaces":  "keyspaces",
 	"members":    "cluster", "availability": "cluster", "peers": "cluster", "certificates": "cluster", "issuers": "cluster", "backups": "cluster", "log": "cluster",
-	"resolvers": "conflicts", "conflicts": "conflicts",
+	"resolvers": "conflicts", "conflicts": "conflicts", "newMarkCounters": "conflicts",
 	"votes": "votes",
 	"jobs":  "repair", "repair": "repair", "exchanges": "repair",
 	"garbageCollection": "garbage collection",

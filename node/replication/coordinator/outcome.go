@@ -65,7 +65,6 @@ func (c *Coordinator) plainOutcome(p requestPlan, written replica.Written) outco
 
 // exactOutcome returns the outcome of a stored write that a replay.Planner has planned.
 func (c *Coordinator) exactOutcome(p requestPlan, planned replay.Planned, written replica.Written) outcome {
-	c.stats.countInexact(planned.Inexact)
 	c.noteReuse(p.Keyspace.Name, planned.Inexact)
 	token := planned.Token(p.Visible(written.Object), written.Minted)
 	out := outcome{object: written.Object, token: c.encodeToken(p, token, written.Object), inexact: planned.Inexact}

@@ -116,24 +116,8 @@ func inexactReason(res conflict.Result) string {
 	return res.Inexact
 }
 
-// inexactDetail explains a value of X-Dynamo-Inexact.
+// inexactDetail explains a value of X-Dynamo-Inexact, or returns "".
 func inexactDetail(reason string) string {
-	switch reason {
-	case replay.InexactNoContext:
-		return "a write had no context, so its base is unknown and it can override other changes"
-	case replay.InexactDelete:
-		return "a change has survived a delete without a context; or the resolver does not merge deletes, so a concurrent value won over a delete; " +
-			"or a delete on a busy key overlaps with another one"
-	case replay.InexactReused:
-		return "two writes had the same context, so a change that both contain counts twice; if they also had the same idempotency key, only one counts"
-	case replay.InexactInvalid:
-		return "the writes are valid, but the keyspace would refuse their merge as a written value"
-	case replay.InexactUnverified:
-		return "the resolver has not passed the law check, so it may lose changes"
-	case replay.InexactExpired:
-		return "the value includes a write that may have expired"
-	case replay.InexactLegacy:
-		return "a version was written before the keyspace had exact merges, and its base is unknown"
-	}
-	return ""
+	mark, _ := schema.FindMark(reason)
+	return mark.Meaning
 }
