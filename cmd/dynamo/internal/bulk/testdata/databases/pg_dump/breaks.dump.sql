@@ -1,0 +1,36 @@
+--
+-- PostgreSQL database dump
+--
+
+\restrict ZfjhlGrOGYB2L8jw7SPHHWnQtqHzh3Ff66OtdOvWYzDpIEZIZceUtRBYbgDPsFI
+
+-- Dumped from database version 15.18 (Debian 15.18-0+deb12u1)
+-- Dumped by pg_dump version 15.18 (Debian 15.18-0+deb12u1)
+
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+
+--
+-- Data for Name: breaks; Type: TABLE DATA; Schema: public; Owner: test
+--
+
+COPY public.breaks (id, name, price, day, note) FROM stdin;
+1	Ann	9.50	2024-01-02	Flat 2\nMain Street
+2	Bob	1.50	2024-01-03	x
+\.
+
+
+--
+-- PostgreSQL database dump complete
+--
+
+\unrestrict ZfjhlGrOGYB2L8jw7SPHHWnQtqHzh3Ff66OtdOvWYzDpIEZIZceUtRBYbgDPsFI
+
