@@ -123,18 +123,18 @@ func TestReorder(t *testing.T) {
 	})
 }
 
-// If the skew is too small to be corrected, the earlier write can win.
+// Writes have the cluster's time, also if a clock goes wrong just as its node is cut off.
 func TestLWWWithSmallClockSkew(t *testing.T) {
 	simulate(t, newOptions(3, 44, keyspace("notes", config.PolicyLWW)), func(t *testing.T, h *Harness) {
 		h.SetClock("n1", 1800*time.Millisecond, 0)
 		h.Cut([]string{"n1"}, []string{"n2", "n3"})
 		h.Put(Call{Via: "n1", Keyspace: "notes", Key: "k", Value: "early", Options: coordinator.Options{W: 1}})
-		time.Sleep(time.Second)
+		time.Sleep(10 * time.Millisecond)
 		h.Put(Call{Via: "n2", Keyspace: "notes", Key: "k", Value: "late", Options: coordinator.Options{W: 1}})
 		h.Heal()
 		time.Sleep(5 * time.Second)
-		if a := h.Get(Call{Via: "n3", Keyspace: "notes", Key: "k", Options: coordinator.Options{R: coordinator.QuorumAll}}); a.Value == nil || string(a.Value.Bytes) != "early" {
-			t.Errorf("got %+v, want the earlier write", a)
+		if a := h.Get(Call{Via: "n3", Keyspace: "notes", Key: "k", Options: coordinator.Options{R: coordinator.QuorumAll}}); a.Value == nil || string(a.Value.Bytes) != "late" {
+			t.Errorf("got %+v, want the later write", a)
 		}
 		h.SetClock("n1", 0, 0.1)
 		time.Sleep(10 * time.Second)

@@ -27,9 +27,9 @@ func withLatest(o *sim.Options) {
 // version would be left.
 func skewedWritersLeaveAWinner(s *stage) {
 	key, at := s.pickKey(latest, 0)
-	s.SetClock(at[0], time.Second, 0)
-	s.SetClock(at[3], -time.Second, 0)
 	s.Cut(at[:1], at[1:3], at[3:])
+	s.SetClock(at[0], 0, 0.2) // A node that is cut off cannot notice a drift.
+	s.SetClock(at[3], 0, -0.2)
 	s.Wait(detectionDelay)
 	token := s.Put(sim.Call{Via: at[0], Keyspace: latest, Key: key, Value: "x"})
 	s.Put(sim.Call{Via: at[1], Keyspace: latest, Key: key, Value: "y", Options: coordinator.Options{W: 2}})
@@ -48,7 +48,8 @@ func slowClockOverwrites(s *stage) {
 	for i, kind := range []string{"put", "batch", "conditional", "delete"} {
 		key, _ := s.pickKey(latest, i)
 		first, second := s.IDs[0], s.IDs[1]
-		s.SetClock(second, -time.Second, 0)
+		s.SetClock(second, 0, -0.3) // It falls behind between two readings of the other clocks.
+		s.Wait(time.Second)
 		s.slow(first, second, 300*time.Millisecond, 400*time.Millisecond, 0)
 		token := s.Put(sim.Call{Via: first, Keyspace: latest, Key: key, Value: "old", Options: coordinator.Options{W: 3}})
 		req := coordinator.WriteRequest{Keyspace: latest, Key: []byte(key), Token: token, Value: causal.Value{Bytes: []byte(kind)}}

@@ -16,7 +16,7 @@ type Clock struct {
 	agreed atomic.Pointer[agreement]
 	mu     struct {
 		sync.Mutex
-		others map[string]reading
+		others map[string]remoteReading
 		ahead  map[string]time.Duration
 	}
 }
@@ -26,6 +26,13 @@ type Clock struct {
 type reading struct{ value, localTime time.Time }
 
 func (r reading) extrapolate(own time.Time) time.Time { return r.value.Add(own.Sub(r.localTime)) }
+
+// remoteReading is a reading of another member's clock.
+type remoteReading struct {
+	reading
+	// maxError is how far it can be off, because the member has read its clock at some moment of a round trip.
+	maxError time.Duration
+}
 
 // agreement is the cluster time as computed by one call of Recompute.
 type agreement struct {
@@ -46,14 +53,17 @@ type agreement struct {
 	jumped bool
 }
 
-// maxSkew is how far a node's clock may be from most others and still give writes their timestamps.
+// maxSkew is how far a node's clock may be from the cluster time and still confirm it.
 // It is well above the error of reading another clock over the network.
 const maxSkew = 2 * time.Second
+
+// resolution is the precision with which members report their clocks.
+const resolution = time.Millisecond
 
 // New returns a Clock that follows the local clock own until it has readings from other members.
 func New(own func() time.Time) *Clock {
 	c := &Clock{own: own}
-	c.mu.others = make(map[string]reading)
+	c.mu.others = make(map[string]remoteReading)
 	return c
 }
 
@@ -66,13 +76,13 @@ func (c *Clock) Now() time.Time {
 	return own
 }
 
-// Timestamp returns the time for a new write. That is the node's own time, which NTP keeps more
-// precise than Now, unless most clocks are more than maxSkew ahead of it or behind it. In that case
-// it is the cluster time. A timestamp in the future would do harm even after the clock is corrected,
-// because each later write of a last-write-wins key must exceed it.
+// Timestamp returns the time for a new write, which is the cluster time. The exception is a node that has one of the two
+// middle clocks of an even number, as in a cluster of two. It keeps its own time, because a time halfway to a wrong clock
+// is wrong too. A timestamp in the future would do harm even after that clock is corrected, because each later write of a
+// last-write-wins key must exceed it.
 func (c *Clock) Timestamp() time.Time {
 	own := c.own()
-	if a := c.agreed.Load(); a != nil && own.Sub(a.extrapolate(own)).Abs() > a.spread+maxSkew {
+	if a := c.agreed.Load(); a != nil && own.Sub(a.extrapolate(own)).Abs() > a.spread+resolution {
 		return a.extrapolate(own)
 	}
 	return own
@@ -87,28 +97,37 @@ func (c *Clock) Confirmed() bool {
 // RecordReading records a member's clock reading, which was requested at local time asked and has just
 // arrived. It assumes that the member read its clock halfway through the round trip.
 func (c *Clock) RecordReading(member string, shown, asked time.Time) {
-	at := asked.Add(c.own().Sub(asked) / 2)
+	half := c.own().Sub(asked) / 2
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.others[member] = reading{shown, at}
+	c.mu.others[member] = remoteReading{reading{shown, asked.Add(half)}, half + resolution}
 }
 
 // Recompute recomputes cluster time as the median of the local clock and the latest readings from
 // others. Unreachable members still count; otherwise a network partition could leave a node with
 // only its own wrong clock.
+//
+// A reading that differs from the local clock by no more than its error counts as equal to it. Clocks that NTP keeps
+// right thus give exactly their own time, even over slow links.
 func (c *Clock) Recompute(self string, others []string) {
 	own := c.own()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	shown := map[string]time.Time{self: own.Round(0)} // Round drops the monotonic reading
+	counted := []time.Time{shown[self]}
 	for id, r := range c.mu.others {
 		if !slices.Contains(others, id) {
 			delete(c.mu.others, id)
 			continue
 		}
 		shown[id] = r.extrapolate(own)
+		if shown[id].Sub(shown[self]).Abs() <= r.maxError {
+			counted = append(counted, shown[self])
+		} else {
+			counted = append(counted, shown[id])
+		}
 	}
-	now, spread := median(shown)
+	now, spread := median(counted)
 	c.mu.ahead = make(map[string]time.Duration, len(shown))
 	near := 0
 	for id, t := range shown {
@@ -124,11 +143,7 @@ func (c *Clock) Recompute(self string, others []string) {
 
 // median returns the median time. For an even count it returns the midpoint of the two middle
 // clocks: there is no way to tell which is wrong, but all nodes get the same result.
-func median(shown map[string]time.Time) (mid time.Time, spread time.Duration) {
-	all := make([]time.Time, 0, len(shown))
-	for _, t := range shown {
-		all = append(all, t)
-	}
+func median(all []time.Time) (mid time.Time, spread time.Duration) {
 	slices.SortFunc(all, time.Time.Compare)
 	low, high := all[(len(all)-1)/2], all[len(all)/2]
 	spread = high.Sub(low) / 2

@@ -74,7 +74,7 @@ func TestTimestamp(t *testing.T) {
 		want   time.Duration
 	}{
 		"alone":           {nil, 0},
-		"small skew":      {[]time.Duration{time.Second, time.Second}, 0},
+		"small skew":      {[]time.Duration{time.Second, time.Second}, time.Second},
 		"ahead of most":   {[]time.Duration{-time.Hour, -time.Hour}, -time.Hour},
 		"behind most":     {[]time.Duration{time.Hour, time.Hour, time.Hour}, time.Hour},
 		"another is off":  {[]time.Duration{0, time.Hour}, 0},
@@ -91,6 +91,23 @@ func TestTimestamp(t *testing.T) {
 		}
 		if got := c.Timestamp().Sub(own); got != tt.want {
 			t.Errorf("%s: timestamp is %v from the local clock, want %v", name, got, tt.want)
+		}
+	}
+}
+
+// The replies of the others take all of a round trip, so their clocks seem to be behind by half of it.
+func TestSlowLinks(t *testing.T) {
+	const roundTrip = 400 * time.Millisecond
+	right := time.Unix(1e9, 0)
+	for ownError, want := range map[time.Duration]time.Duration{0: 0, -roundTrip: -roundTrip, 5 * time.Millisecond: -roundTrip / 2, -time.Second: -roundTrip / 2} {
+		own := right.Add(ownError)
+		c := New(func() time.Time { return own })
+		for _, id := range []string{"n2", "n3"} {
+			c.RecordReading(id, right.Add(-roundTrip), own.Add(-roundTrip))
+		}
+		c.Recompute("n1", []string{"n2", "n3"})
+		if got := c.Timestamp().Sub(right); got != want || !c.Now().Equal(c.Timestamp()) {
+			t.Errorf("with a clock that is off by %v, timestamps are off by %v, and the cluster time by %v; want %v", ownError, got, c.Now().Sub(right), want)
 		}
 	}
 }
