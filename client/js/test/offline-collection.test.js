@@ -690,6 +690,67 @@ test('two collections can edit the same document together', async (t) => {
   assert.deepEqual([node.value('a/0').n, both.map(numbers)], [2, [{ 'a/0': 2 }, { 'a/0': 2 }]]);
 });
 
+test('a document moves to an archive whole or not at all, if the device ends at any write', async (t) => {
+  for (let writes = 0, isMoved = false; !isMoved; writes++) {
+    await t.test(`after ${writes} writes`, async (t) => {
+      const device = setUp(t, 1);
+      const { clock, node, storage } = device;
+      let left = Infinity;
+      let end;
+      const ended = new Promise((resolve) => (end = resolve));
+      const limited = (write) => (name, text) => (left-- > 0 ? write(name, text) : ended);
+      const ending = { ...storage, setItem: limited(storage.setItem), removeItem: limited(storage.removeItem) };
+      const [a, b] = await openTill(device, { storage: ending });
+      await clock.advance(0);
+      left = writes;
+      const order = a.values.get('a/0');
+      OfflineCollection.editTogether([
+        [a, 'a/0', null],
+        [b, 'b/old', () => order],
+      ]).then(() => (isMoved = true));
+      assert.deepEqual([a.values.get('a/0'), b.values.get('b/old')], [undefined, order]);
+      await clock.advance(MINUTE);
+
+      const want = isMoved ? [null, order] : [order, null];
+      const [c, d] = await openTill(device, { storage: { ...storage } });
+      assert.deepEqual([c.values.get('a/0') ?? null, d.values.get('b/old') ?? null], want);
+      await Promise.all([c, d].map(device.reconnect));
+      assert.deepEqual([node.value('a/0'), node.value('b/old')], want);
+      const wasMoved = isMoved;
+      end();
+      await clock.advance(0);
+      isMoved = wasMoved;
+    });
+  }
+});
+
+test('edits and deletes of one document have the same result together as one by one', async (t) => {
+  const steps = { edit: (value) => ({ n: (value?.n ?? 10) + 1 }), delete: null };
+  const names = Object.keys(steps);
+  const sequences = names.flatMap((a) => names.flatMap((b) => names.map((c) => [a, b, c])));
+  const device = setUp(t, 2 * sequences.length);
+  const orders = await device.openOffline();
+  for (const [i, sequence] of sequences.entries()) {
+    const [together, alone] = [`a/${2 * i}`, `a/${2 * i + 1}`];
+    for (const key of [together, alone]) device.node.store(key, { n: 0, note: 'of another device' });
+    await OfflineCollection.editTogether(sequence.map((name) => [orders, together, steps[name]]));
+    for (const name of sequence) await (steps[name] ? orders.edit(alone, steps[name]) : orders.delete(alone));
+  }
+  const resultOf = (key) => [
+    orders.values.get(key),
+    device.node.value(key),
+    orders.refused.filter((edit) => edit.key === key).map(({ base, value }) => [base, value]),
+  ];
+  const compare = () => {
+    for (const [i, sequence] of sequences.entries()) {
+      assert.deepEqual(resultOf(`a/${2 * i}`), resultOf(`a/${2 * i + 1}`), sequence.join());
+    }
+  };
+  compare();
+  await device.reconnect(orders);
+  compare();
+});
+
 test('one wrong edit keeps the others from being made', async (t) => {
   const device = setUp(t, 1);
   const { storage, open, openDocument } = device;
