@@ -9,6 +9,9 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -34,10 +37,12 @@ func TestRuntimes(t *testing.T) {
 	t.Run("bun", func(t *testing.T) {
 		p := newRuntimeProject(t, endpoint, "bun@1.5.0")
 		p.checkScenario("bun", p.run(p.program("bun"), "script.mjs", "bun"))
+		p.checkLostResponses("bun", endpoint, p.program("bun"))
 	})
 	t.Run("deno", func(t *testing.T) {
 		p := newRuntimeProject(t, endpoint, "deno@2.9.6")
 		p.checkScenario("deno", p.run(p.program("deno"), "run", "--allow-net=127.0.0.1", "script.mjs", "deno"))
+		p.checkLostResponses("deno", endpoint, p.program("deno"), "run", "--allow-net=127.0.0.1")
 	})
 	t.Run("workerd", func(t *testing.T) {
 		p := newRuntimeProject(t, endpoint, "workerd@1.20261217.1", "esbuild@0.28.2")
@@ -134,6 +139,41 @@ func (p runtimeProject) get(target string) string {
 		p.t.Fatalf("GET %s: %s\n%s", target, resp.Status, body)
 	}
 	return string(body)
+}
+
+// checkLostResponses checks that a write has maybeStored if its node stores it, and goes down before the response.
+// A runtime may then resend it unnoticed, and report only that the second connection was refused.
+func (p runtimeProject) checkLostResponses(name, endpoint, program string, args ...string) {
+	p.t.Helper()
+	for _, call := range []string{"put", "update", "apply"} {
+		key := name + "-lost-" + call
+		_, err := p.store.Put(p.t.Context(), "carts", key, []byte(`{"items":{"apples":1}}`), client.CallOptions{})
+		assert.OK(p.t, err)
+		result := p.run(program, append(args, "lost-response.mjs", startDyingRelay(p.t, endpoint), call, key)...)
+		cart, err := p.store.Get(p.t.Context(), "carts", key, client.CallOptions{})
+		assert.OK(p.t, err)
+		if !strings.Contains(string(cart.Bytes), `"apples":2`) || !strings.Contains(result, `"maybeStored":true`) {
+			p.t.Errorf("%s has stored %s, and failed with %s; want 2 apples, and maybeStored", call, cart.Bytes, result)
+		}
+	}
+}
+
+// startDyingRelay returns the URL of a relay to a node. It stops when the node has responded to the first write.
+func startDyingRelay(t *testing.T, endpoint string) string {
+	target, err := url.Parse(endpoint)
+	assert.OK(t, err)
+	proxy := httputil.NewSingleHostReverseProxy(target)
+	relay := httptest.NewUnstartedServer(proxy)
+	proxy.ModifyResponse = func(resp *http.Response) error {
+		if resp.Request.Method != http.MethodGet {
+			_ = relay.Listener.Close()
+			panic(http.ErrAbortHandler)
+		}
+		return nil
+	}
+	relay.Start()
+	t.Cleanup(relay.Close)
+	return relay.URL
 }
 
 // checkScenario checks the result of runScenario. The Go client checks the stored metadata, because a wrong
