@@ -13,7 +13,7 @@ import (
 // stored a later write of its key. The write cannot be refused instead: a failure leaves no receipt, so a node cannot
 // tell a write that the resolver has refused from one that lacked a quorum, and that the client wants to have counted.
 func (b *batchRun) markOutOfOrder(lines []batch.Line) {
-	mayBeRepetition := b.keyName != "" || b.repeated
+	mayBeRepetition := b.keyName != "" || b.shared.Repeated
 	if !mayBeRepetition || !slices.ContainsFunc(b.results, func(r lineResult) bool { return r.Replayed }) {
 		return
 	}
@@ -21,7 +21,10 @@ func (b *batchRun) markOutOfOrder(lines []batch.Line) {
 	seen := make(map[write]bool)
 	stored := make(map[string][]*lineResult)
 	for _, l := range lines {
-		r, w := &b.results[l.Index], write{string(l.Key), b.parsed[l.Index].IdempotencyKey}
+		if !l.IsWrite {
+			continue
+		}
+		r, w := &b.results[l.Index], write{string(l.Key), b.writes[l.Index].IdempotencyKey}
 		// A line that repeats an earlier one of the same request shows no other attempt.
 		if r.Status != fasthttp.StatusNoContent || w.idempotencyKey == "" || seen[w] {
 			continue

@@ -2,14 +2,10 @@ package api
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/valyala/fasthttp"
 
-	"dynamo/node/api/httptext"
 	"dynamo/node/problem"
-	"dynamo/node/replication/coordinator"
-	"dynamo/node/schema"
 )
 
 // Conditional request headers (RFC 9110, section 13.1).
@@ -24,70 +20,6 @@ func matchConditions() []string { return []string{headerIfMatch, headerIfNoneMat
 
 func allConditions() []string {
 	return []string{headerIfMatch, headerIfNoneMatch, headerIfUnmodifiedSince}
-}
-
-// writeConditions are the conditions of a write, from its headers or from a line of a batch. Each is nil if it is absent.
-type writeConditions struct {
-	ifMatch, ifNoneMatch *string
-	// ifGone is that of an operation. For a put, it is no condition on the current value; see parseIfGone.
-	ifGone *string
-}
-
-func (c *request) conditions() writeConditions {
-	optional := func(name string) *string {
-		if !c.hasHeader(name) {
-			return nil
-		}
-		return new(c.list(name))
-	}
-	w := writeConditions{ifMatch: optional(headerIfMatch), ifNoneMatch: optional(headerIfNoneMatch)}
-	if c.isOperation() {
-		w.ifGone = optional(headerIfGone)
-	}
-	return w
-}
-
-func lineConditions(l schema.BatchLine) writeConditions {
-	return writeConditions{ifMatch: l.IfMatch, ifNoneMatch: l.IfNoneMatch, ifGone: l.IfGone}
-}
-
-// hasMatch reports whether the write has If-Match or If-None-Match.
-func (w writeConditions) hasMatch() bool { return w.ifMatch != nil || w.ifNoneMatch != nil }
-
-// setIn validates the conditions, and adds them to r.
-func (w writeConditions) setIn(r *coordinator.WriteRequest) error {
-	switch {
-	case w.ifNoneMatch != nil && *w.ifNoneMatch != "*":
-		return badRequest("If-None-Match of a write can only be *")
-	case w.ifGone != nil && !strings.EqualFold(*w.ifGone, "refuse"):
-		return badRequest("%s of an operation must be refuse, not %.64q", headerIfGone, *w.ifGone)
-	case w.ifGone != nil && w.ifNoneMatch != nil:
-		return badRequest("%s requires a value and If-None-Match requires none; send one of them", headerIfGone)
-	}
-	r.IfNoneMatch = w.ifNoneMatch != nil
-	if w.ifMatch != nil {
-		return parseIfMatch(*w.ifMatch, r) // which requires a value too
-	}
-	r.RefuseIfGone = w.ifGone != nil
-	return nil
-}
-
-func parseIfMatch(header string, r *coordinator.WriteRequest) error {
-	if header == "*" {
-		r.IfMatch = header
-		return nil
-	}
-	// Compressing proxies weaken the ETag, but it still identifies the same versions.
-	tags, ok := httptext.ParseETags(header)
-	switch {
-	case !ok:
-		return badRequest(`If-Match must be "*" or a list of ETags, quotes included`)
-	case len(tags) == 1:
-		r.IfMatch = tags[0]
-	default:
-		r.IfMatchAny = tags
-	}
-	return nil
 }
 
 // rejectUnsupportedConditions rejects a request that may change something and has a condition that

@@ -12,16 +12,23 @@ const (
 	// corsExposed lists the response headers that cross-origin scripts may read, in addition to the
 	// X-Dynamo-* headers.
 	corsExposed = "ETag, Location, Retry-After, Allow, Accept-Patch, WWW-Authenticate, " + headerReplayed + ", " + headerRequestID
-	// corsAllowed lists the request headers that every preflight allows, in addition to the requested ones.
-	// A browser caches one preflight for each URL, and would repeat it for each write with other headers.
-	// The wildcard covers metadata, except in old browsers. It never covers Authorization.
-	corsAllowed = "Authorization, Content-Type, Last-Event-ID, " + headerIfMatch + ", " + headerIfNoneMatch + ", " + headerIfGone + ", " +
-		headerIdempotencyKey + ", " + headerRetryAge + ", " + headerContext + ", " + headerKeep + ", " + headerKeepSent + ", " +
-		headerReplace + ", " + headerTTL + ", *"
 	// corsMaxAgeSeconds is the longest time for which Chromium caches a preflight. An origin that is no
 	// longer listed gains nothing from it, because each request is checked again.
 	corsMaxAgeSeconds = "7200"
 )
+
+// corsAllowed lists the request headers that every preflight allows, in addition to the requested ones.
+// A browser caches one preflight for each URL, and would repeat it for each write with other headers.
+// The wildcard covers metadata, except in old browsers. It never covers Authorization.
+func corsAllowed(options []WriteOption) string {
+	names := []string{"Authorization", "Content-Type", "Last-Event-ID"}
+	for _, o := range options {
+		if o.Header != "" && o.Type != OptionMap {
+			names = append(names, o.Header)
+		}
+	}
+	return strings.Join(append(names, "*"), ", ")
+}
 
 // hasListedOrigin reports whether the request comes from a page in Options.CORSOrigins.
 func (c *request) hasListedOrigin() bool {
@@ -48,7 +55,7 @@ func (c *request) setCORSHeaders() {
 	if c.isPreflight() {
 		c.setHeader("Access-Control-Allow-Methods", corsMethods)
 		c.setHeader("Access-Control-Max-Age", corsMaxAgeSeconds)
-		allowed := corsAllowed
+		allowed := corsAllowed(c.server.writeOptions)
 		if names := c.list("Access-Control-Request-Headers"); names != "" && httptext.IsPrintable(names) {
 			allowed += ", " + names
 		}

@@ -1,8 +1,6 @@
 package api
 
 import (
-	"strconv"
-	"strings"
 	"time"
 
 	"dynamo/node/api/httptext"
@@ -93,41 +91,5 @@ func decodeChange(r *coordinator.WriteRequest, maxValueBytes int) error {
 	base.TimeMs, r.StoredMs = uint64(max(doc.Time.UnixMilli(), 0)), uint64(max(doc.Stored.UnixMilli(), 0))
 	r.Base, r.BuildsOnLost = &base, doc.BuildsOnLost
 	r.Value.Bytes, r.Value.ContentType, r.Value.Deleted = value.Bytes, value.ContentType, value.Deleted
-	return nil
-}
-
-// idempotencyKey returns the Idempotency-Key header without quotes, or "" if there is none.
-func (c *request) idempotencyKey() (string, error) {
-	lines := c.header.PeekAll(headerIdempotencyKey)
-	if len(lines) == 0 {
-		return "", nil
-	}
-	if len(lines) > 1 {
-		return "", badRequest("%s is given more than once", headerIdempotencyKey)
-	}
-	key, ok := httptext.Unquote(strings.Trim(string(lines[0]), " \t"))
-	if !ok {
-		return "", badRequest("%s starts with a quote, but is not one quoted string", headerIdempotencyKey)
-	}
-	return key, checkIdempotencyKey(headerIdempotencyKey, key)
-}
-
-// retryAge returns the X-Dynamo-Retry-Age header, or 0 if there is none.
-func (c *request) retryAge() (time.Duration, error) {
-	if !c.hasHeader(headerRetryAge) {
-		return 0, nil
-	}
-	text := c.list(headerRetryAge)
-	if text == "" || strings.Trim(text, "0123456789") != "" {
-		return 0, badRequest("%s must be one whole number: the seconds since the first attempt", headerRetryAge)
-	}
-	seconds, _ := strconv.ParseUint(text, 10, 32) // a larger number becomes the maximum, which is beyond any horizon
-	return time.Duration(seconds) * time.Second, nil
-}
-
-func checkIdempotencyKey(field, key string) error {
-	if key == "" || len(key) > coordinator.MaxIdempotencyKeyBytes || !httptext.IsPrintable(key) {
-		return badRequest("%s must be 1 to %d printable ASCII characters", field, coordinator.MaxIdempotencyKeyBytes)
-	}
 	return nil
 }

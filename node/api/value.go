@@ -85,15 +85,6 @@ func sizeOf(s schema.Answer) int {
 	return n
 }
 
-// value returns the body of a write with its content type.
-func (c *request) value() (causal.Value, error) {
-	v := causal.Value{Bytes: c.body, ContentType: string(c.header.ContentType())}
-	if v.ContentType == "" {
-		v.ContentType = defaultContentType
-	}
-	return v, checkContentType("Content-Type", v.ContentType)
-}
-
 func checkContentType(field, contentType string) error {
 	if !httptext.IsContentType(contentType) {
 		return badRequest("%s is longer than %d bytes or not printable ASCII", field, httptext.MaxContentTypeBytes)
@@ -120,9 +111,4 @@ func (c *request) partHeader(v causal.Value) textproto.MIMEHeader {
 	}
 	attributeHeaders(h.Set, v.ExpiresMs, v.Metadata)
 	return h
-}
-
-// lineValue returns the value of a batch line.
-func lineValue(l schema.BatchLine) causal.Value {
-	return causal.Value{Bytes: *l.Value, ContentType: safeContentType(l.ContentType)}
 }

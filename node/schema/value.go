@@ -99,24 +99,24 @@ type ConflictList struct {
 
 // BatchLine is one operation of a batch.
 type BatchLine struct {
-	Op             string  `json:"op"`                        // update is an operation
-	Key            *string `json:"key,omitempty"`             // the key as text
-	KeyBase64      []byte  `json:"key_base64,omitzero"`       // in place of Key, for any bytes
-	Value          *[]byte `json:"value_base64,omitempty"`    // the body of a put or an update
-	ContentType    string  `json:"content_type,omitempty"`    // of that body
-	Context        string  `json:"context,omitempty"`         // as X-Dynamo-Context
-	IdempotencyKey string  `json:"idempotency_key,omitempty"` // as Idempotency-Key
-	// IfMatch, IfNoneMatch and IfGone have the values of If-Match, If-None-Match and X-Dynamo-If-Gone. An empty
-	// condition is refused, and not ignored. Only an update takes IfGone.
-	IfMatch     *string `json:"if_match,omitempty"`
-	IfNoneMatch *string `json:"if_none_match,omitempty"`
-	IfGone      *string `json:"if_gone,omitempty"`
-	// Replace makes a put with a context or a condition a replacement, as X-Dynamo-Replace does.
-	Replace bool `json:"replace,omitempty"`
-	// Either TTL or Expires, an RFC 3339 time, overrides the keyspace's ttl.
-	TTL     *TTL              `json:"ttl,omitempty"`
-	Expires string            `json:"expires,omitempty"`
-	Meta    map[string]string `json:"meta,omitempty"` // the metadata
+	Op          string  `json:"op"`                     // update is an operation
+	Key         *string `json:"key,omitempty"`          // the key as text
+	KeyBase64   []byte  `json:"key_base64,omitzero"`    // in place of Key, for any bytes
+	Value       *[]byte `json:"value_base64,omitempty"` // the body of a put or an update
+	ContentType string  `json:"content_type,omitempty"` // of that body
+
+	// The options of a write, which WriteOptions in node/api describes. A condition is a pointer, so that an empty one
+	// is refused, and not ignored.
+
+	Context        string            `json:"context,omitempty"`
+	IdempotencyKey string            `json:"idempotency_key,omitempty"`
+	IfMatch        *string           `json:"if_match,omitempty"`
+	IfNoneMatch    *string           `json:"if_none_match,omitempty"`
+	IfGone         *string           `json:"if_gone,omitempty"`
+	Replace        bool              `json:"replace,omitempty"`
+	TTL            *TTL              `json:"ttl,omitempty"`
+	Expires        string            `json:"expires,omitempty"`
+	Meta           map[string]string `json:"meta,omitempty"`
 }
 
 // Change is an operation of type application/vnd.dynamo.change+json. It merges the change from

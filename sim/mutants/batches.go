@@ -17,7 +17,7 @@ func batches() []Mutant {
 	)
 	return []Mutant{
 		drilled("batch-conditions-have-one-winner", "line-loses-condition", "a line is stored without its condition", oracle.ExactlyOnce,
-			after("node/api.batchRun.writeRequest", "lineConditions", `req.IfMatch = ""`)),
+			after("node/api.batchRun.writeRequest", "writes", `req.IfMatch = ""`)),
 		drilled("batch-conditions-overlap", "votes-have-few-lanes", "conditional lines run only as many at a time as others", oracle.ExactlyOnce,
 			before("node/api/batch.Scheduler.runInLanes", "", "lanes = Lanes")),
 		drilled("batch-is-retried-at-stale-node", "batch-skips-lookup", "a batch asks no other node for receipts", once,

@@ -1,5 +1,5 @@
 // Package openapi builds the OpenAPI description of the HTTP API. Paths, roles and the names of
-// query parameters and conditions come from the server's route table, and most bodies from the types
+// query parameters and headers come from the server's tables, and most bodies from the types
 // of package schema. This package adds the rest.
 package openapi
 
@@ -19,19 +19,29 @@ type Route struct {
 	Role string
 	// Grants is true if the route accepts signed tokens.
 	Grants bool
-	// Query has the names of the query parameters, and Conditions those of the conditional headers.
-	Query, Conditions []string
+	// Query has the names of the query parameters, and Headers those of a write's options and of the conditions.
+	Query, Headers []string
 	// Repeatable has the query parameters that may be given several times.
 	Repeatable []string
+}
+
+// Option is an option of a write. It has a Header, a Field of a batch line for Ops, or both.
+type Option struct {
+	Header, Field, Description string
+	Ops                        []string
+	IsBoolean, IsInteger       bool
 }
 
 // object is a JSON object in the document.
 type object = map[string]any
 
 // Build returns the document as JSON. It fails if a route or parameter has no description.
-func Build(routes []Route) ([]byte, error) {
+func Build(routes []Route, options []Option) ([]byte, error) {
 	s := schemas{}
 	operations, parameters := describeOperations(s), describeParameters()
+	for _, o := range options {
+		o.describe(parameters, s.properties("BatchLine"))
+	}
 	if err := s.addDescriptions(); err != nil {
 		return nil, err
 	}
@@ -90,7 +100,7 @@ type operation struct {
 }
 
 func (op operation) encode(r Route, parameters object) (object, error) {
-	names := slices.Concat(r.Query, op.headers, r.Conditions)
+	names := slices.Concat(r.Query, op.headers, r.Headers)
 	for _, name := range []string{"key", "keyspace"} {
 		if strings.Contains(r.Path, "{"+name+"}") {
 			// OpenAPI cannot express ?key= as an alternative to the path parameter.
