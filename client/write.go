@@ -140,11 +140,18 @@ func (c *Client) operate(ctx context.Context, method, path string, body []byte, 
 }
 
 func (c *Client) write(ctx context.Context, method, path string, body []byte, o CallOptions) (Result, error) {
+	isOperation := method == http.MethodPost || method == http.MethodPatch
+	if o.IfExists && !isOperation {
+		return Result{}, fmt.Errorf(`%w: IfExists applies only to Apply, Patch and ApplyChange; use IfMatch "*"`, errNotSent)
+	}
 	ctx, cancel := withCallTimeout(ctx, o.Timeout)
 	defer cancel()
 	if o.IfMatch == ETagNoValue {
 		o.IfMatch = ""
 		o.IfNoneMatch = true
+	}
+	if o.IfExists && o.IfMatch == "" { // IfMatch requires a value too
+		o.ifGone = "refuse"
 	}
 	r := Request{
 		Method: method, Path: path, Query: o.query(), Header: o.header(), Body: body,
@@ -168,7 +175,6 @@ func (c *Client) write(ctx context.Context, method, path string, body []byte, o 
 	}
 	// A PUT or DELETE needs a context or a condition. Otherwise a retry that no node recognizes could replace
 	// later writes.
-	isOperation := method == http.MethodPost || method == http.MethodPatch
 	if isOperation || retriesWithContext || o.conditional() {
 		resp, err := c.retry(ctx, r, false)
 		return decodeResult(r, resp, err)

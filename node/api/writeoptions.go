@@ -53,6 +53,8 @@ type WriteOption struct {
 	LineKinds   WriteKinds
 	Type        OptionType
 	Description string
+	// Internal, if not empty, is the reason why the clients need not offer the option.
+	Internal string
 
 	// set validates the option and adds it to w, which has the options of the earlier rows. If it is nil, another row
 	// reads the option.
@@ -69,6 +71,7 @@ func WriteOptions() []WriteOption {
 	const (
 		all          = KindPut | KindDelete | KindOperation
 		withValue    = KindPut | KindOperation
+		setByUpdate  = "only update knows the attributes that it has read, and sets the header itself"
 		noConditions = "{op} takes no if_match or if_none_match"
 		noAttributes = "{op} takes no ttl, expires or meta"
 	)
@@ -124,11 +127,13 @@ func WriteOptions() []WriteOption {
 		{
 			Header: headerKeep, Kinds: KindPut, Type: OptionList, set: setKeep,
 			Description: "The attributes that a PUT takes from the value that it replaces: ttl, meta or both. If they are unknown, it gets 503.",
+			Internal:    setByUpdate,
 			ignoredBy:   KindDelete, refusal: headerKeep + " applies only to PUT; an operation keeps the deadline and the metadata by default",
 		},
 		{
 			Header: headerKeepSent, Kinds: KindPut, Type: OptionBoolean, // setKeep reads it
 			Description: "Indicates that the PUT has the deadline (ttl=SECONDS) and the metadata that its client has read, if there were any.",
+			Internal:    setByUpdate,
 		},
 	})
 }

@@ -4,7 +4,7 @@ import json
 from base64 import b64encode
 from collections.abc import Mapping
 from contextlib import suppress
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal, InvalidOperation
 from typing import SupportsIndex
 
@@ -41,6 +41,14 @@ def encode_operation(operation: object) -> bytes:
     """Converts an object to JSON. Strings and bytes are sent as they are."""
     encoded = isinstance(operation, str | bytes | bytearray | memoryview)
     return to_bytes(operation if encoded else json.dumps(operation, allow_nan=False))
+
+
+def encode_deadline(expires: datetime | float) -> str:
+    try:
+        seconds = expires.timestamp() if isinstance(expires, datetime) else expires
+        return datetime.fromtimestamp(seconds, timezone.utc).isoformat()
+    except (TypeError, ValueError, OverflowError, OSError):
+        raise ValueError(f"expires must be a datetime or seconds since 1970, not {expires!r}") from None
 
 
 def encode_ttl(ttl: float | timedelta | None) -> str | None:

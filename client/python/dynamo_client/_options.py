@@ -59,6 +59,13 @@ class WriteOptions(ValueOptions, total=False):
     """
 
 
+class OperationOptions(WriteOptions, total=False):
+    if_exists: bool
+    """Fails with precondition_failed if the key has no value, so that a late operation does not bring back a
+    deleted key. Unlike if_match="*", it needs no vote.
+    """
+
+
 class PutOptions(WriteOptions, total=False):
     replace: bool
     """Replaces the value or its siblings. With exact merges, concurrent replacements do not add up. If no
