@@ -2,10 +2,12 @@ package recorded
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"dynamo/sim/oracle"
@@ -28,6 +30,8 @@ type Step struct {
 	Meta                                            map[string]string `json:",omitzero"`
 
 	Want Answer
+	// Note says which writes have led to the answer.
+	Note string `json:",omitzero"`
 }
 
 // Answer describes a response.
@@ -57,6 +61,15 @@ type Client struct {
 
 // Send sends the request of a step, and fails unless it gets the wanted answer.
 func (c *Client) Send(ctx context.Context, s Step) error {
+	if got := c.Ask(ctx, s); !s.Want.allows(got) {
+		text := fmt.Sprintf("%s %s %.80s via %s: got %.400s %s, want %.400s\n%s", s.Method, s.Path, s.Body, s.Via, got, c.Last.Detail, s.Want, s.Note)
+		return errors.New(strings.TrimSpace(text))
+	}
+	return nil
+}
+
+// Ask sends the request of a step, and returns its answer.
+func (c *Client) Ask(ctx context.Context, s Step) Answer {
 	q := oracle.Request{
 		Method: s.Method, Path: s.Path, ContentType: s.ContentType,
 		Context: s.Context, IdempotencyKey: s.IdempotencyKey, TTL: s.TTL, Keep: s.Keep, IfNoneMatch: s.IfNoneMatch, Replace: s.Replace, Meta: s.Meta,
@@ -68,10 +81,7 @@ func (c *Client) Send(ctx context.Context, s Step) error {
 		q.Context = c.Last.Context
 	}
 	c.Last = q.Send(ctx, c.Transport, c.Host(s.Via))
-	if got := answerOf(s.Method, c.Last); !s.Want.allows(got) {
-		return fmt.Errorf("%s %s %.80s via %s: got %.400s %s, want %.400s", s.Method, s.Path, s.Body, s.Via, got, c.Last.Detail, s.Want)
-	}
-	return nil
+	return answerOf(s.Method, c.Last)
 }
 
 func answerOf(method string, r oracle.Response) Answer {

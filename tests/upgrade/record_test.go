@@ -21,9 +21,9 @@ import (
 )
 
 var (
-	recordName   = flag.String("record", "", `name of a new recording; one that starts with "resolvers" gets resolvers instead of data`)
+	recordName   = flag.String("record", "", `name of a new recording; one that starts with "resolvers" or "forks" gets those instead of the usual data`)
 	recordBinary = flag.String("record.binary", "", "binary of the release to record")
-	recordFormat = flag.Int("record.format", 7, "highest storage format that the release may use")
+	recordFormat = flag.Int("record.format", 8, "highest storage format that the release may use")
 	recordFlags  = flag.String("record.flags", "", "further flags of its nodes, such as --max-format=6")
 	recordGo     = flag.Bool("record.go", false, "include the resolver in Go, which adds a megabyte")
 )
@@ -44,10 +44,15 @@ func TestRecord(t *testing.T) {
 		}
 	}
 	r := startRecorder(t, *recordBinary, nodes)
-	if ofResolvers {
+	switch {
+	case ofResolvers:
 		r.recordResolvers(slices.DeleteFunc(releasedResolvers(), func(r releasedResolver) bool { return r.template == "go" && !*recordGo }))
-	} else {
+		r.copyFiles()
+	case strings.HasPrefix(*recordName, "forks"):
+		r.recordForks()
+	default:
 		r.recordData()
+		r.copyFiles()
 	}
 	r.save()
 }
@@ -63,7 +68,7 @@ func startRecorder(t *testing.T, binary string, nodes []*testcluster.Node) *reco
 }
 
 // recorder writes to the cluster of a release, and notes what a later release must answer. It takes only contexts
-// from the responses, and no expectations.
+// from the responses, and no expectations, except in recordForks.
 type recorder struct {
 	*cluster
 	format int
@@ -104,10 +109,9 @@ func (r *recorder) backUp() {
 	}
 }
 
-// save writes the recording of a cluster that has stopped.
-func (r *recorder) save() {
+// copyFiles takes the files of a cluster that has stopped.
+func (r *recorder) copyFiles() {
 	r.out.End = time.Now().UTC()
-	slices.SortStableFunc(r.out.Steps, func(a, b recorded.Step) int { return int(a.Delay - b.Delay) })
 	file, err := os.ReadFile(r.File)
 	assert.OK(r.t, err)
 	r.out.Files = map[string][]byte{recorded.ClusterFile: bytes.ReplaceAll(file, []byte(r.Dir), nil)}
@@ -126,6 +130,11 @@ func (r *recorder) save() {
 		r.out.Files[name] = content
 		return err
 	}))
+}
+
+// save writes the recording.
+func (r *recorder) save() {
+	slices.SortStableFunc(r.out.Steps, func(a, b recorded.Step) int { return int(a.Delay - b.Delay) })
 	archive, err := r.out.Encode()
 	assert.OK(r.t, err)
 	assert.OK(r.t, os.WriteFile("../../sim/recorded/testdata/"+*recordName+recorded.Suffix, archive, 0o644))
