@@ -54,10 +54,10 @@ func TestBatchSendsFewMessagesPerNode(t *testing.T) {
 		}
 		puts, gets := batchOf(keys, false)
 		deletes, _ := batchOf(keys, true)
-		check("put", 3, h.Node("n1").Requests().WriteMany(h.Ctx, puts), false)
-		check("get", 1, h.Node("n2").Requests().GetMany(h.Ctx, gets), true)
-		check("delete", 4, h.Node("n3").Requests().WriteMany(h.Ctx, deletes), false)
-		check("get after delete", 1, h.Node("n4").Requests().GetMany(h.Ctx, gets), false)
+		check("put", 3, h.Node("n1").Requests().WriteMany(h.Ctx, puts, coordinator.BatchOptions{}), false)
+		check("get", 1, h.Node("n2").Requests().GetMany(h.Ctx, gets, coordinator.BatchOptions{}), true)
+		check("delete", 4, h.Node("n3").Requests().WriteMany(h.Ctx, deletes, coordinator.BatchOptions{}), false)
+		check("get after delete", 1, h.Node("n4").Requests().GetMany(h.Ctx, gets, coordinator.BatchOptions{}), false)
 	})
 }
 
@@ -70,7 +70,7 @@ func TestBatchWritesEachKeyOnce(t *testing.T) {
 		h.Network.Hold("n4")
 		puts, _ := batchOf(60, false)
 		alone := 0
-		for i, r := range h.Node("n1").Requests().WriteMany(h.Ctx, puts) {
+		for i, r := range h.Node("n1").Requests().WriteMany(h.Ctx, puts, coordinator.BatchOptions{}) {
 			if r.Alone {
 				alone++
 				_, r.Err = h.Node("n1").Requests().Write(h.Ctx, puts[i])
@@ -126,7 +126,7 @@ func TestBatchStepsShareSyncs(t *testing.T) {
 			ctx, cancel := context.WithTimeout(h.Ctx, 5*time.Second)
 			defer cancel()
 			start := time.Now()
-			for i, r := range h.Node("n1").Requests().WriteMany(ctx, puts) {
+			for i, r := range h.Node("n1").Requests().WriteMany(ctx, puts, coordinator.BatchOptions{}) {
 				if r.Alone || r.Err != nil {
 					t.Fatalf("syncs of %v: k%d: unexpected result %+v", sync, i, r)
 				}
@@ -163,8 +163,8 @@ func TestBatchStepsKeepResultsInOrder(t *testing.T) {
 		for i := 0; i < len(puts); i += 50 {
 			puts[i].IfNoneMatch = true
 		}
-		written := h.Node("n1").Requests().WriteMany(h.Ctx, puts)
-		for i, r := range h.Node("n2").Requests().GetMany(h.Ctx, gets) {
+		written := h.Node("n1").Requests().WriteMany(h.Ctx, puts, coordinator.BatchOptions{})
+		for i, r := range h.Node("n2").Requests().GetMany(h.Ctx, gets, coordinator.BatchOptions{}) {
 			switch w, conditional := written[i], puts[i].IfNoneMatch; {
 			case w.Err != nil || r.Err != nil || r.Alone || w.Alone != conditional || r.Answer.Found() == conditional:
 				t.Fatalf("k%d: unexpected results %+v and %+v", i, w, r)

@@ -29,7 +29,7 @@ func keyedBatchOf(keys int, deleted bool) []coordinator.WriteRequest {
 // expectBatched runs first attempts, all of which must be stored as one batch.
 func expectBatched(t *testing.T, h *Harness, via string, writes []coordinator.WriteRequest) {
 	t.Helper()
-	for i, r := range h.Node(via).Requests().WriteMany(h.Ctx, writes) {
+	for i, r := range h.Node(via).Requests().WriteMany(h.Ctx, writes, coordinator.BatchOptions{}) {
 		if r.Alone || r.Err != nil || r.Answer.Replayed {
 			t.Fatalf("%s via %s: got %+v, want a new write in the batch", writes[i].Key, via, r)
 		}

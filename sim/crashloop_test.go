@@ -71,7 +71,7 @@ func TestBatchInCrashLoop(t *testing.T) {
 		for crashes := range 4 {
 			// Each batch has one key more, so key i has an actor for each of the last crashes-i incarnations.
 			writes, _ := batchOf(crashes+1, false)
-			for i, r := range h.Node("n1").Requests().WriteMany(h.Ctx, writes) {
+			for i, r := range h.Node("n1").Requests().WriteMany(h.Ctx, writes, coordinator.BatchOptions{}) {
 				if wantAlone := crashes-i >= 3; r.Err != nil || r.Alone != wantAlone {
 					t.Fatalf("key %d after %d crashes: got %+v, want Alone to be %t", i, crashes, r, wantAlone)
 				}

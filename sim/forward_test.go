@@ -11,6 +11,7 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/config"
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
@@ -24,7 +25,10 @@ func TestForwardedWriteToNodeWithStaleMetadata(t *testing.T) {
 	simulate(t, newOptions(3, 1, unbound), func(t *testing.T, h *Harness) {
 		for _, name := range []string{"unknown", "ks"} {
 			target := wire.Target{Keyspace: name, KeyspaceID: cluster.KeyspaceID(name, 1), Key: []byte("k")}
-			_, err := h.Node("n1").Requests().HandleChange(h.Ctx, "n2", &wire.Change{Write: wire.Write{Target: target}, Operation: true})
+			_, err := h.Node("n1").Requests().HandleChange(h.Ctx, "n2", &wire.Change{
+				Write:      kv.Write{Keyspace: target.Keyspace, Key: target.Key, Options: kv.Options{PrimariesOnly: true}, Operation: true},
+				KeyspaceID: target.KeyspaceID,
+			})
 			if !isCode(err, problem.NotReady) {
 				t.Errorf("keyspace %s: got %v, want not_ready", name, err)
 			}

@@ -188,7 +188,7 @@ func (h *Harness) TryWrite(via string, req coordinator.WriteRequest) (coordinato
 	defer cancel()
 	requests := h.Node(via).Requests()
 	if h.WritesInBatches {
-		if r := requests.WriteMany(ctx, []coordinator.WriteRequest{req})[0]; !r.Alone {
+		if r := requests.WriteMany(ctx, []coordinator.WriteRequest{req}, coordinator.BatchOptions{})[0]; !r.Alone {
 			return r.Answer, r.Err
 		}
 	}
@@ -228,7 +228,7 @@ func (h *Harness) WriteBatch(via string, reqs []coordinator.WriteRequest) {
 	defer cancel()
 	batch := *h
 	batch.Ctx = ctx
-	for i, r := range h.Node(via).Requests().WriteMany(ctx, reqs) {
+	for i, r := range h.Node(via).Requests().WriteMany(ctx, reqs, coordinator.BatchOptions{}) {
 		if r.Alone {
 			batch.Write(via, reqs[i])
 		} else if r.Err != nil {

@@ -97,7 +97,7 @@ func TestStopAnswersClaimedWrites(t *testing.T) {
 		"operation": func(c stopCluster) error { return c.increment(c.outsider) },
 		"batch": func(c stopCluster) error {
 			req := coordinator.WriteRequest{Keyspace: "ks", Key: []byte("k"), Value: causal.Value{Bytes: []byte(cartOf(1))}}
-			r := c.Node(c.outsider).Requests().WriteMany(c.Ctx, []coordinator.WriteRequest{req})[0]
+			r := c.Node(c.outsider).Requests().WriteMany(c.Ctx, []coordinator.WriteRequest{req}, coordinator.BatchOptions{})[0]
 			if r.Alone {
 				return c.send(c.outsider, req)
 			}

@@ -76,7 +76,7 @@ func TestStrictKeyspace(t *testing.T) {
 		expect("creation after the expiry", "n3", strictPut("k", three), "", three)
 
 		// A batch leaves both kinds of writes to the single path, or refuses them itself.
-		results := h.Node("n1").Requests().WriteMany(h.Ctx, []coordinator.WriteRequest{strictPut("k", one), strictPut("other", `{`)})
+		results := h.Node("n1").Requests().WriteMany(h.Ctx, []coordinator.WriteRequest{strictPut("k", one), strictPut("other", `{`)}, coordinator.BatchOptions{})
 		if !results[0].Alone || !isCode(results[1].Err, problem.ValueRefused) {
 			t.Errorf("batch: got %+v, want one write alone and one refused", results)
 		}
@@ -112,7 +112,7 @@ func TestOnlySomeResolversNeedContext(t *testing.T) {
 
 					batch := []coordinator.WriteRequest{strictPut(line, `{"a":1}`), strictPut(line, `{"b":1}`)}
 					var errs []error
-					for i, r := range h.Node(via).Requests().WriteMany(h.Ctx, batch) {
+					for i, r := range h.Node(via).Requests().WriteMany(h.Ctx, batch, coordinator.BatchOptions{}) {
 						if r.Alone {
 							_, r.Err = h.TryWrite(via, batch[i])
 						}

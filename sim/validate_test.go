@@ -227,7 +227,7 @@ func TestValidateIsCalledInEveryKeyspace(t *testing.T) {
 			if _, err := p.TryWrite(via, req); !isCode(err, problem.ValueRefused) {
 				p.Errorf("a put via %s: got %v, want value_refused", via, err)
 			}
-			if err := p.Node(via).Requests().WriteMany(p.Ctx, []coordinator.WriteRequest{req})[0].Err; !isCode(err, problem.ValueRefused) {
+			if err := p.Node(via).Requests().WriteMany(p.Ctx, []coordinator.WriteRequest{req}, coordinator.BatchOptions{})[0].Err; !isCode(err, problem.ValueRefused) {
 				p.Errorf("a batch via %s: got %v, want value_refused", via, err)
 			}
 		}

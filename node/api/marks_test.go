@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
 )
@@ -20,7 +21,7 @@ func (h *testServer) wantMarks(t *testing.T, mark string, count int) {
 
 func TestEachMarkIsCountedOnce(t *testing.T) {
 	for _, mark := range append(schema.Marks(), schema.Mark{Name: "of-a-later-release"}) {
-		h, _ := startRecording(t, coordinator.Response{Token: "own", Inexact: mark.Name, ETag: `"e"`, Value: &causal.Value{}})
+		h, _ := startRecording(t, coordinator.Response{Result: kv.Result{Token: "own", Inexact: mark.Name, ETag: `"e"`}, Value: &causal.Value{}})
 		if _, isKnown := schema.FindMark(mark.Name); isKnown {
 			h.wantMarks(t, mark.Name, 0)
 		}

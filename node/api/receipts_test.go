@@ -22,7 +22,7 @@ type repeatCounter struct {
 	repeated atomic.Int64
 }
 
-func (c *repeatCounter) WriteMany(_ context.Context, reqs []coordinator.WriteRequest) []coordinator.Result {
+func (c *repeatCounter) WriteMany(_ context.Context, reqs []coordinator.WriteRequest, o coordinator.BatchOptions) []coordinator.Result {
 	for _, r := range reqs {
 		if r.Repeated {
 			c.repeated.Add(1)

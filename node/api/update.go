@@ -5,6 +5,7 @@ import (
 
 	"dynamo/node/api/httptext"
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
@@ -32,9 +33,9 @@ func checkOperationType(method, media string) error {
 func operationLimit(media string, maxValueBytes int) int {
 	if media == mediaChange {
 		// Two values take 8/3 of their size in base64. The rest is room for JSON escapes.
-		return 3*maxValueBytes + coordinator.MaxOperationBytes
+		return 3*maxValueBytes + kv.MaxOperationBytes
 	}
-	return coordinator.OperationLimit(maxValueBytes)
+	return kv.OperationLimit(maxValueBytes)
 }
 
 // makeOperation turns r, whose Value is the body of a request or batch line, into an operation.

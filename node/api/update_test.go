@@ -10,6 +10,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
@@ -51,7 +52,7 @@ func marshal(t *testing.T, v any) string {
 
 // TestOperationBodies sends each body as a POST and as a batch line.
 func TestOperationBodies(t *testing.T) {
-	h, writes := startRecording(t, coordinator.Response{Token: "next"})
+	h, writes := startRecording(t, coordinator.Response{Result: kv.Result{Token: "next"}})
 	const maxValue = 1 << 20
 	h.admin.spaces["ks"] = schema.KeyspaceInfo{MaxValueBytes: maxValue}
 	value := func(s, contentType string) *causal.Value {
@@ -107,15 +108,15 @@ func TestOperationBodies(t *testing.T) {
 
 // A small max_value_bytes does not lower the limit of operations.
 func TestOperationLargerThanValues(t *testing.T) {
-	h, _ := startRecording(t, coordinator.Response{Token: "next"})
+	h, _ := startRecording(t, coordinator.Response{Result: kv.Result{Token: "next"}})
 	h.admin.spaces["ks"] = schema.KeyspaceInfo{MaxValueBytes: 100}
-	longest := strings.Repeat("o", coordinator.MaxOperationBytes)
+	longest := strings.Repeat("o", kv.MaxOperationBytes)
 	h.do(t, "POST", "/v1/kv/ks/k", longest).want(t, 204)
 	h.do(t, "POST", "/v1/kv/ks/k", longest+"o").want(t, 413)
 }
 
 func TestOperationRequests(t *testing.T) {
-	h, writes := startRecording(t, coordinator.Response{Token: "next", Value: &causal.Value{Bytes: []byte("6")}})
+	h, writes := startRecording(t, coordinator.Response{Result: kv.Result{Token: "next"}, Value: &causal.Value{Bytes: []byte("6")}})
 	const patchType = "Content-Type: " + mediaMergePatch
 	for _, method := range []string{"POST", "PATCH"} {
 		a := h.do(t, method, "/v1/kv/ks/?key=..&return=value&w=3", "{}", patchType, `If-Match: "e"`).want(t, 200)
@@ -295,7 +296,7 @@ func TestWriteConditions(t *testing.T) {
 }
 
 func TestInexactAndPrivateResponses(t *testing.T) {
-	h, _ := startRecording(t, coordinator.Response{Token: "own", Private: true, Inexact: "legacy", ETag: `"e"`, Value: &causal.Value{}})
+	h, _ := startRecording(t, coordinator.Response{Result: kv.Result{Token: "own", Inexact: "legacy", ETag: `"e"`}, Private: true, Value: &causal.Value{}})
 	check := func(a testResponse, cacheControl string) {
 		t.Helper()
 		if g := a.Header.Get; g("X-Dynamo-Context") != "own" || g("X-Dynamo-Inexact") != "legacy" || g("Cache-Control") != cacheControl {
@@ -320,7 +321,7 @@ func TestInexactAndPrivateResponses(t *testing.T) {
 		}
 	}
 	for deleted, want := range map[bool]string{false: "there is no such key", true: "the key was deleted"} {
-		h, _ := startRecording(t, coordinator.Response{Token: "own", Private: true, Inexact: "legacy", Deleted: deleted})
+		h, _ := startRecording(t, coordinator.Response{Result: kv.Result{Token: "own", Inexact: "legacy"}, Private: true, Deleted: deleted})
 		a := h.do(t, "GET", "/v1/kv/ks/k", "")
 		check(a, private)
 		line := lines(t, h.do(t, "POST", "/v1/kv/ks", `{"op":"get","key":"k"}`))[0]

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dynamo/node/api/httptext"
+	"dynamo/node/model/kv"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator"
 )
@@ -163,8 +164,8 @@ func setIdempotencyKey(w *coordinator.WriteRequest, g givenOption) error {
 		return badRequest("%s is given more than once", g.name)
 	case !ok:
 		return badRequest("%s starts with a quote, but is not one quoted string", g.name)
-	case key == "" || len(key) > coordinator.MaxIdempotencyKeyBytes || !httptext.IsPrintable(key):
-		return badRequest("%s must be 1 to %d printable ASCII characters", g.name, coordinator.MaxIdempotencyKeyBytes)
+	case key == "" || len(key) > kv.MaxIdempotencyKeyBytes || !httptext.IsPrintable(key):
+		return badRequest("%s must be 1 to %d printable ASCII characters", g.name, kv.MaxIdempotencyKeyBytes)
 	}
 	w.IdempotencyKey = key
 	return nil

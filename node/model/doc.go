@@ -1,5 +1,5 @@
 // Package model is the layer of a node's values and rules: versions and their join (causal), the ring, hash
-// trees, quorums and votes, and the bytes on disks (record) and between nodes (wire). Code belongs here if it
+// trees, quorums and votes, a write and its result (kv), and the bytes on disks (record) and between nodes (wire). Code belongs here if it
 // only computes: it does no I/O, and starts no goroutine.
 //
 // Three packages of this layer are in node itself, because users' programs import them: schema has the JSON

@@ -54,7 +54,7 @@ func addition(n int) string { return fmt.Sprintf(`{"add":{"count":%d}}`, n) }
 func (c *counter) sendRun(reqs ...coordinator.WriteRequest) []coordinator.Result {
 	ctx, cancel := context.WithTimeout(c.Ctx, c.limits.MaxTimeout)
 	defer cancel()
-	results := c.Node(c.nodes[1]).Requests().WriteMany(ctx, reqs)
+	results := c.Node(c.nodes[1]).Requests().WriteMany(ctx, reqs, coordinator.BatchOptions{})
 	c.Intercept(nil)
 	for i := range results {
 		r := &results[i]
@@ -100,7 +100,7 @@ func runIsRetried(c *counter) {
 		}
 	}
 	run[2] = c.line("c", addition(5))
-	if r := c.Node(c.nodes[1]).Requests().WriteMany(c.Ctx, run)[2]; r.Err == nil {
+	if r := c.Node(c.nodes[1]).Requests().WriteMany(c.Ctx, run, coordinator.BatchOptions{})[2]; r.Err == nil {
 		c.Errorf("another operation with a used key: got %+v, want a refusal", r)
 	}
 	c.get(2, 3)
@@ -129,7 +129,7 @@ func runLosesReply(c *counter) {
 	c.send(0, oracle.Request{Method: http.MethodPut, Context: c.get(2, 4), Body: []byte(`{"count":"text"}`)}, http.StatusNoContent)
 
 	loseReply()
-	c.Node(c.nodes[1]).Requests().WriteMany(c.Ctx, []coordinator.WriteRequest{c.line("refused", addition(1)), c.line("d", "")})
+	c.Node(c.nodes[1]).Requests().WriteMany(c.Ctx, []coordinator.WriteRequest{c.line("refused", addition(1)), c.line("d", "")}, coordinator.BatchOptions{})
 	c.get(2, 0)
 }
 
@@ -141,7 +141,7 @@ func runLosesReplicas(c *counter) {
 		run = append(run, c.line(fmt.Sprint("batch/", 2*i), addition(1)))
 	}
 	c.loseUnless(0, wire.KindRuns, wire.KindClaim, wire.KindRead, wire.KindReadMany, wire.KindReceiptsCheck)
-	c.Node(c.nodes[1]).Requests().WriteMany(c.Ctx, run)
+	c.Node(c.nodes[1]).Requests().WriteMany(c.Ctx, run, coordinator.BatchOptions{})
 	c.Get(sim.Call{Via: c.nodes[1], Keyspace: oracle.Keyspace, Key: path.Base(c.path), Options: coordinator.Options{R: coordinator.QuorumAll}})
 	c.Wait(time.Second) // for the read repair
 	c.Crash(c.nodes[0], 0)

@@ -119,6 +119,6 @@ func (s *stage) expectEveryRead(key, value, mark string) {
 		}
 		check("listing", *page.Entries[0].Answer)
 		check("read", s.Get(sim.Call{Via: via, Keyspace: notes, Key: key}))
-		check("batch", requests.GetMany(s.Ctx, []coordinator.ReadRequest{{Keyspace: notes, Key: []byte(key)}})[0].Answer)
+		check("batch", requests.GetMany(s.Ctx, []coordinator.ReadRequest{{Keyspace: notes, Key: []byte(key)}}, coordinator.BatchOptions{})[0].Answer)
 	}
 }

@@ -182,7 +182,7 @@ func readWithFallbacksIsMarked(a *account) {
 			q := a.via(tc.via)
 			q.R = tc.r
 			lines := []coordinator.ReadRequest{{Keyspace: q.Keyspace, Key: []byte(q.Key), Options: q.Options}}
-			line := a.Node(q.Via).Requests().GetMany(a.Ctx, lines)[0].Answer
+			line := a.Node(q.Via).Requests().GetMany(a.Ctx, lines, coordinator.BatchOptions{})[0].Answer
 			if got := a.Get(q); got.Inexact != tc.mark || line.Inexact != tc.mark {
 				a.Errorf("%+v: got the mark %q, and %q in a batch", tc, got.Inexact, line.Inexact)
 			}

@@ -101,7 +101,7 @@ func quotaIsEnforced(s *stage) {
 	expect("condition", nodes[0], oracle.Request{Method: http.MethodPut, Body: []byte(large + "x"), IfMatch: "*"}, http.StatusInsufficientStorage)
 	for _, via := range []string{nodes[0], nodes[4]} {
 		request := coordinator.WriteRequest{Keyspace: notes, Key: []byte(key), Value: causal.Value{Bytes: put.Body}}
-		if r := s.Node(via).Requests().WriteMany(s.Ctx, []coordinator.WriteRequest{request})[0]; !r.Alone && r.Err == nil {
+		if r := s.Node(via).Requests().WriteMany(s.Ctx, []coordinator.WriteRequest{request}, coordinator.BatchOptions{})[0]; !r.Alone && r.Err == nil {
 			s.Errorf("a batch via %s has stored a value beyond the limit", via)
 		}
 	}

@@ -204,7 +204,7 @@ func (n *slowCluster) create(c creation, key, companion string, count int) error
 		second.Key = []byte(companion)
 		ctx, cancel := context.WithTimeout(n.Ctx, n.limits.MaxTimeout)
 		defer cancel()
-		if r := n.Node(c.via).Requests().WriteMany(ctx, []coordinator.WriteRequest{req, second})[0]; !r.Alone {
+		if r := n.Node(c.via).Requests().WriteMany(ctx, []coordinator.WriteRequest{req, second}, coordinator.BatchOptions{})[0]; !r.Alone {
 			return r.Err
 		}
 	}

@@ -44,7 +44,7 @@ func strictReadsBesideFullDisks(s *stage) {
 			read := coordinator.ReadRequest{Keyspace: notes, Key: []byte(key), Options: o}
 			got, err := requests.Get(s.Ctx, read)
 			check("read", got, err)
-			line := requests.GetMany(s.Ctx, []coordinator.ReadRequest{read})[0]
+			line := requests.GetMany(s.Ctx, []coordinator.ReadRequest{read}, coordinator.BatchOptions{})[0]
 			check("batch", line.Answer, line.Err)
 			page, err := requests.List(s.Ctx, listing.Request{Keyspace: notes, Limit: 10, Values: true, Options: o})
 			if len(page.Entries) != 1 || page.Inexact != partialMark {

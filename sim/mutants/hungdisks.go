@@ -11,7 +11,7 @@ func hungDisks() []Mutant {
 		drilled("disk-hangs", "idle-disk-is-not-probed", "a node notices that its disk hangs only when a request waits for it", likeDown,
 			before("node/storage/store.Store.ProbeDisk", "", "if s.Slow() == nil { return }")),
 		drilled("read-hangs", "hung-node-takes-writes", "a node whose disk hangs coordinates writes", likeDown,
-			before("node/replication/coordinator.Coordinator.checkDisk", "", "return nil")),
+			before(coordinator+"Coordinator.checkDisk", "", "return nil")),
 		drilled("disk-is-slow", "slow-disk-returns", "a node takes writes in the first second of each slow sync", likeDown,
 			before(monitor+"Hung", "", "return m.refusal(m.Disk.Hung())")),
 		drilled("disk-hangs-during-upload", "hung-member-stays-reachable", "the failure detector ignores that a member's disk hangs", likeDown,
@@ -31,7 +31,7 @@ func falseExcuses() []Mutant {
 	refuse := func(name, rule, err string) Mutant {
 		const hasDownMember = "down := 0; for _, m := range c.settings.Members.View().Members { if !c.settings.Members.Reachable(m.ID) { down++ } }; "
 		return guarded(name, rule, quorumIsEnough,
-			before("node/replication/coordinator.Coordinator.plan", "", hasDownMember+"if down == 1 && c.settings.RandN(8) == 0 { return requestPlan{}, "+err+" }"))
+			before(coordinator+"Coordinator.begin", "", hasDownMember+"if down == 1 && c.settings.RandN(8) == 0 { return 0, "+err+" }"))
 	}
 	notReady := func(detail string) string {
 		return `&problem.Error{Code: problem.NotReady, Retryable: true, Detail: "` + detail + `"}`
@@ -39,7 +39,8 @@ func falseExcuses() []Mutant {
 	return []Mutant{
 		refuse("pretends-to-join", "a member says that it is joining", notReady("this node is joining the cluster and has no partitions yet")),
 		refuse("pretends-to-start", "a ready node says that it is starting", notReady("the node is starting")),
-		refuse("pretends-lost-versions", "a node says that the versions of a key are unreachable", "historyUnreachable()"),
-		refuse("pretends-lost-writer", "a node says that another has failed with the write", "coordinatorLost()"),
+		refuse("pretends-lost-versions", "a node says that the versions of a key are unreachable",
+			`&problem.Error{Code: problem.HistoryUnreachable, Retryable: true, Detail: "versions that this request depends on may be on an unreachable node"}`),
+		refuse("pretends-lost-writer", "a node says that another has failed with the write", "forward.CoordinatorLost()"),
 	}
 }

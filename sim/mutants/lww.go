@@ -4,17 +4,16 @@ import "dynamo/sim/history"
 
 // lwwContexts returns a mutant for each rule by which a context is a condition under lww.
 func lwwContexts() []Mutant {
-	const pkg = "node/replication/coordinator."
 	return []Mutant{
 		drilled("lww-stale-write", "lww-context-unchecked", "a write drops what its context has not seen", history.NotLost,
-			before(pkg+"Coordinator.checkUnchanged", "", "return nil")),
+			before(steps+"queue.Queues.checkUnchanged", "", "return nil")),
 		drilled("lww-stale-write", "lww-condition-not-forwarded", "a forwarded write loses the condition of its context", history.NotLost,
-			before(pkg+"WriteRequest.newConditions", "", "r.ifUnchanged = false")),
+			before(steps+"accept.Gate.AcceptForwarded", "", "m.IfUnchanged = false")),
 		drilled("lww-retry", "lww-contexts-are-equal", "two reads of one state get the same nonce", history.NotLost,
-			before(pkg+"Coordinator.sealToken", "", "if t.Unique { t.Nonce = [12]byte{} }")),
+			before(steps+"tokens.Sealer.seal", "", "if t.Unique { t.Nonce = [12]byte{} }")),
 		drilled("lww-overwrite", "lww-replacement-is-refused", "the context of a replacement is a condition", history.NotLost,
-			before(pkg+"isContextCondition", "", "r.Replace = false")),
+			before(steps+"classify.IsContextCondition", "", "r.Replace = false")),
 		drilled("lww-write-after-purge", "lww-purge-is-no-change", "a context from before a purge brings the value back", history.NotLost,
-			before(pkg+"Coordinator.checkUnchanged", "", "t.Absent = true")),
+			before(steps+"queue.Queues.checkUnchanged", "", "t.Absent = true")),
 	}
 }

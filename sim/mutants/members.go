@@ -46,7 +46,7 @@ func membershipCommands() []Mutant {
 		drilled("new-node-yields-to-clients", "new-node-ignores-clients", "a new node fetches at the full rate from busy members", yields,
 			before("node/replication/repair.Throttle.observeOthers", "", "return")),
 		drilled("vote-cleanup-yields-to-clients", "vote-cleanup-unthrottled", "the votes of a whole move are removed at once", yields,
-			before("node/replication/coordinator.Coordinator.throttleRounds", "", "return")),
+			before(coordinator+"Coordinator.throttleRounds", "", "return")),
 		drilled("full-disk-fills-new-disk", "full-source-blocks-refill", "a refill waits until its source has space", cured,
 			never("node/replication/repair.Repairer.exchangeOneWay", "hasBacklog"),
 			// A node with a new disk has just started, which is a second reason to fetch.

@@ -15,7 +15,7 @@ func marksAndLimits() []Mutant {
 		drilled("strict-reads-beside-full-disks", "snapshot-is-unmarked", "the snapshot of a watch loses the mark of its pages", history.NotLost,
 			before("node/services/feed.Stream.Run", "Ready", `ready.Inexact = ""`)),
 		drilled("undo-beside-full-disks", "revert-is-unmarked", "a revert loses the mark of its read", history.NotLost,
-			before("node/replication/coordinator.Snapshot.Inexact", "", `return ""`)),
+			before(coordinator+"Snapshot.Inexact", "", `return ""`)),
 		drilled("raised-limits-refuse-retry", "horizon-is-the-setting", "a raised settle_after takes effect at once", oracle.ExactlyOnce,
 			before(tracker+"Horizon", "", "return t.opts.SettleAfter")),
 		drilled("raised-limits-refuse-undo", "raise-is-forgotten", "the horizon jumps when all nodes have raised settle_after", oracle.ExactlyOnce,

@@ -3,7 +3,6 @@ package mutants
 func slowNodes() []Mutant {
 	const (
 		monitor      = "node/cluster/slownode.Monitor."
-		write        = "node/replication/coordinator.write."
 		notFelt      = "a slow node costs no more than a dead one"
 		createdOnce  = "a key is created once"
 		noFalseAlarm = "only a node that alone is slow steps aside"
@@ -21,7 +20,7 @@ func slowNodes() []Mutant {
 			before("node/cluster.recentMinimum.record", "", "if window == usualRTTWindow { window = time.Hour }")),
 
 		drilled("creations-race-beside-slow-node", "slow-node-queues-own-writes", "a node that is aside queues the writes of its clients", createdOnce,
-			before(write+"offerToSuccessors", "", "return outcome{}, false, nil")),
+			before(coordinator+"write.offerToSuccessors", "", "return outcome.Outcome{}, false, nil")),
 		drilled("creations-race-beside-slow-node", "slow-node-suspects-others", "a node that is aside takes the others for silent", createdOnce,
 			before("node/cluster.State.RaiseDistance", "", "return")),
 		drilled("creation-runs-during-hand-over", "hand-over-does-not-drain", "a node hands over its queues while writes run in them", createdOnce,
@@ -29,22 +28,22 @@ func slowNodes() []Mutant {
 		drilled("creations-run-during-return", "return-does-not-wait", "a node takes its queues back while writes run elsewhere", createdOnce,
 			instead(monitor+"stepAside", "returningTime", "")),
 		drilled("member-misses-hand-over", "slow-node-hosts-batches", "a node that is aside queues the writes of batches", createdOnce,
-			before("node/replication/coordinator.batchWriter.enterRuns", "", "return runs, func() {}")),
+			before(coordinator+"batchWriter.enterRuns", "", "return runs, func() {}")),
 		drilled("member-misses-hand-over", "slow-node-refuses-nothing", "a node that is aside passes on what its sender could", notFelt,
 			before(monitor+"HasInformed", "", "return true")),
 
 		drilled("slow-node-is-needed", "needed-node-passes-writes-on", "a node that is aside passes on a write that then has too little time", quorumIsEnough,
-			never(write+"offerToSuccessors", "mustStayOnSlowNode")),
+			never(coordinator+"write.offerToSuccessors", "mustStayOnSlowNode")),
 		drilled("slow-node-is-needed", "offer-is-never-declined", "a node takes a write from one that is aside, and then has too little time", quorumIsEnough,
-			before(write+"isOfferOf", "", "return false")),
+			before(coordinator+"write.isOfferOf", "", "return false")),
 		drilled("slow-node-is-cut-off", "cut-off-node-keeps-offering", "a node that is aside and cut off waits too long for the others", quorumIsEnough,
-			never(write+"offerToSuccessors", "W")),
+			never(coordinator+"write.offerToSuccessors", "W")),
 		drilled("slow-node-has-little-time", "urgent-write-is-passed-on", "a node that is aside passes on a write that only it can store in time", quorumIsEnough,
-			before(write+"isTooUrgentToOffer", "", "return false")),
+			before(coordinator+"write.isTooUrgentToOffer", "", "return false")),
 		drilled("slow-node-is-last-resort", "slow-node-refuses-all", "a node that is aside refuses a write that no other can take", quorumIsEnough,
 			before(monitor+"HasInformed", "", "return false")),
 		drilled("node-is-very-slow", "claim-from-slow-node-times-out", "no node can claim the writes of a very slow one", quorumIsEnough,
-			never("node/replication/coordinator.Coordinator.requestClaim", "aside")),
+			never(steps+"forward.Forwarder.RequestClaim", "Aside")),
 		drilled("only-slow-node-has-module", "fetch-skips-slow-node", "a node does not wait for a module from a slow one", quorumIsEnough,
 			before("node/cluster.State.Answers", "", "return s.Reachable(id)")),
 		drilled("slow-node-joins-the-others", "complaint-without-majority", "a member complains although it needs the slow node", quorumIsEnough,

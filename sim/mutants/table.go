@@ -15,6 +15,12 @@ const (
 	fresh     = "reads see acknowledged writes while a quorum of primaries can be reached"
 )
 
+// The beginnings of Edit.Func for the coordinator, and for the packages with its steps.
+const (
+	coordinator = "node/replication/coordinator."
+	steps       = "node/replication/coordinator/internal/"
+)
+
 // Code that several edits share.
 const (
 	// liveContext declares c, the smallest context that covers the live dots.
@@ -85,11 +91,11 @@ func writes() []Mutant {
 		drilled("skewed-writers-leave-a-winner", "lww-supersedes-unseen", "an lww write supersedes versions whose timestamps it does not know", lost,
 			before("node/replication/replica.Replica.mint", "TimeMs", "seen.Context = seen.Context.Join(w.Seen.Context)")),
 		drilled("all-clocks-were-ahead", "future-timestamp-inherited", "writes over a timestamp in the future are not ordered by time", lost,
-			always("node/replication/coordinator.write.futureTimestampRetry", "ClockConfirmed")),
+			always(steps+"direct.Writer.futureTimestampRetry", "ClockConfirmed")),
 		drilled("slow-clock-overwrites", "lww-fetches-nothing", "an lww write does not fetch the versions of its context", lost,
-			before("node/replication/coordinator.write.catchUp", "", "return")),
+			before(steps+"learn.Learner.CatchUp", "", "return")),
 		drilled("slow-clock-overwrites", "lww-batch-fetches-nothing", "an lww write in a batch does not fetch the versions of its context", lost,
-			before("node/replication/coordinator.batchWriter.withCurrentCopies", "", "return writes")),
+			before(coordinator+"batchWriter.withCurrentCopies", "", "return writes")),
 		drilled("clock-was-years-ahead", "own-clock-stamps", "a write gets its timestamp from a clock that most others contradict", lost,
 			before("node/model/clock.Clock.Timestamp", "extrapolate#2", "return own")),
 		guarded("lww-by-arrival", "lww orders writes by arrival instead of timestamp", equal,
@@ -126,7 +132,7 @@ func quorums() []Mutant {
 		drilled("hint-holders-lose-power", "hint-not-stored", "a fallback acknowledges a write and keeps no hint", lost,
 			before("node/replication/replica.Replica.serveApply", "apply", `if m.HintFor != "" { return &wire.Ack{}, nil }`)),
 		drilled("write-is-handed-on", "write-not-claimed", "a forwarded write is applied by every node that receives it", returns,
-			never("node/replication/coordinator.Coordinator.HandleClaim", "take")),
+			never(steps+"forward.Forwarder.HandleClaim", "Take")),
 		drilled("strict-read-beside-fallbacks", "strict-read-counts-fallbacks", "a read with sloppy=false counts fallbacks", strict,
 			before("node/model/quorum.Tracker.Progress", "Done", "if t.plan.Read { fallbacks = t.ackedOutside(t.allPrimaries()) }")),
 		drilled("cut-zones-see-writes", "fallback-counts-early", "a fallback counts although enough primaries may still reply", fresh,
@@ -134,7 +140,7 @@ func quorums() []Mutant {
 		drilled("unsure-node-is-read", "unsure-counts", "a read counts a recovering node", strict,
 			before("node/replication/coordinator/internal/replicas.quorumRead.countReplies", "Exclude", "r.tracker.Ack(from.Node)")),
 		guarded("expired-token-taken", "an expired context is accepted", expired,
-			before("node/replication/coordinator.Coordinator.decodeToken", "return#-1", "t.Expired = false")),
+			before(steps+"tokens.Sealer.Decode", "return#-1", "t.Expired = false")),
 		drilled("one-clock-is-wrong", "own-clock-judges", "each node computes the age of a context by its own clock", accepted,
 			never("node/model/clock.Clock.Now", "r")),
 		guarded("lost-reported-refused", "a write that may be stored is reported as refused", returns,

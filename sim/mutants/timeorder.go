@@ -5,8 +5,7 @@ import "dynamo/sim/oracle"
 // timeOrders returns a mutant for each rule on the order of concurrent changes, and on first puts.
 func timeOrders() []Mutant {
 	const (
-		replay      = "node/merging/replay."
-		coordinator = "node/replication/coordinator."
+		replay = "node/merging/replay."
 	)
 	in := func(drill, name, rule string, edits ...Edit) Mutant {
 		return drilled(drill, name, rule, oracle.Meant, edits...)
@@ -42,7 +41,7 @@ func timeOrders() []Mutant {
 			before(replay+"Planner.timeInQueue", "", "return v.TimeMs"),
 			before(replay+"inTurn", "", "return merge(s, w)")),
 		in("queue-follows-fast-clock", "document-goes-by-clocks", "the same, for a change document",
-			before(coordinator+"commitGroup.timeOfDocument", "", "return ch.Value.TimeMs")),
+			before(steps+"queue.commitGroup.timeOfDocument", "", "return ch.Value.TimeMs")),
 		in("shown-value-survives-format-8", "order-ignores-flag", "versions of earlier releases are merged in time order",
 			before(replay+"version.isInTimeOrder", "", "return true")),
 		in("fork-spans-activation", "old-write-keeps-old-order", "one write of an earlier release puts a whole fork out of time order",
@@ -50,11 +49,11 @@ func timeOrders() []Mutant {
 		in("fork-spans-activation", "shown-value-is-replayed", "a later write changes the value that an earlier release has shown",
 			before(replay+"replayProgress.checkWrite", "", "return nil")),
 		in("creations-on-both-sides", "creation-has-no-base", "two first puts are merged without an ancestor",
-			before(coordinator+"commitGroup.withCreation", "", "return e.plannerInput")),
+			before(steps+"queue.commitGroup.withCreation", "", "return e.plannerInput")),
 		in("creations-on-both-sides", "equal-creations-add-up", "seeding a key twice doubles its value",
 			before(replay+"replayProgress.hasEqualCreation", "", "return false, nil")),
 		in("creation-on-fallbacks", "unchecked-creation-is-unmarked", "a first put that no primary has checked is added to an older key without a mark",
-			instead(coordinator+"commitGroup.withCreation", "knowsValue", "w.KnowsAbsence = true")),
+			instead(steps+"queue.commitGroup.withCreation", "knowsValue", "w.KnowsAbsence = true")),
 		in("replacement-lacks-changes", "replacement-removes-unread", "a replacement removes changes that its client has never read",
 			before(replay+"Replayer.checkAllRead", "", "return nil")),
 	}

@@ -213,7 +213,7 @@ func (c *client) get(ctx context.Context, k keyName) (reading, bool) {
 	o, a := c.call(ctx, k, history.Operation{Kind: history.Get}, func(ctx context.Context, at *coordinator.Coordinator) (coordinator.Response, error) {
 		req := coordinator.ReadRequest{Keyspace: k.keyspace, Key: []byte(k.key), Options: coordinator.Options{PrimariesOnly: k.usesOnlyPrimaries()}}
 		if c.seq%4 == 1 { // as a line of a batch
-			if r := at.GetMany(ctx, []coordinator.ReadRequest{req}); !r[0].Alone {
+			if r := at.GetMany(ctx, []coordinator.ReadRequest{req}, coordinator.BatchOptions{}); !r[0].Alone {
 				return r[0].Answer, r[0].Err
 			}
 		}
@@ -235,7 +235,7 @@ func (c *client) write(ctx context.Context, k keyName, o history.Operation, body
 			f(&w)
 		}
 		if c.seq%4 == 0 { // as a line of a batch
-			if r := at.WriteMany(ctx, []coordinator.WriteRequest{w}); !r[0].Alone {
+			if r := at.WriteMany(ctx, []coordinator.WriteRequest{w}, coordinator.BatchOptions{}); !r[0].Alone {
 				return r[0].Answer, r[0].Err
 			}
 		}
@@ -276,7 +276,7 @@ func (c *client) batch(ctx context.Context, keys []keyName) {
 }
 
 func writeBatch(ctx context.Context, at *coordinator.Coordinator, writes []coordinator.WriteRequest) []coordinator.Result {
-	out := at.WriteMany(ctx, writes)
+	out := at.WriteMany(ctx, writes, coordinator.BatchOptions{})
 	var alone sync.WaitGroup
 	for i := range out {
 		if out[i].Alone {

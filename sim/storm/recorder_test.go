@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 	"dynamo/node/replication/coordinator"
 	"dynamo/sim/history"
 	"dynamo/sim/plan"
@@ -46,7 +47,7 @@ func value(s string) causal.Value { return causal.Value{Bytes: []byte(s)} }
 func TestCheckResponse(t *testing.T) {
 	k, answer := keyName{carts, "k"}, func(etag, body string) coordinator.Response {
 		v := value(body)
-		return coordinator.Response{ETag: etag, Value: &v}
+		return coordinator.Response{Result: kv.Result{ETag: etag}, Value: &v}
 	}
 	for want, answers := range map[string][]coordinator.Response{
 		"":                                        {answer("1", `{"items":{"#w1":1,"a":3,"#w2":1,"b":1}}`), answer("1", `{"items":{"#w1":1,"a":3,"#w2":1,"b":1}}`), answer("2", `{"items":{"#w1":1,"a":3}}`)},

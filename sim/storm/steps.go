@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"dynamo/node/model/kv"
 	"dynamo/node/replication/coordinator"
 	"dynamo/sim/history"
 )
@@ -70,7 +71,7 @@ func (c *client) workBasket(ctx context.Context) {
 // read.
 func (c *client) saveWriteContext(k keyName, o history.Operation, token string, values []string) {
 	if o.Outcome == history.Acked && c.rng.IntN(2) == 0 {
-		c.savedReads[k] = reading{a: coordinator.Response{Token: token}, values: values, began: o.At, ended: o.At + o.Took}
+		c.savedReads[k] = reading{a: coordinator.Response{Result: kv.Result{Token: token}}, values: values, began: o.At, ended: o.At + o.Took}
 	} else {
 		delete(c.savedReads, k)
 	}

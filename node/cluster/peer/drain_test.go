@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/tests/memnet"
@@ -91,7 +92,7 @@ func TestCloseDeliversRepliesOnBusySocket(t *testing.T) {
 			return echo(ctx, from, m)
 		}
 		close(entered)
-		return &wire.ChangeReply{WriteReply: wire.WriteReply{Object: value}}, nil
+		return &wire.ChangeReply{Object: value}, nil
 	}})
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -103,7 +104,7 @@ func TestCloseDeliversRepliesOnBusySocket(t *testing.T) {
 		})
 	}
 	go func() {
-		_, err := n1.Call(t.Context(), "n2", &wire.Change{Write: wire.Write{Value: causal.Value{Bytes: []byte("v")}}})
+		_, err := n1.Call(t.Context(), "n2", &wire.Change{Write: kv.Write{Value: causal.Value{Bytes: []byte("v")}}})
 		errs <- err
 	}()
 	<-entered

@@ -18,6 +18,7 @@ import (
 	"dynamo/internal/assert"
 	"dynamo/internal/logrepeat"
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/tests/memnet"
@@ -37,7 +38,7 @@ func echo(_ context.Context, from string, m wire.Message) (wire.Message, error) 
 	case *wire.Apply:
 		return &wire.Ack{}, nil
 	case *wire.Change:
-		return &wire.ChangeReply{WriteReply: wire.WriteReply{Object: m.Value.Bytes, Token: m.Token}}, nil
+		return &wire.ChangeReply{Object: m.Value.Bytes, Result: kv.Result{Token: m.Token}}, nil
 	case *wire.Inspect:
 		return &wire.InspectReply{Own: m.Key}, nil
 	case *wire.Keys:
@@ -269,8 +270,8 @@ func conformEcho(t *testing.T, f fabric) {
 		{&wire.Read{Target: wire.Target{Key: []byte("k")}, Known: causal.Hash{1}}, &wire.ReadReply{Hash: causal.Hash{1}, Object: []byte("FROM k")}},
 		{&wire.Apply{Object: []byte("o")}, &wire.Ack{}},
 		{
-			&wire.Change{Write: wire.Write{Value: causal.Value{Bytes: []byte("v")}, Token: "t"}},
-			&wire.ChangeReply{WriteReply: wire.WriteReply{Object: []byte("v"), Token: "t"}},
+			&wire.Change{Write: kv.Write{Value: causal.Value{Bytes: []byte("v")}, Token: "t"}},
+			&wire.ChangeReply{Object: []byte("v"), Result: kv.Result{Token: "t"}},
 		},
 		{&wire.Inspect{Target: wire.Target{Key: []byte("k")}}, &wire.InspectReply{Own: []byte("k")}},
 		{&wire.Keys{Prefix: []byte("p")}, &wire.KeysReply{Keys: []wire.ListedKey{{Key: []byte("p")}}}},
@@ -307,7 +308,7 @@ func conformConcurrency(t *testing.T, f fabric) {
 				size := 1 << ((caller + 5*round) % 21)
 				payload := bytes.Repeat([]byte{byte(caller)}, size)
 				payload[size-1] = byte(round)
-				reply, err := n1.Call(ctx, "n2", &wire.Change{Write: wire.Write{Value: causal.Value{Bytes: payload}}})
+				reply, err := n1.Call(ctx, "n2", &wire.Change{Write: kv.Write{Value: causal.Value{Bytes: payload}}})
 				if err != nil {
 					t.Error(err)
 					return

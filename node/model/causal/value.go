@@ -89,13 +89,6 @@ func AppendValue(dst []byte, v *Value) []byte {
 	return appendBytes(dst, v.Bytes)
 }
 
-// DecodeValue reverses AppendValue and returns the rest of b.
-func DecodeValue(b []byte) (Value, []byte, error) {
-	d := decoder{b: b}
-	v := d.value()
-	return v, d.b, d.err
-}
-
 func (d *decoder) value() Value {
 	return Value{TimeMs: d.uvarint(), ContentType: string(d.take(d.uvarint())), Bytes: d.take(d.uvarint())}
 }

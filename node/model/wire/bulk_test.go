@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 )
 
 // A message that is large, or whose reply may be, must not share the connection of small requests.
@@ -28,9 +29,9 @@ func TestLargeMessagesAreBulk(t *testing.T) {
 		"object with a long log": {&Apply{Log: [][]byte{half, half}}, true},
 		"small proposal":         {&Accept{Proposal: half}, false},
 		"large proposal":         {&Accept{Proposal: large}, true},
-		"small change":           {&Change{Base: &causal.Value{Bytes: half}}, false},
-		"large change":           {&Change{Write: Write{Value: causal.Value{Bytes: large}}}, true},
-		"change of a large base": {&Change{Base: &causal.Value{Bytes: large}}, true},
+		"small change":           {&Change{Write: kv.Write{Base: &causal.Value{Bytes: half}}}, false},
+		"large change":           {&Change{Write: kv.Write{Value: causal.Value{Bytes: large}}}, true},
+		"change of a large base": {&Change{Write: kv.Write{Base: &causal.Value{Bytes: large}}}, true},
 	} {
 		if got := IsBulk(c.message); got != c.want {
 			t.Errorf("%s: bulk is %t, want %t", name, got, c.want)

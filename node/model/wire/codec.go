@@ -104,7 +104,7 @@ func (c *codec) u8(p *uint8) {
 func (c *codec) u32(p *uint32) {
 	if !c.decoding {
 		c.b = binary.BigEndian.AppendUint32(c.b, *p)
-	} else if b := c.Take(4); c.err == nil {
+	} else if b := c.Take(4); len(b) > 0 {
 		*p = binary.BigEndian.Uint32(b)
 	}
 }
@@ -191,6 +191,8 @@ func each[T any](c *codec, list *[]T, minBytes int) iter.Seq[*T] {
 	}
 }
 
+const itemLengthBytes = 4
+
 // items is like each, for at most MaxBatchItems elements. Each has its length before it, as a u32, so it can have an
 // optional end.
 func items[T any](c *codec, list *[]*T) iter.Seq[*T] {
@@ -270,11 +272,17 @@ func (c *codec) actor(p *causal.Actor) {
 
 // fullValue codes a value with its attributes.
 func (c *codec) fullValue(p *causal.Value) {
-	if c.decoding {
-		*p = c.valueBy(causal.DecodeFullValue)
-	} else {
+	if !c.decoding {
 		c.b = causal.AppendFullValue(c.b, p)
+		return
 	}
+	v, rest, err := causal.DecodeFullValue(c.b)
+	if len(v.Bytes) == 0 {
+		v.Bytes = nil
+	}
+	*p = v
+	c.resume(rest, err, "bad value")
+	c.check(len(v.ContentType) <= maxStringBytes, "bad value")
 }
 
 func (c *codec) receipt(p *causal.Receipt) {

@@ -8,24 +8,25 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/node/model/kv"
 )
 
 func TestGoldenConditionsAndCorrections(t *testing.T) {
-	write := Write{Target: Target{Keyspace: "ks", Key: []byte("k")}}
-	for prefix, m := range map[string]*Change{
-		"4000" + "02" + "0161" + "0162" + "00": {Write: write, Conditions: &Conditions{ETags: []string{"a", "b"}}},
-		"4000" + "00" + "01":                   {Write: write, Conditions: &Conditions{Unchanged: true}},
-		"8000" + "01" + "06":                   {Write: write, Correction: &Correction{true, 6}},
-		"8000" + "00" + "00":                   {Write: write, Correction: &Correction{}},
+	for prefix, write := range map[string]kv.Write{
+		"4000" + "02" + "0161" + "0162" + "00": {IfMatchAny: []string{"a", "b"}},
+		"4000" + "00" + "01":                   {IfUnchanged: true},
+		"8000" + "01" + "06":                   {Correction: &kv.Correction{Revert: true, ToMs: 6}},
+		"8000" + "00" + "00":                   {Correction: &kv.Correction{}},
 	} {
+		m := changeOf(Target{Keyspace: "ks", Key: []byte("k")}, Change{Write: write})
 		b := m.AppendTo(nil)
 		if got := hex.EncodeToString(b); !strings.HasPrefix(got, prefix) {
 			t.Errorf("got %s, want it to start with %s", got, prefix)
 		}
 		back, err := Decode(KindChange, b)
 		assert.OK(t, err)
-		if got := back.(*Change); !reflect.DeepEqual(got.Conditions, m.Conditions) || !reflect.DeepEqual(got.Correction, m.Correction) {
-			t.Errorf("got %+v, want %+v", got, m)
+		if !reflect.DeepEqual(back, m) {
+			t.Errorf("got %+v, want %+v", back, m)
 		}
 		for cut := range len(b) {
 			if _, err := Decode(KindChange, b[:cut]); !errors.Is(err, ErrMalformed) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 )
 
 // TestGoldenBytesOfDeltas covers the optional fields that need storage format 5.
@@ -22,14 +23,14 @@ func TestGoldenBytesOfDeltas(t *testing.T) {
 	}{
 		{read, "0a" + targetHex + strings.Repeat("00", 16) + dotsHex},
 		{&History{Target: target, Dots: dots, Values: true, Packed: true}, "03" + targetHex + dotsHex},
-		{&Change{Write: Write{Target: target, Brief: true}}, "00000000000000" + "08" + targetHex + "0000000000000000"},
-		{&Change{Write: Write{Target: target, Flags: causal.Reset}}, "00000000000000" + "20" + targetHex + "0000000000000000" + "01"},
-		{&Change{Write: Write{Target: target, MustNotGrow: true}}, "00000000000000" + "00" + targetHex + "0000000000000000" + "0001"},
-		{&Change{Write: Write{Target: target, Late: true}}, "00000000000000" + "10" + targetHex + "0000000000000000"},
-		{&Change{Write: Write{Target: target, RefuseIfGone: true}}, "00000000000000" + "40" + targetHex + "0000000000000000"},
-		{&Change{Write: Write{Target: target, MarkIfGone: true}}, "00000000000000" + "80" + targetHex + "0000000000000000"},
-		{&ChangeReply{WriteReply: WriteReply{Object: []byte{7}}, Brief: &BriefResult{"e", 5}}, "01070000" + "10" + "0165" + "05"},
-		{&ChangeReply{WriteReply: WriteReply{Object: []byte{7}}, StoredMs: 5}, "01070000" + "20" + "05"},
+		{changeOf(target, Change{Brief: true}), "00000000000000" + "08" + targetHex + "0000000000000000"},
+		{changeOf(target, Change{Flags: causal.Reset}), "00000000000000" + "20" + targetHex + "0000000000000000" + "01"},
+		{changeOf(target, Change{Write: kv.Write{MustNotGrow: true}}), "00000000000000" + "00" + targetHex + "0000000000000000" + "0001"},
+		{changeOf(target, Change{Write: kv.Write{Late: true}}), "00000000000000" + "10" + targetHex + "0000000000000000"},
+		{changeOf(target, Change{Write: kv.Write{RefuseIfGone: true}}), "00000000000000" + "40" + targetHex + "0000000000000000"},
+		{changeOf(target, Change{Write: kv.Write{MarkIfGone: true}}), "00000000000000" + "80" + targetHex + "0000000000000000"},
+		{&ChangeReply{Object: []byte{7}, Brief: true, Result: kv.Result{ETag: "e", ExpiresMs: 5}}, "01070000" + "10" + "0165" + "05"},
+		{&ChangeReply{Object: []byte{7}, Result: kv.Result{StoredMs: 5}}, "01070000" + "20" + "05"},
 	} {
 		b := tt.m.AppendTo(nil)
 		if got := hex.EncodeToString(b); got != tt.want {

@@ -45,7 +45,7 @@ func (c *codec) roots(list *[]TreeRoot) {
 func (c *codec) digest(p *merkle.Digest) {
 	if !c.decoding {
 		c.b = p.AppendTo(c.b)
-	} else if b := c.Take(merkle.DigestBytes); c.err == nil {
+	} else if b := c.Take(merkle.DigestBytes); len(b) > 0 {
 		var err error
 		*p, err = merkle.DecodeDigest(b)
 		c.check(err == nil, "bad digest")

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 	"dynamo/node/model/merkle"
 	"dynamo/node/model/paxos"
 	"dynamo/node/model/record"
@@ -51,8 +52,9 @@ func fill(t *rapid.T, v reflect.Value) {
 		v.Set(reflect.New(v.Type().Elem()))
 		fill(t, v.Elem())
 	case v.Kind() == reflect.Struct:
-		for _, field := range v.Fields() {
-			if field.CanSet() && (field.Kind() != reflect.Pointer || rapid.Bool().Draw(t, "present")) {
+		for info, field := range v.Fields() {
+			isSent := field.CanSet() && info.Tag.Get("wire") != "-"
+			if isSent && (field.Kind() != reflect.Pointer || rapid.Bool().Draw(t, "present")) {
 				fill(t, field)
 			}
 		}
@@ -82,6 +84,16 @@ func restrict(m any) {
 		if !m.LocalR && !m.LocalW {
 			m.Zone = ""
 		}
+	case *ChangeReply:
+		m.Coordinator = ""
+		if m.Quorum != "" {
+			m.Quorum = kv.ScopeLocal
+		}
+		if !m.Brief {
+			m.ETag, m.ExpiresMs = "", 0
+		}
+	case *Minted:
+		m.Coordinator, m.StoredMs = "", 0
 	case *ClockReply:
 		m.UnixMs %= 1 << 46
 	case *HistoryReply:
@@ -111,6 +123,9 @@ func restrict(m any) {
 			m.IDs = nil
 		}
 	case *MintReply:
+		for _, r := range m.Results {
+			r.Replayed, r.Quorum, r.Deferred = false, "", nil
+		}
 		m.Receipts = receiptsForEach(m.Receipts, len(m.Results))
 	case *ProposeReply:
 		m.Outcome %= paxos.Accepted + 1

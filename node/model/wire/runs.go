@@ -1,20 +1,17 @@
 package wire
 
-import (
-	"encoding/binary"
-
-	"dynamo/node/model/causal"
-)
+import "dynamo/node/model/causal"
 
 // Kind implements Message.
 func (*Runs) Kind() Kind      { return KindRuns }
 func (*RunsReply) Kind() Kind { return KindRunsReply }
 
+// AppendTo implements Message.
+func (m *Runs) AppendTo(dst []byte) []byte      { return encode(dst, m) }
+func (m *RunsReply) AppendTo(dst []byte) []byte { return encode(dst, m) }
+
 // Runs asks the node with the queues of some keys to store writes of a batch, those of each key in order. The sender
 // has looked for their receipts, and any that it has found are on the receiver too. Like [Mint], it needs a [Claim].
-//
-//	runs := uvarint claim  items of run
-//	run  := dots seen  items of change
 type Runs struct {
 	Claim uint64
 	Runs  []*Run
@@ -27,23 +24,21 @@ type Run struct {
 	Changes []*Change
 }
 
-// AppendTo implements Message.
-func (m *Runs) AppendTo(dst []byte) []byte {
-	return appendItems(binary.AppendUvarint(dst, m.Claim), m.Runs)
+func (m *Runs) code(c *codec) {
+	c.uvarint(&m.Claim)
+	for run := range items(c, &m.Runs) {
+		run.code(c)
+	}
 }
 
-// AppendTo appends the encoding of m.
-func (m *Run) AppendTo(dst []byte) []byte {
-	return appendItems(causal.AppendDots(dst, m.Seen), m.Changes)
+func (m *Run) code(c *codec) {
+	c.dots(&m.Seen)
+	for change := range items(c, &m.Changes) {
+		change.code(c)
+	}
 }
-
-func (d *Decoder) runs() *Runs { return &Runs{d.Uvarint(), decodeItems(d, (*Decoder).run)} }
-func (d *Decoder) run() *Run   { return &Run{d.dots(), decodeItems(d, (*Decoder).change)} }
 
 // RunsReply has one result for each change of a Runs.
-//
-//	runsReply := items of runResult
-//	runResult := u8 flags (1 postponed, 2 replayed, 4 complete)  bytes quorum  dots deferred  receipts  minted
 type RunsReply struct{ Results []*RunResult }
 
 // RunResult is the result of one change. If it has an Object, the sender must replicate that with Receipts. If it has
@@ -52,31 +47,17 @@ type RunResult struct {
 	Minted
 	// Complete means that the change has succeeded, and needs no further replication.
 	Complete bool
-	// Postponed means that the node had no time for the change. Replayed marks a retry.
-	Postponed, Replayed bool
-	// Quorum is the value of X-Dynamo-Quorum.
-	Quorum string
-	// Deferred is as in [ChangeReply].
-	Deferred causal.Dots
-	Receipts []causal.Receipt
+	// Postponed means that the node had no time for the change.
+	Postponed bool
+	Receipts  []causal.Receipt
 }
 
-// AppendTo implements Message.
-func (m *RunsReply) AppendTo(dst []byte) []byte { return appendItems(dst, m.Results) }
-
-// AppendTo appends the encoding of m.
-func (m *RunResult) AppendTo(dst []byte) []byte {
-	dst = AppendBytes(AppendFlags(dst, m.Postponed, m.Replayed, m.Complete), m.Quorum)
-	dst = appendReceipts(causal.AppendDots(dst, m.Deferred), m.Receipts)
-	return m.Minted.AppendTo(dst)
-}
-
-func (d *Decoder) runsReply() *RunsReply { return &RunsReply{decodeItems(d, (*Decoder).runResult)} }
-
-func (d *Decoder) runResult() *RunResult {
-	f := d.Flags(3)
-	return &RunResult{
-		Postponed: f&1 != 0, Replayed: f&2 != 0, Complete: f&4 != 0,
-		Quorum: d.String(), Deferred: d.dots(), Receipts: d.receipts(), Minted: *d.minted(),
+func (m *RunsReply) code(c *codec) {
+	for result := range items(c, &m.Results) {
+		c.flags(&result.Postponed, &result.Replayed, &result.Complete)
+		c.string(&result.Quorum)
+		c.dots(&result.Deferred)
+		c.receipts(&result.Receipts)
+		result.Minted.code(c)
 	}
 }

@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"dynamo/node/base/concurrent"
-	"dynamo/node/config"
-	"dynamo/node/model/causal"
 	"dynamo/node/replication/coordinator/internal/plan"
 	"dynamo/node/replication/coordinator/internal/replicas"
 	"dynamo/node/replication/memory"
@@ -38,13 +36,6 @@ type BatchOptions struct {
 	OnSilence func()
 	// OnDirectWritesDone is called when WriteMany has only those writes left that it sends to the keys' queues.
 	OnDirectWritesDone func()
-}
-
-func (o Options) batchOptions() BatchOptions {
-	if o.Batch == nil {
-		return BatchOptions{}
-	}
-	return *o.Batch
 }
 
 // withStepTimeout is like context.WithTimeout, but a timeout of 0 means none.
@@ -82,12 +73,11 @@ type Result struct {
 }
 
 // GetMany reads several keys. It leaves to Get the keys that fail, or that exceed the memory limit of a batch.
-func (c *Coordinator) GetMany(batchCtx context.Context, reqs []ReadRequest) []Result {
+func (c *Coordinator) GetMany(batchCtx context.Context, reqs []ReadRequest, o BatchOptions) []Result {
 	if len(reqs) == 0 {
 		return nil
 	}
-	timeout := reqs[0].batchOptions().Timeout
-	ctx, cancel := withStepTimeout(batchCtx, timeout)
+	ctx, cancel := withStepTimeout(batchCtx, o.Timeout)
 	defer cancel()
 	generation, err := c.begin()
 	if err != nil {
@@ -96,22 +86,22 @@ func (c *Coordinator) GetMany(batchCtx context.Context, reqs []ReadRequest) []Re
 	defer c.end(generation)
 	defer c.observeForeground(c.settings.Now())
 	results := slices.Repeat([]Result{{Alone: true}}, len(reqs))
-	plans := make([]requestPlan, len(reqs))
+	plans := make([]plan.Request, len(reqs))
 	valid := make([]*plan.Plan, len(reqs))
 	for i, req := range reqs {
-		if plans[i], err = c.planRequest(ctx, generation, req.Keyspace, req.Key, req.Options); err == nil {
+		if plans[i], err = c.planner.PlanRequest(ctx, generation, req.Keyspace, req.Key, req.Options); err == nil {
 			valid[i] = &plans[i].Plan
 		}
 	}
 	queryOf := func(i int) replicas.Query { return replicas.Query{Minimal: true, Memory: reqs[i].Memory} }
 	respond := func(ctx context.Context, i int, f replicas.Findings) {
-		resp, err := c.respondToRead(ctx, plans[i], f, reqs[i].Raw)
+		resp, err := c.viewer.RespondToRead(ctx, plans[i], f, reqs[i].Raw)
 		results[i] = Result{Answer: resp, Err: err}
 	}
 	var conflicts []int
 	var found []replicas.Findings
 	c.replicas.ReadMany(ctx, valid, queryOf, func(i int, f replicas.Findings) {
-		if plans[i].needsResolver(f.Object) {
+		if plans[i].NeedsResolver(f.Object) {
 			conflicts = append(conflicts, i)
 			found = append(found, f)
 			return
@@ -119,16 +109,11 @@ func (c *Coordinator) GetMany(batchCtx context.Context, reqs []ReadRequest) []Re
 		respond(ctx, i, f)
 	})
 	forEach(len(conflicts), maxParallelMerges, func(n int) {
-		ctx, cancel := withStepTimeout(batchCtx, timeout)
+		ctx, cancel := withStepTimeout(batchCtx, o.Timeout)
 		defer cancel()
 		if ctx.Err() == nil {
 			respond(ctx, conflicts[n], found[n])
 		}
 	})
 	return results
-}
-
-// needsResolver reports whether o has siblings for a resolver. Each such merge should have its own deadline.
-func (p *requestPlan) needsResolver(o causal.Object) bool {
-	return o.NeedsMerge() && p.Policy.Conflict == config.PolicyResolver
 }

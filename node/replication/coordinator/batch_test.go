@@ -14,6 +14,7 @@ import (
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator/internal/plan"
+	"dynamo/node/replication/coordinator/internal/problems"
 	"dynamo/node/replication/coordinator/internal/replicas"
 	"dynamo/node/storage/store"
 )
@@ -85,7 +86,7 @@ func TestBatchWriteQuorum(t *testing.T) {
 					t.Errorf("errors %v, want some: %t", errs, c.fails)
 				}
 				for _, err := range errs {
-					if e, ok := errors.AsType[*problem.Error](AsError(err)); err != nil && (!ok || !e.MaybeStored) {
+					if e, ok := errors.AsType[*problem.Error](problems.AsError(err)); err != nil && (!ok || !e.MaybeStored) {
 						t.Fatalf("%v does not say that the write may be stored", err)
 					}
 				}

@@ -1,7 +1,7 @@
 package coordinator
 
 // A batch stores a write with an idempotency key only if it is a first attempt. Any other takes the path of a
-// single write, which answers retries and refuses reused keys (retry.go). So does the queue of a run's host, if that
+// single write, which answers retries and refuses reused keys (direct/retry.go). So does the queue of a run's host, if that
 // node has the receipt. Two checks tell them apart:
 //
 //  1. One message to each primary looks for the receipts of all writes. It waits by the same rule as that of a
@@ -26,6 +26,7 @@ import (
 	"dynamo/internal/slicesx"
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/forward"
 	"dynamo/node/replication/coordinator/internal/plan"
 	"dynamo/node/replication/coordinator/internal/replicas"
 )
@@ -44,20 +45,20 @@ type batchLookup struct {
 func (l *batchLookup) needsHolder() bool {
 	isHolder := func(node string) bool { return slices.Contains(l.Holders, node) }
 	isFoundHere := isHolder(l.w.c.settings.Self) && !l.w.alwaysInRun()
-	return len(l.Holders) > 0 && !isFoundHere && !l.w.p.Voters().Majority(isHolder)
+	return len(l.Holders) > 0 && !isFoundHere && !l.w.Plan.Voters().Majority(isHolder)
 }
 
 // withoutRetries returns the writes that the batch may store. It answers those that have a receipt, and leaves out
 // those for which too few primaries have answered.
 func (b batchWriter) withoutRetries(writes []*batchWrite) []*batchWrite {
-	keyed := slicesx.Filter(writes, func(w *batchWrite) bool { return w.keyed })
+	keyed := slicesx.Filter(writes, func(w *batchWrite) bool { return w.Keyed })
 	if len(keyed) == 0 {
 		return writes
 	}
 	plans, ids := make([]*plan.Plan, len(keyed)), make([]causal.WriteID, len(keyed))
 	isRepeated := false
 	for i, w := range keyed {
-		plans[i], ids[i] = &w.p.Plan, w.id
+		plans[i], ids[i] = &w.Plan.Plan, w.ID
 		isRepeated = isRepeated || w.Repeated
 	}
 
@@ -66,7 +67,7 @@ func (b batchWriter) withoutRetries(writes []*batchWrite) []*batchWrite {
 	var retries []batchLookup
 	for i, check := range b.c.replicas.CheckReceipts(ctx, plans, ids, isRepeated) {
 		l := batchLookup{keyed[i], check}
-		l.w.isLookedUp = true
+		l.w.IsLookedUp = true
 		l.w.hasReceipt = len(l.Holders) > 0
 		staysInRun := l.w.alwaysInRun() && slices.Contains(l.Holders, l.w.host)
 		if (l.w.hasReceipt || l.Partial) && !staysInRun {
@@ -81,7 +82,7 @@ func (b batchWriter) withoutRetries(writes []*batchWrite) []*batchWrite {
 	return slicesx.Filter(writes, (*batchWrite).isOpen)
 }
 
-// answerRetry runs a write that has a receipt as a single one.
+// AnswerRetry runs a write that has a receipt as a single one.
 func (b batchWriter) answerRetry(l *batchLookup) {
 	w := l.w
 	_, cancel := b.step(b.options.Timeout, []*batchWrite{w})
@@ -90,8 +91,8 @@ func (b batchWriter) answerRetry(l *batchLookup) {
 		l.forwardToHolder()
 		return
 	}
-	w.isLookedUp = false // it needs the receipt itself
-	w.hasFreshCopy = false
+	w.IsLookedUp = false // it needs the receipt itself
+	w.HasFreshCopy = false
 	resp, err := w.execute()
 	if err != nil {
 		w.fail(err)
@@ -104,10 +105,10 @@ func (b batchWriter) answerRetry(l *batchLookup) {
 // because Write could miss the receipt and store it again.
 func (l *batchLookup) forwardToHolder() {
 	w := l.w
-	claimID := w.c.claims.begin()
-	defer w.c.claims.end(claimID)
+	claimID := w.c.forwarder.Claims.Begin()
+	defer w.c.forwarder.Claims.End(claimID)
 	out, err := w.forward(l.Holders, claimID, true)
-	if _, noneAccepted := errors.AsType[*forwardError](err); noneAccepted {
+	if _, noneAccepted := errors.AsType[*forward.Error](err); noneAccepted {
 		err = &problem.Error{
 			Code: problem.QuorumUnmet, Detail: "an earlier attempt of the write is only on a node that is unavailable; retry later",
 			Retryable: true, MaybeStored: true,
@@ -117,5 +118,5 @@ func (l *batchLookup) forwardToHolder() {
 		w.fail(err)
 		return
 	}
-	w.succeed(w.response(out))
+	w.succeed(w.c.outcomes.Response(&w.State, out))
 }

@@ -20,6 +20,8 @@ import (
 	"dynamo/node/cluster"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator/internal/calls"
+	"dynamo/node/replication/coordinator/internal/classify"
+	"dynamo/node/replication/coordinator/internal/outcome"
 )
 
 // Handover is the state of the hand-over of a slow node's queues. [slownode.Monitor] describes the methods.
@@ -40,43 +42,24 @@ const (
 	deadlineMargin = 100 * time.Millisecond
 )
 
-// aside returns the member that has handed over its queues, or "".
-func (c *Coordinator) aside() string {
-	if c.settings.Handover == nil {
-		return ""
-	}
-	return c.settings.Handover.Aside()
-}
-
-func (c *Coordinator) isAside() bool { return c.aside() == c.settings.Self }
-
-// withLast returns nodes with one of them moved to the end. It does not change nodes.
-func withLast(nodes []string, last string) []string {
-	i := slices.Index(nodes, last)
-	if i < 0 {
-		return nodes
-	}
-	return slices.Concat(nodes[:i], nodes[i+1:], nodes[i:i+1])
-}
-
 // coordinate executes the write on this node, unless it needs a queue that this node has handed over.
-func (w *write) coordinate() (outcome, error) {
+func (w *write) coordinate() (outcome.Outcome, error) {
 	h := w.c.settings.Handover
-	if h == nil || !w.boundForQueue() || w.localRound {
+	if h == nil || !w.boundForQueue() || w.LocalRound {
 		return w.coordinateHere()
 	}
-	sender := w.unclaimed.from
+	sender := w.unclaimed.From
 	mayRefuse := sender != "" && !h.HasInformed(sender)
-	if mayRefuse && w.c.isAside() && len(w.successors()) > 0 {
-		return outcome{}, handedOver()
+	if mayRefuse && w.c.hosts.IsAside() && len(w.successors()) > 0 {
+		return outcome.Outcome{}, handedOver()
 	}
 	if sender != "" && w.isOfferOf(sender) && w.mustStayOnSlowNode(w.c.settings.Members.Distance(sender)) {
-		return outcome{}, offerDeclined()
+		return outcome.Outcome{}, offerDeclined()
 	}
 	// The claim comes first, or a node that begins to drain would have to wait for it too.
-	if w.kind.alwaysQueued() {
+	if w.Kind.AlwaysQueued() {
 		if err := w.claim(); err != nil {
-			return outcome{}, err
+			return outcome.Outcome{}, err
 		}
 	}
 	if !h.TryEnter() {
@@ -91,22 +74,22 @@ func handedOver() error {
 }
 
 // coordinateDuringHandover is like coordinate, on a node whose queues are moving or elsewhere.
-func (w *write) coordinateDuringHandover(mayRefuse bool) (outcome, error) {
+func (w *write) coordinateDuringHandover(mayRefuse bool) (outcome.Outcome, error) {
 	h := w.c.settings.Handover
 	if len(w.successors()) == 0 {
 		return w.coordinateHere()
 	}
 	// Without the claim, the sender would ask the next primary while the write waits here.
 	if err := w.claim(); err != nil {
-		return outcome{}, err
+		return outcome.Outcome{}, err
 	}
-	w.hasFreshCopy = false
-	if w.c.enterQueues(w.ctx, w.c.peers.LongestRoundTrip(w.successors()...)) {
+	w.HasFreshCopy = false
+	if w.c.enterQueues(w.Ctx, w.c.peers.LongestRoundTrip(w.successors()...)) {
 		defer h.Leave()
 		return w.coordinateHere()
 	}
 	if mayRefuse {
-		return outcome{}, handedOver()
+		return outcome.Outcome{}, handedOver()
 	}
 	if out, isTaken, err := w.offerToSuccessors(); isTaken {
 		return out, err
@@ -123,10 +106,10 @@ func (c *Coordinator) enterQueues(ctx context.Context, roundTrip time.Duration) 
 
 // hostOrder returns the nodes that may run the write's queue, in the order in which they do.
 func (w *write) hostOrder() []string {
-	if w.hintFor != "" {
-		return w.p.Fallbacks()
+	if w.HintFor != "" {
+		return w.Plan.Fallbacks()
 	}
-	return w.p.Primaries()
+	return w.Plan.Primaries()
 }
 
 // successors returns the reachable nodes that run the key's queue when this one does not.
@@ -138,22 +121,22 @@ func (w *write) successors() []string {
 // isOfferOf reports whether a node has forwarded the write only because it is aside.
 func (w *write) isOfferOf(sender string) bool {
 	nodes := w.hostOrder()
-	return sender == w.c.aside() && slices.Contains(nodes[:slices.Index(nodes, w.c.settings.Self)+1], sender)
+	return sender == w.c.hosts.Aside() && slices.Contains(nodes[:slices.Index(nodes, w.c.settings.Self)+1], sender)
 }
 
 // mustStayOnSlowNode reports whether the write would miss its deadline on any other node. If its quorum needs the slow
 // node, each of its steps there takes a slow round trip too.
 func (w *write) mustStayOnSlowNode(roundTrip time.Duration) bool {
-	c, p := w.c, &w.p
-	isNeeded := len(c.peers.Reachable(p.Primaries())) <= max(p.R, p.W, p.majority())
-	return isNeeded && time.Until(c.peers.Deadline(w.ctx)) < (offerRoundTrips+ownRoundTrips)*roundTrip+deadlineMargin
+	c, p := w.c, &w.Plan
+	isNeeded := len(c.peers.Reachable(p.Primaries())) <= max(p.R, p.W, p.Majority())
+	return isNeeded && time.Until(c.peers.Deadline(w.Ctx)) < (offerRoundTrips+ownRoundTrips)*roundTrip+deadlineMargin
 }
 
 // isTooUrgentToOffer reports whether the write has no time for the round trips of an offer, but may succeed on this node,
 // which can be its whole write quorum.
 func (w *write) isTooUrgentToOffer(roundTrip time.Duration) bool {
-	mayNeedNoOther := w.p.W == 1 || w.p.LocalW
-	return mayNeedNoOther && time.Until(w.c.peers.Deadline(w.ctx)) < offerRoundTrips*roundTrip+deadlineMargin
+	mayNeedNoOther := w.Plan.W == 1 || w.Plan.LocalW
+	return mayNeedNoOther && time.Until(w.c.peers.Deadline(w.Ctx)) < offerRoundTrips*roundTrip+deadlineMargin
 }
 
 // offerDeclined is the answer to an offer if mustStayOnSlowNode is true. The slow node is the last to learn that another
@@ -163,38 +146,38 @@ func offerDeclined() error {
 }
 
 // offerToSuccessors forwards the write. If isTaken is false, no other node has stored it, and none still can.
-func (w *write) offerToSuccessors() (out outcome, isTaken bool, err error) {
-	c, p, nodes := w.c, &w.p, w.successors()
+func (w *write) offerToSuccessors() (out outcome.Outcome, isTaken bool, err error) {
+	c, p, nodes := w.c, &w.Plan, w.successors()
 	roundTrip := c.peers.LongestRoundTrip(nodes...)
 	if w.mustStayOnSlowNode(roundTrip) || w.isTooUrgentToOffer(roundTrip) {
-		return outcome{}, false, nil
+		return outcome.Outcome{}, false, nil
 	}
 	// A write that needs no other primary must succeed even if this node has just been cut off. Its read then takes
 	// a hedge delay to find that out.
-	patience := time.Until(c.peers.Deadline(w.ctx))
-	mayUseFallbacks := p.Sloppy && len(p.Fallbacks()) > 0 && !needsVote(p, w.kind)
+	patience := time.Until(c.peers.Deadline(w.Ctx))
+	mayUseFallbacks := p.Sloppy && len(p.Fallbacks()) > 0 && !classify.NeedsVote(p, w.Kind)
 	if p.W == 1 || mayUseFallbacks {
 		patience = max(patience-c.peers.HedgeDelay(nodes...), roundTrip+calls.BaseHedgeDelay)
 	}
 
-	claimID := c.claims.begin()
-	defer c.claims.end(claimID)
-	ctx, cancel := context.WithCancel(w.ctx)
+	claimID := c.forwarder.Claims.Begin()
+	defer c.forwarder.Claims.End(claimID)
+	ctx, cancel := context.WithCancel(w.Ctx)
 	defer cancel()
 	checked := make(chan struct{})
 	timer := time.AfterFunc(patience, func() {
 		defer close(checked)
-		if c.claims.denyIfUnclaimed(claimID, nodes) {
+		if c.forwarder.Claims.DenyIfUnclaimed(claimID, nodes) {
 			cancel()
 		}
 	})
 	offer := *w
-	offer.ctx = ctx
+	offer.Ctx = ctx
 	out, err = offer.forward(nodes, claimID, true)
 	if !timer.Stop() {
 		<-checked // the claim must stay open until then
 	}
-	isTaken = err == nil || !c.claims.take(claimID, c.settings.Self)
+	isTaken = err == nil || !c.forwarder.Claims.Take(claimID, c.settings.Self)
 	return out, isTaken, err
 }
 

@@ -27,11 +27,15 @@ type instantCluster struct {
 	writes int
 }
 
-func (s *instantCluster) View() *cluster.View         { return s.view }
-func (*instantCluster) Reachable(string) bool         { return true }
-func (*instantCluster) Observe(string, error)         {}
+func (s *instantCluster) View() *cluster.View { return s.view }
+
+func (*instantCluster) Reachable(string) bool { return true }
+
+func (*instantCluster) Observe(string, error) {}
+
 func (*instantCluster) Distance(string) time.Duration { return 0 }
-func (*instantCluster) Farness(string) int            { return 0 }
+
+func (*instantCluster) Farness(string) int { return 0 }
 
 func (s *instantCluster) Write(_ context.Context, _ []replica.Write, onSync func(error)) []replica.Result {
 	s.writes++
@@ -86,7 +90,7 @@ func TestWriteIsNotAppliedAfterItsDeadline(t *testing.T) {
 	if _, err := c.Write(ctx, req); err == nil || s.writes > 0 {
 		t.Fatalf("a single write: got %v after %d local writes", err, s.writes)
 	}
-	if results := c.WriteMany(ctx, []WriteRequest{req}); !results[0].Alone || s.writes > 0 {
+	if results := c.WriteMany(ctx, []WriteRequest{req}, BatchOptions{}); !results[0].Alone || s.writes > 0 {
 		t.Errorf("a batch: got %+v after %d local writes", results[0], s.writes)
 	}
 }

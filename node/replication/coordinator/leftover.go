@@ -19,6 +19,7 @@ import (
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator/internal/calls"
+	"dynamo/node/replication/coordinator/internal/problems"
 	"dynamo/node/storage/store"
 )
 
@@ -124,14 +125,14 @@ func (c *Coordinator) requestCompletion(ctx context.Context, ref store.Ref) erro
 	if !inUse {
 		return nil // the proposal stays in the trash with its keyspace
 	}
-	p, err := c.plan(0, ks.Name, ref.Key, Options{})
+	p, err := c.planner.Plan(0, ks.Name, ref.Key, Options{})
 	if err != nil {
 		return err
 	}
 	if !p.Voters().Majority(c.settings.Members.Reachable) {
 		return nil
 	}
-	host := c.queueHost(p.Primaries())
+	host := c.hosts.First(p.Primaries())
 	// If this node is the one that was cut off, it is the other primaries that seem to have returned.
 	hasJustReturned := c.settings.Silent != nil && slices.ContainsFunc(c.peers.Reachable(p.Primaries()), c.settings.Silent)
 	if hasJustReturned {
@@ -156,21 +157,20 @@ func (c *Coordinator) HandleComplete(ctx context.Context, m *wire.Complete) (wir
 		return nil, err
 	}
 	defer c.end(generation)
-	p, err := c.planForwarded(generation, m.Target, Options{})
+	p, err := c.planner.PlanForwarded(generation, m.Target, Options{})
 	if err != nil {
 		return nil, err
 	}
 	if !p.IsPrimary(c.settings.Self) {
-		return nil, notPrimary()
+		return nil, problems.NotPrimary()
 	}
 	// The sender cannot tell for how long this node has passed writes on to the next primary; see checkModule.
 	hasJustStarted := c.settings.StartedWithin != nil && c.settings.StartedWithin(abandonedAge)
 	if hasJustStarted {
 		return nil, hostIsChanging()
 	}
-	p.Voted = true
-	if _, err := c.queues.run(&queueEntry{task: taskCompleteRound, write: write{c: c, ctx: ctx, p: p}}); err != nil {
-		return nil, AsError(err)
+	if err := c.queues.CompleteRound(ctx, p); err != nil {
+		return nil, problems.AsError(err)
 	}
 	return &wire.Ack{}, nil
 }

@@ -22,14 +22,14 @@ package coordinator
 
 import (
 	"errors"
-	"slices"
 	"time"
 
-	"dynamo/node/model/causal"
 	"dynamo/node/model/quorum"
-	"dynamo/node/model/wire"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator/internal/calls"
+	"dynamo/node/replication/coordinator/internal/classify"
+	"dynamo/node/replication/coordinator/internal/outcome"
+	"dynamo/node/replication/coordinator/internal/problems"
 )
 
 const (
@@ -43,43 +43,37 @@ const (
 
 // mayRunLocalRound reports whether this node, which is a primary, should try a local round for the write.
 func (w *write) mayRunLocalRound() bool {
-	c, p := w.c, &w.p
-	isKeyedPutOrDelete := w.keyed && !w.Operation && w.correction == nil
+	c, p := w.c, &w.Plan
+	isKeyedPutOrDelete := w.Keyed && !w.Operation && w.Correction == nil
 	isMoving := p.IsMoving()
-	if !isKeyedPutOrDelete || !needsVote(p, w.kind) || isMoving || w.excludesPlainWrites() {
+	if !isKeyedPutOrDelete || !classify.NeedsVote(p, w.Kind) || isMoving || w.ExcludesPlainWrites() {
 		return false
 	}
 	// The promises show only that this node reaches a majority. The node with the queue may reach more.
 	if max(p.R, p.W) > quorum.Majority(len(p.Primaries())) {
 		return false
 	}
-	hostsQueue := len(c.queueHosts(p.Primaries())) == 0
-	isShortOfTime := time.Until(c.peers.Deadline(w.ctx)) < minRoundTripsLeft*c.proposer.RoundTripTime(&p.Plan)
+	hostsQueue := len(c.hosts.Before(p.Primaries())) == 0
+	isShortOfTime := time.Until(c.peers.Deadline(w.Ctx)) < minRoundTripsLeft*c.proposer.RoundTripTime(&p.Plan)
 	if hostsQueue || isShortOfTime {
 		return false
 	}
-	own, err := w.readLocalCopy()
-	if err != nil || own.isLost {
+	own, err := c.learner.ReadLocalCopy(&w.State)
+	if err != nil || own.IsLost {
 		return false
 	}
-	if own.object.IsZero() {
+	if own.Object.IsZero() {
 		pauseEnd := c.localPauseEnd.Load()
 		return pauseEnd == nil || calls.Now().After(*pauseEnd)
 	}
-	return c.isOnlyWriter(p.Target, own.object)
-}
-
-// isOnlyWriter reports whether this node has proposed all writes that o has seen. That is true if there are none.
-func (c *Coordinator) isOnlyWriter(t wire.Target, o causal.Object) bool {
-	self := c.settings.ProposalNode(t)
-	return !slices.ContainsFunc(o.Context, func(s causal.Seen) bool { return s.Actor.Node != self })
+	return c.queues.IsOnlyWriter(p.Target, own.Object)
 }
 
 // tryLocalRound runs the write in this node's queue, for one round. If done is false, the attempt never takes
 // effect, and the caller should route the write as usual.
-func (w *write) tryLocalRound() (out outcome, done bool, err error) {
+func (w *write) tryLocalRound() (out outcome.Outcome, done bool, err error) {
 	attempt := *w
-	attempt.localRound = true
+	attempt.LocalRound = true
 	out, err = attempt.coordinate()
 	e, failed := errors.AsType[*problem.Error](err)
 	if !failed || e.MaybeStored {
@@ -89,5 +83,5 @@ func (w *write) tryLocalRound() (out outcome, done bool, err error) {
 		w.c.localPauseEnd.Store(new(calls.Now().Add(localRoundPause)))
 		return out, false, err
 	}
-	return out, refusalCode(err) == "", err
+	return out, problems.RefusalCode(err) == "", err
 }

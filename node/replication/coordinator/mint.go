@@ -14,6 +14,9 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/model/wire"
 	"dynamo/node/replication/coordinator/internal/calls"
+	"dynamo/node/replication/coordinator/internal/forward"
+	"dynamo/node/replication/coordinator/internal/learn"
+	"dynamo/node/replication/coordinator/internal/problems"
 	"dynamo/node/replication/replica"
 	"dynamo/node/storage/store"
 )
@@ -34,8 +37,8 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 		if w.boundForQueue() {
 			continue
 		}
-		local, err := w.planLocal()
-		if err != nil || local.planned.Retry {
+		local, err := w.c.direct.PlanLocal(&w.State)
+		if err != nil || local.Planned.Retry {
 			w.skip(err) // Write marks it as replayed, or reports the error
 			continue
 		}
@@ -49,7 +52,7 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 		}
 		accepted = append(accepted, w)
 		updates = append(updates, local.Write)
-		planned = append(planned, local.planned)
+		planned = append(planned, local.Planned)
 	}
 	if len(accepted) == 0 || calls.CheckDeadline(b.ctx) != nil {
 		return
@@ -64,12 +67,12 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 		switch {
 		case r.Err == nil:
 			w.written = &r.Written
-			w.succeed(w.response(w.outcomeOf(planned[i], r.Written)))
+			w.succeed(w.c.outcomes.Response(&w.State, w.c.direct.OutcomeOf(&w.State, planned[i], r.Written)))
 		case errors.Is(r.Err, replica.ErrHasReceipt):
 			w.skip(r.Err) // Write answers the retry
 		case errors.Is(r.Err, replica.ErrOldActors):
 			w.skip(r.Err) // Write chooses another primary; see preferredWriters
-		case refusalCode(r.Err) != "", errors.Is(r.Err, replica.ErrContended), errors.Is(r.Err, replica.ErrFutureTimestamp):
+		case problems.RefusalCode(r.Err) != "", errors.Is(r.Err, replica.ErrContended), errors.Is(r.Err, replica.ErrFutureTimestamp):
 			w.skip(r.Err)
 		default:
 			w.fail(r.Err)
@@ -79,8 +82,8 @@ func (b batchWriter) mintLocally(writes []*batchWrite, onSync func(error)) {
 
 // skip leaves a write that has stored nothing to the key's queue if the key is busy, and otherwise to Write.
 func (w *batchWrite) skip(reason error) {
-	w.busy = errors.Is(reason, replica.ErrContended)
-	if !w.busy {
+	w.Busy = errors.Is(reason, replica.ErrContended)
+	if !w.Busy {
 		w.leaveAlone()
 	}
 }
@@ -88,12 +91,12 @@ func (w *batchWrite) skip(reason error) {
 // withCurrentCopies returns the writes for which this node's copy has all that they need. Write catches up for
 // the others.
 func (b batchWriter) withCurrentCopies(writes []*batchWrite) []*batchWrite {
-	needsOf := func(w *batchWrite) needs {
-		w.hasFreshCopy = false // the batch has waited since it accepted the write
-		return w.localNeeds()
+	needsOf := func(w *batchWrite) learn.Needs {
+		w.HasFreshCopy = false // the batch has waited since it accepted the write
+		return w.c.learner.LocalNeeds(&w.State)
 	}
 	return b.gather(writes, needsOf, func(_ context.Context, w *batchWrite, o causal.Object) bool {
-		return w.known.Context.Covers(o.Context)
+		return w.Known.Context.Covers(o.Context)
 	})
 }
 
@@ -101,24 +104,24 @@ func (b batchWriter) withCurrentCopies(writes []*batchWrite) []*batchWrite {
 // toward W like any other replica, by acknowledging the object.
 func (b batchWriter) mintRemotely(node string, writes []*batchWrite, hedgeDelay time.Duration) {
 	c := b.c
-	m := &wire.Mint{Claim: c.claims.begin()}
-	defer c.claims.end(m.Claim)
+	m := &wire.Mint{Claim: c.forwarder.Claims.Begin()}
+	defer c.forwarder.Claims.End(m.Claim)
 	for i, w := range writes {
 		m.Changes = append(m.Changes, w.encode(0)) // the claim of the Mint covers all of them
-		if !w.keyed {
+		if !w.Keyed {
 			continue
 		}
 		if m.IDs == nil {
 			m.IDs = make([]causal.WriteID, len(writes))
 		}
-		m.IDs[i] = w.id
+		m.IDs[i] = w.ID
 	}
-	f := forwarder{c: c, claimID: m.Claim, message: m, nodes: []string{node}, canGiveUp: true, minDelay: hedgeDelay}
-	reply, err := peer.As[*wire.MintReply](f.run(b.ctx))
+	f := forward.Call{Via: c.forwarder, ClaimID: m.Claim, Message: m, Nodes: []string{node}, CanGiveUp: true, MinDelay: hedgeDelay}
+	reply, err := peer.As[*wire.MintReply](f.Run(b.ctx))
 	if err != nil {
 		// If the node has not claimed the message, it has stored nothing, and the writes are left to Write.
-		_, notAccepted := errors.AsType[*forwardError](err)
-		if notAccepted || c.claims.denyIfUnclaimed(m.Claim, f.nodes) {
+		_, notAccepted := errors.AsType[*forward.Error](err)
+		if notAccepted || c.forwarder.Claims.DenyIfUnclaimed(m.Claim, f.Nodes) {
 			return
 		}
 	} else if len(reply.Results) != len(writes) {
@@ -151,11 +154,7 @@ func (w *batchWrite) setMinted(m *wire.Minted) {
 		return
 	}
 	w.written = &written
-	w.succeed(responseOf(m))
-}
-
-func responseOf(m *wire.Minted) Response {
-	return Response{Token: m.Token, ETag: m.ETag, Inexact: m.Inexact, ExpiresMs: m.ExpiresMs}
+	w.succeed(Response{Result: m.Result})
 }
 
 // minted is the inverse of setMinted.
@@ -166,8 +165,7 @@ func (w *batchWrite) minted() *wire.Minted {
 	if w.result.Err != nil {
 		return &wire.Minted{Failure: &wire.Failure{Why: *calls.AsProblem(w.result.Err)}}
 	}
-	resp := &w.result.Answer
-	m := &wire.Minted{Token: resp.Token, ETag: resp.ETag, Inexact: resp.Inexact, ExpiresMs: resp.ExpiresMs}
+	m := &wire.Minted{Result: w.result.Answer.Result}
 	if w.needsReplication() {
 		m.Object = w.written.Bytes()
 	}
@@ -175,8 +173,8 @@ func (w *batchWrite) minted() *wire.Minted {
 }
 
 // serveClaimed claims a message with writes of a batch, and then calls serve. It ignores duplicates.
-func (c *Coordinator) serveClaimed(ctx context.Context, id forwardID, serve func(generation uint64) wire.Message) (wire.Message, error) {
-	return c.dedup.once(ctx, id, func() (wire.Message, error) {
+func (c *Coordinator) serveClaimed(ctx context.Context, id forward.ID, serve func(generation uint64) wire.Message) (wire.Message, error) {
+	return c.forwarder.Dedup.Once(ctx, id, func() (wire.Message, error) {
 		if err := c.checkDisk(); err != nil {
 			return nil, err
 		}
@@ -185,7 +183,7 @@ func (c *Coordinator) serveClaimed(ctx context.Context, id forwardID, serve func
 			return nil, err
 		}
 		defer c.end(generation)
-		if err := c.requestClaim(ctx, id); err != nil {
+		if err := c.forwarder.RequestClaim(ctx, id); err != nil {
 			return nil, err
 		}
 		return serve(generation), nil
@@ -194,7 +192,7 @@ func (c *Coordinator) serveClaimed(ctx context.Context, id forwardID, serve func
 
 // HandleMint applies writes of a batch that another node coordinates.
 func (c *Coordinator) HandleMint(ctx context.Context, from string, m *wire.Mint) (wire.Message, error) {
-	return c.serveClaimed(ctx, forwardID{from: from, claimID: m.Claim}, func(generation uint64) wire.Message {
+	return c.serveClaimed(ctx, forward.ID{From: from, ClaimID: m.Claim}, func(generation uint64) wire.Message {
 		writer := batchWriter{c: c, ctx: ctx}
 		writes := make([]batchWrite, len(m.Changes))
 		writer.mintLocally(writer.acceptMint(generation, m, writes), nil)
@@ -214,15 +212,15 @@ func (b batchWriter) acceptMint(generation uint64, m *wire.Mint, writes []batchW
 	size := 0
 	for i, encoded := range m.Changes {
 		w, err := c.acceptForwarded(b.ctx, generation, encoded)
-		if err != nil || !w.p.IsPrimary(c.settings.Self) {
+		if err != nil || !w.Plan.IsPrimary(c.settings.Self) {
 			continue
 		}
 		if hasID := len(m.IDs) > 0 && m.IDs[i] != (causal.WriteID{}); hasID {
-			w.id = m.IDs[i]
-			w.isLookedUp = true
+			w.ID = m.IDs[i]
+			w.IsLookedUp = true
 		}
-		own, err := w.readLocalCopy()
-		size += causal.SizeOf(own.object)
+		own, err := w.c.learner.ReadLocalCopy(&w.State)
+		size += causal.SizeOf(own.Object)
 		if size > maxMintBytes {
 			break
 		}

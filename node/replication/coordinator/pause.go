@@ -64,7 +64,7 @@ func (c *Coordinator) HandlePauseWrites(ctx context.Context, m *wire.PauseWrites
 // isPaused reports whether a write must wait. A pause has done its job once this node knows of the switch.
 func (c *Coordinator) isPaused(req *WriteRequest) bool {
 	all := c.pauses.all.Load()
-	if all == nil || req.replacesSiblings {
+	if all == nil || req.ReplacesSiblings {
 		return false
 	}
 	ks, ok := c.settings.Members.View().Keyspace(req.Keyspace)

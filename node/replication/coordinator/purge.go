@@ -8,8 +8,11 @@ import (
 	"dynamo/node/config"
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/plan"
+	"dynamo/node/replication/coordinator/internal/problems"
 	"dynamo/node/replication/coordinator/internal/replicas"
 	"dynamo/node/replication/coordinator/internal/rounds"
+	"dynamo/node/replication/coordinator/internal/view"
 	"dynamo/node/replication/replica"
 )
 
@@ -39,7 +42,7 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 	var erasedOn []string
 	for purges := 0; ; purges++ {
 		// A purge can take seconds. A node that has become a primary meanwhile may have received the values.
-		p, err = c.planForwarded(p.Generation, p.Target, req.Options)
+		p, err = c.planner.PlanForwarded(p.Generation, p.Target, req.Options)
 		if err != nil {
 			return err
 		}
@@ -47,7 +50,7 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 		o := f.Object
 		switch {
 		case err != nil:
-			return AsError(err)
+			return problems.AsError(err)
 		case o.IsZero() || (slices.Equal(erasedOn, p.Primaries()) && isErased(o)):
 			return nil
 		case purges == maxPurges:
@@ -59,7 +62,7 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 		o = o.Erase(uint64(c.settings.Timestamp().UnixMilli()))
 		m := replica.Written{Object: o}.Message(p.Target, p.Durability())
 		if err := c.replicas.Replicate(ctx, &p.Plan, m, nil, c.peers.Deadline(ctx), nil).Wait(); err != nil {
-			return AsError(err)
+			return problems.AsError(err)
 		}
 		erasedOn = p.Primaries()
 		if err := c.deleteErased(ctx, p, req, o); err != nil {
@@ -70,7 +73,7 @@ func (c *Coordinator) Purge(ctx context.Context, req ReadRequest) error {
 
 // completeBeforePurge asks for a round without a write. It repeats one that has been outbid, or that a primary
 // has refused for the moment.
-func (c *Coordinator) completeBeforePurge(ctx context.Context, p requestPlan) error {
+func (c *Coordinator) completeBeforePurge(ctx context.Context, p plan.Request) error {
 	deadline := c.peers.Deadline(ctx)
 	backoffLimit := rounds.FirstBackoff
 	for {
@@ -84,7 +87,7 @@ func (c *Coordinator) completeBeforePurge(ctx context.Context, p requestPlan) er
 
 // deleteErased writes a tombstone over the markers of o. Markers are not siblings, so without it an earlier
 // context would cover the whole key, and any replica would store its write unchecked.
-func (c *Coordinator) deleteErased(ctx context.Context, p requestPlan, req ReadRequest, o causal.Object) error {
+func (c *Coordinator) deleteErased(ctx context.Context, p plan.Request, req ReadRequest, o causal.Object) error {
 	if !c.settings.Merger.Exact(p.Policy) {
 		// No write is refused for its context here. Under lww, a tombstone would also replace the marker
 		// before a replica that is down has received it.
@@ -92,7 +95,7 @@ func (c *Coordinator) deleteErased(ctx context.Context, p requestPlan, req ReadR
 	}
 	_, err := c.Write(ctx, WriteRequest{
 		Keyspace: req.Keyspace, Key: req.Key, Options: req.Options,
-		Token: c.encodeToken(p, exactToken(o, Response{}), o),
+		Token: c.tokens.Encode(p, view.ExactToken(o, Response{}), o),
 		Value: causal.Value{Deleted: true},
 	})
 	return err

@@ -12,8 +12,10 @@ import (
 	"dynamo/node/merging/conflict"
 	"dynamo/node/model/causal"
 	"dynamo/node/model/wire"
+	"dynamo/node/replication/coordinator/internal/plan"
 	"dynamo/node/replication/coordinator/internal/replicas"
 	"dynamo/node/replication/coordinator/internal/scan"
+	"dynamo/node/replication/coordinator/internal/view"
 	"dynamo/node/replication/memory"
 	"dynamo/resolver"
 )
@@ -31,7 +33,7 @@ type (
 // Reading is a request that reads a key or a keyspace. Its methods are safe for concurrent use.
 type Reading struct {
 	c       *Coordinator
-	p       requestPlan
+	p       plan.Request
 	options Options
 }
 
@@ -104,14 +106,14 @@ func (r *Reading) Read(ctx context.Context, mem *memory.Reservation) (Copy, erro
 
 // ReadKey is like Read, for any key of the keyspace.
 func (r *Reading) ReadKey(ctx context.Context, key []byte, mem *memory.Reservation) (Copy, error) {
-	p, err := r.c.plan(r.p.Generation, r.p.Keyspace.Name, key, Options{R: Quorum(r.p.AskedR), PrimariesOnly: !r.p.Sloppy})
+	p, err := r.c.planner.Plan(r.p.Generation, r.p.Keyspace.Name, key, Options{R: r.p.AskedR, PrimariesOnly: !r.p.Sloppy})
 	if err != nil {
 		return Copy{}, err
 	}
 	return r.c.readCopy(ctx, &p, mem)
 }
 
-func (c *Coordinator) readCopy(ctx context.Context, p *requestPlan, mem *memory.Reservation) (Copy, error) {
+func (c *Coordinator) readCopy(ctx context.Context, p *plan.Request, mem *memory.Reservation) (Copy, error) {
 	f, err := c.replicas.Read(ctx, &p.Plan, replicas.Query{Memory: mem})
 	return Copy{Object: f.Object, Partial: f.Partial, ReservedBytes: f.ReservedBytes}, err
 }
@@ -136,7 +138,7 @@ func (r *Reading) At(key []byte, o causal.Object) (at Reading, err error) {
 	at = *r
 	at.p.Target.Key = key
 	if o.NeedsMerge() { // only a merge needs the replicas of the key itself
-		at.p, err = r.c.plan(r.p.Generation, r.p.Keyspace.Name, key, r.options)
+		at.p, err = r.c.planner.Plan(r.p.Generation, r.p.Keyspace.Name, key, r.options)
 		at.p.NowMs = r.p.NowMs
 	}
 	return at, err
@@ -144,12 +146,12 @@ func (r *Reading) At(key []byte, o causal.Object) (at Reading, err error) {
 
 // Respond returns the response to a GET that has read o.
 func (r *Reading) Respond(ctx context.Context, path conflict.Path, o causal.Object) (Response, error) {
-	return r.c.respond(ctx, path, r.p, o, false)
+	return r.c.viewer.Respond(ctx, path, r.p, o, false)
 }
 
 // Show is like Respond, but makes no context.
 func (r *Reading) Show(ctx context.Context, path conflict.Path, o causal.Object) (Response, error) {
-	resp, _, err := r.c.show(ctx, path, r.p, o, false)
+	resp, _, err := r.c.viewer.Show(ctx, path, r.p, o, false)
 	return resp, err
 }
 
@@ -157,13 +159,13 @@ func (r *Reading) Show(ctx context.Context, path conflict.Path, o causal.Object)
 // queue, and does not wait for that. It fails only if ctx has ended.
 func (r *Reading) Merge(ctx context.Context, o causal.Object) (conflict.Result, error) {
 	c, p := r.c, r.p
-	p.Policy = c.readerPolicy(p)
+	p.Policy = c.viewer.ReaderPolicy(p)
 	res := c.settings.Merger.Merge(ctx, conflict.PathExplain, p.Policy, p.Target.Key, o)
 	if res.Code == string(resolver.CodeCanceled) && ctx.Err() != nil {
 		return res, ctx.Err()
 	}
 	if res.Long {
-		c.checkpoints.startIfNeeded(p, o)
+		c.viewer.StartCheckpoint(p, o)
 	}
 	return res, nil
 }
@@ -181,19 +183,19 @@ type Diagnosis struct {
 func (r *Reading) Diagnose(ctx context.Context, o causal.Object) Diagnosis {
 	c, p := r.c, r.p
 	o = p.Visible(o).WithoutMarkers()
-	p.Policy.Brief = c.storesCheckpoints(p)
+	p.Policy.Brief = c.viewer.StoresCheckpoints(p)
 	res := c.settings.Merger.Merge(ctx, conflict.PathConflicts, p.Policy, p.Target.Key, o)
-	d := Diagnosis{Count: res.Count, Merged: res.Merged, Since: conflictBegan(o)}
+	d := Diagnosis{Count: res.Count, Merged: res.Merged, Since: view.ConflictBegan(o)}
 	if res.Long {
 		d.Count = len(o.Versions)
-		c.checkpoints.startIfNeeded(p, o)
+		c.viewer.StartCheckpoint(p, o)
 		if failure, ok := c.findMissingHistory(ctx, p, o); ok {
 			res = failure
 		}
 	}
-	c.noteMerge(ctx, &p, o, res)
+	c.viewer.NoteMerge(ctx, &p, o, res)
 	if res.Kind == conflict.Conflict {
-		d.Why, d.Detail = cmp.Or(FailureCode(res), conflict.CodeNoResolver), res.Detail
+		d.Why, d.Detail = cmp.Or(view.FailureCode(res), conflict.CodeNoResolver), res.Detail
 		if d.Why == string(resolver.CodeCanceled) {
 			d.Why = conflict.CodePending // the request has run out of time, and nothing has failed
 		}
@@ -203,10 +205,10 @@ func (r *Reading) Diagnose(ctx context.Context, o causal.Object) Diagnosis {
 
 // findMissingHistory begins a long merge, which fails early if its versions are gone. No checkpoint ends such a
 // conflict, so it must not be listed as pending.
-func (c *Coordinator) findMissingHistory(ctx context.Context, p requestPlan, o causal.Object) (_ conflict.Result, found bool) {
+func (c *Coordinator) findMissingHistory(ctx context.Context, p plan.Request, o causal.Object) (_ conflict.Result, found bool) {
 	ctx, cancel := context.WithTimeout(ctx, min(replicas.HistoryTimeout, time.Until(c.peers.Deadline(ctx))/8))
 	defer cancel()
 	p.Policy.Brief = false
 	res := c.settings.Merger.Merge(ctx, conflict.PathConflicts, p.Policy, p.Target.Key, o)
-	return res, FailureCode(res) == conflict.CodeHistoryMissing && ctx.Err() == nil
+	return res, view.FailureCode(res) == conflict.CodeHistoryMissing && ctx.Err() == nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"dynamo/node/merging/conflict"
 	"dynamo/node/model/causal"
+	"dynamo/node/replication/coordinator/internal/problems"
 )
 
 // Siblings is a key whose versions lww would reduce to one, and what a read shows of it.
@@ -27,20 +28,20 @@ func (c *Coordinator) ReadSiblings(ctx context.Context, keyspace string, key []b
 	defer c.end(p.Generation)
 	found, err := c.readCopy(ctx, &p, nil)
 	if err != nil {
-		return nil, AsError(err)
+		return nil, problems.AsError(err)
 	}
 	// The marker of an expired value counts as a sibling, because lww prefers it to an older value.
 	if !found.Object.NeedsMerge() || !p.Visible(found.Object).WithoutMarkers().HasValue() {
 		return nil, nil
 	}
-	shown, err := c.respond(ctx, conflict.PathConflicts, p, found.Object, false)
+	shown, err := c.viewer.Respond(ctx, conflict.PathConflicts, p, found.Object, false)
 	switch {
 	case err != nil:
-		return nil, AsError(err)
+		return nil, problems.AsError(err)
 	case (&conflict.Failure{Code: shown.ResolverError}).Transient():
-		return nil, resolverNotReady(errors.New(shown.ResolverMessage))
+		return nil, problems.ResolverNotReady(errors.New(shown.ResolverMessage))
 	}
-	req := WriteRequest{Keyspace: keyspace, Key: key, Options: all, Token: shown.Token, hasDeadline: true, replacesSiblings: true}
+	req := WriteRequest{Keyspace: keyspace, Key: key, Options: all, Token: shown.Token, HasDeadline: true, ReplacesSiblings: true}
 	return &Siblings{c: c, req: req, shown: shown, hasDefaultTTL: p.Keyspace.TTL > 0}, nil
 }
 

@@ -8,6 +8,8 @@ import (
 	"dynamo/node/merging/replay"
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
+	"dynamo/node/replication/coordinator/internal/plan"
+	"dynamo/node/replication/coordinator/internal/problems"
 	"dynamo/node/replication/coordinator/internal/replicas"
 )
 
@@ -22,7 +24,7 @@ type Snapshot struct {
 	Log replay.Log
 
 	c       *Coordinator
-	p       requestPlan
+	p       plan.Request
 	request ReadRequest
 	// stored is the object as the replicas have it, without the markers of Object.
 	stored  causal.Object
@@ -46,7 +48,7 @@ func (c *Coordinator) ReadSnapshot(ctx context.Context, req ReadRequest) (*Snaps
 	defer cancel()
 	f, err := c.replicas.Read(readCtx, &p.Plan, replicas.Query{Memory: req.Memory})
 	if err != nil {
-		return nil, AsError(err)
+		return nil, problems.AsError(err)
 	}
 	log := c.replicas.NewLog(ctx, &p.Plan)
 	log.Memory = req.Memory
@@ -79,7 +81,7 @@ func (s *Snapshot) Bindings() []cluster.Binding { return s.p.View.Bindings(s.p.K
 // Current returns what a read shows, without a context. It removes the siblings that the read leaves
 // out from s.Object.
 func (s *Snapshot) Current(ctx context.Context) (Response, error) {
-	resp, o, err := s.c.show(ctx, conflict.PathConflicts, s.p, s.stored, false)
+	resp, o, err := s.c.viewer.Show(ctx, conflict.PathConflicts, s.p, s.stored, false)
 	if err == nil {
 		s.stored = o
 		s.Object = s.p.Visible(o).Without(resp.Deferred)
@@ -91,23 +93,23 @@ func (s *Snapshot) Current(ctx context.Context) (Response, error) {
 func (s *Snapshot) Show(ctx context.Context, o causal.Object, raw bool) (Response, error) {
 	p := s.p
 	p.NowMs = 0 // nothing has expired at time 0, and o already has the expiry markers of its own time
-	resp := s.c.visibleState(ctx, conflict.PathConflicts, p, o, raw)
+	resp := s.c.viewer.VisibleState(ctx, conflict.PathConflicts, p, o, raw)
 	resp.ETag = ""
 	resp.ExpiresInMs = 0
 	if resp.MergeInterrupted() {
-		return Response{}, stillMerging()
+		return Response{}, problems.StillMerging()
 	}
 	return resp, nil
 }
 
 // Mark marks a response that was made from the snapshot as partial, if its read has needed fallbacks or full disks.
 func (s *Snapshot) Mark(resp Response) Response {
-	resp.Inexact = MarkPartial(resp.Inexact, s.partial)
+	resp.Inexact = plan.MarkPartial(resp.Inexact, s.partial)
 	return resp
 }
 
 // Inexact returns the mark of the snapshot's read, or "".
-func (s *Snapshot) Inexact() string { return MarkPartial("", s.partial) }
+func (s *Snapshot) Inexact() string { return plan.MarkPartial("", s.partial) }
 
 // Go runs work that outlives its request. Close cancels the context and waits for f. Go reports false
 // after Close.

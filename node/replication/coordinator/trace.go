@@ -1,45 +1,36 @@
 package coordinator
 
 import (
-	"context"
 	"log/slog"
 	"time"
 
 	"dynamo/node/base/reqtrace"
 	"dynamo/node/replication/coordinator/internal/calls"
+	"dynamo/node/replication/coordinator/internal/forward"
 )
-
-// withTraces returns a context whose resolver calls count for the requests of all entries, which wait for them.
-func withTraces(ctx context.Context, entries []*queueEntry) context.Context {
-	shared := &reqtrace.Context{Context: ctx}
-	for _, e := range entries {
-		shared.Trace.AddWaiter(reqtrace.From(e.ctx))
-	}
-	return shared
-}
 
 // traceForwardedTo records which node has claimed the write, if one has.
 func (w *write) traceForwardedTo(claimID uint64) {
-	reqtrace.From(w.ctx).SetForwardedTo(w.c.claims.holder(claimID), claimID)
+	reqtrace.From(w.Ctx).SetForwardedTo(w.c.forwarder.Claims.Holder(claimID), claimID)
 }
 
 // beginTrace gives a forwarded write a trace, and returns the time for logIfSlow.
 func (w *write) beginTrace() (start time.Time) {
-	w.ctx = &reqtrace.Context{Context: w.ctx}
+	w.Ctx = &reqtrace.Context{Context: w.Ctx}
 	return calls.Now()
 }
 
 // logIfSlow logs a slow write that another node has forwarded. That node logs the request, but does not know
 // the time in this node's resolver.
-func (w *write) logIfSlow(id forwardID, start time.Time) {
+func (w *write) logIfSlow(id forward.ID, start time.Time) {
 	duration := calls.Now().Sub(start)
 	if !reqtrace.IsSlow(duration, w.c.settings.Limits.RequestTimeout) {
 		return
 	}
 	attrs := []slog.Attr{
-		slog.String("from", id.from), slog.String("id", reqtrace.FormatForwardID(id.claimID)),
-		slog.String("keyspace", w.p.Keyspace.Name), slog.Duration("duration", duration),
+		slog.String("from", id.From), slog.String("id", reqtrace.FormatForwardID(id.ClaimID)),
+		slog.String("keyspace", w.Plan.Keyspace.Name), slog.Duration("duration", duration),
 	}
-	attrs = append(attrs, reqtrace.From(w.ctx).LogAttrs()...)
-	w.c.settings.Logger.LogAttrs(w.ctx, slog.LevelWarn, "slow forwarded write", attrs...)
+	attrs = append(attrs, reqtrace.From(w.Ctx).LogAttrs()...)
+	w.c.settings.Logger.LogAttrs(w.Ctx, slog.LevelWarn, "slow forwarded write", attrs...)
 }

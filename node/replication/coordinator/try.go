@@ -22,8 +22,8 @@ func (c *Coordinator) TryStored(ctx context.Context, keyspace string, key []byte
 	}
 	o := p.Visible(f.Object)
 	policy := p.Policy.WithModule(module)
-	policy.Defers = c.defers(p)
-	policy.Brief = c.storesCheckpoints(p)
+	policy.Defers = c.viewer.Defers(p)
+	policy.Brief = c.viewer.StoresCheckpoints(p)
 	res, err := c.settings.Merger.TryObject(ctx, policy, key, o)
 	return res, o.WithoutMarkers().Versions, err
 }

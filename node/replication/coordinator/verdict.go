@@ -10,7 +10,7 @@ import (
 // needsVerdict reports whether a write that has failed with err may succeed after the resolver's first law check. Until
 // then no siblings are collapsed, and a burst of writes can fill a key faster than the check runs.
 func (w *write) needsVerdict(err error) bool {
-	if err == nil || !w.p.Policy.IsUntested() || w.c.settings.AwaitVerdict == nil {
+	if err == nil || !w.Plan.Policy.IsUntested() || w.c.settings.AwaitVerdict == nil {
 		return false
 	}
 	e, ok := errors.AsType[*problem.Error](err)
@@ -20,12 +20,12 @@ func (w *write) needsVerdict(err error) bool {
 // repeatAfterVerdict waits for that check, and runs the request again.
 func (w *write) repeatAfterVerdict(generation uint64, req WriteRequest) (Response, error) {
 	c := w.c
-	waiting, cancel := context.WithDeadline(w.ctx, c.peers.Deadline(w.ctx))
+	waiting, cancel := context.WithDeadline(w.Ctx, c.peers.Deadline(w.Ctx))
 	defer cancel()
-	if err := c.settings.AwaitVerdict(waiting, w.p.Keyspace.Name); err != nil {
+	if err := c.settings.AwaitVerdict(waiting, w.Plan.Keyspace.Name); err != nil {
 		return Response{}, err
 	}
-	again, err := c.accept(w.ctx, generation, req)
+	again, err := c.accept(w.Ctx, generation, req)
 	if err != nil {
 		return Response{}, err
 	}

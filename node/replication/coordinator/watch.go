@@ -8,6 +8,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/problem"
 	"dynamo/node/replication/coordinator/internal/plan"
+	"dynamo/node/replication/coordinator/internal/problems"
 	"dynamo/node/replication/coordinator/internal/replicas"
 )
 
@@ -61,18 +62,18 @@ func (c *Coordinator) ReadChangedSince(ctx context.Context, keyspace string, key
 	}
 	var a Response
 	if err == nil {
-		a, o, err = c.show(ctx, conflict.PathRead, p, o, false)
+		a, o, err = c.viewer.Show(ctx, conflict.PathRead, p, o, false)
 	}
 	if err != nil {
-		return KeyState{}, AsError(err)
+		return KeyState{}, problems.AsError(err)
 	}
 	if a.MergeInterrupted() {
 		return KeyState{}, &problem.Error{Code: problem.NotReady, Detail: "the key's siblings cannot be merged yet: " + a.ResolverError, Retryable: true}
 	}
-	a.Inexact = MarkPartial(a.Inexact, f.Partial)
+	a.Inexact = plan.MarkPartial(a.Inexact, f.Partial)
 	state := KeyState{
-		Response: a, NewToken: func() string { return c.withToken(p, o, a).Token }, Hash: o.Hash(), Bytes: causal.SizeOf(o),
-		object: o.WithoutPast(), ReadInexact: MarkPartial("", f.Partial),
+		Response: a, NewToken: func() string { return c.viewer.WithToken(p, o, a).Token }, Hash: o.Hash(), Bytes: causal.SizeOf(o),
+		object: o.WithoutPast(), ReadInexact: plan.MarkPartial("", f.Partial),
 	}
 	var holders []string
 	if hash == state.Hash {
@@ -93,12 +94,6 @@ func (c *Coordinator) spreadWaiter(p *plan.Plan, hash causal.Hash, holders []str
 		return nil
 	}
 	return func(ctx context.Context) bool { return c.replicas.AwaitSpread(ctx, p, hash, holders) }
-}
-
-// MergeInterrupted reports whether the response has siblings only because of a temporary condition,
-// such as a resolver that is still being compiled.
-func (a Response) MergeInterrupted() bool {
-	return (&conflict.Failure{Code: a.ResolverError}).Transient()
 }
 
 // CheckKeyspace returns the error that any request for the keyspace would get now, or nil.

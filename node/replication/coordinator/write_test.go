@@ -50,13 +50,17 @@ type fakeReply struct {
 }
 
 func (s *fakeCluster) View() *cluster.View { return nil }
+
 func (s *fakeCluster) Reachable(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return id == s.alive || s.timeouts[id] < 2
 }
+
 func (s *fakeCluster) Distance(string) time.Duration { return 0 }
-func (s *fakeCluster) Farness(string) int            { return 0 }
+
+func (s *fakeCluster) Farness(string) int { return 0 }
+
 func (s *fakeCluster) Observe(id string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,12 +11,12 @@ import (
 const maxOldActors = 3
 
 // limitsOldActors reports whether maxOldActors applies to the write.
-func (w *write) limitsOldActors() bool { return w.c.settings.Restarted() && !w.p.IsMoving() }
+func (w *write) limitsOldActors() bool { return w.c.settings.Restarted() && !w.Plan.IsMoving() }
 
 // preferredWriters returns the primaries, if any, that should write a key instead of this node:
 // those whose current incarnation has already written it, or else those with few old actors.
 func (w *write) preferredWriters() []string {
-	c, p := w.c, &w.p
+	c, p := w.c, &w.Plan
 	if !w.limitsOldActors() {
 		return nil
 	}

@@ -23,7 +23,7 @@
 //
 // The first three only join objects. Writes from both sides thereby become siblings. With exact merges, the
 // key's queue merges them and stores the result, when a read, a write or the job in checkpoint.go asks for
-// it. The example in coordinator/queue.go continues from there.
+// it. The example in coordinator/internal/queue/doc.go continues from there.
 //
 // Code that moves objects between nodes registers with replica.InflightTracker before reading them.
 // Such a registration is called a flight. A barrier waits for all earlier flights.

@@ -17,6 +17,7 @@ import (
 	"dynamo/node/merging/conflict"
 	"dynamo/node/merging/replay"
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 	"dynamo/node/model/valuediff"
 	"dynamo/node/model/wire"
 	"dynamo/node/problem"
@@ -192,9 +193,9 @@ func (s *Service) valueOf(ctx context.Context, k *coordinator.Snapshot, t *repla
 	case err != nil:
 		return coordinator.Response{}, clientError(ctx, k, err)
 	case v.Deleted:
-		return coordinator.Response{Deleted: len(past.Object.Versions) > 0, Expired: past.Object.HasMarker(), Inexact: inexact}, nil
+		return coordinator.Response{Result: kv.Result{Inexact: inexact}, Deleted: len(past.Object.Versions) > 0, Expired: past.Object.HasMarker()}, nil
 	}
-	return coordinator.Response{Value: &v, ExpiresMs: v.ExpiresMs, Inexact: inexact}, nil
+	return coordinator.Response{Result: kv.Result{ExpiresMs: v.ExpiresMs, Inexact: inexact}, Value: &v}, nil
 }
 
 // Purge deletes a key and erases its earlier values.

@@ -5,6 +5,7 @@ import (
 
 	"dynamo/internal/slicesx"
 	"dynamo/node/model/quorum"
+	"dynamo/node/schema"
 )
 
 // Answer is a node that has answered a read, a listing or a lookup of receipts.
@@ -91,4 +92,12 @@ func (p *Plan) IncludesPrimaryData(answers []Answer) bool {
 func (p *Plan) hasLocalQuorum(need func(n int) int, matches func(node string) bool) bool {
 	_, ok := quorum.Covered(p.localSets(need), matches)
 	return ok
+}
+
+// MarkPartial returns the mark of a response. There is room for only one, so an earlier one stays.
+func MarkPartial(mark string, partial bool) string {
+	if partial && mark == "" {
+		return schema.MarkPartial
+	}
+	return mark
 }

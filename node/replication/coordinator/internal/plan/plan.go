@@ -6,6 +6,7 @@ import (
 
 	"dynamo/node/cluster"
 	"dynamo/node/model/causal"
+	"dynamo/node/model/kv"
 	"dynamo/node/model/paxos"
 	"dynamo/node/model/quorum"
 	"dynamo/node/model/ring"
@@ -16,7 +17,7 @@ import (
 // Options are a client's choice of quorums.
 type Options struct {
 	// AskedR and AskedW are its R and W. In a Plan, "local" has been replaced by "quorum".
-	AskedR, AskedW Quorum
+	AskedR, AskedW kv.Quorum
 	// LocalR and LocalW ask for a quorum in Zone, with R and W as the fallback.
 	LocalR, LocalW bool
 	Zone           string
@@ -52,8 +53,8 @@ type movingQuorums struct{ read, write []quorum.Set }
 
 // New returns the plan for a key. It fails if the options ask for more than N replicas.
 func New(v *cluster.View, ks cluster.Keyspace, key []byte, o Options) (p Plan, err error) {
-	o.AskedR = o.AskedR.global()
-	o.AskedW = o.AskedW.global()
+	o.AskedR = global(o.AskedR)
+	o.AskedW = global(o.AskedW)
 	p = Plan{Options: o, View: v, Keyspace: ks, Target: wire.Target{Keyspace: ks.Name, KeyspaceID: ks.ID(), Key: key}}
 	if p.R, err = resolveQuorum("r", o.AskedR, ks.R, ks.N); err != nil {
 		return Plan{}, err
@@ -73,8 +74,8 @@ func (p *Plan) At(partition ring.Partition) Plan {
 	if quorums := p.View.Quorums(partition, p.Keyspace); quorums != nil {
 		m := &movingQuorums{}
 		for _, q := range quorums {
-			m.read = append(m.read, quorum.Set{Nodes: q.Owners, Need: p.AskedR.of(q.R, q.N, len(q.Owners))})
-			m.write = append(m.write, quorum.Set{Nodes: q.Owners, Need: p.AskedW.of(q.W, q.N, len(q.Owners))})
+			m.read = append(m.read, quorum.Set{Nodes: q.Owners, Need: replicasOf(p.AskedR, q.R, q.N, len(q.Owners))})
+			m.write = append(m.write, quorum.Set{Nodes: q.Owners, Need: replicasOf(p.AskedW, q.W, q.N, len(q.Owners))})
 		}
 		at.moving = m
 	}

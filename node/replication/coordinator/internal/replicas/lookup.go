@@ -1,7 +1,7 @@
 package replicas
 
 // The first attempt of a request may have run on any node, so its retry must ask others for the receipt
-// (retry.go of package coordinator). That attempt has left it on a majority of the primaries, which any other majority overlaps, or has
+// (direct/retry.go). That attempt has left it on a majority of the primaries, which any other majority overlaps, or has
 // left hints for them (receipthint.go).
 //
 // The exception is an attempt whose coordinator has crashed halfway, or whose hints are still on their way. So a
