@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"bytes"
+	"encoding/json"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -14,6 +15,9 @@ type objectEncoder struct {
 	fields   []objectField
 	byColumn []*objectField
 	buf      []byte
+	// escaper writes to escaped.
+	escaper *json.Encoder
+	escaped bytes.Buffer
 }
 
 type objectField struct {
@@ -31,6 +35,7 @@ func newObjectEncoder(columns []column) *objectEncoder {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	e := &objectEncoder{}
+	e.escaper = newEncoder(&e.escaped)
 	for _, name := range names {
 		e.fields = append(e.fields, objectField{quotedName: jsonString(name)})
 	}
@@ -67,17 +72,23 @@ func (e *objectEncoder) encode() []byte {
 			b = append(b, ',')
 		}
 		b = append(append(b, f.quotedName...), ':')
-		switch {
-		case !f.isText:
+		if f.isText {
+			b = e.appendText(b, f.value)
+		} else {
 			b = append(b, f.value...)
-		case strings.ContainsFunc(f.value, mayNeedEscape):
-			b = append(b, jsonString(f.value)...)
-		default:
-			b = append(append(append(b, '"'), f.value...), '"')
 		}
 	}
 	e.buf = append(b, '}')
 	return bytes.Clone(e.buf)
+}
+
+func (e *objectEncoder) appendText(b []byte, text string) []byte {
+	if !strings.ContainsFunc(text, mayNeedEscape) {
+		return append(append(append(b, '"'), text...), '"')
+	}
+	e.escaped.Reset()
+	_ = e.escaper.Encode(text) // a string always has an encoding
+	return append(b, bytes.TrimSpace(e.escaped.Bytes())...)
 }
 
 func mayNeedEscape(c rune) bool {

@@ -77,7 +77,7 @@ func isRounded(was, shown json.Number) bool {
 	return difference.Add(difference, difference).Cmp(powerOfTen(last)) <= 0
 }
 
-func startsWithDigit(text string) bool { return text != "" && text[0] >= '0' && text[0] <= '9' }
+func startsWithDigit(text string) bool { return text != "" && isDigit(text[0]) }
 
 // writtenNumber is a number with the powers of ten of its first significant digit and of its last digit.
 type writtenNumber struct {

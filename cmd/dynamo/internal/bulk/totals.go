@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"dynamo/cmd/dynamo/internal/progress"
 	"dynamo/internal/textfile"
@@ -93,6 +94,9 @@ func (f *totalsFinder) label(row textfile.Row) (position, minAddends int) {
 		if (i != first && !slices.Contains(f.keys, i)) || f.typed[i] || len(c.Text) > maxLabelBytes {
 			continue
 		}
+		if !mayHaveTotalsWord(c.Text) {
+			continue
+		}
 		words := strings.Fields(strings.ToLower(strings.TrimRight(c.Text, ": ")))
 		isOtherText := func(other textfile.Cell) bool {
 			return other != c && strings.ContainsFunc(other.Text, unicode.IsLetter)
@@ -106,6 +110,18 @@ func (f *totalsFinder) label(row textfile.Row) (position, minAddends int) {
 		}
 	}
 	return -1, 0
+}
+
+// mayHaveTotalsWord rules out most keys cheaply: a single word with a digit is none.
+func mayHaveTotalsWord(text string) bool {
+	hasDigit := false
+	for i := range len(text) {
+		if text[i] <= ' ' || text[i] >= utf8.RuneSelf {
+			return true
+		}
+		hasDigit = hasDigit || isDigit(text[i])
+	}
+	return !hasDigit
 }
 
 func isTotalsWord(word string) bool {
@@ -139,24 +155,25 @@ func (f *totalsFinder) sumsUp(row textfile.Row, sums []columnSum, factor float64
 
 // amounts returns the number in a cell with a decimal point, and with a decimal comma, or 0. It ignores a currency.
 func amounts(text string) (values [2]float64) {
-	if text == "" || len(text) > maxLabelBytes || strings.ContainsFunc(text, unicode.IsLetter) {
+	if text == "" || len(text) > maxLabelBytes || isClearlyText(text) || strings.ContainsFunc(text, unicode.IsLetter) {
 		return values
 	}
 	// Most cells are plain, and have no separator of thousands. Parsing all in both notations would double the time.
-	if _, fraction, _ := strings.Cut(text, "."); len(fraction) != 3 {
+	if _, fraction, _ := strings.Cut(text, "."); len(fraction) != 3 && !strings.Contains(text, ",") {
 		if n, err := strconv.ParseFloat(text, 64); err == nil {
 			return [2]float64{n, n}
 		}
 	}
 	text = strings.TrimSpace(strings.Map(func(c rune) rune {
-		if unicode.Is(unicode.Sc, c) {
+		if c == '$' || (c >= utf8.RuneSelf && unicode.Is(unicode.Sc, c)) {
 			return -1
 		}
 		return c
 	}, text))
 	for i, decimal := range ".," {
-		number, _ := parseNumber(text, decimal)
-		values[i], _ = number.Float64() // 0 for other text
+		if number, ok := parseNumber(text, decimal); ok {
+			values[i], _ = number.Float64() // infinite if it is too large
+		}
 	}
 	return values
 }
