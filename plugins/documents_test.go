@@ -59,7 +59,7 @@ func TestDocumentRules(t *testing.T) {
 			{`{"l":[{"id":1,"n":"1"}]}`, `{"l":[{"id":1,"n":2}]}`, `{"l":[{"id":1,"n":3}]}`, `refused: l.1.n: the rule sum needs numbers`},
 			{`{}`, `{"other":[{"id":1}]}`, `{"other":[{"id":2}]}`, `refused: other: both sides changed the array at index 0; use the rule "list by FIELD"`},
 
-			{`{"to":{"a":1,"b":1}}`, `{"to":{"a":2,"b":1}}`, `{"to":{"a":1,"b":2}}`, `{"to":{"a":2,"b":1}}`},
+			{`{"to":{"a":1,"b":1}}`, `{"to":{"a":2,"b":1}}`, `{"to":{"a":1,"b":2}}`, `{"to":{"a":1,"b":2}}`},
 			{`{"to":{"a":1,"b":1}}`, noValue, `{"to":{"a":1,"b":2}}`, `{"to":{"a":1,"b":2}}`},
 
 			{`{"state":"m"}`, `{"state":"z"}`, `{"state":"a"}`, `{"state":"a"}`},

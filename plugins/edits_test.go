@@ -321,3 +321,31 @@ func TestSiblingsAreCountedWithoutTheAncestor(t *testing.T) {
 		t.Errorf("got %v, want %q", err, want)
 	}
 }
+
+// outline returns v without its empty fields, and with nil for other empty values.
+func outline(v any) any {
+	switch v := v.(type) {
+	case []any:
+		if len(v) > 0 {
+			out := slices.Clone(v)
+			for i, e := range v {
+				out[i] = outline(e)
+			}
+			return out
+		}
+	case map[string]any:
+		out := map[string]any{}
+		for k, member := range v {
+			if member = outline(member); member != nil {
+				out[k] = member
+			}
+		}
+		if len(out) > 0 {
+			return out
+		}
+	case absent:
+	default:
+		return v
+	}
+	return nil
+}

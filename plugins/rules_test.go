@@ -432,35 +432,39 @@ func emptyLike(v, model any) any {
 	return v
 }
 
-// isRespelled reports whether two values without timestamps differ only in their empty parts.
-func isRespelled(o, v any) bool { return reflect.DeepEqual(outline(o), outline(v)) }
+func isZero(v any) bool { return v == false || v == json.Number("0") }
 
-// outline returns v without its empty fields, and with nil for other empty values.
-func outline(v any) any {
-	switch v := v.(type) {
-	case []any:
-		if len(v) > 0 {
-			out := slices.Clone(v)
-			for i, e := range v {
-				out[i] = outline(e)
-			}
-			return out
-		}
-	case map[string]any:
-		out := map[string]any{}
-		for k, member := range v {
-			if member = outline(member); member != nil {
-				out[k] = member
+// isRespelled reports whether two values without timestamps differ only in their empty parts, and in fields with 0 or false
+// that v has dropped or, with mayPad, added.
+func (m ruleModel) isRespelled(field []string, o, v any, mayPad bool) bool {
+	isUnset := func(v any) bool { return isEmpty(v) || v == "" }
+	isMissing := func(v any) bool { return v == nil || v == any(absent{}) }
+	if (isZero(o) && v == any(absent{})) || (mayPad && isMissing(o) && isZero(v)) {
+		return m.ruleFor(field) != "max" && m.ruleFor(field) != "min"
+	}
+	was, wasObject := o.(map[string]any)
+	now, isObject := v.(map[string]any)
+	if (wasObject || isUnset(o)) && (isObject || isUnset(v)) {
+		for k := range mapsUnion(was, now) {
+			if (isMissing(v) && isZero(was[k])) || !m.isRespelled(append(slices.Clone(field), k), memberOf(was, k), memberOf(now, k), mayPad) {
+				return false
 			}
 		}
-		if len(out) > 0 {
-			return out
-		}
-	case absent:
-	default:
+		return true
+	}
+	x, wasArray := o.([]any)
+	y, isArray := v.([]any)
+	if wasArray && isArray {
+		return slices.EqualFunc(x, y, func(o, v any) bool { return m.isRespelled(field, o, v, mayPad) })
+	}
+	return reflect.DeepEqual(o, v)
+}
+
+func memberOf(object map[string]any, name string) any {
+	if v, ok := object[name]; ok {
 		return v
 	}
-	return nil
+	return absent{}
 }
 
 func number(v any) *big.Rat {
@@ -487,13 +491,7 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 		was, _ := o.(map[string]any)
 		out := map[string]any{}
 		for k := range maps.Keys(mapsUnion(x, y)) {
-			get := func(from map[string]any) any {
-				if v, ok := from[k]; ok {
-					return v
-				}
-				return absent{}
-			}
-			v, err := m.mergeThreeWay(append(slices.Clone(field), k), get(was), get(x), get(y))
+			v, err := m.mergeThreeWay(append(slices.Clone(field), k), memberOf(was, k), memberOf(x, k), memberOf(y, k))
 			if err != nil {
 				return nil, err
 			}
@@ -518,7 +516,7 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 	_, isArray := a.([]any)
 	_, alsoArray := b.([]any)
 	if rule := m.ruleFor(field); !isArray || !alsoArray || (rule != "set" && rule != "changed") {
-		switch onlyA, onlyB := isRespelled(o, a), isRespelled(o, b); {
+		switch onlyA, onlyB := m.isRespelled(field, o, a, false), m.isRespelled(field, o, b, false); {
 		case onlyA && onlyB && (a == any(absent{}) || b == any(absent{})):
 			return absent{}, nil
 		case onlyA && onlyB && compareValues(nil, a, b) < 0, onlyA && !onlyB:
@@ -565,8 +563,15 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 		}
 		rest, err := m.mergeThreeWay(field, o, a, map[string]any{})
 		fields, _ := rest.(map[string]any)
-		maps.DeleteFunc(fields, func(k string, v any) bool { _, isOld := o.(map[string]any)[k]; return !isOld && isRespelled(nil, v) })
-		if len(fields) == 0 {
+		was, isPadding := o.(map[string]any), true
+		for k, v := range fields {
+			in := append(slices.Clone(field), k)
+			if _, isOld := was[k]; !isOld && m.isRespelled(in, absent{}, v, false) {
+				delete(fields, k)
+			}
+			isPadding = isPadding && was[k] == nil && m.isRespelled(in, absent{}, v, true)
+		}
+		if isPadding {
 			return absent{}, err
 		}
 		return rest, nil
@@ -586,7 +591,8 @@ func (m ruleModel) mergeThreeWay(field []string, o, a, b any) (any, error) {
 }
 
 func mapsUnion[V any](a, b map[string]V) map[string]V {
-	out := maps.Clone(a)
+	out := map[string]V{}
+	maps.Copy(out, a)
 	maps.Copy(out, b)
 	return out
 }

@@ -33,7 +33,7 @@ func TestRespelledSideLoses(t *testing.T) {
 			{`{}`, `{"last":"ann"}`, `{"last":null}`, `{"last":"ann"}`},
 			{`{"last":null}`, `{"last":"ann"}`, `{}`, `{"last":"ann"}`},
 			{`{"last":"bo"}`, `{"last":"ann"}`, `{"last":null}`, `{"last":null}`},
-			{`{}`, `{"last":"ann"}`, `{"last":""}`, `{"last":""}`},
+			{`{}`, `{"last":"ann"}`, `{"last":""}`, `{"last":"ann"}`},
 			{`{"w":{"a":5}}`, `{"w":{"a":1}}`, `{"w":{"a":5,"b":null}}`, `{"w":{"a":1}}`},
 			{`{"x":JS}`, `{}`, `{"x":GO}`, `{}`},
 			{`{"x":{}}`, `{}`, `{"x":[]}`, `{}`},

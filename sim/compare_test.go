@@ -27,7 +27,7 @@ func TestUploadComparesResults(t *testing.T) {
 			refused            bool
 		}{
 			{typo, schema.CheckStrict, `did you mean "sold"?`, true},
-			{typo, schema.CheckSamples, "sold is 2 instead of 3", true},
+			{typo, schema.CheckSamples, "sold is 1 instead of 3", true},
 			{typo, schema.CheckWarn, `did you mean "sold"?`, false},
 			{typo, schema.CheckOff, "", false},
 			{"sold: sum\ntag: set", schema.CheckStrict, `did you mean "tags"?`, true},

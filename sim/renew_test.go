@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"dynamo/node/schema"
 	"dynamo/plugins"
 	"dynamo/plugins/js"
+	"dynamo/sim/recorded"
 )
 
 // oldCarts is a cluster in which the keyspace "ks" has an old cart.wasm that was uploaded as a file. Its key has a
@@ -94,6 +96,43 @@ func TestEngineIsRenewedBeforeNodeIsReady(t *testing.T) {
 		c.Wait(time.Second)
 		c.expectMerged("n1")
 		c.expectVersion(4)
+	})
+}
+
+// The keyspace "rules" of the recording has no rule for the field price.
+func TestEarlierDefaultsLastUntilRenewal(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped in short mode: compiles a JavaScript engine")
+	}
+	r, err := recorded.Load("resolvers-0.16")
+	assert.OK(t, err)
+	o := newOptions(1, 1)
+	o.Config, err = config.Parse(r.Files[recorded.ClusterFile], config.Options{File: recorded.ClusterFile})
+	assert.OK(t, err)
+	simulateUnstarted(t, o, func(t *testing.T, h *Harness) {
+		h.PlantFiles(o.Config, r.Files)
+		h.SetClock("n1", time.Until(r.End.Add(time.Minute)), 0)
+		h.StartAll()
+		h.Wait(time.Minute)
+		expect := func(key, want string, named map[string]bool) {
+			t.Helper()
+			call := Call{Via: "n1", Keyspace: "rules", Key: key, Value: `{"price":10}`}
+			call.Token = h.Put(call)
+			for _, call.Value = range []string{`{"price":12}`, `{"price":8}`} {
+				h.Wait(time.Second)
+				h.Put(call)
+			}
+			h.ExpectNow(Call{Via: "n1", Keyspace: "rules", Key: key}, want)
+			warnings := strings.Join(h.Node("n1").Cluster().Info().Warnings, "\n")
+			for keyspace, isNamed := range named {
+				if strings.Contains(warnings, "upload "+keyspace+" --renew") != isNamed {
+					t.Errorf("want a warning about %s: %v, got\n%s", keyspace, isNamed, warnings)
+				}
+			}
+		}
+		expect("before", `{"price":12}`, map[string]bool{"rules": true, "script": true, "siblings": false})
+		h.MustDo(h.Node("n1").Resolvers().Upload(h.Ctx, "rules", schema.Upload{Module: []byte("votes: sum"), Media: "application/yaml"}))
+		expect("after", `{"price":8}`, map[string]bool{"rules": false, "script": true})
 	})
 }
 

@@ -10,10 +10,14 @@ declare function greatest<T>(values: readonly T[], by?: (value: T) => unknown): 
 
 /**
  * Returns the fields of `merged`, plus all other fields of `values` merged one by one: a change by
- * one side is kept, and of two changes the greater. Arrays are not merged element by element: it
- * throws if one side changed a field to an array and another side changed it to a different value.
- * `null` counts as such a value only if that array and the ancestor's array both have elements.
+ * one side is kept, and of two changes the later, so pass `[older, newer]`. Arrays are not merged
+ * element by element: it throws if one side changed a field to an array and another side changed it
+ * to a different value. `null` counts as such a value only if that array and the ancestor's array
+ * both have elements.
  * Another spelling of the same time, or of a missing or empty value, loses to a real change.
+ *
+ * In `merge`, the later change is known only for the unconverted `values` with their ancestor.
+ * Otherwise the greater value wins.
  */
 declare function mergeFields<T extends object>(values: readonly T[], ancestor?: T, merged?: { [K in keyof T]?: Dynamo.Result<T[K]> }): T
 

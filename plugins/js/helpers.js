@@ -97,20 +97,33 @@
 		return { seconds: Date.UTC(year, month, day, m[7] ?? 0, (m[8] ?? 0) - zone, m[9] ?? 0) / 1000, decimals: m[10] ?? '' }
 	}
 
+	// The spellings of a missing field. Each level includes those before it.
+	const EMPTY_VALUES = 0 // null, [] and {}; all that a merge without an ancestor takes, which must be associative
+	const DROPPED_ZEROS = 1 // also "", and a 0 or false that was there and has been left out
+	const ADDED_ZEROS = 2 // also a new 0 or false, the padding of a value that the other side has removed
+
+	const isZero = v => v === 0 || v === false
+
 	// isRespelled reports whether a program that has only decoded and encoded was can have written v. It follows
-	// lib/spelling.h: a time may have another zone or fewer decimals, and undefined, null, [] and {} are all empty.
-	const isRespelled = (was, v) => {
+	// lib/spelling.h: a time may have another zone or fewer decimals, and a missing field has several spellings.
+	const isRespelled = (was, v, spellings) => {
 		if (was === v) return true
+		if (v == null && isRecord(was) && Object.values(was).some(isZero)) return false // the removal of {"tea":0} must take the tea away
+		if (spellings >= DROPPED_ZEROS) {
+			if (v === undefined && isZero(was) || spellings === ADDED_ZEROS && was == null && isZero(v)) return true
+			if (was === '') was = null
+			if (v === '') v = null
+		}
 		if (typeof was === 'object') was = comparable(was)
 		if (typeof v === 'object') v = comparable(v)
 		if (typeof was === 'string' && typeof v === 'string') {
 			const a = instantOf(was), b = a && instantOf(v)
 			return !!b && a.seconds === b.seconds && a.decimals.padEnd(b.decimals.length, '0').startsWith(b.decimals)
 		}
-		if (hasElements(was) && hasElements(v)) return was.length === v.length && was.every((e, i) => isRespelled(e, v[i]))
+		if (hasElements(was) && hasElements(v)) return was.length === v.length && was.every((e, i) => isRespelled(e, v[i], spellings))
 		const a = asRecord(was), b = asRecord(v)
 		if (!isRecord(a) || !isRecord(b)) return same(was, v)
-		return Object.keys({ ...a, ...b }).every(field => isRespelled(fieldOf(a, field), fieldOf(b, field)))
+		return Object.keys({ ...a, ...b }).every(field => isRespelled(fieldOf(a, field), fieldOf(b, field), spellings))
 	}
 
 	// arraysConflict reports whether one side wrote an array and another side a different value. null
@@ -120,34 +133,51 @@
 		return array !== undefined && written.some(v => v === null ? hasElements(was) && hasElements(array) : !same(v, array))
 	}
 
+	// areSingle reports whether one of some changes must be chosen. Objects are merged instead, and an edit of an object or
+	// array survives its removal.
+	const areSingle = (changed, was) => {
+		if (changed.some(Array.isArray)) return !Array.isArray(was) && changed.includes(undefined)
+		return !changed.some(isRecord) || !changed.every(v => isRecord(v) || v == null && isRecord(was))
+	}
+
+	// unlessPadded returns merged, which is the rest of an object that one side has replaced by removal. It returns removal
+	// if merged differs from that only by fields which an encoder may have added to was.
+	const unlessPadded = (removal, merged, was) => {
+		const isPadding = field => fieldOf(was, field) == null && isRespelled(fieldOf(removal, field), fieldOf(merged, field), ADDED_ZEROS)
+		const isPadded = Object.keys({ ...removal, ...merged }).every(field => same(fieldOf(removal, field), fieldOf(merged, field)) || isPadding(field))
+		return isPadded ? { ...removal } : merged
+	}
+
 	// mergeField merges the values of one field. undefined stands for a missing field.
-	const mergeField = (field, values, was) => {
+	const mergeField = (field, values, was, how) => {
 		const changed = values.filter(v => !same(v, was)), present = changed.filter(v => v !== undefined)
 		if (!changed.length) return was
 		if (changed.every(v => same(v, changed[0]))) return changed[0]
 		if (!changed.every(isRecord)) {
-			const edited = changed.filter(v => !isRespelled(was, v))
-			if (!edited.length) return present.length < changed.length ? undefined : greatest(present)
-			if (edited.length < changed.length) return mergeField(field, edited, was)
+			let edited = changed.filter(v => !isRespelled(was, v, how.spellings))
+			if (!edited.length) return present.length < changed.length ? undefined : how.isOrdered ? present.at(-1) : greatest(present)
+			if (hasElements(was) && edited.some(v => v == null)) edited = edited.filter(v => !isRespelled(was, v, ADDED_ZEROS))
+			if (edited.length < changed.length) return mergeField(field, edited, was, how)
 		}
-		if (isRecord(was) && present.some(isEmptyArray)) return mergeField(field, changed.map(v => isEmptyArray(v) ? {} : v), was)
+		if (isRecord(was) && present.some(isEmptyArray)) return mergeField(field, changed.map(v => isEmptyArray(v) ? {} : v), was, how)
 		if (arraysConflict(present, was)) throw new Error(`mergeFields cannot merge the arrays in ${JSON.stringify(field)}`)
+		if (how.isOrdered && areSingle(changed, was)) return changed.at(-1)
 		if (!present.some(isRecord)) return greatest(present)
-		// Removing an object, or writing null in its place, removes the fields that the writer saw.
-		const merged = mergeFields(changed.map(v => v ?? {}).filter(isRecord), isRecord(was) ? was : undefined)
-		if (isRecord(was) && changed.some(v => v == null)) {
-			for (const name in merged) if (isRespelled(undefined, merged[name]) && !Object.hasOwn(was, name)) delete merged[name]
+		// Removing an object, or writing null in its place, removes the fields that the writer saw. The removal comes first,
+		// so that the other side's changes win.
+		const removals = changed.filter(v => v == null).map(() => ({}))
+		let merged = mergeRecords([...removals, ...changed.filter(isRecord)], isRecord(was) ? was : undefined, how)
+		if (isRecord(was) && removals.length) {
+			for (const name in merged) if (isRespelled(undefined, merged[name], how.spellings) && !Object.hasOwn(was, name)) delete merged[name]
+			merged = unlessPadded({}, merged, was)
 		}
 		if (Object.keys(merged).length) return merged
 		return present.length < changed.length ? undefined : isRecord(was) && present.includes(null) ? null : merged
 	}
 
-	const mergeFieldOf = (records, field, ancestor) => mergeField(field, records.map(r => fieldOf(r, field)), fieldOf(ancestor, field))
-
-	const mergeFields = globalThis.mergeFields = (records, ancestor, merged) => {
-		const result = { ...merged }
-		if (!records.every(isRecord)) records = records.map(r => isEmptyArray(r) ? {} : r)
-		if (!records.every(isRecord)) throw new TypeError('mergeFields needs objects')
+	// mergeRecords adds the fields of records to result. how.isOrdered means that the records are in the order of their
+	// writes, and how.spellings is the argument of isRespelled.
+	const mergeRecords = (records, ancestor, how, result = {}) => {
 		const { hasOwn } = Object
 		const [first, second] = records, isThreeWay = records.length === 2 && isRecord(ancestor)
 		for (const record of records) {
@@ -155,12 +185,49 @@
 				if (hasOwn(result, field)) continue
 				// Most fields of a large document are unchanged. This shortcut for them calls no interpreted function.
 				const isUnchanged = isThreeWay && equalData(first[field], ancestor[field]) && equalData(second[field], ancestor[field])
-				const value = isUnchanged ? ancestor[field] : mergeFieldOf(records, field, ancestor)
+				const value = isUnchanged ? ancestor[field] : mergeFieldOf(records, field, ancestor, how)
 				if (value !== undefined) result[field] = value
 			}
 		}
 		return result
 	}
 
-	return { plain, compare, isRecord, equalData }
+	const mergeFieldOf = (records, field, ancestor, how) => mergeField(field, records.map(r => fieldOf(r, field)), fieldOf(ancestor, field), how)
+
+	// These describe the call of the script that is running. A unit test in Node.js is taken for a merge3.
+	let isMerge3 = true, older, newer, isNew
+
+	// setSidesOfMerge tells mergeFields whether the script is a merge3 and, if the order of two writes is known, their
+	// siblings and whether the key is new.
+	const setSidesOfMerge = (merge3, first, second, newKey) => { isMerge3 = merge3, older = first, newer = second, isNew = newKey }
+
+	// orderOf returns 1 if records are in the order of their writes, -1 if they are reversed, and 0 if that is unknown.
+	// A merge3 passes the older one first, also for parts of its arguments. But merge gets its values in any order, and
+	// must not depend on that, so only the values themselves can be recognized.
+	const orderOf = (records, ancestor) => {
+		if (older && records.length === 2 && (isMerge3 || isNew || ancestor !== undefined)) {
+			if (records[0] === older.value && records[1] === newer.value) return 1
+			if (records[0] === newer.value && records[1] === older.value) return -1
+		}
+		return isMerge3 ? 1 : 0
+	}
+
+	// The values of the argument how.
+	const IN_ORDER = { isOrdered: true, spellings: DROPPED_ZEROS }
+	const UNORDERED = { isOrdered: false, spellings: DROPPED_ZEROS }
+	const WITHOUT_ANCESTOR = { isOrdered: false, spellings: EMPTY_VALUES }
+
+	globalThis.mergeFields = (records, ancestor, merged) => {
+		const order = orderOf(records, ancestor), isDelete = order && older && (older.deleted || newer.deleted)
+		// A delete removes only what its client saw, so it comes first whatever its time.
+		if (isDelete && newer.deleted ? order > 0 : order < 0) records = [...records].reverse()
+		if (!records.every(isRecord)) {
+			records = records.map(r => isEmptyArray(r) ? {} : r)
+			if (!records.every(isRecord)) throw new TypeError('mergeFields needs objects')
+		}
+		const result = mergeRecords(records, ancestor, order ? IN_ORDER : ancestor === undefined ? WITHOUT_ANCESTOR : UNORDERED, { ...merged })
+		return isDelete && isRecord(ancestor) ? unlessPadded(records[0], result, ancestor) : result
+	}
+
+	return { plain, compare, isRecord, equalData, setSidesOfMerge }
 })())

@@ -26,7 +26,6 @@ func TestRespelledSideLoses(t *testing.T) {
 		{`{"x":{"a":1}}`, `{"x":[]}`, `{"x":{"a":1,"b":2}}`, `{"x":{"b":2}}`},
 		{`{"x":{"a":1,"b":1}}`, `{}`, `{"x":{"a":1,"c":null}}`, `{}`},
 		{`{"x":1}`, `[]`, `{"x":1,"y":1}`, `{"y":1}`},
-		{`{"x":"a"}`, `{}`, `{"x":""}`, `{"x":""}`},
 	} {
 		for _, sides := range [][2]string{{c.a, c.b}, {c.b, c.a}} {
 			got, err := merge(t, m, "application/json", spelled(c.base), spelled(sides[0]), spelled(sides[1]))

@@ -132,7 +132,7 @@ static NOINLINE i32 moved_from(const i32 *removals, const struct lines *l, i32 f
 // or a record cannot be told from its replacement by another one.
 static NOINLINE struct node *merge_elements(const struct node *o, const struct node *a, const struct node *b, const struct scope *s, i32 index,
                                             int restores_all) {
-  restore_elements(o, a, b, restores_all);
+  restore_elements(o, a, b, 0, restores_all);
   struct node original = element_lines(o), left = element_lines(a), right = element_lines(b);
   struct chunks c;
   if (!begin_chunks(&c, &original, &left, &right)) return NULL;

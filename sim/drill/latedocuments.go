@@ -245,7 +245,7 @@ func resentDocumentsKeepOrder(c *counter) {
 
 // resentDocumentKeepsCorrection has a rule under which the greater value wins.
 func resentDocumentKeepsCorrection(c *counter) {
-	c.mergeCountBy("changed")
+	c.mergeCountBy("max")
 	c.put(0, c.get(0, 0), 1)
 	c.Wait(time.Second)
 	lost := c.newChange(1, 100, "till/1")

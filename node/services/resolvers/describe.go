@@ -25,6 +25,9 @@ const scriptEngineMark = `there is no "export function merge`
 // fieldOrderMark is a name in each JavaScript engine that gives equal data one order of fields, and one JSON text.
 const fieldOrderMark = "unifyTexts"
 
+// laterChangeMark is a name in each JavaScript engine whose mergeFields lets the later change win.
+const laterChangeMark = "setSidesOfMerge"
+
 // rulesEngines returns the hashes of builtin:json-merge in all releases that have merge rules.
 func rulesEngines() []string {
 	return []string{
@@ -34,7 +37,8 @@ func rulesEngines() []string {
 		"e89faad963d2cc232abb667d7c86774ca6060b1d8135bf49282fe7bb5a9c92ee", // 0.6 to 0.13
 		"b4fe29679bb5a5e1b027830dc204a4b0e553e7bcccd4b61591f008f9884b5918", // 0.14
 		"3978a1f25615768a732177eaa9ec2a88724653158adff00786ddf2cb92c9d39d", // 0.15
-		"407ef3295abce2a32adefdfcc43e8c94e90ccfaab17b9efb83ce7d1fe45edb69", // since 0.16
+		"407ef3295abce2a32adefdfcc43e8c94e90ccfaab17b9efb83ce7d1fe45edb69", // 0.16
+		"9f3dd8a1edd4c43ceaaf0ef3a78db14647138189b3e3b76cfc5fe916a523a80f", // since 0.17
 	}
 }
 
@@ -60,16 +64,20 @@ func IsRules(module, configuration []byte) bool {
 
 // contents describes the stored bytes of a version.
 type contents struct {
-	kind        schema.ResolverKind
-	configBytes int
-	configHash  [32]byte
-	isOldEngine bool
+	kind               schema.ResolverKind
+	configBytes        int
+	configHash         [32]byte
+	isOldEngine        bool
+	hasEarlierDefaults bool
 }
 
 func contentsFrom(module, configuration []byte) contents {
 	kind := KindOf(module, configuration)
 	isOldEngine := (kind == schema.KindScript && !bytes.Contains(module, []byte(fieldOrderMark))) || OldBuiltin(sha256.Sum256(module)) != ""
-	return contents{kind: kind, configBytes: len(configuration), configHash: sha256.Sum256(configuration), isOldEngine: isOldEngine}
+	return contents{
+		kind: kind, configBytes: len(configuration), configHash: sha256.Sum256(configuration),
+		isOldEngine: isOldEngine, hasEarlierDefaults: hasEarlierDefaults(kind, module, configuration),
+	}
 }
 
 // hasSameSource reports whether two versions are the same merge rules or the same script, whatever their engines.

@@ -28,6 +28,9 @@ func TestKindOfCurrentEngines(t *testing.T) {
 	if got := KindOf(engine, []byte("export function merge() {}")); got != schema.KindScript {
 		t.Errorf("the JavaScript engine: got %s", got)
 	}
+	if hasEarlierDefaults(schema.KindScript, engine, []byte("mergeFields")) {
+		t.Errorf("the JavaScript engine lacks the name %s", laterChangeMark)
+	}
 }
 
 func TestSource(t *testing.T) {

@@ -1,6 +1,7 @@
 package resolvers
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -23,6 +24,22 @@ func OldBuiltin(module [32]byte) string {
 		return "set-union"
 	}
 	return ""
+}
+
+// hasEarlierDefaults reports whether a resolver has the defaults of releases 0.14 to 0.16: of two changes of a field, the greater
+// value wins, and "", 0 or false from an encoder count as a change. Its owner may rely on that, so no node renews it.
+func hasEarlierDefaults(kind schema.ResolverKind, module, configuration []byte) bool {
+	if kind == schema.KindScript {
+		return !bytes.Contains(module, []byte(laterChangeMark)) && bytes.Contains(configuration, []byte("mergeFields"))
+	}
+	sum := sha256.Sum256(module)
+	switch binary.BigEndian.Uint64(sum[:]) {
+	case 0xb4fe29679bb5a5e1, 0x3978a1f25615768a, 0x407ef3295abce2a3, // json-merge
+		0xcf305ebbdc493803, 0x956d0746ee976f9e, 0x29bcf225fd1df9fc, // json-union
+		0x4bf2acad1f473c7b, 0x01be6d57ae089575: // set-union
+		return true
+	}
+	return false
 }
 
 // hasOldEngine reports whether a version's engine or built-in resolver has a known wrong result.
@@ -57,18 +74,26 @@ func RenewCommand(keyspace string, active schema.ResolverVersion) string {
 	return upload
 }
 
-// EngineWarnings names the active resolvers with an old engine. It reads each module from the disk once.
+// EngineWarnings names the active resolvers with an old engine, or with the defaults of an earlier release. It
+// reads each module from the disk once.
 func (r *Resolvers) EngineWarnings(v *cluster.View) (out []string) {
 	for _, ks := range v.Keyspaces() {
 		b, err := findVersion(v, ks, 0)
-		if err != nil || !r.hasOldEngine(b.SHA256) {
+		if err != nil {
 			continue
 		}
-		state := "the nodes are renewing it"
-		if reason := r.renewals.failure(ks.Name, b.Epoch); reason != "" {
-			state = fmt.Sprintf("its renewal has failed, because %s: renew it with %q", reason, RenewCommand(ks.Name, r.describe(b, v.Sources(ks))))
+		command := func() string { return RenewCommand(ks.Name, r.describe(b, v.Sources(ks))) }
+		switch {
+		case r.hasOldEngine(b.SHA256):
+			state := "the nodes are renewing it"
+			if reason := r.renewals.failure(ks.Name, b.Epoch); reason != "" {
+				state = fmt.Sprintf("its renewal has failed, because %s: renew it with %q", reason, command())
+			}
+			out = append(out, fmt.Sprintf("the resolver of keyspace %s has an old engine, and merges no conflicts; %s", ks.Name, state))
+		case ks.Ancestors && r.contentsOf(b.SHA256).hasEarlierDefaults && r.kind(b) != schema.KindModule: // --renew refuses a module
+			out = append(out, fmt.Sprintf("the resolver of keyspace %s is from a release before 0.17, and merges by the earlier defaults, "+
+				"under which a later change can lose: when all nodes are upgraded, renew it with %q", ks.Name, command()))
 		}
-		out = append(out, fmt.Sprintf("the resolver of keyspace %s has an old engine, and merges no conflicts; %s", ks.Name, state))
 	}
 	return out
 }

@@ -69,6 +69,41 @@ func TestFileWithAnotherEngineDoesNotDiffer(t *testing.T) {
 	}
 }
 
+func TestStatusNamesEarlierDefaults(t *testing.T) {
+	earlier, current := engineWith(scriptEngineMark+fieldOrderMark), engineWith(scriptEngineMark+fieldOrderMark+laterChangeMark)
+	rules, _ := plugins.Module(rulesModule)
+	for name, c := range map[string]struct {
+		module                  []byte
+		configuration           string
+		lacksAncestors, isNamed bool
+	}{
+		"earlier engine":      {module: earlier, configuration: `{"mergeFields":"sum"}`, isNamed: true},
+		"without mergeFields": {module: earlier, configuration: `"sum"`},
+		"without ancestors":   {module: earlier, configuration: `{"mergeFields":"sum"}`, lacksAncestors: true},
+		"current engine":      {module: current, configuration: `{"mergeFields":"sum"}`},
+		"current rules":       {module: rules, configuration: `"sum"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			assert.OK(t, f.upload(t, selectingModule(0))) // sets the conflict policy
+			_, err := f.state.UpdateKeyspace(t.Context(), "notes", func(_ *cluster.View, ks *cluster.Keyspace) error {
+				ks.Ancestors, ks.AutoAncestors = !c.lacksAncestors, false
+				return nil
+			})
+			assert.OK(t, err)
+			assert.OK(t, f.Restore(t.Context(), cluster.Binding{Keyspace: "notes"}, c.module, []byte(c.configuration)))
+			f.renewEngines(t.Context())
+			code, warning := f.engineState()
+			if code != "" || (warning != "") != c.isNamed || (c.isNamed && !strings.Contains(warning, "dynamo resolver upload notes --renew")) {
+				t.Errorf("got %q and the warning %q", code, warning)
+			}
+			if b, _ := f.state.View().Active("notes"); b.SHA256 != resolver.Identity(c.module, []byte(c.configuration)) {
+				t.Error("the node has replaced the engine")
+			}
+		})
+	}
+}
+
 const replacedTextFinding = "the result depends on a text that JSON.stringify has taken from an equal object\n  base  private"
 
 func TestScriptIsRenewedIfItsCheckPasses(t *testing.T) {

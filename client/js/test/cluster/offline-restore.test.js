@@ -212,12 +212,12 @@ test(`the order in which devices return does not matter, TEST_SEED=${SEED}`, OPT
 test('a lost edit undoes neither a correction nor an unsent edit that builds on it', OPTIONS, async (t) => {
   const [prefix, location] = ['fix/', `${BACKUPS}/fix`];
   const lines = (note) => ({ lines: [{ id: 1, note }] });
-  // Without a rule, the greater value wins.
+  // The correction is the later change. But an edited entry would survive its removal.
   const cases = {
     latest: { lost: { status: 'z' }, correction: { status: 'b' }, want: { status: 'b' } },
     smaller: { lost: { note: 'b', n: 1 }, correction: { note: 'z' }, want: { note: 'z', n: 1 } },
-    greater: { lost: { note: 'z' }, correction: { note: 'b' }, want: { note: 'b' }, isRefused: true },
-    entry: { lost: lines('z'), correction: lines('b'), want: lines('b'), isRefused: true },
+    greater: { lost: { note: 'z' }, correction: { note: 'b' }, want: { note: 'b' } },
+    entry: { lost: lines('z'), correction: lines('b'), want: lines('b') },
     removed: { lost: lines('z'), correction: { lines: [] }, want: { lines: [] }, isRefused: true },
     same: { lost: { note: 'z', n: 1 }, correction: { note: 'z', n: 2 }, want: { note: 'z', n: 3 } },
     other: { lost: { status: 'z' }, correction: { note: 'b' }, want: { status: 'z', note: 'b' } },
