@@ -32,6 +32,7 @@ func undoDrills() []Drill {
 		counterDrill("redo-outlives-request", redoOutlivesRequest, long),
 		counterDrill("redo-after-collapse", redoAfterCollapse, settle(time.Minute, 70*time.Second)),
 		counterDrill("redo-of-old-version", redoOfOldVersion, settle(10*time.Minute, 11*time.Minute)),
+		counterDrill("history-marks-concurrent-writes", historyMarksConcurrentWrites, long),
 		counterDrill("history-after-collection", historyAfterCollection, nil),
 		counterDrill("purge-covers-proposal", purgeCoversProposal, long),
 		{"history-of-leaving-owners", oracle.ExactlyOnce, 6, onCounter(withAncestors, historyOfLeavingOwners), long},
@@ -420,6 +421,29 @@ func revertAndPurge(c *counter) {
 	c.expectAt(0, purged, 0)
 	c.expectAt(0, c.mark(), 7)
 	c.expectGone(0, last)
+}
+
+// historyMarksConcurrentWrites lists 10, its changes to 12 and 13, and then 20. Only at the time of the 13 did the key have
+// another value than that of the write.
+func historyMarksConcurrentWrites(c *counter) {
+	first, second := c.readTenTwice()
+	c.mark()
+	c.put(0, first, 12)
+	c.mark()
+	c.put(1, second, 13)
+	c.mark()
+	c.put(2, c.get(2, 15), 20)
+	for limit := 1; limit <= 4; limit++ {
+		versions := c.versions(0, fmt.Sprint("?limit=", limit)).Versions
+		if len(versions) != limit {
+			c.Errorf("got %d versions, want %d", len(versions), limit)
+		}
+		for i, v := range versions {
+			if v.Concurrent != (i == 1) {
+				c.Errorf("version %d of %d: got %+v", i, limit, v)
+			}
+		}
+	}
 }
 
 // siblingsAtATime reads a conflict that a client has resolved since.

@@ -100,8 +100,10 @@ func (s *Service) Versions(ctx context.Context, req coordinator.ReadRequest, sin
 	}
 	l := replay.New(k.Object, k.Log, replay.Resolver{}).List(sinceMs, k.NowMs, limit)
 	out := schema.KeyHistory{Versions: make([]schema.HistoryVersion, len(l.Entries)), Complete: l.Complete && k.Inexact() == "", Truncated: l.Truncated}
+	concurrent := concurrentEntries(l, k.Object)
 	for i, e := range l.Entries {
 		out.Versions[i] = describe(e)
+		out.Versions[i].Concurrent = concurrent[i]
 	}
 	return out, nil
 }
