@@ -55,7 +55,7 @@ func TestUploadComparesResults(t *testing.T) {
 		if err != nil || !strings.Contains(fmt.Sprint(candidate.Warnings), "did you mean") {
 			t.Fatalf("candidate: got %q, %v; want a warning", candidate.Warnings, err)
 		}
-		if _, err := resolvers.Promote(h.Ctx, "ks", candidate.SHA256, schema.CheckStrict); !isCode(err, problem.ResolverInvalid) {
+		if _, err := resolvers.Promote(h.Ctx, "ks", candidate.SHA256, schema.CheckStrict, ""); !isCode(err, problem.ResolverInvalid) {
 			t.Errorf("promoting a misspelled rule: got %v, want resolver_invalid", err)
 		}
 	})

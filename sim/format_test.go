@@ -101,7 +101,7 @@ func TestResolverSwitchesAncestorsOn(t *testing.T) {
 			up, err := resolvers.Upload(h.Ctx, name, schema.Upload{Builtin: test.builtin, Check: cmp.Or(test.check, schema.CheckStrict), Inactive: test.promote})
 			assert.OK(t, err)
 			if test.promote {
-				up, err = resolvers.Promote(h.Ctx, name, up.SHA256, schema.CheckOff)
+				up, err = resolvers.Promote(h.Ctx, name, up.SHA256, schema.CheckOff, "")
 				assert.OK(t, err)
 			}
 			if up.Ancestors != test.want || !strings.Contains(up.AncestorsReason, test.reason) {

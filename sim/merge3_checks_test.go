@@ -112,7 +112,7 @@ func TestRedoDoesNotLoseData(t *testing.T) {
 		p.overwrite(p.race("old", `{"poll":{"votes":1}}`, `{"poll":{"votes":2}}`, `{"poll":{"votes":3}}`), `{"poll":{"votes":4}}`)
 		const withDue = `{"poll":{"due":"May","votes":4}}`
 		p.overwrite(p.race("new", `{"poll":{"due":"May","votes":1}}`, `{"poll":{"due":"May","votes":2}}`, `{"poll":{"due":"May","votes":3}}`), withDue)
-		_, err := p.Node("n1").Resolvers().Rollback(p.Ctx, "polls", 1)
+		_, err := p.Node("n1").Resolvers().Rollback(p.Ctx, "polls", 1, "")
 		p.Must(err)
 		p.history(http.MethodPost, "old?redo_since=2")
 		if got := p.history(http.MethodPost, "new?redo_since=2"); !strings.Contains(string(got), "poll.due was") {

@@ -95,7 +95,7 @@ func TestMerge3NeedsAncestors(t *testing.T) {
 		p.Must(p.change(schema.KeyspaceChange{Ancestors: new(false), Conflict: new("siblings")}))
 		refused("use the resolver again", p.change(schema.KeyspaceChange{Conflict: new("resolver")}), problem.Conflict)
 		refused("upload", p.upload(), problem.ResolverInvalid)
-		_, err := p.Node("n1").Resolvers().Rollback(p.Ctx, "polls", 1)
+		_, err := p.Node("n1").Resolvers().Rollback(p.Ctx, "polls", 1, "")
 		refused("rollback", err, problem.ResolverInvalid)
 
 		p.Must(p.change(schema.KeyspaceChange{Ancestors: new(true)}))

@@ -92,7 +92,7 @@ func TestEngineIsRenewedBeforeNodeIsReady(t *testing.T) {
 		c.expectMerged("n1")
 		c.expectVersion(2)
 
-		c.MustDo(c.Node("n3").Resolvers().Rollback(c.Ctx, "ks", 1))
+		c.MustDo(c.Node("n3").Resolvers().Rollback(c.Ctx, "ks", 1, ""))
 		c.Wait(time.Second)
 		c.expectMerged("n1")
 		c.expectVersion(4)

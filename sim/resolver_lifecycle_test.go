@@ -333,7 +333,7 @@ func TestShadowAndPromote(t *testing.T) {
 		if err != nil || st.Calls != 6 || st.ActiveFailures != 6 || st.Failures != 0 || len(st.Nodes) != 3 || len(st.Unheard) > 0 {
 			t.Fatalf("ShadowStatus = %+v, %v; want 6 calls in which only the active version failed", st, err)
 		}
-		up, err := h.Node("n3").Resolvers().Promote(h.Ctx, "notes", "", off)
+		up, err := h.Node("n3").Resolvers().Promote(h.Ctx, "notes", "", off, "")
 		if err != nil || up.Version != 2 || up.SHA256 != candidate.SHA256 {
 			t.Fatalf("Promote = %+v, %v; want the candidate as version 2", up, err)
 		}

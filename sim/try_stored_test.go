@@ -67,7 +67,7 @@ func TestTryStored(t *testing.T) {
 		assert.OK(t, err)
 		expect("fork", candidate.SHA256, 4)
 		expectRead("fork", 7)
-		if _, err := resolvers.Promote(h.Ctx, "carts", candidate.SHA256, schema.CheckOff); err != nil {
+		if _, err := resolvers.Promote(h.Ctx, "carts", candidate.SHA256, schema.CheckOff, ""); err != nil {
 			t.Fatal(err)
 		}
 		calls := func() uint64 {

@@ -93,7 +93,7 @@ func TestUnlawfulResolverStopsOnAllNodes(t *testing.T) {
 		expectWarning("after an upload with check=warn", "retested", false)
 		expectMerge("after an upload with check=warn", "n2", "retested", true)
 
-		h.MustDo(h.Node("n2").Resolvers().Rollback(h.Ctx, "retested", 1))
+		h.MustDo(h.Node("n2").Resolvers().Rollback(h.Ctx, "retested", 1, ""))
 		expectMerge("after a rollback to the quarantined version", "n3", "retested", false)
 	})
 }
@@ -182,7 +182,7 @@ func TestViolationOnOneKeyIsKnownToAllNodes(t *testing.T) {
 		expect("after an upload with a warning", "uploaded", "odd", conflict.CodeUnlawful)
 
 		h.MustDo(h.Node("n2").Resolvers().Upload(h.Ctx, "uploaded", schema.Upload{Module: selectModule(0), Check: schema.CheckOff}))
-		h.MustDo(h.Node("n2").Resolvers().Rollback(h.Ctx, "uploaded", 1))
+		h.MustDo(h.Node("n2").Resolvers().Rollback(h.Ctx, "uploaded", 1, ""))
 		expect("after a rollback", "uploaded", "odd", conflict.CodeUnlawful)
 
 		write("waived", "odd", "x1", "x2")

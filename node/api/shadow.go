@@ -27,7 +27,7 @@ func (s *Server) shadowRoutes() []resource {
 		}},
 		{pattern: "/v1/keyspaces/{keyspace}/resolver/promote", endpoints: []endpoint{
 			{
-				method: post, role: config.RoleAdmin, params: []string{"timeout", "check"}, body: bodyJSON, wait: waitLong,
+				method: post, role: config.RoleAdmin, params: []string{"timeout", "check", "siblings"}, body: bodyJSON, wait: waitLong,
 				isWrite: true, isChange: true, handle: s.promoteResolver,
 			},
 		}},
@@ -102,7 +102,11 @@ func (s *Server) promoteResolver(c *request) error {
 	if err := c.checkCandidate(body.SHA256); err != nil {
 		return err
 	}
-	up, err := s.opts.Resolvers.Promote(c.context, c.keyspace, body.SHA256, check)
+	remedy, err := c.query.activationRemedy()
+	if err != nil {
+		return err
+	}
+	up, err := s.opts.Resolvers.Promote(c.context, c.keyspace, body.SHA256, check, remedy)
 	c.auditModule(up.SHA256)
 	if err != nil {
 		return err

@@ -27,11 +27,15 @@ func (n *Node) Resolvers() *resolvers.Resolvers { return n.resolvers }
 func (n *Node) Keyspaces() *keyspaces.Keyspaces {
 	k := n.uncheckedKeyspaces()
 	k.Checker = n.resolvers
+	k.Switcher = n.lwwSwitcher()
+	return k
+}
+
+func (n *Node) lwwSwitcher() *lwwswitch.Switcher {
 	limits := n.opts.Cluster.Limits
-	k.Switcher = &lwwswitch.Switcher{
+	return &lwwswitch.Switcher{
 		Coordinator: n.coordinator, Transport: n.transport, RequestTimeout: limits.RequestTimeout, MaxTimeout: limits.MaxTimeout, RandN: n.randN,
 	}
-	return k
 }
 
 // uncheckedKeyspaces is like Keyspaces, but does not check options against the active resolver and the stored

@@ -106,13 +106,13 @@ func (a *Admin) Upgrade(ctx context.Context, method int) {
 		})
 		jobs.Pause(ctx, time.Duration(a.Rand.IntN(2000))*time.Millisecond)
 		a.retry(ctx, "promote the candidate", func(ctx context.Context, at *assembly.Node) error {
-			_, err := at.Resolvers().Promote(ctx, a.Keyspace, id, schema.CheckStrict)
+			_, err := at.Resolvers().Promote(ctx, a.Keyspace, id, schema.CheckStrict, "")
 			return err
 		})
 	case 2:
 		jobs.Pause(ctx, time.Duration(a.Rand.IntN(2000))*time.Millisecond)
 		a.retry(ctx, "roll back", func(ctx context.Context, at *assembly.Node) error {
-			_, err := at.Resolvers().Rollback(ctx, a.Keyspace, 1)
+			_, err := at.Resolvers().Rollback(ctx, a.Keyspace, 1, "")
 			return err
 		})
 	}

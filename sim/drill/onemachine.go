@@ -81,7 +81,7 @@ func (b *busyKey) switchResolvers() {
 		b.advance(10)
 		b.isolate(2, 3)
 		b.advance(10)
-		b.MustDo(resolvers.Rollback(b.Ctx, oracle.Keyspace, version))
+		b.MustDo(resolvers.Rollback(b.Ctx, oracle.Keyspace, version, ""))
 		b.advance(10)
 		b.heal()
 		b.advance(5)

@@ -33,8 +33,11 @@ func policyDrills() []Drill {
 		withRules("switch-awaits-hints", 4, switchAwaitsHints),
 		withRules("switch-pauses-writes", 3, switchPausesWrites),
 		withRules("switch-awaits-running-write", 4, switchAwaitsRunningWrite),
+		withRules("lww-resolver-stores-merged-values", 3, lwwResolverStoresMergedValues),
+		withRules("lww-resolver-needs-all-members", 3, lwwResolverNeedsAllMembers),
 		withRules("pause-ends-by-itself", 3, pauseEndsByItself),
 		{"switch-drops-only-on-request", promise, 3, withoutResolver(switchDropsOnlyOnRequest), withLongContexts},
+		{"lww-resolver-drops-only-on-request", promise, 3, withoutResolver(lwwResolverDropsOnlyOnRequest), withLongContexts},
 		{"switch-keeps-value-beside-marker", promise, 3, withoutResolver(switchKeepsValueBesideMarker), withLongContexts},
 		{"rules-need-a-base", promise, 3, withoutResolver(rulesNeedABase), withLongContexts},
 		{"change-beside-baseless-sibling", promise, 3, withoutResolver(changeBesideBaselessSibling), withLongContexts},
@@ -292,6 +295,53 @@ func switchKeepsValueBesideMarker(c *counter) {
 	c.get(2, 12)
 	c.switchToLWW("?siblings=merge", http.StatusOK, "")
 	c.expectEverywhere(12)
+}
+
+// changeResolver checks the status of a request to a path below the keyspace's resolver.
+func (c *counter) changeResolver(method, suffix, body string, status int) oracle.Response {
+	return c.request(0, method, "/v1/keyspaces/"+oracle.Keyspace+"/resolver"+suffix, body, status)
+}
+
+// lwwResolverStoresMergedValues activates the built-in resolver lww in each way.
+func lwwResolverStoresMergedValues(c *counter) {
+	var candidate schema.ResolverUpload
+	c.Must(json.Unmarshal(c.changeResolver(http.MethodPut, "?builtin=lww&activate=false", "", http.StatusOK).Body, &candidate))
+	for _, way := range []struct{ method, suffix, body string }{
+		{http.MethodPost, "/promote?check=strict", `{"sha256":"` + candidate.SHA256 + `"}`},
+		{http.MethodPut, "?builtin=lww", ""},
+		{http.MethodPost, "/rollback?timeout=5s", `{"version":2}`},
+	} {
+		c.forkTen()
+		c.get(2, 15)
+		c.changeResolver(way.method, way.suffix+"&siblings=keep", way.body, http.StatusConflict)
+		c.get(2, 15)
+		c.changeResolver(way.method, way.suffix, way.body, http.StatusOK)
+		c.expectEverywhere(15)
+		c.rollBack(0)
+		c.send(0, oracle.Request{Method: http.MethodDelete, Context: c.get(0, 15)}, http.StatusNoContent)
+	}
+}
+
+func lwwResolverNeedsAllMembers(c *counter) {
+	first, second := c.readTenTwice()
+	c.split()
+	c.put(1, first, 12)
+	c.put(0, second, 13)
+	c.changeResolver(http.MethodPut, "?builtin=lww", "", http.StatusServiceUnavailable)
+	c.expectEverywhere(15)
+}
+
+func lwwResolverDropsOnlyOnRequest(c *counter) {
+	c.forkTen()
+	c.changeResolver(http.MethodPut, "?builtin=lww", "", http.StatusConflict)
+	c.send(2, oracle.Request{Method: http.MethodGet}, http.StatusMultipleChoices)
+	c.changeResolver(http.MethodPut, "?builtin=lww&siblings=drop", "", http.StatusOK)
+	c.expectEverywhere(13)
+
+	// Once it is active, another upload changes no value, and needs no remedy.
+	c.put(0, "", 14)
+	c.changeResolver(http.MethodPut, "?builtin=lww&siblings=keep", "", http.StatusOK)
+	c.expectEverywhere(14)
 }
 
 // expectHistoryMissing returns the context of a read that gets the siblings.

@@ -21,6 +21,8 @@ func policies() []Mutant {
 			before(coordinator+"Coordinator.isPaused", "", "return false")),
 		drilled("switch-awaits-running-write", "pause-has-no-barrier", "a pause does not wait for running writes", promise,
 			always(coordinator+"Coordinator.HandlePauseWrites", "millis#1")),
+		drilled("lww-resolver-stores-merged-values", "lww-resolver-is-unchecked", "the built-in resolver lww is activated without a switch", promise,
+			before("node/services/resolvers.Resolvers.isLWW", "", "return false")),
 		drilled("rules-need-a-base", "rules-merge-without-base", "rules merge siblings from before their upload", promise,
 			before("node/merging/conflict.Merger.RequiresBase", "", "return false")),
 		drilled("change-beside-baseless-sibling", "replay-merges-without-base", "a replay merges a sibling from before the upload", promise,

@@ -1,5 +1,5 @@
-// Package lwwswitch lets a keyspace change its conflict policy to lww only while no key has siblings. A merged value
-// is a view of its siblings, and lww would drop all of them but the newest.
+// Package lwwswitch lets a keyspace change to the conflict policy lww, or to the built-in resolver of that name, only
+// while no key has siblings. A merged value is a view of its siblings, and lww would replace it by the newest of them.
 //
 // A switch has three steps:
 //
@@ -56,6 +56,8 @@ type switching struct {
 	*Switcher
 	keyspace string
 	remedy   schema.SiblingRemedy
+	// command makes this switch, and applies the remedies by itself.
+	command string
 	// reading has the view of the current attempt.
 	reading coordinator.Reading
 	// hasSearched is set once the first step has left no siblings. isLastSearch is true unless a pause is to follow.
@@ -70,16 +72,27 @@ type switching struct {
 // Switch calls commit at a moment when no key of the keyspace has siblings, and returns its error. Otherwise it fails
 // with problem.Conflict and the number of such keys, or with problem.NotReady if it cannot tell.
 func (sw *Switcher) Switch(ctx context.Context, keyspace string, remedy schema.SiblingRemedy, commit func() error) error {
-	timeout := sw.MaxTimeout
+	command := fmt.Sprintf("dynamo keyspace update %s --conflict lww", keyspace)
+	return (&switching{Switcher: sw, keyspace: keyspace, remedy: remedy, command: command}).run(ctx, commit)
+}
+
+// SwitchToResolver is like Switch, for a commit that activates the built-in resolver.
+func (sw *Switcher) SwitchToResolver(ctx context.Context, keyspace string, remedy schema.SiblingRemedy, commit func() error) error {
+	command := fmt.Sprintf("dynamo resolver upload %s builtin:lww", keyspace)
+	return (&switching{Switcher: sw, keyspace: keyspace, remedy: remedy, command: command}).run(ctx, commit)
+}
+
+// run repeats the attempts while the replicas have not settled.
+func (s *switching) run(ctx context.Context, commit func() error) error {
+	timeout := s.MaxTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = time.Until(deadline)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout*3/4) // leaves time for the commit and the response
 	defer cancel()
-	s := &switching{Switcher: sw, keyspace: keyspace, remedy: remedy}
 	for {
 		var err error
-		if s.reading, err = sw.Coordinator.OpenKeyspace(keyspace, coordinator.Options{R: 1}); err != nil {
+		if s.reading, err = s.Coordinator.OpenKeyspace(s.keyspace, coordinator.Options{R: 1}); err != nil {
 			return err
 		}
 		s.reading.Close() // the barrier of the pause would wait for it
@@ -224,6 +237,6 @@ func (s *switching) refusal(err error, isOutOfTime bool) error {
 		return &problem.Error{Code: problem.NotReady, Detail: detail, Retryable: true, Conflicts: &counts}
 	}
 	return &problem.Error{Code: problem.Conflict, Conflicts: &counts, Detail: fmt.Sprintf(
-		`lww would drop the siblings of %s in keyspace %s; "dynamo keyspace update %[2]s --conflict lww" first stores their merged values, and asks before it drops others`,
-		counts.Describe(counts.Keys), s.keyspace)}
+		`lww would drop the siblings of %s in keyspace %s; %q first stores their merged values, and asks before it drops others`,
+		counts.Describe(counts.Keys), s.keyspace, s.command)}
 }

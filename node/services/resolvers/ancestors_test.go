@@ -19,7 +19,7 @@ func TestBoundResolverGetsAncestors(t *testing.T) {
 	}{
 		"active": {uploads: []string{"cart"}},
 		"rollback": {[]string{"cart", "max"}, func(f *fixture, ks cluster.Keyspace) error {
-			_, err := f.Rollback(t.Context(), ks.Name, 1)
+			_, err := f.Rollback(t.Context(), ks.Name, 1, "")
 			return err
 		}},
 		"restore": {[]string{"max"}, func(f *fixture, ks cluster.Keyspace) error {

@@ -81,7 +81,7 @@ func TestRefusedCandidateRecordsViolation(t *testing.T) {
 	up, err := f.Upload(t.Context(), "notes", schema.Upload{Module: selectingModule(1), Check: schema.CheckStrict, Inactive: true})
 	assert.OK(t, err)
 	found = schema.ResolverCheck{Outcome: "unlawful", Law: "commutative", Inputs: [][]byte{[]byte("a"), []byte("b")}}
-	if _, err := f.Promote(t.Context(), "notes", up.SHA256, schema.CheckStrict); coordinator.AsError(err).(*problem.Error).Code != problem.ResolverUnlawful {
+	if _, err := f.Promote(t.Context(), "notes", up.SHA256, schema.CheckStrict, ""); coordinator.AsError(err).(*problem.Error).Code != problem.ResolverUnlawful {
 		t.Fatalf("an unlawful candidate was activated: %v", err)
 	}
 	st, err := f.Status("notes")

@@ -86,7 +86,7 @@ func TestSweepKeepsModulesInUse(t *testing.T) {
 	}
 	// A removed module can be uploaded again, and a rollback to a kept one works.
 	f.candidate(t, selectingModule(2))
-	if _, err := f.Rollback(t.Context(), "notes", 1); err != nil {
+	if _, err := f.Rollback(t.Context(), "notes", 1, ""); err != nil {
 		t.Fatal(err)
 	}
 	assert.OK(t, f.state.TrashKeyspace(t.Context(), "notes"))
@@ -140,12 +140,12 @@ func TestHistoryRetention(t *testing.T) {
 	if n := f.sweep(t, UnusedModuleTTL); n != KeptVersions || f.has(selectingModule(1)) || !f.has(selectingModule(2)) {
 		t.Fatalf("got %d modules, want the newest %d", n, KeptVersions)
 	}
-	if _, err := f.Rollback(t.Context(), "notes", 3); err != nil {
+	if _, err := f.Rollback(t.Context(), "notes", 3, ""); err != nil {
 		t.Fatal(err)
 	}
 	f.others.answers["n2"] = func(context.Context, wire.Message) (wire.Message, error) { return &wire.ModuleReply{}, nil }
 	f.others.answers["n3"] = f.others.answers["n2"]
-	_, err := f.Rollback(t.Context(), "notes", 1)
+	_, err := f.Rollback(t.Context(), "notes", 1, "")
 	e, ok := errors.AsType[*problem.Error](err)
 	if !ok || e.Code != problem.NotFound || !strings.Contains(e.Detail, "no member has it") {
 		t.Fatalf("unexpected error: %v", err)

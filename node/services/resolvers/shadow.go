@@ -99,7 +99,7 @@ func (r *Resolvers) StopShadow(ctx context.Context, keyspace string) error {
 
 // Promote activates an uploaded candidate as Upload would, and stops the shadow. An empty candidate
 // selects the current shadow.
-func (r *Resolvers) Promote(ctx context.Context, keyspace, candidate, check string) (schema.ResolverUpload, error) {
+func (r *Resolvers) Promote(ctx context.Context, keyspace, candidate, check string, remedy schema.SiblingRemedy) (schema.ResolverUpload, error) {
 	if candidate == "" {
 		st, err := r.ShadowStatus(ctx, keyspace)
 		if err != nil {
@@ -120,7 +120,7 @@ func (r *Resolvers) Promote(ctx context.Context, keyspace, candidate, check stri
 	if err != nil {
 		return schema.ResolverUpload{}, fetchError(err)
 	}
-	upload := schema.Upload{Module: module, Config: config, Check: check, Builtin: r.builtinName(id)}
+	upload := schema.Upload{Module: module, Config: config, Check: check, Builtin: r.builtinName(id), Siblings: remedy}
 	up, err := r.Upload(ctx, keyspace, upload)
 	if err != nil {
 		return up, err

@@ -59,7 +59,7 @@ type ModuleStore interface {
 }
 
 // Settings configures Resolvers. All fields except BuiltinNames, JavaScript, Example, RecordFindings, RewriteChecks,
-// Answers, CountHistoryMissing and one of CertificateIn and Certificate are required.
+// Answers, CountHistoryMissing, SwitchToLWW and one of CertificateIn and Certificate are required.
 type Settings struct {
 	Self      string
 	Catalog   interface{ View() *cluster.View }
@@ -84,6 +84,8 @@ type Settings struct {
 	TryStored func(ctx context.Context, keyspace string, key []byte, module [32]byte) (conflict.Result, []causal.Version, error)
 	// CountHistoryMissing counts the keys whose readers get that error, until ctx ends.
 	CountHistoryMissing func(ctx context.Context, keyspace string) schema.ConflictCounts
+	// SwitchToLWW calls commit, which activates the built-in resolver lww, only while no key has siblings.
+	SwitchToLWW func(ctx context.Context, keyspace string, remedy schema.SiblingRemedy, commit func() error) error
 	// Values returns a sample of the values of a keyspace on this node.
 	Values func(ks cluster.Keyspace) [][]byte
 	// CertificateIn is [Laws.CertificateIn].
@@ -197,7 +199,13 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 	b.SHA256, b.Builtin = id, u.Builtin
 	b.Size, b.ABI = up.Size, up.ABI
 	hasRequiredBase := r.requiresBase(r.settings.Catalog.View(), keyspace)
-	if err := r.bind(ctx, b, m, &up); err != nil {
+	commit := func() error { return r.bind(ctx, b, m, &up) }
+	if u.Alone { // a starting node gives a keyspace its first resolver, and cannot wait for all members
+		err = commit()
+	} else {
+		err = r.activate(ctx, b, u.Siblings, commit)
+	}
+	if err != nil {
 		return schema.ResolverUpload{}, err
 	}
 	if active, _ := r.settings.Catalog.View().Active(keyspace); u.FromClusterFile && active.SHA256 == id {
@@ -346,22 +354,30 @@ func (r *Resolvers) acceptModule(ctx context.Context, m *wire.ModulePut) (*wire.
 }
 
 // Rollback distributes an earlier version as Upload does, and reactivates it under a new epoch.
-func (r *Resolvers) Rollback(ctx context.Context, keyspace string, version int) (schema.ResolverVersion, error) {
+func (r *Resolvers) Rollback(ctx context.Context, keyspace string, version int, remedy schema.SiblingRemedy) (schema.ResolverVersion, error) {
 	v := r.settings.Catalog.View()
 	ks, ok := v.Keyspace(keyspace)
 	if !ok {
 		return schema.ResolverVersion{}, coordinator.UnknownKeyspace(keyspace)
 	}
-	if history := v.Bindings(keyspace); version >= 1 && version <= len(history) {
-		if err := r.prepareVersion(ctx, ks, history[version-1].SHA256); err != nil {
-			return schema.ResolverVersion{}, err
-		}
+	errNoVersion := &problem.Error{Code: problem.NotFound, Detail: fmt.Sprintf("keyspace %s has no resolver version %d", keyspace, version)}
+	history := v.Bindings(keyspace)
+	if version < 1 || version > len(history) {
+		return schema.ResolverVersion{}, errNoVersion
 	}
-	if err := r.settings.Bindings.Activate(ctx, keyspace, version); err != nil {
+	earlier := history[version-1]
+	if err := r.prepareVersion(ctx, ks, earlier.SHA256); err != nil {
+		return schema.ResolverVersion{}, err
+	}
+	err := r.activate(ctx, earlier, remedy, func() error {
+		err := r.settings.Bindings.Activate(ctx, keyspace, version)
 		if errors.Is(err, cluster.ErrUnknown) {
-			return schema.ResolverVersion{}, &problem.Error{Code: problem.NotFound, Detail: fmt.Sprintf("keyspace %s has no resolver version %d", keyspace, version)}
+			return errNoVersion
 		}
-		return schema.ResolverVersion{}, coordinator.MetadataError(err)
+		return coordinator.MetadataError(err)
+	})
+	if err != nil {
+		return schema.ResolverVersion{}, err
 	}
 	v = r.settings.Catalog.View()
 	ks, _ = v.Keyspace(keyspace)

@@ -259,15 +259,15 @@ func TestRollbackWaitsForEveryMember(t *testing.T) {
 	f.others.answers["n2"] = func(context.Context, wire.Message) (wire.Message, error) {
 		return nil, &problem.Error{Code: "resolver_invalid", Detail: "lost it"}
 	}
-	if _, err := f.Rollback(t.Context(), "notes", 1); err == nil || !strings.Contains(err.Error(), "lost it") {
+	if _, err := f.Rollback(t.Context(), "notes", 1, ""); err == nil || !strings.Contains(err.Error(), "lost it") {
 		t.Fatalf("unexpected error: %v", err)
 	}
 	delete(f.others.answers, "n2")
-	v, err := f.Rollback(t.Context(), "notes", 1)
+	v, err := f.Rollback(t.Context(), "notes", 1, "")
 	if err != nil || v.Version != 3 || !v.Active {
 		t.Fatalf("unexpected result: %+v, %v", v, err)
 	}
-	if _, err := f.Rollback(t.Context(), "notes", 9); err == nil {
+	if _, err := f.Rollback(t.Context(), "notes", 9, ""); err == nil {
 		t.Fatal("Rollback to an unknown version succeeded")
 	}
 }

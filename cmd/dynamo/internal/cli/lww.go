@@ -1,23 +1,28 @@
-package keyspacecmd
+package cli
 
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 
 	"github.com/spf13/cobra"
 
 	"dynamo/client"
-	"dynamo/cmd/dynamo/internal/cli"
 	"dynamo/node/schema"
 )
 
-// withoutSiblings sends a change of a keyspace. If that is a switch to lww which would drop siblings, it has their merged
-// values stored. It has the others dropped only if the user agrees, or isConfirmed is true.
-func withoutSiblings(c *cobra.Command, keyspace string, isConfirmed bool, send func(query url.Values) error) error {
-	var remedy schema.SiblingRemedy
-	for query := url.Values(nil); ; query = (url.Values{"siblings": {string(remedy)}}) {
-		err := send(query)
+// CallWithoutSiblings is like Call, for a change of a keyspace or its resolver. If that is a switch to lww which would drop
+// siblings, it has their merged values stored. It has the others dropped only if the user agrees, or isConfirmed is true.
+func (r *Remote) CallWithoutSiblings(c *cobra.Command, keyspace string, isConfirmed bool, req client.Request, v any, show func()) error {
+	query := url.Values{}
+	maps.Copy(query, req.Query)
+	req.Query = query
+	for remedy := schema.SiblingRemedy(""); ; {
+		if remedy != "" {
+			query.Set("siblings", string(remedy))
+		}
+		err := r.Call(c, req, v, show)
 		e, ok := errors.AsType[*client.Error](err)
 		if !ok || e.Conflicts == nil {
 			return err
@@ -30,7 +35,7 @@ func withoutSiblings(c *cobra.Command, keyspace string, isConfirmed bool, send f
 			fmt.Fprintf(c.ErrOrStderr(), "The siblings of %s are not merged; \"dynamo resolver conflicts %s\" lists them.\n"+
 				"The switch to lww keeps the newest sibling of each key, and drops the others.\n", left.Describe(left.Unmerged), keyspace)
 			if !isConfirmed {
-				if err := cli.Confirm(c); err != nil {
+				if err := Confirm(c); err != nil {
 					return err
 				}
 			}

@@ -1,0 +1,39 @@
+package resolvercmd_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"dynamo/cmd/dynamo/internal/clitest"
+)
+
+func TestActivationOfLWWAsks(t *testing.T) {
+	for _, c := range []struct{ command, route, wantQuery string }{
+		{"upload ks builtin:lww", "PUT /v1/keyspaces/ks/resolver", "builtin=lww"},
+		{"promote ks --check warn", "POST /v1/keyspaces/ks/resolver/promote", "check=warn"},
+		{"rollback ks --version 1", "POST /v1/keyspaces/ks/resolver/rollback", ""},
+	} {
+		hasDropped := false
+		node := clitest.NewFakeNode(t, map[string]http.HandlerFunc{c.route: func(w http.ResponseWriter, r *http.Request) {
+			if !strings.Contains(r.URL.RawQuery, c.wantQuery) {
+				t.Errorf("%s: got the query %s, want %s", c.command, r.URL.RawQuery, c.wantQuery)
+			}
+			if hasDropped = r.URL.Query().Get("siblings") == "drop"; hasDropped {
+				fmt.Fprint(w, `{}`)
+				return
+			}
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusConflict)
+			fmt.Fprint(w, `{"status":409,"code":"conflict","conflicts":{"keys":1,"unmerged":1,"stored":1}}`)
+		}})
+		args := strings.Fields("resolver " + c.command)
+		if code, _, errs := node.Run(t, args...); code != 2 || hasDropped || !strings.Contains(errs, "siblings of 1 key are not merged") {
+			t.Errorf("%s: got exit code %d and %s", c.command, code, errs)
+		}
+		if code, _, errs := node.Run(t, append(args, "--yes")...); code != 0 || !hasDropped {
+			t.Errorf("%s --yes: got exit code %d and %s", c.command, code, errs)
+		}
+	}
+}
