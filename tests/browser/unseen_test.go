@@ -28,7 +28,7 @@ func (s *suite) testEditedSettings(t *testing.T) {
 	p.fill(field("Time to live"), "5h")
 	s.admin(t, http.MethodPut, `{"ttl":"7h"}`, "edits")
 	p.click(save())
-	p.waitForText("The setting ttl has changed from 48h")
+	p.waitForText("The setting “Time to live” has changed from 48h")
 	p.checkLayout("changed setting")
 	p.answer("Cancel")
 	p.waitForContent(field("Time to live"), "5h")

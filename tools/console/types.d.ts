@@ -232,6 +232,7 @@ declare namespace Api {
     time: string;
     kind: 'put' | 'delete' | 'checkpoint' | 'erased';
     preview?: string;
+    concurrent?: boolean;
     merge?: { sides: HistorySide[]; sides_omitted?: number };
   }
   interface HistorySide extends Differences {

@@ -39,7 +39,7 @@ export function keptAttributes({ expires, meta }, { clockOffset }) {
  * @param {Value[]} siblings
  * @returns {Pick<Value, 'expires' | 'meta'>}
  */
-export function mergedAttributes(siblings) {
+function mergedAttributes(siblings) {
   const values = siblings.filter((s) => !s.deleted).sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
   const deadline = Math.max(...values.map((s) => (s.expires ? Date.parse(s.expires) : Infinity)));
   return {
@@ -47,6 +47,13 @@ export function mergedAttributes(siblings) {
     meta: Object.fromEntries(values.flatMap((s) => Object.entries(s.meta ?? {}))),
   };
 }
+
+/** The attributes of what a read has shown. @param {Pick<import('./api.js').Reading, 'status' | 'siblings'>} reading */
+export const attributesOf = ({ status, siblings }) =>
+  status === 200 ? { expires: siblings[0].expires, meta: siblings[0].meta } : mergedAttributes(siblings);
+
+/** Whether a read has found a value or siblings. @param {{status: number}} reading */
+export const hasValue = ({ status }) => status === 200 || status === 300;
 
 /** @param {string} line */
 function parseMetadataLine(line) {
@@ -61,7 +68,7 @@ function parseMetadataLine(line) {
  * @param {{status: number, clockOffset: number}} reading
  */
 export function attributeFields(value, reading) {
-  const exists = reading.status === 200 || reading.status === 300;
+  const exists = hasValue(reading);
   const kept = reading.status === 300 ? 'longest of the siblings' : 'unchanged';
   const ttl = h('input', { name: 'ttl', size: 18, placeholder: exists ? kept : 'keyspace default' });
   const lines = Object.entries(value.meta ?? {}).map(([name, text]) => `${name}: ${text}`);
@@ -75,21 +82,25 @@ export function attributeFields(value, reading) {
     h('p.row', h('label', 'Time to live ', ttl), h('span.soft', 'Such as 30m or 24h. 0 means no expiry.')),
     h('label', 'Metadata', meta),
   ];
-  const entered = () => ({
-    ttl: ttl.value.trim() || (exists ? keptAttributes(value, reading).ttl : ''),
-    meta: Object.fromEntries(
-      meta.value
-        .split('\n')
-        .filter((line) => line.trim())
-        .map(parseMetadataLine),
-    ),
+  const keepsMetadata = () => meta.value === lines.join('\n');
+  const typedMetadata = () => {
+    const filled = meta.value.split('\n').filter((line) => line.trim());
+    return Object.fromEntries(filled.map(parseMetadataLine));
+  };
+  /** @param {typeof value} replaced has the attributes for the fields that the user has left alone */
+  const entered = (replaced) => ({
+    ttl: ttl.value.trim() || (exists ? keptAttributes(replaced, reading).ttl : ''),
+    meta: keepsMetadata() ? replaced.meta : typedMetadata(),
   });
-  /** The same for a write that is merged with others: it must have no say in what the user has left alone. */
-  const edited = () => {
+  /**
+   * The same for a write that can meet unseen ones: it must have no say in what the user has left alone.
+   * @param {typeof value} replaced
+   */
+  const edited = (replaced) => {
     const keepsDeadline = !ttl.value.trim();
-    const deadline = value.expires ? `ttl=${Math.floor(Date.parse(value.expires) / 1000)}` : 'ttl';
-    const keep = [keepsDeadline && deadline, meta.value === lines.join('\n') && 'meta'].filter(Boolean).join(', ');
-    return { ...entered(), ...(keepsDeadline && { ttl: '' }), keep };
+    const deadline = replaced.expires ? `ttl=${Math.floor(Date.parse(replaced.expires) / 1000)}` : 'ttl';
+    const keep = [keepsDeadline && deadline, keepsMetadata() && 'meta'].filter(Boolean).join(', ');
+    return { ...entered(replaced), ...(keepsDeadline && { ttl: '' }), keep };
   };
   return { fields, entered, edited };
 }

@@ -4,6 +4,7 @@ import { json, fromBase64, textOf, messageOf, sentence, encodeKey, utf8, Problem
 import { h, button, panel, table, badge, since, act, say, command, resolverName } from './ui.js';
 import { confirmIfChanged, sure } from './confirm.js';
 import { counterexample, outcomeBadge, sampleCheck, warning } from './laws.js';
+import { withoutSiblings } from './policy.js';
 import { ownSize } from './source.js';
 
 /**
@@ -172,7 +173,11 @@ export function candidates({ keyspace, signal, places, write, origin, selection,
     if (!(await mayReplaceActive('Activate', keyspace, (origin(c.sha256) ?? shown).active))) return changed();
     const tested = info().shadow;
     try {
-      await json('POST', `${path}/promote?check=${check}`, { body: { sha256: c.sha256 }, timeout: 90_000 });
+      const promote = (/** @type {URLSearchParams} */ query) => {
+        query.set('check', check);
+        return json('POST', `${path}/promote?${query}`, { body: { sha256: c.sha256 }, timeout: 90_000 });
+      };
+      if (!(await withoutSiblings(keyspace, promote))) return;
     } catch (e) {
       if (e instanceof Problem && e.code === 'resolver_invalid' && e.detail.includes('check=warn')) {
         objections.set(c.sha256, e.message.replace(/; the resolver was not activated.*/, ''));

@@ -1,6 +1,6 @@
 // Which keyspaces exist, and which one a page shows.
-import { json, poll, yjsKeyspaces } from './api.js';
-import { h, empty, command, reload } from './ui.js';
+import { json, poll, session, yjsKeyspaces } from './api.js';
+import { h, button, byId, empty, command, reload } from './ui.js';
 import { generations } from './lineage.js';
 import { trashPanel } from './trash.js';
 
@@ -31,7 +31,7 @@ export const rememberKeyspace = (name) => sessionStorage.setItem('keyspace', nam
  */
 export function keyspaceOfPage(root, title, { signal, keyspaces, rest }, preferred) {
   const last = keyspaces.find((k) => k.name === sessionStorage.getItem('keyspace'));
-  const name = rest[0] || (last ?? preferred ?? keyspaces[0])?.name || 'default';
+  const name = rest[0] || (last ?? preferred ?? keyspaces[0])?.name || session.who?.keyspaces?.[0] || 'default';
   const found = keyspaces.find((k) => k.name === name);
   poll(signal, 2000, async () => {
     if ((await findKeyspace(name, signal))?.generation === found?.generation) return;
@@ -40,8 +40,18 @@ export function keyspaceOfPage(root, title, { signal, keyspaces, rest }, preferr
     reload();
   });
   if (found) rememberKeyspace(name);
-  else root.append(h('h1', { tabindex: -1 }, title), missing(name, signal));
+  else root.append(h('h1', { tabindex: -1 }, title), isCovered(name) ? missing(name, signal) : forbidden(name));
   return found;
+}
+
+/** Whether the token has access to a keyspace. The node lists no others, whether they exist or not. @param {string} name */
+const isCovered = (name) => session.who?.keyspaces?.includes(name) ?? true;
+
+/** @param {string} name */
+function forbidden(name) {
+  const other = h('a', { href: '#/keyspaces' }, 'another keyspace');
+  const change = button('change the token', () => byId('token').click(), { class: 'link' });
+  return empty(`Your token lacks access to keyspace ${name}`, 'Choose ', other, ', or ', change, '.');
 }
 
 /** Says that a keyspace does not exist, and offers to undelete it. @param {string} name @param {AbortSignal} signal */

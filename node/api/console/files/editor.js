@@ -1,7 +1,7 @@
 // The form that edits the value of a key.
 import { basisOf, write, textOf, utf8, Problem } from './api.js';
 import { h, button, panel, act, size } from './ui.js';
-import { attributeFields, mergedAttributes } from './attributes.js';
+import { attributeFields, attributesOf, hasValue } from './attributes.js';
 import { formDraft, mayDiscard } from './drafts.js';
 import { pretty, compact } from './json.js';
 import { withLineEnds } from './lines.js';
@@ -16,6 +16,7 @@ import { overwrites } from './writes.js';
  * @property {string} over the names of the versions that a save replaces
  * @property {Pick<Reading, 'status' | 'clockOffset'>} reader
  * @property {Pick<Value, 'type' | 'expires' | 'meta'> & {size: number, text: string | null}} value
+ * @property {Pick<Value, 'expires' | 'meta'>} [latest] the attributes of the key's value as the page last saw it
  * @property {string[]} [typesOfJSON] the content types of the versions that are JSON objects or arrays
  * @property {string} [start] the text of the sibling that the user has started from
  * @property {Record<string, string[]>} sent the attributes of earlier attempts, by their idempotency key
@@ -40,7 +41,7 @@ export function openedOn(reader, over) {
   const only = status === 200 ? siblings[0] : null;
   const value = {
     type: siblings.find((s) => s.type)?.type ?? 'application/json',
-    ...(only ? { expires: only.expires, meta: only.meta } : mergedAttributes(siblings)),
+    ...attributesOf(reader),
     size: only?.bytes.length ?? 0,
     text: only ? editableText(only) : '',
   };
@@ -84,6 +85,8 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
   const room = h('div.room', policy, changed);
   let isWarned = false;
   let mergesExactly = false;
+  let overwritesOthers = false;
+  let isGone = false;
 
   function chooseFile() {
     const chosen = file.files?.[0];
@@ -120,10 +123,21 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
     for (const field of form.querySelectorAll('input, textarea')) field.toggleAttribute('readonly', isLocked);
   }
 
+  /**
+   * The fields that the user has left alone stand for the attributes of the value that a save replaces. Another client
+   * may have renewed that since the editor was opened.
+   * @param {import('./api.js').Basis} basis
+   */
+  function attributesFor(basis) {
+    const isConcurrent = basis.etag === undefined && !overwritesOthers;
+    if (isConcurrent) return mergesExactly && !isGone && reader.status !== 300 ? edited(value) : entered(value);
+    const replaced = opened.latest ?? value;
+    return basis.overwrites && opened.latest ? edited(replaced) : entered(replaced);
+  }
+
   /** @param {import('./api.js').Basis} basis */
   async function send(basis) {
-    const isMerged = mergesExactly && basis.etag === undefined && reader.status !== 300;
-    const [{ bytes, contentType }, attributes] = [await content(), isMerged ? edited() : entered()];
+    const [{ bytes, contentType }, attributes] = [await content(), attributesFor(basis)];
     const { ttl, meta } = draft.edits();
     const own = JSON.stringify([ttl, meta]);
     const sent = (opened.sent[basis.id] ??= []);
@@ -184,17 +198,22 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
    * Says what a save would do now.
    * @param {Api.Keyspace} options
    * @param {boolean} isOutdated
-   * @param {boolean} isGone the key has no value, so the deadline of another write may have passed
+   * @param {Reading} current
    */
-  function update(options, isOutdated, isGone) {
+  function update(options, isOutdated, current) {
     const [concurrent, afterChange] = effects(options);
     setText(policy, over ? concurrent : 'This is the first version of the key.');
     setText(changed, `The key has changed since you opened the editor. ${afterChange}`);
     room.dataset.note = changed.textContent ?? '';
     changed.hidden = !isOutdated;
     policy.hidden = isOutdated;
-    isWarned = isOutdated && !overwrites(options);
-    mergesExactly = !isGone && options.conflict === 'resolver' && !!options.ancestors && !overwrites(options);
+    overwritesOthers = overwrites(options);
+    isWarned = isOutdated && !overwritesOthers;
+    mergesExactly = options.conflict === 'resolver' && !!options.ancestors;
+    isGone = current.status === 404; // the deadline of another write may have passed
+    if (isGone) delete opened.latest;
+    else if (hasValue(reader) && hasValue(current)) opened.latest = attributesOf(current);
+    save.keepsAttributes = !!opened.latest;
   }
 
   return { element: panel(over ? `Replace ${over}` : 'Write a value', form), save, update };

@@ -1,5 +1,6 @@
 // Add, remove and replace nodes. Every change first shows its plan; the cluster is not changed until the plan is confirmed.
 import { json, mayChangeCluster, messageOf } from './api.js';
+import { inConsoleTerms } from './terms.js';
 import {
   h,
   button,
@@ -356,7 +357,7 @@ export function transferList() {
         w.since ? [', started ', since(w.since)] : '',
         w.blocked ? [' ', badge('warn', 'blocked')] : '',
       ),
-      h('p', `Waiting for ${w.for}${w.now ? `: ${w.now}` : ''}.`),
+      h('p', `Waiting for ${w.for}${w.now ? `: ${inConsoleTerms(w.now)}` : ''}.`),
       w.blocked && h('p.row', inTheWay().map(openNode)),
     );
   if (!transfers.length && !waiting.length) return [h('p.soft', 'No transfers in progress.')];

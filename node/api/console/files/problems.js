@@ -2,6 +2,7 @@
 import { mayChangeCluster, keyOf, keyText } from './api.js';
 import { plural, size, duration, count, shell } from './ui.js';
 import { state, hintsFor, releaseOf } from './health.js';
+import { inConsoleTerms } from './terms.js';
 
 /**
  * @typedef {object} Trouble
@@ -122,7 +123,7 @@ const reusedContext = (keyspace) => ({
 const blocked = (w) => ({
   level: 'warn',
   title: w.keyspace ? `Keyspace ${w.keyspace}: the change of N is blocked` : `${w.node}: ${w.status} is blocked`,
-  text: `Waiting for ${w.for}${w.now ? `: ${w.now}` : ''}. Clients are not affected.`,
+  text: `Waiting for ${w.for}${w.now ? `: ${inConsoleTerms(w.now)}` : ''}. Clients are not affected.`,
   links: inTheWay().map((id) => ({ href: `#/members/${id}`, text: `Replace or remove ${id}` })),
 });
 /** Unreachable members, which hold up every change of the membership. */
@@ -157,7 +158,12 @@ function onNode(id, { report, samples }) {
   const add = (level, title, text, links) => found.push({ level, title, text, links });
   const { disk, ready, reason } = report;
   if (!disk) return found; // unreachable
-  if (!ready) add('warn', `${id} is not ready`, `It rejects requests; other nodes accept them. Reason: ${reason}.`);
+  if (!ready)
+    add(
+      'warn',
+      `${id} is not ready`,
+      `It rejects requests; other nodes accept them. Reason: ${inConsoleTerms(reason ?? '')}.`,
+    );
   if (disk.full)
     add(
       'bad',

@@ -2,8 +2,10 @@
 import { call, json, Problem } from './api.js';
 import { h, button, act, say, reload, resolverName } from './ui.js';
 import { findKeyspace, rememberKeyspace } from './catalog.js';
-import { confirm, confirmIfChanged, sure } from './confirm.js';
+import { confirmIfChanged, sure } from './confirm.js';
 import { formDraft, mayDiscard } from './drafts.js';
+import { mayRemoveResolver, withoutSiblings } from './policy.js';
+import { settingLabels } from './terms.js';
 
 /** @type {Record<Api.Keyspace['conflict'], string>} */
 const policies = {
@@ -72,37 +74,11 @@ function mayChange(verb, k, edits) {
     const [before, after] = [textsOf(seen), textsOf(current)];
     return Object.keys(edits)
       .filter((name) => after[name] !== before[name] && after[name] !== edits[name])
-      .map((name) => `The setting ${name} has changed from ${before[name] || 'none'} to ${after[name] || 'none'}.`);
+      .map(
+        (name) =>
+          `The setting “${settingLabels[name]}” has changed from ${before[name] || 'none'} to ${after[name] || 'none'}.`,
+      );
   });
-}
-
-/**
- * Sends a change of a keyspace. If that is a switch to lww which would drop siblings, it has their merged values stored.
- * It has the others dropped only if the user agrees, and otherwise returns undefined.
- * @param {string} name
- * @param {import('./api.js').Request} request
- * @returns {Promise<{warning?: string} | undefined>}
- */
-async function update(name, request) {
-  for (let remedy = ''; ;) {
-    try {
-      return await json('PUT', `/v1/keyspaces/${name}${remedy && `?siblings=${remedy}`}`, request);
-    } catch (e) {
-      const left = e instanceof Problem && e.conflicts;
-      if (!left) throw e;
-      if (!remedy && left.keys > left.unmerged) {
-        say('Storing the merged values.');
-        remedy = 'merge';
-      } else if (remedy !== 'drop' && left.unmerged) {
-        const keys = `${left.incomplete ? 'at least ' : ''}${left.unmerged} ${left.unmerged === 1 ? 'key' : 'keys'}`;
-        const effect = `The siblings of ${keys} are not merged. The switch to lww keeps the newest sibling of each key, and drops the others.`;
-        if (!(await confirm(`Drop siblings in ${name}?`, effect, 'Drop siblings'))) return undefined;
-        remedy = 'drop';
-      } else if (!(left.incomplete && left.stored)) {
-        throw e; // otherwise the request has only run out of time
-      }
-    }
-  }
 }
 
 /**
@@ -111,19 +87,19 @@ async function update(name, request) {
  * @param {Api.Keyspace} [k]
  */
 export function keyspaceForm(place, k) {
-  /** @param {string} name @param {string} label */
-  const number = (name, label) => {
+  /** @param {string} name */
+  const number = (name) => {
     const value = k?.[/** @type {'n' | 'r' | 'w'} */ (name)] ?? '';
     return h(
       'label',
-      `${label} `,
+      `${settingLabels[name]} `,
       h('input.short', { name, type: 'number', min: 1, max: 99, value, required: value !== '' }),
     );
   };
-  /** @param {string} name @param {string} label @param {Record<string, string>} options @param {string} [value] */
-  const choice = (name, label, options, value) => {
+  /** @param {string} name @param {Record<string, string>} options @param {string} [value] */
+  const choice = (name, options, value) => {
     const all = Object.entries(options).map(([v, text]) => h('option', { value: v, selected: v === value }, text));
-    return h('label', `${label} `, h('select', { name }, all));
+    return h('label', `${settingLabels[name]} `, h('select', { name }, all));
   };
   const ancestors = String(k?.ancestors ?? 'auto');
   const staleWrites = k?.stale_writes ?? 'refuse';
@@ -149,8 +125,9 @@ export function keyspaceForm(place, k) {
   const save = async (/** @type {Api.Keyspace} */ k) => {
     const edits = draft.edits();
     if (!(await mayChange('Save', k, edits))) return;
+    if (k.conflict === 'resolver' && edits.conflict === 'siblings' && !(await mayRemoveResolver())) return;
     const request = { body: bodyOf(edits), headers: { 'If-Match': '*' }, timeout };
-    const saved = await update(k.name, request);
+    const saved = await withoutSiblings(k.name, (query) => json('PUT', `/v1/keyspaces/${k.name}?${query}`, request));
     if (saved) done('Settings saved.', saved.warning);
   };
   const drop = async (/** @type {Api.Keyspace} */ k) => {
@@ -179,21 +156,19 @@ export function keyspaceForm(place, k) {
   const form = h(
     'form.stack',
     { onsubmit: act(() => (k ? save(k) : create())) },
+    h('p.row', !k && h('label', 'Name ', name), number('n'), number('r'), number('w')),
     h(
       'p.row',
-      !k && h('label', 'Name ', name),
-      number('n', 'Replicas (N)'),
-      number('r', 'Read quorum (R)'),
-      number('w', 'Write quorum (W)'),
-    ),
-    h(
-      'p.row',
-      choice('conflict', 'Concurrent writes', open, k?.conflict ?? 'siblings'),
-      choice('durability', 'Durability', durability, k?.durability),
-      h('label', 'Time to live ', h('input', { name: 'ttl', size: 10, placeholder: 'no expiry', value: k?.ttl ?? '' })),
+      choice('conflict', open, k?.conflict ?? 'siblings'),
+      choice('durability', durability, k?.durability),
       h(
         'label',
-        'Quota per node (MiB) ',
+        `${settingLabels.ttl} `,
+        h('input', { name: 'ttl', size: 10, placeholder: 'no expiry', value: k?.ttl ?? '' }),
+      ),
+      h(
+        'label',
+        `${settingLabels.max_mib} `,
         h('input', { name: 'max_mib', type: 'number', min: 0, step: 'any', placeholder: 'none', value: quotaMiB(k) }),
       ),
     ),
@@ -201,20 +176,22 @@ export function keyspaceForm(place, k) {
       'p.row',
       choice(
         'ancestors',
-        'Ancestors',
-        { ...(!k && { auto: 'set by the resolver' }), true: 'on: exact merges', false: 'off' },
+        { ...(!k && { auto: 'set by the resolver' }), true: 'on: keep earlier values', false: 'off' },
         ancestors,
       ),
+      h('span.soft', 'Reverting a key needs ancestors, and so do its history and exact merges.'),
+    ),
+    h(
+      'p.row',
       choice(
         'stale_writes',
-        'Stale writes',
         { refuse: 'refuse: the client reads again', keep: 'keep: store as a sibling' },
         staleWrites,
       ),
     ),
     h(
       'p.row',
-      h('label', h('input', { type: 'checkbox', name: 'strict', checked: !!k?.strict }), 'Strict'),
+      h('label', h('input', { type: 'checkbox', name: 'strict', checked: !!k?.strict }), settingLabels.strict),
       h(
         'span.soft',
         'Refuses a PUT without a context over an existing value, and values that the resolver cannot read.',

@@ -7,6 +7,7 @@ import {
   panel,
   badge,
   valueView,
+  gist,
   act,
   say,
   since,
@@ -18,6 +19,7 @@ import {
 import { attributesView } from './attributes.js';
 import { differences } from './changes.js';
 import { reveal } from './confirm.js';
+import { afterPress } from './press.js';
 
 const [firstLimit, maxLimit] = [10, 1000];
 /** Bounds the dry runs for one revert; see `dryRun`. */
@@ -85,6 +87,15 @@ function mergeEntry({ kind, merge }) {
   return h('li.merge', h('div.row', title), mergeView(merge));
 }
 
+/** The length of a value in a row. */
+const gistLength = 120;
+/** Says what a read at the time of a version has found. @param {import('./api.js').Reading} reading */
+function valueAtTime({ status, siblings }) {
+  if (status === 300) return [`The key then had ${plural(siblings.length, 'sibling')}. “View” shows them.`];
+  const value = status === 404 ? 'no value' : h('code', gist(siblings[0], gistLength));
+  return ['With concurrent writes, the key then had ', value, '. “View” and “Revert” use that.'];
+}
+
 /**
  * Returns the panel, and a function that loads the versions again if `state` differs from that of its last call.
  * @param {{keyspace: string, key: string, signal: AbortSignal, reread: () => Promise<import('./key.js').Look | null>}} options
@@ -101,6 +112,37 @@ export function timeline({ keyspace, key, signal, reread }) {
   let opens = 0;
   let [wanted, loaded, loading] = ['', '', false];
 
+  /**
+   * A version with concurrent writes shows its own change, but a revert restores what the key had at its time. These
+   * are the notes that name that value, by dot.
+   * @type {Map<string, HTMLElement>}
+   */
+  let notes = new Map();
+
+  /** @param {Api.KeyHistory} found */
+  function setListed(found) {
+    listed = found;
+    const concurrent = found.versions.filter((v) => v.concurrent);
+    const unknown = () =>
+      h('p.soft', 'With concurrent writes, the key then may have had another value. “View” shows it.');
+    notes = new Map(concurrent.map(({ dot }) => [dot, notes.get(dot) ?? unknown()]));
+    fillNotes(concurrent, notes);
+  }
+
+  /**
+   * Reads one value at a time, because the node merges each anew, and stops when the list is replaced.
+   * @param {Api.HistoryVersion[]} versions
+   * @param {typeof notes} own
+   */
+  async function fillNotes(versions, own) {
+    for (const { dot, time } of versions) {
+      const reading = await read(keyspace, key, { at: time, signal }).catch(() => null); // “View” shows the error
+      const note = own.get(dot);
+      if (reading && note) afterPress(note, () => note.replaceChildren(...valueAtTime(reading)));
+      if (signal.aborted || own !== notes) return;
+    }
+  }
+
   /** @param {string} state */
   async function update(state) {
     wanted = state;
@@ -109,7 +151,10 @@ export function timeline({ keyspace, key, signal, reread }) {
     try {
       const requested = `${limit} ${state}`;
       const found = await listVersions(keyspace, key, limit, signal);
-      if (!opened) [listed, loaded, problem] = [found, requested, ''];
+      if (!opened) {
+        setListed(found);
+        [loaded, problem] = [requested, ''];
+      }
     } catch (e) {
       if (!(e instanceof Problem) && !signal.aborted) throw e;
       problem = lacksNode(e) ? needsAllNodes : messageOf(e);
@@ -223,6 +268,7 @@ export function timeline({ keyspace, key, signal, reread }) {
       `li.${kind}`,
       h('div.row', h('p.grow', title, h('span.soft', since(time))), actions),
       change(version),
+      notes.get(dot),
       opened?.dot === dot && opened.content,
     );
   }

@@ -1,5 +1,6 @@
 // Usage of keyspaces: which ones load the cluster most, and how much of its quota each one uses.
 import { json, poll, messageOf } from './api.js';
+import { inConsoleTerms } from './terms.js';
 import { h, regions, panel, table, size, limit, rate, millis, count } from './ui.js';
 
 /**
@@ -100,7 +101,7 @@ function addRates(row, now, before, seconds) {
 
 /** @param {Reading} reading */
 const missingNodes = (reading) =>
-  reading.nodes.filter((n) => n.error).map((n) => `Not included: ${n.id} (${n.error}).`);
+  reading.nodes.filter((n) => n.error).map((n) => `Not included: ${n.id} (${inConsoleTerms(n.error ?? '')}).`);
 /** @param {unknown} e */
 const loadFailure = (e) => `The usage could not be loaded. ${messageOf(e)}`;
 

@@ -11,6 +11,7 @@ import { h, button, panel, act, say } from './ui.js';
  * @property {{basis: Basis}} seen lasts as long as the user can repeat the write
  * @property {(basis: Basis) => Promise<Response>} send
  * @property {() => void} [stored]
+ * @property {boolean} [keepsAttributes] it takes the deadline and the metadata from the value that it replaces
  *
  * @typedef {object} Question a refused write, and how it can go on
  * @property {Write} write
@@ -89,14 +90,17 @@ export function writer({ shown, reread, policy, ask }) {
     const [keyspace] = await Promise.all([policy(), reread()]);
     const offer = (/** @type {string} */ effect, /** @type {Question['anyway']} */ anyway) =>
       ask({ write, problem, effect, anyway });
+    const kept = write.keepsAttributes
+      ? '. The current time to live and metadata stay, unless you have edited them'
+      : '';
     if (problem.code in spent || (overwrites(keyspace) && problem.status === 412 && !isRepeated)) {
-      offer('replaces the current value, and undoes any changes of others', () => {
+      offer(`replaces the current value, and undoes any changes of others${kept}`, () => {
         write.seen.basis = basisOf(shown().reader);
         return submit(write, { isRepeated: true });
       });
     } else if (overwrites(keyspace)) {
       // With the latest context, the write wins whatever the clocks say.
-      offer('replaces whatever the key holds, also writes that this page does not show', () =>
+      offer(`replaces whatever the key holds, also writes that this page does not show${kept}`, () =>
         sendUnconditionally(write, {
           ...write.seen.basis,
           context: shown().reader.context || write.seen.basis.context,
