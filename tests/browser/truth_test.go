@@ -28,6 +28,7 @@ func TestConsoleTruth(t *testing.T) {
 	t.Run("PagerBack", s.testPagerBack)
 	t.Run("AncestorsHint", s.testAncestorsHint)
 	t.Run("InactiveScript", s.testInactiveScript)
+	t.Run("SlowCheck", s.testSlowCheck)
 	t.Run("FieldsInMessages", s.testFieldsInMessages)
 	t.Run("OutageInMessages", s.testOutageInMessages)
 	t.Run("TokenOfOtherKeyspace", s.testTokenOfOtherKeyspace)
@@ -286,10 +287,10 @@ func (s *suite) testAncestorsHint(t *testing.T) {
 func (s *suite) testInactiveScript(t *testing.T) {
 	s.createKeyspace(t, "scripts", `{"conflict":"siblings","ancestors":true}`)
 	s.activateResolver(t, "scripts", "cart")
+	script := client.Upload{Script: []byte(`export function merge3(base, older, newer) { return newer }`), Check: "off"}
+	_, err := s.client.UploadResolver(t.Context(), "scripts", script)
+	assert.OK(t, err)
 	p := s.openWithToasts(t, s.page("resolvers", "scripts"))
-	p.click(button("Write a script"))
-	p.click(button("Test script"))
-	p.click(activate())
 	const heading = `() => document.querySelector('.source h2')?.textContent ?? ''`
 	p.waitForValue(heading, "Script of version 2")
 	p.fill(field("Script"), "// unfinished")
@@ -303,6 +304,19 @@ func (s *suite) testInactiveScript(t *testing.T) {
 	p.discard("Discard changes")
 	p.click(button("Show version 2"))
 	p.waitForValue(heading, "Script of version 2, not active")
+}
+
+// testSlowCheck tests a resolver on a node that is too busy for the first request. That is no rejection.
+func (s *suite) testSlowCheck(t *testing.T) {
+	s.createKeyspace(t, "busy", `{"conflict":"siblings"}`)
+	p := open(t, s.browser, s.page("resolvers", "busy"))
+	p.waitForText("Test a new version")
+	p.onNextWrite(`async () => Response.json({
+		code: 'not_ready', retryable: true,
+		detail: 'nothing was activated: the checks of the resolver did not finish in time; repeat the request',
+	}, {status: 503})`)
+	p.click(button("Test"))
+	p.waitForText("Activate for busy")
 }
 
 // wantOwnTerms fails the test if the page has a term of the API or of the network.

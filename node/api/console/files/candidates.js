@@ -48,16 +48,20 @@ export function exampleOf(name) {
 /** How long an upload waits for the nodes to compile its module, in milliseconds. */
 const maxCompileWait = 5 * 60_000;
 
-/** Repeats a request while a node is compiling its module. Each waits on the node, so they need no pause. @type {typeof json} */
+/**
+ * Repeats a request while a node is compiling its module, or is too busy to check it. Each waits on the node, so they need
+ * no pause.
+ * @type {typeof json}
+ */
 async function jsonWhenCompiled(method, path, request) {
   const deadline = performance.now() + maxCompileWait;
   for (;;) {
     try {
       return await json(method, path, request);
     } catch (e) {
-      const isCompiling =
-        e instanceof Problem && e.code === 'not_ready' && e.message.includes('module is still being compiled');
-      if (!isCompiling || performance.now() >= deadline) throw e;
+      const unfinished = /module is still being compiled|checks of the resolver did not finish in time/;
+      const needsTime = e instanceof Problem && e.code === 'not_ready' && unfinished.test(e.detail);
+      if (!needsTime || performance.now() >= deadline) throw e;
     }
   }
 }
