@@ -27,7 +27,7 @@ func TestConsoleTruth(t *testing.T) {
 	t.Run("Navigation", s.testNavigation)
 	t.Run("PagerBack", s.testPagerBack)
 	t.Run("AncestorsHint", s.testAncestorsHint)
-	t.Run("InactiveScript", s.testInactiveScript)
+	t.Run("InactiveSource", s.testInactiveSource)
 	t.Run("SlowCheck", s.testSlowCheck)
 	t.Run("FieldsInMessages", s.testFieldsInMessages)
 	t.Run("OutageInMessages", s.testOutageInMessages)
@@ -283,27 +283,26 @@ func (s *suite) testAncestorsHint(t *testing.T) {
 	p.waitForValue(hints, "2") // the settings, and the form for a new keyspace
 }
 
-// testInactiveScript rolls back while the editor has changes of the newer script.
-func (s *suite) testInactiveScript(t *testing.T) {
+// testInactiveSource rolls back while the editor has changes of the newer version. It has rules in place of a script,
+// whose engine takes minutes to compile on a busy machine.
+func (s *suite) testInactiveSource(t *testing.T) {
 	s.createKeyspace(t, "scripts", `{"conflict":"siblings","ancestors":true}`)
 	s.activateResolver(t, "scripts", "cart")
-	script := client.Upload{Script: []byte(`export function merge3(base, older, newer) { return newer }`), Check: "off"}
-	_, err := s.client.UploadResolver(t.Context(), "scripts", script)
-	assert.OK(t, err)
+	s.activateRules(t, "scripts", `{"qty":"sum"}`)
 	p := s.openWithToasts(t, s.page("resolvers", "scripts"))
 	const heading = `() => document.querySelector('.source h2')?.textContent ?? ''`
-	p.waitForValue(heading, "Script of version 2")
-	p.fill(field("Script"), "// unfinished")
+	p.waitForValue(heading, "Rules of version 2")
+	p.fill(rules(), "# unfinished")
 	p.click(button("Roll back to version 1"))
 	p.answer("Confirm rollback")
-	p.waitForValue(heading, "Script of version 2, not active")
+	p.waitForValue(heading, "Rules of version 2, not active")
 	p.waitForText("dynamo resolver get scripts --version 2")
-	p.waitForContent(field("Script"), "// unfinished")
+	p.waitForContent(rules(), "# unfinished")
 	p.reload()
-	p.waitForValue(heading, "Script of version 2, not active")
+	p.waitForValue(heading, "Rules of version 2, not active")
 	p.discard("Discard changes")
 	p.click(button("Show version 2"))
-	p.waitForValue(heading, "Script of version 2, not active")
+	p.waitForValue(heading, "Rules of version 2, not active")
 }
 
 // testSlowCheck tests a resolver on a node that is too busy for the first request. That is no rejection.
