@@ -1,7 +1,9 @@
 package docs
 
 import (
+	"flag"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,6 +13,8 @@ import (
 	"dynamo/plugins/js"
 	"dynamo/tests/testcluster"
 )
+
+var useCrates = flag.Bool("crates", false, "follow the examples that need packages from crates.io")
 
 const clientsPage = "docs/reference/clients.md"
 
@@ -43,9 +47,40 @@ func TestOtherModules(t *testing.T) {
 			t.Logf("SKIPPED the sections with JavaScript: %v", err)
 			text = withoutSection(t, withoutSection(t, text, "JavaScript"), "Check")
 		}
-		newReader(t, page, c.Binary, node.URL()).follow(text)
+		if reason := whyNoRust(t); reason != "" {
+			t.Log("SKIPPED the section Rust:", reason)
+			text = withoutSection(t, text, "Rust")
+		}
+		s := newReader(t, page, c.Binary, node.URL())
+		s.follow(text)
+		s.checkProfiles("people")
+		if strings.Contains(text, "\n## Rust\n") {
+			s.checkProfiles("members")
+		}
 	})
 	interrupt()
+}
+
+// whyNoRust returns the reason why a resolver in Rust with libraries cannot be built, or "".
+func whyNoRust(t *testing.T) string {
+	if !*useCrates {
+		return "it needs crates.io: run make bundles-check"
+	}
+	dir, _ := exec.CommandContext(t.Context(), "rustc", "--print=target-libdir", "--target=wasm32-unknown-unknown").Output()
+	if _, err := os.Stat(strings.TrimSpace(string(dir))); err != nil {
+		return "it needs Rust with the target wasm32-unknown-unknown"
+	}
+	return ""
+}
+
+// checkProfiles tests what the page on resolvers says about its function update, but does not show.
+func (s *shell) checkProfiles(keyspace string) {
+	s.t.Helper()
+	update := "dynamo kv update " + keyspace + " ann "
+	for _, refused := range []string{`'{"logins":5}' --patch`, `'{"name":"Bo","x":"y"}' --patch`, `'{"name":"Bo"}'`} {
+		s.run(example{command: update + refused + " 2>&1 | grep -q operation_refused"}, time.Minute)
+	}
+	s.run(example{command: update + `'{"name":null}' --patch --return-value`, output: []string{`{"name":"","logins":1}`}}, time.Minute)
 }
 
 // cutSection splits a page around a section of the second level that is not the last one.
