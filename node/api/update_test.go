@@ -303,7 +303,7 @@ func TestInexactAndPrivateResponses(t *testing.T) {
 			t.Errorf("%s: %v", a.Status, a.Header)
 		}
 	}
-	const private = "no-cache, private"
+	const private = "no-store"
 	check(h.do(t, "GET", "/v1/kv/ks/k", "").want(t, 200), private)
 	check(h.do(t, "GET", "/v1/kv/ks/k", "", `If-None-Match: "e"`).want(t, 304), private)
 	for _, method := range []string{"PUT", "DELETE", "POST"} {
