@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -255,6 +256,9 @@ func TestUploadWhileMemberIsDown(t *testing.T) {
 		up, err := h.Node("n1").Resolvers().Upload(h.Ctx, "notes", schema.Upload{Module: configurableModule(), Config: []byte("A1"), Check: schema.CheckWarn})
 		if err != nil || up.Version != 1 || up.ConfigSize != 2 {
 			t.Fatalf("Upload = %+v, %v; want version 1 with a 2-byte configuration", up, err)
+		}
+		if warnings := strings.Join(up.Warnings, "\n"); !strings.Contains(warnings, "has not reached n3:") {
+			t.Errorf("got the warnings %q, want one that names n3", warnings)
 		}
 		loaded := func(id string) bool {
 			st, err := h.Node(id).Resolvers().Status("notes")

@@ -88,12 +88,20 @@ func modulePutError(err error) error {
 // distribute makes all reachable members store and compile a module concurrently. It fails if any
 // of them rejects the module or does not finish, because that member would return siblings where
 // the others merge. Members that are unreachable or starting, or whose disks hang, fetch the module later.
-func (r *Resolvers) distribute(ctx context.Context, m *wire.ModulePut) error {
+// It returns those as missed.
+func (r *Resolvers) distribute(ctx context.Context, m *wire.ModulePut) (missed []string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, distributeTimeout)
 	defer cancel()
-	members := slices.DeleteFunc(cluster.IDs(r.settings.Catalog.View().Members), func(id string) bool {
-		return id == r.settings.Self || !r.answers(id)
-	})
+	var members []string
+	for _, id := range cluster.IDs(r.settings.Catalog.View().Members) {
+		switch {
+		case id == r.settings.Self:
+		case r.answers(id):
+			members = append(members, id)
+		default:
+			missed = append(missed, id)
+		}
+	}
 	var cause *problem.Error
 	var details []string
 	for _, res := range peer.Broadcast[*wire.Ack](ctx, peer.TransportFunc(r.callWhileReachable), members, m) {
@@ -102,6 +110,7 @@ func (r *Resolvers) distribute(ctx context.Context, m *wire.ModulePut) error {
 		}
 		e, ok := errors.AsType[*problem.Error](r.distributeError(res.Node, res.Err))
 		if !ok {
+			missed = append(missed, res.Node)
 			continue
 		}
 		details = append(details, fmt.Sprintf("node %s: %s", res.Node, e.Detail))
@@ -110,10 +119,11 @@ func (r *Resolvers) distribute(ctx context.Context, m *wire.ModulePut) error {
 		}
 	}
 	if cause == nil {
-		return nil
+		slices.Sort(missed)
+		return missed, nil
 	}
 	slices.Sort(details)
-	return &problem.Error{Code: cause.Code, Retryable: cause.Retryable, Detail: "nothing was activated: " + strings.Join(details, "; ")}
+	return nil, &problem.Error{Code: cause.Code, Retryable: cause.Retryable, Detail: "nothing was activated: " + strings.Join(details, "; ")}
 }
 
 // answers reports whether a member is worth waiting for. A slow one is: it needs each module, and may be the only
@@ -169,7 +179,8 @@ func (r *Resolvers) prepareVersion(ctx context.Context, ks cluster.Keyspace, id 
 	if err := checkAncestorsFor(m, ks); err != nil {
 		return err
 	}
-	return r.distribute(ctx, &wire.ModulePut{Module: module, Config: config})
+	_, err = r.distribute(ctx, &wire.ModulePut{Module: module, Config: config})
+	return err
 }
 
 // distributeError classifies a member's failure to compile a module. It returns nil if the member

@@ -137,7 +137,7 @@ func (r *Resolvers) renew(ctx context.Context, ks cluster.Keyspace, b cluster.Bi
 	if err != nil {
 		return resolverError(err)
 	}
-	if err := r.distribute(ctx, &wire.ModulePut{Module: module, Config: configuration}); err != nil {
+	if _, err := r.distribute(ctx, &wire.ModulePut{Module: module, Config: configuration}); err != nil {
 		return err
 	}
 	// Merge rules and built-in resolvers were tested with their release. A script may depend on its engine.

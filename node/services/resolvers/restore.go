@@ -35,5 +35,6 @@ func (r *Resolvers) Install(ctx context.Context, module, config []byte) (*resolv
 	if err != nil {
 		return nil, resolverError(err)
 	}
-	return m, r.distribute(ctx, &wire.ModulePut{Module: module, Config: config})
+	_, err = r.distribute(ctx, &wire.ModulePut{Module: module, Config: config})
+	return m, err
 }

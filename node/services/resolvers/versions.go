@@ -184,8 +184,13 @@ func (r *Resolvers) Upload(ctx context.Context, keyspace string, u schema.Upload
 		up.Warnings = append(up.Warnings, replaced)
 	}
 	if !u.Alone {
-		if err := r.distribute(ctx, &wire.ModulePut{Module: u.Module, Config: u.Config}); err != nil {
+		missed, err := r.distribute(ctx, &wire.ModulePut{Module: u.Module, Config: u.Config})
+		if err != nil {
 			return schema.ResolverUpload{}, err
+		}
+		if len(missed) > 0 {
+			up.Warnings = append(up.Warnings, "the upload has not reached "+strings.Join(missed, ", ")+
+				": a member that is cut off goes on without it, and fetches it once it is connected")
 		}
 	}
 	r.publishFindings(ctx, ks, id, up.Check.Findings)
