@@ -11,6 +11,9 @@ func (t *Tracker) Met() bool {
 // Majority returns the smallest majority of n.
 func Majority(n int) int { return n/2 + 1 }
 
+// OverlapsMajority returns the smallest number of n replicas that overlaps every majority of them.
+func OverlapsMajority(n int) int { return n - Majority(n) + 1 }
+
 // Progress returns the number of acknowledgements that count and the number required. If the
 // request needs a quorum in several sets, the numbers are for the set furthest from its quorum.
 func (t *Tracker) Progress() (have, need int) {

@@ -39,9 +39,18 @@ func (c *Coordinator) ReadChangedSince(ctx context.Context, keyspace string, key
 		return KeyState{}, err
 	}
 	defer c.end(p.Generation)
+	// With r=local, a zone that is cut off reports its own writes. Otherwise events keep the larger quorum, so that a
+	// watch which moves to another zone does not go back in time.
+	n := len(c.peers.Reachable(p.Primaries()))
+	lacksQuorum := n < min(p.R, len(p.Primaries()))
+	if lacksQuorum && p.Keyspace.LocalR {
+		self, _ := p.View.Member(c.settings.Self)
+		p.Zone = self.Zone
+		p.LocalR = p.HasLocalReadQuorum(func(node string) bool { return !c.peers.Unreachable(node) })
+	}
 	// A snapshot waits for silent primaries, as a GET does. The read of a reported change does not start without
 	// enough reachable ones: waiting would delay the events of other keys, and the caller retries anyway.
-	if n := len(c.peers.Reachable(p.Primaries())); reporter != "" && n < min(p.R, len(p.Primaries())) {
+	if reporter != "" && lacksQuorum && !p.LocalR {
 		return KeyState{}, &problem.Error{Code: problem.QuorumUnmet, Detail: fmt.Sprintf("the read needs %d replicas, %d are reachable", p.R, n), Retryable: true}
 	}
 	// In a keyspace with ancestors, avoid a minimal read: it may omit Object.Past, which the hash

@@ -6,12 +6,16 @@ package feed
 //
 // Example: n1 and n2 acknowledge a write that n3 misses, and then n1 fails. n3 has nothing to report, and the stream
 // waits for n2.
+//
+// With r=local, the node's zone suffices while R owners are not reachable, as it does for a read.
 
 import (
 	"context"
 	"time"
 
 	"dynamo/node/base/jobs"
+	"dynamo/node/cluster"
+	"dynamo/node/model/ring"
 )
 
 // slowMemberWait is how long a stream also waits for the other reachable members. A client that leaves as soon as it
@@ -44,7 +48,24 @@ func (s *subscriber) catchUpState() (state catchUpState) {
 	}
 	ks, _ := h.mu.view.Keyspace(h.config.name) // the stream of a dropped keyspace ends with a reset
 	state.hasQuorum = h.mu.owners.haveQuorum(isDone, ks.R)
+	if !state.hasQuorum && ks.LocalR && !state.awaitsFollowed && !state.awaitsDeferred {
+		state.hasQuorum = h.hasLocalQuorumsLocked(ks, isDone)
+	}
 	return state
+}
+
+// hasLocalQuorumsLocked reports whether the included members are a local read quorum of each partition.
+func (h *hub) hasLocalQuorumsLocked(ks cluster.Keyspace, isIncluded []bool) bool {
+	included := make(map[string]bool)
+	for i, m := range h.mu.members {
+		included[m.id] = isIncluded[i]
+	}
+	for p := range ring.Partition(h.partitionCount) {
+		if !h.feed.hasLocalQuorum(h.mu.view, ks, p, func(id string) bool { return included[id] }) {
+			return false
+		}
+	}
+	return true
 }
 
 // awaitMissed waits until the changes that a resumed subscriber has missed are in its queue.

@@ -128,6 +128,9 @@ func (h *hub) readAndQueue(ctx context.Context, reporter string, c wire.ChangedK
 	delete(h.mu.reading, key)
 	if err != nil {
 		h.feed.sources.remove(source) // the change may be a purge
+		for _, s := range recipients {
+			s.hasUnreported = true
+		}
 		return nil, err
 	}
 	live := only == nil

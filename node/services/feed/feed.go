@@ -64,6 +64,7 @@ type Members interface {
 
 // Options are the dependencies of a Feed. All fields are required.
 type Options struct {
+	Self      string
 	Reader    Reader
 	Members   Members
 	Transport peer.Transport

@@ -37,6 +37,8 @@ type hub struct {
 	idle  time.Duration
 	// inMinority is how long this node has reached fewer than half of the members. Only checkReach uses it.
 	inMinority time.Duration
+	// impairedFor is how long some partition has been unreadable. Only checkCoverage uses it.
+	impairedFor time.Duration
 	// mu also guards the mutable fields of members, subscribers and events.
 	mu struct {
 		sync.Mutex
@@ -59,6 +61,9 @@ type hub struct {
 		sequence uint64
 		// cutOff is closed and replaced by checkReach.
 		cutOff chan struct{}
+		// impaired is closed and replaced by checkCoverage, which sets coverage at that time.
+		impaired chan struct{}
+		coverage coverage
 		// rolledBack is closed and replaced when a member's disk has lost changes that the hub has delivered.
 		rolledBack chan struct{}
 	}
@@ -102,6 +107,7 @@ func startHub(f *Feed, c keyspaceConfig) *hub {
 	h := &hub{feed: f, id: f.lastHubID.Add(1), config: c, ctx: ctx, partitionCount: f.opts.Members.View().Ring.Q()}
 	h.mu.reading = make(map[string]chan struct{})
 	h.mu.cutOff = make(chan struct{})
+	h.mu.impaired = make(chan struct{})
 	h.mu.rolledBack = make(chan struct{})
 	h.updateMembers(true)
 	f.wg.Go(func() {
@@ -111,6 +117,7 @@ func startHub(f *Feed, c keyspaceConfig) *hub {
 			h.updateFilter()
 			h.expireTerms()
 			h.checkReach()
+			h.checkCoverage()
 		}
 	})
 	return h

@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,6 +76,8 @@ type Stream struct {
 	config    keyspaceConfig
 	cursor    cursor
 	snapshot  *snapshot
+	// partitions caches watchedPartitions.
+	partitions partitionSet
 }
 
 // Open checks a request and determines the starting point of its stream.
@@ -93,11 +96,15 @@ func (f *Feed) Open(ctx context.Context, r Request) (s *Stream, err error) {
 		return s, err
 	}
 	if r.Cursor != "" {
-		return s, f.checkResume(r.Keyspace)
+		// Behind a load balancer, a client whose stream has ended can reach the same node again.
+		return s, s.checkCoverage(f.coverageOf(r.Keyspace))
 	}
 	// The cursor is taken before the listing, so that no write can fall between the two.
-	if s.cursor, err = f.currentCursor(ctx, s.config, s.selection); err != nil || !r.Snapshot {
+	if s.cursor, err = f.currentCursor(ctx, s.config, s.selection); err != nil {
 		return s, err
+	}
+	if !r.Snapshot { // its reads need the same quorums, and wait for primaries that are only slow
+		return s, s.checkCoverage(f.coverageOf(r.Keyspace))
 	}
 	s.snapshot = newSnapshot(f, r, s.selection)
 	return s, s.snapshot.readPage(ctx)
@@ -242,11 +249,16 @@ func (s *Stream) forward(ctx context.Context, sub *subscriber, caughtUp concurre
 		// cursor of a client that connects only briefly would expire.
 		heartbeat.Reset(interval / 15)
 	}
-	cutOff := sub.hub.cutOff()
+	cutOff, impaired, began := sub.hub.cutOff(), sub.hub.impaired(), s.feed.opts.Now()
 	for isolated := 0; err == nil; {
 		select {
 		case <-cutOff:
 			return errIsolated
+		case <-impaired:
+			impaired = sub.hub.impaired()
+			if reason := s.checkImpaired(sub, s.feed.opts.Now().Sub(began)); reason != nil {
+				return cmp.Or(s.sendProgress(sub, sink, schema.ProgressEvent{}), reason)
+			}
 		case <-sub.hubRolledBack:
 			return errRolledBack
 		case <-ctx.Done():

@@ -59,6 +59,9 @@ type subscriber struct {
 	hubRolledBack <-chan struct{}
 	rolledBack    bool
 
+	// hasUnreported means that the read for an event has failed.
+	hasUnreported bool
+
 	closed bool
 	queue  []*Event
 	// liveBytes is the part of queueBytes that came from the hub, which never waits for a subscriber.
@@ -78,6 +81,8 @@ type progress struct {
 	// caughtUp means that the hub delivers all changes after position. If the subscriber has resumed, position is then
 	// after all changes that the member had at that time.
 	caughtUp bool
+	// hasFetchedAll means that only changes which cannot be read keep the subscriber from having caught up.
+	hasFetchedAll bool
 }
 
 func (h *hub) subscribe(r Request, start cursor, abort context.CancelCauseFunc) *subscriber {
@@ -191,6 +196,9 @@ func (s *subscriber) catchUp(ctx context.Context, m *member) {
 			mayEnd := !reply.More || !s.isResumed
 			*own = progress{position: reply.Next, caughtUp: mayEnd && isConfirmed && reached(reply.Next, target)}
 		})
+		h.mu.Lock()
+		own.hasFetchedAll = own.hasFetchedAll || !reply.More || len(p.failed) >= maxFailedKeys
+		h.mu.Unlock()
 		switch {
 		case reply.More:
 		case !isConfirmed:

@@ -51,6 +51,33 @@ type partitionSet []byte
 
 func (s partitionSet) has(p int) bool { return p/8 < len(s) && s[p/8]&(1<<(p%8)) != 0 }
 
+// with adds a partition. Like append, it may change s.
+func (s partitionSet) with(p int) partitionSet {
+	for len(s) <= p/8 {
+		s = append(s, 0)
+	}
+	s[p/8] |= 1 << (p % 8)
+	return s
+}
+
+func (s partitionSet) hasAny(other partitionSet) bool {
+	for i := range min(len(s), len(other)) {
+		if s[i]&other[i] != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (s partitionSet) hasAll(other partitionSet) bool {
+	for i, bits := range other {
+		if bits != 0 && (i >= len(s) || bits&^s[i] != 0) {
+			return false
+		}
+	}
+	return true
+}
+
 // needs reports whether a filter for these partitions must have the term.
 func (s partitionSet) needs(term uint64) bool {
 	partition, isPrefix := splitTerm(term)

@@ -41,7 +41,7 @@ func (p *Plan) IsPartial(s Standard, answers []Answer) bool {
 	counts := nodesWith(answers, func(a Answer) bool { return !a.Recovering })
 	owners := p.ownersWithData()
 	hasR := owners.Count(counts) >= owners.Need
-	return !hasR && !(p.LocalR && p.hasLocalQuorum(overlapsMajority, counts))
+	return !hasR && !(p.LocalR && p.HasLocalReadQuorum(counts))
 }
 
 // LacksMajority reports whether too few primaries have answered for what a write depends on. Full primaries count: they
@@ -87,6 +87,11 @@ func (p *Plan) IsMajority(matches func(node string) bool) bool {
 func (p *Plan) IncludesPrimaryData(answers []Answer) bool {
 	isAuthoritative := func(a Answer) bool { return !a.Recovering && p.HasAllData(a.Node) }
 	return slices.ContainsFunc(answers, isAuthoritative) || p.IsMajority(nodesWith(answers, func(Answer) bool { return true }))
+}
+
+// HasLocalReadQuorum reports whether the primaries that match suffice for a read in the plan's zone.
+func (p *Plan) HasLocalReadQuorum(matches func(node string) bool) bool {
+	return p.hasLocalQuorum(quorum.OverlapsMajority, matches)
 }
 
 func (p *Plan) hasLocalQuorum(need func(n int) int, matches func(node string) bool) bool {

@@ -122,7 +122,7 @@ func (p *Plan) ReadQuorum(d quorum.FailureDetector) quorum.Plan {
 		q.Sets = p.moving.read
 	}
 	if p.LocalR {
-		q.Local = p.localSets(overlapsMajority)
+		q.Local = p.localSets(quorum.OverlapsMajority)
 	}
 	return q
 }

@@ -8,9 +8,6 @@ import (
 	"dynamo/node/problem"
 )
 
-// overlapsMajority returns the smallest number of n replicas that overlaps every majority of them.
-func overlapsMajority(n int) int { return n - quorum.Majority(n) + 1 }
-
 // global returns QuorumMajority for QuorumLocal, and any other quorum unchanged.
 func global(q kv.Quorum) kv.Quorum {
 	if q == kv.QuorumLocal {
