@@ -97,6 +97,7 @@ func (v *View) Describe(k Keyspace) schema.KeyspaceInfo {
 		Name: k.Name, N: k.N, R: k.R, W: k.W, LocalR: k.LocalR, LocalW: k.LocalW, Conflict: string(k.Conflict), Durability: string(k.Durability),
 		MaxValueBytes: k.MaxValueBytes, TTL: schema.TTL(k.TTL), Ancestors: k.Ancestors, StaleWrites: k.Options().StaleWrites(),
 		Strict: k.Strict, MaxBytes: k.MaxBytes, Generation: k.Generation, Moving: k.Resizing(), InRestore: k.InRestore, LastBackup: v.LastBackup(k),
+		WriteCopies: v.WriteCopies(k),
 	}
 	if b, ok := v.Active(k.Name); ok && k.Conflict == config.PolicyResolver {
 		info.Resolver = hex.EncodeToString(b.SHA256[:])

@@ -47,6 +47,25 @@ func (v *View) MinWriteCopies(ks Keyspace, q Quorum) int {
 	return copies
 }
 
+// WriteCopies returns the fewest nodes that acknowledge a write with the keyspace's default W. That many unreachable
+// members can have a write that a backup or an export lacks.
+func (v *View) WriteCopies(ks Keyspace) int {
+	fewest := ks.W
+	if !ks.LocalW && !ks.Resizing() && !v.Moving() {
+		return fewest
+	}
+	for p := range ring.Partition(v.Ring.Q()) {
+		quorums := v.Quorums(p, ks)
+		if quorums == nil {
+			quorums = []Quorum{{v.Owners(p, ks), ks.copies()}}
+		}
+		for _, q := range quorums {
+			fewest = min(fewest, v.MinWriteCopies(ks, q))
+		}
+	}
+	return fewest
+}
+
 // LocalWriteWarning returns a warning if the keyspace's default w=local can mean a single disk, or "".
 func (v *View) LocalWriteWarning(ks Keyspace) string {
 	if !ks.LocalW || ks.N == 1 {

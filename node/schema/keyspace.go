@@ -30,6 +30,8 @@ type KeyspaceInfo struct {
 	// N, which applies when no local quorum is possible.
 	LocalR bool `json:"local_r,omitempty"`
 	LocalW bool `json:"local_w,omitempty"`
+	// WriteCopies is the fewest nodes that acknowledge a write with the default W. It can be less than W with a local quorum.
+	WriteCopies int `json:"write_copies,omitempty"`
 	// Warning describes a risk of the options. Only the response to a change has it.
 	Warning string `json:"warning,omitempty"`
 	// Moving is true if data is being transferred after a change of N.

@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/url"
 	"slices"
+	"strconv"
 
 	"dynamo/client"
 	"dynamo/cmd/dynamo/internal/marks"
@@ -35,6 +36,10 @@ type Exporter struct {
 	after string
 	// onIncomplete, if not nil, is called before the first keys of an incomplete listing are written.
 	onIncomplete func() error
+	// gap, if not empty, says why the cluster may have writes that no listing shows.
+	gap string
+	// readQuorum is the R of the listings, or 0 for that of the keyspace.
+	readQuorum int
 }
 
 // ErrIncomplete reports an export that has written all that it could read, but may lack acknowledged writes.
@@ -63,7 +68,7 @@ func (e *Exporter) checkComplete() error {
 	if e.Summary.Incomplete == "" {
 		return nil
 	}
-	return fmt.Errorf("%w: %s", ErrIncomplete, marks.OfListing(e.Summary.Incomplete))
+	return fmt.Errorf("%w: %s", ErrIncomplete, cmp.Or(e.gap, marks.OfListing(e.Summary.Incomplete)))
 }
 
 // recordMark records the mark of a page, which may be empty.
@@ -151,6 +156,9 @@ func (e *Exporter) each(ctx context.Context, emit func(batchLine) error) error {
 	if err := e.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("keyspaces", e.Keyspace)}, nil, &keyspace); err != nil {
 		return err
 	}
+	if err := e.checkMembers(ctx, keyspace); err != nil {
+		return err
+	}
 	for after := httptext.EncodeCursor([]byte(e.after)); ; {
 		page, err := e.list(ctx, after)
 		if err != nil {
@@ -213,6 +221,9 @@ type listedPage struct {
 // list returns one page. It waits for a node that is still compiling the keyspace's resolver.
 func (e *Exporter) list(ctx context.Context, after string) (listedPage, error) {
 	query := url.Values{"values": {"true"}, "limit": {"1000"}, "sloppy": {"false"}, "prefix": {e.Prefix}, "after": {after}}
+	if e.readQuorum != 0 {
+		query.Set("r", strconv.Itoa(e.readQuorum))
+	}
 	for backoff := e.Client.Backoff(); ; {
 		var page listedPage
 		err := e.Client.JSONIdempotent(ctx, client.Request{Method: "GET", Path: client.Path("kv", e.Keyspace), Query: query}, nil, &page)
