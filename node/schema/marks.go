@@ -11,6 +11,7 @@ const (
 	MarkReusedContext    = "reused-context"
 	MarkConcurrentDelete = "concurrent-delete"
 	MarkInvalidValue     = "invalid-value"
+	MarkRefusedOperation = "refused-operation"
 	MarkUnordered        = "unordered"
 	MarkExpired          = "expired"
 	MarkLegacy           = "legacy"
@@ -60,11 +61,16 @@ func Marks() []Mark {
 				"or only one if they also had the same idempotency key",
 			Advice: "give each write the context of the latest response, and set a wrong value with --replace",
 		},
-		{Name: MarkConcurrentDelete, Meaning: "a write has survived a concurrent delete, so the key may have only a part of a value"},
+		{Name: MarkConcurrentDelete, Meaning: "a write has survived a concurrent delete or an expiry, so the key may have only a part of a value"},
 		{
 			Name:    MarkInvalidValue,
 			Meaning: "a merge or an operation has given a value that the resolver would refuse in a write",
 			Advice:  "correct it with --replace",
+		},
+		{
+			Name:    MarkRefusedOperation,
+			Meaning: "the resolver has refused an operation when a merge ran it again, so it counts as the change that it first made",
+			Advice:  "check the value",
 		},
 		{Name: MarkUnordered, Meaning: "earlier versions were gone or unreadable, so an earlier change may have won over a later one"},
 		{Name: MarkExpired, Meaning: "the value includes a write that may have expired"},

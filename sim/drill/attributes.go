@@ -122,6 +122,12 @@ func updateKeepsSharedDeadline(a *account) {
 	a.deferBesideTTL(ttl, coordinator.Keep{TTL: true})
 	a.Wait(ttl)
 	a.updateKeepingTTL(1, `{"count":10}`)
+	if a.hasFormat9() {
+		// The deferred write has kept the deadline, so one machine would have refused the update. It counts as its change.
+		a.expectMark(deleteMark)
+		a.expect(countOf(1))
+		return
+	}
 	a.expect(`{"count":12}`)
 }
 
@@ -253,6 +259,11 @@ func firstAttemptOutlastsPast(a *account) {
 	a.putWithTTL(1, a.expireWithoutFirstAttempt(), time.Hour)
 	for range writesBeyondPast {
 		a.write(1, a.operation(`{"add":{"count":1}}`), "")
+	}
+	if a.hasFormat9() {
+		a.expectMark("")
+		a.expect(countOf(9 + writesBeyondPast))
+		return
 	}
 	a.Converge()
 	for via := range 3 {

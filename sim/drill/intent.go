@@ -94,13 +94,14 @@ func keeperReadsMerge(a *account) {
 	a.expectAttributes(closing.Value)
 }
 
-// overruledDeadlineIsNotNamed sets a TTL beside a plain put, which keeps the key alive.
+// overruledDeadlineIsNotNamed sets a TTL beside a later plain put, which keeps the key alive.
 func overruledDeadlineIsNotNamed(a *account) {
 	a.create(countOf(1))
-	closing := a.closing(a.context(0), time.Hour)
-	a.write(0, a.change(a.context(0), 2), "")
+	closing, plain := a.closing(a.context(0), time.Hour), a.change(a.context(0), 2)
+	a.write(0, closing, "")
+	a.Wait(deliveryTime)
 	for _, attempt := range []string{"put", "retry"} {
-		if resp := a.write(0, closing, ""); resp.ExpiresMs != 0 {
+		if resp := a.write(0, plain, ""); resp.ExpiresMs != 0 {
 			a.Errorf("the response to the %s names a deadline, but the key has none", attempt)
 		}
 	}
@@ -195,8 +196,8 @@ func keeperAfterDeadline(a *account) {
 	a.write(1, a.closing(a.context(1), time.Second), "")
 	a.Wait(2 * time.Second)
 	a.add(0, 1)
-	a.expectMark("expired")
-	a.expect(countOf(10))
+	a.expectMark(byFormat(a.stage, "expired", ""))
+	a.expect(countOf(byFormat(a.stage, 10, 1)))
 }
 
 func renewalYieldsToOwnTTL(a *account) {
@@ -346,5 +347,8 @@ func lateRetryOutlastsPast(a *account) {
 	a.write(1, a.change(a.context(1), 7), "")
 	a.Wait(time.Second)
 	a.write(0, put, "")
-	a.expectMark("expired")
+	a.expectMark(byFormat(a.stage, "expired", ""))
+	if a.hasFormat9() {
+		a.expect(countOf(7))
+	}
 }

@@ -69,7 +69,7 @@ func survivorIsMarked(a *account) {
 }
 
 // newValueIsNoSurvivor merges a delete with changes that build on a replacement, and then with the retry of a put
-// that the delete has removed.
+// that the delete has removed. From format 9 on, the delete also removes the earlier replacement.
 func newValueIsNoSurvivor(a *account) {
 	a.create(countOf(70))
 	a.isolateFirst()
@@ -79,7 +79,7 @@ func newValueIsNoSurvivor(a *account) {
 	a.options = coordinator.Options{}
 	a.write(1, a.deletion(""), "")
 	a.expectMark("")
-	a.expectRead(21, "")
+	a.expect(byFormat(a.stage, []string{countOf(21)}, nil)...)
 
 	a.nextKey()
 	a.create(countOf(70))

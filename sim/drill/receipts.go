@@ -197,7 +197,8 @@ func operationAsksMajority(c *counter) {
 	expect("the key has a deadline", 0, unchanged, 2)
 	c.Wait(6 * time.Second)
 	c.send(0, next(), http.StatusNoContent)
-	expect("the key has expired before", 0, unchanged, 2)
+	// From format 9 on, the new value has the expired writes in its history, where a merge finds any attempt.
+	expect("the key has expired before", 0, unchanged, byFormat[int64](c.stage, 2, 1))
 }
 
 // loseOwnHints keeps coordinators from storing hints for their receipts, until the next call of Intercept.

@@ -4,9 +4,6 @@ import "dynamo/sim/oracle"
 
 // deletes returns a mutant for each rule on deletes without a context, and on the puts of a client's update.
 func deletes() []Mutant {
-	const (
-		replay = "node/merging/replay."
-	)
 	in := func(drill, name, rule string, edits ...Edit) Mutant {
 		return drilled(drill, name, rule, oracle.ExactlyOnce, edits...)
 	}
@@ -27,8 +24,8 @@ func deletes() []Mutant {
 			never(coordinator+"write.mayRunLocalRound", "ExcludesPlainWrites")),
 		in("put-overtakes-delete", "undone-delete-unnoticed", "a delete does not look for puts that have survived it",
 			before(steps+"survivors.Finder.isUndone", "", "return false")),
-		in("first-attempt-meets-delete", "attempt-survives-delete", "a delete is marked for another attempt of a put that it has removed",
-			before(replay+"history.hasAttemptAmong", "", "return false")),
+		in("first-attempt-meets-delete-format-8", "attempt-survives-delete", "a delete is marked for another attempt of a put that it has removed",
+			before(fork+"History.HasAttemptAmong", "", "return false")),
 		in("put-overtakes-delete", "delete-is-checked-early", "a primary is checked for such puts before it has the delete",
 			always(steps+"survivors.Finder.copyAfter", "Covers")),
 		in("put-overtakes-delete", "undone-delete-stays", "a delete that a put has survived is not repeated",
@@ -53,15 +50,15 @@ func deletes() []Mutant {
 		in("write-follows-delete", "delete-removes-later-change", "a repeated delete removes a change of the emptied value",
 			never(replay+"Planner.MayRepeatDelete", "sawDelete")),
 		in("write-follows-lost-delete", "delete-removes-new-value", "a repeated delete removes a value that was created after it",
-			never(replay+"Planner.MayRepeatDelete", "changesValueOf")),
+			never(replay+"Planner.MayRepeatDelete", "ChangesValueOf")),
 		in("write-follows-lost-delete", "lost-delete-stays-lost", "a change of the value that has survived a delete ends its repetitions",
 			always(replay+"Planner.MayRepeatDelete", "MergesDeletes")),
 		in("delete-beside-silent-node", "delete-awaits-silent-node", "a delete waits for a primary that does not answer",
 			never(steps+"survivors.Finder.isUndone", "Primaries")),
 		in("delete-of-old-key-asks-no-log", "delete-asks-for-dropped-versions", "a delete asks all nodes for versions that no log has",
-			before(replay+"history.droppedAmong", "", "return nil")),
+			before(fork+"History.droppedAmong", "", "return nil")),
 		in("delete-is-only-in-other-log", "delete-asks-no-log", "a delete looks for its first attempt only in the object",
-			before(replay+"history.droppedAmong", "", "ms = 1 << 62")),
+			before(fork+"History.droppedAmong", "", "ms = 1 << 62")),
 
 		in("edits-race-delete", "edit-creates-key", "an operation that needs a value runs without one",
 			before(steps+"queue.commitGroup.checkNotGone", "", "return nil")),
@@ -73,9 +70,9 @@ func deletes() []Mutant {
 			always(steps+"queue.commitGroup.checkNotGone", "knowsValue")),
 
 		in("updated-value-is-gone", "deleted-base-is-merged", "an update is merged although its value was deleted",
-			before(replay+"Planner.checkBase", "", "since.deleted = false")),
+			before(replay+"Planner.checkBase", "", "since.Deleted = false")),
 		in("updated-value-is-gone", "replaced-base-is-merged", "an update is merged although its value was replaced",
-			before(replay+"Planner.checkBase", "", "since.replaced = false")),
+			before(replay+"Planner.checkBase", "", "since.Replaced = false")),
 		in("updated-value-is-gone", "expired-base-is-merged", "an update is stored although its value has expired",
 			after(replay+"Planner.checkBase", "liveHeads", "hasExpired = false")),
 		in("updated-value-is-gone", "gone-base-is-unmarked", "the retry of an update has no mark although its value is gone",

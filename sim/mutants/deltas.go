@@ -15,7 +15,7 @@ func deltas() []Mutant {
 		drilled("replica-lacks-source", "missing-source-fails-write", "a replica that lacks the source of a delta is not sent the whole object", exact,
 			before("node/replication/replica.AsProblem", "", "if errors.Is(err, causal.ErrUnpack) { return err }")),
 		drilled("chain-is-damaged", "outline-is-a-value", "the outline of a logged version is taken for an empty value", exact,
-			before("node/merging/replay.Timeline.isOutline", "", "return false")),
+			before(replay+"Timeline.isOutline", "", "return false")),
 		drilled("history-outlives-disks-with-deltas", "deltas-are-not-filled", "a new disk or owner drops the deltas that it fetches", exact,
 			before("node/replication/replica.Fill.Add", "", "if causal.IsPackedEntry(entry) { return nil }")),
 		drilled("chain-is-damaged", "chain-ends-outside-log", "the source of a logged delta is not looked up in the object", exact,

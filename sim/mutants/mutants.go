@@ -40,7 +40,7 @@ func scripted(script, name, rule, promise string, edits ...Edit) Mutant {
 
 // All returns all mutants.
 func All() []Mutant {
-	return slices.Concat(causality(), ancestry(), exactMerges(), timeOrders(), replicatedHistory(), partitions(), horizons(), marksAndLimits(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), rollouts(), admission(), conditions(), corrections(), recoveries(), resets(), deletes(), doubtfulMerges(), rejoins(), quarantines(), contexts(), policies(), lwwContexts(), reusedKeys(), limits(), batches(), hungDisks(), hosts(), slowNodes(), falseExcuses())
+	return slices.Concat(causality(), ancestry(), exactMerges(), timeOrders(), requests(), replicatedHistory(), partitions(), horizons(), marksAndLimits(), minorities(), attributes(), expiry(), retention(), deltas(), writes(), quorums(), repairs(), disks(), restarts(), garbageCollection(), transfers(), trash(), watches(), damage(), membershipCommands(), canStop(), rollouts(), admission(), conditions(), corrections(), recoveries(), resets(), deletes(), doubtfulMerges(), rejoins(), quarantines(), contexts(), policies(), lwwContexts(), reusedKeys(), limits(), batches(), hungDisks(), hosts(), slowNodes(), falseExcuses())
 }
 
 // Drills maps each mutant that chaos tests catch rarely or slowly to the drill that catches it.

@@ -26,7 +26,7 @@ func policies() []Mutant {
 		drilled("rules-need-a-base", "rules-merge-without-base", "rules merge siblings from before their upload", promise,
 			before("node/merging/conflict.Merger.RequiresBase", "", "return false")),
 		drilled("change-beside-baseless-sibling", "replay-merges-without-base", "a replay merges a sibling from before the upload", promise,
-			never("node/merging/replay.Replayer.mergeUntraced", "RequiresBase")),
+			never(frozen+"rules.mergeUntraced", "RequiresBase")),
 		drilled("baseless-merge-outlasts-upgrade", "upgrade-unmerges-values", "siblings that an earlier release has merged are shown again", promise,
 			before("node/cluster.View.mayMergeWithoutBase", "", "return false")),
 	}

@@ -4,14 +4,14 @@ import "dynamo/sim/oracle"
 
 // recoveries returns a mutant for each rule about the redo of change documents, and about retries after a restore.
 func recoveries() []Mutant {
-	const redo, tracker = "node/merging/replay.redo.", "node/replication/horizon.Tracker."
+	const redo, tracker = replay + "redo.", "node/replication/horizon.Tracker."
 	return []Mutant{
 		drilled("redo-of-documents", "document-is-put", "a redo takes the result of a change document for the client's value", oracle.ExactlyOnce,
 			before(redo+"hasDocument", "", "return false")),
 		drilled("redo-of-documents", "document-keeps-base", "a document is merged into the value that it has met, and not the right one", oracle.ExactlyOnce,
 			before(redo+"redoDocument", "", "right = read")),
 		drilled("redo-of-document-without-effect", "dropped-document-unstored", "a document without an effect leaves no version", oracle.ExactlyOnce,
-			always("node/merging/replay.Planner.Update", "keepsDocument#1")),
+			always(replay+"Planner.Update", "keepsDocument#1")),
 		drilled("redo-spares-healthy-documents", "reused-context-is-document", "a put with a reused context counts as a lost document", oracle.ExactlyOnce,
 			before(redo+"findReusedContexts", "", "return")),
 		drilled("redo-of-large-document", "healthy-document-named", "a redo names a key for a large document that the active resolver has merged", oracle.ExactlyOnce,

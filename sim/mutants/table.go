@@ -21,6 +21,13 @@ const (
 	steps       = "node/replication/coordinator/internal/"
 )
 
+// The beginnings of Edit.Func for the merges. A mutant of frozen rules needs a drill in an earlier storage format.
+const (
+	replay = "node/merging/replay."
+	fork   = "node/merging/replay/internal/fork."
+	frozen = "node/merging/replay/internal/frozen."
+)
+
 // Code that several edits share.
 const (
 	// liveContext declares c, the smallest context that covers the live dots.
@@ -67,7 +74,7 @@ func ancestry() []Mutant {
 			before("node/model/causal.Object.pastAmong", "joinPastCopies", "all = all[:min(len(all), 2)]")),
 		drilled("written-twice-on-one-of-two-before-resolver", "token-drops-singles", "a token forgets superseded single dots, and merges do not restore them from past versions", returns,
 			always("node/model/causal.Basis.After", "maxSingleDotRanges"),
-			never("node/merging/replay.history.complete", "SubsetOf#1")),
+			never(fork+"History.Complete", "SubsetOf#1")),
 	}
 }
 

@@ -6,8 +6,12 @@ import (
 )
 
 // Visible returns o as readers see it at the given time, with markers in place of expired values.
-// Under lww an expired winner goes on hiding the other versions.
+// Under lww an expired winner goes on hiding the other versions. An object that expires as a whole gets no markers, so the
+// caller must check the deadline of its merged value; see [causal.Object.ExpiresInReplay].
 func (p Policy) Visible(o causal.Object, nowMs uint64) causal.Object {
+	if p.Conflict == config.PolicyResolver && p.Remembers && o.ExpiresInReplay() {
+		return o
+	}
 	if o = o.Expire(nowMs); p.Conflict == config.PolicyLWW && o.HasMarker() {
 		return o.Last()
 	}

@@ -46,5 +46,7 @@ func (s *Merger) offlineResolver(ctx context.Context, p Policy, key []byte, isCh
 		}
 		return v.value, nil
 	}
-	return s.replayResolver(p, m, merge), nil
+	r := s.replayResolver(p, m, merge)
+	r.Update = s.rerun(ctx, p, m, key, func() {})
+	return r, nil
 }

@@ -2,6 +2,7 @@ package conflict
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"dynamo/internal/logrepeat"
@@ -19,6 +20,33 @@ func (s *Merger) Update(ctx context.Context, p Policy, key []byte, value, operat
 		return causal.Value{}, failure
 	}
 	s.stats.paths[PathUpdate].Add(1)
+	return s.update(ctx, p, m, key, value, operation, id)
+}
+
+// errRefusedAgain stands for any failure that an operation would have on every node. It has no details, because the message of
+// a resolver may quote the body, which only the operation's own client may see.
+var errRefusedAgain = &Failure{string(resolver.CodeGuestError), "the resolver has refused an operation"}
+
+// rerun returns [replay.Resolver.Update] for a module. onResult is called after each success.
+func (s *Merger) rerun(ctx context.Context, p Policy, m *resolver.Module, key []byte, onResult func()) func(causal.Value, causal.Request) (causal.Value, error) {
+	if !m.HasUpdate() {
+		return nil
+	}
+	return func(value causal.Value, r causal.Request) (causal.Value, error) {
+		result, err := s.update(ctx, p, m, key, value, r.Value, r.ID)
+		failure, _ := errors.AsType[*Failure](err)
+		switch {
+		case err == nil:
+			onResult()
+			return result, nil
+		case failure != nil && (failure.Transient() || failure.Code == string(resolver.CodeInternal)):
+			return causal.Value{}, &Failure{failure.Code, "an operation could not run again: " + failure.Code}
+		}
+		return causal.Value{}, errRefusedAgain
+	}
+}
+
+func (s *Merger) update(ctx context.Context, p Policy, m *resolver.Module, key []byte, value, operation causal.Value, id string) (causal.Value, error) {
 	resp, _, err := m.Update(resolver.WithPurpose(ctx, resolver.PurposeUpdate), resolver.UpdateRequest{
 		Keyspace: p.Keyspace, Key: key, Value: SiblingOf(value),
 		Operation: operation.Bytes, ContentType: operation.ContentType, TimeMs: operation.TimeMs, ID: id,

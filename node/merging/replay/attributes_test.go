@@ -13,7 +13,7 @@ const keepsBoth = causal.KeepsDeadline | causal.KeepsMetadata
 // saveWith increments the counter that h holds. The metadata is the deadline as text.
 func (c *testCluster) saveWith(node int, h held, expiresMs uint64, flags causal.WriteFlags) held {
 	w := c.write(h, increment(h.value, 0))
-	w.Flags = flags
+	w.Flags |= flags
 	w.Value.ExpiresMs = expiresMs
 	w.Value.Metadata = []causal.Field{{Name: "deadline", Value: fmt.Sprint(expiresMs)}}
 	return c.mustSend(node, w)
@@ -38,7 +38,7 @@ func TestKeptAttributesHaveNoSay(t *testing.T) {
 		for _, otherNode := range []int{0, 1} {
 			for _, writes := range []int{1, 40} {
 				t.Run(fmt.Sprintf("%s/n%d/%d", name, otherNode, writes), func(t *testing.T) {
-					c := startAt7(t, 0)
+					c := startMergingAt(t, 0)
 					c.saveWith(0, c.read(0), test.old, 0)
 					c.heal()
 					other := c.read(otherNode)
@@ -63,7 +63,7 @@ func TestKeptAttributesHaveNoSay(t *testing.T) {
 func TestSecondAttemptDoesNotSetDeadlineAgain(t *testing.T) {
 	for name, keeperNode := range map[string]int{"in the queue": 0, "in a read": 1} {
 		t.Run(name, func(t *testing.T) {
-			c := startAt7(t, 0)
+			c := startMergingAt(t, 0)
 			c.options.MaxSiblings = 1
 			twice := c.read(0)
 			c.saveWith(0, twice, 0, 0)
@@ -90,7 +90,7 @@ func TestConcurrentDeadlinesLookUpOnlyStoredVersions(t *testing.T) {
 		"a keeper after a long TTL": {0, keepsBoth},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := startAt7(t, 0)
+			c := startMergingAt(t, 0)
 			c.options.MaxSiblings = 1
 			first, second, third := c.read(0), c.read(0), c.read(0)
 			c.saveWith(0, first, 9000, flags[0])
@@ -107,7 +107,7 @@ func TestConcurrentDeadlinesLookUpOnlyStoredVersions(t *testing.T) {
 
 // On a busy key, a client shortens the deadline that it has set itself, without a read in between.
 func TestDetachedPutSetsDeadline(t *testing.T) {
-	c := startAt7(t, 0)
+	c := startMergingAt(t, 0)
 	c.options.MaxSiblings = 1
 	mine := c.read(0)
 	c.saveWith(0, c.read(0), 0, keepsBoth)
@@ -115,147 +115,49 @@ func TestDetachedPutSetsDeadline(t *testing.T) {
 	wantEqual(t, c.objects[0].Deadlines().LastMs, 5000)
 }
 
-// A write without a deadline has won over one with a deadline. A third client has read only the first, and sets
-// another deadline.
-func TestOverwrittenDeadlineDoesNotWinAgain(t *testing.T) {
-	for name, test := range map[string]struct {
-		// thirdNode is 1 if the third write meets the others only in a read.
-		thirdNode int
-		flags     causal.WriteFlags
-	}{
-		"in the queue": {0, 0},
-		"in a read":    {1, causal.KeepsMetadata},
+func TestLastRequestSetsDeadline(t *testing.T) {
+	const never, soon, read, late, later = 0, 5000, 7000, 9000, 11000
+	for name, test := range map[string]struct{ read, first, second, want uint64 }{
+		"a trial after a payment":              {never, never, soon, soon},
+		"a payment after a trial":              {never, soon, never, never},
+		"a shorter deadline":                   {read, late, soon, soon},
+		"a renewal after a longer one":         {read, later, late, later},
+		"a renewal after the end of expiry":    {read, never, late, never},
+		"a renewal after a shorter deadline":   {read, soon, late, late},
+		"the same deadline after a longer one": {read, late, read, late},
 	} {
-		t.Run(name, func(t *testing.T) {
-			c := startAt7(t, 0)
-			c.options.MaxSiblings = 1
-			second := c.read(0)
-			c.saveWith(0, c.read(0), 0, 0)
-			c.heal()
-			third := c.read(test.thirdNode)
-			c.saveWith(0, second, 9000, test.flags)
-			c.saveWith(test.thirdNode, third, 5000, test.flags)
-			c.heal()
-			s, err := c.replayer(0).Merge()
-			assert.OK(t, err)
-			wantEqual(t, s.Value.ExpiresMs, 9000)
-		})
-	}
-}
-
-// As above, but the write without a deadline is stored twice, and the third client has read only one attempt.
-func TestSecondAttemptOfOverwrittenDeadlineDoesNotWin(t *testing.T) {
-	for name, thirdNode := range map[string]int{"in the queue": 1, "in a read": 0} {
-		t.Run(name, func(t *testing.T) {
-			c := startAt7(t, 0)
-			c.options.MaxSiblings = 1
-			twice, second := c.read(0), c.read(0)
-			c.saveWith(0, twice, 0, 0)
-			c.saveWith(1, twice, 0, 0)
-			third := c.read(0)
-			c.join(1, 0)
-			c.saveWith(1, second, 9000, 0)
-			c.checkpoint(1)
-			c.saveWith(thirdNode, third, 5000, 0)
-			c.heal()
-			s, err := c.replayer(0).Merge()
-			assert.OK(t, err)
-			wantEqual(t, s.Value.ExpiresMs, 9000)
-		})
-	}
-}
-
-// As above, but both attempts and the write that has overwritten one of them are on the same side.
-func TestSecondAttemptBehindCheckpointDoesNotWin(t *testing.T) {
-	for name, lastNode := range map[string]int{"in the queue": 0, "in a read": 1} {
-		t.Run(name, func(t *testing.T) {
-			c := startAt7(t, 0)
-			c.options.MaxSiblings = 1
-			twice, concurrent := c.read(0), c.read(2)
-			c.saveWith(0, twice, 0, 0)
-			c.saveWith(1, twice, 0, 0)
-			c.saveWith(0, c.read(0), 5000, 0)
-			c.saveWith(2, concurrent, 9000, 0)
-			last := c.read(2)
-			c.join(0, 1)
-			c.join(0, 2)
-			c.checkpoint(0)
-			c.saveWith(lastNode, last, 3000, 0)
-			c.heal()
-			s, err := c.replayer(0).Merge()
-			assert.OK(t, err)
-			wantEqual(t, s.Value.ExpiresMs, 5000)
-		})
-	}
-}
-
-// A checkpoint has two writes, and each of them is overwritten by another side.
-func TestCheckpointOverwrittenByTwoSidesHasNoSay(t *testing.T) {
-	for name, isRetried := range map[string]bool{"one attempt": false, "two attempts": true} {
-		t.Run(name, func(t *testing.T) {
-			c := startAt7(t, 0)
-			c.options.MaxSiblings = 1
-			permanent, late := c.read(2), c.read(1)
-			c.saveWith(2, permanent, 0, 0)
-			c.saveWith(1, late, 9000, 0)
-			c.join(0, 1)
-			if isRetried {
-				c.saveWith(1, permanent, 0, 0)
-			} else {
-				c.join(1, 2)
-				c.checkpoint(1)
-			}
-			c.saveWith(2, c.read(2), 3000, 0)
-			c.saveWith(0, c.read(0), 5000, 0)
-			c.heal()
-			s, err := c.replayer(0).Merge()
-			assert.OK(t, err)
-			wantEqual(t, s.Value.ExpiresMs, 5000)
-		})
-	}
-}
-
-// Two operations with a TTL are retried on each other's nodes, so each retry overwrites the other's first attempt. A
-// third client has read neither of them.
-func TestCrossedRetriesKeepTheirSay(t *testing.T) {
-	for name, lastNode := range map[string]int{"in the queue": 0, "in a read": 2} {
-		for _, hasOtherSetter := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s/%t", name, hasOtherSetter), func(t *testing.T) {
-				c := startAt7(t, 0)
-				c.options.MaxSiblings = 1
-				other, last := c.read(0), c.read(2)
-				for node, keys := range [][]string{{"x", "y"}, {"y", "x"}} {
-					for _, key := range keys {
-						op := incrementOperation(key, 0)
-						op.Apply = func(v causal.Value) (causal.Value, error) {
-							return causal.Value{Bytes: increment(v.Bytes, 0), ExpiresMs: 9000}, nil
-						}
-						assert.OK(t, c.update(node, op))
-					}
-				}
-				c.join(0, 1)
-				if hasOtherSetter {
-					c.saveWith(0, other, 3000, 0)
-				}
-				c.checkpoint(0)
-				c.saveWith(lastNode, last, 5000, 0)
+		for where, secondNode := range map[string]int{"in the queue": 0, "in a read": 1} {
+			t.Run(name+"/"+where, func(t *testing.T) {
+				c := startMergingAt(t, 0)
+				c.saveWith(0, c.read(0), test.read, 0)
 				c.heal()
-				s, err := c.replayer(0).Merge()
-				assert.OK(t, err)
-				wantEqual(t, s.Value.ExpiresMs, 9000)
+				first, second := c.read(0), c.read(secondNode)
+				c.saveWith(0, first, test.first, 0)
+				c.saveWith(secondNode, second, test.second, 0)
+				c.saveWith(0, c.read(0), c.current(0).ExpiresMs, keepsBoth)
+				c.heal()
+				wantEqual(t, c.current(0).ExpiresMs, test.want)
+				wantEqual(t, c.current(0).Metadata[0].Value, fmt.Sprint(test.second))
 			})
 		}
 	}
 }
 
-func TestWriteAfterNewDeadlineKeepsKey(t *testing.T) {
-	c := startAt7(t, 0)
+func (c *testCluster) current(node int) causal.Value {
+	c.t.Helper()
+	s, err := c.replayer(node).Merge()
+	assert.OK(c.t, err)
+	return s.Value
+}
+
+// The other side has not learned of the deadline. Its put is too late, and must not expire with the value that it has read.
+func TestPutAfterDeadlineOfOtherSide(t *testing.T) {
+	c := startMergingAt(t, 10)
 	c.saveWith(0, c.read(0), 5000, 0)
-	c.clock = 6000
+	c.seconds, c.ttl = 6, 60
 	c.saveWith(1, c.read(1), 0, keepsBoth)
 	c.heal()
-	s, err := c.replayer(0).Merge()
-	assert.OK(t, err)
-	wantEqual(t, s.Value.ExpiresMs, 0)
-	c.wantMark(0, InexactExpired)
+	c.want(0, 1)
+	c.wantMark(0, InexactDelete)
+	wantEqual(t, c.current(0).ExpiresMs, c.deadline())
 }

@@ -1,7 +1,9 @@
 package replay
 
 import (
+	"cmp"
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -77,39 +79,37 @@ type testCluster struct {
 	log      testLog
 	resolver Resolver
 	options  Options
-	clock    uint64
-	// nowMs is the time by which values expire, and ttlMs the lifetime of new ones, or 0.
-	nowMs, ttlMs uint64
+	// format has the flags that the storage format gives each write.
+	format causal.WriteFlags
+	clock  uint64
+	// seconds is the time by which values expire, and ttl the lifetime of new ones in seconds, or 0. clock is the time
+	// of writes in milliseconds, and never behind it.
+	seconds, ttl uint64
+	// operations has the function of each operation, by its id.
+	operations map[string]func(causal.Value) (causal.Value, error)
 }
+
+const currentFormat = causal.InTimeOrder | causal.AsRequest
 
 func newCluster(t *testing.T) *testCluster {
 	c := &testCluster{
 		t: t, log: testLog{versions: map[causal.Dot]causal.Version{}}, resolver: Resolver{Merge: sumCounters},
-		options: Options{Merge: true, Checkpoints: true, MaxSiblings: 16},
+		options: Options{Merge: true, Checkpoints: true, MaxSiblings: 16, MarkLifetime: time.Hour}, format: currentFormat,
 	}
+	c.operations = make(map[string]func(causal.Value) (causal.Value, error))
+	c.resolver.Update = c.runAgain
 	for i := range c.actors {
 		c.actors[i] = causal.Actor{Node: causal.NodeID{byte(i + 1)}, Incarnation: 1}
 	}
 	return c
 }
 
-// newCluster7 returns a cluster with storage format 7, whose resolver merges deletes.
-func newCluster7(t *testing.T) *testCluster {
+// newMergingCluster returns a cluster whose resolver merges deletes.
+func newMergingCluster(t *testing.T) *testCluster {
 	c := newCluster(t)
 	c.resolver.MergesDeletes = true
-	c.options.Format7 = true
-	c.options.MarkLifetime = time.Hour
 	return c
 }
-
-// newCluster8 is like newCluster7, with storage format 8.
-func newCluster8(t *testing.T) *testCluster {
-	c := newCluster7(t)
-	c.options.InTimeOrder = true
-	return c
-}
-
-func (c *testCluster) orderFlag() causal.WriteFlags { return (&Planner{opts: c.options}).orderFlag() }
 
 // held is a client's value and context, with the mark of the response.
 type held struct {
@@ -119,36 +119,57 @@ type held struct {
 }
 
 func (c *testCluster) issue(value []byte, t causal.Token) held {
-	c.clock++
+	c.tick()
 	binary.BigEndian.PutUint64(t.Nonce[:], c.clock)
 	t.IssuedMs = c.clock
-	t.TagsWrites = c.options.Format7
+	t.TagsWrites = true
 	return held{value: value, token: t}
 }
 
-func (c *testCluster) visible(node int) causal.Object { return c.objects[node].Expire(c.nowMs) }
+func (c *testCluster) nowMs() uint64 { return 1000 * c.seconds }
 
-func (c *testCluster) deadline() uint64 {
-	if c.ttlMs == 0 {
-		return 0
-	}
-	return c.nowMs + c.ttlMs
+// tick returns the time for a write or a context.
+func (c *testCluster) tick() uint64 {
+	c.clock = max(c.clock, c.nowMs()) + 1
+	return c.clock
 }
 
-func (c *testCluster) replayer(node int) *Replayer { return New(c.visible(node), &c.log, c.resolver) }
+func (c *testCluster) visible(node int) causal.Object {
+	if o := c.objects[node]; o.ExpiresInReplay() {
+		return o
+	}
+	return c.objects[node].Expire(c.nowMs())
+}
+
+func (c *testCluster) deadline() uint64 {
+	if c.ttl == 0 {
+		return 0
+	}
+	return c.nowMs() + 1000*c.ttl
+}
+
+func (c *testCluster) replayer(node int) *Replayer { return c.replayerWith(node, &c.log) }
+
+func (c *testCluster) replayerWith(node int, log Log) *Replayer {
+	resolver := c.resolver
+	resolver.Update = c.runAgain
+	r := New(c.visible(node), log, resolver)
+	r.ExpiryMs = max(c.nowMs(), 1)
+	return r
+}
 
 func (c *testCluster) tryRead(node int) (h held, _ error) {
 	o, r := c.visible(node), c.replayer(node)
 	switch s, err := r.Merge(); {
 	case err != nil:
 		return c.issue(nil, NewToken(causal.TokenSiblings, o)), err
-	case s.Value.Deleted:
+	case s.Value.Deleted || s.Value.HasExpiredAt(c.nowMs()):
 		h = c.issue(nil, NewToken(causal.TokenNothing, o))
 	default:
 		h = c.issue(s.Value.Bytes, ValueToken(o, &s.Value))
 	}
 	h.inexact = r.Inexact
-	h.token.Marked = c.options.Format7 && IsLasting(r.Inexact)
+	h.token.Marked = IsLasting(r.Inexact)
 	return h, nil
 }
 
@@ -168,12 +189,12 @@ func (c *testCluster) want(node int, value ...byte) {
 
 // write builds a put, or a delete if there is no value.
 func (c *testCluster) write(h held, value []byte) Write {
-	c.clock++
+	c.tick()
 	v := causal.Value{Bytes: value, Deleted: value == nil, TimeMs: c.clock}
 	if !v.Deleted {
 		v.ExpiresMs = c.deadline()
 	}
-	return Write{ID: h.token.WriteID("", v), Token: h.token, Value: v, Flags: c.orderFlag()}
+	return Write{ID: h.token.WriteID("", v), Token: h.token, Value: v, Flags: c.format, DefaultExpiresMs: c.deadline()}
 }
 
 func (c *testCluster) replacement(h held, value ...byte) Write {
@@ -189,7 +210,7 @@ func (c *testCluster) tryPut(node int, h held, value ...byte) (held, error) {
 
 // send stores a write as a coordinator does. It returns the client's next context, and the new versions.
 func (c *testCluster) send(node int, w Write) (held, []causal.Version, error) {
-	options := Options{Format7: c.options.Format7}
+	var options Options
 	queued := NeedsQueue(c.visible(node), w, c.options.MaxSiblings)
 	if queued != NeedsQueue(c.visible(node).DecodePast(), w, c.options.MaxSiblings) {
 		c.t.Fatalf("NeedsQueue is %v only while the past is encoded", queued)
@@ -238,10 +259,35 @@ func incrementOperation(key string, counter int) Operation {
 	}}
 }
 
+// asSent completes an operation as a coordinator does. Unless it has a request, it keeps the attributes.
+func (c *testCluster) asSent(op Operation) Operation {
+	op.TimeMs = cmp.Or(op.TimeMs, c.tick())
+	op.Flags |= c.format
+	request := causal.Request{Value: causal.Value{ExpiresMs: c.deadline()}}
+	if op.Request != nil {
+		request = *op.Request
+	} else {
+		op.Flags |= causal.KeepsDeadline | causal.KeepsMetadata
+	}
+	apply, flags := op.Apply, op.Flags
+	op.Apply = func(current causal.Value) (causal.Value, error) {
+		value, err := apply(current)
+		return WithAttributes(value, current, request.Value, flags), err
+	}
+	if op.Document == nil {
+		request.ID = fmt.Sprint(len(c.operations))
+		op.Request, c.operations[request.ID] = &request, apply
+	}
+	return op
+}
+
+func (c *testCluster) runAgain(current causal.Value, r causal.Request) (causal.Value, error) {
+	return c.operations[r.ID](current)
+}
+
 func (c *testCluster) update(node int, op Operation) error {
 	b := NewPlanner(c.replayer(node), c.options)
-	op.Flags |= c.orderFlag()
-	_, err := b.Update(op)
+	_, err := b.Update(c.asSent(op))
 	c.commit(node, b)
 	return err
 }
@@ -256,7 +302,7 @@ func (c *testCluster) checkpoint(node int) bool {
 func (c *testCluster) commit(node int, b *Planner) []causal.Version {
 	before := c.objects[node].Traced()
 	plan := b.Finish()
-	plan.ExpireMs = c.nowMs
+	plan.ExpireMs = c.nowMs()
 	o, minted := before.PutBatch(plan, c.actors[node])
 	for _, v := range slices.Concat(before.Versions, minted, causal.DocumentEntries(&plan, minted)) {
 		if v.History != nil {
@@ -322,7 +368,7 @@ func TestPastIsDecodedOnDemand(t *testing.T) {
 	} {
 		b := NewPlanner(c.replayer(0), c.options)
 		assert.OK(t, step.run(b))
-		if got := len(b.replayer.source.Past); got != step.decoded {
+		if got := len(b.replayer.Source.Past); got != step.decoded {
 			t.Errorf("%s: decoded %d past versions, want %d", step.name, got, step.decoded)
 		}
 		c.commit(0, b)
@@ -335,4 +381,10 @@ func wantEqual[T comparable](t *testing.T, got, want T) {
 	if got != want {
 		t.Fatalf("got %#v, want %#v", got, want)
 	}
+}
+
+// atFormat8 makes the cluster write storage format 8, as it does during an upgrade.
+func (c *testCluster) atFormat8() *testCluster {
+	c.format = causal.InTimeOrder
+	return c
 }

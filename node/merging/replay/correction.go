@@ -1,9 +1,9 @@
 package replay
 
 import (
-	"encoding/binary"
 	"errors"
 
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -23,24 +23,6 @@ var (
 	ErrUnmerged = errors.New("the correction cannot be merged with later writes")
 )
 
-// revertPrefix starts the ids of reverts. All other write ids are hashes.
-//
-//	revertID := "\x00revert\x01"  u64 timeMs
-const revertPrefix = "\x00revert\x01"
-
-// RevertID returns the id of the write that reverts a key to a time.
-func RevertID(toMs uint64) causal.WriteID {
-	return causal.WriteID(binary.BigEndian.AppendUint64([]byte(revertPrefix), toMs))
-}
-
-// ParseRevertID is the inverse of RevertID. It reports false for the id of any other write.
-func ParseRevertID(id causal.WriteID) (toMs uint64, ok bool) {
-	if string(id[:len(revertPrefix)]) != revertPrefix {
-		return 0, false
-	}
-	return binary.BigEndian.Uint64(id[len(revertPrefix):]), true
-}
-
 // PutCorrection is like Put, but never leaves w as a sibling, and fails if w would add up with a concurrent
 // reset or redo. isRedo recognizes the ids of redos. Unless mayMerge is set, it only checks for those, and then
 // returns ErrUnmerged.
@@ -50,8 +32,8 @@ func (p *Planner) PutCorrection(w Write, isRedo func(causal.WriteID) bool, mayMe
 		return Planned{}, err
 	}
 	corrected := false
-	err = p.replayer.scanWrites(p.seen.Minus(p.replayer.coveredBy(w.Token, seen)), func(s causal.Summary) {
-		_, isRevert := ParseRevertID(s.ID)
+	err = p.replayer.ScanWrites(p.seen.Minus(p.replayer.coveredBy(w.Token, seen)), func(s causal.Summary) {
+		_, isRevert := fork.ParseRevertID(s.ID)
 		replaces := isRevert || s.Flags.Has(causal.Reset)
 		overlaps := s.Flags.Has(causal.Reset) && w.Flags.Has(causal.Reset)
 		corrected = corrected || (replaces && !overlaps) || isRedo(s.ID)

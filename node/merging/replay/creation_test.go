@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -82,7 +83,7 @@ func TestCreations(t *testing.T) {
 				}
 				return v, err
 			}
-			reseed(c, maxCreationEvents)
+			reseed(c, fork.MaxCreationEvents)
 		}},
 		"a delete of another value spares the seed": {want: []byte{30}, run: func(c *testCluster) {
 			c.create(0, true, 30)
@@ -112,7 +113,7 @@ func TestCreations(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster8(t)
+			c := newMergingCluster(t)
 			test.run(c)
 			c.heal()
 			c.want(0, test.want...)
@@ -123,7 +124,7 @@ func TestCreations(t *testing.T) {
 
 // The receipt of the first attempt may not have reached this replica.
 func TestRetryOfDeletedCreation(t *testing.T) {
-	c := newCluster8(t)
+	c := newMergingCluster(t)
 	w := c.write(held{}, []byte{30})
 	w.ID, w.Keyed, w.KnowsAbsence = w.Token.WriteID("seed", w.Value), true, true
 	w.Flags |= causal.Creates
@@ -141,7 +142,7 @@ func TestRetryOfDeletedCreation(t *testing.T) {
 
 // Puts without a context from before a keyspace had a resolver are no creations: the second may have met the first.
 func TestOldPutsWithoutContextDoNotAddUp(t *testing.T) {
-	c := newCluster8(t)
+	c := newMergingCluster(t)
 	c.resolver.RequiresBase = true
 	o := c.objects[0]
 	for _, n := range []byte{5, 7} {

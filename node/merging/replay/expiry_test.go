@@ -5,26 +5,27 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
 // expiringCluster returns a cluster whose counter is 5 until time 100.
 func expiringCluster(t *testing.T) *testCluster {
 	c := newCluster(t)
-	c.ttlMs = 100
+	c.ttl = 100
 	c.sell(0, 5)
 	c.heal()
 	return c
 }
 
-func (c *testCluster) sweep(node int) { c.store(node, c.visible(node)) }
+func (c *testCluster) sweep(node int) { c.store(node, c.objects[node].Expire(c.nowMs())) }
 
 func TestRestartedCountersAddUp(t *testing.T) {
 	for _, writes := range []int{1, 2, 40} {
 		c := expiringCluster(t)
 		c.sell(0, 60)
 		c.heal()
-		c.nowMs = 100
+		c.seconds = 100
 		clear(c.log.versions)
 		c.want(0)
 		c.sell(0, writes)
@@ -38,10 +39,10 @@ func TestRestartedCountersAddUp(t *testing.T) {
 func TestAncestorExpiresOnStaleReplica(t *testing.T) {
 	for _, writes := range []int{1, 3, 40} {
 		c := expiringCluster(t)
-		c.nowMs = 50
+		c.seconds = 50
 		c.sell(0, writes)
 		c.sell(1, writes)
-		c.nowMs = 100
+		c.seconds = 100
 		c.sweep(2)
 		for v := range c.objects[2].All() {
 			c.log.versions[v.Dot()] = *v
@@ -54,15 +55,15 @@ func TestAncestorExpiresOnStaleReplica(t *testing.T) {
 func TestRefreshSurvivesExpiryOnOtherSide(t *testing.T) {
 	for _, restarts := range []int{1, 20} {
 		c := expiringCluster(t)
-		c.nowMs = 50
+		c.seconds = 50
 		c.sell(0, 1)
-		c.nowMs = 100
+		c.seconds = 100
 		c.sell(1, restarts)
 		c.heal()
 		c.want(0, byte(6+restarts))
-		c.nowMs = 150 // the refresh lives as long as the key
+		c.seconds = 150 // the refresh lives as long as the key
 		c.want(0, byte(6+restarts))
-		c.nowMs = 200
+		c.seconds = 200
 		c.want(0)
 	}
 }
@@ -71,12 +72,12 @@ func TestLateWritesAfterExpiry(t *testing.T) {
 	c := expiringCluster(t)
 	c.sell(0, 60)
 	first, second := c.read(0), c.read(0)
-	c.nowMs = 100
+	c.seconds = 100
 	c.sweep(0)
 	clear(c.log.versions)
 	nothing := c.read(0)
 	c.put(0, first, 66)
-	if _, err := c.tryPut(0, second, 66); !errors.Is(err, errValueExpired) {
+	if _, err := c.tryPut(0, second, 66); !errors.Is(err, fork.ErrValueExpired) {
 		t.Fatalf("a write whose base has expired: %v", err)
 	}
 	c.put(0, nothing, 1)
@@ -89,7 +90,7 @@ func TestRetryDoesNotReviveExpiredValue(t *testing.T) {
 	assert.OK(t, c.update(0, op))
 	h := c.read(0)
 	c.put(0, h, 7)
-	c.nowMs = 100
+	c.seconds = 100
 	for _, want := range [][]byte{nil, {1}} {
 		c.put(0, h, 7)
 		assert.OK(t, c.update(0, op))
@@ -101,13 +102,13 @@ func TestRetryDoesNotReviveExpiredValue(t *testing.T) {
 func TestRepeatedBlindPutExtendsLife(t *testing.T) {
 	for _, step := range []uint64{1, 60, 150} {
 		c := newCluster(t)
-		c.ttlMs = 100
+		c.ttl = 100
 		for range 40 {
-			c.nowMs += step
+			c.seconds += step
 			c.put(0, held{}, 7)
 			c.want(0, 7)
 			if o := c.objects[0]; o.Deadlines().LastMs != c.deadline() || o.HasMarker() {
-				t.Fatalf("step %d, time %d: deadlines %v, markers %v", step, c.nowMs, o.Deadlines(), o.Markers())
+				t.Fatalf("step %d, time %d: deadlines %v, markers %v", step, c.seconds, o.Deadlines(), o.Markers())
 			}
 		}
 	}
@@ -118,13 +119,13 @@ func TestTokenStaysSmallWithManyExpiredSiblings(t *testing.T) {
 	const rounds = 2 * maxLapsedRuns
 	for range rounds {
 		lasting, brief := c.read(0), c.read(0)
-		c.ttlMs = 0
+		c.ttl = 0
 		c.put(0, lasting, increment(lasting.value, 0)...)
-		c.ttlMs, c.options.Checkpoints = 1, false
+		c.ttl, c.options.Checkpoints = 1, false
 		c.put(0, brief, increment(brief.value, 1)...)
-		c.nowMs++
+		c.seconds++
 		for i, v := range c.objects[0].Versions { // as an earlier release expires them
-			c.objects[0].Versions[i] = causal.Object{Versions: []causal.Version{v}}.Expire(c.nowMs).Versions[0]
+			c.objects[0].Versions[i] = causal.Object{Versions: []causal.Version{v}}.Expire(c.nowMs()).Versions[0]
 		}
 	}
 	c.heal()
@@ -140,7 +141,7 @@ func TestTokenStaysSmallWithManyExpiredSiblings(t *testing.T) {
 
 func TestContextWithLapsedDotsSurvivesGarbageCollection(t *testing.T) {
 	c := expiringCluster(t)
-	c.nowMs = 100
+	c.seconds = 100
 	c.sell(0, 2)
 	before := c.read(0)
 	c.collect()
@@ -153,14 +154,14 @@ func TestContextWithLapsedDotsSurvivesGarbageCollection(t *testing.T) {
 
 func TestDetachedContextDoesNotReviveExpiredValue(t *testing.T) {
 	c := expiringCluster(t)
-	c.options.MaxSiblings, c.ttlMs = 1, 0
+	c.options.MaxSiblings, c.ttl = 1, 0
 	h := c.read(0)
 	c.sell(0, 1)
 	c.put(0, h, 6)
-	c.ttlMs = 1
+	c.ttl = 1
 	c.sell(0, 1)
-	c.nowMs++
-	if _, err := c.tryPut(0, c.put(0, h, 6), 7); !errors.Is(err, errValueExpired) {
+	c.seconds++
+	if _, err := c.tryPut(0, c.put(0, h, 6), 7); !errors.Is(err, fork.ErrValueExpired) {
 		t.Fatalf("a write with the context of a late retry: %v", err)
 	}
 }
@@ -170,12 +171,12 @@ func TestLateWriteAfterRestartIsRefused(t *testing.T) {
 	for _, swept := range []bool{false, true} {
 		c := expiringCluster(t)
 		late := c.read(0)
-		c.nowMs = 100
+		c.seconds = 100
 		if swept {
 			c.sweep(0)
 		}
 		c.sell(0, 2)
-		if _, err := c.tryPut(0, late, 6); !errors.Is(err, errValueExpired) {
+		if _, err := c.tryPut(0, late, 6); !errors.Is(err, fork.ErrValueExpired) {
 			t.Errorf("swept=%t: got %v, want a refusal", swept, err)
 		}
 		c.want(0, 2)

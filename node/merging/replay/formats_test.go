@@ -10,11 +10,11 @@ import (
 
 // forkBeforeFormat8 stores a fork whose time order gives 2 in field 0. Earlier releases have shown 1.
 func forkBeforeFormat8(c *testCluster) {
-	c.options.InTimeOrder = false
+	c.format = 0
 	c.set(0, 0, 1)
 	c.set(1, 0, 2)
 	c.set(0, 1, 9)
-	c.options.InTimeOrder = true
+	c.format = causal.InTimeOrder
 }
 
 func TestForkOfTwoFormats(t *testing.T) {
@@ -23,10 +23,10 @@ func TestForkOfTwoFormats(t *testing.T) {
 		want []byte
 	}{
 		"later writes follow their times": {want: []byte{0, 7, 2, 9}, run: func(c *testCluster) {
-			c.options.InTimeOrder = false
+			c.format = 0
 			c.set(0, 1, 6)
 			c.set(1, 1, 7)
-			c.options.InTimeOrder = true
+			c.format = causal.InTimeOrder
 			c.set(0, 2, 1)
 			c.set(1, 2, 2)
 			c.set(0, 3, 9)
@@ -47,17 +47,17 @@ func TestForkOfTwoFormats(t *testing.T) {
 		}},
 		"one side has missed the activation": {want: []byte{2, 9, 0, 0}, run: func(c *testCluster) {
 			c.set(0, 0, 1)
-			c.options.InTimeOrder = false
+			c.format = 0
 			c.set(1, 0, 2)
-			c.options.InTimeOrder = true
+			c.format = causal.InTimeOrder
 			c.set(0, 1, 9)
 		}},
 		"that side writes last": {want: []byte{2, 9, 0, 0}, run: func(c *testCluster) {
-			c.options.InTimeOrder = false
+			c.format = 0
 			c.set(1, 0, 1)
-			c.options.InTimeOrder = true
+			c.format = causal.InTimeOrder
 			c.set(0, 0, 2)
-			c.options.InTimeOrder = false
+			c.format = 0
 			c.set(1, 1, 9)
 		}},
 	} {
@@ -115,11 +115,11 @@ func TestForkWithRedo(t *testing.T) {
 }
 
 func TestEqualCreationsOfTwoFormats(t *testing.T) {
-	c := newCluster8(t)
-	c.options.InTimeOrder = false
+	c := newMergingCluster(t)
+	c.format = 0
 	c.put(0, held{}, 30)
 	c.sell(0, 2)
-	c.options.InTimeOrder = true
+	c.format = causal.InTimeOrder
 	c.create(1, true, 30)
 	c.create(2, true, 30)
 	c.sell(2, 1)
@@ -174,7 +174,7 @@ func TestUnreadableValueInFork(t *testing.T) {
 // The earlier order must not double a seed.
 func TestEqualCreationsOutOfOrder(t *testing.T) {
 	for _, sales := range []int{0, 1} {
-		c := newCluster8(t)
+		c := newMergingCluster(t)
 		c.create(0, true, 30)
 		c.sell(0, 2)
 		c.create(1, true, 30)
@@ -191,8 +191,11 @@ func TestEqualCreationsOutOfOrder(t *testing.T) {
 // A keyspace from an earlier release goes on merging its old siblings without a base, but no new write.
 func TestNewWriteBesideLegacySibling(t *testing.T) {
 	for _, isNew := range []bool{false, true} {
-		c := newCluster8(t)
-		c.resolver.NeedsBase, c.options.InTimeOrder = true, isNew
+		c := newMergingCluster(t)
+		c.resolver.NeedsBase = true
+		if !isNew {
+			c.format = 0
+		}
 		for node, value := range []byte{7, 50, 9} {
 			o, _ := causal.Object{}.Put(nil, c.actors[node], causal.Value{Bytes: []byte{value}})
 			c.store(node, o)

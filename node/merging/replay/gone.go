@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dynamo/internal/slicesx"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -15,30 +16,44 @@ import (
 //	          └─ b:1 = 75        The merge is 5. A client that starts a missing key at 100 would have written 105.
 //
 // So a client that can compute its value again may ask for a refusal. That works on a node that has a:2. If b:1 is
-// stored before a:2 arrives, the coordinator of the delete may notice (SurvivesDelete). Otherwise the merge is marked;
-// see survivors.go.
+// stored before a:2 arrives, the coordinator of the delete may notice (SurvivesDelete). Otherwise the merge is marked.
 
 var errBaseGone = errors.New("the value that was read has been deleted or replaced, or has expired")
 
 // checkBase applies w.RefuseIfGone and w.MarkIfGone to a write that is not a retry. since describes the writes
 // that its client has not seen.
-func (p *Planner) checkBase(w Write, since matches) (mark string, err error) {
+func (p *Planner) checkBase(w Write, since fork.Matches) (mark string, err error) {
 	r := p.replayer
 	sawValue := w.Token.Exact() && w.Token.Kind != causal.TokenNothing
 	if !sawValue || (!w.RefuseIfGone && !w.MarkIfGone) {
 		return "", nil
 	}
 	// While siblings are left out, the lapsed dots may include those of the other side of a partition.
-	hasExpired := r.Deferred.Empty() && !liveHeads(w.Token).Intersect(r.lapsed).Empty()
+	hasExpired := r.Deferred.Empty() && !liveHeads(w.Token).Intersect(r.Lapsed).Empty()
+	hasExpired = hasExpired || (!since.DeletedAll && p.isClearedSince(w.Token))
 	switch {
-	case w.RefuseIfGone && (hasExpired || since.deleted || since.replaced):
+	case w.RefuseIfGone && (hasExpired || since.Deleted || since.Replaced):
 		return "", errBaseGone
 	case hasExpired:
 		return InexactExpired, nil
-	case since.deleted:
+	case since.Deleted:
 		return InexactDelete, nil
 	}
 	return "", nil // a change counts on top of a replacement
+}
+
+// isClearedSince reports whether a deadline or a delete without a context has removed the value that the holder of t has read.
+func (p *Planner) isClearedSince(t causal.Token) bool {
+	r := p.replayer
+	if !p.formatFlags().Has(causal.AsRequest) || !t.Heads.SubsetOf(r.All()) || !r.Deferred.Empty() {
+		return false // the versions that have not arrived may have renewed the value
+	}
+	readMs := t.IssuedMs
+	if heads, isComplete := r.knownVersions(liveHeads(t)); isComplete && len(heads) > 0 {
+		readMs = slices.MaxFunc(heads, fork.CompareTimes).TimeMs
+	}
+	s := p.outline()
+	return s.Value.HasExpiredAt(r.ExpiryMs) || readMs < s.ClearedMs
 }
 
 // MayBeRefused reports whether w asks for a refusal if its base is gone, and o alone shows that it is.
@@ -58,48 +73,44 @@ func SurvivesDelete(o causal.Object, log Log, dot causal.Dot) bool {
 	if !o.HasValue() {
 		return false
 	}
-	h := newHistory(o, log)
-	h.fetch(causal.DotsOf(dot))
-	tombstone, found := h.lookup(dot)
+	h := fork.NewHistory(o, log)
+	h.Fetch(causal.DotsOf(dot))
+	tombstone, found := h.Lookup(dot)
 	if !found {
 		return false
 	}
 	// Such a change was stored at about the same time, so it is among the first versions that the delete lacks.
-	unseen := earliest(h.seen.Minus(tombstone.seen), maxPageVersions)
-	h.fetch(unseen)
-	changes := slicesx.Filter(slices.Collect(h.known()), func(v version) bool {
-		isConcurrent := v.Label.SubsetOf(unseen) && !v.seen.Contains(dot)
-		return isConcurrent && v.changesValueOf(tombstone)
+	unseen := fork.Earliest(h.Seen.Minus(tombstone.Seen), fork.MaxPageVersions)
+	h.Fetch(unseen)
+	changes := slicesx.Filter(slices.Collect(h.Known()), func(v version) bool {
+		isConcurrent := v.Label.SubsetOf(unseen) && !v.Seen.Contains(dot)
+		// In a replay, the delete removes an earlier write, and a later operation runs on what it has left.
+		isInTurn := tombstone.Clears() && (v.TimeMs < tombstone.TimeMs || v.IsOperation())
+		return isConcurrent && !isInTurn && v.ChangesValueOf(tombstone)
 	})
-	return slices.ContainsFunc(changes, func(v version) bool { return !h.hasAttemptAmong(v, tombstone.seen) })
-}
-
-// changesValueOf reports whether v is a change of a value that shares some history with the one that tombstone removes.
-func (v version) changesValueOf(tombstone version) bool {
-	isChange := v.kind().IsWrite() && v.kind() != causal.KindFromNothing && !v.isReset()
-	return isChange && !v.seen.Intersect(tombstone.seen).Empty()
+	return slices.ContainsFunc(changes, func(v version) bool { return !h.HasAttemptAmong(v, tombstone.Seen) })
 }
 
 // MayRepeatDelete reports whether all writes that the delete with the given dot has missed can count as earlier than
 // it. That rules out each write whose client may have found the key deleted. The plan must have no drafts.
 func (p *Planner) MayRepeatDelete(dot causal.Dot) bool {
 	r := p.replayer
-	found, err := r.versions(causal.DotsOf(dot))
+	found, err := r.Versions(causal.DotsOf(dot))
 	if err != nil {
 		return false
 	}
 	tombstone := found[0]
-	unseen := r.seen.Minus(tombstone.seen)
-	if unseen.Exceeds(maxPageVersions) {
+	unseen := r.Seen.Minus(tombstone.Seen)
+	if unseen.Exceeds(fork.MaxPageVersions) {
 		return false // fetching them would hold up the key's queue
 	}
-	missed, err := r.versions(unseen)
+	missed, err := r.Versions(unseen)
 	return err == nil && !slices.ContainsFunc(missed, func(v version) bool {
-		if v.Deleted || !v.kind().IsWrite() {
+		if v.Deleted || !v.Kind().IsWrite() {
 			return false
 		}
 		// If the resolver does not merge deletes, a survivor keeps the whole value, and its readers notice no delete.
-		sawDelete := v.seen.Contains(dot) && r.resolver.MergesDeletes
-		return sawDelete || !v.changesValueOf(tombstone)
+		sawDelete := v.Seen.Contains(dot) && r.Resolver.MergesDeletes
+		return sawDelete || !v.ChangesValueOf(tombstone)
 	})
 }

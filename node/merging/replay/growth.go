@@ -25,7 +25,7 @@ func (p *Planner) checkGrowth(w Write, result causal.Value) error {
 // currentSize returns the size of the merged value or, if there is none, that of all siblings.
 func (p *Planner) currentSize() (size int) {
 	if s, err := p.Current(); err == nil {
-		return Size(s.Value)
+		return Size(stateAt(s, p.replayer.ExpiryMs).Value)
 	}
 	for i := range p.siblings {
 		size += Size(p.siblings[i].Value)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -51,15 +52,15 @@ func TestChangeLivesAsLongAsTheKey(t *testing.T) {
 		h := c.read(0)
 		c.sell(0, 1)
 		c.join(2, 0) // misses the renewal, and so lets the key expire
-		c.ttlMs = 600
+		c.ttl = 600
 		c.put(renewAt, h, 6)
 		c.join(0, 1)
 		if renewAt == 1 {
-			c.nowMs = 100
+			c.seconds = 100
 			c.want(0, 7)
 			c.checkpoint(0)
 		}
-		c.nowMs = 100
+		c.seconds = 100
 		c.sweep(2)
 		c.heal()
 		c.want(0, 7)
@@ -68,9 +69,9 @@ func TestChangeLivesAsLongAsTheKey(t *testing.T) {
 
 func TestLaterWriteDoesNotReviveExpiredSibling(t *testing.T) {
 	c := newCluster(t)
-	c.ttlMs = 100
+	c.ttl = 100
 	c.sell(0, 5)
-	c.nowMs, c.clock = 150, 150
+	c.seconds = 150
 	c.sell(1, 1)
 	c.heal()
 	c.want(0, 1)
@@ -146,7 +147,7 @@ type boundedLog struct {
 }
 
 func (l *boundedLog) Versions(dots causal.Dots) (out []causal.Version) {
-	l.held = max(l.held, valueBytes(slices.Collect(l.r.known())))
+	l.held = max(l.held, fork.ValueBytes(slices.Collect(l.r.Known())))
 	size := 0
 	for _, v := range l.testLog.Versions(dots) {
 		size += len(v.Bytes)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -22,7 +23,7 @@ func loseDelete(c *testCluster) {
 }
 
 func TestMarkLastsUntilClientHasSeenIt(t *testing.T) {
-	c := startAt7(t, 10)
+	c := startMergingAt(t, 10)
 	unmarked := c.read(0)
 	loseDelete(c)
 	c.wantMark(0, InexactDelete)
@@ -39,15 +40,18 @@ func TestMarkLastsUntilClientHasSeenIt(t *testing.T) {
 	c.wantMark(0, InexactDelete)
 	c.put(0, c.read(0), 42)
 	c.wantMark(0, "")
-	c.heal() // with an operation that has taken over the mark
-	c.wantMark(0, "")
+	// In time order, both puts come after the operation of the other replica, which their clients have not seen.
+	c.heal()
+	c.wantMark(0, InexactDelete)
 	c.want(0, 43)
+	c.put(0, c.read(0), 43)
+	c.wantMark(0, "")
 }
 
 // A correction of 13 to 3 meets writes that have applied the lost delete, and subtracts the 10 from their value again.
 func TestCorrectionOfLostDeleteIsMarked(t *testing.T) {
 	for _, maxSiblings := range []int{16, 1} {
-		c := startAt7(t, 10)
+		c := startMergingAt(t, 10)
 		c.resolver.MergesDeletes, c.options.MaxSiblings = false, maxSiblings
 		bob := c.read(0)
 		c.put(0, c.read(0))
@@ -68,7 +72,7 @@ func TestCorrectionOfLostDeleteIsMarked(t *testing.T) {
 func TestConcurrentCorrectionKeepsNameOfMark(t *testing.T) {
 	for mergesDeletes, want := range map[bool]string{false: InexactNoContext, true: ""} {
 		for _, isStored := range []bool{false, true} {
-			c := startAt7(t, 10)
+			c := startMergingAt(t, 10)
 			c.resolver.MergesDeletes = mergesDeletes
 			c.put(0, held{}, 7)
 			if isStored {
@@ -88,12 +92,12 @@ func TestConcurrentCorrectionKeepsNameOfMark(t *testing.T) {
 // Ann has read a value before its deadline, and Bob has found it missing. Both write it after the deadline.
 func TestExpiredValueBesideItsSuccessorIsMarked(t *testing.T) {
 	for bobsNode := range 2 {
-		c := newCluster7(t)
-		c.ttlMs = 1000
+		c := newMergingCluster(t).atFormat8()
+		c.ttl = 1000
 		c.put(0, c.read(0), 5)
 		c.heal()
 		ann := c.read(0)
-		c.nowMs, c.clock = 2000, 2000
+		c.seconds = 2000
 		bob := c.read(bobsNode)
 		c.put(0, ann, 6)
 		c.put(bobsNode, bob, 1)
@@ -104,8 +108,8 @@ func TestExpiredValueBesideItsSuccessorIsMarked(t *testing.T) {
 }
 
 func TestReplacementEndsMarkUnlessTooFarBehind(t *testing.T) {
-	for operations, want := range map[int]string{0: "", 3: "", longDots + 1: InexactDelete} {
-		c := startAt7(t, 10)
+	for operations, want := range map[int]string{0: "", 3: "", fork.LongDots + 1: InexactDelete} {
+		c := startMergingAt(t, 10)
 		loseDelete(c)
 		marked := c.read(0)
 		for i := range operations {
@@ -118,7 +122,7 @@ func TestReplacementEndsMarkUnlessTooFarBehind(t *testing.T) {
 }
 
 func TestDeleteEndsMark(t *testing.T) {
-	c := startAt7(t, 10)
+	c := startMergingAt(t, 10)
 	loseDelete(c)
 	c.put(1, c.read(1)) // concurrent with the checkpoint
 	c.heal()
@@ -127,7 +131,7 @@ func TestDeleteEndsMark(t *testing.T) {
 }
 
 func TestMarkEndsWithItsLifetime(t *testing.T) {
-	c := startAt7(t, 10)
+	c := startMergingAt(t, 10)
 	c.options.NowMs = 1000
 	loseDelete(c)
 	halfMs := uint64(c.options.MarkLifetime.Milliseconds()) / 2
@@ -138,21 +142,9 @@ func TestMarkEndsWithItsLifetime(t *testing.T) {
 	}
 }
 
-func TestNothingNewIsStoredBeforeFormat7(t *testing.T) {
-	c := startAt(t, 10)
-	loseDelete(c)
-	op := incrementOperation("a/1", 0)
-	op.Flags = causal.KeepsDeadline
-	assert.OK(t, c.update(0, op))
-	c.put(0, c.read(0))
-	for _, v := range c.log.versions {
-		wantEqual(t, causal.Object{Versions: []causal.Version{v}}.Format(), 3)
-	}
-}
-
 func TestReusedContext(t *testing.T) {
-	for _, between := range []int{0, 50, PageDots + 1} {
-		c := startAt7(t, 10)
+	for _, between := range []int{0, 50, fork.PageDots + 1} {
+		c := startMergingAt(t, 10)
 		form := c.read(0)
 		wantEqual(t, c.put(0, form, 12).inexact, "")
 		wantEqual(t, c.put(0, form, 12).inexact, "") // a retry
@@ -167,7 +159,7 @@ func TestReusedContext(t *testing.T) {
 
 func TestReusedContextOnTwoSides(t *testing.T) {
 	for _, later := range []int{0, 3} {
-		c := startAt7(t, 10)
+		c := startMergingAt(t, 10)
 		form := c.read(0)
 		for node := range 2 {
 			wantEqual(t, c.put(node, form, byte(12+node)).inexact, "")
@@ -179,7 +171,7 @@ func TestReusedContextOnTwoSides(t *testing.T) {
 }
 
 func TestReplacementsMayShareContext(t *testing.T) {
-	c := startAt7(t, 10)
+	c := startMergingAt(t, 10)
 	form := c.read(0)
 	for _, value := range []byte{12, 13} {
 		wantEqual(t, c.mustSend(0, c.replacement(form, value)).inexact, "")
@@ -190,7 +182,7 @@ func TestReplacementsMayShareContext(t *testing.T) {
 
 func TestRefusedMergeIsMarked(t *testing.T) {
 	for _, maxSiblings := range []int{16, 1} { // merged by the reader, and by the queue
-		c := startAt7(t, 9)
+		c := startMergingAt(t, 9)
 		c.options.MaxSiblings = maxSiblings
 		c.resolver.Refuses = func(v causal.Value) (bool, error) { return v.Bytes[0] > 10, nil }
 		first, second := c.read(0), c.read(0)
@@ -205,7 +197,7 @@ func TestRefusedMergeIsMarked(t *testing.T) {
 
 // Without the verdict, an invalid value would be returned without its mark.
 func TestMergeFailsIfItsCheckDoes(t *testing.T) {
-	c := startAt7(t, 9)
+	c := startMergingAt(t, 9)
 	first, second := c.read(0), c.read(0)
 	c.put(0, first, 10)
 	c.put(0, second, 10)
@@ -218,22 +210,23 @@ func TestMergeFailsIfItsCheckDoes(t *testing.T) {
 // A put has neither a deadline nor an idempotency key, and is repeated after the key has expired.
 func TestPossibleRetryOfExpiredWriteIsMarked(t *testing.T) {
 	for later, want := range map[int]string{3: "", 40: InexactExpired} {
-		c := startAt7(t, 10)
+		c := startMergingAt(t, 10)
 		w := c.write(c.read(0), []byte{11})
 		c.mustSend(0, w)
-		c.ttlMs = 10
+		c.ttl = 10
 		c.sell(0, later)
-		c.nowMs = 20
+		c.seconds = 20
+		c.sweep(0)
 		wantEqual(t, c.mustSend(0, w).inexact, want)
 	}
 }
 
 func TestExpiredValueInSameCommitGroupIsMarked(t *testing.T) {
-	c := newCluster7(t)
-	c.ttlMs = 1000
+	c := newMergingCluster(t).atFormat8()
+	c.ttl = 1000
 	c.put(0, c.read(0), 5)
 	ann := c.read(0)
-	c.nowMs, c.clock = 2000, 2000
+	c.seconds = 2000
 	p := NewPlanner(c.replayer(0), c.options)
 	for _, w := range []Write{c.write(ann, []byte{6}), c.write(c.read(0), []byte{1})} {
 		_, err := p.Put(w)
@@ -278,7 +271,7 @@ func TestInvalidValueKeepsOtherMark(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := startAt7(t, 10)
+			c := startMergingAt(t, 10)
 			early := c.read(0)
 			c.resolver.MergesDeletes = false
 			c.put(0, early)
@@ -298,7 +291,7 @@ func TestInvalidValueKeepsOtherMark(t *testing.T) {
 }
 
 func TestInvalidValueIsMarkedWhenOtherMarkEnds(t *testing.T) {
-	c := startAt7(t, 10)
+	c := startMergingAt(t, 10)
 	c.options.NowMs = 1000
 	loseDelete(c)
 	c.heal()
@@ -316,7 +309,7 @@ func TestInvalidValueIsMarkedWhenOtherMarkEnds(t *testing.T) {
 
 // InexactUnverified is not stored, so it must not hide a reason that arises later in the same merge.
 func TestUnverifiedResolverKeepsOtherMark(t *testing.T) {
-	c := startAt7(t, 10)
+	c := startMergingAt(t, 10)
 	c.resolver.Unverified = true
 	form := c.read(0)
 	c.sell(2, 1)

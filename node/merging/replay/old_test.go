@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"dynamo/internal/testenv"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -258,7 +259,7 @@ func TestMissingVersionMayHideRetry(t *testing.T) {
 		lose    bool
 		want    error
 	}{
-		"lost within the window":  {delayMs: retryWindowMs / 2, lose: true, want: errMissing},
+		"lost within the window":  {delayMs: retryWindowMs / 2, lose: true, want: fork.ErrMissing},
 		"logged after the window": {delayMs: 2 * retryWindowMs},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -292,7 +293,7 @@ func TestLostChangesAreNotLegacy(t *testing.T) {
 	clear(c.log.versions)
 	c.heal()
 	_, err := c.tryRead(0)
-	wantError(t, err, errMissing)
+	wantError(t, err, fork.ErrMissing)
 }
 
 // Release 0.4 could store a settled version beside a sibling without tracing it first.
@@ -358,7 +359,7 @@ func TestCostDoesNotGrowWithAge(t *testing.T) {
 	c.heal()
 	log := &countingLog{testLog: &c.log}
 	s, err := New(c.objects[0], log, c.resolver).Merge()
-	if err != nil || s.Value.Bytes[0] != 101 || log.requested > 4*PageDots {
+	if err != nil || s.Value.Bytes[0] != 101 || log.requested > 4*fork.PageDots {
 		t.Fatalf("got %v and error %v after requests for %d dots", s.Value.Bytes, err, log.requested)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dynamo/internal/testenv"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -78,7 +79,7 @@ func (l sideLog) Summaries(dots causal.Dots) (out []causal.Summary) {
 }
 
 func (r *partitionRun) replayer(node int) *Replayer {
-	return New(r.visible(node), sideLog{r, node}, r.resolver)
+	return r.replayerWith(node, sideLog{r, node})
 }
 
 // record adds the versions of a replica, and those that it has just created, to its log.
@@ -145,6 +146,7 @@ func (r *partitionRun) send(node int, w Write) (causal.Token, error) {
 }
 
 func (r *partitionRun) run(node int, op Operation) error {
+	op = r.asSent(op)
 	_, err := r.queue(node, nil, func(b *Planner) (Planned, error) { return b.Update(op) })
 	return err
 }
@@ -160,7 +162,7 @@ func (r *partitionRun) tryGet(node int) (held, error) {
 	switch {
 	case err != nil:
 		return held{}, err
-	case s.Value.Deleted:
+	case s.Value.Deleted || s.Value.HasExpiredAt(r.nowMs()):
 		return r.issue(nil, NewToken(causal.TokenNothing, o)), nil
 	default:
 		return r.issue(s.Value.Bytes, ValueToken(o, &s.Value)), nil
@@ -206,7 +208,7 @@ func (r *partitionRun) change(m mix, last *held) (next *held) {
 	}
 	for first := true; first || r.rand.IntN(100) < m.retries; first = false {
 		switch err := send(r.rand.IntN(3)); {
-		case err != nil && (h.token.Kind != causal.TokenDetached || !r.partitioned() || !errors.Is(err, errMissing)):
+		case err != nil && (h.token.Kind != causal.TokenDetached || !r.partitioned() || !errors.Is(err, fork.ErrMissing)):
 			r.t.Fatalf("change %d, sides %v: %v", counter, r.side, err)
 		case err != nil:
 		case next != nil && next.value == nil:
@@ -388,12 +390,11 @@ func TestContextOmitsWritesDeferredInSameBatch(t *testing.T) {
 func TestWriteFromRenewingSideSparesExpiredSiblings(t *testing.T) {
 	for _, early := range []int{1, 40} {
 		r := newPartitionRun(t, 1)
-		r.ttlMs = 1000
+		r.ttl = 1000
 		sell := func(from, to int) {
 			h, err := r.tryGet(from)
 			wantError(t, err, nil)
 			w := r.write(h, increment(h.value, 0))
-			w.Value.TimeMs = r.nowMs + 1
 			_, err = r.send(to, w)
 			wantError(t, err, nil)
 		}
@@ -405,7 +406,7 @@ func TestWriteFromRenewingSideSparesExpiredSiblings(t *testing.T) {
 			sell(0, 2)
 		}
 		for range 3 {
-			r.nowMs += 600
+			r.seconds += 600
 			sell(0, 0)
 		}
 		sell(0, 2)
@@ -421,7 +422,7 @@ func TestWritesAreRefusedWithoutDeferral(t *testing.T) {
 	wantError(t, r.run(0, incrementOperation("till/1", 1)), nil)
 	h := r.get(0)
 	_, err := r.send(2, r.write(h, increment(h.value, 2)))
-	wantError(t, err, errMissing)
+	wantError(t, err, fork.ErrMissing)
 	if format := r.objects[2].Format(); format > 3 {
 		t.Errorf("the object has format %d", format)
 	}
@@ -446,7 +447,7 @@ func TestBundleWithoutLog(t *testing.T) {
 		clear(log)
 	}
 	_, err := r.tryGet(0)
-	wantError(t, err, errMissing)
+	wantError(t, err, fork.ErrMissing)
 	for i := 1; i <= writes; i++ {
 		if !slices.ContainsFunc(r.objects[0].Versions, func(v causal.Version) bool { return i < len(v.Bytes) && v.Bytes[i] == 1 }) {
 			t.Fatalf("no sibling has change %d", i)
@@ -470,9 +471,9 @@ func TestEveryMixHeals(t *testing.T) {
 	}
 	for name, config := range map[string]struct {
 		deletes, blind int
-		ttlMs          uint64
+		ttl            uint64
 	}{
-		"deletes": {deletes: 10}, "blind": {blind: 10}, "expiry": {ttlMs: 12}, "all": {deletes: 5, blind: 5, ttlMs: 12},
+		"deletes": {deletes: 10}, "blind": {blind: 10}, "expiry": {ttl: 12}, "all": {deletes: 5, blind: 5, ttl: 12},
 	} {
 		for seed := range *seeds {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
@@ -482,8 +483,8 @@ func TestEveryMixHeals(t *testing.T) {
 				for round := range 8 {
 					r.side[r.rand.IntN(3)] = 1
 					for range 1 + r.rand.IntN(30) {
-						if config.ttlMs > 0 {
-							r.nowMs, r.ttlMs = r.nowMs+r.rand.Uint64N(5), 1+r.rand.Uint64N(2*config.ttlMs)
+						if config.ttl > 0 {
+							r.seconds, r.ttl = r.seconds+r.rand.Uint64N(5), 1+r.rand.Uint64N(2*config.ttl)
 						}
 						chained = r.anyChange(chained, config.deletes, config.blind)
 						r.exchangeSome(4)
@@ -515,16 +516,6 @@ func (r *partitionRun) anyChange(chained *held, deletes, blind int) (next *held)
 		h = held{}
 	}
 	w, op, isOperation := r.write(h, value), incrementOperation(fmt.Sprint("c/", r.changes), 0), r.rand.IntN(4) == 0
-	w.Value.TimeMs, op.TimeMs = r.nowMs+1, r.nowMs+1
-	apply := op.Apply
-	op.Apply = func(current causal.Value) (causal.Value, error) {
-		v, err := apply(current)
-		v.ExpiresMs = current.ExpiresMs
-		if current.Deleted {
-			v.ExpiresMs = r.deadline()
-		}
-		return v, err
-	}
 	for first := true; first || r.rand.IntN(3) == 0; first = false {
 		node := r.rand.IntN(3)
 		if isOperation {

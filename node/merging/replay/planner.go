@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -48,11 +49,6 @@ type Options struct {
 	DeferWrites bool
 	// KeepsFragments lets a checkpoint use a minority actor. The actor of a vote has none.
 	KeepsFragments bool
-	// Format7 allows the versions to have flags and marks. Write.Flags is not affected. Nodes always set it;
-	// tests clear it to make versions as they were stored before that format.
-	Format7 bool
-	// InTimeOrder gives checkpoints that flag, which needs storage format 8. Writes bring their own.
-	InTimeOrder bool
 	// MarkLifetime is the time for which new versions take over a mark, and NowMs the current time; see marks.go.
 	MarkLifetime time.Duration
 	NowMs        uint64
@@ -100,10 +96,10 @@ func NewPlanner(r *Replayer, o Options) *Planner {
 		replayer: r,
 		opts:     o,
 		siblings: slices.Clone(r.object.WithoutMarkers().Versions),
-		seen:     r.seen,
+		seen:     r.Seen,
 		plan:     causal.Batch{Snapshot: r.object, Operations: r.object.Operations()},
 	}
-	p.supersede(r.expiredAttempts)
+	p.supersede(r.ExpiredAttempts)
 	return p
 }
 
@@ -116,46 +112,46 @@ func NewPlanner(r *Replayer, o Options) *Planner {
 // for a request that needs the rest of it.
 func (p *Planner) Begin() (finished bool) {
 	r := p.replayer
-	if r.log.Incomplete() && p.opts.Merge {
+	if r.Log.Incomplete() && p.opts.Merge {
 		// The idempotency keys of operations arrive with the history. Until then, a retried operation
 		// must not run on a value that may include it.
-		awaited, _ := r.whole.Awaited()
+		awaited, _ := r.Whole.Awaited()
 		r.leaveOut(awaited)
 	}
 
 	// Siblings that readers can merge from the object alone are merged later, and only if a write needs
 	// their value. The others are merged now, because that decides which of them are left out.
-	var step *unfinished
+	var step *fork.Unfinished
 	if NeedsLog(r.object) {
 		if p.opts.Checkpoints { // a paused replay must be able to store its progress
-			r.pause = p.opts.Pause
+			r.Pause = p.opts.Pause
 		}
-		r.keepsPrefix = p.opts.Checkpoints && p.opts.DeferWrites
+		r.KeepsPrefix = p.opts.Checkpoints && p.opts.DeferWrites
 		merged, err := r.mergeOrDefer()
-		r.pause, r.keepsPrefix = nil, false
-		step, _ = errors.AsType[*unfinished](err)
+		r.Pause, r.KeepsPrefix = nil, false
+		step, _ = errors.AsType[*fork.Unfinished](err)
 		p.setCurrent(merged, err)
 		// After these merges, the siblings may have data that the value lacks, and a client may want them.
 		// NeedsLog is asked again because the merge may have left siblings out.
-		lostValue := r.Inexact == InexactNoContext && r.resolver.Merge3
+		lostValue := r.Inexact == InexactNoContext && r.Resolver.Merge3
 		keepsSiblings := r.Inexact == InexactLegacy || r.Inexact == InexactExpired || lostValue
 		p.needsCheckpoint = err == nil && !keepsSiblings && NeedsLog(r.object)
 	}
 
 	// From here on, the planner sees the object without the siblings that are left out.
 	p.siblings = slices.Clone(r.object.WithoutMarkers().Versions)
-	p.supersede(r.expiredAttempts)
-	p.seen = r.seen
+	p.supersede(r.ExpiredAttempts)
+	p.seen = r.Seen
 	var merged causal.Dots
 	switch {
 	case step == nil:
-	case step.isPrefix && p.opts.DeferWrites:
+	case step.IsPrefix && p.opts.DeferWrites:
 		p.beginStepBeside(step.State)
 		merged = step.Seen
 	default:
 		p.beginStep(step.State)
 	}
-	for _, v := range r.whole.Versions {
+	for _, v := range r.Whole.Versions {
 		if v.Deferred() && v.Label.SubsetOf(r.Deferred.Minus(merged)) && v.Change().Kind != causal.KindCheckpoint {
 			p.waiting = append(p.waiting, v)
 		}
@@ -196,7 +192,7 @@ func (p *Planner) Finish() causal.Batch {
 	if p.needsCheckpoint && p.opts.Checkpoints {
 		p.checkCurrent()
 		p.storePrefix()
-		p.addCheckpoint(p.current.Value, p.current.Seen)
+		p.addCheckpoint(*p.current)
 	}
 	return p.plan
 }
@@ -204,12 +200,12 @@ func (p *Planner) Finish() causal.Batch {
 // CheckpointIfDeleted adds a checkpoint now if the siblings merge to a delete. A put without a context then
 // creates the key, instead of conflicting with a value that no read shows.
 func (p *Planner) CheckpointIfDeleted() {
-	if !mayMergeToDelete(p.siblings) || !p.opts.Checkpoints || p.replayer.log.Incomplete() {
+	if !mayMergeToDelete(p.siblings) || !p.opts.Checkpoints || p.replayer.Log.Incomplete() {
 		return
 	}
 	current, err := p.Current()
 	if err == nil && current.Value.Deleted && p.currentInexact == "" && p.Deferred().Empty() {
-		p.addCheckpoint(current.Value, current.Seen)
+		p.addCheckpoint(current)
 	}
 }
 
@@ -219,29 +215,48 @@ func mayMergeToDelete(siblings []causal.Version) bool {
 	return hasDelete && causal.Object{Versions: siblings}.HasValue()
 }
 
-// addCheckpoint adds the merged value of the history seen. The merge of fragments is a fragment too.
-func (p *Planner) addCheckpoint(value causal.Value, seen causal.Dots) {
-	p.replaceCurrent(p.draft(value, causal.Change{Kind: causal.KindCheckpoint, Flags: p.orderFlag(), Mark: p.currentMark}, seen), nil)
-	if p.isFragment(seen) && p.opts.KeepsFragments {
+// addCheckpoint adds a merged value. The merge of fragments is a fragment too.
+func (p *Planner) addCheckpoint(s State) {
+	p.replaceCurrent(p.draftCheckpoint(s, p.currentMark), nil)
+	if p.isFragment(s.Seen) && p.opts.KeepsFragments {
 		p.setInMinority()
 	}
 }
 
-// orderFlag returns the flags of a version that is no write.
-func (p *Planner) orderFlag() causal.WriteFlags {
-	if p.opts.InTimeOrder {
-		return causal.InTimeOrder
+func (p *Planner) draftCheckpoint(s State, mark *causal.Mark) version {
+	change := causal.Change{Kind: causal.KindCheckpoint, Flags: p.formatFlags(), Mark: mark}
+	if change.Flags.Has(causal.AsRequest) {
+		change.ClearedMs = s.ClearedMs
 	}
-	return 0
+	return p.draft(s.Value, change, s.Seen)
 }
 
-// flagsOf returns the flags that follow from the context of a write and from its value.
-func (p *Planner) flagsOf(t causal.Token, v causal.Value) (flags causal.WriteFlags) {
-	if p.opts.Format7 && v.Deleted {
-		flags |= causal.Reset
+// formatFlags returns the flags of the latest storage format among the key's siblings. A version that is no write has them.
+func (p *Planner) formatFlags() (flags causal.WriteFlags) {
+	for _, versions := range [...][]causal.Version{p.replayer.Whole.Versions, p.siblings, p.waiting} {
+		for i := range versions {
+			flags |= versions[i].Change().Flags & (causal.InTimeOrder | causal.AsRequest)
+		}
 	}
-	if p.opts.Format7 && t.Marked {
+	return p.allowedFlags(flags)
+}
+
+// flagsOf returns the flags of a write with those that follow from its context, and from the key. A node can get versions of
+// storage format 9 before it learns that the format is active.
+func (p *Planner) flagsOf(flags causal.WriteFlags, t causal.Token) causal.WriteFlags {
+	if t.Marked {
 		flags |= causal.SawMark
+	}
+	if flags.Has(causal.InTimeOrder) {
+		flags |= p.formatFlags()
+	}
+	return p.allowedFlags(flags)
+}
+
+// allowedFlags leaves out the flag for a replay if the resolver unites siblings by itself.
+func (p *Planner) allowedFlags(flags causal.WriteFlags) causal.WriteFlags {
+	if p.replayer.Resolver.IgnoresAncestor {
+		return flags &^ causal.AsRequest
 	}
 	return flags
 }
@@ -249,16 +264,16 @@ func (p *Planner) flagsOf(t causal.Token, v causal.Value) (flags causal.WriteFla
 // draft returns the next version of the plan, without adding it.
 func (p *Planner) draft(value causal.Value, change causal.Change, seen causal.Dots) version {
 	label := causal.DotsOf(causal.DraftDot(len(p.plan.Drafts)))
-	return version{&causal.Version{Value: value, Label: label, Live: label, History: &causal.History{Change: change}}, seen.Union(label)}
+	return version{Version: &causal.Version{Value: value, Label: label, Live: label, History: &causal.History{Change: change}}, Seen: seen.Union(label)}
 }
 
 // add appends a draft whose writer had the given context.
 func (p *Planner) add(v version, context causal.Context) causal.Dot {
-	p.plan.Drafts = append(p.plan.Drafts, causal.Draft{Value: v.Value, Change: v.Change(), Seen: v.seen.Minus(v.Label)})
+	p.plan.Drafts = append(p.plan.Drafts, causal.Draft{Value: v.Value, Change: v.Change(), Seen: v.Seen.Minus(v.Label)})
 	p.plan.Seen = p.plan.Seen.Join(context)
-	p.siblings = append(slices.DeleteFunc(p.siblings, func(s causal.Version) bool { return s.Live.SubsetOf(v.seen) }), *v.Version)
-	p.seen = p.seen.Union(v.seen)
-	p.replayer.added = append(p.replayer.added, v)
+	p.siblings = append(slices.DeleteFunc(p.siblings, func(s causal.Version) bool { return s.Live.SubsetOf(v.Seen) }), *v.Version)
+	p.seen = p.seen.Union(v.Seen)
+	p.replayer.Added = append(p.replayer.Added, v)
 	return v.Dot()
 }
 
@@ -271,7 +286,7 @@ func (p *Planner) supersede(lapsed causal.Dots) {
 
 // replaceCurrent appends a draft that supersedes the current value.
 func (p *Planner) replaceCurrent(v version, context causal.Context) causal.Dot {
-	p.current = new(v.state())
+	p.current = new(stateOf(v))
 	p.currentErr = nil
 	p.currentMark = v.Change().Mark
 	p.currentInexact = reasonOf(p.currentMark)

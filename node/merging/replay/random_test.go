@@ -33,13 +33,13 @@ func TestRandomHistories(t *testing.T) {
 		"expiry, no checkpoints": {expiry: true},
 		"expiry, lost log, keep": {checkpoints: true, expiry: true, loseLog: true, keep: true},
 	} {
-		for run := range 2 * count {
-			seed, inTimeOrder := first+run/2, run%2 == 1
-			t.Run(fmt.Sprint(name, "/", seed, "/", inTimeOrder), func(t *testing.T) {
+		for seed := first; seed < first+count; seed++ {
+			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
 				r := randomRun{testCluster: newCluster(t), rand: rand.New(rand.NewPCG(seed, 1)), counterOf: map[causal.WriteID]int{}, counterAt: map[causal.Dot]int{}}
 				r.options.Checkpoints, r.options.KeepStale, r.lossy = config.checkpoints, config.keep, config.loseLog
-				r.expiry = config.expiry
-				r.options.InTimeOrder, r.options.Format7 = inTimeOrder, inTimeOrder
+				if r.expiry = config.expiry; r.expiry {
+					r.atFormat8() // TestRandomRequests has the deadlines of format 9
+				}
 				if config.dependent { // no merge then equals a written value, so forks are combined in steps
 					r.resolver.Merge = func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
 						v, err := sumCounters(base, a, b)
@@ -82,12 +82,8 @@ func (r *randomRun) run() {
 			r.prepare(r.checkedRead(node))
 		case step < 45:
 			op := incrementOperation(fmt.Sprint("client", len(r.counterOf)), len(r.counterOf))
-			op.Flags = r.orderFlag()
-			apply, deadline := op.Apply, r.deadline()
-			op.Apply = func(current causal.Value) (causal.Value, error) {
-				v, err := apply(current)
-				v.ExpiresMs = max(current.ExpiresMs, deadline)
-				return v, err
+			if r.expiry {
+				op.Flags, op.Request = causal.KeepsMetadata, &causal.Request{Value: causal.Value{ExpiresMs: r.deadline()}}
 			}
 			r.queue(op.Key.WriteID(), request{operation: &op})
 		case step < 80:
@@ -120,11 +116,11 @@ func (r *randomRun) run() {
 
 // advanceTime lets single siblings expire, and sometimes the whole key.
 func (r *randomRun) advanceTime() {
-	r.nowMs++
-	r.ttlMs = 5 + r.rand.Uint64N(100)
+	r.seconds++
+	r.ttl = 5 + r.rand.Uint64N(100)
 	switch step := r.rand.IntN(100); {
 	case step < 2:
-		r.nowMs += r.rand.Uint64N(150)
+		r.seconds += r.rand.Uint64N(150)
 	case step < 10:
 		r.sweep(r.rand.IntN(3))
 	}
@@ -247,7 +243,7 @@ func (r *randomRun) send(node int) {
 	receipts, errs := make([]Planned, len(requests)), make([]error, len(requests))
 	for i, req := range requests {
 		if req.operation != nil {
-			receipts[i], errs[i] = b.Update(*req.operation)
+			receipts[i], errs[i] = b.Update(r.asSent(*req.operation))
 		} else {
 			// The replicas that have the markers of this context count as unreachable.
 			r.log.incomplete = req.write.Token.Kind == causal.TokenNothing && !req.write.Token.Heads.SeenBy(r.objects[node].Context)

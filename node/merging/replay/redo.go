@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -92,7 +93,7 @@ func (r *Replayer) Redo(o RedoOptions) (Redone, error) {
 		d.values.versions.MaxBytes = o.CacheBytes
 	}
 	// One write from a slow clock would otherwise hide all wrong merges before it.
-	if _, err := d.rewind(rewindOptions{within: r.seen, limit: math.MaxUint64, distrustTimes: true}); err != nil {
+	if _, err := d.rewind(rewindOptions{within: r.Seen, limit: math.MaxUint64, distrustTimes: true}); err != nil {
 		return Redone{}, err
 	}
 	// Garbage collection merges siblings long after they were written.
@@ -107,9 +108,9 @@ func (r *Replayer) Redo(o RedoOptions) (Redone, error) {
 	if err := d.fixLater(); err != nil {
 		return Redone{}, err
 	}
-	value, err := d.merge(d.fixed, nil, r.seen, order{})
+	value, err := d.merge(d.fixed, nil, r.Seen, order{})
 	if !d.unreadable.SubsetOf(d.cut) {
-		return Redone{}, errMissing // the failed merge may have been taken for one in another order
+		return Redone{}, fork.ErrMissing // the failed merge may have been taken for one in another order
 	}
 	d.out.Value = value
 	d.out.Versions = len(d.later)
@@ -127,7 +128,7 @@ func (d *redo) fixLater() error {
 		}
 		whole, ok := d.withValue(v)
 		if !ok {
-			return errMissing
+			return fork.ErrMissing
 		}
 		if err := d.fix(whole); err != nil {
 			return err
@@ -140,16 +141,17 @@ func (d *redo) fixLater() error {
 func (d *redo) fix(v version) error {
 	switch {
 	case v.Expired:
-		return errValueExpired
+		return fork.ErrValueExpired
 	case v.History == nil:
-		return errUntraced
-	case v.kind() == causal.KindNoContext, v.kind() == causal.KindDetached, v.IsBundle():
+		return fork.ErrUntraced
+	case v.Kind() == causal.KindNoContext, v.Kind() == causal.KindDetached, v.IsBundle():
 		return nil // its value does not rest on the value of its history
 	}
-	before := v.seen.Minus(v.Label)
+	before := v.Seen.Minus(v.Label)
 	read, right, err := d.valuesBefore(v, before)
+	request, isOperation := v.Request()
 	isCorrection := d.IsCorrection(v.Change().ID)
-	revertedToMs, isRevert := ParseRevertID(v.Change().ID)
+	revertedToMs, isRevert := fork.ParseRevertID(v.Change().ID)
 	var merged causal.Value
 	isMerged := false
 	if err == nil && d.hasDocument(v) {
@@ -161,21 +163,27 @@ func (d *redo) fix(v version) error {
 	}
 	value := v.Value
 	switch {
-	case v.kind() == causal.KindCheckpoint || isCorrection:
+	case v.Kind() == causal.KindCheckpoint || isCorrection:
 		value = right
-	case v.Deleted: // a deleted key stays deleted
+	case v.Deleted && !isOperation: // a deleted key stays deleted
 	case isMerged:
 		value = merged
 	case isRevert:
 		if value, err = d.revertedValue(v, before, revertedToMs); err != nil {
 			return err
 		}
-	case v.isReset(): // a replacement does not depend on what its client had read
+	case v.IsReset(): // a replacement does not depend on what its client had read
+	case isOperation:
+		m := machine{Walk: d.replayer(nil, d.r.Resolver).NewWalk(State{}, nil)}
+		run := func(s State, v version) (causal.Value, error) { return m.runOperation(read, s, v, request) }
+		if value, err = fork.AsNewer(State{Value: right}, v, run); err != nil {
+			return err
+		}
 	default:
 		move := func(s State, v version) (causal.Value, error) {
-			return d.replayer(nil, d.r.resolver).mergeThreeWay(read, s, v)
+			return d.replayer(nil, d.r.Resolver).MergeThreeWay(read, s, v)
 		}
-		if value, err = inTurn(State{Value: right}, v, move); err != nil {
+		if value, err = fork.InTurn(State{Value: right}, v, move); err != nil {
 			return err
 		}
 	}
@@ -185,10 +193,10 @@ func (d *redo) fix(v version) error {
 	fixed, history := *v.Version, *v.History
 	fixed.Value, fixed.History = value, &history
 	fixed.TimeMs = v.TimeMs
-	if v.kind() != causal.KindCheckpoint {
-		history.Change = causal.ChangeFrom(v.Summary().ID, right, fixed.Value)
+	if v.Kind() != causal.KindCheckpoint {
+		history.Change = causal.ChangeFrom(v.Summary().ID, right, fixed.Value).WithRequestOf(v.Change())
 		history.Flags = v.Change().Flags
-		if (history.Kind == causal.KindFromBase) != (v.kind() == causal.KindFromBase) {
+		if (history.Kind == causal.KindFromBase) != (v.Kind() == causal.KindFromBase) {
 			history.Flags &^= causal.Adds // it would get its other meaning
 		}
 		if edit, found := v.Edit(); found {
@@ -213,8 +221,8 @@ func (d *redo) revertedValue(v version, before causal.Dots, toMs uint64) (causal
 	}
 	cut := d.cut.Intersect(before)
 	for _, w := range d.later {
-		if w.kind().IsWrite() && w.TimeMs <= toMs && w.Label.SubsetOf(before) {
-			cut = cut.Union(w.seen)
+		if w.Kind().IsWrite() && w.TimeMs <= toMs && w.Label.SubsetOf(before) {
+			cut = cut.Union(w.Seen)
 		}
 	}
 	return d.merge(d.fixed, nil, d.withStoredMerges(cut, before), order{})
@@ -222,23 +230,30 @@ func (d *redo) revertedValue(v version, before causal.Dots, toMs uint64) (causal
 
 // valuesBefore returns the value that v took for its history, and the value that it should have taken.
 func (d *redo) valuesBefore(v version, before causal.Dots) (read, right causal.Value, err error) {
+	merge := func(replaced replacements, resolver *Resolver, dots causal.Dots, o order) (causal.Value, error) {
+		value, err := d.merge(replaced, resolver, dots, o)
+		if v.IsRequest() && v.Kind() == causal.KindFromNothing { // its history may have a value that had expired
+			value = stateAt(State{Value: value}, v.TimeMs).Value
+		}
+		return value, err
+	}
 	read, stored := v.Base()
-	if v.kind() == causal.KindCheckpoint {
+	if v.Kind() == causal.KindCheckpoint {
 		read, stored = v.Value, true
 	}
-	if !stored && v.kind() == causal.KindFromBase {
-		return read, right, errNoBase // a damaged base must not be guessed
+	if !stored && v.Kind() == causal.KindFromBase {
+		return read, right, fork.ErrNoBase // a damaged base must not be guessed
 	}
 	if !stored {
 		if read, err = d.guessBase(v, before); err == nil {
-			right, err = d.merge(d.fixed, nil, before, order{})
+			right, err = merge(d.fixed, nil, before, order{})
 		}
 		return read, right, err
 	}
 	// Neither the resolver nor the order is stored. Look for a pair that gives the stored value.
 	for o := range d.orders(v, before) {
 		for _, resolver := range d.resolvers {
-			got, err := d.merge(nil, resolver, before, o)
+			got, err := merge(nil, resolver, before, o)
 			if d.isFatal(err) {
 				return read, right, err
 			}
@@ -246,18 +261,18 @@ func (d *redo) valuesBefore(v version, before causal.Dots) (read, right causal.V
 				if resolver != nil {
 					d.out.Merges++
 				}
-				right, err = d.merge(d.fixed, nil, before, o)
+				right, err = merge(d.fixed, nil, before, o)
 				return read, right, err
 			}
 		}
 	}
 	// The order is unknown, as for one step of a long replay. Keep the stored value if neither the
 	// resolver nor the corrections make a difference.
-	if right, err = d.merge(d.fixed, nil, before, order{}); err != nil {
+	if right, err = merge(d.fixed, nil, before, order{}); err != nil {
 		return read, right, err
 	}
 	for _, resolver := range d.resolvers {
-		if got, err := d.merge(nil, resolver, before, order{}); err != nil || !got.SameContent(&right) {
+		if got, err := merge(nil, resolver, before, order{}); err != nil || !got.SameContent(&right) {
 			d.out.Merges++
 			d.out.UnknownBases++
 			return read, right, nil
@@ -273,14 +288,14 @@ func (d *redo) isFatal(err error) bool {
 // guessBase returns the value that the client of w has read, although w does not store it. If that
 // was a merge, it was made between the time of the newest sibling and that of w.
 func (d *redo) guessBase(w version, before causal.Dots) (causal.Value, error) {
-	heads, detached, err := d.replayer(nil, d.r.resolver).headsOf(before)
+	heads, detached, err := d.replayer(nil, d.r.Resolver).headsOf(before)
 	if heads = append(heads, detached...); err != nil || len(heads) < 2 {
 		return d.merge(nil, nil, before, order{})
 	}
-	fromMs := slices.MaxFunc(heads, compareTimes).TimeMs
+	fromMs := slices.MaxFunc(heads, fork.CompareTimes).TimeMs
 	var values []causal.Value // by the resolvers of that interval
 	atWrite := 0
-	known := w.kind() != causal.KindResolution
+	known := w.Kind() != causal.KindResolution
 	for i, a := range d.Activations {
 		ended := i+1 < len(d.Activations) && d.Activations[i+1].TimeMs+activationSkewMs < fromMs
 		if ended || (i > 0 && a.TimeMs > w.TimeMs+activationSkewMs) {
@@ -302,7 +317,7 @@ func (d *redo) guessBase(w version, before causal.Dots) (causal.Value, error) {
 	if !known || len(values) == 0 {
 		d.out.UnknownBases++
 	}
-	if w.kind() == causal.KindResolution {
+	if w.Kind() == causal.KindResolution {
 		// The client has merged siblings by itself, or its coordinator could not reproduce the merge of
 		// the previous resolver.
 		atWrite--
@@ -328,7 +343,7 @@ type order struct {
 // orders returns the orders in which the history of v may have been merged, likely ones first.
 func (d *redo) orders(v version, before causal.Dots) iter.Seq[order] {
 	return func(yield func(order) bool) {
-		isCheckpoint := v.kind() == causal.KindCheckpoint
+		isCheckpoint := v.Kind() == causal.KindCheckpoint
 		if !isCheckpoint && !yield(order{}) {
 			return
 		}
@@ -364,10 +379,10 @@ func (d *redo) batchesBefore(v version, before causal.Dots) (batches []causal.Do
 	for dot := v.Dot(); len(batches) < maxBatchVersions; {
 		dot.Counter--
 		w, ok := d.loaded[dot]
-		if !ok || !before.Contains(dot) || !w.kind().IsWrite() {
+		if !ok || !before.Contains(dot) || !w.Kind().IsWrite() {
 			break
 		}
-		if w.kind() != causal.KindDetached && before.Minus(batch).SubsetOf(w.seen) {
+		if w.Kind() != causal.KindDetached && before.Minus(batch).SubsetOf(w.Seen) {
 			break // w has replaced the current value
 		}
 		batch = batch.Union(w.Label)
@@ -379,8 +394,8 @@ func (d *redo) batchesBefore(v version, before causal.Dots) (batches []causal.Do
 
 // headsSeenBy returns the siblings before a batch that one of its writers had seen.
 func (d *redo) headsSeenBy(batch, before causal.Dots) []version {
-	seen, _ := unionAndIntersection(d.load(batch))
-	heads, _, _ := d.replayer(nil, d.r.resolver).headsOf(before.Minus(batch)) // without them, there is no such order
+	seen, _ := fork.UnionAndIntersection(d.load(batch))
+	heads, _, _ := d.replayer(nil, d.r.Resolver).headsOf(before.Minus(batch)) // without them, there is no such order
 	heads = slices.DeleteFunc(heads, func(v version) bool { return !v.Label.SubsetOf(seen) })
 	return heads[:min(len(heads), maxLateHeads)]
 }
@@ -389,17 +404,17 @@ func (d *redo) headsSeenBy(batch, before causal.Dots) []version {
 // active one.
 func (d *redo) merge(replaced replacements, resolver *Resolver, dots causal.Dots, o order) (causal.Value, error) {
 	if resolver == nil {
-		resolver = &d.r.resolver
+		resolver = &d.r.Resolver
 	}
 	r := d.replayer(replaced, *resolver)
 	heads, detached, err := r.headsOf(dots.Minus(o.batch))
 	if err != nil {
 		return causal.Value{}, err
 	}
-	if slices.ContainsFunc(heads, isMarker) {
-		return causal.Value{}, errValueExpired
+	if slices.ContainsFunc(heads, fork.IsMarker) {
+		return causal.Value{}, fork.ErrValueExpired
 	}
-	writes, err := r.versions(o.batch)
+	writes, err := r.Versions(o.batch)
 	if err != nil {
 		return causal.Value{}, err
 	}

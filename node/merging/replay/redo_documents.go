@@ -1,6 +1,9 @@
 package replay
 
-import "dynamo/node/model/causal"
+import (
+	"dynamo/node/merging/replay/internal/fork"
+	"dynamo/node/model/causal"
+)
 
 // The version of a change document looks like a put of the merged value, and so hides a wrong merge. Redo
 // repeats that merge from the document, which the log has beside the version; see causal/document.go.
@@ -42,7 +45,7 @@ func (d *redo) readDocuments(versions []version) {
 	if len(dots) == 0 {
 		return
 	}
-	for _, entry := range d.r.log.Versions(causal.DotsOf(dots...)) {
+	for _, entry := range d.r.Log.Versions(causal.DotsOf(dots...)) {
 		d.documents[entry.Dot()] = &entry
 	}
 }
@@ -51,8 +54,8 @@ func (d *redo) readDocuments(versions []version) {
 // reports false if the document's values are not known, so that v has to count as a put.
 func (d *redo) redoDocument(v version, read, right causal.Value) (value causal.Value, known bool, err error) {
 	entry := d.documents[causal.DocumentDot(v.Dot())]
-	if entry == nil && d.r.log.Incomplete() {
-		return value, false, errMissing
+	if entry == nil && d.r.Log.Incomplete() {
+		return value, false, fork.ErrMissing
 	}
 	var doc causal.Document
 	if entry != nil {
@@ -71,7 +74,7 @@ func (d *redo) redoDocument(v version, read, right causal.Value) (value causal.V
 		if doc.FoundExpired {
 			current = causal.Value{Deleted: true}
 		}
-		return d.replayer(nil, d.r.resolver).rebase(State{Value: current, Seen: v.seen.Minus(v.Label)}, doc.Base, doc.Value)
+		return d.replayer(nil, d.r.Resolver).rebase(State{Value: current, Seen: v.Seen.Minus(v.Label)}, doc.Base, doc.Value)
 	}
 	value = v.Value
 	if !isActive {

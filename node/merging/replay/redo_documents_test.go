@@ -5,17 +5,15 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
 // wrongTag is the tag of an incident's wrong resolver. That of the right one is zero.
 var wrongTag = causal.ResolverTag{1}
 
-// newDocumentIncident returns an incident with storage format 7.
 func newDocumentIncident(t *testing.T, seed uint64) *documentIncident {
-	c := &documentIncident{incident: newIncident(t, seed)}
-	c.options.Format7 = true
-	return c
+	return &documentIncident{incident: newIncident(t, seed)}
 }
 
 // documentIncident is an incident that knows the tag of its active resolver.
@@ -119,7 +117,7 @@ func TestRedoOfOneDocument(t *testing.T) {
 			op.Document.FoundExpired = true
 		}},
 		"lost": {afterwards: loseDocuments, count: 13, unknownBases: 1},
-		"on an unreachable node": {err: errMissing, afterwards: func(c *documentIncident) {
+		"on an unreachable node": {err: fork.ErrMissing, afterwards: func(c *documentIncident) {
 			loseDocuments(c)
 			c.log.incomplete = true
 		}},

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -58,6 +59,7 @@ type incident struct {
 func newIncident(t *testing.T, seed uint64) *incident {
 	c := &incident{right: withStatus(sumCounters), wrong: withStatus(greaterCounters)}
 	c.randomRun = randomRun{testCluster: newCluster(t), rand: rand.New(rand.NewPCG(seed, 2)), counterOf: map[causal.WriteID]int{{}: 0}}
+	c.right.Update, c.wrong.Update = c.runAgain, c.runAgain
 	c.resolver = c.right
 	c.put(0, c.read(0), 0)
 	c.heal()
@@ -120,7 +122,7 @@ func (c *incident) flush(node int) {
 	receipts, errs := make([]Planned, len(requests)), make([]error, len(requests))
 	for i, req := range requests {
 		if req.operation != nil {
-			receipts[i], errs[i] = b.Update(*req.operation)
+			receipts[i], errs[i] = b.Update(c.asSent(*req.operation))
 		} else {
 			receipts[i], errs[i] = b.Put(req.write)
 		}
@@ -153,7 +155,7 @@ func (c *incident) correct(node int) (Redone, bool, error) {
 		return out, false, err
 	}
 	w := c.write(h, out.Value.Bytes)
-	w.ID = causal.WriteID{0xff, generation}
+	w.ID, w.Flags = causal.WriteID{0xff, generation}, 0 // a redo has no flags
 	c.pending = append(c.pending, request{write: w})
 	return out, true, nil
 }
@@ -269,7 +271,7 @@ func TestRedoFailsAtAGap(t *testing.T) {
 	c.traffic(100)
 	c.drain()
 	delete(c.log.versions, causal.Dot{Actor: c.actors[0], Counter: 3})
-	if _, _, err := c.correct(0); !errors.Is(err, errMissing) {
+	if _, _, err := c.correct(0); !errors.Is(err, fork.ErrMissing) {
 		t.Fatal(err)
 	}
 }
@@ -288,7 +290,7 @@ func TestValueAtTime(t *testing.T) {
 		}
 		for ms := c.sinceMs; ms <= c.clock; ms += 7 {
 			got, err := c.valueAt(ms)
-			if hasGap && errors.Is(err, errMissing) {
+			if hasGap && errors.Is(err, fork.ErrMissing) {
 				refused++
 				continue
 			}
@@ -314,7 +316,7 @@ func (c *testCluster) valueAt(ms uint64) (causal.Value, error) {
 	if err != nil {
 		return causal.Value{}, err
 	}
-	past, err := t.Past(c.nowMs)
+	past, err := t.Past(c.nowMs())
 	if err != nil {
 		return causal.Value{}, err
 	}

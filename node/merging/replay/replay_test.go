@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -75,18 +76,18 @@ func TestRetryFarBehind(t *testing.T) {
 	c := startAt(t, 0)
 	retried, late := c.read(0), c.read(0)
 	c.put(0, retried, 0, 1)
-	for range PageDots/64 + 1 {
+	for range fork.PageDots/64 + 1 {
 		b := NewPlanner(c.replayer(0), c.options)
 		for range 64 {
 			c.clock++
-			_, err := b.Update(incrementOperation(fmt.Sprint("a/", c.clock), 0))
+			_, err := b.Update(c.asSent(incrementOperation(fmt.Sprint("a/", c.clock), 0)))
 			wantError(t, err, nil)
 		}
 		c.commit(0, b)
 	}
 	c.put(0, retried, 0, 1)
 	c.put(0, late, 0, 1)
-	c.want(0, (PageDots+64)%256, 2)
+	c.want(0, (fork.PageDots+64)%256, 2)
 }
 
 func TestMissingHistory(t *testing.T) {
@@ -130,7 +131,7 @@ func TestConflictIsResolvedOnce(t *testing.T) {
 	c.put(1, first, 100) // a retry
 	c.heal()
 	_, err = c.tryPut(0, second, 100)
-	wantError(t, err, errResolutions)
+	wantError(t, err, fork.ErrResolutions)
 	c.want(0, 100)
 }
 

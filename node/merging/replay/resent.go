@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -53,7 +54,7 @@ func (p *Planner) Resend(current causal.Value, doc causal.Document, restored Res
 	if err != nil {
 		return causal.Value{}, err
 	}
-	lost := lostValue{r: t.replayer(nil, p.replayer.resolver), value: start}
+	lost := lostValue{r: t.replayer(nil, p.replayer.Resolver), value: start}
 	if restored.HasTimes {
 		lost.restoredMs = start.TimeMs
 	}
@@ -81,7 +82,7 @@ func (p *Planner) Resend(current causal.Value, doc causal.Document, restored Res
 func (p *Planner) mergeAsOlder(current, base, value causal.Value) (causal.Value, error) {
 	value.TimeMs = max(current.TimeMs, 1) - 1
 	merged, err := p.Rebase(current, base, value)
-	if err == nil && !p.replayer.resolver.IgnoresAncestor && undoes(base, current, value, merged) {
+	if err == nil && !p.replayer.Resolver.IgnoresAncestor && undoes(base, current, value, merged) {
 		return causal.Value{}, ErrResentUndoes
 	}
 	return merged, err
@@ -107,7 +108,7 @@ func (p *Planner) resendUnordered(current causal.Value, doc causal.Document, cau
 func (p *Planner) onlyAdds(current causal.Value, doc causal.Document) bool {
 	reverse := causal.Document{Base: doc.Value, Value: doc.Base}
 	cancel := func(value causal.Value, docs ...causal.Document) bool {
-		lost := lostValue{r: p.replayer.newTimeline(0).replayer(nil, p.replayer.resolver), value: value}
+		lost := lostValue{r: p.replayer.newTimeline(0).replayer(nil, p.replayer.Resolver), value: value}
 		return lost.applyAll(docs) == nil && isSameValue(lost.value, value)
 	}
 	return cancel(doc.Base, reverse, doc) && cancel(current, doc, reverse)
@@ -115,9 +116,9 @@ func (p *Planner) onlyAdds(current causal.Value, doc causal.Document) bool {
 
 // resentDocuments returns the value at the time of t, and the documents that were resent since, in their first order.
 func (t *Timeline) resentDocuments(nowMs uint64) (start causal.Value, docs []causal.Document, err error) {
-	truncated, err := t.rewind(rewindOptions{within: t.r.all(), limit: maxResentVersions})
+	truncated, err := t.rewind(rewindOptions{within: t.r.All(), limit: maxResentVersions})
 	if err != nil || truncated {
-		return start, nil, cmp.Or(err, errTooCostly)
+		return start, nil, cmp.Or(err, fork.ErrTooCostly)
 	}
 	past, err := t.Past(nowMs)
 	if err != nil {
@@ -140,7 +141,7 @@ func (t *Timeline) resentDocuments(nowMs uint64) (start causal.Value, docs []cau
 		}
 		entry := d.documents[causal.DocumentDot(v.Dot())]
 		if entry == nil {
-			return start, nil, errMissing
+			return start, nil, fork.ErrMissing
 		}
 		if !causal.HasOrder(entry) {
 			continue
@@ -150,15 +151,15 @@ func (t *Timeline) resentDocuments(nowMs uint64) (start causal.Value, docs []cau
 		}
 		whole, ok := t.withValue(v)
 		if !ok {
-			return start, nil, errMissing
+			return start, nil, fork.ErrMissing
 		}
 		doc, err := causal.DecodeDocument(entry, whole.Version)
 		if err != nil || doc.LacksValues {
-			return start, nil, errMissing
+			return start, nil, fork.ErrMissing
 		}
 		bytes += len(doc.Base.Bytes) + len(doc.Value.Bytes)
 		if bytes > maxResentBytes {
-			return start, nil, errTooCostly
+			return start, nil, fork.ErrTooCostly
 		}
 		docs = append(docs, doc)
 	}

@@ -109,14 +109,11 @@ type resetRequest struct {
 	knew map[int]uint64
 }
 
-// checkResets plays steps under storage formats 7 and 8.
 func checkResets(t *testing.T, steps []resetStep, losesDeletes bool) {
-	for format, newCluster := range []func(*testing.T) *testCluster{newCluster7, newCluster8} {
-		run := func(steps []resetStep) ([]string, error) { return runResets(newCluster(t), steps, losesDeletes) }
-		if _, err := run(steps); err != nil {
-			trace, err := run(shrinkResets(steps, run))
-			t.Fatalf("format %d: %v\n%s", 7+format, err, strings.Join(trace, "\n"))
-		}
+	run := func(steps []resetStep) ([]string, error) { return runResets(newCluster(t), steps, losesDeletes) }
+	if _, err := run(steps); err != nil {
+		trace, err := run(shrinkResets(steps, run))
+		t.Fatalf("%v\n%s", err, strings.Join(trace, "\n"))
 	}
 }
 

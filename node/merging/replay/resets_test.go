@@ -8,9 +8,9 @@ import (
 	"dynamo/node/model/causal"
 )
 
-// startAt7 is like startAt, with storage format 7.
-func startAt7(t *testing.T, n byte) *testCluster {
-	c := newCluster7(t)
+// startMergingAt is like startAt, for a resolver that merges deletes.
+func startMergingAt(t *testing.T, n byte) *testCluster {
+	c := newMergingCluster(t)
 	c.put(0, c.read(0), n)
 	c.heal()
 	return c
@@ -62,7 +62,7 @@ func TestResetsOverlap(t *testing.T) {
 	} {
 		for _, mergesDeletes := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, "/", mergesDeletes), func(t *testing.T) {
-				c := startAt7(t, 50)
+				c := startMergingAt(t, 50)
 				c.resolver.MergesDeletes = mergesDeletes
 				test.play(c)
 				c.heal()
@@ -74,7 +74,7 @@ func TestResetsOverlap(t *testing.T) {
 
 // The third replacement has seen only the first, so its merge must find out again which of the two has won.
 func TestReplacementsWithEqualTimes(t *testing.T) {
-	c := startAt7(t, 50)
+	c := startMergingAt(t, 50)
 	c.options.MaxSiblings = 1
 	first, second := c.replacement(c.read(0), 20), c.replacement(c.read(0), 30)
 	second.Value.TimeMs = first.Value.TimeMs
@@ -99,7 +99,7 @@ func TestResetWithDetachedContext(t *testing.T) {
 		{puts: 2, want: []byte{60 + 3 + 2}, err: errUnreadChanges},
 		{puts: 2, isDelete: true, mark: InexactDelete},
 	} {
-		c := startAt7(t, 50)
+		c := startMergingAt(t, 50)
 		c.options.MaxSiblings = 1
 		mine, other := c.read(0), c.read(0)
 		c.sell(0, 3)
@@ -123,7 +123,7 @@ func TestResetWithDetachedContext(t *testing.T) {
 
 // A context stays detached although the other changes have cancelled out.
 func TestReplacementWithDetachedContextThatLacksNothing(t *testing.T) {
-	c := startAt7(t, 50)
+	c := startMergingAt(t, 50)
 	c.options.MaxSiblings = 1
 	mine := c.read(0)
 	c.put(0, c.read(0), 50)
@@ -171,7 +171,7 @@ func TestCostOfOverlappingResets(t *testing.T) {
 		},
 	} {
 		for _, writes := range []int{50, 400} {
-			c := startAt7(t, 50)
+			c := startMergingAt(t, 50)
 			w := play(c, writes)
 			calls, read := 0, 0
 			c.resolver.Merge = func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
@@ -189,7 +189,7 @@ func TestCostOfOverlappingResets(t *testing.T) {
 }
 
 func TestRedoKeepsReplacement(t *testing.T) {
-	c := startAt7(t, 10)
+	c := startMergingAt(t, 10)
 	sinceMs := c.clock
 	wrong := Resolver{Merge: func(_ causal.Ancestor, a, b causal.Version) (causal.Value, error) {
 		return sumCounters(causal.Ancestor{}, a, b)

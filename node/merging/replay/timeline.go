@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 
+	"dynamo/node/merging/replay/internal/fork"
+	"dynamo/node/merging/replay/internal/frozen"
 	"dynamo/node/model/causal"
 )
 
@@ -57,15 +59,15 @@ type rewindOptions struct {
 // newer than that time.
 func (r *Replayer) Rewind(ms uint64) (*Timeline, error) {
 	t := r.newTimeline(ms)
-	_, err := t.rewind(rewindOptions{within: r.all(), limit: math.MaxUint64})
-	if err == nil || r.lapsed.Empty() || r.log.Incomplete() {
+	_, err := t.rewind(rewindOptions{within: r.All(), limit: math.MaxUint64})
+	if err == nil || r.Lapsed.Empty() || r.Log.Incomplete() {
 		return t, err
 	}
 	// Each expiry or purge drops the key's log, including the markers of earlier values. Those do not matter if the
 	// current value had begun by that time.
 	current := r.newTimeline(ms)
-	_, currentErr := current.rewind(rewindOptions{within: r.seen, limit: math.MaxUint64})
-	if hadBegun := !current.cut.Intersect(r.seen).Empty(); hadBegun {
+	_, currentErr := current.rewind(rewindOptions{within: r.Seen, limit: math.MaxUint64})
+	if hadBegun := !current.cut.Intersect(r.Seen).Empty(); hadBegun {
 		return current, currentErr
 	}
 	return t, err
@@ -74,8 +76,8 @@ func (r *Replayer) Rewind(ms uint64) (*Timeline, error) {
 func (r *Replayer) newTimeline(ms uint64) *Timeline {
 	t := &Timeline{r: r, ms: ms, loaded: make(map[causal.Dot]version), outlined: make(map[causal.Dot]bool)}
 	t.values.versions.MaxBytes = 2 * maxCachedValueBytes
-	r.decodePast(r.source.EncodedDots())
-	for v := range r.known() {
+	r.DecodePast(r.Source.EncodedDots())
+	for v := range r.Known() {
 		t.add(v)
 	}
 	return t
@@ -83,12 +85,12 @@ func (r *Replayer) newTimeline(ms uint64) *Timeline {
 
 // rewind sets t.cut and t.later. It does so even if it fails, with the versions that it has found.
 func (t *Timeline) rewind(o rewindOptions) (truncated bool, err error) {
-	rest, page := o.within, slices.Collect(t.r.known())
-	for depth, read := uint64(16), uint64(0); ; depth = min(4*depth, PageDots) {
+	rest, page := o.within, slices.Collect(t.r.Known())
+	for depth, read := uint64(16), uint64(0); ; depth = min(4*depth, fork.PageDots) {
 		rest = rest.Minus(t.extendCut(page, o.distrustTimes)).Minus(t.cut)
 		// An actor is not read beyond its first gap, unless the cut turns out to cover the gap.
 		gaps := t.absent.Intersect(rest)
-		next := slices.DeleteFunc(latest(rest, depth), func(r causal.Range) bool { return hasActor(gaps, r.Actor) })
+		next := slices.DeleteFunc(fork.Latest(rest, depth), func(r causal.Range) bool { return fork.HasActor(gaps, r.Actor) })
 		if next.Empty() && t.coverGaps(gaps) {
 			continue
 		}
@@ -108,7 +110,7 @@ func (t *Timeline) rewind(o rewindOptions) (truncated bool, err error) {
 			t.later = append(t.later, v)
 		}
 	}
-	slices.SortFunc(t.later, causalOrder)
+	slices.SortFunc(t.later, fork.CausalOrder)
 	return truncated, err
 }
 
@@ -120,7 +122,7 @@ func (t *Timeline) gapError(gaps causal.Dots) error {
 	case gaps.SubsetOf(t.erased):
 		return errErased
 	default:
-		return errMissing
+		return fork.ErrMissing
 	}
 }
 
@@ -129,18 +131,18 @@ func (t *Timeline) extendCut(page []version, distrustTimes bool) causal.Dots {
 	var dots []causal.Dot
 	var old []version
 	for _, v := range page {
-		if !v.collapsed() {
+		if !v.Collapsed() {
 			dots = append(dots, v.Dot())
 		}
-		if v.TimeMs <= t.ms && v.kind().IsWrite() {
+		if v.TimeMs <= t.ms && v.Kind().IsWrite() {
 			old = append(old, v)
 		}
 	}
-	slices.SortFunc(old, largestFirst)
+	slices.SortFunc(old, fork.LargestFirst)
 	isNew := func(v version) bool { return v.TimeMs > t.ms }
 	for _, v := range old {
-		if !v.seen.SubsetOf(t.cut) && (!distrustTimes || !slices.ContainsFunc(t.parents(v), isNew)) {
-			t.cut = t.cut.Union(v.seen)
+		if !v.Seen.SubsetOf(t.cut) && (!distrustTimes || !slices.ContainsFunc(t.parents(v), isNew)) {
+			t.cut = t.cut.Union(v.Seen)
 		}
 	}
 	return causal.DotsOf(dots...)
@@ -161,9 +163,9 @@ func (t *Timeline) coverGaps(gaps causal.Dots) (covered bool) {
 	}
 	afterTime := causal.DotsOf(newer...)
 	for _, v := range t.loaded {
-		isOldCheckpoint := v.kind() == causal.KindCheckpoint && v.seen.Intersect(afterTime).Empty()
-		if isOldCheckpoint && !v.seen.Intersect(gaps).Empty() {
-			t.cut = t.cut.Union(v.seen)
+		isOldCheckpoint := v.Kind() == causal.KindCheckpoint && v.Seen.Intersect(afterTime).Empty()
+		if isOldCheckpoint && !v.Seen.Intersect(gaps).Empty() {
+			t.cut = t.cut.Union(v.Seen)
 			covered = true
 		}
 	}
@@ -172,7 +174,7 @@ func (t *Timeline) coverGaps(gaps causal.Dots) (covered bool) {
 
 // parents returns the latest version of each actor that the writer of v had seen, as far as they are
 // found.
-func (t *Timeline) parents(v version) []version { return t.load(latest(v.seen.Minus(v.Label), 1)) }
+func (t *Timeline) parents(v version) []version { return t.load(fork.Latest(v.Seen.Minus(v.Label), 1)) }
 
 // load returns the versions with these dots that the object or a log has. Some may be outlines.
 func (t *Timeline) load(dots causal.Dots) (out []version) {
@@ -194,14 +196,14 @@ func (t *Timeline) load(dots causal.Dots) (out []version) {
 }
 
 func (t *Timeline) add(v version) {
-	if v.collapsed() {
+	if v.Collapsed() {
 		t.collapsed = append(t.collapsed, v)
 	} else {
 		t.loaded[v.Dot()] = v
 	}
 	t.bytes += len(v.Bytes) + versionOverhead
 	if v.Expired {
-		t.erased = t.erased.Union(v.seen)
+		t.erased = t.erased.Union(v.Seen)
 	}
 }
 
@@ -237,7 +239,7 @@ type Listing struct {
 // depend on the number of older ones.
 func (r *Replayer) List(sinceMs, nowMs uint64, limit int) Listing {
 	t := r.newTimeline(sinceMs)
-	truncated, err := t.rewind(rewindOptions{within: r.all(), limit: uint64(limit)})
+	truncated, err := t.rewind(rewindOptions{within: r.All(), limit: uint64(limit)})
 	versions := slices.DeleteFunc(t.later, func(v version) bool { return v.TimeMs <= sinceMs || v.IsBundle() })
 	slices.Reverse(versions)
 	slices.SortStableFunc(versions, func(a, b version) int { return cmp.Compare(b.TimeMs, a.TimeMs) })
@@ -280,7 +282,7 @@ func (t *Timeline) entry(v version, nowMs uint64) (Entry, bool) {
 	}
 	e.Merge = t.storedMerge(v, nowMs)
 	switch {
-	case !v.kind().IsWrite():
+	case !v.Kind().IsWrite():
 	case e.Merge != nil:
 		e.Base = &e.Merge.Result
 	default:
@@ -291,23 +293,23 @@ func (t *Timeline) entry(v version, nowMs uint64) (Entry, bool) {
 
 // visibleBase returns the base of a write if it needs no merge, and has no erased value in it.
 func (t *Timeline) visibleBase(w version, nowMs uint64) *causal.Value {
-	before := w.seen.Minus(w.Label)
+	before := w.Seen.Minus(w.Label)
 	base, known := w.Base()
 	if (known && base.Deleted) || (w.History != nil && before.Empty()) {
 		return &causal.Value{Deleted: true}
 	}
 	parents := t.parents(w)
-	slices.SortFunc(parents, largestFirst)
+	slices.SortFunc(parents, fork.LargestFirst)
 	rest := before
 	for _, p := range parents {
-		if p.seen.SubsetOf(before.Minus(rest)) {
+		if p.Seen.SubsetOf(before.Minus(rest)) {
 			continue
 		}
 		if t.isErased(p, nowMs) {
 			return nil
 		}
-		rest = rest.Minus(p.seen)
-		if !known && before.SubsetOf(p.seen) {
+		rest = rest.Minus(p.Seen)
+		if !known && before.SubsetOf(p.Seen) {
 			whole, ok := t.withValue(p)
 			if !ok || whole.Expired {
 				return nil
@@ -333,7 +335,7 @@ type Past struct {
 // Past returns the state at the time to which t was rewound. It fails if a value of that state has
 // expired or was purged by nowMs.
 func (t *Timeline) Past(nowMs uint64) (Past, error) {
-	heads, detached, err := t.replayer(nil, t.r.resolver).headsOf(t.withStoredMerges(t.cut, t.r.all()))
+	heads, detached, err := t.replayer(nil, t.r.Resolver).headsOf(t.withStoredMerges(t.cut, t.r.All()))
 	if err != nil {
 		return Past{}, err
 	}
@@ -342,7 +344,7 @@ func (t *Timeline) Past(nowMs uint64) (Past, error) {
 		var replaced causal.Dots
 		for _, head := range heads {
 			for _, p := range t.parents(head) {
-				replaced = replaced.Union(p.seen)
+				replaced = replaced.Union(p.Seen)
 			}
 		}
 		heads = slices.DeleteFunc(heads, func(v version) bool { return v.Label.SubsetOf(replaced) })
@@ -375,7 +377,7 @@ func (t *Timeline) Past(nowMs uint64) (Past, error) {
 // that readers saw.
 func (t *Timeline) withStoredMerges(cut, within causal.Dots) causal.Dots {
 	for _, v := range t.later {
-		if !v.kind().IsWrite() && v.Label.SubsetOf(within) && v.seen.Minus(v.Label).SubsetOf(cut) {
+		if !v.Kind().IsWrite() && v.Label.SubsetOf(within) && v.Seen.Minus(v.Label).SubsetOf(cut) {
 			cut = cut.Union(v.Label)
 		}
 	}
@@ -387,9 +389,9 @@ func (p Past) NeedsReplay() bool { return len(p.detached) > 0 }
 
 // Merge returns the merged value, and the reason why that merge is not exact, if any.
 func (p Past) Merge() (_ causal.Value, inexact string, _ error) {
-	r := p.t.replayer(nil, p.t.r.resolver)
+	r := p.t.replayer(nil, p.t.r.Resolver)
 	v, err := r.mergeThen(p.heads, p.detached)
-	return v, r.Inexact, err
+	return stateAt(State{Value: v}, p.t.ms).Value, r.Inexact, err
 }
 
 // overlay is the Log of a Timeline in which some versions are replaced.
@@ -417,7 +419,7 @@ func (l overlay) Summaries(dots causal.Dots) (out []causal.Summary) {
 	for _, v := range l.t.load(dots) {
 		other, isReplaced := l.replaced[v.Dot()]
 		switch {
-		case v.History == nil || v.collapsed():
+		case v.History == nil || v.Collapsed():
 		case isReplaced:
 			out = append(out, other.version.Summary())
 		case v.HasChange():
@@ -438,13 +440,13 @@ func (l overlay) Summaries(dots causal.Dots) (out []causal.Summary) {
 
 // replayer returns a Replayer that has no siblings and reads all versions through an overlay.
 func (t *Timeline) replayer(replaced replacements, resolver Resolver) *Replayer {
-	h := history{log: overlay{t.r.log, t, replaced}, seen: t.r.seen, lapsed: t.r.lapsed}
+	h := fork.History{Log: overlay{t.r.Log, t, replaced}, Seen: t.r.Seen, Lapsed: t.r.Lapsed}
 	for _, v := range t.collapsed { // no single dot finds them
 		if v.Label.SubsetOf(t.cut) {
-			h.added = append(h.added, v)
+			h.Added = append(h.Added, v)
 		}
 	}
-	return &Replayer{history: h, resolver: resolver}
+	return newReplayer(h, causal.Object{}, resolver)
 }
 
 // headsOf returns the versions whose histories make up dots. Detached writes are returned
@@ -452,40 +454,49 @@ func (t *Timeline) replayer(replaced replacements, resolver Resolver) *Replayer 
 func (r *Replayer) headsOf(dots causal.Dots) (heads, detached []version, err error) {
 	for rest := dots; !rest.Empty(); {
 		var best version
-		tips := latest(rest, 1)
-		r.fetch(tips)
+		tips := fork.Latest(rest, 1)
+		r.Fetch(tips)
 		for d := range tips.All() {
-			if v, ok := r.lookup(d); ok && (best.Version == nil || largestFirst(v, best) < 0) {
+			if v, ok := r.Lookup(d); ok && (best.Version == nil || fork.LargestFirst(v, best) < 0) {
 				best = v
 			}
 		}
 		switch {
-		case best.Version == nil || !best.seen.SubsetOf(dots):
-			return nil, nil, errMissing
-		case best.kind() == causal.KindDetached:
+		case best.Version == nil || !best.Seen.SubsetOf(dots):
+			return nil, nil, fork.ErrMissing
+		case best.Kind() == causal.KindDetached:
 			detached, rest = append(detached, best), rest.Minus(best.Label)
 		default:
-			heads = append(slices.DeleteFunc(heads, func(v version) bool { return v.seen.SubsetOf(best.seen) }), best)
-			rest = rest.Minus(best.seen)
+			heads = append(slices.DeleteFunc(heads, func(v version) bool { return v.Seen.SubsetOf(best.Seen) }), best)
+			rest = rest.Minus(best.Seen)
 		}
 	}
-	slices.SortFunc(detached, causalOrder)
+	slices.SortFunc(detached, fork.CausalOrder)
 	return heads, detached, nil
 }
 
 // mergeThen merges heads as a read does, and then adds writes one by one, as a queue does.
 func (r *Replayer) mergeThen(heads, writes []version) (causal.Value, error) {
-	s, err := r.merge(heads)
+	s, err := r.mergeSides(frozen.Input{Sides: heads, Siblings: heads})
 	if err != nil {
 		return causal.Value{}, err
 	}
-	s.Seen, _ = unionAndIntersection(heads)
+	s.Seen, _ = fork.UnionAndIntersection(heads)
 	for _, w := range writes {
-		value, err := r.mergeLast(s, w)
+		isRetry := false
+		if r.isNext(s, w) && w.Kind() != causal.KindNoContext {
+			_, isRetry, err = r.FindDuplicate(w.Change().ID, s.Seen.Minus(w.Seen), r.StartOf(w.Label))
+		}
+		switch {
+		case err != nil:
+		case isRetry || w.Label.SubsetOf(s.Seen):
+			s = s.With(w, s.Value)
+		default:
+			s, err = r.mergeLast(s, w)
+		}
 		if err != nil {
 			return causal.Value{}, err
 		}
-		s = s.with(w, value)
 	}
-	return r.withAttributes(s.Value, slices.Concat(heads, writes)), nil
+	return s.Value, nil
 }

@@ -3,6 +3,7 @@ package replay
 import (
 	"slices"
 
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -17,26 +18,26 @@ type StoredMerge struct {
 // It calls no resolver, so it shows what clients got, even if another version is active by now.
 func (t *Timeline) storedMerge(v version, nowMs uint64) *StoredMerge {
 	result, isStored := v.Base()
-	if v.kind() == causal.KindCheckpoint {
+	if v.Kind() == causal.KindCheckpoint {
 		result, isStored = v.Value, true
 	}
 	// The context of a detached write names changes that its base lacks.
-	if !isStored || v.kind() == causal.KindDetached {
+	if !isStored || v.Kind() == causal.KindDetached {
 		return nil
 	}
-	before := v.seen.Minus(v.Label)
+	before := v.Seen.Minus(v.Label)
 	hasOneParent := slices.ContainsFunc(t.parents(v), func(p version) bool {
-		return p.kind() != causal.KindDetached && before.SubsetOf(p.seen)
+		return p.Kind() != causal.KindDetached && before.SubsetOf(p.Seen)
 	})
 	if hasOneParent {
 		return nil
 	}
-	heads, detached, err := t.replayer(nil, t.r.resolver).headsOf(before)
+	heads, detached, err := t.replayer(nil, t.r.Resolver).headsOf(before)
 	sides := slices.Concat(heads, detached)
 	if err != nil || len(sides) < 2 {
 		return nil
 	}
-	slices.SortStableFunc(sides, compareTimes)
+	slices.SortStableFunc(sides, fork.CompareTimes)
 	merge := &StoredMerge{Result: result}
 	for _, side := range sides {
 		if side.Expired || t.isErased(side, nowMs) {

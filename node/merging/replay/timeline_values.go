@@ -5,6 +5,7 @@ import (
 
 	"dynamo/internal/delta"
 	"dynamo/node/base/recent"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -33,14 +34,14 @@ type OutlineLog interface {
 // readOutlines reads from the log the versions with these dots, and adds them to the Timeline.
 func (t *Timeline) readOutlines(dots causal.Dots) (out []version) {
 	var whole, outlines []causal.Version
-	if log, ok := t.r.log.(OutlineLog); ok {
+	if log, ok := t.r.Log.(OutlineLog); ok {
 		whole, outlines = log.Outlines(dots)
 	} else {
-		whole = t.r.log.Versions(dots)
+		whole = t.r.Log.Versions(dots)
 	}
 	add := func(logged causal.Version) {
-		v := newVersion(&logged)
-		v.seen = t.r.withoutPruned(v.seen, v.Label)
+		v := fork.NewVersion(&logged)
+		v.Seen = t.r.WithoutPruned(v.Seen, v.Label)
 		t.add(v)
 		out = append(out, v)
 	}
@@ -59,7 +60,7 @@ func (t *Timeline) readOutlines(dots causal.Dots) (out []version) {
 	return out
 }
 
-func (t *Timeline) isOutline(v version) bool { return !v.collapsed() && t.outlined[v.Dot()] }
+func (t *Timeline) isOutline(v version) bool { return !v.Collapsed() && t.outlined[v.Dot()] }
 
 // withValues returns the versions with their values. It leaves out those whose value no log has.
 func (t *Timeline) withValues(versions []version) (out []version) {
@@ -104,7 +105,7 @@ func (t *Timeline) readValues(versions []version) map[causal.Dot]*causal.Version
 	if len(wanted) == 0 {
 		return found
 	}
-	for _, whole := range t.r.log.Versions(causal.DotsOf(wanted...)) {
+	for _, whole := range t.r.Log.Versions(causal.DotsOf(wanted...)) {
 		// Another node may have a collapsed version under the same dot.
 		if !whole.Label.Exceeds(1) {
 			found[whole.Dot()] = t.values.add(whole)
@@ -117,7 +118,7 @@ func (t *Timeline) readValues(versions []version) map[causal.Dot]*causal.Version
 // read neighbors together is much cheaper, because they share most of their chain of deltas.
 func (t *Timeline) readAhead(versions []version) int {
 	generationBytes := int(t.values.versions.MaxBytes / 2)
-	fitting := generationBytes / max(t.values.largest, t.r.source.ValueBytes(), 1)
+	fitting := generationBytes / max(t.values.largest, t.r.Source.ValueBytes(), 1)
 	n := min(max(fitting, 1), causal.MaxChainLength, len(versions))
 	t.readValues(versions[:n])
 	return n

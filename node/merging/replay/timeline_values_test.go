@@ -9,13 +9,14 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
 // longLog has more bytes of values than a Timeline may hold. Version n is written at time n, and its
 // value starts with n.
 type longLog struct {
-	emptyLog
+	fork.EmptyLog
 	outlines []causal.Version
 	// The versions up to brokenUpTo have only their outlines. built counts the values that were returned.
 	brokenUpTo uint64

@@ -11,6 +11,7 @@ import (
 
 	"dynamo/internal/assert"
 	"dynamo/internal/testenv"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -42,7 +43,7 @@ func withChange(value, before, after []byte) []byte {
 
 // fieldCluster returns a cluster whose replicas all have a value with zero fields.
 func fieldCluster(t *testing.T) *testCluster {
-	c := newCluster8(t)
+	c := newMergingCluster(t)
 	c.resolver.Merge = latestWins
 	c.options.DeferWrites = true
 	c.put(0, c.read(0), make([]byte, fieldCount)...)
@@ -68,12 +69,12 @@ func (c *testCluster) setByOperation(node, field int, to byte) (finished bool) {
 	c.clock++
 	p := NewPlanner(c.replayer(node), c.options)
 	finished = p.Begin()
-	_, err := p.Update(Operation{
-		Key: causal.ParseOperationKey(fmt.Sprint("op", c.clock)), Flags: c.orderFlag(), TimeMs: c.clock,
+	_, err := p.Update(c.asSent(Operation{
+		Key: causal.ParseOperationKey(fmt.Sprint("op", c.clock)), TimeMs: c.clock,
 		Apply: func(v causal.Value) (causal.Value, error) {
 			return causal.Value{Bytes: withField(v.Bytes, field, to)}, nil
 		},
-	})
+	}))
 	assert.OK(c.t, err)
 	c.commit(node, p)
 	return finished
@@ -81,10 +82,10 @@ func (c *testCluster) setByOperation(node, field int, to byte) (finished bool) {
 
 func TestLaterChangeWins(t *testing.T) {
 	for name, other := range map[string]int{"one replica": 0, "two replicas": 1} {
-		for inTimeOrder, status := range map[bool]byte{true: 2, false: 1} {
-			t.Run(fmt.Sprint(name, "/", inTimeOrder), func(t *testing.T) {
+		for format, status := range map[causal.WriteFlags]byte{currentFormat: 2, 0: 1} {
+			t.Run(fmt.Sprint(name, "/", format), func(t *testing.T) {
 				c := fieldCluster(t)
-				c.options.InTimeOrder = inTimeOrder // without the flag, a value stays as it was shown before
+				c.format = format // without the flag, a value stays as it was shown before
 				till := c.read(other)
 				c.set(0, 0, 1)
 				clerk := c.read(0)
@@ -97,20 +98,47 @@ func TestLaterChangeWins(t *testing.T) {
 	}
 }
 
-func TestWriteCountsAtItsFirstAttempt(t *testing.T) {
-	c := fieldCluster(t)
-	w := c.write(c.read(0), []byte{1, 0, 0, 0})
-	c.mustSend(0, w)
-	c.set(1, 0, 2)
-	c.clock++
-	w.Value.TimeMs = c.clock
-	c.mustSend(2, w)
-	c.set(2, 1, 9)
-	c.join(1, 2)
-	c.want(1, 1, 9, 0, 0)
-	c.checkpoint(1)
-	c.heal()
-	c.want(0, 2, 9, 0, 0)
+// A put sets field 0 to 1 on replica 0. Another client sets it to 2, and then the put is repeated.
+func TestWhichAttemptCounts(t *testing.T) {
+	const first, retry = 2, 1 // field 0 if that attempt counts
+	for name, test := range map[string]struct {
+		// beforeAttempt and afterAttempt write on the side of the first attempt, and afterRetry on the other.
+		beforeAttempt, afterAttempt, afterRetry bool
+		want                                    byte
+	}{
+		"one side has only the first attempt": {want: retry},
+		"a write has seen the retry":          {afterRetry: true, want: retry},
+		"it has a write of its own":           {beforeAttempt: true, want: first},
+		"only the retry was seen":             {beforeAttempt: true, afterRetry: true, want: retry},
+		"both attempts were seen":             {afterAttempt: true, afterRetry: true, want: first},
+	} {
+		for _, maxSiblings := range []int{16, 1} {
+			t.Run(fmt.Sprint(name, "/", maxSiblings), func(t *testing.T) {
+				c := fieldCluster(t)
+				c.options.MaxSiblings = maxSiblings
+				want := test.want
+				if !test.afterAttempt && maxSiblings > 1 {
+					want = retry // without a checkpoint, the attempt is a side by itself
+				}
+				w := c.write(c.read(0), []byte{1, 0, 0, 0})
+				send := func(node int, writesFurther bool) {
+					w.Value.TimeMs = c.tick()
+					c.mustSend(node, w)
+					if writesFurther {
+						c.set(node, 1+node, 9)
+					}
+				}
+				if test.beforeAttempt {
+					c.set(0, 3, 9)
+				}
+				send(0, test.afterAttempt)
+				c.set(1, 0, 2)
+				send(1, test.afterRetry)
+				c.heal()
+				wantEqual(t, c.read(0).value[0], want)
+			})
+		}
+	}
 }
 
 // The queue applies its writes as they arrive, so their times must say the same.
@@ -283,7 +311,7 @@ func TestOverlappingQueuesHaveBoundedMerges(t *testing.T) {
 				c.store(node, c.objects[node].JoinTraced(o))
 			}
 		}
-		if calls > 10*minDotsForPrefix {
+		if calls > 10*fork.MinDotsForPrefix {
 			t.Fatalf("round %d has called the resolver %d times", round, calls)
 		}
 	}
@@ -291,7 +319,8 @@ func TestOverlappingQueuesHaveBoundedMerges(t *testing.T) {
 	c.want(0, 200, 200, 200, 0)
 }
 
-// TestRandomOrder compares every read with one machine that applies the same writes in the order of their first attempts.
+// TestRandomOrder compares every read with one machine that applies the same writes in the order of their times. A
+// repeated write may count at any of its attempts; TestWhichAttemptCounts has the rule.
 func TestRandomOrder(t *testing.T) {
 	first := testenv.FirstSeed(t)
 	for name, config := range map[string]struct{ joins, pauseEvery int }{
@@ -341,6 +370,7 @@ func (r *orderRun) step(joins int) {
 		}
 		assert.OK(r.t, err)
 		if r.rand.IntN(4) == 0 {
+			next.token.IsFromPut = false // TestRunOfSaves has the puts that count as one
 			r.prepare(next)
 		}
 	case n < 75:
@@ -357,19 +387,31 @@ func (r *orderRun) prepare(h held) {
 }
 
 func (r *orderRun) checkedRead(node int) held {
-	firstMs := map[causal.WriteID]uint64{}
+	firstMs, lastMs := map[causal.WriteID]uint64{}, map[causal.WriteID]uint64{}
 	for d := range r.objects[node].Basis().All().All() {
 		if v := r.log.versions[d]; r.changes[v.Change().ID][0] != nil {
-			firstMs[v.Change().ID] = min(cmp.Or(firstMs[v.Change().ID], v.TimeMs), v.TimeMs)
+			id := v.Change().ID
+			firstMs[id], lastMs[id] = min(cmp.Or(firstMs[id], v.TimeMs), v.TimeMs), max(lastMs[id], v.TimeMs)
 		}
 	}
-	want := make([]byte, fieldCount)
-	for _, id := range slices.SortedFunc(maps.Keys(firstMs), func(a, b causal.WriteID) int { return cmp.Compare(firstMs[a], firstMs[b]) }) {
-		want = withChange(want, r.changes[id][0], r.changes[id][1])
-	}
 	h := r.read(node)
-	if !slices.Equal(h.value, want) || h.inexact != "" {
-		r.t.Fatalf("replica %d shows %v with the mark %q, want %v", node, h.value, h.inexact, want)
+	for field := range fieldCount {
+		changers := slices.DeleteFunc(slices.Collect(maps.Keys(firstMs)), func(id causal.WriteID) bool {
+			return r.changes[id][0][field] == r.changes[id][1][field]
+		})
+		// A write can be the last one of a field if it has an attempt after the first attempts of all others.
+		var allowed []byte
+		for _, id := range changers {
+			if !slices.ContainsFunc(changers, func(other causal.WriteID) bool { return firstMs[other] > lastMs[id] }) {
+				allowed = append(allowed, r.changes[id][1][field])
+			}
+		}
+		if len(changers) == 0 {
+			allowed = []byte{0}
+		}
+		if !slices.Contains(allowed, h.value[field]) || h.inexact != "" {
+			r.t.Fatalf("replica %d shows %v with the mark %q, want one of %v in field %d", node, h.value, h.inexact, allowed, field)
+		}
 	}
 	return h
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"dynamo/internal/assert"
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -129,7 +130,7 @@ func TestWorkIsLinearInTheFork(t *testing.T) {
 }
 
 func TestLongForkOfAdditionsTakesOneCall(t *testing.T) {
-	const writes = longDots + 100
+	const writes = fork.LongDots + 100
 	for name, test := range map[string]struct {
 		addsSinceMs uint64
 		// otherAt is the number of a write that is no addition, or -1.
@@ -143,7 +144,7 @@ func TestLongForkOfAdditionsTakesOneCall(t *testing.T) {
 		"the resolver is newer":        {50, -1, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster8(t)
+			c := newMergingCluster(t)
 			c.put(0, c.read(0), 0)
 			c.heal()
 			for i := range writes {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"testing"
 
+	"dynamo/node/merging/replay/internal/fork"
 	"dynamo/node/model/causal"
 )
 
@@ -13,6 +14,7 @@ import (
 // they are combined. It also returns a log that lacks their ancestor.
 func forkWithOrderedResult(t *testing.T) (c *testCluster, partial testLog) {
 	c = newCluster(t)
+	c.format = 0 // as for a redo, so that the merge starts from an ancestor and not from a prefix
 	c.resolver.Merge = func(base causal.Ancestor, a, b causal.Version) (causal.Value, error) {
 		v, err := sumCounters(base, a, b)
 		v.ContentType = fmt.Sprint(a.Bytes, b.Bytes)
@@ -51,7 +53,7 @@ func TestMergedValueWhenOtherVersionsAreAvailable(t *testing.T) {
 	}{
 		{name: "the reader lacked the ancestor", readerLacks: true},
 		{name: "both lack it", readerLacks: true, writerLacks: true},
-		{name: "the writer cannot reach it", writerLacks: true, unreachable: true, want: errMissing},
+		{name: "the writer cannot reach it", writerLacks: true, unreachable: true, want: fork.ErrMissing},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			c, partial := forkWithOrderedResult(t)

@@ -64,7 +64,7 @@ func (o Object) PutBatch(b Batch, own Actor) (Object, []Version) {
 		label, seen := DotsOf(dots[i]), assignDots(draft.Seen, dots)
 		minted[i] = Version{Value: draft.Value, Label: label, Live: label, History: &History{
 			Seen:   Basis{Dots: seen.Union(label)}.normal(),
-			Weight: replacementWeight(draft.Value, previous) + uint64(len(draft.Change.base)),
+			Weight: replacementWeight(draft.Value, previous) + uint64(draft.Change.BaseBytes()),
 			Change: draft.Change,
 		}}
 		if draft.Deferred {

@@ -34,7 +34,6 @@ const (
 	// write. Its value is their merge without an ancestor, and is shown only if they cannot be
 	// replayed from the version log.
 	KindBundle
-	kindCount
 )
 
 // String returns the name that explain shows.
@@ -65,6 +64,14 @@ type Change struct {
 	// Flags and Mark need format 7. Only a checkpoint or the result of an operation has a Mark.
 	Flags WriteFlags
 	Mark  *Mark
+	// ClearedMs, if not 0, is the time at which the history of the version has last lost all its writes, to a deadline or
+	// to a delete without a context. Only the writes from then on are in effect. It needs the flag [AsRequest], and so do
+	// the next two fields.
+	ClearedMs uint64
+	// DefaultExpiresMs is the deadline that a write with [KeepsDeadline] gives the key if it finds no value, or 0.
+	DefaultExpiresMs uint64
+	// request is the encoded [Request] of an operation.
+	request []byte
 	// base is encoded as a difference from the version's value, and decoded on demand.
 	base []byte
 }

@@ -229,7 +229,7 @@ func DecodeWithoutPast(b []byte) (Object, error) {
 func (d *decoder) siblings() (o Object, format, known byte) {
 	format, known = d.byte(), flagsV1
 	switch {
-	case format >= objectV3 && format <= objectV5, format == objectV7, format == objectV8:
+	case format >= objectV3 && format <= objectV5, format >= objectV7 && format <= objectV9:
 		known = flagsV3
 	case format == objectV2:
 		known = flagsV2

@@ -6,7 +6,7 @@ package causal
 //	entry   := summary  object, with the version as its only sibling
 //	summary := u8 version=1  u8 kind  u8 flags (1 deleted, 2 derived, then the WriteFlags)  16 bytes write id
 //
-// The two WriteFlags of storage format 8 are in the highest bits of the kind.
+// The two WriteFlags of storage format 8 are in the highest bits of the kind, and those of format 9 below them.
 const logEntryV1 = 1
 
 // SummaryBytes is the length of the summary at the front of a log entry.
@@ -25,7 +25,7 @@ func AppendLogEntry(dst []byte, v Version) []byte {
 
 func appendSummary(dst []byte, s Summary) []byte {
 	flags := flag(s.Deleted, flagDeleted) | flag(s.Derived, summaryDerived) | byte(s.Flags)<<summaryFlagsShift
-	dst = append(dst, logEntryV1, byte(s.Kind)|byte(s.Flags&flagsOfV8), flags)
+	dst = append(dst, logEntryV1, kindByte(s.Kind, s.Flags)|byte(s.Flags&flagsOfV8), flags)
 	return append(dst, s.ID[:]...)
 }
 
@@ -52,10 +52,8 @@ func (d *decoder) summary() (s Summary) {
 		d.fail("unknown version of log entry")
 	}
 	kind, flags := d.byte(), d.byte()
-	if s.Kind = Kind(kind &^ byte(flagsOfV8)); s.Kind >= kindCount {
-		d.fail("unknown kind of version")
-	}
-	s.Flags = WriteFlags(flags>>summaryFlagsShift) | WriteFlags(kind)&flagsOfV8
+	s.Kind, s.Flags = d.splitKindByte(kind &^ byte(flagsOfV8))
+	s.Flags |= WriteFlags(flags>>summaryFlagsShift) | WriteFlags(kind)&flagsOfV8
 	s.Deleted, s.Derived = flags&flagDeleted != 0, flags&summaryDerived != 0
 	copy(s.ID[:], d.take(uint64(len(s.ID))))
 	return s

@@ -81,6 +81,7 @@ func FuzzDecodeObject(f *testing.F) {
 	f.Add(AppendObject(nil, golden()))
 	f.Add(AppendObject(nil, goldenV2()))
 	f.Add(AppendObject(nil, goldenV3()))
+	f.Add(AppendObject(nil, goldenV9()))
 	f.Add(AppendObject(nil, afterWrites(4)))
 	f.Add(AppendObject(nil, Object{}))
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0x0f})

@@ -40,7 +40,7 @@ const (
 	extOfValue  = extDeadline | extExpired | extMetadata | extOwnTTL
 )
 
-// Format returns the version of the object's encoding: 1 to 5, or 7.
+// Format returns the version of the object's encoding: 1 to 5, or 7 to 9.
 func (o Object) Format() int {
 	o = o.encodable()
 	format := objectV1
@@ -59,7 +59,7 @@ func (o Object) Format() int {
 // format returns the lowest format that can express the fields of v.
 func (v *Version) format() int {
 	switch {
-	case v.History != nil && v.History.flagsV7() != 0:
+	case v.History != nil && (v.History.Flags != 0 || v.History.Mark != nil):
 		return int(v.History.format())
 	case v.Change().hasPackedBase():
 		return objectV5
@@ -80,7 +80,7 @@ func (v *Value) attributeFlags() byte {
 func (v *Version) extensionFlags() byte {
 	flags := v.attributeFlags()
 	if h := v.History; h != nil {
-		flags |= flag(h.ID != WriteID{}, extWriteID) | flag(h.Kind != KindWrite, extKind) | h.flagsV7()
+		flags |= flag(h.ID != WriteID{}, extWriteID) | flag(kindByte(h.Kind, h.Flags) != 0, extKind) | h.flagsV7()
 	}
 	return flags
 }
@@ -101,7 +101,7 @@ func appendV3(dst []byte, v *Version) ([]byte, byte) {
 		dst = appendV7(dst, &v.History.Change)
 	}
 	if ext&extKind != 0 {
-		dst = append(append(dst, byte(v.History.Kind)), v.History.base...)
+		dst = append(appendKind(dst, &v.History.Change), v.History.base...)
 	}
 	return dst, flag(len(v.Operations) > 0, flagOperations) | flag(ext != 0, flagExtension)
 }
@@ -109,7 +109,7 @@ func appendV3(dst []byte, v *Version) ([]byte, byte) {
 // sizeV3 is an upper bound of the bytes that appendV3 appends.
 func (v *Version) sizeV3() (n int) {
 	if v.extensionFlags() != 0 {
-		n = 38 + len(v.Change().base) + v.Change().sizeV7()
+		n = 38 + len(v.Change().base) + v.Change().sizeV7() + v.Change().sizeV9()
 	}
 	for _, f := range v.Metadata {
 		n += 10 + len(f.Name) + len(f.Value)
@@ -138,7 +138,7 @@ func (d *decoder) v3(flags byte, v *Version) {
 		}
 		d.v7(ext, &h.Change)
 		if ext&extKind != 0 {
-			h.Kind = d.kind()
+			d.kind(&h.Change)
 		}
 		if h.Kind.storesBase() {
 			h.base = d.encodedBase(&v.Value)
@@ -147,14 +147,6 @@ func (d *decoder) v3(flags byte, v *Version) {
 	if ext == 0 || ext != v.extensionFlags() {
 		d.fail("extension flags do not match the fields")
 	}
-}
-
-func (d *decoder) kind() Kind {
-	k := Kind(d.byte())
-	if k >= kindCount {
-		d.fail("unknown kind of version")
-	}
-	return k
 }
 
 func appendAttributes(dst []byte, v *Value) []byte {

@@ -192,7 +192,7 @@ func TestSummaryOfAWideLabel(t *testing.T) {
 }
 
 func FuzzDecodeLogEntry(f *testing.F) {
-	for _, o := range []Object{goldenV3(), goldenV2()} {
+	for _, o := range []Object{goldenV9(), goldenV3(), goldenV2()} {
 		for v := range o.All() {
 			if v.History != nil {
 				f.Add(AppendLogEntry(nil, *v))

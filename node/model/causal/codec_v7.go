@@ -24,7 +24,7 @@ const (
 
 // WriteFlags say what the client of a write has meant, beyond the change from its base to its value. A version with
 // any of them needs storage format 7. The numbers are stored.
-type WriteFlags uint8
+type WriteFlags uint16
 
 // The flags of a write.
 const (
@@ -47,10 +47,18 @@ const (
 	InTimeOrder
 	// Creates means that a put has no context, and would have been refused if the key had had a value.
 	Creates
+	// AsRequest means that a merge applies the write as one machine would: to the value, the deadline and the metadata that
+	// the key has at its time. Checkpoints and bundles have it too. It needs storage format 9, and the next flags need it.
+	AsRequest
+	// ExtendsDeadline means that a put does not shorten the deadline that its client had read.
+	ExtendsDeadline
+	// ContinuesRun means that the context of a put came from the response to its client's previous put.
+	ContinuesRun
 
-	// AllWriteFlags has every flag. A summary has no room for more.
+	// AllWriteFlags has the flags that fit into one byte. Only the node that stores a write gives it the others.
 	AllWriteFlags = Creates | (Creates - 1)
 	flagsOfV8     = InTimeOrder | Creates
+	flagsOfV9     = AsRequest | ExtendsDeadline | ContinuesRun
 
 	// DeletesAll means that a delete had no context, and was meant to leave nothing. It is valid only on a tombstone,
 	// where releases 0.9 to 0.11 never set this bit, and ignore it.
@@ -67,11 +75,14 @@ const (
 func (f WriteFlags) Has(flags WriteFlags) bool { return f&flags != 0 }
 
 // OfClient returns the flags that a write can have in storage format 7. They tell what its client has meant.
-func (f WriteFlags) OfClient() WriteFlags { return f &^ flagsOfV8 }
+func (f WriteFlags) OfClient() WriteFlags { return f &^ (flagsOfV8 | flagsOfV9) }
 
 // format returns the lowest object format for a version that has flags or a mark.
 func (c *Change) format() byte {
-	if c.Flags.Has(flagsOfV8) {
+	switch {
+	case c.Flags.Has(AsRequest):
+		return objectV9
+	case c.Flags.Has(flagsOfV8):
 		return objectV8
 	}
 	return objectV7
@@ -88,11 +99,11 @@ type Mark struct {
 const maxReasonBytes = 32
 
 func (c *Change) flagsV7() byte {
-	return flag(c.Flags != 0, extWriteFlags) | flag(c.Mark != nil, extMark)
+	return flag(c.Flags&AllWriteFlags != 0, extWriteFlags) | flag(c.Mark != nil, extMark)
 }
 
 func appendV7(dst []byte, c *Change) []byte {
-	if c.Flags != 0 {
+	if c.Flags&AllWriteFlags != 0 {
 		dst = append(dst, byte(c.Flags))
 	}
 	if c.Mark != nil {

@@ -11,6 +11,32 @@ import (
 
 func (v *Value) expiring() bool { return v.ExpiresMs != 0 && !v.Deleted }
 
+// HasExpiredAt reports whether v is a value whose deadline is not after ms.
+func (v *Value) HasExpiredAt(ms uint64) bool { return v.expiring() && v.ExpiresMs <= ms }
+
+// ExpiresInReplay reports whether the deadline of o belongs to its merged value, and not to each sibling. Readers then
+// need no markers, and the next write has the expired versions in its history, as after a delete. So a merge still finds
+// them if another node has renewed the key in time.
+func (o Object) ExpiresInReplay() bool {
+	for i := range o.Versions {
+		if v := &o.Versions[i]; v.Expired || v.History == nil || !v.History.Flags.Has(AsRequest) {
+			return false
+		}
+	}
+	return len(o.Versions) > 0
+}
+
+// NeedsMergeForDeadline reports whether only a merge can tell when o expires. That may be later than any of its siblings
+// does: an operation that comes after the other side's deadline starts a value without one.
+func (o Object) NeedsMergeForDeadline() bool {
+	differs := func(v Version) bool { return v.ExpiresMs != o.Versions[0].ExpiresMs }
+	return len(o.Versions) > 1 && o.ExpiresInReplay() && slices.ContainsFunc(o.Versions, differs)
+}
+
+// unmergedGraceMs is how long such siblings wait for a checkpoint after the last of their deadlines. They get one with the
+// next read or repair pass, unless the resolver cannot merge them.
+const unmergedGraceMs = 24 * 60 * 60 * 1000
+
 // HasValue reports whether a sibling is neither a tombstone nor an expiry marker.
 func (o Object) HasValue() bool {
 	return slices.ContainsFunc(o.Versions, func(v Version) bool { return !v.Deleted })
@@ -38,6 +64,13 @@ func (o Object) Deadlines() Deadlines {
 			ms = EarlierDeadline(ms, e.expiresMs)
 		}
 		return Deadlines{NextMs: ms}
+	}
+	if o.NeedsMergeForDeadline() {
+		ms := lastDeadline(o.Versions)
+		if ms == 0 {
+			return Deadlines{}
+		}
+		return Deadlines{ms + unmergedGraceMs, ms}
 	}
 	siblings := o.withSharedDeadlines()
 	return Deadlines{firstDeadline(siblings), lastDeadline(siblings)}
@@ -192,8 +225,12 @@ func (o Object) hasPurged(label Dots) bool {
 // erase turns v into a marker.
 func (v *Version) erase(deadlineMs uint64) {
 	v.Value = Value{TimeMs: v.TimeMs, ExpiresMs: deadlineMs, OwnTTL: v.OwnTTL, Deleted: true, Expired: true}
-	if h := v.History; h != nil && h.Kind.storesBase() {
+	switch h := v.History; {
+	case h != nil && h.Kind.storesBase():
 		v.History = &History{Seen: h.Seen, Weight: h.Weight, Change: Change{ID: h.ID, Flags: h.Flags}}
+	case v.IsOperation():
+		v.History = new(*h)
+		v.History.request = nil
 	}
 }
 
@@ -226,6 +263,9 @@ func (o Object) Markers() (dots Dots) {
 // expiredApartFrom returns the live dots of the markers, and of the siblings that have expired by nowMs
 // and have nothing in common with the given history.
 func (o Object) expiredApartFrom(history Dots, nowMs uint64) (dots Dots) {
+	if o.ExpiresInReplay() {
+		return nil
+	}
 	for i, v := range o.Expire(nowMs).Versions {
 		if v.Expired && (o.Versions[i].Expired || v.History == nil || v.History.Seen.All().Intersect(history).Empty()) {
 			dots = dots.Union(v.Live)

@@ -24,8 +24,8 @@ const (
 
 func (c Change) hasPackedBase() bool { return len(c.base) > 0 && c.base[0]&flagPackedBase != 0 }
 
-// BaseBytes returns the size of the stored base.
-func (c Change) BaseBytes() int { return len(c.base) }
+// BaseBytes returns the size of the stored base and request.
+func (c Change) BaseBytes() int { return len(c.base) + len(c.request) }
 
 // Packed returns the change with a packed base, if that is smaller. value is the version's value.
 func (c Change) Packed(value *Value) (Change, bool) {

@@ -157,19 +157,20 @@ func AppendPackedEntry(dst []byte, v Version, from Source) ([]byte, bool) {
 	dst = appendDot(append(appendSummary(dst, v.Summary()), packedTag), from.Dot)
 	dst = appendBytes(binary.AppendUvarint(dst, uint64(len(v.Bytes))), difference)
 	outline := v.Outline()
+	outline.History.request = v.History.request
 	if outline.History.Kind.storesBase() {
 		outline.History.base = appendBase(nil, &outline.Value, &outline.Value)
 	}
 	return appendLogObject(dst, outline), true
 }
 
-// Outline returns v without its value and its stored base. The result tells when v was written and what
+// Outline returns v without its value, its stored base and its request. The result tells when v was written and what
 // its writer had seen. It must not be merged, shown or stored.
 func (v Version) Outline() Version {
 	v.Bytes = nil
 	if v.History != nil {
 		v.History = new(*v.History)
-		v.History.base = nil
+		v.History.base, v.History.request = nil, nil
 	}
 	return v
 }
@@ -189,6 +190,7 @@ type PackedEntry struct {
 
 	valueBytes int
 	delta      []byte
+	request    []byte
 }
 
 // DecodePackedEntry is the inverse of AppendPackedEntry. It is safe for arbitrary input. The result
@@ -213,7 +215,7 @@ func DecodePackedEntry(entry []byte) (PackedEntry, error) {
 		d.fail("outline does not match its log entry")
 		return PackedEntry{}, d.err
 	}
-	e.Outline, e.valueBytes = outline.Outline(), int(valueBytes)
+	e.Outline, e.valueBytes, e.request = outline.Outline(), int(valueBytes), outline.History.request
 	return e, nil
 }
 
@@ -230,7 +232,7 @@ func (e *PackedEntry) Unpack(find SourceFinder) (Version, error) {
 		return Version{}, err
 	}
 	v := e.Outline.Outline() // copies the history
-	v.Bytes = target[:e.valueBytes:e.valueBytes]
+	v.Bytes, v.History.request = target[:e.valueBytes:e.valueBytes], e.request
 	d := decoder{b: target[e.valueBytes:]}
 	if v.History.Kind.storesBase() {
 		v.History.base = d.encodedBase(&v.Value)

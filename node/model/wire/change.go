@@ -75,7 +75,11 @@ func (m *Change) code(c *codec) {
 	c.string(&m.IfMatch)
 	c.string(&m.RequestID)
 	if hasFlags {
-		c.u8((*uint8)(&m.Flags))
+		flags := uint8(m.Flags)
+		c.u8(&flags)
+		if c.decoding {
+			m.Flags = causal.WriteFlags(flags)
+		}
 		c.check(m.Flags != 0 && m.Flags&^causal.AllWriteFlags == 0, "bad write flags")
 	}
 	if c.more(m.Claim != 0 || m.hasEnd()) {

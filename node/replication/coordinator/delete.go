@@ -1,7 +1,7 @@
 package coordinator
 
-// A delete without a context means whatever the key has, so it first reads the key. With exact merges, a write that it
-// has not seen would bring the value back, or a part of it. Three rules prevent that:
+// A delete without a context means whatever the key has, so it first reads the key. With exact merges, it also removes
+// earlier writes that it has not seen. A later one would bring the value back, or a part of it. Three rules prevent that:
 //
 //  1. The delete runs in the key's queue, and covers all that the queue has stored. So each operation comes either
 //     before it or after it. If the delete needs a vote, the queue stands still during the round, up to holdLimit.
@@ -9,7 +9,7 @@ package coordinator
 //  3. Another primary may store a put before the delete arrives there. So the coordinator then reads the other primaries.
 //     If a put has survived, the delete is repeated, or its response is marked.
 //
-// A put that arrives after that read survives unnoticed by the delete. Its merge marks the value; see replay/survivors.go.
+// A put that arrives after that read survives unnoticed by the delete. Its merge marks the value.
 //
 // Example: n1 stores the tombstone a:2, while n3 stores the put c:1. Both have seen a:1. n1 finds c:1 on n3, and the
 // second tombstone a:3 covers it. The put began before the delete was answered, so it may count as the earlier request.
@@ -69,8 +69,7 @@ func (w *write) useCurrentValue(f learn.Findings) (nothingToDelete bool, err err
 	if w.Exact && w.ReplayWrite().IsRetry(w.Plan.Visible(o), w.c.learner.VersionLog(&w.State)) {
 		return false, nil // the planner finds its first attempt too
 	}
-	// A keyed delete is stored even then. Without its receipt, a retry would delete a later value.
-	nothingToDelete = len(o.Versions) == 0 && !w.Keyed
+	nothingToDelete = len(o.Versions) == 0 && !w.NeedsTombstone(w.c.peers.Unreachable)
 	return nothingToDelete, w.setDeleteContext(w.Ctx, o)
 }
 

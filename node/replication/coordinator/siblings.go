@@ -31,7 +31,7 @@ func (c *Coordinator) ReadSiblings(ctx context.Context, keyspace string, key []b
 		return nil, problems.AsError(err)
 	}
 	// The marker of an expired value counts as a sibling, because lww prefers it to an older value.
-	if !found.Object.NeedsMerge() || !p.Visible(found.Object).WithoutMarkers().HasValue() {
+	if !found.Object.NeedsMerge() || !p.HasValue(found.Object) {
 		return nil, nil
 	}
 	shown, err := c.viewer.Respond(ctx, conflict.PathConflicts, p, found.Object, false)

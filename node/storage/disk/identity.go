@@ -62,11 +62,11 @@ const SeqLease = 16384
 //	u8 version  16 bytes node  u32 incarnation  u64 boot  u8 stop  u64 seq  32 bytes fingerprint  u32 crc
 //
 // Integers are big-endian, crc is the CRC-32C of all before it. All versions have the same layout.
-// Versions 2 to 7 mark storage formats 3 to 8. They keep older releases from opening
+// Versions 2 to 8 mark storage formats 3 to 9. They keep older releases from opening
 // a database whose records they would misread or replace as corrupt.
 type identityFile struct {
 	Identity
-	// format is the highest storage format that the database may hold: 3 to 8, or 0 for those before.
+	// format is the highest storage format that the database may hold: 3 to 9, or 0 for those before.
 	format int
 	stop   Stop
 	// seq is the highest sequence number that may have been handed out.
@@ -77,7 +77,7 @@ type identityFile struct {
 
 const (
 	identityV1    = 1
-	identityV7    = 7
+	identityV8    = 8
 	identityBytes = 1 + 16 + 4 + 8 + 1 + 8 + 32 + 4
 	IdentityName  = "identity"
 )
@@ -100,7 +100,7 @@ func (f identityFile) encode() []byte {
 func decodeIdentity(b []byte) (identityFile, error) {
 	var f identityFile
 	switch {
-	case len(b) > 0 && (b[0] < identityV1 || b[0] > identityV7):
+	case len(b) > 0 && (b[0] < identityV1 || b[0] > identityV8):
 		return f, errIdentityVersion
 	case len(b) != identityBytes:
 		return f, fmt.Errorf("identity of %d bytes, not %d", len(b), identityBytes)
@@ -224,7 +224,7 @@ func readIdentity(fsys FS, dir string, log *slog.Logger) (f identityFile, found 
 	}
 	f, err = decodeIdentity(b)
 	if errors.Is(err, errIdentityVersion) && validChecksum(b) {
-		return f, false, &FormatError{Path: path, Found: int(b[0]), Known: identityV7}
+		return f, false, &FormatError{Path: path, Found: int(b[0]), Known: identityV8}
 	}
 	if err != nil {
 		log.Error("identity file is corrupt: this data directory gets a new identity", "path", path, "err", err, "bytes", fmt.Sprintf("%x", b))
@@ -309,7 +309,7 @@ func (id *IdentityStore) RaiseIncarnation() error {
 
 // MarkFormat durably marks the directory for a storage format from 3 on. It never lowers the mark.
 func (id *IdentityStore) MarkFormat(format int) error {
-	if version := format - 1; version <= identityV1 || version > identityV7 {
+	if version := format - 1; version <= identityV1 || version > identityV8 {
 		return fmt.Errorf("disk: storage format %d has no mark", format)
 	}
 	id.mu.Lock()

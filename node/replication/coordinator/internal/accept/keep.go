@@ -161,6 +161,10 @@ func (a *Gate) replacedAttributes(w *learn.State, o causal.Object) (_ causal.Val
 		later := slicesx.Without(values, func(v causal.Version) bool { return v.Live.SubsetOf(all) })
 		return causal.Value{}.WithAttributesOf(later...), len(later) > 0
 	}
+	if w.ClientContext.Kind == causal.TokenNothing && o.ExpiresInReplay() {
+		// A merge keeps those of the later writes, unless a delete elsewhere has removed them.
+		return causal.Value{}, false
+	}
 	seenValues := slicesx.Filter(values, func(v causal.Version) bool { return v.Live.SubsetOf(all) })
 	// The put has no say against the successors of what it has seen, so it must not lose an attribute of those.
 	isPartlyReplaced := w.Exact && !w.ClientContext.Heads.SubsetOf(o.Live())

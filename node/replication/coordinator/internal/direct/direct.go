@@ -109,7 +109,9 @@ func (d *Writer) planExact(w *learn.State, update replica.Write) (localWrite, er
 		// again as the base of this write.
 		resolver = d.Viewer.ResolverFor(w.Ctx, &w.Plan, visible)
 	}
-	planner := replay.NewPlanner(replay.New(visible, d.Learner.VersionLog(w), resolver), replay.Options{Format7: true})
+	replayer := replay.New(visible, d.Learner.VersionLog(w), resolver)
+	replayer.ExpiryMs = w.Plan.NowMs
+	planner := replay.NewPlanner(replayer, replay.Options{})
 	planned, err := planner.Put(w.ReplayWrite())
 	if err != nil {
 		// This node's copy does not suffice for the write. Treat the key as busy: the queue fetches

@@ -127,7 +127,7 @@ func (l *Learner) Needs(w *State, own causal.Object) Needs {
 		n.Essential = isContextOlderThanTTL(w.Change)
 	default:
 		// An exact put without a context is marked if the key has a value, which this node may have missed.
-		n.Majority = w.Exact && w.IsBlindPut && !w.Plan.Visible(own).HasValue()
+		n.Majority = w.Exact && w.IsBlindPut && !w.Plan.HasValue(own)
 		n.Essential = n.Majority || w.Keyed
 	}
 	if wantsReceipt && !w.IsLookedUp {
@@ -186,7 +186,7 @@ func (w *State) mayOutliveFirstAttempt(own causal.Object) bool {
 		return true
 	}
 	// The client has read a value. If this node has none, the key may have expired since the first attempt.
-	return !w.Plan.Visible(own).HasValue()
+	return !w.Plan.HasValue(own)
 }
 
 // mayBeRefused reports whether the write is about to be refused because its base is gone. Its client then makes the

@@ -2,11 +2,13 @@ package learn
 
 import (
 	"context"
+	"slices"
 
 	"dynamo/node/merging/replay"
 	"dynamo/node/model/causal"
 	"dynamo/node/replication/coordinator/internal/classify"
 	"dynamo/node/replication/coordinator/internal/plan"
+	"dynamo/node/schema"
 )
 
 // State is a write in progress on this node, with what the node has learned about its key. It belongs to one goroutine.
@@ -42,7 +44,23 @@ func (w *State) ReplayWrite() replay.Write {
 	return replay.Write{
 		ID: ch.ID, Token: ch.ClientContext, Value: ch.Value, Keyed: ch.IdempotencyKey != "", Flags: ch.Flags | w.OrderFlag(),
 		RefuseIfGone: ch.RefuseIfGone, MarkIfGone: ch.MarkIfGone, ForgottenMs: ch.ForgottenMs,
+		DefaultExpiresMs: w.defaultDeadline(),
 	}
+}
+
+// defaultDeadline returns the deadline that the keyspace's ttl gives a value which the write creates, or 0.
+func (w *State) defaultDeadline() uint64 {
+	if w.Plan.Keyspace.TTL <= 0 {
+		return 0
+	}
+	return w.Value.TimeMs + uint64(w.Plan.Keyspace.TTL.Milliseconds())
+}
+
+// NeedsTombstone reports whether a delete without a context is stored although it has found no version. Without its receipt, a
+// retry would delete a later value. And an earlier write may be on a node that cannot be reached.
+func (w *State) NeedsTombstone(unreachable func(node string) bool) bool {
+	removesEarlier := w.DeletesAll && w.OrderFlag().Has(causal.AsRequest)
+	return w.Keyed || (removesEarlier && slices.ContainsFunc(w.Plan.List, unreachable))
 }
 
 // ExcludesPlainWrites reports whether the key's queue of writes without a vote must stand still during the round of
@@ -55,11 +73,14 @@ func (w *State) ExcludesPlainWrites() bool {
 	return w.Exact && w.Value.Deleted
 }
 
-// OrderFlag returns the flag that the node which stores a write adds to those of its class. A redo gets none, because it
-// makes up for earlier merges. A fork in time order must therefore keep its value; see replay/formats.go.
+// OrderFlag returns the flags that the node which stores a write adds to those of its class. A redo gets none, because it
+// makes up for earlier merges. A fork in time order must therefore keep its value.
 func (w *State) OrderFlag() causal.WriteFlags {
 	if isRedo := w.Correction != nil && !w.Correction.Revert; isRedo || w.Plan.Unordered {
 		return 0
 	}
-	return causal.InTimeOrder
+	if !w.Plan.View.Allows(schema.Format9) {
+		return causal.InTimeOrder
+	}
+	return causal.InTimeOrder | causal.AsRequest
 }

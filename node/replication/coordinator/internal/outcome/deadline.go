@@ -34,10 +34,11 @@ func (b *Builder) storedDeadline(w *learn.State, o causal.Object, isRetry bool) 
 // deadlineOfKey returns the deadline that a read of o reports, without running the resolver. o is the key as readers
 // see it. Only siblings with different deadlines can need the version log.
 func (b *Builder) deadlineOfKey(ctx context.Context, p *plan.Request, o causal.Object) uint64 {
-	if !o.ExpiresApart() || !b.Merger.Exact(p.Policy) {
+	if (!o.ExpiresApart() && !o.NeedsMergeForDeadline()) || !b.Merger.Exact(p.Policy) {
 		return o.Deadlines().LastMs
 	}
-	return replay.Deadline(o.WithoutMarkers(), b.Replicas.NewLog(ctx, &p.Plan))
+	o = o.WithoutMarkers()
+	return replay.New(o, b.Replicas.NewLog(ctx, &p.Plan), replay.Resolver{}).Attributes(o.Versions).ExpiresMs
 }
 
 // deadlineOfFirstAttempt returns the deadline that the key had when an exact put was stored as first. That is the put's

@@ -30,7 +30,7 @@ func WantsBriefReply(w *learn.State) bool {
 // different deadlines: the key's deadline then depends on past versions, which a reply does not have.
 func (b *Builder) WithoutLargeValues(w *learn.State, out Outcome) Outcome {
 	isLarge := out.Object.ValueBytes() >= causal.MinPackedBytes || out.Object.HasManyOperations()
-	if !isLarge && !out.Object.ExpiresApart() {
+	if !isLarge && !out.Object.ExpiresApart() && !out.Object.NeedsMergeForDeadline() {
 		return out
 	}
 	out.Result = b.Response(w, out).Result

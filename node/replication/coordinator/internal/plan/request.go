@@ -87,6 +87,12 @@ func (p *Request) Durability() store.Durability {
 // trusts its clock.
 func (p *Request) Visible(o causal.Object) causal.Object { return p.Policy.Visible(o, p.NowMs) }
 
+// HasValue reports whether a sibling of o has a value that has not expired by p.NowMs.
+func (p *Request) HasValue(o causal.Object) bool {
+	o = p.Visible(o)
+	return o.HasValue() && !o.Deadlines().AllExpired(p.NowMs)
+}
+
 // HasExpired reports whether a merged value has reached its deadline. Its siblings can still be visible, because
 // only the merge finds out that the one with the latest deadline is outdated.
 func (p *Request) HasExpired(merged causal.Value) bool {

@@ -217,8 +217,6 @@ func (g *commitGroup) createPlanner(entries []*Entry, incomplete bool) {
 		KeepsFragments: !p.Voted,
 		CheckRoom:      func(siblings []causal.Version) error { return g.qs.Local.CheckRoom(p.Policy, siblings) },
 		Pause:          g.stepTimer(entries, replayer),
-		Format7:        true,
-		InTimeOrder:    !g.p.Unordered,
 		MarkLifetime:   g.qs.Limits.SettleAfter,
 		NowMs:          uint64(g.qs.ClusterNow().UnixMilli()),
 	})

@@ -31,7 +31,7 @@ func (g *commitGroup) deleteAll(e *Entry) error {
 		}
 		e.plannerInput = e.ReplayWrite()
 	}
-	if lacksContext && len(g.snapshot.Versions) == 0 && !e.Keyed { // as in useCurrentValue
+	if lacksContext && len(g.snapshot.Versions) == 0 && !e.NeedsTombstone(g.qs.Peers.Unreachable) { // as in useCurrentValue
 		return ErrNothingToDelete
 	}
 	return g.put(e)

@@ -35,7 +35,11 @@ func (g *commitGroup) update(e *Entry) (replay.Planned, error) {
 		id = g.newOperationID()
 	}
 	var doc *causal.Document
-	if ch.Base != nil {
+	var request *causal.Request
+	own := ownAttributes(ch, g.p.NowMs)
+	if ch.Base == nil {
+		request = &causal.Request{Value: own, ID: id, NeedsValue: ch.RefuseIfGone || ch.MarkIfGone || ch.RequiresETag()}
+	} else {
 		doc = &causal.Document{Base: *ch.Base, Value: ch.Value, Resolver: causal.ResolverTag(g.p.Policy.Module[:])}
 	}
 	planned, err := g.planner.Update(replay.Operation{
@@ -61,7 +65,9 @@ func (g *commitGroup) update(e *Entry) (replay.Planned, error) {
 			}
 			return g.apply(e.Ctx, ch, id, current)
 		},
-		Document: doc,
+		Request:          request,
+		Document:         doc,
+		DefaultExpiresMs: own.ExpiresMs,
 	})
 	if err != nil {
 		return planned, g.operationRefusal(err)
@@ -212,23 +218,23 @@ func explainRefusal(message string, current, operation causal.Value) string {
 // overdueMarginMs puts a deadline so far into the past that nodes whose time is a little behind agree that it has passed.
 const overdueMarginMs = 1000
 
+// ownAttributes returns the operation with the attributes that it sets, or gives to a value that it creates. nowMs is the time
+// at which deadlines are evaluated.
+func ownAttributes(ch classify.Change, nowMs uint64) causal.Value {
+	own := ch.Value
+	if ch.IsOverdue() {
+		own.ExpiresMs = nowMs - overdueMarginMs
+	}
+	return own
+}
+
 // withAttributes gives the result of an operation the deadline and metadata of the request or, where
-// that has none, those of the current value. nowMs is the time at which deadlines are evaluated.
+// that has none, those of the current value.
 func withAttributes(ch classify.Change, result, current causal.Value, nowMs uint64) causal.Value {
-	if result.Deleted {
-		return result.Tombstone()
+	if ch.IsOverdue() && !current.Deleted {
+		return replay.WithAttributes(result, current, ch.Value, operationFlags(ch)&^causal.KeepsDeadline)
 	}
-	result.ExpiresMs, result.OwnTTL, result.Metadata = ch.Value.ExpiresMs, ch.Value.OwnTTL, ch.Value.Metadata
-	switch {
-	case ch.IsOverdue() && current.Deleted:
-		result.ExpiresMs = nowMs - overdueMarginMs
-	case ch.KeepDeadline && !ch.IsOverdue() && !current.Deleted:
-		result.ExpiresMs, result.OwnTTL = current.ExpiresMs, current.OwnTTL
-	}
-	if len(result.Metadata) == 0 {
-		result.Metadata = current.Metadata
-	}
-	return result
+	return replay.WithAttributes(result, current, ownAttributes(ch, nowMs), operationFlags(ch))
 }
 
 // operationFlags returns the flags for the result of an operation; see withAttributes.

@@ -101,7 +101,7 @@ func (g *commitGroup) mayLoseItsCondition(e *Entry) bool {
 		return false
 	}
 	isReplacement := e.Replace || e.Flags.Has(causal.Reset) // a forwarded write has only the flag
-	isFirstValue := hasContext && !p.Visible(g.snapshot).HasValue()
+	isFirstValue := hasContext && !p.HasValue(g.snapshot)
 	return e.Exact && (isReplacement || isFirstValue)
 }
 

@@ -11,6 +11,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/replication/coordinator/internal/plan"
 	"dynamo/node/replication/coordinator/internal/problems"
+	"dynamo/node/schema"
 )
 
 // A Sealer seals and opens the contexts of one node. It is safe for concurrent use.
@@ -69,6 +70,7 @@ func (s *Sealer) Encode(p plan.Request, t causal.Token, o causal.Object) string 
 		binary.BigEndian.PutUint32(t.Nonce[8:], uint32(s.NextNumber()))
 		t.Activated = true
 		t.TagsWrites = true
+		t.IsFromPut = t.IsFromPut && p.View.Allows(schema.Format9)
 	}
 	t.Unique = !t.Exact() && plan.ChecksContexts(&p)
 	if t.Unique {

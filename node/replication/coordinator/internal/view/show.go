@@ -40,6 +40,7 @@ func (vw *Viewer) Show(ctx context.Context, path conflict.Path, p plan.Request, 
 		return vw.VisibleState(ctx, path, p, o, raw), o, nil
 	}
 	p.Policy = vw.ReaderPolicy(p)
+	p.Policy.DefersLong = path == conflict.PathRead && !p.Strict()
 	resp := vw.VisibleState(ctx, path, p, o, false)
 	if vw.lacksResolver(p, resp) {
 		// The merger gives up early, so that a read can show siblings. This one would fail, so it waits longer.
@@ -47,7 +48,10 @@ func (vw *Viewer) Show(ctx context.Context, path conflict.Path, p plan.Request, 
 			resp = vw.VisibleState(ctx, path, p, o, false)
 		}
 	}
-	if resp.long {
+	if resp.long && !resp.Deferred.Empty() {
+		// For this key, the split lasts until its queue has merged the sides.
+		vw.requestCheckpoint(p, o)
+	} else if resp.long {
 		// The merge was not run, because it would take long. The key's queue runs it once for all readers.
 		var err error
 		if o, err = vw.awaitLongMerge(ctx, p, o); err != nil {
@@ -104,6 +108,11 @@ func (vw *Viewer) VisibleState(ctx context.Context, path conflict.Path, p plan.R
 		return Response{Deleted: true, Expired: true}
 	}
 	deadlines := o.Deadlines()
+	// The merge of siblings that have all expired can have a value only if their deadlines differ.
+	allExpired := deadlines.AllExpired(p.NowMs)
+	if allExpired && (raw || !o.NeedsMergeForDeadline()) {
+		return Response{Deleted: true, Expired: true}
+	}
 	resp.ETag = ETag(p, o, raw)
 	resp.ExpiresMs = deadlines.LastMs
 	if deadlines.NextMs > p.NowMs {
@@ -147,7 +156,13 @@ func (vw *Viewer) VisibleState(ctx context.Context, path conflict.Path, p plan.R
 		resp.Value = new(res.Value)
 		resp.Merged = res.Merged
 		resp.ExpiresMs = res.Value.ExpiresMs
+		if o.NeedsMergeForDeadline() {
+			resp.ExpiresInMs = resp.ExpiresMs - min(resp.ExpiresMs, p.NowMs)
+		}
 	case conflict.Conflict:
+		if allExpired && !res.Long && !WaitsForNodes(res) && !(&conflict.Failure{Code: res.Code}).Transient() {
+			return Response{Deleted: true, Expired: true}
+		}
 		resp.Siblings, resp.Dots = res.Siblings, res.Dots
 		if p.Policy.Conflict == config.PolicyResolver {
 			resp.ResolverError = res.Code

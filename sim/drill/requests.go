@@ -1,0 +1,143 @@
+package drill
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"time"
+
+	"dynamo/node/model/causal"
+	"dynamo/node/replication/coordinator"
+	"dynamo/node/schema"
+	"dynamo/sim/oracle"
+)
+
+// requestDrills lists the drills in which a split must end as if one machine had run the requests.
+func requestDrills() []Drill {
+	return []Drill{
+		accountDrill("later-operation-wins", 3, laterOperationWins),
+		accountDrill("operation-is-refused-in-merge", 3, operationIsRefusedInMerge),
+		accountDrill("delete-removes-earlier-writes", 3, deleteRemovesEarlierWrites),
+		accountDrill("renewal-keeps-other-side", 3, renewalKeepsOtherSide),
+		accountDrill("last-request-sets-attributes", 3, lastRequestSetsAttributes),
+		accountDrill("parallel-save-keeps-long-deadline", 3, parallelSaveKeepsLongDeadline),
+		accountDrill("keeper-of-missing-key", 3, keeperOfMissingKey),
+		accountDrill("unseen-attempt-yields", 3, unseenAttemptYields),
+	}
+}
+
+// patch sends a merge patch at a later time than all earlier writes.
+func (a *account) patch(via int, body string) {
+	a.Wait(10 * time.Millisecond)
+	patch := a.operation(body)
+	patch.Value.ContentType = "application/merge-patch+json"
+	_, err := a.TryWrite(a.nodes[via], patch)
+	a.Must(err)
+}
+
+// laterOperationWins sets a field to the value that its side already has, after the other side has changed it.
+func laterOperationWins(a *account) {
+	const secret = "hunter2"
+	a.create(`{"note":"off"}`)
+	a.isolateFirst()
+	a.patch(0, `{"note":"on"}`)
+	a.patch(1, `{"note":"off","`+secret+`":null}`)
+	a.expectMark("")
+	a.expect(`{"note":"off"}`)
+	for _, route := range []string{"/v1/kv/%s/%s?resolve=false", "/v1/explain/%s/%s", "/v1/history/%s/%s"} {
+		r := oracle.Request{Method: http.MethodGet, Path: fmt.Sprintf(route, oracle.Keyspace, a.key)}.Send(a.Ctx, a.Cluster, a.nodes[1])
+		if r.Status != http.StatusOK || bytes.Contains(r.Body, []byte(secret)) {
+			a.Errorf("%s: got %v, want a response without the body of the operation", route, r)
+		}
+	}
+}
+
+// operationIsRefusedInMerge patches all fields of an object, to which the other side has added one. The rule refuses a part.
+func operationIsRefusedInMerge(a *account) {
+	a.create(`{"note":{"city":"Ulm"}}`)
+	a.isolateFirst()
+	a.patch(0, `{"note":{"city":"Ulm","street":"Am Hof"}}`)
+	a.patch(1, `{"note":{"city":"Bonn"}}`)
+	a.expectMark(schema.MarkRefusedOperation)
+	a.expect(`{"note":{"city":"Bonn"}}`)
+}
+
+// deleteRemovesEarlierWrites gives a key to a new owner, while the old one has written it on the other side.
+func deleteRemovesEarlierWrites(a *account) {
+	a.create(countOf(5))
+	a.isolateFirst()
+	a.add(0, 10)
+	a.write(1, a.deletion(""), "")
+	a.add(1, 100)
+	a.add(0, 1)
+	a.expectMark("")
+	a.expect(countOf(101))
+}
+
+// renewalKeepsOtherSide writes on one side before and after a deadline that the other side has removed.
+func renewalKeepsOtherSide(a *account) {
+	creation := a.put(countOf(5))
+	creation.TTL = new(time.Minute)
+	a.write(0, creation, "")
+	a.Wait(deliveryTime)
+	a.isolateFirst()
+	renewal := a.operation(`{"add":{"count":1}}`)
+	renewal.TTL = new(time.Hour)
+	a.write(0, renewal, schema.MarkPartial)
+	a.add(1, 10)
+	a.Wait(2 * time.Minute)
+	a.add(1, 100)
+	a.expectMark("")
+	a.expect(countOf(116))
+}
+
+// lastRequestSetsAttributes makes a wallet a paid one, and then a trial.
+func lastRequestSetsAttributes(a *account) {
+	a.create(countOf(1))
+	paid, trial := a.change(a.context(0), 2), a.closing(a.context(1), time.Hour)
+	paid.Value.Metadata = []causal.Field{{Name: "state", Value: "paid"}}
+	a.write(0, paid, "")
+	a.Wait(deliveryTime)
+	a.expectClosed(a.write(1, trial, ""))
+}
+
+// parallelSaveKeepsLongDeadline saves a session with its old TTL, after another request has made it last longer.
+func parallelSaveKeepsLongDeadline(a *account) {
+	a.write(0, a.closing(a.context(0), time.Minute), "")
+	a.Wait(deliveryTime)
+	remember, save := a.closing(a.context(0), time.Hour), a.closing(a.context(1), time.Minute)
+	resp := a.write(0, remember, "")
+	a.Wait(deliveryTime)
+	a.write(1, save, "")
+	a.expectClosed(resp)
+}
+
+// keeperOfMissingKey creates a key beside a value with a deadline, which a delete on the other side has removed.
+func keeperOfMissingKey(a *account) {
+	a.isolateFirst()
+	put := a.keeper(a.context(0), 1)
+	a.write(0, a.closing(a.context(0), time.Minute), "")
+	a.Wait(deliveryTime)
+	a.write(1, a.deletion(""), "")
+	a.Wait(deliveryTime)
+	a.write(0, put, "")
+	a.expectMark("")
+	a.Wait(2 * time.Minute)
+	a.expect(countOf(1))
+}
+
+// unseenAttemptYields lets a first attempt return after its retry has overwritten a later write.
+func unseenAttemptYields(a *account) {
+	a.create(`{"note":"open"}`)
+	a.isolateFirst()
+	cancel := a.put(`{"note":"cancelled"}`)
+	cancel.Token = a.context(0)
+	a.write(0, cancel, "")
+	a.patch(1, `{"note":"packed"}`)
+	a.Wait(10 * time.Millisecond)
+	cancel.Options = coordinator.Options{}
+	a.write(1, cancel, "")
+	a.add(1, 1)
+	a.expectMark("")
+	a.expect(`{"count":1,"note":"cancelled"}`)
+}
