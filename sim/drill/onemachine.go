@@ -19,7 +19,7 @@ func comparisons() (drills []Drill) {
 		{name: "machine-turmoil", roaming: true, faults: (*busyKey).mixedFaults, maxFailed: 25},
 		{name: "machine-join-and-leave", faults: (*busyKey).changeMembers, maxFailed: 4},
 		{name: "machine-rules-to-script", roaming: true, faults: (*busyKey).switchResolvers, changesResolver: true, maxFailed: 10},
-		{name: "machine-upgrade", roaming: true, faults: (*busyKey).upgrade, hasFormat8: new(atomic.Bool), maxFailed: 15},
+		{name: "machine-upgrade", roaming: true, faults: (*busyKey).upgrade, isUpgraded: new(atomic.Bool), maxFailed: 15},
 	} {
 		drills = append(drills, sc.comparison())
 	}
@@ -35,7 +35,7 @@ func (sc scenario) comparison() Drill {
 	}
 	d := sc.drill()
 	d.Promise = oracle.OneMachine
-	if sc.hasFormat8 != nil {
+	if sc.isUpgraded != nil {
 		configure := d.configure
 		d.configure = func(o *sim.Options) {
 			configure(o)
@@ -102,9 +102,9 @@ func (b *busyKey) upgrade() {
 		b.Start(id)
 	}
 	for _, id := range b.nodes {
-		b.Until(sim.ConvergeTimeout, id+" activates storage format 8", func() bool { return b.Node(id).Metadata().View().Allows(schema.Format8) })
+		b.Until(sim.ConvergeTimeout, id+" activates the latest format", func() bool { return b.Node(id).Metadata().View().Allows(schema.LatestFormat) })
 	}
-	b.scenario.hasFormat8.Store(true)
+	b.scenario.isUpgraded.Store(true)
 	b.advance(10)
 	b.isolate(1, 3)
 	b.advance(20)

@@ -10,7 +10,7 @@ import (
 
 // Rules are the merge rules of the document, in the form that builtin:json-merge also accepts as
 // its configuration.
-const Rules = `{"checksum":"sum","count":"sum","items":"set","marks.*":"sum","note":"latest","stock.*":"sum"}`
+const Rules = `{"checksum":"sum","count":"sum","items":"set","marks.*":"sum","note":"latest","status":"latest","stock.*":"sum"}`
 
 // marksPerField is the number of bits used in each field of document.Marks. It keeps the numbers
 // below 2^53, which JSON represents exactly. It is even, so that the two bits of a twin (see

@@ -55,12 +55,13 @@ const list = (base = [], older = [], newer = []) => {
   return merged.length > 0 ? merged : undefined
 }
 const latest = (base, older, newer) => newer === base ? older : older === base ? newer : newer ?? older
-const rules = { note: latest, count: sum, checksum: sum, marks: nested(sum), stock: nested(sum), flags: nested(overwrite), items: list }
+const rules = { note: latest, status: latest, count: sum, checksum: sum, marks: nested(sum), stock: nested(sum), flags: nested(overwrite), items: list }
 
 export const merge3 = (base, older, newer) => byField(base, older, newer, (b, o, n, field) => (rules[field] ?? overwrite)(b, o, n))
 
-export function update(doc = {}, { add = {}, insert, remove, flags = {}, note }) {
+export function update(doc = {}, { add = {}, insert, remove, flags = {}, note, status }) {
   if (note !== undefined) doc.note = note
+  if (status !== undefined) doc.status = status
   for (const [path, amount] of Object.entries(add)) {
     const [field, member] = path.split('.')
     const parent = member === undefined ? doc : (doc[field] ??= {})

@@ -310,6 +310,11 @@ func (w *Workload) UnmergedSideKeys(ctx context.Context, host string) (names []s
 			names = append(names, k.name)
 		}
 	}
+	for _, k := range slices.Concat(w.editedKeys[:]...) {
+		if w.opts.MayConflict() && w.verifyEditedKey(ctx, k, []string{host}) {
+			names = append(names, k.name)
+		}
+	}
 	return names
 }
 

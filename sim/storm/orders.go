@@ -35,6 +35,12 @@ func drawsSharedKeys(p plan.Plan) bool {
 	return rand.New(rand.NewPCG(p.Seed, 0x736861)).IntN(8) > 0 && !p.Has(plan.Clock, plan.ClockJump)
 }
 
+// drawsEditedKeys reports whether a run with the busy key also has the edited keys of package oracle. Their requests take
+// effect in the order of their times, so the clocks must be right.
+func drawsEditedKeys(p plan.Plan) bool {
+	return rand.New(rand.NewPCG(p.Seed, 0x656469)).IntN(2) == 0 && !p.Skewed() && !p.Has(plan.Clock, plan.ClockJump)
+}
+
 // leaseTTL is the TTL of the expiring side keys of package oracle.
 const leaseTTL = 8 * time.Second
 
@@ -97,6 +103,7 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		}
 		r.logf("%s has a merge3 script, which merges deletes: %t", orders, !o.DeletesConflict)
 	}
+	o.EditedKeys, o.HasOneTeam = drawsEditedKeys(r.plan) && !o.DeletesConflict, true
 	r.orders = oracle.New(o)
 	options := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"refuse", "refuse", "keep"}[rng.IntN(3)])
 	r.logf("%s has %d clients, %d bytes of padding and the options %s", orders, clients, o.PaddingBytes, options)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"dynamo/client"
 	"dynamo/internal/assert"
@@ -49,20 +50,13 @@ func encodeBoard(t *testing.T, d serial.Document) []byte {
 	return value
 }
 
-// board is a document of the ledger that is compared with one machine.
-type board struct {
-	serial.Key
-	// history is the last one that the store has shown. A restore loses it.
-	history json.RawMessage
-}
-
-// boards are edited by the devices and by a server, and followed by a watcher.
+// boards are edited by the devices and by a server, followed by a watcher, and compared with one machine.
 type boards struct {
 	t       *testing.T
 	s       *site
 	devices []*device
 	random  *rand.Rand
-	byKey   map[string]*board
+	byKey   map[string]*serial.Key
 	edits   int
 	watched sync.Map
 }
@@ -72,7 +66,7 @@ const ownPrefix, ownBoards = "boards/own-", 3
 
 // startBoards creates the first boards, and waits until the devices have them.
 func (s *site) startBoards(t *testing.T, devices []*device, seed uint64) *boards {
-	b := &boards{t: t, s: s, devices: devices, random: rand.New(rand.NewPCG(seed, 1)), byKey: map[string]*board{}}
+	b := &boards{t: t, s: s, devices: devices, random: rand.New(rand.NewPCG(seed, 1)), byKey: map[string]*serial.Key{}}
 	for i := range ownBoards {
 		b.save(b.openForm(fmt.Sprint(ownPrefix, i)), true)
 	}
@@ -105,7 +99,7 @@ func (b *boards) watch(ctx context.Context) {
 }
 
 // change records a write that adds to the counter, and adds or removes an entry.
-func (b *boards) change(key, label string, base serial.Document, setsNote bool) serial.Write {
+func (b *boards) change(key, label string, base serial.Document, setsNote bool) serial.Request {
 	b.edits++
 	d := base.Clone()
 	if d.Marks == nil {
@@ -121,7 +115,7 @@ func (b *boards) change(key, label string, base serial.Document, setsNote bool) 
 	if setsNote {
 		d.Note = b.edits
 	}
-	w := serial.Write{Number: b.edits, Base: base, Value: d, Label: label}
+	w := serial.Request{Number: b.edits, Base: base, Value: d, Label: label}
 	b.byKey[key].Add(w)
 	return w
 }
@@ -134,7 +128,7 @@ type form struct {
 
 func (b *boards) openForm(key string) *form {
 	if b.byKey[key] == nil {
-		b.byKey[key] = &board{}
+		b.byKey[key] = &serial.Key{}
 	}
 	var v client.Value
 	testcluster.Eventually(b.t, "a read of "+key, func() (err error) {
@@ -146,13 +140,13 @@ func (b *boards) openForm(key string) *form {
 
 func (b *boards) save(f *form, setsNote bool) {
 	w := b.change(f.key, "put", f.Document, setsNote)
-	o := client.CallOptions{Context: f.context, ContentType: "application/json"}
+	o, sent := client.CallOptions{Context: f.context, ContentType: "application/json"}, time.Now()
 	testcluster.Eventually(b.t, "a write of "+f.key, func() (err error) {
 		f.context, err = b.s.client.Put(b.t.Context(), "docs", f.key, encodeBoard(b.t, w.Value), o)
 		return err
 	})
 	f.Document = w.Value
-	b.byKey[f.key].Finish(w.Number, serial.Acknowledged)
+	b.byKey[f.key].AddAttempt(w.Number, serial.Attempt{Sent: sent, Answered: time.Now(), Outcome: serial.Acknowledged})
 }
 
 // editBoard makes the change from one board to another on the copy that the tab has now. It returns that copy
@@ -181,10 +175,11 @@ func (b *boards) editOnDevice(keys ...string) {
 		return
 	}
 	w := b.change(key, fmt.Sprint("device ", i), parseBoard(b.t, []byte(shown)), b.random.IntN(2) == 0)
+	edited := time.Now()
 	values := call[[]string](p, editBoard, key, json.RawMessage(encodeBoard(b.t, w.Base)), json.RawMessage(encodeBoard(b.t, w.Value)))
 	w.Base, w.Value = parseBoard(b.t, []byte(values[0])), parseBoard(b.t, []byte(values[1]))
 	b.byKey[key].Add(w) // The copy may have changed since it was shown.
-	b.byKey[key].Finish(w.Number, serial.Acknowledged)
+	b.byKey[key].AddAttempt(w.Number, serial.Attempt{Sent: edited, Outcome: serial.Acknowledged})
 }
 
 // work makes a new board, on which a clerk sets the note before a till does, and then saves something else. The devices
@@ -205,9 +200,7 @@ func (b *boards) work() {
 
 // check compares the store, the watcher and each tab with one machine. The devices must have sent their edits.
 func (b *boards) check() {
-	for key, board := range b.byKey {
-		r := client.Request{Path: client.Path("history", "docs", key), Query: map[string][]string{"limit": {"1000"}}}
-		assert.OK(b.t, b.s.client.JSON(b.t.Context(), r, &board.history))
+	for key := range b.byKey {
 		b.compare(key)
 	}
 }
@@ -222,8 +215,9 @@ func (b *boards) checkRestored() {
 }
 
 func (b *boards) compare(key string) {
+	sent := time.Now()
 	stored := b.openForm(key).Document
-	if err := b.byKey[key].Check(b.byKey[key].history, stored); err != nil {
+	if err := b.byKey[key].Check(serial.Result{Document: stored, Sent: sent, Answered: time.Now()}); err != nil {
 		b.t.Errorf("%s: %v", key, err)
 	}
 	expect := func(holder string, value func() []byte) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,11 +30,12 @@ func TestUpgradeEqualsOneMachine(t *testing.T) {
 	defer transport.CloseIdleConnections()
 	assert.OK(t, oracle.Setup(t.Context(), transport, hosts, "{}"))
 
+	var isUpgraded atomic.Bool
 	began := time.Now()
 	w := oracle.New(oracle.Options{
 		Mix:     oracle.Mix{Retries: 0.1, Chained: 0.4, Batches: 0.15, EditedKeys: true},
 		Clients: 1, Think: 200 * time.Millisecond, RetryFor: time.Minute, ContextLifetime: time.Hour,
-		Transport: transport, Connect: goclient.Connect,
+		Transport: transport, Connect: goclient.Connect, HasFormat9: isUpgraded.Load, Now: time.Now,
 		Hosts:     func(int) []string { return hosts },
 		Healthy:   func() bool { return false }, // The clients also use the node that restarts.
 		Elapsed:   func() time.Duration { return time.Since(began) },
@@ -66,6 +68,7 @@ func TestUpgradeEqualsOneMachine(t *testing.T) {
 		c.waitForResolver(oracle.Keyspace)
 	}
 	c.waitForFormat(schema.LatestFormat, schema.LatestFormat)
+	isUpgraded.Store(true)
 	edit(300)
 	stop()
 	w.Finish(t.Context(), hosts, 300*time.Millisecond)
