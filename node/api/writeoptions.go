@@ -176,7 +176,7 @@ func setRetryAge(w *coordinator.WriteRequest, g givenOption) error {
 		return badRequest("%s must be one whole number: the seconds since the first attempt", g.name)
 	}
 	seconds, _ := strconv.ParseUint(g.text, 10, 32) // a larger number becomes the maximum, which is beyond any horizon
-	w.RetryAge = time.Duration(seconds) * time.Second
+	w.RetryAge, w.StatesAge = time.Duration(seconds)*time.Second, true
 	return nil
 }
 

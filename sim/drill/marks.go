@@ -106,11 +106,14 @@ func expiredValueIsAdded(a *account) {
 		if areApart {
 			a.isolateFirst()
 		}
-		a.Write(a.nodes[0], a.change(before, 10))
+		late := a.change(before, 10)
+		late.StatesAge = a.hasFormat9() // a first attempt would be refused
+		a.Write(a.nodes[0], late)
 		a.Wait(deliveryTime)
 		a.Write(a.nodes[1], a.change(after, 1))
-		a.expectMark("expired")
-		a.expectRead(11, "expired")
+		mark := byFormat(a.stage, "expired", deleteMark)
+		a.expectMark(mark)
+		a.expectRead(byFormat(a.stage, 11, 2), mark)
 	}
 }
 

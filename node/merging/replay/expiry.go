@@ -72,14 +72,18 @@ func (r *Replayer) mayRepeatLapsed(w Write, covered causal.Dots) bool {
 // checkNotRestarted fails if the value that a client has read has expired, and the key has a new one. The write
 // would add the whole expired value to it. seen is the client's history.
 func (p *Planner) checkNotRestarted(t causal.Token, seen causal.Dots) error {
-	r := p.replayer
 	sawValue := t.Kind == causal.TokenVersion || t.Kind == causal.TokenMerged
-	hasExpired := !seen.Empty() && seen.SubsetOf(r.Lapsed) && seen.Intersect(p.seen).Empty()
-	// While siblings are left out, the lapsed dots may include those of the other side of a partition.
-	if sawValue && hasExpired && r.Deferred.Empty() && p.HasValue() {
+	if sawValue && p.hasLapsed(seen) && p.HasValue() {
 		return fork.ErrValueExpired
 	}
 	return nil
+}
+
+// hasLapsed reports whether all of a client's history has expired, and is no part of the key's any more.
+func (p *Planner) hasLapsed(seen causal.Dots) bool {
+	r := p.replayer
+	// While siblings are left out, the lapsed dots may include those of the other side of a partition.
+	return !seen.Empty() && seen.SubsetOf(r.Lapsed) && seen.Intersect(p.seen).Empty() && r.Deferred.Empty()
 }
 
 // changeOfSuccessor returns the Change for a write whose client read a single version. That parent

@@ -161,9 +161,17 @@ func TestDetachedContextDoesNotReviveExpiredValue(t *testing.T) {
 	c.ttl = 1
 	c.sell(0, 1)
 	c.seconds++
-	if _, err := c.tryPut(0, c.put(0, h, 6), 7); !errors.Is(err, fork.ErrValueExpired) {
+	if err := c.putUnlessExpired(0, c.put(0, h, 6), 7); !errors.Is(err, errBaseExpired) {
 		t.Fatalf("a write with the context of a late retry: %v", err)
 	}
+}
+
+// putUnlessExpired sends a put that is known to be no retry.
+func (c *testCluster) putUnlessExpired(node int, h held, value ...byte) error {
+	w := c.write(h, value)
+	w.RefuseIfExpired = true
+	_, _, err := c.send(node, w)
+	return err
 }
 
 // The answer must not depend on whether the expired value has been swept yet.
@@ -176,7 +184,7 @@ func TestLateWriteAfterRestartIsRefused(t *testing.T) {
 			c.sweep(0)
 		}
 		c.sell(0, 2)
-		if _, err := c.tryPut(0, late, 6); !errors.Is(err, fork.ErrValueExpired) {
+		if err := c.putUnlessExpired(0, late, 6); !errors.Is(err, errBaseExpired) {
 			t.Errorf("swept=%t: got %v, want a refusal", swept, err)
 		}
 		c.want(0, 2)

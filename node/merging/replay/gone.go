@@ -17,15 +17,20 @@ import (
 //
 // So a client that can compute its value again may ask for a refusal. That works on a node that has a:2. If b:1 is
 // stored before a:2 arrives, the coordinator of the delete may notice (SurvivesDelete). Otherwise the merge is marked.
+//
+// A put whose value has expired is refused unasked. It would vanish at once, or leave a part of a value.
 
-var errBaseGone = errors.New("the value that was read has been deleted or replaced, or has expired")
+var (
+	errBaseGone    = errors.New("the value that was read has been deleted or replaced, or has expired")
+	errBaseExpired = errors.New("the value that was read has expired")
+)
 
-// checkBase applies w.RefuseIfGone and w.MarkIfGone to a write that is not a retry. since describes the writes
-// that its client has not seen.
+// checkBase applies w.RefuseIfGone, w.MarkIfGone and w.RefuseIfExpired to a write that is not a retry. since describes the
+// writes that its client has not seen.
 func (p *Planner) checkBase(w Write, since fork.Matches) (mark string, err error) {
 	r := p.replayer
 	sawValue := w.Token.Exact() && w.Token.Kind != causal.TokenNothing
-	if !sawValue || (!w.RefuseIfGone && !w.MarkIfGone) {
+	if !sawValue || (!w.RefuseIfGone && !w.MarkIfGone && !w.RefuseIfExpired) {
 		return "", nil
 	}
 	// While siblings are left out, the lapsed dots may include those of the other side of a partition.
@@ -34,6 +39,9 @@ func (p *Planner) checkBase(w Write, since fork.Matches) (mark string, err error
 	switch {
 	case w.RefuseIfGone && (hasExpired || since.Deleted || since.Replaced):
 		return "", errBaseGone
+	case w.RefuseIfExpired && hasExpired && !r.Resolver.IgnoresAncestor:
+		return "", errBaseExpired
+	case !w.RefuseIfGone && !w.MarkIfGone:
 	case hasExpired:
 		return InexactExpired, nil
 	case since.Deleted:
@@ -58,7 +66,7 @@ func (p *Planner) isClearedSince(t causal.Token) bool {
 
 // MayBeRefused reports whether w asks for a refusal if its base is gone, and o alone shows that it is.
 func (w Write) MayBeRefused(o causal.Object) bool {
-	if !w.RefuseIfGone || w.Token.Seen.Covers(o) {
+	if (!w.RefuseIfGone && !w.RefuseIfExpired) || w.Token.Seen.Covers(o) {
 		return false
 	}
 	p := NewPlanner(New(o, nil, Resolver{}), Options{})

@@ -61,6 +61,8 @@ type Write struct {
 	// For an Operation, RefuseIfGone requires that the key has a value. Such a request must have no other condition,
 	// and its retries keep the flag.
 	RefuseIfGone, MarkIfGone bool
+	// StatesAge means that the client has sent a RetryAge, which may be 0.
+	StatesAge bool `wire:"-"`
 	// IsKeyOfUser means that an attempt with the token of another user would have had another IdempotencyKey.
 	IsKeyOfUser bool `wire:"-"`
 	// Repeated means that the client has declared the request a retry. A batch then searches longer for its receipt.
@@ -86,6 +88,8 @@ type Write struct {
 	Late bool
 	// IfUnchanged makes the context a condition, as it is under lww.
 	IfUnchanged bool
+	// RefuseIfExpired is like RefuseIfGone for a put, but applies only to a value that has expired.
+	RefuseIfExpired bool
 	// KeepDeadline makes an operation keep the deadline of an existing value. The deadline in Value
 	// then applies only if the key has no value. With Value.OwnTTL, it has another meaning; see IsOverdue.
 	KeepDeadline bool
@@ -127,6 +131,11 @@ func (w *Write) HoldsValue() bool { return !w.Operation || w.Base != nil }
 // HasCondition reports whether the write has a condition. A correction always has one.
 func (w *Write) HasCondition() bool {
 	return w.RequiresETag() || w.IfNoneMatch || w.IfUnchanged || w.Correction != nil
+}
+
+// HasStateCondition reports whether the write has a condition that holds for one state of the key only.
+func (w *Write) HasStateCondition() bool {
+	return (w.RequiresETag() && w.IfMatch != "*") || w.IfNoneMatch || w.Correction != nil
 }
 
 // RequiresETag reports whether the write has If-Match.

@@ -92,12 +92,12 @@ func (m *Change) code(c *codec) {
 }
 
 // hasEnd reports whether any field of codeEnd is set.
-func (m *Change) hasEnd() bool { return m.MustNotGrow }
+func (m *Change) hasEnd() bool { return m.MustNotGrow || m.RefuseIfExpired }
 
 // codeEnd codes the optional end of the message, where new fields go. Nodes of the previous release reject those, so
 // one may be set only when the storage format of its release is active.
 func (m *Change) codeEnd(c *codec) {
-	c.flags(&m.MustNotGrow)
+	c.flags(&m.MustNotGrow, &m.RefuseIfExpired)
 	c.check(m.hasEnd(), "no flags")
 }
 

@@ -26,6 +26,7 @@ func TestGoldenBytesOfDeltas(t *testing.T) {
 		{changeOf(target, Change{Brief: true}), "00000000000000" + "08" + targetHex + "0000000000000000"},
 		{changeOf(target, Change{Flags: causal.Reset}), "00000000000000" + "20" + targetHex + "0000000000000000" + "01"},
 		{changeOf(target, Change{Write: kv.Write{MustNotGrow: true}}), "00000000000000" + "00" + targetHex + "0000000000000000" + "0001"},
+		{changeOf(target, Change{Write: kv.Write{RefuseIfExpired: true}}), "00000000000000" + "00" + targetHex + "0000000000000000" + "0002"},
 		{changeOf(target, Change{Write: kv.Write{Late: true}}), "00000000000000" + "10" + targetHex + "0000000000000000"},
 		{changeOf(target, Change{Write: kv.Write{RefuseIfGone: true}}), "00000000000000" + "40" + targetHex + "0000000000000000"},
 		{changeOf(target, Change{Write: kv.Write{MarkIfGone: true}}), "00000000000000" + "80" + targetHex + "0000000000000000"},

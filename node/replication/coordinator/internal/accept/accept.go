@@ -13,6 +13,7 @@ import (
 	"dynamo/node/replication/coordinator/internal/learn"
 	"dynamo/node/replication/coordinator/internal/plan"
 	"dynamo/node/replication/coordinator/internal/tokens"
+	"dynamo/node/schema"
 )
 
 // Accept validates a client's write, plans it, and sets its timestamp, expiry deadline and class.
@@ -31,6 +32,7 @@ func (a *Gate) Accept(ctx context.Context, generation uint64, req kv.Write) (lea
 
 	w := learn.State{Ctx: ctx, Plan: p, Change: classify.Change{Write: req}}
 	w.IfUnchanged = classify.IsContextCondition(&w.Write, &w.Plan)
+	w.RefuseIfExpired = refusesIfExpired(&w.Write, &w.Plan)
 	if err := a.checkShortage(&w); err != nil {
 		return learn.State{}, err
 	}
@@ -138,4 +140,12 @@ func (a *Gate) AcceptForwarded(ctx context.Context, generation uint64, m *wire.C
 	}
 	w.Flags = m.Flags // see flagsOf
 	return w, nil
+}
+
+// refusesIfExpired reports whether an exact put is refused if the value of its context has expired. A retry is not, because
+// its client would learn nothing about the earlier attempts. A condition on the state of the key decides for itself.
+func refusesIfExpired(r *kv.Write, p *plan.Request) bool {
+	isChange := r.Token != "" && !r.Operation && !r.Value.Deleted && !r.Replace && !r.HasStateCondition()
+	mayBeRetry := r.StatesAge || r.RetryAge > 0 || r.Repeated || r.MarkIfGone
+	return isChange && !mayBeRetry && !p.Keyspace.KeepStaleWrites && p.View.Allows(schema.Format9)
 }

@@ -22,6 +22,5 @@ import (
 // IsContextCondition reports whether the context of a client's request is a condition. A condition that names a state
 // of the key takes its place.
 func IsContextCondition(r *kv.Write, p *plan.Request) bool {
-	namesState := (r.RequiresETag() && r.IfMatch != "*") || r.IfNoneMatch || r.Correction != nil
-	return r.Token != "" && !r.Operation && !r.Replace && !namesState && plan.ChecksContexts(p) && plan.NeedsCondition(p)
+	return r.Token != "" && !r.Operation && !r.Replace && !r.HasStateCondition() && plan.ChecksContexts(p) && plan.NeedsCondition(p)
 }

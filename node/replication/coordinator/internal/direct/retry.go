@@ -38,7 +38,7 @@ func (d *Writer) AnswerRetry(w *learn.State, f learn.Findings) (_ outcome.Outcom
 		return outcome.Outcome{}, false, err
 	}
 	if w.HasExactContext() {
-		w.RefuseIfGone = false
+		w.RefuseIfGone, w.RefuseIfExpired = false, false
 		// If no reachable node has the first attempt, only a new one can reach W replicas.
 		isUnreachable := !o.Context.Contains(first.Dot)
 		// The planner answers a retry that it can find, unless only the receipt still has the first deadline.

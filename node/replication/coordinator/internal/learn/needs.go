@@ -192,7 +192,7 @@ func (w *State) mayOutliveFirstAttempt(own causal.Object) bool {
 // mayBeRefused reports whether the write is about to be refused because its base is gone. Its client then makes the
 // change again, which would count twice if a proxy has repeated the request.
 func (w *State) mayBeRefused(own causal.Object) bool {
-	return w.RefuseIfGone && w.ReplayWrite().MayBeRefused(w.Plan.Visible(own))
+	return (w.RefuseIfGone || w.RefuseIfExpired) && w.ReplayWrite().MayBeRefused(w.Plan.Visible(own))
 }
 
 // isContextOlderThanTTL reports whether an earlier attempt can have reached its deadline. No attempt precedes the

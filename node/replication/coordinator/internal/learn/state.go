@@ -43,7 +43,7 @@ func (w *State) ReplayWrite() replay.Write {
 	ch := &w.Change
 	return replay.Write{
 		ID: ch.ID, Token: ch.ClientContext, Value: ch.Value, Keyed: ch.IdempotencyKey != "", Flags: ch.Flags | w.OrderFlag(),
-		RefuseIfGone: ch.RefuseIfGone, MarkIfGone: ch.MarkIfGone, ForgottenMs: ch.ForgottenMs,
+		RefuseIfGone: ch.RefuseIfGone, MarkIfGone: ch.MarkIfGone, RefuseIfExpired: ch.RefuseIfExpired, ForgottenMs: ch.ForgottenMs,
 		DefaultExpiresMs: w.defaultDeadline(),
 	}
 }

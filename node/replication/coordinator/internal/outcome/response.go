@@ -166,7 +166,7 @@ func (b *Builder) rulesOutEarlierAttempts(w *learn.State, refusal problem.Code) 
 		return w.Keyed && classify.NeedsVote(&w.Plan, w.Kind)
 	case refusal == problem.StaleContext:
 		// A browser repeats a request unnoticed if its node fails. The lookup can miss an attempt on that node.
-		return w.Keyed && w.RefuseIfGone && !slices.ContainsFunc(w.Plan.Primaries(), b.Peers.Unreachable)
+		return w.Keyed && (w.RefuseIfGone || w.RefuseIfExpired) && !slices.ContainsFunc(w.Plan.Primaries(), b.Peers.Unreachable)
 	}
 	return false
 }

@@ -195,7 +195,7 @@ func (g *commitGroup) checkEntry(e *Entry, o causal.Object, resp view.Response) 
 	if err := view.CheckConditions(g.p, e.Write, o, resp); err != nil || !e.IfUnchanged {
 		return err
 	}
-	return g.qs.checkUnchanged(&g.p, &e.ClientContext, o, resp)
+	return g.qs.checkUnchanged(&g.p, &e.ClientContext, !e.Value.Deleted, o, resp)
 }
 
 // propose has the group's new versions decided and stored, and answers all its entries. It reports whether
@@ -245,7 +245,7 @@ func (g *commitGroup) answerRefused(final bool) {
 }
 
 // checkUnchanged checks the condition of a context on o, of which a read shows resp.
-func (qs *Queues) checkUnchanged(p *plan.Request, t *causal.Token, o causal.Object, resp view.Response) error {
+func (qs *Queues) checkUnchanged(p *plan.Request, t *causal.Token, isPut bool, o causal.Object, resp view.Response) error {
 	if p.Policy.Conflict == config.PolicyLWW {
 		o = o.Last() // a write that has lost is no change
 	}
@@ -256,11 +256,12 @@ func (qs *Queues) checkUnchanged(p *plan.Request, t *causal.Token, o causal.Obje
 		v := &o.Versions[i]
 		isSeen := t.Seen.Covers(causal.Object{Versions: o.Versions[i : i+1]})
 		isLeftOver := hasReadNothing && !resp.Found() && v.TimeMs < collectedBeforeMs
-		// A purge keeps the dots of the versions that it erases.
-		if (!isSeen && !isLeftOver) || (v.Purged() && !hasReadNothing) {
+		// A purge and an expiry keep the dots of the versions that they erase. A delete undoes no expiry.
+		isErased := v.Purged() || (isPut && v.Expired && !p.Keyspace.KeepStaleWrites)
+		if (!isSeen && !isLeftOver) || (isErased && !hasReadNothing) {
 			return &problem.Error{
 				Code: problem.StaleContext,
-				Detail: "the key has changed since this context was issued, and the write would undo that; read the key again, " +
+				Detail: "the key has changed or expired since this context was issued, and the write would undo that; read the key again, " +
 					"or overwrite it: send no context, or a PUT with X-Dynamo-Replace: true",
 			}
 		}
