@@ -204,12 +204,14 @@ function decode(value) {
 }
 
 /**
+ * A save renews the whole maxAge, also before express-session has touched the cookie. With the time that is left, its
+ * deadline could be a little earlier than the one that it has read, and would then undo a parallel "remember me".
  * The result is positive, because a TTL of 0 means "never expires", and nodes refuse a negative one.
  * @type {(data: SessionData) => number}
  */
 function lifetimeMs({ cookie }) {
   if (!cookie?.expires) return DEFAULT_LIFETIME_MS;
-  return Math.max(new Date(cookie.expires).getTime() - Date.now(), 1);
+  return Math.max(new Date(cookie.expires).getTime() - Date.now(), cookie.originalMaxAge ?? 0, 1);
 }
 
 /** @type {(error: DynamoError) => undefined} */

@@ -329,6 +329,32 @@ test('a visit renews an aged session, and keeps a parallel change', async () => 
   assert.deepEqual(await browser.visit(), { user: 'bob' });
 });
 
+test('a parallel save does not undo "remember me"', async () => {
+  const MONTH_MS = 720 * HOUR_MS;
+  const rememberMe = (data) => {
+    data.cookie.maxAge = MONTH_MS;
+    return call(data, 'save');
+  };
+  const saveAtEnd = set({ theme: 'dark' });
+  // The cookie of an early save still has the time at which the session that it has read expires.
+  const saveEarly = (data) => call(Object.assign(data, { theme: 'dark' }), 'save');
+  for (const save of [saveAtEnd, saveEarly, saveEarly, saveEarly, saveEarly]) {
+    const browser = await Browser.login();
+    const endSave = await browser.begin(save);
+    await browser.visit(rememberMe);
+    await endSave();
+    assert.ok((await browser.leftMs()) > 0.9 * MONTH_MS);
+    await browser.visit(async (data) => {
+      await call(Object.assign(data, { seen: 1 }), 'save');
+      data.isRemembered = (await browser.leftMs()) > 0.9 * MONTH_MS;
+    });
+    assert.deepEqual(await browser.visit(), { user: 'ann', theme: 'dark', seen: 1, isRemembered: true });
+
+    await browser.visit((data) => Object.assign(data.cookie, { maxAge: HOUR_MS }));
+    assert.ok((await browser.leftMs()) < 2 * HOUR_MS);
+  }
+});
+
 test('in a network partition, the larger side works and the smaller one gets 503', async () => {
   const smaller = await startServer({ endpoints: endpoints.slice(2), retryTimeoutMs: 0, timeoutMs: 60_000 });
   const save = (data) => call(Object.assign(data, { theme: 'dark' }), 'save');
