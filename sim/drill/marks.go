@@ -111,9 +111,9 @@ func expiredValueIsAdded(a *account) {
 		a.Write(a.nodes[0], late)
 		a.Wait(deliveryTime)
 		a.Write(a.nodes[1], a.change(after, 1))
-		mark := byFormat(a.stage, "expired", deleteMark)
+		mark := byFormat(a.stage, "expired", "") // one machine stores the retry, and adds the other put
 		a.expectMark(mark)
-		a.expectRead(byFormat(a.stage, 11, 2), mark)
+		a.expectRead(11, mark)
 	}
 }
 

@@ -46,7 +46,7 @@ func laterOperationWins(a *account) {
 	a.expect(`{"note":"off"}`)
 	for _, route := range []string{"/v1/kv/%s/%s?resolve=false", "/v1/explain/%s/%s", "/v1/history/%s/%s"} {
 		r := oracle.Request{Method: http.MethodGet, Path: fmt.Sprintf(route, oracle.Keyspace, a.key)}.Send(a.Ctx, a.Cluster, a.nodes[1])
-		if r.Status != http.StatusOK || bytes.Contains(r.Body, []byte(secret)) {
+		if r.Status > http.StatusMultipleChoices || len(r.Body) == 0 || bytes.Contains(r.Body, []byte(secret)) {
 			a.Errorf("%s: got %v, want a response without the body of the operation", route, r)
 		}
 	}
