@@ -111,7 +111,8 @@ func TestCoreListNamesQuickTests(t *testing.T) {
 			if !slices.Contains(existing, test) {
 				t.Errorf("%s has no %s", fields[0], test)
 			}
-			if isDrill && !strings.Contains(mutants, strconv.Quote(drill)) {
+			isQuick := strings.Contains(mutants, strconv.Quote(drill)) || strings.Contains(mutants, strconv.Quote(drill+"-format-8"))
+			if isDrill && !isQuick {
 				t.Errorf("the drill %s does not run under -short, because no mutant names it", drill)
 			}
 		}

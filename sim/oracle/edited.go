@@ -192,7 +192,8 @@ func (w *Workload) verifyEditedKey(ctx context.Context, k *editedKey, hosts []st
 			return false
 		}
 		// Without its versions, or with a broken resolver, the store cannot keep the order. The response was checked for that.
-		if hasSiblings = e.response.Status == http.StatusMultipleChoices; hasSiblings || w.opts.MayConflict() {
+		hasSiblings = e.response.Status == http.StatusMultipleChoices
+		if hasSiblings || w.opts.MayConflict() {
 			return hasSiblings
 		}
 		if err := k.Check(w.copyOf(e).Result); err != nil {

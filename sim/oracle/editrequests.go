@@ -118,7 +118,8 @@ func (c *client) setPutAttributes(k *editedKey, r *serial.Request, q *Request, s
 	case !mayKeep:
 		r.Meta = new("")
 	default:
-		if keep = append(keep, "meta"); s.Meta != "" {
+		keep = append(keep, "meta")
+		if s.Meta != "" {
 			q.Meta = map[string]string{editMeta: s.Meta}
 		}
 	}
@@ -206,7 +207,8 @@ func (c *client) correctTypo(ctx context.Context, k *editedKey) {
 // reset replaces or deletes what the client has read.
 func (c *client) reset(ctx context.Context, k *editedKey, s *editedCopy) {
 	r, q := c.newEdit(k, "delete", serial.Delete, s), Request{Method: http.MethodDelete, Context: s.context}
-	switch n := r.Number; {
+	n := r.Number
+	switch {
 	case c.chance(0.5):
 		r.Kind, r.Label = serial.Replacement, fmt.Sprintf("c%d replace", c.id)
 		r.Value = serial.Document{Count: 100 * n, Items: []int{n}, Marks: map[int]int{n: 1}, Note: n, Status: c.rng.IntN(statuses + 1)}

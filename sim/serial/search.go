@@ -139,7 +139,8 @@ func (s *search) limit(p position) (limit time.Time, isComplete bool) {
 				end = later(end, e.at.to)
 			}
 		}
-		if isComplete = false; end.Before(limit) {
+		isComplete = false
+		if end.Before(limit) {
 			limit = end
 		}
 	}

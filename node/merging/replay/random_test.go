@@ -37,7 +37,8 @@ func TestRandomHistories(t *testing.T) {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
 				r := randomRun{testCluster: newCluster(t), rand: rand.New(rand.NewPCG(seed, 1)), counterOf: map[causal.WriteID]int{}, counterAt: map[causal.Dot]int{}}
 				r.options.Checkpoints, r.options.KeepStale, r.lossy = config.checkpoints, config.keep, config.loseLog
-				if r.expiry = config.expiry; r.expiry {
+				r.expiry = config.expiry
+				if r.expiry {
 					r.atFormat8() // TestRandomRequests has the deadlines of format 9
 				}
 				if config.dependent { // no merge then equals a written value, so forks are combined in steps

@@ -70,7 +70,8 @@ func TestOperationFailsWhenItRunsAgain(t *testing.T) {
 				})))
 			}
 			c.heal()
-			if _, err := c.tryRead(0); !test.isMerged {
+			_, err := c.tryRead(0)
+			if !test.isMerged {
 				wantError(t, err, test.failure)
 				return
 			}
@@ -329,7 +330,8 @@ func (r *machineRun) sendRequest(node int, request *sentRequest) {
 	request.timeMs = r.tick()
 	before := r.objects[node].Context
 	var err error
-	switch w := request.write; request.kind {
+	w := request.write
+	switch request.kind {
 	case "operation":
 		op := incrementOperation(fmt.Sprint("op", request.number), request.number)
 		op.Flags, op.Request = flags, &causal.Request{Value: own}
@@ -337,7 +339,8 @@ func (r *machineRun) sendRequest(node int, request *sentRequest) {
 	case "delete-all":
 		r.deleteAll(node)
 	default:
-		if w.Value.TimeMs = request.timeMs; request.kind != "delete" {
+		w.Value.TimeMs = request.timeMs
+		if request.kind != "delete" {
 			current := stateAt(State{Value: r.current(node)}, r.nowMs()).Value // a coordinator copies what the put keeps
 			current.Deleted = current.Deleted || w.Token.Kind == causal.TokenNothing
 			w.Flags, w.Value = w.Flags|flags, WithAttributes(w.Value, current, own, flags)

@@ -52,4 +52,5 @@ func (h *History) RecoverValue(seen causal.Dots) (causal.Value, error) {
 	return base, nil
 }
 
+// IsMarker reports whether v is an expiry marker.
 func IsMarker(v Version) bool { return v.Expired }

@@ -57,11 +57,20 @@ type Log interface {
 // EmptyLog is the log of a Replayer that has only the object.
 type EmptyLog struct{}
 
+// Summaries finds none.
 func (EmptyLog) Summaries(causal.Dots) []causal.Summary { return nil }
-func (EmptyLog) Versions(causal.Dots) []causal.Version  { return nil }
-func (EmptyLog) Incomplete() bool                       { return false }
-func (EmptyLog) Reachable(causal.Actor) bool            { return true }
-func (EmptyLog) RetryWindow() time.Duration             { return math.MaxInt64 }
+
+// Versions finds none.
+func (EmptyLog) Versions(causal.Dots) []causal.Version { return nil }
+
+// Incomplete is false, because no node is asked.
+func (EmptyLog) Incomplete() bool { return false }
+
+// Reachable is true for every actor.
+func (EmptyLog) Reachable(causal.Actor) bool { return true }
+
+// RetryWindow has no end.
+func (EmptyLog) RetryWindow() time.Duration { return math.MaxInt64 }
 
 // Version pairs a causal.Version with the set of dots that it has seen, including its own.
 type Version struct {
@@ -69,6 +78,7 @@ type Version struct {
 	Seen causal.Dots
 }
 
+// NewVersion returns v with its history, or with only its label if it has none.
 func NewVersion(v *causal.Version) Version {
 	if v.History == nil {
 		return Version{v, v.Label}
@@ -110,6 +120,7 @@ type History struct {
 	BlindDeletes causal.Dots
 }
 
+// NewHistory returns the history of o, which asks log for the versions that o lacks.
 func NewHistory(o causal.Object, log Log) History {
 	o = o.Traced()
 	h := History{Log: log, Source: o, stored: make([]Version, 0, len(o.Versions)+len(o.Past))}
@@ -209,6 +220,7 @@ func (h *History) WithoutPruned(seen, labels causal.Dots) causal.Dots {
 	return WithoutPrunedFrom(h.All(), seen, labels)
 }
 
+// WithoutPrunedFrom is like [History.WithoutPruned], for an object with the given dots.
 func WithoutPrunedFrom(object, seen, labels causal.Dots) causal.Dots {
 	if labels.Empty() || !labels.SubsetOf(object) || seen.SubsetOf(object) {
 		return seen
@@ -216,6 +228,7 @@ func WithoutPrunedFrom(object, seen, labels causal.Dots) causal.Dots {
 	return slicesx.Filter(seen, func(r causal.Range) bool { return HasActor(object, r.Actor) })
 }
 
+// HasActor reports whether dots has one of a.
 func HasActor(dots causal.Dots, a causal.Actor) bool {
 	return slices.ContainsFunc(dots, func(r causal.Range) bool { return r.Actor == a })
 }

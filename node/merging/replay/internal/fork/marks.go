@@ -108,6 +108,7 @@ func HaveMet(sides []Version, writes causal.Dots) bool {
 	return slices.ContainsFunc(sides, func(v Version) bool { return writes.SubsetOf(v.Seen) })
 }
 
+// VersionsOf returns the stored form of each side.
 func VersionsOf(sides []Version) []causal.Version {
 	out := make([]causal.Version, len(sides))
 	for i, v := range sides {

@@ -46,6 +46,7 @@ type State struct {
 	Label causal.Dots
 }
 
+// State returns the state that v has stored.
 func (v Version) State() State { return State{v.Value, v.Seen, v.Change().ClearedMs, v.Label} }
 
 // With returns the state after v has been merged into s, giving value.
@@ -85,6 +86,7 @@ type Unfinished struct {
 	IsPrefix bool
 }
 
+// Error returns the message of ErrLong.
 func (*Unfinished) Error() string { return ErrLong.Error() }
 
 // ReleaseIfMany bounds the memory for the versions that have been added since len(r.added) was n.
@@ -95,6 +97,7 @@ func (r *Merger) ReleaseIfMany(n, limit int) {
 	}
 }
 
+// ValueBytes returns the total size of the values.
 func ValueBytes(versions []Version) (n int) {
 	for _, v := range versions {
 		n += len(v.Bytes)
@@ -120,6 +123,7 @@ func (r *Merger) Unreachable(err error) bool {
 	return errors.Is(err, ErrNoRoom) || (errors.Is(err, ErrMissing) && r.Log.Incomplete())
 }
 
+// MissingReason returns the reason to report for an error that wraps ErrHistory.
 func (r *Merger) MissingReason(err error) causal.MissingAncestor {
 	switch {
 	case errors.Is(err, ErrUntraced):
@@ -139,6 +143,7 @@ type Rejection interface {
 	RejectsInput() bool
 }
 
+// IsRejection reports whether err is a [Rejection] of the input.
 func IsRejection(err error) bool {
 	rejection, ok := errors.AsType[Rejection](err)
 	return ok && rejection.RejectsInput()

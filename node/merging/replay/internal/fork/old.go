@@ -95,6 +95,7 @@ func (h *History) StartOf(dots causal.Dots) func() uint64 {
 	}
 }
 
+// HasNoID reports whether v is from before exact merges.
 func HasNoID(v Version) bool { return !v.HasChange() }
 
 // OldAmong returns those dots that are known to be old at the time sinceMs. It returns none for the time 0.

@@ -33,6 +33,7 @@ func timeOrder(a, b Version) int {
 	return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.TimeMs, b.TimeMs), cmp.Compare(rankInTie(a), rankInTie(b)), a.Label.Compare(b.Label))
 }
 
+// IsDraft reports whether v is planned, and has no dot yet.
 func (v Version) IsDraft() bool { return v.Dot().Actor.IsZero() }
 
 // LargestFirst orders versions by descending size of history, with unknown histories last.
@@ -45,6 +46,7 @@ func CausalOrder(a, b Version) int {
 	return cmp.Or(cmp.Compare(a.size(), b.size()), CompareTimes(a, b))
 }
 
+// CompareTimes orders versions by their times, and then by their labels.
 func CompareTimes(a, b Version) int {
 	return cmp.Or(cmp.Compare(a.TimeMs, b.TimeMs), a.Label.Compare(b.Label))
 }
@@ -70,6 +72,7 @@ func SortByTime(writes []Version) {
 	slices.SortStableFunc(writes, func(a, b Version) int { return cmp.Compare(times[a.Version], times[b.Version]) })
 }
 
+// IsInTimeOrder reports whether v has storage format 8 or later, and is no redo.
 func (v Version) IsInTimeOrder() bool { return v.Change().Flags.Has(causal.InTimeOrder) }
 
 // InTurn is like asNewer if w has the flag for time order, and otherwise only calls merge.

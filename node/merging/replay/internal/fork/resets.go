@@ -13,6 +13,7 @@ import (
 // counts. Otherwise a value and its ancestor could rest on different winners, and a three-way merge would take that
 // difference for a change.
 
+// IsReset is [IsReset] for a version.
 func (v Version) IsReset() bool {
 	return IsReset(causal.Summary{Deleted: v.Deleted, Flags: v.Change().Flags})
 }
@@ -28,6 +29,7 @@ func (v Version) Clears() bool {
 	return v.IsRequest() && v.Deleted && !v.Expired && v.Change().Flags.Has(causal.DeletesAll)
 }
 
+// DeletesAll reports whether s is a delete without a context.
 func DeletesAll(s causal.Summary) bool { return s.Deleted && s.Flags.Has(causal.DeletesAll) }
 
 // NoteDelete records a write if it is a delete without a context.
