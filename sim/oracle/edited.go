@@ -76,6 +76,10 @@ func (w *Workload) runEditedKeys(ctx context.Context, team int) {
 			users[0].correctTypo(ctx, k)
 			continue
 		}
+		if k.restates && users[0].chance(0.4) {
+			users[0].restateInTurn(ctx, k)
+			continue
+		}
 		// Later requests overwrite the result of a fork, so short lives find more.
 		steps := 1 + users[0].rng.IntN(editorSteps)
 		var wg sync.WaitGroup

@@ -282,6 +282,15 @@ func (c *client) restate(ctx context.Context, k *editedKey) {
 	c.sendOperation(ctx, k, r, basis{key: k.name})
 }
 
+// restateInTurn sends only such operations, one after the other, so that nothing hides the order of a fork.
+func (c *client) restateInTurn(ctx context.Context, k *editedKey) {
+	const count = 10
+	k.editMix = editMix{restates: true}
+	for i := 0; i < count && c.sleep(ctx, c.w.sharedThink()/8); i++ {
+		c.restate(ctx, k)
+	}
+}
+
 // editOffline acts as a device, which sends its edits late and in their order, and only to a majority.
 func (c *client) editOffline(ctx context.Context, k *editedKey) {
 	b := basis{key: k.name, needsMajority: true}
