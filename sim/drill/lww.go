@@ -4,7 +4,9 @@ import (
 	"net/http"
 	"path"
 	"strings"
+	"time"
 
+	"dynamo/node/schema"
 	"dynamo/sim"
 	"dynamo/sim/history"
 	"dynamo/sim/oracle"
@@ -18,6 +20,11 @@ func lwwDrills() []Drill {
 	return []Drill{
 		lww("lww-stale-write", 5, staleWriteIsRefused, withLongContexts),
 		lww("lww-retry", 5, retryWithContextSucceeds, withLongContexts),
+		lww("lww-renewal", 5, renewalIsNoRetry, withLongContexts),
+		lww("lww-retry-across-formats", 5, retryCrossesActivation, func(o *sim.Options) {
+			withLongContexts(o)
+			o.MaxFormat = schema.Format8
+		}),
 		lww("lww-overwrite", 5, overwritesIgnoreChanges, withLongContexts),
 		lww("lww-split", 3, contextNeedsMajority, withLongContexts),
 		lww("lww-write-after-purge", 3, contextPrecedesPurge, withLongContexts),
@@ -101,6 +108,78 @@ func retryWithContextSucceeds(c *counter) {
 	c.put(0, "", 9)
 	c.send(3, deletion, http.StatusNoContent)
 	c.get(0, 9)
+}
+
+// sendRetry expects that each node takes q for a retry.
+func (c *counter) sendRetry(q oracle.Request) {
+	for via := range c.nodes {
+		if !c.send(via, q, http.StatusNoContent).Replayed {
+			c.Errorf("the retry of %+v via %s is not marked as one", q, c.nodes[via])
+		}
+	}
+}
+
+// renewalIsNoRetry sends a context and a body again with each other set of attributes, also after a later write.
+func renewalIsNoRetry(c *counter) {
+	draft := map[string]string{"state": "draft"}
+	attributes := []oracle.Request{
+		{},
+		{TTL: "0"},
+		{TTL: "1h"},
+		{TTL: "2h"},
+		{Meta: draft},
+		{Meta: map[string]string{"state": "published"}},
+		{TTL: "1h", Meta: draft},
+		{Keep: "ttl"},
+		{Keep: "meta"},
+	}
+	c.put(0, "", 1)
+	for i := range attributes {
+		put := putRequest(c.get(0, 1), 2)
+		with := func(a oracle.Request) oracle.Request {
+			put.TTL, put.Meta, put.Keep = a.TTL, a.Meta, a.Keep
+			return put
+		}
+		check := func() {
+			c.Wait(time.Second) // so that the same TTL gives another deadline
+			for j, other := range attributes {
+				if j != i {
+					c.sendStale(j%len(c.nodes), with(other))
+				}
+			}
+			c.sendRetry(with(attributes[i]))
+		}
+		c.send(i%len(c.nodes), with(attributes[i]), http.StatusNoContent)
+		check()
+		c.put(0, c.get(0, 2), 1)
+		check()
+	}
+
+	keyed := putRequest(c.get(0, 1), 2)
+	keyed.IdempotencyKey, keyed.TTL = "a", "1h"
+	c.send(0, keyed, http.StatusNoContent)
+	keyed.TTL = "59m"
+	c.sendRetry(keyed)
+
+	brief := putRequest(c.get(0, 2), 3)
+	brief.TTL = "5s"
+	c.send(0, brief, http.StatusNoContent)
+	c.Wait(10 * time.Second)
+	brief.TTL = "1h"
+	c.sendStale(4, brief)
+}
+
+// retryCrossesActivation repeats a put whose receipt is from before storage format 9.
+func retryCrossesActivation(c *counter) {
+	c.put(0, "", 1)
+	put := putRequest(c.get(0, 1), 2)
+	put.TTL, put.Meta = "1h", map[string]string{"state": "draft"}
+	c.send(4, put, http.StatusNoContent)
+	c.put(0, c.get(0, 2), 3)
+	c.sendRetry(put)
+	c.ActivateLatestFormat()
+	c.sendRetry(put)
+	c.get(0, 3)
 }
 
 // overwritesIgnoreChanges sends the writes whose context is no condition.

@@ -84,6 +84,9 @@ type Write struct {
 	// FirstAttemptMs is set for a late retry that may still be stored, if the key proves that it has had no attempt
 	// since that time.
 	FirstAttemptMs uint64
+	// AttributesHash, if not 0, stands for the TTL and the metadata that the client has sent. It tells a put under lww from
+	// an earlier one with the same context and body.
+	AttributesHash uint64
 	// Late marks a retry from beyond the horizon, which is refused unless an earlier attempt is found.
 	Late bool
 	// IfUnchanged makes the context a condition, as it is under lww.

@@ -92,12 +92,17 @@ func (m *Change) code(c *codec) {
 }
 
 // hasEnd reports whether any field of codeEnd is set.
-func (m *Change) hasEnd() bool { return m.MustNotGrow || m.RefuseIfExpired }
+func (m *Change) hasEnd() bool { return m.MustNotGrow || m.RefuseIfExpired || m.AttributesHash != 0 }
 
 // codeEnd codes the optional end of the message, where new fields go. Nodes of the previous release reject those, so
 // one may be set only when the storage format of its release is active.
 func (m *Change) codeEnd(c *codec) {
-	c.flags(&m.MustNotGrow, &m.RefuseIfExpired)
+	hasHash := m.AttributesHash != 0
+	c.flags(&m.MustNotGrow, &m.RefuseIfExpired, &hasHash)
+	if hasHash {
+		c.u64(&m.AttributesHash)
+		c.check(m.AttributesHash != 0, "no hash")
+	}
 	c.check(m.hasEnd(), "no flags")
 }
 

@@ -33,6 +33,7 @@ func (a *Gate) Accept(ctx context.Context, generation uint64, req kv.Write) (lea
 	w := learn.State{Ctx: ctx, Plan: p, Change: classify.Change{Write: req}}
 	w.IfUnchanged = classify.IsContextCondition(&w.Write, &w.Plan)
 	w.RefuseIfExpired = refusesIfExpired(&w.Write, &w.Plan)
+	w.AttributesHash = classify.HashAttributes(&w.Write, &w.Plan)
 	if err := a.checkShortage(&w); err != nil {
 		return learn.State{}, err
 	}

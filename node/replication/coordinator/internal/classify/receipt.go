@@ -24,6 +24,9 @@ func keyReused() error {
 
 // NewReceipt returns the receipt that the write would leave. The replica adds the dot of its version.
 func (ch Change) NewReceipt() causal.Receipt {
+	if ch.AttributesHash != 0 {
+		return causal.Receipt{ID: ch.ID, Request: ch.AttributesHash} // the id covers the body
+	}
 	r := causal.Receipt{ID: ch.ID, Request: requestHash(ch.Value)}
 	if ch.Base != nil {
 		digest := ch.Base.Digest()
@@ -50,7 +53,12 @@ func (ch *Change) FindReceipt(receipts ReceiptsByID) (r causal.Receipt, found bo
 // compareWithFirst fails unless the write is a retry of the first request with its id, which has the given hash.
 func (ch *Change) compareWithFirst(first uint64) error {
 	isRecomputed := ch.Exact && ch.Correction != nil // each attempt computes its value anew
-	if first != ch.NewReceipt().Request && !isRecomputed {
+	switch {
+	case isNamedByContext(&ch.Write):
+		if ch.hasOtherAttributes(first) {
+			return contextReused()
+		}
+	case first != ch.NewReceipt().Request && !isRecomputed:
 		return keyReused()
 	}
 	ch.isCompared = true
