@@ -109,7 +109,7 @@ func (w *write) hostOrder() []string {
 	if w.HintFor != "" {
 		return w.Plan.Fallbacks()
 	}
-	return w.Plan.Primaries()
+	return w.Plan.QueueOrder()
 }
 
 // successors returns the reachable nodes that run the key's queue when this one does not.

@@ -22,10 +22,7 @@ func (a *Gate) Accept(ctx context.Context, generation uint64, req kv.Write) (lea
 	if err != nil {
 		return learn.State{}, err
 	}
-	if req.Operation {
-		// A key has one queue for all zones, so a local quorum does not apply.
-		p.LocalR, p.LocalW = false, false
-	}
+	chooseQueue(&p, &req)
 	if err := cmp.Or(checkSize(p, req), p.CheckLocalWrite()); err != nil {
 		return learn.State{}, err
 	}
@@ -134,6 +131,7 @@ func (a *Gate) AcceptForwarded(ctx context.Context, generation uint64, m *wire.C
 		return learn.State{}, &problem.Error{Code: problem.NotReady, Detail: "the nodes disagree about the keyspace's ancestors", Retryable: true}
 	}
 	p.LocalR, p.LocalW, p.Zone = m.LocalR, m.LocalW, m.Zone
+	p.QueuesInZone = queuesInZone(&p, &m.Write)
 	w := learn.State{Ctx: ctx, Plan: p, Change: classify.Change{Write: m.Write}}
 	w.ReturnValue = !m.Brief // if the write is forwarded again, the sender may need the values
 	if _, err := a.identify(&w); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dynamo/internal/slicesx"
 	"dynamo/node/cluster"
 	"dynamo/node/cluster/keyspaces"
 	"dynamo/node/config"
@@ -37,6 +38,8 @@ type Request struct {
 	Policy conflict.Policy
 	// NowMs is the time at which the request evaluates deadlines.
 	NowMs uint64
+	// QueuesInZone means that the write goes to the queue of its zone, if it needs one; see QueueOrder.
+	QueuesInZone bool
 	// Voted is set for a conditional write that a majority of the primaries decides.
 	Voted bool
 	// Unordered leaves out the flag [causal.InTimeOrder].
@@ -71,6 +74,19 @@ func (pl *Planner) Plan(generation uint64, keyspace string, key []byte, o kv.Opt
 func (p *Request) Strict() bool {
 	readsAll := p.AskedR == kv.QuorumAll || (int(p.AskedR) == p.Keyspace.N && p.Keyspace.N > 1)
 	return !p.Sloppy || readsAll
+}
+
+// QueueOrder returns the primaries in the order in which they run the queue of a write. That is the same for all writes of
+// the key, unless each zone has a queue. The queues then make forks, which are merged in the order of their times.
+func (p *Request) QueueOrder() []string {
+	if !p.QueuesInZone {
+		return p.Primaries()
+	}
+	isInZone := func(node string) bool {
+		m, _ := p.View.Member(node)
+		return m.Zone == p.Zone
+	}
+	return append(slicesx.Filter(p.Primaries(), isInZone), slicesx.Without(p.Primaries(), isInZone)...)
 }
 
 // Durability returns when a replica may acknowledge the write. A write with a vote is always synced, because
