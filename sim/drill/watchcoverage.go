@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"dynamo/node/problem"
@@ -24,18 +25,20 @@ func (w *watcher) cutZone() string {
 func (w *watcher) streamEnds(via string, limit time.Duration, steps func()) bool {
 	ctx, cancel := context.WithTimeout(w.Ctx, limit)
 	defer cancel()
-	hasEnded := make(chan bool, 1)
+	var hasEnded bool
+	var wg sync.WaitGroup
 	readies := w.mirror.Stats().Readies
-	go func() {
+	wg.Go(func() {
 		_ = w.mirror.Follow(ctx, w.Node(via)) // only the time matters
-		hasEnded <- ctx.Err() == nil
-	}()
+		hasEnded = ctx.Err() == nil
+	})
 	w.Wait(time.Second)
 	if w.mirror.Stats().Readies == readies {
 		w.Errorf("%s has not accepted the watch", via)
 	}
 	steps()
-	return <-hasEnded
+	wg.Wait()
+	return hasEnded
 }
 
 // cutZoneRefusesWatches has a zone with one primary of each key. It takes writes, but can report none.

@@ -58,16 +58,16 @@ func (r *recorder) recordForks() {
 					r.change(f)
 				}
 			}
-			time.Sleep(passingTTL / 2)
+			letPass(passingTTL / 2)
 		}
 	}
 	changeAll(false)
 	for id, others := range map[string]string{"n1": `"n3","n4"`, "n2": `"n3","n4"`, "n3": `"n1","n2"`, "n4": `"n1","n2"`} {
 		r.await(204, id, "PUT", "/v1/debug/cut", `{"nodes":[`+others+`]}`)
 	}
-	time.Sleep(10 * time.Second) // until the sides have given up on each other
+	letPass(10 * time.Second) // until the sides have given up on each other
 	changeAll(true)
-	time.Sleep(passingTTL)
+	letPass(passingTTL)
 	r.Stop(r.IDs()...)
 	r.copyFiles()
 
@@ -189,3 +189,7 @@ func (r *recorder) request(f *fork, side int, q oracle.Request) oracle.Response 
 	q.Path = "/v1/kv/" + f.keyspace + "/" + f.name + f.query
 	return q.Send(r.t.Context(), r.client.Transport, r.client.Host([]string{"n1", "n3"}[side]))
 }
+
+// letPass spaces the requests of a recording, so that deadlines fall between them. No result depends on the exact time,
+// because the recording has what the nodes have shown.
+func letPass(d time.Duration) { <-time.After(d) }

@@ -20,7 +20,8 @@ func TestActivationOfLWWAsks(t *testing.T) {
 			if !strings.Contains(r.URL.RawQuery, c.wantQuery) {
 				t.Errorf("%s: got the query %s, want %s", c.command, r.URL.RawQuery, c.wantQuery)
 			}
-			if hasDropped = r.URL.Query().Get("siblings") == "drop"; hasDropped {
+			hasDropped = r.URL.Query().Get("siblings") == "drop"
+			if hasDropped {
 				fmt.Fprint(w, `{}`)
 				return
 			}
