@@ -215,6 +215,20 @@ func TestPatchKeepsMergedTexts(t *testing.T) {
 	}
 }
 
+// A put that creates the key is stored on two replicas, and each attempt is deleted there.
+func TestDeletesOfTwoAttempts(t *testing.T) {
+	c := newMergingCluster(t)
+	creation, survivor := c.write(c.read(0), []byte{1, 0}), c.write(c.read(2), []byte{0, 1})
+	c.mustSend(0, creation)
+	c.mustSend(1, creation)
+	c.mustSend(2, survivor)
+	for node := range 2 {
+		c.mustSend(node, c.write(c.read(node), nil))
+	}
+	c.heal()
+	c.want(0, 0, 1)
+}
+
 // TestRandomRequests compares every read with one machine, which shares no code with the replay. Request n owns counter n: a
 // change sets it to 1, and a replacement to 100.
 func TestRandomRequests(t *testing.T) {
