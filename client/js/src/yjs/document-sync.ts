@@ -24,7 +24,7 @@ const MAX_SILENCE_MS = 20000;
  * - "synced": the document is loaded, and all its edits are stored.
  * - "retrying": a request has failed and will be repeated.
  * - "refused": the cluster has refused the local edits. Those of others still arrive.
- * - "disconnected": after `disconnect`, or if the document cannot be read or was deleted.
+ * - "disconnected": after `disconnect`, or if the document cannot be read, was deleted, or reports no more edits.
  */
 export type YjsStatus = 'connecting' | 'syncing' | 'synced' | 'retrying' | 'refused' | 'disconnected';
 
@@ -89,6 +89,8 @@ export class DocumentSync {
   #inFlight?: Uint8Array;
   /** The number of local updates so far. */
   #edits = 0;
+  /** True from the start of a transaction until Yjs has reported its update. */
+  #isInTransaction = false;
   #sending = false;
   /** Ends the pause after a failed write early. */
   #pause?: AbortController;
@@ -104,6 +106,8 @@ export class DocumentSync {
     this.#mark = new StoredMark(options.keyspace, options.key);
     this.#key = new StoredKey(options.client, options.keyspace, options.key, options.recreate);
     options.doc.on('update', this.#onUpdate);
+    options.doc.on('beforeTransaction', this.#onTransaction);
+    options.doc.on('afterAllTransactions', this.#onTransactionsEnd);
     // The page may return from the browser's cache, and then the normal writes go on.
     const onPageHide = () => this.#flush().catch(() => {});
     globalThis.addEventListener?.('pagehide', onPageHide, { signal: this.#controller.signal });
@@ -113,6 +117,7 @@ export class DocumentSync {
   /** Stops reading, and sends the unsent edits once. */
   close(): void {
     if (this.#controller.signal.aborted) return;
+    if (this.#isInTransaction) this.#queue = 'unknown'; // it may have an edit that has not been reported
     this.#flush().catch((error) => this.#options.onUnsent(error));
     this.#stop();
   }
@@ -131,6 +136,8 @@ export class DocumentSync {
     this.#controller.abort();
     this.#pause?.abort();
     this.#options.doc.off('update', this.#onUpdate);
+    this.#options.doc.off('beforeTransaction', this.#onTransaction);
+    this.#options.doc.off('afterAllTransactions', this.#onTransactionsEnd);
     this.#options.onState({ status: 'disconnected', error, following: false });
   }
 
@@ -249,6 +256,25 @@ export class DocumentSync {
     if (readOnly) return undefined;
     return subtract(changes ?? changesSince(doc, this.#stored), [this.#stored, this.#mark.update]);
   }
+
+  /**
+   * If a listener of "update" throws, as y-indexeddb does when the browser has closed its database, Yjs never ends that
+   * transaction, and reports no further update. That must not look like a document whose edits are all stored.
+   */
+  readonly #onTransaction = () => {
+    if (this.#isInTransaction) return;
+    this.#isInTransaction = true;
+    queueMicrotask(() => {
+      if (!this.#isInTransaction || this.#controller.signal.aborted) return;
+      this.#queue = 'unknown';
+      this.#flush().catch(() => {}); // the error below says that edits may be unsent
+      this.#stop(new Error('Yjs reports no more edits, because a listener has thrown; load the document again'));
+    });
+  };
+
+  readonly #onTransactionsEnd = () => {
+    this.#isInTransaction = false;
+  };
 
   readonly #onUpdate = (update: Uint8Array, origin: unknown) => {
     if (origin === this.#options.origin || !this.#acceptsEdits) return;
