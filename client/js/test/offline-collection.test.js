@@ -818,3 +818,21 @@ test('the stored form has these bytes, and opens', async (t) => {
   await reconnect(await open());
   assert.deepEqual(node.value('a/0'), { n: 2 });
 });
+
+test('editLatest of two tabs at one instant shows both edits offline, in order with edit', async (t) => {
+  const { clock, node, storage, openDocument, reconnect } = setUp(t, 1);
+  await (await openDocument('a/0')).close();
+  node.isReachable = false;
+  const tabs = [await openDocument('a/0'), await openDocument('a/0', { storage: { ...storage } })];
+  await Promise.all(tabs.map((tab) => tab.editLatest(increment)));
+  await Promise.all([tabs[1].edit((value) => (value.n *= 10)), tabs[1].editLatest(increment)]);
+  await tabs[1].editLatest(() => {});
+  await assert.rejects(
+    tabs[1].editLatest(() => assert.fail('no credit')),
+    /no credit/,
+  );
+  await clock.advance(0);
+  assert.deepEqual([tabs[1].value, tabs[1].unsent], [{ n: 21 }, 4]);
+  await Promise.all(tabs.map(reconnect));
+  assert.deepEqual([node.value('a/0'), ...tabs.map(({ value }) => value)], Array(3).fill({ n: 21 }));
+});
