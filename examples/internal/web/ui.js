@@ -20,6 +20,22 @@ export function describe(error) {
   return error.status === 422 ? 'The server has refused this change.' : 'The server has a problem at the moment.';
 }
 
+/** Also matches the characters that have no width, and the blank of Braille. */
+const BLANK = /^[\p{White_Space}\p{Default_Ignorable_Code_Point}\p{Control}\u2800]*$/u;
+
+/** Keeps a form from being submitted while its field would show as blank. @param {HTMLInputElement} input */
+export function refuseBlank(input) {
+  /** @param {Event} event */
+  const check = (event) => {
+    if (!BLANK.test(input.value)) return;
+    event.preventDefault();
+    event.stopImmediatePropagation();
+    input.value = '';
+    input.reportValidity(); // the field is required
+  };
+  input.form?.addEventListener('submit', check, { capture: true });
+}
+
 /**
  * Makes a double-click count once, except on elements with the attribute data-repeats. Otherwise its second click
  * would repeat the action, or hit an element that the first has moved under the pointer.

@@ -1,9 +1,11 @@
 /** @typedef {{ name: string, quantity: number, bought: boolean }} Item */
 /** @typedef {{ additions?: Record<string, Item>, items?: Item[] }} List is described in rules.yaml */
+/** @typedef {{ action: 'add' | 'remove' | 'tick' | 'untick', name: string, ids: string[] }} Edit */
 import { Client } from 'dynamo-client';
 import { OfflineDocument } from 'dynamo-client/offline';
 import { startSession } from '../../internal/web/session.js';
-import { describe, element, ignoreSecondClicks } from '../../internal/web/ui.js';
+import { describe, element, ignoreSecondClicks, refuseBlank } from '../../internal/web/ui.js';
+import { PendingEdits } from './edits.js';
 
 const nameInput = /** @type {HTMLInputElement} */ (element('name'));
 const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
@@ -11,8 +13,6 @@ const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
 /** @type {OfflineDocument<List>} */
 let list;
 let hasSynced = false;
-/** The number of this tab's edits that the device has yet to store. */
-let storing = 0;
 let renderedRows = '';
 /** Stays in the status line until the next edit, or a click on OK. */
 let failure = '';
@@ -21,6 +21,7 @@ let notedError;
 
 navigator.serviceWorker?.register('offline.js');
 ignoreSecondClicks();
+refuseBlank(nameInput);
 const { client, user, noteError } = await startSession(saveAndForget);
 // "Work offline" uses this client, which sends nothing because it never gets a token.
 const offlineClient = new Client({ endpoints: [location.origin], token: () => Promise.reject(new Error('offline')) });
@@ -30,8 +31,9 @@ const isOffline = () => localStorage.getItem(offlineSetting) === 'true';
 const key = user ? `${user}/shopping` : 'shopping';
 /** @param {Client} through */
 const open = (through) => OfflineDocument.open(through, 'lists', key, { empty: /** @type {List} */ ({}), user });
-/** Runs `f` when the earlier edits of all tabs are on the device. @param {() => Promise<void>} f */
-const inTurn = (f) => navigator.locks.request(`edit:${key}`, f);
+/** With `edit`, only one of two additions that two tabs make at once would show offline. @param {Edit} edit */
+const store = (edit) => list.editLatest((value) => apply(value, edit));
+const pending = new PendingEdits(user ?? '', store, render);
 
 async function openList() {
   const opened = await open(isOffline() ? offlineClient : client);
@@ -50,38 +52,35 @@ function showSynced() {
 
 async function saveAndForget() {
   localStorage.removeItem(offlineSetting);
-  await inTurn(openList);
+  await pending.whenStored();
+  await openList();
   if (list.unsent > 0) await list.whenSynced();
   if (list.refused.length > 0) throw list.refused[0].error;
   await list.forget();
 }
 
-/**
- * Only the server can merge edits that two tabs make at the same instant, and until then just one of them shows. So
- * the tabs take turns, and each edit starts from the list that the device has stored.
- * @param {(value: List) => void} change
- */
-function edit(change) {
+/** Shows an edit at once, and stores it. @param {Edit} edit */
+function submit(edit) {
   failure = '';
-  storing++;
+  try {
+    pending.add(edit);
+  } catch (error) {
+    failure = describe(error);
+  }
   render();
-  const store = async () => {
-    const stored = await open(offlineClient);
-    await stored.edit(change).finally(() => stored.close());
-  };
-  inTurn(store)
-    .catch(showFailure)
-    .then(() => {
-      storing--;
-      render();
-    });
 }
 
 /** @param {unknown} error */
 function showFailure(error) {
-  // An edit also fails while too many refused ones wait.
-  failure = list?.refused.length ? 'This edit was not saved. Please click OK, and try again.' : describe(error);
+  failure = describe(error);
   element('status').textContent = failure;
+}
+
+/** Returns the status while this tab has edits that the list lacks, or else the empty text. */
+function pendingStatus() {
+  if (!pending.error) return pending.own.length > 0 ? 'Saving' : '';
+  // An edit also fails while too many refused ones wait.
+  return list.refused.length > 0 ? 'Your last edits are not saved. Please click OK.' : describe(pending.error);
 }
 
 /** An entry that one device has removed and another has ticked remains with the quantity 0. @param {List} value */
@@ -89,29 +88,35 @@ function entriesOf({ items = [], additions = {} }) {
   return [...items, ...Object.values(additions)].filter(({ quantity }) => quantity > 0);
 }
 
+/** Applying an edit twice changes nothing more. @param {List} value @param {Edit} edit */
+function apply(value, { action, name, ids }) {
+  if (action === 'add') {
+    value.additions = { [ids[0]]: { name, quantity: 1, bought: false }, ...value.additions };
+  } else if (action === 'remove') {
+    for (const id of ids) delete value.additions?.[id];
+    if (value.items) value.items = value.items.filter((item) => item.name !== name);
+  } else {
+    const entries = [...(value.items ?? []), ...ids.flatMap((id) => value.additions?.[id] ?? [])];
+    for (const item of entries) if (item.name === name) item.bought = action === 'tick';
+  }
+}
+
+/** Returns the list with this tab's edits that it lacks so far. */
+function shownList() {
+  const value = structuredClone(list.value);
+  for (const edit of pending.own) apply(value, edit);
+  return value;
+}
+
 /** Each addition has an id of its own, so a device can remove only those that it has seen. @param {string} name */
 function add(name) {
-  edit((value) => {
-    value.additions = { ...value.additions, [crypto.randomUUID()]: { name, quantity: 1, bought: false } };
-  });
+  submit({ action: 'add', name, ids: [crypto.randomUUID()] });
 }
 
-/** @param {string} name */
-function remove(name) {
-  edit((value) => {
-    const kept = Object.entries(value.additions ?? {}).filter(([, item]) => item.name !== name);
-    value.additions = Object.fromEntries(kept);
-    if (value.items) value.items = value.items.filter((item) => item.name !== name);
-  });
-}
-
-/** @param {string} name @param {boolean} bought */
-function setBought(name, bought) {
-  edit((value) => {
-    for (const item of entriesOf(value)) {
-      if (item.name === name) item.bought = bought;
-    }
-  });
+/** @param {Edit['action']} action @param {string} name */
+function changeRow(action, name) {
+  const additions = Object.entries(shownList().additions ?? {});
+  submit({ action, name, ids: additions.flatMap(([id, item]) => (item.name === name ? id : [])) });
 }
 
 /** Adds up the entries of each name. @param {List} value @returns {Item[]} */
@@ -137,7 +142,7 @@ function row({ name, quantity, bought }) {
     type: 'checkbox',
     checked: bought,
   });
-  box.onchange = () => setBought(name, box.checked);
+  box.onchange = () => changeRow(box.checked ? 'tick' : 'untick', name);
   const label = document.createElement('label');
   label.append(box, ` ${quantity} ${name}`);
   const more = button('+', `More ${name}`, () => add(name));
@@ -146,25 +151,25 @@ function row({ name, quantity, bought }) {
   li.append(
     label,
     more,
-    button('×', `Remove ${name}`, () => remove(name)),
+    button('×', `Remove ${name}`, () => changeRow('remove', name)),
   );
   return li;
 }
 
 function render() {
   if (!list) return; // it could not be opened
-  const { value, unsent, error, refused } = list;
+  const { unsent, error, refused } = list;
   if (error !== notedError) noteError(error);
   notedError = error;
   const status = isOffline() ? 'Offline' : error ? 'Retrying' : unsent > 0 || !hasSynced ? 'Syncing' : 'Up to date';
   const count = unsent > 0 ? `, ${unsent} unsent` : '';
   const reason = status === 'Retrying' ? `. ${describe(error)}` : '';
-  element('status').textContent = failure || (storing > 0 ? 'Saving' : status + count + reason);
+  element('status').textContent = failure || pendingStatus() || status + count + reason;
   element('status').title = String(error ?? '');
   element('refused').hidden = refused.length === 0;
   offlineInput.checked = isOffline();
 
-  const items = totals(value);
+  const items = totals(shownList());
   if (JSON.stringify(items) === renderedRows) return;
   renderedRows = JSON.stringify(items);
   const focused = document.activeElement?.id;
@@ -174,8 +179,7 @@ function render() {
 
 element('add').onsubmit = (event) => {
   event.preventDefault();
-  const name = nameInput.value.trim().replace(/\s+/g, ' ').normalize().toLowerCase();
-  if (name) add(name);
+  add(nameInput.value.trim().replace(/\s+/g, ' ').normalize().toLowerCase());
   nameInput.value = '';
 };
 element('dismiss').onclick = () => {
@@ -189,4 +193,5 @@ offlineInput.onchange = () => {
 };
 window.addEventListener('storage', (event) => event.key === offlineSetting && openList().catch(showFailure));
 await openList().catch(showFailure);
+await pending.flush(); // the edits from before a reload
 element('app').hidden = false;
