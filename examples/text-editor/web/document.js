@@ -2,9 +2,9 @@
 /** @import { Session } from '../../internal/web/session.js' */
 import { DynamoError } from 'dynamo-client';
 import { YjsProvider } from 'dynamo-client/yjs';
-import { fetchUpdates, IndexeddbPersistence } from 'y-indexeddb';
 import * as Y from 'yjs';
 import { KEYSPACE } from './library.js';
+import { isFromLocalCopy, LocalCopy } from './local-copy.js';
 
 /** Returns the keys of the documents that have unsent edits in this browser. @param {string} user */
 export function unsentKeys(user) {
@@ -42,7 +42,7 @@ export class SyncedDocument {
     this.key = key;
     this.#mark = unsentMark(user, key);
     this.#onChange = () => this.doc.isDestroyed || onChange();
-    this.#localCopy = new IndexeddbPersistence(`${user}:${key}`, this.doc);
+    this.#localCopy = new LocalCopy(`${user}:${key}`, this.doc);
     this.provider = new YjsProvider(client, KEYSPACE, key, this.doc, {
       ...options,
       connect: false,
@@ -52,12 +52,12 @@ export class SyncedDocument {
       },
     });
     this.doc.on('update', (_update, origin) => {
-      const isEdit = origin !== this.provider && origin !== this.#localCopy;
+      const isEdit = origin !== this.provider && !isFromLocalCopy(origin);
       if (isEdit && !options.readOnly) localStorage.setItem(this.#mark, crypto.randomUUID());
       queueMicrotask(this.#onChange);
     });
     // Only after the local copy has loaded does the status "synced" cover the edits in it.
-    this.#loading = this.#localCopy.whenSynced.then(() => {
+    this.#loading = this.#localCopy.whenLoaded.then(() => {
       this.isLoaded = true;
       if (!this.isOffline) this.provider.connect();
       this.#onChange();
@@ -66,6 +66,12 @@ export class SyncedDocument {
 
   get isDeleted() {
     return this.provider.error instanceof DynamoError && this.provider.error.code === 'not_found';
+  }
+
+  /** True if an exception has stopped the document's events, as when local storage is full. */
+  get isBroken() {
+    const { status, error } = this.provider;
+    return status === 'disconnected' && error !== undefined && !(error instanceof DynamoError);
   }
 
   /** True from an edit until the cluster has it. */
@@ -91,7 +97,7 @@ export class SyncedDocument {
   async save() {
     if (!this.isUnsent) return;
     await this.#loading;
-    await fetchUpdates(this.#localCopy);
+    await this.#localCopy.fetch();
     this.setOffline(false);
     await this.provider.whenSynced();
   }
@@ -106,7 +112,7 @@ export class SyncedDocument {
     await this.provider.client.delete(KEYSPACE, this.key);
     this.provider.destroy();
     localStorage.removeItem(this.#mark);
-    await this.#localCopy.clearData();
+    await this.#localCopy.delete();
   }
 
   /** Sends what other tabs have written to the local copy, and removes the mark if nothing is unsent. */
@@ -115,7 +121,7 @@ export class SyncedDocument {
     const mark = localStorage.getItem(this.#mark);
     const isSaved = () => this.provider.status === 'synced';
     if (!mark || !isSaved()) return;
-    await fetchUpdates(this.#localCopy);
+    await this.#localCopy.fetch();
     if (isSaved() && localStorage.getItem(this.#mark) === mark) localStorage.removeItem(this.#mark);
     this.#onChange();
   }

@@ -1,6 +1,6 @@
 import { DynamoError } from 'dynamo-client';
 import { startSession } from '../../internal/web/session.js';
-import { describe, element, ignoreSecondClicks } from '../../internal/web/ui.js';
+import { describe, element, ignoreSecondClicks, refuseBlank } from '../../internal/web/ui.js';
 import { OpenDocument } from './editor.js';
 import { Library, titleOf } from './library.js';
 import { Outbox } from './outbox.js';
@@ -19,7 +19,11 @@ let current;
 
 navigator.serviceWorker?.register('offline.js');
 ignoreSecondClicks();
-const session = await startSession(() => outbox.save(current?.synced));
+refuseBlank(titleInput);
+const session = await startSession(() => {
+  current?.finishWord();
+  return outbox.save(current?.synced);
+});
 const user = session.user ?? 'guest';
 const library = new Library(session.client, user);
 const outbox = new Outbox(session, user, renderOutbox);
@@ -134,7 +138,7 @@ element('create').onsubmit = (event) => {
   event.preventDefault();
   createButton.disabled = true; // which also stops the key Enter
   change(async () => {
-    const key = await library.create(folderInput.value, titleInput.value.trim() || 'Untitled').finally(() => {
+    const key = await library.create(folderInput.value, titleInput.value.trim()).finally(() => {
       createButton.disabled = false;
     });
     titleInput.value = '';

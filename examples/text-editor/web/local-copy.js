@@ -1,0 +1,62 @@
+/** @import { Doc } from 'yjs' */
+import { fetchUpdates, IndexeddbPersistence } from 'y-indexeddb';
+
+/** Reports whether an update with this origin comes from IndexedDB. @param {unknown} origin */
+export const isFromLocalCopy = (origin) => origin instanceof IndexeddbPersistence;
+
+/**
+ * Keeps a Y.Doc in IndexedDB. A browser closes the connection when its user clears the site's data, and Safari also in
+ * the background. y-indexeddb then throws in its listener, after which Yjs reports no more edits to anybody. So this
+ * class catches that, and opens a new connection, which stores the whole document.
+ */
+export class LocalCopy {
+  #name;
+  #doc;
+  #persistence;
+
+  /** @param {string} name @param {Doc} doc */
+  constructor(name, doc) {
+    this.#name = name;
+    this.#doc = doc;
+    this.#persistence = this.#open();
+    this.whenLoaded = this.#persistence.whenSynced;
+  }
+
+  /** Adds to the document what other tabs have stored. */
+  async fetch() {
+    const persistence = await this.#persistence.whenSynced;
+    try {
+      await fetchUpdates(persistence);
+    } catch {
+      if (this.#replace(persistence)) await this.#persistence.whenSynced;
+    }
+  }
+
+  delete() {
+    return this.#persistence.clearData();
+  }
+
+  #open() {
+    const persistence = new IndexeddbPersistence(this.#name, this.#doc);
+    const store = persistence._storeUpdate;
+    persistence._storeUpdate = (update, origin) => {
+      try {
+        store(update, origin);
+      } catch {
+        this.#replace(persistence);
+      }
+    };
+    this.#doc.off('update', store);
+    this.#doc.on('update', persistence._storeUpdate);
+    return persistence;
+  }
+
+  /** Reports whether the copy is still in use. @param {IndexeddbPersistence} failed */
+  #replace(failed) {
+    if (!failed._destroyed) {
+      failed.destroy();
+      this.#persistence = this.#open();
+    }
+    return !this.#persistence._destroyed;
+  }
+}
