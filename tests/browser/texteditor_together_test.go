@@ -142,8 +142,9 @@ func (s *editorSuite) testHeadingAndList(t *testing.T) {
 	}
 }
 
-// Editors that have the same updates show the same text and formats.
-func (s *editorSuite) testRandomEdits(t *testing.T) {
+// openBareEditors returns a tab with the functions of testdata/quill.mjs.
+func (s *editorSuite) openBareEditors(t *testing.T) *tab {
+	t.Helper()
 	esbuild := exec.Command("node_modules/.bin/esbuild", "../tests/browser/testdata/quill.mjs", "--bundle",
 		"--alias:yjs=yjs", "--alias:quill=quill", "--alias:y-protocols=y-protocols")
 	esbuild.Dir = root + "/examples"
@@ -151,6 +152,12 @@ func (s *editorSuite) testRandomEdits(t *testing.T) {
 	assert.OK(t, err)
 	p := open(t, s.browser, "about:blank")
 	runScript(p, string(script))
+	return p
+}
+
+// Editors that have the same updates show the same text and formats.
+func (s *editorSuite) testRandomEdits(t *testing.T) {
+	p := s.openBareEditors(t)
 	for seed := range 40 {
 		if got := call[string](p, `editAtRandom`, seed); got != "" {
 			t.Errorf("seed %d: the stored text and the editors differ:\n%s", seed, got)
@@ -365,4 +372,6 @@ func (s *editorSuite) testRecipe(t *testing.T) {
 	composeBeside(laptop, phone)
 	shows(laptop, "Dear Bob:日!")
 	shows(phone, "Dear Bob:日!")
+	compose(laptop, "Monday")
+	laptop.waitForText("typing")
 }
