@@ -29,7 +29,7 @@ func TestSiblingsSurviveOtherPartitionCount(t *testing.T) {
 			t.Error("the versions have other dots")
 		}
 		want, _ := f.Node("n1").Keyspaces().Keyspace("ks")
-		want.N, want.W, want.LastBackup = 2, 2, time.Time{}
+		want.N, want.W, want.WriteCopies, want.LastBackup = 2, 2, 2, time.Time{}
 		if got, _ := other.Node("n2").Keyspaces().Keyspace("ks"); got != want {
 			t.Errorf("options %+v, want %+v", got, want)
 		}
