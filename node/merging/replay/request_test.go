@@ -244,14 +244,27 @@ func TestRandomRequests(t *testing.T) {
 					calls := 0
 					r.options.Pause = func() bool { calls++; return calls%config.pauseEvery == 0 }
 				}
-				for range 150 {
-					r.step(config.joins)
-				}
-				r.heal()
-				r.checkedRead(0)
+				r.play(config.joins)
 			})
 		}
 	}
+}
+
+// Each of these seeds has a reset that once removed too much, or too little.
+func TestRareResets(t *testing.T) {
+	for _, seed := range []uint64{102293509, 2597115149} {
+		r := machineRun{testCluster: newMergingCluster(t), rand: rand.New(rand.NewPCG(seed, 9)), requestAt: map[causal.Dot]*sentRequest{}}
+		r.options.MaxSiblings, r.options.DeferWrites = 16, true
+		r.play(25)
+	}
+}
+
+func (r *machineRun) play(joins int) {
+	for range 150 {
+		r.step(joins)
+	}
+	r.heal()
+	r.checkedRead(0)
 }
 
 type sentRequest struct {
