@@ -161,6 +161,8 @@ func TestDivergedVersionsConverge(t *testing.T) {
 	simulate(t, o, func(t *testing.T, h *Harness) {
 		v2, err := os.ReadFile("../plugins/wasm/lww.wasm")
 		assert.OK(t, err)
+		// The built-in lww needs all members for its activation. An empty custom section makes it a user's module.
+		v2 = append(v2, 0, 2, 1, 'x')
 		cart := func(sku string, n int) string { return fmt.Sprintf(`{"items":{%q:%d}}`, sku, n) }
 		one := coordinator.Options{R: 1, W: 1}
 		keys := []string{"a", "b", "c"}

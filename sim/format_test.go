@@ -27,8 +27,8 @@ func TestNewClusterNeedsNoOtherMemberForAncestors(t *testing.T) {
 		h.Cut([]string{"n1", "n2"}, []string{"n3"})
 		for _, id := range []string{"n1", "n2", "n3"} {
 			h.StartWithoutOthers(id)
-			if f := h.Node(id).Cluster().Info().Format; f.Available != 7 {
-				t.Errorf("%s: got format %+v, want 7 available", id, f)
+			if f := h.Node(id).Cluster().Info().Format; f.Available != schema.LowestFormat {
+				t.Errorf("%s: got format %+v, want %d available", id, f, schema.LowestFormat)
 			}
 			for _, ks := range []string{"explicit", "auto"} {
 				one := coordinator.Options{R: 1, W: 1}
