@@ -18,6 +18,12 @@ func (p Policy) Visible(o causal.Object, nowMs uint64) causal.Object {
 	return o
 }
 
+// Shown is like Visible, for a caller that plans no write. It has markers also if o has expired as a whole, unless only a merge
+// can tell that.
+func (p Policy) Shown(o causal.Object, nowMs uint64) causal.Object {
+	return p.Visible(o, nowMs).Expire(nowMs)
+}
+
 // WithoutMarkers returns o without its expiry markers and the versions that they hide.
 func (p Policy) WithoutMarkers(o causal.Object) causal.Object {
 	return p.Visible(o, 0).WithoutMarkers()

@@ -73,7 +73,7 @@ func (r *Reading) Primaries() []string { return r.p.Primaries() }
 func (r *Reading) NowMs() uint64 { return r.p.NowMs }
 
 // Visible returns o with markers in place of the values that have expired by NowMs.
-func (r *Reading) Visible(o causal.Object) causal.Object { return r.p.Visible(o) }
+func (r *Reading) Visible(o causal.Object) causal.Object { return r.p.Shown(o) }
 
 // Peers calls other nodes on behalf of a request, and tells the failure detector about the results.
 type Peers interface {
@@ -167,6 +167,9 @@ func (r *Reading) Merge(ctx context.Context, o causal.Object) (conflict.Result, 
 	if res.Long {
 		c.viewer.StartCheckpoint(p, o)
 	}
+	if res.Kind == conflict.Single && p.HasExpired(res.Value) {
+		res.Kind = conflict.Deleted
+	}
 	return res, nil
 }
 
@@ -182,7 +185,7 @@ type Diagnosis struct {
 // Diagnose tries to merge the siblings of o, which Read has returned. It notes a failure; see unmerged.go.
 func (r *Reading) Diagnose(ctx context.Context, o causal.Object) Diagnosis {
 	c, p := r.c, r.p
-	o = p.Visible(o).WithoutMarkers()
+	o = p.Shown(o).WithoutMarkers()
 	p.Policy.Brief = c.viewer.StoresCheckpoints(p)
 	res := c.settings.Merger.Merge(ctx, conflict.PathConflicts, p.Policy, p.Target.Key, o)
 	d := Diagnosis{Count: res.Count, Merged: res.Merged, Since: view.ConflictBegan(o)}

@@ -53,7 +53,7 @@ func (c *Coordinator) ReadSnapshot(ctx context.Context, req ReadRequest) (*Snaps
 	log := c.replicas.NewLog(ctx, &p.Plan)
 	log.Memory = req.Memory
 	return &Snapshot{
-		Object: p.Visible(f.Object), NowMs: p.NowMs, Policy: p.Policy, Log: log,
+		Object: p.Shown(f.Object), NowMs: p.NowMs, Policy: p.Policy, Log: log,
 		c: c, p: p, request: req, stored: f.Object, partial: f.Partial,
 	}, nil
 }
@@ -84,7 +84,7 @@ func (s *Snapshot) Current(ctx context.Context) (Response, error) {
 	resp, o, err := s.c.viewer.Show(ctx, conflict.PathConflicts, s.p, s.stored, false)
 	if err == nil {
 		s.stored = o
-		s.Object = s.p.Visible(o).Without(resp.Deferred)
+		s.Object = s.p.Shown(o).Without(resp.Deferred)
 	}
 	return resp, err
 }

@@ -20,7 +20,7 @@ func (c *Coordinator) TryStored(ctx context.Context, keyspace string, key []byte
 	if err != nil {
 		return conflict.Result{}, nil, err
 	}
-	o := p.Visible(f.Object)
+	o := p.Shown(f.Object)
 	policy := p.Policy.WithModule(module)
 	policy.Defers = c.viewer.Defers(p)
 	policy.Brief = c.viewer.StoresCheckpoints(p)

@@ -35,6 +35,6 @@ func (c *Coordinator) hasOtherSiblings(ctx context.Context, keyspace string, key
 	if err != nil {
 		return false
 	}
-	o := p.Visible(f.Object).WithoutMarkers()
+	o := p.Shown(f.Object).WithoutMarkers()
 	return !o.NeedsMerge() || !heads.SubsetOf(o.Heads())
 }

@@ -107,7 +107,7 @@ func (l *Laws) monitorExactMerges(ctx context.Context, v *cluster.View, ks clust
 		if ctx.Err() != nil {
 			return
 		}
-		o := p.Visible(c.object, uint64(l.settings.Now().UnixMilli()))
+		o := p.Shown(c.object, uint64(l.settings.Now().UnixMilli()))
 		if l.settings.Merger.Merge(ctx, conflict.PathMonitor, p, c.key, o).Code == conflict.CodeUnlawful {
 			l.violated.Notify()
 			return

@@ -65,7 +65,7 @@ func (a *Gate) CheckPlainQuota(w *learn.State, fetched causal.Object) error {
 	}
 	seen := w.ClientContext.Seen.All()
 	replacedBytes := 0
-	for _, v := range w.Plan.Visible(own.Object.Join(fetched)).Versions {
+	for _, v := range w.Plan.Shown(own.Object.Join(fetched)).Versions {
 		if w.Plan.Policy.Conflict == config.PolicyLWW || v.Live.SubsetOf(seen) {
 			replacedBytes += replay.Size(v.Value)
 		}

@@ -103,6 +103,9 @@ func (p *Request) Durability() store.Durability {
 // trusts its clock.
 func (p *Request) Visible(o causal.Object) causal.Object { return p.Policy.Visible(o, p.NowMs) }
 
+// Shown is [conflict.Policy.Shown] at p.NowMs.
+func (p *Request) Shown(o causal.Object) causal.Object { return p.Policy.Shown(o, p.NowMs) }
+
 // HasValue reports whether a sibling of o has a value that has not expired by p.NowMs.
 func (p *Request) HasValue(o causal.Object) bool {
 	o = p.Visible(o)

@@ -24,7 +24,7 @@ func CheckConditions(p plan.Request, req kv.Write, o causal.Object, resp Respons
 		// There is no If-Match.
 	case exists && (req.IfMatch == "*" || req.AllowsETag(ETag(p, o, false))):
 		// If-Match names the value.
-	case len(p.Visible(o).WithoutMarkers().Versions) > 1 && req.AllowsETag(ETag(p, o, true)):
+	case !resp.Expired && len(p.Shown(o).WithoutMarkers().Versions) > 1 && req.AllowsETag(ETag(p, o, true)):
 		// If-Match names the siblings, as a read with resolve=false or a failed merge shows them.
 	case len(req.IfMatchAny) > 0:
 		return &problem.Error{Code: problem.PreconditionFailed, Detail: "the key has none of the ETags in If-Match"}
