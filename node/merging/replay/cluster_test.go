@@ -158,12 +158,14 @@ func (c *testCluster) replayerWith(node int, log Log) *Replayer {
 	return r
 }
 
+// tryRead hides a merged value after its deadline only under storage format 9. The tests of older formats check the merge
+// of the unexpired siblings, whatever its deadline.
 func (c *testCluster) tryRead(node int) (h held, _ error) {
 	o, r := c.visible(node), c.replayer(node)
 	switch s, err := r.Merge(); {
 	case err != nil:
 		return c.issue(nil, NewToken(causal.TokenSiblings, o)), err
-	case s.Value.Deleted || s.Value.HasExpiredAt(c.nowMs()):
+	case s.Value.Deleted || (c.format.Has(causal.AsRequest) && s.Value.HasExpiredAt(c.nowMs())):
 		h = c.issue(nil, NewToken(causal.TokenNothing, o))
 	default:
 		h = c.issue(s.Value.Bytes, ValueToken(o, &s.Value))
