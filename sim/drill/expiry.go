@@ -28,8 +28,9 @@ func expiryDrills() []Drill {
 		{"lone-node-starts-years-ahead", history.Expires, 3, loneNodeStartsYearsAhead, nil},
 		{"keeper-follows-404", history.Expires, 4, keeperFollows404, withLatest},
 		{"cart-restarts-after-expiry", history.Expires, 3, cartRestartsAfterExpiry, withCartBaskets},
-		{"merged-siblings-expire-apart", history.Expires, 3, siblingsWithDeadline(7, 6), withTwoWayCarts},
-		{"exact-siblings-share-deadline", history.Expires, 3, siblingsWithDeadline(8, 8), withCartBaskets},
+		{"merged-siblings-expire-apart", history.Expires, 3, siblingsWithTTLs(0, 2*settleAfter, 7, cartWithTea(6)), withTwoWayCarts},
+		{"exact-siblings-share-deadline", history.Expires, 3, siblingsWithTTLs(0, 2*settleAfter, 8), withCartBaskets},
+		{"later-sibling-clears-deadline", history.Expires, 3, siblingsWithTTLs(2*settleAfter, 0, 8, cartWithTea(8)), withCartBaskets},
 	}
 }
 
@@ -192,21 +193,21 @@ func cartRestartsAfterExpiry(s *stage) {
 	s.Expect(baskets, q.Key, cartWithTea(4))
 }
 
-// siblingsWithDeadline changes a quantity of 5 to 6, and concurrently to 7 with a deadline. That passes
-// after garbage collection could have collapsed the siblings. Reads must show the given quantities
-// before and after it.
-func siblingsWithDeadline(before, after int) func(*stage) {
+// siblingsWithTTLs changes a quantity of 5 to 6, and then concurrently to 7, with the given TTLs. One of them passes
+// after garbage collection could have collapsed the siblings. Reads must show the given quantity before that, and the
+// given values after it.
+func siblingsWithTTLs(first, second time.Duration, before int, after ...string) func(*stage) {
 	return func(s *stage) {
 		q := sim.Call{Via: s.IDs[0], Keyspace: baskets, Key: "k", Value: cartWithTea(5)}
 		s.replaceExpiring(q, 0)
 		q.Token = s.Get(q).Token
-		for i, ttl := range []time.Duration{0, 2 * settleAfter} {
+		for i, ttl := range []time.Duration{first, second} {
 			q.Value = cartWithTea(6 + i)
 			s.writeExpiring(q, ttl)
 		}
 		s.expectAfter(2*settleAfter-time.Second, q, cartWithTea(before))
-		s.expectAfter(2*time.Second, q, cartWithTea(after))
-		s.expectAfter(2*settleAfter, q, cartWithTea(after))
+		s.expectAfter(2*time.Second, q, after...)
+		s.expectAfter(2*settleAfter, q, after...)
 	}
 }
 
