@@ -155,12 +155,12 @@ func (s *search) attributesAfter(m machine, e event) (results []attributes) {
 // it can be as late. A response shows only the second, so the request that has set that deadline tells the rest.
 func (s *search) compareWithRead(e event) (mayShorten, mayRenew bool) {
 	own := e.deadline()
-	mayShorten = e.ReadDeadline.IsZero()
+	shown, sender := s.knownDeadlines(e.Request)
+	mayShorten = slices.ContainsFunc(shown, time.Time.IsZero)
 	for _, source := range s.events {
 		read := source.deadline()
-		// The client of a chained PUT knows the deadline that it has sent, besides the one of the response.
-		isSent := source.Number == e.Follows && source.TTL != nil
-		isRead := !read.isZero() && source.Number != e.Number && read.includesSecond(e.ReadDeadline)
+		isSent := source.Number == sender
+		isRead := !read.isZero() && source.Number != e.Number && slices.ContainsFunc(shown, read.includesSecond)
 		switch {
 		case !isSent && !isRead:
 		case read.isZero():
@@ -172,6 +172,21 @@ func (s *search) compareWithRead(e event) (mayShorten, mayRenew bool) {
 		}
 	}
 	return mayShorten, mayRenew
+}
+
+// knownDeadlines returns the deadlines that the client of a PUT can have in mind. Besides that of the last response, the
+// client of a chained PUT has the one that its previous PUT has set or kept. sender is the request that has set it, or 0.
+func (s *search) knownDeadlines(r *Request) (shown []time.Time, sender int) {
+	for {
+		shown = append(shown, r.ReadDeadline)
+		previous := slices.IndexFunc(s.requests, func(other *Request) bool { return other.Number == r.Follows })
+		if previous < 0 {
+			return shown, 0
+		}
+		if r = s.requests[previous]; r.TTL != nil {
+			return shown, r.Number
+		}
+	}
 }
 
 func (m machine) isLive(number int) bool {

@@ -223,6 +223,22 @@ func TestCheck(t *testing.T) {
 			wrong:    []Result{{Document: doc(open, 1, 2, 3), Deadline: at(10 + hour), Meta: "new"}, {Document: doc(open, 1, 2, 3), Deadline: at(20 + 2*hour), Meta: "old"}},
 		},
 		{
+			name: "form renews the deadline that it has kept, after a response has shown a longer one",
+			requests: []Request{
+				create.ttl(hour), add(2).ttl(720 * hour), put(3, first, doc(open, 1, 3)).havingRead(10 + hour),
+				put(4, doc(open, 1, 3), doc(open, 1, 3, 4)).after(3).ttl(hour).havingRead(20 + 720*hour),
+			},
+			right: []Result{expiring(doc(open, 1, 2, 3, 4), 20+720*hour)}, wrong: []Result{expiring(doc(open, 1, 2, 3, 4), 10+hour)},
+		},
+		{
+			name: "form shortens the deadline that it has kept",
+			requests: []Request{
+				create.ttl(2 * hour), add(2).ttl(720 * hour), put(3, first, doc(open, 1, 3)).havingRead(10 + 2*hour),
+				put(4, doc(open, 1, 3), doc(open, 1, 3, 4)).after(3).ttl(hour).havingRead(20 + 720*hour),
+			},
+			right: []Result{expiring(doc(open, 1, 2, 3, 4), 40+hour)}, wrong: []Result{expiring(doc(open, 1, 2, 3, 4), 20+720*hour)},
+		},
+		{
 			name:     "parallel save does not undo remember me",
 			requests: []Request{create.ttl(hour), add(2).ttl(720 * hour), put(3, first, doc(open, 1, 3)).ttl(hour).havingRead(10 + hour)},
 			right:    []Result{expiring(doc(open, 1, 2, 3), 20+720*hour)}, wrong: []Result{expiring(doc(open, 1, 2, 3), 30+hour)},
