@@ -42,6 +42,7 @@ func checkDemo(t *testing.T, binary string, wanted ...string) {
 	if err := run(t.Context(), []string{"demo", "--dynamo", binary}, &out, &out); err != nil {
 		t.Fatalf("%v after:\n%s", err, &out)
 	}
+	wanted = append(wanted, "export function update(", `{"items":{"apples":1}}, as on one machine`)
 	for _, want := range append(wanted, "count(older) + count(newer) - count(base)", "12 + 13 - 10 = 15", strings.TrimSpace(sumRules[strings.Index(sumRules, "\n"):]), "\nNext, ") {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in:\n%s", want, &out)

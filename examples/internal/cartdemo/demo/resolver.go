@@ -31,21 +31,29 @@ func (s *story) chooseResolver(ctx context.Context, o Options) error {
 	if err != nil {
 		return fmt.Errorf("run %s version: %w", o.Dynamo, err)
 	}
-	script, err := os.ReadFile(readmeScript)
-	if err != nil {
-		return err
-	}
 	s.resolver, s.mergedCart = readmeScript, bothCarts
 	s.title("The keyspace %q gets a resolver: a function that merges concurrent writes of a cart", demoKeyspace)
-	for line := range strings.Lines(regexp.MustCompile(`(?ms)^export function merge3.*?^export const empty[^\n]*`).FindString(string(script))) {
-		s.printf("%s", strings.TrimRight(line, "\r\n"))
+	if err := s.printScript(`^export function merge3.*?^export const empty[^\n]*`); err != nil {
+		return err
 	}
-	fmt.Fprintln(s.out)
 	if !strings.Contains(string(version), "javascript included") {
 		s.resolver = cartModule
 		s.printf("%s has no JavaScript engine, whose build needs npm.", o.Dynamo)
 		s.printf("So the demo uses %s instead, which is compiled from Go and merges in the same way.", s.resolverName())
 	}
+	return nil
+}
+
+// printScript prints the part of the README's script that matches a pattern.
+func (s *story) printScript(pattern string) error {
+	script, err := os.ReadFile(readmeScript)
+	if err != nil {
+		return err
+	}
+	for line := range strings.Lines(regexp.MustCompile("(?ms)" + pattern).FindString(string(script))) {
+		s.printf("%s", strings.TrimRight(line, "\r\n"))
+	}
+	fmt.Fprintln(s.out)
 	return nil
 }
 
