@@ -96,6 +96,22 @@ func TestRenewalKeepsWritesOfOtherSide(t *testing.T) {
 	wantEqual(t, c.current(0).ExpiresMs, 150_000)
 }
 
+// Each side ends with a delete that has not seen the 10. The second one arrives after its own side has seen the value expire.
+func TestDeleteAfterDeadlineKeepsUnseenWrite(t *testing.T) {
+	c := expiringCluster(t)
+	c.seconds = 50
+	early := c.read(1)
+	c.sell(0, 1)
+	c.add(1, 10)
+	c.mustSend(0, c.write(c.read(0), nil))
+	c.seconds = 120
+	c.mustSend(1, c.write(early, nil))
+	c.checkpoint(1)
+	c.want(1)
+	c.heal()
+	c.want(0, 10)
+}
+
 // A replica has dropped the expired value before the two first writes meet.
 func TestForkAfterSweptValue(t *testing.T) {
 	c := expiringCluster(t)
