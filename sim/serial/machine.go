@@ -183,7 +183,8 @@ func (s *search) knownDeadlines(r *Request) (shown []time.Time, sender int) {
 		if previous < 0 {
 			return shown, 0
 		}
-		if r = s.requests[previous]; r.TTL != nil {
+		r = s.requests[previous]
+		if r.TTL != nil {
 			return shown, r.Number
 		}
 	}
