@@ -29,6 +29,10 @@ func inEarlierFormats(drills []Drill) []Drill {
 			"late-retry-outlasts-past", "key-is-reused-on-two-sides", "later-change-wins", "unreadable-value-is-overwritten",
 			"decrement-on-both-sides", "ancestor-is-missing", "removal-is-retried-at-majority", "crash-during-replay",
 			"update-keeps-shared-deadline", "late-put-after-restart", "change-counts-at-first-attempt",
+			"deleted-key-is-replaced", "first-attempt-expires-for-operation", "first-put-is-retried-in-new-value", "keeper-reads-merge",
+			"old-put-is-retried-after-expiry", "purge-reaches-new-owner", "queue-follows-fast-clock", "removal-at-new-disk",
+			"renewal-across-partition", "removal-with-small-quorum", "update-after-expiry-starts-anew", "updated-value-is-gone",
+			"renewal-yields-across-partition",
 		),
 	)
 }

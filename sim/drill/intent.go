@@ -17,7 +17,9 @@ import (
 
 // intentDrills lists the drills on writes that keep a deadline or metadata, and on marks.
 func intentDrills() []Drill {
-	withTTL := func(s *stage) { renewalYieldsToOwnTTL(s.newAccount(`{"ancestors":true,"ttl":"1h"}`)) }
+	withTTL := func(play func(*account)) func(*stage) {
+		return func(s *stage) { play(s.newAccount(`{"ancestors":true,"ttl":"1h"}`)) }
+	}
 	return []Drill{
 		accountDrill("keepers-have-no-say", 3, keepersHaveNoSay),
 		accountDrill("keeper-reads-merge", 3, keeperReadsMerge),
@@ -27,7 +29,8 @@ func intentDrills() []Drill {
 		accountDrill("overwritten-deadline-stays-out", 3, overwrittenDeadlineStaysOut),
 		accountDrill("deadline-is-overwritten-in-minority", 3, deadlineIsOverwrittenInMinority),
 		accountDrill("keeper-after-deadline", 3, keeperAfterDeadline),
-		{"renewal-yields-to-own-ttl", oracle.ExactlyOnce, 3, withTTL, withInterceptionAndLongContexts},
+		{"renewal-yields-to-own-ttl", oracle.ExactlyOnce, 3, withTTL(renewalYieldsToOwnTTL), withInterceptionAndLongContexts},
+		{"renewal-yields-across-partition", oracle.ExactlyOnce, 3, withTTL(renewalYieldsAcrossPartition), withInterceptionAndLongContexts},
 		accountDrill("context-is-reused", 3, contextIsReused),
 		accountDrill("context-is-reused-on-two-sides", 3, contextIsReusedOnTwoSides),
 		accountDrill("mark-outlasts-operations", 3, markOutlastsOperations),
@@ -208,6 +211,16 @@ func renewalYieldsToOwnTTL(a *account) {
 	if limit := a.opts.Now().Add(31 * time.Minute); closed.ExpiresMs > uint64(limit.UnixMilli()) {
 		a.Errorf("a renewal of the keyspace's ttl has overruled a put with its own")
 	}
+	a.expectClosed(closed)
+}
+
+// renewalYieldsAcrossPartition is like renewalYieldsToOwnTTL, but the renewal comes later, and on the other side.
+func renewalYieldsAcrossPartition(a *account) {
+	a.create(countOf(1))
+	a.isolateFirst()
+	closed := a.write(1, a.closing(a.context(1), 30*time.Minute), "")
+	a.Wait(time.Second)
+	a.write(0, a.keeper(a.context(0), 2), "")
 	a.expectClosed(closed)
 }
 

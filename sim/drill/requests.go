@@ -108,7 +108,11 @@ func parallelSaveKeepsLongDeadline(a *account) {
 	remember, save := a.closing(a.context(0), time.Hour), a.closing(a.context(1), time.Minute)
 	resp := a.write(0, remember, "")
 	a.Wait(deliveryTime)
-	a.write(1, save, "")
+	for _, attempt := range []string{"put", "retry"} {
+		if got := a.write(1, save, "").ExpiresMs; got != resp.ExpiresMs {
+			a.Errorf("the response to the %s names the deadline %d, but the key has %d", attempt, got, resp.ExpiresMs)
+		}
+	}
 	a.expectClosed(resp)
 }
 

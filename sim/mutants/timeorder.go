@@ -10,7 +10,7 @@ func timeOrders() []Mutant {
 	largestFirst := before(frozen+"rules.followsTime", "", "return false")
 	return []Mutant{
 		in("later-change-wins-format-8", "side-counts-as-of-last-write", "all changes of a side count at the time of its last write", largestFirst),
-		in("competing-queues", "busy-forks-ignore-times", "the same, in the forks of a busy key", largestFirst),
+		in("competing-queues-format-8", "busy-forks-ignore-times", "the same, in the forks of a busy key", largestFirst),
 		in("larger-side-changes-later", "any-version-is-prefix", "a merge starts from a version that lacks earlier writes",
 			before(fork+"comesBefore", "", "return false")),
 		in("larger-side-changes-later", "actors-are-replayed-in-turn", "a merge applies all writes of one actor before those of the next",
@@ -34,7 +34,7 @@ func timeOrders() []Mutant {
 		in("writes-from-other-side", "bundle-is-prefix", "a merge starts from a bundle",
 			before(fork+"Version.hasWholeValue", "", "if v.IsBundle() { return true }"),
 			before(fork+"comesBefore", "", "return false")),
-		in("queue-follows-fast-clock", "queue-goes-by-clocks", "the queue merges a write as the older side if its clock is behind",
+		in("queue-follows-fast-clock-format-8", "queue-goes-by-clocks", "the queue merges a write as the older side if its clock is behind",
 			before(replay+"Planner.timeAfterSiblings", "", "return ms"),
 			before(fork+"InTurn", "", "return merge(s, w)")),
 		in("queue-follows-fast-clock", "document-goes-by-clocks", "the same, for a change document",
