@@ -190,3 +190,35 @@ func TestLateWriteAfterRestartIsRefused(t *testing.T) {
 		c.want(0, 2)
 	}
 }
+
+// The context of a retry covers all that the key has by then, but its client still holds the value that it has sent.
+func TestContextOfRetryAfterRestart(t *testing.T) {
+	for _, test := range []struct {
+		isDeleted, refuseIfGone bool
+		want                    error
+	}{
+		{want: errBaseExpired},
+		{refuseIfGone: true, want: errBaseGone},
+		{isDeleted: true},
+		{isDeleted: true, refuseIfGone: true, want: errBaseGone},
+	} {
+		c := expiringCluster(t)
+		h := c.read(0)
+		first := c.write(h, []byte{6})
+		_, minted, err := c.send(0, first)
+		assert.OK(t, err)
+		if test.isDeleted {
+			c.deleteAll(0)
+		} else {
+			c.seconds = 100
+		}
+		c.sell(0, 2)
+		retry := causal.Token{Kind: causal.TokenDetached, Seen: c.objects[0].Basis(), Heads: c.objects[0].Heads(), Written: minted[0].Dot()}
+
+		w := c.write(c.issue(first.Value.Bytes, retry), []byte{7})
+		w.RefuseIfExpired, w.RefuseIfGone = true, test.refuseIfGone
+		if _, _, err := c.send(0, w); !errors.Is(err, test.want) {
+			t.Errorf("deleted=%t refuseIfGone=%t: got %v, want %v", test.isDeleted, test.refuseIfGone, err, test.want)
+		}
+	}
+}

@@ -35,7 +35,10 @@ func (p *Planner) checkBase(w Write, since fork.Matches) (mark string, err error
 	}
 	// While siblings are left out, the lapsed dots may include those of the other side of a partition.
 	hasExpired := r.Deferred.Empty() && !liveHeads(w.Token).Intersect(r.Lapsed).Empty()
-	hasExpired = hasExpired || (!since.DeletedAll && p.isClearedSince(w.Token))
+	if !hasExpired && !since.DeletedAll && p.isClearedSince(w.Token) {
+		isDeleted := p.coversDeleteOfBase(w)
+		hasExpired, since.Deleted = !isDeleted, since.Deleted || isDeleted
+	}
 	switch {
 	case w.RefuseIfGone && (hasExpired || since.Deleted || since.Replaced):
 		return "", errBaseGone
@@ -60,8 +63,32 @@ func (p *Planner) isClearedSince(t causal.Token) bool {
 	if heads, isComplete := r.knownVersions(liveHeads(t)); isComplete && len(heads) > 0 {
 		readMs = slices.MaxFunc(heads, fork.CompareTimes).TimeMs
 	}
+	if written, found := r.writtenBy(t); found {
+		readMs = min(readMs, written.TimeMs)
+	}
 	s := p.outline()
 	return s.Value.HasExpiredAt(r.ExpiryMs) || readMs < s.ClearedMs
+}
+
+// writtenBy returns the version whose value the holder of a detached token has. If the token has answered a retry, its heads
+// can be much later.
+func (r *Replayer) writtenBy(t causal.Token) (_ version, found bool) {
+	if t.Kind != causal.TokenDetached {
+		return version{}, false
+	}
+	return r.Lookup(t.Written)
+}
+
+// coversDeleteOfBase reports whether the detached token of w covers a delete without a context that its client has not seen.
+func (p *Planner) coversDeleteOfBase(w Write) bool {
+	r := p.replayer
+	written, found := r.writtenBy(w.Token)
+	if !found {
+		return false
+	}
+	// If versions are missing, the value counts as expired. It is gone either way.
+	unseen, _ := r.Search(w.summary(), r.Seen.Minus(written.Seen), r.StartOf(written.Label))
+	return unseen.DeletedAll
 }
 
 // MayBeRefused reports whether w asks for a refusal if its base is gone, and o alone shows that it is.
