@@ -1,0 +1,1 @@
+count: sum
