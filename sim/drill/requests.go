@@ -9,6 +9,7 @@ import (
 	"dynamo/node/model/causal"
 	"dynamo/node/replication/coordinator"
 	"dynamo/node/schema"
+	"dynamo/node/services/listing"
 	"dynamo/sim/oracle"
 )
 
@@ -17,6 +18,8 @@ func requestDrills() []Drill {
 	return []Drill{
 		accountDrill("later-operation-wins", 3, laterOperationWins),
 		accountDrill("operation-is-refused-in-merge", 3, operationIsRefusedInMerge),
+		accountDrill("both-sides-leave-no-value", 3, func(a *account) { bothSidesLeaveNoValue(a, false) }),
+		accountDrill("put-follows-sides-without-value", 3, func(a *account) { bothSidesLeaveNoValue(a, true) }),
 		accountDrill("delete-removes-earlier-writes", 3, deleteRemovesEarlierWrites),
 		accountDrill("renewal-keeps-other-side", 3, renewalKeepsOtherSide),
 		accountDrill("last-request-sets-attributes", 3, lastRequestSetsAttributes),
@@ -60,6 +63,43 @@ func operationIsRefusedInMerge(a *account) {
 	a.patch(1, `{"note":{"city":"Bonn"}}`)
 	a.expectMark(schema.MarkRefusedOperation)
 	a.expect(`{"note":{"city":"Bonn"}}`)
+}
+
+// stockScript deletes a key whose count is 0.
+const stockScript = `
+const stock = (count) => (count ? { count } : DELETE)
+export const empty = {}
+export const samples = [{ count: 1 }, { count: 5 }]
+export const merge3 = (base = {}, older, newer) => stock((older.count ?? 0) + (newer.count ?? 0) - (base.count ?? 0))
+export const update = (value = {}, op) => stock((value.count ?? 0) + op.add.count)
+`
+
+// bothSidesLeaveNoValue takes the last two items on each side. Only tombstones are stored, but one machine has a value.
+func bothSidesLeaveNoValue(a *account, putsAfterwards bool) {
+	upload := schema.Upload{Module: []byte(stockScript), Media: "text/javascript"}
+	a.MustDo(a.Node(a.nodes[0]).Resolvers().Upload(a.Ctx, oracle.Keyspace, upload))
+	a.Wait(detectionDelay)
+	a.create(countOf(2))
+	a.isolateFirst()
+	a.add(0, -2)
+	sale := a.operation(`{"add":{"count":-2}}`)
+	sale.Value.Metadata = []causal.Field{{Name: "till", Value: "2"}}
+	a.write(1, sale, "")
+	a.options = coordinator.Options{}
+	a.Converge()
+
+	want := countOf(-2)
+	if putsAfterwards {
+		a.write(0, a.keeper(a.context(0), 3), "")
+		want = countOf(3)
+	} else {
+		page, err := a.Node(a.nodes[0]).Requests().List(a.Ctx, listing.Request{Keyspace: oracle.Keyspace, Prefix: []byte(a.key), Limit: 10})
+		if err != nil || len(page.Entries) != 1 {
+			a.Errorf("a listing has %d keys and the error %v, want the key", len(page.Entries), err)
+		}
+	}
+	a.expect(want)
+	a.expectAttributes(sale.Value)
 }
 
 // deleteRemovesEarlierWrites gives a key to a new owner, while the old one has written it on the other side.

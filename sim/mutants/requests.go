@@ -12,6 +12,8 @@ func requests() []Mutant {
 			before(replay+"machine.runOperation", "", "return m.Merger.MergeThreeWay(base, s, w)")),
 		in("operation-is-refused-in-merge", "refused-operation-unmarked", "an operation that a merge cannot run again has no mark",
 			instead(replay+"machine.runOperation", "InexactRefused", "")),
+		in("both-sides-leave-no-value", "tombstones-are-not-merged", "operations that have left no value on all sides do not run again",
+			before("node/model/causal.Object.mayMergeTombstonesToValue", "", "return false")),
 		in("delete-removes-earlier-writes", "delete-removes-only-seen", "a delete without a context leaves the earlier writes of the other side",
 			before(fork+"Version.Clears", "", "return false")),
 		in("keeper-after-deadline", "deadline-removes-nothing", "a merge applies a write to a value that has expired",

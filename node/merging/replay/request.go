@@ -58,7 +58,7 @@ func (m *machine) apply(s State, w version) (_ State, err error) {
 	}
 	if w.Deleted && w.IsReset() && !w.Clears() && s.Value.HasExpiredAt(w.TimeMs) && !s.Seen.SubsetOf(w.Seen) {
 		// The value stays expired, and does not become a tombstone. Another side may have renewed it, which saves the writes that
-		// w has not seen, and siblings that are all tombstones are never merged.
+		// w has not seen, and the tombstones of deletes are never merged.
 		s.Value.TimeMs = fork.ResultTimeMs(w.TimeMs, s.Value.TimeMs)
 		return s, nil
 	}

@@ -51,6 +51,29 @@ func TestOperationThatLeftNoValueRunsAgain(t *testing.T) {
 	c.wantMark(0, "")
 }
 
+func TestOperationsOfAllSidesLeftNoValue(t *testing.T) {
+	toggle := func(v []byte) ([]byte, error) {
+		if len(v) > 0 {
+			return nil, nil
+		}
+		return []byte{7}, nil
+	}
+	for name, first := range map[string]func(c *testCluster){
+		"two operations":             func(c *testCluster) { assert.OK(c.t, c.update(0, c.operation(toggle))) },
+		"a delete":                   func(c *testCluster) { c.mustSend(0, c.write(c.read(0), nil)) },
+		"a delete without a context": func(c *testCluster) { c.deleteAll(0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := startAt(t, 1)
+			first(c)
+			assert.OK(t, c.update(1, c.operation(toggle)))
+			c.heal()
+			c.want(0, 7)
+			c.wantMark(0, "")
+		})
+	}
+}
+
 func TestOperationFailsWhenItRunsAgain(t *testing.T) {
 	for name, test := range map[string]struct {
 		failure  error

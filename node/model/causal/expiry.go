@@ -30,16 +30,25 @@ func (o Object) ExpiresInReplay() bool {
 // does: an operation that comes after the other side's deadline starts a value without one.
 func (o Object) NeedsMergeForDeadline() bool {
 	differs := func(v Version) bool { return v.ExpiresMs != o.Versions[0].ExpiresMs }
-	return len(o.Versions) > 1 && o.ExpiresInReplay() && slices.ContainsFunc(o.Versions, differs)
+	return (len(o.Versions) > 1 && o.ExpiresInReplay() && slices.ContainsFunc(o.Versions, differs)) || o.mayMergeTombstonesToValue()
 }
 
 // unmergedGraceMs is how long such siblings wait for a checkpoint after the last of their deadlines. They get one with the
 // next read or repair pass, unless the resolver cannot merge them.
 const unmergedGraceMs = 24 * 60 * 60 * 1000
 
-// HasValue reports whether a sibling is neither a tombstone nor an expiry marker.
-func (o Object) HasValue() bool {
+// HasValue reports whether a sibling is neither a tombstone nor an expiry marker, or the tombstones may merge to a value.
+func (o Object) HasValue() bool { return o.hasLiveSibling() || o.mayMergeTombstonesToValue() }
+
+func (o Object) hasLiveSibling() bool {
 	return slices.ContainsFunc(o.Versions, func(v Version) bool { return !v.Deleted })
+}
+
+// mayMergeTombstonesToValue reports whether all siblings are tombstones, and one is the result of an operation, which a merge
+// runs again. If two sides each take the last item, and so delete the key, the merge has a stock of -1.
+func (o Object) mayMergeTombstonesToValue() bool {
+	isOperation := func(v Version) bool { return v.IsOperation() }
+	return len(o.Versions) > 1 && !o.hasLiveSibling() && o.ExpiresInReplay() && slices.ContainsFunc(o.Versions, isOperation)
 }
 
 // Deadlines summarizes when an object expires, in milliseconds since 1970. Zero means never.

@@ -90,11 +90,9 @@ func decodeUnstamped(b []byte) (Entry, error) {
 
 // FlagsOf returns the flags of the entry of an object.
 func FlagsOf(o causal.Object) EntryFlags {
-	f := EntryDeleted
-	for _, v := range o.Versions {
-		if !v.Deleted {
-			f = 0
-		}
+	var f EntryFlags
+	if !o.HasValue() {
+		f = EntryDeleted
 	}
 	if o.NeedsMerge() {
 		f |= EntrySiblings
@@ -116,7 +114,7 @@ func FlagsOf(o causal.Object) EntryFlags {
 
 // The flags of an entry.
 const (
-	// EntryDeleted means that the object has only tombstones.
+	// EntryDeleted means that the object has only tombstones, and no merge can give it a value.
 	EntryDeleted EntryFlags = 1 << iota
 	// EntrySiblings means that the object has more than one version.
 	EntrySiblings
