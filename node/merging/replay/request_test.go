@@ -74,6 +74,20 @@ func TestOperationsOfAllSidesLeftNoValue(t *testing.T) {
 	}
 }
 
+// A change document sets two fields, of which its side already has one. The other side has deleted the key before.
+func TestDocumentMeetsDeletedValue(t *testing.T) {
+	c := fieldCluster(t)
+	base := causal.Value{Bytes: c.read(1).value}
+	c.set(1, 0, 1)
+	c.deleteAll(0)
+	doc := &causal.Document{Base: base, Value: causal.Value{Bytes: withField(withField(base.Bytes, 0, 1), 1, 2), TimeMs: c.tick()}}
+	assert.OK(t, c.update(1, Operation{Document: doc, Apply: func(current causal.Value) (causal.Value, error) {
+		return c.replayer(1).rebase(State{Value: current}, doc.Base, doc.Value)
+	}}))
+	c.heal()
+	c.want(0, 1, 2, 0, 0)
+}
+
 func TestOperationFailsWhenItRunsAgain(t *testing.T) {
 	for name, test := range map[string]struct {
 		failure  error

@@ -199,7 +199,8 @@ func (r *Merger) call(base causal.Ancestor, a State, b Version) (causal.Value, e
 // the key's queue would have done.
 func (r *Merger) MergeChange(base causal.Value, s State, w Version) (causal.Value, error) {
 	edit, found := w.Edit()
-	if !found || s.Value.Deleted { // a change that wins over a delete keeps all that the key had
+	// Before storage format 9, a change that wins over a delete keeps all that the key had.
+	if !found || (s.Value.Deleted && !w.IsRequest()) {
 		return r.MergeThreeWay(base, s, w)
 	}
 	edited := *w.Version
