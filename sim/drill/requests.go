@@ -25,6 +25,7 @@ func requestDrills() []Drill {
 		accountDrill("last-request-sets-attributes", 3, lastRequestSetsAttributes),
 		accountDrill("parallel-save-keeps-long-deadline", 3, parallelSaveKeepsLongDeadline),
 		accountDrill("keeper-of-missing-key", 3, keeperOfMissingKey),
+		accountDrill("retry-keeps-passed-deadline", 3, retryKeepsPassedDeadline),
 		accountDrill("unseen-attempt-yields", 3, unseenAttemptYields),
 	}
 }
@@ -154,6 +155,17 @@ func parallelSaveKeepsLongDeadline(a *account) {
 		}
 	}
 	a.expectClosed(resp)
+}
+
+// retryKeepsPassedDeadline repeats a put whose first attempt was never stored, after its value has expired. The put is gone
+// with that value, so its client must get a mark.
+func retryKeepsPassedDeadline(a *account) {
+	a.putWithTTL(0, a.context(0), 5*time.Second)
+	late := a.keeper(a.context(0), 10)
+	late.StatesAge = true
+	a.Wait(6 * time.Second)
+	a.write(0, late, schema.MarkExpired)
+	a.expect()
 }
 
 // keeperOfMissingKey creates a key beside a value with a deadline, which a delete on the other side has removed.

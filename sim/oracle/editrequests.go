@@ -140,8 +140,16 @@ func (c *client) sendEdit(ctx context.Context, k *editedKey, r serial.Request, b
 		}
 		k.AddAttempt(r.Number, serial.Attempt{Sent: c.w.timeOf(e.at), Answered: c.w.timeOf(e.ended), Outcome: o})
 	}
+	k.noteMark(r.Number, result.last)
 	c.w.countEdit(result.outcome)
 	return result.last
+}
+
+// noteMark records what the response to a request has told its client.
+func (k *editedKey) noteMark(number int, r Response) {
+	if r.Inexact == "expired" {
+		k.SetMarkedExpired(number)
+	}
 }
 
 func attemptOutcome(r Response) serial.Outcome {
@@ -357,5 +365,6 @@ func (c *client) finishLibraryEdit(k *editedKey, number int, sent time.Time, r R
 	for range min(max(traffic.Writes, 1), 2) {
 		k.AddAttempt(number, serial.Attempt{Sent: sent, Answered: c.w.opts.Now(), Outcome: attemptOutcome(r)})
 	}
+	k.noteMark(number, r)
 	c.w.countEdit(r.outcome())
 }

@@ -88,6 +88,10 @@ func (s *search) apply(m machine, e event) []machine {
 		return s.reset(m, e)
 	}
 	var results []machine
+	// A PUT that may be a retry is not refused after the deadline. If it keeps that deadline, it is gone at once.
+	if e.Kind == Change && e.TTL == nil && e.IsMarkedExpired && len(e.attempts) > 1 && len(m.live) == 0 {
+		results = append(results, m)
+	}
 	for _, next := range s.change(m, e) {
 		for _, a := range s.attributesAfter(m, e) {
 			next.attributes = a

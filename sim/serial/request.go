@@ -47,6 +47,9 @@ type Request struct {
 	TTL  *time.Duration
 	Meta *string
 
+	// IsMarkedExpired means that the store has told the client that the value of Base had expired.
+	IsMarkedExpired bool
+
 	// IsUnordered means that an earlier storage format may have merged the request in another order. Only the parts of the
 	// key that do not depend on the order are then compared.
 	IsUnordered bool

@@ -40,6 +40,13 @@ func (k *Key) AddAttempt(number int, a Attempt) {
 	k.requests[number].attempts = append(k.requests[number].attempts, a)
 }
 
+// SetMarkedExpired sets IsMarkedExpired of a request.
+func (k *Key) SetMarkedExpired(number int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.requests[number].IsMarkedExpired = true
+}
+
 // SetQuiet says that no requests have overlapped, and none has had a TTL or met a fault. The store must then take successive
 // saves as one change. On any other key, it may have merged each by itself.
 func (k *Key) SetQuiet() {

@@ -79,6 +79,11 @@ func (r Request) sent(attempts ...Attempt) Request {
 	return r
 }
 
+func (r Request) markedExpired() Request {
+	r.IsMarkedExpired = true
+	return r
+}
+
 func (r Request) unordered() Request {
 	r.IsUnordered = true
 	return r
@@ -100,6 +105,7 @@ func TestCheck(t *testing.T) {
 	typo := []Request{create, put(2, first, doc(paid, 1, 2)), put(3, first, doc(hold, 1, 3))}
 	correction := put(4, doc(hold, 1, 3), doc(open, 1, 3, 4))
 	lostAnswer := operation(2, Body{Status: paid}).sent(attempt(20, Unknown), attempt(45, Acknowledged))
+	lateKeeper := put(2, first, doc(open, 1, 2)).havingRead(15).sent(attempt(20, Unknown), attempt(21, Acknowledged))
 	retried := put(2, first, doc(paid, 1, 2)).sent(attempt(20, Acknowledged), attempt(45, Acknowledged))
 
 	for _, c := range []struct {
@@ -215,6 +221,21 @@ func TestCheck(t *testing.T) {
 			name:     "deadline passes during a request",
 			requests: []Request{create.ttl(10), add(2).ttl(0)},
 			right:    values(doc(0, 2), doc(open, 1, 2)), wrong: values(none),
+		},
+		{
+			name:     "marked retry keeps a deadline that has passed",
+			requests: []Request{create.ttl(5), lateKeeper.markedExpired()},
+			right:    values(none, doc(0, 2)), wrong: values(doc(open, 1, 2)),
+		},
+		{
+			name:     "retry does not vanish without a mark",
+			requests: []Request{create.ttl(5), lateKeeper},
+			right:    values(doc(0, 2)), wrong: values(none),
+		},
+		{
+			name:     "mark is no excuse before the deadline",
+			requests: []Request{create.ttl(hour), lateKeeper.markedExpired()},
+			right:    []Result{expiring(doc(open, 1, 2), 10+hour)}, wrong: []Result{expiring(first, 10+hour), {}},
 		},
 		{
 			name:     "PUT keeps what the key has at its time",
