@@ -38,3 +38,23 @@ func TestActivationOfLWWAsks(t *testing.T) {
 		}
 	}
 }
+
+// A switch to lww needs all members, unless the keyspace already has that policy.
+func TestNewKeyspaceNeedsNoSwitchToLWW(t *testing.T) {
+	for args, want := range map[string]string{
+		"builtin:lww":               `{"strict":true,"conflict":"lww"}`,
+		"builtin:lww --no-activate": `{"strict":true}`,
+		"builtin:cart":              `{"strict":true}`,
+	} {
+		var options string
+		var node *clitest.FakeNode
+		node = clitest.NewFakeNode(t, map[string]http.HandlerFunc{
+			"PUT /v1/keyspaces/ks":          func(http.ResponseWriter, *http.Request) { options = node.Body },
+			"PUT /v1/keyspaces/ks/resolver": clitest.RespondWith(`{}`),
+		})
+		code, _, errs := node.Run(t, strings.Fields("resolver upload ks --create "+args)...)
+		if code != 0 || options != want {
+			t.Errorf("%s: got exit code %d, %s and the options %s, want %s", args, code, errs, options, want)
+		}
+	}
+}
