@@ -79,19 +79,19 @@ func deletesDespiteSurvivor(d difference) bool {
 	})
 }
 
-// callsForSurvivors allows the script one more merge for each write that a DELETE has not seen. An operation may also run again
-// on each node.
+// callsForSurvivors allows the script one more merge for each write that a DELETE has not seen. Each node may also run the earlier
+// operations again, to compute the value that survives or the one that is removed.
 func callsForSurvivors(p policy, h history) (c calls) {
 	const nodes = 3
 	for n, e := range h {
 		if p.keyspace != "script" || !e.deletes() || e.basis < 0 {
 			continue
 		}
-		for _, survivor := range h[e.basis+1 : n] {
+		for i, earlier := range h[:n] {
 			switch {
-			case survivor.isOperation():
+			case earlier.isOperation():
 				c = c.plus(nodes, calls{1, 1, 1})
-			case survivor.mayBeStored():
+			case i > e.basis && earlier.mayBeStored():
 				c = c.plus(1, calls{1, 0, 0})
 			}
 		}
