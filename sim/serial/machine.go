@@ -68,6 +68,8 @@ type machine struct {
 	losers []event
 	// run is set if the last request was a PUT.
 	run *run
+	// hasExpired is set if a deadline has removed the value, and no request has run since.
+	hasExpired bool
 }
 
 // run is a series of saves, each with the context of the previous response, and with no other request between them.
@@ -88,11 +90,15 @@ func (s *search) apply(m machine, e event) []machine {
 		return s.reset(m, e)
 	}
 	var results []machine
-	// A PUT that may be a retry is not refused after the deadline. If it keeps that deadline, it is gone at once.
-	if e.Kind == Change && e.TTL == nil && e.IsMarkedExpired && len(e.attempts) > 1 && len(m.live) == 0 {
+	// A PUT that keeps the deadline of an expired value is gone at once. Its client must be told.
+	if e.Kind == Change && e.TTL == nil && e.IsMarkedExpired && len(m.live) == 0 {
 		results = append(results, m)
 	}
-	for _, next := range s.change(m, e) {
+	changed := s.change(m, e)
+	if m.hasExpired && e.mayStoreWholeValue() {
+		changed = append(changed, s.wholeValue(e))
+	}
+	for _, next := range changed {
 		for _, a := range s.attributesAfter(m, e) {
 			next.attributes = a
 			results = append(results, next)
@@ -104,7 +110,7 @@ func (s *search) apply(m machine, e event) []machine {
 // change applies an operation or a change to the value.
 func (s *search) change(m machine, e event) []machine {
 	alone := m
-	alone.live, alone.cells, alone.run = append(slices.Clip(m.live), e), map[field]cell{}, nil
+	alone.live, alone.cells, alone.run, alone.hasExpired = append(slices.Clip(m.live), e), map[field]cell{}, nil, false
 	maps.Copy(alone.cells, m.cells)
 	for f, value := range s.overwrites[e.Number] {
 		alone.cells[f] = cell{value, e.Number}
@@ -129,6 +135,21 @@ func (s *search) change(m machine, e event) []machine {
 		return []machine{joined}
 	}
 	return []machine{joined, alone}
+}
+
+// wholeValue returns a machine that has the value of the PUT e, with the requests that its client had seen.
+func (s *search) wholeValue(e event) machine {
+	m := machine{cells: map[field]cell{}, run: &run{e.Number, e.Base, nil}}
+	for _, seen := range s.events {
+		if seen.Request != e.Request && e.Value.Marks[seen.Number] > 0 && !m.isLive(seen.Number) {
+			m.live = append(m.live, seen)
+		}
+	}
+	m.live = append(m.live, e)
+	for f, value := range e.Value.fields() {
+		m.cells[f] = cell{value, e.Number}
+	}
+	return m
 }
 
 // attributesAfter returns the attributes after an operation or a change. A PUT that does not shorten the deadline that its
@@ -239,5 +260,5 @@ func (m machine) fingerprint() string {
 	for _, e := range m.losers {
 		losers = append(losers, e.Number)
 	}
-	return fmt.Sprint(others, setters, losers, m.cells, m.run, m.deadline.from.UnixNano(), m.deadline.to.UnixNano(), m.meta)
+	return fmt.Sprint(others, setters, losers, m.cells, m.run, m.deadline.from.UnixNano(), m.deadline.to.UnixNano(), m.meta, m.hasExpired)
 }

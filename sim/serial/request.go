@@ -95,6 +95,10 @@ func (r *Request) mayBeStoredTwice() bool {
 	return i >= 0 && slices.ContainsFunc(r.attempts[i+1:], Attempt.mayBeStored)
 }
 
+// mayStoreWholeValue reports whether r is a retry of a PUT, which is not refused if the value that it has read has expired.
+// The machine may then take it as a change, or store the value that it sends.
+func (r *Request) mayStoreWholeValue() bool { return r.Kind == Change && len(r.attempts) > 1 }
+
 func (r *Request) wasSentBefore(t time.Time) bool {
 	return slices.ContainsFunc(r.attempts, func(a Attempt) bool { return a.mayBeStored() && !a.Sent.After(t) })
 }

@@ -159,16 +159,23 @@ func (p position) advance(at period) (results []position) {
 		results = append(results, p)
 	}
 	if !p.deadline.isZero() && !p.deadline.from.After(at.to) {
-		results = append(results, position{done: p.done, now: later(p.now, p.deadline.from)})
+		results = append(results, position{machine{hasExpired: true}, p.done, later(p.now, p.deadline.from)})
 	}
 	return results
 }
 
-// isInResult reports whether the result shows a request that cannot return once it is removed.
+// isInResult reports whether the result shows a request that only a retry can bring back once it is removed.
 func (s *search) isInResult(e event) bool { return e.Kind != Replacement && s.got.Marks[e.Number] > 0 }
 
 func (s *search) hasLostResult(p position) bool {
-	return slices.ContainsFunc(s.events, func(e event) bool { return s.isInResult(e) && slices.Contains(p.done, e.Number) && !p.isLive(e.Number) })
+	mayReturn := func(lost event) bool {
+		return slices.ContainsFunc(s.requests, func(r *Request) bool {
+			return r.mayStoreWholeValue() && r.Value.Marks[lost.Number] > 0 && !slices.Contains(p.done, r.Number)
+		})
+	}
+	return slices.ContainsFunc(s.events, func(e event) bool {
+		return s.isInResult(e) && slices.Contains(p.done, e.Number) && !p.isLive(e.Number) && !mayReturn(e)
+	})
 }
 
 func (s *search) equalsResult(m machine) bool {

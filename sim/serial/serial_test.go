@@ -225,12 +225,22 @@ func TestCheck(t *testing.T) {
 		{
 			name:     "marked retry keeps a deadline that has passed",
 			requests: []Request{create.ttl(5), lateKeeper.markedExpired()},
-			right:    values(none, doc(0, 2)), wrong: values(doc(open, 1, 2)),
+			right:    values(none, doc(0, 2)), wrong: values(first),
 		},
 		{
 			name:     "retry does not vanish without a mark",
 			requests: []Request{create.ttl(5), lateKeeper},
-			right:    values(doc(0, 2)), wrong: values(none),
+			right:    values(doc(0, 2), doc(open, 1, 2)), wrong: values(none),
+		},
+		{
+			name:     "first attempt does not bring back an expired value",
+			requests: []Request{create.ttl(5), put(2, first, doc(open, 1, 2)).ttl(0)},
+			right:    values(doc(0, 2)), wrong: values(doc(open, 1, 2)),
+		},
+		{
+			name:     "retry does not bring back a deleted value",
+			requests: []Request{create, removeAll(3).sent(attempt(15, Acknowledged)), lateKeeper},
+			right:    values(doc(0, 2)), wrong: values(doc(open, 1, 2)),
 		},
 		{
 			name:     "mark is no excuse before the deadline",

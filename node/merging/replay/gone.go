@@ -18,8 +18,7 @@ import (
 // So a client that can compute its value again may ask for a refusal. That works on a node that has a:2. If b:1 is
 // stored before a:2 arrives, the coordinator of the delete may notice (SurvivesDelete). Otherwise the merge is marked.
 //
-// A put whose value has expired is refused unasked. It would vanish at once, or leave a part of a value. One that may be a retry
-// is stored, with a mark if it keeps the deadline and so vanishes.
+// A put whose value has expired is refused unasked. It would vanish at once, or leave a part of a value.
 
 var (
 	errBaseGone    = errors.New("the value that was read has been deleted or replaced, or has expired")
@@ -31,8 +30,7 @@ var (
 func (p *Planner) checkBase(w Write, since fork.Matches) (mark string, err error) {
 	r := p.replayer
 	sawValue := w.Token.Exact() && w.Token.Kind != causal.TokenNothing
-	keepsPassedDeadline := w.Flags.Has(causal.AsRequest) && w.Flags.Has(causal.KeepsDeadline) && w.Value.HasExpiredAt(w.Value.TimeMs)
-	if !sawValue || (!w.RefuseIfGone && !w.MarkIfGone && !w.RefuseIfExpired && !keepsPassedDeadline) {
+	if !sawValue || (!w.RefuseIfGone && !w.MarkIfGone && !w.RefuseIfExpired) {
 		return "", nil
 	}
 	// While siblings are left out, the lapsed dots may include those of the other side of a partition.
@@ -46,7 +44,7 @@ func (p *Planner) checkBase(w Write, since fork.Matches) (mark string, err error
 		return "", errBaseGone
 	case w.RefuseIfExpired && hasExpired && !r.Resolver.IgnoresAncestor:
 		return "", errBaseExpired
-	case !w.RefuseIfGone && !w.MarkIfGone && !(keepsPassedDeadline && hasExpired):
+	case !w.RefuseIfGone && !w.MarkIfGone:
 	case hasExpired:
 		return InexactExpired, nil
 	case since.Deleted:
