@@ -26,6 +26,7 @@ func requestDrills() []Drill {
 		accountDrill("parallel-save-keeps-long-deadline", 3, parallelSaveKeepsLongDeadline),
 		accountDrill("keeper-of-missing-key", 3, keeperOfMissingKey),
 		accountDrill("retry-keeps-passed-deadline", 3, retryKeepsPassedDeadline),
+		accountDrill("deferred-put-keeps-passed-deadline", 3, deferredPutKeepsPassedDeadline),
 		accountDrill("unseen-attempt-yields", 3, unseenAttemptYields),
 	}
 }
@@ -163,6 +164,19 @@ func retryKeepsPassedDeadline(a *account) {
 	a.putWithTTL(0, a.context(0), 5*time.Second)
 	late := a.keeper(a.context(0), 10)
 	late.StatesAge = true
+	a.Wait(6 * time.Second)
+	a.write(0, late, schema.MarkExpired)
+	a.expect()
+}
+
+// deferredPutKeepsPassedDeadline is like retryKeepsPassedDeadline, for a first attempt on a node that lacks the value.
+func deferredPutKeepsPassedDeadline(a *account) {
+	a.create(countOf(1))
+	a.isolateFirst()
+	closed := a.write(1, a.closing(a.context(1), 5*time.Second), "")
+	late := a.keeper(closed.Token, 10)
+	late.Keep.ExpiresMs, late.Keep.IsSent = closed.ExpiresMs, true
+	a.add(0, 1)
 	a.Wait(6 * time.Second)
 	a.write(0, late, schema.MarkExpired)
 	a.expect()

@@ -26,6 +26,8 @@ func requests() []Mutant {
 			never(replay+"WithAttributes", "ExtendsDeadline")),
 		in("keeper-of-missing-key", "keeper-copies-unseen-deadline", "a put after a 404 takes the deadline of a value that is deleted",
 			never(steps+"accept.Gate.replacedAttributes", "ExpiresInReplay")),
+		in("deferred-put-keeps-passed-deadline", "vanished-put-unmarked", "a put that is gone with an expired value has no mark",
+			before(replay+"Planner.mayVanish", "", "return false")),
 		in("unseen-attempt-yields", "unseen-attempt-counts", "a first attempt that returns late moves its write back",
 			before(replay+"Replayer.withoutYieldingAttempts", "", "return sides")),
 		in("unreadable-value-is-overwritten", "saves-are-separate", "each save of a form is a change by itself",

@@ -18,7 +18,8 @@ import (
 // So a client that can compute its value again may ask for a refusal. That works on a node that has a:2. If b:1 is
 // stored before a:2 arrives, the coordinator of the delete may notice (SurvivesDelete). Otherwise the merge is marked.
 //
-// A put whose value has expired is refused unasked. It would vanish at once, or leave a part of a value.
+// A put whose value has expired is refused unasked. It would vanish at once, or leave a part of a value. That is not
+// possible if it may be a retry, or if the versions that it has read are unreachable; see mayVanish.
 
 var (
 	errBaseGone    = errors.New("the value that was read has been deleted or replaced, or has expired")
@@ -51,6 +52,16 @@ func (p *Planner) checkBase(w Write, since fork.Matches) (mark string, err error
 		return InexactDelete, nil
 	}
 	return "", nil // a change counts on top of a replacement
+}
+
+// mayVanish reports whether the put w keeps a deadline that has passed, and the key may have no value whose deadline it could
+// keep instead. The put is then gone as soon as it is stored.
+func (p *Planner) mayVanish(w Write) bool {
+	keepsPassedDeadline := w.Flags.Has(causal.AsRequest) && w.Flags.Has(causal.KeepsDeadline) && w.Value.HasExpiredAt(w.Value.TimeMs)
+	if !keepsPassedDeadline || !w.Token.Exact() || w.Token.Kind == causal.TokenNothing {
+		return false
+	}
+	return !w.Token.Heads.SubsetOf(p.seen) || stateAt(p.outline(), w.Value.TimeMs).Value.Deleted
 }
 
 // isClearedSince reports whether a deadline or a delete without a context has removed the value that the holder of t has read.
