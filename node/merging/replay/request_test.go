@@ -74,6 +74,20 @@ func TestOperationsOfAllSidesLeftNoValue(t *testing.T) {
 	}
 }
 
+// An operation was received before a delete, and runs after it. The delete must still count for a later replacement.
+func TestOperationWaitsForDelete(t *testing.T) {
+	c := startMergingAt(t, 100)
+	receivedMs := c.tick()
+	replacement := c.replacement(c.put(0, c.read(0), 101), 5)
+	c.deleteAll(0)
+	op := incrementOperation("late", 0)
+	op.TimeMs = receivedMs
+	assert.OK(t, c.update(0, op))
+	replacement.Value.TimeMs = c.tick()
+	c.mustSend(0, replacement)
+	c.want(0, 6)
+}
+
 // A change document sets two fields, of which its side already has one. The other side has deleted the key before.
 func TestDocumentMeetsDeletedValue(t *testing.T) {
 	c := fieldCluster(t)
