@@ -28,6 +28,7 @@ func requestDrills() []Drill {
 		accountDrill("retry-keeps-passed-deadline", 3, retryKeepsPassedDeadline),
 		accountDrill("deferred-put-keeps-passed-deadline", 3, deferredPutKeepsPassedDeadline),
 		accountDrill("unseen-attempt-yields", 3, unseenAttemptYields),
+		{"write-returns-after-erasure", oracle.ExactlyOnce, 3, func(s *stage) { writeReturnsAfterErasure(s.newAccount(withAncestors)) }, nil},
 	}
 }
 
@@ -180,6 +181,23 @@ func deferredPutKeepsPassedDeadline(a *account) {
 	a.Wait(6 * time.Second)
 	a.write(0, late, schema.MarkExpired)
 	a.expect()
+}
+
+// writeReturnsAfterErasure keeps a write on a node for so long that the others erase the value, which a later write has let
+// expire. No merge can then tell whether that write has expired too.
+func writeReturnsAfterErasure(a *account) {
+	a.create(countOf(1))
+	a.isolateFirst()
+	a.write(0, a.change(a.context(0), 2), "")
+	a.Wait(deliveryTime)
+	a.write(1, a.closing(a.context(1), time.Second), "")
+	a.Wait(settleAfter + 15*time.Second)
+	a.options = coordinator.Options{}
+	a.Converge()
+	if resp := a.Get(a.via(1)); resp.Inexact != schema.MarkExpired {
+		a.Errorf("a read has the value %v and the mark %q, want the mark expired", resp.Value, resp.Inexact)
+	}
+	a.write(1, a.operation(`{"add":{"count":1}}`), schema.MarkExpired)
 }
 
 // keeperOfMissingKey creates a key beside a value with a deadline, which a delete on the other side has removed.

@@ -28,6 +28,8 @@ func requests() []Mutant {
 			never(steps+"accept.Gate.replacedAttributes", "ExpiresInReplay")),
 		in("deferred-put-keeps-passed-deadline", "vanished-put-unmarked", "a put that is gone with an expired value has no mark",
 			before(replay+"Planner.mayVanish", "", "return false")),
+		in("write-returns-after-erasure", "write-beside-marker-unmarked", "a write that an erased deadline may have removed has no mark",
+			before("node/model/causal.Object.MayShowExpiredWrite", "", "return false")),
 		in("unseen-attempt-yields", "unseen-attempt-counts", "a first attempt that returns late moves its write back",
 			before(replay+"Replayer.withoutYieldingAttempts", "", "return sides")),
 		in("unreadable-value-is-overwritten", "saves-are-separate", "each save of a form is a change by itself",

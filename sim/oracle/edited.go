@@ -118,6 +118,10 @@ func (w *Workload) mayMeetGoneValue(key string) bool {
 	return k != nil && (k.hasShortTTL.Load() || k.hasDeleteAll.Load())
 }
 
+func (w *Workload) mayEraseUnmerged() bool {
+	return w.opts.MayEraseUnmerged != nil && w.opts.MayEraseUnmerged()
+}
+
 func (c *client) think(ctx context.Context) bool { return c.sleep(ctx, c.w.sharedThink()/2) }
 
 func (c *client) editKey(ctx context.Context, k *editedKey) {
@@ -199,6 +203,9 @@ func (w *Workload) verifyEditedKey(ctx context.Context, k *editedKey, hosts []st
 		hasSiblings = e.response.Status == http.StatusMultipleChoices
 		if hasSiblings || w.opts.MayConflict() {
 			return hasSiblings
+		}
+		if e.response.Inexact == "expired" && k.hasShortTTL.Load() && w.mayEraseUnmerged() {
+			return false
 		}
 		if err := k.Check(w.copyOf(e).Result); err != nil {
 			w.count(func(s *Stats) { s.WrongEditedKeys++ })

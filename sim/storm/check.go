@@ -31,6 +31,7 @@ func (r *run) check(ctx context.Context) error {
 		return err
 	}
 	r.logf("all faults end")
+	r.faultsEnded.Store(int64(r.elapsed()))
 	if err := r.converge(ctx); err != nil {
 		return err
 	}

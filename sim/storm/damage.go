@@ -1,6 +1,7 @@
 package storm
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -159,6 +160,11 @@ func (r *run) connectedSince() (time.Duration, bool) {
 	r.damage.Lock()
 	defer r.damage.Unlock()
 	return r.damage.reconnectedAt, !r.damage.separated && !r.damage.rebuilding && r.elapsed() >= r.damage.reconnectedAt
+}
+
+// hasLongFaults reports whether the faults have gone on for longer than nodes keep expired values.
+func (r *run) hasLongFaults() bool {
+	return r.faulty.Load() && cmp.Or(time.Duration(r.faultsEnded.Load()), r.elapsed()) > r.limits.SettleAfter
 }
 
 // mayConflict reports whether the faults so far can leave a key of a keyspace without an exact merge.

@@ -66,6 +66,7 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		Healthy:          func() bool { return !r.faulty.Load() },
 		Network:          r.network,
 		MayConflict:      func() bool { return r.mayConflict(orders) },
+		MayEraseUnmerged: r.hasLongFaults,
 		WrongClocksSince: r.wrongClocksSince,
 		Elapsed:          r.elapsed,
 		Violation:        func(promise, detail string) { r.violation(promise, orders+"/"+oracle.Key, "%s", detail) },

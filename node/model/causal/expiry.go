@@ -33,6 +33,18 @@ func (o Object) NeedsMergeForDeadline() bool {
 	return (len(o.Versions) > 1 && o.ExpiresInReplay() && slices.ContainsFunc(o.Versions, differs)) || o.mayMergeTombstonesToValue()
 }
 
+// MayShowExpiredWrite reports whether a sibling is from before the deadline of another that is already a marker. That deadline
+// may have removed it too, but only a merge with the erased value could tell.
+func (o Object) MayShowExpiredWrite() bool {
+	var erasedMs uint64
+	for i := range o.Versions {
+		if v := &o.Versions[i]; v.Expired && !v.Purged() && v.Change().Flags.Has(AsRequest) {
+			erasedMs = max(erasedMs, v.ExpiresMs)
+		}
+	}
+	return erasedMs != 0 && slices.ContainsFunc(o.Versions, func(v Version) bool { return !v.Deleted && v.TimeMs < erasedMs })
+}
+
 // unmergedGraceMs is how long such siblings wait for a checkpoint after the last of their deadlines. They get one with the
 // next read or repair pass, unless the resolver cannot merge them.
 const unmergedGraceMs = 24 * 60 * 60 * 1000

@@ -103,7 +103,9 @@ func (vw *Viewer) VisibleState(ctx context.Context, path conflict.Path, p plan.R
 	if len(o.Versions) == 0 {
 		return Response{Deleted: !o.IsZero()}
 	}
-	o = p.Visible(o).WithoutMarkers()
+	o = p.Visible(o)
+	mayShowExpired := o.MayShowExpiredWrite() && vw.Merger.Exact(p.Policy)
+	o = o.WithoutMarkers()
 	if len(o.Versions) == 0 {
 		return Response{Deleted: true, Expired: true}
 	}
@@ -145,6 +147,9 @@ func (vw *Viewer) VisibleState(ctx context.Context, path conflict.Path, p plan.R
 	resp.Count = res.Count
 	resp.Lack = res.Lack
 	resp.Inexact = res.Inexact
+	if mayShowExpired && !replay.IsLasting(resp.Inexact) {
+		resp.Inexact = replay.InexactExpired
+	}
 	switch res.Kind {
 	case conflict.Deleted:
 		resp.Deleted = true
