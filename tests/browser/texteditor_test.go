@@ -473,7 +473,9 @@ func waitForLocalCopy(p *tab) {
 	p.t.Helper()
 	p.waitForValue(`async () => {
 		const result = (request) => new Promise((resolve) => { request.onsuccess = () => resolve(request.result); });
-		for (const {name} of await indexedDB.databases()) {
+		const databases = await indexedDB.databases();
+		if (databases.length === 0) return 'no database'; // the list lacks one that the page is still creating
+		for (const {name} of databases) {
 			const db = await result(indexedDB.open(name));
 			await result(db.transaction('updates').objectStore('updates').count());
 			db.close();
