@@ -99,10 +99,8 @@ func (s *suite) testMergedAttributes(t *testing.T) {
 	p.click(edit())
 	p.fill(newValue(), `{"n":15}`)
 	s.put(t, "polls", "over", `{"n":110}`, client.CallOptions{Context: s.get(t, "polls", "over").Context, TTL: time.Second})
-	p.refreshUntil("The value has reached its deadline")
+	p.refreshUntil("The value has reached its deadline", "saving creates it anew")
 	p.click(save())
 	p.waitForText("Saved")
-	if v := s.get(t, "polls", "over"); len(v.Bytes) == 0 {
-		t.Errorf("got %+v, want a value", v)
-	}
+	s.wantValue(t, "polls", "over", `{"n":15}`)
 }

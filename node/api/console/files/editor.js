@@ -87,6 +87,8 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
   let mergesExactly = false;
   let overwritesOthers = false;
   let isGone = false;
+  /** The read that has found the value expired, if a save can no longer be merged. @type {Reading | null} */
+  let afterExpiry = null;
 
   function chooseFile() {
     const chosen = file.files?.[0];
@@ -159,6 +161,11 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
 
   /** @type {import('./writes.js').Write} */
   const save = { verb: 'Save', seen: opened, send, stored: closed };
+  function saveAsShown() {
+    if (afterExpiry) [opened.basis, afterExpiry, isWarned] = [basisOf(afterExpiry), null, false];
+    return submit(save, { isWarned });
+  }
+
   async function cancel() {
     if (!(await mayDiscard(draft.isChanged()))) return;
     closed();
@@ -184,7 +191,7 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
   const noText = value.size > editable ? `The value has ${size(value.size)}` : 'The value is not text';
   const form = h(
     'form.stack',
-    { onsubmit: act(() => submit(save, { isWarned })) },
+    { onsubmit: act(saveAsShown) },
     text === null ? h('p', `${noText}. Upload a file instead.`) : area,
     reader.status === 300 && h('p.row', 'Start from', siblings.slice(-maxStarts).map(startButton)),
     h('p.row', typeLabel, h('label', 'or upload ', file), removeButton),
@@ -199,18 +206,21 @@ export function editor({ keyspace, key, opened, place, siblings, submit, closed,
    * @param {Api.Keyspace} options
    * @param {boolean} isOutdated
    * @param {Reading} current
+   * @param {boolean} hasExpired
    */
-  function update(options, isOutdated, current) {
+  function update(options, isOutdated, current, hasExpired) {
+    overwritesOthers = overwrites(options);
+    mergesExactly = options.conflict === 'resolver' && !!options.ancestors;
+    isGone = current.status === 404; // the deadline of another write may have passed
+    afterExpiry = isOutdated && isGone && hasExpired && mergesExactly && !overwritesOthers ? current : null;
     const [concurrent, afterChange] = effects(options);
+    const effect = afterExpiry ? 'Its value has expired, so saving creates it anew.' : afterChange;
     setText(policy, over ? concurrent : 'This is the first version of the key.');
-    setText(changed, `The key has changed since you opened the editor. ${afterChange}`);
+    setText(changed, `The key has changed since you opened the editor. ${effect}`);
     room.dataset.note = changed.textContent ?? '';
     changed.hidden = !isOutdated;
     policy.hidden = isOutdated;
-    overwritesOthers = overwrites(options);
     isWarned = isOutdated && !overwritesOthers;
-    mergesExactly = options.conflict === 'resolver' && !!options.ancestors;
-    isGone = current.status === 404; // the deadline of another write may have passed
     if (isGone) delete opened.latest;
     else if (hasValue(reader) && hasValue(current)) opened.latest = attributesOf(current);
     save.keepsAttributes = !!opened.latest;
