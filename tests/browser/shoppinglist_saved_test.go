@@ -16,6 +16,7 @@ func TestShoppingListSaved(t *testing.T) {
 	t.Run("ClicksAndReload", s.testClicksAndReload)
 	t.Run("StalledTab", s.testStalledTab)
 	t.Run("SignOutBesideStalledTab", s.testSignOutBesideStalledTab)
+	t.Run("ClearedData", s.testClearedData)
 	t.Run("BlankName", s.testBlankName)
 }
 
@@ -94,6 +95,21 @@ func (s *listSuite) testSignOutBesideStalledTab(t *testing.T) {
 	resume()
 	signIn(second, "cara")
 	allList("1 milk, 1 tea", second, phone)
+}
+
+func (s *listSuite) testClearedData(t *testing.T) {
+	p, other := s.device(t, "eve"), s.device(t, "eve")
+	addItems(p, "milk")
+	allList("1 milk", other, p)
+	clearDatabases(p, s.url)
+	addItems(p, "tea")
+	allList("1 milk, 1 tea", other, p)
+	clearDatabases(p, s.url)
+	addItems(other, "jam")
+	allList("1 jam, 1 milk, 1 tea", other, p)
+	clearDatabases(p, s.url)
+	p.click(element{"button", "Remove milk"})
+	allList("1 jam, 1 tea", other, p)
 }
 
 func (s *listSuite) testBlankName(t *testing.T) {

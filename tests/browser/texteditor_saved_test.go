@@ -49,18 +49,20 @@ func (s *editorSuite) testTranslated(t *testing.T) {
 	allShow("Samstag|Ann:|Bob:!", ann, bob)
 }
 
+func clearDatabases(p *tab, origin string) {
+	p.t.Helper()
+	_, err := chromedp.Call(p.ctx, storage.ClearDataForOrigin, storage.ClearDataForOriginParams{Origin: origin, StorageTypes: "indexeddb"})
+	assert.OK(p.t, err)
+}
+
 func (s *editorSuite) testClearedData(t *testing.T) {
 	ann, bob, _ := s.startSharing(t, "Cleared")
-	clearDatabases := func() {
-		_, err := chromedp.Call(ann.ctx, storage.ClearDataForOrigin, storage.ClearDataForOriginParams{Origin: s.url, StorageTypes: "indexeddb"})
-		assert.OK(t, err)
-	}
-	clearDatabases()
+	clearDatabases(ann, s.url)
 	typeText(ann, " tent")
 	allShow("Cleared|Ann: tent|Bob:", bob, ann)
 
 	ann.click(workOffline)
-	clearDatabases()
+	clearDatabases(ann, s.url)
 	placeCursor(ann, 1)
 	typeText(ann, " map")
 	waitForLocalCopy(ann)
@@ -138,10 +140,17 @@ func (s *editorSuite) testUnfinishedWord(t *testing.T) {
 	ann.reload()
 	allShow("Word|Ann:Monday|Bob:", ann, bob)
 
+	ann.click(workOffline)
+	placeCursor(ann, 0)
+	compose(ann, "s")
+	ann.reload()
+	shows(ann, "Words|Ann:Monday|Bob:")
+	ann.click(workOffline)
+
 	placeCursor(ann, 2)
 	compose(ann, "Friday")
 	runScript(ann, `location.hash = ''`) // as the button Back does
-	allShow("Word|Ann:Monday|Bob:Friday", bob)
+	allShow("Words|Ann:Monday|Bob:Friday", bob)
 }
 
 func (s *editorSuite) testTapBesideWord(t *testing.T) {

@@ -20,7 +20,8 @@ export class PendingEdits {
 
   /**
    * @param {string} user
-   * @param {(edit: Edit) => Promise<void>} store gets an edit again if its tab is closed before that is noted
+   * @param {(edit: Edit) => Promise<boolean>} store returns false if the edit must wait. It also gets an edit again if
+   *   its tab is closed before the result is noted
    * @param {() => void} onChange
    */
   constructor(user, store, onChange) {
@@ -69,9 +70,10 @@ export class PendingEdits {
     for (const name of this.#names(tab)) {
       try {
         const text = localStorage.getItem(name);
-        if (text) await this.#store(JSON.parse(text));
-        localStorage.removeItem(name);
+        const isDone = !text || (await this.#store(JSON.parse(text)));
         this.error = undefined;
+        if (!isDone) return;
+        localStorage.removeItem(name);
       } catch (error) {
         this.error = error;
         return;

@@ -7,6 +7,9 @@ import { startSession } from '../../internal/web/session.js';
 import { describe, element, ignoreSecondClicks, refuseBlank } from '../../internal/web/ui.js';
 import { PendingEdits } from './edits.js';
 
+/** If another tab has deleted the copy at a sign-out, this one is reloaded within that time. */
+const REOPEN_MS = 1000;
+
 const nameInput = /** @type {HTMLInputElement} */ (element('name'));
 const offlineInput = /** @type {HTMLInputElement} */ (element('offline'));
 
@@ -31,9 +34,16 @@ const isOffline = () => localStorage.getItem(offlineSetting) === 'true';
 const key = user ? `${user}/shopping` : 'shopping';
 /** @param {Client} through */
 const open = (through) => OfflineDocument.open(through, 'lists', key, { empty: /** @type {List} */ ({}), user });
-/** With `edit`, only one of two additions that two tabs make at once would show offline. @param {Edit} edit */
-const store = (edit) => list.editLatest((value) => apply(value, edit));
 const pending = new PendingEdits(user ?? '', store, render);
+
+/** @param {Edit} edit */
+async function store(edit) {
+  // A new copy lacks the rows that the edit is about, until it has been loaded.
+  if (edit.action !== 'add' && !hasSynced && Object.keys(list.value).length === 0) return false;
+  // With `edit`, only one of two additions that two tabs make at once would show offline.
+  await list.editLatest((value) => apply(value, edit));
+  return true;
+}
 
 async function openList() {
   const opened = await open(isOffline() ? offlineClient : client);
@@ -45,9 +55,13 @@ async function openList() {
   render();
 }
 
+/** The browser deletes the copy when its user clears the site's data, which closes the list. */
+const wasDeleted = () => Boolean(list.error?.message.startsWith('the local copy was deleted'));
+
 function showSynced() {
   hasSynced = true;
   render();
+  pending.flush();
 }
 
 async function saveAndForget() {
@@ -160,11 +174,12 @@ function render() {
   if (!list) return; // it could not be opened
   const { unsent, error, refused } = list;
   if (error !== notedError) noteError(error);
+  if (error !== notedError && wasDeleted()) setTimeout(() => openList().catch(showFailure), REOPEN_MS);
   notedError = error;
   const status = isOffline() ? 'Offline' : error ? 'Retrying' : unsent > 0 || !hasSynced ? 'Syncing' : 'Up to date';
   const count = unsent > 0 ? `, ${unsent} unsent` : '';
   const reason = status === 'Retrying' ? `. ${describe(error)}` : '';
-  element('status').textContent = failure || pendingStatus() || status + count + reason;
+  element('status').textContent = wasDeleted() ? 'Connecting' : failure || pendingStatus() || status + count + reason;
   element('status').title = String(error ?? '');
   element('refused').hidden = refused.length === 0;
   offlineInput.checked = isOffline();

@@ -1,8 +1,22 @@
 /** @import { Doc } from 'yjs' */
-import { fetchUpdates, IndexeddbPersistence } from 'y-indexeddb';
+import { fetchUpdates, IndexeddbPersistence, PREFERRED_TRIM_SIZE, storeState } from 'y-indexeddb';
 
 /** Reports whether an update with this origin comes from IndexedDB. @param {unknown} origin */
 export const isFromLocalCopy = (origin) => origin instanceof IndexeddbPersistence;
+
+/**
+ * Unlike the listener of y-indexeddb, this commits at once. Otherwise the browser drops an update that is made while the
+ * page closes, such as the word that a phone's keyboard has not finished.
+ * @param {IndexeddbPersistence} persistence
+ * @param {Uint8Array} update
+ */
+function store(persistence, update) {
+  if (!persistence.db) return; // it stores the whole document once it is open
+  const transaction = persistence.db.transaction('updates', 'readwrite');
+  transaction.objectStore('updates').add(update);
+  transaction.commit();
+  if (++persistence._dbsize >= PREFERRED_TRIM_SIZE) storeState(persistence, false);
+}
 
 /**
  * Keeps a Y.Doc in IndexedDB. A browser closes the connection when its user clears the site's data, and Safari also in
@@ -38,15 +52,14 @@ export class LocalCopy {
 
   #open() {
     const persistence = new IndexeddbPersistence(this.#name, this.#doc);
-    const store = persistence._storeUpdate;
+    this.#doc.off('update', persistence._storeUpdate);
     persistence._storeUpdate = (update, origin) => {
       try {
-        store(update, origin);
+        if (origin !== persistence) store(persistence, update);
       } catch {
         this.#replace(persistence);
       }
     };
-    this.#doc.off('update', store);
     this.#doc.on('update', persistence._storeUpdate);
     return persistence;
   }
