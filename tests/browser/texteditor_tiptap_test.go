@@ -59,12 +59,12 @@ func (s *editorSuite) testConversion(t *testing.T) {
 
 	// Both browsers have read the document before either writes its conversion.
 	for _, p := range []*tab{ann, bob} {
-		runScript(p, `const send = fetch;
+		runScript(p, `const send = fetch, {promise: released, resolve} = Promise.withResolvers();
 			window.release = undefined;
 			window.fetch = async (url, options) => {
 				if (options?.method === 'POST' && String(url).includes('/kv/docs')) {
-					window.fetch = send;
-					await new Promise((resolve) => { window.release = resolve; });
+					window.release = resolve;
+					await released; // also holds the copy that the client sends to another node
 				}
 				return send(url, options);
 			};`)
