@@ -1,6 +1,6 @@
 // An OpenID Connect provider for the examples. It accepts any name without a password, and keeps its
 // sessions in memory. An application would use its own provider instead, such as Keycloak.
-import { generateKeyPairSync, randomUUID } from 'node:crypto';
+import { createPrivateKey, generateKeyPairSync, randomUUID } from 'node:crypto';
 import { text } from 'node:stream/consumers';
 import Provider, { errors } from 'oidc-provider';
 
@@ -31,8 +31,13 @@ const FORM = `${HEAD}
 
 /** @returns {JWK} a private RS256 key */
 export function newSigningKey() {
-  const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
-  return { ...privateKey.export({ format: 'jwk' }), kid: randomUUID(), alg: 'RS256' };
+  // Node.js 20 can deadlock if it collects garbage while it exports the generated key object, so this exports a copy.
+  const { privateKey } = generateKeyPairSync('rsa', {
+    modulusLength: 2048,
+    publicKeyEncoding: { type: 'spki', format: 'pem' },
+    privateKeyEncoding: { type: 'pkcs8', format: 'pem' },
+  });
+  return { ...createPrivateKey(privateKey).export({ format: 'jwk' }), kid: randomUUID(), alg: 'RS256' };
 }
 
 /**
