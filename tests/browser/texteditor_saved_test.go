@@ -62,9 +62,24 @@ func (s *editorSuite) testClearedData(t *testing.T) {
 	allShow("Cleared|Ann: tent|Bob:", bob, ann)
 
 	ann.click(workOffline)
+	waitForLocalCopy(ann)
 	clearDatabases(ann, s.url)
+	// The next attempt to open the database fails, as it does if the data is cleared at that moment.
+	runScript(ann, `indexedDB.open = () => {
+			delete indexedDB.open;
+			const failing = {};
+			setTimeout(() => failing.onerror({target: {error: 'cannot open'}}));
+			return failing;
+		};
+		addEventListener('unhandledrejection', (event) => {
+			if (event.reason.message !== 'cannot open') return;
+			event.preventDefault(); // y-indexeddb does not handle it
+			window.hasFailed = true;
+		})`)
 	placeCursor(ann, 1)
-	typeText(ann, " map")
+	typeText(ann, " m")
+	ann.waitForValue(`() => String(window.hasFailed)`, "true")
+	typeText(ann, "ap")
 	waitForLocalCopy(ann)
 	ann.reload()
 	shows(ann, "Cleared|Ann: tent map|Bob:")

@@ -52,10 +52,15 @@ export class LocalCopy {
 
   #open() {
     const persistence = new IndexeddbPersistence(this.#name, this.#doc);
+    let hasFailedToOpen = false;
+    persistence._db.catch(() => {
+      hasFailedToOpen = true;
+    });
     this.#doc.off('update', persistence._storeUpdate);
     persistence._storeUpdate = (update, origin) => {
       try {
-        if (origin !== persistence) store(persistence, update);
+        if (hasFailedToOpen) this.#replace(persistence);
+        else if (origin !== persistence) store(persistence, update);
       } catch {
         this.#replace(persistence);
       }
@@ -67,7 +72,7 @@ export class LocalCopy {
   /** Reports whether the copy is still in use. @param {IndexeddbPersistence} failed */
   #replace(failed) {
     if (!failed._destroyed) {
-      failed.destroy();
+      failed.destroy().catch(() => {}); // it may never have been open
       this.#persistence = this.#open();
     }
     return !this.#persistence._destroyed;
