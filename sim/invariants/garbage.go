@@ -27,6 +27,11 @@ func (w *Watcher) FindGarbage() (key, reason string) {
 			continue // the node has left the cluster
 		}
 		for tree, copies := range w.nodes[id].replicas {
+			// A generation that was created and deleted concurrently stays in the trash, unchanged, until somebody purges it.
+			_, isInUse := w.opts.Node(id).Metadata().View().KeyspaceByID(tree.Keyspace)
+			if w.keyspaces[tree.Keyspace].Fleeting && !isInUse {
+				continue
+			}
 			for _, key := range slices.Sorted(maps.Keys(copies)) {
 				k := keyID{tree.Keyspace, key}
 				if copies[key].gone {

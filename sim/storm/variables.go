@@ -43,6 +43,7 @@ func (r *run) prepareVariables(ctx context.Context) error {
 		Retention:    r.limits.ContextLifetime - clockSlack,
 		ClockError:   clockError(r.plan),
 		NoFallbacks:  r.plan.Nodes == 3 && !r.plan.Has(plan.Join, plan.Leave, plan.Replace, plan.Remove, plan.ReplaceNodes, plan.Resize),
+		FewPrimaries: r.plan.Has(plan.Resize) || r.replicationFactor() < 3,
 		DamagedDisks: r.plan.Has(plan.FlipTables, plan.ReadError, plan.HangAll),
 		HadFullDisk:  r.hadFullDisk,
 		Transport:    r,

@@ -168,6 +168,7 @@ func (c *writer) checkMarks(q request, a answer) {
 	case a.Inexact == partial && mayLackPrimaries:
 	case a.Inexact == partial && c.w.opts.HadFullDisk != nil && c.w.opts.HadFullDisk():
 		// The node cannot know that no write of this key has bypassed the full primaries.
+	case a.Inexact == "condition" && c.w.opts.FewPrimaries && (q.isConditional() || (c.keyspace == LWW && q.Context != "")):
 	case a.Inexact == "no-context" && isBlindPut && (a.Replayed || a.disturbed):
 		// A receipt does not say whether the key had a value, and a replica may have missed its deletion.
 	default:

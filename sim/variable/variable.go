@@ -53,6 +53,8 @@ type Options struct {
 	ClockError time.Duration
 	// NoFallbacks states that every node is always a primary of every key, so the default quorums are majorities.
 	NoFallbacks bool
+	// FewPrimaries is set if a key may have fewer than three primaries, which do not vote on conditions.
+	FewPrimaries bool
 	// DamagedDisks permits status 500.
 	DamagedDisks bool
 	// HadFullDisk, if set, reports whether a disk has been full. Requests with sloppy=false may then be marked too.
