@@ -25,7 +25,7 @@ func MySQLVariant(open Opener, warn func(string, ...any)) (Dialect, error) {
 	if t, err = open(CSV); err != nil || t.quotedHeader {
 		return MySQL, err
 	}
-	if !t.in.skipTo(`"`) {
+	if !t.in.skipToOpeningQuote(t.Delimiter) {
 		return unquoted, nil
 	}
 
@@ -38,12 +38,13 @@ func MySQLVariant(open Opener, warn func(string, ...any)) (Dialect, error) {
 	if allEnclosed && !isTabs {
 		return MySQL, nil
 	}
+	if with.quoted == "" && !with.malformed {
+		return unquoted, nil
+	}
 	without, err := surveyFile(open, unquoted, "")
 	switch {
 	case err != nil:
 		return MySQL, err
-	case with.quoted == "" && !with.malformed:
-		return unquoted, nil
 	case without.misfits > with.misfits && !with.malformed, allEnclosed && without.enclosedQuote != "":
 		return MySQL, nil
 	case isTabs && t.HasHeader() && without.null == "": // from the client, which adds no quotes
