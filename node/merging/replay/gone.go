@@ -70,6 +70,10 @@ func (p *Planner) isClearedSince(t causal.Token) bool {
 	if !p.formatFlags().Has(causal.AsRequest) || !t.Heads.SubsetOf(r.All()) || !r.Deferred.Empty() {
 		return false // the versions that have not arrived may have renewed the value
 	}
+	s := p.outline()
+	if hasExpired := s.Value.HasExpiredAt(r.ExpiryMs); hasExpired || s.ClearedMs == 0 {
+		return hasExpired
+	}
 	readMs := t.IssuedMs
 	if heads, isComplete := r.knownVersions(liveHeads(t)); isComplete && len(heads) > 0 {
 		readMs = slices.MaxFunc(heads, fork.CompareTimes).TimeMs
@@ -77,8 +81,7 @@ func (p *Planner) isClearedSince(t causal.Token) bool {
 	if written, found := r.writtenBy(t); found {
 		readMs = min(readMs, written.TimeMs)
 	}
-	s := p.outline()
-	return s.Value.HasExpiredAt(r.ExpiryMs) || readMs < s.ClearedMs
+	return readMs < s.ClearedMs
 }
 
 // writtenBy returns the version whose value the holder of a detached token has. If the token has answered a retry, its heads
@@ -108,6 +111,10 @@ func (w Write) MayBeRefused(o causal.Object) bool {
 		return false
 	}
 	p := NewPlanner(New(o, nil, Resolver{}), Options{})
+	// Every put that meets another comes here. The search decodes the past, and can only excuse an expiry.
+	if _, err := p.checkBase(w, fork.Matches{}); err == nil && !w.RefuseIfGone {
+		return false
+	}
 	since, _ := p.search(w, w.Token.Seen.All()) // the versions in o suffice
 	_, err := p.checkBase(w, since)
 	return err != nil
