@@ -53,9 +53,7 @@ func (c *Coordinator) ReadChangedSince(ctx context.Context, keyspace string, key
 	if reporter != "" && lacksQuorum && !p.LocalR {
 		return KeyState{}, &problem.Error{Code: problem.QuorumUnmet, Detail: fmt.Sprintf("the read needs %d replicas, %d are reachable", p.R, n), Retryable: true}
 	}
-	// In a keyspace with ancestors, avoid a minimal read: it may omit Object.Past, which the hash
-	// covers.
-	q := replicas.Query{Minimal: !p.Policy.Remembers, WantsHashes: true}
+	q := replicas.Query{Minimal: true, WantsHashes: true}
 	if earlier != nil {
 		q.Held = earlier.object
 	}

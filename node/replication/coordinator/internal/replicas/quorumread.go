@@ -116,7 +116,8 @@ func (c *Client) startRead(ctx context.Context, p *plan.Plan, q *Query, g *goal,
 		target: p.Target, goal: g, lookup: lookup, held: c.heldValuesOf(q.Held), memory: q.Memory,
 		lww: p.Keyspace.Conflict == config.PolicyLWW, needsDurable: replica.ReadsAwaitSync(p.Keyspace), distrustsFullDisks: p.DistrustsFullDisks(),
 	}
-	r.allowBare = minimal && p.Keyspace.Remembers && !r.lww && g == nil // a write needs the past
+	// A write needs the past, and a hash covers it.
+	r.allowBare = minimal && p.Keyspace.Remembers && !r.lww && g == nil && !q.WantsHashes
 	r.replicas = r.replicasBuf[:0]
 	r.answers = r.answersBuf[:0]
 	if q.WantsHashes {
