@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	dynamo "dynamo/client"
 	"dynamo/internal/assert"
@@ -27,7 +28,7 @@ type input struct{ bytes, keys int }
 type job struct {
 	Keyspace, Key string
 	Keys          int
-	// value is the document, which is also in file+".json". file+".csv" has a row for each key.
+	// value is the document, which is also in file+".json". The tables beside it have a row for each key.
 	value []byte
 	file  string
 }
@@ -48,6 +49,7 @@ type feature struct {
 func features() []feature {
 	documents, keys := [2]input{{700, 0}, {300_000, 0}}, [2]input{{130, 30}, {130, 4000}}
 	versions, rows, siblings := [2]input{{130, 30}, {130, 900}}, [2]input{{130, 4000}, {130, 1_500_000}}, [2]input{{700, 0}, {40_000, 0}}
+	writes := [2]input{{700, 400}, {700, 8000}}
 	twoPuts := func(u *user, j job) {
 		u.request("PUT", j.path(), j.value, "X-Dynamo-Context", u.request("PUT", j.path(), j.value).Get("X-Dynamo-Context"))
 	}
@@ -65,6 +67,12 @@ func features() []feature {
 		{"two first puts, get", siblings, "", (*user).createTwice, inKeyspace("rules", (*user).createTwice), nil, nil},
 		{"update", documents, plainKeyspace, nil, (*user).update, (*user).goUpdate, nil},
 		{"operation", documents, "rules", (*user).update, (*user).operate, (*user).goOperate, words("kv update $keyspace $key " + increment)},
+		{"local operation", documents, "rules", (*user).update, (*user).operateLocally, (*user).goOperateLocally, words("kv update $keyspace $key --w local " + increment)},
+		{"local operations of three zones", documents, "rules", (*user).updateThrice, (*user).operateInAllZones, nil, nil},
+		{"patch of all fields", siblings, "rules", (*user).update, (*user).patch, (*user).goPatch, words("kv update $keyspace $key @$file.patch --patch")},
+		{"heal of additions", writes, "", (*user).healNothing, healOf(applyOne), nil, nil},
+		{"heal of patches", writes, "", (*user).healNothing, healOf(patchOne), nil, nil},
+		{"heal of puts", writes, "", (*user).healNothing, healOf(putOne), nil, nil},
 		{"batch of puts", keys, "", nil, (*user).batchPut, (*user).goBatchPut, nil},
 		{"batch of gets", keys, "keys", nil, (*user).batchGet, (*user).goBatchGet, nil},
 		{"list", keys, "keys", nil, pages("false"), goScan(false), words("kv list $keyspace")},
@@ -76,6 +84,9 @@ func features() []feature {
 		{"import", keys, "", (*user).batchPut, nil, nil, words("import $new $file.ndjson")},
 		{"import of CSV", keys, "", (*user).batchPut, nil, nil, words("import $new $file.csv --key id")},
 		{"dry run of CSV", rows, "", (*user).convertRows, nil, nil, words("import none $file.csv --key id --dry-run")},
+		{"import from MySQL", keys, "", (*user).batchPut, nil, nil, words("import $new $file.tsv --key id --format mysql")},
+		{"dry run of mysql -e", rows, "", (*user).convertRows, nil, nil, words("import none $file.tsv --key id --format mysql --dry-run")},
+		{"dry run of OUTFILE", rows, "", (*user).convertRows, nil, nil, words("import none $file.out --columns id,name,price,city --key id --format mysql --dry-run")},
 		{"backup", keys, "keys", (*user).batchGet, nil, nil, words("backup $file.backup --keyspace $keyspace --full")},
 		{"restore", keys, "keys", (*user).batchPut, nil, nil, words("restore $file.backup --as $new")},
 		{"restore by writes", keys, "keys", (*user).batchPut, nil, nil, words("restore $file.backup --as $new --missing")},
@@ -91,6 +102,12 @@ func features() []feature {
 const onlyTypeScript = "TypeScript: "
 
 const increment = `{"add":{"n":1}}`
+
+// patchOf returns a merge patch with all fields of a document but its sum.
+func patchOf(document []byte) []byte {
+	_, rest, _ := bytes.Cut(document, []byte(","))
+	return append([]byte("{"), rest...)
+}
 
 func (j job) path() string { return "/v1/kv/" + j.Keyspace + "/" + j.Key }
 
@@ -136,6 +153,32 @@ func (u *user) request(method, path string, body []byte, header ...string) http.
 func (u *user) get(j job)     { u.request("GET", j.path(), nil) }
 func (u *user) put(j job)     { u.request("PUT", j.path(), j.value) }
 func (u *user) operate(j job) { u.request("POST", j.path(), []byte(increment)) }
+
+func (u *user) operateLocally(j job) { u.request("POST", j.path()+"?w=local", []byte(increment)) }
+
+func (u *user) patch(j job) {
+	u.request("PATCH", j.path(), patchOf(j.value), "Content-Type", "application/merge-patch+json")
+}
+
+func (u *user) updateThrice(j job) {
+	for range 3 {
+		u.update(j)
+	}
+}
+
+// operateInAllZones sends a local operation to each node at once, so that their queues make a fork.
+func (u *user) operateInAllZones(j job) {
+	var requests sync.WaitGroup
+	for _, n := range u.Nodes {
+		c := u.Client(n.ID)
+		requests.Go(func() {
+			if err := applyOne(u.t.Context(), c, j, dynamo.CallOptions{W: "local"}); err != nil {
+				u.t.Error(err)
+			}
+		})
+	}
+	requests.Wait()
+}
 
 func (u *user) putDelete(j job) {
 	u.put(j)
@@ -275,6 +318,14 @@ func (u *user) goUpdate(j job) {
 
 func (u *user) goOperate(j job) {
 	u.check(u.goClient.Apply(u.t.Context(), j.Keyspace, j.Key, []byte(increment), dynamo.CallOptions{}))
+}
+
+func (u *user) goOperateLocally(j job) {
+	assert.OK(u.t, applyOne(u.t.Context(), u.goClient, j, dynamo.CallOptions{W: "local"}))
+}
+
+func (u *user) goPatch(j job) {
+	u.check(u.goClient.Patch(u.t.Context(), j.Keyspace, j.Key, patchOf(j.value), dynamo.CallOptions{}))
 }
 
 func (u *user) goBatchPut(j job) {

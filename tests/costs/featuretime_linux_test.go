@@ -100,6 +100,8 @@ type user struct {
 	// prepared has the data that exists.
 	prepared map[string]bool
 	names    int
+	// untimed is the CPU time in seconds that the jobs of the current turn have spent on their preparation.
+	untimed float64
 }
 
 func newUser(t *testing.T, yaml string) *user {
@@ -176,20 +178,44 @@ func (u *user) prepare(name string, create func(name string)) {
 	}
 }
 
-// prepareFiles writes the files that an import reads.
+// prepareFiles writes the files that a command reads. An import also gets the CSV file for its least.
 func (u *user) prepareFiles(f feature, j job) {
-	if slices.Contains(f.command, "$file.ndjson") {
-		u.prepare(j.file+".ndjson", func(path string) { assert.OK(u.t, os.WriteFile(path, j.puts(), 0o600)) })
+	for extension, content := range map[string]func() []byte{
+		".patch": func() []byte { return patchOf(j.value) }, ".ndjson": j.puts, ".csv": j.csv, ".tsv": j.mysqlBatch, ".out": j.mysqlOutfile,
+	} {
+		isRead := func(arg string) bool {
+			return strings.HasSuffix(arg, "$file"+extension) || (extension == ".csv" && arg == "--dry-run")
+		}
+		if slices.ContainsFunc(f.command, isRead) {
+			u.prepare(j.file+extension, func(path string) { assert.OK(u.t, os.WriteFile(path, content(), 0o600)) })
+		}
 	}
-	if slices.Contains(f.command, "$file.csv") {
-		u.prepare(j.file+".csv", func(path string) {
-			rows := []byte("id,name,price,city\n")
-			for i := range j.Keys {
-				rows = fmt.Appendf(rows, "c%d,\"Lee, %x\",%d.%02d,Town %d\n", i, i*2654435761, i%900, i%97, i%311)
-			}
-			assert.OK(u.t, os.WriteFile(path, rows, 0o600))
-		})
+}
+
+// table returns a header, and a row for each key. The cities take turns, with a number in place of #.
+func (j job) table(header, format string, cities ...string) []byte {
+	rows := []byte(header)
+	for i := range j.Keys {
+		city := strings.Replace(cities[i%len(cities)], "#", fmt.Sprint(i%311), 1)
+		rows = fmt.Appendf(rows, format+"\n", i, i*2654435761, i%900, i%97, city)
 	}
+	return rows
+}
+
+func (j job) csv() []byte {
+	return j.table("id,name,price,city\n", `c%d,"Lee, %x",%d.%02d,%s`, "Town #")
+}
+
+// mysqlBatch returns a table as "mysql -e" prints it.
+func (j job) mysqlBatch() []byte {
+	cities := []string{"Town #", "Köln #", "NULL", `The "Old" Town #`, `Town #\nNorth`}
+	return j.table("id\tname\tprice\tcity\n", "c%d\tLee, %x\t%d.%02d\t%s", cities...)
+}
+
+// mysqlOutfile returns a table as SELECT INTO OUTFILE writes it with commas and quotes.
+func (j job) mysqlOutfile() []byte {
+	cities := []string{`"Town #"`, `"Köln #"`, `\N`, `"The \"Old\" Town #"`, "\"Town #\\\nNorth\""}
+	return j.table("", `"c%d","Lee, %x",%d.%02d,%s`, cities...)
 }
 
 // calls returns a turn, which reports the CPU seconds of one job, or nil if the interface lacks the feature.
@@ -199,11 +225,13 @@ func (u *user) calls(f feature, in input, call func(*user, job)) func() float64 
 	}
 	return func() float64 {
 		jobs := u.jobs(f, in)
-		return u.seconds(func() {
+		u.untimed = 0
+		total := u.seconds(func() {
 			for _, j := range jobs {
 				call(u, j)
 			}
-		}) / float64(len(jobs))
+		})
+		return (total - u.untimed) / float64(len(jobs))
 	}
 }
 

@@ -49,6 +49,9 @@ const features = {
   },
   update: (job) => client.update(job.Keyspace, job.Key, (value) => changeDigit(value.bytes()), json),
   operation: (job) => client.apply(job.Keyspace, job.Key, { add: { n: 1 } }),
+  'local operation': (job) => client.apply(job.Keyspace, job.Key, { add: { n: 1 } }, { w: 'local' }),
+  'patch of all fields': (job, value) =>
+    client.patch(job.Keyspace, job.Key, Buffer.concat([value.subarray(0, 1), value.subarray(value.indexOf(',') + 1)])),
   'batch of puts': (job, value) =>
     client.batch(
       job.Keyspace,

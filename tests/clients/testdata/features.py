@@ -31,6 +31,10 @@ def run(feature: str, keyspace: str, key: str, keys: int, value: bytes) -> None:
             client.update(keyspace, key, change_digit, content_type=JSON)
         case "operation":
             client.apply(keyspace, key, {"add": {"n": 1}})
+        case "local operation":
+            client.apply(keyspace, key, {"add": {"n": 1}}, w="local")
+        case "patch of all fields":
+            client.patch(keyspace, key, b"{" + value.partition(b",")[2])
         case "batch of puts":
             client.batch(keyspace, (BatchPut(f"{key}{i}", value, content_type=JSON) for i in range(keys)))
         case "batch of gets":
