@@ -32,6 +32,9 @@ func putOne(ctx context.Context, c *dynamo.Client, j job, o dynamo.CallOptions) 
 	if err != nil {
 		return err
 	}
+	if len(v.Bytes) == 0 {
+		return fmt.Errorf("the read has no single value: %+v", v)
+	}
 	copy(v.Bytes[len(v.Bytes)-len(`0000"}`):], fmt.Sprintf("%04x", rand.IntN(1<<16)))
 	_, err = c.Put(ctx, j.Keyspace, j.Key, v.Bytes, dynamo.CallOptions{W: o.W, Context: v.Context, ContentType: mediaJSON})
 	return err
