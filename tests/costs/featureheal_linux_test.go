@@ -1,6 +1,7 @@
 package costs
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -32,10 +33,11 @@ func putOne(ctx context.Context, c *dynamo.Client, j job, o dynamo.CallOptions) 
 	if err != nil {
 		return err
 	}
-	if len(v.Bytes) == 0 {
-		return fmt.Errorf("the read has no single value: %+v", v)
+	_, text, found := bytes.Cut(v.Bytes, []byte(`"field0":"`))
+	if !found {
+		return fmt.Errorf("the read has no single document: %+v", v)
 	}
-	copy(v.Bytes[len(v.Bytes)-len(`0000"}`):], fmt.Sprintf("%04x", rand.IntN(1<<16)))
+	copy(text, fmt.Sprintf("%04x", rand.IntN(1<<16)))
 	_, err = c.Put(ctx, j.Keyspace, j.Key, v.Bytes, dynamo.CallOptions{W: o.W, Context: v.Context, ContentType: mediaJSON})
 	return err
 }
