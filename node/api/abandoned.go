@@ -24,6 +24,9 @@ const (
 func (c *request) handleUnlessAbandoned(ctx *requestContext, timeout time.Duration) error {
 	conn, resumedWithin := c.http.Conn(), c.server.opts.ResumedWithin
 	mayHaveWaited := c.endpoint.isWrite && resumedWithin != nil && resumedWithin(resumeWindow)
+	if c.call != nil && c.call.mustGoAlone(mayHaveWaited) {
+		return errHandedBack
+	}
 	if mayHaveWaited && door.Disconnected(conn, min(disconnectTimeout, timeout/4)) {
 		return &problem.Error{Code: problem.NotReady, Detail: "the client disconnected while this node was paused", Retryable: true}
 	}

@@ -44,6 +44,9 @@ func (c *request) checkOrigin() error {
 // checkHost protects a node without tokens from DNS rebinding, where a web site points its own name
 // at the node's address. IP addresses and names without a dot cannot be registered, so they pass.
 func (c *request) checkHost(path string) error {
+	if c.call != nil {
+		return nil // its coalesced request has passed, and a proxy rewrites only the Host of that
+	}
 	if len(c.server.opts.Hosts) == 0 || c.server.requiresToken() || path == "/healthz" || path == "/readyz" {
 		return nil
 	}

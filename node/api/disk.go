@@ -51,10 +51,25 @@ func (c *request) checkDisk() error {
 func (c *request) setPending(deadline time.Time) {
 	c.clearPending()
 	c.pending = door.Pending{ID: c.id, Deadline: deadline, IsWrite: c.endpoint.isWrite}
-	door.SetPending(c.http.Conn(), &c.pending)
+	c.publishPending(&c.pending)
 }
 
-func (c *request) clearPending() { door.SetPending(c.http.Conn(), nil) }
+func (c *request) clearPending() { c.publishPending(nil) }
+
+func (c *request) publishPending(p *door.Pending) {
+	if c.call != nil {
+		c.call.supervise(p)
+		return
+	}
+	door.SetPending(c.http.Conn(), p)
+}
+
+// overdueResponse returns the response to a request whose handler is blocked. hung is the error of Disk.Hung.
+func (s *Server) overdueResponse(hung error, p door.Pending) []byte {
+	e := asProblem(hung, p.IsWrite)
+	e.MaybeStored = p.IsWrite
+	return s.rawResponse(&e, p.ID)
+}
 
 // superviseHandlers runs until the server stops. While the disk hangs, it answers overdue requests. Once the
 // node has withdrawn, it also ends watches and long polls, which might miss changes without any sign.
@@ -66,11 +81,7 @@ func (s *Server) superviseHandlers() {
 		case <-s.opts.Disk.BecomesSlow():
 		}
 		if err := s.opts.Disk.Hung(); err != nil {
-			s.door.AnswerOverdue(overdueInterval, func(p door.Pending) []byte {
-				e := asProblem(err, p.IsWrite)
-				e.MaybeStored = p.IsWrite
-				return s.rawResponse(&e, p.ID)
-			})
+			s.door.AnswerOverdue(overdueInterval, func(p door.Pending) []byte { return s.overdueResponse(err, p) })
 		}
 		if err := s.opts.Disk.Withdrawn(); err != nil {
 			s.watchScope.Swap(s.newWatchScope()).cancel(err)

@@ -30,7 +30,7 @@ func (s *Server) showUsage(c *request) error {
 func (c *request) countUsage(status int, took time.Duration, sentBytes int, err error) {
 	tracker := c.server.opts.Usage
 	isDenied := status == fasthttp.StatusForbidden || status == fasthttp.StatusUnauthorized
-	if tracker == nil || c.keyspace == "" || c.endpoint.open || isDenied {
+	if tracker == nil || c.keyspace == "" || c.endpoint.open || isDenied || c.isCoalesced() {
 		return
 	}
 	r := usage.Request{Kind: usage.Write, ReceivedBytes: len(c.body), SentBytes: sentBytes}

@@ -52,6 +52,7 @@ func callValues(v *validator) {
 		{"op":"get","key":"missing"}`
 	v.checkLines("BatchLine", "", []byte(batch))
 	v.checkLines("BatchResult", "", v.call(200, "POST /v1/kv/plain "+batch, "Content-Type: application/x-ndjson"))
+	v.call(200, "POST /v1/kv/plain GET /v1/kv/plain/a HTTP/1.1\r\nHost: x\r\n\r\n", "Content-Type: application/vnd.dynamo.calls", "X-Dynamo-Start-By: a=1")
 	v.checkLines("ChangeEvent", "data: ", v.call(200, "GET /v1/watch/plain?snapshot=true&values=true"))
 	v.checkLines("ChangeEvent", "data: ", v.call(200, "POST /v1/watch/plain?snapshot=true&values=true"))
 	for _, query := range []string{"limit=1", "values=true", "meta=true", "prefix=x&after=x"} {

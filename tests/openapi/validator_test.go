@@ -41,7 +41,7 @@ func newValidator(t *testing.T, c *testcluster.Cluster) *validator {
 	v.document.Servers = nil
 	v.router, err = legacy.NewRouter(v.document)
 	assert.OK(v.t, err)
-	for _, mediaType := range []string{"application/wasm", "multipart/mixed", "application/x-ndjson", "text/event-stream"} {
+	for _, mediaType := range []string{"application/wasm", "multipart/mixed", "application/x-ndjson", "text/event-stream", "application/vnd.dynamo.calls"} {
 		openapi3filter.RegisterBodyDecoder(mediaType, openapi3filter.FileBodyDecoder)
 	}
 	for _, mediaType := range []string{"application/merge-patch+json", "application/vnd.dynamo.change+json"} {
