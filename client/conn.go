@@ -175,10 +175,21 @@ func (c *conn) roundTrip(ctx context.Context, limit *attemptLimit, r Request, to
 
 // appendRequest appends an ordinary request as net/http encodes it. The headers have passed checkHeader.
 func (p *pool) appendRequest(b []byte, r Request, token string) []byte {
-	method := cmp.Or(r.Method, http.MethodGet)
-	b = appendStrings(b, method, " ", p.prefix, r.target(), " HTTP/1.1\r\nHost: ", p.host)
-	b = append(b, "\r\nUser-Agent: Go-http-client/1.1\r\nAccept-Encoding: gzip\r\n"...)
-	if len(r.Body) > 0 || (method != http.MethodGet && method != http.MethodDelete) {
+	b = append(p.appendRequestLine(b, p.prefix, r), "User-Agent: Go-http-client/1.1\r\n"...)
+	if !r.isCoalesced { // a proxy that compresses would hold back the frames of the response
+		b = append(b, "Accept-Encoding: gzip\r\n"...)
+	}
+	return appendFields(b, r, token)
+}
+
+// appendRequestLine appends the first line of a request, and its Host.
+func (p *pool) appendRequestLine(b []byte, prefix string, r Request) []byte {
+	return appendStrings(b, cmp.Or(r.Method, http.MethodGet), " ", prefix, r.target(), " HTTP/1.1\r\nHost: ", p.host, "\r\n")
+}
+
+// appendFields appends the headers that depend on the request, and its body.
+func appendFields(b []byte, r Request, token string) []byte {
+	if len(r.Body) > 0 || !(isRead(r.Method) || r.Method == http.MethodDelete) {
 		b = append(b, "Content-Length: "...)
 		b = strconv.AppendInt(b, int64(len(r.Body)), 10)
 		b = append(b, "\r\n"...)

@@ -23,7 +23,10 @@ const (
 
 // newEndpoints returns the endpoints of c.opts. Their round-robin order begins at turn.
 func (c *Client) newEndpoints(turn uint64) *route.Endpoints {
-	return route.New(route.Options{URLs: c.opts.Endpoints, Network: routeNetwork{c}, Turn: turn, ByKey: c.opts.RouteByKey, Zone: c.opts.Zone})
+	return route.New(route.Options{
+		URLs: c.opts.Endpoints, Network: routeNetwork{c}, Turn: turn, ByKey: c.opts.RouteByKey, Zone: c.opts.Zone,
+		IsBusy: func() bool { return c.pools.isBusy() },
+	})
 }
 
 // order returns the endpoints in the order in which r should try them.
