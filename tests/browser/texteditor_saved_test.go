@@ -81,10 +81,22 @@ func (s *editorSuite) testClearedData(t *testing.T) {
 	ann.waitForValue(`() => String(window.hasFailed)`, "true")
 	typeText(ann, "ap")
 	waitForLocalCopy(ann)
+
+	// The last edit is aborted, as it is if the page has not yet learned that the data is cleared.
+	runScript(ann, `const {commit} = IDBTransaction.prototype;
+		IDBTransaction.prototype.commit = function() {
+			IDBTransaction.prototype.commit = commit;
+			this.addEventListener('abort', () => { window.hasAborted = true; });
+			this.abort();
+			indexedDB.deleteDatabase(this.db.name);
+		}`)
+	typeText(ann, "s")
+	ann.waitForValue(`() => String(window.hasAborted)`, "true")
+	waitForLocalCopy(ann)
 	ann.reload()
-	shows(ann, "Cleared|Ann: tent map|Bob:")
+	shows(ann, "Cleared|Ann: tent maps|Bob:")
 	ann.click(workOffline)
-	allShow("Cleared|Ann: tent map|Bob:", bob, ann)
+	allShow("Cleared|Ann: tent maps|Bob:", bob, ann)
 }
 
 // Any exception in a listener of the document ends its events.

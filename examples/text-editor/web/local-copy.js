@@ -9,10 +9,15 @@ export const isFromLocalCopy = (origin) => origin instanceof IndexeddbPersistenc
  * page closes, such as the word that a phone's keyboard has not finished.
  * @param {IndexeddbPersistence} persistence
  * @param {Uint8Array} update
+ * @param {() => void} onFailure is called if the update is not stored.
  */
-function store(persistence, update) {
-  if (!persistence.db) return; // it stores the whole document once it is open
+function store(persistence, update, onFailure) {
+  if (!persistence.db) {
+    persistence._db.catch(onFailure); // otherwise it stores the whole document once it is open
+    return;
+  }
   const transaction = persistence.db.transaction('updates', 'readwrite');
+  transaction.onabort = onFailure; // the page learns only later that the browser has closed the connection
   transaction.objectStore('updates').add(update);
   transaction.commit();
   if (++persistence._dbsize >= PREFERRED_TRIM_SIZE) storeState(persistence, false);
@@ -52,15 +57,10 @@ export class LocalCopy {
 
   #open() {
     const persistence = new IndexeddbPersistence(this.#name, this.#doc);
-    let hasFailedToOpen = false;
-    persistence._db.catch(() => {
-      hasFailedToOpen = true;
-    });
     this.#doc.off('update', persistence._storeUpdate);
     persistence._storeUpdate = (update, origin) => {
       try {
-        if (hasFailedToOpen) this.#replace(persistence);
-        else if (origin !== persistence) store(persistence, update);
+        if (origin !== persistence) store(persistence, update, () => this.#replace(persistence));
       } catch {
         this.#replace(persistence);
       }
