@@ -197,7 +197,7 @@ func TestSlowCallDelaysNoOther(t *testing.T) {
 		for _, want := range []struct {
 			index int
 			after time.Duration
-		}{{2, 0}, {1, time.Second + maxFramesDelay}, {0, 20 * time.Second}} {
+		}{{2, framesDelay}, {1, time.Second + framesDelay}, {0, 20 * time.Second}} {
 			if index, _ := f.next(); index != want.index || time.Since(began) != want.after {
 				t.Errorf("got call %d after %v, want %d after %v", index, time.Since(began), want.index, want.after)
 			}

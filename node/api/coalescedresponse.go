@@ -21,8 +21,9 @@ import (
 )
 
 const (
-	// maxFramesDelay limits framesDelay.
-	maxFramesDelay = 2 * time.Millisecond
+	// framesDelay is how long a frame waits for others. They then share a system call on each side, and the next calls
+	// of their callers share a request.
+	framesDelay = 2 * time.Millisecond
 	// maxCallResponseBytes limits the body that a read gets as a call. A larger one would delay the frames behind it,
 	// and would need a reservation until it is sent.
 	maxCallResponseBytes = memory.FreeBytes
@@ -32,7 +33,6 @@ const (
 type callGroup struct {
 	outer *request
 	calls []*call
-	began time.Time
 	// startBy is the reading of Server.clock from which no write may start.
 	startBy int64
 	// room is the lease of slots.calls.
@@ -52,7 +52,7 @@ type callGroup struct {
 }
 
 func newCallGroup(outer *request, calls []*call, startBy int64) *callGroup {
-	g := &callGroup{outer: outer, calls: calls, began: outer.server.opts.Now(), startBy: startBy, due: concurrent.NewSignal()}
+	g := &callGroup{outer: outer, calls: calls, startBy: startBy, due: concurrent.NewSignal()}
 	g.mu.unanswered = len(calls)
 	return g
 }
@@ -102,16 +102,10 @@ func (g *callGroup) addLocked(x *call, header, body []byte) {
 	case g.mu.unanswered == 0:
 		g.due.Notify()
 	case isFirst && g.timer == nil:
-		g.timer = time.AfterFunc(g.framesDelay(), g.due.Notify)
+		g.timer = time.AfterFunc(framesDelay, g.due.Notify)
 	case isFirst:
-		g.timer.Reset(g.framesDelay())
+		g.timer.Reset(framesDelay)
 	}
-}
-
-// framesDelay returns how long a frame waits for others. They then share a system call on each side, and the next calls
-// of their callers share a request. On a node that is not busy, calls are quick, and so is this wait.
-func (g *callGroup) framesDelay() time.Duration {
-	return min(g.outer.server.opts.Now().Sub(g.began), maxFramesDelay)
 }
 
 // next waits for frames. They are nil if all have been taken before.
