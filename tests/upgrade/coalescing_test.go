@@ -3,20 +3,27 @@ package upgrade_test
 import (
 	"testing"
 
+	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
 )
 
 // A client coalesces its calls for each node that is upgraded, and stops that after a downgrade.
 func TestCoalescingFollowsTheRelease(t *testing.T) {
 	current, previous := builder.Binary(t), previousBinary(t)
-	c := &cluster{t: t, Cluster: testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 3)})}
+	c := testcluster.New(t, testcluster.Config{Binary: previous, Nodes: testcluster.Nodes(t, 3)})
+	restartN1 := func(binary string, flags ...string) {
+		c.Stop("n1")
+		c.Node("n1").Binary = binary
+		assert.OK(t, c.Node("n1").Start(flags...))
+		c.WaitReady("n1")
+	}
 	c.Start()
 	c.WaitReady()
 	callers := c.StartCallers("callers", c.Node("n1").URL(), c.Node("n2").URL(), c.Node("n3").URL())
 	callers.Continue()
-	c.restart("n1", current, holdFormat()...)
+	restartN1(current, holdFormat()...)
 	callers.AwaitCoalescing("n1")
-	c.restart("n1", previous)
+	restartN1(previous)
 	callers.Continue()
 	if undecided := callers.Check(); undecided > 0 {
 		t.Errorf("%d puts are undecided", undecided)
