@@ -189,7 +189,12 @@ class Lane {
     const [scope, began] = [new Scope(), performance.now()];
     const timer = setTimeout(() => scope.close(), CHECK_MS);
     const first = await this.#open(new Uint8Array(), scope, began)
-      .then((response) => (hasFrames(response) ? response.body?.getReader().read() : undefined))
+      .then(async (response) => {
+        if (hasFrames(response)) return response.body?.getReader().read();
+        // An abort would cost the connection, and a node that is stopping may close the next one under a write.
+        await response.arrayBuffer();
+        return undefined;
+      })
       .catch(() => undefined);
     clearTimeout(timer);
     scope.close();

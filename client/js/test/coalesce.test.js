@@ -66,6 +66,19 @@ test('a slow call delays no other', async (t) => {
   assert.deepEqual(node.alone.sort(), ['a', 'b', 'c']);
 });
 
+test('a refused check keeps its connection', { timeout: 60000 }, async (t) => {
+  const node = await startNode(t);
+  let isKept = false;
+  node.onCheck = async (response) => {
+    response.writeHead(415).write('unsupported');
+    await setTimeout(50);
+    isKept ||= !response.destroyed;
+    response.end();
+  };
+  while (!isKept && !t.signal.aborted) await Promise.all(KEYS.map((key) => node.get(key)));
+  assert.deepEqual(node.shared, []);
+});
+
 test('a read that is aborted fails no other', async (t) => {
   const node = await startNode(t);
   await node.open(node.get);
