@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -98,9 +99,7 @@ func coalesceThroughProxies(t *testing.T, c *testcluster.Cluster) {
 		"buffering": func(w http.ResponseWriter, r *http.Request) {
 			whole := httptest.NewRecorder()
 			forward.ServeHTTP(whole, r)
-			for name, values := range whole.Header() {
-				w.Header()[name] = values
-			}
+			maps.Copy(w.Header(), whole.Header())
 			w.WriteHeader(whole.Code)
 			_, _ = whole.Body.WriteTo(w)
 		},
