@@ -112,8 +112,10 @@ func (w Write) MayBeRefused(o causal.Object) bool {
 	}
 	p := NewPlanner(New(o, nil, Resolver{}), Options{})
 	// Every put that meets another comes here. The search decodes the past, and can only excuse an expiry.
-	if _, err := p.checkBase(w, fork.Matches{}); err == nil && !w.RefuseIfGone {
-		return false
+	if !w.RefuseIfGone {
+		if _, err := p.checkBase(w, fork.Matches{}); err == nil {
+			return false
+		}
 	}
 	since, _ := p.search(w, w.Token.Seen.All()) // the versions in o suffice
 	_, err := p.checkBase(w, since)

@@ -56,7 +56,8 @@ func (m *machine) apply(s State, w version) (_ State, err error) {
 		w.Version = new(*w.Version)
 		w.Value = value
 	}
-	if w.Deleted && w.IsReset() && !w.Clears() && s.Value.HasExpiredAt(w.TimeMs) && !s.Seen.SubsetOf(w.Seen) {
+	deletesOnlySeen := w.Deleted && w.IsReset() && !w.Clears()
+	if deletesOnlySeen && s.Value.HasExpiredAt(w.TimeMs) && !s.Seen.SubsetOf(w.Seen) {
 		// The value stays expired, and does not become a tombstone. Another side may have renewed it, which saves the writes that
 		// w has not seen, and the tombstones of deletes are never merged.
 		s.Value.TimeMs = fork.ResultTimeMs(w.TimeMs, s.Value.TimeMs)
