@@ -1,6 +1,7 @@
 // How connections end. A TCP relay sees that also if they have TLS.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import http from 'node:http';
 import https from 'node:https';
@@ -54,3 +55,16 @@ for (const [scheme, { createServer }] of Object.entries({ http, https })) {
     }
   }
 }
+
+test('a write that is abandoned during the last response of its connection ends no process', async (t) => {
+  const node = http.createServer((_, response) => response.writeHead(200, { connection: 'close' }).write('part'));
+  const client = new Client({ endpoints: [`http://127.0.0.1:${await listen(t, node)}`], timeoutMs: 60000 });
+  const caller = new AbortController();
+  const abort = () => setTimeout(1).then(() => caller.abort());
+  subscribe('undici:request:headers', abort);
+  t.after(() => unsubscribe('undici:request:headers', abort));
+  const closed = once(node, 'request').then(([, response]) => once(response, 'close'));
+  await assert.rejects(client.put('ks', 'k', 'v', { signal: caller.signal }), { code: 'undecided' });
+  await closed;
+  await setTimeout(1); // fetch would throw from an event of the socket
+});
