@@ -2,7 +2,7 @@
 // loop share one request. client/coalesce.go has the design. Here no call waits for a timer, and a write that its caller
 // can abort goes alone, because a signal does not tell its deadline.
 import { concat } from './encoding.js';
-import { abortableFetch } from './fetch.js';
+import { abortableFetch, SocketFinder, unsent } from './fetch.js';
 import { type Answer, encodeCall, FrameParser } from './frames.js';
 import { isLongPoll, isWrite, keyspaceOf, type Request } from './request.js';
 import { Scope, type Signal } from './scope.js';
@@ -30,13 +30,21 @@ const STALE_CLOCK_MS = 10000;
 
 declare function setImmediate(callback: () => void): unknown;
 
+interface SharedRequest {
+  /** The calls that have no outcome yet. */
+  waiting: Set<Call>;
+  scope: Scope;
+  finder: SocketFinder;
+  /** The time from which the node starts none of the writes. */
+  startBy: number;
+}
+
 /** An attempt that waits for a coalesced request, or is in one. */
 interface Call {
   isWrite: boolean;
   bytes: Uint8Array;
   began: number;
-  /** The calls of its request that still wait, and what ends that request. */
-  shared?: { waiting: Set<Call>; scope: Scope };
+  shared?: SharedRequest;
   /** Without an answer, the call is sent alone. */
   settle(answer?: Answer): void;
   fail(error: unknown): void;
@@ -77,11 +85,13 @@ class Lane {
       if (this.#next.size === 0) setImmediate(() => this.#flush());
       this.#next.add(call);
       signal.addEventListener('abort', () => {
-        if (this.#next.delete(call))
-          fail(Object.assign(new Error('aborted before it was sent'), { syscall: 'connect' }));
+        if (this.#next.delete(call)) fail(unsent('aborted before it was sent'));
         if (!call.shared?.waiting.delete(call)) return;
-        if (call.shared.waiting.size === 0) call.shared.scope.close();
-        fail(signal.reason);
+        const { waiting, scope, finder, startBy } = call.shared;
+        // The request may still be sent for the other calls, but too late for a write to start.
+        const willNeverRun = finder.isConnecting && performance.now() >= startBy;
+        if (waiting.size === 0) scope.close();
+        fail(willNeverRun ? unsent((signal.reason as Error).message) : signal.reason);
       });
     });
   }
@@ -105,11 +115,12 @@ class Lane {
   async #run(calls: Call[]): Promise<void> {
     const [first] = calls;
     if (!first || calls.length === 1) return first?.settle();
-    const shared = { waiting: new Set(calls), scope: new Scope() };
+    const startBy = first.began + START_WINDOW_MS;
+    const shared = { waiting: new Set(calls), scope: new Scope(), finder: new SocketFinder(this.url), startBy };
     for (const call of calls) call.shared = shared;
     try {
       const body = concat(calls.map(({ bytes }) => bytes));
-      const response = await this.#open(body, shared.scope, first.began + START_WINDOW_MS);
+      const response = await this.#open(body, shared.scope, startBy, shared.finder);
       if (hasFrames(response)) return await this.#readFrames(response, calls, shared);
       this.#close();
       const { status, ok, headers } = response;
@@ -128,7 +139,7 @@ class Lane {
     }
   }
 
-  async #readFrames(response: Response, calls: Call[], { waiting, scope }: NonNullable<Call['shared']>): Promise<void> {
+  async #readFrames(response: Response, calls: Call[], { waiting, scope }: SharedRequest): Promise<void> {
     const reader = (response.body as ReadableStream<Uint8Array>).getReader();
     const parser = new FrameParser();
     const unanswered = new Map(calls.entries());
@@ -152,7 +163,7 @@ class Lane {
     if (!done) scope.close();
   }
 
-  async #open(body: Uint8Array<ArrayBuffer>, scope: Scope, startBy: number): Promise<Response> {
+  async #open(body: Uint8Array<ArrayBuffer>, scope: Scope, startBy: number, finder?: SocketFinder): Promise<Response> {
     // A proxy that compresses would hold back the frames.
     const headers = new Headers({ 'content-type': MEDIA_CALLS, 'accept-encoding': 'identity' });
     if (this.authorization) headers.set('authorization', this.authorization);
@@ -161,7 +172,7 @@ class Lane {
     );
     if (readings.length > 0) headers.set('x-dynamo-start-by', readings.join(','));
     const init = { method: 'POST', headers, body, signal: scope.signal, redirect: 'manual' } as const;
-    const response = await abortableFetch(this.url, init);
+    const response = await abortableFetch(this.url, init, finder);
     const [, name, ms] = /^(\w{1,32})=(\d{1,13})$/.exec(response.headers.get('x-dynamo-clock') ?? '') ?? [];
     if (name) {
       const node = response.headers.get('x-dynamo-node') ?? '';

@@ -1,5 +1,6 @@
 // Concurrent calls share a request. The server is a fake node, in which each value is its key.
 import assert from 'node:assert/strict';
+import dns from 'node:dns';
 import { once } from 'node:events';
 import http from 'node:http';
 import { text } from 'node:stream/consumers';
@@ -16,7 +17,7 @@ function frame(keys, key) {
   return `${keys.indexOf(key)} ${message.length}\n${message}`;
 }
 
-async function startNode(t, options) {
+async function startNode(t, { hosts = ['127.0.0.1'], ...options } = {}) {
   const node = { alone: [], shared: [], checks: 0 };
   node.begin = (response) => {
     const clock = `c=${Math.floor(performance.now())}`;
@@ -26,6 +27,7 @@ async function startNode(t, options) {
   node.onCalls = (response, keys) => node.begin(response).end(keys.map((key) => frame(keys, key)).join(''));
   const server = http.createServer(async (request, response) => {
     const body = await text(request);
+    if (request.url.startsWith('/readyz')) return response.end();
     if (request.headers['content-type'] !== MEDIA) {
       const [, key] = /key=(\w+)/.exec(request.url);
       node.alone.push(key);
@@ -39,7 +41,8 @@ async function startNode(t, options) {
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.after(() => server.close().closeAllConnections());
-  const endpoints = [`http://127.0.0.1:${server.address().port}`];
+  node.server = server;
+  const endpoints = hosts.map((host) => `http://${host}:${server.address().port}`);
   node.client = new Client({ endpoints, retryTimeoutMs: 0, timeoutMs: 60000, ...options });
   node.get = async (key, options) => assert.equal((await node.client.get('ks', key, options)).text(), key);
   node.put = (key, options) => node.client.put('ks', key, 'value', options);
@@ -107,6 +110,35 @@ test('a write that has timed out does not start late', async (t) => {
   assert.ok(startBy < performance.now(), `the write may start until ${startBy}`);
   await Promise.allSettled(calls);
   assert.deepEqual(node.shared, ['d', 'e', 'f']);
+});
+
+const skip = !process.getBuiltinModule && 'SKIPPED: needs Node.js 20.16';
+
+test('a write whose request never connects goes to the next endpoint', { skip }, async (t) => {
+  t.mock.method(Math, 'random', () => 0); // the client begins at the first endpoint
+  const { lookup } = dns;
+  let isOff = false;
+  t.mock.method(dns, 'lookup', (_, ...rest) => isOff || lookup('127.0.0.1', ...rest));
+  const node = await startNode(t, { hosts: ['localhost', '127.0.0.1'], timeoutMs: 3000 });
+  node.server.maxRequestsPerSocket = 1; // so that no connection is left
+  node.onCheck = (response) => node.begin(response).end('\n');
+  await node.open(node.put);
+  isOff = true;
+  await Promise.all(KEYS.map((key) => node.put(key)));
+  assert.deepEqual([...node.alone, ...node.shared].sort(), KEYS);
+});
+
+test('a control character in a header is refused, and fails no other call', async (t) => {
+  const node = await startNode(t);
+  await node.open(node.put);
+  const results = await Promise.allSettled(
+    KEYS.map((key) => node.put(key, { meta: { m: key === 'e' ? '\x01' : '' } })),
+  );
+  assert.deepEqual(
+    results.map(({ reason }) => reason?.name),
+    KEYS.map((key) => (key === 'e' ? 'TypeError' : undefined)),
+  );
+  assert.deepEqual([...node.alone, ...node.shared].sort(), ['a', 'b', 'c', 'd', 'f']);
 });
 
 const status = (code, headers) => (_, response) => response.writeHead(code, headers).end();
