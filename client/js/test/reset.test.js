@@ -8,6 +8,7 @@ import https from 'node:https';
 import net from 'node:net';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
+import { Worker } from 'node:worker_threads';
 import { Client } from 'dynamo-client';
 
 const command = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -subj /CN=test';
@@ -68,3 +69,55 @@ test('a write that is abandoned during the last response of its connection ends 
   await closed;
   await setTimeout(1); // fetch would throw from an event of the socket
 });
+
+/** Runs in another thread. After a message, it closes all connections a little later, and sets a flag. */
+function runStoppingNode() {
+  const { parentPort, workerData } = require('node:worker_threads');
+  const { scheme, pem, hasClosed } = workerData;
+  let requests = 0;
+  const server = require(scheme).createServer({ key: pem, cert: pem, keepAliveTimeout: 60000 }, (request, response) => {
+    requests++;
+    if (request.url.includes('lost')) response.destroy();
+    else response.writeHead(200, { 'x-dynamo-node': 'n1' }).end(`${requests}`);
+  });
+  server.listen(0, '127.0.0.1', () => parentPort.postMessage(server.address().port));
+  parentPort.on('message', async () => {
+    await require('node:timers/promises').setTimeout(300);
+    server.closeAllConnections();
+    Atomics.store(hasClosed, 0, 1);
+    Atomics.notify(hasClosed, 0);
+  });
+}
+
+for (const [scheme, connection] of [
+  ['http', 'reused'],
+  ['https', 'reused'],
+  ['http', 'new'],
+]) {
+  const options = { skip: skip || (process.platform === 'win32' && 'SKIPPED: sockets have no file descriptors') };
+  test(`a busy process writes to no connection that was closed: ${scheme}, ${connection}`, options, async (t) => {
+    const hasClosed = new Int32Array(new SharedArrayBuffer(4));
+    const node = new Worker(`(${runStoppingNode})()`, { eval: true, workerData: { scheme, pem: `${pem}`, hasClosed } });
+    t.after(() => node.terminate());
+    const endpoints = [`${scheme}://127.0.0.1:${await once(node, 'message')}`];
+    const client = new Client({ endpoints, timeoutMs: 60000, retryTimeoutMs: 0 });
+    const write = () => Promise.all([client.put('ks', 'k', 'v'), client.delete('ks', 'k')]);
+    const block = () => {
+      node.postMessage('close');
+      Atomics.wait(hasClosed, 0, 0);
+    };
+    if (connection === 'new') {
+      const onConnected = () => Atomics.load(hasClosed, 0) || block();
+      subscribe('undici:client:connected', onConnected);
+      t.after(() => unsubscribe('undici:client:connected', onConnected));
+    }
+    await write();
+    await setTimeout(1); // fetch releases the connections
+    if (connection === 'reused') block();
+    await write();
+
+    await setTimeout(300); // a connection that is still open gets the write, and only once
+    await assert.rejects(client.put('ks', 'lost', 'v'), { code: 'undecided' });
+    assert.equal((await client.get('ks', 'count')).text(), '6');
+  });
+}
