@@ -23,7 +23,7 @@ import (
 var (
 	recordName   = flag.String("record", "", `name of a new recording; one that starts with "resolvers" or "forks" gets those instead of the usual data`)
 	recordBinary = flag.String("record.binary", "", "binary of the release to record")
-	recordFormat = flag.Int("record.format", 8, "highest storage format that the release may use")
+	recordFormat = flag.Int("record.format", 9, "highest storage format that the release may use")
 	recordFlags  = flag.String("record.flags", "", "further flags of its nodes, such as --max-format=6")
 	recordGo     = flag.Bool("record.go", false, "include the resolver in Go, which adds a megabyte")
 )

@@ -41,6 +41,10 @@ func (r *recorder) recordData() {
 	if r.format >= 7 {
 		r.recordResets()
 	}
+	if r.format >= 9 {
+		r.recordRequests()
+		r.recordAttributesInReceipt()
+	}
 	splits := []split{r.missedDelete(), r.onlyHints()}
 	if r.format >= 2 {
 		splits = append(splits, r.changesOnBothSides())
@@ -50,6 +54,9 @@ func (r *recorder) recordData() {
 	}
 	if r.format >= 6 { // releases before 0.6 ran an operation without a majority like any other
 		splits = append(splits, r.fragment("stock"), r.fragment("leases"), r.deadlineAfterRetryInMinority())
+	}
+	if r.format >= 9 {
+		splits = append(splits, r.requestSplits()...)
 	}
 	if r.format >= 3 {
 		r.backUp()
@@ -185,6 +192,12 @@ func (r *recorder) backedUp(read recorded.Step) {
 func (r *recorder) expiring(s recorded.Step, ttl time.Duration) recorded.Interval {
 	r.t.Helper()
 	s.TTL = ttl.String()
+	return r.deadlineOf(s, ttl)
+}
+
+// deadlineOf sends a write, and returns the bounds of a deadline that is ttl after it.
+func (r *recorder) deadlineOf(s recorded.Step, ttl time.Duration) recorded.Interval {
+	r.t.Helper()
 	from := time.Now().UTC().Add(ttl).Truncate(time.Millisecond)
 	r.now(s)
 	return recorded.Interval{From: from, To: time.Now().UTC().Add(ttl)}
