@@ -73,31 +73,33 @@ test('a write that is abandoned during the last response of its connection ends 
 /** Runs in another thread. After a message, it closes all connections a little later, and sets a flag. */
 function runStoppingNode() {
   const { parentPort, workerData } = require('node:worker_threads');
-  const { scheme, pem, hasClosed } = workerData;
+  const { scheme, pem, keepAliveTimeout, closeAfterMs, hasClosed } = workerData;
   let requests = 0;
-  const server = require(scheme).createServer({ key: pem, cert: pem, keepAliveTimeout: 60000 }, (request, response) => {
+  const server = require(scheme).createServer({ key: pem, cert: pem, keepAliveTimeout }, (request, response) => {
     requests++;
     if (request.url.includes('lost')) response.destroy();
     else response.writeHead(200, { 'x-dynamo-node': 'n1' }).end(`${requests}`);
   });
   server.listen(0, '127.0.0.1', () => parentPort.postMessage(server.address().port));
   parentPort.on('message', async () => {
-    await require('node:timers/promises').setTimeout(300);
+    await require('node:timers/promises').setTimeout(closeAfterMs);
     server.closeAllConnections();
     Atomics.store(hasClosed, 0, 1);
     Atomics.notify(hasClosed, 0);
   });
 }
 
-for (const [scheme, connection] of [
+for (const [scheme, connection, keepAliveTimeout = 60000, closeAfterMs = 300] of [
   ['http', 'reused'],
   ['https', 'reused'],
   ['http', 'new'],
+  ['http', 'expired', 3000, 2100], // the timer with which fetch ends an idle connection is due as well
 ]) {
   const options = { skip: skip || (process.platform === 'win32' && 'SKIPPED: sockets have no file descriptors') };
   test(`a busy process writes to no connection that was closed: ${scheme}, ${connection}`, options, async (t) => {
     const hasClosed = new Int32Array(new SharedArrayBuffer(4));
-    const node = new Worker(`(${runStoppingNode})()`, { eval: true, workerData: { scheme, pem: `${pem}`, hasClosed } });
+    const workerData = { scheme, pem: `${pem}`, keepAliveTimeout, closeAfterMs, hasClosed };
+    const node = new Worker(`(${runStoppingNode})()`, { eval: true, workerData });
     t.after(() => node.terminate());
     const endpoints = [`${scheme}://127.0.0.1:${await once(node, 'message')}`];
     const client = new Client({ endpoints, timeoutMs: 60000, retryTimeoutMs: 0 });
@@ -113,7 +115,7 @@ for (const [scheme, connection] of [
     }
     await write();
     await setTimeout(1); // fetch releases the connections
-    if (connection === 'reused') block();
+    if (connection !== 'new') block();
     await write();
 
     await setTimeout(300); // a connection that is still open gets the write, and only once
