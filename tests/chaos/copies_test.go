@@ -39,6 +39,7 @@ func (c earlyCopies) check(ctx context.Context) {
 }
 
 // TestEarlyCopiesThroughKills kills each node in turn. A short storm on a busy machine may skip its kills.
+// The clients of Counters have a transport of their own, so only the 64 callers coalesce.
 func TestEarlyCopiesThroughKills(t *testing.T) {
 	c := testcluster.New(t, testcluster.Config{Binary: binaryToTest(t), Nodes: testcluster.Nodes(t, 3)})
 	c.Start()
@@ -58,13 +59,16 @@ func TestEarlyCopiesThroughKills(t *testing.T) {
 	defer wg.Wait()
 	defer stop()
 	wg.Go(func() { workload.Run(ctx, *seedFlag) })
+	callers := c.StartCallers("callers", c.URLs()...)
 	for _, n := range c.Nodes {
 		<-time.After(2 * time.Second)
+		c.AwaitCoalescing(n.ID)
 		n.Kill()
 		<-time.After(time.Second)
 		c.Start(n.ID)
 		c.WaitReady(n.ID)
 	}
+	callers.Check()
 	stop()
 	wg.Wait()
 	testcluster.Eventually(t, "exact counters", func() error {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -90,6 +91,39 @@ func TestOneAddress(t *testing.T) {
 				runBehindBalancer(t, c, language, awaitFailure)
 			})
 		})
+	}
+}
+
+// TestOneAddressWith64Callers has the failures of TestOneAddress, while all calls to n4 are coalesced.
+func TestOneAddressWith64Callers(t *testing.T) {
+	var builder testcluster.Builder
+	t.Cleanup(builder.Remove)
+	c := startCluster(t, testcluster.Config{Binary: builder.Binary(t), Nodes: testcluster.Nodes(t, 4), DefaultTimeouts: true})
+	n4 := c.Node("n4")
+	for _, step := range []struct {
+		name       string
+		fail, heal func()
+	}{
+		{"silent", func() { assert.OK(t, n4.Pause()) }, func() { assert.OK(t, n4.Signal(syscall.SIGCONT)) }},
+		{"isolated", func() { isolate(t, c) }, func() { assert.OK(t, cutOff(t.Context(), c, func(int) bool { return false })) }},
+		{"left", func() { decommission(t, c) }, func() {}},
+	} {
+		t.Log(step.name)
+		c.WaitReady()
+		b, jsBalancer := startBalancer(t, n4.HTTP), startBalancer(t, n4.HTTP)
+		checkJS := startJSCallers(t, c, step.name, jsBalancer.url)
+		callers := c.StartCallers(step.name, b.url)
+		c.AwaitCoalescing("n4")
+		step.fail()
+		b.targets.Store(&[]string{n4.HTTP, n4.HTTP, c.Node("n1").HTTP})
+		jsBalancer.targets.Store(&[]string{n4.HTTP, n4.HTTP, c.Node("n2").HTTP})
+		c.AwaitCoalescing("n1")
+		if *jsFlag != "" {
+			c.AwaitCoalescing("n2")
+		}
+		step.heal()
+		callers.Check()
+		checkJS()
 	}
 }
 

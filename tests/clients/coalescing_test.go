@@ -33,35 +33,37 @@ func TestCoalescing(t *testing.T) {
 	t.Run("Proxies", func(t *testing.T) { coalesceThroughProxies(t, c) })
 	t.Run("LossyLink", func(t *testing.T) { giveUpOnLossyLink(t, c) })
 
-	endpoints := []string{c.Node("n1").URL(), c.Node("n2").URL(), c.Node("n3").URL()}
-	if *jsFlag != "" {
-		defer startJSCallers(t, c, endpoints)()
-	}
+	endpoints := c.URLs()
+	defer startJSCallers(t, c, "faults", endpoints...)()
 	callers := c.StartCallers("faults", endpoints...)
-	callers.AwaitCoalescing("n1")
+	c.AwaitCoalescing("n1")
 	c.Node("n1").Kill()
 	callers.Continue()
 	c.Start("n1")
 	c.WaitReady("n1")
 
-	callers.AwaitCoalescing("n2")
+	c.AwaitCoalescing("n2")
 	assert.OK(t, c.Node("n2").Pause())
 	<-time.After(2 * time.Second)
 	assert.OK(t, c.Node("n2").Signal(syscall.SIGCONT))
 
-	callers.AwaitCoalescing("n3")
+	c.AwaitCoalescing("n3")
 	c.Stop("n3")
 	c.Start("n3")
 	for _, id := range c.IDs() {
 		c.WaitReady(id)
-		callers.AwaitCoalescing(id)
+		c.AwaitCoalescing(id)
 	}
 	callers.Check()
 }
 
 // startJSCallers starts testdata/callers.mjs, and waits until it coalesces. No other client may do that meanwhile.
-func startJSCallers(t *testing.T, c *testcluster.Cluster, endpoints []string) (check func()) {
-	cmd := exec.CommandContext(t.Context(), "node", append([]string{"testdata/callers.mjs", "js-exact"}, endpoints...)...)
+// Its keys begin with prefix. Without the flag -js, it does nothing.
+func startJSCallers(t *testing.T, c *testcluster.Cluster, prefix string, endpoints ...string) (check func()) {
+	if *jsFlag == "" {
+		return func() {}
+	}
+	cmd := exec.CommandContext(t.Context(), "node", append([]string{"testdata/callers.mjs", prefix}, endpoints...)...)
 	var output bytes.Buffer
 	cmd.Env, cmd.Stderr = append(cmd.Environ(), "DYNAMO_TOKEN="+token), &output
 	input, err := cmd.StdinPipe()
@@ -115,7 +117,7 @@ func coalesceThroughProxies(t *testing.T, c *testcluster.Cluster) {
 		callers := c.StartCallers(name, server.URL)
 		callers.Continue()
 		if name == "streaming" {
-			callers.AwaitCoalescing("n1")
+			c.AwaitCoalescing("n1")
 		}
 		undecided := callers.Check()
 		server.Close()

@@ -100,8 +100,7 @@ func (d *goDriver) newToken(context.Context) (string, error) {
 }
 
 func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
-	d := &goDriver{endpoints: endpoints, stopWatch: func() {}}
-	t.Cleanup(func() { d.stopWatch() })
+	d := &goDriver{endpoints: endpoints}
 	o := client.Options{Endpoints: endpoints, TokenFunc: d.newToken, RetryTimeout: testcluster.Timeout}
 	if len(endpoints) == 1 {
 		o = client.Options{Endpoints: endpoints, Token: token}
@@ -109,6 +108,13 @@ func newGoDriver(ctx context.Context, t *testing.T, endpoints []string) driver {
 	c, err := client.New(o)
 	assert.OK(t, err)
 	d.client = c
+	return d.start(ctx, t)
+}
+
+// start returns the function that runs commands with d.client.
+func (d *goDriver) start(ctx context.Context, t *testing.T) driver {
+	d.stopWatch = func() {}
+	t.Cleanup(func() { d.stopWatch() })
 	return func(text string) result {
 		var cmd command
 		assert.OK(t, json.Unmarshal([]byte(text), &cmd))

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -32,8 +33,38 @@ func TestShortDeadlineWithSilentNodes(t *testing.T) {
 		assert.OK(t, checkResult(run(fmt.Sprintf(`{"op":"get","ks":%q,"key":"k"}`, keyspace)), `{"found":false}`))
 		awaitFailure()
 		for silentPrimaries := 1; silentPrimaries <= len(silent); silentPrimaries++ {
-			callWithinDeadline(t, run, keyspace, keyWithPrimaries(t, c, keyspace, silent, silentPrimaries))
+			callWithinDeadline(t, run, keyspace, keyWithPrimaries(t, c, keyspace, "k", silent, silentPrimaries))
 		}
+	})
+	t.Run("64 callers", func(t *testing.T) { callTogetherWithinDeadline(t, c, silent) })
+}
+
+// callTogetherWithinDeadline runs callWithinDeadline for 64 keys through one client, until that has coalesced calls.
+func callTogetherWithinDeadline(t *testing.T, c *testcluster.Cluster, silent []string) {
+	const keyspace, callers = "go-exact", 64
+	shared, err := client.New(client.Options{Endpoints: []string{c.Node("n1").URL()}, Token: token})
+	assert.OK(t, err)
+	defer shared.Close()
+	round := 0
+	testcluster.Eventually(t, "coalesced calls", func() error {
+		round++
+		keys := make([]string, callers)
+		for i := range keys {
+			keys[i] = keyWithPrimaries(t, c, keyspace, fmt.Sprint("round", round, "-caller", i, "-"), silent, 1+i%len(silent))
+		}
+		var wg sync.WaitGroup
+		for _, key := range keys {
+			wg.Go(func() {
+				t.Run(key, func(t *testing.T) {
+					callWithinDeadline(t, (&goDriver{client: shared}).start(t.Context(), t), keyspace, key)
+				})
+			})
+		}
+		wg.Wait()
+		if calls := c.Metric("n1", testcluster.CoalescedCalls); calls < 2*callers && !t.Failed() {
+			return fmt.Errorf("there are %v", calls)
+		}
+		return nil
 	})
 }
 
@@ -85,9 +116,9 @@ func pauseUntilNoticed(t *testing.T, c *testcluster.Cluster, working, silent []s
 }
 
 // keyWithPrimaries returns a key that has exactly count of its three primaries among the given nodes.
-func keyWithPrimaries(t *testing.T, c *testcluster.Cluster, keyspace string, ids []string, count int) string {
+func keyWithPrimaries(t *testing.T, c *testcluster.Cluster, keyspace, prefix string, ids []string, count int) string {
 	for i := range 1000 {
-		key := fmt.Sprint("k", i)
+		key := fmt.Sprint(prefix, i)
 		var location schema.Location
 		locate := client.Request{Path: client.Path("cluster", "ring"), Query: url.Values{"keyspace": {keyspace}, "key": {key}}}
 		assert.OK(t, c.Client("n1").JSON(t.Context(), locate, &location))

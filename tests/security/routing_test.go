@@ -19,22 +19,27 @@ import (
 // A routing client with TLS and a token for one keyspace finds all nodes through n1. No increment
 // fails, is lost or counts twice while n1 is killed and restarted, and n2 is paused.
 func TestRoutingClient(t *testing.T) {
+	t.Run("4 callers", func(t *testing.T) { testRoutingClient(t, 4, false) })
+	t.Run("64 callers", func(t *testing.T) { testRoutingClient(t, 64, true) })
+}
+
+func testRoutingClient(t *testing.T, writers int, mustCoalesce bool) {
 	c := newCluster(t, 5, `
 secret: a-secret-of-the-cluster-under-test
-tokens: [{name: shop, token: shop-token, role: write, keyspaces: [counters]}]
+tokens: [{name: shop, token: shop-token, role: write, keyspaces: [counters]}, {name: metrics, token: metrics-token, role: read}]
 keyspaces: [{name: counters, conflict: lww}]
 `)
-	c.Token = "shop-token"
+	c.Token = "metrics-token"
 	c.EnableTLS()
 	c.Start()
 	c.WaitReady()
 	cl, err := client.New(client.Options{
-		Endpoints: []string{c.Node("n1").URL()}, Token: c.Token, TLS: c.TLS, RouteByKey: true, FailFast: true, RetryTimeout: testcluster.Timeout,
+		Endpoints: []string{c.Node("n1").URL()}, Token: "shop-token", TLS: c.TLS, RouteByKey: true, FailFast: true, RetryTimeout: testcluster.Timeout,
 	})
 	assert.OK(c.t, err)
 	defer cl.Close()
 
-	const writers, keys = 4, 64
+	const keys = 64
 	var (
 		wg     sync.WaitGroup
 		stop   atomic.Bool
@@ -78,6 +83,9 @@ keyspaces: [{name: counters, conflict: lww}]
 			}
 			return nil
 		})
+		if mustCoalesce {
+			c.AwaitCoalescing("n3")
+		}
 	}
 	waitForRoutes(5)
 	c.Node("n1").Kill()

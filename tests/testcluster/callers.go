@@ -137,8 +137,7 @@ func (w *Callers) Continue() {
 }
 
 // AwaitCoalescing waits until a node has got further calls in coalesced requests.
-func (w *Callers) AwaitCoalescing(id string) {
-	c := w.cluster
+func (c *Cluster) AwaitCoalescing(id string) {
 	c.t.Helper()
 	goal := c.Metric(id, CoalescedCalls) + 2*callerCount
 	Eventually(c.t, "coalesced calls on "+id, func() error {
@@ -165,4 +164,12 @@ func (w *Callers) Check() (undecidedPuts int) {
 	}
 	t.Logf("%d rounds, with %d undecided puts", w.rounds.Load(), undecidedPuts)
 	return undecidedPuts
+}
+
+// CheckAllDecided is Check for a test whose nodes have stopped only gracefully.
+func (w *Callers) CheckAllDecided() {
+	w.cluster.t.Helper()
+	if undecided := w.Check(); undecided > 0 {
+		w.cluster.t.Errorf("%d puts are undecided", undecided)
+	}
 }

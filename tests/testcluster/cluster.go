@@ -152,6 +152,15 @@ func (c *Cluster) IDs() []string {
 	return ids
 }
 
+// URLs returns the base URLs of all nodes.
+func (c *Cluster) URLs() []string {
+	urls := make([]string, len(c.Nodes))
+	for i, n := range c.Nodes {
+		urls[i] = n.URL()
+	}
+	return urls
+}
+
 // Node returns the node with the given ID.
 func (c *Cluster) Node(id string) *Node {
 	c.t.Helper()

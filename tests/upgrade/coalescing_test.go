@@ -19,13 +19,11 @@ func TestCoalescingFollowsTheRelease(t *testing.T) {
 	}
 	c.Start()
 	c.WaitReady()
-	callers := c.StartCallers("callers", c.Node("n1").URL(), c.Node("n2").URL(), c.Node("n3").URL())
+	callers := c.StartCallers("callers", c.URLs()...)
 	callers.Continue()
 	restartN1(current, holdFormat()...)
-	callers.AwaitCoalescing("n1")
+	c.AwaitCoalescing("n1")
 	restartN1(previous)
 	callers.Continue()
-	if undecided := callers.Check(); undecided > 0 {
-		t.Errorf("%d puts are undecided", undecided)
-	}
+	callers.CheckAllDecided()
 }

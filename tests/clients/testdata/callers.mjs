@@ -1,24 +1,38 @@
-// Usage: node callers.mjs KEYSPACE ENDPOINT...
+// Usage: node callers.mjs PREFIX ENDPOINT...
 //
-// 64 callers add to their counters through one client, until the standard input ends. The keyspace has the rule
-// "n: sum". The program fails if a call has failed, or an addition has not counted once.
+// 64 callers add to their counters through one client, and put plain values, until the standard input ends. The program
+// fails if a call has failed, or an addition has not counted once. Only a plain put may be undecided.
 import assert from 'node:assert/strict';
 import { Client } from '../../../client/js/dist/index.js';
 
-const [keyspace, ...endpoints] = process.argv.slice(2);
+const [prefix, ...endpoints] = process.argv.slice(2);
+const keyspace = 'js-exact';
 const client = new Client({ endpoints, token: process.env.DYNAMO_TOKEN, retryTimeoutMs: 60000 });
 let isStopped = false;
 process.stdin.resume().on('end', () => {
   isStopped = true;
 });
 
+/** Returns false if the put is undecided. It may then still replace a later value of its key. */
+async function putAndGet(key, value) {
+  try {
+    await client.put('js-lww', key, value, { sloppy: false });
+  } catch (error) {
+    if (error.code === 'undecided') return false;
+    throw error;
+  }
+  assert.equal((await client.get('js-lww', key, { sloppy: false })).text(), value);
+  return true;
+}
+
 async function call(key) {
-  let added = 0;
+  let [added, undecided] = [0, 0];
   for (; !isStopped; added++) {
+    if (added % 3 === 2 && !(await putAndGet(`${key}-${undecided}`, `${added}`))) undecided++;
     if (added % 2) await client.apply(keyspace, key, '{"add":{"n":1}}');
     else await client.update(keyspace, key, (value) => JSON.stringify({ n: value.found ? value.json().n + 1 : 1 }));
   }
   assert.deepEqual((await client.get(keyspace, key, { r: 'all' })).json(), { n: added });
 }
 
-await Promise.all(Array.from({ length: 64 }, (_, i) => call(`caller${i}`)));
+await Promise.all(Array.from({ length: 64 }, (_, i) => call(`${prefix}${i}`)));
