@@ -92,7 +92,12 @@ func coalesceThroughProxies(t *testing.T, c *testcluster.Cluster) {
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(&url.URL{Scheme: "http", Host: c.Nodes[int(turn.Add(1))%len(c.Nodes)].HTTP})
 		},
-		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
+		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
+			if r.Context().Err() == nil {
+				t.Logf("failed to forward %s %s: %v", r.Method, r.URL.Path, err)
+			}
+			w.WriteHeader(http.StatusBadGateway)
+		},
 	}
 	for name, onCalls := range map[string]http.HandlerFunc{
 		"streaming": forward.ServeHTTP,
@@ -107,6 +112,7 @@ func coalesceThroughProxies(t *testing.T, c *testcluster.Cluster) {
 		},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			bufferBody(r)
 			if r.Header.Get("Content-Type") == schema.MediaCalls {
 				onCalls(w, r)
 			} else {

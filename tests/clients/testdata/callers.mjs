@@ -3,6 +3,7 @@
 // 64 callers add to their counters through one client, and put plain values, until the standard input ends. The program
 // fails if a call has failed, or an addition has not counted once. Only a plain put may be undecided.
 import assert from 'node:assert/strict';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import { Client } from '../../../client/js/dist/index.js';
 
 const [prefix, ...endpoints] = process.argv.slice(2);
@@ -25,9 +26,18 @@ async function putAndGet(key, value) {
   return true;
 }
 
+/** A process whose turns take too long for the check of a lane never coalesces, so callers pause on a busy machine. */
+async function pauseIfLate() {
+  const started = performance.now();
+  await setImmediate();
+  const lateMs = performance.now() - started;
+  if (lateMs > 50) await setTimeout(20 * lateMs * Math.random());
+}
+
 async function call(key) {
   let [added, undecided] = [0, 0];
   for (; !isStopped; added++) {
+    await pauseIfLate();
     if (added % 3 === 2 && !(await putAndGet(`${key}-${undecided}`, `${added}`))) undecided++;
     if (added % 2) await client.apply(keyspace, key, '{"add":{"n":1}}');
     else await client.update(keyspace, key, (value) => JSON.stringify({ n: value.found ? value.json().n + 1 : 1 }));
