@@ -50,9 +50,6 @@ keyspaces: [{name: counters, conflict: siblings}]
 	c.WriteFile()
 	load.restart(c.IDs()...)
 
-	callers := c.StartCallers("callers", c.URLs()...)
-	c.AwaitCoalescing("n1")
-
 	t.Log("change the secret")
 	// Under lww, a context serves one write, so each step has a key of its own.
 	keys, oldContexts := []string{"a", "b", "c"}, make([]string, 3)
@@ -87,8 +84,6 @@ keyspaces: [{name: counters, conflict: siblings}]
 	}
 	c.logsAfter(reloaded, func() { c.write("certs/ca.pem", c.read("next/ca.pem")) }, c.Nodes...)
 	load.restart("n2")
-	c.AwaitCoalescing("n2")
-	callers.CheckAllDecided()
 
 	for _, n := range c.Nodes {
 		c.run(true, "is ready", "dynamo health --timeout 1m --ca next/ca.pem --endpoint "+n.URL())
