@@ -40,7 +40,8 @@ const (
 	// settledAfter since the previous one.
 	minLanePause, maxLanePause, settledAfter = 50 * time.Millisecond, 10 * time.Second, time.Second
 	// maxRoundTrip is the distance up to which calls to an endpoint are coalesced.
-	maxRoundTrip = 25 * time.Millisecond
+	// One response within that time shows for nearFor that the endpoint is near, even if it is then busy.
+	maxRoundTrip, nearFor = 25 * time.Millisecond, time.Minute
 	// maxLanes limits the lanes of an endpoint. A new token leaves the old ones unused.
 	maxLanes = 256
 )
@@ -61,6 +62,8 @@ type lane struct {
 		calls, unanswered int
 		// latest and quickest are times until a response has begun, since the last check.
 		latest, quickest time.Duration
+		// nearAt is when a call has last taken less than maxRoundTrip.
+		nearAt time.Time
 		// next is the request that calls can still join, or nil.
 		next *coalescedRequest
 
@@ -95,15 +98,16 @@ func (ps *pools) isBusy() bool {
 }
 
 // roundTrip sends a request, and returns the response with its body unread.
-func (p *pool) roundTrip(ctx context.Context, limit *attemptLimit, r Request, token string) (*http.Response, error) {
+func (p *pool) roundTrip(ctx context.Context, limit *attemptLimit, r Request, token string) (resp *http.Response, err error) {
 	l := p.laneFor(r, token)
 	if l == nil {
 		return p.sendAlone(ctx, limit, r, token)
 	}
+	began := time.Now()
 	x := l.join(ctx, limit, r)
-	defer l.leave()
+	defer func() { l.leave(began, err == nil) }()
 	if x != nil {
-		resp, err := l.await(ctx, limit, x)
+		resp, err = l.await(ctx, limit, x)
 		if resp != nil || err != nil {
 			return resp, err
 		}
@@ -193,10 +197,20 @@ func (l *lane) waitLocked() time.Duration {
 	return min(l.mu.latest-l.mu.quickest, maxCoalesceWait)
 }
 
-func (l *lane) leave() {
+func (l *lane) leave(began time.Time, isAnswered bool) {
+	isQuick := isAnswered && time.Since(began) < maxRoundTrip
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.calls--
+	if isQuick {
+		l.mu.nearAt = began
+	}
+}
+
+func (l *lane) isNear() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Since(l.mu.nearAt) < nearFor
 }
 
 // await returns the outcome of a call.
@@ -260,15 +274,16 @@ func (l *lane) isOpenLocked(now time.Time) bool {
 }
 
 // check sends a request without calls. The node answers at once, but ends its response only after a long pause. A first
-// byte within maxRoundTrip shows that the node knows such requests, that it is near enough for startWindow, and that no
-// proxy would hold back the responses of quick calls for a slow one.
+// byte before that end shows that the node knows such requests, and that no proxy would hold back the responses of quick
+// calls for a slow one. The node must also be near enough for startWindow.
 func (l *lane) check() {
 	body, sent, err := l.sendEmpty()
 	if err == nil {
 		defer body.Close()
 		_, err = io.ReadFull(body, make([]byte, 1))
 	}
-	l.endCheck(err == nil && time.Since(sent) < maxRoundTrip)
+	took := time.Since(sent)
+	l.endCheck(err == nil && took < schema.EmptyCallsPause && (took < maxRoundTrip || l.isNear()))
 	if err == nil {
 		_, _ = io.CopyN(io.Discard, body, 1) // after the end of the body, the connection can be used again
 	}

@@ -343,6 +343,26 @@ func TestUnsuitableEndpointFailsTheCheck(t *testing.T) {
 	}
 }
 
+// A node that has just answered a call quickly is near. If its check is slow, it is only busy, unless a proxy buffers.
+func TestSlowCheckOfNearEndpoint(t *testing.T) {
+	for delay, wantOpen := range map[time.Duration]bool{maxRoundTrip: true, schema.EmptyCallsPause: false} {
+		n := startCallsNode(t, Options{})
+		n.onCheck = func(w http.ResponseWriter, _ *http.Request) {
+			<-time.After(delay)
+			n.send(w, "\n")
+		}
+		l := n.lane()
+		for isNear := false; !isNear; { // a call can be slow on a busy machine
+			assert.OK(t, n.put(t.Context(), "k")())
+			isNear = l.isNear()
+		}
+		n.await(l, func() bool { return l.isOpenLocked(time.Now()) || (!wantOpen && l.mu.pause > 0) })
+		if isOpen := !l.mu.openSince.IsZero(); isOpen != wantOpen {
+			t.Errorf("after a check of %v, got an open lane: %v, want %v", delay, isOpen, wantOpen)
+		}
+	}
+}
+
 func TestCallsThatGoAlone(t *testing.T) {
 	n := startCallsNode(t, Options{})
 	for range 2 * minCoalescedCalls {
