@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"dynamo/client"
@@ -34,7 +35,7 @@ type Callers struct {
 type callerLedger struct {
 	// added and undecided count the additions.
 	added, undecided int
-	undecidedPuts    int
+	undecidedPuts    []error
 	err              error
 }
 
@@ -110,9 +111,9 @@ func (w *Callers) runRound(ctx context.Context, l *callerLedger, key string, rou
 }
 
 func (w *Callers) putAndGet(ctx context.Context, l *callerLedger, key, value string) error {
-	key = fmt.Sprint(key, "-", l.undecidedPuts) // such a put may still replace the value
+	key = fmt.Sprint(key, "-", len(l.undecidedPuts)) // such a put may still replace the value
 	if _, err := w.client.Put(ctx, w.plain, key, []byte(value), client.CallOptions{Strict: true}); client.MaybeStored(err) {
-		l.undecidedPuts++
+		l.undecidedPuts = append(l.undecidedPuts, err)
 		return nil
 	} else if err != nil {
 		return err
@@ -160,16 +161,22 @@ func (w *Callers) Check() (undecidedPuts int) {
 		if err = errors.Join(l.err, err, decodeErr); err != nil || n < l.added || n > l.added+l.undecided {
 			t.Errorf("caller %d has the count %d after %d additions and %d that it has given up; error %v", i, n, l.added, l.undecided, err)
 		}
-		undecidedPuts += l.undecidedPuts
+		undecidedPuts += len(l.undecidedPuts)
 	}
 	t.Logf("%d rounds, with %d undecided puts", w.rounds.Load(), undecidedPuts)
 	return undecidedPuts
 }
 
-// CheckAllDecided is Check for a test whose nodes have stopped only gracefully.
-func (w *Callers) CheckAllDecided() {
+// CheckAfterGracefulStops is Check for a test in which no node has crashed. A put may then be undecided only if its
+// connection was reset: when a node closes its listener, the kernel does that to those that it has not accepted yet.
+func (w *Callers) CheckAfterGracefulStops() {
 	w.cluster.t.Helper()
-	if undecided := w.Check(); undecided > 0 {
-		w.cluster.t.Errorf("%d puts are undecided", undecided)
+	w.Check()
+	for i := range w.ledgers {
+		for _, err := range w.ledgers[i].undecidedPuts {
+			if !errors.Is(err, syscall.ECONNRESET) {
+				w.cluster.t.Errorf("a put is undecided: %v", err)
+			}
+		}
 	}
 }

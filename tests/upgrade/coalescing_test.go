@@ -25,5 +25,5 @@ func TestCoalescingFollowsTheRelease(t *testing.T) {
 	c.AwaitCoalescing("n1")
 	restartN1(previous)
 	callers.Continue()
-	callers.CheckAllDecided()
+	callers.CheckAfterGracefulStops()
 }
