@@ -35,8 +35,13 @@ type Callers struct {
 type callerLedger struct {
 	// added and undecided count the additions.
 	added, undecided int
-	undecidedPuts    []error
+	undecidedPuts    []undecidedPut
 	err              error
+}
+
+type undecidedPut struct {
+	started time.Time
+	err     error
 }
 
 // StartCallers creates two keyspaces whose names begin with prefix, and calls the endpoints until Check.
@@ -112,8 +117,9 @@ func (w *Callers) runRound(ctx context.Context, l *callerLedger, key string, rou
 
 func (w *Callers) putAndGet(ctx context.Context, l *callerLedger, key, value string) error {
 	key = fmt.Sprint(key, "-", len(l.undecidedPuts)) // such a put may still replace the value
+	started := time.Now()
 	if _, err := w.client.Put(ctx, w.plain, key, []byte(value), client.CallOptions{Strict: true}); client.MaybeStored(err) {
-		l.undecidedPuts = append(l.undecidedPuts, err)
+		l.undecidedPuts = append(l.undecidedPuts, undecidedPut{started, err})
 		return nil
 	} else if err != nil {
 		return err
@@ -167,15 +173,15 @@ func (w *Callers) Check() (undecidedPuts int) {
 	return undecidedPuts
 }
 
-// CheckAfterGracefulStops is Check for a test in which no node has crashed. A put may then be undecided only if its
-// connection was reset: when a node closes its listener, the kernel does that to those that it has not accepted yet.
-func (w *Callers) CheckAfterGracefulStops() {
+// CheckAfterGracefulStops is Check for a test in which no node has crashed, so that no put may be undecided. The
+// exception is a reset before previousStopped: a node of 0.16 closes its listener without serving the listen backlog.
+func (w *Callers) CheckAfterGracefulStops(previousStopped time.Time) {
 	w.cluster.t.Helper()
 	w.Check()
 	for i := range w.ledgers {
-		for _, err := range w.ledgers[i].undecidedPuts {
-			if !errors.Is(err, syscall.ECONNRESET) {
-				w.cluster.t.Errorf("a put is undecided: %v", err)
+		for _, put := range w.ledgers[i].undecidedPuts {
+			if !errors.Is(put.err, syscall.ECONNRESET) || put.started.After(previousStopped) {
+				w.cluster.t.Errorf("a put is undecided: %v", put.err)
 			}
 		}
 	}

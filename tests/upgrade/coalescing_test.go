@@ -2,6 +2,7 @@ package upgrade_test
 
 import (
 	"testing"
+	"time"
 
 	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
@@ -22,8 +23,9 @@ func TestCoalescingFollowsTheRelease(t *testing.T) {
 	callers := c.StartCallers("callers", c.URLs()...)
 	callers.Continue()
 	restartN1(current, holdFormat()...)
+	upgraded := time.Now()
 	c.AwaitCoalescing("n1")
 	restartN1(previous)
 	callers.Continue()
-	callers.CheckAfterGracefulStops()
+	callers.CheckAfterGracefulStops(upgraded)
 }
