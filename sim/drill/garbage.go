@@ -2,11 +2,13 @@ package drill
 
 import (
 	"fmt"
+	"net/http"
 	"time"
 
 	"dynamo/node/model/causal"
 	"dynamo/node/replication/coordinator"
 	"dynamo/sim"
+	"dynamo/sim/oracle"
 )
 
 // deleteNewKey leaves a tombstone on all replicas of a new key.
@@ -52,6 +54,33 @@ func tombstoneBehindConflicts(s *stage) {
 	}
 	s.deleteNewKey()
 	s.expectKeys(settleAfter+settleAfter/3, conflicts)
+}
+
+// deletedForksAreCollected leaves keys with siblings whose merge is a delete. The resolver merges no deletes itself.
+func deletedForksAreCollected(s *stage) {
+	const script = `
+export const samples = [{ count: 1 }, { count: 2 }, { count: 5 }]
+export const merge3 = (base, older, newer) => ({ count: older.count + newer.count - (base?.count ?? 0) })
+export const update = (value, { close }) => close ? DELETE : { count: (value?.count ?? 0) + 1 }`
+	s.Must(oracle.SetupScript(s.Ctx, s.Cluster, s.IDs, withAncestors, script))
+	s.Converge()
+	keysOfSetup := s.Node(s.IDs[0]).Keys()
+	for _, deletion := range []oracle.Request{
+		{Method: http.MethodDelete},
+		{Method: http.MethodPost, IdempotencyKey: "close/1", Body: []byte(`{"close":true}`)},
+	} {
+		c := s.newCounter()
+		c.put(0, c.get(0, 0), 5)
+		c.split()
+		c.put(0, c.get(0, 5), 6)
+		c.Wait(10 * time.Millisecond)
+		c.put(1, c.get(1, 5), 7)
+		c.Wait(10 * time.Millisecond)
+		c.send(1, deletion, http.StatusNoContent)
+		c.heal()
+		c.get(0, 0)
+		s.expectKeys(3*settleAfter, keysOfSetup) // once for the siblings, and once for their tombstone
+	}
 }
 
 // withSingleCopies adds the keyspace baskets, without ancestors, and sets N to 1 in all keyspaces.

@@ -52,8 +52,9 @@ func (p Policy) NoCollapseReason() string {
 // them.
 //
 // It reports false if the module could not be called, because the module might prefer a concurrent
-// delete to the value. It also reports false if a module that never receives tombstones returns a
-// delete: the next merge would omit that tombstone, and deleted data could reappear.
+// delete to the value. It also reports false for a delete if the module never receives tombstones: a merge
+// with a concurrent version would omit that tombstone, and deleted data could reappear. A quiet key gets no
+// such version any more, and garbage collection removes it only once it is a tombstone.
 func (s *Merger) collapsedValue(ctx context.Context, p Policy, key []byte, o causal.Object) (causal.Value, bool) {
 	vs := o.WithoutMarkers().Versions
 	if len(vs) == 1 && !vs[0].IsBundle() {
@@ -77,7 +78,7 @@ func (s *Merger) collapsedValue(ctx context.Context, p Policy, key []byte, o cau
 			return res.Value, false
 		}
 		getsTombstones := m.WantsDeleted() || (m.MergesDeletes() && s.usesAncestors(p, vs))
-		return res.Value, getsTombstones
+		return res.Value, getsTombstones || p.Quiet
 	}
 	return causal.Value{}, false
 }

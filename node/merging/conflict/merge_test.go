@@ -279,6 +279,7 @@ func TestCollapsePreservesReadResults(t *testing.T) {
 		{"a delete, by a module that sees deletes", lww, nil, blindWrites(apples, pears, ""), Deleted, "", true},
 		{"a value beside an older delete", lww, nil, blindWrites("", apples), Single, apples, true},
 		{"a delete, by a module that does not see deletes", deletingModule(), nil, blindWrites(apples, pears), Deleted, "", false},
+		{"such a delete of a quiet key", deletingModule(), func(_ *fixture, p *Policy) { p.Quiet = true }, blindWrites(apples, pears), Deleted, "", true},
 		{"a value and a delete while the module is in quarantine", lww, func(f *fixture, p *Policy) { trip(f.breakers, *p) }, blindWrites(apples, ""), Single, "", false},
 		{"a value and a delete while the module is out of reach", lww, func(_ *fixture, p *Policy) { p.Module = [32]byte{1} }, blindWrites(apples, ""), Single, "", false},
 		{"result changes when merged with its inputs", countingModule(), nil, blindWrites("a", "b", "c"), Single, "", false},
