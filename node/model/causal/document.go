@@ -129,6 +129,9 @@ func DecodeDocument(entry, v *Version) (Document, error) {
 	doc := Document{FoundExpired: flags&documentFoundExpired != 0, LacksValues: flags&documentHasValues == 0}
 	copy(doc.Resolver[:], d.take(uint64(len(doc.Resolver))))
 	if flags&documentHasOrder != 0 {
+		if doc.LacksValues {
+			d.fail("document with an order, but without values")
+		}
 		doc.OrderMs = d.uvarint()
 	}
 	if !doc.LacksValues {

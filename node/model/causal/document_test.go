@@ -88,6 +88,7 @@ func FuzzDecodeDocument(f *testing.F) {
 	doc := Document{Base: Value{Bytes: text}, Value: Value{Bytes: bytes.Join([][]byte{{1}, {2}}, text)}}
 	v, entry := logDocument(f, doc, Value{Bytes: bytes.Join([][]byte{{3}, {4}}, text)})
 	f.Add(entry.Bytes)
+	f.Add(append([]byte{documentHasOrder}, "resolver1"...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		entry := entry
 		entry.Bytes = b
