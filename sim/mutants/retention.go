@@ -9,7 +9,7 @@ import (
 func retention() []Mutant {
 	return []Mutant{
 		drilled("deleted-forks-of-script", "deleted-fork-stays", "siblings whose merge is a delete are never collapsed", history.Collected,
-			before("node/merging/conflict.Merger.collapsedValue", "getsTombstones", "p.Quiet = false")),
+			before("node/merging/conflict.Merger.collapsedValue", "WantsDeleted", "p.Quiet = false")),
 		drilled("tombstone-outlasts-steps", "ages-follow-steps", "a step of the wall clock makes stored things older", history.Collected,
 			after("node/model/clock.Local.Checkpoint", "max", "elapsed = max(wall.Round(0).Sub(l.mu.last.Wall), 0)")),
 		drilled("tombstone-outlasts-restart-ahead", "downtime-trusted", "a wrong clock at startup makes stored things older", history.Collected,
