@@ -82,6 +82,7 @@ func retryAfterExpiryIsMerged(c *counter) {
 func putAfterExpiryIsKept(c *counter) {
 	_, token := c.readAndExpire(10 * time.Millisecond)
 	c.send(4, putRequest(token, 6), http.StatusNoContent)
+	c.get(0, 6)
 }
 
 // overwriteAfterExpiry sends a put under lww whose W makes it overwrite.

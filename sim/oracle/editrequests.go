@@ -29,7 +29,7 @@ const (
 func (c *client) newEdit(k *editedKey, label string, kind serial.Kind, s *editedCopy) serial.Request {
 	return serial.Request{
 		Number: int(k.numbers.Add(1)), Kind: kind, Label: fmt.Sprintf("c%d %s", c.id, label), IsUnordered: k.isUnordered,
-		Base: s.Document, ReadAt: s.Answered, ReadDeadline: s.Deadline, Follows: s.follows,
+		Base: s.Document, ReadAt: s.Answered, ReadDeadline: s.Deadline, Follows: s.follows, KeepsStale: c.w.opts.KeepsStaleWrites,
 	}
 }
 

@@ -50,6 +50,9 @@ type Request struct {
 	// IsMarkedExpired means that the store has told the client that the value of Base had expired.
 	IsMarkedExpired bool
 
+	// KeepsStale means that the keyspace has the option "stale_writes: keep".
+	KeepsStale bool
+
 	// IsUnordered means that an earlier storage format may have merged the request in another order. Only the parts of the
 	// key that do not depend on the order are then compared.
 	IsUnordered bool
@@ -95,9 +98,11 @@ func (r *Request) mayBeStoredTwice() bool {
 	return i >= 0 && slices.ContainsFunc(r.attempts[i+1:], Attempt.mayBeStored)
 }
 
-// mayStoreWholeValue reports whether r is a retry of a PUT, which is not refused if the value that it has read has expired.
-// The machine may then take it as a change, or store the value that it sends.
-func (r *Request) mayStoreWholeValue() bool { return r.Kind == Change && len(r.attempts) > 1 }
+// mayStoreWholeValue reports whether r is a PUT that is not refused if the value that it has read has expired: a retry, or
+// one with KeepsStale. The machine may then take it as a change, or store the value that it sends.
+func (r *Request) mayStoreWholeValue() bool {
+	return r.Kind == Change && (len(r.attempts) > 1 || r.KeepsStale)
+}
 
 func (r *Request) wasSentBefore(t time.Time) bool {
 	return slices.ContainsFunc(r.attempts, func(a Attempt) bool { return a.mayBeStored() && !a.Sent.After(t) })

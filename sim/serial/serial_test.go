@@ -84,6 +84,11 @@ func (r Request) markedExpired() Request {
 	return r
 }
 
+func (r Request) keptIfStale() Request {
+	r.KeepsStale = true
+	return r
+}
+
 func (r Request) unordered() Request {
 	r.IsUnordered = true
 	return r
@@ -236,6 +241,11 @@ func TestCheck(t *testing.T) {
 			name:     "first attempt does not bring back an expired value",
 			requests: []Request{create.ttl(5), put(2, first, doc(open, 1, 2)).ttl(0)},
 			right:    values(doc(0, 2)), wrong: values(doc(open, 1, 2)),
+		},
+		{
+			name:     "stale write that is kept stores its value after an expiry",
+			requests: []Request{create.ttl(5), put(2, first, doc(open, 1, 2)).ttl(0).keptIfStale()},
+			right:    values(doc(0, 2), doc(open, 1, 2)), wrong: values(none, first),
 		},
 		{
 			name:     "retry does not bring back a deleted value",

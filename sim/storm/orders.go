@@ -105,8 +105,10 @@ func (r *run) prepareOrders(ctx context.Context) error {
 		r.logf("%s has a merge3 script, which merges deletes: %t", orders, !o.DeletesConflict)
 	}
 	o.EditedKeys, o.HasOneTeam = drawsEditedKeys(r.plan) && !o.DeletesConflict, true
+	staleWrites := []string{"refuse", "refuse", "keep"}[rng.IntN(3)]
+	o.KeepsStaleWrites = staleWrites == "keep"
 	r.orders = oracle.New(o)
-	options := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, []string{"refuse", "refuse", "keep"}[rng.IntN(3)])
+	options := fmt.Sprintf(`{"ancestors":true,"stale_writes":%q}`, staleWrites)
 	r.logf("%s has %d clients, %d bytes of padding and the options %s", orders, clients, o.PaddingBytes, options)
 	if err := setup(ctx, r.c, r.memberIDs(), options); err != nil {
 		return err
