@@ -43,7 +43,7 @@ func TestCloseServesListenBacklog(t *testing.T) {
 			if _, err := net.Dial("tcp", h.addr); !errors.Is(err, syscall.ECONNREFUSED) {
 				t.Errorf("a new connection was not refused: %v", err)
 			}
-			time.Sleep(stall)
+			<-time.After(stall) // a long one outlasts the first deadline of Accept
 			close(l.resume)
 
 			for _, c := range waiting {

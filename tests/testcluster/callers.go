@@ -30,6 +30,8 @@ type Callers struct {
 	rounds      atomic.Int64
 	ledgers     [callerCount]callerLedger
 	stop        func()
+
+	isAfterPreviousStops atomic.Bool
 }
 
 type callerLedger struct {
@@ -40,8 +42,9 @@ type callerLedger struct {
 }
 
 type undecidedPut struct {
-	started time.Time
-	err     error
+	err error
+	// mayBeReset means that the put has started before AfterPreviousStops.
+	mayBeReset bool
 }
 
 // StartCallers creates two keyspaces whose names begin with prefix, and calls the endpoints until Check.
@@ -117,9 +120,9 @@ func (w *Callers) runRound(ctx context.Context, l *callerLedger, key string, rou
 
 func (w *Callers) putAndGet(ctx context.Context, l *callerLedger, key, value string) error {
 	key = fmt.Sprint(key, "-", len(l.undecidedPuts)) // such a put may still replace the value
-	started := time.Now()
+	mayBeReset := !w.isAfterPreviousStops.Load()
 	if _, err := w.client.Put(ctx, w.plain, key, []byte(value), client.CallOptions{Strict: true}); client.MaybeStored(err) {
-		l.undecidedPuts = append(l.undecidedPuts, undecidedPut{started, err})
+		l.undecidedPuts = append(l.undecidedPuts, undecidedPut{err, mayBeReset})
 		return nil
 	} else if err != nil {
 		return err
@@ -173,14 +176,18 @@ func (w *Callers) Check() (undecidedPuts int) {
 	return undecidedPuts
 }
 
-// CheckAfterGracefulStops is Check for a test in which no node has crashed, so that no put may be undecided. The
-// exception is a reset before previousStopped: a node of 0.16 closes its listener without serving the listen backlog.
-func (w *Callers) CheckAfterGracefulStops(previousStopped time.Time) {
+// AfterPreviousStops says that no further node of the previous release will stop. Such a node closes its listener without
+// serving the listen backlog, which resets those connections.
+func (w *Callers) AfterPreviousStops() { w.isAfterPreviousStops.Store(true) }
+
+// CheckAfterGracefulStops is Check for a test in which no node has crashed. A put may then be undecided only because of
+// a reset before AfterPreviousStops.
+func (w *Callers) CheckAfterGracefulStops() {
 	w.cluster.t.Helper()
 	w.Check()
 	for i := range w.ledgers {
 		for _, put := range w.ledgers[i].undecidedPuts {
-			if !errors.Is(put.err, syscall.ECONNRESET) || put.started.After(previousStopped) {
+			if !put.mayBeReset || !errors.Is(put.err, syscall.ECONNRESET) {
 				w.cluster.t.Errorf("a put is undecided: %v", put.err)
 			}
 		}

@@ -2,7 +2,6 @@ package upgrade_test
 
 import (
 	"testing"
-	"time"
 
 	"dynamo/internal/assert"
 	"dynamo/tests/testcluster"
@@ -23,9 +22,9 @@ func TestCoalescingFollowsTheRelease(t *testing.T) {
 	callers := c.StartCallers("callers", c.URLs()...)
 	callers.Continue()
 	restartN1(current, holdFormat()...)
-	upgraded := time.Now()
+	callers.AfterPreviousStops()
 	c.AwaitCoalescing("n1")
 	restartN1(previous)
 	callers.Continue()
-	callers.CheckAfterGracefulStops(upgraded)
+	callers.CheckAfterGracefulStops()
 }

@@ -32,7 +32,7 @@ func (d *Door) StartDraining() {
 // limitAccept makes Listener.Accept fail unless a connection arrives within handshakeWait.
 func (d *Door) limitAccept() {
 	if l, ok := d.Listener.(socketListener); ok {
-		_ = l.SetDeadline(time.Now().Add(handshakeWait)) // fails only after Close, and then Accept fails too
+		_ = l.SetDeadline(d.opts.Now().Add(handshakeWait)) // fails only after Close, and then Accept fails too
 	}
 }
 
