@@ -22,18 +22,27 @@ func (d *Door) StartDraining() {
 	d.drainOnce.Do(func() {
 		close(d.stop)
 		if l, ok := d.Listener.(socketListener); ok && refuseNewConnections(l) {
-			d.limitAccept()
+			d.limitAccept(l)
 			return
 		}
 		_ = d.closeListener() // Shutdown returns the error
 	})
 }
 
-// limitAccept makes Listener.Accept fail unless a connection arrives within handshakeWait.
-func (d *Door) limitAccept() {
-	if l, ok := d.Listener.(socketListener); ok {
-		_ = l.SetDeadline(d.opts.Now().Add(handshakeWait)) // fails only after Close, and then Accept fails too
+// limitAccept makes l.Accept fail after handshakeWait.
+func (d *Door) limitAccept(l socketListener) {
+	_ = l.SetDeadline(d.opts.Now().Add(handshakeWait)) // fails only after Close, and then Accept fails too
+}
+
+// extendForBacklog moves the deadline of Accept if a connection is waiting, and reports whether it has. On a busy machine,
+// the deadline can pass before Accept looks at the backlog.
+func (d *Door) extendForBacklog() bool {
+	l, ok := d.Listener.(socketListener)
+	if !ok || !hasBacklog(l) {
+		return false
 	}
+	d.limitAccept(l)
+	return true
 }
 
 // Draining reports whether the Door refuses new connections.

@@ -21,3 +21,16 @@ func refuseNewConnections(l syscall.Conn) bool {
 	})
 	return err == nil && bindErr == nil
 }
+
+// hasBacklog reports whether a listener has a connection to accept.
+func hasBacklog(l syscall.Conn) bool {
+	raw, err := l.SyscallConn()
+	if err != nil {
+		return false
+	}
+	ready := 0
+	err = raw.Control(func(fd uintptr) {
+		ready, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0) // no error hides a ready socket
+	})
+	return err == nil && ready > 0
+}
