@@ -176,7 +176,7 @@ func (w *Callers) Check() (undecidedPuts int) {
 	return undecidedPuts
 }
 
-// AfterPreviousStops says that no further node of the previous release will stop. Such a node closes its listener without
+// AfterPreviousStops records that the last shutdown of a 0.16 node is over. Such a node closes its listener without
 // serving the listen backlog, which resets those connections.
 func (w *Callers) AfterPreviousStops() { w.isAfterPreviousStops.Store(true) }
 
